@@ -357,3 +357,41 @@ func TestReplayRepairsAPartThatWasUndone(t *testing.T) {
 		}
 	}
 }
+
+// A change that is too large for memory is read from the table's undo records, which a DROP TABLE removes.
+func TestLargeChangeOfATableThatIsBehindAndThenDropped(t *testing.T) {
+	var slow heldViews
+	s := nodetest.StartWith(t, node.Config{BeforeStep: slow.wait, Spill: node.Spill{Tick: 50, Changes: 1}})
+	t.Cleanup(slow.open)
+	c := latest(t, s)
+	nodetest.Exec(t, c, "CREATE TABLE s (id int) WITH (append_only, partitions = 1)", "CREATE TABLE r (id int PRIMARY KEY) WITH (partitions = 1)")
+	table, producer := findView(s, "r"), newProducer(t, s, kgo.TransactionalID("large"))
+	slow.hold(findView(s, "s")) // The column store then takes no later change of the table either.
+	for _, topic := range []string{"s", "r"} {
+		fixture.MustSucceed(t, producer.BeginTransaction())
+		for i := range 60 {
+			send(t, producer, topic, 0, fmt.Sprintf(`{"id": %d}`, i))
+		}
+		fixture.MustSucceed(t, producer.EndTransaction(t.Context(), kgo.TryCommit))
+	}
+	var records []*kgo.Record
+	for i := range 30 {
+		records = append(records, &kgo.Record{Topic: "r", Value: fmt.Appendf(nil, `{"id": %d}`, 100+i)})
+	}
+	fixture.MustSucceed(t, newProducer(t, s).ProduceSync(t.Context(), records...).FirstErr())
+	held, err := s.Versions.Acquire(t.Context(), s.Log.End())
+	fixture.MustSucceed(t, err)
+	defer func() { _ = held.Release() }()
+	before := s.Log.End()
+	dropped := background(s.Connect(t), "DROP TABLE r")
+	for s.Log.End() == before {
+		time.Sleep(time.Millisecond)
+	}
+	slow.open()
+	fixture.MustSucceed(t, <-dropped)
+	stored, err := held.Value.Columns(t.Context(), table)
+	fixture.MustSucceed(t, err)
+	if stored.Rows != 90 {
+		t.Errorf("before it was dropped, the table had %d rows in the column store, want 90", stored.Rows)
+	}
+}

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"slices"
+	"sync"
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -133,6 +134,15 @@ func (g *Background) End(failure error) {
 	s.mu.Unlock()
 	g.release()
 }
+
+// Hold keeps the Result until release is called, which may be done repeatedly. It must be called before End.
+func (g *Background) Hold() (release func()) {
+	g.holders.Add(1)
+	return sync.OnceFunc(g.release)
+}
+
+// Result returns the store as the background batch has left it. It is for a caller of Hold, once End has been called without a failure.
+func (g *Background) Result() *Snapshot { return g.result }
 
 func (g *Background) release() {
 	if g != nil && g.holders.Add(-1) == 0 {

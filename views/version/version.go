@@ -79,7 +79,9 @@ func (v *Version) Restarted(rel *catalog.Relation) log.Position {
 }
 
 // ColumnSize returns the size of a stream or an append-only view, without waiting for one that is behind.
-func (v *Version) ColumnSize(id delta.RelationID) columnar.Size { return v.ColumnSnapshot(id).SizeOf(id) }
+func (v *Version) ColumnSize(id delta.RelationID) columnar.Size {
+	return v.ColumnSnapshot(id).SizeOf(id)
+}
 
 // ColumnSnapshot returns the snapshot of the column store from which a relation is read. Its waits cannot be canceled, so it is for the
 // steps of views, which begin only when their inputs are complete.

@@ -178,7 +178,7 @@ func (a *Applier) Apply(ctx context.Context, entries []log.Entry) (*tick.Tick, e
 	}
 	a.takeChanges(t)
 	a.widths.learn(t)
-	t.Merged, t.Span = a.widths.severalWrite(entries), a.spanOf(t, entries)
+	t.Merged, t.Span = severalWrite(t.Catalog, entries), a.spanOf(t, entries)
 	a.pos = to
 	return t, nil
 }

@@ -161,7 +161,7 @@ func (a *Applier) commitLeaving(ctx context.Context, t *tick.Tick, entries []log
 		return err
 	}
 	entries = slices.Clone(entries)
-	rest := &tick.Rest{Relations: slices.Collect(maps.Keys(a.behind)), Bytes: tick.Overhead, IsLarge: a.size.isUnbounded}
+	rest := &tick.Rest{Relations: slices.Collect(maps.Keys(a.behind)), Bytes: tick.Overhead, Written: left, Release: left.Hold()}
 	for i := range entries {
 		if attached, ok := entries[i].Attachment.(*ingest.Decoded); ok {
 			entries[i].Attachment = new(*attached) // A copy, because the sequencer clears the original when the tick has ended.
@@ -177,6 +177,9 @@ func (a *Applier) commitLeaving(ctx context.Context, t *tick.Tick, entries []log
 		second := newApplier(a.o)
 		err := second.writeOmitted(ctx, left.Omission, entries)
 		rest.Edits, rest.Large = second.edits, slices.Collect(maps.Values(second.touched))
+		if len(rest.Large) == 0 {
+			rest.Release()
+		}
 		return err
 	}, left.End)
 	t.Rest = rest

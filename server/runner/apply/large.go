@@ -14,7 +14,7 @@ import (
 //   - The changes of tables are dropped once they are too large, and the tick's readers get them from the heap's undo records.
 //   - The rows of streams are dropped likewise, and the readers decode them from the log again (reread.go).
 //
-// So these changes need no temporary files, and the applier never waits for the tick's readers.
+// So the applier writes no temporary files for these changes, and never waits for the tick's readers.
 //
 // Streams need that only for an unbounded append, whose records are elsewhere in the log: the commit of a transaction that was written in
 // pieces, or the declaration of a relation over an existing topic. Such an append is alone in its tick.
@@ -61,27 +61,28 @@ func (a *Applier) mostEditBytes() int64 { return max(a.o.TickBytes(), tick.Overh
 
 // keepEdits adds edits of a table to the tick, or notes that its readers must get them from the heap. It may keep the slice.
 func (a *Applier) keepEdits(rel *catalog.Relation, edits []heap.Edit) {
-	if !a.size.isLarge {
-		a.size.editBytes += tick.EditBytes(edits...)
-		if a.size.editBytes > a.mostEditBytes() {
-			a.dropEdits()
-		}
-	}
-	switch earlier := a.edits[rel.ID]; {
-	case a.size.isLarge:
+	if a.size.isLarge {
 		a.touched[rel.ID] = rel
-	case earlier != nil:
+		return
+	}
+	if earlier := a.edits[rel.ID]; earlier != nil {
 		a.edits[rel.ID] = append(earlier, edits...)
-	case len(edits) > 0:
+	} else if len(edits) > 0 {
 		a.edits[rel.ID] = edits
+	}
+	a.size.editBytes += tick.EditBytes(edits...)
+	if a.size.editBytes > a.mostEditBytes() {
+		a.dropEdits()
 	}
 }
 
 // dropEdits makes the tick a large one.
 func (a *Applier) dropEdits() {
 	a.size.isLarge = true
+	snap := a.o.Catalog.Current()
+	a.widths.learnEdits(snap, a.edits)
 	for id := range a.edits {
-		if rel, ok := a.o.Catalog.Current().ByID(id); ok {
+		if rel, ok := snap.ByID(id); ok {
 			a.touched[id] = rel
 		}
 	}

@@ -5,6 +5,8 @@ import (
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/processors"
 	"github.com/miracledb/miracledb/server/runner/tick"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/heap"
 )
 
 const (
@@ -15,7 +17,7 @@ const (
 	unknownWidth = 1024
 )
 
-// widths has, for each topic, the mean size in bytes of a decoded row in the topic's latest tick.
+// widths has, for each topic, the mean size in bytes of a decoded row in the latest tick that held some of its rows in memory.
 type widths map[log.TopicID]int64
 
 func (w widths) of(topic log.TopicID) int64 {
@@ -36,13 +38,17 @@ func sumRecords(e *log.Entry, weight func(log.TopicID) int64) (n int64) {
 	return n
 }
 
-// learn updates the widths from the rows of a tick.
-func (w widths) learn(t *tick.Tick) {
-	for id, edits := range t.Edits {
-		if rel, ok := t.Catalog.ByID(id); ok { // a NULL takes one byte in an edit, and more in a delta
+func (w widths) learnEdits(snap *catalog.Snapshot, all map[delta.RelationID][]heap.Edit) {
+	for id, edits := range all {
+		if rel, ok := snap.ByID(id); ok { // a NULL takes one byte in an edit, and more in a delta
 			w[rel.Topic] = tick.EditBytes(edits...)/int64(len(edits)) + 8*int64(len(rel.Columns))
 		}
 	}
+}
+
+// learn updates the widths from the rows of a tick.
+func (w widths) learn(t *tick.Tick) {
+	w.learnEdits(t.Catalog, t.Edits)
 	sizes := map[delta.RelationID][2]int64{}
 	for id, rec := range t.EachRecord {
 		sizes[id] = [2]int64{sizes[id][0] + int64(processors.Batch{Rows: rec}.Bytes()), sizes[id][1] + rec.NumRows()}
@@ -54,11 +60,17 @@ func (w widths) learn(t *tick.Tick) {
 	}
 }
 
-// severalWrite reports whether more than one of the appends has rows for some relation. learn must have been called with their tick.
-func (w widths) severalWrite(entries []log.Entry) bool {
+// severalWrite reports whether more than one of the appends has records for some relation.
+func severalWrite(snap *catalog.Snapshot, entries []log.Entry) bool {
+	ofRelation := func(topic log.TopicID) int64 {
+		if rel, ok := snap.ByTopic(topic); ok && (rel.Kind == catalog.Table || rel.Kind == catalog.Stream) {
+			return 1
+		}
+		return 0
+	}
 	writing := 0
 	for i := 0; i < len(entries) && writing < 2; i++ {
-		if sumRecords(&entries[i], func(topic log.TopicID) int64 { return w[topic] }) > 0 {
+		if sumRecords(&entries[i], ofRelation) > 0 {
 			writing++
 		}
 	}

@@ -69,7 +69,7 @@ func (c *Writer) Divide(ctx context.Context, t *tick.Tick) (*Rest, error) {
 		}
 	}
 	r.columns = c.o.Columnar.Leave(t.To, tables, streams)
-	c.unstarted = r
+	c.unstarted, t.Rest = r, nil
 	return r, nil
 }
 
@@ -117,9 +117,6 @@ func (r *Rest) Relations() []delta.RelationID {
 	return r.relations
 }
 
-// IsLarge reports whether the changes of tables will probably have to be read from the heap.
-func (r *Rest) IsLarge() bool { return r.tick.Rest != nil && r.tick.Rest.IsLarge }
-
 // Abandon is called instead of Start after a failure.
 func (r *Rest) Abandon(failure error) {
 	if r != nil {
@@ -128,25 +125,27 @@ func (r *Rest) Abandon(failure error) {
 }
 
 func (r *Rest) end(failure error) {
+	if r.tick.Rest != nil {
+		r.tick.Rest.Release()
+	}
 	r.columns.End(failure)
 	for _, progress := range r.streams {
 		progress.End()
 	}
 }
 
-// Start applies a Rest in the background, and then calls end. tables is the heap at the end of its tick, or nil. It only
-// makes the changes of a large tick quicker to read.
-func (c *Writer) Start(ctx context.Context, r *Rest, tables *heap.Snapshot, readers Readers, end func(error)) {
+// Start applies a Rest in the background, and then calls end.
+func (c *Writer) Start(ctx context.Context, r *Rest, readers Readers, end func(error)) {
 	second := &Writer{o: c.o, replay: c.replay, readers: readers, decoders: map[delta.RelationID]*tableDecoder{}, background: r.columns}
 	c.unstarted, c.allButLast = nil, c.queue.Last()
 	c.isLastQuick = r.tick.Rest == nil && r.tick.Parts == nil && len(r.tick.Edits) == 0
-	c.queue.Add(r.bytes, func() error { return second.applyRest(ctx, r, tables) }, func(err error) {
+	c.queue.Add(r.bytes, func() error { return second.applyRest(ctx, r) }, func(err error) {
 		r.end(err)
 		end(err)
 	})
 }
 
-func (c *Writer) applyRest(ctx context.Context, r *Rest, tables *heap.Snapshot) error {
+func (c *Writer) applyRest(ctx context.Context, r *Rest) error {
 	if err := c.applyStreamsBehind(ctx, r); err != nil {
 		return err
 	}
@@ -157,9 +156,9 @@ func (c *Writer) applyRest(ctx context.Context, r *Rest, tables *heap.Snapshot) 
 		}
 		maps.Copy(t.Edits, t.Rest.Edits)
 		t.Large = t.Rest.Large
-	}
-	if err := c.applyTableParts(ctx, t, tables); err != nil {
-		return err
+		if err := c.applyTableParts(ctx, t, t.Rest.Written.Result()); err != nil {
+			return err
+		}
 	}
 	return c.applyPartOf(ctx, t, t)
 }

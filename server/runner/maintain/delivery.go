@@ -8,7 +8,6 @@ import (
 	"github.com/miracledb/miracledb/processors/schedule"
 	"github.com/miracledb/miracledb/server/runner/changes"
 	"github.com/miracledb/miracledb/server/runner/columnwriter"
-	"github.com/miracledb/miracledb/views/heap"
 )
 
 // delivery passes the changes of one tick on to the tasks. It implements columnwriter.Readers.
@@ -33,20 +32,13 @@ func (d *delivery) PassOn(id delta.RelationID, deltas changes.Deltas, appends in
 }
 
 // startRest applies, in the background, the changes that the newest tick has put off, and then lets the readers of those relations
-// take the tick. made is a counted reference to the tick's version, or nil.
-func (c *source) startRest(ctx context.Context, rest *columnwriter.Rest, made held) {
+// take the tick.
+func (c *source) startRest(ctx context.Context, rest *columnwriter.Rest) {
 	if rest == nil {
 		return
 	}
 	s := c.o.scheduler
-	// Holding the version makes every task end a step there, so it is held only for a large change.
-	var kept held
-	var tables *heap.Snapshot
-	if rest.IsLarge() && made != nil {
-		kept, tables = made.Retain(), made.Value.Tables
-	}
-	c.columns.Start(ctx, rest, tables, &delivery{o: c.o, number: c.pending.number}, func(err error) {
-		release(kept)
+	c.columns.Start(ctx, rest, &delivery{o: c.o, number: c.pending.number}, func(err error) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		if err != nil {

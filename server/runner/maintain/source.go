@@ -196,7 +196,7 @@ func (c *source) take(ctx context.Context, t *tick.Tick) error {
 		return err
 	}
 	defer release(made)
-	c.startRest(ctx, rest, made)
+	c.startRest(ctx, rest)
 	c.o.Changes.RemoveFiles()
 	c.pos = t.To
 	c.isReplaying.Store(c.pos.Less(c.o.ReplayEnd))

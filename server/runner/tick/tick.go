@@ -68,24 +68,28 @@ type Rest struct {
 	// Relations are those that it may change, and Bytes estimates its memory.
 	Relations []delta.RelationID
 	Bytes     int64
-	// IsLarge says that the changes are unlikely to fit into memory.
-	IsLarge bool
 	// Edits and Large are as in a Tick. They are set when Job has succeeded.
 	Job   *workers.Job
 	Edits map[delta.RelationID][]heap.Edit
 	Large []*catalog.Relation
+	// Written has the undo records of Large, even if a table is dropped meanwhile, until Release is called.
+	Written *heap.Background
+	Release func()
 }
 
 // Definition is one change of the catalog.
 type Definition struct{ Before, After *catalog.Relation }
 
-// Release releases the tick's deltas and its snapshot.
+// Release releases the tick's deltas and its snapshots.
 func (t *Tick) Release() {
 	for _, d := range t.Deltas {
 		d.Release()
 	}
 	if t.Tables != nil {
 		_ = t.Tables.Close()
+	}
+	if t.Rest != nil {
+		t.Rest.Release()
 	}
 }
 
