@@ -84,6 +84,7 @@ func (r *reader) failedAt(v *version.Version, at log.Position) (bool, error) {
 	if err != nil {
 		return false, err
 	}
+	defer func() { _ = then.Close() }()
 	failing, err := version.FailingOf(then, r.rel.ID)
 	return failing.Origin != 0, err
 }

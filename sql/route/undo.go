@@ -15,7 +15,7 @@ const restoreHint = "Restore the table from a backup: miracledb restore --table.
 
 // Undoable fails unless a version has the rows that a table had at a Position.
 func (s *Reader) Undoable(ctx context.Context, v *version.Version, rel *catalog.Relation, at log.Position) error {
-	if _, err := v.Tables.AsOf(at); errs.Is(err, errs.NotFound) {
+	if err := v.Tables.CheckPast(at); errs.Is(err, errs.NotFound) {
 		e := errs.SQL(snapshotTooOld, "the past is not kept as far back as position %v", at).WithHint(restoreHint + " The server's --history says how much is kept.")
 		if t, ok := log.TimeAfter(s.o.Log, s.o.Tables.UndoFloor()); ok {
 			e.WithDetail("The earliest is %s.", t.In(s.session.Modes().Location).Format("2006-01-02 15:04:05.999999Z07:00"))

@@ -383,7 +383,7 @@ func (b *Batch) read(full []byte) ([]byte, *written, error) {
 		return w.value, w, nil
 	}
 	if b.spilled != nil {
-		if v, known, err := b.fromDisk(full); known || err != nil {
+		if v, known, err := getSpilled(b.spilled, full); known || err != nil {
 			return v, nil, err
 		}
 	}

@@ -189,6 +189,9 @@ func checkPast(t *testing.T, r *rand.Rand, s *heap.Store, m *model, last uint64)
 				t.Fatalf("as of %d: %s = %q %v %v, want %q", seq, k, row, found, err, v)
 			}
 		}
+		if err := past.Close(); err != nil {
+			t.Fatal(err)
+		}
 		var keys []string
 		err = snap.RowsAt(7, pos, func(key, row []byte) error {
 			if want, had := m.states[seq][string(key)]; !had || string(row) != want {
@@ -316,6 +319,9 @@ func checkCrashed(t *testing.T, c *crashed, m *model) {
 		}
 		if got := contents(t, past, 7, false); !equal(got, m.states[seq]) {
 			t.Fatalf("at %v, as of %d: %v, want %v", pos, seq, got, m.states[seq])
+		}
+		if err := past.Close(); err != nil {
+			t.Fatal(err)
 		}
 	}
 }

@@ -57,6 +57,9 @@ func (s *Store) History(snap *Snapshot, rel delta.RelationID, from delta.Positio
 // after that change.
 type successors struct{ spillingMap }
 
+// mapEntryBytes is what a map in memory takes beside a key and its value.
+const mapEntryBytes = 64
+
 // spillingMap is a map that moves to disk when it outgrows a batch.
 type spillingMap struct {
 	store  *Store
@@ -104,9 +107,8 @@ func (n *spillingMap) get(key []byte) (value []byte, found bool, err error) {
 }
 
 func (n *spillingMap) put(key, value []byte) (err error) {
-	const entryBytes = 64 // what a map takes beside key and value
 	n.memory[string(key)] = value
-	if n.size += len(key) + len(value) + entryBytes; n.size < int(n.store.opts.Batch) {
+	if n.size += len(key) + len(value) + mapEntryBytes; n.size < int(n.store.opts.Batch) {
 		return nil
 	}
 	return n.spill()

@@ -28,7 +28,7 @@ type Iterator struct {
 	reverse bool
 	onBase  bool // the current entry is base's own
 	// over holds the entries that override the stored entries of base, in the direction of the scan: a batch's own writes, or the earlier
-	// rows of AsOf. For a batch that has spilled, they are read one at a time from disk.
+	// rows of AsOf. If they are on disk, they are read one at a time.
 	over []overlaid
 	disk *pebble.Iterator
 
@@ -62,7 +62,7 @@ func newIterator(in state, space byte, id delta.RelationID, lower, upper []byte,
 	return it
 }
 
-// layer puts what a spilled batch has written over base.
+// layer puts what a spilled batch has written, or the earlier rows of AsOf, over base.
 func (it *Iterator) layer(s *spill.Map, space byte, id delta.RelationID, lower, upper []byte) {
 	if it.err != nil {
 		return

@@ -91,9 +91,9 @@ func (b *Batch) closeScratch() error {
 	return errors.Join(b.spilled.Close(), b.store.opts.FS.RemoveAll(b.scratchDir))
 }
 
-// fromDisk returns what a spilled batch has written at a Pebble key. known is false if it has not written the key.
-func (b *Batch) fromDisk(full []byte) (value []byte, known bool, err error) {
-	v, known, err := b.spilled.Get(full)
+// getSpilled returns what a spilled batch has written at a Pebble key. known is false if it has not written the key.
+func getSpilled(spilled *spill.Map, full []byte) (value []byte, known bool, err error) {
+	v, known, err := spilled.Get(full)
 	if err != nil || !known || v[0] == opDelete {
 		return nil, known, err
 	}

@@ -149,7 +149,7 @@ func (s *Snapshot) Position() delta.Position {
 // Close gives up what the snapshot pins. Its iterators must be closed before.
 func (s *Snapshot) Close() error {
 	if s.past != nil {
-		return nil // the pinned state belongs to the snapshot it was made from
+		return s.past.close() // the pinned state belongs to the snapshot it was made from
 	}
 	s.background.release()
 	return wrap("close snapshot", s.s.Close())
@@ -162,8 +162,8 @@ func (s *Snapshot) Get(rel delta.RelationID, key []byte) (row []byte, found bool
 		if err != nil {
 			return nil, false, err
 		}
-		if v, ok := old[string(appendKey(nil, spaceRow, rel, key))]; ok {
-			return v, v != nil, nil
+		if v, isChanged, err := old.get(appendKey(nil, spaceRow, rel, key)); isChanged || err != nil {
+			return v, v != nil, err
 		}
 	}
 	return s.state.store.getCached(s, nil, spaceRow, rel, key)
@@ -185,13 +185,17 @@ func (s *Snapshot) Scan(rel delta.RelationID, lower, upper []byte, reverse bool)
 	if err != nil {
 		return &Iterator{err: err}
 	}
-	var over map[string][]byte
+	var old earlierRows
 	if s.past != nil {
-		if over, err = s.past.relation(rel); err != nil {
+		if old, err = s.past.relation(rel); err != nil {
 			return &Iterator{err: err}
 		}
 	}
-	return newIterator(s.state, spaceRow, rel, lower, upper, reverse, over)
+	it := newIterator(s.state, spaceRow, rel, lower, upper, reverse, old.memory)
+	if old.disk != nil {
+		it.layer(old.disk, spaceRow, rel, lower, upper)
+	}
+	return it
 }
 
 // IndexScan iterates over the entries of an index. A snapshot in the past has none: Unsupported.

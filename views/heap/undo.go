@@ -5,8 +5,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"math"
-	"sync"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -202,60 +200,6 @@ func (s *slab) clone(b []byte) []byte {
 	return b
 }
 
-// AsOf returns the state at an earlier Position, computed from undo records. The result is valid until s is closed. For each relation that
-// is read, it keeps the rows that have changed since pos in memory. Errors: NotFound when that past is no longer kept.
-func (s *Snapshot) AsOf(pos delta.Position) (*Snapshot, error) {
-	if s.past != nil {
-		return nil, errs.New(errs.Invalid, "heap: a snapshot in the past has no past of its own")
-	}
-	if s.pos.Less(pos) {
-		return nil, errs.New(errs.Invalid, "heap: position %v is after the snapshot's, %v", pos, s.pos)
-	}
-	if err := s.checkKept(pos); err != nil {
-		return nil, err
-	}
-	return &Snapshot{s: s.s, state: s.state, epoch: s.epoch, pos: s.pos, background: s.background, past: &past{of: s, at: pos}}, nil
-}
-
-// past holds the rows at an earlier Position that differ from a snapshot. They are computed when a relation is first read.
-type past struct {
-	of *Snapshot
-	at delta.Position
-
-	mu struct {
-		sync.Mutex
-		relations map[delta.RelationID]map[string][]byte
-	}
-}
-
-// relation returns the earlier rows of rel by Pebble key. A nil row means that the key was absent.
-func (p *past) relation(rel delta.RelationID) (map[string][]byte, error) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if m, ok := p.mu.relations[rel]; ok {
-		return m, nil
-	}
-	of, err := p.of.snapshotFor(rel)
-	if err != nil {
-		return nil, err
-	}
-	if err := of.checkKept(p.at); err != nil { // The snapshot of a background batch may have a later floor.
-		return nil, err
-	}
-	if err := of.checkRemembered(metaRowsFrom, rel, p.at); err != nil {
-		return nil, err
-	}
-	m, err := of.undo(rel, p.at, of.pos, math.MaxInt64)
-	if err != nil {
-		return nil, err
-	}
-	if p.mu.relations == nil {
-		p.mu.relations = map[delta.RelationID]map[string][]byte{}
-	}
-	p.mu.relations[rel] = m
-	return m, nil
-}
-
 // CheckUndo reads all undo records of rel. Errors: Corrupt for a damaged one.
 func (s *Snapshot) CheckUndo(ctx context.Context, rel delta.RelationID) (err error) {
 	lo, hi := bounds(spaceUndo, rel, nil, nil)
@@ -306,7 +250,7 @@ func (s *Snapshot) undo(rel delta.RelationID, from, to delta.Position, room limi
 		full = appendKey(full[:0], spaceRow, rel, key)
 		if _, seen := m[string(full)]; !seen { // the earliest record holds what was there at from
 			m[string(full)] = bytes.Clone(old)
-			room -= limit.Bytes(len(full) + len(old))
+			room -= limit.Bytes(len(full) + len(old) + mapEntryBytes)
 		}
 		if room < 0 {
 			return errMuchUndo

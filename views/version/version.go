@@ -108,7 +108,7 @@ func (v *Version) Own(s views.Snapshot) {
 // Close releases the snapshots.
 func (v *Version) Close() error {
 	if v.Of != nil {
-		return v.Of.Release()
+		return errors.Join(v.Discard(), v.Of.Release())
 	}
 	return errors.Join(v.heap.Close(), v.columns.Close(), v.Discard())
 }
@@ -126,10 +126,10 @@ func (v *Version) Discard() error {
 // no longer kept.
 func AsOf(base *views.Held[*Version], at log.Position) (_ *Version, err error) {
 	v := &Version{At: at, Catalog: base.Value.Catalog, Of: base}
-	if v.Tables, err = base.Value.Tables.AsOf(at); err != nil {
+	if err := base.Value.heap.CheckPast(at); err != nil {
 		return nil, err
 	}
-	if _, err := base.Value.heap.AsOf(at); err != nil {
+	if v.Tables, err = base.Value.Tables.AsOf(at); err != nil {
 		return nil, err
 	}
 	return v, nil

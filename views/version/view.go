@@ -78,7 +78,7 @@ func (v *Version) pastView(id delta.RelationID) View {
 	if past, err := view.heap.AsOf(v.At); err != nil {
 		view.Broken, view.Readable = err, false
 	} else {
-		view.heap = past
+		view.heap, v.mu.owned = past, append(v.mu.owned, past)
 	}
 	v.keep(id, view)
 	return view

@@ -48,6 +48,7 @@ func (c *Writer) rebuildColumnsOf(ctx context.Context, rel *catalog.Relation, at
 	if err != nil {
 		return err
 	}
+	defer func() { _ = tables.Close() }()
 	apply := func(change columnar.RelationChange) error {
 		return c.o.RetryColumnWrite(ctx, func() error { return c.o.Columnar.ApplyPart(at, change) })
 	}

@@ -34,10 +34,12 @@ func (c *source) split(ctx context.Context, t *tick.Tick) (err error) {
 		return err
 	}
 	defer func() { _ = newest.Close() }()
-	from := viewstore.Reading{At: c.pos, Catalog: c.catalog, Undone: true}
-	if from.Tables, err = newest.AsOf(c.pos); err != nil {
+	tables, err := newest.AsOf(c.pos)
+	if err != nil {
 		return err
 	}
+	defer func() { _ = tables.Close() }()
+	from := viewstore.Reading{At: c.pos, Catalog: c.catalog, Tables: tables, Undone: true}
 	if from.Now, err = o.Log.TimeOf(c.pos); err != nil {
 		return err
 	}

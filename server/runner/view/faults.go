@@ -203,6 +203,7 @@ func (k *Task) findFailingInput(t *Step) (delta.RelationID, error) {
 	if err != nil {
 		return 0, err
 	}
+	defer func() { _ = then.Close() }()
 	for _, id := range k.v.inputs {
 		if input, err := version.FailingOf(then, id); input.Origin != 0 || err != nil {
 			return input.Origin, err

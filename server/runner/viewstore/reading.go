@@ -79,10 +79,12 @@ func ReadPast(o *tick.Options, snap *catalog.Snapshot, at log.Position, now time
 	if err != nil {
 		return err
 	}
+	defer func() { _ = pastTables.Close() }()
 	pastViews, err := views.AsOf(at)
 	if err != nil {
 		return err
 	}
+	defer func() { _ = pastViews.Close() }()
 	rowsOf := func(id delta.RelationID) heap.Reader {
 		if rel, ok := snap.ByID(id); ok && rel.AppendOnly { // Its journal has Positions instead of undo records.
 			return views

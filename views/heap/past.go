@@ -1,0 +1,127 @@
+package heap
+
+import (
+	"errors"
+	"math"
+	"sync"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/spill"
+	"github.com/miracledb/miracledb/internal/vfs"
+)
+
+// AsOf returns the state at an earlier Position, computed from undo records. For each relation that is read, it gathers the rows that have
+// changed since pos, on disk if they outgrow Options.Batch. The caller must close the result, which is valid until s is closed.
+// Errors: NotFound when that past is no longer kept.
+func (s *Snapshot) AsOf(pos delta.Position) (*Snapshot, error) {
+	if err := s.CheckPast(pos); err != nil {
+		return nil, err
+	}
+	return &Snapshot{s: s.s, state: s.state, epoch: s.epoch, pos: s.pos, background: s.background, past: &past{of: s, at: pos}}, nil
+}
+
+// CheckPast returns the error that AsOf would.
+func (s *Snapshot) CheckPast(pos delta.Position) error {
+	if s.past != nil {
+		return errs.New(errs.Invalid, "heap: a snapshot in the past has no past of its own")
+	}
+	if s.pos.Less(pos) {
+		return errs.New(errs.Invalid, "heap: position %v is after the snapshot's, %v", pos, s.pos)
+	}
+	return s.checkKept(pos)
+}
+
+// past holds the rows at an earlier Position that differ from a snapshot. They are computed when a relation is first read.
+type past struct {
+	of *Snapshot
+	at delta.Position
+
+	mu struct {
+		sync.Mutex
+		relations map[delta.RelationID]earlierRows
+	}
+}
+
+// earlierRows are a relation's rows at an earlier Position, by Pebble key. Either memory has them, with nil for a key that was absent, or
+// disk has them in the form of a spilled batch.
+type earlierRows struct {
+	memory map[string][]byte
+	disk   *spill.Map
+}
+
+// get returns the earlier row of a key, or nil if it had none. isChanged is false if the key has not changed since.
+func (e earlierRows) get(full []byte) (row []byte, isChanged bool, err error) {
+	if e.disk == nil {
+		row, isChanged = e.memory[string(full)]
+		return row, isChanged, nil
+	}
+	return getSpilled(e.disk, full)
+}
+
+// relation returns the earlier rows of rel.
+func (p *past) relation(rel delta.RelationID) (rows earlierRows, _ error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if rows, ok := p.mu.relations[rel]; ok {
+		return rows, nil
+	}
+	of, err := p.of.snapshotFor(rel)
+	if err != nil {
+		return rows, err
+	}
+	if err := of.checkKept(p.at); err != nil { // The snapshot of a background batch may have a later floor.
+		return rows, err
+	}
+	if err := of.checkRemembered(metaRowsFrom, rel, p.at); err != nil {
+		return rows, err
+	}
+	rows.memory, err = of.undo(rel, p.at, of.pos, of.state.store.opts.Batch)
+	if err == errMuchUndo {
+		rows.memory = nil
+		rows.disk, err = of.undoOnDisk(rel, p.at)
+	}
+	if vfs.Scarce(err) { // Recovery reads the past too, and must not fail for lack of space.
+		rows.memory, err = of.undo(rel, p.at, of.pos, math.MaxInt64)
+	}
+	if err != nil {
+		return rows, err
+	}
+	if p.mu.relations == nil {
+		p.mu.relations = map[delta.RelationID]earlierRows{}
+	}
+	p.mu.relations[rel] = rows
+	return rows, nil
+}
+
+// undoOnDisk returns earlierRows.disk for a Position.
+func (s *Snapshot) undoOnDisk(rel delta.RelationID, at delta.Position) (*spill.Map, error) {
+	rows, err := s.state.store.opts.Spill.NewMap()
+	if err != nil {
+		return nil, err
+	}
+	var full []byte
+	err = s.eachUndone(rel, at, s.pos, func(key, then, _ []byte) error {
+		full = appendKey(full[:0], spaceRow, rel, key)
+		return rows.Put(full, then) // Its first byte is opDelete or opSet.
+	})
+	if err == nil {
+		err = rows.Commit()
+	}
+	if err != nil {
+		return nil, errors.Join(err, rows.Close())
+	}
+	return rows, nil
+}
+
+func (p *past) close() (err error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, rows := range p.mu.relations {
+		if rows.disk != nil {
+			err = errors.Join(err, rows.disk.Close())
+		}
+	}
+	p.mu.relations = nil
+	return err
+}
