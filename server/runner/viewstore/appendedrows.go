@@ -285,12 +285,12 @@ func (a *appendedRows) Changes(from, to log.Position, yield func(delta.Delta) er
 		if err != nil {
 			return err
 		}
-		return flushChanges(c, a.o.PieceRows(), yield)
+		return flushPiece(a.o, c, yield)
 	})
 	if err != nil {
 		return err
 	}
-	return flushChanges(c, 1, yield)
+	return flushChanges(c, yield)
 }
 
 func (a *appendedRows) Checkpoint(log.Position) func() error {

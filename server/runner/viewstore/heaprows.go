@@ -98,6 +98,9 @@ func (h *heapRows) Snapshot(at log.Position, to *version.Version) (*heap.Snapsho
 func (h *heapRows) Changes(from, to log.Position, yield func(delta.Delta) error) error {
 	c := tick.NewChanges(h.rel)
 	err := h.o.Views.Changes(h.rel.ID, from, to, func(d heap.Difference) error {
+		if err := flushPiece(h.o, c, yield); err != nil {
+			return err
+		}
 		if h.rel.Keyed() {
 			return c.AddEdit(&heap.Edit{Row: d.New, Old: d.Old})
 		}
@@ -106,7 +109,7 @@ func (h *heapRows) Changes(from, to log.Position, yield func(delta.Delta) error)
 	if err != nil {
 		return err
 	}
-	return flushChanges(c, 1, yield)
+	return flushChanges(c, yield)
 }
 
 func (h *heapRows) Checkpoint(at log.Position) func() error {

@@ -98,9 +98,17 @@ func (s *Store) Rows(rel *catalog.Relation) Rows {
 	return a
 }
 
-// flushChanges passes the rows collected in c to yield, unless there are fewer than least.
-func flushChanges(c *tick.Changes, least int, yield func(delta.Delta) error) error {
-	if c.Rows.Len() < least {
+// flushPiece is flushChanges for rows that make a whole piece. It keeps fewer.
+func flushPiece(o *tick.Options, c *tick.Changes, yield func(delta.Delta) error) error {
+	if c.Rows.Len() < o.PieceRows() && c.Rows.Bytes() < o.PieceBytes() {
+		return nil
+	}
+	return flushChanges(c, yield)
+}
+
+// flushChanges passes the rows collected in c to yield, if there are any.
+func flushChanges(c *tick.Changes, yield func(delta.Delta) error) error {
+	if c.Rows.Len() == 0 {
 		return nil
 	}
 	d := c.Delta(log.Position{}, log.Position{})
