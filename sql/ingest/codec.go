@@ -92,7 +92,7 @@ type Fault struct {
 type Decoded struct {
 	Changes []RecordChange
 	Faults  []Fault
-	// Bytes is about the memory that Changes and Faults take. Only DecodeWithin sets it.
+	// Bytes is about the memory that Changes and Faults take. It is set only for produced records.
 	Bytes limit.Bytes
 	// Columns are rows of Stream, in place of Changes.
 	Columns []arrow.Record

@@ -89,6 +89,9 @@ func (in *admission) resolve(hooked *catalog.Relation) []*catalog.Relation {
 // admit decodes the batches and submits them.
 func (in *admission) admit(ctx context.Context) (*log.Ticket, error) {
 	in.codecs, in.decoded = nil, 0
+	if slices.ContainsFunc(in.relations, isTable) {
+		in.seq.awaitBacklog(ctx)
+	}
 	for i := range in.parts {
 		if err := in.decode(&in.parts[i]); err != nil {
 			return nil, err
@@ -104,6 +107,8 @@ func (in *admission) admit(ctx context.Context) (*log.Ticket, error) {
 	defer in.seq.mu.Unlock()
 	return in.order(in.sent)
 }
+
+func isTable(r *catalog.Relation) bool { return r.Kind == catalog.Table }
 
 // decode decodes a batch if it changes rows of a table now, or if an invalid record must fail the append.
 func (in *admission) decode(p *part) error {
@@ -185,7 +190,7 @@ func (in *admission) order(a log.Append) (*log.Ticket, error) {
 		if p.rel.Kind == catalog.Stream {
 			s.producedTo(p.rel, t)
 		} else if !ofTransaction(a) {
-			s.produced(p.rel, p.rows.Changes, t)
+			s.produced(p.rel, p.rows, t)
 		}
 	}
 	return t, nil
@@ -213,7 +218,9 @@ func ofTransaction(a log.Append) bool {
 
 // produced keeps the changes of a produced batch in memory until they are applied, and aborts the transactions whose locks they violate.
 // The caller holds mu.
-func (s *Sequencer) produced(r *catalog.Relation, changes []ingest.RecordChange, t *log.Ticket) {
+func (s *Sequencer) produced(r *catalog.Relation, decoded *ingest.Decoded, t *log.Ticket) {
+	changes := decoded.Changes
+	s.mu.backlog.add(t, decoded.Bytes)
 	s.producedTo(r, t)
 	defer s.setBarrier(t.Position)
 	s.mu.producedAt = t.Position

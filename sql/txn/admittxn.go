@@ -29,12 +29,15 @@ func (s *Sequencer) AdmitTxn(table func(log.TopicID) *catalog.Relation) log.TxnH
 			}
 			return relations
 		}
-		return s.admitInTurn(ctx, current, func() (*log.Ticket, error) { return s.admitTxn(relations, batches, submit) })
+		return s.admitInTurn(ctx, current, func() (*log.Ticket, error) { return s.admitTxn(ctx, relations, batches, submit) })
 	}
 }
 
 // admitTxn decodes the batches of tables by the given definitions, and submits the end of their transaction.
-func (s *Sequencer) admitTxn(relations []*catalog.Relation, batches []log.PartitionBatch, submit func() (*log.Ticket, error)) (*log.Ticket, error) {
+func (s *Sequencer) admitTxn(ctx context.Context, relations []*catalog.Relation, batches []log.PartitionBatch, submit func() (*log.Ticket, error)) (*log.Ticket, error) {
+	if slices.ContainsFunc(relations, isTable) {
+		s.awaitBacklog(ctx)
+	}
 	changes, fits, err := s.decodeTxn(relations, batches)
 	if err != nil {
 		return nil, err
@@ -46,13 +49,15 @@ func (s *Sequencer) admitTxn(relations []*catalog.Relation, batches []log.Partit
 }
 
 // decodeTxn returns the changes of the tables among relations, unless they take more than Options.Spill.
-func (s *Sequencer) decodeTxn(relations []*catalog.Relation, batches []log.PartitionBatch) (changes map[*catalog.Relation][]ingest.RecordChange, fits bool, _ error) {
-	changes = map[*catalog.Relation][]ingest.RecordChange{}
+func (s *Sequencer) decodeTxn(relations []*catalog.Relation, batches []log.PartitionBatch) (changes map[*catalog.Relation]*ingest.Decoded, fits bool, _ error) {
+	changes = map[*catalog.Relation]*ingest.Decoded{}
 	room := s.o.Spill
 	for _, r := range relations {
 		if r.Kind != catalog.Table {
 			continue
 		}
+		all := &ingest.Decoded{}
+		changes[r] = all
 		codec, err := s.o.Codec(r)
 		if err != nil {
 			return nil, false, err
@@ -72,7 +77,8 @@ func (s *Sequencer) decodeTxn(relations []*catalog.Relation, batches []log.Parti
 				return nil, false, err
 			}
 			room -= d.Bytes
-			changes[r] = append(changes[r], d.Changes...)
+			all.Changes = append(all.Changes, d.Changes...)
+			all.Bytes += d.Bytes
 		}
 	}
 	return changes, room >= 0, nil
@@ -108,7 +114,7 @@ func (s *Sequencer) admitLargeTxn(relations []*catalog.Relation, submit func() (
 		for _, table := range rows.Connected(s.o.Catalog.Current(), r) {
 			owner.seize(table.ID, r)
 		}
-		s.produced(r, nil, t)
+		s.produced(r, &ingest.Decoded{}, t)
 		s.wroteUntracked(r.ID, t.Position)
 		s.mayCascade(r, t.Position)
 	})

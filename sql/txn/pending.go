@@ -74,6 +74,7 @@ func (s *Sequencer) Applied(at log.Position) {
 	s.forgetPruned()
 	s.dropUnlisted()
 	s.releaseAttached()
+	s.mu.backlog.dropOver(s.isOver)
 	for len(s.mu.queue) > 0 {
 		p := s.mu.queue[0]
 		if at.Less(p.ticket.Position) && !p.refused() {

@@ -44,7 +44,8 @@ type Options struct {
 	Codec func(*catalog.Relation) (*ingest.Codec, error)
 	// Space stores the transactions that are too large for memory. If it is nil, they stay in memory.
 	Space *spill.Space
-	// Spill is about how much of its changes, by Tx.Size, a transaction holds in memory before it moves them to Space. Default 64 MiB.
+	// Spill is about how much of its changes, by Tx.Size, a transaction holds in memory before it moves them to Space. It also bounds
+	// the produced rows that wait for the applier (backlog.go). Default 64 MiB.
 	Spill limit.Bytes
 	// Memory is the pool that transactions share with queries. They spill early when it is short. If it is nil, there is no such limit.
 	Memory *limit.Pool
@@ -52,7 +53,8 @@ type Options struct {
 	DiskFull func() bool
 	// OrderStream makes Admit the hook of a stream's topic, and waits until the batches that were appended without it are durable.
 	OrderStream func(context.Context, *catalog.Relation) error
-	// Patience is how long a produced batch waits for an idle transaction that holds it back (producers.go). Default five seconds.
+	// Patience is how long a produced batch waits for an idle transaction that holds it back (producers.go), or for the applier.
+	// Default five seconds.
 	Patience time.Duration
 }
 
@@ -72,6 +74,7 @@ type Sequencer struct {
 		queue      []*pendingRow                       // the same; those of one table are in order of position
 		unlisted   map[delta.RelationID][]producedRows // such rows that are not in pending and queue yet
 		attached   []attachment                        // in order of position
+		backlog    backlog                             // the size of those that clients have produced
 		producedAt log.Position                        // of the last record that a client has produced into a table
 		written    map[delta.RelationID]log.Position   // last change of each relation since the start; key 0 is the catalog
 		applied    log.Position                        // what the heap has
