@@ -99,6 +99,8 @@ func (s *Store) applyTick(pos delta.Position, last bool, changes []RelationChang
 		a.position = pos
 		s.endTick()
 		s.publish()
+	} else {
+		a.sourceChanges++
 	}
 	return s.full(), nil
 }

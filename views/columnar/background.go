@@ -78,6 +78,7 @@ func (g *Background) apply(isLast bool, changes ...RelationChange) error {
 	if err := s.applyChanges(g.to, changes); err != nil {
 		return err
 	}
+	s.apply.sourceChanges++
 	r := s.apply.relations[changes[0].Relation]
 	if isLast {
 		g.reveal(r)

@@ -40,19 +40,20 @@ type Extension struct {
 func Storable(schema *arrow.Schema) bool { return schema.NumFields() > 0 && storable(schema) == nil }
 
 // DeriveFrom sets the function that flushes the store from which the derived relations get their rows. A flush calls it before making their
-// changes durable, so that no crash leaves a derived relation ahead of its source.
+// changes durable, so that no crash leaves a derived relation ahead of its source. It also does before it saves a part of a tick, whose
+// Position the source has reached: that tells the next start how far the parts may reach.
 func (s *Store) DeriveFrom(flushSource func() error) {
 	s.apply.Lock()
 	defer s.apply.Unlock()
 	s.apply.flushSource = flushSource
 }
 
-// flushSource calls the function of DeriveFrom if a derived relation has changed. A flush calls it after it has frozen the rows to write,
-// and before it writes the manifest.
+// flushSource calls the function of DeriveFrom if a derived relation has changed, or a part has been applied. A flush calls it after it
+// has frozen the rows to write, and before it writes the manifest.
 func (s *Store) flushSource() error {
 	a := &s.apply
 	a.Lock()
-	flush, changes := a.flushSource, a.derivedChanges
+	flush, changes := a.flushSource, a.sourceChanges
 	a.Unlock()
 	if flush == nil || changes == s.flushedChanges {
 		return nil
@@ -130,7 +131,7 @@ func (s *Store) extend(e Extension) (full bool, err error) {
 func (s *Store) publishDerived(r *relation) {
 	a := &s.apply
 	r.dirty = true
-	a.derivedChanges++
+	a.sourceChanges++
 	s.noteChange(r)
 	s.publish()
 	s.kickIfDue()

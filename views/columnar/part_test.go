@@ -1,6 +1,7 @@
 package columnar
 
 import (
+	"errors"
 	"slices"
 	"testing"
 
@@ -82,5 +83,19 @@ func TestSizeOfAStreamThatIsBehind(t *testing.T) {
 	defer behind.Close()
 	if got, want := behind.SizeOf(stream), before.SizeOf(stream); got != want || want.Bytes == 0 {
 		t.Errorf("the stream has %+v while it is behind, and had %+v", got, want)
+	}
+}
+
+func TestSourceIsFlushedBeforeAPart(t *testing.T) {
+	s, flushes := openStore(t, Options{FS: vfs.NewMem()}), 0
+	s.DeriveFrom(func() error {
+		flushes++
+		return nil
+	})
+	if err := errors.Join(s.Apply(at(1), streamRows(1)), s.Flush()); err != nil || flushes != 0 {
+		t.Fatalf("a whole tick flushed the source %d times (%v)", flushes, err)
+	}
+	if err := errors.Join(s.ApplyPart(at(2), streamRows(2)), s.Flush()); err != nil || flushes != 1 {
+		t.Errorf("a part flushed the source %d times (%v)", flushes, err)
 	}
 }

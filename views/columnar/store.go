@@ -106,7 +106,7 @@ type Store struct {
 	flushing iolock.Mutex
 	// erasing is held for the duration of an erasure (erase.go). It is locked after flushing, and before apply.
 	erasing iolock.Mutex
-	// flushedChanges is apply.derivedChanges as of the last flush of their source. Guarded by flushing.
+	// flushedChanges is apply.sourceChanges as of the last flush of their source. Guarded by flushing.
 	flushedChanges uint64
 
 	// apply guards the mutable state of the relations. A flush holds it only briefly, to freeze tails and to install segments.
@@ -125,9 +125,9 @@ type Store struct {
 		failed    error
 		flushErr  error // of the last flush
 
-		erasures       []*erasure   // whose searches have yet to start
-		flushSource    func() error // see DeriveFrom
-		derivedChanges uint64       // counts the changes of derived relations
+		erasures      []*erasure   // whose searches have yet to start
+		flushSource   func() error // see DeriveFrom
+		sourceChanges uint64       // counts the changes of derived relations, and the parts of ticks
 
 		// These sets spare a tick from visiting every relation. They hold the relations that differ from the newest version, whose tails are
 		// due for a flush, and that may have rows of a tick whose last part has not been applied.
