@@ -85,6 +85,8 @@ type Lack struct {
 	Time     time.Time
 	// Compacted is set when compaction did it, and Dropped when this log has dropped the topic.
 	Compacted, Dropped bool
+	// Unread is set when the stores are known to lack the records, although they may have passed the append.
+	Unread bool
 	// Tombstones is how long compaction keeps the topic's deletes at least.
 	Tombstones time.Duration
 }

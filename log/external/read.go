@@ -330,6 +330,16 @@ func (h *history) add(ctx context.Context, e *log.Entry, r ref) error {
 	return err
 }
 
+// CheckTxnRecords implements log.SharedLog.
+func (l *Log) CheckTxnRecords(e *log.Entry, wanted func(log.TopicID) bool) {
+	for _, r := range e.Commits {
+		topic := r.Partition.Topic
+		if l.start(r.Partition) > r.First && !slices.Contains(e.Lacking, topic) && !l.isRanged(topic) && wanted(topic) {
+			l.opts.Lacks(Lack{Topic: topic, Position: e.Position, Time: e.Time, Unread: true})
+		}
+	}
+}
+
 // read returns the batches that a ref names.
 func (h *history) read(ctx context.Context, r ref, ps *partition) (out []byte, err error) {
 	w, marker := h.windows[r.partition], r.kind == refCommit || r.kind == refAbort

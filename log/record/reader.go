@@ -62,6 +62,7 @@ type Reader struct {
 	from, end int64 // the range of offsets to read
 	next      int64 // the offset after the last batch
 	size      int   // the size of the next read
+	mostSize  int
 	data      []byte
 	aborted   *AbortedCursor // nil if markers and aborted records are read too
 	upTo      int64          // the aborted transactions are known below this offset
@@ -74,7 +75,7 @@ type Reader struct {
 // NewReader returns a reader of all batches with offsets in [from, end), including markers and aborted ones. It begins no earlier than the
 // partition's start, and stops early if it reaches the partition's end.
 func NewReader(l log.Log, p log.Partition, from, end int64) *Reader {
-	return &Reader{log: l, partition: p, from: from, end: end, next: from, size: firstRead}
+	return &Reader{log: l, partition: p, from: from, end: end, next: from, size: firstRead, mostSize: maxRead}
 }
 
 // GivenUp makes the reader include records below the partition's start that are still stored. It is called before the first Next.
@@ -82,6 +83,9 @@ func (r *Reader) GivenUp() *Reader {
 	r.givenUp = true
 	return r
 }
+
+// LimitReads lowers the size of the reads, for a caller that has many readers at once. It is called before the first Next.
+func (r *Reader) LimitReads(bytes int) { r.mostSize = min(max(bytes, firstRead), maxRead) }
 
 // ReadCommitted returns a reader of a partition's committed records. It skips markers and aborted batches, and stops at the last stable
 // offset.
@@ -160,7 +164,7 @@ func (r *Reader) read(ctx context.Context) error {
 		}
 		data, err := r.log.Read(ctx, r.partition, r.next, log.ReadLimit{MaxBytes: r.size, GivenUp: r.givenUp})
 		if err == nil {
-			r.data, r.size = data, min(2*r.size, maxRead)
+			r.data, r.size = data, min(2*r.size, r.mostSize)
 			if len(data) == 0 {
 				r.end = r.next // compaction has left nothing from here on
 			}

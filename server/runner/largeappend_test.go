@@ -395,3 +395,29 @@ func TestLargeChangeOfATableThatIsBehindAndThenDropped(t *testing.T) {
 		t.Errorf("before it was dropped, the table had %d rows in the column store, want 90", stored.Rows)
 	}
 }
+
+// A transaction that has spilled, but has few records, shares its tick with an append to a table that is behind. Its write buffer is gone
+// when the background takes that tick.
+func TestSpilledTransactionBesideATableThatIsBehind(t *testing.T) {
+	var slow heldViews
+	s := nodetest.StartWith(t, node.Config{BeforeStep: slow.wait, Spill: node.Spill{Tick: 50, Transaction: limit.KiB}})
+	t.Cleanup(slow.open)
+	c, producer := latest(t, s), newProducer(t, s)
+	nodetest.Exec(t, c, "CREATE TABLE behind (id int PRIMARY KEY) WITH (partitions = 1)", "CREATE TABLE wide (text text)")
+	slow.hold(findView(s, "behind"))
+	large := make([]*kgo.Record, 60)
+	for i := range large {
+		large[i] = &kgo.Record{Topic: "behind", Value: fmt.Appendf(nil, `{"id": %d}`, i)}
+	}
+	transactional := newProducer(t, s, kgo.TransactionalID("large"))
+	fixture.MustSucceed(t, transactional.BeginTransaction())
+	fixture.MustSucceed(t, transactional.ProduceSync(t.Context(), large...).FirstErr())
+	fixture.MustSucceed(t, transactional.EndTransaction(t.Context(), kgo.TryCommit))
+	inserted := background(s.Connect(t), strings.Repeat("INSERT INTO wide SELECT repeat('x', 1000) FROM generate_series(1, 5); COMMIT;", 100))
+	for len(inserted) == 0 {
+		send(t, producer, "behind", 0, `{"id": 60}`)
+	}
+	fixture.MustSucceed(t, <-inserted)
+	slow.open()
+	answers(t, c, "SELECT count(*), (SELECT count(*) FROM wide) FROM behind", "61|500")
+}

@@ -46,7 +46,7 @@ type lacks struct {
 // noteLack remembers records that are missing from an append which the stores do not have. The first ones of a topic are stored before
 // the stores move on, so that a crash does not hide them.
 func (k *overKafka) noteLack(missing external.Lack) {
-	if k.Runner == nil || k.Runner.HasApplied(missing.Position) {
+	if k.Runner == nil || !missing.Unread && k.Runner.HasApplied(missing.Position) {
 		return
 	}
 	k.lacks.Lock()

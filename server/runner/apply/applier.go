@@ -33,6 +33,8 @@ const ReadBytes = 4 << 20
 type Applier struct {
 	o   *tick.Options
 	pos log.Position
+	// replayEnd is where the log ended at the start. No store has seen a later append.
+	replayEnd log.Position
 	// at is the append whose effects are being applied.
 	at log.Position
 	// fromSQL says that SQL wrote the current append. SQL has validated its rows as a whole, so they are applied unchecked, in any order.
@@ -98,14 +100,15 @@ type Applier struct {
 
 // New returns an applier that continues after start, and ends a tick at each of the Positions in cuts.
 func New(o *tick.Options, start log.Position, cuts []log.Position) *Applier {
-	a := newApplier(o)
+	a := newApplier(o, o.Log.End())
 	a.pos, a.cuts = start, cuts
-	a.background = &background{queue: workers.NewQueue(o.QueueBytes()), omitted: o.Tables.Omissions(), replayEnd: o.Log.End()}
+	a.background = &background{queue: workers.NewQueue(o.QueueBytes()), omitted: o.Tables.Omissions()}
 	return a
 }
 
-func newApplier(o *tick.Options) *Applier {
+func newApplier(o *tick.Options, replayEnd log.Position) *Applier {
 	return &Applier{
+		replayEnd:   replayEnd,
 		o:           o,
 		codecs:      map[delta.RelationID]*ingest.Codec{},
 		committed:   map[delta.RelationID]*ingest.Committed{},

@@ -11,6 +11,7 @@ import (
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/server/runner/tick"
 	"github.com/miracledb/miracledb/sql/ingest"
+	"github.com/miracledb/miracledb/sql/txn"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/heap"
 	"github.com/miracledb/miracledb/views/rows"
@@ -31,8 +32,7 @@ type relationSet map[delta.RelationID]*catalog.Relation
 type background struct {
 	queue *workers.Queue
 	// omitted are the writes that a crash interrupted, and that the replay must repeat.
-	omitted   []heap.Omission
-	replayEnd log.Position
+	omitted []heap.Omission
 }
 
 // owns reports whether this Applier writes a relation in the current tick.
@@ -50,8 +50,8 @@ func (a *Applier) chooseBehind(entries []log.Entry) (changes bool, err error) {
 		a.behind = nil
 	}
 	// A replay writes nothing in the background, because nothing waits for its individual appends. Nor does a cluster with a member of an
-	// earlier release, which may copy the heap and would not know that it lacks the unfinished writes.
-	begins := a.size.isLarge && a.background.replayEnd.Less(first.Position) && log.LevelOf(a.o.Log) > log.LevelChecked
+	// earlier release, which may copy the heap and would not know that it lacks the unfinished writes. A split writes any table.
+	begins := a.size.isLarge && a.replayEnd.Less(first.Position) && log.LevelOf(a.o.Log) > log.LevelChecked && !a.isSplitting(first.Position)
 	if a.behind == nil && !begins {
 		return false, nil
 	}
@@ -163,9 +163,7 @@ func (a *Applier) commitLeaving(ctx context.Context, t *tick.Tick, entries []log
 	entries = slices.Clone(entries)
 	rest := &tick.Rest{Relations: slices.Collect(maps.Keys(a.behind)), Bytes: tick.Overhead, Written: left, Release: left.Hold()}
 	for i := range entries {
-		if attached, ok := entries[i].Attachment.(*ingest.Decoded); ok {
-			entries[i].Attachment = new(*attached) // A copy, because the sequencer clears the original when the tick has ended.
-		}
+		entries[i].Attachment = a.keepAttachment(entries[i].Attachment)
 		if !a.size.isLargeAppend() || len(entries[i].Commits) == 0 { // Otherwise the rows are on disk.
 			rest.Bytes += sumRecords(&entries[i], a.widths.of)
 		}
@@ -174,7 +172,7 @@ func (a *Applier) commitLeaving(ctx context.Context, t *tick.Tick, entries []log
 		if a.o.BeforeStep != nil {
 			a.o.BeforeStep(ctx, slices.Min(left.IDs))
 		}
-		second := newApplier(a.o)
+		second := newApplier(a.o, a.replayEnd)
 		err := second.writeOmitted(ctx, left.Omission, entries)
 		rest.Edits, rest.Large = second.edits, slices.Collect(maps.Values(second.touched))
 		if len(rest.Large) == 0 {
@@ -183,6 +181,19 @@ func (a *Applier) commitLeaving(ctx context.Context, t *tick.Tick, entries []log
 		return err
 	}, left.End)
 	t.Rest = rest
+	return nil
+}
+
+// keepAttachment returns the log.Entry.Attachment that the background may use after the tick has ended, or nil.
+func (a *Applier) keepAttachment(attachment any) any {
+	switch attached := attachment.(type) {
+	case *ingest.Decoded:
+		return new(*attached) // The sequencer clears the original.
+	case *txn.Committed: // Its transaction keeps it open only for as long as one of its own relations is behind.
+		if slices.ContainsFunc(attached.Relations(), func(id delta.RelationID) bool { return a.behind[id] != nil }) {
+			return attached
+		}
+	}
 	return nil
 }
 
@@ -215,7 +226,7 @@ func (a *Applier) replayOmitted(ctx context.Context, entries []log.Entry) error 
 	if len(g.omitted) == 0 || a.pos.Less(g.omitted[0].From) {
 		return nil
 	}
-	err := newApplier(a.o).writeOmitted(ctx, g.omitted[0], entries)
+	err := newApplier(a.o, a.replayEnd).writeOmitted(ctx, g.omitted[0], entries)
 	if g.omitted[0].To == entries[len(entries)-1].Position {
 		g.omitted = g.omitted[1:]
 	}

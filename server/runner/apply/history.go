@@ -50,6 +50,7 @@ func (a *Applier) past(ctx context.Context, t *tick.Tick, rel *catalog.Relation,
 			p.start = rel.Starts[i] // the partition's start may have moved since
 		}
 		p.reader = record.NewReader(p.log, p.partition, p.start, end).GivenUp()
+		p.reader.LimitReads(a.o.PieceBytes() / int(topic.Partitions))
 		t.Declared = t.Declared || p.start < end
 		if err := p.advance(ctx); err != nil {
 			return err

@@ -81,8 +81,7 @@ func (a *Applier) applyRecords(ctx context.Context, e *log.Entry) error {
 	if a.inHeap(snap, e) {
 		return nil
 	}
-	// The records of a Kafka transaction take effect with the append that commits it.
-	err = record.Effects(ctx, a.o.Log, e, related, func(b log.PartitionBatch) error {
+	err = a.readEffects(ctx, e, related, func(b log.PartitionBatch) error {
 		rel, _ := snap.ByTopic(b.Partition.Topic)
 		switch rel.Kind {
 		case catalog.Table:
@@ -96,6 +95,17 @@ func (a *Applier) applyRecords(ctx context.Context, e *log.Entry) error {
 		return err
 	}
 	return a.settle()
+}
+
+// readEffects visits the batches of wanted topics that take effect with an append, which include those of the transactions that it commits.
+func (a *Applier) readEffects(ctx context.Context, e *log.Entry, wanted func(log.TopicID) bool, visit func(log.PartitionBatch) error) error {
+	if err := record.Effects(ctx, a.o.Log, e, wanted, visit); err != nil {
+		return err
+	}
+	if shared := a.o.Log.Shared(); shared != nil && a.replayEnd.Less(e.Position) {
+		shared.CheckTxnRecords(e, wanted)
+	}
+	return nil
 }
 
 // beginStream reports whether this Applier must decode the records of a stream that take effect with an append. It leaves the rows of a

@@ -6,7 +6,6 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/log"
-	"github.com/miracledb/miracledb/log/record"
 	"github.com/miracledb/miracledb/server/runner/changes"
 	"github.com/miracledb/miracledb/server/runner/tick"
 	"github.com/miracledb/miracledb/sql/ivm"
@@ -78,7 +77,7 @@ func (a *Applier) leaveStreams(t *tick.Tick, e *log.Entry) error {
 	if !a.streams.areDropped {
 		return nil
 	}
-	o, snap, declared, entry := a.o, a.o.Catalog.Current(), a.streams.declared, *e
+	snap, declared, entry := a.o.Catalog.Current(), a.streams.declared, *e
 	t.InParts = slices.Clone(declared)
 	for topic := range topicsOf(e) {
 		if rel, ok := snap.ByTopic(topic); ok && rel.Kind == catalog.Stream && !slices.Contains(t.InParts, rel) {
@@ -89,7 +88,7 @@ func (a *Applier) leaveStreams(t *tick.Tick, e *log.Entry) error {
 		return nil
 	}
 	t.Parts = func(ctx context.Context, yield func(delta.RelationID, changes.Deltas) error) error {
-		second := newApplier(o)
+		second := newApplier(a.o, a.replayEnd)
 		second.size.isUnbounded, second.streams.yield = true, yield
 		return second.reread(ctx, snap, declared, &entry)
 	}
@@ -109,7 +108,7 @@ func (a *Applier) reread(ctx context.Context, snap *catalog.Snapshot, declared [
 		rel, ok := snap.ByTopic(topic)
 		return ok && rel.Kind == catalog.Stream
 	}
-	err := record.Effects(ctx, a.o.Log, e, isStream, func(b log.PartitionBatch) error {
+	err := a.readEffects(ctx, e, isStream, func(b log.PartitionBatch) error {
 		rel, _ := snap.ByTopic(b.Partition.Topic)
 		return a.stream(snap, rel, b)
 	})

@@ -11,11 +11,16 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
+// isSplitting reports whether splitHeap may have work at an append.
+func (a *Applier) isSplitting(at log.Position) bool {
+	return !a.o.Split.At.IsZero() && at.Sequence <= a.o.Split.Until.Sequence+1
+}
+
 // splitHeap removes the rows of other shards from the heap that a new shard has copied from its parent shard. It does so at the first
 // append after log.Split.Until, because any earlier append may have added such rows.
 func (a *Applier) splitHeap(at log.Position) error {
 	split, snap := a.o.Split, a.o.Catalog.Current()
-	if split.At.IsZero() || at.Sequence > split.Until.Sequence+1 {
+	if !a.isSplitting(at) {
 		return nil
 	}
 	for _, rel := range snap.WithInternal() {

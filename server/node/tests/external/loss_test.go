@@ -11,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/server/node/nodetest"
 	"github.com/miracledb/miracledb/server/node/tests/fixture"
 )
@@ -228,5 +229,37 @@ func TestDroppedParentOverKafka(t *testing.T) {
 		if alarm == (rows == "1") || child == "kept" && alarm {
 			t.Errorf("%s has the rows %q, and the health is %s", child, rows, health)
 		}
+	}
+}
+
+// A large transaction is read again in the background, after Kafka may have removed its first records.
+func TestRecordsAreRemovedWhileARelationIsBehind(t *testing.T) {
+	t.Parallel()
+	for kind, definition := range map[string]string{
+		"table":  "CREATE TABLE r (id int PRIMARY KEY) WITH (partitions = 1)",
+		"stream": "CREATE TABLE r (id int) WITH (append_only, partitions = 1)",
+	} {
+		s, isBehind, resume := newOverKafka(t), make(chan struct{}, 2), make(chan struct{})
+		s.config.Spill.Tick = 5
+		s.config.BeforeStep = func(ctx context.Context, _ delta.RelationID) {
+			isBehind <- struct{}{}
+			select {
+			case <-resume:
+			case <-ctx.Done():
+			}
+		}
+		s.start(definition)
+		s.ExemptFromReplay("r")
+		topic := topicWriter{s, "r"}
+		k := topic.begin("a", "0", `{"id":0}`)
+		for i := 1; i < 10; i++ {
+			topic.add(k, fmt.Sprint(i), fmt.Sprintf(`{"id":%d}`, i))
+		}
+		fixture.MustSucceed(t, k.EndTransaction(t.Context(), kgo.TryCommit))
+		<-isBehind
+		s.kafka.Cut("r", 0, 4)
+		close(resume)
+		s.expect("SELECT count(*) FROM r", "6")
+		s.awaitHealth(kind+` \"r\" lacks records`, true)
 	}
 }
