@@ -225,6 +225,10 @@ type Log interface {
 	// maxBytes of them. A position below what is kept gives errs.NotFound ("history thinned").
 	ReadFrom(ctx context.Context, after Position, maxBytes int) ([]Entry, error)
 
+	// ReportSkipped says that the stores lack records of a topic that take effect with an append, because they were removed after ReadFrom
+	// had returned it. No pin prevents that in a Kafka cluster.
+	ReportSkipped(e *Entry, topic TopicID)
+
 	// Notify sends on ch (never blocking) after records of any of the partitions became durable, until cancel.
 	Notify(ps []Partition, ch chan<- struct{}) (cancel func())
 

@@ -22,9 +22,6 @@ type SharedLog interface {
 	Holds(Partition) bool
 	// LargestBatch is the size in bytes of the largest batch that a topic takes.
 	LargestBatch(TopicID) int
-	// CheckTxnRecords is called after the transactions that an append commits to wanted topics have been read. No pin keeps the cluster from
-	// removing their records after ReadFrom has returned the append, so it reports a loss if that has happened.
-	CheckTxnRecords(e *Entry, wanted func(TopicID) bool)
 	// ForkedAt is the Position up to which the log lacks the records of all relations, because it continues a backup. Otherwise it is zero.
 	ForkedAt() Position
 }

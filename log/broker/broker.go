@@ -162,6 +162,9 @@ func (b *Broker) LeaderEpoch() int32 {
 // Shared implements log.Log. No other program writes a broker's partitions.
 func (b *Broker) Shared() log.SharedLog { return nil }
 
+// ReportSkipped does nothing, because the pin of the stores keeps the records that they have yet to read.
+func (b *Broker) ReportSkipped(*log.Entry, log.TopicID) {}
+
 // InHistory implements log.Log.
 func (b *Broker) InHistory(p log.Position) bool {
 	b.durable.mu.RLock()

@@ -330,13 +330,10 @@ func (h *history) add(ctx context.Context, e *log.Entry, r ref) error {
 	return err
 }
 
-// CheckTxnRecords implements log.SharedLog.
-func (l *Log) CheckTxnRecords(e *log.Entry, wanted func(log.TopicID) bool) {
-	for _, r := range e.Commits {
-		topic := r.Partition.Topic
-		if l.start(r.Partition) > r.First && !slices.Contains(e.Lacking, topic) && !l.isRanged(topic) && wanted(topic) {
-			l.opts.Lacks(Lack{Topic: topic, Position: e.Position, Time: e.Time, Unread: true})
-		}
+// ReportSkipped: see log.Log. ReadFrom has reported what an entry lacks, and a sharded topic has its own check.
+func (l *Log) ReportSkipped(e *log.Entry, topic log.TopicID) {
+	if !slices.Contains(e.Lacking, topic) && !l.isRanged(topic) {
+		l.opts.Lacks(Lack{Topic: topic, Position: e.Position, Time: e.Time, Unread: true})
 	}
 }
 

@@ -283,6 +283,7 @@ func (l *memLog) LastWrite(log.TopicID) log.Position                            
 func (l *memLog) InHistory(log.Position) bool                                      { panic("InHistory") }
 func (l *memLog) Members() []log.Member                                            { panic("Members") }
 func (l *memLog) Shared() log.SharedLog                                            { panic("Shared") }
+func (l *memLog) ReportSkipped(*log.Entry, log.TopicID)                            { panic("ReportSkipped") }
 func (l *memLog) PositionOfGivenUp(log.Partition, int64) (log.Position, error)     { panic("GivenUp") }
 func (l *memLog) End() log.Position                                                { panic("End") }
 func (l *memLog) ReadFrom(context.Context, log.Position, int) ([]log.Entry, error) { panic("ReadFrom") }

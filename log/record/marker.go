@@ -75,7 +75,10 @@ func (r *TxnReader) Next(ctx context.Context) (_ log.PartitionBatch, ok bool, _ 
 
 // Committed visits all batches that a TxnReader reads.
 func Committed(ctx context.Context, l log.Log, t log.TxnRange, visit func(log.PartitionBatch) error) error {
-	r := NewTxnReader(l, t)
+	return NewTxnReader(l, t).each(ctx, visit)
+}
+
+func (r *TxnReader) each(ctx context.Context, visit func(log.PartitionBatch) error) error {
 	for {
 		b, ok, err := r.Next(ctx)
 		if !ok {
@@ -90,6 +93,11 @@ func Committed(ctx context.Context, l log.Log, t log.TxnRange, visit func(log.Pa
 // Effects visits the batches of wanted topics that take effect with an append: its own, except those of an open Kafka transaction, and those
 // of the transactions that it commits, which are read back from the log.
 func Effects(ctx context.Context, l log.Log, e *log.Entry, wanted func(log.TopicID) bool, visit func(log.PartitionBatch) error) error {
+	return EffectsNotingGaps(ctx, l, e, wanted, visit, func(log.TopicID) {})
+}
+
+// EffectsNotingGaps is Effects, and calls skipped with a topic from which records of a transaction were removed before it could read them.
+func EffectsNotingGaps(ctx context.Context, l log.Log, e *log.Entry, wanted func(log.TopicID) bool, visit func(log.PartitionBatch) error, skipped func(log.TopicID)) error {
 	for _, b := range e.Effective() {
 		if !wanted(b.Partition.Topic) {
 			continue
@@ -102,8 +110,12 @@ func Effects(ctx context.Context, l log.Log, e *log.Entry, wanted func(log.Topic
 		if !wanted(r.Partition.Topic) {
 			continue
 		}
-		if err := Committed(ctx, l, r, visit); err != nil {
+		txn := NewTxnReader(l, r)
+		if err := txn.each(ctx, visit); err != nil {
 			return err
+		}
+		if txn.batches.hasSkipped {
+			skipped(r.Partition.Topic)
 		}
 	}
 	return nil

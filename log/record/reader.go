@@ -67,9 +67,11 @@ type Reader struct {
 	aborted   *AbortedCursor // nil if markers and aborted records are read too
 	upTo      int64          // the aborted transactions are known below this offset
 	givenUp   bool           // see log.ReadLimit
-	it        Iterator
-	batch     Batch
-	err       error
+	// hasSkipped says that records of the range were removed before they were read.
+	hasSkipped bool
+	it         Iterator
+	batch      Batch
+	err        error
 }
 
 // NewReader returns a reader of all batches with offsets in [from, end), including markers and aborted ones. It begins no earlier than the
@@ -174,7 +176,7 @@ func (r *Reader) read(ctx context.Context) error {
 		if gone != nil || b.Start <= r.next {
 			return err
 		}
-		r.from, r.next = b.Start, b.Start
+		r.from, r.next, r.hasSkipped = b.Start, b.Start, true
 	}
 	return nil
 }

@@ -329,6 +329,9 @@ func (n *Node) openSQL() (err error) {
 		return rel
 	}
 	n.Log.AdmitTxns(func(ctx context.Context, batches []log.PartitionBatch, submit func() (*log.Ticket, error)) (*log.Ticket, error) {
+		if !n.traits.ExternalLog { // There the hook runs after Kafka has answered the producer.
+			defer n.beginWait(ctx)()
+		}
 		return n.term().Sequencer.AdmitTxn(table)(ctx, batches, submit)
 	})
 	n.purger = purge.New(purge.Options{Dir: n.dir, Log: n.Log, Catalog: n.Catalog, Tables: n.Tables, Views: n.Views, Columnar: n.Columnar, Mirrors: n.Mirrors,

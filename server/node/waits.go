@@ -17,7 +17,7 @@ import (
 //
 // When a node begins to lead, it first appends a start event, which covers the downtime or the failover before it. This file records the
 // other waits: the time from that event until the node serves clients, a pause of the process, the time for which a former leader hangs,
-// and the time for which a lock or --max-view-lag holds a produced batch back.
+// and the time for which a lock, a table's backlog or --max-view-lag holds a produced batch back.
 
 // waitMarkEvery is the time between two events with catalog.WaitKey during a wait. It is well below any useful idle_timeout.
 const waitMarkEvery = 250 * time.Millisecond

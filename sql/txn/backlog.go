@@ -15,6 +15,8 @@ type backlog struct {
 	// appends are in the order of their Positions, and bytes is the sum of their sizes.
 	appends []unapplied
 	bytes   limit.Bytes
+	// shrunk is closed when an append is removed. It is nil while no batch waits.
+	shrunk chan struct{}
 }
 
 type unapplied struct {
@@ -27,34 +29,48 @@ func (b *backlog) add(t *log.Ticket, bytes limit.Bytes) {
 	b.bytes += bytes
 }
 
-// dropOver removes the first appends for as long as isOver is true of them.
+// dropOver removes the first appends for as long as isOver is true of them, and wakes the waiting batches.
 func (b *backlog) dropOver(isOver func(*log.Ticket) bool) {
 	for len(b.appends) > 0 && isOver(b.appends[0].ticket) {
 		b.bytes -= b.appends[0].bytes
 		b.appends[0] = unapplied{}
 		b.appends = b.appends[1:]
+		if b.shrunk != nil {
+			close(b.shrunk)
+			b.shrunk = nil
+		}
 	}
 }
 
-// findExcess returns the Position up to which the appends must be applied for the rest to take at most room. It is zero if they do already.
-func (b *backlog) findExcess(room limit.Bytes) (through log.Position) {
-	for i, rest := 0, b.bytes; rest > room; i++ {
-		rest -= b.appends[i].bytes
-		through = b.appends[i].ticket.Position
-	}
-	return through
-}
-
-// awaitBacklog waits until the produced rows ahead of the applier take at most Options.Spill. It gives up after Options.Patience, and does
-// not wait on a full disk: a log.SharedLog orders no other append meanwhile, not even the statement that would let the applier go on.
-func (s *Sequencer) awaitBacklog(ctx context.Context) {
+// watchBacklog returns nil if the backlog takes at most Options.Spill, and otherwise a channel that is closed when it has shrunk.
+func (s *Sequencer) watchBacklog() <-chan struct{} {
 	s.mu.Lock()
-	through := s.mu.backlog.findExcess(s.o.Spill)
-	s.mu.Unlock()
-	if through.IsZero() || s.o.DiskFull != nil && s.o.DiskFull() {
+	defer s.mu.Unlock()
+	b := &s.mu.backlog
+	b.dropOver(s.isOver) // Nothing announces the failure of an append.
+	if b.bytes <= s.o.Spill {
+		return nil
+	}
+	if b.shrunk == nil {
+		b.shrunk = make(chan struct{})
+	}
+	return b.shrunk
+}
+
+// awaitBacklog waits until the backlog takes at most Options.Spill. It gives up after Options.Patience, before the client's request times
+// out. It does not wait on a full disk, where the log refuses the batch, or for a log.SharedLog, which orders no other append meanwhile.
+func (s *Sequencer) awaitBacklog(ctx context.Context) {
+	shrunk := s.watchBacklog()
+	if shrunk == nil || s.o.Log.Shared() != nil || s.o.DiskFull != nil && s.o.DiskFull() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.o.Patience)
 	defer cancel()
-	_ = s.o.WaitApplied(ctx, earlier(through, s.o.Log.End())) // If the applier has stopped, the append reports that.
+	for ; shrunk != nil; shrunk = s.watchBacklog() {
+		select {
+		case <-shrunk:
+		case <-ctx.Done():
+			return
+		}
+	}
 }

@@ -103,7 +103,7 @@ func (s *Snapshot) Writes(rel delta.RelationID, from, to delta.Position, fn func
 	})
 }
 
-// RowsAt calls fn with each row that rel had at a Position, in key order. Unlike AsOf, it does not keep the later changes in memory.
+// RowsAt calls fn with each row that rel had at a Position, in key order. Unlike AsOf, it keeps nothing for a later read.
 // The bytes are valid only during the call. Errors: NotFound when that past is no longer kept, and what fn returns.
 func (s *Snapshot) RowsAt(rel delta.RelationID, at delta.Position, fn func(key, row []byte) error) (err error) {
 	s, err = s.snapshotFor(rel)

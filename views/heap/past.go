@@ -7,6 +7,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/spill"
 	"github.com/miracledb/miracledb/internal/vfs"
 )
@@ -94,9 +95,12 @@ func (p *past) relation(rel delta.RelationID) (rows earlierRows, _ error) {
 	return rows, nil
 }
 
+// pastMemory is the memory of one earlierRows.disk. It is small and outside the pool of temporary data, because a cursor may keep it open.
+const pastMemory = 4 * limit.MiB
+
 // undoOnDisk returns earlierRows.disk for a Position.
 func (s *Snapshot) undoOnDisk(rel delta.RelationID, at delta.Position) (*spill.Map, error) {
-	rows, err := s.state.store.opts.Spill.NewMap()
+	rows, err := s.state.store.opts.Spill.NewMapOf(pastMemory)
 	if err != nil {
 		return nil, err
 	}

@@ -99,13 +99,11 @@ func (a *Applier) applyRecords(ctx context.Context, e *log.Entry) error {
 
 // readEffects visits the batches of wanted topics that take effect with an append, which include those of the transactions that it commits.
 func (a *Applier) readEffects(ctx context.Context, e *log.Entry, wanted func(log.TopicID) bool, visit func(log.PartitionBatch) error) error {
-	if err := record.Effects(ctx, a.o.Log, e, wanted, visit); err != nil {
-		return err
-	}
-	if shared := a.o.Log.Shared(); shared != nil && a.replayEnd.Less(e.Position) {
-		shared.CheckTxnRecords(e, wanted)
-	}
-	return nil
+	return record.EffectsNotingGaps(ctx, a.o.Log, e, wanted, visit, func(topic log.TopicID) {
+		if a.replayEnd.Less(e.Position) { // In a replay the stores may have the records already.
+			a.o.Log.ReportSkipped(e, topic)
+		}
+	})
 }
 
 // beginStream reports whether this Applier must decode the records of a stream that take effect with an append. It leaves the rows of a
