@@ -87,10 +87,8 @@ func (r *Views) Send(ctx context.Context, t *tick.Tick, awaited func() bool) err
 func (r *Views) hasRoom(t *tick.Tick, size int64) bool {
 	q := &r.queue
 	length, bytes := len(q.ticks), q.bytes.Load()+size
-	if !r.o.ReplayEnd.Less(t.To) && t.Merged { // the size of the next tick of a replay depends on the memory that the latest steps used
-		return length == 0
-	}
-	if length == 0 || length < queuedTicks && bytes <= r.o.QueueBytes() {
+	isMergedReplay := !r.o.ReplayEnd.Less(t.To) && t.Merged // The size of the next such tick depends on the memory that the latest steps used.
+	if length == 0 || !isMergedReplay && length < queuedTicks && bytes <= r.o.QueueBytes() {
 		return true
 	}
 	return length < maxTicks && (length < queuedTicks || bytes <= 2*r.o.QueueBytes()) && time.Since(*q.moved.Load()) > writerPatience && r.isAwaited()
