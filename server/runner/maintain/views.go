@@ -224,7 +224,10 @@ func (r *Views) Close() error {
 	if !r.level || r.source.pos.Less(r.o.ReplayEnd) {
 		return nil
 	}
-	return r.source.checkpoint()
+	if err := r.source.checkpoint(); !errors.Is(err, context.Canceled) {
+		return err
+	}
+	return nil
 }
 
 // Published is the Position of the newest version, which may lack views; zero before the first.

@@ -66,6 +66,10 @@ func (k *Task) stopView(err error) {
 	if err == ErrWithoutViews {
 		return
 	}
+	if k.o.Stopping != nil && k.o.Stopping.Err() != nil {
+		k.interruption = k.o.Stopping.Err()
+		return
+	}
 	k.unreported = true
 	k.retryLater(err)
 	k.status.stale.Store(true)

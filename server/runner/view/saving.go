@@ -123,6 +123,9 @@ func (k *Task) NameOperators(w *checkpoint.Writer) {
 // Save adds the view to a checkpoint whose Position and catalog it has reached. w is nil if the circuit is saved there already. cleanup
 // must be called once the checkpoint is durable.
 func (k *Task) Save(w *checkpoint.Writer, at log.Position, snap *catalog.Snapshot) (cleanup func() error, _ error) {
+	if k.interruption != nil {
+		return nil, k.interruption
+	}
 	v := k.v
 	cleanup = k.rows.Checkpoint(at)
 	if w == nil || !v.isRunning() {

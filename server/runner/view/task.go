@@ -46,6 +46,9 @@ type Task struct {
 	saved savedProgress
 	// unreported says that the view has stopped since its last step.
 	unreported bool
+	// interruption is set if the view has stopped while the runner was stopping, which ends every wait for disk space. No step and no
+	// checkpoint may record that as the view's failure, because its last checkpoint may have the only copy of its state.
+	interruption error
 
 	// Any goroutine may load these.
 	newest atomic.Pointer[Outcome]
@@ -102,6 +105,9 @@ func (k *Task) Take(ctx context.Context, t *Step) error {
 
 // advance brings the circuit and the stored rows to the end of a step.
 func (k *Task) advance(ctx context.Context, t *Step) (err error) {
+	if k.interruption != nil {
+		return k.interruption
+	}
 	writes := !k.o.WithoutViews && k.o.Views.PositionOf(k.RelationAfter(t)).Less(t.To)
 	if writes && k.v != nil {
 		k.rows.Resume()
@@ -116,6 +122,9 @@ func (k *Task) advance(ctx context.Context, t *Step) (err error) {
 		}
 	}
 	err = k.apply(ctx, t, b)
+	if err == nil {
+		err = k.interruption
+	}
 	switch {
 	case b == nil:
 		return err
