@@ -152,7 +152,7 @@ func (e *analytic) readsSegments(r *run, query string) bool {
 	defer func() { _ = held.Release() }()
 	var inSegments func(rel *catalog.Relation) bool
 	inSegments = func(rel *catalog.Relation) bool {
-		if columns, _ := held.Value.Columns(context.Background(), rel.ID); columns != nil {
+		if columns, _ := held.Value.Columns(r.t.Context(), rel.ID); columns != nil {
 			return len(columns.Segments) > 0
 		}
 		for _, id := range rel.DependsOn {
