@@ -20,7 +20,11 @@ func TestReleasedCatalogsArePruned(t *testing.T) {
 			fixture.WithBriefHistory(&config)
 			fixture.WithBriefLog(&config)
 			s := nodetest.StartWith(t, config)
-			before := describeRelations(t, s.Connect(t))
+			c := s.Connect(t)
+			if name == "rows-f0cf5dfe8736" { // Its events have outlived their retention, and expire soon after the start.
+				nodetest.Eventually(t, c, "SELECT count(*) FROM events", "0")
+			}
+			before := describeRelations(t, c)
 			fixture.AwaitCompacted(t, s, fixture.Passing+"0")
 			s.Stop(t)
 			if after := describeRelations(t, nodetest.StartOn(t, s.Data).Connect(t)); after != before || before == "" {
