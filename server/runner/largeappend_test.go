@@ -86,7 +86,7 @@ func watchHeap(t *testing.T) (growth func() limit.Bytes) {
 		return int64(after.HeapAlloc) - int64(after.TotalAlloc-before.TotalAlloc) // What is allocated during a collection survives it.
 	}
 	var peak atomic.Int64
-	before := measure()
+	before := max(measure(), measure(), measure()) // Each is too low by what other goroutines allocate before its collection begins.
 	go func() {
 		for t.Context().Err() == nil {
 			peak.Store(max(peak.Load(), measure()-before))
@@ -307,7 +307,7 @@ func TestSmallRecordsReplaceWideRows(t *testing.T) {
 	for from := 0; from < count; from += 10 {
 		nodetest.Exec(t, c, fmt.Sprintf("INSERT INTO r SELECT i, i, repeat('x', %d) FROM generate_series(%d, %d) i", width, from, from+9))
 	}
-	nodetest.Exec(t, c, "INSERT INTO r VALUES (-1, -1, '')", "TABLE total")
+	nodetest.Exec(t, c, "INSERT INTO r VALUES (-1, -1, '')", "TABLE total", "CHECKPOINT")
 	var records []*kgo.Record
 	for i := range count {
 		records = append(records, &kgo.Record{Topic: "r", Key: fmt.Append(nil, i)})
