@@ -14,7 +14,7 @@ import (
 
 // AsOf returns the state at an earlier Position, computed from undo records. For each relation that is read, it gathers the rows that have
 // changed since pos, on disk if they outgrow Options.Batch. The caller must close the result, which is valid until s is closed.
-// Errors: NotFound when that past is no longer kept.
+// Errors: NotFound if pos is below the floor of the undo records.
 func (s *Snapshot) AsOf(pos delta.Position) (*Snapshot, error) {
 	if err := s.CheckPast(pos); err != nil {
 		return nil, err

@@ -16,7 +16,7 @@ import (
 //
 // So the applier writes no temporary files for these changes, and never waits for the tick's readers.
 //
-// Streams need that only for an unbounded append, whose records are elsewhere in the log: the commit of a transaction that was written in
+// Streams are measured only in an unbounded append, whose records are elsewhere in the log: the commit of a transaction that was written in
 // pieces, or the declaration of a relation over an existing topic. Such an append is alone in its tick.
 
 // tickSize is what the applier knows about the size of a tick.
