@@ -264,10 +264,11 @@ func (f *filler) step(ctx context.Context, w Wire, in []processors.Batch) (_ int
 	defer f.meter.Reset(taken)
 	laps := startLaps(ctx)
 	var out processors.Batch
+	passed := 0
 	if l, ok := f.nodes[w].operator.(processors.Loader); ok {
 		err = l.Load(in)
 	} else {
-		out, err = f.nodes[w].operator.Step(ctx, f.at, in)
+		out, passed, err = f.nodes[w].step(ctx, f.at, in, f.sizes.Piece, func(b processors.Batch) error { return f.pass(ctx, w, b) })
 	}
 	laps.charge(&f.nodes[w])
 	if err != nil {
@@ -282,7 +283,7 @@ func (f *filler) step(ctx context.Context, w Wire, in []processors.Batch) (_ int
 	if err := f.keep(w); err != nil {
 		return 0, err
 	}
-	return max(out.Bytes(), 8*out.Len()), f.pass(ctx, w, out)
+	return passed + max(out.Bytes(), 8*out.Len()), f.pass(ctx, w, out)
 }
 
 // pass gives an operator's output to its readers, or holds it back while later input may still retract it.

@@ -118,7 +118,7 @@ func (n *node) reverses(input int) bool {
 func (s *stepper) accumulates(i int, whole bool) bool {
 	a := &s.accumulated
 	if whole {
-		return a.inputs[i] != nil || a.incomplete && a.waits[i] && s.step.Sink != nil
+		return a.inputs[i] != nil || a.incomplete && a.waits[i]
 	}
 	if a.waits == nil {
 		a.waits = s.findWaiting(s.describeInput)

@@ -86,8 +86,8 @@ func (n *node) multiplies() bool {
 
 // overflows reports whether the node's operator can pass its output on during its step.
 func (n *node) overflows() bool {
-	switch n.operator.(type) {
-	case *op.Threshold, *op.Running:
+	switch n.kind().(type) {
+	case *op.Threshold, *op.Running, *op.AsOf, *op.Sessions:
 		return true
 	}
 	return n.multiplies()

@@ -8,6 +8,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/processors"
 	"github.com/miracledb/miracledb/processors/op"
 )
@@ -46,11 +47,18 @@ func (c *Circuit) Step(ctx context.Context, inputs map[delta.RelationID]delta.De
 	}
 	c.beginStep(ctx)
 	defer c.endStep()
+	var fatal fatalFaults
+	if c.step.Sink == nil {
+		c.step.Sink = fatal.add
+	}
 	var result processors.Batch
 	c.broken = errs.Guard(func() error {
 		laps := startLaps(ctx)
 		s.wires = make([]processors.Batch, len(c.nodes))
 		if err := s.run(ctx, s.wires, true, &laps); err != nil {
+			return err
+		}
+		if err := fatal.first(); err != nil {
 			return err
 		}
 		result, err = s.takeOutput()
@@ -118,11 +126,8 @@ func release(batches []processors.Batch) {
 	}
 }
 
-// takesPieces reports whether the output of a node may be passed to its readers in several pieces. That needs a FaultSink, because a fault
-// that exists only between two pieces must not fail the step.
-func (s *stepper) takesPieces(n *node) bool {
-	return s.sizes.Piece > 0 && !n.needsWhole && s.step.Sink != nil
-}
+// takesPieces reports whether the output of a node may be passed to its readers in several pieces.
+func (s *stepper) takesPieces(n *node) bool { return s.sizes.Piece > 0 && !n.needsWhole }
 
 // changeOf returns the tick's change of an input's relation, with all columns. It is empty for an operator.
 func (s *stepper) changeOf(n *node) processors.Batch {
@@ -314,19 +319,32 @@ func (s *stepper) kept() int { return s.held + s.accumulated.bytes }
 // stepOnce calls an operator's Step, and also returns the footprint of the output that the operator has passed to its readers during that
 // call.
 func (s *stepper) stepOnce(ctx context.Context, i int, in []processors.Batch) (out processors.Batch, pushed int, err error) {
-	n, own := &s.nodes[i], ctx
-	if n.overflows() && s.takesPieces(n) {
-		own = processors.WithOverflow(ctx, processors.Overflow{Bytes: int(s.sizes.Piece), Take: func(b processors.Batch) error {
-			pushed += b.Footprint()
-			return s.push(ctx, i, b, &laps{}) // the time of the readers counts as the node's, because a worker cannot read the stopwatch
-		}})
+	n, piece := &s.nodes[i], limit.Bytes(0)
+	if s.takesPieces(n) {
+		piece = s.sizes.Piece
 	}
 	taken := s.meter.Taken() - s.kept()
-	n.stepping = true
-	out, err = n.operator.Step(own, s.to, in)
-	n.stepping = false
+	out, pushed, err = n.step(ctx, s.to, in, piece, func(b processors.Batch) error {
+		return s.push(ctx, i, b, &laps{}) // the time of the readers counts as the node's, because a worker cannot read the stopwatch
+	})
 	s.meter.Reset(max(taken+s.kept(), 0))
 	return out, pushed, err
+}
+
+// step calls the operator's Step. Unless piece is 0, the operator may meanwhile give pieces of its output with that size to pass. step also
+// returns their footprint.
+func (n *node) step(ctx context.Context, to delta.Position, in []processors.Batch, piece limit.Bytes, pass func(processors.Batch) error) (
+	out processors.Batch, passed int, err error) {
+	if piece > 0 && n.overflows() {
+		ctx = processors.WithOverflow(ctx, processors.Overflow{Bytes: int(piece), Take: func(b processors.Batch) error {
+			passed += b.Footprint()
+			return pass(b)
+		}})
+	}
+	n.stepping = true
+	out, err = n.operator.Step(ctx, to, in)
+	n.stepping = false
+	return out, passed, err
 }
 
 // push passes a piece of a node's output through the rest of the circuit. It then frees the piece's working memory, apart from what s.kept

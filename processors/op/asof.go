@@ -42,27 +42,36 @@ func NewAsOf(left, right SortedInput) (*AsOf, error) {
 func (a *AsOf) Schema() *arrow.Schema { return a.schema }
 
 // Step implements processors.Operator.
-func (a *AsOf) Step(ctx context.Context, _ delta.Position, in []processors.Batch) (out processors.Batch, _ error) {
+func (a *AsOf) Step(ctx context.Context, _ delta.Position, in []processors.Batch) (processors.Batch, error) {
 	left, right := a.inputs[0], a.inputs[1]
 	a.stage(in)
+	revised := newRevision(ctx, &left.rows, a.batch)
 	for slot, g := range a.touched {
 		// Retractions are joined with the old right rows and insertions with the new right rows, so every emitted pair exists before or
 		// after the tick.
 		changes := left.changes(slot)
 		a.changeLeft(g, changes, true)
-		a.changeRight(g, right.changes(slot))
+		if err := a.changeRight(g, right.changes(slot), revised); err != nil {
+			return processors.Batch{}, err
+		}
 		a.changeLeft(g, changes, false)
 	}
-	if n := len(a.weights); n > 0 {
-		if err := processors.MeterOf(ctx).Take(a.bytes); err != nil {
-			return out, err
-		}
-		cols := append(left.rowCodec.DecodeRows(a.lefts), right.rowCodec.DecodeRows(a.rights)...)
-		out = processors.Batch{Rows: newRecord(a.schema, cols, n), Weights: a.weights}
+	if err := processors.MeterOf(ctx).Take(a.bytes); err != nil {
+		return processors.Batch{}, err
 	}
+	defer a.settle(true)
+	return a.batch(), nil
+}
+
+// batch removes the output so far.
+func (a *AsOf) batch() processors.Batch {
+	if len(a.weights) == 0 {
+		return processors.Batch{}
+	}
+	cols := append(a.inputs[0].rowCodec.DecodeRows(a.lefts), a.inputs[1].rowCodec.DecodeRows(a.rights)...)
+	b := processors.Batch{Rows: newRecord(a.schema, cols, len(a.weights)), Weights: a.weights}
 	a.lefts, a.rights, a.weights, a.bytes = nil, nil, nil, 0
-	a.settle(true)
-	return out, nil
+	return b
 }
 
 // changeLeft applies the left side's retractions among changes if retractions is set, and otherwise its insertions.
@@ -77,11 +86,11 @@ func (a *AsOf) changeLeft(g uint32, changes []change, retractions bool) {
 
 // changeRight applies changes of the right side. A left row's partner is the next right row in the order, so a change can give a new
 // partner only to the left rows that lie between the changed entry and the preceding right entry, old or new.
-func (a *AsOf) changeRight(g uint32, changes []change) {
+func (a *AsOf) changeRight(g uint32, changes []change, revised *revision) error {
 	left, right := a.inputs[0], a.inputs[1]
 	if left.roots[g] == 0 {
 		right.apply(g, changes)
-		return
+		return nil
 	}
 	old := make([][]byte, len(changes))
 	for i, c := range changes {
@@ -97,18 +106,21 @@ func (a *AsOf) changeRight(g uint32, changes []change) {
 			return false
 		})
 		if now := a.partner(g, c.entry); !bytes.Equal(now, old[i]) {
-			left.rows.AscendFrom(left.roots[g], from, func(n uint32, count int64) bool {
-				entry := left.entry(n)
+			err := revised.ascend(&left.roots[g], from, func(entry []byte, count int64) int {
 				if bytes.Compare(entry, c.entry) > 0 {
-					return false
+					return 0
 				}
 				a.put(entry, old[i], -count)
 				a.put(entry, now, count)
-				return true
+				return 2*(len(entry)+cutRowBytes) + len(old[i]) + len(now)
 			})
+			if err != nil {
+				return err
+			}
 		}
 		from = c.entry
 	}
+	return nil
 }
 
 // partner is the first right row at or after an entry.

@@ -247,12 +247,7 @@ func (j *Join) changeChunk(s, other *side, b processors.Batch) error {
 	}
 	s.keyCodec.Encode(columns(b.Rows, s.keys), 0, n, &s.keyRows)
 	s.ids = extend(s.ids[:0], n)
-	var large [][]byte
-	if s.transient && n > 1 { // Reading a key's evicted rows in blocks would emit the pairs out of order.
-		other.rows.Lookup(&s.keyRows, s.ids)
-	} else {
-		large = other.rows.Probe(&s.keyRows, s.ids)
-	}
+	large := other.rows.Probe(&s.keyRows, s.ids)
 	j.gained = extend(j.gained[:0], n)
 	clear(j.gained)
 	s.rowCodec.Encode(columns(b.Rows, s.cols), 0, n, &s.encoded)

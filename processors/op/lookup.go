@@ -3,6 +3,7 @@ package op
 import (
 	"cmp"
 	"context"
+	"math"
 	"slices"
 
 	"github.com/miracledb/miracledb/internal/delta"
@@ -17,6 +18,9 @@ type Lookup struct{ *Join }
 // Step implements processors.Operator.
 func (l *Lookup) Step(ctx context.Context, to delta.Position, in []processors.Batch) (processors.Batch, error) {
 	overflow := processors.OverflowOf(ctx)
+	if overflow.Take == nil {
+		return l.stepWhole(ctx, to, in)
+	}
 	ctx = processors.WithOverflow(ctx, processors.Overflow{}) // Output that a Join passes on early has no order.
 	none, err := l.Join.Step(ctx, to, []processors.Batch{{}, in[1]})
 	none.Release()
@@ -24,10 +28,8 @@ func (l *Lookup) Step(ctx context.Context, to delta.Position, in []processors.Ba
 		return processors.Batch{}, err
 	}
 	for rest, total := in[0], 0; ; {
-		n, taken := rest.Len(), l.meter.Taken()
-		if overflow.Take != nil {
-			n = l.countFitting(rest, overflow.Bytes)
-		}
+		taken := l.meter.Taken()
+		n := l.countFitting(rest, overflow.Bytes)
 		own := ctx
 		if n == 1 { // The pairs of one row need no order.
 			own = processors.WithOverflow(ctx, overflow)
@@ -45,6 +47,23 @@ func (l *Lookup) Step(ctx context.Context, to delta.Position, in []processors.Ba
 			return processors.Batch{}, err
 		}
 	}
+}
+
+// stepWhole is Step for a caller that needs all output at once. The left rows are divided all the same, because the pairs of a key whose
+// partners stay on disk are formed after all others.
+func (l *Lookup) stepWhole(ctx context.Context, to delta.Position, in []processors.Batch) (processors.Batch, error) {
+	var pieces []processors.Batch
+	defer func() { releaseAll(pieces) }()
+	keep := func(b processors.Batch) error {
+		pieces = append(pieces, b.Retain())
+		return nil
+	}
+	last, err := l.Step(processors.WithOverflow(ctx, processors.Overflow{Bytes: math.MaxInt, Take: keep}), to, in)
+	if err != nil {
+		return processors.Batch{}, err
+	}
+	pieces = append(pieces, last)
+	return concat(pieces)
 }
 
 // countFitting returns how many leading left rows can be joined at once: their partners are in memory, and their pairs take less than

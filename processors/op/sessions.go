@@ -74,15 +74,16 @@ func (s *Sessions) Schema() *arrow.Schema { return s.schema }
 func (s *Sessions) Monotone(int) bool { return s.ends != nil }
 
 // Step implements processors.Operator.
-func (s *Sessions) Step(_ context.Context, _ delta.Position, in []processors.Batch) (processors.Batch, error) {
+func (s *Sessions) Step(ctx context.Context, _ delta.Position, in []processors.Batch) (processors.Batch, error) {
 	ordered := s.withOrder(in[0])
 	defer ordered.Release()
 	s.stage([]processors.Batch{ordered})
+	revised := newRevision(ctx, &s.rows.rows, s.batch)
 	for slot, g := range s.touched {
-		if s.spec.Watermark == nil {
-			s.update(g, s.rows.changes(slot))
-		} else {
+		if s.spec.Watermark != nil {
 			s.hold(g, s.rows.changes(slot))
+		} else if err := s.update(g, s.rows.changes(slot), revised); err != nil {
+			return processors.Batch{}, err
 		}
 	}
 	defer s.settle(true)
@@ -127,19 +128,6 @@ func (s *Sessions) timeAt(set *sortedRows, n uint32) int64 {
 
 func (s *Sessions) startOf(g uint32, t int64) int64 { return s.before(s.starts, g, t+1) }
 
-// within returns a group's rows in [from, to).
-func (s *Sessions) within(g uint32, from, to int64) (rows []change) {
-	s.rows.rows.AscendFrom(s.rows.roots[g], AppendTime(nil, from), func(n uint32, count int64) bool {
-		entry := s.rows.entry(n)
-		if timeOf(entry) >= to {
-			return false
-		}
-		rows = append(rows, change{entry: entry, weight: count})
-		return true
-	})
-	return rows
-}
-
 // boundary is a time that has become the start of a session, or has ceased to be a start. was is the start of the session to which that
 // time belonged before.
 type boundary struct{ at, was int64 }
@@ -176,7 +164,7 @@ func (s *Sessions) apply(g uint32, changes []change) (moved []boundary) {
 
 // update applies a group's changes if there is no watermark. It emits the deleted rows, the rows whose session start changes, and the
 // inserted rows.
-func (s *Sessions) update(g uint32, changes []change) {
+func (s *Sessions) update(g uint32, changes []change, revised *revision) error {
 	for _, c := range changes {
 		if c.weight < 0 {
 			s.put(c.entry, s.startOf(g, timeOf(c.entry)), c.weight)
@@ -188,12 +176,19 @@ func (s *Sessions) update(g uint32, changes []change) {
 		if i+1 < len(moved) {
 			end = min(end, moved[i+1].at)
 		}
-		for _, r := range s.within(g, b.at, end) {
-			if at, ok := slices.BinarySearchFunc(changes, r, func(a, b change) int { return bytes.Compare(a.entry, b.entry) }); ok {
-				r.weight -= max(changes[at].weight, 0)
+		err := revised.ascend(&s.rows.roots[g], AppendTime(nil, b.at), func(entry []byte, count int64) int {
+			if timeOf(entry) >= end {
+				return 0
 			}
-			s.put(r.entry, b.was, -r.weight)
-			s.put(r.entry, start, r.weight)
+			if at, ok := slices.BinarySearchFunc(changes, entry, func(c change, entry []byte) int { return bytes.Compare(c.entry, entry) }); ok {
+				count -= max(changes[at].weight, 0)
+			}
+			s.put(entry, b.was, -count)
+			s.put(entry, start, count)
+			return 2 * (len(entry) + cutRowBytes)
+		})
+		if err != nil {
+			return err
 		}
 	}
 	for _, c := range changes {
@@ -201,6 +196,7 @@ func (s *Sessions) update(g uint32, changes []change) {
 			s.put(c.entry, s.startOf(g, timeOf(c.entry)), c.weight)
 		}
 	}
+	return nil
 }
 
 // hold stores a group's changes until Release, without the rows that are behind the watermark and before the first open session.

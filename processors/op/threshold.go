@@ -194,6 +194,7 @@ func (t *Threshold) move(meter processors.Meter, out *weightedRows, size int) (m
 		return false
 	}
 	var crossed []change
+	read := t.rows.PagesRead()
 	t.rows.AscendFrom(t.root, m.next, func(n uint32, count int64) bool {
 		entry := t.rows.AppendKey(nil, n)
 		if bytes.Compare(orderOf(entry), m.to) >= 0 {
@@ -213,6 +214,8 @@ func (t *Threshold) move(meter processors.Meter, out *weightedRows, size int) (m
 			t.root = t.rows.Add(t.root, c.entry, -c.weight)
 		}
 		meter.Reset(taken) // the pages that were read are free again
+	} else if more {
+		t.rows.PageOut(t.rows.PagesRead()-read, &t.root)
 	}
 	if more {
 		m.next = append(crossed[len(crossed)-1].entry, 0)

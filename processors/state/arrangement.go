@@ -2,7 +2,6 @@ package state
 
 import (
 	"encoding/binary"
-	"math"
 )
 
 // RowPrefix is the length of the prefix of each row in an Arrangement. The prefix is the id of the row's key.
@@ -37,13 +36,8 @@ const (
 	linkOffset = 2
 )
 
-// Lookup sets ids[i] to the id of key i, or to None if the key has no row. It reads the evicted entries of the keys back into memory.
-func (a *Arrangement) Lookup(keys *Rows, ids []uint32) {
-	if a.cold.Used() {
-		a.fetch(keys, ids, math.MaxInt)
-	}
-	a.keys.Lookup(keys, ids)
-}
+// Lookup sets ids[i] to the id of key i, or to None if the key has no row. It is for an Arrangement that has evicted nothing: see Probe.
+func (a *Arrangement) Lookup(keys *Rows, ids []uint32) { a.keys.Lookup(keys, ids) }
 
 // Update adds weights[i], or 1 if weights is nil, to the entry for key i and row i, and sets entries[i] to that entry's id. It fills in the
 // prefix of each row.

@@ -45,9 +45,8 @@ func (a *Arrangement) write(key uint32, entries []uint32) []uint32 {
 // sortedEntries is how many entries of a key are evicted in order, which the Backing takes with far less searching.
 const sortedEntries = 1 << 16
 
-// fetch moves the evicted entries of keys into memory. A key with more than most bytes of them is noted as large instead.
-// It overwrites ids.
-func (a *Arrangement) fetch(keys *Rows, ids []uint32, most int) {
+// fetch moves the evicted entries of keys into memory. A key with too many of them is noted as large instead. It overwrites ids.
+func (a *Arrangement) fetch(keys *Rows, ids []uint32) {
 	known := uint32(a.fetched.IDs())
 	a.fetched.Upsert(keys, ids)
 	var missing [][]byte
@@ -64,7 +63,7 @@ func (a *Arrangement) fetch(keys *Rows, ids []uint32, most int) {
 				current, size = i, 0
 			}
 			size += len(c.full) + entryOverhead
-			if size > most {
+			if size > a.cold.large {
 				a.noteLarge(c.key)
 				done = i + 1
 				return false
@@ -107,10 +106,11 @@ func appendPrefixed(dst, row []byte) []byte {
 	return append(binary.LittleEndian.AppendUint32(dst, 0), row...)
 }
 
-// Probe is Lookup, except for keys with too many evicted entries to read at once. It gives those None, and returns each of them for EachBlock.
+// Probe is Lookup that reads the evicted entries of the keys back into memory. A key with too many of them to read at once gets None, and is
+// returned for EachBlock.
 func (a *Arrangement) Probe(keys *Rows, ids []uint32) (large [][]byte) {
 	if a.cold.Used() {
-		a.fetch(keys, ids, a.cold.large)
+		a.fetch(keys, ids)
 	}
 	a.keys.Lookup(keys, ids)
 	if len(a.large) == 0 {

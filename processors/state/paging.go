@@ -32,6 +32,8 @@ type Pages struct {
 	cold   Cold
 	serial uint64
 	bytes  int
+	// read is Ordered.PagesRead.
+	read int
 }
 
 // NewPages returns the pages in a part of an operator's evicted state.
@@ -170,6 +172,39 @@ func (o *Ordered) AppendSet(dst []byte, root uint32) []byte {
 	return append(dst, 0)
 }
 
+// PagesRead returns a sum that grows by the memory of each page that is read from disk.
+func (o *Ordered) PagesRead() int {
+	if o.pages == nil {
+		return 0
+	}
+	return o.pages.read
+}
+
+// PageOut returns to disk the pages that some multisets have read, and refunds their memory, read, to the step. It changes the roots.
+// Unlike an eviction, it leaves the other multisets as they are, so an operator can call it during a step.
+func (o *Ordered) PageOut(read int, roots ...*uint32) {
+	if read == 0 {
+		return
+	}
+	for _, root := range roots {
+		kept := o.AppendSet(nil, *root)
+		o.pages.cold.Commit()
+		o.dropNodes(*root)
+		*root, _ = o.ReadSet(kept)
+	}
+	o.pages.cold.count(-read)
+}
+
+// dropNodes is Clear that leaves the pages on disk.
+func (o *Ordered) dropNodes(t uint32) {
+	for t != 0 {
+		left, right := o.nodes[t].left, o.nodes[t].right
+		o.dropNodes(left)
+		o.drop(t)
+		t = right
+	}
+}
+
 // each calls f for all nodes in order, and reads no page.
 func (o *Ordered) each(t uint32, f func(n uint32)) {
 	for ; t != 0; t = o.nodes[t].right {
@@ -220,7 +255,9 @@ func (o *Ordered) open(stub uint32) (others uint32) {
 		link = &o.nodes[*link].left
 	}
 	*link = others
-	o.pages.cold.count(len(page) + nodeBytes*(o.live-before))
+	size := len(page) + nodeBytes*(o.live-before)
+	o.pages.read += size + entryOverhead
+	o.pages.cold.count(size)
 	return others
 }
 

@@ -50,6 +50,10 @@ var largeStates = []struct {
 	{"running", "select id, k, sum(v) over (order by id) from s", false},
 	{"median", "select percentile_disc(0.5) within group (order by k) from r", false},
 	{"above-average", "select id, k from r where id > (select avg(id) from r)", false},
+	{"jumping-limit", "select id, k from r where id > (select 6 * min(id) - 100 from r)", false},
+	{"one-rate", `select s.id, s.k, x.k from s
+		left join lateral (select k from l where l.v = s.v and l.ts <= s.ts order by l.ts desc limit 1) x on true`, false},
+	{"moving-session", "select id, k, window_start from session(r, ts, '1 day', v)", false},
 	{"recursion", "with recursive x as (select id, k from r where id < 2 or id = 2500 union select r.id, r.k from x join r on r.id / 2 = x.id) select * from x", false},
 	{"lists", "select id % 1000, string_agg(k, ',' order by id) from r group by 1", false},
 	{"max", "select max(k), min(k) from r", false},
@@ -148,16 +152,30 @@ func (v *boundedView) step(now time.Time, rows []row.Row, weight int64, relation
 
 // fill computes a new view from the rows of r.
 func (v *boundedView) fill(rows []row.Row) {
-	read := func(_ delta.RelationID, columns []int, yield func(processors.Batch) error) error {
-		for chunk := range slices.Chunk(rows, 100) {
+	v.must(v.fillFrom(v.context(), relations{tableR.ID: rows}))
+}
+
+func (v *boundedView) fillFrom(ctx context.Context, inputs relations) error {
+	read := func(id delta.RelationID, columns []int, yield func(processors.Batch) error) error {
+		for chunk := range slices.Chunk(inputs[id], 100) {
 			if err := yield(op.Columns(processors.Batch{Rows: record(tableR, chunk)}, columns)); err != nil {
 				return err
 			}
 		}
 		return nil
 	}
-	v.must(v.p.Fill(v.context(), delta.Position{Epoch: 1}, read, v.add))
+	if err := v.p.Fill(ctx, delta.Position{Epoch: 1}, read, v.add); err != nil {
+		return err
+	}
 	v.fitState()
+	return nil
+}
+
+// create computes a view from stored rows, of which none may fail. It returns the result.
+func (v *boundedView) create(now time.Time, inputs relations) (string, error) {
+	v.p.At(Moment{Now: now}, v.timing)
+	err := v.fillFrom(processors.WithFaults(v.context(), nil), inputs)
+	return fmt.Sprint(v.rows, " rows, sum ", v.sum), err
 }
 
 func (v *boundedView) context() context.Context {
@@ -241,6 +259,60 @@ func TestStateOutgrowsMemory(t *testing.T) {
 				t.Errorf("%d keys are left on disk", left)
 			}
 		})
+	}
+}
+
+// storedEvents returns the relations of boundedView.run as they are before its deletes, and the time of their last event.
+func storedEvents(events int64) (relations, time.Time) {
+	start := time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)
+	var rows []row.Row
+	for id := range events {
+		rows = append(rows, eventAt(id, start.Add(time.Duration(id)*time.Millisecond)))
+	}
+	later := start.Add(100 * time.Hour)
+	return relations{tableL.ID: {eventAt(1, start)}, tableR.ID: rows, streamS.ID: append(slices.Clip(rows), eventAt(events, later))}, later
+}
+
+func TestStoredRowsOutgrowMemory(t *testing.T) {
+	inputs, now := storedEvents(12_000)
+	queries := map[string]string{
+		"orders-of-a-customer": "select l.k, sum(length(r.k || l.k)) from l left join r on r.v = l.id group by 1",
+		"partners-of-an-event": "select s.id, r.k from (select * from s where id < 4) s left join lookup(r) r on r.v = s.v",
+	}
+	for _, c := range largeStates {
+		queries[c.name] = c.sql
+	}
+	for name, sql := range queries {
+		t.Run(name, func(t *testing.T) {
+			small := newBoundedView(t, sql, limit.MiB)
+			want, err := newBoundedView(t, sql, limit.GiB).create(now, inputs)
+			small.must(err)
+			if got, err := small.create(now, inputs); got != want || err != nil {
+				t.Errorf("the result is %s (%v), and with enough memory %s", got, err, want)
+			}
+		})
+	}
+}
+
+// A key's rows stay on disk if they are many. Each of several events that look them up together gets all of them.
+func TestEventsLookUpALargeKeyTogether(t *testing.T) {
+	const sql = "select s.id, r.id, r.k from (select * from s where id < 40) s left join lookup(r) r on r.v = s.v"
+	inputs, now := storedEvents(12_000)
+	for _, r := range inputs[tableR.ID][100:] {
+		r[2] = row.NewInt(r[0].Int())
+	}
+	v := newBoundedView(t, sql, limit.MiB)
+	_, err := v.create(now, inputs)
+	if err != nil || v.rows != 40*100 || v.store == nil {
+		t.Errorf("the view has %d rows (%v), want %d; the disk is used: %v", v.rows, err, 40*100, v.store != nil)
+	}
+}
+
+func TestFailingWindowFailsItsCreate(t *testing.T) {
+	inputs, now := storedEvents(12_000)
+	v := newBoundedView(t, "final: select k, window_start, 1 / (max(id) - 7000) from tumble(s, ts, '1 day') group by 1, 2", limit.MiB)
+	if _, err := v.create(now, inputs); err == nil || !strings.Contains(err.Error(), "division by zero") {
+		t.Errorf("got %v, want a division by zero", err)
 	}
 }
 
