@@ -310,10 +310,8 @@ func (f *filler) keep(w Wire) error {
 		return nil
 	}
 	for _, held := range f.held {
-		if f.disk.NewTally != nil && held.memory() > f.sizes.Piece {
-			if err := held.spill(f.disk.NewTally); err != nil {
-				return err
-			}
+		if err := f.spillLarge(held); err != nil {
+			return err
 		}
 	}
 	return f.FitState(f.meter, f.between())

@@ -159,9 +159,7 @@ func (c *Circuit) accumulate(i int, in []processors.Batch) (err error) {
 		}
 		before := a.memory()
 		a.add(b)
-		if c.disk.NewTally != nil && c.sizes.Piece > 0 && a.memory() > c.sizes.Piece {
-			err = a.spill(c.disk.NewTally)
-		}
+		err = c.spillLarge(a)
 		all.bytes += int(a.memory() - before)
 		if err != nil {
 			return err

@@ -105,6 +105,9 @@ func (b *Buckets) RetractPart(from, to int64, size int) (more bool) {
 	return b.unretracted != nil
 }
 
+// EndParts makes the next RetractPart begin at the start of its range, even if groups were left.
+func (b *Buckets) EndParts() { b.unretracted = nil }
+
 // forgottenBytes is how much of the state Forget reads at a time.
 const forgottenBytes = 1 << 20
 

@@ -486,6 +486,34 @@ func TestReplacedTierBeyondMemory(t *testing.T) {
 	answers(t, c, "SELECT sum(n) FROM days", "50110")
 }
 
+// The expired buckets that a tier with DISTINCT keeps are several times the memory. A new coarser tier gets them, and later ones expire.
+func TestNewTierOverHiddenRowsBeyondMemory(t *testing.T) {
+	const keys, width = 4000, 30_000
+	config := node.Config{Data: filepath.Join(t.TempDir(), "data"), Memory: node.LeastMemory}
+	start := func(ahead time.Duration) (*nodetest.Server, *pgx.Conn) {
+		config.Log.Clock, config.Log.CleanInterval = nodetest.Ahead(ahead), 20*time.Millisecond
+		s := nodetest.StartWith(t, config)
+		return s, latest(t, s)
+	}
+	s, c := start(0)
+	nodetest.Exec(t, c, "CREATE TABLE e (k int, at timestamptz) WITH (append_only)", fmt.Sprintf(`CREATE MATERIALIZED VIEW hours WITH (retention = '2 hours')
+		AS SELECT k, time_bucket('1 hour', at) AS at, count(DISTINCT at) AS n, max(repeat(k::text, %d / 4)) AS text FROM e GROUP BY 1, 2`, width))
+	for from := 1000; from < 1000+keys; from += 50 {
+		nodetest.Exec(t, c, fmt.Sprintf("INSERT INTO e SELECT i, now() - interval '1 day' FROM generate_series(%d, %d) i", from, from+49), "TABLE hours")
+	}
+	nodetest.Exec(t, c, "INSERT INTO e VALUES (1, now())", "TABLE hours", "CHECKPOINT")
+	growth := watchHeap(t)
+	nodetest.Exec(t, c, "CREATE MATERIALIZED VIEW days AS SELECT time_bucket('1 day', at) AS at, sum(n) AS n FROM hours GROUP BY 1")
+	answers(t, c, "SELECT sum(n) FROM days", fmt.Sprint(keys+1))
+	if growth() > keys*width/2 {
+		t.Errorf("the heap grew by %v", growth())
+	}
+	s.Stop(t)
+	_, c = start(5 * time.Hour)
+	nodetest.Eventually(t, c, "SELECT count(*) FROM hours", "0")
+	answers(t, c, "SELECT sum(n) FROM days", fmt.Sprint(keys+1))
+}
+
 // A tier with DISTINCT keeps its expired buckets, also those that it has continued from stored rows. Each new coarser tier gets them.
 func TestNewTiersOverHiddenStoredRows(t *testing.T) {
 	for _, isEvicted := range []bool{false, true} {

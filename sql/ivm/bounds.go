@@ -108,7 +108,8 @@ func (p *Program) Discard(reason error) {
 			g.due = nil
 		}
 	}
+	p.time.dropUnseen()
 	for _, k := range p.time.kept {
-		k.finer, k.unseen = nil, processors.Batch{}
+		k.finer = nil
 	}
 }

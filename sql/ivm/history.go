@@ -440,21 +440,30 @@ func (h *history) retractPart(from, to int64, size int) processors.Batch {
 // retractions returns the retractions of the buckets in [from, to). It replaces the rows of stored groups in computed, the graph's
 // retractions, with the stored rows that are still shown. It takes ownership of computed.
 func (h *history) retractions(computed processors.Batch, from, to int64) (processors.Batch, error) {
-	return h.replaceStored(computed, h.retractPart(from, to, math.MaxInt))
+	return concatBatches(h.retractPart(from, to, math.MaxInt), h.withoutStored(computed))
 }
 
-// hidden is retractions for the buckets before horizon, which a tier has retracted already.
-func (h *history) hidden(computed processors.Batch, horizon int64) (processors.Batch, error) {
-	rows, _ := h.rows.read(op.AppendTime(nil, op.Before), op.AppendTime(nil, horizon), math.MaxInt)
-	return h.replaceStored(computed, h.batch(rows, -1))
-}
-
-func (h *history) replaceStored(computed, stored processors.Batch) (processors.Batch, error) {
-	defer computed.Release()
-	if h.shape != groupedRows { // Such a history has no rows, so stored is empty.
-		return computed.Retain(), nil
+// retractHidden hands the retractions of the stored rows before horizon, which a tier no longer shows, to take. A piece of rows on disk has
+// about size bytes. h may be nil.
+func (h *history) retractHidden(horizon int64, size int, take func(processors.Batch) error) error {
+	next, end := op.AppendTime(nil, op.Before), op.AppendTime(nil, horizon)
+	for h != nil && bytes.Compare(next, end) < 0 {
+		var rows [][]byte
+		rows, next = h.rows.read(next, end, size)
+		if err := take(h.batch(rows, -1)); err != nil {
+			return err
+		}
 	}
-	return concatBatches(stored, op.Where(computed, h.isNew(computed)))
+	return nil
+}
+
+// withoutStored takes ownership of rows that the graph has computed, and returns those whose groups have no stored row. h may be nil.
+func (h *history) withoutStored(computed processors.Batch) processors.Batch {
+	if h == nil || h.shape != groupedRows { // Such a history has no rows.
+		return computed
+	}
+	defer computed.Release()
+	return op.Where(computed, h.isNew(computed))
 }
 
 // forget removes the buckets before a time, as the graph has.

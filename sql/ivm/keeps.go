@@ -32,8 +32,8 @@ type keptInput struct {
 	// expression. findsFloor says that the checkpoint was written by such a release.
 	floor      int64
 	findsFloor bool
-	// unseen are the expired rows that finer still holds, which a backfill must read too.
-	unseen processors.Batch
+	// unseen are the expired rows that finer still holds, which a backfill must read too. It may be nil.
+	unseen *circuit.Rows
 }
 
 // keptInputs returns the inputs whose expired rows stay in the view's time buckets. If the view is a tier, the relation from whose time it
@@ -108,17 +108,21 @@ func (k *keptInput) withExpired(inputs map[delta.RelationID]delta.Delta) (proces
 
 // withUnseen adds to what a backfill reads the expired rows that the input views still hold (see TakeHidden).
 func (t *timed) withUnseen(read circuit.Source) circuit.Source {
-	unseen := map[delta.RelationID]processors.Batch{}
-	for _, k := range t.kept {
-		unseen[k.relation.ID], k.unseen = k.unseen, processors.Batch{}
-	}
 	return func(id delta.RelationID, columns []int, yield func(processors.Batch) error) error {
-		if unseen[id].Len() > 0 {
-			if err := yieldColumns(unseen[id], columns, yield); err != nil {
+		if k := t.keptInput(id); k != nil {
+			if err := k.unseen.Each(func(b processors.Batch) error { return yieldColumns(b, columns, yield) }); err != nil {
 				return err
 			}
 		}
 		return read(id, columns, yield)
+	}
+}
+
+// dropUnseen frees what TakeHidden has copied.
+func (t *timed) dropUnseen() {
+	for _, k := range t.kept {
+		k.unseen.Close()
+		k.unseen = nil
 	}
 }
 
@@ -139,34 +143,61 @@ func (p *Program) StandOn(id delta.RelationID, finer *Program) {
 	k.findsFloor = false
 }
 
-// TakeHidden is called before Fill. It fetches the expired rows that the input views (see StandOn) still hold and may yet retract.
+// TakeHidden is called before Fill. It copies the expired rows that the input views (see StandOn) still hold and may yet retract.
 func (p *Program) TakeHidden(ctx context.Context) error {
 	for _, k := range p.time.kept {
-		if finer := k.finer; finer != nil && finer.expiring() {
-			var rows processors.Batch
-			err := errs.Guard(func() (err error) { // A failure of the finer view's store is a panic.
-				rows, err = finer.retractHidden(ctx)
-				return err
-			})
-			k.unseen = finer.owned(negated(rows))
-			rows.Release()
-			if err != nil {
+		finer := k.finer
+		if finer == nil || !finer.expiring() {
+			continue
+		}
+		k.unseen.Close()
+		k.unseen = finer.NewRows()
+		keep := func(gone processors.Batch) error {
+			rows := finer.owned(negated(gone))
+			defer rows.Release()
+			gone.Release()
+			if err := context.Cause(ctx); err != nil {
 				return err
 			}
+			return k.unseen.Add(rows)
+		}
+		// A cancelled step would break the finer view's circuit. A failure of its store is a panic.
+		if err := errs.Guard(func() error { return finer.retractHidden(context.WithoutCancel(ctx), keep) }); err != nil {
+			return err
 		}
 	}
 	return nil
 }
 
-// retractHidden returns a tier's rows of all hidden buckets, with weight -1.
-func (t *timed) retractHidden(ctx context.Context) (processors.Batch, error) {
+// retractHidden hands a tier's rows of all hidden buckets to take, in pieces and with weight -1.
+func (t *timed) retractHidden(ctx context.Context, take func(processors.Batch) error) error {
 	t.meter = processors.Meter{}
-	t.tier.buckets.Retract(op.Before, t.tier.horizon)
-	computed, err := t.stepper(ctx, t.Position())(nil)
-	if err != nil || t.history == nil {
-		return computed, err
+	buckets, horizon := t.tier.buckets, t.tier.horizon
+	if err := t.history.retractHidden(horizon, int(t.piece), take); err != nil {
+		return err
 	}
-	return t.history.hidden(computed, t.tier.horizon)
+	defer buckets.EndParts()
+	for inParts, more := buckets.HasEvicted(op.Before, horizon), true; more; {
+		if inParts {
+			more = buckets.RetractPart(op.Before, horizon, int(t.piece))
+		} else {
+			buckets.Retract(op.Before, horizon)
+			more = false
+		}
+		computed, err := t.stepper(ctx, t.Position())(nil)
+		if err != nil {
+			return err
+		}
+		if err := take(t.history.withoutStored(computed)); err != nil {
+			return err
+		}
+		if inParts {
+			if err := t.Evict(); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // Preserves returns an input whose expired or earlier rows live on in a view, or in the windows or partial states of the views over it. Such

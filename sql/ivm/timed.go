@@ -270,6 +270,7 @@ func (t *timed) fill(ctx context.Context, at delta.Position, read circuit.Source
 	t.now, t.meter = t.moment.Now.UnixMicro(), processors.MeterOf(ctx)
 	t.moment.AwaitsCorrection = false // Otherwise a cluster member that backfills would note other failing events than the rest.
 	read = t.withUnseen(read)
+	defer t.dropUnseen()
 	if t.tier != nil {
 		t.tier.horizon, yield = min(t.tier.horizonAt(t.timing, t.moment.Now), t.history.oldest()), t.tier.shown(yield)
 	}
