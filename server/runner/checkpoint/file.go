@@ -108,7 +108,8 @@ func (f *circuitFile) finish(fs vfs.FS) (err error) {
 func (f *circuitFile) movedTo(path string) savedFile {
 	moved := savedFile{path: path, sum: f.sum, edition: f.edition, pieces: f.packs.movedTo(path + packsSuffix)}
 	if f.unchanged {
-		moved.pieces = pieces{dir: path + packsSuffix, list: f.previous.pieces.list}
+		moved.pieces = f.previous.pieces
+		moved.pieces.dir = path + packsSuffix
 	}
 	return moved
 }

@@ -88,8 +88,10 @@ const (
 type saving struct {
 	o        *options
 	requests []checkpointRequest
-	// writer is nil if the newest checkpoint has the same Position. That is not overwritten, because a crash could then leave none.
-	writer *checkpoint.Writer
+	// writer is nil if the newest checkpoint has the same Position. That is not overwritten, because a crash could then leave none. reached
+	// is that checkpoint if a replay from an earlier Position has ended at it, so that the stores must still be flushed.
+	writer  *checkpoint.Writer
+	reached *checkpoint.Checkpoint
 	// at is the Position at which the checkpoint saves all views, its cut. catalog and cutTick are the catalog and the tick there.
 	catalog *catalog.Snapshot
 	at      log.Position
@@ -225,7 +227,11 @@ func (c *source) beginCheckpoint() error {
 	}
 	s := &saving{o: c.o, requests: k.requests}
 	k.saving, k.requests = s, nil
-	if k.at != c.pos {
+	switch c.pos {
+	case k.at:
+	case k.newest.Position():
+		s.reached = k.newest
+	default:
 		s.writer, s.mu.err = checkpoint.NewWriter(c.o.FS, c.o.ScratchDir(), k.newest, c.o.QueueBytes())
 	}
 	switch {
@@ -336,7 +342,7 @@ func (s *saving) cut(k *task) {
 // commit is the last phase, which makes the stores and then the checkpoint durable.
 func (s *saving) commit(ctx context.Context) (err error) {
 	s.o.Store.FlushMirrors() // first, because the next change of a mirror removes its mark
-	if s.writer == nil {
+	if s.writer == nil && s.reached == nil {
 		return nil
 	}
 	if err := s.tables.Wait(ctx); err != nil {
@@ -348,6 +354,10 @@ func (s *saving) commit(ctx context.Context) (err error) {
 	// The stores are flushed one after another, because concurrent flushes would take every core of a small machine from the writes.
 	if err := errors.Join(s.o.Tables.Flush(), s.o.Views.Flush(), s.o.Columnar.Flush()); err != nil {
 		return err
+	}
+	if s.writer == nil {
+		s.result = s.reached
+		return nil
 	}
 	if s.result, err = s.writer.Commit(s.o.Dir, s.at); err != nil {
 		return err
@@ -389,7 +399,7 @@ func (c *source) endCheckpoint() error {
 	}
 	// Clear the references to avoid a leak: a dropped view references its last checkpoint, which would reference the circuits of the checkpoint
 	// before, and so on without end.
-	s.writer, s.result, s.mu.cleanups = nil, nil, nil
+	s.writer, s.reached, s.result, s.mu.cleanups = nil, nil, nil, nil
 	return err
 }
 

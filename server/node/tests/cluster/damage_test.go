@@ -99,3 +99,28 @@ func TestMissingFilesAreFetchedAtTheStart(t *testing.T) {
 	awaitSound(t, cluster)
 	wantParts(t, cluster.Members[0].Messages()+cluster.Members[1].Messages(), "replaced the damaged data", "repaired damage on disk")
 }
+
+// The replay of a follower that has lost a store ends at its checkpoint. Replacing that would leave none to a crash in between.
+func TestCheckpointIsNotReplacedAtItsPosition(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, nodetest.ClusterOptions{})
+	nodetest.Exec(t, cluster.Connect(t), "CREATE TABLE t (n int PRIMARY KEY)", "CREATE MATERIALIZED VIEW v AS SELECT count(*) FROM t",
+		"INSERT INTO t SELECT generate_series(1, 300)")
+	follower := cluster.Others(cluster.Leader(t))[0]
+	nodetest.Eventually(t, follower.Connect(t), "TABLE v", "300")
+	follower.Stop(t)
+	manifests, _ := filepath.Glob(filepath.Join(follower.Data, "circuits/*/manifest.json"))
+	kept := filepath.Join(t.TempDir(), "manifest")
+	fixture.MustSucceed(t, os.Link(manifests[0], kept))
+	fixture.MustSucceed(t, os.RemoveAll(filepath.Join(follower.Data, "columnar")))
+	follower.Start(t)
+	follower.Await(t)
+	nodetest.Eventually(t, follower.Connect(t), "SELECT count, (SELECT sum(n) FROM t) FROM v", "300|45150")
+	follower.Stop(t)
+	before, err := os.Stat(kept)
+	fixture.MustSucceed(t, err)
+	// The folder is gone if the leader has appended something meanwhile.
+	if after, err := os.Stat(manifests[0]); err == nil && !os.SameFile(before, after) {
+		t.Error("the checkpoint was written again")
+	}
+}
