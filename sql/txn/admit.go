@@ -89,9 +89,7 @@ func (in *admission) resolve(hooked *catalog.Relation) []*catalog.Relation {
 // admit decodes the batches and submits them.
 func (in *admission) admit(ctx context.Context) (*log.Ticket, error) {
 	in.codecs, in.decoded = nil, 0
-	if slices.ContainsFunc(in.relations, isTable) {
-		in.seq.awaitBacklog(ctx)
-	}
+	in.seq.awaitBacklog(ctx, in.relations)
 	for i := range in.parts {
 		if err := in.decode(&in.parts[i]); err != nil {
 			return nil, err

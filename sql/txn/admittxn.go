@@ -35,9 +35,7 @@ func (s *Sequencer) AdmitTxn(table func(log.TopicID) *catalog.Relation) log.TxnH
 
 // admitTxn decodes the batches of tables by the given definitions, and submits the end of their transaction.
 func (s *Sequencer) admitTxn(ctx context.Context, relations []*catalog.Relation, batches []log.PartitionBatch, submit func() (*log.Ticket, error)) (*log.Ticket, error) {
-	if slices.ContainsFunc(relations, isTable) {
-		s.awaitBacklog(ctx)
-	}
+	s.awaitBacklog(ctx, relations)
 	changes, fits, err := s.decodeTxn(relations, batches)
 	if err != nil {
 		return nil, err

@@ -2,9 +2,11 @@ package txn
 
 import (
 	"context"
+	"slices"
 
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/views/catalog"
 )
 
 // A produced batch is acknowledged once it is durable, and its rows stay in memory until the applier has written them to the heap. Producers
@@ -57,9 +59,13 @@ func (s *Sequencer) watchBacklog() <-chan struct{} {
 	return b.shrunk
 }
 
-// awaitBacklog waits until the backlog takes at most Options.Spill. It gives up after Options.Patience, before the client's request times
-// out. It does not wait on a full disk, where the log refuses the batch, or for a log.SharedLog, which orders no other append meanwhile.
-func (s *Sequencer) awaitBacklog(ctx context.Context) {
+// awaitBacklog waits until the backlog takes at most Options.Spill, if a table is among the relations that a request writes. It gives up after
+// Options.Patience, before the client's request times out. It does not wait on a full disk, where the log refuses the batch, or for a
+// log.SharedLog, which orders no other append meanwhile.
+func (s *Sequencer) awaitBacklog(ctx context.Context, relations []*catalog.Relation) {
+	if !slices.ContainsFunc(relations, isTable) {
+		return
+	}
 	shrunk := s.watchBacklog()
 	if shrunk == nil || s.o.Log.Shared() != nil || s.o.DiskFull != nil && s.o.DiskFull() {
 		return

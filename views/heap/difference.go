@@ -22,6 +22,10 @@ type Difference struct {
 	Key, Old, New []byte
 }
 
+func (d Difference) isEmpty() bool {
+	return (d.Old == nil) == (d.New == nil) && bytes.Equal(d.Old, d.New)
+}
+
 // Changes calls fn, in key order, for each key of rel whose row differs between the Positions from and to. Both must be Positions at which
 // an append was applied (Begin, Advance), with from not below UndoFloor and to not above Position. fn may keep the bytes. A difference
 // larger than Options.Batch is sorted on disk. Errors: NotFound when the past is no longer kept, Invalid for Positions out of order, and
@@ -33,7 +37,7 @@ func (s *Store) Changes(rel delta.RelationID, from, to delta.Position, fn func(D
 // OnlyChanged returns a function that calls fn with the differences whose rows are not equal.
 func OnlyChanged(fn func(Difference) error) func(Difference) error {
 	return func(d Difference) error {
-		if (d.Old == nil) == (d.New == nil) && bytes.Equal(d.Old, d.New) {
+		if d.isEmpty() {
 			return nil
 		}
 		return fn(d)

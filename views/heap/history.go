@@ -43,11 +43,8 @@ func (s *Store) History(snap *Snapshot, rel delta.RelationID, from delta.Positio
 		} else if err == nil {
 			d.New, _, err = snap.Get(rel, key)
 		}
-		if err != nil {
+		if err != nil || d.isEmpty() {
 			return err
-		}
-		if (d.Old == nil) == (d.New == nil) && bytes.Equal(d.Old, d.New) {
-			return nil
 		}
 		return fn(pos, d)
 	})

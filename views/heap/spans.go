@@ -87,7 +87,8 @@ func (n *netChanges) each(fn func(Difference) error) error {
 	visit := func(key, value []byte) error {
 		d := Difference{Key: key}
 		d.Old, value = cutRow(value)
-		if d.New, _ = cutRow(value); (d.Old == nil) == (d.New == nil) && bytes.Equal(d.Old, d.New) {
+		d.New, _ = cutRow(value)
+		if d.isEmpty() {
 			return nil
 		}
 		return fn(d)

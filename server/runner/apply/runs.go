@@ -17,6 +17,9 @@ type tableRun struct {
 	rel *catalog.Relation
 }
 
+// editOverhead is about what a gathered change takes beside its key and rows. It bounds a run of deletes, which have no row.
+const editOverhead = 128
+
 // gather adds a change to those of its table that writeRuns will sort and write together.
 func (a *Applier) gather(c *ingest.RecordChange) error {
 	r := a.runs[c.Relation.ID]
@@ -32,10 +35,8 @@ func (a *Applier) gather(c *ingest.RecordChange) error {
 	}
 	r.Add(a.batch.Position(), heap.Edit{Key: c.Key, Row: c.Encoded, Old: c.Old}, c.OldKnown)
 	a.gathered += len(c.Key) + len(c.Encoded)
-	if a.size.isUnbounded && c.OldKnown {
-		a.gathered += len(c.Old)
-	} else if a.size.isUnbounded {
-		a.gathered += unknownWidth // for the old row
+	if a.size.isUnbounded {
+		a.gathered += len(c.Old) + editOverhead
 	}
 	return nil
 }
