@@ -514,6 +514,26 @@ func TestNewTierOverHiddenRowsBeyondMemory(t *testing.T) {
 	answers(t, c, "SELECT sum(n) FROM days", fmt.Sprint(keys+1))
 }
 
+// The tiers over a replaced tier are computed again side by side, and each gets all of its hidden buckets.
+func TestTiersTakeHiddenRowsTogether(t *testing.T) {
+	const hours = `MATERIALIZED VIEW hours WITH (retention = '2 hours')
+		AS SELECT k, time_bucket('1 hour', at) AS at, count(DISTINCT at) AS n FROM e WHERE k > %d GROUP BY 1, 2`
+	for _, isEvicted := range []bool{false, true} {
+		c := latest(t, nodetest.StartWith(t, node.Config{Spill: node.Spill{State: isEvicted, Circuit: circuit.Sizes{Piece: 20_000}}}))
+		nodetest.Exec(t, c, "CREATE TABLE e (k int, at timestamptz) WITH (append_only)",
+			"INSERT INTO e SELECT i, now() - interval '1 day' FROM generate_series(1, 5000) i", fmt.Sprintf("CREATE "+hours, 0))
+		for i := range 4 {
+			nodetest.Exec(t, c, fmt.Sprintf("CREATE MATERIALIZED VIEW days%d AS SELECT time_bucket('1 day', at) AS at, sum(n) AS n FROM hours GROUP BY 1", i))
+		}
+		for least := 1; least <= 4; least++ {
+			nodetest.Exec(t, c, fmt.Sprintf("CREATE OR REPLACE "+hours, least))
+			for i := range 4 {
+				answers(t, c, fmt.Sprint("SELECT sum(n) FROM days", i), fmt.Sprint(5000-least))
+			}
+		}
+	}
+}
+
 // A tier with DISTINCT keeps its expired buckets, also those that it has continued from stored rows. Each new coarser tier gets them.
 func TestNewTiersOverHiddenStoredRows(t *testing.T) {
 	for _, isEvicted := range []bool{false, true} {

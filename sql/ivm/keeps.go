@@ -171,6 +171,8 @@ func (p *Program) TakeHidden(ctx context.Context) error {
 
 // retractHidden hands a tier's rows of all hidden buckets to take, in pieces and with weight -1.
 func (t *timed) retractHidden(ctx context.Context, take func(processors.Batch) error) error {
+	t.tier.lending.Lock()
+	defer t.tier.lending.Unlock()
 	t.meter = processors.Meter{}
 	buckets, horizon := t.tier.buckets, t.tier.horizon
 	if err := t.history.retractHidden(horizon, int(t.piece), take); err != nil {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/iolock"
 	"github.com/miracledb/miracledb/processors"
 	"github.com/miracledb/miracledb/processors/op"
 	"github.com/miracledb/miracledb/sql/expr"
@@ -33,6 +34,8 @@ type tier struct {
 	reprieve           time.Time // see Moment
 	// expired is the last step's change of the hidden rows.
 	expired processors.Batch
+	// lending is held while a coarser tier copies the hidden rows. The tier takes no step then, but several coarser tiers may.
+	lending iolock.Mutex
 }
 
 // tierOf returns the tier of a view whose rows come from an Aggregate by time bucket, through stateless operators alone. It returns nil for
