@@ -74,42 +74,34 @@ func (c *Circuit) connectFaults() {
 }
 
 // fatalFaults is the sink of a step that any failing row must fail. That is decided at the end of the step, because a fault may exist only
-// between two pieces of a change.
-type fatalFaults struct {
-	// weight is that of all faults. known has the earliest of those that are left, up to mostKnownFaults, and last is the latest cause.
-	weight int64
-	known  []processors.Fault
-	last   error
-}
+// between two pieces of a change. It has the faults that are left so far, in their order.
+type fatalFaults []processors.Fault
 
-const mostKnownFaults = 64
+// mostFatalFaults is the number of faults at which the step fails without waiting for its end.
+const mostFatalFaults = 1024
 
 func (s *fatalFaults) add(f processors.Fault) error {
-	s.weight += f.Weight
-	if f.Err != nil {
-		s.last = f.Err
-	}
-	i := slices.IndexFunc(s.known, func(k processors.Fault) bool { return k.Operator == f.Operator && k.Identity == f.Identity })
+	i := slices.IndexFunc(*s, func(k processors.Fault) bool { return k.Operator == f.Operator && k.Identity == f.Identity })
 	switch {
-	case i >= 0 && s.known[i].Weight+f.Weight <= 0:
-		s.known = slices.Delete(s.known, i, i+1)
+	case i >= 0 && (*s)[i].Weight+f.Weight <= 0:
+		*s = slices.Delete(*s, i, i+1)
 	case i >= 0:
-		s.known[i].Weight += f.Weight
-	case f.Weight > 0 && len(s.known) < mostKnownFaults:
-		s.known = append(s.known, f)
+		(*s)[i].Weight += f.Weight
+	case f.Weight > 0:
+		*s = append(*s, f)
+	}
+	if len(*s) == mostFatalFaults {
+		return s.first()
 	}
 	return nil
 }
 
-// first returns the cause of a fault that is left, or nil.
+// first returns the cause of the earliest fault that is left, or nil.
 func (s *fatalFaults) first() error {
-	switch {
-	case len(s.known) > 0:
-		return s.known[0].Err
-	case s.weight > 0:
-		return s.last
+	if len(*s) == 0 {
+		return nil
 	}
-	return nil
+	return (*s)[0].Err
 }
 
 func (c *Circuit) beginStep(ctx context.Context) {

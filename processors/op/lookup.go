@@ -56,7 +56,7 @@ func (l *Lookup) stepWhole(ctx context.Context, to delta.Position, in []processo
 	defer func() { releaseAll(pieces) }()
 	keep := func(b processors.Batch) error {
 		pieces = append(pieces, b.Retain())
-		return nil
+		return meterOutput(l.meter, b)
 	}
 	last, err := l.Step(processors.WithOverflow(ctx, processors.Overflow{Bytes: math.MaxInt, Take: keep}), to, in)
 	if err != nil {
@@ -97,7 +97,7 @@ func (l *Lookup) joinInOrder(ctx context.Context, to delta.Position, b processor
 	defer b.Release()
 	l.left.transient = true
 	defer func() { l.origins = nil }()
-	if l.spec.Kind == Left && b.Len() > 1 { // the Join emits the rows without a partner apart from the others
+	if (l.spec.Kind == Left || l.spec.Kind == Anti) && b.Len() > 1 { // The Join emits the rows without a partner or a key apart from the others.
 		l.origins = &origins{}
 	}
 	out, err := l.Join.Step(ctx, to, []processors.Batch{b, {}})

@@ -308,6 +308,30 @@ func TestEventsLookUpALargeKeyTogether(t *testing.T) {
 	}
 }
 
+// The state of a join cannot be evicted while it passes pieces on. Whatever size it has then, the fill goes on.
+func TestFillExceedsItsShareDuringAStep(t *testing.T) {
+	const sql = "select l.k, r.k, count(*) from l left join r on r.v = l.id group by 1, 2"
+	inputs, now := storedEvents(16_000)
+	for memory := 3 * limit.MiB; memory < 4*limit.MiB; memory += 128 * limit.KiB {
+		v := newBoundedView(t, sql, memory)
+		if _, err := v.create(now, inputs); err != nil || v.rows != 14_400 {
+			t.Errorf("%v give %d rows: %v", memory, v.rows, err)
+		}
+	}
+}
+
+func TestLookupKeepsTheOrderOfNullKeys(t *testing.T) {
+	v, now := newBoundedView(t, "select id from s where not exists (select from lookup(r) r where r.v = s.v)", limit.GiB), time.Unix(1e9, 0)
+	events := []row.Row{eventAt(1, now), eventAt(2, now), eventAt(3, now)}
+	events[1][2] = row.Null
+	var ids []int64
+	v.see = func(b processors.Batch, i int) { ids = append(ids, row.RowAt(b.Rows, i, outputSchema(v.p), nil)[0].Int()) }
+	v.step(now, events, 1, streamS)
+	if !slices.Equal(ids, []int64{1, 2, 3}) {
+		t.Errorf("the events are in the order %v", ids)
+	}
+}
+
 func TestFailingWindowFailsItsCreate(t *testing.T) {
 	inputs, now := storedEvents(12_000)
 	v := newBoundedView(t, "final: select k, window_start, 1 / (max(id) - 7000) from tumble(s, ts, '1 day') group by 1, 2", limit.MiB)
