@@ -36,6 +36,8 @@ type pending struct {
 	staged    StagedIndexes
 	// wasTruncated says of each rewritten table whether TRUNCATE had emptied it. The transaction forgets that as it begins to commit.
 	wasTruncated map[delta.RelationID]bool
+	// drained has the members of publications that had sent all that was committed when a statement dropped them.
+	drained map[delta.RelationID]bool
 }
 
 // Changer returns the Changer of a new session.

@@ -29,9 +29,7 @@ func (d *definer) setMembers(ctx context.Context, p *catalog.Publication, relati
 			leaving = append(leaving, m)
 		}
 	}
-	if len(leaving) > 0 { // the members of a publication advance together
-		d.drain(ctx, p, leaving[0])
-	}
+	d.drain(ctx, p, leaving...)
 	if err := d.dropMembers(leaving...); err != nil {
 		return err
 	}
@@ -71,18 +69,6 @@ func (d *definer) sendCommitted(ctx context.Context, members []*catalog.Member) 
 	if i := slices.IndexFunc(members, func(m *catalog.Member) bool { return m.Topic != "" && !m.Since.IsZero() }); i >= 0 {
 		d.s.db.o.Publisher.Drain(ctx, members[i]) // the members of a publication advance together
 	}
-}
-
-// drain returns a member that ends time to send what is committed, and reports whether it has.
-func (d *definer) drain(ctx context.Context, p *catalog.Publication, m *catalog.Member) bool {
-	if m.Topic == "" && m.Table == "" || m.Since.IsZero() {
-		return false
-	}
-	drained := d.s.db.o.Publisher.Drain(ctx, m)
-	if !drained {
-		d.s.warn(codes.Warning, "publication %q is behind: the changes that it has not sent are lost for the relations that this statement affects", p.Name)
-	}
-	return drained
 }
 
 func (d *definer) dropMembers(members ...*catalog.Member) error {

@@ -40,7 +40,8 @@ type Difference interface {
 
 // BeginMembers comes before the commit of a transaction, and deals with its own changes of the relations that it has added to publications.
 // A member that copies its relation has them in the copy. Any other begins after the commit. The history of a rewritten table ends there,
-// so the transaction itself writes the difference between that table and its successor to the topics.
+// so the transaction itself writes the difference between that table and its successor to the topics. It also ends the members that the
+// transaction has dropped.
 func (s *Changer) BeginMembers(ctx context.Context) error {
 	if s.overlay == nil {
 		return nil
@@ -56,7 +57,7 @@ func (s *Changer) BeginMembers(ctx context.Context) error {
 			return err
 		}
 	}
-	return nil
+	return s.endMembers(ctx)
 }
 
 // checkUnsent warns if the transaction has changed the relation of a member that begins after it. It fails if the publication was sending

@@ -143,7 +143,8 @@ func (s *Snapshot) StaleEndpoint(property string) bool {
 	return id < s.next
 }
 
-// Member is one relation of one publication. It is never altered: a new topic or format creates a new member, which starts from the beginning.
+// Member is one relation of one publication. A new topic or format creates a new member, which starts from the beginning unless it takes
+// over the id of the former one, and with that its progress.
 type Member struct {
 	ID          delta.RelationID `json:"id"`
 	Publication delta.RelationID `json:"publication"`

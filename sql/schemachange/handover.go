@@ -1,0 +1,106 @@
+package schemachange
+
+import (
+	"context"
+	"slices"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// A member ends with the commit that drops it, and one without a copy begins there. Other sessions and producers write until then, so the
+// wait of the statement that drops a member (drain) does not cover all its changes. The commit deals with the rest (endMembers).
+
+// drain gives members of one publication that end time to send what is committed, and reports whether they have.
+func (d *definer) drain(ctx context.Context, p *catalog.Publication, members ...*catalog.Member) bool {
+	sending := slices.DeleteFunc(slices.Clone(members), func(m *catalog.Member) bool { return m.Topic+m.Table == "" || m.Since.IsZero() })
+	if len(sending) == 0 || !d.s.awaitSent(ctx, p, sending[0]) {
+		return false
+	}
+	if d.s.drained == nil {
+		d.s.drained = map[delta.RelationID]bool{}
+	}
+	for _, m := range sending {
+		d.s.drained[m.ID] = true
+	}
+	return true
+}
+
+// awaitSent waits for a member, and so for its whole publication, whose members advance together. It warns if the wait fails.
+func (s *Changer) awaitSent(ctx context.Context, p *catalog.Publication, m *catalog.Member) bool {
+	isSent := s.db.o.Publisher.Drain(ctx, m)
+	if !isSent {
+		s.warn(codes.Warning, "publication %q is behind: the changes that it has not sent are lost for the relations that this statement affects", p.Name)
+	}
+	return isSent
+}
+
+// endMembers accounts for the changes that others have committed since the transaction drained the members that it drops. A successor that
+// can read on from a member's place takes over its id, and with that its progress. Any other member is drained once more.
+func (s *Changer) endMembers(ctx context.Context) error {
+	d, committed := &definer{s: s, ctx: ctx}, s.db.o.Catalog.Current()
+	var ending []*catalog.Member // one of each publication
+	for _, old := range committed.Members(func(m *catalog.Member) bool { return s.drained[m.ID] && s.snapshot().MemberByID(m.ID) == nil }) {
+		if next := s.findSuccessor(committed, old); next != nil {
+			heir := *next
+			heir.ID = old.ID
+			if err := d.add(&catalog.Record{ID: next.ID, Member: next, Dropped: true}, &catalog.Record{ID: heir.ID, Member: &heir}); err != nil {
+				return err
+			}
+			continue
+		}
+		if err := d.freezeHandedOver(committed, old); err != nil {
+			return err
+		}
+		if !slices.ContainsFunc(ending, func(m *catalog.Member) bool { return m.Publication == old.Publication }) {
+			ending = append(ending, old)
+		}
+	}
+	for _, m := range ending {
+		s.awaitSent(ctx, committed.PublicationByID(m.Publication), m)
+	}
+	return ctx.Err()
+}
+
+// findUncopied returns the members that the transaction adds, and that would send only the changes after its commit.
+func (s *Changer) findUncopied(committed *catalog.Snapshot) []*catalog.Member {
+	return s.snapshot().Members(func(m *catalog.Member) bool {
+		return m.Topic != "" && !m.Copy && m.Continues == 0 && committed.MemberByID(m.ID) == nil
+	})
+}
+
+// findSuccessor returns the new member that can read on from the stored place of a dropped one, or nil. That place may lie before rows that
+// an export has written, and before operations that the publication has left out.
+func (s *Changer) findSuccessor(committed *catalog.Snapshot, old *catalog.Member) *catalog.Member {
+	was, is := committed.PublicationByID(old.Publication), s.snapshot().PublicationByID(old.Publication)
+	if old.Topic == "" || is == nil || is.Option("publish") != was.Option("publish") {
+		return nil
+	}
+	for _, m := range s.findUncopied(committed) {
+		if m.Publication == old.Publication && m.Relation == old.Relation && m.View == old.View {
+			return m
+		}
+	}
+	return nil
+}
+
+// freezeHandedOver holds back the writers of the tables and streams that both a dropped member and a new one without a copy read. Neither
+// would send a change between the last drain and the commit.
+func (d *definer) freezeHandedOver(committed *catalog.Snapshot, old *catalog.Member) error {
+	ended, _ := committed.ByID(old.Relation)
+	sources, snap := committed.WithSources(ended), d.s.snapshot()
+	for _, m := range d.s.findUncopied(committed) {
+		begun, _ := snap.ByID(m.Relation)
+		for _, source := range snap.WithSources(begun) {
+			if !hasRecords(source) || !slices.ContainsFunc(sources, func(r *catalog.Relation) bool { return r.ID == source.ID }) {
+				continue
+			}
+			if err := d.freeze(source.ID); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
