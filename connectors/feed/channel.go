@@ -192,7 +192,7 @@ func (c *channel) run(ctx context.Context) error {
 			c.share.release(batches...)
 			return err
 		}
-		if len(batches) > 0 {
+		if len(batches) > 0 || large { // A batch may be kept here only while the ring counts it.
 			retire()
 			newest = batches
 		}

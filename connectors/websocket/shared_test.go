@@ -72,3 +72,24 @@ func TestEqualColumnNamesLoseNoValue(t *testing.T) {
 		t.Errorf("the query returns %s", b)
 	}
 }
+
+// After a change that is too large to share, the channel no longer counts its earlier batches.
+func TestALargeChangeFreesTheBatchesBeforeIt(t *testing.T) {
+	s := nodetest.Start(t)
+	c := s.Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY, v text)")
+	var all []*subscriber
+	for range 8 {
+		all = append(all, subscribe(t, s, "relation=t"))
+		all[len(all)-1].next()
+	}
+	for _, step := range []struct{ first, last, files int }{{1, 1, 1}, {2, 50, 0}} {
+		nodetest.Exec(t, c, fmt.Sprintf("INSERT INTO t SELECT i, repeat('x', 100000) FROM generate_series(%d, %d) i", step.first, step.last))
+		for _, one := range all {
+			one.next()
+		}
+		if n := sharedFiles(); n != step.files {
+			t.Fatalf("after row %d, %d files are open, want %d", step.last, n, step.files)
+		}
+	}
+}
