@@ -28,10 +28,11 @@ type share struct {
 	used    atomic.Int64
 	turns   chan struct{}
 	waiting atomic.Int64 // for a turn
+	lender  lender
 }
 
 func newShare(size limit.Bytes) *share {
-	return &share{size: int64(size), turns: make(chan struct{}, max(size/turnBytes, leastTurns))}
+	return &share{size: int64(size), turns: make(chan struct{}, max(size/turnBytes, leastTurns)), lender: lender{texts: map[string]*lentText{}}}
 }
 
 // busy reports whether channels should keep less for the subscribers that are behind.
@@ -64,7 +65,7 @@ func (s *share) release(batches ...*Batch) {
 	}
 }
 
-// memory is about what the batch takes, with one encoding.
+// memory is about what the batch takes, with one encoding and without its loans.
 func (b *Batch) memory() int64 { return int64(cap(b.texts) + len(b.texts) + frameBytes*len(b.frames)) }
 
 // takeTurn waits until the caller may read the stores. It must call endTurn afterwards.

@@ -10,7 +10,7 @@ const (
 
 // encoding is a batch in one format.
 type encoding struct {
-	bytes []byte
+	parts [][]byte
 	asked int
 	file  *os.File
 }
@@ -22,12 +22,12 @@ func (b *Batch) Shared(f *Format) *os.File {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	e := b.encoded[f]
-	if e == nil || len(e.bytes) < sharedBytes || !b.newest {
+	if e == nil || !b.newest || len(e.parts[0]) < sharedBytes {
 		return nil
 	}
 	e.asked++
 	if e.asked == sharedAfter {
-		e.file = memoryFile(e.bytes)
+		e.file = memoryFile(e.parts[0]) // A channel's batch has no other part.
 	}
 	return e.file
 }

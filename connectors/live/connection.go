@@ -140,7 +140,7 @@ func (c *Connection) send(ctx context.Context, at log.Position) (err error) {
 					err = s.query.Check(ctx)
 				}
 				if err == nil {
-					err, batch = c.o.Send(batch), feed.NewBatch()
+					err, batch = c.deliver(batch), feed.NewBatch()
 				}
 			}
 			if err == nil {
@@ -155,6 +155,11 @@ func (c *Connection) send(ctx context.Context, at log.Position) (err error) {
 	if c.o.Commits {
 		batch.Add(&feed.Frame{Type: "commit", Token: at.String()})
 	}
+	return c.deliver(batch)
+}
+
+func (c *Connection) deliver(batch *feed.Batch) error {
+	defer c.hub.o.Feed.Hold(batch)()
 	return c.o.Send(batch)
 }
 

@@ -323,7 +323,8 @@ func (s *Subscription) write(at log.Position, idle bool, put func(*feed.Frame)) 
 }
 
 func changeFrame(before, after entry) feed.Frame {
-	f := feed.Frame{Type: "change", Op: "update", Key: []byte(cmp.Or(after.key, before.key)), Before: []byte(before.value), After: []byte(after.value), Sort: after.sort}
+	f := feed.Frame{Type: "change", Op: "update", Key: feed.View(cmp.Or(after.key, before.key)), Sort: after.sort,
+		Before: feed.View(before.value), After: feed.View(after.value)}
 	if before.key == "" {
 		f.Op, f.Before = "insert", nil
 	} else if after.key == "" {

@@ -8,20 +8,26 @@ import (
 	"github.com/miracledb/miracledb/log/access"
 )
 
-// eventFormat makes server-sent events.
-var eventFormat = &feed.Format{Append: func(dst, text []byte, id string, again bool) []byte {
-	field := func(name string, value []byte) { dst = append(append(append(dst, name...), value...), '\n') }
-	if feed.InSnapshot(id) { // scripts take the first line of a stream for its first row
-		field("data: ", text)
-		field("id: ", []byte(id))
+// eventFormat makes server-sent events. In a snapshot the id comes last, because scripts take the first line of a stream for its first row.
+var eventFormat = &feed.Format{
+	Begin: func(dst []byte, _ int, id string, again bool) []byte {
+		if (id != "" || again) && !feed.InSnapshot(id) { // an empty id takes back the one before
+			dst = appendID(dst, id)
+		}
+		return append(dst, "data: "...)
+	},
+	End: func(dst []byte, id string) []byte {
+		dst = append(dst, '\n')
+		if feed.InSnapshot(id) {
+			dst = appendID(dst, id)
+		}
 		return append(dst, '\n')
-	}
-	if id != "" || again { // an empty id takes back the one before
-		field("id: ", []byte(id))
-	}
-	field("data: ", text)
-	return append(dst, '\n')
-}}
+	},
+}
+
+func appendID(dst []byte, id string) []byte {
+	return append(append(append(dst, "id: "...), id...), '\n')
+}
 
 func setEventHeaders(h http.Header) {
 	h.Set("Content-Type", "text/event-stream")
@@ -40,8 +46,10 @@ func serveEvents(w http.ResponseWriter, r *http.Request, relation string, run ru
 			}
 		}
 		for _, b := range batches {
-			if _, err := w.Write(b.Encoded(eventFormat)); err != nil {
-				return err
+			for _, part := range b.Encoded(eventFormat) {
+				if _, err := w.Write(part); err != nil {
+					return err
+				}
 			}
 		}
 		return c.Flush()

@@ -74,7 +74,13 @@ func (c *frameConn) send(batches []*feed.Batch) error {
 		return err
 	}
 	for len(batches) > 0 {
-		out := batches[0].Encoded(socketFormat)
+		parts := batches[0].Encoded(socketFormat)
+		for ; len(parts) > 1; parts = parts[1:] {
+			if _, err := c.Conn.Write(parts[0]); err != nil {
+				return err
+			}
+		}
+		out := parts[0]
 		if c.socket != nil {
 			out = out[c.sendFile(batches[0].Shared(socketFormat), len(out)):]
 		}
@@ -85,7 +91,9 @@ func (c *frameConn) send(batches []*feed.Batch) error {
 		if len(batches) > 0 && len(out) < joined {
 			c.buf = append(c.buf[:0], out...)
 			for len(batches) > 0 && len(c.buf) < joined && batches[0].Size() < joined {
-				c.buf = append(c.buf, batches[0].Encoded(socketFormat)...)
+				for _, part := range batches[0].Encoded(socketFormat) {
+					c.buf = append(c.buf, part...)
+				}
 				batches = batches[1:]
 			}
 			out = c.buf

@@ -76,18 +76,19 @@ func request(r *http.Request) (feed.Request, error) {
 }
 
 // socketFormat makes whole frames of a server (RFC 6455, 5.2): a text that is neither masked nor compressed.
-var socketFormat = &feed.Format{Append: func(dst, text []byte, _ string, _ bool) []byte {
-	const finalText = 0x81
-	switch n := len(text); {
-	case n < 126:
-		dst = append(dst, finalText, byte(n))
-	case n < 1<<16:
-		dst = append(dst, finalText, 126, byte(n>>8), byte(n))
-	default:
-		dst = append(dst, finalText, 127, byte(n>>56), byte(n>>48), byte(n>>40), byte(n>>32), byte(n>>24), byte(n>>16), byte(n>>8), byte(n))
-	}
-	return append(dst, text...)
-}}
+var socketFormat = &feed.Format{
+	Begin: func(dst []byte, n int, _ string, _ bool) []byte {
+		const finalText = 0x81
+		switch {
+		case n < 126:
+			return append(dst, finalText, byte(n))
+		case n < 1<<16:
+			return append(dst, finalText, 126, byte(n>>8), byte(n))
+		}
+		return append(dst, finalText, 127, byte(n>>56), byte(n>>48), byte(n>>40), byte(n>>32), byte(n>>24), byte(n>>16), byte(n>>8), byte(n))
+	},
+	End: func(dst []byte, _ string) []byte { return dst },
+}
 
 func accept(w http.ResponseWriter, r *http.Request) (*websocket.Conn, *frameConn, error) {
 	h := &hijacker{ResponseWriter: w}

@@ -275,7 +275,10 @@ type memberFrame struct {
 	Key, Before, After   json.RawMessage
 }
 
-var jsonLines = &feed.Format{Append: func(dst, text []byte, _ string, _ bool) []byte { return append(append(dst, text...), '\n') }}
+var jsonLines = &feed.Format{
+	Begin: func(dst []byte, _ int, _ string, _ bool) []byte { return dst },
+	End:   func(dst []byte, _ string) []byte { return append(dst, '\n') },
+}
 
 // firstSpan returns the frames of a subscription's first snapshot or transaction, and none if the view has faults.
 func firstSpan(t *testing.T, f *feed.Feed, q feed.Request) (frames []memberFrame) {
@@ -287,7 +290,7 @@ func firstSpan(t *testing.T, f *feed.Feed, q feed.Request) (frames []memberFrame
 	fixture.MustSucceed(t, err)
 	err = s.Run(ctx, func(batches ...*feed.Batch) error {
 		for _, b := range batches {
-			for line := range strings.Lines(string(b.Encoded(jsonLines))) {
+			for line := range strings.Lines(string(slices.Concat(b.Encoded(jsonLines)...))) {
 				var frame memberFrame
 				fixture.MustSucceed(t, json.Unmarshal([]byte(line), &frame))
 				if frame.Type != "progress" || frame.End != "" {
