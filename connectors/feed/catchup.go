@@ -15,6 +15,7 @@ import (
 // A subscriber reads its snapshot and its backlog from the stores by itself, in passes. A pass holds a version, and one of the limited turns
 // to read (memory.go). A slow client must not keep other subscribers waiting for a turn, or an erasure waiting for the version. So a pass
 // that has waited too long for its client gives way: it ends early, and the next pass continues from the last token, as after a reconnection.
+// So does a pass that has waited too long for memory. It drops its batches, and the next pass reads them again.
 
 const (
 	// patience is the least time that a pass may wait for its client before it gives way.
@@ -24,17 +25,23 @@ const (
 	waitFactor = 4
 )
 
-var errGaveWay = errors.New("the pass has given way")
+var (
+	errGaveWay = errors.New("the pass has given way")
+	errNoRoom  = errors.New("the pass has found no memory for a large batch")
+)
 
 // catchUp sends the rest of the snapshot or difference that the subscriber has received in part, and then the changes up to a Position.
 func (s *Subscription) catchUp(ctx context.Context, to log.Position) error {
-	for s.at.inSpan() || s.at.from.Less(to) {
+	for needsRoom := false; s.at.inSpan() || s.at.from.Less(to); {
 		if !s.at.inSpan() {
 			s.at.to = to
 		}
-		p := &pass{Subscription: s}
+		p := &pass{Subscription: s, needsRoom: needsRoom}
 		err := s.reading(ctx, later(s.at.end(), s.feed.lastErasure()), func(v *views.Held[*version.Version]) error { return p.run(ctx, v) })
-		if errors.Is(err, errGaveWay) {
+		needsRoom = errors.Is(err, errNoRoom)
+		if needsRoom {
+			err = s.awaitRoom(ctx)
+		} else if errors.Is(err, errGaveWay) {
 			err = nil
 		}
 		if p.sending != nil {
@@ -42,6 +49,23 @@ func (s *Subscription) catchUp(ctx context.Context, to log.Position) error {
 		}
 		if err != nil {
 			return err
+		}
+	}
+	return nil
+}
+
+// awaitRoom waits until there has been room for a large batch, and sends heartbeats meanwhile.
+func (s *Subscription) awaitRoom(ctx context.Context) error {
+	for freed := s.feed.share.exhausted(); freed != nil; {
+		select {
+		case <-freed:
+			return nil
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case <-time.After(s.feed.o.Idle - time.Since(s.admitted)):
+			if err := s.write(ctx); err != nil {
+				return err
+			}
 		}
 	}
 	return nil
@@ -61,11 +85,13 @@ type pass struct {
 	*Subscription
 	version log.Position
 	began   time.Time
-	waited  time.Duration // for the client
+	waited  time.Duration // for the client, or for memory
 	batches []*Batch      // that are not sent yet
 	size    int
 	// sending has the result of a send that was still running when the pass ended early.
 	sending chan error
+	// needsRoom says that the pass before has found no memory for its next batch.
+	needsRoom bool
 }
 
 func (p *pass) run(ctx context.Context, v *views.Held[*version.Version]) error {
@@ -74,13 +100,16 @@ func (p *pass) run(ctx context.Context, v *views.Held[*version.Version]) error {
 		return err
 	}
 	defer share.endTurn()
+	if p.needsRoom && share.exhausted() != nil { // Another subscriber has taken the room.
+		return errNoRoom
+	}
 	p.version, p.began = v.Value.At, time.Now()
 	if p.at.snapshot && p.at.sent == 0 {
 		p.at.from = v.Value.At
 	}
 	span := p.at
 	w := &writer{span: span, relation: p.result.rel.Name, mark: p.result.mark, resumed: !p.request.Snapshot, most: share.batchBytes,
-		full: func(b *Batch) error { return p.add(ctx, b) }}
+		lends: true, full: func(b *Batch) error { return p.add(ctx, b) }}
 	err := p.result.readSpan(ctx, v, w)
 	if errors.Is(err, errLong) {
 		p.batches = append(p.batches, w.interrupt())
@@ -144,7 +173,12 @@ func (p *pass) flush(ctx context.Context) error {
 		return nil
 	}
 	p.batches, p.size = nil, 0
+	release, err := p.reserve(ctx, batches)
+	if err != nil {
+		return err
+	}
 	if err := p.admit(ctx, batches); err != nil {
+		release()
 		return err
 	}
 	p.at = batches[len(batches)-1].after
@@ -153,6 +187,7 @@ func (p *pass) flush(ctx context.Context) error {
 	go func() {
 		err := errs.Guard(func() error { return p.deliver(batches) })
 		share.release(batches...)
+		release()
 		sent <- err
 	}()
 	checks := time.NewTicker(patience)
@@ -175,9 +210,32 @@ func (p *pass) flush(ctx context.Context) error {
 	}
 }
 
-func (p *pass) mustGiveWay() bool {
+// reserve waits until the share admits batches. It fails with errNoRoom once the pass has used up its patience.
+func (p *pass) reserve(ctx context.Context, batches []*Batch) (func(), error) {
+	for {
+		release, freed := p.feed.share.admit(batches)
+		if freed == nil {
+			return release, nil
+		}
+		since := time.Now()
+		select {
+		case <-freed:
+			p.waited += time.Since(since)
+		case <-time.After(min(p.patienceLeft(), p.feed.o.Idle)):
+			return nil, errNoRoom
+		case <-ctx.Done():
+			return nil, context.Cause(ctx)
+		}
+	}
+}
+
+func (p *pass) patienceLeft() time.Duration {
 	worked := time.Since(p.began) - p.waited
-	return p.waited >= max(patience, waitFactor*worked) && (p.feed.share.waiting.Load() > 0 || p.delaysErasure(p.at))
+	return max(patience, waitFactor*worked) - p.waited
+}
+
+func (p *pass) mustGiveWay() bool {
+	return p.patienceLeft() <= 0 && (p.feed.share.waiting.Load() > 0 || p.delaysErasure(p.at))
 }
 
 // delaysErasure reports whether an erasure waits for this read to release its version, and the subscriber could continue from a token

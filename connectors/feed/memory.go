@@ -22,17 +22,17 @@ const (
 
 // share bounds the memory of all subscribers, whose number and speed the clients decide. That memory has two parts. A batch is counted in
 // used until its last holder has sent it. The buffers for reading the stores are not counted, but a subscriber's read needs one of a fixed
-// number of turns.
+// number of turns. When the share is full, batches get small, and what cannot be made small is bounded separately (large.go).
 type share struct {
 	size    int64
 	used    atomic.Int64
 	turns   chan struct{}
 	waiting atomic.Int64 // for a turn
-	lender  lender
+	large   large
 }
 
 func newShare(size limit.Bytes) *share {
-	return &share{size: int64(size), turns: make(chan struct{}, max(size/turnBytes, leastTurns)), lender: lender{texts: map[string]*lentText{}}}
+	return &share{size: int64(size), turns: make(chan struct{}, max(size/turnBytes, leastTurns)), large: large{texts: map[string]*longText{}}}
 }
 
 // busy reports whether channels should keep less for the subscribers that are behind.

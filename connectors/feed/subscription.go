@@ -26,6 +26,7 @@ type Subscription struct {
 	// reader (channel), so that all its subscribers share one check.
 	checked       *definition
 	authenticated time.Time    // when the credential was last checked
+	admitted      time.Time    // when the last write began
 	opened        log.Position // a Position that covers all commits before the subscription
 	at            token        // what the subscriber has seen
 	sent          string       // the last token that it was sent
@@ -112,6 +113,7 @@ func (s *Subscription) admit(ctx context.Context, batches []*Batch) error {
 	if err := s.checked.valid(ctx); err != nil {
 		return err
 	}
+	s.admitted = time.Now()
 	for _, b := range batches {
 		if n := len(b.frames); n > 0 {
 			s.sent = cmp.Or(b.frames[n-1].id, s.sent)

@@ -1,8 +1,6 @@
 package feed
 
 import (
-	"cmp"
-
 	"github.com/zeebo/xxh3"
 
 	"github.com/miracledb/miracledb/internal/errs"
@@ -20,6 +18,8 @@ type writer struct {
 	// When a batch has grown to most() bytes, it is passed to full.
 	most func() int
 	full func(*Batch) error
+	// lends says that the batches are for one subscriber, and may refer to long texts.
+	lends bool
 
 	// event is the token of the event whose rows are being written.
 	event   token
@@ -93,18 +93,20 @@ func (w *writer) row(key, before, after []byte, sort string) error {
 	return w.put(f, at)
 }
 
+func (w *writer) newBatch() *Batch { return &Batch{lends: w.lends} }
+
 func (w *writer) put(f Frame, at token) error {
 	if w.batch == nil {
-		w.batch = &Batch{}
+		w.batch = w.newBatch()
 	}
 	w.addPending(w.batch)
 	w.pending, w.place = f, at
 	// A batch never ends inside an event: a read may end after any batch, and the next read may find other rows for that event.
-	if len(w.batch.texts) < w.most() || w.batch.after.inEvent {
+	if w.batch.Size() < w.most() || w.batch.after.inEvent {
 		return nil
 	}
 	b := w.batch
-	w.batch = &Batch{}
+	w.batch = w.newBatch()
 	return w.full(b)
 }
 
@@ -118,7 +120,10 @@ func (w *writer) addPending(b *Batch) {
 
 // interrupt returns the last batch of a read that has stopped early, after a whole event.
 func (w *writer) interrupt() *Batch {
-	b := cmp.Or(w.batch, &Batch{})
+	b := w.batch
+	if b == nil {
+		b = w.newBatch()
+	}
 	w.addPending(b)
 	b.after = w.event
 	b.Add(&Frame{Type: "progress", Relation: w.relation, Token: b.after.String() + w.mark})
@@ -134,7 +139,7 @@ func (w *writer) end() (*Batch, error) {
 	case w.rows == 0 && !w.span.inSpan():
 		return nil, nil
 	default:
-		w.batch, w.pending = &Batch{}, Frame{Type: "progress", Relation: w.relation}
+		w.batch, w.pending = w.newBatch(), Frame{Type: "progress", Relation: w.relation}
 	}
 	w.batch.after, w.pending.End = token{from: w.span.end()}, "transaction"
 	w.pending.Token = w.batch.after.String() + w.mark

@@ -16,6 +16,7 @@ import (
 
 func TestStalledSubscribersShareALargeValue(t *testing.T) {
 	for name, query := range map[string]string{
+		"no circuit":    "SELECT id, body FROM t",
 		"circuit":       "SELECT id, body FROM t ORDER BY id LIMIT 5",
 		"key and order": "SELECT min(id) AS id, body FROM t GROUP BY body ORDER BY body",
 	} {
