@@ -24,8 +24,16 @@ type Connection struct {
 	hub           *Hub
 	o             ConnectionOptions
 	subscriptions []*Subscription
-	wake          chan struct{}
-	sent          time.Time
+	// added are the subscriptions that wait for the next alignment. Their rows may be newer than the Position of the present one.
+	added []*Subscription
+	wake  chan struct{}
+	// sent is when the last message was sent, and committed is its Position.
+	sent      time.Time
+	committed log.Position
+	// stop is the Position at which the connection has asked its queries to meet, or zero. moved is closed when the query for which it
+	// waits has taken a step, and is nil if it waits for none.
+	stop  log.Position
+	moved <-chan struct{}
 	// postponed says that the changes up to the last common Position have not been sent, because they may contain rows that have since been
 	// erased.
 	postponed bool
@@ -53,22 +61,27 @@ func (h *Hub) Connect(o ConnectionOptions) *Connection {
 func (c *Connection) Add(s *Subscription) {
 	c.hub.mu.Lock()
 	defer c.hub.mu.Unlock()
-	c.subscriptions, s.shared.wake = append(c.subscriptions, s), c.wake
+	c.added, s.shared.wake = append(c.added, s), c.wake
 	signal(c.wake)
 }
 
 // Remove closes the subscription with an id, if there is one.
 func (c *Connection) Remove(id string) {
-	if i := slices.IndexFunc(c.subscriptions, func(s *Subscription) bool { return s.id == id }); i >= 0 {
-		c.subscriptions[i].Close()
-		c.subscriptions = slices.Delete(c.subscriptions, i, i+1)
+	for _, list := range []*[]*Subscription{&c.subscriptions, &c.added} {
+		if i := slices.IndexFunc(*list, func(s *Subscription) bool { return s.id == id }); i >= 0 {
+			(*list)[i].Close()
+			*list = slices.Delete(*list, i, i+1)
+		}
+	}
+	if c.moved != nil { // The others may have waited for this one.
+		signal(c.wake)
 	}
 }
 
 // Run serves the connection until ctx ends or a function of its options fails. It then closes the subscriptions.
 func (c *Connection) Run(ctx context.Context) (err error) {
 	defer func() {
-		for _, s := range c.subscriptions {
+		for _, s := range slices.Concat(c.subscriptions, c.added) {
 			s.Close()
 		}
 	}()
@@ -81,6 +94,8 @@ func (c *Connection) Run(ctx context.Context) (err error) {
 		case call := <-c.o.Calls:
 			err = call()
 		case <-c.wake:
+			err = c.advance(ctx)
+		case <-c.moved:
 			err = c.advance(ctx)
 		case <-beats.C:
 			if c.o.Authenticated != nil {
@@ -95,12 +110,9 @@ func (c *Connection) Run(ctx context.Context) (err error) {
 	return err
 }
 
-// advance sends what has changed up to the next common Position.
+// advance sends what has changed up to the next common Position, if all queries have reached it.
 func (c *Connection) advance(ctx context.Context) error {
-	at, failed, err := c.align(ctx)
-	if err != nil {
-		return err
-	}
+	at, failed := c.collect()
 	// The catalog is never behind a version. If the check succeeds now, the rows that were computed before it therefore belong to the checked
 	// definition.
 	for _, s := range c.subscriptions {
@@ -114,11 +126,20 @@ func (c *Connection) advance(ctx context.Context) error {
 			return err
 		}
 	}
-	if c.postponed {
-		return nil
+	if c.postponed || c.moved != nil {
+		return c.repeatCommit()
 	}
 	defer c.forgetUnsent()
 	return c.send(ctx, at)
+}
+
+// repeatCommit is the heartbeat of a connection that cannot advance. Its subscriptions are still at the Position of its last commit.
+func (c *Connection) repeatCommit() error {
+	if !c.o.Commits || time.Since(c.sent) < idleAfter {
+		return nil
+	}
+	c.sent = time.Now()
+	return c.o.Send(feed.NewBatch(&feed.Frame{Type: "commit", Token: c.committed.String()}))
 }
 
 func (c *Connection) forgetUnsent() {
@@ -151,7 +172,7 @@ func (c *Connection) send(ctx context.Context, at log.Position) (err error) {
 	if err != nil || batch.Idle() && !idle {
 		return err
 	}
-	c.sent = time.Now()
+	c.sent, c.committed = time.Now(), at
 	if c.o.Commits {
 		batch.Add(&feed.Frame{Type: "commit", Token: at.String()})
 	}
@@ -163,35 +184,56 @@ func (c *Connection) deliver(batch *feed.Batch) error {
 	return c.o.Send(batch)
 }
 
-// align returns a Position that the queries (groups) of all subscriptions have computed, and dequeues the changes up to it. Each group may
-// skip versions, so align asks the groups that are behind to stop at the version of the group that is furthest. If the changes may contain
-// rows that have since been erased, they stay queued, and cancel out when they are merged with the changes of the erasure.
-func (c *Connection) align(ctx context.Context) (at log.Position, failed map[*Subscription]error, err error) {
+// collect dequeues the changes up to the next common Position, unless the connection has to wait for it, and returns the subscriptions that
+// have ended. If the changes may contain rows that have since been erased, they stay queued, and cancel out when they are merged with the
+// changes of the erasure.
+func (c *Connection) collect() (at log.Position, failed map[*Subscription]error) {
 	c.hub.mu.Lock()
 	defer c.hub.mu.Unlock()
-	if g := c.findGroup(func(*group) bool { return true }); g != nil {
-		at = g.shared.at.Value.At
+	at, awaited := c.align()
+	c.moved, c.postponed = nil, awaited == nil && c.hasErasedRows(at)
+	if awaited != nil {
+		c.moved = awaited.shared.moved
+	} else if len(c.added) > 0 {
+		signal(c.wake)
 	}
-	if c.findGroup(func(g *group) bool { return g.shared.at.Value.At != at }) != nil {
-		if err = c.waitWhile(ctx, func(g *group) bool { return len(g.shared.stops) > maxStops }); err == nil {
-			at = c.requestStop()
-			err = c.waitWhile(ctx, func(g *group) bool { return g.shared.at.Value.At.Less(at) })
-		}
-	}
-	c.postponed = c.hasErasedRows(at)
 	failed = map[*Subscription]error{}
 	for _, s := range c.subscriptions {
-		if !c.postponed {
+		if awaited == nil && !c.postponed {
 			s.dequeue(at)
 		}
 		if s.shared.err != nil {
 			failed[s] = s.shared.err
 		}
 	}
-	return at, failed, err
+	return at, failed
 }
 
-// groups yields the group of each subscription that has not ended. Here and below, the caller holds the hub's mutex.
+// align returns a Position that the queries (groups) of all subscriptions have computed, or else a group to wait for. Each group may skip
+// versions, so align asks the groups that are behind to stop at the version of the group that is furthest. Here and below, the caller holds
+// the hub's mutex.
+func (c *Connection) align() (at log.Position, awaited *group) {
+	if c.stop.IsZero() {
+		c.subscriptions, c.added = append(c.subscriptions, c.added...), nil
+		if g := c.findGroup(func(*group) bool { return true }); g != nil {
+			at = g.shared.at.Value.At
+		}
+		if c.findGroup(func(g *group) bool { return g.shared.at.Value.At != at }) == nil {
+			return at, nil
+		}
+		if g := c.findGroup(func(g *group) bool { return len(g.shared.stops) > maxStops }); g != nil {
+			return log.Position{}, g
+		}
+		c.stop = c.requestStop()
+	}
+	if g := c.findGroup(func(g *group) bool { return g.shared.at.Value.At.Less(c.stop) }); g != nil {
+		return log.Position{}, g
+	}
+	at, c.stop = c.stop, log.Position{}
+	return at, nil
+}
+
+// groups yields the group of each subscription that has not ended.
 func (c *Connection) groups(yield func(*group) bool) {
 	for _, s := range c.subscriptions {
 		if s.shared.err == nil && !yield(s.group) {
@@ -237,18 +279,4 @@ func (c *Connection) requestStop() (at log.Position) {
 		}
 	}
 	return at
-}
-
-// waitWhile waits for as long as test holds for the query (group) of any subscription. It releases the mutex while it waits.
-func (c *Connection) waitWhile(ctx context.Context, test func(*group) bool) error {
-	for g := c.findGroup(test); g != nil && ctx.Err() == nil; g = c.findGroup(test) {
-		moved := g.shared.moved
-		c.hub.mu.Unlock()
-		select {
-		case <-moved:
-		case <-ctx.Done():
-		}
-		c.hub.mu.Lock()
-	}
-	return context.Cause(ctx)
 }
