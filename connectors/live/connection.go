@@ -150,31 +150,43 @@ func (c *Connection) forgetUnsent() {
 	}
 }
 
-func (c *Connection) send(ctx context.Context, at log.Position) (err error) {
+func (c *Connection) send(ctx context.Context, at log.Position) error {
 	idle := time.Since(c.sent) >= idleAfter
-	batch := feed.NewBatch()
+	batch, isSilent := feed.NewBatch(), true
 	for _, s := range c.subscriptions {
-		s.write(at, idle, func(f *feed.Frame) {
-			if err == nil && batch.Size() >= batchBytes { // A privilege may be revoked while a large snapshot is sent.
-				err = context.Cause(ctx)
-				if err == nil {
-					err = s.query.Check(ctx)
+		for isComplete := false; !isComplete; {
+			var err error
+			isComplete, err = s.write(batch, at, idle)
+			switch {
+			case err != nil && c.o.Commits: // A client would apply the frames that it has at the next commit.
+				return err
+			case err != nil: // The next advance reports why the subscription has ended.
+				return nil
+			case batch.Size() >= batchBytes:
+				if err := c.deliverChecked(ctx, s, batch); err != nil {
+					return err
 				}
-				if err == nil {
-					err, batch = c.deliver(batch), feed.NewBatch()
-				}
+				batch, isSilent = feed.NewBatch(), false
 			}
-			if err == nil {
-				batch.Add(f)
-			}
-		})
+		}
 	}
-	if err != nil || batch.Idle() && !idle {
-		return err
+	if isSilent && batch.Idle() && !idle {
+		return nil
 	}
 	c.sent, c.committed = time.Now(), at
 	if c.o.Commits {
 		batch.Add(&feed.Frame{Type: "commit", Token: at.String()})
+	}
+	return c.deliver(batch)
+}
+
+// deliverChecked sends a batch that a subscription has filled. A privilege may be revoked while a large snapshot is sent.
+func (c *Connection) deliverChecked(ctx context.Context, s *Subscription, batch *feed.Batch) error {
+	if err := context.Cause(ctx); err != nil {
+		return err
+	}
+	if err := s.query.Check(ctx); err != nil {
+		return err
 	}
 	return c.deliver(batch)
 }

@@ -14,7 +14,8 @@
 //	evict.go         moves the state of a circuit to disk
 //	keys.go          gives a circuit only the events of the keys that its results name
 //	result.go        the rows for one set of arguments, and their digest
-//	subscription.go  one subscriber of a result: its snapshot, tokens and frames
+//	subscription.go  one subscriber of a result: its snapshot, tokens and queue
+//	message.go       the frames that bring a subscriber to a Position
 //	unsent.go        bounds the changes that wait for slow subscribers
 //	connection.go    sends several subscriptions at the same Positions
 //

@@ -145,9 +145,10 @@ func (g *group) next(ctx context.Context) (held, error) {
 }
 
 // takeSubscribers gives a result to each new subscription that may begin at a Position, and drops the results that nobody follows.
-func (g *group) takeSubscribers(at log.Position) (arrived []*Subscription) {
+func (g *group) takeSubscribers(at log.Position) map[*Subscription]*result {
 	g.hub.mu.Lock()
 	defer g.hub.mu.Unlock()
+	arrived := map[*Subscription]*result{}
 	g.shared.nudged = false
 	g.shared.arriving = slices.DeleteFunc(g.shared.arriving, func(s *Subscription) bool {
 		if s.shared.err != nil || at.Less(s.notBefore) {
@@ -159,7 +160,7 @@ func (g *group) takeSubscribers(at log.Position) (arrived []*Subscription) {
 			r = newResult(g.lastID, s.query, s.usage)
 			g.results[s.query.Binding], g.outside[r] = r, true
 		}
-		s.shared.result, r.shared.subscriptions[s], arrived = r, true, append(arrived, s)
+		s.shared.result, r.shared.subscriptions[s], arrived[s] = r, true, r
 		return true
 	})
 	for _, r := range g.shared.abandoned {
@@ -196,7 +197,7 @@ func (g *group) fail(why error, results ...*result) {
 }
 
 // commit applies the step's changes to the results, and prepares the snapshots of new subscriptions.
-func (g *group) commit(at log.Position, arrived []*Subscription) map[*result]*change {
+func (g *group) commit(at log.Position, arrived map[*Subscription]*result) map[*result]*change {
 	changes := map[*result]*change{}
 	for r := range g.touched {
 		if err := g.charge(r, r.growth()); err != nil {
@@ -209,14 +210,14 @@ func (g *group) commit(at log.Position, arrived []*Subscription) map[*result]*ch
 		}
 	}
 	g.touched = map[*result]bool{}
-	for _, s := range arrived {
-		s.shared.result.snapshot() // only this goroutine writes the field
+	for _, r := range arrived {
+		r.snapshot()
 	}
 	return changes
 }
 
 // publish hands a step's changes to the subscriptions that they concern.
-func (g *group) publish(at held, changes map[*result]*change, arrived []*Subscription) {
+func (g *group) publish(at held, changes map[*result]*change, arrived map[*Subscription]*result) {
 	g.hub.mu.Lock()
 	defer g.hub.mu.Unlock()
 	for r, c := range changes {
@@ -224,8 +225,8 @@ func (g *group) publish(at held, changes map[*result]*change, arrived []*Subscri
 			s.enqueue(c, r.bytes)
 		}
 	}
-	for _, s := range arrived {
-		s.shared.snapshot, s.shared.result.published = s.shared.result.snapshot(), true
+	for s, r := range arrived {
+		s.shared.snapshot, r.published = r.snapshot(), true
 		signal(s.shared.wake)
 	}
 	close(g.shared.moved)

@@ -73,9 +73,11 @@ type change struct {
 	parts          []*change // the changes that this one merges, in place of removed and added
 	digest         uint64    // of the later state
 	bytes          limit.Bytes
-	holders        int // see unsent.hold
-	pairing        sync.Once
-	pairs          []pair
+	// borrowed is the size of a snapshot's texts, which bytes leaves out because their result counts them.
+	borrowed limit.Bytes
+	holders  int // see unsent.hold
+	pairing  sync.Once
+	pairs    []pair
 	// reads are the relations that the query's functions have read for the later state.
 	reads []*catalog.Relation
 }
@@ -168,7 +170,7 @@ func (r *result) commit(at log.Position) *change {
 // snapshot returns the change from no rows to the present rows, in their order.
 func (r *result) snapshot() *change {
 	if r.sorted == nil {
-		r.sorted = &change{digest: r.digest, reads: r.reads.Relations}
+		r.sorted = &change{digest: r.digest, borrowed: r.bytes, reads: r.reads.Relations}
 		for e, count := range r.rows {
 			for n := range count {
 				r.sorted.added = append(r.sorted.added, e.numbered(n))
@@ -185,27 +187,29 @@ func compareEntries(a, b entry) int {
 	return cmp.Or(strings.Compare(a.sort, b.sort), cmp.Compare(len(a.key), len(b.key)), strings.Compare(a.key, b.key))
 }
 
-// each yields the row before and after the change, for each key at which the two differ.
-func (c *change) each(yield func(before, after entry) bool) {
-	if c.parts == nil && len(c.removed) == 0 {
-		for _, e := range c.added {
-			if !yield(entry{}, e) {
-				return
-			}
-		}
-		return
+// length returns the number of keys at which the rows before and after the change differ.
+func (c *change) length() int {
+	if c.onlyAdds() {
+		return len(c.added)
 	}
 	c.pairing.Do(func() {
 		pairs := map[string]pair{}
 		c.addTo(pairs)
+		maps.DeleteFunc(pairs, func(_ string, p pair) bool { return p.before == p.after })
 		c.pairs = slices.SortedFunc(maps.Values(pairs), func(a, b pair) int { return compareEntries(a.after, b.after) })
 	})
-	for _, p := range c.pairs {
-		if p.before != p.after && !yield(p.before, p.after) {
-			return
-		}
-	}
+	return len(c.pairs)
 }
+
+// pair returns the rows of the key with an index below length.
+func (c *change) pair(i int) pair {
+	if c.onlyAdds() {
+		return pair{after: c.added[i]}
+	}
+	return c.pairs[i]
+}
+
+func (c *change) onlyAdds() bool { return c.parts == nil && len(c.removed) == 0 }
 
 // addTo applies the change to the pairs of earlier changes.
 func (c *change) addTo(pairs map[string]pair) {

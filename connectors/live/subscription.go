@@ -1,7 +1,6 @@
 package live
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -62,10 +61,10 @@ type Subscription struct {
 	bytes     limit.Bytes
 	notBefore log.Position // the log's end when it began, which its first rows must include
 
-	// The subscription's connection owns these fields. unsent are the changes of the next message, and digest is the hash of the rows that
-	// the subscriber has.
-	unsent                        []*change
+	// The subscription's connection owns these fields. digest is the hash of the rows that the subscriber has, and written counts the rows
+	// of the present message that are in batches.
 	digest                        uint64
+	written                       int
 	begun, wantsSnapshot, resumes bool
 
 	shared struct {
@@ -73,8 +72,12 @@ type Subscription struct {
 		snapshot *change // the rows with which it begins; nil until they are computed
 		queue    []*change
 		backlog  limit.Bytes
-		wake     chan struct{}
-		err      error // why it has ended
+		// unsent are the changes of the next message. isDue says that the connection is sending that message, and isCut that the
+		// subscription has ended meanwhile and has dropped them.
+		unsent       []*change
+		isDue, isCut bool
+		wake         chan struct{}
+		err          error // why it has ended
 	}
 }
 
@@ -194,8 +197,10 @@ func (s *Subscription) beginWith(changes ...*change) {
 	h := s.group.hub
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	s.unsent = changes
-	h.mu.unsent.hold(changes...)
+	if s.shared.err == nil {
+		s.shared.unsent = changes
+		h.mu.unsent.hold(changes...)
+	}
 }
 
 // token returns the text from which a subscriber resumes, given a Position and the hash of its rows there. It is valid only for this
@@ -245,11 +250,12 @@ func (s *Subscription) dequeue(at log.Position) {
 	for ; n < len(s.shared.queue) && !at.Less(s.shared.queue[n].at); n++ {
 		s.shared.backlog -= s.shared.queue[n].bytes
 	}
-	s.unsent = append(s.unsent, s.shared.queue[:n]...)
+	s.shared.unsent = append(s.shared.unsent, s.shared.queue[:n]...)
 	if s.shared.queue = slices.Delete(s.shared.queue, 0, n); len(s.shared.queue) > 0 {
 		signal(s.shared.wake)
 	}
 	s.merge()
+	s.shared.isDue = true
 }
 
 // hasChangesOf reports whether an unsent or queued change up to a Position was computed from one of some views.
@@ -259,76 +265,26 @@ func (s *Subscription) hasChangesOf(views []delta.RelationID, at log.Position) b
 	readsOne := func(c *change) bool {
 		return !at.Less(c.at) && (slices.ContainsFunc(s.group.plan.Relations, isListed) || slices.ContainsFunc(c.reads, isListed))
 	}
-	return slices.ContainsFunc(s.unsent, readsOne) || slices.ContainsFunc(s.shared.queue, readsOne)
+	return slices.ContainsFunc(s.shared.unsent, readsOne) || slices.ContainsFunc(s.shared.queue, readsOne)
 }
 
-// end detaches the subscription from its result. The caller holds the hub's mutex.
+// end detaches the subscription from its result, and drops what it has not sent. Only a message that is a part of a commit is completed if
+// there is memory for it, because the connection has to close otherwise. The caller holds the hub's mutex.
 func (s *Subscription) end(why error) {
 	if s.shared.err != nil {
 		return
 	}
 	s.group.hub.mu.unsent.release(s.shared.queue...)
 	s.shared.err, s.shared.queue = why, nil
+	if !s.shared.isDue || s.id == "" || !s.group.hub.mu.unsent.adopt(s.shared.unsent...) {
+		s.shared.isCut = len(s.shared.unsent) > 0
+		s.forgetUnsent()
+	}
 	if r := s.shared.result; r != nil {
+		s.shared.result = nil
 		delete(r.shared.subscriptions, s)
 		s.group.shared.abandoned = append(s.group.shared.abandoned, r)
 		s.group.nudge()
 	}
 	signal(s.shared.wake)
-}
-
-// write passes to put the frames that bring the subscriber to a Position. If idle is set, it reports the Position even if no row has changed.
-func (s *Subscription) write(at log.Position, idle bool, put func(*feed.Frame)) {
-	first, unsent, end := !s.begun, &change{}, "transaction"
-	s.begun = true
-	if len(s.unsent) > 0 {
-		unsent = s.unsent[0] // dequeue has merged them
-		s.digest = unsent.digest
-	} else if !first && !idle {
-		return
-	}
-	if first {
-		put(&feed.Frame{Type: "progress", ID: s.id, Columns: s.group.renderer.Columns})
-		if s.wantsSnapshot {
-			end = "snapshot"
-		}
-	}
-	last := feed.Frame{Type: "progress", ID: s.id}
-	for before, after := range unsent.each {
-		if last.Key != nil {
-			put(&last)
-		}
-		last = changeFrame(before, after)
-		if end == "snapshot" {
-			last.Type, last.Op = "snapshot", ""
-		}
-		if s.group.plan.ByArrival { // the subscriber may not be allowed to read the revisions
-			last.Sort = ""
-		}
-		last.ID = s.id
-		if s.id == "" { // a client that applies each frame at once must not resume from the token before
-			last.Token = feed.PartialToken(at)
-		} else if last.Key[0] == '{' { // a client's JSON parser may round the numbers of two keys to one
-			last.Key = row.AppendJSONString(nil, string(last.Key))
-		}
-	}
-	last.Token = s.signer.Sign(s.token(at, s.digest) + s.timeline)
-	if first || last.Key != nil {
-		last.End = end
-	}
-	put(&last)
-	if first && s.resumes {
-		put(&feed.Frame{Type: "progress", ID: s.id, Token: last.Token, CaughtUp: true})
-	}
-}
-
-func changeFrame(before, after entry) feed.Frame {
-	f := feed.Frame{Type: "change", Op: "update", Key: feed.View(cmp.Or(after.key, before.key)), Sort: after.sort,
-		Before: feed.View(before.value), After: feed.View(after.value)}
-	if before.key == "" {
-		f.Op, f.Before = "insert", nil
-	} else if after.key == "" {
-		f.Op, f.After = "delete", nil
-	}
-	return f
 }

@@ -41,18 +41,30 @@ func (u *unsent) refuses(backlog limit.Bytes) bool {
 	return backlog > smallBacklog && u.memory.Work()-backlog > u.memory.Pool.Limit()/unsentDivisor
 }
 
+// adopt counts the texts of the snapshots among changes, for which their result may no longer account. It reports whether they fit.
+func (u *unsent) adopt(changes ...*change) bool {
+	for _, c := range changes {
+		if c.borrowed > 0 && u.memory.Work()+c.borrowed > u.memory.Pool.Limit()/unsentDivisor || !u.adopt(c.parts...) {
+			return false
+		}
+		u.grow(c.borrowed)
+		c.bytes, c.borrowed = c.bytes+c.borrowed, 0
+	}
+	return true
+}
+
 // merge replaces the unsent changes of a subscription by one. Subscriptions share a single change, but each merges several for itself.
 // The caller holds the hub's mutex.
 func (s *Subscription) merge() {
-	if len(s.unsent) < 2 {
+	if len(s.shared.unsent) < 2 {
 		return
 	}
-	u, last := &s.group.hub.mu.unsent, s.unsent[len(s.unsent)-1]
-	merged := &change{at: last.at, digest: last.digest, parts: s.unsent} // The merged change takes over the holds on its parts.
-	for _, c := range s.unsent {
+	u, last := &s.group.hub.mu.unsent, s.shared.unsent[len(s.shared.unsent)-1]
+	merged := &change{at: last.at, digest: last.digest, parts: s.shared.unsent} // The merged change takes over the holds on its parts.
+	for _, c := range s.shared.unsent {
 		merged.bytes += pairBytes * limit.Bytes(len(c.removed)+len(c.added))
 	}
-	s.unsent = []*change{merged}
+	s.shared.unsent = []*change{merged}
 	u.hold(merged)
 	if u.refuses(merged.bytes) {
 		s.end(errBehind)
@@ -61,6 +73,6 @@ func (s *Subscription) merge() {
 
 // forgetUnsent frees the changes that a subscription has sent, or will never send. The caller holds the hub's mutex.
 func (s *Subscription) forgetUnsent() {
-	s.group.hub.mu.unsent.release(s.unsent...)
-	s.unsent = nil
+	s.group.hub.mu.unsent.release(s.shared.unsent...)
+	s.shared.unsent, s.shared.isDue = nil, false
 }
