@@ -59,9 +59,6 @@ type span struct{ from, to Tick }
 // Awake reports whether the task has steps to take or to finish.
 func (t *Task[T]) Awake() bool { return t.awake }
 
-// Busy reports whether the task is in a step or is claimed.
-func (t *Task[T]) Busy() bool { return t.busy }
-
 // Holds reports whether the task inspects the state of a producer (Input.Held) for which EndWith has not been called.
 func (t *Task[T]) Holds() bool {
 	return slices.ContainsFunc(t.inputs, func(e *edge[T]) bool { return e.Held && e.Producer.last == never })
@@ -361,7 +358,8 @@ func (s *Schedule[T]) findObstacle(step Step[T]) *Task[T] {
 	}
 	for _, e := range step.Task.holders {
 		// The holder inspects this task's state at each of its own steps in (after, through], so it must reach From before that state changes.
-		if at := s.At(e.reader); e.reader.awake && at < min(step.From, e.through) && e.after < step.From {
+		// That includes the first of those ticks, before which the holder may rely on a state that the step gives up.
+		if at := s.At(e.reader); e.reader.awake && at < min(step.From, e.through) && e.after <= step.From {
 			return e.reader
 		}
 	}
@@ -422,10 +420,14 @@ func (s *Schedule[T]) LetGo(t *Task[T]) {
 	s.unblock(t)
 }
 
-// Claim gives the caller exclusive use of a task between two of its steps, until Unclaim. It reports false if the task is busy, or if a
-// reader that inspects its state is busy.
+// IsInUse reports whether the task is busy, or a reader that inspects its state is.
+func (t *Task[T]) IsInUse() bool {
+	return t.busy || slices.ContainsFunc(t.holders, func(e *edge[T]) bool { return e.reader.busy })
+}
+
+// Claim gives the caller exclusive use of a task between two of its steps, until Unclaim. It reports false if the task is in use.
 func (s *Schedule[T]) Claim(t *Task[T]) bool {
-	if t.busy || slices.ContainsFunc(t.holders, func(e *edge[T]) bool { return e.reader.busy }) {
+	if t.IsInUse() {
 		return false
 	}
 	t.busy = true

@@ -109,7 +109,5 @@ func (p *Program) Discard(reason error) {
 		}
 	}
 	p.time.dropUnseen()
-	for _, k := range p.time.kept {
-		k.finer = nil
-	}
+	p.StandAlone()
 }

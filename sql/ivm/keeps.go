@@ -143,6 +143,13 @@ func (p *Program) StandOn(id delta.RelationID, finer *Program) {
 	k.findsFloor = false
 }
 
+// StandAlone undoes StandOn for all inputs, which may then step at any time.
+func (p *Program) StandAlone() {
+	for _, k := range p.time.kept {
+		k.finer = nil
+	}
+}
+
 // TakeHidden is called before Fill. It copies the expired rows that the input views (see StandOn) still hold and may yet retract.
 func (p *Program) TakeHidden(ctx context.Context) error {
 	for _, k := range p.time.kept {

@@ -117,7 +117,7 @@ func (c *source) idle(now time.Time) bool {
 func (s *scheduler) needsEmptyTick(now time.Time) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	isIdle := func(k *task) bool { return k != nil && !k.place.Awake() && !k.place.Busy() }
+	isIdle := func(k *task) bool { return k != nil && !k.place.Awake() && !k.place.IsInUse() }
 	running := func(id delta.RelationID) *ivm.Program {
 		if k := s.mu.byID[id]; isIdle(k) {
 			return k.RunningProgram()

@@ -160,6 +160,7 @@ func (b *Backfill) fill(t *Step) error {
 	if err := b.inheritState(); err != nil {
 		return err
 	}
+	v.program.StandAlone()
 	b.task.place.LetGo()
 	v.settle()
 	v.strict = !b.Rel.SkipsFaults() // a failing row makes the statement that creates the view fail
