@@ -415,3 +415,31 @@ func TestLackOfDescriptorsLosesNoCheckpoint(t *testing.T) {
 	nodetest.Exec(t, c, "INSERT INTO e VALUES (1)")
 	answers(t, c, "TABLE v", "1|3")
 }
+
+// A view keeps the rows of expired events if a tier reads it. That follows from the catalog at the view's replacement, however far the view or
+// the tier has got.
+func TestReplacedViewKeepsHistoryByItsCatalog(t *testing.T) {
+	const sums = "MATERIALIZED VIEW sums AS SELECT k, at, sum(n) AS n %s FROM e WHERE n <> %d GROUP BY 1, 2"
+	for _, isBehind := range []bool{false, true} {
+		var slow heldViews
+		config := node.Config{Data: filepath.Join(t.TempDir(), "data"), BeforeStep: slow.wait}
+		s := nodetest.StartWith(t, config)
+		nodetest.Exec(t, latest(t, s), "CREATE TABLE e (k int, at timestamptz, n int) WITH (append_only, retention = '1 hour')",
+			fmt.Sprintf("CREATE "+sums, "", -1), "INSERT INTO e SELECT i, now(), 1 FROM generate_series(1, 5) i", "TABLE sums")
+		s.Stop(t)
+		config.Log.Clock, config.Log.CleanInterval = nodetest.Ahead(5*time.Hour), 20*time.Millisecond
+		s = nodetest.StartWith(t, config)
+		c := latest(t, s)
+		nodetest.Eventually(t, c, "SELECT count(*) FROM e", "0")
+		nodetest.Exec(t, c, "TABLE sums", "CREATE MATERIALIZED VIEW hours AS SELECT time_bucket('1 hour', at) AS at, sum(n) AS n FROM sums GROUP BY 1")
+		if isBehind {
+			v, _ := s.Catalog.Current().Lookup("public", "sums")
+			slow.hold(v.ID)
+			nodetest.Exec(t, c, "SET statement_timeout = 500", fmt.Sprintf("CREATE OR REPLACE "+sums, "", -2), "DROP MATERIALIZED VIEW hours", "RESET statement_timeout")
+			slow.open()
+		} else {
+			nodetest.Exec(t, c, fmt.Sprintf("CREATE OR REPLACE "+sums, ", count(*)", -1))
+		}
+		answers(t, c, "SELECT sum(n) FROM sums", "5")
+	}
+}

@@ -17,7 +17,7 @@ import (
 
 // redefine adapts the tasks to the definitions of the next tick. It returns the tasks that must take that tick, and those among them whose
 // own definitions change. The caller holds the mutex, as for all methods in this file.
-func (s *scheduler) redefine(t *tick.Tick) (wanted, defined []*task) {
+func (s *scheduler) redefine(t *tick.Tick, earlier *catalog.Snapshot) (wanted, defined []*task) {
 	next := s.mu.plan.Newest() + 1
 	var ids []delta.RelationID
 	for _, d := range t.Changed {
@@ -47,7 +47,7 @@ func (s *scheduler) redefine(t *tick.Tick) (wanted, defined []*task) {
 			k = s.newTask()
 		}
 		delete(dropped, k.id)
-		d := pendingDefinition{Definition: &view.Definition{Before: k.id, After: rel}, tick: next, filler: s.takeBackfill(rel)}
+		d := pendingDefinition{Definition: &view.Definition{Before: k.id, After: rel, Earlier: earlier}, tick: next, filler: s.takeBackfill(rel)}
 		if d.filler != nil {
 			d.Fill = d.filler.Fill
 		}

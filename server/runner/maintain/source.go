@@ -233,7 +233,7 @@ func (c *source) advance(ctx context.Context, t *tick.Tick, size int64, owed []d
 	}
 	c.pending = pendingFrame{delivery: delivery{o: c.o, number: s.mu.plan.Newest() + 1}, owed: owed}
 	if len(t.Changed) > 0 {
-		wanted, defined = s.redefine(t)
+		wanted, defined = s.redefine(t, c.catalog)
 	}
 	s.mu.Unlock()
 	c.catalog, c.moment = t.Catalog, t.Moment

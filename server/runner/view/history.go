@@ -139,16 +139,33 @@ func (k *Task) preservesHistory(v *view) bool {
 	return k.o.preservesHistory(v.rel, v.program, k.catalog)
 }
 
+// inheritsRows reports whether the view that replaces old under a new id takes over its stored rows. The tiers for which old keeps its history
+// may have been created since its last step, or by the replacing transaction.
+func (k *Task) inheritsRows(d *Definition, old *view) bool {
+	return d.After.KeepsRows || k.o.preservesHistory(old.rel, old.program, d.Earlier) || k.o.preservesHistory(d.After, old.program, k.catalog)
+}
+
+// preservesHistory is ivm.Preserves for a view whose program is own. The answer depends on snap alone, and not on how far other views are.
 func (o *Env) preservesHistory(rel *catalog.Relation, own *ivm.Program, snap *catalog.Snapshot) bool {
 	return nil != ivm.Preserves(rel, snap, func(other *catalog.Relation) *ivm.Program {
 		if other.ID == rel.ID {
 			return own
 		}
-		if k := o.Neighbours.Find(other.ID); k != nil {
-			return k.Latest().compiled
-		}
-		return nil
+		return o.findProgram(other, snap)
 	})
+}
+
+// findProgram returns a program of a relation in a catalog, of which only the plan's properties may be read. It is nil if there is none.
+func (o *Env) findProgram(rel *catalog.Relation, snap *catalog.Snapshot) *ivm.Program {
+	if rel.Kind != catalog.MaterializedView || o.repaired && o.Watch.IsSuperseded(rel) { // See checkWithheld.
+		return nil
+	}
+	if k := o.Neighbours.Find(rel.ID); k != nil {
+		if latest := k.Latest(); latest.Rel != nil && latest.Rel.ID == rel.ID && latest.Rel.SameRows(rel) {
+			return latest.compiled
+		}
+	}
+	return new(view).open(o, rel, snap).program
 }
 
 // inherit copies the stored rows of the view old to its successor, as they were before the step. New columns

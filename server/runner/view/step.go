@@ -145,6 +145,8 @@ type Definition struct {
 	// Before is the view's id before the tick, or 0 for a new view. After is nil if the view is dropped. It may have another id.
 	Before delta.RelationID
 	After  *catalog.Relation
+	// Earlier is the catalog before the tick.
+	Earlier *catalog.Snapshot
 	// Fill is the backfill that was running for After, or nil.
 	Fill *Backfill
 }
