@@ -416,30 +416,86 @@ func TestLackOfDescriptorsLosesNoCheckpoint(t *testing.T) {
 	answers(t, c, "TABLE v", "1|3")
 }
 
+const (
+	sumsOfEvents = "MATERIALIZED VIEW sums AS SELECT k, at, sum(n) AS n %s FROM e WHERE n <> %d GROUP BY 1, 2"
+	createHours  = "CREATE MATERIALIZED VIEW hours AS SELECT time_bucket('1 hour', at) AS at, sum(n) AS n FROM sums GROUP BY 1"
+)
+
 // A view keeps the rows of expired events if a tier reads it. That follows from the catalog at the view's replacement, however far the view or
 // the tier has got.
 func TestReplacedViewKeepsHistoryByItsCatalog(t *testing.T) {
-	const sums = "MATERIALIZED VIEW sums AS SELECT k, at, sum(n) AS n %s FROM e WHERE n <> %d GROUP BY 1, 2"
 	for _, isBehind := range []bool{false, true} {
 		var slow heldViews
-		config := node.Config{Data: filepath.Join(t.TempDir(), "data"), BeforeStep: slow.wait}
-		s := nodetest.StartWith(t, config)
-		nodetest.Exec(t, latest(t, s), "CREATE TABLE e (k int, at timestamptz, n int) WITH (append_only, retention = '1 hour')",
-			fmt.Sprintf("CREATE "+sums, "", -1), "INSERT INTO e SELECT i, now(), 1 FROM generate_series(1, 5) i", "TABLE sums")
-		s.Stop(t)
-		config.Log.Clock, config.Log.CleanInterval = nodetest.Ahead(5*time.Hour), 20*time.Millisecond
-		s = nodetest.StartWith(t, config)
+		s, _ := startExpired(t, &slow)
 		c := latest(t, s)
-		nodetest.Eventually(t, c, "SELECT count(*) FROM e", "0")
-		nodetest.Exec(t, c, "TABLE sums", "CREATE MATERIALIZED VIEW hours AS SELECT time_bucket('1 hour', at) AS at, sum(n) AS n FROM sums GROUP BY 1")
+		nodetest.Exec(t, c, createHours)
 		if isBehind {
 			v, _ := s.Catalog.Current().Lookup("public", "sums")
 			slow.hold(v.ID)
-			nodetest.Exec(t, c, "SET statement_timeout = 500", fmt.Sprintf("CREATE OR REPLACE "+sums, "", -2), "DROP MATERIALIZED VIEW hours", "RESET statement_timeout")
+			nodetest.Exec(t, c, "SET statement_timeout = 500", fmt.Sprintf("CREATE OR REPLACE "+sumsOfEvents, "", -2), "DROP MATERIALIZED VIEW hours", "RESET statement_timeout")
 			slow.open()
 		} else {
-			nodetest.Exec(t, c, fmt.Sprintf("CREATE OR REPLACE "+sums, ", count(*)", -1))
+			nodetest.Exec(t, c, fmt.Sprintf("CREATE OR REPLACE "+sumsOfEvents, ", count(*)", -1))
 		}
 		answers(t, c, "SELECT sum(n) FROM sums", "5")
 	}
+}
+
+// startExpired returns a server on which the five events under the view sums have expired.
+func startExpired(t *testing.T, slow *heldViews) (*nodetest.Server, node.Config) {
+	config := node.Config{Data: filepath.Join(t.TempDir(), "data"), BeforeStep: slow.wait}
+	s := nodetest.StartWith(t, config)
+	nodetest.Exec(t, latest(t, s), "CREATE TABLE e (k int, at timestamptz, n int) WITH (append_only, retention = '1 hour')",
+		fmt.Sprintf("CREATE "+sumsOfEvents, "", -1), "INSERT INTO e SELECT i, now(), 1 FROM generate_series(1, 5) i", "TABLE sums")
+	s.Stop(t)
+	config.Log.Clock, config.Log.CleanInterval = nodetest.Ahead(5*time.Hour), 20*time.Millisecond
+	s = nodetest.StartWith(t, config)
+	c := latest(t, s)
+	nodetest.Eventually(t, c, "SELECT count(*) FROM e", "0")
+	nodetest.Exec(t, c, "TABLE sums")
+	return s, config
+}
+
+// A view that was replaced while the server ran without views is not even compiled by the next start, and keeps its history all the same.
+func TestHistoryOfAViewThatIsReplacedWithoutViews(t *testing.T) {
+	for _, column := range []string{"", ", count(*)"} {
+		s, config := startExpired(t, &heldViews{})
+		nodetest.Exec(t, latest(t, s), createHours)
+		s.Stop(t)
+		config.WithoutViews = true
+		s = nodetest.StartWith(t, config)
+		nodetest.Exec(t, s.Connect(t), fmt.Sprintf("CREATE OR REPLACE "+sumsOfEvents, column, -2))
+		s.Stop(t)
+		config.WithoutViews = false
+		answers(t, latest(t, nodetest.StartWith(t, config)), "SELECT sum(n), (SELECT sum(n) FROM hours) FROM sums", "5|5")
+	}
+}
+
+// A transaction that replaces a view and changes the tiers over it keeps the view's history only if that has a meaning.
+func TestHistoryOfAViewWhoseTiersChangeWithIt(t *testing.T) {
+	s, _ := startExpired(t, &heldViews{})
+	c := latest(t, s)
+	const regrouped = "CREATE OR REPLACE MATERIALIZED VIEW sums AS SELECT k % 2 AS k, at, sum(n) AS n FROM e GROUP BY 1, 2"
+	filtered := fmt.Sprintf("CREATE OR REPLACE "+sumsOfEvents, "", -2)
+	refused := func(statements ...string) {
+		t.Helper()
+		fails(t, c, strings.Join(statements, "; "), "55000")
+		answers(t, c, "SELECT sum(n), max(k) FROM sums", "5|5")
+	}
+	refused(createHours, filtered)
+	nodetest.Exec(t, c, createHours)
+	refused("DROP MATERIALIZED VIEW hours", regrouped, createHours)
+	nodetest.Exec(t, c, "DROP MATERIALIZED VIEW hours; "+filtered+"; "+createHours)
+	answers(t, c, "SELECT sum(n) FROM hours", "5")
+	nodetest.Exec(t, c, "DROP MATERIALIZED VIEW hours; "+regrouped)
+	answers(t, c, "SELECT count(*) FROM sums", "0")
+}
+
+// A rename in the same transaction does not hide that a replacement would change the buckets of a coarser tier.
+func TestRenamedTierKeepsItsBuckets(t *testing.T) {
+	const minutes = "MATERIALIZED VIEW %s WITH (retention = '1 hour') AS SELECT time_bucket('%d minutes', at) AS at, sum(n) AS n FROM e GROUP BY 1"
+	c := latest(t, nodetest.StartWith(t, node.Config{}))
+	nodetest.Exec(t, c, "CREATE TABLE e (n int PRIMARY KEY, at timestamptz)", fmt.Sprintf("CREATE "+minutes, "sums", 1), createHours)
+	fails(t, c, fmt.Sprintf("CREATE OR REPLACE "+minutes, "sums", 5), "2BP01")
+	fails(t, c, fmt.Sprintf("ALTER MATERIALIZED VIEW sums RENAME TO m; CREATE OR REPLACE "+minutes, "m", 5), "2BP01")
 }

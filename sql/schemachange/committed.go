@@ -1,7 +1,13 @@
 package schemachange
 
 import (
+	"context"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
 	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/sql/ivm"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -37,4 +43,49 @@ func (s *Changer) keepDistinct(next *catalog.Relation) {
 	if next.SameRows(committed) && !isUnchanged {
 		next.Generation = old.Generation + 1
 	}
+}
+
+// CheckHistories comes before the commit of a transaction. A view keeps the rows of expired events while a tier reads it. A statement that
+// replaces the view decides by the tiers that exist then, and the runner by those before and after the transaction, which may be others.
+func (s *Changer) CheckHistories(ctx context.Context) error {
+	d, snap, committed := &definer{s: s, ctx: ctx}, s.snapshot(), s.db.o.Catalog.Current()
+	for _, id := range s.requeried {
+		old, existed := committed.ByID(id)
+		if !existed || d.findExpired(old) == nil {
+			continue
+		}
+		for _, rel := range snap.Relations() {
+			if s.committedID(rel) != id || rel.ID == id && rel.SameRows(old) {
+				continue
+			}
+			if err := d.checkHistory(committed, old, rel); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// checkHistory is CheckHistories for a committed view and the transaction's last definition of it.
+func (d *definer) checkHistory(committed *catalog.Snapshot, old, rel *catalog.Relation) error {
+	snap := d.s.snapshot()
+	was, is := d.compileIn(committed, old), d.compileIn(snap, rel)
+	if was == nil || is == nil {
+		return nil
+	}
+	before := ivm.Preserves(old, committed, func(v *catalog.Relation) *ivm.Program { return d.compileIn(committed, v) })
+	after := ivm.Preserves(rel, snap, d.programs(snap))
+	switch {
+	case before != nil && after == nil:
+		d.s.warn(codes.Warning, "materialized view %q is computed again, without the rows that have expired from %q", rel.Name, before.Name)
+	case before != nil:
+		if reason := d.checkContinuation(old, was, is); reason != nil {
+			return losesHistory(old, before).WithDetail("Its stored rows cannot be kept: %v.", reason)
+		}
+	case after != nil && !is.Windowed() && !rel.Temporal:
+		return errs.SQL(codes.ObjectNotInPrerequisiteState, "materialized view %q cannot be replaced in the transaction that creates a tier over it", rel.Name).
+			WithDetail("Some of its rows come from rows that have expired from %q.", after.Name).
+			WithHint("Commit the tier first to keep those rows, or the replacement first to lose them.")
+	}
+	return nil
 }

@@ -15,14 +15,28 @@ import (
 func (d *definer) programs(snap *catalog.Snapshot) func(*catalog.Relation) *ivm.Program {
 	known := map[*catalog.Relation]*ivm.Program{}
 	return func(v *catalog.Relation) *ivm.Program {
-		if _, kept := d.s.snapshot().ByID(v.ID); !kept || v.Kind != catalog.MaterializedView {
+		if _, kept := d.s.snapshot().ByID(v.ID); !kept {
 			return nil
 		}
 		if _, ok := known[v]; !ok {
-			known[v], _ = InspectView(v, snap) // a view that does not compile has no state
+			known[v] = d.compileIn(snap, v)
 		}
 		return known[v]
 	}
+}
+
+// compileIn compiles a materialized view as a catalog defines it. A rename changes the names and the texts that use them, so a definition
+// compiles only in its own catalog. The result is nil for other relations, and for a view that does not compile, which has no state.
+func (d *definer) compileIn(snap *catalog.Snapshot, view *catalog.Relation) *ivm.Program {
+	if view.Kind != catalog.MaterializedView {
+		return nil
+	}
+	own, exists := snap.ByID(view.ID)
+	if !exists {
+		own, snap = view, d.s.snapshot()
+	}
+	p, _ := InspectView(own, snap)
+	return p
 }
 
 // inspectNew compiles a definition that has not been added, and so has no database yet.
@@ -81,6 +95,7 @@ func (d *definer) merging(view *catalog.Relation, programOf func(*catalog.Relati
 // query for which they have no meaning. successor says that rel gets a new id.
 func (d *definer) continues(old, rel *catalog.Relation, successor bool) error {
 	snap := d.s.snapshot()
+	d.s.requeried = append(d.s.requeried, d.s.committedID(old))
 	programOf := d.programs(snap)
 	in, coarser := ivm.Preserves(old, snap, programOf), d.merging(old, programOf)
 	if in == nil && coarser == nil || !successor && rel.SameRows(old) {

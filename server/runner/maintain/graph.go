@@ -27,6 +27,7 @@ func (s *scheduler) redefine(t *tick.Tick, earlier *catalog.Snapshot) (wanted, d
 		}
 		if rel.Kind == catalog.MaterializedView && !slices.Contains(ids, rel.ID) {
 			ids = append(ids, rel.ID)
+			wanted = append(wanted, s.findOutlived(t.Catalog, d.After)...)
 		}
 	}
 	dropped := map[delta.RelationID]*task{}
@@ -86,6 +87,20 @@ func (s *scheduler) connect(tasks []*task, snap *catalog.Snapshot, from schedule
 		}
 		s.mu.plan.SetInputs(k.place, inputs)
 	}
+}
+
+// findOutlived returns the tasks of the views under rel that read a relation with a retention. Whether they keep a history depends on the
+// views over them, and they notice that in a step. rel may be nil.
+func (s *scheduler) findOutlived(snap *catalog.Snapshot, rel *catalog.Relation) (list []*task) {
+	if rel == nil {
+		return nil
+	}
+	for _, in := range snap.WithSources(rel) {
+		if k := s.mu.byID[in.ID]; k != nil && snap.Outlived(in) != nil {
+			list = append(list, k)
+		}
+	}
+	return list
 }
 
 // inputsOf returns the inputs of the view rel: the relations whose changes it takes, and the views whose circuits it inspects. The latter

@@ -66,7 +66,7 @@ func (k *Task) recompute(ctx context.Context, t *Step, from *viewstore.Reading) 
 		keepsClosed = !v.program.MayRetract(catalog.CurrentMapping)
 	}
 	closed := v.rel.Final && !v.rel.Staged() && v.program.Continuable() && (v.rel.KeepsRows || keepsClosed && hasRows)
-	if !closed && (v.origin == created || !k.preservesHistory(v) || !v.program.Lacks(from.Expiry)) {
+	if !closed && (v.origin == created || v.discardsRows || !k.preservesHistory(v) || !v.program.Lacks(from.Expiry)) {
 		v.lacksExpired = v.origin == stateLost && hasRows && v.hasPast(k.catalog) && !v.rel.DefinedByPast() && v.program.Lacks(from.Expiry)
 		return v.compare(ctx, from)
 	}
@@ -139,10 +139,14 @@ func (k *Task) preservesHistory(v *view) bool {
 	return k.o.preservesHistory(v.rel, v.program, k.catalog)
 }
 
-// inheritsRows reports whether the view that replaces old under a new id takes over its stored rows. The tiers for which old keeps its history
-// may have been created since its last step, or by the replacing transaction.
+// inheritsRows reports whether the view that replaces old takes over its stored rows. The tiers for which old keeps its history
+// may have been created since its last step.
 func (k *Task) inheritsRows(d *Definition, old *view) bool {
-	return d.After.KeepsRows || k.o.preservesHistory(old.rel, old.program, d.Earlier) || k.o.preservesHistory(d.After, old.program, k.catalog)
+	program := old.program
+	if program == nil && !k.o.WithoutViews { // The view may have been withheld: see checkWithheld.
+		program = new(view).open(k.o, old.rel, d.Earlier).program
+	}
+	return d.After.KeepsRows || k.o.preservesHistory(old.rel, program, d.Earlier)
 }
 
 // preservesHistory is ivm.Preserves for a view whose program is own. The answer depends on snap alone, and not on how far other views are.
@@ -157,11 +161,11 @@ func (o *Env) preservesHistory(rel *catalog.Relation, own *ivm.Program, snap *ca
 
 // findProgram returns a program of a relation in a catalog, of which only the plan's properties may be read. It is nil if there is none.
 func (o *Env) findProgram(rel *catalog.Relation, snap *catalog.Snapshot) *ivm.Program {
-	if rel.Kind != catalog.MaterializedView || o.repaired && o.Watch.IsSuperseded(rel) { // See checkWithheld.
+	if rel.Kind != catalog.MaterializedView {
 		return nil
 	}
 	if k := o.Neighbours.Find(rel.ID); k != nil {
-		if latest := k.Latest(); latest.Rel != nil && latest.Rel.ID == rel.ID && latest.Rel.SameRows(rel) {
+		if latest := k.Latest(); latest.compiled != nil && latest.Rel.ID == rel.ID && latest.Rel.SameRows(rel) {
 			return latest.compiled
 		}
 	}

@@ -76,7 +76,9 @@ func (k *Task) start(ctx context.Context, t *Step, old *view, b *viewstore.Batch
 		v.origin, v.defined = k.originOf(rel, old, t), t.To
 		v.keepsClosed = old != nil && old.rel.Final && rel.Semantics >= catalog.StreamSemantics
 		v.hadFaults = old != nil && !old.rel.SkipsFaults() && k.o.hasFaults(old.rel.ID)
-		if old != nil && old.rel.ID != rel.ID && b != nil && k.inheritsRows(t.Definition, old) {
+		inherits := old != nil && k.inheritsRows(t.Definition, old)
+		v.discardsRows = old != nil && !inherits && !old.computes(rel) && !rel.Temporal && !rel.Final
+		if inherits && old.rel.ID != rel.ID && b != nil {
 			if err := k.inherit(ctx, t, old.rel, b); err != nil {
 				return err
 			}

@@ -38,6 +38,9 @@ type view struct {
 	// keepsClosed is set when the stored rows, if the view has emit = 'on_window_close', are closed windows that filling the circuit must
 	// keep.
 	keepsClosed bool
+	// discardsRows is set when the stored rows are those of a replaced query that kept no history, so that nobody has checked whether they
+	// have a meaning for this one. A backfill does not keep them either.
+	discardsRows bool
 	// defined is the Position of the tick in which a new definition emptied the circuit. missed is set when the stored
 	// rows that were kept may lack some input: see mayMissInput.
 	defined log.Position

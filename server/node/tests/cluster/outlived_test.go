@@ -36,6 +36,21 @@ func TestRejectedRecordsAndFaultsExpireOnEveryMember(t *testing.T) {
 	}
 }
 
+// A view without history that becomes a tier starts from the events that are left, on the followers too, which have no backfill.
+func TestViewThatBecomesATierKeepsNoRows(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, nodetest.ClusterOptions{Voters: 2})
+	c := cluster.Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE e (k int, at timestamptz) WITH (append_only, retention = '1 day')",
+		"CREATE MATERIALIZED VIEW v AS SELECT k, at, count(*) FROM e GROUP BY 1, 2",
+		"INSERT INTO e SELECT i, now() - i * interval '1 day' FROM generate_series(1, 5) i", "ALTER TABLE e SET (retention = '1 second')")
+	nodetest.Eventually(t, c, "SELECT (SELECT count(*) FROM e), count(*) FROM v", "0|5")
+	nodetest.Exec(t, c, "CREATE OR REPLACE MATERIALIZED VIEW v AS SELECT k % 2 AS k, time_bucket('1 hour', at) AS at, count(*) FROM e GROUP BY 1, 2")
+	for _, m := range cluster.Members {
+		nodetest.Eventually(t, m.Connect(t), "SELECT count(*) FROM v", "0")
+	}
+}
+
 func TestClusterOnAFullDiskExpiresRows(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
