@@ -325,7 +325,9 @@ func TestLookupKeepsTheOrderOfNullKeys(t *testing.T) {
 	events := []row.Row{eventAt(1, now), eventAt(2, now), eventAt(3, now)}
 	events[1][2] = row.Null
 	var ids []int64
-	v.see = func(b processors.Batch, i int) { ids = append(ids, row.RowAt(b.Rows, i, outputSchema(v.p), nil)[0].Int()) }
+	v.see = func(b processors.Batch, i int) {
+		ids = append(ids, row.RowAt(b.Rows, i, outputSchema(v.p), nil)[0].Int())
+	}
 	v.step(now, events, 1, streamS)
 	if !slices.Equal(ids, []int64{1, 2, 3}) {
 		t.Errorf("the events are in the order %v", ids)
