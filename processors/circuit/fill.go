@@ -15,6 +15,9 @@ import (
 // heldPiece bounds the size of the batches in which Fill passes on output that it has held back until it could no longer be retracted.
 const heldPiece = 256 * limit.KiB
 
+// collectedPieces bounds the input that Fill collects for one step of an operator, in multiples of Sizes.Piece.
+const collectedPieces = 2
+
 // Source yields all rows of a relation in pieces that have the given columns, or all columns if columns is nil. A piece is valid only during
 // the call of yield.
 type Source func(relation delta.RelationID, columns []int, yield func(processors.Batch) error) error
@@ -221,7 +224,7 @@ func (f *filler) feed(ctx context.Context, w Wire, in []processors.Batch) error 
 		return f.stepPaced(ctx, w, in)
 	}
 	// A step of this operator may cost as much as its whole state. Its input is therefore collected until there are as many rows as the state
-	// has entries, which keeps the total cost linear.
+	// has entries, which keeps the total cost linear, or until it takes the memory of several pieces.
 	if f.waiting[w] == nil {
 		f.waiting[w] = &pieces{batches: make([][]processors.Batch, len(in))}
 	}
@@ -229,7 +232,8 @@ func (f *filler) feed(ctx context.Context, w Wire, in []processors.Batch) error 
 	for k, b := range in {
 		p.batches[k], p.rows, p.bytes = append(p.batches[k], b.Retain()), p.rows+b.Len(), p.bytes+b.Bytes()
 	}
-	if entries, _ := s.Size(); p.rows < entries && !f.final(w) {
+	isFull := f.sizes.Piece > 0 && limit.Bytes(p.bytes) >= collectedPieces*f.sizes.Piece
+	if entries, _ := s.Size(); p.rows < entries && !isFull && !f.final(w) {
 		return f.keep(w)
 	}
 	delete(f.waiting, w)

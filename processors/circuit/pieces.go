@@ -89,6 +89,8 @@ func (n *node) overflows() bool {
 	switch n.kind().(type) {
 	case *op.Threshold, *op.Running, *op.AsOf, *op.Sessions:
 		return true
+	case *op.Regroup:
+		return len(n.inputs) > 1
 	}
 	return n.multiplies()
 }

@@ -45,7 +45,7 @@ func (a *AsOf) Schema() *arrow.Schema { return a.schema }
 func (a *AsOf) Step(ctx context.Context, _ delta.Position, in []processors.Batch) (processors.Batch, error) {
 	left, right := a.inputs[0], a.inputs[1]
 	a.stage(in)
-	revised := newRevision(ctx, &left.rows, a.batch)
+	revised := newRevision(ctx, &left.rows, func() (processors.Batch, error) { return a.batch(), nil })
 	for slot, g := range a.touched {
 		// Retractions are joined with the old right rows and insertions with the new right rows, so every emitted pair exists before or
 		// after the tick.

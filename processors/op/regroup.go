@@ -72,6 +72,19 @@ type cuts struct {
 	ends []int
 	// bytes is the size of the rows once they are decoded. When it exceeds most, add only counts further rows, and flush fails.
 	bytes, most int
+	// ended is the part of bytes that belongs to the cuts in ends.
+	ended int
+}
+
+func (c *cuts) end() { c.ends, c.ended = append(c.ends, len(c.rows)), c.bytes }
+
+// open returns the rows after the last end, and their size.
+func (c *cuts) open() cuts {
+	start := 0
+	if len(c.ends) > 0 {
+		start = c.ends[len(c.ends)-1]
+	}
+	return cuts{rows: c.rows[start:], bytes: c.bytes - c.ended}
 }
 
 // poolPerRunRow is the number of bytes of the memory pool for each row that the function gets at once. The function needs about a kilobyte
@@ -115,7 +128,7 @@ func (r *Regroup) Step(ctx context.Context, _ delta.Position, in []processors.Ba
 	if len(in) == 1 {
 		err = r.stepSingle(ctx)
 	} else {
-		err = r.eachTouched(ctx, func(slot int, g uint32) error { return r.stepDependent(ctx, slot, g) })
+		err = r.stepSeveral(ctx)
 	}
 	if err != nil {
 		return processors.Batch{}, err
@@ -200,11 +213,22 @@ func (r *Regroup) stepGroup(ctx context.Context, g uint32, changes []change, mar
 	return nil
 }
 
+// stepSeveral applies the changes if there are several inputs.
+func (r *Regroup) stepSeveral(ctx context.Context) error {
+	var current uint32
+	revised := newRevision(ctx, &r.inputs[0].rows, func() (processors.Batch, error) { return r.divideCut(ctx, current) })
+	return r.eachTouched(ctx, func(slot int, g uint32) error {
+		current = g
+		return r.stepDependent(ctx, slot, g, revised)
+	})
+}
+
 // stepDependent changes a group of several inputs. Unchanged rows of the first are computed only when another input changes.
-func (r *Regroup) stepDependent(ctx context.Context, slot int, g uint32) error {
+func (r *Regroup) stepDependent(ctx context.Context, slot int, g uint32, revised *revision) error {
 	first := r.inputs[0].changes(slot)
 	wanted := len(first) > 0 || r.inputs[0].roots[g] != 0
 	othersChanged := false
+	revised.least = 0 // The function gets the other inputs with each piece, which should therefore be no smaller than they are.
 	for i := 1; i < len(r.inputs); i++ {
 		changes := r.inputs[i].changes(slot)
 		othersChanged = othersChanged || len(changes) > 0
@@ -212,18 +236,52 @@ func (r *Regroup) stepDependent(ctx context.Context, slot int, g uint32) error {
 			r.cut(i, g, changes, WholeGroup)
 		}
 		r.inputs[i].apply(g, changes)
+		revised.least += r.after[i].open().bytes
 	}
-	if othersChanged {
-		r.cut(0, g, first, WholeGroup)
-	} else {
-		for _, c := range first {
-			r.before[0].add(c.entry, -c.weight)
-			r.after[0].add(c.entry, c.weight)
-		}
+	for _, c := range first {
+		r.before[0].add(c.entry, -c.weight)
+		r.after[0].add(c.entry, c.weight)
 	}
 	r.inputs[0].apply(g, first)
+	if othersChanged {
+		err := revised.ascend(&r.inputs[0].roots[g], nil, func(entry []byte, count int64) int {
+			count = countUnchanged(entry, count, first)
+			r.before[0].add(entry, count)
+			r.after[0].add(entry, count)
+			return 2 * int(max(count, 1)) * (len(entry) + cutRowBytes)
+		})
+		if err != nil {
+			return err
+		}
+	}
 	r.endCut(g)
 	return r.flush(ctx, r.runRows)
+}
+
+// divideCut computes the rows that are collected, and removes the output so far. The group g goes on in a new cut, which has the same rows
+// of all inputs but the first.
+func (r *Regroup) divideCut(ctx context.Context, g uint32) (processors.Batch, error) {
+	others := map[*cuts]cuts{}
+	for i := 1; i < len(r.inputs); i++ {
+		for _, c := range []*cuts{&r.before[i], &r.after[i]} {
+			open := c.open()
+			open.rows = slices.Clone(open.rows)
+			others[c] = open
+		}
+	}
+	meter := processors.MeterOf(ctx)
+	defer meter.Reset(meter.Taken())
+	r.endCut(g)
+	if err := r.flush(ctx, 1); err != nil {
+		return processors.Batch{}, err
+	}
+	for c, open := range others {
+		c.rows, c.bytes = append(c.rows, open.rows...), c.bytes+open.bytes
+	}
+	out := r.out
+	r.out = nil
+	defer releaseAll(out)
+	return concat(out)
 }
 
 // cut adds one run of consecutive rows of input i to r.before and r.after: the first change with the neighbours that it can affect (see
@@ -275,8 +333,8 @@ func (r *Regroup) cut(i int, g uint32, changes []change, margin int64) []change 
 func (r *Regroup) endCut(g uint32) {
 	r.cutGroups = append(r.cutGroups, g)
 	for i := range r.inputs {
-		r.before[i].ends = append(r.before[i].ends, len(r.before[i].rows))
-		r.after[i].ends = append(r.after[i].ends, len(r.after[i].rows))
+		r.before[i].end()
+		r.after[i].end()
 	}
 }
 

@@ -1,7 +1,9 @@
 package op
 
 import (
+	"bytes"
 	"context"
+	"slices"
 
 	"github.com/miracledb/miracledb/processors"
 	"github.com/miracledb/miracledb/processors/state"
@@ -14,15 +16,25 @@ type revision struct {
 	rows     *state.Ordered
 	overflow processors.Overflow
 	// takeOutput removes the operator's output so far.
-	takeOutput func() processors.Batch
+	takeOutput func() (processors.Batch, error)
+	// least is the size up to which a piece grows even if the step wants smaller ones.
+	least int
 	// These describe the current piece: the roots of the multisets that it has visited, the size of its rows, and that of the pages that it
 	// has read.
 	visited     []*uint32
 	bytes, read int
 }
 
-func newRevision(ctx context.Context, rows *state.Ordered, takeOutput func() processors.Batch) *revision {
+func newRevision(ctx context.Context, rows *state.Ordered, takeOutput func() (processors.Batch, error)) *revision {
 	return &revision{rows: rows, overflow: processors.OverflowOf(ctx), takeOutput: takeOutput}
+}
+
+// countUnchanged returns how many of the count copies of an entry were stored before some sorted changes too.
+func countUnchanged(entry []byte, count int64, changes []change) int64 {
+	if at, ok := slices.BinarySearchFunc(changes, entry, func(c change, entry []byte) int { return bytes.Compare(c.entry, entry) }); ok {
+		return count - max(changes[at].weight, 0)
+	}
+	return count
 }
 
 // ascend calls emit with the entries of a multiset from a key on, until it returns 0. Otherwise emit returns the bytes that it has added to the
@@ -38,7 +50,7 @@ func (r *revision) ascend(root *uint32, from []byte, emit func(entry []byte, cou
 			entry := r.rows.AppendKey(nil, n)
 			added := emit(entry, count)
 			r.bytes += added
-			if added > 0 && r.overflow.Take != nil && r.bytes >= r.overflow.Bytes {
+			if added > 0 && r.overflow.Take != nil && r.bytes >= max(r.overflow.Bytes, r.least) {
 				last = entry
 			}
 			return added > 0 && last == nil
@@ -59,5 +71,9 @@ func (r *revision) ascend(root *uint32, from []byte, emit func(entry []byte, cou
 func (r *revision) endPiece() error {
 	r.rows.PageOut(r.read, r.visited...)
 	r.visited, r.bytes, r.read = r.visited[:0], 0, 0
-	return lend(r.takeOutput(), r.overflow.Take)
+	out, err := r.takeOutput()
+	if err != nil {
+		return err
+	}
+	return lend(out, r.overflow.Take)
 }

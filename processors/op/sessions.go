@@ -1,7 +1,6 @@
 package op
 
 import (
-	"bytes"
 	"context"
 	"slices"
 
@@ -78,7 +77,7 @@ func (s *Sessions) Step(ctx context.Context, _ delta.Position, in []processors.B
 	ordered := s.withOrder(in[0])
 	defer ordered.Release()
 	s.stage([]processors.Batch{ordered})
-	revised := newRevision(ctx, &s.rows.rows, s.batch)
+	revised := newRevision(ctx, &s.rows.rows, func() (processors.Batch, error) { return s.batch(), nil })
 	for slot, g := range s.touched {
 		if s.spec.Watermark != nil {
 			s.hold(g, s.rows.changes(slot))
@@ -180,9 +179,7 @@ func (s *Sessions) update(g uint32, changes []change, revised *revision) error {
 			if timeOf(entry) >= end {
 				return 0
 			}
-			if at, ok := slices.BinarySearchFunc(changes, entry, func(c change, entry []byte) int { return bytes.Compare(c.entry, entry) }); ok {
-				count -= max(changes[at].weight, 0)
-			}
+			count = countUnchanged(entry, count, changes)
 			s.put(entry, b.was, -count)
 			s.put(entry, start, count)
 			return 2 * (len(entry) + cutRowBytes)

@@ -51,6 +51,7 @@ var largeStates = []struct {
 	{"median", "select percentile_disc(0.5) within group (order by k) from r", false},
 	{"above-average", "select id, k from r where id > (select avg(id) from r)", false},
 	{"jumping-limit", "select id, k from r where id > (select 6 * min(id) - 100 from r)", false},
+	{"any-subquery", "select id, k, (select l.v from l) from s", false},
 	{"one-rate", `select s.id, s.k, x.k from s
 		left join lateral (select k from l where l.v = s.v and l.ts <= s.ts order by l.ts desc limit 1) x on true`, false},
 	{"moving-session", "select id, k, window_start from session(r, ts, '1 day', v)", false},
@@ -315,6 +316,22 @@ func TestFillExceedsItsShareDuringAStep(t *testing.T) {
 	for memory := 3 * limit.MiB; memory < 4*limit.MiB; memory += 128 * limit.KiB {
 		v := newBoundedView(t, sql, memory)
 		if _, err := v.create(now, inputs); err != nil || v.rows != 14_400 {
+			t.Errorf("%v give %d rows: %v", memory, v.rows, err)
+		}
+	}
+}
+
+// The input that a fill collects for an operator is bounded by its size, and not only by the number of rows in the state.
+func TestFillOfWideRowsOfOneSession(t *testing.T) {
+	inputs, now := storedEvents(6000)
+	for _, r := range inputs[tableR.ID] {
+		r[1] = row.NewText(strings.Repeat("x", 2000) + fmt.Sprint(r[0].Int()))
+	}
+	for memory := 12 * limit.MiB; memory < 14*limit.MiB; memory += limit.MiB / 2 {
+		v := newBoundedView(t, "select id, k, window_start from session(r, ts, '1 day', v)", memory)
+		cache := limit.Account{Pool: v.account.Pool}
+		cache.SetState(memory / 4)
+		if _, err := v.create(now, inputs); err != nil || v.rows != 6000 {
 			t.Errorf("%v give %d rows: %v", memory, v.rows, err)
 		}
 	}
