@@ -32,14 +32,14 @@ var (
 
 // catchUp sends the rest of the snapshot or difference that the subscriber has received in part, and then the changes up to a Position.
 func (s *Subscription) catchUp(ctx context.Context, to log.Position) error {
-	for needsRoom := false; s.at.inSpan() || s.at.from.Less(to); {
+	defer s.feed.share.large.leave(&s.ticket)
+	for s.at.inSpan() || s.at.from.Less(to) {
 		if !s.at.inSpan() {
 			s.at.to = to
 		}
-		p := &pass{Subscription: s, needsRoom: needsRoom}
+		p := &pass{Subscription: s}
 		err := s.reading(ctx, later(s.at.end(), s.feed.lastErasure()), func(v *views.Held[*version.Version]) error { return p.run(ctx, v) })
-		needsRoom = errors.Is(err, errNoRoom)
-		if needsRoom {
+		if errors.Is(err, errNoRoom) {
 			err = s.awaitRoom(ctx)
 		} else if errors.Is(err, errGaveWay) {
 			err = nil
@@ -54,21 +54,22 @@ func (s *Subscription) catchUp(ctx context.Context, to log.Position) error {
 	return nil
 }
 
-// awaitRoom waits until there has been room for a large batch, and sends heartbeats meanwhile.
+// awaitRoom waits until the subscriber has been granted room for a large batch, and sends heartbeats meanwhile.
 func (s *Subscription) awaitRoom(ctx context.Context) error {
-	for freed := s.feed.share.exhausted(); freed != nil; {
+	for {
 		select {
-		case <-freed:
+		case <-s.ticket.ready:
 			return nil
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		case <-time.After(s.feed.o.Idle - time.Since(s.admitted)):
+			s.feed.share.large.leave(&s.ticket) // The write may block, and room must not be reserved for that long.
 			if err := s.write(ctx); err != nil {
 				return err
 			}
+			s.feed.share.large.rejoin(&s.ticket)
 		}
 	}
-	return nil
 }
 
 // lastErasure returns the Position of the newest erasure. Its purge waits for the readers of earlier versions.
@@ -90,8 +91,6 @@ type pass struct {
 	size    int
 	// sending has the result of a send that was still running when the pass ended early.
 	sending chan error
-	// needsRoom says that the pass before has found no memory for its next batch.
-	needsRoom bool
 }
 
 func (p *pass) run(ctx context.Context, v *views.Held[*version.Version]) error {
@@ -100,9 +99,6 @@ func (p *pass) run(ctx context.Context, v *views.Held[*version.Version]) error {
 		return err
 	}
 	defer share.endTurn()
-	if p.needsRoom && share.exhausted() != nil { // Another subscriber has taken the room.
-		return errNoRoom
-	}
 	p.version, p.began = v.Value.At, time.Now()
 	if p.at.snapshot && p.at.sent == 0 {
 		p.at.from = v.Value.At
@@ -173,21 +169,22 @@ func (p *pass) flush(ctx context.Context) error {
 		return nil
 	}
 	p.batches, p.size = nil, 0
-	release, err := p.reserve(ctx, batches)
+	held, err := p.reserve(ctx, batches)
 	if err != nil {
 		return err
 	}
 	if err := p.admit(ctx, batches); err != nil {
-		release()
+		held.release()
 		return err
 	}
 	p.at = batches[len(batches)-1].after
 	share.hold(batches...)
 	sent := make(chan error, 1)
 	go func() {
+		held.begin()
 		err := errs.Guard(func() error { return p.deliver(batches) })
 		share.release(batches...)
-		release()
+		held.release()
 		sent <- err
 	}()
 	checks := time.NewTicker(patience)
@@ -210,16 +207,18 @@ func (p *pass) flush(ctx context.Context) error {
 	}
 }
 
-// reserve waits until the share admits batches. It fails with errNoRoom once the pass has used up its patience.
-func (p *pass) reserve(ctx context.Context, batches []*Batch) (func(), error) {
+// reserve waits until the share admits batches. It fails with errNoRoom once the pass has used up its patience, or others need its turn.
+func (p *pass) reserve(ctx context.Context, batches []*Batch) (*holding, error) {
 	for {
-		release, freed := p.feed.share.admit(batches)
-		if freed == nil {
-			return release, nil
+		if held, ok := p.feed.share.admit(p.request.Client, &p.ticket, batches); ok {
+			return held, nil
+		}
+		if p.feed.share.waiting.Load() > 0 { // A subscriber that has been granted room may need this turn to use it.
+			return nil, errNoRoom
 		}
 		since := time.Now()
 		select {
-		case <-freed:
+		case <-p.ticket.ready:
 			p.waited += time.Since(since)
 		case <-time.After(min(p.patienceLeft(), p.feed.o.Idle)):
 			return nil, errNoRoom

@@ -118,6 +118,8 @@ type Request struct {
 	Follow bool
 	// Authenticated fails when the subscriber's credential has been revoked or has expired. It may be nil.
 	Authenticated func() error
+	// Client is the connection on which the batches are sent. If it is nil, a send is never interrupted.
+	Client *Client
 }
 
 // Open checks a request. Errors: NotFound for an unknown relation, Invalid for a bad token, Unsupported for what cannot be followed.

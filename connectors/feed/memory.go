@@ -32,7 +32,8 @@ type share struct {
 }
 
 func newShare(size limit.Bytes) *share {
-	return &share{size: int64(size), turns: make(chan struct{}, max(size/turnBytes, leastTurns)), large: large{texts: map[string]*longText{}}}
+	return &share{size: int64(size), turns: make(chan struct{}, max(size/turnBytes, leastTurns)),
+		large: large{size: int64(size), texts: map[string]*longText{}, clients: map[*Client]struct{}{}}}
 }
 
 // busy reports whether channels should keep less for the subscribers that are behind.

@@ -31,6 +31,7 @@ type Subscription struct {
 	at            token        // what the subscriber has seen
 	sent          string       // the last token that it was sent
 	caughtUp      bool         // the caught_up frame has been sent
+	ticket        ticket
 	signer        *auth.Signer
 	send          func(...*Batch) error
 }

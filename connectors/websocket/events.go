@@ -35,19 +35,20 @@ func setEventHeaders(h http.Header) {
 	h.Set("X-Accel-Buffering", "no")
 }
 
-func serveEvents(w http.ResponseWriter, r *http.Request, relation string, run runner) {
+func serveEvents(w http.ResponseWriter, r *http.Request, q feed.Request, run runner) {
 	setEventHeaders(w.Header())
 	c := http.NewResponseController(w)
+	q.Client.Interrupt = func() { _ = c.SetWriteDeadline(time.Now()) }
 	write := func(batches ...*feed.Batch) error {
 		_ = c.SetWriteDeadline(time.Now().Add(writeTimeout))
 		if len(batches) == 0 {
-			if _, err := w.Write([]byte(": still here\n\n")); err != nil {
+			if err := q.Client.Write(w, []byte(": still here\n\n")); err != nil {
 				return err
 			}
 		}
 		for _, b := range batches {
 			for _, part := range b.Encoded(eventFormat) {
-				if _, err := w.Write(part); err != nil {
+				if err := q.Client.Write(w, part); err != nil {
 					return err
 				}
 			}
@@ -55,8 +56,8 @@ func serveEvents(w http.ResponseWriter, r *http.Request, relation string, run ru
 		return c.Flush()
 	}
 	if err := run(r.Context(), write); revoked(r) {
-		_ = write(failure(relation, access.ErrRevoked))
+		_ = write(failure(q.Relation, access.ErrRevoked))
 	} else if r.Context().Err() == nil && err != nil {
-		_ = write(failure(relation, err))
+		_ = write(failure(q.Relation, err))
 	}
 }

@@ -17,7 +17,8 @@ import (
 // hijacker keeps hold of the connection that the WebSocket library takes over, so that frames which are made already can be sent as they are.
 type hijacker struct {
 	http.ResponseWriter
-	conn *frameConn
+	client *feed.Client
+	conn   *frameConn
 }
 
 // Hijack: see http.Hijacker.
@@ -26,7 +27,8 @@ func (h *hijacker) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	h.conn = &frameConn{Conn: conn}
+	h.conn = &frameConn{Conn: conn, client: h.client}
+	h.client.Interrupt = func() { _ = conn.SetWriteDeadline(time.Now()) }
 	if plain, ok := conn.(syscall.Conn); ok {
 		h.conn.socket, _ = plain.SyscallConn()
 	}
@@ -38,6 +40,7 @@ func (h *hijacker) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 // its buffer and so one Write each, and we the rest.
 type frameConn struct {
 	net.Conn
+	client *feed.Client
 	socket syscall.RawConn // nil under TLS
 	mu     sync.Mutex
 	buf    []byte // for several batches in one Write
@@ -76,7 +79,7 @@ func (c *frameConn) send(batches []*feed.Batch) error {
 	for len(batches) > 0 {
 		parts := batches[0].Encoded(socketFormat)
 		for ; len(parts) > 1; parts = parts[1:] {
-			if _, err := c.Conn.Write(parts[0]); err != nil {
+			if err := c.write(parts[0]); err != nil {
 				return err
 			}
 		}
@@ -98,7 +101,7 @@ func (c *frameConn) send(batches []*feed.Batch) error {
 			}
 			out = c.buf
 		}
-		if _, err := c.Conn.Write(out); err != nil {
+		if err := c.write(out); err != nil {
 			return err
 		}
 	}
@@ -106,6 +109,15 @@ func (c *frameConn) send(batches []*feed.Batch) error {
 		c.buf = nil
 	}
 	return nil
+}
+
+// write closes the connection if it fails, because the client would take further frames for the rest of the unfinished one.
+func (c *frameConn) write(b []byte) error {
+	err := c.client.Write(c.Conn, b)
+	if err != nil {
+		_ = c.Close()
+	}
+	return err
 }
 
 // sendFile sends as much of a file as the socket takes without waiting, and returns how much that is. The ordinary write of the rest

@@ -45,13 +45,13 @@ func Handler(f *feed.Feed, hub *live.Hub) http.Handler {
 		socket := strings.EqualFold(r.Header.Get("Upgrade"), "websocket")
 		switch {
 		case err != nil && socket && q.From != "" && errs.Is(err, errs.Invalid):
-			refuseSocket(w, r, q.Relation, err) // a token that is no good: a page can read frames, not a handshake's status
+			refuseSocket(w, r, q, err) // a token that is no good: a page can read frames, not a handshake's status
 		case err != nil:
 			refuse(w, q, err)
 		case socket:
-			serveSocket(w, r, q.Relation, run)
+			serveSocket(w, r, q, run)
 		default:
-			serveEvents(w, r, q.Relation, run)
+			serveEvents(w, r, q, run)
 		}
 	})
 }
@@ -61,7 +61,7 @@ func user(ctx context.Context) string { return cmp.Or(access.RoleOf(ctx), access
 func request(r *http.Request) (feed.Request, error) {
 	v := r.URL.Query()
 	q := feed.Request{User: user(r.Context()), Relation: v.Get("relation"), Query: v.Get("query"), From: v.Get("from"),
-		Authenticated: access.RecheckOf(r.Context())}
+		Authenticated: access.RecheckOf(r.Context()), Client: &feed.Client{}}
 	for name, flag := range map[string]*bool{"snapshot": &q.Snapshot, "follow": &q.Follow} {
 		value, err := strconv.ParseBool(cmp.Or(v.Get(name), "false"))
 		if err != nil {
@@ -90,8 +90,8 @@ var socketFormat = &feed.Format{
 	End: func(dst []byte, _ string) []byte { return dst },
 }
 
-func accept(w http.ResponseWriter, r *http.Request) (*websocket.Conn, *frameConn, error) {
-	h := &hijacker{ResponseWriter: w}
+func accept(w http.ResponseWriter, r *http.Request, client *feed.Client) (*websocket.Conn, *frameConn, error) {
+	h := &hijacker{ResponseWriter: w, client: client}
 	conn, err := websocket.Accept(h, r, &websocket.AcceptOptions{Subprotocols: []string{subprotocol}, CompressionMode: websocket.CompressionDisabled})
 	if err == nil {
 		conn.SetReadLimit(maxClientFrame)
@@ -99,19 +99,19 @@ func accept(w http.ResponseWriter, r *http.Request) (*websocket.Conn, *frameConn
 	return conn, h.conn, err
 }
 
-func refuseSocket(w http.ResponseWriter, r *http.Request, relation string, why error) {
-	if conn, raw, err := accept(w, r); err == nil {
-		part(conn, raw, relation, why)
+func refuseSocket(w http.ResponseWriter, r *http.Request, q feed.Request, why error) {
+	if conn, raw, err := accept(w, r, q.Client); err == nil {
+		part(conn, raw, q.Relation, why)
 	}
 }
 
-func serveSocket(w http.ResponseWriter, r *http.Request, relation string, run runner) {
-	conn, raw, err := accept(w, r)
+func serveSocket(w http.ResponseWriter, r *http.Request, q feed.Request, run runner) {
+	conn, raw, err := accept(w, r, q.Client)
 	if err != nil { // Accept has answered
 		_ = run(r.Context(), func(...*feed.Batch) error { return err })
 		return
 	}
-	converse(r, conn, raw, relation, func(context.Context, []byte) {}, func(ctx context.Context) error {
+	converse(r, conn, raw, q.Relation, func(context.Context, []byte) {}, func(ctx context.Context) error {
 		return run(ctx, func(batches ...*feed.Batch) error {
 			if len(batches) == 0 {
 				return raw.ping()
