@@ -336,6 +336,9 @@ func (s *Store) writeRows(f *summingFile, j *job) (entries []keyEntry, err error
 	for i := range j.sources {
 		c := &j.sources[i]
 		c.base = w.rows
+		if c.living() == 0 {
+			continue
+		}
 		if c.tail != nil {
 			first := int64(0)
 			for _, rec := range c.tail.sealed {

@@ -13,7 +13,8 @@ import (
 // rowSpan is the rows [from, to) of a record.
 type rowSpan struct{ from, to int }
 
-// living returns rec, whose first row has the number first, without the dead rows; rec itself when none is dead.
+// living returns rec, whose first row has the number first, without the dead rows; rec itself when none is dead. Otherwise the result
+// shares no memory with rec. A slice would keep the dead rows in memory, although recordBytes does not count them.
 func living(rec arrow.Record, first int64, dead *roaring.Bitmap) (_ arrow.Record, err error) {
 	if dead == nil || dead.IsEmpty() {
 		return rec, nil
@@ -35,9 +36,7 @@ func living(rec arrow.Record, first int64, dead *roaring.Bitmap) (_ arrow.Record
 	case kept == end:
 		return rec, nil
 	case kept == 0:
-		return rec.NewSlice(0, 0), nil
-	case len(spans) == 1:
-		return rec.NewSlice(int64(spans[0].from), int64(spans[0].to)), nil
+		return emptyRecord(rec.Schema()), nil
 	}
 	columns := make([]arrow.Array, rec.NumCols())
 	for i := range columns {
@@ -54,7 +53,9 @@ func gather(a arrow.Array, spans []rowSpan, n int) (arrow.Array, error) {
 	fixed, isFixed := a.DataType().(arrow.FixedWidthDataType)
 	switch id := a.DataType().ID(); {
 	case a.NullN() == a.Len(): // it may lack buffers
-		return array.NewSlice(a, 0, int64(n)), nil
+		b := array.NewBuilder(memory.DefaultAllocator, a.DataType())
+		b.AppendNulls(n)
+		return b.NewArray(), nil
 	case isFixed && id != arrow.BOOL:
 		width := fixed.BitWidth() / 8
 		all, values := data.Buffers()[1].Bytes()[data.Offset()*width:], make([]byte, 0, n*width)
@@ -64,7 +65,11 @@ func gather(a arrow.Array, spans []rowSpan, n int) (arrow.Array, error) {
 		buffers = append(buffers, memory.NewBufferBytes(values))
 	case (id == arrow.STRING || id == arrow.BINARY) && data.Buffers()[2] != nil:
 		offsets, all := arrow.Int32Traits.CastFromBytes(data.Buffers()[1].Bytes())[data.Offset():], data.Buffers()[2].Bytes()
-		ends, values := make([]int32, 1, n+1), make([]byte, 0, offsets[a.Len()]-offsets[0])
+		size := int32(0)
+		for _, s := range spans {
+			size += offsets[s.to] - offsets[s.from]
+		}
+		ends, values := make([]int32, 1, n+1), make([]byte, 0, size)
 		for _, s := range spans {
 			for _, end := range offsets[s.from+1 : s.to+1] {
 				ends = append(ends, end-offsets[s.from]+int32(len(values)))

@@ -1,10 +1,16 @@
 package columnar
 
 import (
+	"errors"
 	"fmt"
+	"runtime"
+	"slices"
 	"testing"
 
 	"github.com/apache/arrow/go/v17/arrow"
+	pebblevfs "github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/miracledb/miracledb/internal/vfs"
 )
 
 // Flushes of wide rows do not write the earlier ones again each time, and no read gets more than a tail's worth of them at once.
@@ -50,5 +56,74 @@ func TestWideRows(t *testing.T) {
 	})
 	if err != nil || read != flushes*rows {
 		t.Fatalf("%d rows, %v", read, err)
+	}
+}
+
+// heapAtReads notes the largest live heap at the reads of segments.
+type heapAtReads struct {
+	vfs.FS
+	peak *int64
+}
+
+func (h heapAtReads) Open(name string, options ...pebblevfs.OpenOption) (vfs.File, error) {
+	f, err := h.FS.Open(name, options...)
+	if err != nil {
+		return nil, err
+	}
+	return heapAtRead{f, h.peak}, nil
+}
+
+type heapAtRead struct {
+	vfs.File
+	peak *int64
+}
+
+func (h heapAtRead) ReadAt(p []byte, offset int64) (int, error) {
+	*h.peak = max(*h.peak, liveHeap())
+	return h.File.ReadAt(p, offset)
+}
+
+func liveHeap() int64 {
+	var stats runtime.MemStats
+	runtime.GC()
+	runtime.ReadMemStats(&stats)
+	return int64(stats.HeapAlloc)
+}
+
+// The few rows that a flush copies from a segment do not keep the dead rows around them in memory.
+func TestFoldingHoldsNoDeadRows(t *testing.T) {
+	const rows, width, tail = 1000, 64_000, 2 << 20
+	for name, lives := range map[string]func(row int) bool{
+		"none":             func(int) bool { return false },
+		"one in a group":   func(row int) bool { return row%40 == 0 },
+		"some in a group":  func(row int) bool { return row%15 == 0 },
+		"the last of them": func(row int) bool { return row == rows-1 },
+	} {
+		t.Run(name, func(t *testing.T) {
+			var peak int64
+			s := openStore(t, Options{FS: heapAtReads{vfs.NewMem(), &peak}, RelationTail: tail})
+			defer s.Close()
+			var texts, kept []string
+			var keys, deletes [][]byte
+			for i := range rows {
+				texts, keys = append(texts, fmt.Sprintf("%0*d", width, i)), append(keys, fmt.Append(nil, i))
+				if lives(i) {
+					kept = append(kept, texts[i])
+				} else {
+					deletes = append(deletes, keys[i])
+				}
+			}
+			err := errors.Join(s.Apply(at(1), RelationChange{Relation: keyed, Rows: record(texts, make([]int64, rows)), Keys: keys}), s.Flush(),
+				s.Apply(at(2), RelationChange{Relation: keyed, Rows: record([]string{"new"}, []int64{0}), Keys: [][]byte{[]byte("new")}, Deletes: deletes}))
+			before := liveHeap()
+			peak = 0
+			snap := snapshotOf(t, s, err, s.Flush())
+			if peak-before > rows*width/3 {
+				t.Errorf("the heap grew by %d bytes", peak-before)
+			}
+			if got, _ := rowsOf(t, snap, keyed); !slices.Equal(got, append(kept, "new")) {
+				t.Errorf("%d rows, which are not the %d living ones", len(got), len(kept)+1)
+			}
+		})
 	}
 }
