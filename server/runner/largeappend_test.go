@@ -324,6 +324,37 @@ func TestSmallRecordsReplaceWideRows(t *testing.T) {
 	answers(t, c, "SELECT (SELECT id FROM r WHERE u = 610), (SELECT id FROM r WHERE u = 10), count(*) FROM r", "10||61")
 }
 
+// One record changes more rows through foreign keys than fit in memory. It is rejected as a whole while the last of them is referenced.
+func TestCascadeOutgrowsMemory(t *testing.T) {
+	const count, width = 500, 100_000
+	for action, want := range map[string]string{"CASCADE": "0|0", "SET NULL": "500|0"} {
+		t.Run(action, func(t *testing.T) {
+			s := nodetest.StartWith(t, node.Config{Memory: node.LeastMemory})
+			c, producer := latest(t, s), newProducer(t, s)
+			nodetest.Exec(t, c, "CREATE TABLE p (id int PRIMARY KEY) WITH (partitions = 1)", "INSERT INTO p VALUES (0)",
+				"CREATE TABLE r (id int PRIMARY KEY, p int REFERENCES p ON DELETE "+action+", text text, UNIQUE (id, p))",
+				"CREATE TABLE guard (id int, p int, FOREIGN KEY (id, p) REFERENCES r (id, p))")
+			for from := 0; from < count; from += 20 {
+				nodetest.Exec(t, c, fmt.Sprintf("INSERT INTO r SELECT i, 0, repeat('x', %d) FROM generate_series(%d, %d) i", width, from, from+19))
+			}
+			nodetest.Exec(t, c, fmt.Sprintf("INSERT INTO guard VALUES (%d, 0)", count-1), "CHECKPOINT")
+			growth := watchHeap(t)
+			remove := func(want string) {
+				fixture.MustSucceed(t, producer.ProduceSync(t.Context(), &kgo.Record{Topic: "p", Key: []byte("0")}).FirstErr())
+				answers(t, c, "SELECT count(*), (SELECT count(*) FROM p__rejected) FROM p", want)
+			}
+			remove("1|1")
+			answers(t, c, "SELECT p FROM r WHERE id = 0", "0")
+			nodetest.Exec(t, c, "DELETE FROM guard")
+			remove("0|1")
+			if growth() > count*width/2 {
+				t.Errorf("the heap grew by %v", growth())
+			}
+			answers(t, c, "SELECT count(*), count(p) FROM r", want)
+		})
+	}
+}
+
 // countInColumns returns the number of rows that the column store has of a relation, once it has reached the log's end.
 func countInColumns(t *testing.T, s *nodetest.Server, id delta.RelationID) int64 {
 	t.Helper()

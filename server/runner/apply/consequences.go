@@ -1,8 +1,8 @@
 package apply
 
 import (
+	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
@@ -13,169 +13,187 @@ import (
 )
 
 // This file carries out the actions of foreign keys (CASCADE, SET NULL, SET DEFAULT) when a record from a Kafka producer, as opposed to
-// SQL, deletes a referenced row or changes a referenced unique value. All effects are computed and checked in memory first, so the record
-// is either applied with all of them or not at all. The effects have no records of their own: like the rows, they follow from the log's
-// prefix.
-
-// effect is one change. old is the row that it replaces, and now is the row to which references to old should point afterwards, or nil.
-type effect struct {
-	ingest.RecordChange
-	old, now row.Row
-}
+// SQL, deletes a referenced row or changes a referenced unique value. All effects are computed and checked before the batch gets any, so the
+// record is either applied with all of them or not at all. The effects have no records of their own: like the rows, they follow from the
+// log's prefix.
 
 // effects are the changes that a producer's change of one row causes through foreign keys, beginning with that change itself.
 type effects struct {
-	a    *Applier
-	list []effect
-	at   map[string]int // the index in list of the last effect on each row, by relation and key
-	// kept are the references through NO ACTION or RESTRICT foreign keys. They are checked when all effects are known.
-	kept []kept
-	// vacated are the unique values that no row has after all effects, by index and value. removes fills it.
-	vacated map[string]bool
+	*effectList
+	a *Applier
+	// isRestricted says that an effect removes a key that a NO ACTION or RESTRICT foreign key may reference. Such references are checked when
+	// all effects are known.
+	isRestricted bool
+	// knowsUnique says that noteUnique has run.
+	knowsUnique bool
 }
 
-type kept struct {
-	child *catalog.Relation
-	fk    *catalog.ForeignKey
-	key   []byte
-	by    int // the index of the effect that removed the key
-}
+// stopped is the error with which the search for effects ends at the violation of a constraint.
+type stopped struct{ *obstacle }
 
-// consequences returns the changes that a producer's change of a row causes in referencing rows, or the violation of a constraint that
-// forbids it.
-func (a *Applier) consequences(c *ingest.RecordChange) ([]ingest.RecordChange, *obstacle, error) {
+func (s stopped) Error() string { return s.reason }
+
+func stop(at, reason string) error { return stopped{&obstacle{at, reason}} }
+
+// applyConsequences applies the changes that a producer's change of a row causes in referencing rows. If a constraint forbids the change, it
+// applies none and returns the violation.
+func (a *Applier) applyConsequences(c *ingest.RecordChange) (*obstacle, error) {
 	referred := false
 	for _, fk := range rows.Referring(a.o.Catalog.Current(), c.Relation) {
 		referred = referred || c.Row == nil || fk.Index != 0
 	}
 	if !referred {
-		return nil, nil, nil
+		return nil, nil
 	}
 	encoded, found, err := a.batch.Get(c.Relation.ID, c.Key)
 	if err != nil || !found {
-		return nil, nil, err
+		return nil, err
 	}
 	old, err := rows.Decode(c.Relation, encoded)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
-	e := &effects{a: a, at: map[string]int{}}
-	e.add(effect{*c, old, c.Row})
-	for i := 0; i < len(e.list); i++ {
-		if o, err := e.spread(i); o != nil || err != nil {
-			return nil, o, err
-		}
+	e := &effects{effectList: newEffectList(a.o), a: a}
+	defer e.close()
+	err = e.find(effect{RecordChange: *c, old: old, now: c.Row})
+	if s, ok := errors.AsType[stopped](err); ok {
+		return s.obstacle, nil
 	}
-	if o, err := e.checkAll(); o != nil || err != nil {
-		return nil, o, err
+	if err != nil {
+		return nil, err
 	}
-	var out []ingest.RecordChange
-	for i := 1; i < len(e.list); i++ {
-		if c := &e.list[i].RecordChange; e.at[place(c.Relation.ID, c.Key)] == i {
-			out = append(out, *c)
-		}
-	}
-	return out, nil, nil
+	return nil, e.eachCaused(func(f *effect) error { return a.row(&f.RecordChange) })
 }
 
-func (e *effects) add(f effect) {
-	e.at[place(f.Relation.ID, f.Key)] = len(e.list)
-	e.list = append(e.list, f)
-}
-
-// spread finds the rows that reference a key which effect i removes, and applies the ON DELETE or ON UPDATE actions of their foreign keys.
-func (e *effects) spread(i int) (*obstacle, error) {
-	f := e.list[i]
-	if f.old == nil {
-		return nil, nil
-	}
-	for child, fk := range rows.Referring(e.a.o.Catalog.Current(), f.Relation) {
-		key, ok := rows.Named(f.Relation, fk, f.old)
-		if !ok || len(fk.Key) == 0 { // a foreign key has no index if an early release created it
-			continue
-		}
-		if f.now != nil {
-			if is, ok := rows.Named(f.Relation, fk, f.now); ok && string(is) == string(key) {
-				continue
-			}
-		}
-		action := fk.OnDelete
-		if f.now != nil {
-			action = fk.OnUpdate
-		}
-		if action == catalog.NoAction || action == catalog.Restrict {
-			e.kept = append(e.kept, kept{child, fk, key, i})
-			continue
-		}
-		some, err := e.a.isReferenced(child, fk, key, &f.RecordChange, f.old)
-		if err != nil {
-			return nil, err
-		}
-		if !some {
-			continue
-		}
-		err = e.children(child, fk, key, func(at []byte, r row.Row) (*obstacle, error) { return e.follow(child, f.Relation, fk, at, r, f.now) })
-		if o, ok := err.(stopped); ok {
-			return o.obstacle, nil
-		}
-		if err != nil {
-			return nil, err
-		}
-	}
-	return nil, nil
-}
-
-// stopped is the error with which children returns the violation of a constraint that its callback has found.
-type stopped struct{ *obstacle }
-
-func (s stopped) Error() string { return s.reason }
-
-// children calls fn with each row that references key, as the effects so far have left that row.
-func (e *effects) children(child *catalog.Relation, fk *catalog.ForeignKey, key []byte, fn func(at []byte, r row.Row) (*obstacle, error)) error {
-	var found [][]byte
-	it := e.a.batch.IndexScan(fk.ID, key, row.After(key), false)
-	for it.Next() {
-		found = append(found, slices.Clone(it.Value()))
-	}
-	if err := it.Close(); err != nil {
+// find lists all effects, and checks the rows that they leave behind. Errors: stopped for the first violation of a constraint.
+func (e *effects) find(first effect) error {
+	if err := e.add(first); err != nil {
 		return err
 	}
-	for _, at := range found {
-		var r row.Row
-		if i, ok := e.at[place(child.ID, at)]; ok {
-			r = e.list[i].Row
-		} else {
-			encoded, found, err := e.a.batch.Get(child.ID, at)
-			if err != nil {
-				return err
-			}
-			if !found {
-				return errs.New(errs.Corrupt, "the index of %q refers to a missing row", fk.Name)
-			}
-			if r, err = rows.Decode(child, encoded); err != nil {
-				return err
-			}
-		}
-		if r == nil {
-			continue
-		}
-		if to, ok := rows.Refers(e.a.o.Catalog.Current(), child, fk, r); !ok || string(to.Key) != string(key) {
-			continue
-		}
-		o, err := fn(at, r)
-		if err != nil {
+	if err := e.eachRemoval(e.spread); err != nil {
+		return err
+	}
+	if e.isRestricted {
+		if err := e.eachRemoval(e.checkRestricted); err != nil {
 			return err
 		}
-		if o != nil {
-			return stopped{o}
+	}
+	if e.written == 0 {
+		return nil
+	}
+	return e.eachCaused(e.checkRow)
+}
+
+// eachCaused calls fn with the last effect on each row, unless that is the producer's own change.
+func (e *effects) eachCaused(fn func(*effect) error) error {
+	if e.count == 1 {
+		return nil
+	}
+	return e.eachLast(func(f *effect) error {
+		if f.offset == 0 {
+			return nil
+		}
+		return fn(f)
+	})
+}
+
+// removal is a key that an effect takes from a row, with a foreign key by which the rows of child may reference it.
+type removal struct {
+	by    *effect
+	key   []byte
+	child *catalog.Relation
+	fk    *catalog.ForeignKey
+}
+
+// isRestricted reports whether the foreign key forbids the removal of a referenced key, instead of changing the referencing rows.
+func (r removal) isRestricted() bool {
+	action := r.fk.OnDelete
+	if r.by.now != nil {
+		action = r.fk.OnUpdate
+	}
+	return action == catalog.NoAction || action == catalog.Restrict
+}
+
+// eachRemoval calls fn with the removals of all effects, including those that fn adds.
+func (e *effects) eachRemoval(fn func(removal) error) error {
+	return e.each(func(f *effect) error {
+		if f.old == nil {
+			return nil
+		}
+		for child, fk := range rows.Referring(e.a.o.Catalog.Current(), f.Relation) {
+			key, ok := rows.Named(f.Relation, fk, f.old)
+			if !ok || len(fk.Key) == 0 { // a foreign key has no index if an early release created it
+				continue
+			}
+			if f.now != nil {
+				if is, ok := rows.Named(f.Relation, fk, f.now); ok && string(is) == string(key) {
+					continue
+				}
+			}
+			if err := fn(removal{f, key, child, fk}); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// spread applies the ON DELETE or ON UPDATE action of a foreign key to the rows that reference a removed key.
+func (e *effects) spread(r removal) error {
+	if r.isRestricted() {
+		e.isRestricted = true
+		return nil
+	}
+	some, err := e.a.isReferenced(r.child, r.fk, r.key, &r.by.RecordChange, r.by.old)
+	if err != nil || !some {
+		return err
+	}
+	return e.children(r, func(at []byte, child row.Row) error {
+		return e.follow(r.child, r.by.Relation, r.fk, at, child, r.by.now)
+	})
+}
+
+// children calls fn with each row that references a removed key, as the effects so far have left that row. at is valid during the call.
+func (e *effects) children(r removal, fn func(at []byte, child row.Row) error) (err error) {
+	it := e.a.batch.IndexScan(r.fk.ID, r.key, row.After(r.key), false)
+	for err == nil && it.Next() {
+		var child row.Row
+		child, err = e.childAt(r, it.Value())
+		if err != nil || child == nil {
+			continue
+		}
+		if to, ok := rows.Refers(e.a.o.Catalog.Current(), r.child, r.fk, child); ok && string(to.Key) == string(r.key) {
+			err = fn(it.Value(), child)
 		}
 	}
-	return nil
+	if failure := it.Close(); failure != nil {
+		return failure
+	}
+	return err
+}
+
+// childAt returns the row that an entry of the foreign key's index names, or nil if an effect has deleted it.
+func (e *effects) childAt(r removal, at []byte) (row.Row, error) {
+	f, err := e.last(r.child.ID, at)
+	if err != nil {
+		return nil, err
+	}
+	if f != nil {
+		return f.Row, nil
+	}
+	encoded, found, err := e.a.batch.Get(r.child.ID, at)
+	if err != nil {
+		return nil, err
+	}
+	if !found {
+		return nil, errs.New(errs.Corrupt, "the index of %q refers to a missing row", r.fk.Name)
+	}
+	return rows.Decode(r.child, encoded)
 }
 
 // follow applies the ON DELETE or ON UPDATE action of fk to the child row r, whose key is at. now is the new parent row, or nil if the
 // parent was deleted.
-func (e *effects) follow(child, parent *catalog.Relation, fk *catalog.ForeignKey, at []byte, r, now row.Row) (*obstacle, error) {
+func (e *effects) follow(child, parent *catalog.Relation, fk *catalog.ForeignKey, at []byte, r, now row.Row) error {
 	next, err := write.Consequence(child, parent, fk, r, now, func(column int) (row.Value, error) {
 		c := &child.Columns[column]
 		if c.Default != "" && c.Const == nil {
@@ -187,117 +205,140 @@ func (e *effects) follow(child, parent *catalog.Relation, fk *catalog.ForeignKey
 		return row.ParseStored(c.Type, *c.Const)
 	})
 	if err != nil {
-		return &obstacle{place(fk.ID, at), err.Error()}, nil
+		return stop(place(fk.ID, at), err.Error())
 	}
+	deletion := effect{RecordChange: ingest.RecordChange{Relation: child, Key: at}, old: r, now: next}
 	if next == nil {
-		e.add(effect{ingest.RecordChange{Relation: child, Key: at}, r, nil})
-		return nil, nil
+		return e.add(deletion)
 	}
 	codec, err := e.a.codec(child)
 	if err == nil {
 		err = codec.Generate(next)
 	}
 	if err != nil { // such as a division by zero in a generated column
-		return &obstacle{place(fk.ID, at), fmt.Sprintf("%v in table %q", err, child.Name)}, nil
+		return stop(place(fk.ID, at), fmt.Sprintf("%v in table %q", err, child.Name))
 	}
-	key := rows.Key(nil, child, next)
-	if string(key) == string(at) {
-		e.add(effect{ingest.RecordChange{Relation: child, Key: key, Row: next, Encoded: rows.Encode(next)}, r, next})
-		return nil, nil
+	change := ingest.RecordChange{Relation: child, Key: rows.Key(nil, child, next), Row: next}
+	if string(change.Key) == string(at) {
+		return e.add(effect{RecordChange: change, old: r, now: next})
 	}
-	if _, taken, err := e.a.batch.Get(child.ID, key); err != nil || taken {
-		return &obstacle{place(child.ID, key), fmt.Sprintf("duplicate key value violates unique constraint %q", child.KeyName)}, err
+	_, taken, err := e.a.batch.Get(child.ID, change.Key)
+	if err != nil {
+		return err
 	}
-	e.add(effect{ingest.RecordChange{Relation: child, Key: at}, r, next})
-	e.add(effect{ingest.RecordChange{Relation: child, Key: key, Row: next, Encoded: rows.Encode(next)}, nil, next})
-	return nil, nil
+	if taken {
+		return stop(place(child.ID, change.Key), fmt.Sprintf("duplicate key value violates unique constraint %q", child.KeyName))
+	}
+	if err := e.add(deletion); err != nil {
+		return err
+	}
+	return e.add(effect{RecordChange: change, now: next})
 }
 
-// checkAll checks the rows that all cascading changes leave behind, and returns the first violation of a constraint.
-func (e *effects) checkAll() (*obstacle, error) {
-	for _, k := range e.kept {
-		by := &e.list[k.by]
-		refused := &obstacle{place(k.fk.ID, k.key), fmt.Sprintf("deletion violates foreign key constraint %q on table %q", k.fk.Name, k.child.Name)}
-		some, err := e.a.isReferenced(k.child, k.fk, k.key, &by.RecordChange, by.old)
-		if err != nil {
-			return nil, err
-		}
-		if some && len(e.list) > 1 { // other effects may have removed the referencing rows
-			err = e.children(k.child, k.fk, k.key, func([]byte, row.Row) (*obstacle, error) { return refused, nil })
-			_, some = err.(stopped)
-			if err != nil && !some {
-				return nil, err
-			}
-		}
-		if some {
-			return refused, nil
-		}
+// checkRestricted checks that no row references a removed key through a NO ACTION or RESTRICT foreign key.
+func (e *effects) checkRestricted(r removal) error {
+	if !r.isRestricted() {
+		return nil
 	}
-	for i := 1; i < len(e.list); i++ {
-		f := &e.list[i]
-		if f.Row == nil || e.at[place(f.Relation.ID, f.Key)] != i {
-			continue
-		}
-		if o, err := e.checkRow(f); o != nil || err != nil {
-			return o, err
-		}
+	some, err := e.a.isReferenced(r.child, r.fk, r.key, &r.by.RecordChange, r.by.old)
+	if err != nil || !some {
+		return err
 	}
-	return nil, nil
+	refused := stop(place(r.fk.ID, r.key), fmt.Sprintf("deletion violates foreign key constraint %q on table %q", r.fk.Name, r.child.Name))
+	if e.count == 1 {
+		return refused
+	}
+	return e.children(r, func([]byte, row.Row) error { return refused }) // Other effects may have removed the referencing rows.
 }
 
-// checkRow checks a row that an ON DELETE or ON UPDATE action has written against the constraints of its table, and returns the first
-// violation.
-func (e *effects) checkRow(f *effect) (*obstacle, error) {
+// checkRow checks a row that an ON DELETE or ON UPDATE action has written against the constraints of its table.
+func (e *effects) checkRow(f *effect) error {
+	if f.Row == nil {
+		return nil
+	}
 	codec, err := e.a.codec(f.Relation)
 	if err != nil {
-		return &obstacle{place(f.Relation.ID, f.Key), fmt.Sprintf("%v in table %q", err, f.Relation.Name)}, nil
+		return stop(place(f.Relation.ID, f.Key), fmt.Sprintf("%v in table %q", err, f.Relation.Name))
 	}
 	if reason := codec.Invalid(f.Row); reason != "" {
-		return &obstacle{place(f.Relation.ID, f.Key), fmt.Sprintf("%s in table %q", reason, f.Relation.Name)}, nil
+		return stop(place(f.Relation.ID, f.Key), fmt.Sprintf("%s in table %q", reason, f.Relation.Name))
 	}
 	for fk, to := range rows.References(e.a.o.Catalog.Current(), f.Relation, f.Row) {
-		if to.Parent != nil && e.removes(to) {
-			return &obstacle{placeOf(fk, to), fmt.Sprintf("violates foreign key constraint %q", fk.Name)}, nil
+		isRemoved, err := e.removes(to)
+		if err != nil {
+			return err
+		}
+		if isRemoved {
+			return stop(placeOf(fk, to), fmt.Sprintf("violates foreign key constraint %q", fk.Name))
 		}
 	}
-	return e.a.conflict(&f.RecordChange, func(to rows.Reference) bool {
-		if to.Index != 0 { // the value may be in a row that the effects have changed
-			return slices.ContainsFunc(e.list, func(f effect) bool {
-				return f.Relation.ID == to.Parent.ID && f.Row != nil && hasEntry(to, f.Row)
-			})
-		}
-		i, ok := e.at[place(to.Parent.ID, to.Key)]
-		return ok && e.list[i].Row != nil
-	})
+	o, err := e.a.conflict(&f.RecordChange, e.supplies)
+	if err != nil || o == nil {
+		return err
+	}
+	return stopped{o}
+}
+
+// supplies reports whether the effects write a referenced row or unique value.
+func (e *effects) supplies(to rows.Reference) (bool, error) {
+	if to.Index != 0 {
+		return e.hasUnique(uniqueSupplied, to)
+	}
+	f, err := e.last(to.Parent.ID, to.Key)
+	return f != nil && f.Row != nil, err
 }
 
 // removes reports whether the effects remove a referenced row or unique value, which the batch still has.
-func (e *effects) removes(to rows.Reference) bool {
-	if to.Index == 0 {
-		i, ok := e.at[place(to.Parent.ID, to.Key)]
-		return ok && e.list[i].Row == nil
+func (e *effects) removes(to rows.Reference) (bool, error) {
+	switch {
+	case to.Parent == nil:
+		return false, nil
+	case to.Index == 0:
+		f, err := e.last(to.Parent.ID, to.Key)
+		return f != nil && f.Row == nil, err
+	case to.Parent.Mapping == 0: // releases with Mapping 0 lacked this check, and so must their replay
+		return false, nil
 	}
-	if e.vacated == nil {
-		e.vacated = map[string]bool{}
-		for _, f := range e.list {
-			e.noteUnique(f.Relation, f.old, true)
-		}
-		for i, f := range e.list {
-			if e.at[place(f.Relation.ID, f.Key)] == i {
-				e.noteUnique(f.Relation, f.Row, false)
-			}
-		}
-	}
-	return e.vacated[place(to.Index, to.Key)] && to.Parent.Mapping > 0 // releases with Mapping 0 lacked this check, and so must their replay
+	return e.hasUnique(uniqueVacated, to)
 }
 
-func (e *effects) noteUnique(rel *catalog.Relation, r row.Row, vacated bool) {
+// hasUnique reports whether a referenced unique value is in a group of effectList.places. All effects must be known.
+func (e *effects) hasUnique(group uint32, to rows.Reference) (bool, error) {
+	if !e.knowsUnique {
+		e.knowsUnique = true
+		if err := e.noteUnique(); err != nil {
+			return false, err
+		}
+	}
+	n, err := e.get(group, to.Index, to.Key)
+	return n == 1, err
+}
+
+// noteUnique fills the groups uniqueVacated and uniqueSupplied.
+func (e *effects) noteUnique() error {
+	err := e.each(func(f *effect) error {
+		if err := e.setUnique(uniqueVacated, f.Relation, f.old, 1); err != nil {
+			return err
+		}
+		return e.setUnique(uniqueSupplied, f.Relation, f.Row, 1)
+	})
+	if err != nil {
+		return err
+	}
+	return e.eachLast(func(f *effect) error { return e.setUnique(uniqueVacated, f.Relation, f.Row, 0) })
+}
+
+// setUnique sets the number of each unique value of a row, which may be nil.
+func (e *effects) setUnique(group uint32, rel *catalog.Relation, r row.Row, n uint64) error {
 	if r == nil {
-		return
+		return nil
 	}
 	for x, entry := range rows.Unique(rel, r) {
-		e.vacated[place(x.ID, entry)] = vacated
+		if err := e.set(group, x.ID, entry, n); err != nil {
+			return err
+		}
 	}
+	return nil
 }
 
 // hasEntry reports whether r has the referenced value in the referenced unique index.

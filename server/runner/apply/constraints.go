@@ -161,21 +161,16 @@ func (a *Applier) admit(c *ingest.RecordChange) (*obstacle, error) {
 	if err != nil || o != nil {
 		return o, err
 	}
-	follow, o, err := a.consequences(c)
+	o, err = a.applyConsequences(c)
 	if err != nil || o != nil {
 		return o, err
-	}
-	for i := range follow {
-		if err := a.row(&follow[i]); err != nil {
-			return nil, err
-		}
 	}
 	return nil, a.row(c)
 }
 
 // conflict returns the obstacle if a change's row violates a unique index or lacks a referenced row, and otherwise nil. coming, which may
 // be nil, reports whether a referenced row is being added together with the change.
-func (a *Applier) conflict(c *ingest.RecordChange, coming func(to rows.Reference) bool) (*obstacle, error) {
+func (a *Applier) conflict(c *ingest.RecordChange, coming func(to rows.Reference) (bool, error)) (*obstacle, error) {
 	rel := c.Relation
 	if c.Row == nil {
 		return nil, nil
@@ -193,10 +188,13 @@ func (a *Applier) conflict(c *ingest.RecordChange, coming func(to rows.Reference
 		there := to.Parent != nil
 		if there {
 			var err error
-			if there, err = a.isThere(to, c); err != nil {
+			there, err = a.isThere(to, c)
+			if err == nil && !there && coming != nil {
+				there, err = coming(to)
+			}
+			if err != nil {
 				return nil, err
 			}
-			there = there || coming != nil && coming(to)
 		}
 		if !there {
 			return &obstacle{placeOf(fk, to), fmt.Sprintf("violates foreign key constraint %q", fk.Name)}, nil
@@ -278,7 +276,7 @@ func (a *Applier) refer(x *catalog.Index, entry, key []byte, change int64) error
 		a.referring = a.o.PatientSpill().NewIndex(limit.Bytes(a.o.TickBytes() / waitShare))
 	}
 	a.referring.Set(uint32(x.ID), to, uint64(n+change))
-	if !a.size.isUnbounded { // The size of the tick bounds the counts.
+	if !a.size.isUnbounded && !a.size.isLarge { // The size of the tick bounds the counts.
 		return nil
 	}
 	return a.referring.MakeRoom()

@@ -2,7 +2,6 @@ package apply
 
 import (
 	"cmp"
-	"errors"
 
 	"github.com/miracledb/miracledb/sql/ingest"
 	"github.com/miracledb/miracledb/views/rows"
@@ -90,17 +89,15 @@ func (a *Applier) checkInCycle(l *waitList, i int, assumed []bool) (suppliers []
 	if err != nil {
 		return nil, nil, err
 	}
-	var failure error
-	o, err := a.conflict(w.change, func(to rows.Reference) bool {
+	o, err := a.conflict(w.change, func(to rows.Reference) (bool, error) {
 		j, found, err := l.find(bySupplied, place(cmp.Or(to.Index, to.Parent.ID), to.Key))
-		failure = errors.Join(failure, err)
 		if !found || !assumed[j] {
-			return false
+			return false, err
 		}
 		suppliers = append(suppliers, j)
-		return true
+		return true, err
 	})
-	return suppliers, o, errors.Join(failure, err)
+	return suppliers, o, err
 }
 
 // takesReferredValue reports whether a change replaces a unique value that a foreign key may reference. Only admit checks the referencing

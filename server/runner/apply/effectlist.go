@@ -1,0 +1,178 @@
+package apply
+
+import (
+	"bytes"
+	"encoding/binary"
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/internal/spill"
+	"github.com/miracledb/miracledb/internal/varint"
+	"github.com/miracledb/miracledb/server/runner/tick"
+	"github.com/miracledb/miracledb/sql/ingest"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/rows"
+)
+
+// effect is one change. old is the row that it replaces, and now is the row to which references to old should point afterwards, or nil. Row
+// is now, or nil if the change deletes its key.
+type effect struct {
+	ingest.RecordChange
+	old, now row.Row
+	// offset is where the effect begins in its effectList, and end is where the next one does.
+	offset, end int64
+}
+
+// effectList holds the effects of one record (consequences.go) in their order. They may change all rows of a table, so they move to disk.
+type effectList struct {
+	// records has the encoded effects, which name their relations by an index in relations.
+	records   spill.Log
+	relations []*catalog.Relation
+	// places has a number for a row or a unique value (see place), in the groups below.
+	places *spill.Index
+	// count is the number of effects, and written is the number of those with a Row.
+	count, written int
+	// memory is what each of records and places may hold in memory.
+	memory int64
+	buffer []byte
+}
+
+// The groups of effectList.places.
+const (
+	lastOfRow      = iota // the offset plus one of the last effect on a row
+	uniqueVacated         // 1 for a unique value that a replaced row had, and that no row has after all effects
+	uniqueSupplied        // 1 for a unique value that some effect writes
+)
+
+// effectReadBytes is how much of the disk is read for one effect, unless it is larger.
+const effectReadBytes = 4 << 10
+
+func newEffectList(o *tick.Options) *effectList {
+	space, memory := o.PatientSpill(), o.TickBytes()/waitShare
+	return &effectList{records: space.NewLog("effects"), places: space.NewIndex(limit.Bytes(memory)), memory: memory}
+}
+
+func (l *effectList) close() {
+	l.records.Close()
+	l.places.Close()
+}
+
+// add appends an effect. It ignores Encoded.
+func (l *effectList) add(f effect) error {
+	relation := slices.Index(l.relations, f.Relation)
+	if relation < 0 {
+		relation = len(l.relations)
+		l.relations = append(l.relations, f.Relation)
+	}
+	hasRow := 0
+	if f.Row != nil {
+		hasRow = 1
+	}
+	p := binary.AppendUvarint(l.buffer[:0], uint64(relation))
+	p = binary.AppendUvarint(p, uint64(hasRow))
+	for _, field := range [][]byte{f.Key, encodeNullable(f.old), encodeNullable(f.now)} {
+		p = appendNullable(p, field)
+	}
+	offset := l.records.End()
+	l.buffer = p
+	l.records.Add(p)
+	l.count++
+	l.written += hasRow
+	return l.set(lastOfRow, f.Relation.ID, f.Key, uint64(offset+1))
+}
+
+// load returns the effect that begins at an offset. The caller may keep it.
+func (l *effectList) load(offset int64) (*effect, error) {
+	reader := l.records.Read(offset, effectReadBytes)
+	record, err := reader.Next()
+	if err != nil {
+		return nil, err
+	}
+	d := varint.NewDecoder(record)
+	f := &effect{offset: offset, end: reader.Offset()}
+	f.Relation = l.relations[d.Uint()]
+	hasRow := d.Uint() == 1
+	f.Key = bytes.Clone(readNullable(&d))
+	old := readNullable(&d)
+	now := bytes.Clone(readNullable(&d))
+	if err := d.Err(); err != nil {
+		return nil, err
+	}
+	if f.old, err = decodeNullable(f.Relation, old); err != nil {
+		return nil, err
+	}
+	f.now, err = decodeNullable(f.Relation, now)
+	if hasRow {
+		f.Row, f.Encoded = f.now, now
+	}
+	return f, err
+}
+
+func encodeNullable(r row.Row) []byte {
+	if r == nil {
+		return nil
+	}
+	return rows.Encode(r)
+}
+
+func decodeNullable(rel *catalog.Relation, encoded []byte) (row.Row, error) {
+	if encoded == nil {
+		return nil, nil
+	}
+	return rows.Decode(rel, encoded)
+}
+
+// each calls fn with the effects in order, including those that fn adds, until it fails.
+func (l *effectList) each(fn func(*effect) error) error {
+	for offset := int64(0); offset < l.records.End(); {
+		f, err := l.load(offset)
+		if err != nil {
+			return err
+		}
+		if err := fn(f); err != nil {
+			return err
+		}
+		offset = f.end
+	}
+	return nil
+}
+
+// eachLast is each for the last effect on each row.
+func (l *effectList) eachLast(fn func(*effect) error) error {
+	return l.each(func(f *effect) error {
+		last, err := l.get(lastOfRow, f.Relation.ID, f.Key)
+		if err != nil || int64(last-1) != f.offset {
+			return err
+		}
+		return fn(f)
+	})
+}
+
+// last returns the last effect on a row, or nil if there is none.
+func (l *effectList) last(rel delta.RelationID, key []byte) (*effect, error) {
+	n, err := l.get(lastOfRow, rel, key)
+	if err != nil || n == 0 {
+		return nil, err
+	}
+	return l.load(int64(n - 1))
+}
+
+func (l *effectList) get(group uint32, id delta.RelationID, key []byte) (uint64, error) {
+	return l.places.Get(group, []byte(place(id, key)))
+}
+
+// set sets the number of a place, and moves to disk what has outgrown its memory. A short list never touches the disk, which may be full.
+func (l *effectList) set(group uint32, id delta.RelationID, key []byte, n uint64) error {
+	l.places.Set(group, []byte(place(id, key)), n)
+	if l.records.End() <= l.memory {
+		return nil
+	}
+	if l.records.End()-l.records.Spilled() > l.memory {
+		if err := l.records.Spill(); err != nil {
+			return err
+		}
+	}
+	return l.places.MakeRoom()
+}
