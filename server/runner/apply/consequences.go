@@ -53,9 +53,9 @@ func (a *Applier) applyConsequences(c *ingest.RecordChange) (*obstacle, error) {
 	if err != nil {
 		return nil, err
 	}
-	e := &effects{effectList: newEffectList(a.o), a: a}
+	e := &effects{effectList: newEffectList(a.o, effect{RecordChange: *c, old: old, now: c.Row}), a: a}
 	defer e.close()
-	err = e.find(effect{RecordChange: *c, old: old, now: c.Row})
+	err = e.find()
 	if s, ok := errors.AsType[stopped](err); ok {
 		return s.obstacle, nil
 	}
@@ -66,10 +66,7 @@ func (a *Applier) applyConsequences(c *ingest.RecordChange) (*obstacle, error) {
 }
 
 // find lists all effects, and checks the rows that they leave behind. Errors: stopped for the first violation of a constraint.
-func (e *effects) find(first effect) error {
-	if err := e.add(first); err != nil {
-		return err
-	}
+func (e *effects) find() error {
 	if err := e.eachRemoval(e.spread); err != nil {
 		return err
 	}

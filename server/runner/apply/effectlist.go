@@ -27,12 +27,15 @@ type effect struct {
 
 // effectList holds the effects of one record (consequences.go) in their order. They may change all rows of a table, so they move to disk.
 type effectList struct {
+	o *tick.Options
+	// first is the record's own change. Most records have no other effect, so records and places exist only from the second on.
+	first effect
 	// records has the encoded effects, which name their relations by an index in relations.
 	records   spill.Log
 	relations []*catalog.Relation
 	// places has a number for a row or a unique value (see place), in the groups below.
 	places *spill.Index
-	// count is the number of effects, and written is the number of those with a Row.
+	// count is the number of effects, and written is the number of those after the first that have a Row.
 	count, written int
 	// memory is what each of records and places may hold in memory.
 	memory int64
@@ -49,18 +52,35 @@ const (
 // effectReadBytes is how much of the disk is read for one effect, unless it is larger.
 const effectReadBytes = 4 << 10
 
-func newEffectList(o *tick.Options) *effectList {
-	space, memory := o.PatientSpill(), o.TickBytes()/waitShare
-	return &effectList{records: space.NewLog("effects"), places: space.NewIndex(limit.Bytes(memory)), memory: memory}
+func newEffectList(o *tick.Options, first effect) *effectList {
+	return &effectList{o: o, first: first, count: 1, memory: o.TickBytes() / waitShare}
 }
 
 func (l *effectList) close() {
-	l.records.Close()
-	l.places.Close()
+	if l.places != nil {
+		l.records.Close()
+		l.places.Close()
+	}
 }
 
 // add appends an effect. It ignores Encoded.
 func (l *effectList) add(f effect) error {
+	if l.places == nil {
+		space := l.o.PatientSpill()
+		l.records, l.places = space.NewLog("effects"), space.NewIndex(limit.Bytes(l.memory))
+		if err := l.store(l.first); err != nil {
+			return err
+		}
+		l.first.end = l.records.End()
+	}
+	l.count++
+	if f.Row != nil {
+		l.written++
+	}
+	return l.store(f)
+}
+
+func (l *effectList) store(f effect) error {
 	relation := slices.Index(l.relations, f.Relation)
 	if relation < 0 {
 		relation = len(l.relations)
@@ -78,8 +98,6 @@ func (l *effectList) add(f effect) error {
 	offset := l.records.End()
 	l.buffer = p
 	l.records.Add(p)
-	l.count++
-	l.written += hasRow
 	return l.set(lastOfRow, f.Relation.ID, f.Key, uint64(offset+1))
 }
 
@@ -126,7 +144,10 @@ func decodeNullable(rel *catalog.Relation, encoded []byte) (row.Row, error) {
 
 // each calls fn with the effects in order, including those that fn adds, until it fails.
 func (l *effectList) each(fn func(*effect) error) error {
-	for offset := int64(0); offset < l.records.End(); {
+	if err := fn(&l.first); err != nil || l.count == 1 {
+		return err
+	}
+	for offset := l.first.end; offset < l.records.End(); {
 		f, err := l.load(offset)
 		if err != nil {
 			return err
@@ -152,6 +173,12 @@ func (l *effectList) eachLast(fn func(*effect) error) error {
 
 // last returns the last effect on a row, or nil if there is none.
 func (l *effectList) last(rel delta.RelationID, key []byte) (*effect, error) {
+	if l.count == 1 {
+		if l.first.Relation.ID == rel && bytes.Equal(l.first.Key, key) {
+			return &l.first, nil
+		}
+		return nil, nil
+	}
 	n, err := l.get(lastOfRow, rel, key)
 	if err != nil || n == 0 {
 		return nil, err
