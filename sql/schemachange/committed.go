@@ -82,7 +82,7 @@ func (d *definer) checkHistory(committed *catalog.Snapshot, old, rel *catalog.Re
 		if reason := d.checkContinuation(old, was, is); reason != nil {
 			return losesHistory(old, before).WithDetail("Its stored rows cannot be kept: %v.", reason)
 		}
-	case after != nil && !is.Windowed() && !rel.Temporal:
+	case after != nil && was.Class != ivm.Recompute && !is.Windowed() && !rel.Temporal:
 		return errs.SQL(codes.ObjectNotInPrerequisiteState, "materialized view %q cannot be replaced in the transaction that creates a tier over it", rel.Name).
 			WithDetail("Some of its rows come from rows that have expired from %q.", after.Name).
 			WithHint("Commit the tier first to keep those rows, or the replacement first to lose them.")

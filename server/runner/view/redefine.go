@@ -77,7 +77,7 @@ func (k *Task) start(ctx context.Context, t *Step, old *view, b *viewstore.Batch
 		v.keepsClosed = old != nil && old.rel.Final && rel.Semantics >= catalog.StreamSemantics
 		v.hadFaults = old != nil && !old.rel.SkipsFaults() && k.o.hasFaults(old.rel.ID)
 		inherits := old != nil && k.inheritsRows(t.Definition, old)
-		v.discardsRows = old != nil && !inherits && !old.computes(rel) && !rel.Temporal && !rel.Final
+		v.discardsRows = old != nil && !inherits && v.origin != stateLost && !rel.Temporal && !rel.Final
 		if inherits && old.rel.ID != rel.ID && b != nil {
 			if err := k.inherit(ctx, t, old.rel, b); err != nil {
 				return err
