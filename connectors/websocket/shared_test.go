@@ -25,16 +25,22 @@ func sharedFiles() (n int) {
 	return n
 }
 
+// subscribeMany returns subscribers of the table t that have read their first message.
+func subscribeMany(t *testing.T, s *nodetest.Server, count int) (all []*subscriber) {
+	for range count {
+		one := subscribe(t, s, "relation=t")
+		one.next()
+		all = append(all, one)
+	}
+	return all
+}
+
 // The subscribers read nothing until their sockets are full, so some batches are sent from the file whole, some in part, and some not at all.
 func TestManySubscribersShareABatch(t *testing.T) {
 	s := nodetest.Start(t)
 	c := s.Connect(t)
 	nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY, v text)")
-	var all []*subscriber
-	for range 12 {
-		all = append(all, subscribe(t, s, "relation=t"))
-		all[len(all)-1].next()
-	}
+	all := subscribeMany(t, s, 12)
 	const batches, repeats = 12, 100_000
 	most := 0
 	for i := range batches {
@@ -73,16 +79,12 @@ func TestEqualColumnNamesLoseNoValue(t *testing.T) {
 	}
 }
 
-// After a change that is too large to share, the channel no longer counts its earlier batches.
+// A change that is too large to share takes the earlier batches out of the count, so the channel must free them.
 func TestALargeChangeFreesTheBatchesBeforeIt(t *testing.T) {
 	s := nodetest.Start(t)
 	c := s.Connect(t)
 	nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY, v text)")
-	var all []*subscriber
-	for range 8 {
-		all = append(all, subscribe(t, s, "relation=t"))
-		all[len(all)-1].next()
-	}
+	all := subscribeMany(t, s, 8)
 	for _, step := range []struct{ first, last, files int }{{1, 1, 1}, {2, 50, 0}} {
 		nodetest.Exec(t, c, fmt.Sprintf("INSERT INTO t SELECT i, repeat('x', 100000) FROM generate_series(%d, %d) i", step.first, step.last))
 		for _, one := range all {

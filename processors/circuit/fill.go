@@ -342,9 +342,12 @@ func (c *Circuit) FitState(meter processors.Meter, other limit.Bytes) error {
 		}
 		err = meter.Keep(c.memory + other)
 	}
+	if err == nil || c.MayExceed(other) {
+		return nil
+	}
 	// The state of an operator that is passing on a piece of its output can be evicted only after its step.
 	isInStep := slices.ContainsFunc(c.nodes, func(n node) bool { return n.stepping })
-	if err != nil && (c.MayExceed(other) || isInStep && c.memory+other <= meter.Pool().Limit()) {
+	if isInStep && c.memory+other <= meter.Pool().Limit() {
 		return nil
 	}
 	return err

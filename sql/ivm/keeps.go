@@ -185,25 +185,25 @@ func (t *timed) retractHidden(ctx context.Context, take func(processors.Batch) e
 	if err := t.history.retractHidden(horizon, int(t.piece), take); err != nil {
 		return err
 	}
-	defer buckets.EndParts()
-	for inParts, more := buckets.HasEvicted(op.Before, horizon), true; more; {
-		if inParts {
-			more = buckets.RetractPart(op.Before, horizon, int(t.piece))
-		} else {
-			buckets.Retract(op.Before, horizon)
-			more = false
-		}
+	takeSelected := func() error {
 		computed, err := t.stepper(ctx, t.Position())(nil)
 		if err != nil {
 			return err
 		}
-		if err := take(t.history.withoutStored(computed)); err != nil {
+		return take(t.history.withoutStored(computed))
+	}
+	if !buckets.HasEvicted(op.Before, horizon) {
+		buckets.Retract(op.Before, horizon)
+		return takeSelected()
+	}
+	defer buckets.EndParts()
+	for more := true; more; {
+		more = buckets.RetractPart(op.Before, horizon, int(t.piece))
+		if err := takeSelected(); err != nil {
 			return err
 		}
-		if inParts {
-			if err := t.Evict(); err != nil {
-				return err
-			}
+		if err := t.Evict(); err != nil {
+			return err
 		}
 	}
 	return nil

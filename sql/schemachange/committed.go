@@ -77,7 +77,7 @@ func (d *definer) checkHistory(committed *catalog.Snapshot, old, rel *catalog.Re
 	after := ivm.Preserves(rel, snap, d.programs(snap))
 	switch {
 	case before != nil && after == nil:
-		d.s.warn(codes.Warning, "materialized view %q is computed again, without the rows that have expired from %q", rel.Name, before.Name)
+		d.warnOfExpiredRows(rel, before)
 	case before != nil:
 		if reason := d.checkContinuation(old, was, is); reason != nil {
 			return losesHistory(old, before).WithDetail("Its stored rows cannot be kept: %v.", reason)

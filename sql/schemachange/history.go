@@ -64,9 +64,13 @@ func (d *definer) recomputable(view *catalog.Relation) error {
 			WithHint("Create a second view beside it, or drop %q first.", v.Name)
 	}
 	if in := snap.Outlived(view); in != nil && in.OnlyAdds() && view.Kind == catalog.MaterializedView {
-		d.s.warn(codes.Warning, "materialized view %q is computed again, without the rows that have expired from %q", view.Name, in.Name)
+		d.warnOfExpiredRows(view, in)
 	}
 	return nil
+}
+
+func (d *definer) warnOfExpiredRows(view, in *catalog.Relation) {
+	d.s.warn(codes.Warning, "materialized view %q is computed again, without the rows that have expired from %q", view.Name, in.Name)
 }
 
 func losesHistory(view, in *catalog.Relation) *errs.Error {
