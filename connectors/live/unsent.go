@@ -41,7 +41,7 @@ func (u *unsent) refuses(backlog limit.Bytes) bool {
 	return backlog > smallBacklog && u.memory.Work()-backlog > u.memory.Pool.Limit()/unsentDivisor
 }
 
-// adopt counts the texts of the snapshots among changes, for which their result may no longer account. It reports whether they fit.
+// adopt counts the texts of the snapshots among changes, which may outlive the result that counts them. It reports whether they fit.
 func (u *unsent) adopt(changes ...*change) bool {
 	for _, c := range changes {
 		if c.borrowed > 0 && u.memory.Work()+c.borrowed > u.memory.Pool.Limit()/unsentDivisor || !u.adopt(c.parts...) {

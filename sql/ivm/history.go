@@ -443,7 +443,7 @@ func (h *history) retractions(computed processors.Batch, from, to int64) (proces
 	return concatBatches(h.retractPart(from, to, math.MaxInt), h.withoutStored(computed))
 }
 
-// retractHidden hands the retractions of the stored rows before horizon, which a tier no longer shows, to take. A piece of rows on disk has
+// retractHidden hands the retractions of the stored rows before horizon, which a tier hides, to take. A piece of rows on disk has
 // about size bytes. h may be nil.
 func (h *history) retractHidden(horizon int64, size int, take func(processors.Batch) error) error {
 	next, end := op.AppendTime(nil, op.Before), op.AppendTime(nil, horizon)
