@@ -15,13 +15,7 @@ import (
 )
 
 // Tally sums weights by entry, on disk if they are many.
-type Tally interface {
-	// Add adds a weight to an entry. It does not keep the slice.
-	Add(entry []byte, weight int64) error
-	// Each calls a function for each entry whose sum is not zero, in sorted order. The entry is valid only during the call.
-	Each(func(entry []byte, sum int64) error) error
-	Close()
-}
+type Tally = op.Tally
 
 const (
 	// accumulatedRows is how many rows an accumulator encodes or decodes at a time.
@@ -51,13 +45,15 @@ type accumulator struct {
 	// A unit is one row, or all rows with one sort key if sorting.Together is set. A chunk never divides a unit, unless the unit is very
 	// large. most bounds the number of units in the next chunk, and 0 means no bound. last is the number of units in the latest chunk.
 	most, last int
+	// unitFactor is how many times larger than usual a chunk may become before it divides a unit.
+	unitFactor limit.Bytes
 	// dividesPlace says that the latest chunk has ended among rows with the same sort key.
 	dividesPlace bool
 }
 
 func newAccumulator(schema *arrow.Schema) (*accumulator, error) {
 	codec, err := state.NewCodec(schema, 0)
-	return &accumulator{schema: schema, codec: codec}, err
+	return &accumulator{schema: schema, codec: codec, unitFactor: regroupFactor}, err
 }
 
 func (a *accumulator) add(b processors.Batch) {
@@ -158,7 +154,7 @@ func (a *accumulator) each(sign int64, size limit.Bytes, yield func(processors.B
 		place, row := a.split(entry)
 		hasPlace := len(c.ends) > 0 && bytes.Equal(place, c.lastPlace)
 		joinsUnit := a.sorting.Together && hasPlace
-		if len(c.ends) > 0 && c.isFull(joinsUnit, a.most, size) {
+		if len(c.ends) > 0 && c.isFull(a, joinsUnit, size) {
 			if err := flush(hasPlace); err != nil {
 				return err
 			}
@@ -195,15 +191,15 @@ type chunk struct {
 
 // isFull reports whether the next row should begin another chunk. joinsUnit says that the row should stay with the previous row, which has
 // the same sort key.
-func (c *chunk) isFull(joinsUnit bool, mostUnits int, size limit.Bytes) bool {
+func (c *chunk) isFull(a *accumulator, joinsUnit bool, size limit.Bytes) bool {
 	footprint := limit.Bytes(len(c.values) + chunkRowBytes*len(c.ends))
 	switch {
 	case joinsUnit:
-		return size > 0 && footprint >= regroupFactor*size
+		return size > 0 && footprint >= a.unitFactor*size
 	case size == 0:
 		return len(c.ends) >= accumulatedRows
 	}
-	return footprint >= size || c.units == mostUnits
+	return footprint >= size || c.units == a.most
 }
 
 func (c *chunk) decode(a *accumulator) processors.Batch {

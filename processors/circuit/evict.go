@@ -18,10 +18,12 @@ import (
 type Disk struct {
 	// Open returns the Backing, the same one at each call. It is not called while all state fits.
 	Open func() (state.Backing, error)
-	// NewTally returns a place on disk for the changes that accumulate within a step. If it is nil, they stay in memory.
+	// NewTally returns a place on disk for the changes that accumulate within a step. It must be set if Open is.
 	NewTally func() Tally
 	// Least is the smallest amount of state that is worth an eviction, and Large the size from which the state of one key is read in parts.
 	Least, Large limit.Bytes
+	// LargeGroup is op.Spilling.LargeFrom.
+	LargeGroup limit.Bytes
 	// Evicting, if set, is called before an eviction, and the function that it returns is called afterwards.
 	Evicting func() (done func())
 	// EvictsRestored makes Restore evict each operator or partition once it is read, for a checkpoint that is larger than memory.
@@ -29,6 +31,13 @@ type Disk struct {
 	// Always evicts all state after every operator's step. It is for tests.
 	Always bool
 }
+
+// spilling implements op.Spilling.
+type spilling struct{ c *Circuit }
+
+func (s spilling) LargeFrom() int                { return int(min(s.c.disk.LargeGroup, math.MaxInt32)) }
+func (s spilling) NewTally() Tally               { return s.c.disk.NewTally() }
+func (s spilling) EvictOperator(index int) error { return s.c.evict(index) }
 
 // UseDisk lets the circuit move state to disk. evicted says that the circuit was just restored, and that the Backing has the rest of the
 // checkpoint's state.

@@ -106,6 +106,9 @@ func (s *fatalFaults) first() error {
 
 func (c *Circuit) beginStep(ctx context.Context) {
 	c.step = op.Reporting{Sink: processors.FaultSinkOf(ctx), Meter: processors.MeterOf(ctx)}
+	if c.disk.NewTally != nil {
+		c.step.Spilling = spilling{c}
+	}
 }
 
 func (c *Circuit) endStep() {

@@ -168,15 +168,24 @@ func (f *filler) feedSorted(ctx context.Context, w Wire, input int) error {
 		return nil
 	}
 	defer sorted.close()
-	return sorted.each(0, f.sizes.Piece, func(chunk processors.Batch) error {
-		in[input] = chunk
-		if len(in) > 1 { // An outer row has a result of its own, for which the rows of its subquery may be read from disk.
+	if len(in) > 1 { // An outer row has a result of its own, for which the rows of its subquery may be read from disk.
+		return sorted.each(0, f.sizes.Piece, func(chunk processors.Batch) error {
+			in[input] = chunk
 			return f.stepPaced(ctx, w, in)
-		}
+		})
+	}
+	chunked := f.nodes[w].operator.(op.Chunked)
+	chunked.BeginChunks()
+	defer chunked.EndChunks()
+	step := func(chunk processors.Batch) error {
 		f.divided[w] = !sorted.sorting.Causal || sorted.dividesPlace
-		_, err := f.stepRows(ctx, w, in, 0, chunk.Len())
+		_, err := f.stepRows(ctx, w, []processors.Batch{chunk}, 0, chunk.Len())
 		return err
-	})
+	}
+	if err := sorted.each(0, f.sizes.Piece, step); err != nil {
+		return err
+	}
+	return step(processors.Batch{})
 }
 
 // push gives one piece of a node's output to its readers.

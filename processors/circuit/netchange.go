@@ -174,6 +174,9 @@ func (c *Circuit) newInput(n *node, input int, schema *arrow.Schema) (*accumulat
 		return a, err
 	}
 	a.sorting, _ = op.SortingOf(n.operator, input)
+	if a.sorting.Defers && c.disk.LargeGroup > 0 {
+		a.unitFactor = 2 // A unit that is divided then has more than a piece, so it is large.
+	}
 	a.place, err = a.sorting.Places()
 	return a, err
 }
@@ -244,11 +247,9 @@ func (s *stepper) drain(ctx context.Context, i int) error {
 // only compute overlapping results again.
 func (s *stepper) drainSorted(ctx context.Context, i int, a *accumulator, t turn) error {
 	n := &s.nodes[i]
-	running, isRunning := n.operator.(*op.Running)
-	if isRunning {
-		running.BeginChunks()
-		defer running.EndChunks()
-	}
+	chunked := n.operator.(op.Chunked)
+	chunked.BeginChunks()
+	defer chunked.EndChunks()
 	if a.sorting.ByGroup {
 		a.most = 1
 	} else if n.attached {
@@ -270,7 +271,7 @@ func (s *stepper) drainSorted(ctx context.Context, i int, a *accumulator, t turn
 		return s.passOn(ctx, i, out)
 	}
 	err := a.each(t.sign, s.sizes.Piece, step)
-	if err == nil && isRunning && a.last > 0 {
+	if err == nil && a.last > 0 {
 		err = step(processors.Batch{})
 	}
 	return err

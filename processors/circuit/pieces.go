@@ -87,10 +87,8 @@ func (n *node) multiplies() bool {
 // overflows reports whether the node's operator can pass its output on during its step.
 func (n *node) overflows() bool {
 	switch n.kind().(type) {
-	case *op.Threshold, *op.Running, *op.AsOf, *op.Sessions:
+	case *op.Threshold, *op.Running, *op.AsOf, *op.Sessions, *op.Regroup, *op.Recompute:
 		return true
-	case *op.Regroup:
-		return len(n.inputs) > 1
 	}
 	return n.multiplies()
 }

@@ -245,7 +245,10 @@ func (s *stepper) feed(ctx context.Context, i int, in []processors.Batch, whole 
 }
 
 // readsEvicted reports whether a node takes its input in slices, so that what one slice has read from disk can be evicted before the next.
-func (s *stepper) readsEvicted(n *node) bool { return n.attached && s.takesPieces(n) }
+func (s *stepper) readsEvicted(n *node) bool {
+	_, ignoresInput := n.operator.(*op.Recompute)
+	return n.attached && s.takesPieces(n) && !ignoresInput
+}
 
 // stepSide steps a node with the change of one input, and pushes its output.
 func (s *stepper) stepSide(ctx context.Context, i, side int, all processors.Batch) error {

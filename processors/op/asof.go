@@ -106,7 +106,7 @@ func (a *AsOf) changeRight(g uint32, changes []change, revised *revision) error 
 			return false
 		})
 		if now := a.partner(g, c.entry); !bytes.Equal(now, old[i]) {
-			err := revised.ascend(&left.roots[g], from, func(entry []byte, count int64) int {
+			err := revised.ascend(left.roots[g], from, func(entry []byte, count int64) int {
 				if bytes.Compare(entry, c.entry) > 0 {
 					return 0
 				}

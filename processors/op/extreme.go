@@ -294,15 +294,8 @@ func (f *fold) add(s *slab, groups []uint32, col arrow.Array, from int, weights 
 func (f *fold) result(s *slab, groups []uint32) (arrow.Array, error) {
 	b := array.NewBuilder(memory.DefaultAllocator, f.typ)
 	defer b.Release()
-	var key []byte
 	for _, g := range groups {
-		err := f.f(b, func(yield func([]byte, int64) bool) {
-			f.values.Ascend(uint32(s.of(g)[0]), func(n uint32, count int64) bool {
-				key = f.values.AppendKey(key[:0], n)
-				return yield(key, count)
-			})
-		})
-		if err != nil {
+		if err := f.f(b, f.values.Scan(uint32(s.of(g)[0]), nil)); err != nil {
 			return nil, err
 		}
 	}

@@ -29,6 +29,8 @@ type Reporting struct {
 	// Sink receives the faults. If it is nil, a failing row fails the whole step.
 	Sink  processors.FaultSink
 	Meter processors.Meter
+	// Spilling is nil if the circuit has no temporary files.
+	Spilling Spilling
 }
 
 // Origin is a row of a relation: row Index of Key, which has the columns of the relation's key.

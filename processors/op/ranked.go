@@ -100,23 +100,24 @@ func (f *rankedFold) move(words []int64, cursor int, rank int64) []byte {
 	if len(old) > 0 {
 		from = old[cursorHead:]
 	}
-	var found uint32
+	f.key = append(f.key[:0], progressTag, byte(cursor))
 	if rank >= *before {
-		f.values.AscendFrom(root, from, func(n uint32, count int64) bool {
-			found = n
+		for value, count := range f.values.Scan(root, from) {
+			f.key = append(f.key[:cursorHead], value...)
 			if *before+count > rank {
-				return false
+				break
 			}
 			*before += count
-			return true
-		})
+		}
 	} else {
-		f.values.DescendBelow(root, from, func(n uint32, count int64) bool {
-			found, *before = n, *before-count
-			return *before > rank
-		})
+		for value, count := range f.values.ScanBelow(root, from) {
+			f.key = append(f.key[:cursorHead], value...)
+			*before -= count
+			if *before <= rank {
+				break
+			}
+		}
 	}
-	f.key = f.values.AppendKey(append(f.key[:0], progressTag, byte(cursor)), found)
 	if !bytes.Equal(f.key, old) {
 		if len(old) > 0 {
 			root = f.values.Add(root, old, -1)

@@ -3,6 +3,7 @@ package op
 import (
 	"bytes"
 	"context"
+	"errors"
 	"math"
 	"slices"
 
@@ -32,7 +33,11 @@ type RegroupSpec struct {
 	// Inputs are stored by group. If there are several, F must treat each row of the first input independently, as a lateral join does.
 	Inputs []SortedInput
 	F      GroupFunc
-	Output *arrow.Schema
+	// Stream takes the place of F for a large group (largegroup.go). If it is nil, each group must fit in memory.
+	Stream StreamFunc
+	// RowBytes is the memory that F takes for a row beside its values.
+	RowBytes int
+	Output   *arrow.Schema
 	// Margin applies if there is one input. It is the number of preceding plus following rows on which a row's result depends.
 	Margin int64
 	// Near, if it is not nil, says that a row's result also depends on a range of the order. It reports whether two values of the order are no
@@ -63,6 +68,13 @@ type Regroup struct {
 	applied int
 	// runRows is about how many rows the function gets at once.
 	runRows int
+	// changed are the groups that the step's input touches, by slot. changes has their changes, by slot and then by input.
+	changed []uint32
+	changes [][]change
+	// large is the step's Spilling.LargeFrom. open is nil between steps, unless inChunks is set.
+	large    int
+	open     *openGroup
+	inChunks bool
 }
 
 // cuts collects the input of one call of the function, as encoded rows. Each cut is a run of consecutive rows of one group, and cut i ends
@@ -98,7 +110,7 @@ func (c *cuts) add(entry []byte, count int64) {
 	if count <= 0 {
 		return
 	}
-	if c.bytes = min(c.bytes+int(min(count, math.MaxInt32))*(len(entry)+cutRowBytes), math.MaxInt/8); c.bytes > c.most {
+	if c.bytes = min(c.bytes+collectedBytes(entry, count), math.MaxInt/8); c.bytes > c.most {
 		return
 	}
 	for range count {
@@ -118,16 +130,29 @@ func NewRegroup(spec RegroupSpec) (*Regroup, error) {
 
 // Step implements processors.Operator.
 func (r *Regroup) Step(ctx context.Context, _ delta.Position, in []processors.Batch) (processors.Batch, error) {
-	r.startCuts(ctx)
 	defer func() {
 		releaseAll(r.out)
-		r.before, r.after, r.out = nil, nil, nil
+		r.before, r.after, r.out, r.changes = nil, nil, nil, nil
+		if !r.inChunks {
+			r.discardOpen()
+		}
 	}()
+	if r.spec.Stream != nil {
+		r.large = r.faults.Step.largeFrom(ctx)
+	}
 	r.stage(in)
-	var err error
-	if len(in) == 1 {
+	r.changed, r.changes = r.touched, make([][]change, 0, len(r.touched)*len(in))
+	for slot := range r.changed {
+		for _, input := range r.inputs {
+			r.changes = append(r.changes, input.changes(slot))
+		}
+	}
+	err := r.continueOpen(ctx)
+	switch {
+	case err != nil:
+	case len(in) == 1:
 		err = r.stepSingle(ctx)
-	} else {
+	default:
 		err = r.stepSeveral(ctx)
 	}
 	if err != nil {
@@ -146,48 +171,71 @@ func (r *Regroup) startCuts(ctx context.Context) {
 		most = int(pool.Size)
 	}
 	r.runRows = min(max(most/poolPerRunRow, 1), chunkRows)
+	if r.near && r.large > 0 {
+		most = cheapRowsFactor * r.large
+	}
 	for i := range r.inputs {
 		r.before[i].most, r.after[i].most = most, most
 	}
 }
 
-func (r *Regroup) eachTouched(ctx context.Context, step func(slot int, g uint32) error) error {
-	for slot, g := range r.touched {
-		if err := step(slot, g); err != nil {
+// changesOf returns the changes of each input for the group in a slot.
+func (r *Regroup) changesOf(slot int) [][]change {
+	return r.changes[slot*len(r.inputs):][:len(r.inputs)]
+}
+
+// eachChanged calls step for each changed group that can be computed in memory, and stepLarge for the others.
+func (r *Regroup) eachChanged(ctx context.Context, step func(g uint32, changes [][]change) error) error {
+	r.startCuts(ctx)
+	for slot, g := range r.changed {
+		var err error
+		switch changes := r.changesOf(slot); {
+		case !hasChanges(changes):
+		case !r.near && r.mayHaveResult(g, changes) && r.isLarge(g, changes):
+			err = r.stepLarge(ctx, g, changes)
+		default:
+			err = step(g, changes)
+		}
+		if err != nil {
 			return err
 		}
 	}
 	return r.flush(ctx, 1)
 }
 
+// mayHaveResult reports whether the first input has rows of a group, before or after some changes.
+func (r *Regroup) mayHaveResult(g uint32, changes [][]change) bool {
+	return len(changes[0]) > 0 || r.inputs[0].roots[g] != 0
+}
+
+// errLargeCut says that the rows near a change do not fit in memory.
+var errLargeCut = errors.New("the rows near a change are too many")
+
 // stepSingle applies the changes if there is only one input. A part of a group does not show whether the whole group fails, so a step that
-// meets a failure undoes its changes and repeats them over whole groups.
+// meets a failure undoes its changes and repeats them over whole groups. So does a step whose parts are too large, because whole groups can
+// be streamed.
 func (r *Regroup) stepSingle(ctx context.Context) error {
-	in, changes := r.inputs[0], make([][]change, len(r.touched))
-	for slot := range changes {
-		changes[slot] = in.changes(slot)
-	}
+	in, changes := r.inputs[0], r.changes
 	run := func(margin int64) error {
 		r.near, r.applied = margin != WholeGroup, 0
-		return r.eachTouched(ctx, func(slot int, g uint32) error { return r.stepGroup(ctx, g, changes[slot], margin) })
+		return r.eachChanged(ctx, func(g uint32, changes [][]change) error { return r.stepGroup(ctx, g, changes[0], margin) })
 	}
-	if r.spec.Margin == WholeGroup || len(r.failing) > 0 && slices.ContainsFunc(r.touched, func(g uint32) bool { return r.failing[g] }) {
+	if r.spec.Margin == WholeGroup || len(r.failing) > 0 && slices.ContainsFunc(r.changed, func(g uint32) bool { return r.failing[g] }) {
 		return run(WholeGroup)
 	}
 	margin := r.spec.Margin
 	if r.spec.Near == nil {
 		margin = max(margin, 1)
 	}
-	if err := run(margin); processors.DataError(err) == nil {
+	if err := run(margin); err != errLargeCut && processors.DataError(err) == nil {
 		return err
 	}
-	for slot, g := range r.touched {
+	for slot, g := range r.changed {
 		for _, c := range changes[slot][:min(r.applied, len(changes[slot]))] {
 			in.apply(g, []change{{entry: c.entry, weight: -c.weight}})
 			r.applied--
 		}
 	}
-	r.startCuts(ctx)
 	return run(WholeGroup)
 }
 
@@ -196,19 +244,22 @@ func (r *Regroup) stepSingle(ctx context.Context) error {
 // unchanged rows.
 func (r *Regroup) stepGroup(ctx context.Context, g uint32, changes []change, margin int64) error {
 	for size := int(max(margin, int64(r.runRows))); len(changes) > 0; {
-		piece, earlier := changes[:min(size, len(changes))], len(r.before[0].rows)
+		piece, read := changes[:min(size, len(changes))], 0
 		changes = changes[len(piece):]
-		for rest := piece; len(rest) > 0; r.endCut(g) {
+		for rest := piece; len(rest) > 0; {
+			earlier := len(r.before[0].rows)
 			rest = r.cut(0, g, rest, margin)
+			read += len(r.before[0].rows) - earlier
+			r.endCut(g)
+			if err := r.flush(ctx, r.runRows); err != nil {
+				return err
+			}
 		}
 		if r.spec.Near != nil {
-			size = max(size, len(r.before[0].rows)-earlier-len(piece))
+			size = max(size, read-len(piece))
 		}
 		r.inputs[0].apply(g, piece)
 		r.applied += len(piece)
-		if err := r.flush(ctx, r.runRows); err != nil {
-			return err
-		}
 	}
 	return nil
 }
@@ -217,25 +268,21 @@ func (r *Regroup) stepGroup(ctx context.Context, g uint32, changes []change, mar
 func (r *Regroup) stepSeveral(ctx context.Context) error {
 	var current uint32
 	revised := newRevision(ctx, &r.inputs[0].rows, func() (processors.Batch, error) { return r.divideCut(ctx, current) })
-	return r.eachTouched(ctx, func(slot int, g uint32) error {
+	return r.eachChanged(ctx, func(g uint32, changes [][]change) error {
 		current = g
-		return r.stepDependent(ctx, slot, g, revised)
+		return r.stepDependent(ctx, g, changes, revised)
 	})
 }
 
 // stepDependent changes a group of several inputs. Unchanged rows of the first are computed only when another input changes.
-func (r *Regroup) stepDependent(ctx context.Context, slot int, g uint32, revised *revision) error {
-	first := r.inputs[0].changes(slot)
-	wanted := len(first) > 0 || r.inputs[0].roots[g] != 0
-	othersChanged := false
+func (r *Regroup) stepDependent(ctx context.Context, g uint32, changes [][]change, revised *revision) error {
+	first, wanted := changes[0], r.mayHaveResult(g, changes)
 	revised.least = 0 // The function gets the other inputs with each piece, which should therefore be no smaller than they are.
 	for i := 1; i < len(r.inputs); i++ {
-		changes := r.inputs[i].changes(slot)
-		othersChanged = othersChanged || len(changes) > 0
 		if wanted {
-			r.cut(i, g, changes, WholeGroup)
+			r.cut(i, g, changes[i], WholeGroup)
 		}
-		r.inputs[i].apply(g, changes)
+		r.inputs[i].apply(g, changes[i])
 		revised.least += r.after[i].open().bytes
 	}
 	for _, c := range first {
@@ -243,8 +290,8 @@ func (r *Regroup) stepDependent(ctx context.Context, slot int, g uint32, revised
 		r.after[0].add(c.entry, c.weight)
 	}
 	r.inputs[0].apply(g, first)
-	if othersChanged {
-		err := revised.ascend(&r.inputs[0].roots[g], nil, func(entry []byte, count int64) int {
+	if hasChanges(changes[1:]) {
+		err := revised.ascend(r.inputs[0].roots[g], nil, func(entry []byte, count int64) int {
 			count = countUnchanged(entry, count, first)
 			r.before[0].add(entry, count)
 			r.after[0].add(entry, count)
@@ -298,7 +345,7 @@ func (r *Regroup) cut(i int, g uint32, changes []change, margin int64) []change 
 			entry := in.entry(n)
 			count, more := reach.take(entry, count)
 			before.add(entry, count)
-			return more
+			return more && before.bytes <= before.most
 		})
 		slices.Reverse(before.rows[at:])
 		after.rows, after.bytes = append(after.rows, before.rows[at:]...), after.bytes+before.bytes-bytes
@@ -319,7 +366,7 @@ func (r *Regroup) cut(i int, g uint32, changes []change, margin int64) []change 
 		}
 		before.add(entry, count)
 		after.add(entry, count+weight)
-		return more
+		return more && before.bytes <= before.most
 	})
 	if !atEnd {
 		return changes
@@ -339,18 +386,21 @@ func (r *Regroup) endCut(g uint32) {
 }
 
 // flush runs the function on the rows collected in r.before and r.after, and emits the difference. It does nothing while they have fewer
-// than least rows and fewer than chunkBytes.
+// than least rows and take little memory.
 func (r *Regroup) flush(ctx context.Context, least int) error {
 	meter, bytes := processors.MeterOf(ctx), 0
 	for i := range r.inputs {
 		least -= len(r.before[i].rows) + len(r.after[i].rows)
 		size := max(r.before[i].bytes, r.after[i].bytes)
 		bytes += size
+		if size > r.before[i].most && r.near && r.large > 0 {
+			return errLargeCut
+		}
 		if size > r.before[i].most {
 			return meter.Pool().Exhausted("one group", limit.Bytes(size))
 		}
 	}
-	if least > 0 && bytes < chunkBytes {
+	if least > 0 && bytes < min(chunkBytes, r.before[0].most/2) {
 		return nil
 	}
 	taken := meter.Taken()
@@ -415,16 +465,26 @@ func (r *Regroup) run(ctx context.Context, inputs []cuts, sign int64, take func(
 	return r.isolate(0, len(r.cutGroups), err, func(from, to int) error { return compute(someGroups(all, from, to)) }, func(cut int, cause error) error {
 		g, one, start := r.cutGroups[cut], someGroups(all, cut, cut+1), all[0].start(cut)
 		if len(all) == 1 {
-			r.noteFailing(g, sign > 0)
-			return r.report(processors.Fault{Weight: sign, Row: r.describe(one[0].Rows, 0)}, r.groups.Key(g), cause)
+			return r.reportGroup(g, sign, one[0].Rows, cause)
 		}
 		return r.isolate(start, all[0].Ends[cut], cause, func(from, to int) error {
 			one[0] = Groups{all[0].Rows.NewSlice(int64(from), int64(to)), []int{to - from}}
 			return compute(one)
 		}, func(i int, cause error) error {
-			return r.report(processors.Fault{Weight: sign, Row: r.describe(all[0].Rows, i)}, slices.Concat(r.groups.Key(g), first[i]), cause)
+			return r.reportOuterRow(g, sign, first[i], r.describe(all[0].Rows, i), cause)
 		})
 	})
+}
+
+// reportGroup reports that the function fails on the group of the only input, which begins with the given rows.
+func (r *Regroup) reportGroup(g uint32, sign int64, rows arrow.Record, cause error) error {
+	r.noteFailing(g, sign > 0)
+	return r.report(processors.Fault{Weight: sign, Row: r.describe(rows, 0)}, r.groups.Key(g), cause)
+}
+
+// reportOuterRow reports that the function fails on a row of the first of several inputs.
+func (r *Regroup) reportOuterRow(g uint32, sign int64, row []byte, description string, cause error) error {
+	return r.report(processors.Fault{Weight: sign, Row: description}, slices.Concat(r.groups.Key(g), row), cause)
 }
 
 // noteFailing remembers the groups on which the function fails. They must be computed whole, even if a result depends only on nearby rows.

@@ -83,10 +83,12 @@ func (f *resumingFold) advance(s *slab, g uint32, b array.Builder) error {
 	last, folded := f.progress(root)
 	f.key = f.key[:0]
 	folded, err := f.resume(b, folded, func(yield func([]byte, int64) bool) {
-		f.values.AscendFrom(root, append(slices.Clip(last), 0), func(n uint32, count int64) bool {
-			f.key = f.values.AppendKey(f.key[:0], n)
-			return yield(f.key[1:], count)
-		})
+		for key, count := range f.values.Scan(root, append(slices.Clip(last), 0)) {
+			f.key = append(f.key[:0], key...)
+			if !yield(key[1:], count) {
+				return
+			}
+		}
 	})
 	if err != nil {
 		return err

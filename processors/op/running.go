@@ -11,6 +11,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/processors"
+	"github.com/miracledb/miracledb/processors/state"
 )
 
 // RunningSpec describes a Running.
@@ -35,6 +36,8 @@ type Runs struct {
 	// Start is the row at which the first block begins.
 	Start  int
 	Blocks []Block
+	// Divided is set if all rows are a part of one set of peers, whatever Peers says.
+	Divided *DividedPeers
 }
 
 // Block is the rows from the end of the previous block up to End. Carry is the function's state before the block, or nil at the start of a
@@ -60,13 +63,17 @@ type Running struct {
 	// the length of the position in 4 bytes.
 	rows, marks *sortedRows
 	sums        *Consolidator
+	outCodec    *state.Codec
 
 	old, now runs
 	sweeps   []*sweep
+	position []byte
 
 	// inChunks is set between BeginChunks and EndChunks. paused is the recomputation that the last chunk has left unfinished, or nil.
 	inChunks bool
 	paused   *pause
+	// open takes the place of paused if the chunk has ended within a streamed round (manypeers.go).
+	open *sweep
 }
 
 // pause records where the recomputation of a group has stopped early. At position, the function's state has changed from before to after,
@@ -92,6 +99,9 @@ func NewRunning(spec RunningSpec) (r *Running, err error) {
 		return nil, err
 	}
 	r.rows, r.marks = r.inputs[0], r.inputs[1]
+	if r.outCodec, err = state.NewCodec(spec.Output, 0); err != nil {
+		return nil, err
+	}
 	r.sums, err = NewConsolidator(spec.Output)
 	return r, err
 }
@@ -102,7 +112,8 @@ type sweep struct {
 	// g is invalid while the group is evicted. It is then found by evictedKey.
 	g          uint32
 	evictedKey []byte
-	changes    []change
+	// covered are the changes of the round, and changes those after them.
+	covered, changes []change
 	// from and to are the positions at which the round begins and ends; nil stands for the start and the end of the group. blocks is the
 	// number of blocks in the next round, or 0 if that round must first seek the next change.
 	from, to []byte
@@ -116,6 +127,8 @@ type sweep struct {
 	// The round has the block oldBlock of the old rows, and new blocks from firstBlock on, which begin at the positions starts.
 	oldBlock, firstBlock int
 	starts               [][]byte
+	// streamed is set during a round that is too large for memory.
+	streamed *streamedRound
 }
 
 // runs are Runs before they are decoded.
@@ -125,12 +138,14 @@ type runs struct {
 	bytes int
 }
 
-// BeginChunks announces that the next steps are the chunks of one change, in the order of the operator's Sorting. Each step then leaves the
-// rows after its last change to the next step, which would otherwise compute them again. An empty step completes the change.
+// BeginChunks implements Chunked. Each step leaves the rows after its last change to the next step.
 func (r *Running) BeginChunks() { r.inChunks = true }
 
-// EndChunks is called after the empty step that completes the change, or after a failure.
-func (r *Running) EndChunks() { r.inChunks, r.paused = false, nil }
+// EndChunks implements Chunked.
+func (r *Running) EndChunks() {
+	r.open.discardStreamed()
+	r.inChunks, r.paused, r.open = false, nil, nil
+}
 
 // listSweeps returns the groups to recompute: each group that this step changes, and the group that the previous chunk has left unfinished.
 func (r *Running) listSweeps() (list []*sweep) {
@@ -141,6 +156,9 @@ func (r *Running) listSweeps() (list []*sweep) {
 	}
 	if len(list) > 0 {
 		list[len(list)-1].mayPause = r.inChunks
+	}
+	if r.open != nil {
+		return r.continueOpen(list)
 	}
 	p := r.paused
 	if p == nil {
@@ -169,33 +187,29 @@ func (r *Running) Step(ctx context.Context, _ delta.Position, in []processors.Ba
 			r.evictBetweenRounds(waiting)
 			_, resident = r.Size()
 		}
-		r.old, r.now, r.sweeps = runs{}, runs{}, r.sweeps[:0]
 		taken := meter.Taken()
-		for len(waiting) > 0 && len(r.now.rows) < chunkRows && r.now.bytes < roundBytes {
-			if err := r.begin(waiting[0], meter); err != nil {
-				return processors.Batch{}, err
-			}
-			r.sweeps, waiting = append(r.sweeps, waiting[0]), waiting[1:]
-		}
-		b, err := r.compute(ctx)
+		b, large, err := r.takeRounds(ctx, &waiting)
 		if err != nil {
 			return processors.Batch{}, err
-		}
-		for _, s := range r.sweeps {
-			if r.end(s) {
-				waiting = append(waiting, s)
-			}
 		}
 		meter.Reset(taken)
 		out, held = append(out, b), held+b.Footprint()
 		if overflow.Take == nil {
 			err = meterOutput(meter, b)
 		}
-		for ; overflow.Take != nil && held >= overflow.Bytes && len(out) > 0 && err == nil; out = out[1:] {
+		// A large round may retract the rows of earlier rounds, so those are passed on first.
+		for ; overflow.Take != nil && (held >= overflow.Bytes || large != nil) && len(out) > 0 && err == nil; out = out[1:] {
 			err = lend(out[0], overflow.Take)
+		}
+		more := false
+		if large != nil && err == nil {
+			more, err = r.streamRound(ctx, large)
 		}
 		if err != nil {
 			return processors.Batch{}, err
+		}
+		if more {
+			waiting = append(waiting, large)
 		}
 		if len(out) == 0 {
 			held = 0
@@ -203,6 +217,41 @@ func (r *Running) Step(ctx context.Context, _ delta.Position, in []processors.Ba
 	}
 	r.old, r.now = runs{}, runs{}
 	return concat(out)
+}
+
+// takeRounds computes a round of the first waiting sweeps, and puts those that are not done at the end of the queue. It stops at a sweep
+// whose round is too large for memory, and returns that for streamRound.
+func (r *Running) takeRounds(ctx context.Context, waiting *[]*sweep) (out processors.Batch, large *sweep, err error) {
+	r.old, r.now, r.sweeps = runs{}, runs{}, r.sweeps[:0]
+	largeFrom, meter := r.faults.Step.largeFrom(ctx), processors.MeterOf(ctx)
+	for len(*waiting) > 0 && len(r.now.rows) < chunkRows && max(r.old.bytes, r.now.bytes) < roundBytes {
+		s := (*waiting)[0]
+		*waiting = (*waiting)[1:]
+		if s != r.open {
+			r.chooseRound(s)
+		}
+		if s == r.open || largeFrom > 0 && r.hasManyPeers(s, largeFrom) {
+			large = s
+			break
+		}
+		if err := r.begin(s, meter); err != nil {
+			return out, nil, err
+		}
+		r.sweeps = append(r.sweeps, s)
+	}
+	if len(r.sweeps) == 0 {
+		return out, large, nil
+	}
+	if out, err = r.compute(ctx); err != nil {
+		return out, nil, err
+	}
+	blockBytes := max(r.now.bytes/len(r.now.Blocks), blockRows*r.now.bytes/max(len(r.now.rows), 1))
+	for _, s := range r.sweeps {
+		if r.end(s, r.old.Blocks[s.oldBlock].Carry, r.now.Blocks[s.firstBlock:], blockBytes) {
+			*waiting = append(*waiting, s)
+		}
+	}
+	return out, large, nil
 }
 
 // positionOf returns the bytes that locate a stored row among the saved states of the function. With ByPeers, peers have the same position.
@@ -266,9 +315,8 @@ func (s *sweep) mustEndAt(position []byte) bool {
 
 func (s *sweep) covers(entry []byte) bool { return s.to == nil || bytes.Compare(entry, s.to) < 0 }
 
-// begin chooses the next range of a group's rows to recompute (a round), and applies the changes in that range. It adds the range's rows to
-// r.old as they were before the changes, and to r.now as they are afterwards.
-func (r *Running) begin(s *sweep, meter processors.Meter) error {
+// chooseRound chooses the next range of a group's rows to recompute, and the changes in that range.
+func (r *Running) chooseRound(s *sweep) {
 	if s.evictedKey != nil {
 		s.g, s.evictedKey = r.fetchGroup(s.evictedKey), nil
 	}
@@ -276,10 +324,6 @@ func (r *Running) begin(s *sweep, meter processors.Meter) error {
 		r.findStart(s)
 	}
 	r.removeMarks(s)
-	s.oldBlock, s.firstBlock = len(r.old.Blocks), len(r.now.Blocks)
-	if _, err := r.collect(s, &r.old, s.before, math.MaxInt, meter); err != nil {
-		return err
-	}
 	covered, most := 0, len(s.changes)
 	if s.to == nil { // The remaining changes can start from the states that this range saves.
 		most = min(most, lastRoundChanges)
@@ -291,8 +335,17 @@ func (r *Running) begin(s *sweep, meter processors.Meter) error {
 	for r.spec.ByPeers && covered > 0 && covered < len(s.changes) && bytes.Equal(orderOf(s.changes[covered].entry), orderOf(s.changes[covered-1].entry)) {
 		covered++
 	}
-	r.rows.apply(s.g, s.changes[:covered])
-	s.changes = s.changes[covered:]
+	s.covered, s.changes = s.changes[:covered], s.changes[covered:]
+}
+
+// begin applies the changes of a round. It adds the round's rows to r.old as they were before the changes, and to r.now as they are
+// afterwards.
+func (r *Running) begin(s *sweep, meter processors.Meter) error {
+	s.oldBlock, s.firstBlock = len(r.old.Blocks), len(r.now.Blocks)
+	if _, err := r.collect(s, &r.old, s.before, math.MaxInt, meter); err != nil {
+		return err
+	}
+	r.rows.apply(s.g, s.covered)
 	var err error
 	s.starts, err = r.collect(s, &r.now, s.after, blockRows, meter)
 	return err
@@ -309,7 +362,7 @@ func (r *Running) collect(s *sweep, to *runs, carry []byte, size int, meter proc
 		if !s.covers(entry) {
 			return false
 		}
-		rowBytes := int(min(count, math.MaxInt32)) * (len(entry) + cutRowBytes)
+		rowBytes := collectedBytes(entry, count)
 		if err = meter.Take(rowBytes); err != nil {
 			return false
 		}
@@ -343,10 +396,8 @@ func (r *Running) compute(ctx context.Context) (processors.Batch, error) {
 			return processors.Batch{}, err
 		}
 		results[i] = processors.Batch{Rows: rec, Weights: slices.Repeat([]int64{weight}, int(rec.NumRows()))}
-		for _, f := range faults {
-			if err := r.reportRow(side.Rows, f.Row, weight, false, f.Err); err != nil {
-				return processors.Batch{}, err
-			}
+		if err := r.reportFaults(&side.Runs, faults, weight); err != nil {
+			return processors.Batch{}, err
 		}
 	}
 	both, err := Union{}.Step(ctx, delta.Position{}, results[:])
@@ -354,10 +405,18 @@ func (r *Running) compute(ctx context.Context) (processors.Batch, error) {
 	return r.sums.Consolidate(both), err
 }
 
+func (r *Running) reportFaults(of *Runs, faults []RowFault, weight int64) error {
+	for _, f := range faults {
+		if err := r.reportRow(of.Rows, f.Row, weight, false, f.Err); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // end saves the function's state (a mark) at the start of each block that was just recomputed. It reports whether more of the group must be
-// recomputed in this step.
-func (r *Running) end(s *sweep) bool {
-	blocks := r.now.Blocks[s.firstBlock:]
+// recomputed in this step. oldCarry is the carry after the round's old rows, and blockBytes estimates the size of a block.
+func (r *Running) end(s *sweep, oldCarry []byte, blocks []Block, blockBytes int) bool {
 	for i, position := range s.starts {
 		// A short last block is merged with the previous block. Otherwise a group that grows at its end would get a mark for each row.
 		isShort := i > 0 && i == len(s.starts)-1 && blocks[i].End-blocks[i-1].End < blockRows
@@ -367,7 +426,7 @@ func (r *Running) end(s *sweep) bool {
 		}
 		s.after = blocks[i].Carry
 	}
-	s.from, s.before = s.to, r.old.Blocks[s.oldBlock].Carry
+	s.from, s.before = s.to, oldCarry
 	if s.isPausedAt(s.to) { // The later results are still those from before the previous chunk.
 		s.before, s.ahead = s.ahead.before, nil
 	}
@@ -380,8 +439,7 @@ func (r *Running) end(s *sweep) bool {
 		r.paused = &pause{key: bytes.Clone(r.groups.Key(s.g)), position: bytes.Clone(s.to), before: bytes.Clone(s.before), after: bytes.Clone(s.after)}
 		return false
 	}
-	rowBytes := 1 + r.now.bytes/max(len(r.now.rows), 1)
-	s.blocks = min(2*s.blocks, chunkRows/blockRows, 1+roundBytes/(blockRows*rowBytes))
+	s.blocks = min(2*s.blocks, chunkRows/blockRows, 1+roundBytes/(1+blockBytes))
 	return true
 }
 
@@ -395,15 +453,4 @@ func (r *Running) evictBetweenRounds(waiting []*sweep) {
 	r.rows.scratch, r.marks.scratch = scratch{}, scratch{} // The waiting groups' changes still refer to the old bytes.
 	r.settle(true)
 	r.Evict()
-}
-
-func (r *Running) fetchGroup(key []byte) uint32 {
-	var id [1]uint32
-	r.store.fetch(r.keys.Set(key), id[:])
-	r.groups.Upsert(&r.keys, id[:])
-	for _, in := range r.inputs {
-		in.roots = extend(in.roots, r.groups.IDs())
-	}
-	r.touch(id[0])
-	return id[0]
 }

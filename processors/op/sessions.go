@@ -175,7 +175,7 @@ func (s *Sessions) update(g uint32, changes []change, revised *revision) error {
 		if i+1 < len(moved) {
 			end = min(end, moved[i+1].at)
 		}
-		err := revised.ascend(&s.rows.roots[g], AppendTime(nil, b.at), func(entry []byte, count int64) int {
+		err := revised.ascend(s.rows.roots[g], AppendTime(nil, b.at), func(entry []byte, count int64) int {
 			if timeOf(entry) >= end {
 				return 0
 			}

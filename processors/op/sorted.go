@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"io"
+	"iter"
 	"maps"
 	"slices"
 
@@ -145,6 +146,9 @@ func (r *sortedRows) apply(g uint32, changes []change) {
 	}
 }
 
+// scan returns all entries of a group with their counts: see state.Ordered.Scan.
+func (r *sortedRows) scan(g uint32) iter.Seq2[[]byte, int64] { return r.rows.Scan(r.roots[g], nil) }
+
 // entry copies the entry of a node; the copy is valid until settle.
 func (r *sortedRows) entry(node uint32) []byte {
 	return r.rows.AppendKey(r.scratch.take(r.rows.KeyLen(node)), node)
@@ -157,6 +161,18 @@ func (s *sortedGroups) touch(g uint32) {
 		s.touched = append(s.touched, g)
 		s.slots[g] = uint32(len(s.touched))
 	}
+}
+
+// fetchGroup touches the group of a key, which may be on disk or not exist.
+func (s *sortedGroups) fetchGroup(key []byte) uint32 {
+	var id [1]uint32
+	s.store.fetch(s.keys.Set(key), id[:])
+	s.groups.Upsert(&s.keys, id[:])
+	for _, in := range s.inputs {
+		in.roots = extend(in.roots, s.groups.IDs())
+	}
+	s.touch(id[0])
+	return id[0]
 }
 
 // settle ends a tick, and updates the timers. With sweep it forgets the groups that have no rows.
@@ -270,16 +286,28 @@ type Sorting struct {
 	Together bool
 	// Causal says that the result of a row depends on no row with a later sort key.
 	Causal bool
+	// Defers says that very many rows with one place are computed only after their last chunk, if the circuit offers Spilling.
+	Defers bool
+}
+
+// Chunked is an operator with a Sorting.
+type Chunked interface {
+	// BeginChunks announces that the next steps are the chunks of one change of one input, in the order of its Sorting. Each step may then
+	// leave work to the next step, which would otherwise repeat it. An empty step completes the change.
+	BeginChunks()
+	// EndChunks is called after that empty step, or after a failure.
+	EndChunks()
 }
 
 // SortingOf returns the Sorting of an input, if the operator's results depend on the neighbours of a row.
 func SortingOf(o processors.Operator, input int) (_ Sorting, ok bool) {
 	switch o := o.(type) {
 	case *Running:
-		return Sorting{input: o.spec.Input, Together: o.spec.ByPeers, Causal: true}, true
+		return Sorting{input: o.spec.Input, Together: o.spec.ByPeers, Causal: true, Defers: true}, true
 	case *Regroup:
 		byGroup, byItself := o.spec.Margin == WholeGroup, len(o.spec.Inputs) > 1 && input == 0
-		return Sorting{input: o.spec.Inputs[input], ByGroup: byGroup, Together: byGroup && !byItself || o.spec.Near != nil, Causal: byGroup}, true
+		return Sorting{input: o.spec.Inputs[input], ByGroup: byGroup, Together: byGroup && !byItself || o.spec.Near != nil, Causal: byGroup,
+			Defers: byGroup && o.spec.Stream != nil}, true
 	}
 	return Sorting{}, false
 }

@@ -35,6 +35,7 @@ var (
 	_ Evictor = (*Threshold)(nil)
 	_ Evictor = (*Running)(nil)
 	_ Evictor = (*Derivations)(nil)
+	_ Evictor = (*Recompute)(nil)
 )
 
 // These number the key ranges of an operator's evicted state (state.Cold.Part). An aggregate has one range for each function with DISTINCT.

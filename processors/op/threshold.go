@@ -194,33 +194,33 @@ func (t *Threshold) move(meter processors.Meter, out *weightedRows, size int) (m
 		return false
 	}
 	var crossed []change
-	read := t.rows.PagesRead()
-	t.rows.AscendFrom(t.root, m.next, func(n uint32, count int64) bool {
-		entry := t.rows.AppendKey(nil, n)
+	for entry, count := range t.rows.Scan(t.root, m.next) {
 		if bytes.Compare(orderOf(entry), m.to) >= 0 {
-			return false
+			break
 		}
 		// The row's sort key is below the range, as a prefix of its start. Only the row's bytes after the key have made the search find it.
 		if bytes.Compare(orderOf(entry), m.from) < 0 {
-			return true
+			continue
 		}
+		entry = bytes.Clone(entry)
 		crossed = append(crossed, change{entry: entry, weight: count})
 		out.add(rowOf(entry), m.sign*count)
 		more = out.bytes >= size
-		return !more
-	})
+		if more {
+			break
+		}
+	}
 	if t.spec.Rising {
 		for _, c := range crossed {
 			t.root = t.rows.Add(t.root, c.entry, -c.weight)
 		}
 		meter.Reset(taken) // the pages that were read are free again
-	} else if more {
-		t.rows.PageOut(t.rows.PagesRead()-read, &t.root)
 	}
 	if more {
 		m.next = append(crossed[len(crossed)-1].entry, 0)
 	} else {
 		t.moving = nil
+		t.rows.OpenAround(t.root, t.cut) // Due can then answer without a step.
 	}
 	return more
 }

@@ -46,7 +46,7 @@ func priority(n uint32) uint32 {
 // Add adds w to key's count in the multiset at root, and returns the new root. A count may be negative in the middle of a tick. A key whose
 // count reaches zero is removed.
 func (o *Ordered) Add(root uint32, key []byte, w int64) uint32 {
-	o.openAround(root, key)
+	o.OpenAround(root, key)
 	prefix := prefixOf(key)
 	for n := root; n != 0; {
 		c := o.compare(prefix, key, n)
@@ -74,7 +74,7 @@ func (o *Ordered) Add(root uint32, key []byte, w int64) uint32 {
 
 // Count returns the count of a key in the multiset at root.
 func (o *Ordered) Count(root uint32, key []byte) int64 {
-	o.openAround(root, key)
+	o.OpenAround(root, key)
 	_, n := o.seek(root, key)
 	if n == 0 || o.compare(prefixOf(key), key, n) != 0 {
 		return 0
@@ -261,7 +261,7 @@ func (o *Ordered) ascendAt(t uint32, f func(n uint32, count int64) bool) bool {
 
 // AscendFrom is Ascend over the keys at or above key.
 func (o *Ordered) AscendFrom(root uint32, key []byte, f func(n uint32, count int64) bool) bool {
-	o.openAround(root, key)
+	o.OpenAround(root, key)
 	return o.ascendFrom(root, key, f)
 }
 
@@ -276,7 +276,7 @@ func (o *Ordered) ascendFrom(t uint32, key []byte, f func(n uint32, count int64)
 
 // DescendBelow calls f for the nodes of positive count below key, the greatest first, until it gives false.
 func (o *Ordered) DescendBelow(root uint32, key []byte, f func(n uint32, count int64) bool) bool {
-	o.openAround(root, key)
+	o.OpenAround(root, key)
 	return o.descendBelow(root, key, f)
 }
 

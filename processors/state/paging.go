@@ -10,7 +10,7 @@ import (
 
 // A multiset that is too large for one record is evicted in pages. A page is a run of consecutive entries on disk. In the multiset, one
 // entry called a stub replaces the page: it has the page's first key, and its count encodes the page's id. Runs of stubs become pages in
-// turn, so the pages form a tree. A search or a traversal that meets a stub moves its page back into memory.
+// turn, so the pages form a tree. A search or a traversal that meets a stub moves its page back into memory, except for a Scan.
 
 const (
 	// stubsBelow tells stubs from ordinary entries: a stub's count, which is math.MinInt64 plus the page's id, is below it.
@@ -32,8 +32,6 @@ type Pages struct {
 	cold   Cold
 	serial uint64
 	bytes  int
-	// read is Ordered.PagesRead.
-	read int
 }
 
 // NewPages returns the pages in a part of an operator's evicted state.
@@ -59,15 +57,20 @@ func levelOf(count int64) int {
 	return int(count & (1<<levelBits - 1))
 }
 
-// take reads and deletes the page on disk that a stub entry stands for. stub is that entry's count.
-func (p *Pages) take(stub int64) []byte {
-	key := p.cold.full(pageKey(stub))
-	page, err := p.cold.backing.Get(key)
+// read returns the page on disk that a stub entry stands for. stub is that entry's count.
+func (p *Pages) read(stub int64) []byte {
+	page, err := p.cold.backing.Get(p.cold.full(pageKey(stub)))
 	if err == nil && page == nil {
 		err = errs.New(errs.Unavailable, "a page is missing")
 	}
 	must(err)
-	must(p.cold.backing.Delete(key))
+	return page
+}
+
+// take is read that deletes the page.
+func (p *Pages) take(stub int64) []byte {
+	page := p.read(stub)
+	p.cold.Delete(pageKey(stub))
 	return page
 }
 
@@ -172,39 +175,6 @@ func (o *Ordered) AppendSet(dst []byte, root uint32) []byte {
 	return append(dst, 0)
 }
 
-// PagesRead returns a sum that grows by the memory of each page that is read from disk.
-func (o *Ordered) PagesRead() int {
-	if o.pages == nil {
-		return 0
-	}
-	return o.pages.read
-}
-
-// PageOut returns to disk the pages that some multisets have read, and refunds their memory, read, to the step. It changes the roots.
-// Unlike an eviction, it leaves the other multisets as they are, so an operator can call it during a step.
-func (o *Ordered) PageOut(read int, roots ...*uint32) {
-	if read == 0 {
-		return
-	}
-	for _, root := range roots {
-		kept := o.AppendSet(nil, *root)
-		o.pages.cold.Commit()
-		o.dropNodes(*root)
-		*root, _ = o.ReadSet(kept)
-	}
-	o.pages.cold.count(-read)
-}
-
-// dropNodes is Clear that leaves the pages on disk.
-func (o *Ordered) dropNodes(t uint32) {
-	for t != 0 {
-		left, right := o.nodes[t].left, o.nodes[t].right
-		o.dropNodes(left)
-		o.drop(t)
-		t = right
-	}
-}
-
 // each calls f for all nodes in order, and reads no page.
 func (o *Ordered) each(t uint32, f func(n uint32)) {
 	for ; t != 0; t = o.nodes[t].right {
@@ -255,9 +225,7 @@ func (o *Ordered) open(stub uint32) (others uint32) {
 		link = &o.nodes[*link].left
 	}
 	*link = others
-	size := len(page) + nodeBytes*(o.live-before)
-	o.pages.read += size + entryOverhead
-	o.pages.cold.count(size)
+	o.pages.cold.count(len(page) + nodeBytes*(o.live-before))
 	return others
 }
 
@@ -277,8 +245,8 @@ func (o *Ordered) seek(t uint32, key []byte) (below, next uint32) {
 	return below, next
 }
 
-// openAround reads from disk the pages that may have entries on both sides of a key.
-func (o *Ordered) openAround(root uint32, key []byte) {
+// OpenAround reads from disk the pages that may have entries on both sides of a key.
+func (o *Ordered) OpenAround(root uint32, key []byte) {
 	for o.pages != nil {
 		below, _ := o.seek(root, key)
 		if below == 0 || !o.isStub(below) {

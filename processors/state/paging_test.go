@@ -3,6 +3,7 @@ package state
 import (
 	"bytes"
 	"fmt"
+	"iter"
 	"maps"
 	"math/rand/v2"
 	"slices"
@@ -58,6 +59,36 @@ func (s *pagedSet) restart() {
 		s.t.Fatal(err)
 	}
 	s.Attach(NewPages(s.cold.Part(0)))
+}
+
+func TestScanLeavesPagesOnDisk(t *testing.T) {
+	s := newPagedSet(t)
+	var all []string
+	for i := range 5000 {
+		all = append(all, fmt.Sprintf("%012d", 2*i))
+		s.root = s.Add(s.root, []byte(all[i]), 3)
+	}
+	s.evict()
+	collect := func(entries iter.Seq2[[]byte, int64]) (keys []string) {
+		for key, count := range entries {
+			keys = append(keys, string(key))
+			if count != 3 {
+				t.Fatalf("%s has the count %d", key, count)
+			}
+		}
+		return keys
+	}
+	for _, n := range []int{0, 1, 4000, 7777, 9998, 9999} {
+		key := fmt.Appendf(nil, "%012d", n)
+		below, above := collect(s.ScanBelow(s.root, key)), collect(s.Scan(s.root, key))
+		slices.Reverse(below)
+		if !slices.Equal(below, all[:(n+1)/2]) || !slices.Equal(above, all[(n+1)/2:]) {
+			t.Errorf("%d keys are below %d, and %d from there on", len(below), n, len(above))
+		}
+	}
+	if !slices.Equal(collect(s.Scan(s.root, nil)), all) || s.Len() > len(all)/10 {
+		t.Errorf("a scan of all keys is wrong, or %d of them are in memory", s.Len())
+	}
 }
 
 func TestPagedSetEqualsModel(t *testing.T) {

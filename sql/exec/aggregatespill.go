@@ -2,6 +2,7 @@ package exec
 
 import (
 	"cmp"
+	"context"
 	"slices"
 
 	"github.com/miracledb/miracledb/internal/row"
@@ -142,6 +143,12 @@ type spillingCollector struct {
 	bytes  int64
 	items  *spool  // nil: the collector has all items
 	sorter *sorter // takes the items first when they need sorting
+}
+
+// SpillItems returns an accumulator that moves the items of c to disk. Its Result may be called once, and done frees its files.
+func SpillItems(ctx context.Context, c expr.Collector, ectx *expr.Ctx, o Options) (_ expr.Accumulator, done func()) {
+	x := newExecution(ctx, &Prepared{}, nil, ectx, o)
+	return &spillingCollector{Collector: c, x: x}, x.closeAll
 }
 
 func (c *spillingCollector) Add(ctx *expr.Ctx, args []row.Value) error {

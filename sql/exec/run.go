@@ -163,7 +163,8 @@ type shared struct {
 	plans  map[expr.Subplan]*subplan
 	modify Modify
 	given  Given
-	budget int64
+	// budget is the memory from which operators spill, and mostUsed bounds the memory that cannot.
+	budget, mostUsed int64
 	// used is the memory that cannot spill, spillable the rest.
 	used, spillable int64
 	account         limit.Account // of used and spillable
@@ -203,6 +204,10 @@ func newExecution(ctx context.Context, p *Prepared, src Source, ectx *expr.Ctx, 
 	}
 	if o.Pool != nil {
 		s.budget = min(s.budget, int64(o.Pool.Size))
+	}
+	s.mostUsed = s.budget
+	if o.Spill.From > 0 {
+		s.budget = min(s.budget, int64(o.Spill.From))
 	}
 	inner := *ectx
 	inner.Outer = nil
@@ -269,7 +274,7 @@ func (s *shared) short() bool {
 
 func (s *shared) outOfMemory() error {
 	return errs.SQL(codes.OutOfMemory, "out of memory").
-		WithDetail("The query holds more than %s of rows that cannot be written to disk.", limit.Bytes(min(s.budget, s.used+s.spillable))).
+		WithDetail("The query holds more than %s of rows that cannot be written to disk.", limit.Bytes(min(s.mostUsed, s.used+s.spillable))).
 		WithHint("Make its groups, window partitions or recursion smaller, or read fewer rows.")
 }
 
@@ -289,7 +294,7 @@ type reservation struct {
 // hold counts memory of a run that may not spill; 53200 beyond the budget.
 func (r *reservation) hold(n int64) error {
 	r.n += n
-	if r.s.used += n; r.s.used > r.s.budget || r.s.short() {
+	if r.s.used += n; r.s.used > r.s.mostUsed || r.s.short() {
 		return r.s.outOfMemory()
 	}
 	return nil

@@ -26,6 +26,10 @@ type Spill struct {
 	Space *spill.Space
 	// Limit bounds the files of one statement; 0: only the volume's free space does.
 	Limit limit.Bytes
+	// From, unless it is 0, makes the run spill at that size already. Rows that cannot spill may still take the whole budget.
+	From limit.Bytes
+	// Retry is that of spill.Terms.
+	Retry func(write func() error) error
 }
 
 // grow counts memory that its holder can give back by spilling.
@@ -66,7 +70,7 @@ func (s *shared) ownSpace() *spill.Space {
 	}
 	s.temporaries = map[temporary]struct{}{}
 	if s.canSpill() {
-		s.space = s.spill.Space.With(spill.Terms{Limit: s.spill.Limit, Check: s.check})
+		s.space = s.spill.Space.With(spill.Terms{Limit: s.spill.Limit, Check: s.check, Retry: s.spill.Retry})
 	} else {
 		s.space = spill.Refusing(s.outOfMemory)
 	}

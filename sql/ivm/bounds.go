@@ -65,6 +65,9 @@ func (p *Program) Memory() limit.Bytes { return p.graph.Memory() + p.time.histor
 
 // UseDisk is circuit.Circuit.UseDisk. Like the four methods that follow, it also covers the stored rows that the view continues from.
 func (p *Program) UseDisk(d circuit.Disk, evicted bool) error {
+	if p.AppendOnly { // Temporary files would change the order of a group's rows.
+		d.LargeGroup = 0
+	}
 	p.time.disk = d
 	return p.graph.UseDisk(d, evicted)
 }

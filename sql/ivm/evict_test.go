@@ -11,6 +11,7 @@ import (
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/processors/circuit"
 	"github.com/miracledb/miracledb/processors/state"
+	"github.com/miracledb/miracledb/sql/exec"
 )
 
 // evicting gives programs a store, and evicts their state at random. A nil one does nothing.
@@ -49,6 +50,8 @@ func (e *evicting) use(p *Program, files ...string) {
 	space, err := spill.Open(spill.Options{FS: vfs.NewMem(), Dir: "spill"})
 	e.must(err)
 	d.NewTally = func() circuit.Tally { return space.NewTally() }
+	d.LargeGroup = []limit.Bytes{1, 200, 800, limit.MiB}[e.rng.IntN(4)]
+	p.UseSpill(func() exec.Spill { return exec.Spill{Space: space, From: d.LargeGroup} })
 	d.Open = func() (_ state.Backing, err error) {
 		if e.stores[p] == nil {
 			cache := lsm.NewCache(limit.MiB, 64, storeLayout)

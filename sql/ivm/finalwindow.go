@@ -10,6 +10,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/processors/op"
+	"github.com/miracledb/miracledb/sql/exec"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/plan"
 )
@@ -139,7 +140,7 @@ const microsPerDay = 24 * 60 * 60 * 1_000_000
 // other functions over the rows that their frames reach.
 func (c *compiler) finalOver(n *plan.Window, w *finalWindow, need map[int]bool) (*stream, error) {
 	width := len(n.Input.Columns())
-	m := &windowMachine{finalWindow: w, width: width, columns: len(n.Cols), framed: &subplan{zone: c.time.zone}, time: c.time}
+	m := &windowMachine{finalWindow: w, width: width, columns: len(n.Cols), framed: &subplan{time: c.time}, time: c.time}
 	read, _ := sidesOf(need, width)
 	part := &plan.Window{Output: plan.Output{Cols: slices.Clone(n.Input.Columns())}}
 	q := sequencing{input: n.Input, partitionBy: n.Calls[0].PartitionBy, time: w.time, order: n.Calls[0].OrderBy, checks: windowArguments(n.Calls),
@@ -321,7 +322,7 @@ func (m *windowMachine) computeFramed(ctx context.Context, rows []row.Row, from,
 		return out, nil
 	}
 	next := -from
-	return out, m.framed.each(ctx, &groupSource{[][]row.Row{rows}}, func(results []row.Row) error {
+	return out, m.framed.each(ctx, &groupSource{[][]row.Row{rows}}, exec.Spill{}, func(results []row.Row) error {
 		for _, r := range results { // they keep their order, which is that of the window
 			if next >= 0 && next < len(out) {
 				for k, column := range m.framedColumns {

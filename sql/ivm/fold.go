@@ -4,14 +4,12 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
-	"slices"
 
 	"github.com/apache/arrow/go/v17/arrow"
 	"github.com/apache/arrow/go/v17/arrow/array"
 	"github.com/apache/arrow/go/v17/arrow/memory"
 
 	"github.com/miracledb/miracledb/internal/row"
-	"github.com/miracledb/miracledb/processors"
 	"github.com/miracledb/miracledb/processors/op"
 	"github.com/miracledb/miracledb/processors/state"
 	"github.com/miracledb/miracledb/sql/expr"
@@ -152,105 +150,6 @@ func resuming(c *plan.AggregateCall, feed feeder) op.ResumeFunc {
 		err := feed(acc, b, each)
 		return row.EncodeRow(nil, acc.State()), err
 	}
-}
-
-// foldOf runs the aggregate's accumulator over a group's elements.
-func foldOf(c *plan.AggregateCall, codec *state.Codec, types []row.Type, direct []row.Value, t *timed) feeder {
-	first, meter := len(direct), &t.meter
-	return func(acc expr.Accumulator, b array.Builder, each func(func([]byte, int64) bool)) error {
-		var data []byte
-		var ends []int
-		var counts []int64
-		each(func(value []byte, count int64) bool {
-			n := len(value) - 4
-			data = append(data, value[binary.BigEndian.Uint32(value[n:]):n]...)
-			ends, counts = append(ends, len(data)), append(counts, count)
-			return true
-		})
-		taken := meter.Taken()
-		if err := meter.Take(2*len(data) + len(ends)*len(types)*row.ValueBytes); err != nil {
-			return err
-		}
-		cols := codec.Decode(len(ends), func(i int) []byte {
-			if i == 0 {
-				return data[:ends[0]]
-			}
-			return data[ends[i-1]:ends[i]]
-		})
-		ctx := expr.InZone(t.zone).WithMaxValue(meter.MaxValue())
-		ctx.Check = func() error { return meter.Take(0) }
-		seen := map[string]bool{}
-		arguments := func(i int) []row.Value {
-			args := make([]row.Value, len(types))
-			copy(args, direct)
-			for k, col := range cols {
-				args[first+k] = row.FromArrow(col, i, types[first+k])
-			}
-			return args
-		}
-		for _, i := range inputOrder(c, types, len(ends), arguments) {
-			args := arguments(i)
-			if c.Distinct {
-				key := ""
-				for k := range cols {
-					key = string(row.AppendKey([]byte(key), types[first+k], args[first+k], false))
-				}
-				if seen[key] {
-					continue
-				}
-				seen[key], counts[i] = true, 1
-			}
-			if err := addRepeated(ctx, acc, args, counts[i], meter); err != nil {
-				return err
-			}
-		}
-		for _, col := range cols {
-			col.Release()
-		}
-		if b == nil {
-			meter.Reset(taken)
-			return nil
-		}
-		v, err := acc.Result(ctx)
-		if err != nil {
-			return err
-		}
-		meter.Reset(taken)
-		if err := meter.Take(2 * int(row.Row{v}.Bytes())); err != nil { // the result is put out, and kept for its retraction
-			return err
-		}
-		row.Append(b, c.Typ, v)
-		return nil
-	}
-}
-
-// inputOrder lists the indexes of n elements in the order in which the aggregate takes them. They are in that of its ORDER BY already.
-func inputOrder(c *plan.AggregateCall, types []row.Type, n int, arguments func(i int) []row.Value) []int {
-	order := indexes(n)
-	if len(c.InputOrder()) == len(c.OrderBy) {
-		return order
-	}
-	keys := make([][]byte, n)
-	for i := range keys {
-		for k, v := range arguments(i) {
-			keys[i] = row.AppendKey(keys[i], types[k], v, false)
-		}
-	}
-	slices.SortFunc(order, func(a, b int) int { return bytes.Compare(keys[a], keys[b]) })
-	return order
-}
-
-// repeatsMetered is how many repetitions of one element are added between two calls of the meter.
-const repeatsMetered = 4096
-
-// addRepeated adds an element as often as it occurs. Joins multiply counts, so there may be far more of them than stored rows.
-func addRepeated(ctx *expr.Ctx, acc expr.Accumulator, args []row.Value, count int64, meter *processors.Meter) (err error) {
-	for n := int64(1); n <= count && err == nil; n++ {
-		if err = acc.Add(ctx, args); err == nil && n%repeatsMetered == 0 {
-			err = meter.Take(repeatsMetered * row.ValueBytes)
-		}
-	}
-	return err
 }
 
 // describeDirect returns the direct arguments of an aggregate as the operator's description (label) has them. The label is part of a

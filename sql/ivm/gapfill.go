@@ -21,7 +21,7 @@ func (c *compiler) gapFill(n *plan.GapFill, need map[int]bool) (*stream, error) 
 		input = withPlaceholder(input)
 	}
 	columns, read := references(input), allColumns(input)
-	p, part := &subplan{zone: c.time.zone}, *n
+	p, part := &subplan{time: c.time}, *n
 	part.Input = p.input(input.Columns(), read)
 	if len(n.Series) == 0 {
 		part.Input = &plan.Project{Output: plan.Output{Cols: n.Cols[:width]}, Exprs: columns[:width],

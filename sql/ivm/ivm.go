@@ -324,7 +324,7 @@ func compileRecompute(node plan.Node, o Options, reason string) (*Program, error
 		schema.Columns = append(schema.Columns, row.Column{Name: c.Name, Type: c.Type})
 	}
 	p.Schema = row.ArrowSchema(schema)
-	q, err := op.NewRecompute(p.Schema, queryOf(node, o.Recompute, schema), p.time.volatile)
+	q, err := op.NewRecompute(p.Schema, p.time.queryOf(node, o.Recompute, schema), p.time.volatile)
 	if err != nil {
 		return nil, err
 	}
@@ -332,31 +332,4 @@ func compileRecompute(node plan.Node, o Options, reason string) (*Program, error
 	p.graph, err = circuit.New(&g, w, o.View, p.Schema)
 	p.Circuit = p.graph
 	return p, err
-}
-
-// queryRows and queryBytes bound how much of a recomputed result is handed over at a time.
-const queryRows, queryBytes = 4096, 4 << 20
-
-func queryOf(node plan.Node, q Query, schema *row.Schema) op.Query {
-	return func(ctx context.Context, at delta.Position, yield func(arrow.Record) error) error {
-		b := row.NewBuilder(nil, schema)
-		flush := func() error {
-			rec := b.NewRecord()
-			defer rec.Release()
-			return yield(rec)
-		}
-		size := int64(0)
-		err := q(ctx, node, at, func(r row.Row) error {
-			b.AppendRow(r)
-			if size += r.Bytes(); b.Len() < queryRows && size < queryBytes {
-				return nil
-			}
-			size = 0
-			return flush()
-		})
-		if err != nil {
-			return stopOnRunaway(err)
-		}
-		return flush()
-	}
 }

@@ -54,7 +54,7 @@ func (c *compiler) function(n *plan.Function, need map[int]bool) (*stream, error
 }
 
 func (c *compiler) projectSet(n *plan.ProjectSet, need map[int]bool) (*stream, error) {
-	p, part := &subplan{zone: c.time.zone}, *n
+	p, part := &subplan{time: c.time}, *n
 	part.Exprs = slices.Clone(n.Exprs)
 	for i, e := range part.Exprs {
 		if _, plain := e.(*expr.Column); plain && !need[i] {
@@ -94,7 +94,7 @@ func (c *compiler) lateral(n *plan.Join, need map[int]bool) (*stream, error) {
 		return nil, unsupported("a subquery in the condition of a lateral join")
 	}
 	read, _ := sidesOf(optimize.ColumnsRead(need, n.Cond, &expr.Subquery{Plan: n.Right}), len(n.Left.Columns()))
-	p, join := &subplan{zone: c.time.zone}, *n
+	p, join := &subplan{time: c.time}, *n
 	join.Left = p.input(n.Left.Columns(), read)
 	var parts []optimize.Independent
 	var ok bool
@@ -117,6 +117,9 @@ func (c *compiler) lateral(n *plan.Join, need map[int]bool) (*stream, error) {
 		return nil, err
 	}
 	spec := op.RegroupSpec{F: p.run, Output: out.schema, Margin: op.WholeGroup}
+	if readsScansWhole(join.Right, false) {
+		spec.Stream = p.stream
+	}
 	var wires []circuit.Wire
 	for i, part := range append([]optimize.Independent{{Query: n.Left, Read: read}}, parts...) {
 		s, in, err := c.sortedSide(part.Query, part.Read, keys[i], slices.Repeat([]bool{true}, len(keys[i])), nil)
@@ -169,6 +172,12 @@ const OneGroup = " (all rows are one group)"
 // regroup adds an op.Regroup, which runs p again for changed groups, and makes out its output. If it recomputes whole groups, what is added
 // to Program.Reason.
 func (c *compiler) regroup(out *stream, spec op.RegroupSpec, what string, p *subplan, wires ...circuit.Wire) error {
+	if len(spec.Inputs) == 1 {
+		spec.Stream = p.stream
+	}
+	for _, in := range p.inputs {
+		spec.RowBytes = max(spec.RowBytes, len(in.types)*row.ValueBytes)
+	}
 	r, err := op.NewRegroup(spec)
 	if err != nil {
 		return err

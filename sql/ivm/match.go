@@ -16,7 +16,7 @@ func (c *compiler) match(n *plan.Match, need map[int]bool) (*stream, error) {
 	if c.derived.closesMatches(n) {
 		return c.finalMatch(n, read, need)
 	}
-	p := &subplan{zone: c.time.zone}
+	p := &subplan{time: c.time}
 	part.Input = p.input(n.Input.Columns(), read)
 	out, err := p.prepare(&part, need)
 	if err != nil {

@@ -23,6 +23,7 @@ import (
 	"github.com/miracledb/miracledb/processors/circuit"
 	"github.com/miracledb/miracledb/processors/op"
 	"github.com/miracledb/miracledb/processors/state"
+	"github.com/miracledb/miracledb/sql/exec"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -58,6 +59,14 @@ var largeStates = []struct {
 	{"recursion", "with recursive x as (select id, k from r where id < 2 or id = 2500 union select r.id, r.k from x join r on r.id / 2 = x.id) select * from x", false},
 	{"lists", "select id % 1000, string_agg(k, ',' order by id) from r group by 1", false},
 	{"max", "select max(k), min(k) from r", false},
+	{"one-fold", "select stddev(id), corr(id, length(k) + id % 7), bit_xor(id) from r", false},
+	{"mode", "select mode() within group (order by k) from r", false},
+	{"share-of-all", "select id, k, sum(id) over (), count(*) over () from r", false},
+	{"tiles", "select id, k, ntile(7) over (partition by id < 100 order by id % 5) from r", false},
+	{"long-frame", "select id, k, count(*) over (order by id rows 7000 preceding) from r", false},
+	{"many-peers", "select id, k, rank() over w, sum(id) over w, row_number() over w from r window w as (order by least(id / 10, 5) + id / 11990)", false},
+	{"one-search", "select * from r match_recognize (order by id measures b.k as k pattern (a b) define b as k > a.k)", false},
+	{"orders-since", "select id, (select max(k) || count(*) from r where r.v = l.v and r.id > l.id) from (select id, v from s where id < 3) l", false},
 }
 
 // boundedView runs a query under a limit on its memory, as a server does. It sums up the hashes of its rows.
@@ -93,6 +102,8 @@ func newBoundedView(tb testing.TB, sql string, memory limit.Bytes) *boundedView 
 	v.must(err)
 	v.p.SetSizes(circuit.Sizes{Piece: memory / 64})
 	disk := circuit.Disk{Least: memory / 16, Large: memory / 256, NewTally: func() circuit.Tally { return space.NewTally() }}
+	disk.LargeGroup = memory / 64
+	v.p.UseSpill(func() exec.Spill { return exec.Spill{Space: space, From: memory / 16} })
 	disk.Open = func() (_ state.Backing, err error) {
 		if v.store == nil {
 			cache := lsm.NewCache(max(memory/8, 2*limit.MiB), memory/10, storeLayout)

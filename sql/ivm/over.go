@@ -40,7 +40,7 @@ func (c *compiler) over(n *plan.Window, need map[int]bool) (*stream, error) {
 		}
 	}
 	read = columnsOf(read, plan.Exprs(part)...)
-	p := &subplan{zone: c.time.zone}
+	p := &subplan{time: c.time}
 	part.Input = p.input(n.Cols, read)
 	out, err := p.prepare(part, shown)
 	if err != nil {

@@ -204,12 +204,8 @@ func (r *running) compile(column, place int) (err error) {
 // add takes rows that are equal in the window's order, and writes the function's result into each of them. With an error it returns the
 // index of the row that has failed.
 func (r *running) add(env *expr.Ctx, carry row.Row, peers []row.Row) (failed int, err error) {
-	state := carry[r.place : r.place+len(r.steps)]
 	for i, one := range peers {
-		if err := r.addRow(env, state, one, i == 0); err != nil {
-			return i, err
-		}
-		if one[r.column], err = r.result(env, state); err != nil {
+		if err := r.compute(env, carry, one, i == 0); err != nil {
 			return i, err
 		}
 	}
@@ -217,6 +213,17 @@ func (r *running) add(env *expr.Ctx, carry row.Row, peers []row.Row) (failed int
 		peers[i][r.column] = peers[len(peers)-1][r.column]
 	}
 	return 0, nil
+}
+
+func (r *running) stateIn(carry row.Row) row.Row { return carry[r.place : r.place+len(r.steps)] }
+
+// compute adds one row to the state, and writes the result so far into that row. first says that it is the first among its peers.
+func (r *running) compute(env *expr.Ctx, carry, one row.Row, first bool) (err error) {
+	if err := r.addRow(env, r.stateIn(carry), one, first); err != nil {
+		return err
+	}
+	one[r.column], err = r.result(env, r.stateIn(carry))
+	return err
 }
 
 func (r *running) addRow(env *expr.Ctx, state, one row.Row, first bool) error {
@@ -232,7 +239,7 @@ func (r *running) addRow(env *expr.Ctx, state, one row.Row, first bool) error {
 
 // expire clears the state of a deduplication whose span the watermark has passed. It returns the time at which to try again.
 func (r *running) expire(carry row.Row, watermark int64) int64 {
-	state := carry[r.place : r.place+len(r.steps)]
+	state := r.stateIn(carry)
 	if r.span == 0 || state[1].IsNull() {
 		return op.Never
 	}

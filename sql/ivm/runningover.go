@@ -170,14 +170,14 @@ func (w *runningWindow) run(ctx context.Context, runs *op.Runs) (_ arrow.Record,
 		}
 		for next < block.End {
 			first := next
-			for next++; next < block.End && runs.Peers[next]; {
+			for next++; next < block.End && (runs.Peers[next] || runs.Divided != nil); {
 				next++
 			}
 			peers, err := reader.read(meter, runs.Rows, first, next)
 			if err != nil {
 				return nil, nil, err
 			}
-			good, err := w.addPeers(env, carry, peers, func(i int, cause error) { faults = append(faults, op.RowFault{Row: first + i, Err: cause}) })
+			good, err := w.addPeers(env, carry, peers, runs.Divided, func(i int, cause error) { faults = append(faults, op.RowFault{Row: first + i, Err: cause}) })
 			for k := 0; k < len(good) && err == nil; k++ {
 				for at, column := range w.sub.shown {
 					shown[at] = good[k][column]
@@ -214,25 +214,55 @@ func (w *peerReader) read(meter processors.Meter, rec arrow.Record, from, to int
 	return w.rows, nil
 }
 
-// addPeers computes rows that are equal in the order, and returns those that have not failed.
-func (w *runningWindow) addPeers(env *expr.Ctx, carry row.Row, peers []row.Row, failed func(i int, cause error)) ([]row.Row, error) {
+// addPeers computes rows that are equal in the order, and returns those that have not failed. divided is nil if there are no other such rows.
+func (w *runningWindow) addPeers(env *expr.Ctx, carry row.Row, peers []row.Row, divided *op.DividedPeers, failed func(i int, cause error)) ([]row.Row, error) {
+	if divided == nil {
+		divided = &op.DividedPeers{}
+	}
 	var buffer [8]row.Value
-	before := append(buffer[:0], carry...)
-	var places []int
-	for k := 0; k < len(w.functions) && len(peers) > 0; k++ {
-		bad, err := w.functions[k].add(env, carry, peers)
-		if err == nil {
+	before, good := buffer[:0], peers[:0]
+	for i, one := range peers {
+		before = append(before[:0], carry...)
+		var err error
+		for k := 0; k < len(w.functions) && err == nil; k++ {
+			err = w.functions[k].compute(env, carry, one, !divided.HasBegun)
+		}
+		switch {
+		case err == nil:
+			good, divided.HasBegun = append(good, one), true
+		case processors.DataError(stopOnRunaway(err)) == nil:
+			return nil, stopOnRunaway(err)
+		default:
+			failed(i, err)
+			copy(carry, before)
+		}
+	}
+	return good, w.shareResults(env, good, divided.Final)
+}
+
+// shareResults gives computed peers the results of the last of them, for the functions whose frame has all peers. If that row is not among
+// them, final is the carry after it.
+func (w *runningWindow) shareResults(env *expr.Ctx, peers []row.Row, final []byte) (err error) {
+	var carry row.Row
+	if final != nil {
+		carry = make(row.Row, w.carryWidth)
+		if _, _, err := row.DecodeRow(final, carry, nil); err != nil {
+			return err
+		}
+	}
+	for _, r := range w.functions {
+		if !r.byPeers || len(peers) == 0 {
 			continue
 		}
-		if processors.DataError(stopOnRunaway(err)) == nil {
-			return nil, stopOnRunaway(err)
+		last := peers[len(peers)-1][r.column]
+		if carry != nil {
+			if last, err = r.result(env, r.stateIn(carry)); err != nil {
+				return err
+			}
 		}
-		if places == nil {
-			places = indexes(len(peers))
+		for _, one := range peers {
+			one[r.column] = last
 		}
-		failed(places[bad], err)
-		copy(carry, before)
-		peers, places, k = slices.Delete(peers, bad, bad+1), slices.Delete(places, bad, bad+1), -1
 	}
-	return peers, nil
+	return nil
 }

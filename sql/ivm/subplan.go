@@ -32,7 +32,7 @@ type subplan struct {
 	output   *row.Schema
 	shown    []int // the plan's columns that are put out
 	label    string
-	zone     *time.Location
+	time     *timed
 }
 
 type subplanInput struct {
@@ -115,7 +115,7 @@ func stopOnRunaway(err error) error {
 func (p *subplan) runGroup(ctx context.Context, group *groupSource, b *row.Builder) error {
 	meter, shown := processors.MeterOf(ctx), make(row.Row, len(p.shown))
 	total := 0
-	return p.each(ctx, group, func(rows []row.Row) error {
+	return p.each(ctx, group, exec.Spill{}, func(rows []row.Row) error {
 		size := int64(0)
 		for _, r := range rows {
 			for _, col := range p.shown {
@@ -140,17 +140,17 @@ func (p *subplan) runGroup(ctx context.Context, group *groupSource, b *row.Build
 }
 
 // each runs the plan over one group, and yields its rows in batches.
-func (p *subplan) each(ctx context.Context, group *groupSource, yield func([]row.Row) error) (err error) {
+func (p *subplan) each(ctx context.Context, group exec.Source, spill exec.Spill, yield func([]row.Row) error) (err error) {
 	// The executor charges the step's Meter, which frees memory when the pool is short. With an account of its own it would fail at once.
 	options, memory := RunOptions(ctx), &processors.Portion{Meter: processors.MeterOf(ctx)}
-	options.Account = memory
+	options.Account, options.Spill = memory, spill
 	defer func() {
 		memory.SetWork(0)
 		if exec.OutOfMemory(err) { // The Meter's error has the figures.
 			err = cmp.Or(memory.Err, err)
 		}
 	}()
-	result, err := p.prepared.Run(ctx, group, expr.InZone(cmp.Or(p.zone, time.UTC)), options)
+	result, err := p.prepared.Run(ctx, group, expr.InZone(cmp.Or(p.time.zone, time.UTC)), options)
 	if err != nil {
 		return err
 	}

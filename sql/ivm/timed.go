@@ -12,6 +12,7 @@ import (
 	"github.com/miracledb/miracledb/processors"
 	"github.com/miracledb/miracledb/processors/circuit"
 	"github.com/miracledb/miracledb/processors/op"
+	"github.com/miracledb/miracledb/sql/exec"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/views/catalog"
 )
@@ -94,6 +95,8 @@ type timed struct {
 	zone      *time.Location // Options.Zone
 	// meter is that of the running step, for the functions that the compiler has put into operators.
 	meter processors.Meter
+	// spill is the argument of Program.UseSpill, or nil.
+	spill func() exec.Spill
 	// keyed are the aggregates by the key of a keyed stream.
 	keyed []keyedAggregate
 	// piece is circuit.Sizes.Piece.

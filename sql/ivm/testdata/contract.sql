@@ -58,3 +58,11 @@ final: select id, window_end from (select *, row_number() over (partition by k, 
 final: select k, window_start, count(*) from session(s, ts, '4 seconds', k) where v > 1 group by 1, 2
 final: select id, place from (select *, rank() over (partition by window_start order by v desc) place from tumble(s, ts, '10 seconds')) x where place <= 2 and 12 / v > 1
 final: select id, place from (select *, dense_rank() over (partition by b, window_start order by k) place from tumble(s, ts, '10 seconds')) x where place = 2
+select id, sum(v * 0.1::float8) over (), percent_rank() over (order by b), lead(k) over (order by b) from l
+select id, sum(v * 3e307::float8) over (partition by b order by id rows between 1 preceding and 1 following) from l
+select id, sum(v * 1e307::float8) over w, dense_rank() over w, lag(id) over w from l window w as (order by b)
+select b, row_number() over (order by b) from l
+select id, (select sum(12 / (r.v - l.v)) from r where r.b = l.b and r.id < l.id) from l
+select id, (select 12 / r.v from r where r.b = l.b and r.id <> l.id limit 1) from l
+select * from l match_recognize (partition by b order by id measures y.id as id pattern (x y+) define y as 12 / (v + x.v) > 1)
+with recursive x (n) as (select v from l union all select n - 1 from x where n > 3) select 12 / (count(*) over () % 4), n from x

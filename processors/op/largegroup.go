@@ -1,0 +1,208 @@
+package op
+
+import (
+	"bytes"
+	"context"
+	"iter"
+	"math"
+	"slices"
+
+	"github.com/apache/arrow/go/v17/arrow"
+
+	"github.com/miracledb/miracledb/processors"
+)
+
+// This file computes the groups of a Regroup that are too large for memory, in three steps:
+//
+//  1. The old rows stream through the function, into a difference. The group is then open.
+//  2. The changes are applied. If a large change comes in chunks, the group stays open until a chunk has a later group or is empty, so that
+//     it is computed twice however many chunks it has.
+//  3. The new rows stream through the function, and the difference is emitted.
+
+// StreamFunc is a GroupFunc for one group, which may be larger than memory. It may read each input several times, and keep the records. It
+// must yield the rows that the GroupFunc returns, and fail if that fails.
+type StreamFunc func(ctx context.Context, in []iter.Seq[arrow.Record], yield func(arrow.Record) error) error
+
+// openGroup is a large group whose new result is not computed yet. It is known by its key, because it may be evicted between two chunks.
+type openGroup struct {
+	key     []byte
+	results *difference
+}
+
+// cheapRowsFactor multiplies Spilling.LargeFrom where streaming would cost much more time: for the rows of a subquery, which are read again
+// for each outer row, for the rows near a change, in whose place the whole group would be computed, and for the result of a Recompute.
+const cheapRowsFactor = 4
+
+// BeginChunks implements Chunked.
+func (r *Regroup) BeginChunks() { r.inChunks = true }
+
+// EndChunks implements Chunked.
+func (r *Regroup) EndChunks() {
+	r.inChunks = false
+	r.discardOpen()
+}
+
+func (r *Regroup) discardOpen() {
+	if r.open != nil {
+		r.open.results.close()
+		r.open = nil
+	}
+}
+
+// collectedBytes estimates the memory for computing count copies of an entry.
+func collectedBytes(entry []byte, count int64) int {
+	return int(min(max(count, 0), math.MaxInt32)) * (len(entry) + cutRowBytes)
+}
+
+// isLarge reports whether the rows that the function needs at once are too many, before or after some changes of each input.
+func (r *Regroup) isLarge(g uint32, changes [][]change) bool {
+	if r.large == 0 {
+		return false
+	}
+	mostBytes, first := r.large, 0
+	if len(r.inputs) > 1 {
+		mostBytes, first = cheapRowsFactor*r.large, 1
+	}
+	mostRows := int64(cheapRowsFactor * r.large / max(r.spec.RowBytes, 1))
+	exceeds := func(entry []byte, count int64) bool {
+		mostBytes -= collectedBytes(entry, count)
+		mostRows -= max(count, 0)
+		return mostBytes < 0 || mostRows < 0
+	}
+	for i := first; i < len(r.inputs); i++ {
+		for _, c := range changes[i] {
+			if exceeds(c.entry, c.weight) {
+				return true
+			}
+		}
+		for entry, count := range r.inputs[i].scan(g) {
+			if exceeds(entry, count) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// stepLarge changes a large group. No group may be open.
+func (r *Regroup) stepLarge(ctx context.Context, g uint32, changes [][]change) error {
+	r.open = &openGroup{bytes.Clone(r.groups.Key(g)), newDifference(r.faults.Step.Spilling, r.outCodec)}
+	if len(r.inputs) > 1 && !hasChanges(changes[1:]) {
+		return r.stepOuterRows(ctx, g, changes[0])
+	}
+	if err := r.streamGroup(ctx, g, -1); err != nil {
+		return err
+	}
+	return r.changeOpen(ctx, g, changes)
+}
+
+func hasChanges(inputs [][]change) bool {
+	return slices.ContainsFunc(inputs, func(changes []change) bool { return len(changes) > 0 })
+}
+
+// continueOpen begins a step. It takes the changes of the group that the previous chunk has left open, if there is one.
+func (r *Regroup) continueOpen(ctx context.Context) error {
+	if r.open == nil {
+		return nil
+	}
+	g := r.fetchGroup(r.open.key)
+	var changes [][]change
+	if slot := slices.Index(r.changed, g); slot >= 0 {
+		changes = r.changesOf(slot)
+		defer clear(changes)
+	}
+	return r.changeOpen(ctx, g, changes)
+}
+
+// changeOpen applies changes to the open group, and completes the group unless the next chunk may have more of it.
+func (r *Regroup) changeOpen(ctx context.Context, g uint32, changes [][]change) error {
+	for i := range changes {
+		r.inputs[i].apply(g, changes[i])
+	}
+	if r.inChunks && len(r.changed) > 0 && g == r.changed[len(r.changed)-1] {
+		return nil
+	}
+	if err := r.streamGroup(ctx, g, 1); err != nil {
+		return err
+	}
+	return r.emitOpen(ctx)
+}
+
+func (r *Regroup) emitOpen(ctx context.Context) error {
+	defer r.discardOpen()
+	return r.open.results.emit(processors.OverflowOf(ctx), nil)
+}
+
+// stepOuterRows computes only the changed rows of the first of several inputs.
+func (r *Regroup) stepOuterRows(ctx context.Context, g uint32, changes []change) error {
+	for _, sign := range []int64{-1, 1} {
+		err := r.streamOuterRows(ctx, g, sign, func(yield func([]byte, int64) bool) {
+			for _, c := range changes {
+				if sign*c.weight > 0 && !yield(c.entry, sign*c.weight) {
+					return
+				}
+			}
+		})
+		if err != nil {
+			return err
+		}
+	}
+	r.inputs[0].apply(g, changes)
+	return r.emitOpen(ctx)
+}
+
+// streamGroup adds the result of the open group's stored rows to its difference, or reports their faults, with the weight sign.
+func (r *Regroup) streamGroup(ctx context.Context, g uint32, sign int64) error {
+	if len(r.inputs) > 1 {
+		return r.streamOuterRows(ctx, g, sign, r.inputs[0].scan(g))
+	}
+	if r.inputs[0].roots[g] == 0 {
+		return nil
+	}
+	err := r.attempt(ctx, g, sign, r.recordsOf(0, g))
+	if r.isFault(err) {
+		for first := range r.recordsOf(0, g) {
+			return r.reportGroup(g, sign, first, err)
+		}
+	}
+	return err
+}
+
+// streamOuterRows is streamGroup for some entries of the first of several inputs.
+func (r *Regroup) streamOuterRows(ctx context.Context, g uint32, sign int64, entries iter.Seq2[[]byte, int64]) error {
+	for rows := range inBatches(entries, r.large) {
+		rec := decodeRows(r.inputs[0].rowCodec, rows)
+		try := func(from, to int) error {
+			return r.attempt(ctx, g, sign, slices.Values([]arrow.Record{rec.NewSlice(int64(from), int64(to))}))
+		}
+		err := r.isolate(0, len(rows), try(0, len(rows)), try, func(i int, cause error) error {
+			return r.reportOuterRow(g, sign, rows[i], r.describe(rec, i), cause)
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// attempt runs the function once, over the given rows of the first input and the stored rows of the others.
+func (r *Regroup) attempt(ctx context.Context, g uint32, sign int64, first iter.Seq[arrow.Record]) error {
+	in := []iter.Seq[arrow.Record]{first}
+	for i := 1; i < len(r.inputs); i++ {
+		in = append(in, r.recordsOf(i, g))
+	}
+	err := r.spec.Stream(ctx, in, func(rec arrow.Record) error { return r.open.results.addRecord(rec, sign) })
+	r.open.results.endAttempt(err)
+	return err
+}
+
+func (r *Regroup) recordsOf(input int, g uint32) iter.Seq[arrow.Record] {
+	in := r.inputs[input]
+	return func(yield func(arrow.Record) bool) {
+		for rows := range inBatches(in.scan(g), r.large) {
+			if !yield(decodeRows(in.rowCodec, rows)) {
+				return
+			}
+		}
+	}
+}

@@ -1,0 +1,197 @@
+package op
+
+import (
+	"bytes"
+	"context"
+	"iter"
+
+	"github.com/apache/arrow/go/v17/arrow"
+
+	"github.com/miracledb/miracledb/processors"
+)
+
+// This file has the round of a Running whose rows do not fit in memory, because many of them have one position, as the orders of a day do in
+// a running total by day. The result of such peers depends on the last of them, so they stream through the function twice: once to find the
+// carry after them, and once for their results.
+
+// DividedPeers is what a RunningFunc knows of a set of peers that it gets in several calls.
+type DividedPeers struct {
+	// HasBegun is set by the function once it has computed a row.
+	HasBegun bool
+	// Final is the carry after all the peers. While it is nil, only the carry of the call matters, and not its results.
+	Final []byte
+}
+
+// hasManyPeers reports whether a round has more than large bytes, and mostly peers. Other rounds are bounded by their
+// number of blocks.
+func (r *Running) hasManyPeers(s *sweep, large int) bool {
+	total, ofPeers := 0, 0
+	r.position = r.position[:0]
+	exceeds := func(entry []byte, count int64) bool {
+		total += collectedBytes(entry, count)
+		if position := r.positionOf(entry); !bytes.Equal(position, r.position) {
+			r.position = append(r.position[:0], position...)
+			count--
+		}
+		ofPeers += collectedBytes(entry, count)
+		return total > large && ofPeers > total/2
+	}
+	for _, c := range s.covered {
+		if exceeds(c.entry, c.weight) {
+			return true
+		}
+	}
+	for entry, count := range r.rows.rows.Scan(r.rows.roots[s.g], s.from) {
+		if !s.covers(entry) {
+			break
+		}
+		if exceeds(entry, count) {
+			return true
+		}
+	}
+	return false
+}
+
+// streamedRound is a round whose old rows are computed. Like an openGroup, it waits for the chunks that may have more of its changes.
+type streamedRound struct {
+	results  *difference
+	oldCarry []byte
+	// last is the position of the last change so far.
+	last []byte
+}
+
+// streamRound takes a round, and passes its output to the step's Overflow. It reports whether the sweep goes on in this step.
+func (r *Running) streamRound(ctx context.Context, s *sweep) (more bool, _ error) {
+	defer func() {
+		if r.open != s {
+			s.discardStreamed()
+		}
+	}()
+	if r.open == s {
+		r.open = nil
+	} else {
+		s.streamed = &streamedRound{results: newDifference(r.faults.Step.Spilling, r.outCodec)}
+		old, err := r.streamRange(ctx, s, s.before, -1)
+		if err != nil {
+			return false, err
+		}
+		s.streamed.oldCarry = bytes.Clone(old[len(old)-1].Carry)
+	}
+	r.rows.apply(s.g, s.covered)
+	if s.mayPause && len(s.changes) == 0 && len(s.covered) > 0 {
+		r.keepOpen(s)
+		return false, nil
+	}
+	now, err := r.streamRange(ctx, s, s.after, 1)
+	if err != nil {
+		return false, err
+	}
+	more = r.end(s, s.streamed.oldCarry, now, roundBytes)
+	return more, s.streamed.results.emit(processors.OverflowOf(ctx), nil)
+}
+
+// keepOpen leaves the rest of a round to the next chunk. The end of the step frees the bytes that the sweep refers to, so they are copied.
+func (r *Running) keepOpen(s *sweep) {
+	s.evictedKey = append([]byte{}, r.groups.Key(s.g)...)
+	s.from, s.to, s.after = bytes.Clone(s.from), bytes.Clone(s.to), bytes.Clone(s.after)
+	s.streamed.last = bytes.Clone(r.positionOf(s.covered[len(s.covered)-1].entry))
+	r.open = s
+}
+
+// continueOpen puts the sweep that the previous chunk has left open in the place of its group's new sweep, at the head of the list.
+func (r *Running) continueOpen(list []*sweep) []*sweep {
+	s := r.open
+	s.g, s.evictedKey, s.mayPause = r.fetchGroup(s.evictedKey), nil, false
+	if len(list) > 0 && list[0].g == s.g {
+		s.changes, s.mayPause, list = list[0].changes, list[0].mayPause, list[1:]
+	}
+	// At the end of the group, changes at later positions are left to ordinary rounds.
+	covered := 0
+	for _, c := range s.changes {
+		if !s.covers(c.entry) || s.to == nil && !bytes.Equal(r.positionOf(c.entry), s.streamed.last) {
+			break
+		}
+		covered++
+	}
+	s.covered, s.changes = s.changes[:covered], s.changes[covered:]
+	return append([]*sweep{s}, list...)
+}
+
+// discardStreamed frees the streamed round of a sweep, which may be nil.
+func (s *sweep) discardStreamed() {
+	if s != nil {
+		s.streamed.results.close()
+		s.streamed = nil
+	}
+}
+
+// streamRange computes the stored rows of a round, beginning with a carry, and adds their results with the weight sign. It returns their
+// blocks as the function would leave them, and sets s.starts.
+func (r *Running) streamRange(ctx context.Context, s *sweep, carry []byte, sign int64) ([]Block, error) {
+	blocks, first := []Block{{Carry: carry}}, 0
+	s.starts = nil
+	for position, ok := r.findPosition(s, s.from, false); ok; position, ok = r.findPosition(s, position, true) {
+		if last := blocks[len(blocks)-1]; s.starts == nil {
+			s.starts = [][]byte{s.from}
+		} else if last.End-first >= blockRows {
+			s.starts, first = append(s.starts, position), last.End
+			blocks = append(blocks, last)
+		}
+		block, peers := &blocks[len(blocks)-1], r.scanPosition(s.g, position)
+		final, err := r.streamPeers(ctx, peers, block.Carry, nil, nil)
+		if err != nil {
+			return nil, err
+		}
+		block.Carry, err = r.streamPeers(ctx, peers, block.Carry, final, func(part *Runs, out arrow.Record, faults []RowFault) error {
+			block.End += len(part.Peers)
+			if err := r.reportFaults(part, faults, sign); err != nil {
+				return err
+			}
+			return s.streamed.results.addRecord(out, sign)
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	return blocks, nil
+}
+
+// findPosition returns the first position of a round's rows from a position on, or after it if skips is set.
+func (r *Running) findPosition(s *sweep, from []byte, skips bool) (_ []byte, ok bool) {
+	for entry := range r.rows.rows.Scan(r.rows.roots[s.g], from) {
+		if position := r.positionOf(entry); !skips || !bytes.Equal(position, from) {
+			return bytes.Clone(position), s.covers(entry)
+		}
+	}
+	return nil, false
+}
+
+func (r *Running) scanPosition(g uint32, position []byte) iter.Seq2[[]byte, int64] {
+	return func(yield func([]byte, int64) bool) {
+		for entry, count := range r.rows.rows.Scan(r.rows.roots[g], position) {
+			if !bytes.Equal(r.positionOf(entry), position) || !yield(entry, count) {
+				return
+			}
+		}
+	}
+}
+
+// streamPeers passes a set of peers through the function once, and returns the carry after them. take may be nil.
+func (r *Running) streamPeers(ctx context.Context, peers iter.Seq2[[]byte, int64], carry, final []byte,
+	take func(part *Runs, out arrow.Record, faults []RowFault) error) ([]byte, error) {
+	meter, divided := processors.MeterOf(ctx), &DividedPeers{Final: final}
+	for rows := range inBatches(peers, r.faults.Step.largeFrom(ctx)) {
+		taken := meter.Taken()
+		part := &Runs{Rows: decodeRows(r.rows.rowCodec, rows), Peers: make([]bool, len(rows)), Blocks: []Block{{End: len(rows), Carry: carry}}, Divided: divided}
+		out, faults, err := r.spec.F(ctx, part)
+		if err == nil && take != nil {
+			err = take(part, out, faults)
+		}
+		if err != nil {
+			return nil, err
+		}
+		carry = part.Blocks[0].Carry
+		meter.Reset(taken)
+	}
+	return carry, nil
+}

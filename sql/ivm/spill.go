@@ -1,0 +1,168 @@
+package ivm
+
+import (
+	"context"
+	"errors"
+	"iter"
+
+	"github.com/apache/arrow/go/v17/arrow"
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/processors/op"
+	"github.com/miracledb/miracledb/sql/exec"
+	"github.com/miracledb/miracledb/sql/plan"
+)
+
+// This file runs the row executor over more rows than memory holds: those of a large group, or the whole query of a recomputed view.
+
+// UseSpill lets the row executor write temporary files for the view. terms is called for each such computation. Its Limit also bounds the
+// result of that computation.
+func (p *Program) UseSpill(terms func() exec.Spill) { p.time.spill = terms }
+
+func (t *timed) spillTerms() exec.Spill {
+	if t.spill == nil {
+		return exec.Spill{}
+	}
+	return t.spill()
+}
+
+var errOutOfProportion = errs.SQL(codes.OutOfMemory, "out of memory: one computation of the view has far more rows than its inputs, and than memory holds").
+	WithHint("Check that every join has its condition and that every recursive query ends, or start the server with a larger --memory.")
+
+// explainSpillLimit replaces the error for exec.Spill.Limit, which names a setting that views do not have.
+func explainSpillLimit(err error) error {
+	if e, ok := errors.AsType[*errs.Error](err); ok && e.State == codes.ConfigurationLimitExceeded {
+		return errOutOfProportion
+	}
+	return err
+}
+
+// resultRows and resultBytes bound how much of a large result is handed over at a time.
+const resultRows, resultBytes = 1024, 256 << 10
+
+// streamResult passes the rows that compute adds to yield, in records.
+func streamResult(schema *row.Schema, terms exec.Spill, yield func(arrow.Record) error, compute func(add func(row.Row) error) error) error {
+	b := row.NewBuilder(nil, schema)
+	defer b.Release()
+	var total, flushed int64
+	flush := func() error {
+		if terms.Limit > 0 && total > int64(terms.Limit) {
+			return errOutOfProportion
+		}
+		flushed = total
+		rec := b.NewRecord()
+		defer rec.Release()
+		return yield(rec)
+	}
+	err := compute(func(r row.Row) error {
+		b.AppendRow(r)
+		total += r.Bytes()
+		if b.Len() < resultRows && total-flushed < resultBytes {
+			return nil
+		}
+		return flush()
+	})
+	if err != nil {
+		return explainSpillLimit(stopOnRunaway(err))
+	}
+	return flush()
+}
+
+func (t *timed) queryOf(node plan.Node, q Query, schema *row.Schema) op.Query {
+	return func(ctx context.Context, at delta.Position, yield func(arrow.Record) error) error {
+		return streamResult(schema, t.spillTerms(), yield, func(add func(row.Row) error) error { return q(ctx, node, at, add) })
+	}
+}
+
+// stream is the op.StreamFunc.
+//
+// A result is retracted by computing it again, so it must not depend on whether the executor spills. That holds for windows, patterns and
+// gap filling, whose sorts are stable. The joins and aggregates of a subquery change their order when they spill, so they do not.
+func (p *subplan) stream(ctx context.Context, in []iter.Seq[arrow.Record], yield func(arrow.Record) error) error {
+	terms := p.time.spillTerms()
+	if len(in) > 1 {
+		terms = exec.Spill{Limit: terms.Limit}
+	}
+	source, shown := &streamSource{plan: p, records: in, open: map[*streamedRows]bool{}}, make(row.Row, len(p.shown))
+	defer source.close()
+	return streamResult(p.output, terms, yield, func(add func(row.Row) error) error {
+		return p.each(ctx, source, terms, func(rows []row.Row) error {
+			for _, r := range rows {
+				for i, col := range p.shown {
+					shown[i] = r[col]
+				}
+				if err := add(shown); err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+	})
+}
+
+// readsScansWhole reports whether a plan reads each of its scans to the end. isReadWhole says that its own rows are. Only then does it not
+// depend on the size of the batches which rows are evaluated, and so whether the plan fails.
+func readsScansWhole(n plan.Node, isReadWhole bool) bool {
+	switch n.(type) {
+	case *plan.Scan:
+		return isReadWhole
+	case *plan.Aggregate, *plan.Sort, *plan.Window:
+		isReadWhole = true
+	case *plan.Filter, *plan.Project:
+	default:
+		isReadWhole = false
+	}
+	for i, in := range inputsOf(n) { // The node's subqueries follow its inputs.
+		if !readsScansWhole(in, isReadWhole && i < len(n.Inputs())) {
+			return false
+		}
+	}
+	return true
+}
+
+// streamSource is the exec.Source of a large group.
+type streamSource struct {
+	groupSource
+	plan    *subplan
+	records []iter.Seq[arrow.Record]
+	open    map[*streamedRows]bool
+}
+
+// Scan implements exec.Source.
+func (s *streamSource) Scan(_ context.Context, r *exec.ScanRequest) (exec.Iterator, error) {
+	rows := &streamedRows{source: s, input: s.plan.inputs[r.Relation.ID]}
+	rows.next, rows.stop = iter.Pull(s.records[r.Relation.ID])
+	s.open[rows] = true
+	return rows, nil
+}
+
+// close ends the scans that a failure has left open, each of which has a goroutine.
+func (s *streamSource) close() {
+	for rows := range s.open {
+		rows.stop()
+	}
+}
+
+type streamedRows struct {
+	source *streamSource
+	input  *subplanInput
+	next   func() (arrow.Record, bool)
+	stop   func()
+}
+
+func (r *streamedRows) Next() ([]row.Row, error) {
+	rec, ok := r.next()
+	if !ok {
+		return nil, nil
+	}
+	return r.input.rowsOf(rec), nil
+}
+
+func (r *streamedRows) Close() error {
+	r.stop()
+	delete(r.source.open, r)
+	return nil
+}
