@@ -75,7 +75,7 @@ func TestBadViewStopsAlone(t *testing.T) {
 		"many members":               {"SELECT id, json_array_elements(('[' || repeat('1,', id / 100 * 1500000) || '1]')::json) FROM t", one, "one value needs"},
 		"huge array":                 {"SELECT id, array_fill(id, ARRAY[id / 100 * 16000000]) FROM t", one, memory},
 		"aggregate of repeated rows": {"SELECT string_agg(a.k::text, repeat(',', 100)) FROM t a, t b WHERE a.id > 0 AND b.id < 400", many, memory},
-		"window over repeated rows":  {"SELECT rank() OVER (ORDER BY a.k) FROM (SELECT k FROM t GROUP BY k, id) a, (SELECT 1 FROM t WHERE id < 700) b", many, memory},
+		"window over repeated rows":  {"SELECT percent_rank() OVER (ORDER BY a.k) FROM (SELECT k FROM t GROUP BY k, id) a, (SELECT 1 FROM t) b", many, memory},
 	} {
 		t.Run(name, func(t *testing.T) {
 			config := node.Config{Data: filepath.Join(t.TempDir(), "data"), Memory: small}
@@ -105,12 +105,19 @@ func TestBadBackfillFailsItsStatement(t *testing.T) {
 
 // The small view grows last, and the large one stops.
 func TestLargestStateStops(t *testing.T) {
-	const kept = "SELECT id || repeat('x', 4000) AS wide, random() < 2 FROM " // the result of a recomputed view cannot move to disk
+	// The result of an aggregate without groups stays in memory.
+	kept := func(table string) string {
+		var parts []string
+		for i := 1; i <= 10; i++ {
+			parts = append(parts, fmt.Sprintf("SELECT max(id || repeat('x', 450000)) AS wide FROM %s WHERE id = %d", table, i*500))
+		}
+		return strings.Join(parts, " UNION ALL ")
+	}
 	s := nodetest.StartWith(t, node.Config{Memory: node.LeastMemory})
 	c := beside(t, s)
 	nodetest.Exec(t, c, "CREATE TABLE u (id int PRIMARY KEY)",
-		"CREATE MATERIALIZED VIEW bad AS "+kept+"t",
-		"CREATE MATERIALIZED VIEW smaller AS "+kept+"u")
+		"CREATE MATERIALIZED VIEW bad AS "+kept("t"),
+		"CREATE MATERIALIZED VIEW smaller AS "+kept("u"))
 	for i := 1; i <= 10; i++ {
 		nodetest.Exec(t, c, fmt.Sprintf("INSERT INTO t SELECT i, 0, 0 FROM generate_series(%d, %[1]d + 499) i", i*500), "SELECT FROM bad")
 	}
@@ -118,8 +125,8 @@ func TestLargestStateStops(t *testing.T) {
 		nodetest.Exec(t, c, fmt.Sprintf("INSERT INTO u SELECT generate_series(%d, %[1]d + 499)", i*500), "SELECT FROM smaller")
 	}
 	stoppedAlone(t, s, c, "the view's state")
-	nodetest.Exec(t, c, "DROP MATERIALIZED VIEW smaller", "CREATE OR REPLACE MATERIALIZED VIEW bad AS "+kept+"t")
-	answers(t, c, "SELECT max(length(wide)) FROM bad", "4004")
+	nodetest.Exec(t, c, "DROP MATERIALIZED VIEW smaller", "CREATE OR REPLACE MATERIALIZED VIEW bad AS "+kept("t"))
+	answers(t, c, "SELECT max(length(wide)) FROM bad", "450004")
 }
 
 // endless compares 10^10 pairs in one step, in constant memory.

@@ -2,11 +2,13 @@ package view
 
 import (
 	"context"
+	"errors"
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/server/runner/changes"
 	"github.com/miracledb/miracledb/server/runner/viewstore"
+	"github.com/miracledb/miracledb/server/runner/watchdog"
 )
 
 // This file does the circuit's share of a step. stepCircuit passes the step's changes to a running circuit. compute fills an empty circuit,
@@ -165,7 +167,11 @@ func (k *Task) compute(ctx context.Context, t *Step, b *viewstore.Batch) (err er
 		return err
 	}
 	defer pending.Close()
-	return pending.EmitPieces(func(piece delta.Delta, last bool) error { return k.emitPiece(ctx, piece, last, t, b) })
+	err = pending.EmitPieces(func(piece delta.Delta, last bool) error { return k.emitPiece(ctx, piece, last, t, b) })
+	if errors.Is(err, watchdog.ErrSuperseded) {
+		return k.fail(ctx, err)
+	}
+	return err
 }
 
 // makeRoom evicts state to disk before the circuit is computed from its inputs, because that computation can evict only its own state.

@@ -106,7 +106,9 @@ func (v *view) query(ctx context.Context, node plan.Node, at log.Position, yield
 	if err != nil {
 		return err
 	}
-	rows, err := prepared.Run(ctx, v.reading, expr.At(now, v.program.Zone()), ivm.RunOptions(ctx))
+	options := ivm.RunOptions(ctx)
+	options.Spill = v.spillTerms()
+	rows, err := prepared.Run(ctx, v.reading, expr.At(now, v.program.Zone()), options)
 	if err != nil {
 		return err
 	}
@@ -128,5 +130,5 @@ func (v *view) query(ctx context.Context, node plan.Node, at log.Position, yield
 }
 
 func (v *view) newDifference() *viewstore.Difference {
-	return viewstore.NewDifference(&v.o.Options, v.rel)
+	return viewstore.NewDifference(&v.o.Options, v.rel, v.temporarySpace())
 }

@@ -86,6 +86,7 @@ func (c *storeCache) size() limit.Bytes {
 // useDisk allows the view's circuit to evict state to disk.
 func (v *view) useDisk() error {
 	v.program.SetSizes(v.o.circuitSizes())
+	v.program.UseSpill(v.spillTerms)
 	return v.program.UseDisk(v.newDisk(nil), false)
 }
 
@@ -93,7 +94,8 @@ func (v *view) useDisk() error {
 func (v *view) newDisk(files []string) circuit.Disk {
 	o, pool := v.o, v.o.Memory.Limit()
 	d := circuit.Disk{Least: pool / leastShare, Large: pool / largeShare, Evicting: func() func() { return v.watched.Pause() }}
-	d.NewTally = func() circuit.Tally { return o.Tally() }
+	d.NewTally = func() circuit.Tally { return v.temporarySpace().NewTally() }
+	d.LargeGroup = o.circuitPiece()
 	if o.EvictAlways {
 		d.Least, d.Large, d.Always = 0, cmp.Or(o.Sizes.Piece, d.Large), true
 	}

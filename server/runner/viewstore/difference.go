@@ -21,6 +21,7 @@ type Difference struct {
 	o      *tick.Options
 	rel    *catalog.Relation
 	schema *row.Schema
+	space  *spill.Space
 	tally  *spill.Tally
 	entry  []byte
 	// Ordered preserves the order in which rows are added, for a view whose rows are only ever added. Each row's key is then its sequence
@@ -30,8 +31,8 @@ type Difference struct {
 }
 
 // NewDifference returns an empty Difference of a view.
-func NewDifference(o *tick.Options, rel *catalog.Relation) *Difference {
-	return &Difference{o: o, rel: rel, schema: rel.RowSchema(), tally: o.Tally()}
+func NewDifference(o *tick.Options, rel *catalog.Relation, space *spill.Space) *Difference {
+	return &Difference{o: o, rel: rel, schema: rel.RowSchema(), space: space, tally: space.NewTally()}
 }
 
 // AddResult adds rows that the view's circuit has computed.
@@ -77,7 +78,7 @@ func (d *Difference) Compact(ctx context.Context) error {
 	}
 	all := *d
 	defer all.Close()
-	d.tally = d.o.Tally()
+	d.tally = d.space.NewTally()
 	return all.tally.Each(func(entry []byte, sum int64) error {
 		if err := ctx.Err(); err != nil {
 			return err

@@ -49,6 +49,8 @@ type Watchdog struct {
 type laterRecord struct {
 	*catalog.Record
 	isConsequence bool
+	// isGone says that the relation is dropped, and has no successor.
+	isGone bool
 }
 
 // Step is one running piece of a view's work.
@@ -125,6 +127,13 @@ func (w *Watchdog) IsSuperseded(rel *catalog.Relation) bool {
 	return w.isSupersededLocked(rel)
 }
 
+// IsDropped reports whether a later catalog record drops the view without a successor, so that nobody needs its rows or its state.
+func (w *Watchdog) IsDropped(rel *catalog.Relation) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.isSupersededLocked(rel) && w.mu.newest[rel.ID].isGone
+}
+
 func (w *Watchdog) isSupersededLocked(rel *catalog.Relation) bool {
 	_ = w.readCatalog() // the applier meets the same error and reports it
 	if slices.Contains(w.mu.pruned, rel.ID) {
@@ -140,7 +149,7 @@ func (w *Watchdog) readCatalog() error {
 	for reader.Next(context.Background()) {
 		for _, r := range reader.Records {
 			if r.Dropped && r.Type == nil || r.Relation != nil && r.Relation.Kind == catalog.MaterializedView {
-				w.mu.newest[r.ID] = laterRecord{r, isConsequence(r, reader.Records)}
+				w.mu.newest[r.ID] = laterRecord{r, isConsequence(r, reader.Records), isGone(r, reader.Records)}
 			}
 			if r.Prune != nil {
 				w.pruneLocked(r.Prune.IDs)
@@ -164,8 +173,11 @@ func isConsequence(r *catalog.Record, all []*catalog.Record) bool {
 	changesInputs := slices.ContainsFunc(all, func(other *catalog.Record) bool {
 		return other.Erasure != nil || !other.Dropped && (other.Type != nil || other.Relation != nil && other.Relation.Kind != catalog.MaterializedView && other.Relation.Kind != catalog.Rejected)
 	})
-	isKept := !r.Dropped || slices.ContainsFunc(all, func(other *catalog.Record) bool { return other.Relation != nil && other.Relation.Replaces == r.ID })
-	return changesInputs && isKept
+	return changesInputs && !isGone(r, all)
+}
+
+func isGone(r *catalog.Record, all []*catalog.Record) bool {
+	return r.Dropped && !slices.ContainsFunc(all, func(other *catalog.Record) bool { return other.Relation != nil && other.Relation.Replaces == r.ID })
 }
 
 // findStalled returns a view whose current step has kept readers waiting for at least patience, and for which counts returns true. It
