@@ -1,0 +1,80 @@
+package ivm
+
+import (
+	"math/rand/v2"
+	"testing"
+	"time"
+
+	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/processors/circuit"
+)
+
+// newStreamingView returns a view for which some dozens of rows are a large group, and a chunk of a change.
+func newStreamingView(t *testing.T, sql string, evictsAlways bool) *boundedView {
+	v := newBoundedView(t, sql, 64*limit.MiB)
+	disk := v.p.time.disk
+	disk.LargeGroup, disk.Large, disk.Least, disk.Always = limit.KiB, 4*limit.KiB, 0, evictsAlways
+	v.must(v.p.UseDisk(disk, false))
+	v.p.SetSizes(circuit.Sizes{Piece: limit.KiB})
+	return v
+}
+
+// Groups and sets of peers grow and shrink across the size from which they are streamed, by changes of one row or of many chunks.
+func TestStreamedGroupsEqualThoseInMemory(t *testing.T) {
+	for _, sql := range []string{
+		"select id, rank() over w, sum(id * 0.1::float8) over w, lag(id) over w from r window w as (partition by id % 2 order by v)",
+		"select id, max(id) over (order by v) from r",
+		"select v, row_number() over (order by v) from r",
+		"select id, ntile(3) over (partition by v order by id % 4), avg(id * 0.1::float8) over (partition by v) from r",
+		"select id, count(*) over (order by v range 2 preceding) from r",
+		"select id, (select sum(b.id) from r b where b.v = a.v and b.id < a.id) from r a where id % 9 = 0",
+	} {
+		for seed := range uint64(4) {
+			rng := rand.New(rand.NewPCG(seed, 5))
+			streamed, plain := newStreamingView(t, sql, seed == 0), newBoundedView(t, sql, limit.GiB)
+			var stored []row.Row
+			for step := range int64(14) {
+				change, weight := make([]row.Row, []int{1, 20, 400}[rng.IntN(3)]), int64(1)
+				for i := range change {
+					change[i] = eventAt(1000*step+int64(i), time.Time{})
+					change[i][2] = row.NewInt([]int64{rng.Int64N(200), 50, 51, 200 + step/4}[rng.IntN(4)])
+				}
+				if len(change) <= len(stored) && rng.IntN(2) == 0 {
+					rng.Shuffle(len(stored), func(i, k int) { stored[i], stored[k] = stored[k], stored[i] })
+					change, stored, weight = stored[:len(change)], stored[len(change):], -1
+				} else {
+					stored = append(stored, change...)
+				}
+				streamed.step(time.Time{}, change, weight, tableR)
+				plain.step(time.Time{}, change, weight, tableR)
+				if streamed.sum != plain.sum {
+					t.Fatalf("%s, seed %d, step %d: the %d rows differ from the %d in memory", sql, seed, step, streamed.rows, plain.rows)
+				}
+			}
+			filled := newStreamingView(t, sql, seed == 1)
+			filled.fill(stored)
+			if filled.sum != plain.sum {
+				t.Errorf("%s, seed %d: the %d rows of a new view differ from the %d in memory", sql, seed, filled.rows, plain.rows)
+			}
+		}
+	}
+}
+
+// Each computation of a large group takes one tally, so their number shows how often a change has computed it.
+func TestLargeGroupIsComputedOnceForAllChunks(t *testing.T) {
+	inputs, _ := storedEvents(3000)
+	for _, sql := range []string{"select id, count(*) over () from r", "select id, count(*) over (order by v) from r"} {
+		v, tallies := newStreamingView(t, sql, false), 0
+		disk, newTally := v.p.time.disk, v.p.time.disk.NewTally
+		disk.NewTally = func() circuit.Tally {
+			tallies++
+			return newTally()
+		}
+		v.must(v.p.UseDisk(disk, false))
+		v.step(time.Time{}, inputs[tableR.ID], 1, tableR)
+		if v.rows != 3000 || tallies != 2 { // The other one sorts the change.
+			t.Errorf("%s has %d rows, and has taken %d tallies", sql, v.rows, tallies)
+		}
+	}
+}
