@@ -6,7 +6,6 @@ import (
 	"hash/crc32"
 	"math/bits"
 	"slices"
-	"sync"
 
 	"github.com/apache/arrow/go/v17/arrow"
 	"github.com/apache/arrow/go/v17/arrow/array"
@@ -62,14 +61,14 @@ type chunkEncoder struct {
 	encoded, compressed []byte
 }
 
-var chunkEncoders = sync.Pool{New: func() any { return new(chunkEncoder) }}
+var chunkEncoders = spares[chunkEncoder]{create: func() *chunkEncoder { return new(chunkEncoder) }}
 
 // pageBuffers has the buffers of pages that have been written.
-var pageBuffers = sync.Pool{New: func() any { return new(bytes.Buffer) }}
+var pageBuffers = spares[bytes.Buffer]{create: func() *bytes.Buffer { return new(bytes.Buffer) }}
 
 // encodeWaiting makes a chunk of the waiting values.
 func (c *columnWriter) encodeWaiting() error {
-	e := chunkEncoders.Get().(*chunkEncoder)
+	e := chunkEncoders.get()
 	e.begin(c)
 	for _, a := range c.waiting {
 		if err := e.add(a); err != nil {
@@ -85,7 +84,7 @@ func (c *columnWriter) encodeWaiting() error {
 	}
 	e.recordBounds()
 	c.waiting, e.columnWriter, e.least, e.most = nil, nil, parquet.Value{}, parquet.Value{}
-	chunkEncoders.Put(e)
+	chunkEncoders.put(e)
 	return nil
 }
 
@@ -307,7 +306,7 @@ func (e *chunkEncoder) addPage(at int, h *format.PageHeader, levels []byte) erro
 	h.UncompressedPageSize, h.CompressedPageSize = int32(len(levels)+len(e.encoded)), int32(len(levels)+len(body))
 	h.CRC = int32(crc32.Update(crc32.ChecksumIEEE(levels), crc32.IEEETable, body))
 	header, err := thrift.Marshal(new(thrift.CompactProtocol), h)
-	page := pageBuffers.Get().(*bytes.Buffer)
+	page := pageBuffers.get()
 	page.Reset()
 	page.Write(append(header, levels...))
 	page.Write(body)

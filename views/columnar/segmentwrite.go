@@ -137,7 +137,7 @@ func (w *segmentWriter) endGroup() error {
 			if err := w.put(page.Bytes()); err != nil {
 				return err
 			}
-			pageBuffers.Put(page)
+			pageBuffers.put(page)
 		}
 		c.pages = nil
 	}

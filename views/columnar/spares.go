@@ -1,0 +1,67 @@
+package columnar
+
+import (
+	"runtime"
+	"slices"
+	"sync"
+)
+
+// sparedCollections is how many garbage collections an unused value outlasts.
+const sparedCollections = 3
+
+// spares is a sync.Pool for a few large values. A sync.Pool keeps one value for each processor that no other can take, so a flush that runs
+// on another processor than the last would allocate megabytes of buffers again.
+type spares[T any] struct {
+	create func() *T
+	mu     struct {
+		sync.Mutex
+		// unused is a stack, so the values that are not needed grow old.
+		unused []spare[T]
+		// isAging says that the next collection calls age.
+		isAging     bool
+		collections int
+	}
+}
+
+// spare is a value with the number of collections at its last use.
+type spare[T any] struct {
+	value *T
+	used  int
+}
+
+func (s *spares[T]) get() *T {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	last := len(s.mu.unused) - 1
+	if last < 0 {
+		return s.create()
+	}
+	value := s.mu.unused[last].value
+	s.mu.unused = slices.Delete(s.mu.unused, last, last+1)
+	return value
+}
+
+func (s *spares[T]) put(value *T) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.mu.unused = append(s.mu.unused, spare[T]{value, s.mu.collections})
+	if !s.mu.isAging {
+		s.awaitCollection()
+	}
+}
+
+// awaitCollection is called with the mutex held.
+func (s *spares[T]) awaitCollection() {
+	s.mu.isAging = len(s.mu.unused) > 0
+	if s.mu.isAging {
+		runtime.AddCleanup(new(*byte), (*spares[T]).age, s)
+	}
+}
+
+func (s *spares[T]) age() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.mu.collections++
+	s.mu.unused = slices.DeleteFunc(s.mu.unused, func(one spare[T]) bool { return s.mu.collections-one.used >= sparedCollections })
+	s.awaitCollection()
+}
