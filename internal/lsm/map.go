@@ -183,8 +183,9 @@ func (m *Map) pebbleOptions(exists bool, shared *Cache) *pebble.Options {
 	}
 	o.TargetFileSizes[0] = 8 << 20
 	if shared != nil {
-		// An eviction fills many files, but only one sublevel. A merge therefore has that much more to move.
-		const baseFactor = 64
+		// An eviction fills many files, but only one sublevel. A merge therefore has that much more to move, and a base level
+		// that is smaller than one merge would pass all of it on at once.
+		const baseFactor = 256
 		o.Cache, o.LBaseMaxBytes = shared.blocks, baseFactor*o.LBaseMaxBytes
 		// Most keys are written more often than they are read. So merges are rare, and blocks are by row.
 		o.L0CompactionThreshold = 32
