@@ -173,7 +173,7 @@ func (in *admission) order(a log.Append) (*log.Ticket, error) {
 	a.Attachment = nil
 	if len(a.Batches) > 1 {
 		a.Attachment = admitted{}
-	} else if in.parts[0].final && !in.applied.Less(s.mu.written[0]) {
+	} else if in.parts[0].final && !in.applied.Less(s.mu.written[0]) && s.keepsProduced() {
 		a.Attachment = in.parts[0].rows
 	}
 	t, err := in.submit(a)
@@ -214,16 +214,24 @@ func ofTransaction(a log.Append) bool {
 	return false
 }
 
-// produced keeps the changes of a produced batch in memory until they are applied, and aborts the transactions whose locks they violate.
-// The caller holds mu.
+// produced keeps the changes of a produced batch in memory until they are applied, if there is room (backlog.go), and aborts the
+// transactions whose locks they violate. The caller holds mu.
 func (s *Sequencer) produced(r *catalog.Relation, decoded *ingest.Decoded, t *log.Ticket) {
 	changes := decoded.Changes
-	s.mu.backlog.add(t, decoded.Bytes)
+	keeps, note := s.keepsProduced(), s.setUnkept
+	if keeps {
+		note = s.setPending
+		s.mu.backlog.add(t, decoded.Bytes)
+	}
 	s.producedTo(r, t)
 	defer s.setBarrier(t.Position)
 	s.mu.producedAt = t.Position
 	if s.concernsNobody(r, changes) {
-		s.mu.unlisted[r.ID] = append(s.mu.unlisted[r.ID], producedRows{changes, t})
+		if keeps {
+			s.mu.unlisted[r.ID] = append(s.mu.unlisted[r.ID], producedRows{changes, t})
+		} else {
+			s.mu.backlog.unkept[r.ID] = t.Position
+		}
 		return
 	}
 	removable, referred := false, false // removable: a foreign key refers to r; referred: it refers to a unique index, whose value an upsert may change
@@ -236,7 +244,7 @@ func (s *Sequencer) produced(r *catalog.Relation, decoded *ingest.Decoded, t *lo
 		undecided := removable
 		if c.Row != nil {
 			if undecided = r.Constrained() || referred; undecided {
-				s.abortConflicting(r, c, t)
+				s.abortConflicting(r, c, t, note)
 			}
 		}
 		cascades = cascades || removable && c.Row == nil || referred
@@ -250,7 +258,8 @@ func (s *Sequencer) produced(r *catalog.Relation, decoded *ingest.Decoded, t *lo
 				h.tx.overtake(r)
 			}
 		}
-		s.wroteRow(&pendingRow{res: res, row: c.Encoded, ticket: t, undecided: undecided})
+		note(&pendingRow{res: res, row: c.Encoded, ticket: t, undecided: undecided})
+		s.mu.history.add(res, c.Encoded, t.Position)
 	}
 	if cascades {
 		s.mayCascade(r, t.Position)
@@ -275,14 +284,15 @@ func (s *Sequencer) mayCascade(r *catalog.Relation, at log.Position) {
 }
 
 // abortConflicting aborts the transactions that the produced row c invalidates, because it is ordered before their commits: those that have
-// locked one of its unique values for another row, and those that remove a row to which it refers. The caller holds mu.
-func (s *Sequencer) abortConflicting(r *catalog.Relation, c *ingest.RecordChange, t *log.Ticket) {
+// locked one of its unique values for another row, and those that remove a row to which it refers. It passes the unique values to note.
+// The caller holds mu.
+func (s *Sequencer) abortConflicting(r *catalog.Relation, c *ingest.RecordChange, t *log.Ticket, note func(*pendingRow)) {
 	for x, entry := range rows.Unique(r, c.Row) {
 		res := Resource{x.ID, string(entry)}
 		for _, h := range s.mu.locks.holders(res) {
 			h.tx.overtake(r)
 		}
-		s.setPending(&pendingRow{res: res, row: c.Key, ticket: t, undecided: true})
+		note(&pendingRow{res: res, row: c.Key, ticket: t, undecided: true})
 	}
 	for _, to := range rows.References(s.o.Catalog.Current(), r, c.Row) {
 		if to.Parent == nil {

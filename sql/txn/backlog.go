@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -11,6 +12,9 @@ import (
 
 // A produced batch is acknowledged once it is durable, and its rows stay in memory until the applier has written them to the heap. Producers
 // can be faster than the applier for any length of time, so a batch for a table waits while too many rows are ahead of it.
+//
+// The batches of a log.SharedLog cannot wait, so their rows are not kept while the backlog is full. They still overtake exactly the
+// transactions that have locked them. The applier decodes them again, and a writer that needs any row of the table waits until it has.
 
 // backlog measures the produced rows of tables that wait for the applier.
 type backlog struct {
@@ -19,6 +23,8 @@ type backlog struct {
 	bytes   limit.Bytes
 	// shrunk is closed when an append is removed. It is nil while no batch waits.
 	shrunk chan struct{}
+	// unkept has the last unapplied append whose rows were not kept, for each table and unique index that has one.
+	unkept map[delta.RelationID]log.Position
 }
 
 type unapplied struct {
@@ -42,6 +48,20 @@ func (b *backlog) dropOver(isOver func(*log.Ticket) bool) {
 			b.shrunk = nil
 		}
 	}
+}
+
+// keepsProduced reports whether the rows of the next produced batch stay in memory until they are applied. The caller holds mu.
+func (s *Sequencer) keepsProduced() bool {
+	return s.mu.backlog.bytes <= s.o.Spill || s.o.Log.Shared() == nil
+}
+
+// setUnkept replaces setPending for a row that is not kept. The caller holds mu.
+func (s *Sequencer) setUnkept(p *pendingRow) { s.mu.backlog.unkept[p.res.ID] = p.ticket.Position }
+
+// hasUnkept reports whether any key of a table or index may have a version that is neither pending nor applied. The caller holds mu.
+func (s *Sequencer) hasUnkept(id delta.RelationID) bool {
+	_, found := s.mu.backlog.unkept[id]
+	return found
 }
 
 // watchBacklog returns nil if the backlog takes at most Options.Spill, and otherwise a channel that is closed when it has shrunk.

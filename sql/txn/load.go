@@ -113,6 +113,9 @@ func (tx *Tx) lockAll(sets []keySet) bool {
 	}
 	others := slices.ContainsFunc(s.mu.locks.buffering, func(other *Tx) bool { return other != tx })
 	for _, set := range sets {
+		if s.hasUnkept(set.id) {
+			return false
+		}
 		for _, key := range set.sorted {
 			if others {
 				s.mu.locks.surface(Resource{set.id, string(key)}, tx)

@@ -2,6 +2,7 @@ package txn
 
 import (
 	"context"
+	"maps"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
@@ -31,7 +32,7 @@ type pendingRow struct {
 	row    []byte // nil for a deleted row
 	ticket *log.Ticket
 	older  *pendingRow
-	// undecided says that a constraint may reject the record when it is applied.
+	// undecided says that only the applier will know the version: a constraint may reject the record, or its row was not kept.
 	undecided bool
 	// dropped says that this version and all older ones are no longer pending, so readers must use the heap.
 	dropped bool
@@ -75,6 +76,7 @@ func (s *Sequencer) Applied(at log.Position) {
 	s.dropUnlisted()
 	s.releaseAttached()
 	s.mu.backlog.dropOver(s.isOver)
+	maps.DeleteFunc(s.mu.backlog.unkept, func(_ delta.RelationID, last log.Position) bool { return !at.Less(last) })
 	for len(s.mu.queue) > 0 {
 		p := s.mu.queue[0]
 		if at.Less(p.ticket.Position) && !p.refused() {
@@ -88,9 +90,13 @@ func (s *Sequencer) Applied(at log.Position) {
 	}
 }
 
+// pending returns the newest version of res that is not applied, or nil. If that is not known, the result is undecided and has no ticket.
 func (s *Sequencer) pending(res Resource) *pendingRow {
 	s.lockListed(res.ID)
 	defer s.mu.Unlock()
+	if s.hasUnkept(res.ID) {
+		return &pendingRow{res: res, undecided: true}
+	}
 	return s.mu.pending.at(res).valid()
 }
 
@@ -99,8 +105,8 @@ func (tx *Tx) Newest(ctx context.Context, rel delta.RelationID, key []byte) (enc
 	return tx.newest(ctx, Resource{rel, string(key)}, tx.seq.o.Rows.Get)
 }
 
-// newest returns the version of res that waits to be applied, if there is one, and otherwise calls applied. If a constraint may still
-// reject that produced record, it waits until the record is applied. It ignores such a record that was submitted during the wait.
+// newest returns the version of res that waits to be applied, if there is one, and otherwise calls applied. If that version is undecided,
+// it waits until the version is applied. It ignores an undecided version that was submitted during the wait.
 func (tx *Tx) newest(ctx context.Context, res Resource, applied func(delta.RelationID, []byte) ([]byte, bool, error)) ([]byte, bool, error) {
 	if tx.Truncated(res.ID) {
 		return nil, false, nil

@@ -256,6 +256,10 @@ func (s *Sequencer) AwaitReadable(ctx context.Context, rel delta.RelationID, key
 	if p == nil {
 		return nil
 	}
+	if p.undecided {
+		_, err := s.Settle(ctx)
+		return err
+	}
 	if err := p.ticket.Wait(ctx); err != nil {
 		return err
 	}

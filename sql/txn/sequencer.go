@@ -108,6 +108,7 @@ func New(o Options) *Sequencer {
 	}
 	s := &Sequencer{o: o}
 	s.mu.unlisted = map[delta.RelationID][]producedRows{}
+	s.mu.backlog.unkept = map[delta.RelationID]log.Position{}
 	s.mu.written = map[delta.RelationID]log.Position{}
 	s.mu.defined = map[delta.RelationID]uint64{}
 	s.mu.reshaped = map[delta.RelationID]uint64{}
