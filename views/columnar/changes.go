@@ -76,8 +76,19 @@ type cursor struct {
 	segment *segment
 	file    *segmentReader
 
-	rec   arrow.Record // has the rows from first on
+	// stored is a batch or a row group, and padded is the current piece of it.
+	stored, padded numberedRows
+	padder         *padder
+}
+
+// numberedRows are the rows of a tail or segment from the number first on.
+type numberedRows struct {
+	rec   arrow.Record
 	first int64
+}
+
+func (n numberedRows) has(row int64) bool {
+	return n.rec != nil && n.first <= row && row < n.first+n.rec.NumRows()
 }
 
 // visit merges the runs in [from, through] of all segments and tails. A merge is needed because a flush that combines segments does not
@@ -132,17 +143,18 @@ func (r *Relation) visit(ctx context.Context, from, through delta.Position, skip
 // cursors returns a cursor for each segment and tail that may have runs in [from, through], sorted by lowest Position. It is not a method,
 // because that would make Parquet's generic types reachable from Relation, and every importer of this package would compile them again.
 func cursors(r *Relation, from, through delta.Position) (list []*cursor) {
+	p := newPadder(&r.store.opts, r.Schema)
 	for _, g := range r.Segments {
 		file := cmp.Or(g.segment.appends, &appendsFile{})
 		if !file.Last.Less(from) && !through.Less(file.First) {
-			list = append(list, &cursor{lowest: file.First, segment: g.segment, dead: g.Deleted})
+			list = append(list, &cursor{lowest: file.First, segment: g.segment, dead: g.Deleted, padder: p})
 		}
 	}
 	for i := range r.tailRows {
 		t := &r.tailRows[i]
 		runs := t.runs[sort.Search(len(t.runs), func(i int) bool { return !t.runs[i].at.Less(from) }):]
 		if runs = runs[:sort.Search(len(runs), func(i int) bool { return through.Less(runs[i].at) })]; len(runs) > 0 {
-			list = append(list, &cursor{lowest: runs[0].at, runs: runs, tail: t, dead: t.dead})
+			list = append(list, &cursor{lowest: runs[0].at, runs: runs, tail: t, dead: t.dead, padder: p})
 		}
 	}
 	slices.SortStableFunc(list, func(a, b *cursor) int { return a.lowest.Compare(b.lowest) })
@@ -163,32 +175,44 @@ func (c *cursor) visit(ctx context.Context, r *Relation, of run, skip *int64, fn
 			*skip--
 			continue
 		}
-		if c.rec == nil || row < c.first || row >= c.first+c.rec.NumRows() {
-			if err := ctx.Err(); err != nil {
-				return errs.New(errs.Canceled, "reading relation %d: %w", r.ID, err)
+		if !c.padded.has(row) {
+			if err := r.checkCanceled(ctx); err != nil {
+				return err
 			}
 			if err := c.seek(r, row); err != nil {
 				return err
 			}
 		}
-		if err := fn(Origin{of.at, of.skip + int64(i)}, c.rec, int(row-c.first)); err != nil {
+		if err := fn(Origin{of.at, of.skip + int64(i)}, c.padded.rec, int(row-c.padded.first)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// seek reads the record that has a row.
-func (c *cursor) seek(r *Relation, row int64) (err error) {
-	c.first = 0
+// seek makes the piece that has a row the current one.
+func (c *cursor) seek(r *Relation, row int64) error {
+	if !c.stored.has(row) {
+		if err := c.read(r, row); err != nil {
+			return err
+		}
+	}
+	piece, from, err := c.padder.padPiece(unpaddedOf(c.stored.rec), row-c.stored.first)
+	c.padded = numberedRows{piece, c.stored.first + from}
+	return err
+}
+
+// read reads the batch or row group that has a row.
+func (c *cursor) read(r *Relation, row int64) (err error) {
+	c.stored, c.padded = numberedRows{}, numberedRows{}
 	if c.tail != nil {
 		for _, records := range [][]arrow.Record{c.tail.sealed, c.tail.open} {
 			for _, rec := range records {
-				if row < c.first+rec.NumRows() {
-					c.rec, err = r.store.opts.padded(rec, r.Schema)
-					return err
+				if row < c.stored.first+rec.NumRows() {
+					c.stored.rec = rec
+					return nil
 				}
-				c.first += rec.NumRows()
+				c.stored.first += rec.NumRows()
 			}
 		}
 		return errs.New(errs.Internal, "columnar: a tail of relation %d has no row %d", r.ID, row)
@@ -203,13 +227,11 @@ func (c *cursor) seek(r *Relation, row int64) (err error) {
 		}
 	}
 	for _, group := range c.file.pq.RowGroups() {
-		if row < c.first+group.NumRows() {
-			if c.rec, err = c.file.readGroup(group, allOf(g.schema)); err == nil {
-				c.rec, err = r.store.opts.padded(c.rec, r.Schema)
-			}
+		if row < c.stored.first+group.NumRows() {
+			c.stored.rec, err = c.file.readGroup(group, allOf(g.schema))
 			return err
 		}
-		c.first += group.NumRows()
+		c.stored.first += group.NumRows()
 	}
 	return errs.New(errs.Corrupt, "columnar: %s has no row %d", g.path, row)
 }

@@ -322,16 +322,13 @@ func (s *Store) writeRows(f *summingFile, j *job) (entries []keyEntry, err error
 	if j.r.keyed {
 		entries = make([]keyEntry, 0, j.segment.rows)
 	}
+	p := newPadder(&s.opts, j.schema)
 	put := func(first int64, rec arrow.Record, dead *roaring.Bitmap) error {
 		rec, err := living(rec, first, dead)
 		if err != nil {
 			return err
 		}
-		wide, err := s.opts.padded(rec, j.schema)
-		if err != nil {
-			return err
-		}
-		return w.write(wide)
+		return p.pad(unpaddedOf(rec), w.write)
 	}
 	for i := range j.sources {
 		c := &j.sources[i]

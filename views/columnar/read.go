@@ -2,6 +2,7 @@ package columnar
 
 import (
 	"context"
+	"slices"
 
 	"github.com/RoaringBitmap/roaring/v2"
 	"github.com/apache/arrow/go/v17/arrow"
@@ -10,7 +11,6 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
-	"github.com/miracledb/miracledb/internal/row"
 )
 
 // Read calls fn with the live rows, segment by segment and then those in memory, in records of at most about 120,000 rows. columns are
@@ -28,30 +28,41 @@ func (r *Relation) Read(ctx context.Context, columns []int, fn func(rec arrow.Re
 		}
 		fields[i] = r.Schema.Field(c)
 	}
-	schema := arrow.NewSchema(fields, nil)
-	give := func(rec arrow.Record, first int64, dead *roaring.Bitmap) error {
-		if err := ctx.Err(); err != nil {
-			return errs.New(errs.Canceled, "reading relation %d: %w", r.ID, err)
-		}
-		rec, err := living(rec, first, dead)
-		if err != nil || rec.NumRows() == 0 {
+	p := newPadder(&r.store.opts, arrow.NewSchema(fields, nil))
+	// The relation had width columns when rec was stored, and rec has the wanted ones among them.
+	give := func(rec arrow.Record, width int, first int64, dead *roaring.Bitmap) error {
+		if err := r.checkCanceled(ctx); err != nil {
 			return err
 		}
-		return fn(rec)
+		rec, err := living(rec, first, dead)
+		if err != nil {
+			return err
+		}
+		u, stored := unpadded{make([]arrow.Array, len(columns)), rec.NumRows()}, rec.Columns()
+		for i, c := range columns {
+			if c < width {
+				u.columns[i], stored = stored[0], stored[1:]
+			}
+		}
+		return p.pad(u, func(piece arrow.Record) error {
+			if err := r.checkCanceled(ctx); err != nil {
+				return err
+			}
+			return fn(piece)
+		})
 	}
 	for _, g := range r.Segments {
-		if err := r.readSegment(g, columns, schema, give); err != nil {
+		err := r.store.readSegment(g.segment, storedIn(g.Schema, columns), func(first int64, rec arrow.Record) error {
+			return give(rec, g.Schema.NumFields(), first, g.Deleted)
+		})
+		if err != nil {
 			return err
 		}
 	}
 	for _, t := range r.Tails {
 		first := int64(0)
 		for _, rec := range t.Batches {
-			part, err := r.project(rec, columns, schema)
-			if err != nil {
-				return err
-			}
-			if err := give(part, first, t.Deleted); err != nil {
+			if err := give(project(rec, columns), int(rec.NumCols()), first, t.Deleted); err != nil {
 				return err
 			}
 			first += rec.NumRows()
@@ -61,53 +72,29 @@ func (r *Relation) Read(ctx context.Context, columns []int, fn func(rec arrow.Re
 	if err != nil {
 		return err
 	}
-	if rec, err = r.project(rec, columns, schema); err != nil {
-		return err
-	}
-	return give(rec, 0, nil)
+	return give(project(rec, columns), int(rec.NumCols()), 0, nil)
 }
 
-// readSegment reads the columns that the segment has, and fills in the columns that were added after it was written.
-func (r *Relation) readSegment(g Segment, columns []int, schema *arrow.Schema, give func(arrow.Record, int64, *roaring.Bitmap) error) error {
-	var stored []int
-	for _, c := range columns {
-		if c < g.Schema.NumFields() {
-			stored = append(stored, c)
-		}
+func (r *Relation) checkCanceled(ctx context.Context) error {
+	if err := ctx.Err(); err != nil {
+		return errs.New(errs.Canceled, "reading relation %d: %w", r.ID, err)
 	}
-	return r.store.readSegment(g.segment, stored, func(first int64, rec arrow.Record) error {
-		all := make([]arrow.Array, 0, len(columns))
-		next := 0
-		for i, c := range columns {
-			if c < g.Schema.NumFields() {
-				all = append(all, rec.Column(next))
-				next++
-				continue
-			}
-			absent, err := row.Absent(schema.Field(i), int(rec.NumRows()), r.store.opts.Bind)
-			if err != nil {
-				return err
-			}
-			all = append(all, absent)
-		}
-		return give(array.NewRecord(schema, all, rec.NumRows()), first, g.Deleted)
-	})
+	return nil
 }
 
-// project returns some columns of a record in memory. It fills in the columns that were added after the record.
-func (r *Relation) project(rec arrow.Record, columns []int, schema *arrow.Schema) (arrow.Record, error) {
-	all := make([]arrow.Array, len(columns))
+// storedIn returns the columns without those that were added after schema.
+func storedIn(schema *arrow.Schema, columns []int) []int {
+	return slices.DeleteFunc(slices.Clone(columns), func(c int) bool { return c >= schema.NumFields() })
+}
+
+// project returns those of the columns that a record in memory has.
+func project(rec arrow.Record, columns []int) arrow.Record {
+	columns = storedIn(rec.Schema(), columns)
+	fields, arrays := make([]arrow.Field, len(columns)), make([]arrow.Array, len(columns))
 	for i, c := range columns {
-		if c < int(rec.NumCols()) {
-			all[i] = rec.Column(c)
-			continue
-		}
-		var err error
-		if all[i], err = row.Absent(schema.Field(i), int(rec.NumRows()), r.store.opts.Bind); err != nil {
-			return nil, err
-		}
+		fields[i], arrays[i] = rec.Schema().Field(c), rec.Column(c)
 	}
-	return array.NewRecord(schema, all, rec.NumRows()), nil
+	return array.NewRecord(arrow.NewSchema(fields, nil), arrays, rec.NumRows())
 }
 
 func emptyRecord(schema *arrow.Schema) arrow.Record {
@@ -135,21 +122,13 @@ func (r *Relation) ReadInOrder(ctx context.Context, columns []int, fn func(rec a
 	if columns == nil {
 		columns = allOf(r.Schema)
 	}
-	fields := make([]arrow.Field, len(columns))
-	for i, c := range columns {
-		fields[i] = r.Schema.Field(c)
-	}
 	var current arrow.Record
 	var from, to int
 	flush := func() error {
 		if from == to {
 			return nil
 		}
-		rec, err := r.project(current.NewSlice(int64(from), int64(to)), columns, arrow.NewSchema(fields, nil))
-		if err != nil {
-			return err
-		}
-		return fn(rec)
+		return fn(project(current.NewSlice(int64(from), int64(to)), columns))
 	}
 	err := r.VisitFrom(ctx, 0, func(_ Origin, rec arrow.Record, i int) (err error) {
 		if rec != current || i != to {

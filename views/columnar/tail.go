@@ -1,12 +1,13 @@
 package columnar
 
 import (
+	"slices"
+
 	"github.com/apache/arrow/go/v17/arrow"
 	"github.com/apache/arrow/go/v17/arrow/array"
 	"github.com/apache/arrow/go/v17/arrow/memory"
 
 	"github.com/miracledb/miracledb/internal/errs"
-	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/internal/vfs"
 )
 
@@ -111,31 +112,27 @@ func (t *tail) seal() error {
 // widenInto puts the tail's rows into w, whose schema begins with the tail's own: older rows have what row.Absent gives in the
 // new columns.
 func (t *tail) widenInto(w *tail, o *Options) error {
-	for _, rec := range append(append([]arrow.Record(nil), t.sealed...), t.open...) {
-		wide, err := o.padded(rec, w.schema)
+	p := newPadder(o, w.schema)
+	for i, rec := range slices.Concat(t.sealed, t.open) {
+		step, err := p.pieceRows(unpaddedOf(rec))
 		if err != nil {
 			return err
 		}
-		if err := w.append(wide); err != nil {
+		// Joining the pieces into full batches would copy the defaults that they share.
+		apart := i < len(t.sealed) || step < t.openRows
+		err = p.pad(unpaddedOf(rec), func(piece arrow.Record) error {
+			if err := w.append(piece); err != nil || !apart {
+				return err
+			}
+			return w.seal()
+		})
+		if err != nil {
 			return err
 		}
 	}
 	w.dead = deadRows{rows: t.dead.rows, shared: t.dead.shared}
 	w.tailKeys, w.arrivals, w.runs = t.tailKeys, t.arrivals, t.runs
 	return nil
-}
-
-// padded returns rec with schema, filling in the columns that it lacks.
-func (o *Options) padded(rec arrow.Record, schema *arrow.Schema) (arrow.Record, error) {
-	columns := append([]arrow.Array(nil), rec.Columns()...)
-	for i := len(columns); i < schema.NumFields(); i++ {
-		absent, err := row.Absent(schema.Field(i), int(rec.NumRows()), o.Bind)
-		if err != nil {
-			return nil, err
-		}
-		columns = append(columns, absent)
-	}
-	return array.NewRecord(schema, columns, rec.NumRows()), nil
 }
 
 // concatenate makes one record of several.
