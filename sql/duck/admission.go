@@ -19,6 +19,8 @@ const (
 	admitPatience = 3 * time.Second
 )
 
+var errMemoryInUse = &Unsupported{Reason: "its memory is in use"}
+
 // admission keeps concurrent queries from taking the child far beyond its memory limit.
 type admission struct {
 	// seats has a token for each running query, up to the number that always fits.
@@ -39,7 +41,7 @@ func (e *Engine) admit(ctx context.Context) (leave func(), err error) {
 		case now := <-time.After(admitEvery):
 			switch last, full := a.last.Load(), resident(e.PID()) > e.options.MemoryLimit; {
 			case full && now.Sub(began) >= admitPatience:
-				return nil, &Unsupported{Reason: "its memory is in use"}
+				return nil, errMemoryInUse
 			case !full && now.UnixNano()-last >= int64(admitEvery) && a.last.CompareAndSwap(last, now.UnixNano()):
 				return func() {}, nil
 			}

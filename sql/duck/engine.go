@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/errs"
@@ -24,6 +25,8 @@ type Engine struct {
 	completed atomic.Int64
 	admission admission
 	serial    atomic.Uint64 // makes keys for blobs of one query
+	// batches has the bytes that queries of wide rows reserve.
+	batches *semaphore.Weighted
 	// wanted is closed by the first query.
 	wanted chan struct{}
 	want   sync.Once
@@ -45,6 +48,7 @@ func Open(o Options) (*Engine, error) {
 	}
 	o = o.withDefaults()
 	e := &Engine{options: o, queries: make(chan struct{}, o.MaxQueries), wanted: make(chan struct{})}
+	e.batches = semaphore.NewWeighted(int64(o.MemoryLimit))
 	e.admission.seats = make(chan struct{}, max(2, o.MemoryLimit/queryOverhead))
 	e.mu.changed = make(chan struct{})
 	return e, nil
@@ -170,14 +174,18 @@ func (e *Engine) current(ctx context.Context) (*process, error) {
 	}
 }
 
-// Query runs a translated plan over the snapshots of t.Relations, in their order. The rows stream: at most about a
-// megabyte is under way in the child. ctx governs the whole query: when it ends, the query is interrupted.
+// Query runs a translated plan over the snapshots of t.Relations, in their order. The rows stream: width.go bounds
+// what is under way in the child. ctx governs the whole query: when it ends, the query is interrupted.
 //
-// No query waits for the reader of another, which may be an idle cursor.
+// No query waits longer than admitPatience for the reader of another, which may be an idle cursor.
 //
-// Errors: *Unsupported when DuckDB met a value that it cannot hold, no child can be started, its memory is in use, or too many results are unread (take the row executor);
+// Errors: *Unsupported when DuckDB met a value that it cannot hold, no child can be started, its memory is in use or too small
+// for the rows, or too many results are unread (take the row executor);
 // errs.Unavailable when the child died and the query could not be run again; SQLSTATE of PostgreSQL otherwise.
 func (e *Engine) Query(ctx context.Context, t *Translated, sources []*Source) (*Rows, error) {
+	if len(sources) != len(t.Relations) {
+		return nil, errs.New(errs.Internal, "%d sources for %d relations", len(sources), len(t.Relations))
+	}
 	select {
 	case e.queries <- struct{}{}:
 	case <-ctx.Done():
@@ -187,17 +195,28 @@ func (e *Engine) Query(ctx context.Context, t *Translated, sources []*Source) (*
 	if e.unread.Load() >= e.mostUnread() {
 		return nil, &Unsupported{Reason: "too many of its results are still being read"}
 	}
-	leave, err := e.admit(ctx)
+	batch := widestBatch(t, sources)
+	release, err := e.reserveBatches(ctx, batch)
 	if err != nil {
 		return nil, err
 	}
-	defer leave()
-	r, err := e.begin(ctx, t, sources)
-	if err == nil && !r.ended {
-		e.unread.Add(1)
-		r.done = func() { e.unread.Add(-1) }
+	leave, err := e.admit(ctx)
+	if err != nil {
+		release()
+		return nil, err
 	}
-	return r, err
+	defer leave()
+	r, err := e.begin(ctx, t, sources, batch)
+	if err != nil || r.ended {
+		release()
+		return r, err
+	}
+	e.unread.Add(1)
+	r.done = func() {
+		e.unread.Add(-1)
+		release()
+	}
+	return r, nil
 }
 
 // mostUnread is how many results may wait for their readers.
@@ -208,14 +227,12 @@ func (e *Engine) mostUnread() int64 {
 }
 
 // begin runs a query up to its first rows, and once more if the child dies.
-func (e *Engine) begin(ctx context.Context, t *Translated, sources []*Source) (*Rows, error) {
-	if len(sources) != len(t.Relations) {
-		return nil, errs.New(errs.Internal, "%d sources for %d relations", len(sources), len(t.Relations))
-	}
+func (e *Engine) begin(ctx context.Context, t *Translated, sources []*Source, batch limit.Bytes) (*Rows, error) {
 	m, err := newMessage(t, sources, e.serial.Add(1))
 	if err != nil {
 		return nil, err
 	}
+	e.fitWidth(&m.query, batch)
 	r, err := e.try(ctx, t, m)
 	if died := (*diedError)(nil); errors.As(err, &died) {
 		return e.try(ctx, t, m)

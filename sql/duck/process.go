@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/malloc"
 	"github.com/miracledb/miracledb/sql/duck/internal/wire"
 )
@@ -46,6 +47,10 @@ type slot struct {
 
 // maxKnown bounds the keys remembered; forgetting one costs a transfer.
 const maxKnown = 1 << 14
+
+// scarceMemory is the limit below which DuckDB's allocator returns freed pages at once. Otherwise it saves page faults by keeping them for some
+// seconds, which takes tens of megabytes.
+const scarceMemory = 64 * limit.MiB
 
 // socketPair makes two connected ends, closed on exec: an inherited end would keep the child from seeing the parent's
 // death.
@@ -101,6 +106,9 @@ func (p *process) supervise(o Options, end *os.File, started chan<- error) {
 	p.cmd = exec.Command(o.Command[0], o.Command[1:]...)
 	p.cmd.Args[0] = "miracledb-duckdb"
 	p.cmd.Env = append(malloc.ParallelEnviron(), childMark+"=3")
+	if o.MemoryLimit < scarceMemory {
+		p.cmd.Env = append(p.cmd.Env, "DUCKDB_JE_MALLOC_CONF=dirty_decay_ms:0,muzzy_decay_ms:0")
+	}
 	p.cmd.ExtraFiles = []*os.File{end}
 	p.cmd.Stderr = &p.output
 	// A group of its own: the terminal's interrupt is for the parent.

@@ -22,6 +22,9 @@ type Source struct {
 	Segments []Segment
 	// Distinct estimates the number of different values of a column in the Segments; 0: unknown. It may be nil.
 	Distinct func(column int) int64
+	// Widest estimates the size of the 2,048 widest values of a column, or of all if they are fewer. It returns zeros for a column of fixed
+	// width. It may be nil.
+	Widest func(column int) (rows, bytes int64)
 	// Tails are the growing Arrow files of rows not yet in a segment: mostly one, two while a flush runs.
 	Tails []Tail
 	// Inline are rows sent with the query, such as a transaction's own; their columns are those of Columns, in order.

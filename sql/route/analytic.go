@@ -29,10 +29,10 @@ func (d *Stores) source(ctx context.Context, v *version.Version, rel *catalog.Re
 		if r == nil {
 			return src, err
 		}
-		return columns(src, r, bounds)
+		return d.columns(src, r, bounds)
 	case rel.Kind == catalog.MaterializedView:
 		if r, ok := v.Mirror(rel.ID); ok && r.Damage() == nil { // The next version drops a damaged mirror.
-			return columns(src, r, bounds)
+			return d.columns(src, r, bounds)
 		}
 		if d.Estimate(rel) > maxImage {
 			return nil, declined(errLargeImage)
@@ -43,7 +43,7 @@ func (d *Stores) source(ctx context.Context, v *version.Version, rel *catalog.Re
 }
 
 // columns describes the column store's snapshot of a relation to the engine, without the files that have no row within the bounds.
-func columns(src *duck.Source, r *columnar.Relation, bounds []duck.Bound) (*duck.Source, error) {
+func (d *Stores) columns(src *duck.Source, r *columnar.Relation, bounds []duck.Bound) (*duck.Source, error) {
 	if err := r.Damage(); err != nil {
 		return nil, err
 	}
@@ -53,6 +53,7 @@ func columns(src *duck.Source, r *columnar.Relation, bounds []duck.Bound) (*duck
 	}
 	var kept []columnar.Segment
 	src.Distinct = func(column int) int64 { return r.Distinct(kept, column) }
+	src.Widest = func(column int) (rows, bytes int64) { return r.Widest(kept, column) }
 	for _, seg := range r.Segments {
 		if r.SegmentMayHold(seg, ranges) {
 			kept, src.NaNColumns = append(kept, seg), append(src.NaNColumns, r.NaNColumns(seg)...)
@@ -61,6 +62,9 @@ func columns(src *duck.Source, r *columnar.Relation, bounds []duck.Bound) (*duck
 	}
 	for _, t := range r.Tails {
 		if columnar.RecordsMayHold(ranges, t.Batches...) {
+			if t.Bytes > int64(d.o.Engine.MemoryLimit()) { // The engine would copy a wide default, which the rows share here, for each row.
+				return nil, declined(&duck.Unsupported{Reason: "the newest rows of the column store are too large for its memory"})
+			}
 			path, size, err := t.File()
 			if errs.Is(err, errs.Unavailable) {
 				return nil, declined(&duck.Unsupported{Reason: "the disk had no space for the newest rows of the column store"})

@@ -69,6 +69,7 @@ func (im *images) fill(ctx context.Context, src *duck.Source, r heap.Reader, rel
 	}
 	im.keep(rel.ID, have)
 	src.Inline, src.NaNColumns = []duck.Inline{have.Inline}, have.nan
+	src.Widest = func(column int) (int64, int64) { return columnar.WidestOfRecords(have.Records, column) }
 	return nil
 }
 

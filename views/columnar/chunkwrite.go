@@ -183,12 +183,17 @@ func (e *chunkEncoder) addScalars(a arrow.Array, from, to int, mayBeNull bool) {
 			e.definitions = append(e.definitions, level-1)
 		}
 		e.values += end - from
-		switch {
-		case end == from:
-		case e.encoding == &parquet.RLEDictionary:
-			e.numbers = e.dictionary.appendNumbers(e.numbers, e.converted.borrow(a, from, end))
-		default:
-			e.plain.addAll(e.converted.borrow(a, from, end))
+		if end == from {
+			continue
+		}
+		values := e.converted.borrow(a, from, end)
+		if values.width == 0 {
+			e.meta.SizeStatistics.UnencodedByteArrayDataBytes += int64(values.offsets[end-from] - values.offsets[0])
+		}
+		if e.encoding == &parquet.RLEDictionary {
+			e.numbers = e.dictionary.appendNumbers(e.numbers, values)
+		} else {
+			e.plain.addAll(values)
 		}
 	}
 }

@@ -19,6 +19,7 @@ type Range struct {
 type statistics struct {
 	extremes []Range
 	sketches []*sketch
+	widest   [][]extent
 	nan      []int
 	unsigned bool // see nanColumns
 }
@@ -34,7 +35,7 @@ func (r *Relation) statistics(g Segment) *statistics {
 		return &statistics{nan: decimalColumns(g.Schema)}
 	}
 	defer reader.close()
-	s := &statistics{extremes: reader.extremes(), sketches: reader.sketches()}
+	s := &statistics{extremes: reader.extremes(), sketches: reader.sketches(), widest: reader.widest()}
 	s.nan, s.unsigned = reader.nanColumns()
 	g.segment.statistics.Store(s)
 	return s

@@ -25,6 +25,9 @@ type Config struct {
 
 // Query is one query: SQL in fragments with the scan of a relation between each two.
 type Query struct {
+	// ResultBuffer is DuckDB's streaming_buffer_size for the query.
+	ResultBuffer int64
+
 	Fragments []string
 	Scans     []Scan
 	Relations []Relation
@@ -127,6 +130,7 @@ func (q *Query) Append(dst []byte) []byte {
 			e.str(b.Deleted)
 		})
 	})
+	e.uint(uint64(q.ResultBuffer))
 	seq(e, q.Blobs, func(e *encoder, b Blob) { e.str(b.Key); e.bytes(b.Data) })
 	return *e
 }
@@ -167,6 +171,7 @@ func DecodeQuery(b []byte) (*Query, error) {
 			Batches: list(d, func(d *decoder) Batches { return Batches{d.Text(), d.natural(), d.Text(), d.natural(), d.Text()} }),
 		}
 	})
+	q.ResultBuffer = d.natural()
 	q.Blobs = list(d, func(d *decoder) Blob { return Blob{d.Text(), d.Bytes()} })
 	if !d.Done() {
 		return nil, errs.New(errs.Internal, "analytical engine: malformed query message")

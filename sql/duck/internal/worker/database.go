@@ -80,6 +80,7 @@ func (d *database) lock(config wire.Config) error {
 		"SET GLOBAL parquet_metadata_cache = true",
 		"SET GLOBAL allowed_directories = [" + strings.Join(dirs, ", ") + "]",
 		"SET GLOBAL enable_external_access = false",
+		"SET GLOBAL allowed_configs = ['streaming_buffer_size']",
 		"SET GLOBAL lock_configuration = true",
 	} {
 		if err := con.execute(s); err != nil {
@@ -98,7 +99,10 @@ func (d *database) connect() (*connection, error) {
 }
 
 // connection runs one statement at a time.
-type connection struct{ handle C.duckdb_connection }
+type connection struct {
+	handle C.duckdb_connection
+	buffer int64 // of the last setResultBuffer
+}
 
 func (c *connection) close()     { C.duckdb_disconnect(&c.handle) }
 func (c *connection) interrupt() { C.duckdb_interrupt(c.handle) }
@@ -113,6 +117,18 @@ func (c *connection) execute(sql string) error {
 		defer C.free(unsafe.Pointer(problem))
 		return &failure{uint32(kind), C.GoString(problem)}
 	}
+	return nil
+}
+
+// setResultBuffer sets how far the following queries compute ahead of their reader.
+func (c *connection) setResultBuffer(bytes int64) error {
+	if bytes == c.buffer {
+		return nil
+	}
+	if err := c.execute(fmt.Sprintf("SET streaming_buffer_size = '%dB'", bytes)); err != nil {
+		return err
+	}
+	c.buffer = bytes
 	return nil
 }
 

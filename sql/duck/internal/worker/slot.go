@@ -103,6 +103,9 @@ func (s *slot) run(number uint32, payload []byte) error {
 	if err != nil {
 		return s.fail(number, err)
 	}
+	if err := s.con.setResultBuffer(q.ResultBuffer); err != nil {
+		return s.fail(number, err)
+	}
 	if s.cancelled.Load() == number {
 		return s.fail(number, errInterrupted)
 	}

@@ -1,0 +1,103 @@
+package columnar
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/apache/arrow/go/v17/arrow"
+
+	"github.com/miracledb/miracledb/internal/row"
+)
+
+// The analytical engine works on sealRows rows at a time, however wide they are. This file estimates the size of such a batch in the worst
+// case. An average would hide a run of wide rows among many narrow ones.
+
+// extent is the decoded size of one column in some rows, which count as equally wide.
+type extent struct{ rows, bytes int64 }
+
+// listElementBytes is the most that an element of a list takes beside its text.
+const listElementBytes = 16
+
+// keepWidest returns the part of extents that has the widest sealRows rows.
+func keepWidest(extents []extent) (widest []extent) {
+	extents = slices.DeleteFunc(extents, func(e extent) bool { return e.rows <= 0 })
+	slices.SortFunc(extents, func(a, b extent) int { return cmp.Compare(b.bytes/b.rows, a.bytes/a.rows) })
+	room := int64(sealRows)
+	for _, e := range extents {
+		if e.rows >= room {
+			return append(widest, extent{room, e.bytes * room / e.rows})
+		}
+		widest = append(widest, e)
+		room -= e.rows
+	}
+	return widest
+}
+
+func hasFixedWidth(f arrow.Field) bool {
+	_, fixed := f.Type.(arrow.FixedWidthDataType)
+	return fixed
+}
+
+// widest returns the widest row groups of each column of variable width.
+func (r *segmentReader) widest() [][]extent {
+	all := make([][]extent, r.schema.NumFields())
+	for c, f := range r.schema.Fields() {
+		if hasFixedWidth(f) {
+			continue
+		}
+		for _, group := range r.pq.Metadata().RowGroups {
+			meta := &group.Columns[c].MetaData
+			// An older file has only the encoded size, in which a repeated value counts once.
+			bytes := cmp.Or(meta.SizeStatistics.UnencodedByteArrayDataBytes, meta.TotalUncompressedSize)
+			if f.Type.ID() == arrow.LIST {
+				bytes += meta.NumValues * listElementBytes
+			}
+			all[c] = append(all[c], extent{group.NumRows, bytes})
+		}
+		all[c] = keepWidest(all[c])
+	}
+	return all
+}
+
+// Widest estimates the size of the 2,048 widest values of a column, or of all if they are fewer, in some of the relation's segments and in its
+// rows in memory. It returns zeros for a column of fixed width.
+func (r *Relation) Widest(segments []Segment, column int) (rows, bytes int64) {
+	if column >= r.Schema.NumFields() || hasFixedWidth(r.Schema.Field(column)) {
+		return 0, 0
+	}
+	before, _ := r.Schema.Field(column).Metadata.GetValue(row.BeforeKey)
+	extents := appendExtents(nil, r.open, column)
+	for _, t := range r.Tails {
+		extents = appendExtents(extents, t.Batches, column)
+	}
+	for _, g := range segments {
+		if stored := r.statistics(g).widest; column < len(stored) {
+			extents = append(extents, stored[column]...)
+		} else {
+			extents = append(extents, extent{g.Rows, g.Rows * int64(len(before))})
+		}
+	}
+	return sumWidest(extents)
+}
+
+// WidestOfRecords is Relation.Widest for records.
+func WidestOfRecords(records []arrow.Record, column int) (rows, bytes int64) {
+	return sumWidest(appendExtents(nil, records, column))
+}
+
+func appendExtents(extents []extent, records []arrow.Record, column int) []extent {
+	for _, rec := range records {
+		if column < int(rec.NumCols()) && !hasFixedWidth(rec.Schema().Field(column)) {
+			extents = append(extents, extent{rec.NumRows(), arrayBytes(rec.Column(column))})
+		}
+	}
+	return extents
+}
+
+func sumWidest(extents []extent) (rows, bytes int64) {
+	for _, e := range keepWidest(extents) {
+		rows += e.rows
+		bytes += e.bytes
+	}
+	return rows, bytes
+}
