@@ -34,7 +34,7 @@ func TestWideRowsWithinEngineMemory(t *testing.T) {
 			if err := s.Columnar.Flush(); err != nil {
 				t.Fatal(err)
 			}
-			nodetest.Exec(t, conn, "INSERT INTO t VALUES (0)")
+			nodetest.Exec(t, conn, "INSERT INTO t VALUES (0)", "SET miracledb.route = analytic")
 			completed := s.Engine.Completed()
 			nodetest.Expect(t, conn, "SELECT min(id) FROM t", "0")
 			if s.Engine.Completed() == completed {
