@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/apache/arrow/go/v17/arrow"
+	"github.com/parquet-go/parquet-go/format"
 
 	"github.com/miracledb/miracledb/internal/row"
 )
@@ -38,6 +39,20 @@ func hasFixedWidth(f arrow.Field) bool {
 	return fixed
 }
 
+// decodedBytes returns the size of a chunk's values. An older file has only their encoded size, in which a repeated value counts once, so its
+// bounds serve as a sample.
+func decodedBytes(meta *format.ColumnMetaData) int64 {
+	if stated := meta.SizeStatistics.UnencodedByteArrayDataBytes; stated > 0 {
+		return stated
+	}
+	s := &meta.Statistics
+	width := min(len(s.MinValue), len(s.MaxValue))
+	if len(s.MaxValue) == 0 && meta.TotalUncompressedSize > maxBoundBytes && s.NullCount == 0 { // Long bounds are left out.
+		width = maxBoundBytes + 1
+	}
+	return max(meta.TotalUncompressedSize, int64(width)*(meta.NumValues-s.NullCount))
+}
+
 // widest returns the widest row groups of each column of variable width.
 func (r *segmentReader) widest() [][]extent {
 	all := make([][]extent, r.schema.NumFields())
@@ -47,8 +62,7 @@ func (r *segmentReader) widest() [][]extent {
 		}
 		for _, group := range r.pq.Metadata().RowGroups {
 			meta := &group.Columns[c].MetaData
-			// An older file has only the encoded size, in which a repeated value counts once.
-			bytes := cmp.Or(meta.SizeStatistics.UnencodedByteArrayDataBytes, meta.TotalUncompressedSize)
+			bytes := decodedBytes(meta)
 			if f.Type.ID() == arrow.LIST {
 				bytes += meta.NumValues * listElementBytes
 			}
