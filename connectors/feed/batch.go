@@ -1,6 +1,7 @@
 package feed
 
 import (
+	"io"
 	"iter"
 	"sync"
 	"sync/atomic"
@@ -28,6 +29,8 @@ type Batch struct {
 	loans []loan
 	lent  int
 	lends bool
+	// spilled, if it is set, has the frames in place of the fields above. They are signed already.
+	spilled *spilled
 	// after is the token of a subscriber that has received the batch. It is zero if the batch does not move the subscriber.
 	after   token
 	holders atomic.Int32 // see share.hold
@@ -59,10 +62,15 @@ func NewBatch(frames ...*Frame) *Batch {
 }
 
 // Size is the length of the frames' texts.
-func (b *Batch) Size() int { return len(b.texts) + b.lent }
+func (b *Batch) Size() int {
+	if b.spilled != nil {
+		return b.spilled.size
+	}
+	return len(b.texts) + b.lent
+}
 
 // Idle reports whether the batch is only a heartbeat.
-func (b *Batch) Idle() bool { return len(b.frames) == 0 }
+func (b *Batch) Idle() bool { return b.Size() == 0 }
 
 // Add appends a frame to a batch that has not been sent yet. The batch may refer to the frame's JSON, which must not change afterwards.
 func (b *Batch) Add(f *Frame) {
@@ -125,9 +133,28 @@ func (b *Batch) signed(signer *auth.Signer) iter.Seq[*Batch] {
 	}
 }
 
+// Write writes the frames in an endpoint's format. It may fail inside a frame, so the connection must then be closed.
+func (b *Batch) Write(w io.Writer, f *Format) error {
+	if b.spilled != nil {
+		return b.spilled.write(w, f)
+	}
+	for _, part := range b.Encoded(f) {
+		if _, err := w.Write(part); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// IsContiguous reports whether Encoded returns all frames as one part.
+func (b *Batch) IsContiguous() bool { return b.spilled == nil && len(b.loans) == 0 }
+
 // Encoded returns the frames in an endpoint's format, as parts to write in order. They are encoded once for all callers. There are several
-// parts only if the batch refers to long texts.
+// parts only if the batch refers to long texts. A batch that may be in a temporary file needs Write instead.
 func (b *Batch) Encoded(f *Format) [][]byte {
+	if b.spilled != nil {
+		panic("feed: the batch is in a temporary file")
+	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if e, ok := b.encoded[f]; ok {

@@ -15,7 +15,6 @@ import (
 // A subscriber reads its snapshot and its backlog from the stores by itself, in passes. A pass holds a version, and one of the limited turns
 // to read (memory.go). A slow client must not keep other subscribers waiting for a turn, or an erasure waiting for the version. So a pass
 // that has waited too long for its client gives way: it ends early, and the next pass continues from the last token, as after a reconnection.
-// So does a pass that has waited too long for memory. It drops its batches, and the next pass reads them again.
 
 const (
 	// patience is the least time that a pass may wait for its client before it gives way.
@@ -25,23 +24,17 @@ const (
 	waitFactor = 4
 )
 
-var (
-	errGaveWay = errors.New("the pass has given way")
-	errNoRoom  = errors.New("the pass has found no memory for a large batch")
-)
+var errGaveWay = errors.New("the pass has given way")
 
 // catchUp sends the rest of the snapshot or difference that the subscriber has received in part, and then the changes up to a Position.
 func (s *Subscription) catchUp(ctx context.Context, to log.Position) error {
-	defer s.feed.share.large.leave(&s.ticket)
 	for s.at.inSpan() || s.at.from.Less(to) {
 		if !s.at.inSpan() {
 			s.at.to = to
 		}
 		p := &pass{Subscription: s}
 		err := s.reading(ctx, later(s.at.end(), s.feed.lastErasure()), func(v *views.Held[*version.Version]) error { return p.run(ctx, v) })
-		if errors.Is(err, errNoRoom) {
-			err = s.awaitRoom(ctx)
-		} else if errors.Is(err, errGaveWay) {
+		if errors.Is(err, errGaveWay) {
 			err = nil
 		}
 		if p.sending != nil {
@@ -52,24 +45,6 @@ func (s *Subscription) catchUp(ctx context.Context, to log.Position) error {
 		}
 	}
 	return nil
-}
-
-// awaitRoom waits until the subscriber has been granted room for a large batch, and sends heartbeats meanwhile.
-func (s *Subscription) awaitRoom(ctx context.Context) error {
-	for {
-		select {
-		case <-s.ticket.ready:
-			return nil
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		case <-time.After(s.feed.o.Idle - time.Since(s.admitted)):
-			s.feed.share.large.leave(&s.ticket) // The write may block, and room must not be reserved for that long.
-			if err := s.write(ctx); err != nil {
-				return err
-			}
-			s.feed.share.large.rejoin(&s.ticket)
-		}
-	}
 }
 
 // lastErasure returns the Position of the newest erasure. Its purge waits for the readers of earlier versions.
@@ -86,7 +61,7 @@ type pass struct {
 	*Subscription
 	version log.Position
 	began   time.Time
-	waited  time.Duration // for the client, or for memory
+	waited  time.Duration // for the client
 	batches []*Batch      // that are not sent yet
 	size    int
 	// sending has the result of a send that was still running when the pass ended early.
@@ -169,22 +144,18 @@ func (p *pass) flush(ctx context.Context) error {
 		return nil
 	}
 	p.batches, p.size = nil, 0
-	held, err := p.reserve(ctx, batches)
-	if err != nil {
-		return err
-	}
 	if err := p.admit(ctx, batches); err != nil {
-		held.release()
 		return err
 	}
 	p.at = batches[len(batches)-1].after
-	share.hold(batches...)
+	batches, release, err := share.admit(batches, p.signer)
+	if err != nil {
+		return err
+	}
 	sent := make(chan error, 1)
 	go func() {
-		held.begin()
 		err := errs.Guard(func() error { return p.deliver(batches) })
-		share.release(batches...)
-		held.release()
+		release()
 		sent <- err
 	}()
 	checks := time.NewTicker(patience)
@@ -203,27 +174,6 @@ func (p *pass) flush(ctx context.Context) error {
 				p.sending = sent
 				return errGaveWay
 			}
-		}
-	}
-}
-
-// reserve waits until the share admits batches. It fails with errNoRoom once the pass has used up its patience, or others need its turn.
-func (p *pass) reserve(ctx context.Context, batches []*Batch) (*holding, error) {
-	for {
-		if held, ok := p.feed.share.admit(p.request.Client, &p.ticket, batches); ok {
-			return held, nil
-		}
-		if p.feed.share.waiting.Load() > 0 { // A subscriber that has been granted room may need this turn to use it.
-			return nil, errNoRoom
-		}
-		since := time.Now()
-		select {
-		case <-p.ticket.ready:
-			p.waited += time.Since(since)
-		case <-time.After(min(p.patienceLeft(), p.feed.o.Idle)):
-			return nil, errNoRoom
-		case <-ctx.Done():
-			return nil, context.Cause(ctx)
 		}
 	}
 }

@@ -79,6 +79,8 @@ type Options struct {
 	Frozen bool
 	// Memory bounds the memory of all subscribers together. The default is 256 MiB.
 	Memory limit.Bytes
+	// Spill takes the large messages beyond Memory. If it is nil, their subscriptions fail.
+	Spill *spill.Space
 	// Idle is the longest silence toward a subscriber, because a proxy may close an idle connection. The default is 15 s.
 	Idle time.Duration
 }
@@ -99,7 +101,7 @@ func New(o Options) *Feed {
 	if o.Caller == nil {
 		o.Caller = func(string) (sql.Caller, error) { return sql.Caller{SearchPath: []string{"public"}}, nil }
 	}
-	f := &Feed{o: o, share: newShare(cmp.Or(o.Memory, 256*limit.MiB))}
+	f := &Feed{o: o, share: newShare(cmp.Or(o.Memory, 256*limit.MiB), o.Spill)}
 	f.mu.channels = map[subject]*channel{}
 	o.Shards.ServeStream(f.o.shardStream())
 	return f
@@ -118,8 +120,6 @@ type Request struct {
 	Follow bool
 	// Authenticated fails when the subscriber's credential has been revoked or has expired. It may be nil.
 	Authenticated func() error
-	// Client is the connection on which the batches are sent. If it is nil, a send is never interrupted.
-	Client *Client
 }
 
 // Open checks a request. Errors: NotFound for an unknown relation, Invalid for a bad token, Unsupported for what cannot be followed.

@@ -2,106 +2,96 @@ package feed
 
 import (
 	"bytes"
-	"io"
-	"net"
-	"sync"
+	"errors"
+	"strconv"
 	"testing"
-	"testing/synctest"
-	"time"
 
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/internal/spill"
 )
 
-const never = time.Hour
-
-// delivery is the outcome of sending one row. It is complete once the group has ended.
-type delivery struct {
-	waited time.Duration
-	err    error
-}
-
-// sendRow sends a row of one letter to a client that pauses before each read, and returns once the send is blocked.
-func sendRow(s *share, all *sync.WaitGroup, letter byte, size int, pause time.Duration) *delivery {
-	d := &delivery{}
-	server, peer := net.Pipe()
-	c := &Client{Interrupt: func() { _ = server.SetWriteDeadline(time.Now()) }}
-	all.Go(func() {
-		for err := error(nil); err == nil; {
-			time.Sleep(pause)
-			_, err = io.CopyN(io.Discard, peer, stepBytes)
+// openShare returns a share that must be empty when the test ends.
+func openShare(t *testing.T, size limit.Bytes) *share {
+	space, err := spill.Open(spill.Options{Dir: t.TempDir()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := newShare(size, space)
+	t.Cleanup(func() {
+		if l := &s.large; l.bytes != 0 || l.exempt != 0 || len(l.texts)+len(s.files.mu.byHash) != 0 || s.used.Load() != 0 || space.Bytes() != 0 {
+			t.Errorf("the share still counts %d bytes, %d exempt and %v on disk", l.bytes, l.exempt, space.Bytes())
 		}
 	})
-	all.Go(func() {
-		defer func() { _ = server.Close() }()
-		batches := []*Batch{NewBatch(&Frame{Type: "change", After: bytes.Repeat([]byte{letter}, size)})}
-		began, place := time.Now(), &ticket{}
-		held, ok := s.admit(c, place, batches)
-		for !ok {
-			<-place.ready
-			held, ok = s.admit(c, place, batches)
-		}
-		defer held.release()
-		d.waited = time.Since(began)
-		_ = server.SetWriteDeadline(time.Now().Add(time.Minute))
-		held.begin()
-		d.err = c.Write(server, batches[0].loans[0].text)
-	})
-	synctest.Wait()
-	return d
+	return s
 }
 
-func wantEmpty(t *testing.T, s *share) {
-	t.Helper()
-	s.large.Lock()
-	defer s.large.Unlock()
-	if l := &s.large; l.bytes != 0 || l.exempt != 0 || len(l.queue)+len(l.clients)+len(l.texts) != 0 || s.used.Load() != 0 {
-		t.Errorf("the share still counts %d bytes, %d exempt, %d waiters and %d clients", l.bytes, l.exempt, len(l.queue), len(l.clients))
+func encode(t *testing.T, batches []*Batch) []byte {
+	var out bytes.Buffer
+	for _, b := range batches {
+		if err := b.Write(&out, sized); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return out.Bytes()
+}
+
+// stallRows admits rows of one letter until the test ends, and checks what their subscriber is sent.
+func stallRows(t *testing.T, s *share, id int, letter byte, rows, size int) error {
+	create := func() []*Batch {
+		b := NewBatch()
+		for i := range rows {
+			b.Add(&Frame{Type: "change", ID: strconv.Itoa(id), Token: strconv.Itoa(i),
+				Before: bytes.Repeat([]byte{letter}, size/2), After: bytes.Repeat([]byte{^letter}, size/2)})
+		}
+		return []*Batch{b, NewBatch(&Frame{Type: "commit"})}
+	}
+	batches, release, err := s.admit(create(), nil)
+	if err != nil {
+		return err
+	}
+	t.Cleanup(release)
+	if !bytes.Equal(encode(t, batches), encode(t, create())) {
+		t.Errorf("subscriber %d is sent other bytes", id)
+	}
+	return nil
+}
+
+func TestBatchesBeyondTheShareAreSentFromFiles(t *testing.T) {
+	for _, test := range []struct{ rows, size int }{{1, 1 << 20}, {1, 128 << 10}, {3, 100_001}, {1000, 200}, {10, 40_000}} {
+		s := openShare(t, limit.MiB)
+		for i := range 40 {
+			if err := stallRows(t, s, i, byte(i), test.rows, test.size); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if used := s.used.Load(); used > 4<<20 {
+			t.Errorf("%v: the sends hold %d bytes", test, used)
+		}
 	}
 }
 
-func TestAQueueOfStalledClientsIsCutShort(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var all sync.WaitGroup
-		s := newShare(2 * limit.MiB)
-		slow := sendRow(s, &all, 'a', 1<<20, stallTime/2)
-		for i := range 20 {
-			sendRow(s, &all, byte(i), 1<<20, never)
+func TestSubscribersOfARowShareItsFile(t *testing.T) {
+	s := openShare(t, limit.MiB)
+	for i := range 10 {
+		if err := stallRows(t, s, i, byte(min(i, 1)), 1, 1<<20); err != nil {
+			t.Fatal(err)
 		}
-		large, small := sendRow(s, &all, 'b', 1<<20, 0), sendRow(s, &all, 'c', 40_000, 0)
-		if used := s.used.Load(); used > 3<<20 {
-			t.Errorf("the sends hold %d bytes", used)
-		}
-		all.Wait()
-		if slow.err != nil || large.err != nil || large.waited > 5*time.Second || *small != (delivery{}) {
-			t.Errorf("slow: %v, large: %v, small: %v", slow, large, small)
-		}
-		wantEmpty(t, s)
-	})
+	}
+	if size := s.files.space.Bytes(); size/limit.MiB != 1 {
+		t.Errorf("the files have %v, want one row", size)
+	}
 }
 
-func TestAClientMayPauseWhileNobodyWaits(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var all sync.WaitGroup
-		s := newShare(limit.MiB)
-		paused := sendRow(s, &all, 'a', 1<<20, 3*stallTime)
-		all.Wait()
-		if paused.err != nil {
-			t.Error(paused.err)
-		}
-	})
-}
-
-func TestBatchesThatPassTheQueueAreBounded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var all sync.WaitGroup
-		s := newShare(limit.MiB)
-		for i := range 100 {
-			sendRow(s, &all, byte(i), 128<<10, never)
-		}
-		if used := s.used.Load(); used > 2<<20 {
-			t.Errorf("the sends hold %d bytes", used)
-		}
-		all.Wait()
-		wantEmpty(t, s)
-	})
+func TestTheFilesOfSubscribersAreBounded(t *testing.T) {
+	s := openShare(t, 4*limit.MiB/diskFactor)
+	var err error
+	for i := range 6 {
+		err = stallRows(t, s, i, byte(i), 1, 1<<20)
+	}
+	if e, ok := errors.AsType[*errs.Error](err); !ok || e.State != codes.OutOfMemory {
+		t.Errorf("got %v, want 53200", err)
+	}
 }

@@ -2,9 +2,12 @@ package feed
 
 import (
 	"context"
+	"crypto/sha256"
+	"errors"
 	"sync/atomic"
 
 	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/internal/spill"
 )
 
 const (
@@ -29,11 +32,18 @@ type share struct {
 	turns   chan struct{}
 	waiting atomic.Int64 // for a turn
 	large   large
+	files   files
 }
 
-func newShare(size limit.Bytes) *share {
-	return &share{size: int64(size), turns: make(chan struct{}, max(size/turnBytes, leastTurns)),
-		large: large{size: int64(size), texts: map[string]*longText{}, clients: map[*Client]struct{}{}}}
+func newShare(size limit.Bytes, space *spill.Space) *share {
+	s := &share{size: int64(size), turns: make(chan struct{}, max(size/turnBytes, leastTurns))}
+	s.large.texts = map[string]*longText{}
+	s.files.mu.byHash = map[[sha256.Size]byte]*storedText{}
+	s.files.space = spill.Refusing(func() error { return errors.ErrUnsupported })
+	if space != nil {
+		s.files.space = space.With(spill.Terms{Limit: diskFactor * size})
+	}
+	return s
 }
 
 // busy reports whether channels should keep less for the subscribers that are behind.

@@ -26,12 +26,10 @@ type Subscription struct {
 	// reader (channel), so that all its subscribers share one check.
 	checked       *definition
 	authenticated time.Time    // when the credential was last checked
-	admitted      time.Time    // when the last write began
 	opened        log.Position // a Position that covers all commits before the subscription
 	at            token        // what the subscriber has seen
 	sent          string       // the last token that it was sent
 	caughtUp      bool         // the caught_up frame has been sent
-	ticket        ticket
 	signer        *auth.Signer
 	send          func(...*Batch) error
 }
@@ -114,7 +112,6 @@ func (s *Subscription) admit(ctx context.Context, batches []*Batch) error {
 	if err := s.checked.valid(ctx); err != nil {
 		return err
 	}
-	s.admitted = time.Now()
 	for _, b := range batches {
 		if n := len(b.frames); n > 0 {
 			s.sent = cmp.Or(b.frames[n-1].id, s.sent)
@@ -124,7 +121,7 @@ func (s *Subscription) admit(ctx context.Context, batches []*Batch) error {
 }
 
 func (s *Subscription) deliver(batches []*Batch) error {
-	if s.signer == nil || len(batches) == 0 {
+	if s.signer == nil || len(batches) == 0 || batches[0].spilled != nil {
 		return s.send(batches...)
 	}
 	for _, b := range batches {

@@ -42,8 +42,6 @@ type Connection struct {
 // ConnectionOptions tie a Connection to its client.
 type ConnectionOptions struct {
 	Send func(...*feed.Batch) error
-	// Client is what Send writes through. If it is nil, a send is never interrupted.
-	Client *feed.Client
 	// Ended is called for a subscription that has failed and was closed. If it returns an error, the connection ends.
 	Ended func(id string, why error) error
 	// Authenticated fails when the client's credential has been revoked or has expired. It may be nil.
@@ -194,8 +192,7 @@ func (c *Connection) deliverChecked(ctx context.Context, s *Subscription, batch 
 }
 
 func (c *Connection) deliver(batch *feed.Batch) error {
-	defer c.hub.o.Feed.Hold(c.o.Client, batch)()
-	return c.o.Send(batch)
+	return c.hub.o.Feed.Send(batch, c.o.Send)
 }
 
 // collect dequeues the changes up to the next common Position, unless the connection has to wait for it, and returns the subscriptions that

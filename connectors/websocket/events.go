@@ -38,24 +38,27 @@ func setEventHeaders(h http.Header) {
 func serveEvents(w http.ResponseWriter, r *http.Request, q feed.Request, run runner) {
 	setEventHeaders(w.Header())
 	c := http.NewResponseController(w)
-	q.Client.Interrupt = func() { _ = c.SetWriteDeadline(time.Now()) }
+	isBroken := false // A batch has failed, possibly inside a frame.
 	write := func(batches ...*feed.Batch) error {
 		_ = c.SetWriteDeadline(time.Now().Add(writeTimeout))
 		if len(batches) == 0 {
-			if err := q.Client.Write(w, []byte(": still here\n\n")); err != nil {
+			if _, err := w.Write([]byte(": still here\n\n")); err != nil {
 				return err
 			}
 		}
 		for _, b := range batches {
-			for _, part := range b.Encoded(eventFormat) {
-				if err := q.Client.Write(w, part); err != nil {
-					return err
-				}
+			if err := b.Write(w, eventFormat); err != nil {
+				isBroken = true
+				return err
 			}
 		}
 		return c.Flush()
 	}
-	if err := run(r.Context(), write); revoked(r) {
+	err := run(r.Context(), write)
+	if isBroken {
+		return
+	}
+	if revoked(r) {
 		_ = write(failure(q.Relation, access.ErrRevoked))
 	} else if r.Context().Err() == nil && err != nil {
 		_ = write(failure(q.Relation, err))

@@ -17,8 +17,7 @@ import (
 // hijacker keeps hold of the connection that the WebSocket library takes over, so that frames which are made already can be sent as they are.
 type hijacker struct {
 	http.ResponseWriter
-	client *feed.Client
-	conn   *frameConn
+	conn *frameConn
 }
 
 // Hijack: see http.Hijacker.
@@ -27,8 +26,7 @@ func (h *hijacker) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	h.conn = &frameConn{Conn: conn, client: h.client}
-	h.client.Interrupt = func() { _ = conn.SetWriteDeadline(time.Now()) }
+	h.conn = &frameConn{Conn: conn}
 	if plain, ok := conn.(syscall.Conn); ok {
 		h.conn.socket, _ = plain.SyscallConn()
 	}
@@ -40,7 +38,6 @@ func (h *hijacker) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 // its buffer and so one Write each, and we the rest.
 type frameConn struct {
 	net.Conn
-	client *feed.Client
 	socket syscall.RawConn // nil under TLS
 	mu     sync.Mutex
 	buf    []byte // for several batches in one Write
@@ -69,21 +66,30 @@ func (c *frameConn) extend() error {
 // joined is up to what size batches are put together: one system call costs as much as copying that.
 const joined = 64 << 10
 
-// send writes batches.
+// send writes batches. It closes the connection if it fails, because the client would take further frames for the rest of the unfinished one.
 func (c *frameConn) send(batches []*feed.Batch) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if err := c.extend(); err != nil {
 		return err
 	}
+	err := c.write(batches)
+	if err != nil {
+		_ = c.Close()
+	}
+	return err
+}
+
+func (c *frameConn) write(batches []*feed.Batch) error {
 	for len(batches) > 0 {
-		parts := batches[0].Encoded(socketFormat)
-		for ; len(parts) > 1; parts = parts[1:] {
-			if err := c.write(parts[0]); err != nil {
+		if !batches[0].IsContiguous() {
+			if err := batches[0].Write(c.Conn, socketFormat); err != nil {
 				return err
 			}
+			batches = batches[1:]
+			continue
 		}
-		out := parts[0]
+		out := batches[0].Encoded(socketFormat)[0]
 		if c.socket != nil {
 			out = out[c.sendFile(batches[0].Shared(socketFormat), len(out)):]
 		}
@@ -93,15 +99,13 @@ func (c *frameConn) send(batches []*feed.Batch) error {
 		}
 		if len(batches) > 0 && len(out) < joined {
 			c.buf = append(c.buf[:0], out...)
-			for len(batches) > 0 && len(c.buf) < joined && batches[0].Size() < joined {
-				for _, part := range batches[0].Encoded(socketFormat) {
-					c.buf = append(c.buf, part...)
-				}
+			for len(batches) > 0 && len(c.buf) < joined && batches[0].Size() < joined && batches[0].IsContiguous() {
+				c.buf = append(c.buf, batches[0].Encoded(socketFormat)[0]...)
 				batches = batches[1:]
 			}
 			out = c.buf
 		}
-		if err := c.write(out); err != nil {
+		if _, err := c.Conn.Write(out); err != nil {
 			return err
 		}
 	}
@@ -109,15 +113,6 @@ func (c *frameConn) send(batches []*feed.Batch) error {
 		c.buf = nil
 	}
 	return nil
-}
-
-// write closes the connection if it fails, because the client would take further frames for the rest of the unfinished one.
-func (c *frameConn) write(b []byte) error {
-	err := c.client.Write(c.Conn, b)
-	if err != nil {
-		_ = c.Close()
-	}
-	return err
 }
 
 // sendFile sends as much of a file as the socket takes without waiting, and returns how much that is. The ordinary write of the rest

@@ -16,7 +16,7 @@ func TestPingLongAfterTheLastMessage(t *testing.T) {
 		server, client := net.Pipe()
 		defer func() { _ = server.Close() }()
 		go func() { _, _ = io.Copy(io.Discard, client) }()
-		c := &frameConn{Conn: server, client: &feed.Client{}}
+		c := &frameConn{Conn: server}
 		if err := c.send([]*feed.Batch{feed.NewBatch(&feed.Frame{Type: "progress"})}); err != nil {
 			t.Fatal(err)
 		}

@@ -12,12 +12,13 @@ import (
 	"github.com/miracledb/miracledb/connectors/feed"
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/internal/spill"
 	"github.com/miracledb/miracledb/server/node/nodetest"
 	"github.com/miracledb/miracledb/sql/session"
 )
 
-// Each subscriber either gets its large batch and stalls, or gets a heartbeat because it waits for memory. All finish once the stall ends.
-func TestLargeBatchesWaitForTheShare(t *testing.T) {
+// Each subscriber gets its large batch while the earlier ones are stalled. Only those beyond the share use the disk.
+func TestLargeBatchesSpillBeyondTheShare(t *testing.T) {
 	const subscribers, large = 12, 2_000_000
 	for name, test := range map[string]struct {
 		query       string
@@ -31,8 +32,12 @@ func TestLargeBatchesWaitForTheShare(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := nodetest.Start(t)
 			nodetest.Exec(t, s.Connect(t), "CREATE TABLE e (id int, body text) WITH (append_only)", fmt.Sprintf("INSERT INTO e VALUES (1, repeat('x', %d))", large))
+			space, err := spill.Open(spill.Options{Dir: t.TempDir()})
+			if err != nil {
+				t.Fatal(err)
+			}
 			f := feed.New(feed.Options{Log: s.Log, Catalog: s.Catalog, Tables: s.Tables, Views: s.Views, Versions: s.Versions, Idle: 20 * time.Millisecond,
-				Memory: 5 * limit.MiB, Query: func(ctx context.Context, q feed.Request) (feed.Query, error) {
+				Spill: space, Memory: 5 * limit.MiB, Query: func(ctx context.Context, q feed.Request) (feed.Query, error) {
 					r := session.StandingRequest{User: q.User, Text: q.Query, Follows: q.Follow}
 					if q.Follow {
 						r.Params = func(row.Format, []row.Type) ([]row.Value, error) { return nil, nil }
@@ -40,7 +45,7 @@ func TestLargeBatchesWaitForTheShare(t *testing.T) {
 					return s.Database().LiveWith(ctx, r)
 				}})
 			var all sync.WaitGroup
-			resume, stalled := make(chan struct{}), 0
+			resume, inMemory := make(chan struct{}), 0
 			for i := range subscribers {
 				request := feed.Request{User: "miracledb", Query: fmt.Sprintf(test.query, i), Snapshot: !test.follow, Follow: test.follow, From: "0/0"}
 				sub, err := f.Open(t.Context(), request)
@@ -54,15 +59,21 @@ func TestLargeBatchesWaitForTheShare(t *testing.T) {
 						t.Errorf("subscriber %d: %v", i, err)
 					}
 				})
-				if <-stalls {
-					stalled++
+				if !<-stalls {
+					t.Errorf("subscriber %d got a heartbeat before its batch", i)
+				}
+				if space.Bytes() == 0 {
+					inMemory++
 				}
 			}
-			if stalled < test.least || stalled > test.most {
-				t.Errorf("%d subscribers hold a large batch, want %d to %d", stalled, test.least, test.most)
+			if inMemory < test.least || inMemory > test.most {
+				t.Errorf("%d subscribers hold a large batch in memory, want %d to %d", inMemory, test.least, test.most)
 			}
 			close(resume)
 			all.Wait()
+			if left := space.Bytes(); left != 0 {
+				t.Errorf("%v of temporary files are left", left)
+			}
 		})
 	}
 }

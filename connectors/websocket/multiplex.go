@@ -51,7 +51,7 @@ type multiplexer struct {
 }
 
 func serveMultiplexed(w http.ResponseWriter, r *http.Request, hub *live.Hub) {
-	conn, raw, err := accept(w, r, &feed.Client{})
+	conn, raw, err := accept(w, r)
 	if err != nil {
 		return // Accept has answered
 	}
@@ -59,7 +59,7 @@ func serveMultiplexed(w http.ResponseWriter, r *http.Request, hub *live.Hub) {
 	m := &multiplexer{hub: hub, raw: raw, calls: make(chan func() error), open: map[string]context.CancelFunc{}, opening: make(chan struct{}, maxOpening)}
 	defer m.openers.Wait()
 	m.connection = hub.Connect(live.ConnectionOptions{Send: func(b ...*feed.Batch) error { return raw.send(b) }, Ended: m.ended,
-		Authenticated: access.RecheckOf(r.Context()), Client: raw.client, Commits: true, Calls: m.calls})
+		Authenticated: access.RecheckOf(r.Context()), Commits: true, Calls: m.calls})
 	converse(r, conn, raw, "", m.read, m.connection.Run)
 }
 

@@ -39,7 +39,7 @@ func open(r *http.Request, f *feed.Feed, hub *live.Hub, q feed.Request) (runner,
 	}
 	return func(ctx context.Context, send func(...*feed.Batch) error) error {
 		if err == nil {
-			c := hub.Connect(live.ConnectionOptions{Send: send, Client: q.Client, Authenticated: q.Authenticated,
+			c := hub.Connect(live.ConnectionOptions{Send: send, Authenticated: q.Authenticated,
 				Ended: func(_ string, why error) error { return why }})
 			c.Add(s)
 			err = c.Run(ctx)

@@ -61,7 +61,7 @@ func user(ctx context.Context) string { return cmp.Or(access.RoleOf(ctx), access
 func request(r *http.Request) (feed.Request, error) {
 	v := r.URL.Query()
 	q := feed.Request{User: user(r.Context()), Relation: v.Get("relation"), Query: v.Get("query"), From: v.Get("from"),
-		Authenticated: access.RecheckOf(r.Context()), Client: &feed.Client{}}
+		Authenticated: access.RecheckOf(r.Context())}
 	for name, flag := range map[string]*bool{"snapshot": &q.Snapshot, "follow": &q.Follow} {
 		value, err := strconv.ParseBool(cmp.Or(v.Get(name), "false"))
 		if err != nil {
@@ -90,8 +90,8 @@ var socketFormat = &feed.Format{
 	End: func(dst []byte, _ string) []byte { return dst },
 }
 
-func accept(w http.ResponseWriter, r *http.Request, client *feed.Client) (*websocket.Conn, *frameConn, error) {
-	h := &hijacker{ResponseWriter: w, client: client}
+func accept(w http.ResponseWriter, r *http.Request) (*websocket.Conn, *frameConn, error) {
+	h := &hijacker{ResponseWriter: w}
 	conn, err := websocket.Accept(h, r, &websocket.AcceptOptions{Subprotocols: []string{subprotocol}, CompressionMode: websocket.CompressionDisabled})
 	if err == nil {
 		conn.SetReadLimit(maxClientFrame)
@@ -100,13 +100,13 @@ func accept(w http.ResponseWriter, r *http.Request, client *feed.Client) (*webso
 }
 
 func refuseSocket(w http.ResponseWriter, r *http.Request, q feed.Request, why error) {
-	if conn, raw, err := accept(w, r, q.Client); err == nil {
+	if conn, raw, err := accept(w, r); err == nil {
 		part(conn, raw, q.Relation, why)
 	}
 }
 
 func serveSocket(w http.ResponseWriter, r *http.Request, q feed.Request, run runner) {
-	conn, raw, err := accept(w, r, q.Client)
+	conn, raw, err := accept(w, r)
 	if err != nil { // Accept has answered
 		_ = run(r.Context(), func(...*feed.Batch) error { return err })
 		return

@@ -19,7 +19,7 @@ import (
 func (n *Node) openChanges() (err error) {
 	changes := feed.New(feed.Options{Log: n.Log, Catalog: n.Catalog, Tables: n.Tables, Views: n.Views, Versions: n.Versions, Codec: n.codec, Query: n.live,
 		Shards: n.shards, Frozen: n.traits.Frozen, Split: n.dir.Meta.Split,
-		Tally: n.spill.NewTally, Memory: n.budget.Subscribers(),
+		Tally: n.spill.NewTally, Spill: n.spill, Memory: n.budget.Subscribers(),
 		Caller: func(user string) (sql.Caller, error) { return n.term().Database.Caller(user) }})
 	n.openLogins()
 	n.Bus = &bus.Bus{Feed: changes, Log: n.Log, Versions: n.Versions}
