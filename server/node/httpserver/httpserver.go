@@ -125,6 +125,7 @@ func (l *limitedListener) Accept() (net.Conn, error) {
 		}
 		c := &limitedConn{Conn: nc, from: l}
 		if l.add(c) {
+			limitUnsent(nc)
 			return c, nil
 		}
 		refuse := func() {
@@ -189,13 +190,6 @@ type limitedConn struct {
 	net.Conn
 	from *limitedListener
 	used atomic.Bool
-}
-
-func (c *limitedConn) Write(b []byte) (int, error) {
-	if err := c.SetWriteDeadline(time.Now().Add(c.from.limits.Stall)); err != nil {
-		return 0, err
-	}
-	return c.Conn.Write(b)
 }
 
 // SyscallConn: see syscall.Conn.
