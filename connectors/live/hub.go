@@ -2,6 +2,7 @@ package live
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -95,6 +96,8 @@ func (h *Hub) leave(s *Subscription) (last bool) {
 	g, u := s.group, s.usage
 	s.end(context.Canceled)
 	s.forgetUnsent()
+	// A group that waits for a view would keep the subscription, which no longer counts.
+	g.shared.arriving = slices.DeleteFunc(g.shared.arriving, func(other *Subscription) bool { return other == s })
 	u.hold(-s.bytes)
 	for level := range u.levels {
 		level.groups[g]--

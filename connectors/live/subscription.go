@@ -47,6 +47,8 @@ type Request struct {
 	Params       []json.RawMessage
 	Snapshot     bool   // send the existing rows before the changes
 	From         string // the token to resume from, or "" to begin now
+	// Admitted, unless it is nil, is called whenever the subscription counts against its role's limits and begins to wait for its rows.
+	Admitted func()
 }
 
 // Subscription is one subscriber's interest in the result of a live query.
@@ -119,6 +121,9 @@ func (h *Hub) open(ctx context.Context, r Request, apart bool) (*Subscription, e
 	s.shared.wake = make(chan struct{}, 1)
 	if err := h.enter(ctx, s, p, apart); err != nil {
 		return nil, err
+	}
+	if r.Admitted != nil {
+		r.Admitted()
 	}
 	present, err := s.await(ctx)
 	if err == nil {

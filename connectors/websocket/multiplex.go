@@ -24,7 +24,8 @@ const (
 	maxSubscriptions = 1000
 	maxCommand       = 256 << 10
 	maxID            = 64
-	// maxOpening bounds the subscriptions of a connection that are planned or wait for their first result at one time.
+	// maxOpening bounds the subscriptions of a connection that are planned at one time. After that they count against their role's
+	// memory, and may wait long for a view.
 	maxOpening = 16
 )
 
@@ -110,8 +111,10 @@ func (m *multiplexer) subscribe(ctx context.Context, c command) error {
 	}
 	ctx, m.open[c.ID] = context.WithCancel(ctx)
 	m.openers.Go(func() {
-		defer func() { <-m.opening }()
-		s, err := m.hub.Open(ctx, live.Request{ID: c.ID, User: user(ctx), Claims: identity.ClaimsOf(ctx), Query: c.Query, Params: c.Params, From: c.From, Snapshot: c.From == ""})
+		free := sync.OnceFunc(func() { <-m.opening })
+		defer free()
+		s, err := m.hub.Open(ctx, live.Request{ID: c.ID, User: user(ctx), Claims: identity.ClaimsOf(ctx), Query: c.Query, Params: c.Params,
+			From: c.From, Snapshot: c.From == "", Admitted: free})
 		abandon := func() {
 			if s != nil {
 				s.Close()

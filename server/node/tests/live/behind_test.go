@@ -2,6 +2,7 @@ package live
 
 import (
 	"context"
+	"fmt"
 	"sync/atomic"
 	"testing"
 
@@ -13,9 +14,9 @@ import (
 	"github.com/miracledb/miracledb/server/node/tests/fixture"
 )
 
-func TestAConnectionServesCommandsWhileAViewIsBehind(t *testing.T) {
-	var isHeld atomic.Bool
-	resume := make(chan struct{})
+// startWithHeldViews starts a server whose views take no step from when isHeld is set until resume is closed.
+func startWithHeldViews(t *testing.T) (_ *nodetest.Server, isHeld *atomic.Bool, resume chan struct{}) {
+	isHeld, resume = &atomic.Bool{}, make(chan struct{})
 	s := nodetest.StartWith(t, node.Config{BeforeStep: func(ctx context.Context, _ delta.RelationID) {
 		if isHeld.Load() {
 			select {
@@ -24,6 +25,32 @@ func TestAConnectionServesCommandsWhileAViewIsBehind(t *testing.T) {
 			}
 		}
 	}})
+	return s, isHeld, resume
+}
+
+func TestRequestsThatWaitForAViewDelayNoOthers(t *testing.T) {
+	s, isHeld, resume := startWithHeldViews(t)
+	c := s.Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE MATERIALIZED VIEW v AS SELECT count(*) AS n FROM t", "TABLE v")
+	isHeld.Store(true)
+	nodetest.Exec(t, c, "INSERT INTO t VALUES (1)")
+	p := openPage(t, s.HTTP, "")
+	const waiting = 50
+	for i := range waiting {
+		p.subscribe(fmt.Sprintf("SELECT n FROM v WHERE n > -%d", i/2))
+	}
+	p.await(p.subscribe("TABLE t"), `{"id":1}`)
+	nodetest.Until(t, "all subscriptions", func() bool { return s.LiveQueries().Subscriptions == waiting+1 })
+	fixture.MustSucceed(t, p.conn.Write(t.Context(), websocket.MessageText, []byte(`{"type": "unsubscribe", "id": "0"}`)))
+	nodetest.Until(t, "the end of one", func() bool { return s.LiveQueries().Subscriptions == waiting })
+	close(resume)
+	for _, r := range p.results[1:waiting] {
+		p.await(r, `{"n":"1"}`)
+	}
+}
+
+func TestAConnectionServesCommandsWhileAViewIsBehind(t *testing.T) {
+	s, isHeld, resume := startWithHeldViews(t)
 	c := s.Connect(t)
 	nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE MATERIALIZED VIEW v AS SELECT count(*) AS n FROM t")
 	leaving, closing, joining, witness := openPage(t, s.HTTP, ""), openPage(t, s.HTTP, ""), openPage(t, s.HTTP, ""), openPage(t, s.HTTP, "")
