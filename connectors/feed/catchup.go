@@ -7,13 +7,14 @@ import (
 	"time"
 
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/views"
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// A subscriber reads its snapshot and its backlog from the stores by itself, in passes. A pass holds a version, and one of the limited turns
-// to read (memory.go). A slow client must not keep other subscribers waiting for a turn, or an erasure waiting for the version. So a pass
+// A subscriber reads its snapshot and its backlog from the stores by itself, in passes. A pass holds a version, and a permit
+// to read (admission.go). A slow client must not keep other subscribers waiting for that, or an erasure waiting for the version. So a pass
 // that has waited too long for its client gives way: it ends early, and the next pass continues from the last token, as after a reconnection.
 
 const (
@@ -32,7 +33,7 @@ func (s *Subscription) catchUp(ctx context.Context, to log.Position) error {
 		if !s.at.inSpan() {
 			s.at.to = to
 		}
-		p := &pass{Subscription: s}
+		p := &pass{Subscription: s, permit: s.feed.NewPermit(), isFirst: s.at.sent == 0}
 		err := s.reading(ctx, later(s.at.end(), s.feed.lastErasure()), func(v *views.Held[*version.Version]) error { return p.run(ctx, v) })
 		if errors.Is(err, errGaveWay) {
 			err = nil
@@ -59,6 +60,8 @@ func (f *Feed) lastErasure() log.Position {
 // pass is one read of a snapshot or a range of changes (a span) for one subscriber, from one version of the stores.
 type pass struct {
 	*Subscription
+	permit  *Permit
+	isFirst bool // of its span
 	version log.Position
 	began   time.Time
 	waited  time.Duration // for the client
@@ -70,10 +73,20 @@ type pass struct {
 
 func (p *pass) run(ctx context.Context, v *views.Held[*version.Version]) error {
 	share := p.feed.share
-	if err := share.takeTurn(ctx); err != nil {
+	rel, permit := share.reads.enter(p.result.rel.ID), p.permit
+	defer share.reads.leave(rel)
+	defer permit.Release()
+	if err := permit.begin(ctx, rel, share.reads.passes); err != nil {
 		return err
 	}
-	defer share.endTurn()
+	p.result.cover = func(before, after row.Row) error {
+		hadRoom := permit.hasRoom()
+		err := permit.coverRow(ctx, rel, before, after)
+		if permit.hasRoom() != hadRoom { // The wait for room is no work, and earns no patience.
+			p.began, p.waited = time.Now(), 0
+		}
+		return err
+	}
 	p.version, p.began = v.Value.At, time.Now()
 	if p.at.snapshot && p.at.sent == 0 {
 		p.at.from = v.Value.At
@@ -158,6 +171,10 @@ func (p *pass) flush(ctx context.Context) error {
 		release()
 		sent <- err
 	}()
+	if p.mustGiveWay() {
+		p.sending = sent
+		return errGaveWay
+	}
 	checks := time.NewTicker(patience)
 	defer checks.Stop()
 	for before, since := p.waited, time.Now(); ; {
@@ -179,12 +196,16 @@ func (p *pass) flush(ctx context.Context) error {
 }
 
 func (p *pass) patienceLeft() time.Duration {
+	// Few passes have room at a time, so the waits for stalled clients would add up. Only a client that reads gets to a second pass.
+	if p.isFirst && p.permit.hasRoom() {
+		return 0
+	}
 	worked := time.Since(p.began) - p.waited
 	return max(patience, waitFactor*worked) - p.waited
 }
 
 func (p *pass) mustGiveWay() bool {
-	return p.patienceLeft() <= 0 && (p.feed.share.waiting.Load() > 0 || p.delaysErasure(p.at))
+	return p.patienceLeft() <= 0 && (p.permit.isAwaited() || p.delaysErasure(p.at))
 }
 
 // delaysErasure reports whether an erasure waits for this read to release its version, and the subscriber could continue from a token

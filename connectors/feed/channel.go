@@ -9,6 +9,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/views"
 	"github.com/miracledb/miracledb/views/version"
@@ -23,10 +24,6 @@ const (
 	largeBytes = 4 << 20
 	// checkEvery is how often an idle channel checks its user's privileges: a change of roles publishes no version.
 	checkEvery = time.Second
-	// Each channel sorts a change by itself, so at most concurrentReads channels of one relation read at once. A read that has taken
-	// readPatience stops counting, because its query may be slow.
-	concurrentReads = 8
-	readPatience    = time.Second
 )
 
 // channel reads the changes of one user's query (a subject) once, for all its subscribers. Its goroutine runs while there are any. It waits
@@ -41,9 +38,6 @@ type channel struct {
 	result *result
 	cancel context.CancelFunc
 	done   chan struct{}
-	// reads is a semaphore that bounds the concurrent reads. All channels of a relation share it.
-	reads    chan struct{}
-	relation delta.RelationID
 
 	mu struct {
 		sync.Mutex
@@ -77,7 +71,7 @@ func (f *Feed) enter(ctx context.Context, of *definition) (*channel, error) {
 		return nil, cmp.Or(of.valid(ctx), err)
 	}
 	running, cancel := context.WithCancel(context.WithoutCancel(ctx)) // it outlives the subscriber that has opened it
-	c := &channel{share: f.share, result: result, relation: result.rel.ID, cancel: cancel, done: make(chan struct{})}
+	c := &channel{share: f.share, result: result, cancel: cancel, done: make(chan struct{})}
 	c.mu.users, c.mu.news, c.mu.head = 1, make(chan struct{}), at
 	if other := f.join(of.subject, c); other != nil {
 		cancel()
@@ -104,35 +98,9 @@ func (f *Feed) join(of subject, fresh *channel) *channel {
 		}
 	}
 	if fresh != nil {
-		fresh.reads = f.findReads(fresh.relation)
 		f.mu.channels[of] = fresh
 	}
 	return nil
-}
-
-// findReads returns channel.reads for a relation. The caller holds the mutex.
-func (f *Feed) findReads(relation delta.RelationID) chan struct{} {
-	for _, c := range f.mu.channels {
-		if c.relation == relation {
-			return c.reads
-		}
-	}
-	return make(chan struct{}, concurrentReads)
-}
-
-// beginRead waits until the channel may read.
-func (c *channel) beginRead(ctx context.Context) (end func(), _ error) {
-	select {
-	case c.reads <- struct{}{}:
-	case <-ctx.Done():
-		return nil, context.Cause(ctx)
-	}
-	patience := time.AfterFunc(readPatience, func() { <-c.reads })
-	return func() {
-		if patience.Stop() {
-			<-c.reads
-		}
-	}, nil
 }
 
 // leave ends the channel with its last subscriber.
@@ -200,6 +168,12 @@ func (c *channel) run(ctx context.Context) error {
 	}
 }
 
+func (c *channel) isShared() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.mu.users > 1
+}
+
 var errLarge = errors.New("too much to keep for all subscribers")
 
 // read returns the batches of the changes from a Position up to the version. The caller releases them in c.share, which counts their
@@ -215,11 +189,16 @@ func (c *channel) read(ctx context.Context, from log.Position, held *views.Held[
 	if changed := v.View(r.rel.ID).Changed; !changed.IsZero() && !from.Less(changed) && !r.gathers(v) {
 		return nil, false, nil
 	}
-	endRead, err := c.beginRead(ctx)
-	if err != nil {
+	// A single subscriber reads wide rows by itself. They are then not read twice, and not at all while it is stalled.
+	rel, permit := c.share.reads.enter(r.rel.ID), Permit{admission: c.share.reads, declinesRoom: !c.isShared()}
+	defer c.share.reads.leave(rel)
+	defer permit.Release()
+	if err := permit.begin(ctx, rel, rel.channels); errors.Is(err, errLarge) {
+		return nil, true, nil
+	} else if err != nil {
 		return nil, false, err
 	}
-	defer endRead()
+	r.cover = func(before, after row.Row) error { return permit.coverRow(ctx, rel, before, after) }
 	size := 0
 	keep := func(b *Batch) error {
 		size += b.Size()
@@ -232,9 +211,15 @@ func (c *channel) read(ctx context.Context, from log.Position, held *views.Held[
 		return nil
 	}
 	w := &writer{span: token{from: from, to: v.At}, mark: r.mark, most: c.share.batchBytes, full: keep}
+	write := func(key, before, after []byte, sort string) error {
+		if len(before)+len(after) > largeBytes { // A copy in a batch would only be dropped.
+			return errLarge
+		}
+		return w.row(key, before, after, sort)
+	}
 	var last *Batch
 	err = r.query.Evaluate(ctx, held, func(compute rowsOf) error {
-		return r.difference(ctx, v, from, v.At, r.named(w, byIndex, r.rendered(compute, w.row)))
+		return r.difference(ctx, v, from, v.At, r.named(w, byIndex, r.rendered(compute, write)))
 	})
 	if err == nil {
 		last, err = w.end()

@@ -17,7 +17,8 @@
 //
 // Changes are read once for all subscribers of a definition, and encoded once in each protocol's format. A channel (channel.go) follows the
 // published versions and keeps the newest batches. A subscriber that is behind those batches reads the difference by itself (catchup.go). All
-// batches and reads count towards one share of memory (memory.go).
+// batches count towards one share of memory (memory.go), beyond which long rows go to temporary files (large.go). Reads wait for their
+// working memory (admission.go).
 //
 // A follower is a subscriber that only follows new events and keeps no copy of the rows (Request.Follow). It is unrelated to a follower in a
 // cluster.

@@ -1,7 +1,6 @@
 package feed
 
 import (
-	"context"
 	"crypto/sha256"
 	"errors"
 	"sync/atomic"
@@ -18,25 +17,21 @@ const (
 	smallBytes = 8 << 10
 	// frameBytes is about what a frame takes beside its text.
 	frameBytes = 64
-	// One subscriber at a time may read the stores by itself for each turnBytes of Options.Memory, and at least leastTurns may.
-	turnBytes  = 16 * limit.MiB
-	leastTurns = 4
 )
 
 // share bounds the memory of all subscribers, whose number and speed the clients decide. That memory has two parts. A batch is counted in
-// used until its last holder has sent it. The buffers for reading the stores are not counted, but a subscriber's read needs one of a fixed
-// number of turns. When the share is full, batches get small, and what cannot be made small is bounded separately (large.go).
+// used until its last holder has sent it. The working memory for reading the stores needs a permit (admission.go).
+// When the share is full, batches get small, and what cannot be made small is bounded separately (large.go).
 type share struct {
-	size    int64
-	used    atomic.Int64
-	turns   chan struct{}
-	waiting atomic.Int64 // for a turn
-	large   large
-	files   files
+	size  int64
+	used  atomic.Int64
+	reads *admission
+	large large
+	files files
 }
 
 func newShare(size limit.Bytes, space *spill.Space) *share {
-	s := &share{size: int64(size), turns: make(chan struct{}, max(size/turnBytes, leastTurns))}
+	s := &share{size: int64(size), reads: newAdmission(size)}
 	s.large.texts = map[string]*longText{}
 	s.files.mu.byHash = map[[sha256.Size]byte]*storedText{}
 	s.files.space = spill.Refusing(func() error { return errors.ErrUnsupported })
@@ -78,22 +73,3 @@ func (s *share) release(batches ...*Batch) {
 
 // memory is about what the batch takes, with one encoding and without its loans.
 func (b *Batch) memory() int64 { return int64(cap(b.texts) + len(b.texts) + frameBytes*len(b.frames)) }
-
-// takeTurn waits until the caller may read the stores. It must call endTurn afterwards.
-func (s *share) takeTurn(ctx context.Context) error {
-	select {
-	case s.turns <- struct{}{}:
-		return nil
-	default:
-	}
-	s.waiting.Add(1)
-	defer s.waiting.Add(-1)
-	select {
-	case s.turns <- struct{}{}:
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
-}
-
-func (s *share) endTurn() { <-s.turns }

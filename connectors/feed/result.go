@@ -29,6 +29,8 @@ type result struct {
 	mark   string // the suffix of this result's tokens; see MarkSeparator
 	// namesEvents says that the tokens name an event instead of counting the rows before it.
 	namesEvents bool
+	// cover waits until the present read may work on a change of the relation.
+	cover func(before, after row.Row) error
 }
 
 func newResult(ctx context.Context, o *Options, d *definition) (_ *result, err error) {
@@ -82,6 +84,9 @@ type resultRow struct {
 // rendered returns a visitor that computes the result's rows for each change of the relation, and passes them to fn if they differ.
 func (r *result) rendered(compute rowsOf, fn emit) visitor {
 	return func(o origin, before, after row.Row) error {
+		if err := r.cover(before, after); err != nil {
+			return err
+		}
 		if before == nil {
 			return r.render(compute, o, after, func(is resultRow) error { return fn(is.key, nil, is.object, is.sort) })
 		}

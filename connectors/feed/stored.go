@@ -10,10 +10,37 @@ import (
 )
 
 // Stored reads one table, stream or materialized view for a circuit. The rows that it yields last until the function returns.
-type Stored struct{ r reader }
+type Stored struct {
+	r      reader
+	permit *Permit
+}
 
 // Stored returns the reader of a relation.
-func (f *Feed) Stored(rel *catalog.Relation) Stored { return Stored{reader{o: &f.o, rel: rel}} }
+func (f *Feed) Stored(rel *catalog.Relation) Stored { return Stored{r: reader{o: &f.o, rel: rel}} }
+
+// With returns a reader that waits for memory. The caller releases the permit once it has finished its work on the rows.
+func (s Stored) With(p *Permit) Stored { return Stored{s.r, p} }
+
+// visit runs a read under the permit. The turn ends with the first row, because the circuit's work on the rows may take long.
+func (s Stored) visit(ctx context.Context, read func(visitor) error, fn visitor) error {
+	p := s.permit
+	if p == nil {
+		return read(fn)
+	}
+	rel := p.admission.enter(s.r.rel.ID)
+	defer p.admission.leave(rel)
+	defer p.endTurn()
+	if err := p.begin(ctx, rel, rel.circuits); err != nil {
+		return err
+	}
+	return read(func(o origin, before, after row.Row) error {
+		if err := p.coverRow(ctx, rel, before, after); err != nil {
+			return err
+		}
+		p.endTurn()
+		return fn(o, before, after)
+	})
+}
 
 // Readable fails when a query could not read the relation in a version.
 func (s Stored) Readable(v *version.Version) error {
@@ -25,19 +52,24 @@ func (s Stored) Readable(v *version.Version) error {
 
 // Rows yields the rows of a version, each with the weight 1.
 func (s Stored) Rows(ctx context.Context, v *version.Version, yield func(row.Row, int64) error) error {
-	return s.r.rowsAt(ctx, v, v.At, func(_ origin, _, one row.Row) error { return yield(one, 1) })
+	read := func(fn visitor) error { return s.r.rowsAt(ctx, v, v.At, fn) }
+	return s.visit(ctx, read, func(_ origin, _, one row.Row) error { return yield(one, 1) })
 }
 
 // Events yields the events of one key of a keyed stream, in their order.
 func (s Stored) Events(ctx context.Context, v *version.Version, key row.Value, yield func(row.Row) error) error {
-	return s.r.scanKey(ctx, v, key, 0, false, yield)
+	read := func(fn visitor) error {
+		return s.r.scanKey(ctx, v, key, 0, false, func(event row.Row) error { return fn(origin{}, nil, event) })
+	}
+	return s.visit(ctx, read, func(_ origin, _, event row.Row) error { return yield(event) })
 }
 
 // Difference yields the weighted rows by which two versions differ. It fails with NotFound if those rows are not all known, as after rows
 // have expired.
 func (s Stored) Difference(ctx context.Context, from, to *version.Version, yield func(row.Row, int64) error) error {
 	added := int64(0)
-	err := s.r.difference(ctx, to, from.At, to.At, func(_ origin, before, after row.Row) (err error) {
+	read := func(fn visitor) error { return s.r.difference(ctx, to, from.At, to.At, fn) }
+	err := s.visit(ctx, read, func(_ origin, before, after row.Row) (err error) {
 		if before != nil {
 			err = yield(before, -1)
 		}

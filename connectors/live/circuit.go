@@ -88,7 +88,7 @@ func (g *group) readDifferences(ctx context.Context, from, to *version.Version) 
 		if g.circuit != nil {
 			keys = g.circuit.keySets[rel.ID]
 		}
-		err := g.hub.o.Feed.Stored(rel).Difference(ctx, from, to, func(r row.Row, weight int64) error {
+		err := g.stored(rel).Difference(ctx, from, to, func(r row.Row, weight int64) error {
 			differs = true
 			if keys != nil && !keys.admits(r) {
 				return nil
@@ -97,7 +97,7 @@ func (g *group) readDifferences(ctx context.Context, from, to *version.Version) 
 			if c.bytes > maxDifference {
 				return errLarge
 			}
-			return nil
+			return g.permit.Cover(ctx, c.bytes)
 		})
 		if d := c.take(); d.Len() > 0 {
 			all[rel.ID] = d
@@ -166,7 +166,7 @@ func (c *circuit) read(ctx context.Context, v *version.Version, id delta.Relatio
 		}
 		return c.fit(nil)
 	}
-	if err := c.group.hub.o.Feed.Stored(piece.rel).Rows(ctx, v, func(r row.Row, weight int64) error {
+	if err := c.group.stored(piece.rel).Rows(ctx, v, func(r row.Row, weight int64) error {
 		piece.add(r, weight)
 		if piece.bytes < pieceBytes {
 			return nil

@@ -10,6 +10,7 @@ import (
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
+	"github.com/miracledb/miracledb/connectors/feed"
 	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
@@ -62,6 +63,10 @@ type computation struct {
 	computed, restUntil time.Time
 }
 
+func (g *group) stored(rel *catalog.Relation) feed.Stored {
+	return g.hub.o.Feed.Stored(rel).With(g.permit)
+}
+
 // shares reports whether the group serves all values of the query's parameters, and not just one set of them.
 func (g *group) shares() bool { return len(g.plan.Types) > 0 && g.key == groupKey{shape: g.key.shape} }
 
@@ -106,7 +111,7 @@ func (g *group) compute(ctx context.Context, from *version.Version, to held) err
 		return err
 	}
 	for _, rel := range g.plan.Relations {
-		if err := g.hub.o.Feed.Stored(rel).Readable(to.Value); err != nil {
+		if err := g.stored(rel).Readable(to.Value); err != nil {
 			return err
 		}
 	}
@@ -118,6 +123,7 @@ func (g *group) compute(ctx context.Context, from *version.Version, to held) err
 	waiting := slices.Collect(maps.Keys(g.outside))
 	outdated := g.findOutdated(ctx, from, to.Value, changed)
 	if len(outdated) > 0 {
+		g.permit.Release()
 		clock.Sleep(ctx, time.Until(g.restUntil))
 		began := time.Now()
 		defer func() {
@@ -146,7 +152,7 @@ func (g *group) findOutdated(ctx context.Context, from, to *version.Version, cha
 	known := map[delta.RelationID]bool{}
 	differs := func(rel *catalog.Relation) bool {
 		if _, ok := known[rel.ID]; !ok {
-			stored := g.hub.o.Feed.Stored(rel)
+			stored := g.stored(rel)
 			known[rel.ID] = stored.Readable(to) != nil || stored.Differs(ctx, from, to)
 		}
 		return known[rel.ID]

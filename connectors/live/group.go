@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/miracledb/miracledb/connectors/feed"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/row"
@@ -41,6 +42,7 @@ type group struct {
 	lastID   int64
 	touched  map[*result]bool // the results that may have changed in the present step
 	rows     limit.Account    // the memory of the results
+	permit   *feed.Permit     // for the rows that the present step reads
 
 	shared struct {
 		// at is the version up to which changes are published. stops are the versions that come next, in order; the first is being computed.
@@ -64,6 +66,7 @@ type group struct {
 func startGroup(ctx context.Context, h *Hub, key groupKey, p *session.StandingPlan, arguments row.Row) *group {
 	g := &group{hub: h, key: key, plan: p, done: make(chan struct{}), results: map[[sha256.Size]byte]*result{}, touched: map[*result]bool{}, rows: limit.Account{Pool: h.o.Memory}}
 	g.shared.moved, g.shared.roles, g.shared.interrupt = make(chan struct{}), map[*usage]bool{}, func() {}
+	g.permit = h.o.Feed.NewPermit()
 	g.shared.caused = map[*usage]limit.Bytes{}
 	ctx, g.cancel = context.WithCancel(context.WithoutCancel(ctx)) // it outlives the subscriber that has started it
 	go func() {
@@ -109,6 +112,7 @@ func (g *group) run(ctx context.Context, arguments row.Row) (err error) {
 			return err
 		}
 		g.publish(to, g.commit(to.Value.At, arrived), arrived)
+		g.permit.Release()
 		if err := from.Release(); err != nil {
 			return err
 		}
@@ -236,6 +240,7 @@ func (g *group) publish(at held, changes map[*result]*change, arrived map[*Subsc
 // stop ends all subscriptions, and frees what the group holds.
 func (g *group) stop(why error) {
 	g.discard()
+	g.permit.Release()
 	g.hub.mu.Lock()
 	defer g.hub.mu.Unlock()
 	maps.DeleteFunc(g.hub.mu.groups, func(_ groupKey, other *group) bool { return other == g })

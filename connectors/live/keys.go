@@ -114,7 +114,7 @@ func (c *circuit) readKeys(ctx context.Context, v *version.Version, results []*r
 			missing = append(missing, s.acquire(r)...)
 		}
 		for _, key := range missing {
-			err := c.group.hub.o.Feed.Stored(s.stream).Events(ctx, v, key, func(event row.Row) error {
+			err := c.group.stored(s.stream).Events(ctx, v, key, func(event row.Row) error {
 				if s.admits(event) {
 					piece.add(event, 1)
 				}

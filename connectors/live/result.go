@@ -41,7 +41,10 @@ func (e entry) hash() uint64 {
 // numbered returns the entry with a key. If the result has no key columns, the key is a hash of the row plus n, which tells equal rows apart.
 func (e entry) numbered(n int64) entry {
 	if e.key == "" {
-		sum := sha256.Sum256([]byte(e.value + e.sort))
+		hash := sha256.New()
+		hash.Write(feed.View(e.value))
+		hash.Write(feed.View(e.sort))
+		sum := hash.Sum(make([]byte, 0, sha256.Size))
 		e.key = `"` + base64.RawURLEncoding.EncodeToString(sum[:12]) + ":" + strconv.FormatInt(n, 10) + `"`
 	}
 	return e
