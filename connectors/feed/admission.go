@@ -64,6 +64,8 @@ type relationReads struct {
 	channels, circuits *gate
 	width              atomic.Int64
 	expiry             *time.Timer // of width
+	// Only the first read of each line waits for room, so that relations alternate, as do circuits and plain queries.
+	circuitLine, plainLine *gate
 }
 
 func newAdmission(size limit.Bytes) *admission {
@@ -83,7 +85,7 @@ func (a *admission) enter(id delta.RelationID) *relationReads {
 	rel := a.mu.relations[id]
 	if rel == nil {
 		turns := min(max(a.size/relationTurnBytes, leastRelationTurns), mostRelationTurns)
-		rel = &relationReads{id: id, channels: newGate(turns), circuits: newGate(turns / 2)}
+		rel = &relationReads{id: id, channels: newGate(turns), circuits: newGate(turns / 2), circuitLine: newGate(1), plainLine: newGate(1)}
 		a.mu.relations[id] = rel
 	}
 	rel.users++
@@ -121,6 +123,7 @@ func (a *admission) recordWidth(rel *relationReads, bytes int64) {
 type Permit struct {
 	admission *admission
 	gate      *gate // nil if it holds nothing
+	line      *gate // in which it waits for room, once it has begun a read
 	weight    int64
 	patience  *time.Timer // returns the turn of a channel early
 	// declinesRoom makes Cover fail with errLarge instead of taking room.
@@ -132,6 +135,10 @@ func (f *Feed) NewPermit() *Permit { return &Permit{admission: f.share.reads} }
 
 // begin waits for one of some turns, or for room if the relation has wide rows.
 func (p *Permit) begin(ctx context.Context, rel *relationReads, turns *gate) error {
+	p.line = rel.plainLine
+	if turns == rel.circuits {
+		p.line = rel.circuitLine
+	}
 	if p.gate == nil && rel.width.Load() == 0 {
 		if err := p.acquire(ctx, turns, 1); err != nil {
 			return err
@@ -162,6 +169,14 @@ func (p *Permit) Cover(ctx context.Context, bytes int64) error {
 		return errLarge
 	}
 	p.Release()
+	if p.line != nil {
+		a.room.waiting.Add(1)
+		defer a.room.waiting.Add(-1)
+		if p.line.Acquire(ctx, 1) != nil {
+			return context.Cause(ctx)
+		}
+		defer p.line.Release(1)
+	}
 	return p.acquire(ctx, a.room, min(max(copiesOfRow*bytes, int64(turnBytes)), int64(a.size)))
 }
 

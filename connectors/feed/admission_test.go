@@ -66,3 +66,16 @@ func TestReadsOfWideRowsWaitBeforeTheyFetch(t *testing.T) {
 		}
 	})
 }
+
+func TestRelationsWithWideRowsAlternate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := newAdmission(8 * limit.MiB)
+		startReaders(t.Context(), a, 1, 40, 4<<20)
+		other := startReaders(t.Context(), a, 2, 1, 4<<20)
+		time.Sleep(3 * time.Minute)
+		if other.working.Load() == 0 {
+			t.Error("a read waits for all reads of another relation")
+		}
+		time.Sleep(time.Hour)
+	})
+}
