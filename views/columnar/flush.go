@@ -114,15 +114,20 @@ func (s *Store) cut(all bool) (jobs []*job, m *manifest, old []*counted, err err
 	if a.failed != nil {
 		return nil, nil, nil, a.failed
 	}
-	if a.position.Less(a.readable) {
-		return nil, nil, nil, nil // during a replay the relations are at different Positions, so a flush would be inconsistent
-	}
 	m = &manifest{Seed: a.seed, Position: a.position}
+	// Until a replay has reached the last manifest, a flush only frees memory, and moves no Position back.
+	if a.position.Less(a.readable) {
+		if all || s.awaitsRefill() {
+			return nil, nil, nil, nil
+		}
+		m.Position = a.durable
+	}
 	for _, r := range a.relations {
 		r.listed = true
 		over := r.memory() >= int64(s.opts.RelationTail) || a.memory >= int64(s.opts.AllTails) && 8*r.memory() >= a.memory
+		isAhead := s.positionOf(r).Less(s.savedPosition(r.id))
 		switch {
-		case r.dirty && (all || over), all && slices.ContainsFunc(r.segments, (*placed).outdated):
+		case r.dirty && (all || over && !isAhead), all && slices.ContainsFunc(r.segments, (*placed).outdated):
 			j, err := s.cutRelation(r, all)
 			if err != nil {
 				a.failed = err
@@ -131,7 +136,7 @@ func (s *Store) cut(all bool) (jobs []*job, m *manifest, old []*counted, err err
 			jobs = append(jobs, j)
 		case r.saved.Schemas != nil:
 			entry := r.saved
-			if !r.dirty {
+			if !r.dirty && !isAhead {
 				entry.Position = s.positionOf(r)
 			}
 			m.Relations = append(m.Relations, entry)
@@ -151,6 +156,17 @@ func (s *Store) cut(all bool) (jobs []*job, m *manifest, old []*counted, err err
 	old, a.garbage = a.garbage, nil
 	s.publish()
 	return jobs, m, old, nil
+}
+
+// awaitsRefill reports whether a replay has dropped a relation that it may yet fill again. A manifest without that relation would say that
+// it is empty. Caller holds apply.
+func (s *Store) awaitsRefill() bool {
+	for id := range s.apply.droppedFrom {
+		if s.apply.relations[id] == nil {
+			return true
+		}
+	}
+	return false
 }
 
 // cutRelation freezes the tail of r, and returns the job that flushes it.
