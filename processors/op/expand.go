@@ -94,7 +94,7 @@ type ceilingKey struct{}
 
 var errOversized = errors.New("the result of a slice of rows is too large")
 
-// CheckCeiling is called by a GroupFunc with the size of its result so far. It fails if Expand should retry with fewer rows.
+// CheckCeiling is called by a GroupFunc with the size of its result so far. It fails if the operator should compute that result in pieces.
 func CheckCeiling(ctx context.Context, bytes int) error {
 	if ceiling, ok := ctx.Value(ceilingKey{}).(int); ok && bytes > ceiling {
 		return errOversized

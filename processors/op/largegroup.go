@@ -56,7 +56,7 @@ func collectedBytes(entry []byte, count int64) int {
 
 // isLarge reports whether the rows that the function needs at once are too many, before or after some changes of each input.
 func (r *Regroup) isLarge(g uint32, changes [][]change) bool {
-	if r.large == 0 {
+	if r.large == 0 || r.spec.NeedsOneBatch {
 		return false
 	}
 	mostBytes, first := r.large, 0

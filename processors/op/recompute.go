@@ -2,6 +2,7 @@ package op
 
 import (
 	"context"
+	"crypto/sha256"
 	"encoding/binary"
 	"io"
 
@@ -19,7 +20,7 @@ type Query func(ctx context.Context, at delta.Position, yield func(arrow.Record)
 // Recompute runs a whole query again in each tick in which an input has changed, and emits the difference from the last result, which it
 // stores. It does not read the inputs' deltas. A query that fails has no rows, and one fault.
 //
-// The last result is either in memory or on disk as a whole. On disk each row is a key, and its count the record.
+// The last result is either in memory or on disk as a whole.
 type Recompute struct {
 	faults
 	query Query
@@ -114,8 +115,12 @@ func (q *Recompute) moveToDisk() error {
 
 // replaceOnDisk replaces the result on disk by that in q.large, and emits the difference.
 func (q *Recompute) replaceOnDisk(overflow processors.Overflow) (_ processors.Batch, err error) {
-	q.cold.Peek(nil, nil, func(key, count []byte) bool {
-		err = q.large.add((&record{key}).bytes(), -(&record{count}).int())
+	var row []byte
+	q.cold.Peek(nil, nil, func(key, value []byte) bool {
+		head, tail := record{key}, record{value}
+		length, count := head.int(), tail.int()
+		row = append(append(row[:0], head.next(min(length, keyedRowBytes))...), tail.rest...)
+		err = q.large.add(row, -count)
 		return err == nil
 	})
 	if err != nil {
@@ -136,12 +141,22 @@ func (q *Recompute) replaceOnDisk(overflow processors.Overflow) (_ processors.Ba
 	return concat(held)
 }
 
-// storeCount writes a row's count to disk. The key begins with the row's length, so that a difference yields the keys in ascending order.
+// keyedRowBytes is how much of a row is in its key on disk. A digest stands for the rest, because the store keeps two keys of each file in
+// memory.
+const keyedRowBytes = 128
+
+// storeCount writes a row and its count to disk. The key begins as the entry of a difference does, so that most keys ascend.
 func (q *Recompute) storeCount(row []byte, count int64) {
-	if key := appendBytes(nil, row); count == 0 {
+	head := row[:min(len(row), keyedRowBytes)]
+	key, tail := append(binary.AppendVarint(nil, int64(len(row))), head...), row[len(head):]
+	if len(tail) > 0 {
+		digest := sha256.Sum256(tail)
+		key = append(key, digest[:]...)
+	}
+	if count == 0 {
 		q.cold.Delete(key)
 	} else {
-		q.cold.Put(key, binary.AppendVarint(nil, count))
+		q.cold.Put(key, append(binary.AppendVarint(nil, count), tail...))
 	}
 }
 

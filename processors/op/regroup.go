@@ -33,8 +33,10 @@ type RegroupSpec struct {
 	// Inputs are stored by group. If there are several, F must treat each row of the first input independently, as a lateral join does.
 	Inputs []SortedInput
 	F      GroupFunc
-	// Stream takes the place of F for a large group (largegroup.go). If it is nil, each group must fit in memory.
+	// Stream takes the place of F for a large group or result (largegroup.go). It may be nil.
 	Stream StreamFunc
+	// NeedsOneBatch says that Stream must get each input as one record, so that only the result may be larger than memory.
+	NeedsOneBatch bool
 	// RowBytes is the memory that F takes for a row beside its values.
 	RowBytes int
 	Output   *arrow.Schema
@@ -84,6 +86,8 @@ type cuts struct {
 	ends []int
 	// bytes is the size of the rows once they are decoded. When it exceeds most, add only counts further rows, and flush fails.
 	bytes, most int
+	// rowBytes is added to the size of each row.
+	rowBytes int
 	// ended is the part of bytes that belongs to the cuts in ends.
 	ended int
 }
@@ -110,7 +114,7 @@ func (c *cuts) add(entry []byte, count int64) {
 	if count <= 0 {
 		return
 	}
-	if c.bytes = min(c.bytes+collectedBytes(entry, count), math.MaxInt/8); c.bytes > c.most {
+	if c.bytes = min(c.bytes+collectedBytes(entry, count)+int(min(count, math.MaxInt32))*c.rowBytes, math.MaxInt/8); c.bytes > c.most {
 		return
 	}
 	for range count {
@@ -171,11 +175,12 @@ func (r *Regroup) startCuts(ctx context.Context) {
 		most = int(pool.Size)
 	}
 	r.runRows = min(max(most/poolPerRunRow, 1), chunkRows)
+	empty := cuts{most: most}
 	if r.near && r.large > 0 {
-		most = cheapRowsFactor * r.large
+		empty = cuts{most: cheapRowsFactor * r.large, rowBytes: r.spec.RowBytes}
 	}
 	for i := range r.inputs {
-		r.before[i].most, r.after[i].most = most, most
+		r.before[i], r.after[i] = empty, empty
 	}
 }
 
@@ -208,7 +213,7 @@ func (r *Regroup) mayHaveResult(g uint32, changes [][]change) bool {
 	return len(changes[0]) > 0 || r.inputs[0].roots[g] != 0
 }
 
-// errLargeCut says that the rows near a change do not fit in memory.
+// errLargeCut says that the rows near a change, or their results, do not fit in memory.
 var errLargeCut = errors.New("the rows near a change are too many")
 
 // stepSingle applies the changes if there is only one input. A part of a group does not show whether the whole group fails, so a step that
@@ -407,57 +412,35 @@ func (r *Regroup) flush(ctx context.Context, least int) error {
 	if err := meter.Take(bytes); err != nil {
 		return err
 	}
-	var results state.Table
-	var weights []int64
+	results := &cutResults{of: r}
+	defer func() { results.large.close() }()
 	for side, inputs := range [][]cuts{r.before, r.after} {
-		sign := int64(2*side - 1)
-		err := r.run(ctx, inputs, sign, func(rec arrow.Record) {
-			for from, n := 0, int(rec.NumRows()); from < n; from += chunkRows {
-				r.outCodec.Encode(rec.Columns(), from, min(from+chunkRows, n), &r.encoded)
-				r.ids = extend(r.ids[:0], r.encoded.Len())
-				results.Upsert(&r.encoded, r.ids)
-				weights = extend(weights, results.IDs())
-				for _, id := range r.ids {
-					weights[id] += sign
-				}
-			}
-		})
-		if err != nil {
+		if err := r.run(ctx, inputs, int64(2*side-1), results); err != nil {
 			return err
 		}
 	}
 	r.cutGroups = r.cutGroups[:0]
-	var rows [][]byte
-	for id, w := range weights {
-		if w != 0 {
-			weights[len(rows)] = w
-			rows = append(rows, results.Key(uint32(id)))
-		}
-	}
 	meter.Reset(taken)
-	if len(rows) == 0 {
+	if results.large != nil {
+		return results.large.emit(processors.OverflowOf(ctx), nil)
+	}
+	out := results.batch()
+	if out.Len() == 0 {
 		return nil
 	}
-	r.out = append(r.out, processors.Batch{Rows: decodeRows(r.outCodec, rows), Weights: weights[:len(rows)]})
-	return meterOutput(meter, r.out[len(r.out)-1])
+	r.out = append(r.out, out)
+	return meterOutput(meter, out)
 }
 
-// run calls the function on the rows collected in inputs, passes its results to take, and empties inputs. Faults get the weight sign.
-func (r *Regroup) run(ctx context.Context, inputs []cuts, sign int64, take func(arrow.Record)) error {
+// run calls the function on the rows collected in inputs, and empties inputs. Its results and faults get the weight sign.
+func (r *Regroup) run(ctx context.Context, inputs []cuts, sign int64, results *cutResults) error {
 	all, first := make([]Groups, len(inputs)), inputs[0].rows
 	for i, c := range inputs {
 		all[i] = Groups{decodeRows(r.inputs[i].rowCodec, c.rows), c.ends}
 		defer all[i].Rows.Release()
-		inputs[i] = cuts{rows: c.rows[:0], ends: c.ends[:0], most: c.most}
+		inputs[i] = cuts{rows: c.rows[:0], ends: c.ends[:0], most: c.most, rowBytes: c.rowBytes}
 	}
-	compute := func(groups []Groups) error {
-		rec, err := r.spec.F.inShares(ctx, groups)
-		if err == nil {
-			take(rec)
-			rec.Release()
-		}
-		return err
-	}
+	compute := func(groups []Groups) error { return results.compute(ctx, groups, sign) }
 	err := compute(all)
 	if err == nil || r.near {
 		return err

@@ -2,6 +2,7 @@ package exec
 
 import (
 	"cmp"
+	"errors"
 	"slices"
 	"time"
 
@@ -188,7 +189,11 @@ func (op *windowOp) open(x *execution) (cursor, error) {
 	}
 	in.close()
 	if err == nil {
-		rows, err = op.compute(x, rows)
+		err = op.compute(x, rows, mem)
+	}
+	if err == errWideResults {
+		mem.release()
+		return op.onDisk(x, &listCursor{rows: rows})
 	}
 	return &listCursor{rows, mem}, err
 }
@@ -208,7 +213,12 @@ type windowRows []*windowRow
 
 func (list *windowRows) at(i int) (*peerRow, error) { return &(*list)[i].peerRow, nil }
 
-func (op *windowOp) compute(x *execution, rows []row.Row) (_ []row.Row, err error) {
+// errWideResults says that the rows fit in memory, but not with the results of an aggregate such as string_agg.
+var errWideResults = errors.New("the results of a window do not fit in memory")
+
+// compute replaces each row by one with its results, unless it fails.
+func (op *windowOp) compute(x *execution, rows []row.Row, mem *reservation) (err error) {
+	mayRepeat := x.canSpill() && !x.singly
 	list := make(windowRows, len(rows))
 	for i, r := range rows {
 		out := make(row.Row, op.width+len(op.calls))
@@ -220,7 +230,7 @@ func (op *windowOp) compute(x *execution, rows []row.Row) (_ []row.Row, err erro
 	for n, call := range op.calls {
 		if !call.sameWindow {
 			if err := call.sort(x, list); err != nil {
-				return nil, err
+				return err
 			}
 		}
 		for rest := list; len(rest) > 0; rest = rest[len(part):] {
@@ -228,7 +238,13 @@ func (op *windowOp) compute(x *execution, rows []row.Row) (_ []row.Row, err erro
 			p = partition{x: x, call: call, rows: &part, size: len(part)}
 			for i, w := range part {
 				if w.out[op.width+n], err = p.valueOf(i); err != nil {
-					return nil, err
+					return err
+				}
+				if mayRepeat && call.agg != nil {
+					mem.grow(w.out[op.width+n].ContentBytes())
+					if mem.full() {
+						return errWideResults
+					}
 				}
 			}
 		}
@@ -236,7 +252,7 @@ func (op *windowOp) compute(x *execution, rows []row.Row) (_ []row.Row, err erro
 	for i, w := range list {
 		rows[i] = w.out
 	}
-	return rows, nil
+	return nil
 }
 
 func (call *windowCall) sort(x *execution, list windowRows) (err error) {

@@ -117,9 +117,7 @@ func (c *compiler) lateral(n *plan.Join, need map[int]bool) (*stream, error) {
 		return nil, err
 	}
 	spec := op.RegroupSpec{F: p.run, Output: out.schema, Margin: op.WholeGroup}
-	if readsScansWhole(join.Right, false) {
-		spec.Stream = p.stream
-	}
+	spec.NeedsOneBatch = dependsOnBatches(join.Right, firstRows)
 	var wires []circuit.Wire
 	for i, part := range append([]optimize.Independent{{Query: n.Left, Read: read}}, parts...) {
 		s, in, err := c.sortedSide(part.Query, part.Read, keys[i], slices.Repeat([]bool{true}, len(keys[i])), nil)
@@ -172,9 +170,7 @@ const OneGroup = " (all rows are one group)"
 // regroup adds an op.Regroup, which runs p again for changed groups, and makes out its output. If it recomputes whole groups, what is added
 // to Program.Reason.
 func (c *compiler) regroup(out *stream, spec op.RegroupSpec, what string, p *subplan, wires ...circuit.Wire) error {
-	if len(spec.Inputs) == 1 {
-		spec.Stream = p.stream
-	}
+	spec.Stream = p.stream
 	for _, in := range p.inputs {
 		spec.RowBytes = max(spec.RowBytes, len(in.types)*row.ValueBytes)
 	}

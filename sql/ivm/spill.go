@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"iter"
+	"slices"
 
 	"github.com/apache/arrow/go/v17/arrow"
 	"github.com/jeroenrinzema/psql-wire/codes"
@@ -13,6 +14,7 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/processors/op"
 	"github.com/miracledb/miracledb/sql/exec"
+	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
@@ -103,24 +105,57 @@ func (p *subplan) stream(ctx context.Context, in []iter.Seq[arrow.Record], yield
 	})
 }
 
-// readsScansWhole reports whether a plan reads each of its scans to the end. isReadWhole says that its own rows are. Only then does it not
-// depend on the size of the batches which rows are evaluated, and so whether the plan fails.
-func readsScansWhole(n plan.Node, isReadWhole bool) bool {
+// demand says how the rows of a plan node are read.
+type demand uint8
+
+const (
+	// allRows means that they are read to the end.
+	allRows demand = iota
+	// firstRows means that the reader may stop early, and that nothing can fail on the rest of its last batch.
+	firstRows
+	// firstBatches means that something may fail on that rest.
+	firstBatches
+)
+
+// dependsOnBatches reports whether the size of its scans' batches may decide whether a plan fails, as it does for a division below EXISTS.
+func dependsOnBatches(n plan.Node, read demand) bool {
 	switch n.(type) {
 	case *plan.Scan:
-		return isReadWhole
+		return read == firstBatches
 	case *plan.Aggregate, *plan.Sort, *plan.Window:
-		isReadWhole = true
+		read = allRows
+	case *plan.Limit:
+		read = max(read, firstRows)
 	case *plan.Filter, *plan.Project:
+		if read == firstRows && slices.ContainsFunc(plan.Exprs(n), computesValues) {
+			read = firstBatches
+		}
 	default:
-		isReadWhole = false
+		read = firstBatches
 	}
-	for i, in := range inputsOf(n) { // The node's subqueries follow its inputs.
-		if !readsScansWhole(in, isReadWhole && i < len(n.Inputs())) {
-			return false
+	for i, in := range inputsOf(n) {
+		if i >= len(n.Inputs()) { // The node's subqueries follow its inputs.
+			read = firstRows
+		}
+		if dependsOnBatches(in, read) {
+			return true
 		}
 	}
-	return true
+	return false
+}
+
+// computesValues reports whether an expression does more than compare scalar columns and constants.
+func computesValues(e expr.Expr) (computes bool) {
+	expr.Walk(e, func(e expr.Expr) bool {
+		switch e.(type) {
+		case *expr.Column, *expr.Const, *expr.And, *expr.Or, *expr.Not, *expr.IsNull:
+		default:
+			call := expr.CallOf(e, "=", "<>", "<", "<=", ">", ">=")
+			computes = computes || call == nil || slices.Contains([]row.Kind{row.KindList, row.KindRecord}, row.KindOf(call.Args[0].Type().OID))
+		}
+		return !computes
+	})
+	return computes
 }
 
 // streamSource is the exec.Source of a large group.

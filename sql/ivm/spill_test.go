@@ -78,3 +78,22 @@ func TestLargeGroupIsComputedOnceForAllChunks(t *testing.T) {
 		}
 	}
 }
+
+func TestFewRowsHaveAResultBeyondMemory(t *testing.T) {
+	inputs, now := storedEvents(300)
+	for _, sql := range []string{
+		"select time_bucket_gapfill(1, id, 0, 40000), locf(max(k)) from r where id < 3 group by 1",
+		"select id % 100, time_bucket_gapfill(1, id, 0, 400), locf(max(k)) from r group by 1, 2",
+		"select id, string_agg(repeat(k, 30), ',') over (order by id rows 20 preceding) from r",
+		"select a.id, x.* from r a, lateral (select b.id, repeat(b.k, 200) from r b where b.id / 20 = a.id / 20 and b.id <> a.id offset a.id % 2) x where a.id < 40",
+	} {
+		small, large := newBoundedView(t, sql, 2*limit.MiB), newBoundedView(t, sql, limit.GiB)
+		for _, v := range []*boundedView{small, large} {
+			v.step(now, inputs[tableR.ID], 1, tableR)
+			v.step(now, inputs[tableR.ID][1:2], -1, tableR)
+		}
+		if small.sum != large.sum || large.rows == 0 {
+			t.Errorf("%s: the %d rows differ from the %d with enough memory", sql, small.rows, large.rows)
+		}
+	}
+}

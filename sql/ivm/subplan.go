@@ -88,6 +88,7 @@ func (p *subplan) run(ctx context.Context, groups []op.Groups) (arrow.Record, er
 	b := row.NewBuilder(nil, p.output)
 	defer b.Release()
 	from, current := make([]int, len(groups)), &groupSource{make([][]row.Row, len(groups))}
+	total := 0
 	for g := range groups[0].Ends {
 		for i := range p.inputs {
 			end := groups[i].Ends[g]
@@ -96,7 +97,7 @@ func (p *subplan) run(ctx context.Context, groups []op.Groups) (arrow.Record, er
 		if len(current.inputs[0]) == 0 {
 			continue
 		}
-		if err := p.runGroup(ctx, current, b); err != nil {
+		if err := p.runGroup(ctx, current, b, &total); err != nil {
 			return nil, stopOnRunaway(err)
 		}
 	}
@@ -112,9 +113,9 @@ func stopOnRunaway(err error) error {
 	return err
 }
 
-func (p *subplan) runGroup(ctx context.Context, group *groupSource, b *row.Builder) error {
+// runGroup appends the result of one group to b, and adds its size to total.
+func (p *subplan) runGroup(ctx context.Context, group *groupSource, b *row.Builder, total *int) error {
 	meter, shown := processors.MeterOf(ctx), make(row.Row, len(p.shown))
-	total := 0
 	return p.each(ctx, group, exec.Spill{}, func(rows []row.Row) error {
 		size := int64(0)
 		for _, r := range rows {
@@ -122,8 +123,8 @@ func (p *subplan) runGroup(ctx context.Context, group *groupSource, b *row.Build
 				size += r[col : col+1].Bytes()
 			}
 		}
-		total += int(size)
-		if err := op.CheckCeiling(ctx, total); err != nil {
+		*total += int(size)
+		if err := op.CheckCeiling(ctx, *total); err != nil {
 			return err
 		}
 		if err := meter.Take(int(size)); err != nil {

@@ -66,3 +66,5 @@ select id, (select sum(12 / (r.v - l.v)) from r where r.b = l.b and r.id < l.id)
 select id, (select 12 / r.v from r where r.b = l.b and r.id <> l.id limit 1) from l
 select * from l match_recognize (partition by b order by id measures y.id as id pattern (x y+) define y as 12 / (v + x.v) > 1)
 with recursive x (n) as (select v from l union all select n - 1 from x where n > 3) select 12 / (count(*) over () % 4), n from x
+select id, exists (select from r where r.b = l.b and r.id > l.id), exists (select from r where r.b = l.b and 12 / (r.v - l.v) > 0) from l
+with recursive x (n) as (select v from l union all select n - 1 from x where n > 3) select repeat('x', 110 + n / 2 * 9), n from x

@@ -1,0 +1,105 @@
+package op
+
+import (
+	"context"
+	"errors"
+	"iter"
+	"slices"
+
+	"github.com/apache/arrow/go/v17/arrow"
+
+	"github.com/miracledb/miracledb/processors"
+	"github.com/miracledb/miracledb/processors/state"
+)
+
+// cutResults adds up the old and the new results of the cuts that a Regroup computes together. Few rows may have a large result, as in gap
+// filling. The sum then moves to a difference, and the cuts are streamed.
+type cutResults struct {
+	of *Regroup
+	// The sum is in rows and weights until large is set.
+	rows    state.Table
+	weights []int64
+	large   *difference
+}
+
+// compute adds the results of some cuts with the weight sign. After a failure of the function it has added none of them.
+func (c *cutResults) compute(ctx context.Context, groups []Groups, sign int64) error {
+	if c.large != nil {
+		return c.stream(ctx, groups, sign)
+	}
+	r, bounded, meter := c.of, ctx, processors.MeterOf(ctx)
+	if r.large > 0 {
+		bounded = context.WithValue(ctx, ceilingKey{}, ceilingFactor*r.large)
+	}
+	taken := meter.Taken()
+	rec, err := r.spec.F.inShares(bounded, groups)
+	switch {
+	case err == nil:
+		c.add(rec, sign)
+		rec.Release()
+		return nil
+	case !errors.Is(err, errOversized):
+		return err
+	case r.near: // Such a step may be undone, so it cannot pass output on.
+		err = errLargeCut
+	default:
+		err = c.moveToDisk()
+	}
+	meter.Reset(taken)
+	if err != nil {
+		return err
+	}
+	return c.stream(ctx, groups, sign)
+}
+
+func (c *cutResults) add(rec arrow.Record, sign int64) {
+	r := c.of
+	for from, n := 0, int(rec.NumRows()); from < n; from += chunkRows {
+		r.outCodec.Encode(rec.Columns(), from, min(from+chunkRows, n), &r.encoded)
+		r.ids = extend(r.ids[:0], r.encoded.Len())
+		c.rows.Upsert(&r.encoded, r.ids)
+		c.weights = extend(c.weights, c.rows.IDs())
+		for _, id := range r.ids {
+			c.weights[id] += sign
+		}
+	}
+}
+
+func (c *cutResults) moveToDisk() error {
+	c.large = newDifference(c.of.faults.Step.Spilling, c.of.outCodec)
+	for id, weight := range c.weights {
+		if err := c.large.add(c.rows.Key(uint32(id)), weight); err != nil {
+			return err
+		}
+	}
+	c.large.endAttempt(nil)
+	c.rows, c.weights = state.Table{}, nil
+	return nil
+}
+
+func (c *cutResults) stream(ctx context.Context, groups []Groups, sign int64) (err error) {
+	for cut := 0; cut < len(groups[0].Ends) && err == nil; cut++ {
+		one := someGroups(groups, cut, cut+1)
+		if one[0].Rows.NumRows() == 0 {
+			continue
+		}
+		var in []iter.Seq[arrow.Record]
+		for _, input := range one {
+			in = append(in, slices.Values([]arrow.Record{input.Rows}))
+		}
+		err = c.of.spec.Stream(ctx, in, func(rec arrow.Record) error { return c.large.addRecord(rec, sign) })
+	}
+	c.large.endAttempt(err)
+	return err
+}
+
+// batch returns the sum in memory.
+func (c *cutResults) batch() processors.Batch {
+	var changed weightedRows
+	for id, weight := range c.weights {
+		if weight != 0 {
+			changed.add(c.rows.Key(uint32(id)), weight)
+		}
+	}
+	return changed.batch(c.of.outCodec)
+}
