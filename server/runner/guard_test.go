@@ -114,6 +114,7 @@ func TestLargestStateStops(t *testing.T) {
 		return strings.Join(parts, " UNION ALL ")
 	}
 	s := nodetest.StartWith(t, node.Config{Memory: node.LeastMemory})
+	s.ExemptFromReplay("bad") // A replay may compute it again before the other view has reached its DROP.
 	c := beside(t, s)
 	nodetest.Exec(t, c, "CREATE TABLE u (id int PRIMARY KEY)",
 		"CREATE MATERIALIZED VIEW bad AS "+kept("t"),

@@ -324,6 +324,19 @@ func TestSmallRecordsReplaceWideRows(t *testing.T) {
 	answers(t, c, "SELECT (SELECT id FROM r WHERE u = 610), (SELECT id FROM r WHERE u = 10), count(*) FROM r", "10||61")
 }
 
+func TestStatementDeletesWideRows(t *testing.T) {
+	const count, width = 5000, 30_000
+	c := latest(t, nodetest.StartWith(t, node.Config{Memory: node.LeastMemory}))
+	nodetest.Exec(t, c, "CREATE TABLE r (id int PRIMARY KEY, text text)",
+		fmt.Sprintf("INSERT INTO r SELECT i, repeat('x', %d) FROM generate_series(1, %d) i", width, count), "SELECT count(*) FROM r")
+	growth := watchHeap(t)
+	nodetest.Exec(t, c, "DELETE FROM r")
+	answers(t, c, "SELECT count(*) FROM r", "0")
+	if growth() > count*width*2/3 {
+		t.Errorf("the heap grew by %v", growth())
+	}
+}
+
 // One record changes more rows through foreign keys than fit in memory. It is rejected as a whole while the last of them is referenced.
 func TestCascadeOutgrowsMemory(t *testing.T) {
 	const count, width = 500, 100_000

@@ -24,7 +24,7 @@ func TestWholeComputationsOutgrowMemory(t *testing.T) {
 		"partition":  "SELECT id, md5(wide || ntile(3) OVER (ORDER BY id)) AS x FROM u",
 		"peers":      "SELECT id, md5(wide || sum(id) OVER (ORDER BY id > 5)) AS x FROM u",
 		"fold":       "SELECT count(*) AS id, mode() WITHIN GROUP (ORDER BY wide) AS x FROM u",
-		"recomputed": "SELECT row_number() OVER (ORDER BY id) AS id, repeat(wide, 2) AS x FROM u WHERE random() < 2",
+		"recomputed": "SELECT row_number() OVER (ORDER BY id) AS id, repeat(wide, 3) AS x FROM u WHERE random() < 2",
 	} {
 		t.Run(name, func(t *testing.T) {
 			config := node.Config{Data: filepath.Join(t.TempDir(), "data"), Memory: small}
@@ -65,4 +65,13 @@ func TestDropEndsAWaitForTemporarySpace(t *testing.T) {
 		t.Errorf("a checkpoint after the DROP: %v", err)
 	}
 	equals(t, c, "good", sums)
+}
+
+// The stored rows are narrow, but a view gets each with the default.
+func TestViewOverAWideDefault(t *testing.T) {
+	c := nodetest.StartWith(t, node.Config{Memory: small}).Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE u (id int PRIMARY KEY)", "INSERT INTO u SELECT generate_series(1, 5000)",
+		"ALTER TABLE u ADD wide text DEFAULT '"+strings.Repeat("x", 20_000)+"'", "CREATE MATERIALIZED VIEW v AS SELECT id, md5(wide) FROM u",
+		"DELETE FROM u WHERE id > 2")
+	answers(t, c, "SELECT count(*) FROM v", "2")
 }

@@ -26,7 +26,7 @@ var (
 )
 
 // The numbers of seeds that make check and make test run.
-const shortSeeds, allSeeds = 13, 80
+const shortSeeds, allSeeds = 13, 118
 
 func TestSeeds(t *testing.T) {
 	if serveIfWorker(t) {

@@ -70,7 +70,7 @@ func (a *Applier) keepEdits(rel *catalog.Relation, edits []heap.Edit) {
 	} else if len(edits) > 0 {
 		a.edits[rel.ID] = edits
 	}
-	a.size.editBytes += tick.EditBytes(edits...)
+	a.size.editBytes += tick.EditBytes(edits...) + int64(len(edits)*tick.PaddingBytes(rel))
 	if a.size.editBytes > a.mostEditBytes() {
 		a.dropEdits()
 	}

@@ -41,7 +41,8 @@ func (a *Applier) load(tx *txn.Committed) (err error) {
 			err = a.loadSorted(tx, rel)
 		default:
 			err = tx.Each(id, func(key, encoded []byte) error {
-				return a.gather(&ingest.RecordChange{Relation: rel, Key: key, Encoded: encoded})
+				// Both slices lie in a block with the old rows, which gather would keep in memory without counting them.
+				return a.gather(&ingest.RecordChange{Relation: rel, Key: slices.Clone(key), Encoded: slices.Clone(encoded)})
 			})
 		}
 		if err != nil {

@@ -52,7 +52,7 @@ func (c *Writer) applyTableParts(ctx context.Context, t *tick.Tick, tables *heap
 			}
 			return c.applyPartOf(ctx, t, &tick.Tick{Edits: map[delta.RelationID][]heap.Edit{rel.ID: edits}, Deltas: map[delta.RelationID]delta.Delta{}})
 		}
-		if err := c.eachPart(tables, rel.ID, t, apply); err != nil {
+		if err := c.eachPart(tables, rel, t, apply); err != nil {
 			return err
 		}
 	}
@@ -61,9 +61,10 @@ func (c *Writer) applyTableParts(ctx context.Context, t *tick.Tick, tables *heap
 
 // eachPart calls fn with the changes that a tick has made to a table, in parts that are never empty. Another goroutine
 // reads the next part meanwhile. fn may keep only the last part.
-func (c *Writer) eachPart(tables *heap.Snapshot, id delta.RelationID, t *tick.Tick, fn func(edits []heap.Edit, last bool) error) error {
+func (c *Writer) eachPart(tables *heap.Snapshot, rel *catalog.Relation, t *tick.Tick, fn func(edits []heap.Edit, last bool) error) error {
 	var edits, spare []heap.Edit
 	parts, stop, rows, size := make(chan []heap.Edit), make(chan struct{}), 0, 0
+	padding := tick.PaddingBytes(rel)
 	add := func(ch heap.Difference) error {
 		if rows >= tick.PartRows || size > c.o.PieceBytes()/2 { // Two parts are in memory at once.
 			select {
@@ -75,7 +76,7 @@ func (c *Writer) eachPart(tables *heap.Snapshot, id delta.RelationID, t *tick.Ti
 			edits, spare, rows, size = spare[:0], edits, 0, 0
 		}
 		edits = append(edits, heap.Edit{Key: ch.Key, Row: ch.New, Old: ch.Old})
-		rows, size = rows+max(1, min(len(ch.New), 1)+min(len(ch.Old), 1)), size+len(ch.New)+len(ch.Old)
+		rows, size = rows+max(1, min(len(ch.New), 1)+min(len(ch.Old), 1)), size+len(ch.New)+len(ch.Old)+padding
 		return nil
 	}
 	var reading sync.WaitGroup
@@ -84,7 +85,7 @@ func (c *Writer) eachPart(tables *heap.Snapshot, id delta.RelationID, t *tick.Ti
 	defer close(stop)
 	reading.Go(func() {
 		defer close(parts)
-		readErr = errs.Guard(func() error { return c.readChanges(tables, id, t, add) })
+		readErr = errs.Guard(func() error { return c.readChanges(tables, rel.ID, t, add) })
 	})
 	for part := range parts {
 		if err := fn(part, false); err != nil {

@@ -46,3 +46,13 @@ func EditBytes(edits ...heap.Edit) (n int64) {
 	}
 	return n
 }
+
+// PaddingBytes estimates by how much a stored row may grow when it is decoded, because it lacks the defaults of columns that were added later.
+func PaddingBytes(rel *catalog.Relation) (n int) {
+	for i := range rel.Columns {
+		if before := rel.Columns[i].Before; before != nil {
+			n += len(*before)
+		}
+	}
+	return n
+}

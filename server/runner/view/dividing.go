@@ -8,6 +8,7 @@ import (
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/processors"
 	"github.com/miracledb/miracledb/processors/circuit"
+	"github.com/miracledb/miracledb/sql/ivm"
 )
 
 // This file chooses the sizes at which a circuit divides its work: into pieces, so that a large change fits into memory, and into partitions
@@ -46,7 +47,12 @@ func (v *view) withOverflow(ctx context.Context) context.Context {
 		held = max(held, (pool.Size-pool.Used())/heldShare)
 	}
 	return processors.WithOverflow(ctx, processors.Overflow{Bytes: int(held), Take: func(b processors.Batch) error {
-		if size += limit.Bytes(b.Footprint()); (size-v.ordinaryChange())/limit.Bytes(max(v.appends, 1)) > v.o.Memory.Limit() { // an accidental product must not fill the disk
+		size += limit.Bytes(b.Footprint())
+		ordinary := v.ordinaryChange()
+		if v.program.Class != ivm.Incremental { // Its whole result may come in one step, however the input was divided.
+			ordinary += inputFactor * v.measureInputs()
+		}
+		if (size-ordinary)/limit.Bytes(max(v.appends, 1)) > v.o.Memory.Limit() { // an accidental product must not fill the disk
 			return v.o.Memory.Exhausted("one change of the view", size)
 		}
 		if v.pending == nil {

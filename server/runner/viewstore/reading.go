@@ -144,7 +144,7 @@ func (r *Reading) scanRows(ctx context.Context, rel *catalog.Relation, columns [
 	defer b.Release()
 	var weights []int64
 	var picked row.Row
-	bytes := 0
+	bytes, padding := 0, tick.PaddingBytes(rel)
 	flush := func() error {
 		piece := processors.Batch{Rows: b.NewRecord(), Weights: weights}
 		defer piece.Release()
@@ -164,7 +164,7 @@ func (r *Reading) scanRows(ctx context.Context, rel *catalog.Relation, columns [
 		if !rel.Keyed() {
 			weights = append(weights, weight)
 		}
-		bytes += len(encoded)
+		bytes += len(encoded) + padding
 		if b.Len() < size && bytes < pieceBytes {
 			return nil
 		}
