@@ -240,8 +240,8 @@ func (op *windowOp) compute(x *execution, rows []row.Row, mem *reservation) (err
 				if w.out[op.width+n], err = p.valueOf(i); err != nil {
 					return err
 				}
-				if mayRepeat && call.agg != nil {
-					mem.grow(w.out[op.width+n].ContentBytes())
+				if size := w.out[op.width+n].ContentBytes(); size > 0 && mayRepeat && call.agg != nil {
+					mem.grow(size)
 					if mem.full() {
 						return errWideResults
 					}

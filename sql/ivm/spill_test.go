@@ -97,3 +97,20 @@ func TestFewRowsHaveAResultBeyondMemory(t *testing.T) {
 		}
 	}
 }
+
+// Only the frames around a change are computed, although the change's own rows would be too many for one cut.
+func TestManyNewRowsComputeNoWholePartition(t *testing.T) {
+	inputs, _ := storedEvents(3000)
+	v := newBoundedView(t, "select id, lag(k) over (order by id) from r", 64*limit.MiB)
+	disk, newTally := v.p.time.disk, v.p.time.disk.NewTally
+	disk.LargeGroup = 16 * limit.KiB
+	disk.NewTally = func() circuit.Tally {
+		t.Error("the partition is streamed")
+		return newTally()
+	}
+	v.must(v.p.UseDisk(disk, false))
+	v.step(time.Time{}, inputs[tableR.ID], 1, tableR)
+	if v.rows != 3000 {
+		t.Errorf("the view has %d rows", v.rows)
+	}
+}
