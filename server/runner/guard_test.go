@@ -258,7 +258,7 @@ func TestLargeChangeInPieces(t *testing.T) {
 func TestAStoppedTierResumes(t *testing.T) {
 	s := nodetest.StartWith(t, node.Config{Memory: node.LeastMemory})
 	c := latest(t, s)
-	const tier = "CREATE OR REPLACE MATERIALIZED VIEW tier AS SELECT at::date, count(*), length(mode() WITHIN GROUP (ORDER BY %s)) FROM s GROUP BY 1"
+	const tier = "CREATE OR REPLACE MATERIALIZED VIEW tier AS SELECT at::date, count(*), length(split_part(string_agg(%s, ',' ORDER BY id), ',', 1)) FROM s GROUP BY 1"
 	nodetest.Exec(t, c, "CREATE TABLE s (at timestamptz, id int) WITH (append_only, retention = '1 ms')", fmt.Sprintf(tier, "id || repeat('x', 4000)"),
 		"CREATE MATERIALIZED VIEW copy AS TABLE tier", "INSERT INTO s VALUES ('2024-01-01', 1)", "TABLE tier")
 	nodetest.Eventually(t, c, "SELECT count(*) FROM s", "0")
