@@ -317,7 +317,9 @@ func (f *filler) pass(ctx context.Context, w Wire, out processors.Batch) error {
 
 // keep counts the state after an operator has taken input, together with the rows that wait between operators. It evicts what does not fit.
 func (f *filler) keep(w Wire) error {
-	f.measure(&f.nodes[w])
+	if n := &f.nodes[w]; !n.stepping { // What a step adds counts once it can be evicted.
+		f.measure(n)
+	}
 	err := f.meter.Keep(f.memory + f.between())
 	if err == nil && !f.disk.Always {
 		return nil

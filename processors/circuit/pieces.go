@@ -87,7 +87,7 @@ func (n *node) multiplies() bool {
 // overflows reports whether the node's operator can pass its output on during its step.
 func (n *node) overflows() bool {
 	switch n.kind().(type) {
-	case *op.Threshold, *op.Running, *op.AsOf, *op.Sessions, *op.Regroup, *op.Recompute:
+	case *op.Threshold, *op.Running, *op.AsOf, *op.Sessions, *op.Regroup, *op.Recompute, *op.TopK:
 		return true
 	}
 	return n.multiplies()

@@ -141,9 +141,7 @@ func (r *Regroup) Step(ctx context.Context, _ delta.Position, in []processors.Ba
 			r.discardOpen()
 		}
 	}()
-	if r.spec.Stream != nil {
-		r.large = r.faults.Step.largeFrom(ctx)
-	}
+	r.large = r.faults.Step.largeFrom(ctx)
 	r.stage(in)
 	r.changed, r.changes = r.touched, make([][]change, 0, len(r.touched)*len(in))
 	for slot := range r.changed {

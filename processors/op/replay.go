@@ -88,11 +88,15 @@ func (t *TopK) Replays() bool { return true }
 func (t *TopK) Replay(yield func(processors.Batch) error) error {
 	return inChunks(t.groups.IDs(), t.groups.Has, func(groups []uint32) error {
 		for _, g := range groups {
-			t.load(g)
-			t.won = append(t.won, t.old.list...)
+			if !t.isLong(t.emitted[g]) {
+				t.load(g)
+				t.won = append(t.won, t.old.list...)
+			} else if err := t.replayLong(g); err != nil {
+				return err
+			}
 		}
-		out := t.batch()
-		t.won = nil
+		out := t.takeOutput()
+		t.dropOutput()
 		t.settle(false)
 		return lend(out, yield)
 	})

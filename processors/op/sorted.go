@@ -307,7 +307,7 @@ func SortingOf(o processors.Operator, input int) (_ Sorting, ok bool) {
 	case *Regroup:
 		byGroup, byItself := o.spec.Margin == WholeGroup, len(o.spec.Inputs) > 1 && input == 0
 		return Sorting{input: o.spec.Inputs[input], ByGroup: byGroup, Together: byGroup && !byItself || o.spec.Near != nil, Causal: byGroup,
-			Defers: byGroup && o.spec.Stream != nil && !o.spec.NeedsOneBatch}, true
+			Defers: byGroup && !o.spec.NeedsOneBatch}, true
 	}
 	return Sorting{}, false
 }

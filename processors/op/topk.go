@@ -6,6 +6,8 @@ import (
 	"context"
 	"encoding/binary"
 	"io"
+	"math"
+	"slices"
 
 	"github.com/apache/arrow/go/v17/arrow"
 	"github.com/apache/arrow/go/v17/arrow/array"
@@ -35,7 +37,7 @@ type TopKSpec struct {
 	Keys  []int
 	Order int
 	Show  []int
-	// Offset rows of each group are skipped, then those of a rank up to Limit are put out.
+	// Offset rows of each group are skipped, then those of a rank up to Limit are put out. An Offset needs RowNumber without Numbered.
 	Offset, Limit int64
 	Ranking       Ranking
 	// Numbered puts the rank out as a last column of int64.
@@ -44,7 +46,7 @@ type TopKSpec struct {
 	AppendOnly bool
 }
 
-// TopK puts out the first rows of each group. A tick costs offset + limit rows per touched group.
+// TopK puts out the first rows of each group. It lists them for each group, until they are many: see longtop.go.
 type TopK struct {
 	sortedGroups
 	spec    TopKSpec
@@ -55,7 +57,14 @@ type TopK struct {
 	old, now  leaders
 	lost, won []ranked
 	list      []byte
+	// copies has the rows that put has added to lost and won, and copied is their size.
+	copies   scratch
+	copied   int
+	overflow processors.Overflow
 }
+
+// A group's list may take listBytes, in which each row counts listedRowBytes more. The rows of an offset count too.
+const listBytes, listedRowBytes = 8 << 10, 64
 
 // ranked is a stored row (entry) that occurs count times in the output. rank is 0 unless the output has a rank column.
 type ranked struct {
@@ -67,13 +76,15 @@ type ranked struct {
 type leaders struct {
 	list             []ranked
 	skip, rows, rank int64
+	// room is how many more bytes the rows may take. If it is negative, the list is incomplete.
+	room int64
 }
 
 // add takes the next entry in order, and reports whether a later entry can still be within the limit.
 func (l *leaders) add(spec *TopKSpec, entry []byte, count int64) bool {
 	skipped := min(l.skip, count)
 	if l.skip, count = l.skip-skipped, count-skipped; count == 0 {
-		return true
+		return l.fits(entry, 1)
 	}
 	switch {
 	case spec.Ranking == RowNumber:
@@ -87,10 +98,14 @@ func (l *leaders) add(spec *TopKSpec, entry []byte, count int64) bool {
 	switch {
 	case l.rank > spec.Limit:
 		return false
+	case l.rows > 0 && !l.fits(entry, 1): // A boundary would take as much as the first entry.
+		return false
 	case !spec.Numbered:
 		l.list = append(l.list, ranked{entry, count, 0})
 	case spec.Ranking != RowNumber:
 		l.list = append(l.list, ranked{entry, count, l.rank})
+	case !l.fits(entry, count-1):
+		return false
 	default:
 		for i := range count {
 			l.list = append(l.list, ranked{entry, 1, l.rank + i})
@@ -98,6 +113,12 @@ func (l *leaders) add(spec *TopKSpec, entry []byte, count int64) bool {
 	}
 	l.rows += count
 	return spec.Ranking != RowNumber || l.rows < spec.Limit
+}
+
+// fits takes room for some copies of an entry, and reports whether there was enough.
+func (l *leaders) fits(entry []byte, copies int64) bool {
+	l.room -= min(copies, listBytes) * int64(len(entry)+listedRowBytes)
+	return l.room >= 0
 }
 
 // NewTopK makes a TopK over input columns of schema.
@@ -116,35 +137,62 @@ func NewTopK(schema *arrow.Schema, spec TopKSpec) (*TopK, error) {
 func (t *TopK) Schema() *arrow.Schema { return t.schema }
 
 // Step implements processors.Operator.
-func (t *TopK) Step(_ context.Context, _ delta.Position, batches []processors.Batch) (processors.Batch, error) {
-	in := t.inputs[0]
+func (t *TopK) Step(ctx context.Context, _ delta.Position, batches []processors.Batch) (processors.Batch, error) {
 	t.stage(batches)
 	t.emitted = extend(t.emitted, t.groups.IDs())
-	t.lost, t.won = nil, make([]ranked, 0, len(t.touched))
+	t.won, t.overflow = make([]ranked, 0, len(t.touched)), processors.OverflowOf(ctx)
+	defer t.dropOutput()
 	for slot, g := range t.touched {
-		t.load(g)
-		t.now = leaders{list: t.now.list[:0], skip: t.spec.Offset}
-		if t.spec.AppendOnly {
-			t.merge(t.candidates(slot))
-		} else {
-			in.apply(g, in.changes(slot))
-			in.rows.Ascend(in.roots[g], func(n uint32, count int64) bool { return t.now.add(&t.spec, in.entry(n), count) })
+		changes := t.candidates(slot)
+		if !t.isLong(t.emitted[g]) {
+			if t.stepList(g, changes) {
+				continue
+			}
+			t.makeLong(g)
 		}
-		if t.diff() {
-			t.remember(g)
+		if err := t.stepLong(g, changes); err != nil {
+			return processors.Batch{}, err
 		}
 	}
-	out := t.batch()
-	t.lost, t.won = nil, nil
+	out := t.takeOutput()
 	t.settle(!t.spec.AppendOnly)
 	return out, nil
 }
 
-// candidates returns, in order, the inserted entries of a touched group that may be within the limit. If only one row is wanted, it finds
-// the least entry without sorting.
+func (t *TopK) dropOutput() {
+	t.lost, t.won = nil, nil
+	t.copies, t.copied = scratch{}, 0
+	t.overflow = processors.Overflow{}
+}
+
+// stepList applies sorted changes to a group that has a list. If the new list would be too long, it changes nothing and returns false.
+func (t *TopK) stepList(g uint32, changes []change) bool {
+	in := t.inputs[0]
+	t.load(g)
+	t.now = leaders{list: t.now.list[:0], skip: t.spec.Offset, room: int64(min(listBytes, t.store.Large()))}
+	if t.spec.AppendOnly {
+		t.merge(changes)
+	} else {
+		in.apply(g, changes)
+		in.rows.Ascend(in.roots[g], func(n uint32, count int64) bool { return t.now.add(&t.spec, in.entry(n), count) })
+	}
+	fits := t.now.room >= 0
+	if fits && t.diff() {
+		t.remember(g)
+	}
+	if !fits && !t.spec.AppendOnly {
+		for _, c := range changes {
+			in.roots[g] = in.rows.Add(in.roots[g], c.entry, -c.weight)
+		}
+	}
+	return fits
+}
+
+// candidates returns, in order, the changes of a touched group that matter. If only one row of an append-only input is wanted, it finds the
+// least entry without sorting.
 func (t *TopK) candidates(slot int) []change {
 	in := t.inputs[0]
-	if t.spec.Ranking != RowNumber || t.spec.Limit != 1 {
+	if !t.spec.AppendOnly || t.spec.Ranking != RowNumber || t.spec.Limit != 1 {
 		return in.changes(slot)
 	}
 	list, least := in.staged[in.starts[slot]:in.starts[slot+1]], 0
@@ -161,7 +209,7 @@ func (t *TopK) candidates(slot int) []change {
 
 // load reads the rows last emitted for a group into t.old.
 func (t *TopK) load(g uint32) {
-	t.old = leaders{list: t.old.list[:0]}
+	t.old = leaders{list: t.old.list[:0], room: math.MaxInt64}
 	e := t.emitted[g]
 	if e.ref == 0 {
 		return
@@ -177,12 +225,17 @@ func (t *TopK) load(g uint32) {
 
 // remember stores t.now as the rows last emitted for a group.
 func (t *TopK) remember(g uint32) {
-	freePlace(&t.bytes, &t.emitted[g])
 	t.list = t.list[:0]
 	for _, r := range t.now.list {
 		t.list = append(binary.AppendUvarint(t.list, uint64(len(r.entry))), r.entry...)
 		t.list = binary.AppendUvarint(t.list, uint64(r.count))
 	}
+	t.storeList(g)
+}
+
+// storeList stores t.list as what was emitted for a group.
+func (t *TopK) storeList(g uint32) {
+	freePlace(&t.bytes, &t.emitted[g])
 	if len(t.list) > 0 {
 		t.emitted[g] = place{t.bytes.Add(t.list), uint32(len(t.list))}
 	}
@@ -219,17 +272,25 @@ func (t *TopK) diff() (changed bool) {
 		if order <= 0 {
 			r, old = ranked{old[0].entry, r.count - old[0].count, old[0].rank}, old[1:]
 		}
-		if r.count < 0 {
-			t.lost, changed = append(t.lost, r), true
-		} else if r.count > 0 {
-			t.won, changed = append(t.won, r), true
+		if r.count != 0 {
+			t.note(r)
+			changed = true
 		}
 	}
 	return changed
 }
 
-// batch makes the output: retractions, then insertions.
-func (t *TopK) batch() processors.Batch {
+// note adds a retraction or an insertion to the output.
+func (t *TopK) note(r ranked) {
+	if r.count < 0 {
+		t.lost = append(t.lost, r)
+	} else {
+		t.won = append(t.won, r)
+	}
+}
+
+// takeOutput removes the output so far, and returns it: retractions, then insertions.
+func (t *TopK) takeOutput() processors.Batch {
 	n := len(t.lost) + len(t.won)
 	if n == 0 {
 		return processors.Batch{}
@@ -241,6 +302,8 @@ func (t *TopK) batch() processors.Batch {
 		}
 	}
 	cols := t.inputs[0].rowCodec.DecodeRows(rows)
+	t.lost, t.won, t.copied = t.lost[:0], t.won[:0], 0
+	t.copies.reset()
 	if t.spec.Numbered {
 		b := array.NewInt64Builder(memory.DefaultAllocator)
 		defer b.Release()
@@ -261,7 +324,11 @@ func (t *TopK) Checkpoint(out io.Writer) error {
 	w := state.NewWriter(out)
 	t.groups.Checkpoint(w)
 	state.WriteWords(w, t.inputs[0].roots)
-	writePlaces(w, t.emitted)
+	emitted := t.emitted
+	if slices.ContainsFunc(emitted, t.isLong) { // Earlier releases would take boundaries for a list. They refuse a place too many.
+		emitted = append(slices.Clip(emitted), place{})
+	}
+	writePlaces(w, emitted)
 	t.inputs[0].rows.Checkpoint(w)
 	t.bytes.Checkpoint(w)
 	return w.Close()
@@ -273,6 +340,9 @@ func (t *TopK) Restore(in io.Reader) error {
 	t.groups.Restore(r)
 	t.inputs[0].roots = state.ReadWords[uint32](r, maxWords)
 	t.emitted = readPlaces(r)
+	if n := t.groups.IDs(); len(t.emitted) == n+1 {
+		t.emitted = t.emitted[:n]
+	}
 	t.inputs[0].rows.Restore(r)
 	t.bytes.Restore(r)
 	t.restored(r)
@@ -280,7 +350,7 @@ func (t *TopK) Restore(in io.Reader) error {
 		r.Fail("a top-k's parts have different lengths")
 	}
 	for _, p := range t.emitted {
-		if p.ref != 0 && !t.bytes.Valid(p.ref, int(p.length)) {
+		if p.ref != 0 && (p.length == 0 || !t.bytes.Valid(p.ref, int(p.length))) {
 			r.Fail("a top-k's row is outside its arena")
 		}
 	}

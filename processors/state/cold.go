@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"errors"
+	"math"
 	"slices"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
@@ -82,6 +83,14 @@ func (c Cold) Part(n int) Cold {
 	c.prefix, c.key = binary.BigEndian.AppendUint16(slices.Clip(c.prefix), uint16(n)), nil
 	c.used, c.unreadable = c.search(nil, nil)
 	return c
+}
+
+// Large returns the size from which the state of one key should not be read at once.
+func (c *Cold) Large() int {
+	if c.backing == nil {
+		return math.MaxInt
+	}
+	return c.large
 }
 
 // Used reports whether anything may have been evicted.
@@ -355,11 +364,14 @@ func (c *Cold) bounds(from, to []byte) [][2][]byte {
 	return [][2][]byte{{slices.Concat(c.prefix, from), upper}}
 }
 
-// After returns the least key above all that begin with prefix, which has a byte below 0xff.
+// After returns the least key above all that begin with prefix, or nil if there is none.
 func After(prefix []byte) []byte {
 	end := len(prefix)
-	for prefix[end-1] == 0xff {
+	for end > 0 && prefix[end-1] == 0xff {
 		end--
+	}
+	if end == 0 {
+		return nil
 	}
 	next := slices.Clone(prefix[:end])
 	next[end-1]++

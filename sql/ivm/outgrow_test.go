@@ -66,6 +66,11 @@ var largeStates = []struct {
 	{"long-frame", "select id, k, count(*) over (order by id rows 7000 preceding) from r", false},
 	{"many-peers", "select id, k, rank() over w, sum(id) over w, row_number() over w from r window w as (order by least(id / 10, 5) + id / 11990)", false},
 	{"one-search", "select * from r match_recognize (order by id measures b.k as k pattern (a b) define b as k > a.k)", false},
+	{"long-top", "select id, k from r order by k limit 9000", false},
+	{"long-top-of-events", "select id, k from s order by k limit 9000", false},
+	{"far-offset", "select id, k from r order by k offset 9000 limit 5", false},
+	{"many-ties", "select id, k from r order by id > 2 fetch first 1 row with ties", false},
+	{"long-ranking", "select * from (select k, rank() over (order by id / 3) as n from r) x where n <= 9000", false},
 	{"any-later", "select id, exists (select from r where r.v = l.v and r.k > l.k) from (select id, k, v from s where id < 3) l", false},
 	{"orders-since", "select id, (select max(k) || count(*) from r where r.v = l.v and r.id > l.id) from (select id, v from s where id < 3) l", false},
 }

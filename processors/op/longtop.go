@@ -1,0 +1,327 @@
+package op
+
+import (
+	"bytes"
+	"encoding/binary"
+	"iter"
+	"math"
+	"slices"
+
+	"github.com/miracledb/miracledb/processors/state"
+)
+
+// A TopK remembers a group's output as a list only while that list is short. For a long output it remembers two boundaries in the group's
+// sorted set, one after the offset and one after the limit. A step then costs the changed rows and the rows that a boundary passes, and the
+// set may be on disk.
+
+// boundaries are those after the offset and after the limit. The output is the rows between them.
+type boundaries [2]rankBoundary
+
+// boundariesTag begins stored boundaries. A stored list begins with the length of an entry, which is never 0.
+const boundariesTag = 0
+
+func (t *TopK) newBoundaries() boundaries {
+	offset := t.spec.Offset
+	return boundaries{{most: offset}, {ranking: t.spec.Ranking, most: offset + min(t.spec.Limit, math.MaxInt64-offset)}}
+}
+
+func (s *boundaries) shown(entry []byte, count int64) int64 {
+	return s[1].inside(entry, count) - s[0].inside(entry, count)
+}
+
+func (t *TopK) isLong(emitted place) bool {
+	return emitted.ref != 0 && t.bytes.At(emitted.ref, int(emitted.length))[0] == boundariesTag
+}
+
+func (t *TopK) loadBoundaries(g uint32) boundaries {
+	s := t.newBoundaries()
+	r := record{t.bytes.At(t.emitted[g].ref, int(t.emitted[g].length))[1:]}
+	for i := range s {
+		s[i].unit = slices.Clone(r.bytes())
+		s[i].before = r.int()
+		s[i].rows = r.int()
+	}
+	return s
+}
+
+func (t *TopK) storeBoundaries(g uint32, s boundaries) {
+	t.list = append(t.list[:0], boundariesTag)
+	for _, b := range s {
+		t.list = appendBytes(t.list, b.unit)
+		t.list = binary.AppendVarint(t.list, b.before)
+		t.list = binary.AppendVarint(t.list, b.rows)
+	}
+	t.storeList(g)
+}
+
+// makeLong replaces the list of a group, which is in t.old, by boundaries.
+func (t *TopK) makeLong(g uint32) {
+	in := t.inputs[0]
+	if t.spec.AppendOnly {
+		for _, r := range t.old.list {
+			in.roots[g] = in.rows.Add(in.roots[g], r.entry, r.count)
+		}
+	}
+	s := t.newBoundaries()
+	for i := range s {
+		in.scan(g)(s[i].advance)
+	}
+	t.storeBoundaries(g, s)
+}
+
+// recount is an entry with its counts before and after a step.
+type recount struct {
+	entry    []byte
+	old, now int64
+}
+
+// longStep is the step of one group that has boundaries.
+type longStep struct {
+	top      *TopK
+	rows     *state.Ordered
+	root     *uint32
+	old, now boundaries
+	changed  []recount // in order
+}
+
+// stepLong applies sorted changes to a group that has boundaries, and emits the change of its output.
+func (t *TopK) stepLong(g uint32, changes []change) error {
+	in := t.inputs[0]
+	s := longStep{top: t, rows: &in.rows, root: &in.roots[g], old: t.loadBoundaries(g), now: t.loadBoundaries(g)}
+	for _, c := range changes {
+		s.apply(c)
+	}
+	for i := range s.now {
+		s.now[i].restoreRank(s.rows, *s.root)
+	}
+	if err := s.emit(); err != nil {
+		return err
+	}
+	if t.spec.AppendOnly {
+		s.dropOutside()
+	}
+	t.storeBoundaries(g, s.now)
+	if *s.root == 0 {
+		freePlace(&t.bytes, &t.emitted[g])
+	}
+	return nil
+}
+
+// apply changes the set and the counts of the boundaries, but does not move those.
+func (s *longStep) apply(c change) {
+	last := &s.now[1]
+	if s.top.spec.AppendOnly && last.isFull() && last.compare(c.entry) > 0 {
+		return
+	}
+	count := s.rows.Count(*s.root, c.entry)
+	r := recount{c.entry, max(count, 0), max(count+c.weight, 0)}
+	s.changed = append(s.changed, r)
+	hadPeers := last.ranking == DenseRank && s.hasOrder(orderOf(c.entry))
+	*s.root = s.rows.Add(*s.root, c.entry, c.weight)
+	for i := range s.now {
+		b := &s.now[i]
+		switch order := b.compare(c.entry); {
+		case order == 0:
+			b.rows += r.now - r.old
+		case order < 0 && b.ranking == DenseRank:
+			b.before += b2i(s.hasOrder(orderOf(c.entry))) - b2i(hadPeers)
+		case order < 0:
+			b.before += r.now - r.old
+		}
+	}
+}
+
+func (s *longStep) hasOrder(order []byte) bool {
+	for entry := range s.rows.Scan(*s.root, order) {
+		return bytes.HasPrefix(entry, order)
+	}
+	return false
+}
+
+func (s *longStep) findChange(entry []byte) (index int, found bool) {
+	return slices.BinarySearchFunc(s.changed, entry, func(r recount, entry []byte) int { return bytes.Compare(r.entry, entry) })
+}
+
+func (s *longStep) emit() error {
+	old, now := &s.old[1], &s.now[1]
+	switch {
+	case len(s.changed) == 0:
+		return nil
+	case !s.top.spec.Numbered:
+		return s.emitCounts(0)
+	case old.compare(s.changed[0].entry) < 0:
+		return s.emitRanks(s.top.newBoundaries()[1])
+	case old.ranking != RowNumber && bytes.Equal(old.unit, now.unit): // Only the last peers have changed, of which there may be many.
+		return s.emitCounts(old.before + 1)
+	}
+	return s.emitRanks(*old)
+}
+
+// emitCounts emits, with one rank, the entries that have changed or that a boundary has passed.
+func (s *longStep) emitCounts(rank int64) error {
+	put := func(r recount) error {
+		return s.top.put(ranked{r.entry, s.now.shown(r.entry, r.now) - s.old.shown(r.entry, r.old), rank})
+	}
+	for _, r := range s.changed {
+		if err := put(r); err != nil {
+			return err
+		}
+	}
+	for entry, count := range s.passed {
+		if _, found := s.findChange(entry); found {
+			continue
+		}
+		if err := put(recount{entry, count, count}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// passed yields each entry between the old and the new place of a boundary once.
+func (s *longStep) passed(yield func(entry []byte, count int64) bool) {
+	var done []byte
+	for i := range s.old {
+		low, high := &s.old[i], &s.now[i]
+		order := bytes.Compare(low.unit, high.unit)
+		if order > 0 {
+			low, high = high, low
+		}
+		if order == 0 && (low.ranking != RowNumber || low.before == high.before) {
+			continue
+		}
+		from := low.unit
+		if low.ranking != RowNumber && len(from) > 0 { // Those peers are inside both boundaries.
+			from = low.next()
+		}
+		if bytes.Compare(from, done) < 0 {
+			from = done
+		}
+		for entry, count := range s.rows.Scan(*s.root, from) {
+			if high.compare(entry) > 0 {
+				break
+			}
+			if !yield(entry, count) {
+				return
+			}
+		}
+		done = high.next()
+	}
+}
+
+// emitRanks ranks the old and the new rows side by side, and emits the differences. Nothing before the unit of start may have changed.
+func (s *longStep) emitRanks(start rankBoundary) error {
+	start.rows = 0
+	old, now := start, start
+	old.unit, now.unit = slices.Clone(start.unit), slices.Clone(start.unit)
+	lastChange := s.changed[len(s.changed)-1].entry
+	for r := range s.recounts(start.unit) {
+		wasInside := old.advance(r.entry, r.old)
+		isInside := now.advance(r.entry, r.now)
+		if !wasInside && !isInside {
+			break
+		}
+		was := ranked{r.entry, old.inside(r.entry, r.old), old.before + 1}
+		is := ranked{r.entry, now.inside(r.entry, r.now), now.before + 1}
+		if err := s.top.replace(was, is); err != nil {
+			return err
+		}
+		if wasInside == isInside && old.before == now.before && old.rows == now.rows && bytes.Compare(r.entry, lastChange) >= 0 {
+			break
+		}
+	}
+	return nil
+}
+
+// recounts returns the entries that the set had before the step or has now, from a key that is before all changes.
+func (s *longStep) recounts(from []byte) iter.Seq[recount] {
+	return func(yield func(recount) bool) {
+		changed := s.changed
+		for entry, count := range s.rows.Scan(*s.root, from) {
+			isChanged := false
+			for ; len(changed) > 0 && bytes.Compare(changed[0].entry, entry) <= 0; changed = changed[1:] {
+				isChanged = changed[0].now > 0
+				if !yield(changed[0]) {
+					return
+				}
+			}
+			if !isChanged && !yield(recount{entry, count, count}) {
+				return
+			}
+		}
+		slices.Values(changed)(yield)
+	}
+}
+
+// dropOutside removes the rows beyond the limit, which an append-only input never brings back.
+func (s *longStep) dropOutside() {
+	from := s.now[1].next()
+	var entry []byte
+	var count int64
+	takeFirst := func(node uint32, n int64) bool {
+		entry, count = s.rows.AppendKey(entry[:0], node), n
+		return false
+	}
+	for from != nil && !s.rows.AscendFrom(*s.root, from, takeFirst) {
+		*s.root = s.rows.Add(*s.root, entry, -count)
+	}
+}
+
+// replayLong emits the whole output of a group that has boundaries.
+func (t *TopK) replayLong(g uint32) error {
+	s := t.newBoundaries()
+	for entry, count := range t.inputs[0].scan(g) {
+		s[0].advance(entry, count)
+		if !s[1].advance(entry, count) {
+			break
+		}
+		if err := t.replace(ranked{}, ranked{entry, s.shown(entry, count), s[1].before + 1}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// replace emits the change from the old output rows of an entry to its new ones. With RowNumber, rank is that of the first of those rows.
+func (t *TopK) replace(was, is ranked) error {
+	if t.spec.Numbered && t.spec.Ranking == RowNumber {
+		if err := t.putNumbers(was, is, -1); err != nil {
+			return err
+		}
+		return t.putNumbers(is, was, 1)
+	}
+	if was.rank == is.rank {
+		return t.put(ranked{is.entry, is.count - was.count, is.rank})
+	}
+	if err := t.put(ranked{was.entry, -was.count, was.rank}); err != nil {
+		return err
+	}
+	return t.put(is)
+}
+
+// putNumbers emits the numbered rows of r that are not among those of except.
+func (t *TopK) putNumbers(r, except ranked, weight int64) error {
+	for rank := r.rank; rank < r.rank+r.count; rank++ {
+		if rank >= except.rank && rank < except.rank+except.count {
+			continue
+		}
+		if err := t.put(ranked{r.entry, weight, rank}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// put adds a copy of a row to the output, and passes the output on if it has become large.
+func (t *TopK) put(r ranked) error {
+	if r.count == 0 {
+		return nil
+	}
+	r.entry = append(t.copies.take(len(r.entry)), r.entry...)
+	t.note(r)
+	t.copied += len(r.entry) + listedRowBytes
+	if t.overflow.Take == nil || t.copied < t.overflow.Bytes {
+		return nil
+	}
+	return lend(t.takeOutput(), t.overflow.Take)
+}
