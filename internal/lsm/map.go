@@ -187,11 +187,12 @@ func (m *Map) pebbleOptions(exists bool, shared *Cache) *pebble.Options {
 		// that is smaller than one merge would pass all of it on at once.
 		const baseFactor = 256
 		o.Cache, o.LBaseMaxBytes = shared.blocks, baseFactor*o.LBaseMaxBytes
-		// Most keys are written more often than they are read. So merges are rare, and blocks are by row.
-		o.L0CompactionThreshold = 32
+		// A merge of random keys rewrites the whole base level, so it waits for 48 sublevels, which is half of this threshold. The Bloom
+		// filters of those sublevels cost the reads about as much time as more frequent merges would take.
+		o.L0CompactionThreshold = 96
 		o.Experimental.ReadSamplingMultiplier = -1
-		o.Experimental.TombstoneDenseCompactionThreshold = -1 // The reclaimer takes its place.
-		o.Experimental.EnableColumnarBlocks = func() bool { return false }
+		o.Experimental.TombstoneDenseCompactionThreshold = -1              // The reclaimer takes its place.
+		o.Experimental.EnableColumnarBlocks = func() bool { return false } // Most keys are written more often than they are read.
 		o.Levels[0].Compression = snappyWhereItPays
 		o.Levels[0].IndexBlockSize = 32 << 10
 		m.layout, m.run.section = &shared.layout, shared.layout.Section

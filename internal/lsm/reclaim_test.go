@@ -48,6 +48,26 @@ func TestFewDeletionsRewriteNothing(t *testing.T) {
 	}
 }
 
+func TestSmallChangesRewriteLittleOnAverage(t *testing.T) {
+	t.Parallel()
+	const rounds = 100
+	m := fillTwice(t, "a")
+	random, value := rand.NewChaCha8([32]byte{1}), make([]byte, 400)
+	for first := range rounds {
+		for i := first; i < reclaimedKeys; i += rounds {
+			_, _ = random.Read(value)
+			must(t, m.Put(keyIn('a', i), value))
+		}
+		must(t, m.flush())
+		for m.db.Metrics().Compact.NumInProgress > 0 {
+			time.Sleep(time.Millisecond)
+		}
+	}
+	if rewrites := float64(m.db.Metrics().Total().TableBytesCompacted) / float64(reclaimedKeys*len(value)); rewrites > 4 {
+		t.Errorf("one change of each key has rewritten all keys %.1f times", rewrites)
+	}
+}
+
 func TestDeletedKeysFreeTheirSpace(t *testing.T) {
 	t.Parallel()
 	m := fillTwice(t, "ab")
