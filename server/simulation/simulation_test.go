@@ -25,8 +25,8 @@ var (
 	repeats   = flag.Int("repeat", 0, "how often TestRecordedHistories runs each history")
 )
 
-// The numbers of seeds that make check and make test run.
-const shortSeeds, allSeeds = 13, 118
+// make check runs shortSeeds seeds. make test runs plainSeeds, and those up to allSeeds that have something that no earlier seed has.
+const shortSeeds, plainSeeds, allSeeds = 13, 80, 200
 
 func TestSeeds(t *testing.T) {
 	if serveIfWorker(t) {
@@ -40,9 +40,15 @@ func TestSeeds(t *testing.T) {
 	}
 	w := &worker{}
 	began, ran := time.Now(), 0
-	for ; *duration == 0 && ran < count && !t.Failed() || time.Since(began) < *duration; ran++ {
-		seed := *firstSeed + uint64(ran)
+	missing := listFeatures()
+	for i := 0; *duration == 0 && i < count && !t.Failed() || time.Since(began) < *duration; i++ {
+		seed := *firstSeed + uint64(i)
 		h := Generate(seed, *withOpen)
+		isNew := missing.removeThoseOf(h)
+		if !isNew && i >= plainSeeds && *seeds == 0 && *duration == 0 {
+			continue
+		}
+		ran++
 		if *seeds == 1 {
 			t.Logf("seed %d:\n%s", seed, h)
 		}
@@ -232,12 +238,27 @@ func TestSeedGivesOneHistoryThatItsTextKeeps(t *testing.T) {
 }
 
 func TestSeedsOfMakeTestUseEverything(t *testing.T) {
-	var all strings.Builder
-	all.WriteString(GenerateYear("", 1).String())
+	missing := listFeatures()
+	missing.removeThoseOf(GenerateYear("", 1))
 	for seed := range uint64(allSeeds) {
-		all.WriteString(Generate(1+seed, *withOpen).String())
+		missing.removeThoseOf(Generate(1+seed, *withOpen))
 	}
-	var wanted []string
+	for _, text := range missing {
+		t.Errorf("no history has %q", text)
+	}
+}
+
+// features are the texts by which operations, views and changes appear in a history.
+type features []string
+
+// removeThoseOf reports whether the history has any of the features.
+func (f *features) removeThoseOf(h History) bool {
+	text, before := h.String(), len(*f)
+	*f = slices.DeleteFunc(*f, func(feature string) bool { return strings.Contains(text, feature) })
+	return len(*f) < before
+}
+
+func listFeatures() (wanted features) {
 	for verb := range operations {
 		wanted = append(wanted, "\n"+verb)
 	}
@@ -249,11 +270,7 @@ func TestSeedsOfMakeTestUseEverything(t *testing.T) {
 	for name := range changes {
 		wanted = append(wanted, name+"(")
 	}
-	for _, text := range wanted {
-		if !strings.Contains(all.String(), text) {
-			t.Errorf("no history has %q", text)
-		}
-	}
+	return wanted
 }
 
 func TestShrinkKeepsOnlyWhatTheFailureNeeds(t *testing.T) {
