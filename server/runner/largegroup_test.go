@@ -44,6 +44,15 @@ func TestWholeComputationsOutgrowMemory(t *testing.T) {
 }
 
 func TestDropEndsAWaitForTemporarySpace(t *testing.T) {
+	for name, query := range map[string]string{
+		"rows":   "SELECT id, generate_series(1, id / 1000 * 10) || repeat('x', 1000) FROM t",
+		"faults": "SELECT (id || repeat('x', 1000) || n)::int FROM t, generate_series(1, id / 1000 * 10) n",
+	} {
+		t.Run(name, func(t *testing.T) { dropOnAFullDisk(t, query) })
+	}
+}
+
+func dropOnAFullDisk(t *testing.T, query string) {
 	refused := make(chan struct{})
 	noteRefusal := sync.OnceFunc(func() { close(refused) })
 	disk := vfs.WithErrors(vfs.Default, errorfs.InjectorFunc(func(op errorfs.Op) error {
@@ -55,8 +64,7 @@ func TestDropEndsAWaitForTemporarySpace(t *testing.T) {
 	}))
 	s := nodetest.StartWith(t, node.Config{Data: filepath.Join(t.TempDir(), "data"), Host: node.Host{FS: disk}, Memory: small})
 	c := beside(t, s)
-	nodetest.Exec(t, c, "CREATE MATERIALIZED VIEW bad AS SELECT id, generate_series(1, id / 1000 * 10) || repeat('x', 1000) FROM t",
-		"INSERT INTO t SELECT i, 0, 0 FROM generate_series(1000, 2999) i")
+	nodetest.Exec(t, c, "CREATE MATERIALIZED VIEW bad AS "+query, "INSERT INTO t SELECT i, 0, 0 FROM generate_series(1000, 2999) i")
 	<-refused
 	nodetest.Exec(t, c, "DROP MATERIALIZED VIEW bad")
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/plan"
 )
@@ -33,6 +34,55 @@ func (p *Program) Replicable() error {
 	}
 	return errs.SQL(codes.FeatureNotSupported, "a materialized view in a cluster cannot call volatile function %s", name).
 		WithDetail("Each member would compute other rows.").WithHint("Store the function's result in a table, or use a plain view.")
+}
+
+// ShowsHashOrder reports whether the rows of a query may depend on the order in which a join, a grouping or a set operation returns its
+// rows. That order changes when the row executor spills.
+func ShowsHashOrder(query plan.Node) bool {
+	hashes := func(n plan.Node) bool {
+		switch n.(type) {
+		case *plan.Join, *plan.Aggregate, *plan.Distinct, *plan.SetOperation, *plan.CTEScan:
+			return true
+		}
+		return false
+	}
+	return anyNode(query, func(n plan.Node) bool {
+		return observesOrder(n) && slices.ContainsFunc(inputsOf(n), func(in plan.Node) bool { return anyNode(in, hashes) })
+	})
+}
+
+func anyNode(n plan.Node, is func(plan.Node) bool) bool {
+	return is(n) || slices.ContainsFunc(inputsOf(n), func(in plan.Node) bool { return anyNode(in, is) })
+}
+
+// observesOrder reports whether the rows of a node may depend on the order of its inputs. An ORDER BY does not prevent that, because rows
+// may tie.
+func observesOrder(n plan.Node) bool {
+	observes := false
+	switch n := n.(type) {
+	case *plan.Limit, *plan.Window, *plan.Match:
+		observes = true
+	case *plan.Distinct:
+		observes = len(n.On) > 0
+	case *plan.Aggregate:
+		observes = slices.ContainsFunc(n.Calls, func(c plan.AggregateCall) bool { return !commutes(&c) })
+	}
+	isArray := func(e expr.Expr) bool {
+		s, ok := e.(*expr.Subquery)
+		return ok && s.Kind == expr.ArrayOf
+	}
+	return observes || slices.ContainsFunc(plan.Exprs(n), func(e expr.Expr) bool { return has(e, isArray) })
+}
+
+// commutes reports whether an aggregate is known to give an equal result for any order of its rows.
+func commutes(c *plan.AggregateCall) bool {
+	switch c.Func.Name {
+	case "count", "min", "max", "bool_and", "bool_or", "every":
+		return true
+	case "sum", "avg":
+		return row.KindOf(c.Typ.OID) != row.KindFloat
+	}
+	return false
 }
 
 // Triggers returns the streams whose events make the view emit rows that depend on its other inputs or on the clock at the end of the tick,

@@ -114,3 +114,20 @@ func TestManyNewRowsComputeNoWholePartition(t *testing.T) {
 		t.Errorf("the view has %d rows", v.rows)
 	}
 }
+
+func TestShowsHashOrder(t *testing.T) {
+	for sql, want := range map[string]bool{
+		"select r.v, count(*), sum(l.id) from r join l using (k) group by 1":       false,
+		"select v, string_agg(k, '') from r group by 1":                            false,
+		"select * from (select id from r limit 3) x join l using (id)":             false,
+		"select sum(l.id::float8) from r join l using (k)":                         true,
+		"select k from r group by k order by count(*) limit 3":                     true,
+		"select array(select distinct k from r)":                                   true,
+		"select distinct on (k) l.id from r join l using (k)":                      true,
+		"select row_number() over (), k from (select k from r except select '') x": true,
+	} {
+		if got := ShowsHashOrder(planOver(t, sql, tableL, tableR)); got != want {
+			t.Errorf("%s: %v", sql, got)
+		}
+	}
+}

@@ -162,12 +162,10 @@ func (k *Task) compute(ctx context.Context, t *Step, b *viewstore.Batch) (err er
 	}
 	pending := v.pending
 	v.pending = nil
-	if pending == nil || err != nil {
-		pending.Close()
-		return err
-	}
 	defer pending.Close()
-	err = pending.EmitPieces(func(piece delta.Delta, last bool) error { return k.emitPiece(ctx, piece, last, t, b) })
+	if pending != nil && err == nil {
+		err = pending.EmitPieces(func(piece delta.Delta, last bool) error { return k.emitPiece(ctx, piece, last, t, b) })
+	}
 	if errors.Is(err, watchdog.ErrSuperseded) {
 		return k.fail(ctx, err)
 	}

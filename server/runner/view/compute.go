@@ -107,7 +107,9 @@ func (v *view) query(ctx context.Context, node plan.Node, at log.Position, yield
 		return err
 	}
 	options := ivm.RunOptions(ctx)
-	options.Spill = v.spillTerms()
+	if !v.o.Replicated || !ivm.ShowsHashOrder(node) { // Members spill at different rows, and must still agree.
+		options.Spill = v.spillTerms()
+	}
 	rows, err := prepared.Run(ctx, v.reading, expr.At(now, v.program.Zone()), options)
 	if err != nil {
 		return err

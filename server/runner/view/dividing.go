@@ -3,6 +3,7 @@ package view
 import (
 	"cmp"
 	"context"
+	"sync"
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/limit"
@@ -46,11 +47,12 @@ func (v *view) withOverflow(ctx context.Context) context.Context {
 	if pool := v.o.Memory; pool != nil && v.o.Sizes.Piece == 0 {
 		held = max(held, (pool.Size-pool.Used())/heldShare)
 	}
+	measureInputs := sync.OnceValue(v.measureInputs)
 	return processors.WithOverflow(ctx, processors.Overflow{Bytes: int(held), Take: func(b processors.Batch) error {
 		size += limit.Bytes(b.Footprint())
 		ordinary := v.ordinaryChange()
 		if v.program.Class != ivm.Incremental { // Its whole result may come in one step, however the input was divided.
-			ordinary += inputFactor * v.measureInputs()
+			ordinary += inputFactor * measureInputs()
 		}
 		if (size-ordinary)/limit.Bytes(max(v.appends, 1)) > v.o.Memory.Limit() { // an accidental product must not fill the disk
 			return v.o.Memory.Exhausted("one change of the view", size)

@@ -2,12 +2,14 @@ package view
 
 import (
 	"encoding/binary"
+	"errors"
 	"slices"
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/spill"
 	"github.com/miracledb/miracledb/processors"
 	"github.com/miracledb/miracledb/server/runner/viewstore"
+	"github.com/miracledb/miracledb/server/runner/watchdog"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/version"
 )
@@ -45,7 +47,7 @@ func (v *view) noteFault(f processors.Fault) error {
 		stored.State, stored.Message = string(f.Err.State), f.Err.Error()
 	}
 	if v.faults.changes == nil {
-		v.faults.changes = v.o.Tally()
+		v.faults.changes = v.temporarySpace().NewTally()
 	}
 	details := stored.AppendDetails(nil)
 	entry := binary.BigEndian.AppendUint32(version.FaultKey(class, uint32(f.Operator), f.Identity), uint32(len(details)))
@@ -141,6 +143,10 @@ func (k *Task) settleFaults(t *Step, b *viewstore.Batch) (again bool, err error)
 	b.ChangesFaults = true
 	wasComputed := v.faults.all
 	unknown, err := v.writeFaults(b)
+	if errors.Is(err, watchdog.ErrSuperseded) {
+		k.stopView(watchdog.ErrSuperseded)
+		return false, nil
+	}
 	// The circuit has retracted a fault that the heap never had: an earlier release computed a result from a row that now fails. That result is
 	// still stored, so the view is computed again.
 	if err != nil || !unknown || wasComputed || k.preservesHistory(v) {

@@ -115,7 +115,7 @@ func (k *Task) failFill(ctx context.Context, err error) error {
 func (k *Task) agreesWithStored(ctx context.Context, t *Step, from *viewstore.Reading) (bool, error) {
 	v := k.v
 	if v.rel.AppendOnly {
-		result := viewstore.NewSequence(&k.o.Options, v.rel)
+		result := viewstore.NewSequence(&k.o.Options, v.rel, v.temporarySpace())
 		defer result.Close()
 		replace, err := k.computeStream(ctx, t, from, result)
 		return t.resumed != nil || !replace && result.IsStored(), err

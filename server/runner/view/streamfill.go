@@ -20,7 +20,7 @@ var errRowsLost = errs.New(errs.Unavailable, "the column store has lost some of 
 // has rows that its query does not give, all its rows are replaced.
 func (k *Task) fillStream(ctx context.Context, t *Step, b *viewstore.Batch) error {
 	v := k.v
-	result := viewstore.NewSequence(&k.o.Options, v.rel)
+	result := viewstore.NewSequence(&k.o.Options, v.rel, v.temporarySpace())
 	defer result.Close()
 	var replace bool
 	err := k.read(t, b, func(from *viewstore.Reading) {

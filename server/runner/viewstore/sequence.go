@@ -21,6 +21,7 @@ type Sequence struct {
 	o      *tick.Options
 	rel    *catalog.Relation
 	schema *row.Schema
+	space  *spill.Space
 	// chunks has the rows in chunks. Each chunk is prefixed with the number of the first row after it, so the chunks sort in order.
 	chunks *spill.Tally
 	open   []byte
@@ -33,12 +34,12 @@ type Sequence struct {
 }
 
 // NewSequence returns an empty Sequence of a view.
-func NewSequence(o *tick.Options, rel *catalog.Relation) *Sequence {
-	return &Sequence{o: o, rel: rel, schema: rel.RowSchema(), chunks: o.Tally(), open: make([]byte, 8)}
+func NewSequence(o *tick.Options, rel *catalog.Relation, space *spill.Space) *Sequence {
+	return &Sequence{o: o, rel: rel, schema: rel.RowSchema(), space: space, chunks: space.NewTally(), open: make([]byte, 8)}
 }
 
 // PrepareMatch must precede the first row of a sequence that Match will compare.
-func (s *Sequence) PrepareMatch() { s.hashes = s.o.Tally() }
+func (s *Sequence) PrepareMatch() { s.hashes = s.space.NewTally() }
 
 // IsStored reports whether Match has found all computed rows among the stored rows.
 func (s *Sequence) IsStored() bool { return s.rows == s.stored.GetCardinality() }
