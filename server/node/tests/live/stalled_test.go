@@ -47,11 +47,12 @@ func TestStalledSubscribersShareALargeValue(t *testing.T) {
 	}
 }
 
-// stallSnapshots has each of several subscribers stall in a snapshot of its own, which later changes then leave far behind.
+// stallSnapshots has each of several subscribers stall in a snapshot of its own, which later changes then leave far behind. The server
+// closes a connection that stalls for a minute, so the snapshots are small enough for a busy machine.
 func stallSnapshots(t *testing.T, s *nodetest.Server, count int, subscribe func(query string)) {
 	c := s.Connect(t)
-	nodetest.Exec(t, c, "CREATE TABLE t AS SELECT i AS id, 0 AS n FROM generate_series(1, 1000) i")
-	const query = "SELECT id, repeat('x', 10000) || n AS body FROM t ORDER BY id LIMIT 1000"
+	nodetest.Exec(t, c, "CREATE TABLE t AS SELECT i AS id, 0 AS n FROM generate_series(1, 1000) i", "ALTER TABLE t ADD PRIMARY KEY (id)")
+	const query = "SELECT id, repeat('x', 4000) || n AS body FROM t ORDER BY id LIMIT 1000"
 	witness := fixture.SubscribeEvents(t, s.HTTP, "query="+url.QueryEscape(query))
 	fixture.AwaitLine(t, witness, `"end"`)
 	for range count {
@@ -73,7 +74,7 @@ func TestASnapshotEndsWithItsSubscription(t *testing.T) {
 		}
 		stalled = append(stalled, stall(t, s.HTTP, "snapshot=true&query="+url.QueryEscape(query), `"id":1,`))
 	})
-	wantHeap(t, before, 15*limit.MiB)
+	wantHeap(t, before, 6*limit.MiB)
 	for _, lines := range stalled {
 		rest, err := io.ReadAll(lines)
 		if err != nil || !bytes.Contains(rest, []byte("must_resnapshot")) || bytes.Contains(rest, []byte(`"end"`)) {
@@ -87,7 +88,7 @@ func TestAMultiplexedSnapshotIsWholeOrHasNoCommit(t *testing.T) {
 	if got := readStalledSnapshots(t, 4*limit.GiB, 1); got["whole"] != 1 {
 		t.Errorf("with enough memory: %v, want the whole snapshot", got)
 	}
-	if got := readStalledSnapshots(t, limit.GiB, 4); got["closed"] == 0 {
+	if got := readStalledSnapshots(t, 400*limit.MiB, 4); got["closed"] == 0 {
 		t.Errorf("beyond the share: %v, want a closed connection", got)
 	}
 }
