@@ -225,6 +225,9 @@ func (r *reader) eventsOfKey(ctx context.Context, v *version.Version, key row.Va
 
 // scanKey visits the events of one key from a revision on.
 func (r *reader) scanKey(ctx context.Context, v *version.Version, key row.Value, first int64, backward bool, visit func(event row.Row) error) (err error) {
+	if err := v.Tables.Await(ctx, r.rel.ID); err != nil {
+		return err
+	}
 	table := r.rel.AsTable()
 	bound := func(revision int64) []byte { return rows.KeyOf(nil, table, row.Row{key, row.NewInt(revision)}) }
 	it := v.Tables.Scan(table.ID, bound(first), bound(math.MaxInt64), backward)

@@ -47,6 +47,8 @@ var loads = []load{
 		[]string{"CREATE MATERIALIZED VIEW heavy WITH (emit = 'on_window_close') AS SELECT id, ts, lag(id) OVER (PARTITION BY k ORDER BY ts) FROM big"}},
 	{"stream-load", []string{strings.ReplaceAll(bigStream, "$rows", "1"), "CREATE MATERIALIZED VIEW heavy AS SELECT k, count(*) FROM big GROUP BY k"},
 		[]string{"INSERT INTO big SELECT i, i % 5000, now() FROM generate_series(1, 4 * $rows) i", readHeavy}},
+	{"event-load", []string{"CREATE TABLE big (k int, note text) WITH (append_only, key = 'k')", "CREATE MATERIALIZED VIEW heavy AS SELECT k, count(*) FROM big GROUP BY k"},
+		[]string{"INSERT INTO big SELECT i % 5000, md5(i::text) FROM generate_series(1, $rows) i", readHeavy}},
 	{"index", []string{bigTable, "CREATE MATERIALIZED VIEW heavy AS SELECT id, note FROM big"}, []string{"CREATE INDEX ON heavy (note)", readHeavy}},
 	{"table-index", []string{bigTable}, []string{"CREATE UNIQUE INDEX CONCURRENTLY ON big (note)"}},
 	{"erasure", []string{"CREATE TABLE big (k int, note text) WITH (append_only, key = 'k'); INSERT INTO big SELECT i % 5000, md5(i::text) FROM generate_series(1, $rows) i",

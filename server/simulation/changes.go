@@ -266,8 +266,11 @@ func (s *source) junk(_, _, _ int) change {
 	}
 }
 
-// event appends to a key of the keyed stream.
-func (s *source) event(k, amount, _ int) change {
+// event appends 1 + more events to a key of the keyed stream.
+func (s *source) event(k, amount, more int) change {
+	if more > 0 {
+		return together([]change{s.event(k, amount, 0), s.event(k, amount, more-1)})
+	}
 	key := "k" + strconv.Itoa(k)
 	r := row{"k": key, "id": "e" + s.next(), "amount": strconv.Itoa(amount), "note": s.note("ledger", key)}
 	c := insert("ledger", r["id"], r, "k", "id", "amount", "note")

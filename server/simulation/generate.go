@@ -306,8 +306,11 @@ func (g *generator) change() string {
 		return fmt.Sprintf("%s(%d)", name, g.IntN(teams))
 	case name == "burst":
 		return fmt.Sprintf("burst(%d,%d)", g.IntN(keys), 2+g.IntN(25))
-	case name == "raise", name == "event":
-		return fmt.Sprintf("%s(%d,%d)", name, g.IntN(keys), 1+g.IntN(9))
+	case name == "raise":
+		return fmt.Sprintf("raise(%d,%d)", g.IntN(keys), 1+g.IntN(9))
+	case name == "event": // The two greatest amounts come in a number that is large for small-ticks.
+		key, amount := g.IntN(keys), 1+g.IntN(9)
+		return fmt.Sprintf("event(%d,%d,%d)", key, amount, amount/8*amount)
 	case name == "reading":
 		return fmt.Sprintf("reading(%d)", g.IntN(10))
 	case name != "click" && g.chance(30): // The others are rare, or they would undo most writes.

@@ -52,6 +52,9 @@ func (tx *Tx) addBoundary(ctx context.Context, stream *catalog.Relation, conditi
 	if err := s.AwaitAcknowledged(ctx, stream); err != nil {
 		return err
 	}
+	if err := s.o.AwaitTable(ctx, stream.ID); err != nil {
+		return err
+	}
 	b := boundary{stream: stream, Boundary: condition, checked: uint64(condition.After)}
 	if err := b.checkStored(s.o.Heap); err != nil {
 		return err
@@ -97,7 +100,8 @@ func (tx *Tx) checkBoundaries() error {
 	for i := range tx.boundaries {
 		b := &tx.boundaries[i]
 		arrivals := b.stream.Events.Arrivals
-		if s.mu.applied.Less(s.mu.written[arrivals]) { // a commit too large for memory leaves no events there to check
+		// A commit too large for memory leaves no events there to check, and a wait for the heap would hold up all commits.
+		if s.mu.applied.Less(s.mu.written[arrivals]) || s.o.Heap.IsBehind(arrivals) {
 			return errs.SQL(codes.SerializationFailure, "could not serialize access: a large transaction is appending to %q", b.stream.Name).WithHint("Retry the transaction.")
 		}
 		for p := s.mu.pending.at(Resource{arrivals, b.Tags[0]}).valid(); p != nil && p.ticket.Position.Sequence > b.checked; p = p.older.valid() {

@@ -30,7 +30,7 @@ type Options struct {
 	Log  log.Log
 	Rows Rows
 	// Heap is the heap of tables, in which the conditions on events are checked.
-	Heap heap.Reader
+	Heap *heap.Store
 	// Catalog tells what a foreign key refers to.
 	Catalog *catalog.Catalog
 	// WaitApplied waits until the heap has applied position p.

@@ -50,6 +50,14 @@ type erasure struct {
 	failure error
 }
 
+// IsErasing reports whether the segments of a relation are being searched for erased rows.
+func (s *Store) IsErasing(id delta.RelationID) bool {
+	s.apply.Lock()
+	defer s.apply.Unlock()
+	r := s.apply.relations[id]
+	return r != nil && r.erasure != nil
+}
+
 // applyErasing is applyTick for the last part of a tick, which may begin erasures. It leaves their searches to a goroutine.
 func (s *Store) applyErasing(pos delta.Position, changes []RelationChange) (full bool, err error) {
 	if slices.ContainsFunc(changes, func(c RelationChange) bool { return c.Erase != nil }) {

@@ -22,8 +22,9 @@ import (
 // catalog change that concerns them waits for that, and so does an expiration of rejected records. The heap makes the readers of those
 // tables wait, and records what a crash would lose: see heap.Omission.
 //
-// A stream falls behind here only with its rejected records. The second Applier decodes the large append to find those. The first
-// decodes the later appends as usual, and hands on only the ticks in which it meets a rejected or retried record.
+// The heap has a keyed stream as a table, which falls behind like any other. A stream without a key falls behind here only with its
+// rejected records. The second Applier decodes the large append to find those. The first decodes the later appends as usual, and hands on
+// only the ticks in which it meets a rejected or retried record.
 
 // relationSet has tables, streams and rejected relations by their ids.
 type relationSet map[delta.RelationID]*catalog.Relation
@@ -88,7 +89,7 @@ func findUsedRelations(snap *catalog.Snapshot, entries []log.Entry, withStreams 
 		}
 	}
 	for topic, produced := range isProduced {
-		if rel, ok := snap.ByTopic(topic); ok && (rel.Kind == catalog.Table || withStreams && produced && rel.Kind == catalog.Stream && rel.Events == nil) {
+		if rel, ok := snap.ByTopic(topic); ok && (rel.AsTable().Kind == catalog.Table || withStreams && produced && rel.Kind == catalog.Stream) {
 			used := relationSet{}
 			used.add(snap, rel, produced && rel.Kind == catalog.Table)
 			list = append(list, used)
@@ -148,6 +149,9 @@ func (s relationSet) listWithIndexes() (ids []delta.RelationID) {
 		ids = append(ids, rel.ID)
 		for x := range rel.IndexesWithEntries() {
 			ids = append(ids, x.ID)
+		}
+		if rel.Events != nil {
+			ids = append(ids, rel.Events.IndexIDs()...)
 		}
 	}
 	return ids

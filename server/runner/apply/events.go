@@ -17,13 +17,14 @@ func (a *Applier) events(rel *catalog.Relation, b log.PartitionBatch) error {
 	if err != nil {
 		return err
 	}
+	isOwned := a.owns(rel.ID)
 	for i := range d.Changes {
 		c := &d.Changes[i]
 		c.Relation = rel.AsTable()
 		if c.Row != nil {
 			a.changes(rel).Add(c.Row, 1)
 		}
-		if a.batch != nil {
+		if a.batch != nil && isOwned {
 			if err := a.storeEvent(c); err != nil {
 				return err
 			}
@@ -31,6 +32,9 @@ func (a *Applier) events(rel *catalog.Relation, b log.PartitionBatch) error {
 	}
 	if a.watermarked[rel.ID] && !a.fromSQL {
 		a.notePart(rel.ID, b.Partition.Index)
+	}
+	if !isOwned {
+		return nil
 	}
 	if err := a.unreject(rel, d.Retried); err != nil {
 		return err

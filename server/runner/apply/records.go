@@ -107,18 +107,18 @@ func (a *Applier) readEffects(ctx context.Context, e *log.Entry, wanted func(log
 }
 
 // beginStream reports whether this Applier must decode the records of a stream that take effect with an append. It leaves the rows of a
-// large transaction to the tick's readers, and the search for its rejected records to the background.
+// large transaction to the tick's readers, and what the heap needs of them to the background.
 func (a *Applier) beginStream(rel *catalog.Relation, e *log.Entry) (decodes bool) {
 	mayReject := !a.fromSQL
 	if a.background == nil {
-		return mayReject && a.owns(rel.ID)
+		return (mayReject || rel.Events != nil) && a.owns(rel.ID)
 	}
 	if !a.size.isLargeAppend() || len(e.Commits) == 0 || mayReject && a.owns(rel.ID) {
 		return true
 	}
 	a.streams.areDropped = true
 	a.leaves = a.leaves || mayReject // The tick may have become large only after chooseBehind.
-	return rel.Events != nil         // The heap needs its events.
+	return rel.Events != nil && a.owns(rel.ID)
 }
 
 // inHeap handles a large SQL transaction in a replay, when the heap has its rows already. It only notes the changed tables, which saves

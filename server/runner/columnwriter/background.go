@@ -83,6 +83,11 @@ func (c *Writer) needsBackground(t *tick.Tick) bool {
 	if c.isLastQuick && c.allButLast.HasSucceeded() {
 		return true
 	}
+	for rel := range catalog.KeysByRelation(t.Erasures) {
+		if rel.Events != nil && isBehind(rel) {
+			return true
+		}
+	}
 	return slices.ContainsFunc(t.Large, isBehind) || slices.ContainsFunc(t.InParts, isBehind) && !c.mayDeferParts(t) ||
 		slices.ContainsFunc(t.Changed, func(d tick.Definition) bool { return isBehind(d.Before) })
 }

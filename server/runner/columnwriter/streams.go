@@ -28,8 +28,10 @@ func (c *Writer) IsBehind(id delta.RelationID) bool {
 // mayDeferParts reports whether a tick has parts that can be applied in the background. Nothing waits for the single appends of a replay.
 // A definition, a split and the erasure of a key need the stream as it is at their tick.
 func (c *Writer) mayDeferParts(t *tick.Tick) bool {
-	isKeyed := func(rel *catalog.Relation) bool { return rel.Events != nil }
-	return t.Parts != nil && c.replay.ReplayEnd.Less(t.To) && len(t.Changed) == 0 && t.From != c.o.Split.At && !slices.ContainsFunc(t.InParts, isKeyed)
+	if t.Parts == nil || !c.replay.ReplayEnd.Less(t.To) || len(t.Changed)+len(t.Erasures) > 0 || t.From == c.o.Split.At {
+		return false
+	}
+	return !slices.ContainsFunc(t.InParts, func(rel *catalog.Relation) bool { return c.o.Columnar.IsErasing(rel.ID) })
 }
 
 // divideStreams moves from a tick to its Rest what concerns the streams that are behind.
