@@ -185,10 +185,15 @@ func (c *Circuit) account(i, output int) error {
 	n, meter := &c.nodes[i], c.step.Meter
 	taken := meter.Taken()
 	err := meter.Take(output + int(max(c.measure(n), 0)))
-	if err == nil && !c.disk.Always || c.evictable(n) < max(c.disk.Least, 1) {
+	switch {
+	case (err != nil || c.disk.Always) && c.evictable(n) >= max(c.disk.Least, 1):
+		err = c.evict(i)
+	case err != nil && c.Evictable() > 0:
+		err = c.Evict()
+	default:
 		return err
 	}
-	if err := c.evict(i); err != nil {
+	if err != nil {
 		return err
 	}
 	meter.Reset(taken)

@@ -70,16 +70,24 @@ func (c *Closing) releaseBefore(_ context.Context, until int64, size int) (out p
 		return out, more, nil
 	}
 	b := c.Windows[0]
-	times := b.timers.index.times // The output is stored as a stream, so earlier windows come first.
-	slices.SortFunc(closed, func(x, y uint32) int { return cmp.Or(cmp.Compare(times[x], times[y]), cmp.Compare(x, y)) })
-	closed = slices.Compact(closed)
+	closed, later := b.chooseEarliest(closed, size)
 	b.touched = slices.Clone(closed)
 	if out, err = b.emit(); err != nil {
 		return out, false, err
 	}
 	b.forget(closed)
-	return out, more, nil
+	return out, more || len(later) > 0, nil
 }
+
+// chooseEarliest sorts groups by time, because the output is stored as a stream. It divides them after results of about size bytes.
+func (w *Window) chooseEarliest(groups []uint32, size int) (chosen, later []uint32) {
+	slices.SortFunc(groups, func(x, y uint32) int { return cmp.Or(cmp.Compare(w.timeOf(x), w.timeOf(y)), cmp.Compare(x, y)) })
+	groups = slices.Compact(groups)
+	n := w.countFitting(groups, size)
+	return groups[:n], groups[n:]
+}
+
+func (w *Window) timeOf(g uint32) int64 { return w.timers.index.times[g] }
 
 // Due reports whether a watermark would close a window.
 func (w *Window) Due(watermark int64) bool {

@@ -14,6 +14,25 @@ import (
 // faulted marks, in Aggregate.emitted, a group whose result has failed. Such a group has a fault instead of an output row.
 var faulted = place{length: 1}
 
+// countFitting returns how many of some groups, from the first on, have old and new results of about size bytes. It is at least one. The
+// result of a fold is taken to be as large as its values, like that of string_agg.
+func (a *Aggregate) countFitting(groups []uint32, size int) int {
+	room := float64(size)
+	for n, g := range groups {
+		words := a.words[int(g)*a.stride:]
+		room -= float64(a.emitted[g].length)
+		for i, acc := range a.accs {
+			if f, ok := acc.(*fold); ok {
+				room -= float64(words[0]) * f.values.MeanKeyLen(uint32(words[a.slabs[i].at]))
+			}
+		}
+		if room < 0 {
+			return max(n, 1)
+		}
+	}
+	return len(groups)
+}
+
 // emit puts out the touched groups' changes and removes the groups that are empty.
 func (a *Aggregate) emit() (processors.Batch, error) {
 	var present, gone []uint32

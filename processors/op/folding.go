@@ -16,16 +16,11 @@ type Folding struct {
 	// isStale marks the groups that have changed since they were emitted. The timers in stale find them: such a group is due at time 0.
 	isStale []bool
 	stale   *timers
-	// groupBytes estimates the size of one group's output from the recent calls of Release.
-	groupBytes int
 }
-
-// firstGroupBytes is the output that is expected of a group until one has been computed.
-const firstGroupBytes = 16 << 10
 
 // NewFolding makes a Folding of an Aggregate that has not stepped.
 func NewFolding(a *Aggregate) *Folding {
-	f := &Folding{Aggregate: a, groupBytes: firstGroupBytes}
+	f := &Folding{Aggregate: a}
 	a.store.of = f
 	f.stale = a.store.addTimers(timers{ofGroup: func(g uint32) int64 {
 		if int(g) < len(f.isStale) && f.isStale[g] {
@@ -54,17 +49,17 @@ func (f *Folding) Step(_ context.Context, _ delta.Position, in []processors.Batc
 
 // Release implements Waiting.
 func (f *Folding) Release(_ context.Context, size int) (out processors.Batch, more bool, err error) {
-	groups, _, more := f.stale.first(1, max(size/(1+f.groupBytes/dueGroupBytes), 1))
+	due, _, more := f.stale.first(1, size)
+	groups := due[:f.countFitting(due, size)]
 	f.touched = slices.Clone(groups)
 	if len(groups) > 0 {
 		out, err = f.emit()
-		f.groupBytes = max(out.Footprint()/len(groups), f.groupBytes/2)
 	}
 	for _, g := range groups {
 		f.mark(g, false)
 	}
 	f.store.schedule(groups)
-	return out, more, err
+	return out, more || len(groups) < len(due), err
 }
 
 func (f *Folding) appendGroup(dst []byte, g uint32) []byte {

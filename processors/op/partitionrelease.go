@@ -85,6 +85,11 @@ func (c *Closing) findDue(size int) (count int, until int64) {
 	if !more {
 		until = Never
 	}
+	if w.countFitting(groups, size) < len(groups) { // Only then must they be sorted here.
+		if _, later := w.chooseEarliest(groups, size); len(later) > 0 {
+			until = min(until, w.timeOf(later[0])+1)
+		}
+	}
 	return len(groups), until
 }
 

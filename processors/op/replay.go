@@ -19,6 +19,9 @@ var (
 	_ processors.Monotone = (*Join)(nil)
 )
 
+// replayBytes is about the size of the results that a replay computes at once.
+const replayBytes = 128 << 10
+
 // inChunks calls fn with the ids below n for which has is true, at most chunkRows at a time.
 func inChunks(n int, has func(id uint32) bool, fn func(ids []uint32) error) error {
 	var ids []uint32
@@ -47,7 +50,8 @@ func (a *Aggregate) Replays() bool { return true }
 
 // Replay implements processors.Replayer. It forgets what was put out for some groups, and puts them out again.
 func (a *Aggregate) Replay(yield func(processors.Batch) error) error {
-	return a.store.replay(&a.groups, func(groups []uint32, first bool) error {
+	fitting := func(groups []uint32) int { return a.countFitting(groups, replayBytes) }
+	return a.store.replay(fitting, func(groups []uint32, first bool) error {
 		for _, g := range groups {
 			if first && a.emitted[g] != faulted {
 				freePlace(&a.bytes, &a.emitted[g])
@@ -70,7 +74,8 @@ func (m *Multiplicity) Replays() bool { return true }
 
 // Replay implements processors.Replayer.
 func (m *Multiplicity) Replay(yield func(processors.Batch) error) error {
-	return m.store.replay(&m.rows, func(ids []uint32, first bool) error {
+	all := func(ids []uint32) int { return len(ids) }
+	return m.store.replay(all, func(ids []uint32, first bool) error {
 		for _, id := range ids {
 			if first {
 				m.countsOf(id)[m.spec.Inputs] = 0

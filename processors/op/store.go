@@ -277,15 +277,19 @@ func (c *store) clear() {
 	}
 }
 
-// replay calls emit with all groups, in memory or on disk, some at a time. emit may cause an eviction, after which groups are passed again.
-// first is set only in calls whose groups have certainly not been passed before.
-func (c *store) replay(t *state.Table, emit func(groups []uint32, first bool) error) (err error) {
+// replay calls emit with all groups, in memory or on disk. fitting says how many of some groups one call may have. emit may cause an
+// eviction, after which groups are passed again. first is set only in calls whose groups have certainly not been passed before.
+func (c *store) replay(fitting func(groups []uint32) int, emit func(groups []uint32, first bool) error) error {
+	t := c.of.table()
 	for from, first := 0, true; from < t.IDs(); {
 		var groups []uint32
 		for ; from < t.IDs() && len(groups) < chunkRows; from++ {
 			if t.Has(uint32(from)) {
 				groups = append(groups, uint32(from))
 			}
+		}
+		if n := fitting(groups); n < len(groups) {
+			from, groups = int(groups[n]), groups[:n]
 		}
 		evictions := c.evictions
 		if err := emit(groups, first); err != nil {
@@ -298,25 +302,35 @@ func (c *store) replay(t *state.Table, emit func(groups []uint32, first bool) er
 	if !c.Used() {
 		return nil
 	}
+	return c.replayEvicted(fitting, emit)
+}
+
+func (c *store) replayEvicted(fitting func(groups []uint32) int, emit func(groups []uint32, first bool) error) (err error) {
 	var keys state.Rows
-	flush := func() {
-		ids := make([]uint32, keys.Len())
+	// emitSome leaves the keys of the groups that it has not emitted, whose ids may become invalid.
+	emitSome := func() error {
+		groups := make([]uint32, keys.Len())
 		keys.Hash()
-		c.fetch(&keys, ids)
-		t.Lookup(&keys, ids)
-		err = emit(slices.DeleteFunc(ids, func(g uint32) bool { return g == state.None }), false)
+		c.fetch(&keys, groups)
+		c.of.table().Lookup(&keys, groups)
+		groups = slices.DeleteFunc(groups, func(g uint32) bool { return g == state.None })
+		n := fitting(groups)
 		keys.Reset(0)
+		for _, key := range c.keysOf(groups[n:]) {
+			keys.Append(key)
+		}
+		return emit(groups[:n], false)
 	}
 	keys.Reset(0)
 	c.Peek(nil, nil, func(key, _ []byte) bool {
 		keys.Append(c.keyOf(key))
 		if keys.Len() == replayGroups {
-			flush()
+			err = emitSome()
 		}
 		return err == nil
 	})
-	if err == nil {
-		flush()
+	for err == nil && keys.Len() > 0 {
+		err = emitSome()
 	}
 	return err
 }

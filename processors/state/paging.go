@@ -193,6 +193,17 @@ func (o *Ordered) subtractKeys(t uint32, bytes int) int {
 	return bytes
 }
 
+// MeanKeyLen returns the mean length of the keys that a multiset has in memory, each as often as it occurs. A page counts as one key.
+func (o *Ordered) MeanKeyLen(root uint32) float64 {
+	var bytes, keys float64
+	o.each(root, func(n uint32) {
+		count := float64(max(o.nodes[n].count, 1))
+		bytes += count * float64(o.KeyLen(n))
+		keys += count
+	})
+	return bytes / max(keys, 1)
+}
+
 // ReadSet adds the multiset that AppendSet has written at the start of b.
 func (o *Ordered) ReadSet(b []byte) (root uint32, rest []byte) {
 	root, rest = o.readEntries(b)

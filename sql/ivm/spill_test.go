@@ -1,7 +1,9 @@
 package ivm
 
 import (
+	"fmt"
 	"math/rand/v2"
+	"slices"
 	"testing"
 	"time"
 
@@ -129,5 +131,33 @@ func TestShowsHashOrder(t *testing.T) {
 		if got := ShowsHashOrder(planOver(t, sql, tableL, tableR)); got != want {
 			t.Errorf("%s: %v", sql, got)
 		}
+	}
+}
+
+// The groups are small after the first step, and together larger than memory after the second.
+func TestLongResultsAreComputedAFewAtATime(t *testing.T) {
+	inputs, now := storedEvents(4000)
+	const list = "md5(string_agg(repeat(k, 16), ',' order by id))"
+	for _, sql := range []string{
+		"select id % 100, " + list + " from s group by 1",
+		"select id % 100, md5(string_agg(repeat('x', 512 * v::int), '')) from s group by 1",
+		"final: select id % 100, " + list + " from tumble(s, ts, '1 day') group by 1, window_start",
+		"final: select id % 100, md5(string_agg(repeat('x', 512 * v::int), '')) from tumble(s, ts, '1 day') group by 1, window_start",
+	} {
+		t.Run(sql, func(t *testing.T) {
+			var results []string
+			for _, memory := range []limit.Bytes{limit.GiB, 2 * limit.MiB} {
+				stepped, events := newBoundedView(t, sql, memory), inputs[streamS.ID]
+				for _, rows := range [][]row.Row{events[:100], events[100:4000], events[4000:]} {
+					stepped.step(now, rows, 1, streamS)
+				}
+				created, err := newBoundedView(t, sql, memory).create(now, inputs)
+				stepped.must(err)
+				results = append(results, fmt.Sprint(stepped.rows, " rows, sum ", stepped.sum), created)
+			}
+			if len(slices.Compact(slices.Clone(results))) != 1 {
+				t.Errorf("the results differ: %q", results)
+			}
+		})
 	}
 }
