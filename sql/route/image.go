@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -29,6 +30,8 @@ const (
 	imageIdle = 10 * time.Minute
 	// An image may take 1/imageShare of the queries' memory. Sending it to the engine takes two more copies.
 	imageShare = 4
+	// The cache has room for keptImages images of the greatest size.
+	keptImages = 2
 )
 
 var errLargeImage = &duck.Unsupported{Reason: "a relation without a copy by column is too large for an image in memory"}
@@ -52,6 +55,7 @@ type image struct {
 	duck.Inline
 	nan     []int // see duck.Source.NaNColumns
 	changed log.Position
+	size    limit.Bytes
 	used    time.Time // guarded by images.mu
 }
 
@@ -73,7 +77,7 @@ func (im *images) fill(ctx context.Context, src *duck.Source, r heap.Reader, rel
 	return nil
 }
 
-// keep notes the use of an image, and drops those that are idle.
+// keep notes the use of an image, and drops those that are idle, and the least recently used ones that exceed the cache.
 func (im *images) keep(id delta.RelationID, used *image) {
 	im.mu.Lock()
 	defer im.mu.Unlock()
@@ -85,6 +89,18 @@ func (im *images) keep(id delta.RelationID, used *image) {
 	}
 	used.used = time.Now()
 	maps.DeleteFunc(im.mu.byID, func(_ delta.RelationID, old *image) bool { return used.used.Sub(old.used) > imageIdle })
+	var total limit.Bytes
+	for _, kept := range im.mu.byID {
+		total += kept.size
+	}
+	if total <= keptImages*im.most {
+		return
+	}
+	byUse := func(a, b delta.RelationID) int { return im.mu.byID[a].used.Compare(im.mu.byID[b].used) }
+	for ids := slices.SortedFunc(maps.Keys(im.mu.byID), byUse); total > keptImages*im.most; ids = ids[1:] {
+		total -= im.mu.byID[ids[0]].size
+		delete(im.mu.byID, ids[0])
+	}
 }
 
 // forget drops the image of a relation that has gone.
@@ -108,8 +124,8 @@ func (m *image) read(ctx context.Context, r heap.Reader, rel *catalog.Relation, 
 			values, err = rows.DecodeBorrowed(rel, encoded, values)
 		}
 		for ; times > 0 && err == nil; times-- {
-			room -= limit.Bytes(len(encoded) + 8*len(values))
-			if room < 0 {
+			m.size += limit.Bytes(len(encoded) + 8*len(values))
+			if m.size > room {
 				return errors.Join(declined(errLargeImage), it.Close())
 			}
 			b.AppendRow(values)

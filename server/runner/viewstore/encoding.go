@@ -106,21 +106,24 @@ func (enc *encoder) encode(d delta.Delta) error {
 	return nil
 }
 
-// encodedChunk is the size at which a worker starts a new buffer. Growing one buffer instead would keep every outgrown copy alive, because
-// earlier edits point into it.
+// encodedChunk bounds the size of a worker's buffers. It starts a new one when the next row may not fit. Growing one buffer instead would
+// keep every outgrown copy alive, because earlier edits point into it.
 const encodedChunk = 2 << 20
 
 // encodeRun encodes one slice of encodedRun rows of d into enc.unsorted. run is the slice's number.
 func (enc *encoder) encodeRun(d delta.Delta, run int) {
 	buf, keyed, reader := enc.encoded[run][:0], enc.rel.Keyed(), newRowReader(d.Rows, enc.schema)
+	width := 0
 	for i, end := run*encodedRun, min((run+1)*encodedRun, d.Len()); i < end; i++ {
-		if len(buf) > encodedChunk {
-			buf = make([]byte, 0, encodedChunk+encodedChunk/8)
+		if cap(buf)-len(buf) < width {
+			wanted := cap(buf) + (end-i)*(width+width/8) // The next change of this size then needs only that buffer.
+			buf = make([]byte, 0, max(min(wanted, encodedChunk), width))
 		}
 		r, w, start, e := reader.peek(i), d.Weight(i), len(buf), &enc.unsorted[i]
 		buf = rows.Key(buf, enc.rel, r)
 		middle := len(buf)
 		buf = row.EncodeRow(buf, r)
+		width = len(buf) - start
 		switch {
 		case !keyed:
 			*e = heap.Edit{Key: buf[middle:], Weight: w}

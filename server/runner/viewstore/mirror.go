@@ -25,6 +25,8 @@ const (
 	// Options.PieceRows. Beyond that, filling it again is cheaper than maintaining it.
 	unreadFactor = 4
 	unreadPieces = 8
+	// A new mirror is flushed if it is larger than 1/unflushedShare of Options.PieceBytes.
+	unflushedShare = 4
 )
 
 var errUnread = errors.New("the view changes much and no query reads its mirror")
@@ -156,6 +158,11 @@ func (m *mirror) fill(from heap.Reader) error {
 	if err := errors.Join(it.Err(), m.write()); err != nil {
 		return err
 	}
+	m.keys, m.keyBytes = [][]byte{}, nil
+	// The version that gets the mirror would keep its unflushed rows in memory until the next commit, outside the store's budget.
+	if m.o.Views.Stats(m.rel.ID).Bytes > int64(m.o.PieceBytes()/unflushedShare) {
+		m.all.flush()
+	}
 	m.complete.Store(true)
 	return nil
 }
@@ -226,7 +233,7 @@ func (m *mirror) change(key []byte, before, now int64, size int, appendRow func(
 			m.rowBytes = m.rowBytes + size
 			appendRow()
 		}
-		if len(m.keys)+len(m.deletes) >= mirrorRows || len(m.keyBytes)+m.rowBytes >= tick.MaxPieceBytes {
+		if len(m.keys)+len(m.deletes) >= mirrorRows || len(m.keyBytes)+m.rowBytes >= m.o.PieceBytes() {
 			if err := m.write(); err != nil {
 				return err
 			}

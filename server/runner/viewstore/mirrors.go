@@ -134,9 +134,11 @@ func (ms *mirrors) mark(id delta.RelationID, at log.Position) {
 }
 
 // FlushMirrors makes the mirrors durable. A failure is only reported, because the mirrors can be rebuilt.
-func (s *Store) FlushMirrors() {
-	if err := s.o.Mirrors.Flush(); err != nil {
-		s.o.ReportDelay(err)
+func (s *Store) FlushMirrors() { s.mirrors.flush() }
+
+func (ms *mirrors) flush() {
+	if err := ms.o.Mirrors.Flush(); err != nil {
+		ms.o.ReportDelay(err)
 	}
 }
 
