@@ -49,6 +49,8 @@ var loads = []load{
 		[]string{"INSERT INTO big SELECT i, i % 5000, now() FROM generate_series(1, 4 * $rows) i", readHeavy}},
 	{"event-load", []string{"CREATE TABLE big (k int, note text) WITH (append_only, key = 'k')", "CREATE MATERIALIZED VIEW heavy AS SELECT k, count(*) FROM big GROUP BY k"},
 		[]string{"INSERT INTO big SELECT i % 5000, md5(i::text) FROM generate_series(1, $rows) i", readHeavy}},
+	{"copy", []string{bigTable}, []string{"CREATE TABLE heavy AS TABLE big", readHeavy}},
+	{"rewrite", []string{bigTable}, []string{"ALTER TABLE big ALTER k TYPE text", "SELECT count(k) FROM big"}},
 	{"index", []string{bigTable, "CREATE MATERIALIZED VIEW heavy AS SELECT id, note FROM big"}, []string{"CREATE INDEX ON heavy (note)", readHeavy}},
 	{"table-index", []string{bigTable}, []string{"CREATE UNIQUE INDEX CONCURRENTLY ON big (note)"}},
 	{"erasure", []string{"CREATE TABLE big (k int, note text) WITH (append_only, key = 'k'); INSERT INTO big SELECT i % 5000, md5(i::text) FROM generate_series(1, $rows) i",

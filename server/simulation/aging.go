@@ -15,14 +15,19 @@ import (
 // churn creates and drops enough objects for the catalog to be pruned, together with the views that the History has dropped or replaced.
 func (r *run) churn(Operation) error {
 	schema := "passing" + r.source.next()
-	create := []string{"CREATE SCHEMA @", "CREATE TABLE @.t (id serial PRIMARY KEY)", "INSERT INTO @.t DEFAULT VALUES"}
+	create := []string{"CREATE SCHEMA @", "CREATE TABLE @.t (id serial PRIMARY KEY, n int)", "INSERT INTO @.t (n) SELECT generate_series(1, 20)",
+		"CREATE MATERIALIZED VIEW @.total AS SELECT sum(id) FROM @.t"}
 	for i := range 30 {
-		create = append(create, fmt.Sprintf("CREATE VIEW @.v%d AS TABLE @.t", i))
+		create = append(create, fmt.Sprintf("CREATE VIEW @.v%d AS SELECT id FROM @.t", i))
 	}
-	if err := r.define(strings.ReplaceAll(strings.Join(create, "; "), "@", schema), false, func(*world) {}); err != nil {
-		return err
+	// With small ticks, the new table and its rewritten successor are written in the background.
+	for _, sql := range []string{strings.Join(create, "; "), "ALTER TABLE IF EXISTS @.t ALTER n TYPE text",
+		"DO $$BEGIN ASSERT (SELECT sum(n::int) FROM @.t) = (TABLE @.total); END$$", "DROP SCHEMA IF EXISTS @ CASCADE"} {
+		if err := r.define(strings.ReplaceAll(sql, "@", schema), false, func(*world) {}); err != nil {
+			return err
+		}
 	}
-	return r.define("DROP SCHEMA IF EXISTS "+schema+" CASCADE", false, func(*world) {})
+	return nil
 }
 
 // checkGrowth compares the last third of many measurements with the second.

@@ -2,6 +2,7 @@ package ivm
 
 import (
 	"slices"
+	"time"
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -26,7 +27,8 @@ type DeferredTick struct {
 
 // Defer leaves a stream out of the next tick, and of all later ones until Reclaim. It must be called for each of them that has an Append or
 // rows of the stream, that has Moment.Waited, or that changes the catalog. It returns nil for a stream without a watermark.
-func (t *StreamTracker) Defer(stream delta.RelationID) *DeferredTick {
+func (t *StreamTracker) Defer(snap *catalog.Snapshot, now time.Time, stream delta.RelationID) *DeferredTick {
+	t.follow(snap, now.UnixMicro()) // The tick may create the stream.
 	i, isTracked := t.Streams().find(stream)
 	if !isTracked {
 		return nil

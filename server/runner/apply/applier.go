@@ -218,13 +218,9 @@ func (a *Applier) complete(ctx context.Context, t *tick.Tick, entries []log.Entr
 
 // write applies the appends of a tick. In a replay the heap has them already, and there is no batch.
 func (a *Applier) write(ctx context.Context, t *tick.Tick, entries []log.Entry, replaying bool) error {
-	var err error
-	if a.leaves, err = a.chooseBehind(entries); err != nil {
-		return err
-	}
-	if replaying {
-		err = a.replayOmitted(ctx, entries)
-	} else {
+	a.leaves = false
+	err := a.catchUpFor(&entries[0])
+	if err == nil && !replaying {
 		a.batch, err = a.o.Tables.Begin(entries[0].Position)
 	}
 	if err != nil {
@@ -234,7 +230,7 @@ func (a *Applier) write(ctx context.Context, t *tick.Tick, entries []log.Entry, 
 	a.noted, a.edits = map[delta.RelationID]int{}, t.Edits
 	a.decoders.decodeAhead(a.o, a.o.Catalog.Current(), entries)
 	err = a.writeEach(entries, func(e *log.Entry) error {
-		if err := a.endFills(a.entry(ctx, t, e)); err != nil {
+		if err := a.endFills(a.entry(ctx, t, entries, e)); err != nil {
 			return err
 		}
 		a.noteAppend(t, e)

@@ -44,38 +44,55 @@ func (a *Applier) owns(id delta.RelationID) bool {
 // Wait waits until no table is behind. The caller of Apply must call it last.
 func (a *Applier) Wait() error { return a.background.queue.Last().Wait(context.Background()) }
 
-// chooseBehind sets the tables that are behind in a tick, and reports whether the tick may change one of them.
-func (a *Applier) chooseBehind(entries []log.Entry) (changes bool, err error) {
-	first := &entries[0]
+// catchUpFor waits for the background if an append changes how its tables are written.
+func (a *Applier) catchUpFor(e *log.Entry) error {
 	if a.background.queue.Last().HasSucceeded() {
 		a.behind = nil
 	}
-	// A replay writes nothing in the background, because nothing waits for its individual appends. Nor does a cluster with a member of an
-	// earlier release, which may copy the heap and would not know that it lacks the unfinished writes. A split writes any table.
-	begins := a.size.isLarge && a.replayEnd.Less(first.Position) && log.LevelOf(a.o.Log) > log.LevelChecked && !a.isSplitting(first.Position)
+	if a.behind == nil {
+		return nil
+	}
+	records, err := decodeDefinitions(e)
+	if err != nil {
+		return err
+	}
+	if slices.ContainsFunc(records, a.behind.mayDependOn) || len(a.ordersOf(e).Rejected) > 0 {
+		return a.catchUp()
+	}
+	return nil
+}
+
+func (a *Applier) catchUp() error {
+	a.behind = nil
+	return a.Wait()
+}
+
+// chooseBehind sets the tables that are behind in a tick, and whether the tick may change one of them. The tick's definitions are applied
+// already, so a table that it creates or rewrites falls behind like any other.
+func (a *Applier) chooseBehind(t *tick.Tick, entries []log.Entry) error {
+	// A cluster with a member of an earlier release writes nothing in the background, because that member may copy the heap and would not
+	// know that it lacks the unfinished writes. Nor does a replay, for whose single appends nothing waits. A split writes any table.
+	at := entries[0].Position
+	begins := a.size.isLarge && a.replayEnd.Less(at) && log.LevelOf(a.o.Log) > log.LevelChecked && !a.isSplitting(at)
 	if a.behind == nil && !begins {
-		return false, nil
+		return nil
 	}
 	behind := relationSet{}
-	maps.Copy(behind, a.behind)
 	for _, used := range findUsedRelations(a.o.Catalog.Current(), entries, a.size.isLarge) {
 		if a.size.isLarge || used.overlaps(a.behind) {
 			maps.Copy(behind, used)
-			changes = true
 		}
 	}
-	records, err := decodeDefinitions(first)
-	if err != nil {
-		return false, err
+	for id := range behind {
+		if t.NeedsAtOnce(id) {
+			return a.catchUp()
+		}
 	}
-	if slices.ContainsFunc(records, behind.mayDependOn) || len(a.ordersOf(first).Rejected) > 0 {
-		a.behind = nil
-		return false, a.Wait()
+	if len(behind) > 0 {
+		maps.Copy(behind, a.behind)
+		a.behind, a.leaves = behind, true
 	}
-	if changes {
-		a.behind = behind
-	}
-	return changes, nil
+	return nil
 }
 
 // findUsedRelations returns, for each table that some appends write, the relations that its changes may read or write. withStreams

@@ -3,6 +3,7 @@ package apply
 import (
 	"context"
 	"errors"
+	"fmt"
 
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/record"
@@ -13,6 +14,27 @@ import (
 
 // CREATE TABLE or CREATE STREAM can declare a relation over a topic that already has records. This file reads those earlier records when
 // the applier reaches the definition, and applies them in the order of the log.
+
+// readDeclared calls history for the relations that the append at pos creates.
+func (a *Applier) readDeclared(ctx context.Context, t *tick.Tick, pos log.Position) error {
+	a.fromSQL = false             // the records that a topic had before its relation are checked like a producer's
+	for _, d := range t.Changed { // only the last append of a tick changes definitions
+		if d.Before != nil {
+			continue
+		}
+		rel, ok := a.o.Catalog.Current().ByID(d.After.ID)      // the definition at the end of the append
+		if topic := d.After.Topic.String(); a.loading[topic] { // all records of the topic take effect with this same append
+			delete(a.loading, topic)
+			continue
+		}
+		if ok && rel.Replaces == 0 && rel.Events == nil && (rel.Kind == catalog.Table || rel.Kind == catalog.Stream) {
+			if err := a.history(ctx, t, rel, pos); err != nil {
+				return fmt.Errorf("reading the past of %q: %w", rel.Name, err)
+			}
+		}
+	}
+	return nil
+}
 
 // history applies the records that a topic already had when the append at pos declared a relation over it. The relation gets the same rows
 // as if it had existed since the oldest remaining record.

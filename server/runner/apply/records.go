@@ -2,7 +2,6 @@ package apply
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/row"
@@ -19,8 +18,9 @@ import (
 // stored in the relation's table of rejected records. When a.batch is nil, the tick is a replay of appends that the heap already has, so
 // the changed tables are only noted (touch).
 
-// entry applies one append. Its catalog records come first: they may create what its other batches fill.
-func (a *Applier) entry(ctx context.Context, t *tick.Tick, e *log.Entry) error {
+// entry applies e, one of the appends of a tick. Its catalog records come first: they may create what its other batches fill. An append that
+// defines relations is alone in its tick.
+func (a *Applier) entry(ctx context.Context, t *tick.Tick, entries []log.Entry, e *log.Entry) error {
 	for _, b := range e.Batches {
 		t.Records += int64(b.Records)
 	}
@@ -30,21 +30,16 @@ func (a *Applier) entry(ctx context.Context, t *tick.Tick, e *log.Entry) error {
 	if err := a.define(t, e); err != nil {
 		return err
 	}
-	a.fromSQL = false             // the records that a topic had before its relation are checked like a producer's
-	for _, d := range t.Changed { // only the last append of a tick changes definitions
-		if d.Before != nil {
-			continue
-		}
-		rel, ok := a.o.Catalog.Current().ByID(d.After.ID)      // the definition at the end of the append
-		if topic := d.After.Topic.String(); a.loading[topic] { // all records of the topic take effect with this same append
-			delete(a.loading, topic)
-			continue
-		}
-		if ok && rel.Replaces == 0 && rel.Events == nil && (rel.Kind == catalog.Table || rel.Kind == catalog.Stream) {
-			if err := a.history(ctx, t, rel, e.Position); err != nil {
-				return fmt.Errorf("reading the past of %q: %w", rel.Name, err)
-			}
-		}
+	err := a.readDeclared(ctx, t, e.Position)
+	switch {
+	case err != nil || e != &entries[0]:
+	case a.batch == nil:
+		err = a.replayOmitted(ctx, entries)
+	default:
+		err = a.chooseBehind(t, entries)
+	}
+	if err != nil {
+		return err
 	}
 	if orders := a.ordersOf(e); orders.ExpiresFailures() {
 		t.Orders.Faults = orders.Faults

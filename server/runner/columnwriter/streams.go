@@ -26,12 +26,12 @@ func (c *Writer) IsBehind(id delta.RelationID) bool {
 }
 
 // mayDeferParts reports whether a tick has parts that can be applied in the background. Nothing waits for the single appends of a replay.
-// A definition, a split and the erasure of a key need the stream as it is at their tick.
+// A split and the erasure of a key need the stream as it is at their tick.
 func (c *Writer) mayDeferParts(t *tick.Tick) bool {
-	if t.Parts == nil || !c.replay.ReplayEnd.Less(t.To) || len(t.Changed)+len(t.Erasures) > 0 || t.From == c.o.Split.At {
+	if t.Parts == nil || !c.replay.ReplayEnd.Less(t.To) || t.From == c.o.Split.At {
 		return false
 	}
-	return !slices.ContainsFunc(t.InParts, func(rel *catalog.Relation) bool { return c.o.Columnar.IsErasing(rel.ID) })
+	return !slices.ContainsFunc(t.InParts, func(rel *catalog.Relation) bool { return t.NeedsAtOnce(rel.ID) || c.o.Columnar.IsErasing(rel.ID) })
 }
 
 // divideStreams moves from a tick to its Rest what concerns the streams that are behind.
@@ -57,7 +57,7 @@ func (c *Writer) divideStreams(t *tick.Tick, r *Rest) {
 			continue
 		}
 		r.relations = append(r.relations, id)
-		r.streams[id] = c.tracker().Defer(id)
+		r.streams[id] = c.tracker().Defer(t.Catalog, t.Moment.Now, id)
 		if pieces == nil {
 			continue
 		}

@@ -80,6 +80,23 @@ type Rest struct {
 // Definition is one change of the catalog.
 type Definition struct{ Before, After *catalog.Relation }
 
+// NeedsAtOnce reports whether the tick's definitions must be stored together with its rows of a relation, which then cannot be left to the
+// background. Those of a relation that begins empty in the tick write nothing, unless they add to its copy in the column store.
+func (t *Tick) NeedsAtOnce(id delta.RelationID) bool {
+	isNew := false
+	for _, d := range t.Changed {
+		switch {
+		case d.After == nil || d.After.ID != id:
+		case d.Before == nil:
+			isNew = true
+		case d.After.Kind == catalog.Rejected && d.After.Repaired == nil: // It only follows its table.
+		case !isNew || d.Before.Generation != d.After.Generation || len(d.Before.Columns) != len(d.After.Columns):
+			return true
+		}
+	}
+	return t.Declared || len(t.Erasures) > 0
+}
+
 // Release releases the tick's deltas and its snapshots.
 func (t *Tick) Release() {
 	for _, d := range t.Deltas {
