@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"io"
 	"slices"
 	"strings"
@@ -350,11 +351,14 @@ func (m *Map) flush() error {
 	return nil
 }
 
+// ErrNotResumed says that Checkpoint has failed on the Map's own files, and has written nothing.
+var ErrNotResumed = errors.New("the store does not open")
+
 // Checkpoint links the present contents into a new folder, durably. It writes only what has changed since the last flush.
 func (m *Map) Checkpoint(dir string) (err error) {
 	if m.IsSuspended() {
 		if err := m.Resume(); err != nil {
-			return err
+			return fmt.Errorf("%w: %w", ErrNotResumed, err)
 		}
 		defer func() { err = errors.Join(err, m.Suspend()) }()
 	}

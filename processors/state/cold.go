@@ -98,8 +98,13 @@ func (c *Cold) Used() bool { return c.used }
 
 func must(err error) {
 	if err != nil {
-		panic(endsTick(errs.SQL(codes.Io, "the view's state on disk cannot be used: %v", err)))
+		panic(Unusable(err))
 	}
+}
+
+// Unusable returns the error with which a view stops after a failure of its Backing.
+func Unusable(err error) error {
+	return endsTick(errs.SQL(codes.Io, "the view's state on disk cannot be used: %v", err))
 }
 
 // endsTick gives an error the kind errs.Limit. A panic with such an error fails the step with that error, and is not reported as a bug.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/processors"
@@ -78,5 +79,40 @@ func TestPanicInCheckpointStopsOneView(t *testing.T) {
 	}
 	if len(stopped) != 4 || errs.StackOf(tasks[1].v.broken) == "" || errs.StackOf(tasks[2].v.broken) == "" {
 		t.Errorf("views stopped with %v", stopped)
+	}
+}
+
+func TestDamagedSuspendedStoreStopsOneView(t *testing.T) {
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	o := &Env{Options: tick.Options{FS: vfs.NewMem(), Memory: &limit.Pool{Size: 32 * limit.MiB}}, Store: &viewstore.Store{}}
+	o.Compile = func(*catalog.Relation, *catalog.Snapshot, ivm.Query) (*ivm.Program, error) {
+		return ivm.Compile(t.Context(), &plan.Values{}, ivm.Options{})
+	}
+	var err error
+	o.Views, err = heap.Open(heap.Options{FS: o.FS, Dir: "views"})
+	must(err)
+	defer o.Views.Close()
+	k, snap, at := o.NewTask(nil), catalog.New().Current(), log.Position{Sequence: 1}
+	must(k.Open(&catalog.Relation{ID: 1}, snap))
+	k.v.start()
+	k.v.store, err = o.openStore(nil)
+	must(err)
+	must(k.v.store.Suspend())
+	must(o.FS.RemoveAll(tick.ScratchName))
+
+	w, err := checkpoint.NewWriter(o.FS, "unfinished", nil, 0)
+	must(err)
+	defer w.Close()
+	_, err = k.Save(w, at, snap)
+	must(err)
+	saved, err := w.Commit("", at)
+	must(err)
+	if saved.Has(1) || k.v.broken == nil {
+		t.Errorf("the view is saved: %t; it has stopped with %v", saved.Has(1), k.v.broken)
 	}
 }

@@ -1,10 +1,14 @@
 package view
 
 import (
+	"errors"
+
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/internal/lsm"
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/processors/state"
 	"github.com/miracledb/miracledb/server/runner/checkpoint"
 	"github.com/miracledb/miracledb/server/runner/watchdog"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -144,7 +148,10 @@ func (k *Task) Save(w *checkpoint.Writer, at log.Position, snap *catalog.Snapsho
 	if k.isRebuildable() {
 		c.Progress = v.program.Times()
 	}
-	if err := w.Add(c); !k.stopIfPanicked(err) {
+	switch err := w.Add(c); {
+	case errors.Is(err, lsm.ErrNotResumed) && !vfs.Scarce(err): // The view's next step would fail too.
+		k.stopView(state.Unusable(err))
+	case !k.stopIfPanicked(err):
 		return cleanup, err
 	}
 	return cleanup, nil
