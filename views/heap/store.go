@@ -199,7 +199,8 @@ func (s *Store) pebbleOptions() *pebble.Options {
 		o.Levels[i].IndexBlockSize = 256 << 10 // large enough for a single-level index, which saves a point read one block
 	}
 	if s.opts.WriteHeavy {
-		o.L0CompactionThreshold, o.L0StopWritesThreshold, o.LBaseMaxBytes = 16, 32, 4*o.LBaseMaxBytes
+		// A merge waits for 12 sublevels, which is half of this threshold. Some are small, because each checkpoint flushes the memtable.
+		o.L0CompactionThreshold, o.L0StopWritesThreshold, o.LBaseMaxBytes = 24, 36, 4*o.LBaseMaxBytes
 	}
 	o.ApplyCompressionSettings(func() pebble.DBCompressionSettings { return pebble.DBCompressionFastest })
 	return o
