@@ -33,9 +33,10 @@ type Batch struct {
 	// overlay holds what the batch wrote, by full key: a hash map, because an indexed Pebble batch costs a skip list
 	// insertion per write and a merging iterator per read.
 	overlay map[string]*written
-	runs    map[delta.RelationID]rowRun // rows that the batch has written and that are not in overlay yet
+	runs    map[delta.RelationID][]rowRun // rows that the batch has written and that are not in overlay yet
 	stats   map[delta.RelationID]*counts
-	undone  map[delta.RelationID]struct{}
+	// undone has the relations with undo records. For one that only Rewrite has written, in ascending order, it has the highest key.
+	undone  map[delta.RelationID][]byte
 	undo    int
 	scratch []byte
 	err     error // the first failure, after which the batch can only be discarded
@@ -87,8 +88,8 @@ type undoBuffers struct{ block, frames []byte }
 func (s *Store) newBatch(pos delta.Position) *Batch {
 	buffers := s.buffers.Get().(*undoBuffers)
 	return &Batch{
-		store: s, b: s.db.NewBatch(pebble.WithMaxRetainedSizeBytes(int(s.opts.Batch / 2))), pos: pos, runs: map[delta.RelationID]rowRun{},
-		overlay: map[string]*written{}, stats: map[delta.RelationID]*counts{}, undone: map[delta.RelationID]struct{}{},
+		store: s, b: s.db.NewBatch(pebble.WithMaxRetainedSizeBytes(int(s.opts.Batch / 2))), pos: pos, runs: map[delta.RelationID][]rowRun{},
+		overlay: map[string]*written{}, stats: map[delta.RelationID]*counts{}, undone: map[delta.RelationID][]byte{},
 		buffers: buffers, frames: buffers.frames,
 	}
 }
@@ -351,7 +352,7 @@ func (b *Batch) replace(rel delta.RelationID, key, old []byte, w *written, value
 			return err
 		}
 		b.undo++
-		b.undone[rel] = struct{}{}
+		b.undone[rel] = nil
 	}
 	if w == nil {
 		w = b.put(full)
@@ -377,7 +378,7 @@ func (b *Batch) wrote(err error) error {
 // if the batch has written the key.
 func (b *Batch) read(full []byte) ([]byte, *written, error) {
 	if len(b.runs) > 0 && full[0] == spaceRow {
-		b.overlayRun(delta.RelationID(binary.BigEndian.Uint32(full[1:])))
+		b.overlayRuns(delta.RelationID(binary.BigEndian.Uint32(full[1:])))
 	}
 	if w, ok := b.overlay[string(full)]; ok {
 		return w.value, w, nil

@@ -196,7 +196,7 @@ func (b *Batch) writeRows(rel delta.RelationID, r *Run) (undo [][]int32, err err
 	}
 	written.to = b.b.Len()
 	if sum.written > 0 {
-		b.runs[rel], b.undone[rel] = written, struct{}{}
+		b.runs[rel], b.undone[rel] = append(b.runs[rel], written), nil
 		st := b.countsOf(rel)
 		st.Rows, st.Bytes, st.written = st.Rows+sum.Rows, st.Bytes+sum.Bytes, st.written+sum.written
 	}

@@ -40,13 +40,17 @@ func (b *Batch) Edit(rel delta.RelationID, edits []Edit) (err error) {
 }
 
 // Rewrite is a faster Edit for edits that are sorted by key and have each key once. For a relation with a key, the caller supplies the Old
-// rows, which saves reading them. For a relation without a key, Rewrite sets them. It falls back to Edit if the batch has already written
-// the relation. Undo records and rows are written as two sorted runs, which a memtable inserts with little searching.
+// rows, which saves reading them. For a relation without a key, Rewrite sets them. It falls back to Edit if the batch may have written some
+// of the keys, so the pieces of a large change should ascend. Undo records and rows are written as two sorted runs, which a memtable inserts
+// with little searching.
 func (b *Batch) Rewrite(rel delta.RelationID, edits []Edit) error {
-	if _, again := b.undone[rel]; again { // some keys may have their undo record already
+	if len(edits) == 0 {
+		return nil
+	}
+	if highest, again := b.undone[rel]; again && (highest == nil || bytes.Compare(edits[0].Key, highest) <= 0) {
 		return b.Edit(rel, edits)
 	}
-	if len(edits) > 0 && edits[0].Weight != 0 {
+	if edits[0].Weight != 0 {
 		if err := b.store.readCounted(rel, edits); err != nil {
 			return err
 		}
@@ -56,7 +60,7 @@ func (b *Batch) Rewrite(rel delta.RelationID, edits []Edit) error {
 
 // rewrite is Rewrite of keys that the batch has not written, and whose Old rows are known.
 func (b *Batch) rewrite(rel delta.RelationID, edits []Edit) error {
-	b.undone[rel] = struct{}{}
+	b.undone[rel] = bytes.Clone(edits[len(edits)-1].Key)
 	b.undo += len(edits)
 	if err := b.writeUndo(rel, edits); err != nil {
 		return err
@@ -89,7 +93,7 @@ func (b *Batch) rewrite(rel delta.RelationID, edits []Edit) error {
 		}
 	}
 	if from < b.b.Len() {
-		b.runs[rel] = rowRun{from: from, to: b.b.Len(), at: b.pos}
+		b.runs[rel] = append(b.runs[rel], rowRun{from: from, to: b.b.Len(), at: b.pos})
 	}
 	b.count(rel, total, grown)
 	return nil
@@ -170,7 +174,7 @@ func (e *Edit) over(buf, old []byte) (value []byte, rows int64, err error) {
 // Adopt takes over the rows that Store.Stage has written ahead of a relation's definition. They become ordinary rows when the batch
 // commits.
 func (b *Batch) Adopt(rel delta.RelationID) error {
-	b.undone[rel] = struct{}{}
+	b.undone[rel] = nil
 	return b.fail(b.b.Delete(metaKey(metaStage, rel), nil))
 }
 

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"testing"
 
 	"github.com/miracledb/miracledb/internal/delta"
@@ -39,7 +40,7 @@ func TestEditsAgree(t *testing.T) {
 				}
 				edits, model[i] = append(edits, e), e.Row
 			}
-			err = errors.Join(err, b.Edit(edited, edits), b.Rewrite(rewritten, edits), s.Stage(staged, after(delta.Position{}), edits))
+			err = errors.Join(err, b.Edit(edited, edits), rewriteInPieces(b, rewritten, edits, random), s.Stage(staged, after(delta.Position{}), edits))
 		}
 		if err = errors.Join(err, b.Commit()); err != nil {
 			t.Fatal(err)
@@ -52,6 +53,36 @@ func TestEditsAgree(t *testing.T) {
 	}
 	if err := s.UnstageAll(); err != nil || changes(staged, delta.Position{}) != "{0 0}" {
 		t.Errorf("staged rows stay: %v", err)
+	}
+}
+
+// rewriteInPieces passes edits to Rewrite in pieces of a random length.
+func rewriteInPieces(b *Batch, rel delta.RelationID, edits []Edit, random *rand.Rand) (err error) {
+	for piece := range slices.Chunk(edits, 1<<random.IntN(9)) {
+		err = errors.Join(err, b.Rewrite(rel, piece))
+	}
+	return err
+}
+
+// Edit reads each old row by itself, and puts each new row into the overlay.
+func TestAscendingPiecesAreWrittenAsRuns(t *testing.T) {
+	s, err := Open(Options{Dir: t.TempDir()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	b, err := s.Begin(after(s.Position()))
+	defer b.Discard()
+	for key := range byte(3) {
+		err = errors.Join(err, b.Rewrite(1, []Edit{{Key: []byte{key}, Weight: 1}}))
+	}
+	if err != nil || len(b.overlay) > 0 {
+		t.Errorf("%d rows are in the overlay: %v", len(b.overlay), err)
+	}
+	// A piece must see what another kind of write has put above the last piece.
+	err = errors.Join(b.Edit(1, []Edit{{Key: []byte{9}, Weight: 1}}), b.Rewrite(1, []Edit{{Key: []byte{9}, Weight: 1}}))
+	if before, _, _ := b.AddWeight(1, []byte{9}, nil, 0); before != 2 {
+		t.Errorf("the row has the weight %d: %v", before, err)
 	}
 }
 
@@ -87,7 +118,7 @@ func rewriteCounted(t *testing.T, s *Store, random *rand.Rand, round int) {
 		for i := random.IntN(keys / 2); i < keys; i += 1 + random.IntN(1+round) {
 			edits = append(edits, Edit{Key: []byte{byte(i)}, Weight: []int64{-1, 1, 1, 200}[random.IntN(4)]})
 		}
-		err = errors.Join(err, b.Rewrite(rewritten, edits), b.Edit(edited, edits))
+		err = errors.Join(err, rewriteInPieces(b, rewritten, edits, random), b.Edit(edited, edits))
 	}
 	gets := func(get func(delta.RelationID, []byte) ([]byte, bool, error)) func(delta.RelationID) string {
 		return func(rel delta.RelationID) (text string) {

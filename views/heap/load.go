@@ -43,7 +43,7 @@ func (b *Batch) Load(rel delta.RelationID, fill func(*Loader) error) error {
 	err = errors.Join(fill(l), l.blocks.flush(), l.rows.close(), l.undo.close(), stored.Close())
 	b.loaded = append(append(b.loaded, l.rows.paths...), l.undo.paths...)
 	b.count(rel, l.grown.Rows, int(l.grown.Bytes))
-	b.undone[rel] = struct{}{}
+	b.undone[rel] = nil
 	return b.fail(err)
 }
 

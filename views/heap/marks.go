@@ -70,7 +70,7 @@ func decodeMark(b []byte) (m Mark, err error) {
 // crash the replay may group the appends differently, and Changes from a Position inside a batch include the whole batch.
 func (b *Batch) Mark(m Mark) error {
 	b.undo++
-	b.undone[marks] = struct{}{}
+	b.undone[marks] = nil
 	return b.fail(b.b.Set(appendUndoKey(nil, marks, b.pos, nil), m.encode(), nil))
 }
 

@@ -19,7 +19,7 @@ type risingReader struct {
 }
 
 func (b *Batch) newRisingReader(space byte, id delta.RelationID) risingReader {
-	b.overlayRun(id)
+	b.overlayRuns(id)
 	return risingReader{batch: b, space: space, id: id}
 }
 

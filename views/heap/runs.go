@@ -19,13 +19,15 @@ type rowRun struct {
 	each     []delta.Position // if not nil, that Position for each row, instead of at
 }
 
-// overlayRun adds the rows of a relation's rowRun, if it has one, to b.overlay, so that the batch can read them.
-func (b *Batch) overlayRun(rel delta.RelationID) {
-	run, ok := b.runs[rel]
-	if !ok {
-		return
+// overlayRuns adds the rows of a relation's runs to b.overlay, so that the batch can read them.
+func (b *Batch) overlayRuns(rel delta.RelationID) {
+	for _, run := range b.runs[rel] {
+		b.overlayRun(run)
 	}
 	delete(b.runs, rel)
+}
+
+func (b *Batch) overlayRun(run rowRun) {
 	for r := batchrepr.Reader(b.b.Repr()[run.from:run.to]); ; {
 		kind, key, value, ok, err := r.Next()
 		if !ok {

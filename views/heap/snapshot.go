@@ -257,7 +257,7 @@ func (b *Batch) iterator(space byte, id delta.RelationID, lower, upper []byte, r
 func (b *Batch) writes(space byte, id delta.RelationID) map[string][]byte {
 	prefix := string(appendPrefix(nil, space, id))
 	over := map[string][]byte{}
-	b.overlayRun(id)
+	b.overlayRuns(id)
 	for k, w := range b.overlay {
 		if len(k) >= prefixSize && k[:prefixSize] == prefix {
 			over[k] = w.value

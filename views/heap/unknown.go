@@ -71,7 +71,7 @@ func (b *Batch) EndUnknown(rel delta.RelationID, u Unknown) error {
 
 func (b *Batch) putUnknown(rel delta.RelationID, end delta.Position, u Unknown) error {
 	b.undo++
-	b.undone[unknownOf(rel)] = struct{}{}
+	b.undone[unknownOf(rel)] = nil
 	return b.fail(b.b.Set(appendUndoKey(nil, unknownOf(rel), end, nil), u.encode(), nil))
 }
 

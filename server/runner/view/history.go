@@ -194,7 +194,7 @@ func (k *Task) inherit(ctx context.Context, t *Step, old *catalog.Relation, b *v
 				r[to] = was[from]
 			}
 			pending.Add(r, weight)
-			if pending.Rows.Len() < k.o.PieceRows() && size < tick.MaxPieceBytes {
+			if pending.Rows.Len() < k.o.PieceRows() && size < int64(k.o.PieceBytes()) {
 				size += r.Bytes()
 				return nil
 			}

@@ -118,7 +118,7 @@ func (d *Difference) EmitPieces(fn func(piece delta.Delta, last bool) error) err
 		return fn(piece, last)
 	}
 	err := d.ForEach(func(key []byte, r row.Row, weight int64) error {
-		full := len(minus)+len(plus) >= d.o.PieceRows() || bytesHeld >= tick.MaxPieceBytes
+		full := len(minus)+len(plus) >= d.o.PieceRows() || bytesHeld >= int64(d.o.PieceBytes())
 		bytesHeld += r.Bytes()
 		if full && (len(key) == 0 || !bytes.Equal(key, previous)) {
 			if err := flush(false); err != nil {
