@@ -2,6 +2,7 @@ package runner_test
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -11,12 +12,16 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/miracledb/miracledb/internal/clock"
+	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/testenv"
@@ -309,6 +314,36 @@ func TestEvictedTiersExpire(t *testing.T) {
 	_, c = start(20 * time.Hour)
 	nodetest.Eventually(t, c, "SELECT count(*) FROM hours", "0")
 	answers(t, c, "SELECT sum(n) FROM days", "1600")
+}
+
+// Each step holds several copies of its input outside the pool.
+func TestLargeStepsTakeTurnsInLittleMemory(t *testing.T) {
+	var mu sync.Mutex
+	var starts []time.Time
+	var isLoading atomic.Bool
+	s := nodetest.StartWith(t, node.Config{Memory: node.LeastMemory, BeforeStep: func(ctx context.Context, _ delta.RelationID) {
+		if isLoading.Load() {
+			mu.Lock()
+			starts = append(starts, time.Now())
+			mu.Unlock()
+			clock.Sleep(ctx, time.Second)
+		}
+	}})
+	c := latest(t, s)
+	nodetest.Exec(t, c, "CREATE TABLE e (text text) WITH (append_only)")
+	for _, name := range []string{"a", "b", "c"} {
+		nodetest.Exec(t, c, "CREATE MATERIALIZED VIEW "+name+" AS SELECT count(text) FROM e")
+	}
+	nodetest.Exec(t, c, "INSERT INTO e VALUES (NULL)", "SELECT FROM a, b, c")
+	isLoading.Store(true)
+	nodetest.Exec(t, c, "INSERT INTO e SELECT "+wide("i")+" FROM generate_series(1, 3000) i")
+	answers(t, c, "SELECT * FROM a, b, c", "3000|3000|3000")
+	isLoading.Store(false)
+	mu.Lock()
+	defer mu.Unlock()
+	if gap := starts[2].Sub(starts[0]); gap < time.Second {
+		t.Errorf("the third step began %v after the first, which was still running", gap)
+	}
 }
 
 // Whichever file of a checkpoint is damaged or missing, the view is right or says that it has stopped, and a restart repairs it.

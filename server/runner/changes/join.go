@@ -17,6 +17,7 @@ import (
 const parallelRows = 4096
 
 // keptJoins is how many results of Join are cached for a relation. One is not enough, because its readers are seldom all in the same step.
+// A result that exceeds Options.Memory is cached alone.
 const keptJoins = 3
 
 // Joined is the deltas of consecutive chunks as one change. Its readers must not release or change them.
@@ -37,6 +38,14 @@ type joined struct {
 	result      func() (*Joined, error)
 }
 
+// SizeOf returns the sum of Chunk.Bytes.
+func SizeOf(chunks []*Chunk) (bytes int64) {
+	for _, c := range chunks {
+		bytes += c.Bytes
+	}
+	return bytes
+}
+
 // Join returns consecutive chunks of one relation as one change.
 func (b *Buffer) Join(chunks []*Chunk) (*Joined, error) {
 	first, last := chunks[0], chunks[len(chunks)-1]
@@ -44,8 +53,12 @@ func (b *Buffer) Join(chunks []*Chunk) (*Joined, error) {
 	q := b.mu.queues[first.relation]
 	i := slices.IndexFunc(q.joined, func(j *joined) bool { return j.first == first && j.last == last })
 	if i < 0 {
-		if len(q.joined) == keptJoins {
-			q.joined = slices.Delete(q.joined, 0, 1)
+		kept := keptJoins
+		if SizeOf(chunks) > b.o.Memory {
+			kept = 1
+		}
+		if excess := len(q.joined) + 1 - kept; excess > 0 {
+			q.joined = slices.Delete(q.joined, 0, excess)
 		}
 		i = len(q.joined)
 		q.joined = append(q.joined, &joined{first, last, sync.OnceValues(func() (*Joined, error) { return b.join(chunks) })})

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/processors/schedule"
+	"github.com/miracledb/miracledb/server/runner/changes"
 )
 
 // The state of all views shares one pool of memory. A task that finds the pool short frees memory in three stages:
@@ -57,6 +59,29 @@ func (k *task) FitState(isHeavy bool) {
 // would move little more than half as much, and each one adds a sorted run that the store must search and merge.
 func (s *scheduler) isHalfFull() bool {
 	return s.o.Memory.Used() > (s.o.Memory.Size+s.o.SharedMemory())/2
+}
+
+// isCrowded reports whether the running steps have taken much of the memory. The caller holds the mutex, as for estimateBuffers.
+func (s *scheduler) isCrowded() bool {
+	var buffers limit.Bytes
+	for _, t := range s.mu.running {
+		buffers += t.buffers
+	}
+	return s.o.Memory.Busy() || buffers > s.o.Memory.Limit()/3
+}
+
+// estimateBuffers returns the memory that a step takes outside the pool. It holds its input, and its output as columns, as encoded rows and in
+// the heap's batch. A large input passes in pieces, so one step alone never crowds out another.
+func (s *scheduler) estimateBuffers(next schedule.Step[*task]) limit.Bytes {
+	const copies = 4
+	if !next.Heavy {
+		return 0
+	}
+	var input int64
+	for in := range s.mu.plan.InputsOf(next) {
+		input += changes.SizeOf(s.o.Changes.Range(in.Relation, next.From, next.To))
+	}
+	return limit.Bytes(copies * min(input, s.o.QueueBytes()))
 }
 
 // withTask takes exclusive use of the task k, calls do and gives the task back. It reports false without calling do if k is in use. self is

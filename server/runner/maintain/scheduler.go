@@ -105,7 +105,7 @@ func (s *scheduler) next() *step {
 		return nil
 	}
 	now, patience, places := time.Now(), heavyPatience, workers.Cores()
-	if s.o.Memory.Busy() {
+	if s.isCrowded() {
 		patience, places = crowdedPatience, 1
 	}
 	light := true
@@ -122,7 +122,7 @@ func (s *scheduler) next() *step {
 		return nil
 	}
 	t := s.prepare(ticks)
-	t.began = now
+	t.began, t.buffers = now, s.estimateBuffers(ticks)
 	s.mu.running = append(s.mu.running, t)
 	return t
 }

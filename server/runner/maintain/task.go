@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/workers"
 	"github.com/miracledb/miracledb/processors/schedule"
 	"github.com/miracledb/miracledb/server/runner/view"
@@ -100,6 +101,8 @@ type step struct {
 	end      *frame
 	began    time.Time
 	visitDue *visit
+	// buffers is the result of estimateBuffers.
+	buffers limit.Bytes
 }
 
 // take runs the step in a worker, after any work for a checkpoint that is due. An error stops all views.

@@ -36,10 +36,8 @@ func (t *Step) findChanged(v *view) (list []changedInput) {
 		if len(chunks) == 0 || !ok {
 			continue
 		}
-		size, parts := int64(0), false
-		for _, c := range chunks {
-			size, parts = size+c.Bytes, parts || c.Part
-		}
+		size := changes.SizeOf(chunks)
+		parts := slices.ContainsFunc(chunks, func(c *changes.Chunk) bool { return c.Part })
 		// The scheduler bounds the size of the ticks that one step merges, but not the size of the output that an input view produces from
 		// them.
 		grown := rel.Kind == catalog.MaterializedView && len(chunks) > 1 && size > v.o.QueueBytes() && !v.program.DependsOnOrder()
