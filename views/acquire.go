@@ -3,6 +3,7 @@ package views
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
@@ -38,6 +39,9 @@ func (l *Latest[V]) AcquireFor(ctx context.Context, n Need) (*Held[V], error) {
 	for {
 		if l.Asked != nil {
 			l.Asked()
+		}
+		if n.Shared {
+			l.sharedSought.Store(time.Now().UnixNano())
 		}
 		l.mu.Lock()
 		if l.mu.closed {
@@ -90,6 +94,11 @@ func (h *Held[V]) exempts(n Need) bool {
 
 // IsExpected reports whether a reader is waiting for the next version to be published, as opposed to waiting for a view.
 func (l *Latest[V]) IsExpected() bool { return l.expecting.Load() > 0 }
+
+// IsSharedAwaited reports whether a reader has looked for a shared version within the last second.
+func (l *Latest[V]) IsSharedAwaited() bool {
+	return time.Since(time.Unix(0, l.sharedSought.Load())).Abs() < time.Second
+}
 
 // NextMiss returns a channel that is closed when a reader next finds that a version lacks one of its views.
 func (l *Latest[V]) NextMiss() <-chan struct{} {

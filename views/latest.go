@@ -26,6 +26,8 @@ type Latest[V Snapshot] struct {
 
 	// expecting counts the readers that wait for nothing but the next version.
 	expecting atomic.Int32
+	// sharedSought is when a reader last looked for a shared version, in Unix nanoseconds. One that waits does so after each publication.
+	sharedSought atomic.Int64
 
 	mu struct {
 		sync.Mutex

@@ -128,8 +128,17 @@ func TestReadersWaitOnlyForTheirViews(t *testing.T) {
 		ask("seven", 2, views.Need{Views: []delta.RelationID{7}})
 		ask("both", 2, views.Need{Views: []delta.RelationID{7, 8}})
 		ask("all", 3, views.Need{All: true})
+		synctest.Wait()
+		if l.IsSharedAwaited() {
+			t.Error("readers of any version count as waiting for a shared one")
+		}
 		ask("shared", 2, views.Need{Shared: true})
 		expect(map[string]uint64{"tables": 3, "old": 1, "shared": 2})
+		wasAwaited := l.IsSharedAwaited()
+		time.Sleep(time.Second)
+		if !wasAwaited || l.IsSharedAwaited() {
+			t.Error("a reader of shared versions does not count for one second")
+		}
 		if l.IsExpected() {
 			t.Error("readers that wait for views count as waiting for the next version")
 		}

@@ -63,6 +63,8 @@ type Report struct {
 	// older release (log.Level 1) send and read only Unfit.
 	Unfit   string  `json:"unfit,omitempty"`
 	Fitness Fitness `json:"fitness,omitempty"`
+	// AwaitsCuts says that the member has readers which advance only at the Positions that all members share.
+	AwaitsCuts bool `json:"awaits_cuts,omitempty"`
 	// Notes mean nothing to this package. They do not change after they were reported.
 	Notes map[string]string `json:"notes,omitempty"`
 }

@@ -319,6 +319,7 @@ func (n *Node) openSQL() (err error) {
 		Cuts: n.Publisher.Cuts(), Holders: &n.holders, Memory: n.budget.Views, Spill: n.spill, WithoutViews: n.config.WithoutViews,
 		Rejected: n.noteRejected, Broken: n.broken, Delayed: n.delayed, Pace: n.config.Pace, Rebuild: n.rebuild, Shard: n.dir.Meta.Shard, Split: n.dir.Meta.Split,
 		OlderMembers:      func() bool { return log.LevelOf(n.Log) < log.LevelOwnSettings },
+		AreCutsAwaited:    n.parts.AreCutsAwaited,
 		CheckpointRecords: n.config.Spill.Checkpoint, CheckpointInterval: n.config.Spill.CheckpointInterval,
 		Sizes: n.config.Spill.Circuit, Damaged: n.disk.noteCircuits, RecoveryPatience: n.recoveryPatience()})
 	if err != nil {

@@ -106,6 +106,8 @@ type Parts struct {
 	DialLeader func(context.Context, tunnel.Client) (net.Conn, error)
 	// AskPurges is purge.Options.Members.
 	AskPurges func(context.Context) []admin.PurgeProgress
+	// AreCutsAwaited is that of runner.Options. It is nil over Kafka, where each cut is a transaction that the log keeps for good.
+	AreCutsAwaited func() bool
 	// RaftStatus is empty outside a Raft cluster.
 	RaftStatus func() raft.Status
 	// BeforePublishing runs before a leader starts its publications, and HandOver before a leader stops in order.

@@ -18,8 +18,10 @@ import (
 // regularly. A cut in catalog.TimeTopic also carries the leader's decisions (tick.Orders), such as which rows expire, so that all members
 // act alike.
 const (
-	// cutEvery is the least time between two cuts that the leader appends.
-	cutEvery = 100 * time.Millisecond
+	// cutEvery is the least time between two cuts that the leader appends. Each costs a record and a step of the changed views, so they come
+	// as often as awaitedCutEvery only while appends arrive and some reader waits for them.
+	cutEvery        = 100 * time.Millisecond
+	awaitedCutEvery = 20 * time.Millisecond
 	// The cuts that a slow view must compute are cutPause times the duration of its step apart, so that it catches up on every member: see
 	// exempt.go.
 	cutPause = 2
@@ -42,6 +44,10 @@ type cutting struct {
 	// submitted and applied are the times at which a cut was last submitted and last applied. whole is when the last cut was submitted that
 	// all views must compute, even the slow ones.
 	submitted, applied, whole time.Time
+	// exemptSince has, for each slow view that the last cut has exempted, the time of its own last cut.
+	exemptSince map[delta.RelationID]time.Time
+	// areAwaited is the last result of Options.AreCutsAwaited.
+	areAwaited bool
 	// expired has the last tick.Orders.Expire of each relation.
 	expired map[delta.RelationID]int64
 }
@@ -95,20 +101,25 @@ func (c *source) cut(ctx context.Context) (wait time.Duration) {
 	if in == nil || !cuts.wanted || cuts.pending != nil && cuts.of == in && c.pos.Less(cuts.pending.Position) && log.Failed(cuts.pending) == nil {
 		return 0
 	}
-	if since := time.Since(cuts.submitted); since < cutEvery {
-		return cutEvery - since
+	interval := cutEvery
+	if cuts.areAwaited && !c.moment.Shared {
+		interval = awaitedCutEvery
 	}
-	slow := c.o.scheduler.findSlowViews()
-	if wait = cutPause*slow.blocking - time.Since(cuts.submitted); wait > 0 {
-		return min(wait, cutEvery)
+	if since := time.Since(cuts.submitted); since < interval {
+		return interval - since
 	}
-	orders, sinceWhole := tick.Orders{Expire: c.expirable(c.o.Clock.Now())}, time.Since(cuts.whole)
-	if sinceWhole < cutPause*slow.step && (len(orders.Expire) == 0 || sinceWhole < expiryPatience) {
-		orders = tick.Orders{Exempt: slow.exempt}
-	} else {
-		cuts.whole = time.Now()
+	slow, blocking := c.o.scheduler.findSlowViews(interval)
+	if wait = cutPause*blocking - time.Since(cuts.submitted); wait > 0 {
+		return min(wait, interval)
 	}
-	cuts.submitted, cuts.of = time.Now(), in
+	orders := tick.Orders{Expire: c.expirable(c.o.Clock.Now())}
+	if len(orders.Expire) > 0 && time.Since(cuts.whole) >= expiryPatience {
+		slow = nil
+	}
+	if exempt := cuts.exemptFromNext(slow, time.Now()); len(exempt) > 0 {
+		orders = tick.Orders{Exempt: exempt}
+	}
+	cuts.of = in
 	cuts.pending, _ = c.o.submit(ctx, in, orders) // the log has reported why, and a later call tries again
 	return 0
 }

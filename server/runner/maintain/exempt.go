@@ -1,6 +1,7 @@
 package maintain
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"time"
@@ -15,44 +16,71 @@ import (
 // resume token for the view at such a cut, so each member can decide by itself whether the view passes the cut, which means that its step
 // does not end there.
 
-// slowViews describes the views that are behind and whose steps are slow.
-type slowViews struct {
-	// exempt are the slow views that can be exempted, with their readers. step is the duration of the slowest step among those slow views.
-	exempt []delta.RelationID
-	step   time.Duration
-	// blocking is the longest step among the slow views that cannot be exempted, which delay all cuts. Each view counts with the shorter of its
-	// last two steps, so that a single slow step delays nothing.
-	blocking time.Duration
+// slowView is a view that is behind, whose steps are slow, and that can be exempted.
+type slowView struct {
+	id   delta.RelationID
+	step time.Duration
+	// withReaders has the view and its direct and indirect readers.
+	withReaders map[delta.RelationID]bool
 }
 
 // Exempt returns the views that a cut should exempt if another component appends it.
-func (r *Views) Exempt() []delta.RelationID { return r.o.scheduler.findSlowViews().exempt }
+func (r *Views) Exempt() []delta.RelationID {
+	slow, _ := r.o.scheduler.findSlowViews(cutEvery)
+	return listWithReaders(slow)
+}
 
-func (s *scheduler) findSlowViews() (slow slowViews) {
+func listWithReaders(slow []slowView) []delta.RelationID {
+	all := map[delta.RelationID]bool{}
+	for _, v := range slow {
+		maps.Copy(all, v.withReaders)
+	}
+	return slices.Sorted(maps.Keys(all))
+}
+
+// findSlowViews returns the views that are too slow for cuts at an interval, the quickest first. blocking is the longest step among such views
+// that cannot be exempted, which delay all cuts. Each counts with the shorter of its last two steps, so that a single slow step delays nothing.
+func (s *scheduler) findSlowViews(interval time.Duration) (slow []slowView, blocking time.Duration) {
 	// Members of earlier releases ignore exemptions.
 	mayExempt := log.LevelOf(s.o.Log) > log.LevelChecked
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	exempt := map[delta.RelationID]bool{}
 	for k := range s.eachAwake {
 		step := k.took[1]
 		if slices.Contains(s.mu.running, &k.step) {
 			step = max(step, time.Since(k.step.began))
 		}
 		// An append-only view costs the same for each event however its steps end, so it would gain nothing from fewer cuts.
-		if rel, ok := s.mu.newest.Catalog.ByID(k.id); !ok || rel.AppendOnly || cutPause*step < cutEvery {
+		if rel, ok := s.mu.newest.Catalog.ByID(k.id); !ok || rel.AppendOnly || cutPause*step < interval {
 			continue
 		}
 		found := map[delta.RelationID]bool{}
 		if mayExempt && s.addWithReaders(found, k) {
-			maps.Copy(exempt, found)
-			slow.step = max(slow.step, step)
+			slow = append(slow, slowView{k.id, step, found})
 		} else {
-			slow.blocking = max(slow.blocking, min(k.took[0], k.took[1]))
+			blocking = max(blocking, min(k.took[0], k.took[1]))
 		}
 	}
-	slow.exempt = slices.Sorted(maps.Keys(exempt))
-	return slow
+	slices.SortStableFunc(slow, func(a, b slowView) int { return cmp.Compare(a.step, b.step) })
+	return slow, blocking
+}
+
+// exemptFromNext chooses the views that the cut at the time now exempts, and records that cut. Each slow view gets cuts at its own pace. A cut
+// that it gets counts for all quicker views too, or a reader of two slow views might never find a cut that both have.
+func (c *cutting) exemptFromNext(slow []slowView, now time.Time) []delta.RelationID {
+	lastCutOf := func(v slowView) time.Time { return cmp.Or(c.exemptSince[v.id], c.submitted) }
+	for len(slow) > 0 && now.Sub(lastCutOf(slow[0])) >= cutPause*slow[0].step {
+		slow = slow[1:]
+	}
+	since := map[delta.RelationID]time.Time{}
+	for _, v := range slow {
+		since[v.id] = lastCutOf(v)
+	}
+	c.exemptSince, c.submitted = since, now
+	if len(slow) == 0 {
+		c.whole = now
+	}
+	return listWithReaders(slow)
 }
 
 // addWithReaders adds a view and its direct and indirect readers to a set. It reports false if one of them cannot be exempted, because its

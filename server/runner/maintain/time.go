@@ -93,6 +93,7 @@ func (c *source) beat(ctx context.Context) {
 	now, s := c.o.Clock.Now(), c.o.scheduler
 	switch {
 	case c.o.term.Load() != nil:
+		c.cuts.areAwaited = c.o.AreCutsAwaited != nil && c.o.AreCutsAwaited()
 		c.cuts.wanted = c.cuts.wanted || time.Since(c.cuts.applied) >= idleCutEvery || c.idle(now) && (s.needsEmptyTick(now) || len(c.expirable(now)) > 0)
 	case c.o.MayFollow() || c.o.WithoutViews || c.pos != c.o.Log.End():
 	case (c.idle(now) || c.time.wasHeld) && !s.holdsExpiry() && len(c.expirations(now)) > 0, c.idle(now) && c.hasLeftovers():

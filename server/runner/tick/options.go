@@ -100,6 +100,8 @@ type Options struct {
 	Sizes circuit.Sizes
 	// OlderMembers reports whether checkpoints must stay readable for a release that knows fewer partitioned operators. It may be nil.
 	OlderMembers func() bool
+	// AreCutsAwaited reports whether a reader on any member waits for shared cuts, so that the leader should append more. It may be nil.
+	AreCutsAwaited func() bool
 	// RecoveryPatience is how long a start keeps the tables waiting for the views. If it is 0, they wait until the views have recovered.
 	RecoveryPatience time.Duration
 	// WithoutViews runs no view, and leaves their rows and checkpoints for a later start: see view/repair.go.

@@ -1,12 +1,53 @@
 package cluster_test
 
 import (
+	"context"
 	"fmt"
+	"os"
+	"strconv"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
+	"unicode"
 
+	"github.com/miracledb/miracledb/internal/clock"
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/server/node"
 	"github.com/miracledb/miracledb/server/node/nodetest"
+	"github.com/miracledb/miracledb/server/node/tests/fixture"
 )
+
+// allViewsAreSlow delays each step. The first view takes none while there is a file beside the member's directory.
+var allViewsAreSlow = nodetest.NewVariant("all views are slow", func(c *node.Config) {
+	var first atomic.Uint32
+	c.BeforeStep = func(ctx context.Context, id delta.RelationID) {
+		first.CompareAndSwap(0, uint32(id))
+		for clock.Sleep(ctx, 150*time.Millisecond) && first.Load() == uint32(id) {
+			if _, err := os.Stat(c.Data + ".held"); err != nil {
+				return
+			}
+		}
+	}
+})
+
+func TestStuckViewDelaysNoCutOfASlowView(t *testing.T) {
+	t.Parallel()
+	leader := nodetest.StartCluster(t, nodetest.ClusterOptions{Variant: allViewsAreSlow}).Leader(t)
+	c := leader.ConnectToLeader(t)
+	nodetest.Exec(t, c, "CREATE TABLE t (id int)", "CREATE MATERIALIZED VIEW stuck AS SELECT count(*) FROM t",
+		"CREATE MATERIALIZED VIEW slow AS SELECT count(*) FROM t")
+	subscriber := nodetest.Subscribe(t, leader.HTTP, "slow")
+	fixture.MustSucceed(t, os.WriteFile(leader.Data+".held", nil, 0o600))
+	defer os.Remove(leader.Data + ".held")
+	// The writes never pause, so that the slow view is behind at every cut. The first 150 of them show the leader how slow it is.
+	nodetest.Until(t, "the subscriber of the slow view", func() bool {
+		nodetest.Exec(t, c, "INSERT INTO t DEFAULT VALUES")
+		rows, _ := subscriber.Rows()
+		count, _ := strconv.Atoi(strings.TrimFunc(rows, func(r rune) bool { return !unicode.IsDigit(r) }))
+		return count > 150
+	})
+}
 
 func TestSlowViewDelaysNoCutOfAnotherView(t *testing.T) {
 	t.Parallel()
