@@ -129,7 +129,9 @@ func (s *Subscription) Place(source int) feed.Place { return s.sources[source].F
 
 // Next returns the next events, ordered by Position, source and key; none when all up to Position are read. An error ends the subscription:
 // NotFound when the changes are no longer kept, Conflict when a relation was dropped or a view has stopped.
-func (s *Subscription) Next() (events []Event, err error) {
+func (s *Subscription) Next() ([]Event, error) { return s.next(batchBytes) }
+
+func (s *Subscription) next(enough int64) (events []Event, err error) {
 	if s.held == nil {
 		return nil, nil
 	}
@@ -141,7 +143,7 @@ func (s *Subscription) Next() (events []Event, err error) {
 	for size := int64(0); len(s.streams) > 0; {
 		first := s.streams[0]
 		e := first.head
-		if size >= 2*batchBytes || size >= batchBytes && e.Position != events[len(events)-1].Position {
+		if size >= 2*enough || size >= enough && e.Position != events[len(events)-1].Position {
 			return events, nil
 		}
 		events, size = append(events, e), size+e.Before.Bytes()+e.After.Bytes()

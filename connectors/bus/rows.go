@@ -13,6 +13,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// rowsBytes replaces batchBytes for Rows, because each open cursor keeps a batch.
+const rowsBytes = 32 << 10
+
 // Rows gives the events of one relation as the rows of SQL's changes(): token, operation, the row's columns, the row before an update,
 // and the hidden columns of a stream.
 type Rows struct {
@@ -40,7 +43,7 @@ func (b *Bus) Rows(ctx context.Context, rel *catalog.Relation, token string, sna
 
 // Next returns the next rows; none when all up to Position are read.
 func (r *Rows) Next(ctx context.Context) ([]row.Row, error) {
-	events, err := r.Subscription.Next()
+	events, err := r.next(rowsBytes)
 	if err != nil {
 		return nil, withState(err)
 	}

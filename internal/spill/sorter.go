@@ -155,16 +155,38 @@ func (s *Sorter) Spilled() bool { return len(s.mu.runs) > 0 }
 // added once the cursor is no longer used. Until then its bytes stay valid, except for combined values.
 func (s *Sorter) Sorted(prefix []byte) Cursor { return s.merge(s.mu.runs, prefix) }
 
+// Finish is Sorted for a reader that may stay open for long, after the last Add. A Sorter that has spilled gives up its buffer, and counts
+// those of the merge instead. They have the least size if the pool is half full.
+func (s *Sorter) Finish() (Cursor, error) {
+	if !s.Spilled() {
+		return s.Sorted(nil), nil
+	}
+	if len(s.mu.buffer.refs) > 0 {
+		if err := s.Spill(); err != nil {
+			return nil, err
+		}
+	}
+	s.replaceBuffer(s.newBuffer())
+	if s.memory.Pool.Busy() {
+		s.o.Memory = 0
+	}
+	s.memory.SetWork(limit.Bytes(len(s.mu.runs) * s.readAheadOf(s.mu.runs)))
+	return s.Sorted(nil), nil
+}
+
+// readAheadOf returns the size of each run's buffer in a merge. Together they take about as much memory as the Sorter's own.
+func (s *Sorter) readAheadOf(runs []*run) int {
+	return min(max(int(s.o.Memory)/len(runs), runBlockBytes), runTransfer)
+}
+
 // merge returns the entries of some runs and of the buffer.
 func (s *Sorter) merge(runs []*run, prefix []byte) Cursor {
 	// Sorting moves only the references, which Get does not read, so a Get need not wait for it.
 	entries := s.mu.buffer.cursor(prefix)
 	if len(runs) > 0 {
 		cursors := make([]Cursor, 0, len(runs)+1)
-		// The buffers of a merge take about as much memory as the Sorter's own.
-		ahead := min(max(int(s.o.Memory)/len(runs), runBlockBytes), runTransfer)
 		for _, r := range runs {
-			cursors = append(cursors, r.cursor(prefix, ahead))
+			cursors = append(cursors, r.cursor(prefix, s.readAheadOf(runs)))
 		}
 		entries = newMerger(append(cursors, entries)).next
 	}

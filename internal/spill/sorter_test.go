@@ -196,3 +196,38 @@ func TestIndexEqualsMap(t *testing.T) {
 		x.Close()
 	}
 }
+
+func TestFinishedSortersShareThePool(t *testing.T) {
+	const pool, entries = 8 * limit.MiB, 6000
+	d, value := newDisk(t, Options{Memory: pool}), make([]byte, 1000)
+	var cursors []Cursor
+	for range 12 {
+		s := d.space.NewSorter(SorterOptions{Memory: 2 * limit.MiB})
+		defer s.Close()
+		for i := range entries {
+			must(t, s.Add(fmt.Appendf(nil, "%04d", entries-i), value))
+		}
+		sorted, err := s.Finish()
+		must(t, err)
+		if held := s.mu.buffer.held(); held > 0 {
+			t.Fatalf("a finished Sorter keeps a buffer of %v", held)
+		}
+		cursors = append(cursors, sorted)
+	}
+	if used := d.space.volume.pool.Used(); used == 0 || used > pool {
+		t.Errorf("the open cursors count %v", used)
+	}
+	for _, sorted := range cursors {
+		count := 0
+		must(t, sorted.Each(func(key, _ []byte) error {
+			count++
+			if string(key) != fmt.Sprintf("%04d", count) {
+				return fmt.Errorf("entry %d has the key %s", count, key)
+			}
+			return nil
+		}))
+		if count != entries {
+			t.Errorf("a cursor has %d entries", count)
+		}
+	}
+}

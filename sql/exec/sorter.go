@@ -95,13 +95,16 @@ func (s *sorter) addExternal(keys, values row.Row) error {
 func (s *sorter) sort() {
 	if s.external == nil {
 		sortKeyed(s.keys, s.list)
-		return
 	}
-	s.merged = s.external.Sorted(nil)
 }
 
 // nextExternal is next for a sort that has spilled.
 func (s *sorter) nextExternal() (k keyed, ok bool, err error) {
+	if s.merged == nil {
+		if s.merged, err = s.external.Finish(); err != nil {
+			return k, false, err
+		}
+	}
 	_, value, err := s.merged()
 	if err == io.EOF {
 		return k, false, nil
@@ -119,7 +122,7 @@ func (s *sorter) nextExternal() (k keyed, ok bool, err error) {
 
 // next gives the next row with its keys; ok is false at the end and after an error.
 func (s *sorter) next() (k keyed, ok bool, err error) {
-	if s.merged != nil {
+	if s.external != nil {
 		return s.nextExternal()
 	}
 	if len(s.list) == 0 {
