@@ -38,6 +38,7 @@ const (
 	bigStream = `CREATE TABLE big (id int, k int, ts timestamptz) WITH (append_only, event_time = 'ts', watermark = '1 second');
 		INSERT INTO big SELECT i, i % 5000, '2026-01-01'::timestamptz + i * interval '1 second' FROM generate_series(1, $rows) i`
 	readHeavy = "SELECT * FROM heavy LIMIT 1"
+	keepTopic = "ALTER TABLE big SET (keep_topic); DROP TABLE big"
 )
 
 var loads = []load{
@@ -53,6 +54,9 @@ var loads = []load{
 	{"rewrite", []string{bigTable}, []string{"ALTER TABLE big ALTER k TYPE text", "SELECT count(k) FROM big"}},
 	{"index", []string{bigTable, "CREATE MATERIALIZED VIEW heavy AS SELECT id, note FROM big"}, []string{"CREATE INDEX ON heavy (note)", readHeavy}},
 	{"table-index", []string{bigTable}, []string{"CREATE UNIQUE INDEX CONCURRENTLY ON big (note)"}},
+	{"declaration", []string{strings.ReplaceAll(bigStream, "$rows", "4 * $rows"), keepTopic},
+		[]string{"CREATE TABLE big (id int, k int, ts timestamptz) WITH (append_only)", "SELECT count(k) FROM big"}},
+	{"table-declaration", []string{bigTable, keepTopic}, []string{"CREATE TABLE big (id int PRIMARY KEY, k int, note text)", "SELECT count(k) FROM big"}},
 	{"erasure", []string{"CREATE TABLE big (k int, note text) WITH (append_only, key = 'k'); INSERT INTO big SELECT i % 5000, md5(i::text) FROM generate_series(1, $rows) i",
 		"CREATE MATERIALIZED VIEW heavy AS SELECT k, count(DISTINCT note) FROM big GROUP BY k"}, []string{"SELECT erase_key('big', 7)", readHeavy}},
 	{"lookup", []string{bigStream, "CREATE TABLE names (k int PRIMARY KEY, name text); INSERT INTO names SELECT i, md5(i::text) FROM generate_series(0, 4999) i"},

@@ -2,7 +2,6 @@ package runner_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"testing"
 
@@ -23,7 +22,8 @@ func holdLargeUpdate(t *testing.T, config node.Config) (s *nodetest.Server, c *p
 	nodetest.Exec(t, c, "CREATE TABLE big (id int PRIMARY KEY, n int)", "CREATE INDEX ON big (n)", "INSERT INTO big SELECT i, 0 FROM generate_series(1, 999) i",
 		"CREATE TABLE child (id int PRIMARY KEY, big int REFERENCES big) WITH (partitions = 1)", "CREATE TABLE small (id int PRIMARY KEY)",
 		"CREATE TABLE events (id int) WITH (append_only)", "CREATE MATERIALIZED VIEW total AS SELECT sum(n) FROM big",
-		"CREATE MATERIALIZED VIEW children AS SELECT count(*) FROM child", "CREATE MATERIALIZED VIEW other AS SELECT count(*) FROM small", "CHECKPOINT")
+		"CREATE MATERIALIZED VIEW children AS SELECT count(*) FROM child", "CREATE MATERIALIZED VIEW other AS SELECT count(*) FROM small")
+	saveCheckpoint(t, s)
 	for _, rel := range s.Catalog.Current().Relations() {
 		if rel.Name == "big" {
 			slow.hold(rel.ID)
@@ -81,15 +81,9 @@ func TestLargeCommitDelaysNoOtherRelation(t *testing.T) {
 }
 
 func TestCrashWhileATableIsBehind(t *testing.T) {
-	disk, crashed := vfs.NewCrashableMem(), t.TempDir()
+	disk := vfs.NewCrashableMem()
 	s, _, finish := holdLargeUpdate(t, node.Config{Data: "/data", Host: node.Host{FS: disk}, Spill: node.Spill{Tick: 50}})
-	if err := errors.Join(s.Tables.Flush(), s.Views.Flush(), s.Columnar.Flush()); err != nil {
-		t.Fatal(err)
-	}
-	// The analytical engine needs real files.
-	if _, err := vfs.Clone(disk.CrashClone(vfs.CrashCloneCfg{}), vfs.Default, "/data", crashed); err != nil {
-		t.Fatal(err)
-	}
+	crashed := flushAndCopy(t, s, disk)
 	finish()
 	recovered := nodetest.StartOn(t, crashed)
 	if n := len(recovered.Tables.Omissions()); n != 2 {
@@ -109,9 +103,7 @@ func TestReplayOfALargeAppendHasItsCascades(t *testing.T) {
 	nodetest.Exec(t, c, "CREATE TABLE p (id int PRIMARY KEY, u int UNIQUE) WITH (partitions = 1)", "INSERT INTO p VALUES (0, 0)",
 		"CREATE TABLE child (id int PRIMARY KEY, u int REFERENCES p (u) ON UPDATE CASCADE)", "INSERT INTO child VALUES (0, 0)",
 		"CREATE MATERIALIZED VIEW total AS SELECT sum(u) FROM child")
-	if err := s.Runner.Checkpoint(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	saveCheckpoint(t, s)
 	var values []string
 	for id := range 99 {
 		values = append(values, fmt.Sprintf(`{"id":%d,"u":%d}`, id, id+7))

@@ -39,8 +39,9 @@ func TestPastOfALargeChangeOutgrowsMemory(t *testing.T) {
 	nodetest.Exec(t, c, "CREATE TABLE r (id int PRIMARY KEY, text text)",
 		fmt.Sprintf("INSERT INTO r SELECT i, repeat('x', %d) FROM generate_series(1, %d) i", width, count))
 	before := s.Log.End()
-	nodetest.Exec(t, c, "UPDATE r SET text = 'y' WHERE id > 1", "DELETE FROM r WHERE id % 10 = 0", "INSERT INTO r VALUES (0, 'new')", "CHECKPOINT",
-		fmt.Sprintf("SET miracledb.as_of = '%v'", before))
+	nodetest.Exec(t, c, "UPDATE r SET text = 'y' WHERE id > 1", "DELETE FROM r WHERE id % 10 = 0", "INSERT INTO r VALUES (0, 'new')")
+	saveCheckpoint(t, s)
+	nodetest.Exec(t, c, fmt.Sprintf("SET miracledb.as_of = '%v'", before))
 	growth := watchHeap(t)
 	answers(t, c, "SELECT count(*), sum(length(text)) FROM r", fmt.Sprint(count, "|", count*width))
 	answers(t, c, "SELECT id, length(text) FROM r WHERE id IN (0, 1, 10)", fmt.Sprint("1|", width, "\n10|", width))

@@ -22,7 +22,8 @@ func TestSlowStepCausesCheckpoint(t *testing.T) {
 	s := nodetest.StartWith(t, node.Config{Data: t.TempDir(), Spill: node.Spill{CheckpointInterval: time.Hour},
 		BeforeStep: func(ctx context.Context, _ delta.RelationID) { clock.Sleep(ctx, time.Duration(delay.Swap(0))) }})
 	c := latest(t, s)
-	nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE MATERIALIZED VIEW v AS SELECT count(*) FROM t", "CHECKPOINT")
+	nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE MATERIALIZED VIEW v AS SELECT count(*) FROM t")
+	saveCheckpoint(t, s)
 	saved, err := checkpoint.FindPosition(vfs.Default, filepath.Join(s.Data, "circuits"))
 	if err != nil {
 		t.Fatal(err)

@@ -1,21 +1,10 @@
 package runner_test
 
 import (
-	"context"
-	"errors"
 	"strings"
-	"sync/atomic"
 	"testing"
-	"time"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
-
-	"github.com/miracledb/miracledb/internal/clock"
-	"github.com/miracledb/miracledb/internal/delta"
-	"github.com/miracledb/miracledb/server/node"
 	"github.com/miracledb/miracledb/server/node/nodetest"
-	"github.com/miracledb/miracledb/server/node/tests/fixture"
-	"github.com/miracledb/miracledb/views/catalog"
 )
 
 // Each transaction defines the relation big and fills it with the numbers from 1 to 300. The disk is copied while big is behind.
@@ -37,32 +26,12 @@ func TestNewRelationFallsBehind(t *testing.T) {
 			CREATE MATERIALIZED VIEW total WITH (emit = 'on_window_close') AS SELECT sum(id), window_start FROM tumble(big, ts, '1 hour') GROUP BY 2`},
 	} {
 		t.Run(name, func(t *testing.T) {
-			var holding atomic.Pointer[catalog.Catalog]
-			var isBehind atomic.Bool
-			holdRelations := func(ctx context.Context, id delta.RelationID) {
-				for c := holding.Load(); c != nil && clock.Sleep(ctx, time.Millisecond); c = holding.Load() {
-					if rel, ok := c.Current().ByID(id); !ok || rel.Kind == catalog.MaterializedView {
-						return
-					}
-					isBehind.Store(true)
-				}
-			}
-			disk, crashed := vfs.NewCrashableMem(), t.TempDir()
-			s := nodetest.StartWith(t, node.Config{Data: "/data", Host: node.Host{FS: disk}, Spill: eventSpills["on disk"], BeforeStep: holdRelations})
-			defer holding.Store(nil)
-			c := latest(t, s)
-			nodetest.Exec(t, c, "CREATE TABLE small (id int)", "CREATE MATERIALIZED VIEW other AS SELECT count(*) FROM small", test.before, "CHECKPOINT")
-			holding.Store(s.Catalog)
-			await := execLater(t, s, test.large)
-			nodetest.Until(t, "the relation to fall behind", isBehind.Load)
-			nodetest.Exec(t, c, "INSERT INTO small VALUES (1)")
-			answers(t, c, "TABLE other", "1")
-			waits(t, c, "TABLE big")
-			fixture.MustSucceed(t, errors.Join(s.Tables.Flush(), s.Views.Flush(), s.Columnar.Flush()))
-			_, err := vfs.Clone(disk.CrashClone(vfs.CrashCloneCfg{}), vfs.Default, "/data", crashed)
-			fixture.MustSucceed(t, err)
-			holding.Store(nil)
-			await()
+			h := startHeldBackground(t, eventSpills["on disk"])
+			c := h.c
+			nodetest.Exec(t, c, test.before)
+			finish := h.hold(t, test.large)
+			crashed := flushAndCopy(t, h.Server, h.disk)
+			finish()
 
 			const query = "SELECT sum(id) FROM big; SELECT id FROM big WHERE n = '7'; SELECT sum FROM total"
 			answers(t, c, query, "45150\n7\n45150")

@@ -3,7 +3,6 @@ package runner_test
 import (
 	"bytes"
 	"context"
-	"errors"
 	"runtime/debug"
 	"slices"
 	"testing"
@@ -42,7 +41,8 @@ func holdManyEvents(t *testing.T, config node.Config) (s *nodetest.Server, c *pg
 	c = latest(t, s)
 	nodetest.Exec(t, c, "CREATE TABLE ledger (k int, id int, tags text[]) WITH (append_only, key = 'k', event_id = 'id', tags = 'tags')",
 		"CREATE TABLE small (id int PRIMARY KEY)", "CREATE MATERIALIZED VIEW total AS SELECT count(*), max(_revision) FROM ledger",
-		"CREATE MATERIALIZED VIEW other AS SELECT count(*) FROM small", "INSERT INTO ledger VALUES (0, 0)", "CHECKPOINT")
+		"CREATE MATERIALIZED VIEW other AS SELECT count(*) FROM small", "INSERT INTO ledger VALUES (0, 0)")
+	saveCheckpoint(t, s)
 	ledger := findLedger(s)
 	slow.hold(ledger)
 	conditional := s.Connect(t)
@@ -84,14 +84,9 @@ func TestManyEventsDelayNoOtherRelation(t *testing.T) {
 func TestCrashWhileAKeyedStreamIsBehind(t *testing.T) {
 	for name, spill := range eventSpills {
 		t.Run(name, func(t *testing.T) {
-			disk, crashed := vfs.NewCrashableMem(), t.TempDir()
+			disk := vfs.NewCrashableMem()
 			s, _, finish := holdManyEvents(t, node.Config{Data: "/data", Host: node.Host{FS: disk}, Spill: spill})
-			if err := errors.Join(s.Tables.Flush(), s.Views.Flush(), s.Columnar.Flush()); err != nil {
-				t.Fatal(err)
-			}
-			if _, err := vfs.Clone(disk.CrashClone(vfs.CrashCloneCfg{}), vfs.Default, "/data", crashed); err != nil {
-				t.Fatal(err)
-			}
+			crashed := flushAndCopy(t, s, disk)
 			finish()
 			expectManyEvents(t, latest(t, nodetest.StartOn(t, crashed)))
 		})

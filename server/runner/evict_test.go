@@ -536,7 +536,8 @@ func TestNewTierOverHiddenRowsBeyondMemory(t *testing.T) {
 	for from := 1000; from < 1000+keys; from += 50 {
 		nodetest.Exec(t, c, fmt.Sprintf("INSERT INTO e SELECT i, now() - interval '1 day' FROM generate_series(%d, %d) i", from, from+49), "TABLE hours")
 	}
-	nodetest.Exec(t, c, "INSERT INTO e VALUES (1, now())", "TABLE hours", "CHECKPOINT")
+	nodetest.Exec(t, c, "INSERT INTO e VALUES (1, now())", "TABLE hours")
+	saveCheckpoint(t, s)
 	growth := watchHeap(t)
 	nodetest.Exec(t, c, "CREATE MATERIALIZED VIEW days AS SELECT time_bucket('1 day', at) AS at, sum(n) AS n FROM hours GROUP BY 1")
 	answers(t, c, "SELECT sum(n) FROM days", fmt.Sprint(keys+1))

@@ -175,7 +175,8 @@ func holdLargeAppend(t *testing.T, config node.Config, bySQL bool) (s *nodetest.
 	c = latest(t, s)
 	nodetest.Exec(t, c, "CREATE TABLE s (ts timestamptz) WITH (append_only, partitions = 2, event_time = 'ts', watermark = '5 s', idle_timeout = '1 hour')",
 		"CREATE MATERIALIZED VIEW older WITH (emit = 'on_window_close') AS "+fixture.ByMinutes,
-		"CREATE TABLE events (id int) WITH (append_only)", "CREATE MATERIALIZED VIEW other AS SELECT count(*) FROM events", "CHECKPOINT")
+		"CREATE TABLE events (id int) WITH (append_only)", "CREATE MATERIALIZED VIEW other AS SELECT count(*) FROM events")
+	saveCheckpoint(t, s)
 	slow.hold(findView(s, "s"))
 	if bySQL {
 		nodetest.Exec(t, s.Connect(t), "INSERT INTO s SELECT '2026-01-01T10:00:30Z'::timestamptz + i / 20 * interval '1 minute' FROM generate_series(0, 59) i")
@@ -219,11 +220,9 @@ func TestLargeAppendToAStreamDelaysNoOtherRelation(t *testing.T) {
 
 func TestCrashWhileAStreamIsBehind(t *testing.T) {
 	for _, bySQL := range []bool{false, true} {
-		disk, crashed := vfs.NewCrashableMem(), t.TempDir()
+		disk := vfs.NewCrashableMem()
 		s, _, finish := holdLargeAppend(t, node.Config{Data: "/data", Host: node.Host{FS: disk}}, bySQL)
-		fixture.MustSucceed(t, errors.Join(s.Tables.Flush(), s.Views.Flush(), s.Columnar.Flush()))
-		_, err := vfs.Clone(disk.CrashClone(vfs.CrashCloneCfg{}), vfs.Default, "/data", crashed)
-		fixture.MustSucceed(t, err)
+		crashed := flushAndCopy(t, s, disk)
 		finish()
 		expectLargeAppend(t, latest(t, nodetest.StartWith(t, node.Config{Data: crashed})))
 	}
@@ -307,7 +306,8 @@ func TestSmallRecordsReplaceWideRows(t *testing.T) {
 	for from := 0; from < count; from += 10 {
 		nodetest.Exec(t, c, fmt.Sprintf("INSERT INTO r SELECT i, i, repeat('x', %d) FROM generate_series(%d, %d) i", width, from, from+9))
 	}
-	nodetest.Exec(t, c, "INSERT INTO r VALUES (-1, -1, '')", "TABLE total", "CHECKPOINT")
+	nodetest.Exec(t, c, "INSERT INTO r VALUES (-1, -1, '')", "TABLE total")
+	saveCheckpoint(t, s)
 	var records []*kgo.Record
 	for i := range count {
 		records = append(records, &kgo.Record{Topic: "r", Key: fmt.Append(nil, i)})
@@ -350,7 +350,8 @@ func TestCascadeOutgrowsMemory(t *testing.T) {
 			for from := 0; from < count; from += 20 {
 				nodetest.Exec(t, c, fmt.Sprintf("INSERT INTO r SELECT i, 0, repeat('x', %d) FROM generate_series(%d, %d) i", width, from, from+19))
 			}
-			nodetest.Exec(t, c, fmt.Sprintf("INSERT INTO guard VALUES (%d, 0)", count-1), "CHECKPOINT")
+			nodetest.Exec(t, c, fmt.Sprintf("INSERT INTO guard VALUES (%d, 0)", count-1))
+			saveCheckpoint(t, s)
 			growth := watchHeap(t)
 			remove := func(want string) {
 				fixture.MustSucceed(t, producer.ProduceSync(t.Context(), &kgo.Record{Topic: "p", Key: []byte("0")}).FirstErr())
@@ -382,7 +383,7 @@ func countInColumns(t *testing.T, s *nodetest.Server, id delta.RelationID) int64
 // A flush may save a part of a tick. If a later append undoes that part, a replay that takes both in one tick must still repair the row.
 func TestReplayRepairsAPartThatWasUndone(t *testing.T) {
 	for _, changes := range []limit.Bytes{0, 1} {
-		disk, crashed := vfs.NewCrashableMem(), t.TempDir()
+		disk := vfs.NewCrashableMem()
 		s := nodetest.StartWith(t, node.Config{Data: "/data", Host: node.Host{FS: disk}})
 		c := latest(t, s)
 		nodetest.Exec(t, c, "CREATE TABLE r (id int PRIMARY KEY, n int)", "INSERT INTO r SELECT generate_series(1, 50), 0")
@@ -393,9 +394,7 @@ func TestReplayRepairsAPartThatWasUndone(t *testing.T) {
 		fixture.MustSucceed(t, errors.Join(s.Columnar.ApplyPart(next, part), s.Columnar.Flush()))
 		nodetest.Exec(t, c, "DELETE FROM r WHERE id = 1", "INSERT INTO r VALUES (1, 0)", "UPDATE r SET n = 1 WHERE id > 1", "TABLE r")
 		fixture.MustSucceed(t, s.Tables.Flush())
-		_, err := vfs.Clone(disk.CrashClone(vfs.CrashCloneCfg{}), vfs.Default, "/data", crashed)
-		fixture.MustSucceed(t, err)
-		s = nodetest.StartWith(t, node.Config{Data: crashed, Spill: node.Spill{Changes: changes}})
+		s = nodetest.StartWith(t, node.Config{Data: copyCrashed(t, disk), Spill: node.Spill{Changes: changes}})
 		if after := countInColumns(t, s, rel.ID); after != before {
 			t.Errorf("with %v for changes, the column store has %d rows, want %d", changes, after, before)
 		}

@@ -40,10 +40,11 @@ func TestStopWhileStateWaitsForTheDisk(t *testing.T) {
 	s.ExemptFromReplay("total")
 	c := latest(t, s)
 	nodetest.Exec(t, c, "CREATE TABLE e (k text) WITH (append_only, retention = '10 s')",
-		"CREATE MATERIALIZED VIEW total AS SELECT count(DISTINCT k) FROM e", "INSERT INTO e VALUES ('a'), ('b')", "TABLE total", "CHECKPOINT")
+		"CREATE MATERIALIZED VIEW total AS SELECT count(DISTINCT k) FROM e", "INSERT INTO e VALUES ('a'), ('b')", "TABLE total")
+	saveCheckpoint(t, s)
 	now.Advance(time.Minute)
 	nodetest.Eventually(t, c, "SELECT count(*) FROM e", "0")
-	nodetest.Exec(t, c, "CHECKPOINT")
+	saveCheckpoint(t, s)
 	isFull.Store(true)
 	nodetest.Exec(t, c, "INSERT INTO e SELECT "+wide("i")+" FROM generate_series(1, 50000) i")
 	<-refused

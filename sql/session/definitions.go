@@ -112,7 +112,7 @@ func (s defining) EachOf(ctx context.Context, query string, fn func(row.Row) err
 }
 
 // awaitDefined waits after a commit until what it defined can be used: tables at once, a materialized view once it has
-// been computed, and a relation over existing records once its rows are in a checkpoint. It also waits for the column store to erase the
+// been computed, and a relation over existing records once its rows are durable. It also waits for the column store to erase the
 // events of a key, because the next erasure would hold up all ticks until then.
 func (s *Session) awaitDefined(ctx context.Context, rs []*catalog.Record, pos log.Position) error {
 	for _, r := range rs {
@@ -154,7 +154,7 @@ func (s *Session) awaitRelation(ctx context.Context, rel *catalog.Relation, pos 
 	if err != nil {
 		return err
 	}
-	if rel.Events != nil {
+	if rel.Kind != catalog.MaterializedView {
 		_, err = held.Value.Columns(ctx, rel.ID)
 	}
 	return errors.Join(err, held.Release())

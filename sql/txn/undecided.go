@@ -87,7 +87,8 @@ func (tx *Tx) awaitApplied(ctx context.Context, t *log.Ticket) error {
 	return err
 }
 
-// awaitHeap waits for the applier, which reads the write buffer of a large transaction until its tables have caught up.
+// awaitHeap waits for the applier, which reads the write buffer of a large transaction until its tables have caught up. A definition
+// has taken effect once its table has, which may get a new index or the earlier records of its topic.
 func (tx *Tx) awaitHeap(ctx context.Context, t *log.Ticket) error {
 	o := &tx.seq.o
 	if err := o.WaitApplied(ctx, t.Position); err != nil {
@@ -95,6 +96,14 @@ func (tx *Tx) awaitHeap(ctx context.Context, t *log.Ticket) error {
 	}
 	for rel := range tx.Relations() {
 		if err := o.AwaitTable(ctx, rel.ID); err != nil {
+			return err
+		}
+	}
+	for _, r := range tx.records {
+		if r.Relation == nil {
+			continue
+		}
+		if err := o.AwaitTable(ctx, r.Relation.ID); err != nil {
 			return err
 		}
 	}

@@ -54,7 +54,7 @@ func (g *Background) add(empty *relation) {
 
 // Apply applies some of the changes of one relation. Other ticks wait meanwhile, so a call should have few changes. Rows without keys must
 // belong to a tick of one append, as for Store.ApplyPart. Errors: those of Store.Apply.
-func (g *Background) Apply(change RelationChange) error { return g.apply(false, change) }
+func (g *Background) Apply(changes ...RelationChange) error { return g.apply(false, changes...) }
 
 // Finish applies the last changes of one relation without keys, and makes all of them visible. No flush sees the one without the other, so
 // the rows may belong to several appends.
@@ -84,6 +84,18 @@ func (g *Background) apply(isLast bool, changes ...RelationChange) error {
 		g.reveal(r)
 	}
 	return s.feed(r)
+}
+
+// Save makes the changes durable before End makes them visible. They must be complete, and no relation may have had a Finish.
+func (g *Background) Save() error {
+	s := g.store
+	s.apply.Lock()
+	g.from = g.to
+	for r := range g.shown {
+		r.unfinished, r.dirty = unfinished{}, true
+	}
+	s.apply.Unlock()
+	return s.Flush()
 }
 
 // End makes the changes visible. After a failure, all reads of the relations fail until the store is opened again.

@@ -113,7 +113,7 @@ func (b *Batch) Fill(index, rel delta.RelationID, entries func(key, row []byte) 
 	if found {
 		from = append(bytes.Clone(from), 0)
 	}
-	it := b.store.Scan(rel, from, nil, false)
+	it := b.StoredRows(rel, from)
 	defer func() { _ = it.Close() }()
 	var last []byte
 	for it.Next() {

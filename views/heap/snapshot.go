@@ -235,6 +235,11 @@ func (b *Batch) IndexScan(index delta.RelationID, lower, upper []byte, reverse b
 	return b.iterator(spaceIndex, index, lower, upper, reverse)
 }
 
+// StoredRows iterates over the rows of a relation from a key on, without the batch's own writes.
+func (b *Batch) StoredRows(rel delta.RelationID, lower []byte) *Iterator {
+	return newIterator(b.store.newest(), spaceRow, rel, lower, nil, false, nil)
+}
+
 // StoredEntries iterates over the entries of an index without the batch's own writes.
 func (b *Batch) StoredEntries(index delta.RelationID, lower, upper []byte) *Iterator {
 	return newIterator(b.store.newest(), spaceIndex, index, lower, upper, false, nil)

@@ -84,7 +84,10 @@ type Applier struct {
 	// loading are the topics that were created for tables whose definitions are not committed yet.
 	loading map[string]bool
 	it      record.Iterator
-	filling atomic.Pointer[filling] // the index that is being filled, or nil
+	// derived is what the definitions of the current tick derive from earlier data.
+	derived derivations
+	// filling has the index that is being filled, or nil. The Appliers of the background share it.
+	filling *atomic.Pointer[filling]
 	// staged has the indexes that sessions are building ahead of their definitions. It may be used from any goroutine.
 	staged stagedIndexes
 	// newUnique are the unique indexes that the append has filled from stored rows.
@@ -119,6 +122,7 @@ func newApplier(o *tick.Options, replayEnd log.Position) *Applier {
 		noted:       map[delta.RelationID]int{},
 		loading:     map[string]bool{},
 		widths:      widths{},
+		filling:     new(atomic.Pointer[filling]),
 	}
 }
 

@@ -17,10 +17,11 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// A large append must not hold up the appends after it. So its tables fall behind: a second Applier writes them in the background, while
-// the first continues with all other relations. The second Applier also takes the later changes of those tables, until it has caught up. A
-// catalog change that concerns them waits for that, and so does an expiration of rejected records. The heap makes the readers of those
-// tables wait, and records what a crash would lose: see heap.Omission.
+// A large append must not hold up the appends after it, and neither must a definition that reads earlier data (derived.go). So their
+// tables fall behind: a second Applier writes them in the background, while the first continues with all other relations. The second
+// Applier also takes the later changes of those tables, until it has caught up. A catalog change that concerns them waits for that, and so
+// does an expiration of rejected records. The heap makes the readers of those tables wait, and records what a crash would lose: see
+// heap.Omission.
 //
 // The heap has a keyed stream as a table, which falls behind like any other. A stream without a key falls behind here only with its
 // rejected records. The second Applier decodes the large append to find those. The first decodes the later appends as usual, and hands on
@@ -70,16 +71,13 @@ func (a *Applier) catchUp() error {
 // chooseBehind sets the tables that are behind in a tick, and whether the tick may change one of them. The tick's definitions are applied
 // already, so a table that it creates or rewrites falls behind like any other.
 func (a *Applier) chooseBehind(t *tick.Tick, entries []log.Entry) error {
-	// A cluster with a member of an earlier release writes nothing in the background, because that member may copy the heap and would not
-	// know that it lacks the unfinished writes. Nor does a replay, for whose single appends nothing waits. A split writes any table.
-	at := entries[0].Position
-	begins := a.size.isLarge && a.replayEnd.Less(at) && log.LevelOf(a.o.Log) > log.LevelChecked && !a.isSplitting(at)
-	if a.behind == nil && !begins {
+	behind := a.findSlow(a.derived)
+	if a.behind == nil && (!a.size.isLarge && len(behind) == 0 || !a.mayFallBehind(entries[0].Position)) {
 		return nil
 	}
-	behind := relationSet{}
+	slow := maps.Clone(behind)
 	for _, used := range findUsedRelations(a.o.Catalog.Current(), entries, a.size.isLarge) {
-		if a.size.isLarge || used.overlaps(a.behind) {
+		if a.size.isLarge || used.overlaps(a.behind) || used.overlaps(slow) {
 			maps.Copy(behind, used)
 		}
 	}
@@ -93,6 +91,13 @@ func (a *Applier) chooseBehind(t *tick.Tick, entries []log.Entry) error {
 		a.behind, a.leaves = behind, true
 	}
 	return nil
+}
+
+// mayFallBehind reports whether an append may begin to leave work to the background. It may not in a cluster with a member of an earlier
+// release, because that member may copy the heap and would not know that it lacks the unfinished writes. Nor may it in a replay, for whose
+// single appends nothing waits. A split writes any table.
+func (a *Applier) mayFallBehind(at log.Position) bool {
+	return a.replayEnd.Less(at) && log.LevelOf(a.o.Log) > log.LevelChecked && !a.isSplitting(at)
 }
 
 // findUsedRelations returns, for each table that some appends write, the relations that its changes may read or write. withStreams
@@ -183,18 +188,22 @@ func (a *Applier) commitLeaving(ctx context.Context, t *tick.Tick, entries []log
 	}
 	entries = slices.Clone(entries)
 	rest := &tick.Rest{Relations: slices.Collect(maps.Keys(a.behind)), Bytes: tick.Overhead, Written: left, Release: left.Hold()}
+	rest.Declared = len(a.derived.declared) > 0
 	for i := range entries {
 		entries[i].Attachment = a.keepAttachment(entries[i].Attachment)
 		if !a.size.isLargeAppend() || len(entries[i].Commits) == 0 { // Otherwise the rows are on disk.
 			rest.Bytes += sumRecords(&entries[i], a.widths.of)
 		}
 	}
+	second := a.newSecond()
 	rest.Job = a.background.queue.Add(rest.Bytes, func() error {
 		if a.o.BeforeStep != nil {
 			a.o.BeforeStep(ctx, slices.Min(left.IDs))
 		}
-		second := newApplier(a.o, a.replayEnd)
 		err := second.writeOmitted(ctx, left.Omission, entries)
+		if err == nil && rest.Declared {
+			err = a.o.UnlessScarce(a.o.Tables.Flush())
+		}
 		rest.Edits, rest.Large = second.edits, slices.Collect(maps.Values(second.touched))
 		if len(rest.Large) == 0 {
 			rest.Release()
@@ -203,6 +212,13 @@ func (a *Applier) commitLeaving(ctx context.Context, t *tick.Tick, entries []log
 	}, left.End)
 	t.Rest = rest
 	return nil
+}
+
+// newSecond returns the Applier that writes the current tick in the background.
+func (a *Applier) newSecond() *Applier {
+	second := newApplier(a.o, a.replayEnd)
+	second.derived, second.filling = a.derived, a.filling
+	return second
 }
 
 // keepAttachment returns the log.Entry.Attachment that the background may use after the tick has ended, or nil.
@@ -233,7 +249,13 @@ func (a *Applier) writeOmitted(ctx context.Context, o heap.Omission, entries []l
 		return err
 	}
 	defer a.discard()
-	err = a.writeEach(entries, func(e *log.Entry) error { return a.applyRecords(ctx, e) })
+	err = a.writeEach(entries, func(e *log.Entry) error {
+		_, err := a.derive(ctx, a.derived, e.Position) // An append that derives anything is alone in its tick.
+		if err == nil {
+			err = a.applyRecords(ctx, e)
+		}
+		return a.endFills(err)
+	})
 	if err != nil {
 		return err
 	}
@@ -247,7 +269,7 @@ func (a *Applier) replayOmitted(ctx context.Context, entries []log.Entry) error 
 	if len(g.omitted) == 0 || a.pos.Less(g.omitted[0].From) {
 		return nil
 	}
-	err := newApplier(a.o, a.replayEnd).writeOmitted(ctx, g.omitted[0], entries)
+	err := a.newSecond().writeOmitted(ctx, g.omitted[0], entries)
 	if g.omitted[0].To == entries[len(entries)-1].Position {
 		g.omitted = g.omitted[1:]
 	}

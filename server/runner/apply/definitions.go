@@ -3,7 +3,6 @@ package apply
 import (
 	"context"
 
-	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/server/runner/tick"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -45,8 +44,7 @@ func (a *Applier) define(t *tick.Tick, e *log.Entry) error {
 	return a.noteErasures(t, records)
 }
 
-// redefine adapts the heap of tables to a changed definition. It removes the rows and index entries of a dropped table, and fills a new
-// index.
+// redefine removes from the heap of tables what a changed definition has dropped. What it adds is derived later: see derived.go.
 func (a *Applier) redefine(before, after *catalog.Relation) error {
 	if a.o.Defined != nil {
 		a.o.Defined(before, after)
@@ -57,29 +55,17 @@ func (a *Applier) redefine(before, after *catalog.Relation) error {
 	} else if after.Repaired != nil {
 		return a.removeRejected(after, after.Repaired)
 	}
-	if a.batch == nil {
+	if a.batch == nil || before == nil {
 		return nil
 	}
 	if after == nil && before.Events != nil {
 		return a.dropEvents(before)
 	}
-	was := map[delta.RelationID]bool{}
-	if before != nil {
-		for x := range before.IndexesWithEntries() {
-			was[x.ID] = true
+	for x := range before.IndexesWithEntries() {
+		if after != nil && after.Kind == catalog.Table && hasIndexEntries(after, x) {
+			continue
 		}
-	}
-	if after != nil && after.Kind == catalog.Table {
-		for x := range after.IndexesWithEntries() {
-			if was[x.ID] {
-				delete(was, x.ID)
-			} else if err := a.fill(after, x); err != nil {
-				return err
-			}
-		}
-	}
-	for id := range was {
-		if err := a.batch.DropIndex(id); err != nil {
+		if err := a.batch.DropIndex(x.ID); err != nil {
 			return err
 		}
 	}

@@ -5,7 +5,7 @@
 // (background.go). Rows that SQL committed are applied as they are. "Produced" records, which do not come from SQL but from Kafka producers
 // and the like, are checked against UNIQUE and FOREIGN KEY constraints (screen.go, constraints.go, together.go) and may cascade
 // (consequences.go). Both depend only on the log's prefix, so a replay gives the same rows. Definitions take effect in the log's order
-// (definitions.go): a new index is filled (fill.go), and a relation over an existing topic gets that topic's earlier records (history.go).
+// (definitions.go): a new index is filled, and a relation over an existing topic gets that topic's earlier records (derived.go).
 //
 // The package deliberately knows no view and no column store.
 //

@@ -23,16 +23,17 @@ type filling struct {
 }
 
 // fill gives a new index its entries.
-func (a *Applier) fill(rel *catalog.Relation, x *catalog.Index) error {
+func (a *Applier) fill(added newIndex) error {
+	rel, x := added.rel, added.index
 	p := &filling{relation: rel.ID, index: x.ID, rows: a.o.Tables.Stats(rel.ID).Rows}
 	if x.Unique && p.rows > 0 {
 		a.newUnique = append(a.newUnique, newUnique{rel: rel, index: x})
 	}
-	if adopted, err := a.adoptStaged(rel, x); adopted || err != nil {
-		return err
+	if added.isStaged {
+		return nil
 	}
-	a.filling.Store(p)
-	defer a.filling.Store(nil)
+	a.filling.CompareAndSwap(nil, p)
+	defer a.filling.CompareAndSwap(p, nil)
 	return a.batch.Fill(x.ID, rel.ID, func(key, encoded []byte) ([][]byte, error) {
 		p.done.Add(1)
 		r, err := rows.Decode(rel, encoded)
@@ -85,7 +86,7 @@ func (a *Applier) endFills(err error) error {
 
 // restoreEntries gives an entry to each stored row that keeps its value and has none.
 func (a *Applier) restoreEntries(u newUnique) error {
-	it := a.o.Tables.Scan(u.rel.ID, nil, nil, false)
+	it := a.batch.StoredRows(u.rel.ID, nil)
 	more := it.Next()
 	// restoreBefore handles the rows below key, and skips the row at key. With a nil key it handles all remaining rows.
 	restoreBefore := func(key []byte, _ int64) (err error) {

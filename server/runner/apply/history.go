@@ -3,11 +3,9 @@ package apply
 import (
 	"context"
 	"errors"
-	"fmt"
 
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/record"
-	"github.com/miracledb/miracledb/server/runner/tick"
 	"github.com/miracledb/miracledb/sql/ingest"
 	"github.com/miracledb/miracledb/views/catalog"
 )
@@ -15,38 +13,37 @@ import (
 // CREATE TABLE or CREATE STREAM can declare a relation over a topic that already has records. This file reads those earlier records when
 // the applier reaches the definition, and applies them in the order of the log.
 
-// readDeclared calls history for the relations that the append at pos creates.
-func (a *Applier) readDeclared(ctx context.Context, t *tick.Tick, pos log.Position) error {
-	a.fromSQL = false             // the records that a topic had before its relation are checked like a producer's
-	for _, d := range t.Changed { // only the last append of a tick changes definitions
-		if d.Before != nil {
-			continue
+// offsetRange is the offsets of one partition in [start, end).
+type offsetRange struct{ start, end int64 }
+
+// findPast returns, for each partition, the records that a topic had when the append at pos declared a relation over it.
+func (a *Applier) findPast(rel *catalog.Relation, pos log.Position) ([]offsetRange, error) {
+	topic, _ := a.o.Log.TopicByID(rel.Topic)
+	ranges := make([]offsetRange, topic.Partitions)
+	for i := range ranges {
+		partition := log.Partition{Topic: topic.ID, Index: int32(i)}
+		b, err := a.o.Log.Bounds(partition)
+		if err != nil {
+			return nil, err
 		}
-		rel, ok := a.o.Catalog.Current().ByID(d.After.ID)      // the definition at the end of the append
-		if topic := d.After.Topic.String(); a.loading[topic] { // all records of the topic take effect with this same append
-			delete(a.loading, topic)
-			continue
+		ranges[i].start = b.Start
+		if i < len(rel.Starts) {
+			ranges[i].start = rel.Starts[i] // the partition's start may have moved since
 		}
-		if ok && rel.Replaces == 0 && rel.Events == nil && (rel.Kind == catalog.Table || rel.Kind == catalog.Stream) {
-			if err := a.history(ctx, t, rel, pos); err != nil {
-				return fmt.Errorf("reading the past of %q: %w", rel.Name, err)
-			}
+		if ranges[i].end, err = a.o.Log.EndAt(partition, pos); err != nil {
+			return nil, err
 		}
 	}
-	return nil
+	return ranges, nil
 }
 
 // history applies the records that a topic already had when the append at pos declared a relation over it. The relation gets the same rows
 // as if it had existed since the oldest remaining record.
-func (a *Applier) history(ctx context.Context, t *tick.Tick, rel *catalog.Relation, pos log.Position) error {
-	if a.batch == nil && rel.Kind == catalog.Table {
-		a.touch(rel)
+func (a *Applier) history(ctx context.Context, rel *catalog.Relation, pos log.Position) error {
+	if a.batch == nil && rel.Kind == catalog.Table { // A replay takes the rows from the heap.
 		return nil
 	}
-	if rel.Kind == catalog.Stream {
-		a.streams.declared = append(a.streams.declared, rel)
-	}
-	err := a.past(ctx, t, rel, pos)
+	err := a.past(ctx, rel, pos)
 	if errors.Is(err, log.ErrUnknownPartition) {
 		return nil // the topic has been dropped, and the drop follows in the log
 	}
@@ -54,26 +51,16 @@ func (a *Applier) history(ctx context.Context, t *tick.Tick, rel *catalog.Relati
 }
 
 // past does the work of history. It merges the partitions in the order of their appends.
-func (a *Applier) past(ctx context.Context, t *tick.Tick, rel *catalog.Relation, pos log.Position) error {
-	topic, _ := a.o.Log.TopicByID(rel.Topic)
+func (a *Applier) past(ctx context.Context, rel *catalog.Relation, pos log.Position) error {
+	ranges, err := a.findPast(rel, pos)
+	if err != nil {
+		return err
+	}
 	var parts []*pastRecords
-	for i := range topic.Partitions {
-		p := &pastRecords{log: a.o.Log, partition: log.Partition{Topic: topic.ID, Index: i}, until: pos}
-		b, err := a.o.Log.Bounds(p.partition)
-		if err != nil {
-			return err
-		}
-		end, err := a.o.Log.EndAt(p.partition, pos)
-		if err != nil {
-			return err
-		}
-		p.start = b.Start
-		if int(i) < len(rel.Starts) {
-			p.start = rel.Starts[i] // the partition's start may have moved since
-		}
-		p.reader = record.NewReader(p.log, p.partition, p.start, end).GivenUp()
-		p.reader.LimitReads(a.o.PieceBytes() / int(topic.Partitions))
-		t.Declared = t.Declared || p.start < end
+	for i, r := range ranges {
+		p := &pastRecords{log: a.o.Log, partition: log.Partition{Topic: rel.Topic, Index: int32(i)}, until: pos, start: r.start}
+		p.reader = record.NewReader(p.log, p.partition, r.start, r.end).GivenUp()
+		p.reader.LimitReads(a.o.PieceBytes() / len(ranges))
 		if err := p.advance(ctx); err != nil {
 			return err
 		}
@@ -82,6 +69,9 @@ func (a *Applier) past(ctx context.Context, t *tick.Tick, rel *catalog.Relation,
 	erasures, _ := a.o.Catalog.SplitErasures(pos)
 	snap, erased := a.o.Catalog.Current(), ingest.ErasedFrom(rel.Topic, erasures, a.o.Catalog, a.o.Codec)
 	for {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
 		// The log's order decides between partitions.
 		var first *pastRecords
 		for _, p := range parts {
@@ -101,7 +91,6 @@ func (a *Applier) past(ctx context.Context, t *tick.Tick, rel *catalog.Relation,
 		if err != nil {
 			return err
 		}
-		t.Records += int64(b.Records)
 		a.at = first.at
 		if rel.Kind == catalog.Table {
 			err = a.table(rel, b, nil)

@@ -18,25 +18,42 @@ import (
 // stored in the relation's table of rejected records. When a.batch is nil, the tick is a replay of appends that the heap already has, so
 // the changed tables are only noted (touch).
 
-// entry applies e, one of the appends of a tick. Its catalog records come first: they may create what its other batches fill. An append that
-// defines relations is alone in its tick.
-func (a *Applier) entry(ctx context.Context, t *tick.Tick, entries []log.Entry, e *log.Entry) error {
-	for _, b := range e.Batches {
-		t.Records += int64(b.Records)
-	}
+// prepare begins a tick by applying the catalog records of its first append, which may create what its other batches fill, and
+// decides which relations are left to the background. An append that has catalog records is alone in its tick.
+func (a *Applier) prepare(ctx context.Context, t *tick.Tick, entries []log.Entry) error {
+	e := &entries[0]
 	if err := a.splitHeap(e.Position); err != nil {
 		return err
 	}
 	if err := a.define(t, e); err != nil {
 		return err
 	}
-	err := a.readDeclared(ctx, t, e.Position)
-	switch {
-	case err != nil || e != &entries[0]:
-	case a.batch == nil:
+	derived, err := a.findDerivations(t, e.Position)
+	if err != nil {
+		return err
+	}
+	a.derived = derived
+	if a.batch == nil {
 		err = a.replayOmitted(ctx, entries)
-	default:
+	} else {
 		err = a.chooseBehind(t, entries)
+	}
+	if err != nil {
+		return err
+	}
+	t.Declared, err = a.derive(ctx, derived, e.Position)
+	return err
+}
+
+// entry applies e, one of the appends of a tick.
+func (a *Applier) entry(ctx context.Context, t *tick.Tick, entries []log.Entry, e *log.Entry) (err error) {
+	for _, b := range e.Batches {
+		t.Records += int64(b.Records)
+	}
+	if e == &entries[0] {
+		err = a.prepare(ctx, t, entries)
+	} else {
+		err = a.splitHeap(e.Position)
 	}
 	if err != nil {
 		return err

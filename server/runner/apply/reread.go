@@ -99,7 +99,7 @@ func (a *Applier) leaveStreams(t *tick.Tick, e *log.Entry) error {
 // nothing, because the Applier has no batch.
 func (a *Applier) reread(ctx context.Context, snap *catalog.Snapshot, declared []*catalog.Relation, e *log.Entry) error {
 	for _, rel := range declared {
-		if err := a.history(ctx, new(tick.Tick), rel, e.Position); err != nil {
+		if err := a.history(ctx, rel, e.Position); err != nil {
 			return err
 		}
 	}

@@ -165,8 +165,14 @@ func (c *Writer) applyRest(ctx context.Context, r *Rest) error {
 			return err
 		}
 	}
-	return c.applyPartOf(ctx, t, t)
+	if err := c.applyPartOf(ctx, t, t); err != nil || !r.isDeclared() {
+		return err
+	}
+	return c.o.UnlessScarce(r.columns.Save())
 }
+
+// isDeclared reports whether the Rest has the first rows of a relation over an existing topic: see tick.Tick.Declared.
+func (r *Rest) isDeclared() bool { return r.tick.Rest != nil && r.tick.Rest.Declared }
 
 // editsPerTurn is the number of edits that a background job applies at once. They hold up the other ticks for a few milliseconds.
 const editsPerTurn = 2048

@@ -22,7 +22,7 @@ func (c *Writer) applyParts(ctx context.Context, t *tick.Tick) error {
 	if err := c.dropDeclared(ctx, t); err != nil {
 		return err
 	}
-	apply := func(change columnar.RelationChange) error { return c.o.Columnar.ApplyPart(t.To, change) }
+	apply := func(part ...columnar.RelationChange) error { return c.o.Columnar.ApplyPart(t.To, part...) }
 	return c.applyStreamParts(ctx, t, apply, func(stream delta.RelationID, deltas changes.Deltas) {
 		c.tracker().TakePart(t.Catalog, t.Moment.Now, stream, deltas)
 	})

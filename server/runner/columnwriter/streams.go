@@ -98,6 +98,10 @@ func (c *Writer) applyStreamsBehind(ctx context.Context, r *Rest) error {
 	if err != nil {
 		return err
 	}
+	finish := r.columns.Finish
+	if r.isDeclared() { // Such a tick has one append, and its rows must not be visible before they are saved.
+		finish = r.columns.Apply
+	}
 	for id, progress := range r.streams {
 		progress.Take(t.Catalog, &t.Moment, t.Deltas)
 		last := []columnar.RelationChange{streamChange(t, id)}
@@ -106,7 +110,7 @@ func (c *Writer) applyStreamsBehind(ctx context.Context, r *Rest) error {
 				last = append(last, change)
 			}
 		}
-		if err := c.o.RetryColumnWrite(ctx, func() error { return r.columns.Finish(last...) }); err != nil {
+		if err := c.o.RetryColumnWrite(ctx, func() error { return finish(last...) }); err != nil {
 			return err
 		}
 	}
@@ -123,7 +127,7 @@ func streamChange(t *tick.Tick, id delta.RelationID) columnar.RelationChange {
 }
 
 // applyStreamParts gives each of a tick's Parts to note, writes it to the column store with apply, and passes it on.
-func (c *Writer) applyStreamParts(ctx context.Context, t *tick.Tick, apply func(columnar.RelationChange) error, note func(delta.RelationID, changes.Deltas)) error {
+func (c *Writer) applyStreamParts(ctx context.Context, t *tick.Tick, apply func(...columnar.RelationChange) error, note func(delta.RelationID, changes.Deltas)) error {
 	if t.Parts == nil {
 		return nil
 	}

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/miracledb/miracledb/internal/delta"
-	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/server/runner/changes"
 	"github.com/miracledb/miracledb/server/runner/columnwriter"
@@ -138,7 +137,7 @@ func (r *Views) follow(ctx context.Context) error {
 			c.roomlessSince = time.Time{}
 		case <-poll:
 		case <-c.checkpoints.phaseEnded():
-			err = c.unlessScarce(c.continueCheckpoint())
+			err = c.o.UnlessScarce(c.continueCheckpoint())
 		case request := <-r.requests:
 			request(ctx)
 		case <-r.o.wantsCheckpoint:
@@ -157,22 +156,12 @@ func (r *Views) follow(ctx context.Context) error {
 			cut.Reset(wait)
 		}
 		if err == nil && c.isCheckpointDue() {
-			err = c.unlessScarce(c.beginCheckpoint())
+			err = c.o.UnlessScarce(c.beginCheckpoint())
 		}
 		if err != nil {
 			return err
 		}
 	}
-}
-
-// unlessScarce filters the error of a checkpoint. A lack of file descriptors or disk space is reported but is not an error: the data on
-// disk is still consistent, and the next start only has more to replay.
-func (c *source) unlessScarce(err error) error {
-	if vfs.Scarce(err) && c.o.Columnar.Stopped() == nil {
-		c.o.ReportDelay(err)
-		return nil
-	}
-	return err
 }
 
 // take applies a tick, unless the source has already passed it.
@@ -186,6 +175,7 @@ func (c *source) take(ctx context.Context, t *tick.Tick) error {
 	}
 	size := tickBytes(t)
 	c.noteLeftovers(t)
+	c.checkpoints.isWanted = c.checkpoints.isWanted || t.Declared || t.Rest != nil && t.Rest.Declared
 	rest, err := c.columns.Divide(ctx, t)
 	if err != nil {
 		return err
@@ -408,14 +398,13 @@ func (c *source) conclude(t *tick.Tick, made held) error {
 	// Without a checkpoint, a restart would have to copy the parent shard again.
 	c.checkpoints.isOwed = c.checkpoints.isOwed || t.From == o.Split.At && !t.From.IsZero()
 	if t.Declared {
-		c.checkpoints.isWanted = true
-		if err := c.unlessScarce(errors.Join(o.Tables.Flush(), o.Columnar.Flush())); err != nil {
+		if err := c.o.UnlessScarce(errors.Join(o.Tables.Flush(), o.Columnar.Flush())); err != nil {
 			return err
 		}
 	}
 	if isReadable && c.checkpoints.isOwed && o.Split.Until.Less(t.To) {
 		c.checkpoints.isOwed = false
-		if err := c.unlessScarce(c.checkpoint()); err != nil {
+		if err := c.o.UnlessScarce(c.checkpoint()); err != nil {
 			return err
 		}
 	}

@@ -65,7 +65,7 @@ type Options struct {
 	// for hasPast, see version.State.
 	Rejected func(rel *catalog.Relation, records int)
 	Broken   func(view *catalog.Relation, hasPast bool, cause error)
-	// Damaged, unless it is nil, is called when a view finds damage in its checkpoint.
+	// Damaged, unless it is nil, is called when a view finds damage in its checkpoint or in its state on disk.
 	Damaged func(err error)
 	// Delayed is called when an operation fails for lack of file descriptors or disk space, and will be retried.
 	Delayed func(err error)
@@ -159,6 +159,23 @@ func (o *Options) ReportDelay(err error) {
 	if o.Delayed != nil {
 		o.Delayed(err)
 	}
+}
+
+// ReportDamage reports damage in the state of a view.
+func (o *Options) ReportDamage(err error) {
+	if o.Damaged != nil {
+		o.Damaged(err)
+	}
+}
+
+// UnlessScarce filters the error of a flush or a checkpoint. A lack of file descriptors or disk space is reported but is not an error: the
+// data on disk is still consistent, and the next start only has more to replay.
+func (o *Options) UnlessScarce(err error) error {
+	if vfs.Scarce(err) && o.Columnar.Stopped() == nil {
+		o.ReportDelay(err)
+		return nil
+	}
+	return err
 }
 
 // retryAfter is the pause before Patient tries again.

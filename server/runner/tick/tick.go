@@ -45,7 +45,7 @@ type Tick struct {
 	Erasures   []*catalog.Erasure
 	OnlyErases bool
 	// Declared says that a new relation got rows from the records that its topic already had. Nothing keeps those records in the log for a
-	// replay.
+	// replay, so the rows must be durable before anybody reads them.
 	Declared bool
 	// Tables is a snapshot of the tables at To. It is nil during a replay in which the heap is already past the tick.
 	Tables  *heap.Snapshot
@@ -68,6 +68,8 @@ type Rest struct {
 	// Relations are those that it may change, and Bytes estimates its memory.
 	Relations []delta.RelationID
 	Bytes     int64
+	// Declared is as in a Tick.
+	Declared bool
 	// Edits and Large are as in a Tick. They are set when Job has succeeded.
 	Job   *workers.Job
 	Edits map[delta.RelationID][]heap.Edit
@@ -81,7 +83,7 @@ type Rest struct {
 type Definition struct{ Before, After *catalog.Relation }
 
 // NeedsAtOnce reports whether the tick's definitions must be stored together with its rows of a relation, which then cannot be left to the
-// background. Those of a relation that begins empty in the tick write nothing, unless they add to its copy in the column store.
+// background. Those of a table, or of a stream that begins empty in the tick, need not, unless they add to its copy in the column store.
 func (t *Tick) NeedsAtOnce(id delta.RelationID) bool {
 	isNew := false
 	for _, d := range t.Changed {
@@ -90,7 +92,9 @@ func (t *Tick) NeedsAtOnce(id delta.RelationID) bool {
 		case d.Before == nil:
 			isNew = true
 		case d.After.Kind == catalog.Rejected && d.After.Repaired == nil: // It only follows its table.
-		case !isNew || d.Before.Generation != d.After.Generation || len(d.Before.Columns) != len(d.After.Columns):
+		case !isNew && d.After.Kind != catalog.Table:
+			return true
+		case d.Before.Generation != d.After.Generation || len(d.Before.Columns) != len(d.After.Columns):
 			return true
 		}
 	}

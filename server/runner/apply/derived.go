@@ -1,0 +1,145 @@
+package apply
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/server/runner/tick"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// A definition may need data that is derived from earlier data of any size: a new index needs entries for its table's rows (fill.go), and a
+// relation over an existing topic needs rows for that topic's records (history.go). The Applier that owns the relation derives them, before
+// it applies the append's own records. Such a relation therefore falls behind like one with a large change (background.go).
+
+// derivations are what the definitions of one append derive from earlier data.
+type derivations struct {
+	indexes []newIndex
+	// declared are the relations whose topics have earlier records.
+	declared []*catalog.Relation
+}
+
+// newIndex is an index that a definition adds to a table.
+type newIndex struct {
+	rel   *catalog.Relation
+	index *catalog.Index
+	// isStaged says that a session has written the entries already.
+	isStaged bool
+}
+
+// findDerivations returns the derivations for the definitions of a tick, which the append at pos has applied.
+func (a *Applier) findDerivations(t *tick.Tick, pos log.Position) (d derivations, err error) {
+	for _, changed := range t.Changed { // Only the last append of a tick changes definitions.
+		if changed.After == nil {
+			continue
+		}
+		if d.indexes, err = a.appendNewIndexes(d.indexes, changed); err != nil {
+			return d, err
+		}
+		if changed.Before != nil {
+			continue
+		}
+		if d.declared, err = a.appendDeclared(d.declared, t, changed.After, pos); err != nil {
+			return d, fmt.Errorf("reading the past of %q: %w", changed.After.Name, err)
+		}
+	}
+	return d, nil
+}
+
+// findSlow returns the relations whose derivations read anything, with those that they may read or write besides.
+func (a *Applier) findSlow(d derivations) relationSet {
+	snap, slow := a.o.Catalog.Current(), relationSet{}
+	for _, x := range d.indexes {
+		if rel, ok := snap.ByID(x.rel.ID); ok && !x.isStaged && a.o.Tables.Stats(rel.ID).Rows > 0 {
+			slow.add(snap, rel, false)
+		}
+	}
+	for _, rel := range d.declared {
+		slow.add(snap, rel, rel.Kind == catalog.Table)
+	}
+	return slow
+}
+
+// derive performs the derivations of the relations that the Applier owns, for the append at pos. It reports whether it has read a topic.
+func (a *Applier) derive(ctx context.Context, d derivations, pos log.Position) (hasRead bool, _ error) {
+	for _, x := range d.indexes {
+		if a.batch == nil || !a.owns(x.rel.ID) {
+			continue
+		}
+		if err := a.fill(x); err != nil {
+			return false, err
+		}
+	}
+	a.fromSQL = false // The records that a topic had before its relation are checked like a producer's.
+	for _, rel := range d.declared {
+		if rel.Kind == catalog.Stream {
+			a.streams.declared = append(a.streams.declared, rel)
+			a.streams.areDropped = a.streams.areDropped || !a.owns(rel.ID)
+		}
+		if !a.owns(rel.ID) {
+			continue
+		}
+		hasRead = true
+		if err := a.history(ctx, rel, pos); err != nil {
+			return false, fmt.Errorf("reading the past of %q: %w", rel.Name, err)
+		}
+	}
+	return hasRead, nil
+}
+
+// appendNewIndexes appends the indexes that a definition adds to a table, unless the same append drops them again. It adopts the entries
+// that sessions have staged, because a session releases them once the append is applied.
+func (a *Applier) appendNewIndexes(list []newIndex, d tick.Definition) (_ []newIndex, err error) {
+	last, ok := a.o.Catalog.Current().ByID(d.After.ID)
+	if !ok || d.After.Kind != catalog.Table {
+		return list, nil
+	}
+	for x := range d.After.IndexesWithEntries() {
+		if d.Before != nil && hasIndexEntries(d.Before, x) || !hasIndexEntries(last, x) {
+			continue
+		}
+		added := newIndex{rel: d.After, index: x}
+		if a.batch != nil {
+			if added.isStaged, err = a.adoptStaged(d.After, x); err != nil {
+				return nil, err
+			}
+		}
+		list = append(list, added)
+	}
+	return list, nil
+}
+
+func hasIndexEntries(rel *catalog.Relation, x *catalog.Index) bool {
+	return slices.ContainsFunc(indexesOf(rel), func(other catalog.Index) bool { return other.ID == x.ID })
+}
+
+// appendDeclared appends a relation that the append at pos creates, if its topic has earlier records. It counts them in the tick.
+func (a *Applier) appendDeclared(list []*catalog.Relation, t *tick.Tick, created *catalog.Relation, pos log.Position) ([]*catalog.Relation, error) {
+	if topic := created.Topic.String(); a.loading[topic] { // All records of the topic take effect with this same append.
+		delete(a.loading, topic)
+		return list, nil
+	}
+	rel, ok := a.o.Catalog.Current().ByID(created.ID) // This is the definition at the end of the append.
+	if !ok || rel.Replaces != 0 || rel.Events != nil || rel.Kind != catalog.Table && rel.Kind != catalog.Stream {
+		return list, nil
+	}
+	if a.batch == nil && rel.Kind == catalog.Table { // The heap may have rows of records that the log has lost since.
+		a.touch(rel)
+	}
+	ranges, err := a.findPast(rel, pos)
+	if errors.Is(err, log.ErrUnknownPartition) { // The topic has been dropped, and the drop follows in the log.
+		return list, nil
+	}
+	offsets := int64(0)
+	for _, r := range ranges {
+		offsets += max(r.end-r.start, 0)
+	}
+	if offsets == 0 || err != nil {
+		return list, err
+	}
+	t.Records += offsets
+	return append(list, rel), nil
+}

@@ -1,0 +1,174 @@
+package runner_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/jackc/pgx/v5"
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"github.com/miracledb/miracledb/internal/clock"
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/server/node"
+	"github.com/miracledb/miracledb/server/node/nodetest"
+	"github.com/miracledb/miracledb/server/node/tests/fixture"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// heldBackground is a server on a disk in memory, whose background writes of tables and streams can be held. It has a table small, and a
+// view other that counts its rows.
+type heldBackground struct {
+	*nodetest.Server
+	c    *pgx.Conn
+	disk *vfs.MemFS
+	// holding is the server's catalog while writes are held, and isBehind is set once one has been.
+	holding  atomic.Pointer[catalog.Catalog]
+	isBehind atomic.Bool
+}
+
+func startHeldBackground(t *testing.T, spill node.Spill) *heldBackground {
+	h := &heldBackground{disk: vfs.NewCrashableMem()}
+	h.Server = nodetest.StartWith(t, node.Config{Data: "/data", Host: node.Host{FS: h.disk}, Spill: spill, BeforeStep: h.wait})
+	t.Cleanup(func() { h.holding.Store(nil) })
+	h.c = latest(t, h.Server)
+	nodetest.Exec(t, h.c, "CREATE TABLE small (id int)", "CREATE MATERIALIZED VIEW other AS SELECT count(*) FROM small")
+	return h
+}
+
+func (h *heldBackground) wait(ctx context.Context, id delta.RelationID) {
+	for c := h.holding.Load(); c != nil && clock.Sleep(ctx, time.Millisecond); c = h.holding.Load() {
+		if rel, ok := c.Current().ByID(id); !ok || rel.Kind == catalog.MaterializedView {
+			return
+		}
+		h.isBehind.Store(true)
+	}
+}
+
+// hold runs a statement that makes the relation big fall behind, and checks that only the readers of big wait. finish lets it end.
+func (h *heldBackground) hold(t *testing.T, statement string) (finish func()) {
+	t.Helper()
+	saveCheckpoint(t, h.Server)
+	h.holding.Store(h.Catalog)
+	await := execLater(t, h.Server, statement)
+	nodetest.Until(t, "the relation to fall behind", h.isBehind.Load)
+	nodetest.Exec(t, h.c, "INSERT INTO small VALUES (1)")
+	answers(t, h.c, "TABLE other", "1")
+	waits(t, h.c, "TABLE big")
+	return func() {
+		h.holding.Store(nil)
+		await()
+	}
+}
+
+// saveCheckpoint makes the next start replay only what follows.
+func saveCheckpoint(t *testing.T, s *nodetest.Server) {
+	t.Helper()
+	fixture.MustSucceed(t, s.Runner.Checkpoint(t.Context()))
+}
+
+// copyCrashed returns a directory with what a crash would leave of a server. The analytical engine needs real files.
+func copyCrashed(t *testing.T, disk *vfs.MemFS) string {
+	t.Helper()
+	crashed := t.TempDir()
+	_, err := vfs.Clone(disk.CrashClone(vfs.CrashCloneCfg{}), vfs.Default, "/data", crashed)
+	fixture.MustSucceed(t, err)
+	return crashed
+}
+
+// flushAndCopy is copyCrashed after a flush of all stores.
+func flushAndCopy(t *testing.T, s *nodetest.Server, disk *vfs.MemFS) string {
+	t.Helper()
+	fixture.MustSucceed(t, errors.Join(s.Tables.Flush(), s.Views.Flush(), s.Columnar.Flush()))
+	return copyCrashed(t, disk)
+}
+
+// produceNumbers produces the numbers of a range to the topic big, and a record that is rejected.
+func produceNumbers(t *testing.T, s *nodetest.Server, from, to int) {
+	t.Helper()
+	values := []string{`{"id": "none"}`}
+	for i := from; i <= to; i++ {
+		values = append(values, fmt.Sprintf(`{"id": %d, "n": %[1]d, "ts": %q}`, i, time.Unix(int64(i), 0).UTC().Format(time.RFC3339)))
+	}
+	_, err := produce(t.Context(), s, "big", values)
+	fixture.MustSucceed(t, err)
+}
+
+func TestDeclaredRelationFallsBehind(t *testing.T) {
+	const total = "CREATE MATERIALIZED VIEW total AS SELECT sum(id) FROM big"
+	for name, declare := range map[string]string{
+		"table":       "CREATE TABLE big (id int PRIMARY KEY, n int);" + total,
+		"constrained": "CREATE TABLE big (id int PRIMARY KEY, n int UNIQUE REFERENCES big);" + total,
+		"stream":      "CREATE TABLE big (id int, n int) WITH (append_only);" + total,
+		"stream with a watermark": `CREATE TABLE big (id int, n int, ts timestamptz) WITH (append_only, event_time = 'ts', watermark = '0 s');
+			CREATE MATERIALIZED VIEW steps WITH (emit = 'on_window_close') AS SELECT id, lag(n) OVER (ORDER BY ts) FROM big;` + total,
+	} {
+		for size, spill := range map[string]node.Spill{"small": {}, "large": {Tick: 50, Batch: 4096, Changes: 100}} {
+			t.Run(name+"/"+size, func(t *testing.T) {
+				h := startHeldBackground(t, spill)
+				admin := kadm.NewClient(newProducer(t, h.Server))
+				_, err := admin.CreateTopic(t.Context(), 1, 1, nil, "big")
+				fixture.MustSucceed(t, err)
+				produceNumbers(t, h.Server, 1, 150)
+				produceNumbers(t, h.Server, 151, 290)
+				finish := h.hold(t, declare)
+				produceNumbers(t, h.Server, 291, 300)
+				amid := flushAndCopy(t, h.Server, h.disk)
+				finish()
+
+				// Nothing keeps a stream's first records for a replay, so their rows must be durable when the statement returns.
+				if strings.Contains(declare, "append_only") {
+					var first kadm.Offsets
+					first.AddOffset("big", 0, 151, -1)
+					deleted, err := admin.DeleteRecords(t.Context(), first)
+					fixture.MustSucceed(t, errors.Join(err, deleted.Error()))
+				}
+				after := copyCrashed(t, h.disk)
+
+				const query = "SELECT sum(id) FROM big; SELECT id FROM big WHERE n = 7; SELECT count(*) FROM big__rejected; TABLE total"
+				answers(t, h.c, query, "45150\n7\n3\n45150")
+				for _, crashed := range []string{amid, after} {
+					c := latest(t, nodetest.StartOn(t, crashed))
+					answers(t, c, query, "45150\n7\n3\n45150")
+					nodetest.Exec(t, c, "SET miracledb.route = analytic")
+					answers(t, c, "SELECT sum(id) FROM big", "45150")
+				}
+			})
+		}
+	}
+}
+
+// Beside a new type, the session does not build an index over an expression. The applier then fills it, as it does on a follower.
+func TestTableFallsBehindItsNewIndex(t *testing.T) {
+	const index = "CREATE TYPE e AS ENUM (); CREATE UNIQUE INDEX ON big (abs(n));"
+	for name, statement := range map[string]string{
+		"alone": "UPDATE big SET n = 300 WHERE id = 300; COMMIT;" + index,
+		// Two rows have the entry that the update releases.
+		"among changes":   "UPDATE big SET n = 300 WHERE id = 300;" + index,
+		"beside a staged": "UPDATE big SET n = 300 WHERE id = 300; COMMIT; CREATE INDEX ON big (n);" + index,
+		"beside a dropped": "UPDATE big SET n = 300 WHERE id = 300; COMMIT;" + index +
+			"CREATE INDEX gone ON big (abs(id)); DROP INDEX gone",
+	} {
+		t.Run(name, func(t *testing.T) {
+			h := startHeldBackground(t, node.Spill{})
+			nodetest.Exec(t, h.c, "CREATE TABLE big (id int PRIMARY KEY, n int)", "CREATE MATERIALIZED VIEW total AS SELECT sum(n) FROM big",
+				"INSERT INTO big SELECT i, CASE i WHEN 300 THEN -7 ELSE i END FROM generate_series(1, 300) i")
+			finish := h.hold(t, statement)
+			crashed := flushAndCopy(t, h.Server, h.disk)
+			finish()
+
+			for _, s := range []*nodetest.Server{h.Server, nodetest.StartOn(t, crashed)} {
+				_, err := produce(t.Context(), s, "big", []string{`{"id": 301, "n": -7}`, `{"id": 302, "n": -9000}`, `{"id": 303, "n": 9001}`})
+				fixture.MustSucceed(t, err)
+				c := latest(t, s)
+				answers(t, c, "SELECT id FROM big WHERE abs(n) IN (7, 300, 9000) ORDER BY 1", "7\n300\n302")
+				answers(t, c, "SELECT count(*) FROM big__rejected; TABLE total; SELECT check_relation('big')", "1\n45151\n[]")
+			}
+		})
+	}
+}
