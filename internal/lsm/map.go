@@ -215,6 +215,9 @@ func snappyWhereItPays() *sstable.CompressionProfile {
 	return &profile
 }
 
+// ErrUnusable is in each error of a Map that more disk space would not cure, such as that for a damaged file. The contents are lost then.
+var ErrUnusable = errors.New("temporary data on disk")
+
 func mapError(err error) error {
 	switch {
 	case err == nil:
@@ -222,7 +225,7 @@ func mapError(err error) error {
 	case vfs.Scarce(err):
 		return errs.New(errs.Unavailable, "no disk space for data that is too large for memory: %w", err)
 	}
-	return errs.New(errs.Unavailable, "temporary data on disk: %v", Readable(err))
+	return errs.New(errs.Unavailable, "%w: %v", ErrUnusable, Readable(err))
 }
 
 // Put sets a key. Readers see the writes after Commit at the latest.

@@ -104,7 +104,9 @@ func must(err error) {
 
 // Unusable returns the error with which a view stops after a failure of its Backing.
 func Unusable(err error) error {
-	return endsTick(errs.SQL(codes.Io, "the view's state on disk cannot be used: %v", err))
+	unusable := errs.New(errs.Limit, "the view's state on disk cannot be used: %w", err)
+	unusable.State = codes.Io
+	return unusable
 }
 
 // endsTick gives an error the kind errs.Limit. A panic with such an error fails the step with that error, and is not reported as a bug.

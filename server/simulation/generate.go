@@ -126,6 +126,10 @@ func (g *generator) insertUpkeep() {
 	if !g.history[0].has("cluster") && len(finals) > 0 && g.chance(50) {
 		g.stopView(g.oneOf(finals...))
 	}
+	if !g.history[0].has("cluster") && g.history[0].has("tier") {
+		g.stopView(tierView)
+		g.check() // The view must resume before the events that it has missed expire.
+	}
 	if g.history[0].has("short-history") && g.chance(50) {
 		g.history[0].Words = append(g.history[0].Words, g.some([]string{"short-log"}, 75)...)
 		g.add("churn")

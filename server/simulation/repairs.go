@@ -9,15 +9,16 @@ import (
 	"github.com/miracledb/miracledb/server/simulation/machine"
 )
 
-// breakView makes the next step of a final view panic on one server. A single node's view stays stopped until it is replaced, or the node
-// starts again, which is at the next check at the latest. In a cluster, breakView waits until the member has taken the view from the
-// others. With "after" the member also loses its power after so many changes of files.
+// breakView makes the next step of a final view, or of a single node's tier, panic on one server. A single node's view stays stopped until
+// it is replaced, or the node starts again, which is at the next check at the latest. In a cluster, breakView waits until the member has
+// taken the view from the others. With "after" the member also loses its power after so many changes of files.
 func (r *run) breakView(o Operation) error {
 	if err := r.check(Operation{}); err != nil {
 		return err
 	}
 	name := o.subject()
-	if views[name].closes == "" || r.model.worlds[0].of("definitions")[name] == nil {
+	isBreakable := views[name].closes != "" || name == tierView && len(r.servers) == 1
+	if !isBreakable || r.model.worlds[0].of("definitions")[name] == nil {
 		return nil
 	}
 	s := r.victim(o)
@@ -28,7 +29,7 @@ func (r *run) breakView(o Operation) error {
 	id, _ := strconv.Atoi(rows[0]["id"])
 	s.failingView.Store(uint32(id))
 	r.disturbed = true
-	if err := r.writeSQL(Operation{Words: []string{"click(1,1,12)", "click(1,9,40)"}}); err != nil {
+	if err := r.writeSQL(Operation{Words: []string{"click(1,1,12)", "click(1,9,40)", "reading(3)"}}); err != nil {
 		return err
 	}
 	if !await(func() bool { return s.failingView.Load() == 0 }) {

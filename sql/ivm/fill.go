@@ -36,5 +36,8 @@ func (p *Program) Fill(ctx context.Context, at delta.Position, read circuit.Sour
 	if p.time.resumption != nil {
 		return p.time.resume(ctx, at, read, yield)
 	}
+	if h := p.time.history; h != nil && h.missed != nil {
+		return p.time.fillWithMissed(ctx, at, read, yield)
+	}
 	return p.time.fill(ctx, at, p.time.withoutJoinedEvents(p.time.withArrived(read)), yield)
 }

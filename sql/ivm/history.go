@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/row"
@@ -52,6 +53,8 @@ type history struct {
 	first      int64
 	// closes says that the view is final and has windows that wait for a stream.
 	closes bool
+	// missed is the argument of Program.TakeMissed, or nil.
+	missed map[delta.RelationID]int
 	key    []byte
 }
 

@@ -149,7 +149,7 @@ func (r *resumer) open(rel *catalog.Relation) (*storedRows, error) {
 		return nil, err
 	}
 	if len(in.streams) == 0 && r.needsRows(in) {
-		err = r.eachRecord(rel.ID, columns[:1], func(rec arrow.Record, _ int) { in.rows += int(rec.NumRows()) })
+		in.rows, err = countRows(r.read, rel.ID)
 	}
 	for i := 0; i < len(in.streams) && err == nil; i++ {
 		err = r.restore(in.streams[i])

@@ -240,6 +240,11 @@ func (t *timed) stepStored(ctx context.Context, at delta.Position, id delta.Rela
 	if err != nil {
 		return err
 	}
+	return t.yieldOutput(out, yield)
+}
+
+// yieldOutput ends a step within a fill: it fits the state into memory, and yields the step's output, which it releases.
+func (t *timed) yieldOutput(out delta.Delta, yield func(processors.Batch) error) error {
 	defer out.Release()
 	if err := t.FitState(t.meter, t.history.memory()); err != nil || out.Len() == 0 {
 		return err

@@ -9,7 +9,8 @@
 // step supplies its changes from its store (replay.go).
 //
 // Some views cannot be computed again from their inputs alone. A view that only adds rows stores how far it has got, and resumes from there
-// (progress.go). Any other view whose input rows have expired keeps the stored rows that it cannot compute again (history.go).
+// (progress.go). Any other view whose input rows have expired keeps the stored rows that it cannot compute again (history.go), and adds the
+// events that it has missed (missed.go).
 //
 // # Words
 //

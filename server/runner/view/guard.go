@@ -3,8 +3,10 @@ package view
 import (
 	"cmp"
 	"context"
+	"errors"
 
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/lsm"
 	"github.com/miracledb/miracledb/processors"
 	"github.com/miracledb/miracledb/server/runner/watchdog"
 )
@@ -71,6 +73,9 @@ func (k *Task) stopView(err error) {
 		return
 	}
 	k.unreported = true
+	if errors.Is(err, lsm.ErrUnusable) {
+		k.o.ReportDamage(err)
+	}
 	k.retryLater(err)
 	k.status.stale.Store(true)
 	if k.o.Broken != nil && err != watchdog.ErrSuperseded {

@@ -87,6 +87,9 @@ func (k *Task) recompute(ctx context.Context, t *Step, from *viewstore.Reading) 
 	if err := v.beginContinuing(t, from); err != nil {
 		return err
 	}
+	if err := k.takeMissed(ctx, t, from); err != nil {
+		return err
+	}
 	err = viewstore.ScanStored(ctx, v.rel, from.Heap(v.rel), func(key, encoded []byte, weight int64) error {
 		r, err := rows.Decode(v.rel, encoded)
 		if err != nil {

@@ -120,14 +120,19 @@ func (t *Step) feed(ctx context.Context, v *view, took func(last bool) error) er
 		}
 		return errNotRunning
 	}
-	if err := t.feedExpiry(v, len(inputs) > 0, run); err != nil {
+	err := t.feedExpiry(v, len(inputs) > 0, run)
+	t.expired = t.emitted
+	if err != nil {
 		return unlessStopped(err)
 	}
-	part := func(deltas changes.Deltas) error { return run(deltas, t.From, t.moment(t.From)) }
+	part := func(deltas changes.Deltas) error {
+		v.holdOutput()
+		return run(deltas, t.From, t.moment(t.From))
+	}
 	if slices.ContainsFunc(inputs, func(in changedInput) bool { return in.isLarge }) {
 		v.program.BeginParts(func(id delta.RelationID) circuit.Change { return describeChange(inputs, id) })
 	}
-	inputs, err := t.feedParts(v, inputs, part)
+	inputs, err = t.feedParts(v, inputs, part)
 	last := changes.Deltas{}
 	for i := 0; i < len(inputs) && err == nil; i++ {
 		err = t.addInput(last, v, inputs[i].chunks)

@@ -8,6 +8,7 @@ import (
 	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/lsm"
 	"github.com/miracledb/miracledb/processors/circuit"
 	"github.com/miracledb/miracledb/server/runner/viewstore"
 	"github.com/miracledb/miracledb/server/runner/watchdog"
@@ -81,11 +82,13 @@ type retry struct {
 }
 
 // retryLater schedules another attempt for a view that has stopped for lack of memory or time on this member, or whose recursion has met a
-// cycle in the data, which may be deleted again. After any other cause, a retry would not help.
+// cycle in the data, which may be deleted again. It also does for any view whose state on disk was damaged, because the attempt does not use
+// that state. After any other cause, a retry would not help.
 func (k *Task) retryLater(cause error) {
 	v := k.v
 	isLocal := k.o.Replicated && (exec.OutOfMemory(cause) || errors.Is(cause, watchdog.ErrBlocking))
-	if !isLocal && !errors.Is(cause, circuit.ErrEndless) || v.rel.Final || v.rel.Temporal {
+	mayPass := (isLocal || errors.Is(cause, circuit.ErrEndless)) && !v.rel.Final && !v.rel.Temporal
+	if !mayPass && !errors.Is(cause, lsm.ErrUnusable) {
 		return
 	}
 	now := k.o.Clock.Now()

@@ -35,6 +35,9 @@ func (k *Task) saveProgress(t *Step, b *viewstore.Batch) error {
 		if err := viewstore.ResetProgress(b, id); err != nil {
 			return err
 		}
+		if err := viewstore.DeleteLacking(b, id); err != nil {
+			return err
+		}
 	}
 	if t.resumed != nil && v.agreed == t.To {
 		if err := t.resumed.WriteTimes(b, id, t.To); err != nil {
@@ -52,6 +55,9 @@ func (k *Task) saveProgress(t *Step, b *viewstore.Batch) error {
 func (k *Task) saveStop(t *Step, b *viewstore.Batch) error {
 	if b == nil {
 		return nil
+	}
+	if err := k.saveLacking(t, b); err != nil {
+		return err
 	}
 	p, err := viewstore.ReadTimes(b, k.v.rel.ID, newest)
 	if p == nil || p.Interrupted {

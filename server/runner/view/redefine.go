@@ -92,6 +92,9 @@ func (k *Task) start(ctx context.Context, t *Step, old *view, b *viewstore.Batch
 	if adopted || old == nil || b == nil {
 		return nil
 	}
+	if err := k.handOverLacking(old, b); err != nil {
+		return err
+	}
 	return k.handOver(t, old, b)
 }
 

@@ -60,9 +60,7 @@ func (k *Task) Restore(saved *checkpoint.Checkpoint) error {
 	case vfs.Scarce(err): // The file is intact, and may have the only copy of the state.
 		return err
 	case errs.Is(err, errs.Corrupt):
-		if k.o.Damaged != nil {
-			k.o.Damaged(err)
-		}
+		k.o.ReportDamage(err)
 		k.open(v.rel)
 	case errs.Is(err, errs.Limit): // An eviction has met a damaged store, which concerns this view alone.
 		k.stopView(err)

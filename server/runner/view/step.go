@@ -81,9 +81,9 @@ type Step struct {
 	runs ivm.Runs
 	// filled is set if the step has computed the view from all its input rows, and the views that read it may have to be computed again too.
 	filled *filled
-	// emitted counts the rows of the whole change, and resumed is set if the step has rebuilt the circuit from the watermarks that were
-	// stored with the view's rows.
-	emitted int64
+	// emitted counts the rows of the whole change, and expired those of them that a tier has retracted before it took any input.
+	emitted, expired int64
+	// resumed is set if the step has rebuilt the circuit from the watermarks that were stored with the view's rows.
 	resumed *viewstore.Progress
 	// lostState says that the circuit was emptied although the view has not stopped, so that an older checkpoint of it must not be used.
 	lostState bool

@@ -23,11 +23,12 @@ type recordedStop struct {
 	belowVersion uint64
 }
 
-// FindStop returns the Position after which a view that only adds rows has stopped, for catalog.Record.StoppedAfter. It is zero if the view
-// has not stopped. Any goroutine may call it.
+// FindStop returns the Position after which a view that goes on from its stored rows has stopped, for catalog.Record.StoppedAfter. It is
+// zero for any other view. Any goroutine may call it.
 func (o *Env) FindStop(id delta.RelationID) (log.Position, error) {
 	// A view that is resuming has an interrupted progress too, but may well take its events before the replacement commits.
-	if k := o.Neighbours.Find(id); o.Replicated || k == nil || !k.Latest().isStopped() {
+	k := o.Neighbours.Find(id)
+	if o.Replicated || k == nil || !k.Latest().isStopped() {
 		return log.Position{}, nil
 	}
 	snap, err := o.Views.Snapshot()
@@ -35,6 +36,9 @@ func (o *Env) FindStop(id delta.RelationID) (log.Position, error) {
 		return log.Position{}, err
 	}
 	defer func() { _ = snap.Close() }()
+	if after, found, err := viewstore.ReadLacking(snap, id); found && k.Latest().readable || err != nil {
+		return after, err
+	}
 	p, err := viewstore.ReadTimes(snap, id, newest)
 	if p == nil || !p.Interrupted {
 		return log.Position{}, err

@@ -41,6 +41,7 @@ const (
 	crossingEntry = 'c'
 	definedEntry  = 'd'
 	failedEntry   = 'f'
+	lackingEntry  = 'l'
 	newestEntry   = 'n'
 )
 
@@ -129,6 +130,26 @@ func ResetProgress(b *Batch, view delta.RelationID) error {
 		}
 	}
 	return b.DeleteIndex(progressIndex(view), timesKey(log.Position{}))
+}
+
+// ReadLacking returns the Position after which the stored groups of a view without state lack their input.
+func ReadLacking(from heap.Reader, view delta.RelationID) (after log.Position, found bool, _ error) {
+	value, found, err := from.GetIndex(progressIndex(view), []byte{lackingEntry})
+	if err != nil || !found {
+		return after, false, err
+	}
+	after, err = delta.DecodePosition(value)
+	return after, true, err
+}
+
+// WriteLacking stores the result of ReadLacking.
+func WriteLacking(b *Batch, view delta.RelationID, after log.Position) error {
+	return b.SetIndex(progressIndex(view), []byte{lackingEntry}, after.AppendBinary(nil))
+}
+
+// DeleteLacking is called when a view has its state again.
+func DeleteLacking(b *Batch, view delta.RelationID) error {
+	return b.DeleteIndex(progressIndex(view), []byte{lackingEntry})
 }
 
 // CountAfter returns the number of rows that a stream or an append-only view has received after a Position, and whether it has lost some of

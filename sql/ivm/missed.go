@@ -1,0 +1,121 @@
+package ivm
+
+import (
+	"context"
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/processors"
+	"github.com/miracledb/miracledb/processors/circuit"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// The stored groups of a view that has stopped lack the events that have arrived since. A plain Fill would take those events for a part of
+// what the groups have counted already (history.go). So the graph is filled without them, and then takes them in steps, whose changes are
+// merged into the stored groups like any later change.
+
+// MergesMissedEvents reports whether the view can use TakeMissed. One that follows a watermark cannot tell which events would have been late.
+func (p *Program) MergesMissedEvents() bool {
+	t := p.time
+	return len(t.events) > 0 && t.watermarks == nil && t.arrivals == nil && p.continuation().shape == groupedRows
+}
+
+// TakeMissed follows Continue. missed has, for relations of Events, the number of their last rows that the stored rows lack.
+func (p *Program) TakeMissed(missed map[delta.RelationID]int) { p.time.history.missed = missed }
+
+// fillWithMissed is the Fill after TakeMissed. It yields retractions too.
+func (t *timed) fillWithMissed(ctx context.Context, at delta.Position, read circuit.Source, yield func(processors.Batch) error) error {
+	missed, covered := t.history.missed, map[delta.RelationID]int{}
+	t.history.missed = nil
+	for id, count := range missed {
+		rows, err := countRows(read, id)
+		if err != nil {
+			return err
+		}
+		covered[id] = max(rows-count, 0)
+		missed[id] = rows - covered[id]
+	}
+	if err := t.fill(ctx, at, t.withoutJoinedEvents(withFirstRows(read, covered)), yield); err != nil {
+		return err
+	}
+	// No bucket expires in these steps, because a coarser tier must get its deletes in a step of the view.
+	defer func(timing catalog.Timing) { t.timing = timing }(t.timing)
+	t.timing = catalog.Timing{}
+	for _, rel := range t.events {
+		if missed[rel.ID] == 0 {
+			continue
+		}
+		if err := t.feedMissed(ctx, at, rel, covered[rel.ID], missed[rel.ID], read, yield); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func countRows(read circuit.Source, id delta.RelationID) (rows int, _ error) {
+	err := read(id, []int{0}, func(b processors.Batch) error {
+		rows += b.Len()
+		return nil
+	})
+	return rows, err
+}
+
+// withFirstRows returns a source that has only the given number of rows of some relations.
+func withFirstRows(read circuit.Source, counts map[delta.RelationID]int) circuit.Source {
+	return func(id delta.RelationID, columns []int, yield func(processors.Batch) error) error {
+		left, isLimited := counts[id]
+		if !isLimited {
+			return read(id, columns, yield)
+		}
+		return read(id, columns, func(b processors.Batch) error {
+			if left == 0 {
+				return nil
+			}
+			first := b.Slice(0, min(b.Len(), left))
+			defer first.Release()
+			left -= first.Len()
+			return yield(first)
+		})
+	}
+}
+
+// feedMissed steps the view with the missed rows of an input, which follow the covered ones.
+func (t *timed) feedMissed(ctx context.Context, at delta.Position, rel *catalog.Relation, covered, missed int, read circuit.Source, yield func(processors.Batch) error) error {
+	in, err := t.openStored(rel.ID, slices.Concat([]int{0}, rel.Key), read)
+	if err != nil {
+		return err
+	}
+	defer in.close()
+	for in.given < covered {
+		skipped, err := in.take(covered)
+		if err != nil {
+			return err
+		}
+		skipped.Release()
+	}
+	if t.piece > 0 {
+		ctx = processors.WithOverflow(ctx, processors.Overflow{Bytes: int(t.piece), Take: yield})
+	}
+	for in.given < covered+missed {
+		rows, err := in.take(covered + missed)
+		if err != nil {
+			return err
+		}
+		if err := t.stepMissed(ctx, at, rel.ID, rows, yield); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// stepMissed steps the view with some missed rows of an input, which it releases.
+func (t *timed) stepMissed(ctx context.Context, at delta.Position, id delta.RelationID, rows processors.Batch, yield func(processors.Batch) error) error {
+	defer t.meter.Reset(t.meter.Taken())
+	defer rows.Release()
+	out, err := t.Step(ctx, map[delta.RelationID]delta.Delta{id: {Relation: id, Rows: rows.Rows}}, at)
+	if err != nil {
+		return err
+	}
+	t.program.Expired().Release() // Events for buckets that had expired before the stop are a part of the gap.
+	return t.yieldOutput(out, yield)
+}
