@@ -139,7 +139,7 @@ func (p *plan) lacks(topics []Topic, h *log.History, until log.Stamp) (lacks []s
 		names = append(names[:mostNames], fmt.Sprintf("%d more topics", len(names)-mostNames))
 	}
 	if len(names) > 0 {
-		lacks = append(lacks, fmt.Sprintf("records of %s had expired, or were deleted or compacted, before a backup read them", strings.Join(names, ", ")))
+		lacks = append(lacks, fmt.Sprintf("records of %s had expired, or were deleted, compacted or erased, before a backup read them", strings.Join(names, ", ")))
 	}
 	if h.ChangesCut.Later(until) {
 		lacks = append(lacks, "the history of roles begins at "+instant(h.ChangesCut.Time))
