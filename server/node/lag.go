@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/server/node/datadir"
@@ -27,16 +28,16 @@ func (n *Node) recoveryPatience() time.Duration {
 	return cmp.Or(n.config.RecoveryPatience, 3*time.Second)
 }
 
-// newThrottle returns the hook that bounds the lag of views, or nil if there is no bound. A producer waits only for the views that are
-// computed from the relations which it writes.
+// crowdedPoll is how often a producer that waits for its relation checks again.
+const crowdedPoll = 10 * time.Millisecond
+
+// newThrottle returns the hook that keeps producers from outrunning the relations which they write, and under --max-view-lag the views that
+// are computed from those. No producer waits for any other relation.
 func (n *Node) newThrottle() log.AdmissionHook {
-	if n.config.MaxViewLag == 0 {
-		return nil
-	}
 	var throttles sync.Map // by relation
 	var admit func(context.Context, []delta.RelationID, log.Append, func(log.Append) (*log.Ticket, error)) (*log.Ticket, error)
 	admit = func(ctx context.Context, ids []delta.RelationID, a log.Append, submit func(log.Append) (*log.Ticket, error)) (*log.Ticket, error) {
-		if len(ids) == 0 {
+		if len(ids) == 0 || n.config.MaxViewLag == 0 {
 			return submit(a)
 		}
 		throttle, ok := throttles.Load(ids[0])
@@ -46,13 +47,24 @@ func (n *Node) newThrottle() log.AdmissionHook {
 		return throttle.(*runner.Throttle).Admit(ctx, a, func(a log.Append) (*log.Ticket, error) { return admit(ctx, ids[1:], a, submit) })
 	}
 	return func(ctx context.Context, a log.Append, submit func(log.Append) (*log.Ticket, error)) (*log.Ticket, error) {
-		var ids []delta.RelationID
-		for _, b := range a.Batches {
-			if rel, ok := n.Catalog.Current().ByTopic(b.Partition.Topic); ok && (rel.Kind == catalog.Stream || rel.Kind == catalog.Table) {
-				ids = append(ids, rel.ID)
+		ids := n.findWritten(a)
+		// On a full disk the relation cannot catch up, and the log refuses the batch.
+		for slices.ContainsFunc(ids, n.Runner.IsCrowded) && !n.disk.isFull() {
+			if !clock.Sleep(ctx, crowdedPoll) {
+				return nil, context.Cause(ctx)
 			}
 		}
-		slices.Sort(ids) // so that two appends never wait for each other
-		return admit(ctx, slices.Compact(ids), a, submit)
+		return admit(ctx, ids, a, submit)
 	}
+}
+
+// findWritten returns the tables and streams that an append writes. They are sorted, so that two appends never wait for each other.
+func (n *Node) findWritten(a log.Append) (ids []delta.RelationID) {
+	for _, b := range a.Batches {
+		if rel, ok := n.Catalog.Current().ByTopic(b.Partition.Topic); ok && (rel.Kind == catalog.Stream || rel.Kind == catalog.Table) {
+			ids = append(ids, rel.ID)
+		}
+	}
+	slices.Sort(ids)
+	return slices.Compact(ids)
 }

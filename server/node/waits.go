@@ -17,7 +17,7 @@ import (
 //
 // When a node begins to lead, it first appends a start event, which covers the downtime or the failover before it. This file records the
 // other waits: the time from that event until the node serves clients, a pause of the process, the time for which a former leader hangs,
-// and the time for which a lock, a table's backlog or --max-view-lag holds a produced batch back.
+// and the time for which a lock, a relation that is behind or --max-view-lag holds a produced batch back.
 
 // waitMarkEvery is the time between two events with catalog.WaitKey during a wait. It is well below any useful idle_timeout.
 const waitMarkEvery = 250 * time.Millisecond
@@ -53,13 +53,10 @@ func (n *Node) markWait(ctx context.Context) {
 }
 
 // markingWaits returns the first hook of every produced append, which records a wait in the log for as long as the append is held back.
-// throttle follows it, and may be nil.
+// throttle follows it.
 func (n *Node) markingWaits(throttle log.AdmissionHook) log.AdmissionHook {
 	return func(ctx context.Context, a log.Append, submit func(log.Append) (*log.Ticket, error)) (*log.Ticket, error) {
 		defer n.beginWait(ctx)()
-		if throttle == nil {
-			return submit(a)
-		}
 		return throttle(ctx, a, submit)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/miracledb/miracledb/server/node"
 	"github.com/miracledb/miracledb/server/node/nodetest"
 )
 
@@ -26,7 +27,7 @@ func TestNewRelationFallsBehind(t *testing.T) {
 			CREATE MATERIALIZED VIEW total WITH (emit = 'on_window_close') AS SELECT sum(id), window_start FROM tumble(big, ts, '1 hour') GROUP BY 2`},
 	} {
 		t.Run(name, func(t *testing.T) {
-			h := startHeldBackground(t, eventSpills["on disk"])
+			h := startHeldBackground(t, node.Config{Spill: eventSpills["on disk"]})
 			c := h.c
 			nodetest.Exec(t, c, test.before)
 			finish := h.hold(t, test.large)

@@ -32,9 +32,10 @@ type heldBackground struct {
 	isBehind atomic.Bool
 }
 
-func startHeldBackground(t *testing.T, spill node.Spill) *heldBackground {
+func startHeldBackground(t *testing.T, config node.Config) *heldBackground {
 	h := &heldBackground{disk: vfs.NewCrashableMem()}
-	h.Server = nodetest.StartWith(t, node.Config{Data: "/data", Host: node.Host{FS: h.disk}, Spill: spill, BeforeStep: h.wait})
+	config.Data, config.Host.FS, config.BeforeStep = "/data", h.disk, h.wait
+	h.Server = nodetest.StartWith(t, config)
 	t.Cleanup(func() { h.holding.Store(nil) })
 	h.c = latest(t, h.Server)
 	nodetest.Exec(t, h.c, "CREATE TABLE small (id int)", "CREATE MATERIALIZED VIEW other AS SELECT count(*) FROM small")
@@ -48,6 +49,14 @@ func (h *heldBackground) wait(ctx context.Context, id delta.RelationID) {
 		}
 		h.isBehind.Store(true)
 	}
+}
+
+// createTopic creates the topic big, which has no schema.
+func (h *heldBackground) createTopic(t *testing.T) *kadm.Client {
+	admin := kadm.NewClient(newProducer(t, h.Server))
+	_, err := admin.CreateTopic(t.Context(), 1, 1, nil, "big")
+	fixture.MustSucceed(t, err)
+	return admin
 }
 
 // hold runs a statement that makes the relation big fall behind, and checks that only the readers of big wait. finish lets it end.
@@ -110,10 +119,8 @@ func TestDeclaredRelationFallsBehind(t *testing.T) {
 	} {
 		for size, spill := range map[string]node.Spill{"small": {}, "large": {Tick: 50, Batch: 4096, Changes: 100}} {
 			t.Run(name+"/"+size, func(t *testing.T) {
-				h := startHeldBackground(t, spill)
-				admin := kadm.NewClient(newProducer(t, h.Server))
-				_, err := admin.CreateTopic(t.Context(), 1, 1, nil, "big")
-				fixture.MustSucceed(t, err)
+				h := startHeldBackground(t, node.Config{Spill: spill})
+				admin := h.createTopic(t)
 				produceNumbers(t, h.Server, 1, 150)
 				produceNumbers(t, h.Server, 151, 290)
 				finish := h.hold(t, declare)
@@ -155,7 +162,7 @@ func TestTableFallsBehindItsNewIndex(t *testing.T) {
 			"CREATE INDEX gone ON big (abs(id)); DROP INDEX gone",
 	} {
 		t.Run(name, func(t *testing.T) {
-			h := startHeldBackground(t, node.Spill{})
+			h := startHeldBackground(t, node.Config{})
 			nodetest.Exec(t, h.c, "CREATE TABLE big (id int PRIMARY KEY, n int)", "CREATE MATERIALIZED VIEW total AS SELECT sum(n) FROM big",
 				"INSERT INTO big SELECT i, CASE i WHEN 300 THEN -7 ELSE i END FROM generate_series(1, 300) i")
 			finish := h.hold(t, statement)
@@ -171,4 +178,62 @@ func TestTableFallsBehindItsNewIndex(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The producer sends far more than the background has room for.
+func TestProducerOfADeclaredRelationHoldsUpNobody(t *testing.T) {
+	for name, declare := range map[string]string{
+		"table":  "CREATE TABLE big (id int PRIMARY KEY, text text)",
+		"stream": "CREATE TABLE big (id int, text text) WITH (append_only)",
+	} {
+		t.Run(name, func(t *testing.T) {
+			const batches, records = 60, 100
+			h := startHeldBackground(t, node.Config{Memory: node.LeastMemory})
+			h.createTopic(t)
+			produceNumbers(t, h.Server, -1, -1)
+			finish := h.hold(t, declare)
+			var sent atomic.Int32
+			produced := make(chan error, 1)
+			go func() {
+				var err error
+				for ; sent.Load() < batches && err == nil; sent.Add(1) {
+					var values []string
+					for i := range records {
+						values = append(values, fmt.Sprintf(`{"id": %d, "text": %q}`, int(sent.Load())*records+i, strings.Repeat("x", 1000)))
+					}
+					_, err = produce(context.Background(), h.Server, "big", values)
+				}
+				produced <- err
+			}()
+			for before := int32(-1); before != sent.Load(); time.Sleep(300 * time.Millisecond) {
+				before = sent.Load()
+			}
+			inserted := background(h.Connect(t), "INSERT INTO small VALUES (2); COMMIT; CREATE TABLE later (id int); COMMIT; TABLE other")
+			select {
+			case err := <-inserted:
+				fixture.MustSucceed(t, err)
+			case <-time.After(20 * time.Second):
+				t.Error("unrelated statements wait")
+			}
+			finish()
+			fixture.MustSucceed(t, <-produced)
+			answers(t, h.c, "SELECT count(*) FROM big", fmt.Sprint(batches*records+1))
+		})
+	}
+}
+
+func TestCancelEndsTheWaitForADeclaredRelation(t *testing.T) {
+	h := startHeldBackground(t, node.Config{})
+	h.createTopic(t)
+	produceNumbers(t, h.Server, 1, 10)
+	h.holding.Store(h.Catalog)
+	nodetest.Exec(t, h.c, "SET statement_timeout = '1 s'")
+	select {
+	case err := <-background(h.c, "CREATE TABLE big (id int PRIMARY KEY)"):
+		fixture.MustSucceed(t, err)
+	case <-time.After(20 * time.Second):
+		t.Fatal("the statement still waits")
+	}
+	h.holding.Store(nil)
+	answers(t, latest(t, h.Server), "SELECT sum(id) FROM big", "55")
 }

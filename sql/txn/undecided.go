@@ -87,8 +87,8 @@ func (tx *Tx) awaitApplied(ctx context.Context, t *log.Ticket) error {
 	return err
 }
 
-// awaitHeap waits for the applier, which reads the write buffer of a large transaction until its tables have caught up. A definition
-// has taken effect once its table has, which may get a new index or the earlier records of its topic.
+// awaitHeap waits for the applier, which reads the write buffer of a large transaction until its tables have caught up. It also waits
+// for an altered table, which may get a new index. The session waits for the first rows of a new relation, because a cancel must end that.
 func (tx *Tx) awaitHeap(ctx context.Context, t *log.Ticket) error {
 	o := &tx.seq.o
 	if err := o.WaitApplied(ctx, t.Position); err != nil {
@@ -100,7 +100,7 @@ func (tx *Tx) awaitHeap(ctx context.Context, t *log.Ticket) error {
 		}
 	}
 	for _, r := range tx.records {
-		if r.Relation == nil {
+		if r.Relation == nil || r.Version <= 1 {
 			continue
 		}
 		if err := o.AwaitTable(ctx, r.Relation.ID); err != nil {

@@ -144,10 +144,32 @@ func (c *Writer) Start(ctx context.Context, r *Rest, readers Readers, end func(e
 	second := &Writer{o: c.o, replay: c.replay, readers: readers, decoders: map[delta.RelationID]*tableDecoder{}, background: r.columns}
 	c.unstarted, c.allButLast = nil, c.queue.Last()
 	c.isLastQuick = r.tick.Rest == nil && r.tick.Parts == nil && len(r.tick.Edits) == 0
-	c.queue.Add(r.bytes, func() error { return second.applyRest(ctx, r) }, func(err error) {
+	c.queued.Add(r.bytes)
+	run := func() error {
+		c.queued.Add(-r.bytes)
+		return second.applyRest(ctx, r)
+	}
+	c.queue.Add(r.bytes, run, func(err error) {
 		r.end(err)
 		end(err)
 	})
+}
+
+// crowdedShare is the part of the queue from which producers wait. The rest is for the appends that have been admitted already, and for SQL.
+const crowdedShare = 4
+
+// IsCrowded reports whether a relation is behind, and so many changes wait in the background that more would soon hold up all relations. A
+// job of the applier's background is part of a job here, so this covers both queues. Any goroutine may call it.
+func (c *Writer) IsCrowded(id delta.RelationID) bool {
+	if c.queued.Load() <= c.o.QueueBytes()/crowdedShare {
+		return false
+	}
+	snap, err := c.o.Columnar.DerivedSnapshot()
+	if err != nil { // The server is stopping.
+		return false
+	}
+	defer func() { _ = snap.Close() }()
+	return snap.IsBehind(id)
 }
 
 func (c *Writer) applyRest(ctx context.Context, r *Rest) error {

@@ -2,6 +2,7 @@ package columnwriter
 
 import (
 	"context"
+	"sync/atomic"
 
 	"github.com/apache/arrow/go/v17/arrow"
 
@@ -39,6 +40,8 @@ type Writer struct {
 	catalog    *catalog.Snapshot
 	queue      *workers.Queue
 	background *columnar.Background
+	// queued is the size of the jobs that have not begun. Any goroutine may load it.
+	queued atomic.Int64
 	// unstarted is the Rest of the tick in progress, or nil. allButLast is the job before the queue's last, and isLastQuick
 	// says that the last has nothing but the rows that an ordinary tick brings to streams.
 	unstarted   *Rest

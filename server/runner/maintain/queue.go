@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/processors"
 	"github.com/miracledb/miracledb/server/runner/tick"
@@ -138,6 +139,9 @@ func (r *Views) awaitsRoom() <-chan struct{} {
 	}
 	return freed
 }
+
+// IsCrowded reports whether the producers of a table or stream must wait for it, so that it holds up no other relation while it is behind.
+func (r *Views) IsCrowded(id delta.RelationID) bool { return r.source.columns.IsCrowded(id) }
 
 // BeginStop says that the server is stopping. If a commit then waits behind a full queue, Send discards all further ticks, and the next
 // start replays them.
