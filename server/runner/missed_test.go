@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/miracledb/miracledb/server/node"
 	"github.com/miracledb/miracledb/server/node/nodetest"
@@ -134,4 +135,39 @@ func TestGroupsOutliveDamagedState(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestCoarserTiersWarnOfAGap(t *testing.T) {
+	query := groupsWithHistory["tier"]
+	c, trigger := latest(t, nodetest.Start(t)), filepath.Join(t.TempDir(), "panic")
+	createTwins(t, c, query, fmt.Sprintf("zk_verify('%s', e.id = 40)", trigger))
+	nodetest.Exec(t, c, "CREATE MATERIALIZED VIEW months AS SELECT date_trunc('month', day::timestamp) AS month, sum(n) AS n FROM v GROUP BY 1",
+		"CREATE MATERIALIZED VIEW years AS SELECT date_trunc('year', month), sum(n) FROM months GROUP BY 1")
+	fixture.MustSucceed(t, os.WriteFile(trigger, nil, 0o600))
+	addEvents(t, c, 31, 60)
+	nodetest.Eventually(t, c, "SELECT state FROM miracledb_views WHERE name = 'v'", "stopped")
+	nodetest.Exec(t, c, "CREATE OR REPLACE MATERIALIZED VIEW v AS "+fmt.Sprintf(query, "true"))
+	answers(t, c, "SELECT name FROM miracledb_views WHERE warning LIKE '%gap:%' ORDER BY 1", "months\nv\nyears")
+}
+
+// The rows of grouping sets cannot be continued, and lookup cannot be repeated.
+func TestReplacementWarnsIfTheViewStaysStopped(t *testing.T) {
+	const view = "MATERIALIZED VIEW v AS SELECT k, count(*) FROM e JOIN lookup(p) USING (k) GROUP BY ROLLUP (k)"
+	s := nodetest.Start(t)
+	nodetest.Exec(t, latest(t, s), "CREATE TABLE p (k int PRIMARY KEY)", "INSERT INTO p VALUES (1)", "CREATE TABLE e (k int) WITH (append_only)",
+		"CREATE "+view, "INSERT INTO e VALUES (1)", "TABLE v")
+	s.Stop(t)
+	s = nodetest.StartOn(t, fixture.CopyWithout(t, s.Data, "circuits/*/*.circuit"))
+	config, err := pgx.ParseConfig(s.DSN())
+	fixture.MustSucceed(t, err)
+	var warnings string
+	config.OnNotice = func(_ *pgconn.PgConn, n *pgconn.Notice) { warnings += n.Message }
+	c, err := pgx.ConnectConfig(t.Context(), config)
+	fixture.MustSucceed(t, err)
+	defer func() { _ = c.Close(t.Context()) }()
+	nodetest.Exec(t, c, "CREATE OR REPLACE "+view)
+	if !strings.Contains(warnings, `"v" is stopped`) {
+		t.Errorf("the warnings are %q", warnings)
+	}
+	answers(t, c, "SELECT state, error LIKE '%read by lookup%' FROM miracledb_views", "stopped|t")
 }

@@ -188,7 +188,7 @@ func Following(v *version.Version, relations []*catalog.Relation) error {
 				return stopped.WithHint("Raise --memory, or correct the data or the query. Then run CREATE OR REPLACE MATERIALIZED VIEW.")
 			}
 			if e, ok := errors.AsType[*errs.Error](err); ok && e.State == codes.Io {
-				return stopped.WithHint("Check the disk, and restart the server. If the view is still stopped, run CREATE OR REPLACE MATERIALIZED VIEW.")
+				return stopped.WithHint("Check the disk. If the view does not resume by itself within a minute, run CREATE OR REPLACE MATERIALIZED VIEW.")
 			}
 			if e, ok := errors.AsType[*errs.Error](err); ok && e.State == codes.StatementTooComplex {
 				return stopped.WithHint("If the rows form a cycle, delete it. CREATE OR REPLACE MATERIALIZED VIEW then computes the view without waiting for its next attempt.")

@@ -156,6 +156,8 @@ func (s *Session) awaitRelation(ctx context.Context, rel *catalog.Relation, pos 
 	}
 	if rel.Kind != catalog.MaterializedView {
 		_, err = held.Value.Columns(ctx, rel.ID)
+	} else if held.Value.View(rel.ID).Broken != nil { // The cause may quote a row, which this role need not be allowed to read.
+		s.warn(codes.Warning, "materialized view %q is stopped: miracledb_views has the cause", rel.Name)
 	}
 	return errors.Join(err, held.Release())
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/miracledb/miracledb/internal/delta"
@@ -66,8 +67,37 @@ func (r *Views) Status() (list []version.Status) {
 			list = append(list, one)
 		}
 	}
+	s.passOnGaps(list)
 	return withoutParts(list)
 }
+
+// passOnGaps gives the warning of a gap to the coarser tiers over a view that has one, because they keep the inexact rows for longer.
+func (s *scheduler) passOnGaps(list []version.Status) {
+	var inexact []delta.RelationID
+	for _, one := range list {
+		if slices.ContainsFunc(one.Unbounded, isGap) {
+			inexact = append(inexact, one.Relation.ID)
+		}
+	}
+	for next := 0; next < len(inexact); next++ {
+		for i := range list {
+			reader := &list[i]
+			k := s.find(reader.Relation.ID)
+			if k == nil || slices.Contains(inexact, reader.Relation.ID) {
+				continue
+			}
+			if p := k.Latest().Program; p != nil && p.Keeps(inexact[next]) {
+				reader.Unbounded = append(slices.Clip(reader.Unbounded), gapPrefix+"the view is computed from a view that has a gap")
+				inexact = append(inexact, reader.Relation.ID)
+			}
+		}
+	}
+}
+
+// gapPrefix begins each warning that a view's rows may be inexact.
+const gapPrefix = "gap: "
+
+func isGap(warning string) bool { return strings.HasPrefix(warning, gapPrefix) }
 
 // Explain describes how a view is maintained. ok is false when the view is unknown.
 func (r *Views) Explain(id delta.RelationID) (text string, ok bool) {

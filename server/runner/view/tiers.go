@@ -13,8 +13,8 @@ import (
 )
 
 // ErrStateLost stops a view that cannot be computed again. Its rows stay readable, since they may exist nowhere else.
-var ErrStateLost = errs.New(errs.Unavailable, "its state is lost, rows that it was computed from have expired, and its rows are neither groups nor events that can be continued: "+
-	"restore a backup, or copy its rows with CREATE TABLE AS and create it again")
+var ErrStateLost = errs.New(errs.Unavailable, "its state is lost, rows that it was computed from have expired or were read by lookup, "+
+	"and its rows are neither groups nor events that can be continued: restore a backup, or copy its rows with CREATE TABLE AS and create it again")
 
 // A tier is a view that downsamples its input into time buckets, and a coarser tier keeps the results of buckets that have expired from the
 // finer tier which it reads. Ordinary changes do not carry that history. This file therefore links the programs of such views, and decides
