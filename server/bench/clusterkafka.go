@@ -30,8 +30,9 @@ const retryEvery = 20 * time.Millisecond
 func createReplicated(ctx context.Context, brokers []string, partitions int32, configs map[string]*string) (*replicated, error) {
 	t := &replicated{name: fmt.Sprint("bench-", rand.Uint64())}
 	var err error
+	// A broker that is killed, or that changes its role, may close a new connection. The client would take that for a wrong TLS setting.
 	t.client, err = kgo.NewClient(kgo.SeedBrokers(brokers...), kgo.DefaultProduceTopic(t.name), kgo.ProducerLinger(0), kgo.AllowIdempotentProduceCancellation(),
-		kgo.MetadataMinAge(retryEvery), kgo.RetryBackoffFn(func(int) time.Duration { return retryEvery }))
+		kgo.MetadataMinAge(retryEvery), kgo.RetryBackoffFn(func(int) time.Duration { return retryEvery }), kgo.AlwaysRetryEOF())
 	if err != nil {
 		return nil, err
 	}
