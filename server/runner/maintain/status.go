@@ -71,7 +71,7 @@ func (r *Views) Status() (list []version.Status) {
 	return withoutParts(list)
 }
 
-// passOnGaps gives the warning of a gap to the coarser tiers over a view that has one, because they keep the inexact rows for longer.
+// passOnGaps gives the warning of a gap to the views that group a view with a gap by time, because they keep the inexact rows for longer.
 func (s *scheduler) passOnGaps(list []version.Status) {
 	var inexact []delta.RelationID
 	for _, one := range list {

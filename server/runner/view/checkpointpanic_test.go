@@ -4,6 +4,7 @@ import (
 	"io"
 	"testing"
 
+	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
@@ -89,7 +90,7 @@ func TestDamagedSuspendedStoreStopsOneView(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	o := &Env{Options: tick.Options{FS: vfs.NewMem(), Memory: &limit.Pool{Size: 32 * limit.MiB}}, Store: &viewstore.Store{}}
+	o := &Env{Options: tick.Options{FS: vfs.NewMem(), Memory: &limit.Pool{Size: 32 * limit.MiB}, Clock: clock.System{}}, Store: &viewstore.Store{}}
 	o.Compile = func(*catalog.Relation, *catalog.Snapshot, ivm.Query) (*ivm.Program, error) {
 		return ivm.Compile(t.Context(), &plan.Values{}, ivm.Options{})
 	}
@@ -114,5 +115,8 @@ func TestDamagedSuspendedStoreStopsOneView(t *testing.T) {
 	must(err)
 	if saved.Has(1) || k.v.broken == nil {
 		t.Errorf("the view is saved: %t; it has stopped with %v", saved.Has(1), k.v.broken)
+	}
+	if !k.v.retries {
+		t.Error("the view is not tried again")
 	}
 }

@@ -203,7 +203,7 @@ func TestReplaceKeepsWhatCannotBeComputed(t *testing.T) {
 	s.Stop(t)
 	_, c = fixture.StartAt(t, s.Data, now)
 	nodetest.Expect(t, c, fmt.Sprintf(shown, "concat(sum, ',', count)"), "09,10,) 10,11,) 11,15,) 12,50,2)")
-	nodetest.Expect(t, c, "SELECT sum, (SELECT string_agg(name, ' ') FROM miracledb_views WHERE warning LIKE '%gap%') FROM daily", "86|hourly")
+	nodetest.Expect(t, c, "SELECT sum, (SELECT string_agg(name, ' ' ORDER BY name) FROM miracledb_views WHERE warning LIKE '%gap%') FROM daily", "86|daily hourly")
 	wantStates(t, c, map[string]string{
 		fmt.Sprintf(hourly, "day", "sum(v), count(*)"):             "55000",
 		fmt.Sprintf(hourly, "hour", "count(v) sum, count(*)"):      "55000",

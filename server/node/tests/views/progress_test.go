@@ -201,7 +201,7 @@ func TestAResultThatHasFailedMayBeAGap(t *testing.T) {
 		define(view, divisor)
 	}
 	nodetest.Expect(t, p.c, "SELECT (SELECT count(*) FROM same), (SELECT count(*) FROM awaited), count(*) FROM other", "2|2|1")
-	p.expectGaps("awaited\nother")
+	p.expectGaps("awaited\nclosed\nother") // The corrected row of awaited is late for closed.
 }
 
 // The event has rows from the other side of the join already.
