@@ -30,7 +30,7 @@ func TestNewRelationFallsBehind(t *testing.T) {
 			h := startHeldBackground(t, node.Config{Spill: eventSpills["on disk"]})
 			c := h.c
 			nodetest.Exec(t, c, test.before)
-			finish := h.hold(t, test.large)
+			finish := h.hold(t, test.large, "TABLE big")
 			crashed := flushAndCopy(t, h.Server, h.disk)
 			finish()
 

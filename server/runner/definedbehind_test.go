@@ -44,7 +44,7 @@ func startHeldBackground(t *testing.T, config node.Config) *heldBackground {
 
 func (h *heldBackground) wait(ctx context.Context, id delta.RelationID) {
 	for c := h.holding.Load(); c != nil && clock.Sleep(ctx, time.Millisecond); c = h.holding.Load() {
-		if rel, ok := c.Current().ByID(id); !ok || rel.Kind == catalog.MaterializedView {
+		if rel, ok := c.Current().ByID(id); ok && rel.Kind == catalog.MaterializedView {
 			return
 		}
 		h.isBehind.Store(true)
@@ -59,8 +59,9 @@ func (h *heldBackground) createTopic(t *testing.T) *kadm.Client {
 	return admin
 }
 
-// hold runs a statement that makes the relation big fall behind, and checks that only the readers of big wait. finish lets it end.
-func (h *heldBackground) hold(t *testing.T, statement string) (finish func()) {
+// hold runs a statement that makes the relation big fall behind, and checks that a query of it waits, but no other relation. finish lets
+// the statement end.
+func (h *heldBackground) hold(t *testing.T, statement, query string) (finish func()) {
 	t.Helper()
 	saveCheckpoint(t, h.Server)
 	h.holding.Store(h.Catalog)
@@ -68,7 +69,7 @@ func (h *heldBackground) hold(t *testing.T, statement string) (finish func()) {
 	nodetest.Until(t, "the relation to fall behind", h.isBehind.Load)
 	nodetest.Exec(t, h.c, "INSERT INTO small VALUES (1)")
 	answers(t, h.c, "TABLE other", "1")
-	waits(t, h.c, "TABLE big")
+	waits(t, h.c, query)
 	return func() {
 		h.holding.Store(nil)
 		await()
@@ -123,7 +124,7 @@ func TestDeclaredRelationFallsBehind(t *testing.T) {
 				admin := h.createTopic(t)
 				produceNumbers(t, h.Server, 1, 150)
 				produceNumbers(t, h.Server, 151, 290)
-				finish := h.hold(t, declare)
+				finish := h.hold(t, declare, "TABLE big")
 				produceNumbers(t, h.Server, 291, 300)
 				amid := flushAndCopy(t, h.Server, h.disk)
 				finish()
@@ -165,7 +166,10 @@ func TestTableFallsBehindItsNewIndex(t *testing.T) {
 			h := startHeldBackground(t, node.Config{})
 			nodetest.Exec(t, h.c, "CREATE TABLE big (id int PRIMARY KEY, n int)", "CREATE MATERIALIZED VIEW total AS SELECT sum(n) FROM big",
 				"INSERT INTO big SELECT i, CASE i WHEN 300 THEN -7 ELSE i END FROM generate_series(1, 300) i")
-			finish := h.hold(t, statement)
+			finish := h.hold(t, statement, "SELECT id FROM big WHERE abs(n) = 7")
+			if name != "among changes" {
+				answers(t, h.c, "SELECT n FROM big WHERE id = 300; TABLE total; SET LOCAL miracledb.route = analytic; SELECT sum(n) FROM big", "300\n45150\n45150")
+			}
 			crashed := flushAndCopy(t, h.Server, h.disk)
 			finish()
 
@@ -191,7 +195,7 @@ func TestProducerOfADeclaredRelationHoldsUpNobody(t *testing.T) {
 			h := startHeldBackground(t, node.Config{Memory: node.LeastMemory})
 			h.createTopic(t)
 			produceNumbers(t, h.Server, -1, -1)
-			finish := h.hold(t, declare)
+			finish := h.hold(t, declare, "TABLE big")
 			var sent atomic.Int32
 			produced := make(chan error, 1)
 			go func() {

@@ -123,25 +123,25 @@ func (s *source) reader(rel *catalog.Relation) (heap.Reader, error) {
 // snapshot, because it must see the rows as they are once the lock is granted.
 func (s *source) heap(rel *catalog.Relation, lock plan.LockStrength) (*exec.HeapSource, error) {
 	if lock != plan.NoLock {
-		return &exec.HeapSource{Reader: s.s.o.Tables, Lock: s.lock}, s.awaitTable(s.s.o.Tables, rel)
+		return &exec.HeapSource{Reader: s.s.o.Tables, Lock: s.lock}, s.await(s.s.o.Tables, rel.ID)
 	}
 	r, err := s.reader(rel)
 	if err != nil {
 		return nil, err
 	}
-	return &exec.HeapSource{Reader: r}, s.awaitTable(r, rel)
+	return &exec.HeapSource{Reader: r}, s.await(r, rel.ID)
 }
 
-// awaitTable waits for a table that is behind, so that a cancellation or a full disk can end the wait.
-func (s *source) awaitTable(in heap.Reader, rel *catalog.Relation) error {
+// await waits for a table or an index that is behind, so that a cancellation or a full disk can end the wait.
+func (s *source) await(in heap.Reader, id delta.RelationID) error {
 	lagging, ok := in.(interface {
 		IsBehind(delta.RelationID) bool
 		Await(context.Context, delta.RelationID) error
 	})
-	if !ok || !lagging.IsBehind(rel.ID) {
+	if !ok || !lagging.IsBehind(id) {
 		return nil
 	}
-	return s.s.o.AwaitStores(s.s.session.Context(), func(ctx context.Context) error { return lagging.Await(ctx, rel.ID) })
+	return s.s.o.AwaitStores(s.s.session.Context(), func(ctx context.Context) error { return lagging.Await(ctx, id) })
 }
 
 // Get reads one row by its primary key.
@@ -245,6 +245,9 @@ func (s *source) scan(ctx context.Context, q *exec.ScanRequest) (exec.Iterator, 
 	}
 	s.single = s.single && q.Index == nil && !s.unchecked // an index's entries could be removed before they are read
 	h, err := s.heap(rel, q.Lock)
+	if err == nil && q.Index != nil {
+		err = s.await(h.Reader, q.Index.ID)
+	}
 	if err == nil {
 		err = s.check(rel)
 	}

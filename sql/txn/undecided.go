@@ -88,7 +88,7 @@ func (tx *Tx) awaitApplied(ctx context.Context, t *log.Ticket) error {
 }
 
 // awaitHeap waits for the applier, which reads the write buffer of a large transaction until its tables have caught up. It also waits
-// for an altered table, which may get a new index. The session waits for the first rows of a new relation, because a cancel must end that.
+// for the indexes of an altered table, which may be new. The session waits for the first rows of a new relation, because a cancel must end that.
 func (tx *Tx) awaitHeap(ctx context.Context, t *log.Ticket) error {
 	o := &tx.seq.o
 	if err := o.WaitApplied(ctx, t.Position); err != nil {
@@ -103,8 +103,10 @@ func (tx *Tx) awaitHeap(ctx context.Context, t *log.Ticket) error {
 		if r.Relation == nil || r.Version <= 1 {
 			continue
 		}
-		if err := o.AwaitTable(ctx, r.Relation.ID); err != nil {
-			return err
+		for x := range r.Relation.IndexesWithEntries() {
+			if err := o.AwaitTable(ctx, x.ID); err != nil {
+				return err
+			}
 		}
 	}
 	return nil

@@ -71,16 +71,18 @@ func (a *Applier) catchUp() error {
 // chooseBehind sets the tables that are behind in a tick, and whether the tick may change one of them. The tick's definitions are applied
 // already, so a table that it creates or rewrites falls behind like any other.
 func (a *Applier) chooseBehind(t *tick.Tick, entries []log.Entry) error {
-	behind := a.findSlow(a.derived)
-	if a.behind == nil && (!a.size.isLarge && len(behind) == 0 || !a.mayFallBehind(entries[0].Position)) {
+	behind, indexed := a.findSlow(a.derived)
+	if a.behind == nil && (!a.size.isLarge && len(behind)+len(indexed) == 0 || !a.mayFallBehind(entries[0].Position)) {
 		return nil
 	}
-	slow := maps.Clone(behind)
+	declared := maps.Clone(behind)
 	for _, used := range findUsedRelations(a.o.Catalog.Current(), entries, a.size.isLarge) {
-		if a.size.isLarge || used.overlaps(a.behind) || used.overlaps(slow) {
+		if a.size.isLarge || used.overlaps(a.behind) || used.overlaps(declared) || used.overlaps(indexed) {
 			maps.Copy(behind, used)
 		}
 	}
+	maps.DeleteFunc(indexed, func(id delta.RelationID, _ *catalog.Relation) bool { return behind[id] != nil })
+	maps.Copy(behind, indexed)
 	for id := range behind {
 		if t.NeedsAtOnce(id) {
 			return a.catchUp()
@@ -88,7 +90,7 @@ func (a *Applier) chooseBehind(t *tick.Tick, entries []log.Entry) error {
 	}
 	if len(behind) > 0 {
 		maps.Copy(behind, a.behind)
-		a.behind, a.leaves = behind, true
+		a.behind, a.leaves, a.derived.unchanged = behind, true, indexed
 	}
 	return nil
 }
@@ -181,13 +183,21 @@ func (s relationSet) listWithIndexes() (ids []delta.RelationID) {
 
 // commitLeaving commits the batch of a tick, and leaves the tables that are behind to the background.
 func (a *Applier) commitLeaving(ctx context.Context, t *tick.Tick, entries []log.Entry) error {
-	left := a.batch.Leave(a.behind.listWithIndexes())
+	changed := maps.Clone(a.behind)
+	maps.DeleteFunc(changed, func(id delta.RelationID, _ *catalog.Relation) bool { return a.derived.unchanged[id] != nil })
+	ids := changed.listWithIndexes()
+	for _, x := range a.derived.indexes {
+		if a.derived.unchanged[x.rel.ID] != nil {
+			ids = append(ids, x.index.ID)
+		}
+	}
+	left := a.batch.Leave(ids)
 	if err := a.commit(); err != nil {
 		left.End(err)
 		return err
 	}
 	entries = slices.Clone(entries)
-	rest := &tick.Rest{Relations: slices.Collect(maps.Keys(a.behind)), Bytes: tick.Overhead, Written: left, Release: left.Hold()}
+	rest := &tick.Rest{Relations: slices.Collect(maps.Keys(changed)), Bytes: tick.Overhead, Written: left, Release: left.Hold()}
 	rest.Declared = len(a.derived.declared) > 0
 	for i := range entries {
 		entries[i].Attachment = a.keepAttachment(entries[i].Attachment)
@@ -241,6 +251,11 @@ func (a *Applier) writeOmitted(ctx context.Context, o heap.Omission, entries []l
 	a.streams.areDropped = true
 	for _, id := range o.IDs {
 		a.behind[id], _ = a.o.Catalog.Current().ByID(id)
+	}
+	for _, x := range a.derived.indexes {
+		if slices.Contains(o.IDs, x.index.ID) {
+			a.behind[x.rel.ID] = x.rel
+		}
 	}
 	if a.size.isLarge {
 		defer a.o.Tables.Frugal()()

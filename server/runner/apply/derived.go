@@ -20,6 +20,8 @@ type derivations struct {
 	indexes []newIndex
 	// declared are the relations whose topics have earlier records.
 	declared []*catalog.Relation
+	// unchanged are the tables that fall behind only for a new index. Their rows stay readable until a later append is left to the background.
+	unchanged relationSet
 }
 
 // newIndex is an index that a definition adds to a table.
@@ -49,18 +51,20 @@ func (a *Applier) findDerivations(t *tick.Tick, pos log.Position) (d derivations
 	return d, nil
 }
 
-// findSlow returns the relations whose derivations read anything, with those that they may read or write besides.
-func (a *Applier) findSlow(d derivations) relationSet {
-	snap, slow := a.o.Catalog.Current(), relationSet{}
+// findSlow returns the relations whose derivations read anything. declared has those with earlier records, and the relations that those
+// records may read or write. indexed has the tables with rows for a new index.
+func (a *Applier) findSlow(d derivations) (declared, indexed relationSet) {
+	snap := a.o.Catalog.Current()
+	declared, indexed = relationSet{}, relationSet{}
 	for _, x := range d.indexes {
 		if rel, ok := snap.ByID(x.rel.ID); ok && !x.isStaged && a.o.Tables.Stats(rel.ID).Rows > 0 {
-			slow.add(snap, rel, false)
+			indexed.add(snap, rel, false)
 		}
 	}
 	for _, rel := range d.declared {
-		slow.add(snap, rel, rel.Kind == catalog.Table)
+		declared.add(snap, rel, rel.Kind == catalog.Table)
 	}
-	return slow
+	return declared, indexed
 }
 
 // derive performs the derivations of the relations that the Applier owns, for the append at pos. It reports whether it has read a topic.

@@ -57,7 +57,7 @@ func (c *Writer) Divide(ctx context.Context, t *tick.Tick) (*Rest, error) {
 		Deltas: map[delta.RelationID]delta.Delta{}}
 	c.divideTables(t, r)
 	c.divideStreams(t, r)
-	if len(r.relations) == 0 {
+	if len(r.relations) == 0 && t.Rest == nil { // A checkpoint waits for the applier's background through this one.
 		return nil, nil
 	}
 	tables, streams := map[delta.RelationID]*arrow.Schema{}, map[delta.RelationID]*arrow.Schema{}

@@ -240,7 +240,8 @@ func TestFullDiskDuringIndexFillAndSpill(t *testing.T) {
 	if err := <-outcome; err == nil || !strings.Contains(err.Error(), "while the disk is full") {
 		t.Errorf("the canceled CREATE INDEX: %v", err)
 	}
-	fixture.WantOutcomes(t, other, "SET statement_timeout = '1min'", "", "TABLE events", "53100", "SELECT v FROM big WHERE id = 1", "y")
+	fixture.WantOutcomes(t, other, "SET statement_timeout = '1min'", "", "TABLE events", "", "SELECT v FROM big WHERE id = 1", "y",
+		"SELECT id FROM big WHERE v || encode(sha512(v::bytea), 'hex') || encode(sha384(v::bytea), 'hex') = 'y'", "53100")
 	empty()
 	until(t, "writes go on", func() bool { return fixture.Outcome(t, other, "DELETE FROM big WHERE id = 1") == "" })
 	nodetest.Expect(t, other, "SELECT count(*), (SELECT count(*) FROM pg_indexes WHERE tablename = 'big') FROM big", "99999|2")
