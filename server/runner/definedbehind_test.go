@@ -167,7 +167,7 @@ func TestTableFallsBehindItsNewIndex(t *testing.T) {
 			nodetest.Exec(t, h.c, "CREATE TABLE big (id int PRIMARY KEY, n int)", "CREATE MATERIALIZED VIEW total AS SELECT sum(n) FROM big",
 				"INSERT INTO big SELECT i, CASE i WHEN 300 THEN -7 ELSE i END FROM generate_series(1, 300) i")
 			finish := h.hold(t, statement, "SELECT id FROM big WHERE abs(n) = 7")
-			if name != "among changes" {
+			if name == "alone" || name == "beside a staged" { // The others write the table, or lock it against readers.
 				answers(t, h.c, "SELECT n FROM big WHERE id = 300; TABLE total; SET LOCAL miracledb.route = analytic; SELECT sum(n) FROM big", "300\n45150\n45150")
 			}
 			crashed := flushAndCopy(t, h.Server, h.disk)
