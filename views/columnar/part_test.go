@@ -78,11 +78,14 @@ func TestSizeOfAStreamThatIsBehind(t *testing.T) {
 	before := snapshotOf(t, s, s.Apply(at(1), rows), s.Flush())
 	defer before.Close()
 	background := s.Leave(at(2), nil, map[delta.RelationID]*arrow.Schema{stream: schema})
-	defer background.End(nil)
 	behind := snapshotOf(t, s, s.Apply(at(2)))
 	defer behind.Close()
 	if got, want := behind.SizeOf(stream), before.SizeOf(stream); got != want || want.Bytes == 0 {
 		t.Errorf("the stream has %+v while it is behind, and had %+v", got, want)
+	}
+	background.End(background.Finish(streamRows(4, 5)))
+	if got := behind.SizeOf(stream); got.Rows != 5 { // On an idle server no later snapshot follows.
+		t.Errorf("the stream has %+v once it has caught up", got)
 	}
 }
 

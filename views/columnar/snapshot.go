@@ -73,12 +73,16 @@ func (r *relation) measure() Size {
 	return size
 }
 
-// SizeOf returns the size of a relation without keys. For one that is behind it does not wait, and returns an earlier size.
+// SizeOf returns the size of a relation without keys. For one that is still behind it does not wait, and returns an earlier size.
 func (s *Snapshot) SizeOf(id delta.RelationID) Size {
-	if r, ok := s.v.relations.get(id); ok {
-		return r.size
+	r, ok := s.v.relations.get(id)
+	if !ok {
+		return Size{}
 	}
-	return Size{}
+	if r.debt != nil {
+		return cmp.Or(r.debt.paid.Load(), r).size
+	}
+	return r.size
 }
 
 // Relations gives the ids of all relations, in no order.
