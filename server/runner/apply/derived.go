@@ -62,7 +62,9 @@ func (a *Applier) findSlow(d derivations) (declared, indexed relationSet) {
 		}
 	}
 	for _, rel := range d.declared {
-		declared.add(snap, rel, rel.Kind == catalog.Table)
+		if rel.Starts != nil { // A new topic has only the records of the definition's own append.
+			declared.add(snap, rel, rel.Kind == catalog.Table)
+		}
 	}
 	return declared, indexed
 }
