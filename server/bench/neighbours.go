@@ -53,7 +53,7 @@ var loads = []load{
 	{"copy", []string{bigTable}, []string{"CREATE TABLE heavy AS TABLE big", readHeavy}},
 	{"rewrite", []string{bigTable}, []string{"ALTER TABLE big ALTER k TYPE text", "SELECT count(k) FROM big"}},
 	{"index", []string{bigTable, "CREATE MATERIALIZED VIEW heavy AS SELECT id, note FROM big"}, []string{"CREATE INDEX ON heavy (note)", readHeavy}},
-	{"table-index", []string{bigTable}, []string{"CREATE UNIQUE INDEX CONCURRENTLY ON big (note)"}},
+	{"table-index", []string{bigTable}, []string{"CREATE UNIQUE INDEX CONCURRENTLY ON big (note)", "SELECT id FROM big WHERE note = ''"}},
 	{"declaration", []string{strings.ReplaceAll(bigStream, "$rows", "4 * $rows"), keepTopic},
 		[]string{"CREATE TABLE big (id int, k int, ts timestamptz) WITH (append_only)", "SELECT count(k) FROM big"}},
 	{"table-declaration", []string{bigTable, keepTopic}, []string{"CREATE TABLE big (id int PRIMARY KEY, k int, note text)", "SELECT count(k) FROM big"}},
@@ -170,10 +170,28 @@ func (l load) measure(ctx context.Context, d deployment, rows *strings.Replacer)
 	}
 	began, cpu := time.Now(), s.cpu()
 	err = runAll(ctx, conn, rows, l.run...)
+	if err == nil && d.reader != s {
+		err = l.awaitOn(ctx, d.reader)
+	}
 	f := Figures{Seconds: seconds(time.Since(began)), CPU: seconds(s.cpu() - cpu), PeakRSS: s.memory.peakMiB()}
 	waits, failure := p.stop()
 	f.P50, f.P99, f.Longest = milliseconds(median(waits)), milliseconds(quantile(waits, 0.99)), milliseconds(quantile(waits, 1))
 	return f, cmp.Or(err, failure)
+}
+
+// awaitOn repeats the query with which a load ends, if any, on a server that may do the slow work later than the writer.
+func (l load) awaitOn(ctx context.Context, s *server) error {
+	last := l.run[len(l.run)-1]
+	if !strings.HasPrefix(last, "SELECT") {
+		return nil
+	}
+	conn, err := s.connect(ctx)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = conn.Close(ctx) }()
+	_, err = answerRows(ctx, conn, "SET miracledb.read = latest; "+last)
+	return err
 }
 
 // idlePeriod includes one checkpoint.
