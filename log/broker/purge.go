@@ -22,7 +22,8 @@ import (
 // purgePause is the pause before each checkpoint of PurgeJournal.
 const purgePause = 500 * time.Millisecond
 
-// PurgeJournal removes the journal's files with everything that was written before the call. It needs a later append.
+// PurgeJournal removes the journal files that contain anything written before the call. The journal begins a new file only at its next
+// write, so the call blocks until another append arrives.
 func (b *Broker) PurgeJournal(ctx context.Context) error {
 	retire := b.journal.Retire
 	if b.member != nil {
@@ -39,10 +40,10 @@ func (b *Broker) PurgeJournal(ctx context.Context) error {
 	}
 }
 
-// PurgeRecords replaces each data batch in the segments that begin below an offset by the result of remove, which calls record.Filter.
-// Empty batches stay, so that producers and transactions keep their state. The records of open transactions stay too.
-// As in compaction, a pin keeps what its holder has yet to read.
-// Errors: Conflict while a pin is in the way.
+// PurgeRecords rewrites the segments whose base offset is less than below. It replaces each data batch by the result of remove, which drops
+// the erased records with record.Filter. A batch that becomes empty is kept, because it carries the state of its producer and transaction.
+// The records of open transactions are kept too.
+// Errors: Conflict while the holder of a pin, such as a backup, has yet to read one of those segments.
 func (b *Broker) PurgeRecords(ctx context.Context, p log.Partition, below int64, remove func(record.Batch, log.Effect) ([]byte, error)) error {
 	b.rewriting.Lock()
 	defer b.rewriting.Unlock()

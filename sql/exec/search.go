@@ -13,9 +13,10 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// A search may take as many steps as its work in reading rows justifies. It starts with searchSteps, earns stepsPerRow for each row that an
-// attempt reaches, and after the attempt refillPerRow for each of those rows, up to searchSteps again. So an attempt that reads its rows a few
-// times never fails, and one that tries all ways to divide them fails within a second.
+// The search for a row pattern backtracks, which can take exponential time, so it has a budget of steps. The budget starts at searchSteps.
+// An attempt to match adds stepsPerRow for each new row that it reaches. After the attempt, each of those rows adds refillPerRow, up to a
+// total of searchSteps. So an attempt that reads its rows a few times never runs out, and one that tries every assignment of rows to pattern
+// variables fails within a second.
 const (
 	searchSteps  = 10_000_000
 	stepsPerRow  = 50

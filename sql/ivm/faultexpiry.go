@@ -8,8 +8,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// A fault that concerns a result of a view, and not an input row, is obsolete once the view's retention has removed that result. The caller
-// dates such a fault with DateResults, and asks HasOutlived whether it has become obsolete.
+// A fault is the stored error of a row that a view could not compute. The fault of a computed row, such as a group's aggregate, becomes
+// obsolete once the view's retention has removed that row. The caller gets a timestamp for such a fault from DateResults, and later passes
+// it to HasOutlived to learn whether the fault can be deleted.
 
 // longestLead bounds how far into the future DateResults searches for the view's newest time bucket.
 const longestLead = 100 * 365 * 24 * time.Hour

@@ -52,7 +52,7 @@ func newSuspects(n *plan.Match) (*suspects, error) {
 	return s, nil
 }
 
-// appendRowParts appends the largest parts of a condition or measure that read one row, with the columns of the pattern's input.
+// appendRowParts appends the largest subexpressions of e that read only one row, rewritten to refer to the columns of the pattern's input.
 func appendRowParts(parts []expr.Expr, n *plan.Match, e expr.Expr) []expr.Expr {
 	readOf := func(c *expr.Column) *plan.PatternRead { return &n.Reads[c.Index-n.ReadColumn(0)] }
 	var first *plan.PatternRead
@@ -79,8 +79,9 @@ func readsSameRow(a, b *plan.PatternRead) bool {
 	return a.Set == b.Set && a.Final == b.Final && a.First == b.First && a.Offset == b.Offset && a.Shift == b.Shift
 }
 
-// setAside lets the search go on after the attempt at progress has failed. It removes, as a fault, the row that causes the error by itself.
-// If there is none, as when a difference of two rows is a divisor, the attempt has no match, and its first row names the fault.
+// setAside lets the search continue after the attempt at progress has failed with cause. If a single row reproduces that error, the row is
+// removed and recorded as a fault. Otherwise the error depends on several rows, as in 1 / (b.x - a.x). The attempt then counts as no match,
+// and the fault is recorded for its first row.
 func (s *suspects) setAside(env *expr.Ctx, p *partition, progress *exec.MatchProgress, cause error) {
 	end := progress.Start + progress.Mapped
 	progress.Mapped = 0

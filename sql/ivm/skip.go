@@ -57,8 +57,9 @@ const (
 	longestQuiet  = 20 * time.Second
 )
 
-// Quiet returns for how long after its last tick, whose time was now, a Timed view need not be told of ticks that have no rows for it. The
-// view still needs each tick that has Moment.Waited or a TxnEvent of its streams.
+// Quiet returns how long the view's watermarks are certain not to advance without new rows, counted from now, the time of its last tick.
+// During that time the caller may omit the ticks that have no rows for the view, although it is Timed. The caller must still deliver each
+// tick that has Moment.Waited or a TxnEvent of the view's streams.
 func (p *Program) Quiet(now time.Time) (quiet time.Duration) {
 	c := p.time.watermarks
 	if c == nil || p.Clocked() || c.shared || slices.ContainsFunc(c.streams, func(s *eventStream) bool { return s.shared || len(s.sources) > 0 }) {

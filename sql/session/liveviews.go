@@ -36,7 +36,8 @@ type Circuits interface {
 	Backfill(ctx context.Context, rel *catalog.Relation, snap *catalog.Snapshot, old delta.RelationID) (release func(), err error)
 }
 
-// backfills are the release functions of a commit's backfills.
+// backfills has the release function that Circuits.Backfill has returned for each materialized view that a transaction defines. They must
+// be called whether or not the transaction commits.
 type backfills []func()
 
 func (b backfills) release() {

@@ -1,4 +1,4 @@
-// Package catalog knows which relation has which shape at which Position: names → schemas.
+// Package catalog stores the definitions of relations and other objects as of each Position, and resolves their names.
 //
 // The catalog is a topic (log.CatalogTopic), keyed by "<object id>/<version>". A Catalog applies its
 // records in log order, like any other view, and publishes an immutable Snapshot after each. A record carries two
@@ -10,9 +10,9 @@
 //
 // Ids are never reused: the next one follows the highest ever seen, dropped objects included.
 //
-// The package deliberately does not know SQL text: queries, defaults and checks are stored as text and compiled above.
+// The package deliberately does not know SQL text: queries, defaults and checks are stored as text, and sql compiles them.
 //
-// # An enum travels in its row.Type
+// # A row.Type refers to one version of its enum
 //
 // A catalog snapshot binds each definition to that snapshot's version of the enum (enums.go), so a rollback needs no extra code. A circuit
 // or cursor that meets a label which was added later finds it in the newest committed version. Arrow columns, constant defaults and the

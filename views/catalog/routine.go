@@ -180,7 +180,8 @@ func CalledIn(text string) (ids []delta.RelationID) {
 	return ids
 }
 
-// WithRoutineNames returns a stored text with the names of the routines that it calls.
+// WithRoutineNames converts stored SQL text, which refers to routines by id, for display: it replaces each reference by the result of name.
+// A reference to a routine that the snapshot lacks is left unchanged.
 func (s *Snapshot) WithRoutineNames(text string, name func(*Routine) string) string {
 	return storedCall.ReplaceAllStringFunc(text, func(call string) string {
 		if r := s.Routine(CalledIn(call)[0]); r != nil {

@@ -17,7 +17,7 @@ import (
 // Run gathers changes of one keyed relation in the order of their appends, for Batch.Write. A key may change several times.
 type Run struct {
 	Edits   []Edit
-	origins []origin // of each edit
+	origins []origin // origins[i] identifies the append that made Edits[i].
 	order   []SortKey
 	appends []delta.Position
 }

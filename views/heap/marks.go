@@ -20,7 +20,7 @@ const marks delta.RelationID = 0
 type Mark struct {
 	// Local says that other replicas may not know the state there.
 	Local bool
-	// Exempt are the relations for which a mark counts as Local.
+	// Exempt are the relations whose state other replicas may not know at this Position, although they know that of all other relations.
 	Exempt []delta.RelationID
 	// Stale are the relations whose rows were out of date in this store. Only earlier releases wrote it; Batch.NoteUnknown has replaced it.
 	Stale []delta.RelationID
