@@ -42,8 +42,8 @@ type accumulator struct {
 	place func(rec arrow.Record, from, to int, into *state.Rows)
 	// sorting is the zero value unless place is set.
 	sorting op.Sorting
-	// A unit is one row, or all rows with one sort key if sorting.Together is set. A chunk never divides a unit, unless the unit is very
-	// large. most bounds the number of units in the next chunk, and 0 means no bound. last is the number of units in the latest chunk.
+	// most bounds the number of units in the next chunk, and 0 means no bound. last is the number of units in the latest chunk.
+	// A unit is one row or, if sorting.Together is set, all rows with one sort key. Only a very large unit is divided between chunks.
 	most, last int
 	// unitFactor is how many times larger than usual a chunk may become before it divides a unit.
 	unitFactor limit.Bytes

@@ -136,9 +136,9 @@ func (c *Circuit) Evictable() limit.Bytes {
 	return 0
 }
 
-// MayExceed reports whether a new circuit may continue although other circuits have filled the pool. It may while the memory that it cannot
-// evict, plus other bytes, is small. The rest of its state is evicted as soon as that is worthwhile, and the state of the other circuits is
-// evicted when the new circuit joins them.
+// MayExceed reports whether a new circuit may continue its backfill although the memory pool is full. It may if the state that it cannot
+// evict is small, including other, the bytes that the caller holds for it. The excess is temporary: the rest of its state is evicted once
+// that is worthwhile, and the state of the running circuits is evicted when the new circuit joins them.
 func (c *Circuit) MayExceed(other limit.Bytes) bool {
 	return c.memory+other-c.Movable() < 2*c.disk.Least
 }

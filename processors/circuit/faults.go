@@ -37,8 +37,9 @@ func (g *Graph) Describe(w Wire, describe op.Describer) {
 type tail struct {
 	// first is the first of those operators, or -1 if there is none.
 	first Wire
-	// gate is the function that SelectResults has set. rows is the last batch that has entered the tail in the running step.
+	// gate is the function that SelectResults has set, or nil.
 	gate func(processors.Batch) processors.Batch
+	// rows is the last batch that has entered these operators in the running step. It is kept for describing faults.
 	rows processors.Batch
 }
 
@@ -73,8 +74,8 @@ func (c *Circuit) connectFaults() {
 	}
 }
 
-// fatalFaults is the sink of a step that any failing row must fail. That is decided at the end of the step, because a fault may exist only
-// between two pieces of a change. It has the faults that are left so far, in their order.
+// fatalFaults collects the faults of a step that has no FaultSink, oldest first. Any fault fails such a step, but normally only at its end,
+// because a later piece of the same change may still retract the fault.
 type fatalFaults []processors.Fault
 
 // mostFatalFaults is the number of faults at which the step fails without waiting for its end.

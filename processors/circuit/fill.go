@@ -88,9 +88,9 @@ type filler struct {
 	wanted, done []bool
 	// divided marks the operators that take even their last input in several steps, so that a later step may retract their output.
 	divided []bool
-	// held has the output that later input may still retract. waiting has the input that feed collects for an operator whose steps are
-	// costly.
-	held    map[Wire]*accumulator
+	// held has, by node, the output that is not passed on yet because later input may still retract it.
+	held map[Wire]*accumulator
+	// waiting has, by node, the input that feed collects so that a costly operator takes fewer steps.
 	waiting map[Wire]*pieces
 	// paces has, for each input of an operator, the number of rows to feed in its next step: see stepPaced.
 	paces map[inputOf]int
@@ -168,7 +168,8 @@ func (f *filler) feedSorted(ctx context.Context, w Wire, input int) error {
 		return nil
 	}
 	defer sorted.close()
-	if len(in) > 1 { // An outer row has a result of its own, for which the rows of its subquery may be read from disk.
+	if len(in) > 1 {
+		// This is a correlated subquery. Each outer row may read the subquery's rows from disk, so the rows are fed a few at a time.
 		return sorted.each(0, f.sizes.Piece, func(chunk processors.Batch) error {
 			in[input] = chunk
 			return f.stepPaced(ctx, w, in)
@@ -317,7 +318,8 @@ func (f *filler) pass(ctx context.Context, w Wire, out processors.Batch) error {
 
 // keep counts the state after an operator has taken input, together with the rows that wait between operators. It evicts what does not fit.
 func (f *filler) keep(w Wire) error {
-	if n := &f.nodes[w]; !n.stepping { // What a step adds counts once it can be evicted.
+	// State cannot be evicted in the middle of the operator's step, so its growth is counted only afterwards.
+	if n := &f.nodes[w]; !n.stepping {
 		f.measure(n)
 	}
 	err := f.meter.Keep(f.memory + f.between())

@@ -175,7 +175,8 @@ func (c *Circuit) newInput(n *node, input int, schema *arrow.Schema) (*accumulat
 	}
 	a.sorting, _ = op.SortingOf(n.operator, input)
 	if a.sorting.Defers && c.disk.LargeGroup > 0 {
-		a.unitFactor = 2 // A unit that is divided then has more than a piece, so it is large.
+		// The operator computes a large group only after its last chunk, so a group may be divided as soon as it is certain to be large.
+		a.unitFactor = 2
 	}
 	a.place, err = a.sorting.Places()
 	return a, err

@@ -273,7 +273,8 @@ func (s *stepper) stepSide(ctx context.Context, i, side int, all processors.Batc
 	return nil
 }
 
-// passOn takes over some of a node's output, and pushes it through the rest of the circuit. The node's state may be evicted first.
+// passOn counts the memory of out, a part of node i's output, pushes it through the rest of the circuit, and releases it. If memory is
+// short, it evicts state first.
 func (s *stepper) passOn(ctx context.Context, i int, out processors.Batch) error {
 	defer out.Release()
 	taken := s.meter.Taken()
@@ -334,8 +335,8 @@ func (s *stepper) stepOnce(ctx context.Context, i int, in []processors.Batch) (o
 	return out, pushed, err
 }
 
-// step calls the operator's Step. Unless piece is 0, the operator may meanwhile give pieces of its output with that size to pass. step also
-// returns their footprint.
+// step calls the operator's Step. If piece is not 0, the operator may hand its output to pass early, in batches of about piece bytes. out
+// is the remaining output, and passed is the total footprint of those early batches.
 func (n *node) step(ctx context.Context, to delta.Position, in []processors.Batch, piece limit.Bytes, pass func(processors.Batch) error) (
 	out processors.Batch, passed int, err error) {
 	if piece > 0 && n.overflows() {

@@ -79,7 +79,8 @@ func (c *Closing) releaseBefore(_ context.Context, until int64, size int) (out p
 	return out, more || len(later) > 0, nil
 }
 
-// chooseEarliest sorts groups by time, because the output is stored as a stream. It divides them after results of about size bytes.
+// chooseEarliest sorts groups by time and splits the list: chosen are the earliest groups, whose results take about size bytes, and later
+// are the rest. The order matters because the output is stored as a stream.
 func (w *Window) chooseEarliest(groups []uint32, size int) (chosen, later []uint32) {
 	slices.SortFunc(groups, func(x, y uint32) int { return cmp.Or(cmp.Compare(w.timeOf(x), w.timeOf(y)), cmp.Compare(x, y)) })
 	groups = slices.Compact(groups)

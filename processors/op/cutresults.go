@@ -12,14 +12,16 @@ import (
 	"github.com/miracledb/miracledb/processors/state"
 )
 
-// cutResults adds up the old and the new results of the cuts that a Regroup computes together. Few rows may have a large result, as in gap
-// filling. The sum then moves to a difference, and the cuts are streamed.
+// cutResults computes the new results minus the old results of some cuts, which are the runs of rows that a Regroup recomputes. The sum
+// starts in memory. A few rows may have a very large result, as in gap filling. The sum then moves to a difference, which can spill to
+// disk, and the cuts are computed one at a time with RegroupSpec.Stream.
 type cutResults struct {
 	of *Regroup
-	// The sum is in rows and weights until large is set.
+	// rows and weights hold the sum while it is in memory.
 	rows    state.Table
 	weights []int64
-	large   *difference
+	// large holds the sum once it has outgrown memory, and is nil until then.
+	large *difference
 }
 
 // compute adds the results of some cuts with the weight sign. After a failure of the function it has added none of them.
@@ -40,7 +42,8 @@ func (c *cutResults) compute(ctx context.Context, groups []Groups, sign int64) e
 		return nil
 	case !errors.Is(err, errOversized):
 		return err
-	case r.near: // Such a step may be undone, so it cannot pass output on.
+	case r.near:
+		// stepSingle may undo a step that computes only the rows near a change, so such a step must not emit output early.
 		err = errLargeCut
 	default:
 		err = c.moveToDisk()

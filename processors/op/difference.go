@@ -33,7 +33,8 @@ type Spilling interface {
 	EvictOperator(index int) error
 }
 
-// largeFrom is Spilling.LargeFrom for a step. It is 0 if the step must hold its whole output anyway.
+// largeFrom returns the size in bytes from which a computation of this step should spill to disk, or 0 for never. Spilling would save
+// nothing in a step without an Overflow, which must keep its whole output in memory anyway.
 func (r *Reporting) largeFrom(ctx context.Context) int {
 	if r == nil || r.Spilling == nil || processors.OverflowOf(ctx).Take == nil {
 		return 0
@@ -41,10 +42,11 @@ func (r *Reporting) largeFrom(ctx context.Context) int {
 	return r.Spilling.LargeFrom()
 }
 
-// difference collects old result rows with negative weights, and new ones with positive weights.
+// difference sums old result rows with negative weights and new result rows with positive weights, on disk if they are many.
 //
-// A computation that fails has no result, but may have added rows by then. So an entry of the tally ends with the number of its attempt. It
-// begins with the row's length, which keeps the entries of one row together.
+// Each computation that adds rows is a numbered attempt. An attempt may fail after it has added some rows, which must then be ignored, so
+// each entry of the tally ends with its attempt's number. The entry begins with the row's length and bytes, which keeps the entries of one
+// row adjacent in sorted order.
 type difference struct {
 	tally    Tally
 	codec    *state.Codec
@@ -83,7 +85,7 @@ func (d *difference) addRecord(rec arrow.Record, weight int64) error {
 	return nil
 }
 
-// endAttempt takes back the rows that were added since its last call, unless failure is nil.
+// endAttempt ends one computation. If failure is not nil, the rows that were added since the previous call are ignored.
 func (d *difference) endAttempt(failure error) {
 	if failure != nil {
 		d.failed[d.attempts] = true

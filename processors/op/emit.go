@@ -14,8 +14,8 @@ import (
 // faulted marks, in Aggregate.emitted, a group whose result has failed. Such a group has a fault instead of an output row.
 var faulted = place{length: 1}
 
-// countFitting returns how many of some groups, from the first on, have old and new results of about size bytes. It is at least one. The
-// result of a fold is taken to be as large as its values, like that of string_agg.
+// countFitting returns how many leading groups can be emitted at once, so that their old and new results take about size bytes. It always
+// allows the first group. It assumes that the result of a Fold is as large as all its values, which is true of string_agg.
 func (a *Aggregate) countFitting(groups []uint32, size int) int {
 	room := float64(size)
 	for n, g := range groups {

@@ -26,12 +26,13 @@ type Expiry struct {
 	// kept is the number of rows that the last scan for expired rows has left in memory, and middle is their median time.
 	kept   int
 	middle int64
-	// evicted bounds the times of the rows on disk. The scan that removes the expired ones is spread over many steps: each new row adds to
-	// credit, which is the number of rows that the scan may examine. The scan has reached cursor. surviving bounds the times of the rows
-	// that it has kept, and of the rows that were evicted since it began.
+	// evicted bounds the times of the rows on disk. A scan that is spread over many steps removes the expired rows there.
+	// surviving bounds the times of the rows that this scan has kept or that were evicted since it began, and replaces evicted at its end.
 	evicted, surviving timeRange
-	cursor             []byte
-	credit             int
+	// cursor is the key at which the scan continues, or nil if no scan is in progress.
+	cursor []byte
+	// credit is the number of rows that the scan may examine next. Each new input row adds to it.
+	credit int
 }
 
 const (

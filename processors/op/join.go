@@ -100,12 +100,14 @@ type side struct {
 	transient bool
 	isRight   bool
 
-	// touched lists the stored rows whose degree the current pass has changed, and was has their earlier degrees. tick numbers the passes,
-	// and touchedIn has, for each stored row, the pass that last changed its degree.
+	// touchedIn has, for each stored row, the number of the pass that last changed its degree.
 	touchedIn []uint32
-	tick      uint32
-	touched   []uint32
-	was       []int64
+	// tick is the number of the current pass. A step makes up to three passes: see Join.
+	tick uint32
+	// touched lists the stored rows whose degree the current pass has changed.
+	touched []uint32
+	// was has the degree that each row in touched had before the pass.
+	was []int64
 
 	keyRows, encoded state.Rows
 	ids              []uint32

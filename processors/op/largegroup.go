@@ -12,12 +12,12 @@ import (
 	"github.com/miracledb/miracledb/processors"
 )
 
-// This file computes the groups of a Regroup that are too large for memory, in three steps:
+// This file recomputes a group of a Regroup that is too large for memory, in three phases:
 //
-//  1. The old rows stream through the function, into a difference. The group is then open.
-//  2. The changes are applied. If a large change comes in chunks, the group stays open until a chunk has a later group or is empty, so that
-//     it is computed twice however many chunks it has.
-//  3. The new rows stream through the function, and the difference is emitted.
+//  1. The group's old rows stream through RegroupSpec.Stream, and the results go into a difference on disk. The group is now "open".
+//  2. The changes are applied. If a large change comes in chunks, the group stays open until a chunk has a later group or is empty.
+//     The group is therefore computed only twice, however many chunks change it.
+//  3. The new rows stream through the same function, and the new results minus the old results are emitted.
 
 // StreamFunc is a GroupFunc for one group, which may be larger than memory. It may read each input several times, and keep the records. It
 // must yield the rows that the GroupFunc returns, and fail if that fails.
@@ -29,8 +29,10 @@ type openGroup struct {
 	results *difference
 }
 
-// cheapRowsFactor multiplies Spilling.LargeFrom where streaming would cost much more time: for the rows of a subquery, which are read again
-// for each outer row, for the rows near a change, in whose place the whole group would be computed, and for the result of a Recompute.
+// cheapRowsFactor raises the size from which rows spill (Spilling.LargeFrom) in three cases where spilling is especially slow:
+//   - The rows of a correlated subquery would be read again for each outer row.
+//   - The whole group would be computed instead of only the rows near a change.
+//   - The result of a Recompute would be compared on disk after each change.
 const cheapRowsFactor = 4
 
 // BeginChunks implements Chunked.
@@ -54,7 +56,8 @@ func collectedBytes(entry []byte, count int64) int {
 	return int(min(max(count, 0), math.MaxInt32)) * (len(entry) + cutRowBytes)
 }
 
-// isLarge reports whether the rows that the function needs at once are too many, before or after some changes of each input.
+// isLarge reports whether group g, with the rows that changes insert, is too large to be computed in memory. If there are several inputs,
+// the first does not count, because its rows can be computed a few at a time.
 func (r *Regroup) isLarge(g uint32, changes [][]change) bool {
 	if r.large == 0 || r.spec.NeedsOneBatch {
 		return false
@@ -133,7 +136,8 @@ func (r *Regroup) emitOpen(ctx context.Context) error {
 	return r.open.results.emit(processors.OverflowOf(ctx), nil)
 }
 
-// stepOuterRows computes only the changed rows of the first of several inputs.
+// stepOuterRows handles a correlated subquery in which only outer rows (the first input) have changed. The results of the other outer rows
+// stay the same, so it computes only the changed rows.
 func (r *Regroup) stepOuterRows(ctx context.Context, g uint32, changes []change) error {
 	for _, sign := range []int64{-1, 1} {
 		err := r.streamOuterRows(ctx, g, sign, func(yield func([]byte, int64) bool) {
@@ -151,7 +155,8 @@ func (r *Regroup) stepOuterRows(ctx context.Context, g uint32, changes []change)
 	return r.emitOpen(ctx)
 }
 
-// streamGroup adds the result of the open group's stored rows to its difference, or reports their faults, with the weight sign.
+// streamGroup runs the function over the stored rows of the large group g, and adds the results to r.open.results. Results and faults get
+// the weight sign, which is -1 before the changes are applied and +1 afterwards.
 func (r *Regroup) streamGroup(ctx context.Context, g uint32, sign int64) error {
 	if len(r.inputs) > 1 {
 		return r.streamOuterRows(ctx, g, sign, r.inputs[0].scan(g))

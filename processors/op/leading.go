@@ -15,7 +15,8 @@ type RankBound struct {
 	Limit   int64
 }
 
-// arrivalBytes is the length of the number that ends the order of a row with SequenceSpec.ByArrival.
+// arrivalBytes is the size of the arrival counter that SequenceSpec.ByArrival appends to each row's sort key to break ties. Rows whose sort
+// keys differ only in that counter have the same rank() and dense_rank().
 const arrivalBytes = 8
 
 // dropBeyondBound removes the rows of a partition whose rank exceeds the bound. No row is ever retracted, so they cannot qualify later.

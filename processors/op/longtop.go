@@ -10,11 +10,11 @@ import (
 	"github.com/miracledb/miracledb/processors/state"
 )
 
-// A TopK remembers a group's output as a list only while that list is short. For a long output it remembers two boundaries in the group's
-// sorted set, one after the offset and one after the limit. A step then costs the changed rows and the rows that a boundary passes, and the
-// set may be on disk.
+// A TopK stores a group's output as a list of rows only while that list is short. For a long output, as with LIMIT 100000, it stores two
+// positions in the group's sorted rows instead, called boundaries: the end of the OFFSET and the end of the LIMIT. A step then reads the
+// changed rows and the rows that a boundary moves over, so the other rows can stay on disk.
 
-// boundaries are those after the offset and after the limit. The output is the rows between them.
+// boundaries mark where a group's OFFSET ends (index 0) and where its LIMIT ends (index 1). The output is the rows between them.
 type boundaries [2]rankBoundary
 
 // boundariesTag begins stored boundaries. A stored list begins with the length of an entry, which is never 0.
@@ -107,7 +107,8 @@ func (t *TopK) stepLong(g uint32, changes []change) error {
 	return nil
 }
 
-// apply changes the set and the counts of the boundaries, but does not move those.
+// apply applies one change to the group's sorted rows, and updates the row counts in s.now. It does not move the boundaries: restoreRank
+// does that after the last change.
 func (s *longStep) apply(c change) {
 	last := &s.now[1]
 	if s.top.spec.AppendOnly && last.isFull() && last.compare(c.entry) > 0 {
@@ -157,7 +158,8 @@ func (s *longStep) emit() error {
 	return s.emitRanks(*old)
 }
 
-// emitCounts emits, with one rank, the entries that have changed or that a boundary has passed.
+// emitCounts emits the rows that enter or leave the output, either because they have changed or because a boundary has moved over them. All
+// get the given rank, so it serves only if the output has no rank column or those rows are tied.
 func (s *longStep) emitCounts(rank int64) error {
 	put := func(r recount) error {
 		return s.top.put(ranked{r.entry, s.now.shown(r.entry, r.now) - s.old.shown(r.entry, r.old), rank})
@@ -209,7 +211,8 @@ func (s *longStep) passed(yield func(entry []byte, count int64) bool) {
 	}
 }
 
-// emitRanks ranks the old and the new rows side by side, and emits the differences. Nothing before the unit of start may have changed.
+// emitRanks walks the group's old and new rows together from start on, and emits the rows whose rank or count differs. No row before
+// start.unit may have changed.
 func (s *longStep) emitRanks(start rankBoundary) error {
 	start.rows = 0
 	old, now := start, start
@@ -233,7 +236,8 @@ func (s *longStep) emitRanks(start rankBoundary) error {
 	return nil
 }
 
-// recounts returns the entries that the set had before the step or has now, from a key that is before all changes.
+// recounts yields the group's entries in order, each with its counts before and after the step. It includes the entries that the step has
+// deleted. It starts at the key from, which must not follow any changed entry.
 func (s *longStep) recounts(from []byte) iter.Seq[recount] {
 	return func(yield func(recount) bool) {
 		changed := s.changed

@@ -10,20 +10,21 @@ import (
 	"github.com/miracledb/miracledb/processors"
 )
 
-// This file has the round of a Running whose rows do not fit in memory, because many of them have one position, as the orders of a day do in
-// a running total by day. The result of such peers depends on the last of them, so they stream through the function twice: once to find the
-// carry after them, and once for their results.
+// This file handles a Running in which more rows have the same sort key than fit in memory, such as all orders of one day in a running
+// total by day. Such rows are peers, and the result of each depends on all of them. They therefore stream through the function twice: once
+// to find the function's state (the carry) after the last peer, and once to compute their results.
 
-// DividedPeers is what a RunningFunc knows of a set of peers that it gets in several calls.
+// DividedPeers is shared by the calls of a RunningFunc when rows with equal sort keys (peers) are too many for one call.
 type DividedPeers struct {
 	// HasBegun is set by the function once it has computed a row.
 	HasBegun bool
-	// Final is the carry after all the peers. While it is nil, only the carry of the call matters, and not its results.
+	// Final is the function's state after the last peer. It is nil in the first pass, which only computes that state and discards the
+	// results.
 	Final []byte
 }
 
-// hasManyPeers reports whether a round has more than large bytes, and mostly peers. Other rounds are bounded by their
-// number of blocks.
+// hasManyPeers reports whether the next range of rows to recompute takes more than large bytes, mostly in rows with equal sort keys. Only
+// such a range must be streamed, because s.blocks already bounds the size of any other range.
 func (r *Running) hasManyPeers(s *sweep, large int) bool {
 	total, ofPeers := 0, 0
 	r.position = r.position[:0]
@@ -52,7 +53,8 @@ func (r *Running) hasManyPeers(s *sweep, large int) bool {
 	return false
 }
 
-// streamedRound is a round whose old rows are computed. Like an openGroup, it waits for the chunks that may have more of its changes.
+// streamedRound is the recomputation of a range of rows that is too large for memory, once the old results are computed. The new results
+// are computed only when no further chunk of input can change the range.
 type streamedRound struct {
 	results  *difference
 	oldCarry []byte
@@ -60,7 +62,8 @@ type streamedRound struct {
 	last []byte
 }
 
-// streamRound takes a round, and passes its output to the step's Overflow. It reports whether the sweep goes on in this step.
+// streamRound recomputes a range of rows that is too large for memory, and passes the output to the step's Overflow. It reports whether
+// more of the group must be recomputed in this step.
 func (r *Running) streamRound(ctx context.Context, s *sweep) (more bool, _ error) {
 	defer func() {
 		if r.open != s {
@@ -98,7 +101,8 @@ func (r *Running) keepOpen(s *sweep) {
 	r.open = s
 }
 
-// continueOpen puts the sweep that the previous chunk has left open in the place of its group's new sweep, at the head of the list.
+// continueOpen puts r.open, the recomputation that the previous chunk has left unfinished, at the head of list. If list begins with the
+// same group, r.open takes over that entry's changes and replaces it.
 func (r *Running) continueOpen(list []*sweep) []*sweep {
 	s := r.open
 	s.g, s.evictedKey, s.mayPause = r.fetchGroup(s.evictedKey), nil, false
@@ -125,8 +129,9 @@ func (s *sweep) discardStreamed() {
 	}
 }
 
-// streamRange computes the stored rows of a round, beginning with a carry, and adds their results with the weight sign. It returns their
-// blocks as the function would leave them, and sets s.starts.
+// streamRange runs the function over the group's rows in [s.from, s.to), starting with the state carry. It adds the results to
+// s.streamed.results with the weight sign. It returns the blocks into which it has divided the rows, each with the state after it, and sets
+// s.starts to the sort keys at which they begin.
 func (r *Running) streamRange(ctx context.Context, s *sweep, carry []byte, sign int64) ([]Block, error) {
 	blocks, first := []Block{{Carry: carry}}, 0
 	s.starts = nil
@@ -156,7 +161,8 @@ func (r *Running) streamRange(ctx context.Context, s *sweep, carry []byte, sign 
 	return blocks, nil
 }
 
-// findPosition returns the first position of a round's rows from a position on, or after it if skips is set.
+// findPosition returns the group's first sort key at or after from, or strictly after from if skips is set. ok is false if there is none
+// before s.to.
 func (r *Running) findPosition(s *sweep, from []byte, skips bool) (_ []byte, ok bool) {
 	for entry := range r.rows.rows.Scan(r.rows.roots[s.g], from) {
 		if position := r.positionOf(entry); !skips || !bytes.Equal(position, from) {

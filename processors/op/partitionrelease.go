@@ -11,7 +11,9 @@ import (
 // of work, but closed windows must be emitted in time order. So it first asks each partition how far it can get, and then lets all
 // partitions go up to the least of those times.
 
-// timedPartition is a partition whose Release is divided in two, so that all partitions can agree on how far to go.
+// timedPartition is the operator of one partition, if that operator waits for a watermark. Partitioned.Release first calls findDue on every
+// partition, and then releaseBefore with the earliest time returned, so that closed windows are emitted in time order across all
+// partitions.
 type timedPartition interface {
 	Waiting
 	// findDue returns about how many groups or rows a Release would process. If the output must be in time order and more work is due than

@@ -7,14 +7,16 @@ import (
 	"github.com/miracledb/miracledb/processors/state"
 )
 
-// rankBoundary separates the first rows of a group from the others. It rests on a unit, which is one entry with RowNumber, and all entries of
-// one order otherwise. That unit has the last row inside the boundary. It may have no rows if no unit follows it.
+// rankBoundary marks where a LIMIT or an OFFSET ends in a group's sorted rows. The rows up to that point are "inside" it.
+// It points to the unit that has the last row inside. With RowNumber a unit is one distinct row with its duplicates, and otherwise it is
+// all rows with the same sort key. After deletions the unit may be empty, but only if no row follows it.
 type rankBoundary struct {
 	ranking Ranking
 	// most is the greatest rank inside the boundary.
 	most int64
 	unit []byte
-	// before is the rank of the unit minus 1, and rows is the number of its rows.
+	// before is the number of ranks that precede the unit, so the unit's rank is before+1.
+	// rows is the number of rows in the unit.
 	before, rows int64
 }
 
@@ -85,7 +87,7 @@ func (b *rankBoundary) retreat(entry []byte, count int64) (moved bool) {
 	return true
 }
 
-// restoreRank moves the boundary to its rank again, after its counts have changed.
+// restoreRank moves the boundary forwards or backwards to the rank b.most, after insertions or deletions have shifted the ranks.
 func (b *rankBoundary) restoreRank(rows *state.Ordered, root uint32) {
 	switch {
 	case b.most == 0:

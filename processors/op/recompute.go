@@ -145,7 +145,8 @@ func (q *Recompute) replaceOnDisk(overflow processors.Overflow) (_ processors.Ba
 // memory.
 const keyedRowBytes = 128
 
-// storeCount writes a row and its count to disk. The key begins as the entry of a difference does, so that most keys ascend.
+// storeCount writes a row and its count to disk, or deletes the row if count is 0. The key begins with the row's length and first bytes. A
+// difference yields its rows in that order, so most keys are written in ascending order.
 func (q *Recompute) storeCount(row []byte, count int64) {
 	head := row[:min(len(row), keyedRowBytes)]
 	key, tail := append(binary.AppendVarint(nil, int64(len(row))), head...), row[len(head):]

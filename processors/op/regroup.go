@@ -70,12 +70,15 @@ type Regroup struct {
 	applied int
 	// runRows is about how many rows the function gets at once.
 	runRows int
-	// changed are the groups that the step's input touches, by slot. changes has their changes, by slot and then by input.
+	// changed lists the groups that the step's input touches. A group's index in this list is its slot.
 	changed []uint32
+	// changes has one list of changes for each slot and input: see changesOf.
 	changes [][]change
-	// large is the step's Spilling.LargeFrom. open is nil between steps, unless inChunks is set.
-	large    int
-	open     *openGroup
+	// large is the size in bytes from which this step streams a group instead of computing it in memory, or 0 for never.
+	large int
+	// open is the group that is being streamed, or nil. It outlasts a step only while inChunks is set.
+	open *openGroup
+	// inChunks is set between BeginChunks and EndChunks.
 	inChunks bool
 }
 
@@ -94,7 +97,7 @@ type cuts struct {
 
 func (c *cuts) end() { c.ends, c.ended = append(c.ends, len(c.rows)), c.bytes }
 
-// open returns the rows after the last end, and their size.
+// open returns the rows that were added since the last call of end, and their size.
 func (c *cuts) open() cuts {
 	start := 0
 	if len(c.ends) > 0 {
@@ -214,9 +217,9 @@ func (r *Regroup) mayHaveResult(g uint32, changes [][]change) bool {
 // errLargeCut says that the rows near a change, or their results, do not fit in memory.
 var errLargeCut = errors.New("the rows near a change are too many")
 
-// stepSingle applies the changes if there is only one input. A part of a group does not show whether the whole group fails, so a step that
-// meets a failure undoes its changes and repeats them over whole groups. So does a step whose parts are too large, because whole groups can
-// be streamed.
+// stepSingle applies the changes if there is only one input. If possible, it computes only the rows near each change. It undoes that work
+// and computes whole groups in two cases: if the function fails, because a part of a group does not show whether the whole group fails, and
+// if the nearby rows do not fit in memory, because only whole groups can be streamed.
 func (r *Regroup) stepSingle(ctx context.Context) error {
 	in, changes := r.inputs[0], r.changes
 	run := func(margin int64) error {
@@ -279,7 +282,8 @@ func (r *Regroup) stepSeveral(ctx context.Context) error {
 	})
 }
 
-// stepDependent changes a group of several inputs. Unchanged rows of the first are computed only when another input changes.
+// stepDependent applies the changes of one group of a correlated subquery, whose first input has the outer rows. Unchanged outer rows are
+// computed again only if another input has changed.
 func (r *Regroup) stepDependent(ctx context.Context, g uint32, changes [][]change, revised *revision) error {
 	first, wanted := changes[0], r.mayHaveResult(g, changes)
 	revised.least = 0 // The function gets the other inputs with each piece, which should therefore be no smaller than they are.
@@ -310,8 +314,8 @@ func (r *Regroup) stepDependent(ctx context.Context, g uint32, changes [][]chang
 	return r.flush(ctx, r.runRows)
 }
 
-// divideCut computes the rows that are collected, and removes the output so far. The group g goes on in a new cut, which has the same rows
-// of all inputs but the first.
+// divideCut computes the rows collected so far in the middle of group g, and returns and clears the output. It keeps g's rows of all inputs
+// but the first, because the group's remaining outer rows need them too.
 func (r *Regroup) divideCut(ctx context.Context, g uint32) (processors.Batch, error) {
 	others := map[*cuts]cuts{}
 	for i := 1; i < len(r.inputs); i++ {

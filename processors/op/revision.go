@@ -9,8 +9,8 @@ import (
 	"github.com/miracledb/miracledb/processors/state"
 )
 
-// revision is the part of a step that emits stored rows again, because one change has altered the results of a whole range of them. A new
-// rate does that to the trades of an AsOf, and an earlier first row to the rows of a session. The range may be larger than memory, so the
+// revision emits a range of stored rows again when one change alters the results of all of them. For example, a new exchange rate changes
+// the later trades in an AsOf, and an earlier first event changes the start of a whole session. The range may be larger than memory, so the
 // output is passed on in pieces.
 type revision struct {
 	rows     *state.Ordered
@@ -28,7 +28,7 @@ func newRevision(ctx context.Context, rows *state.Ordered, takeOutput func() (pr
 	return &revision{rows: rows, overflow: processors.OverflowOf(ctx), takeOutput: takeOutput}
 }
 
-// countUnchanged returns how many of the count copies of an entry were stored before some sorted changes too.
+// countUnchanged returns how many copies of an entry exist both before and after the sorted changes. count is the number afterwards.
 func countUnchanged(entry []byte, count int64, changes []change) int64 {
 	if at, ok := slices.BinarySearchFunc(changes, entry, func(c change, entry []byte) int { return bytes.Compare(c.entry, entry) }); ok {
 		return count - max(changes[at].weight, 0)

@@ -72,7 +72,7 @@ type Running struct {
 	// inChunks is set between BeginChunks and EndChunks. paused is the recomputation that the last chunk has left unfinished, or nil.
 	inChunks bool
 	paused   *pause
-	// open takes the place of paused if the chunk has ended within a streamed round (manypeers.go).
+	// open is set instead of paused if the last chunk has ended within a range of rows that is too large for memory (manypeers.go).
 	open *sweep
 }
 
@@ -114,19 +114,21 @@ type sweep struct {
 	evictedKey []byte
 	// covered are the changes of the round, and changes those after them.
 	covered, changes []change
-	// from and to are the positions at which the round begins and ends; nil stands for the start and the end of the group. blocks is the
-	// number of blocks in the next round, or 0 if that round must first seek the next change.
+	// from and to are the sort keys at which the round begins and ends. nil means the start or the end of the group.
 	from, to []byte
-	blocks   int
+	// blocks is how many blocks, the runs of rows between two marks, the next round covers. If it is 0, that round must first seek the next
+	// change.
+	blocks int
 	// before and after are the old and the new carry at from.
 	before, after []byte
 	// ahead is where the previous chunk has stopped recomputing this group, until this sweep reaches that point. mayPause says that the
 	// next chunk may have more of the group.
 	ahead    *pause
 	mayPause bool
-	// The round has the block oldBlock of the old rows, and new blocks from firstBlock on, which begin at the positions starts.
+	// oldBlock is the index of this round's only block in Running.old, and firstBlock that of its first block in Running.now.
 	oldBlock, firstBlock int
-	starts               [][]byte
+	// starts has the sort key at which each of the round's new blocks begins.
+	starts [][]byte
 	// streamed is set during a round that is too large for memory.
 	streamed *streamedRound
 }
@@ -219,8 +221,8 @@ func (r *Running) Step(ctx context.Context, _ delta.Position, in []processors.Ba
 	return concat(out)
 }
 
-// takeRounds computes a round of the first waiting sweeps, and puts those that are not done at the end of the queue. It stops at a sweep
-// whose round is too large for memory, and returns that for streamRound.
+// takeRounds recomputes the next range of rows (a round) for as many waiting groups as fit in one batch, and moves the unfinished groups to
+// the end of the queue. If a group's range is too large for memory, it stops and returns that group as large, for streamRound.
 func (r *Running) takeRounds(ctx context.Context, waiting *[]*sweep) (out processors.Batch, large *sweep, err error) {
 	r.old, r.now, r.sweeps = runs{}, runs{}, r.sweeps[:0]
 	largeFrom, meter := r.faults.Step.largeFrom(ctx), processors.MeterOf(ctx)

@@ -286,7 +286,8 @@ type Sorting struct {
 	Together bool
 	// Causal says that the result of a row depends on no row with a later sort key.
 	Causal bool
-	// Defers says that very many rows with one place are computed only after their last chunk, if the circuit offers Spilling.
+	// Defers says that the operator computes a very large set of rows with one sort key only after the last chunk that changes it, so the
+	// set may be divided between chunks at little cost. That applies only if the circuit offers Spilling.
 	Defers bool
 }
 

@@ -277,8 +277,9 @@ func (c *store) clear() {
 	}
 }
 
-// replay calls emit with all groups, in memory or on disk. fitting says how many of some groups one call may have. emit may cause an
-// eviction, after which groups are passed again. first is set only in calls whose groups have certainly not been passed before.
+// replay calls emit with the ids of all groups, in memory or on disk, a batch at a time. fitting returns how many of the given groups fit
+// in one batch. emit may cause an eviction, which invalidates the ids, so some groups are then passed a second time. first is set only for
+// batches whose groups have certainly not been passed before.
 func (c *store) replay(fitting func(groups []uint32) int, emit func(groups []uint32, first bool) error) error {
 	t := c.of.table()
 	for from, first := 0, true; from < t.IDs(); {
@@ -307,7 +308,8 @@ func (c *store) replay(fitting func(groups []uint32) int, emit func(groups []uin
 
 func (c *store) replayEvicted(fitting func(groups []uint32) int, emit func(groups []uint32, first bool) error) (err error) {
 	var keys state.Rows
-	// emitSome leaves the keys of the groups that it has not emitted, whose ids may become invalid.
+	// emitSome emits as many of the groups in keys as fit in one batch. It remembers the others by key, because an eviction during emit
+	// would invalidate their ids.
 	emitSome := func() error {
 		groups := make([]uint32, keys.Len())
 		keys.Hash()

@@ -109,8 +109,8 @@ func (t *timers) remove(groups []uint32) {
 	}
 }
 
-// eachInOrder calls fn with each group in memory, and with its key on disk, in the order of those keys. It takes all groups in the order of
-// their own keys.
+// eachInOrder calls fn with each group and the key that its timer has on disk, sorted by due time and then by the group's key. groups must
+// already be sorted by key.
 func (t *timers) eachInOrder(groups []uint32, fn func(g uint32, key []byte)) {
 	type entry struct {
 		time  int64

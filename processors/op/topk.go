@@ -63,7 +63,8 @@ type TopK struct {
 	overflow processors.Overflow
 }
 
-// A group's list may take listBytes, in which each row counts listedRowBytes more. The rows of an offset count too.
+// listBytes bounds the list in which a group's output is stored, counting the rows that OFFSET skips. A longer output is stored as
+// described in longtop.go. listedRowBytes is the overhead that is counted for each row.
 const listBytes, listedRowBytes = 8 << 10, 64
 
 // ranked is a stored row (entry) that occurs count times in the output. rank is 0 unless the output has a rank column.
@@ -98,7 +99,8 @@ func (l *leaders) add(spec *TopKSpec, entry []byte, count int64) bool {
 	switch {
 	case l.rank > spec.Limit:
 		return false
-	case l.rows > 0 && !l.fits(entry, 1): // A boundary would take as much as the first entry.
+	case l.rows > 0 && !l.fits(entry, 1):
+		// The first entry is exempt from the size limit, because the form in longtop.go would store a copy of it too.
 		return false
 	case !spec.Numbered:
 		l.list = append(l.list, ranked{entry, count, 0})
@@ -325,7 +327,8 @@ func (t *TopK) Checkpoint(out io.Writer) error {
 	t.groups.Checkpoint(w)
 	state.WriteWords(w, t.inputs[0].roots)
 	emitted := t.emitted
-	if slices.ContainsFunc(emitted, t.isLong) { // Earlier releases would take boundaries for a list. They refuse a place too many.
+	if slices.ContainsFunc(emitted, t.isLong) {
+		// Earlier releases would misread the boundaries of longtop.go as a list of rows. An extra entry makes them refuse the checkpoint.
 		emitted = append(slices.Clip(emitted), place{})
 	}
 	writePlaces(w, emitted)

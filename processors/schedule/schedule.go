@@ -43,10 +43,11 @@ type Task[T any] struct {
 	// busy is set during a step and between Claim and Unclaim, and queued while the task is in a queue or among the blocked tasks of
 	// another task.
 	busy, queued bool
-	// inputs are the edges that this task reads, and holders the edges of the readers that inspect its state (Input.Held). blocked are the
-	// tasks whose next step waits for this task.
-	inputs  []*edge[T]
+	// inputs are the relations that this task reads.
+	inputs []*edge[T]
+	// holders are the inputs of other tasks that inspect this task's state (Input.Held).
 	holders []*edge[T]
+	// blocked are the tasks whose next step waits for this task.
 	blocked []*Task[T]
 	// merged has the tick ranges of the task's steps that have passed a preferred end, such as the end of a SQL commit, oldest first. Its
 	// readers cannot end a step inside such a range.
@@ -99,11 +100,12 @@ type Schedule[T any] struct {
 	readers        map[delta.RelationID][]*edge[T]
 	// ready are the tasks whose next step has yet to be examined, and heavy those whose step was found heavy.
 	ready, heavy []*Task[T]
-	// owed has, for each table, the ticks whose changes it has yet to supply, oldest first. withheld is the argument of Withhold, or never.
-	// parked are the tasks that wait for Supply or Release.
-	owed     map[delta.RelationID][]Tick
+	// owed has, for each table, the ticks whose changes are not available yet, oldest first. Owe adds a tick, and Supply removes it.
+	owed map[delta.RelationID][]Tick
+	// withheld is the first tick for which Withhold delays slow steps, or never if none are delayed.
 	withheld Tick
-	parked   []*Task[T]
+	// parked are the tasks whose next step is delayed for one of those two reasons. Supply and Release queue them again.
+	parked []*Task[T]
 }
 
 // New returns a Schedule without tasks.
@@ -357,8 +359,9 @@ func (s *Schedule[T]) findObstacle(step Step[T]) *Task[T] {
 		}
 	}
 	for _, e := range step.Task.holders {
-		// The holder inspects this task's state at each of its own steps in (after, through], so it must reach From before that state changes.
-		// That includes the first of those ticks, before which the holder may rely on a state that the step gives up.
+		// The reader inspects this task's state in each of its own steps in (after, through], so it must reach step.From before this step
+		// changes the state. That holds even if the input begins only with this step, because the reader may rely on state that the step
+		// discards.
 		if at := s.At(e.reader); e.reader.awake && at < min(step.From, e.through) && e.after <= step.From {
 			return e.reader
 		}

@@ -48,8 +48,8 @@ type Cold struct {
 	prefix []byte
 	// used says that the part may have keys on disk.
 	used bool
-	// unreadable is the error of the search that should have set used. An operator may have chosen its part by that flag, so the next
-	// Commit fails with this error.
+	// unreadable is the error, if any, with which Part has failed to check for keys on disk. used may then be wrong, and an operator may
+	// have chosen where to store its state by it, so the next Commit fails with this error.
 	unreadable error
 	key        []byte
 }
@@ -61,7 +61,8 @@ const PartPrefix = 4 + 2
 // Bloom filters hold that key without the names of its counters.
 const GroupedParts = 0xe000
 
-// GroupPrefix returns the number of leading bytes that a Backing's key in the GroupedParts shares with the other counters of its key, or 0.
+// GroupPrefix returns the length of the prefix that all evicted rows of one join key share, given the full key of such a row. It returns 0
+// for a key outside the GroupedParts.
 func GroupPrefix(full []byte) int {
 	if len(full) <= PartPrefix || full[PartPrefix-2] != GroupedParts>>8 {
 		return 0

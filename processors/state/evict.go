@@ -171,8 +171,8 @@ func (a *Arrangement) EachBlock(key []byte, fn func(block *Arrangement) error) (
 // HasEvicted reports whether entries may be on disk.
 func (a *Arrangement) HasEvicted() bool { return a.cold.Used() }
 
-// FilterEvicted shows keep the keys and rows of up to most evicted entries, and removes those for which its result is false. It begins at
-// a cursor, or at the first entry for nil. It returns the next cursor, or nil at the end.
+// FilterEvicted passes the keys and rows of up to most evicted entries to the function keep, and deletes the entries for which keep returns
+// false. It begins at cursor, or at the first entry if cursor is nil. It returns the next cursor, or nil at the end.
 func (a *Arrangement) FilterEvicted(cursor []byte, most int, keep func(keys, rows [][]byte) []bool) (next []byte) {
 	var stored, keys, rows [][]byte
 	size := 0
