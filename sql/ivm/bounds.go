@@ -63,7 +63,8 @@ func RunOptions(ctx context.Context) exec.Options {
 // Memory is the size of the program's state.
 func (p *Program) Memory() limit.Bytes { return p.graph.Memory() + p.time.history.memory() }
 
-// UseDisk is circuit.Circuit.UseDisk. Like the four methods that follow, it also covers the stored rows that the view continues from.
+// UseDisk lets the view move its state to disk: see circuit.Circuit.UseDisk. Here and in the next four methods, the state includes the rows
+// that the view has kept from an earlier computation (history.go).
 func (p *Program) UseDisk(d circuit.Disk, evicted bool) error {
 	if p.AppendOnly { // Temporary files would change the order of a group's rows.
 		d.LargeGroup = 0
@@ -72,7 +73,7 @@ func (p *Program) UseDisk(d circuit.Disk, evicted bool) error {
 	return p.graph.UseDisk(d, evicted)
 }
 
-// Evictable is circuit.Circuit.Evictable.
+// Evictable returns about how much memory Evict would free, or 0 if that is too little to be worth an eviction.
 func (p *Program) Evictable() limit.Bytes {
 	if sum := p.Movable(); sum >= p.time.disk.Least {
 		return sum
@@ -80,10 +81,10 @@ func (p *Program) Evictable() limit.Bytes {
 	return 0
 }
 
-// Movable is circuit.Circuit.Movable.
+// Movable returns about how much memory Evict would free, however little that is.
 func (p *Program) Movable() limit.Bytes { return p.graph.Movable() + p.time.history.movable() }
 
-// Evict is circuit.Circuit.Evict.
+// Evict moves the large parts of the view's state to disk. It is called between steps.
 func (p *Program) Evict() error {
 	if h := p.time.history; h.movable() > p.Movable()/16 { // A few rows are not worth the reads.
 		if err := errs.Guard(h.rows.evict); err != nil {
@@ -93,7 +94,7 @@ func (p *Program) Evict() error {
 	return p.graph.Evict()
 }
 
-// MayExceed is circuit.Circuit.MayExceed.
+// MayExceed reports whether a new view may continue although the memory pool is full: see circuit.Circuit.MayExceed.
 func (p *Program) MayExceed() bool {
 	return p.graph.MayExceed(p.time.history.memory() - p.time.history.movable())
 }

@@ -165,7 +165,8 @@ func (d *deriver) endsOfSessions(n *plan.Aggregate) (times eventTimes) {
 	return times
 }
 
-// sessions compiles the node that makes sessions. The column after its own is the last time of each session: see sessionsWithEnd.
+// sessions compiles the node that assigns rows to session windows. If need includes the column after the node's last column, the operator
+// also emits the time of each session's last event there: see sessionsWithEnd.
 func (c *compiler) sessions(n *plan.Window, need map[int]bool) (*stream, error) {
 	call, width := sessionsOf(n), len(n.Input.Columns())
 	kept, _ := sidesOf(need, width)

@@ -42,9 +42,9 @@ type continuation struct {
 	// and filters above that node.
 	columns []expr.Expr
 	top     plan.Node
-	// merges says that each group has exactly one row.
+	// merges says that each group has exactly one row in the view, so that later changes can be merged into that row.
 	merges bool
-	// filtered says that a group may have no row.
+	// filtered says that a filter above the grouping, such as HAVING, may leave a group without a row in the view.
 	filtered bool
 }
 

@@ -8,10 +8,12 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// A stream falls behind while a large append is applied to it in the background. The StreamTracker then lends that stream to a tracker of
-// its own, which takes the stream's ticks in the background too. Meanwhile Streams has a promise for the stream's entry, whose readers wait.
+// A stream falls behind the others while a large append is applied to it in the background. The StreamTracker then hands ("lends") that
+// stream to a separate tracker, which processes the stream's ticks in the background too. Meanwhile the stream's entry in Streams is a
+// placeholder, and reading it blocks until the background tracker has filled it in.
 
-// loan is a stream that a StreamTracker has lent. progress is the entry of the last deferred tick.
+// loan is a stream that a separate tracker follows in the background. progress is the stream's entry in Streams, which the latest
+// DeferredTick fills in.
 type loan struct {
 	tracker  *StreamTracker
 	progress *StreamProgress
@@ -25,8 +27,9 @@ type DeferredTick struct {
 	previous int64
 }
 
-// Defer leaves a stream out of the next tick, and of all later ones until Reclaim. It must be called for each of them that has an Append or
-// rows of the stream, that has Moment.Waited, or that changes the catalog. It returns nil for a stream without a watermark.
+// Defer excludes a stream from this tracker's ticks until Reclaim, and returns the stream's part of the next tick for processing in the
+// background. Until Reclaim, it must be called for every tick that has an Append or rows of the stream, has Moment.Waited, or changes the
+// catalog. It returns nil for a stream without a watermark.
 func (t *StreamTracker) Defer(snap *catalog.Snapshot, now time.Time, stream delta.RelationID) *DeferredTick {
 	t.follow(snap, now.UnixMicro()) // The tick may create the stream.
 	i, isTracked := t.Streams().find(stream)
@@ -54,14 +57,14 @@ func (t *StreamTracker) Reclaim() {
 	clear(t.lent)
 }
 
-// TakePart is StreamTracker.TakePart.
+// TakePart reads the event times in one part of a large append: see StreamTracker.TakePart.
 func (d *DeferredTick) TakePart(snap *catalog.Snapshot, m *Moment, deltas map[delta.RelationID]delta.Delta) {
 	if d != nil {
 		d.tracker.TakePart(snap, m.Now, d.progress.Stream, deltas)
 	}
 }
 
-// Take is StreamTracker.Take.
+// Take applies the tick to the stream, and stores the resulting progress, which readers see after End.
 func (d *DeferredTick) Take(snap *catalog.Snapshot, m *Moment, deltas map[delta.RelationID]delta.Delta) {
 	if d == nil {
 		return
@@ -72,7 +75,8 @@ func (d *DeferredTick) Take(snap *catalog.Snapshot, m *Moment, deltas map[delta.
 	d.progress.Incomplete, d.progress.State, d.progress.Floor = result.Incomplete, result.State, result.Floor
 }
 
-// End wakes the readers of the tick's progress. It must be called once, also after a failure. They then find nothing known of the stream.
+// End unblocks the goroutines that wait for the stream's progress at this tick. It must be called exactly once, even after a failure. If
+// Take has not run, they treat the stream's progress as unknown.
 func (d *DeferredTick) End() {
 	if d != nil {
 		close(d.progress.known)

@@ -43,7 +43,8 @@ type streamRules struct {
 func rulesOf(r *catalog.Relation) streamRules {
 	rules := streamRules{partitions: int64(max(r.Partitions, 1)), maxFuture: plan.TimeOption(r, "max_future", defaultMaxFuture).Microseconds(),
 		patience: plan.TimeOption(r, "idle_timeout", defaultPatience).Microseconds(), idle: plan.TimeOption(r, "idle_timeout", 0).Microseconds()}
-	if r.Mapping < catalog.RecordSemantics { // a replay must close the windows that an earlier release has
+	if r.Mapping < catalog.RecordSemantics {
+		// Earlier releases treated all partitions as one, and a replay must close the same windows as they did.
 		rules.partitions = 0
 	}
 	if r.Mapping >= catalog.WatermarkSemantics {
@@ -65,10 +66,10 @@ var noProgress = progress{op.Before, op.Before}
 type streamState struct {
 	whole      progress
 	partitions []progress
-	// settled is the event time that silent partitions count as having reached. marks are recent samples of whole, each of which raises
-	// settled once it is older than the idle timeout.
+	// settled is the event time that silent partitions count as having reached.
 	settled int64
-	marks   []progress
+	// marks are recent samples of whole, oldest first. A sample raises settled once it is older than the idle timeout.
+	marks []progress
 	// open are the open Kafka transactions, each of which keeps its partition's time from advancing.
 	open []openTxn
 }
@@ -95,25 +96,29 @@ type eventStream struct {
 	shared bool
 	// readsLate says that the graph reads the stream's late rows.
 	readsLate bool
-	// owner is the view that reads the stream. sources are the streams behind this input, if the view has other inputs: see silent.go.
-	owner   *closer
+	// owner tracks the watermarks of the view that reads this input.
+	owner *closer
+	// sources are the streams from which this input's watermark is computed, directly or through views. The list is empty unless the view
+	// follows several relations: see silent.go.
 	sources []*eventStream
-	// recent has whole as it was before the last step, and after each append of that step.
+	// recent has the stream's overall progress (whole) before the last step, and after each append of that step. An input that has never
+	// had a record borrows its event time from these values (silent.go).
 	recent []progress
 	// lag is how far this stream must be past a window before the window closes, because its rows join with earlier rows.
 	lag int64
 	// closes says that windows wait for this stream. joins says that its rows are judged late by its own watermark, and not by the view's.
 	closes, joins bool
 	watermark     op.Watermark
-	// floor is StreamProgress.Floor. A new view begins there if it reads late rows, so that it lists what older views drop.
+	// floor is a lower bound for the watermark (StreamProgress.Floor). A new view that reads late_rows() starts with it, so that it lists
+	// the rows that older views drop as late.
 	floor int64
 	// pinned is nil unless the watermark is given: see Program.PinWatermarks.
 	pinned *int64
 	// failed is the earliest time of an event that awaits a corrected query, or op.Never.
 	failed int64
-	// taken counts the rows that have been read, and crossed is the watermark that was last recorded for a replay of late rows (see
-	// crossing in progress.go).
-	taken   counted
+	// taken has the number of rows that have been read, and the event time of the last row.
+	taken counted
+	// crossed is the watermark that closer.noteLate has last recorded, so that a replay can find the same rows late.
 	crossed int64
 
 	rules streamRules
@@ -337,9 +342,9 @@ func (s *eventStream) reachedByOld(streams Streams, now int64) int64 {
 	return begun.partitionsAt(now)
 }
 
-// begin is called once seeStored has read all rows of a backfill, and copies the stream's progress from the StreamTracker's result. Stored
-// rows which that progress does not reflect count for each partition after its timeout. The event time that older views have reached is not
-// copied, so that a new view waits for a partition that is already late for older views.
+// begin initializes the stream's progress from streams, once seeStored has read all rows of a backfill. If a stored event is newer than an
+// incomplete progress, a silent partition counts as having reached that event's time, at the latest after its idle timeout. The event time
+// that older views have reached is not copied, so a new view waits for a partition that is already late for them.
 func (s *eventStream) begin(streams Streams, now int64) {
 	stored := s.settled
 	for _, t := range s.early {

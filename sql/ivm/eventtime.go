@@ -20,8 +20,8 @@ type frontier struct {
 	// relation is set for the watermark of an input's column.
 	relation *catalog.Relation
 	column   int
-	// Any other frontier is the minimum of the frontiers in the field of. The function least, a rising expression of column 0, is applied to
-	// that minimum unless it is nil, and then lag is subtracted.
+	// If relation is nil, the frontier is computed from other frontiers as least(min(of)) - lag. least is a non-decreasing expression of
+	// column 0, or nil for no function.
 	of    []*frontier
 	least expr.Expr
 	lag   int64
@@ -56,7 +56,8 @@ type timeBase struct {
 	// loose says that rows may fall behind this watermark although no event is late, as when a joined table changes. Windows drop such
 	// rows. No other operator waits for a loose watermark.
 	loose bool
-	// gaps maps the index of another base to the most microseconds by which this base can precede it in one row.
+	// gaps bounds the distance to other event times of the same row, as the condition of an interval join does. This time is at most
+	// gaps[i] microseconds earlier than the time of eventTimes.bases[i].
 	gaps map[int]int64
 }
 

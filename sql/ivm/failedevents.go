@@ -164,8 +164,9 @@ func (t *timed) try(ctx context.Context, id delta.RelationID, rows processors.Ba
 	return fails, emits || out.Len() > 0, err
 }
 
-// holdAt keeps the watermarks from passing a failing event, from the running step on, and reports whether they had not passed it yet. No
-// earlier watermark is beyond an event that is on time, so the result does not depend on where steps end. c may be nil.
+// holdAt stops the watermarks at the time of a failing event, from the running step on, so that its window stays open for a corrected
+// query. It reports false if the watermark had already passed the earliest failing event. No earlier step can have passed an event that is
+// on time, so the result does not depend on where steps end. c may be nil.
 func (c *closer) holdAt(event processors.InputRow) (held bool) {
 	if c == nil || !c.follows(event.Relation) {
 		return false

@@ -15,13 +15,14 @@ import (
 // longestLead bounds how far into the future DateResults searches for the view's newest time bucket.
 const longestLead = 100 * 365 * 24 * time.Hour
 
-// FindResultOperators is circuit.Circuit.FindResultOperators.
+// FindResultOperators reports which operators compute or read rows that outlast their events, such as groups: see
+// circuit.Circuit.FindResultOperators.
 func (p *Program) FindResultOperators(hasResults func(delta.RelationID) bool) map[int]bool {
 	return p.graph.FindResultOperators(hasResults)
 }
 
-// DateResults returns a time, in Unix microseconds, such that none of the view's present results is left once HasOutlived holds for it.
-// That is later than now if the view has time buckets in the future.
+// DateResults returns a timestamp, in Unix microseconds, for the rows that the view has now. Once HasOutlived is true for that timestamp,
+// all of those rows have expired. It is later than now if the view has time buckets in the future.
 func (p *Program) DateResults(now time.Time) int64 {
 	t, date := p.time.tier, now.UnixMicro()
 	for lead := time.Second; t != nil && lead < longestLead; lead *= 2 {

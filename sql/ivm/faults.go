@@ -130,7 +130,8 @@ func rowArguments(calls []plan.WindowCall) (list []expr.Expr) {
 	return list
 }
 
-// checking returns a function that fails where one of some expressions over a stream does, and otherwise is f.
+// checking wraps f so that it first evaluates checks, which are expressions over the columns of s, and fails if one of them fails. Their
+// values are discarded.
 func (c *compiler) checking(s *stream, checks []expr.Expr, f op.Func) (op.Func, error) {
 	if len(checks) == 0 {
 		return f, nil

@@ -84,7 +84,8 @@ func (c *compiler) finalAsOf(n *optimize.NearestJoin, keys joinParts, need map[i
 	truth := func(b bool) expr.Expr { return &expr.Const{Value: row.NewBool(b), Typ: row.T(row.Bool)} }
 	isRight := both.add("", row.T(row.Bool), truth(false), truth(true))
 	j.isRight, q.read[isRight.Index] = isRight.Index, true
-	// Among rows of one time the right rows come first if the left rows look back and may match them, or look ahead and may not.
+	// Rows with the same time must be ordered so that they match only if the comparison is not strict. The right rows therefore come first
+	// in a non-strict join that looks back, and in a strict join that looks ahead.
 	q.order = []plan.SortKey{{Expr: isRight, Desc: n.Order[0].Desc != n.Strict}}
 	for _, k := range n.Order[1:] {
 		k.Expr = both.add("", k.Expr.Type(), nil, k.Expr)
@@ -105,7 +106,7 @@ type asOfMachine struct {
 	columns, width int
 	places         map[int]int
 	isRight        int
-	// lookahead is deriver.lookahead.
+	// lookahead is how many microseconds after a left row its partner may come, or op.Never if there is no bound.
 	lookahead int64
 }
 

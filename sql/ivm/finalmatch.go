@@ -67,7 +67,8 @@ func plainRead(n *plan.Match, measure expr.Expr) *plan.PatternRead {
 	return nil
 }
 
-// uniquenessOfMatches returns the keys of the input where no row is shown twice, and else the partition with the number of the match.
+// uniquenessOfMatches returns the unique keys of a MATCH_RECOGNIZE. With ALL ROWS PER MATCH and no overlapping matches, the input's keys
+// stay unique. With ONE ROW PER MATCH, the key is the PARTITION BY columns plus MATCH_NUMBER(), if that is a measure.
 func uniquenessOfMatches(n *plan.Match, in *properties) uniqueness {
 	if n.AllRows && n.Skip == plan.SkipPastLastRow {
 		return in.uniqueness

@@ -28,7 +28,8 @@ type finalWindow struct {
 	whole bool
 	// sessions is the node that forms the sessions, if the window in PARTITION BY is a session.
 	sessions plan.Node
-	// closes is a window that partitions the rows, as a function of time. Its partitions are forgotten when it closes. It may be nil.
+	// closes is set if PARTITION BY has a time window, and computes that window from the event time. A partition's state is dropped when
+	// its window closes.
 	closes expr.Expr
 	// The frames reach this many microseconds and this many rows back and ahead.
 	preceding, following         int64
@@ -170,7 +171,9 @@ func (c *compiler) finalOver(n *plan.Window, w *finalWindow, need map[int]bool) 
 		if err := r.compile(width+i, q.carryWidth); err != nil {
 			return nil, err
 		}
-		if need[width+i] { // ORDER BY numbers its rows, and does not show the number.
+		// A running function depends on all earlier rows. The row_number() that inTimeOrder adds for ORDER BY is never read, so it is
+		// exempt.
+		if need[width+i] {
 			q.reach = op.Never
 		}
 		m.running, q.carryWidth = append(m.running, r), q.carryWidth+len(r.steps)
@@ -197,11 +200,13 @@ type windowMachine struct {
 	framed         *subplan
 	framedColumns  []int
 	order          []orderKey
-	// window is finalWindow.closes, compiled, and last is the latest result of lastOfWindow. Workers hold closing while they use them.
+	// closing guards window and last, because partitions are computed in parallel.
 	closing sync.Mutex
-	window  func(int64) int64
-	last    int64
-	time    *timed
+	// window is the compiled finalWindow.closes, or nil.
+	window func(int64) int64
+	// last caches the latest result of lastOfWindow.
+	last int64
+	time *timed
 }
 
 type orderKey struct {
@@ -240,8 +245,9 @@ func (m *windowMachine) run(ctx context.Context, p *partition) error {
 	return nil
 }
 
-// rejectFramed removes, as a fault, each row with which the window functions that the row executor computes fail, although they do not fail
-// over the rows before it. done is the number of rows that have been emitted, and the result is that number among the remaining rows.
+// rejectFramed finds the rows that make computeFramed fail, by running it over ever longer prefixes of the partition. It removes each such
+// row and reports it as a fault. done is the number of leading rows that have been emitted, and the result is that number after the
+// removals.
 func (m *windowMachine) rejectFramed(ctx context.Context, p *partition, done int) (int, error) {
 	for good, more := 0, 1; good < len(p.rows); {
 		more = min(more, len(p.rows)-good)

@@ -101,7 +101,7 @@ func (f *foldRun) run(each func(func([]byte, int64) bool), wantsResult bool) (ro
 // charge counts the memory of further arguments if they are kept. An expr.Collector keeps them on disk instead, if the view can spill.
 func (f *foldRun) charge(size int) error {
 	if c, ok := f.acc.(expr.Collector); ok && f.keeps && f.time.spill != nil {
-		// The calls of the meter notice a cancellation.
+		// No context is needed here, because each call of the meter checks whether the step has been canceled.
 		f.acc, f.closeFiles = exec.SpillItems(context.Background(), c, f.env, exec.Options{Pool: f.time.meter.Pool(), Spill: f.time.spill()})
 		f.keeps = false
 	}

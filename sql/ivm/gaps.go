@@ -49,7 +49,8 @@ func (r *resumer) mayHaveMissedLateRows() (may bool, _ error) {
 			if !r.Interrupted || r.t.closer == nil || r.Missed[in.id] == 0 || s.relation.Final {
 				continue
 			}
-			// Only the clock, or another view, takes the time beyond the newest event.
+			// A stream's event time passes its newest event only through an idle_timeout, an input view or other shards. Otherwise the
+			// stored progress says where the view had stopped.
 			newest := s.reached
 			if i := r.stored.end.find(s); i >= 0 && !s.stage && !s.shared && s.rules.idle == 0 {
 				newest = max(r.stored.streams[i].whole.newest, r.stored.streams[i].reached)

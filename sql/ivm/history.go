@@ -31,13 +31,15 @@ type history struct {
 	schema *row.Schema
 	merger *merger
 
-	// rows has the stored rows of a view with groupedRows. A tier has retracted those with keys below unretracted, and has removed those of
-	// the buckets before forgotten.
-	rows        historyRows
-	timeColumn  int // -1 unless the view is a tier
+	// rows has the stored rows, if the view's shape is groupedRows.
+	rows       historyRows
+	timeColumn int // -1 unless the view is a tier
+	// unretracted is the key in rows below which the view's retention has already retracted the rows.
 	unretracted []byte
-	forgotten   int64
-	// held are the changes of stored groups that have overflowed in the running step, and heldBytes is their size.
+	// forgotten is the time bucket before which the rows have also been deleted from rows.
+	forgotten int64
+	// held has the changes of stored groups that the graph has emitted early in the running step. They wait for the end of the step, so
+	// that a group's old and new row are merged together. heldBytes is their size.
 	held      []processors.Batch
 	heldBytes limit.Bytes
 	// floors has, in a final view, the greatest stored value of each window column. Rows that do not exceed one of them were emitted
@@ -115,7 +117,8 @@ func (p *Program) missingFrom(s *plan.Scan, column int, expiry Expiry) (newest i
 	case k.finer == nil:
 		return op.Never, true
 	}
-	before := k.finer.tier.forgotten // TakeHidden gives the later ones
+	// The input view still holds its later expired buckets, and TakeHidden supplies them.
+	before := k.finer.tier.forgotten
 	if k.finer.history != nil {
 		before = k.finer.tier.horizon
 	}
@@ -278,8 +281,8 @@ func (h *history) onlyNewRows(yield func(processors.Batch) error) func(processor
 	}
 }
 
-// continuedPiece is continued for a piece of the graph's output that overflows. The old and the new row of a stored group must be merged
-// together, so they are held until the end of the step. It takes ownership of b.
+// continuedPiece is like continued, for a piece of output that the graph emits before its step ends. It holds the changes of stored groups
+// back until that end, because a group's old and new row must be merged together. It takes ownership of b.
 func (t *timed) continuedPiece(b processors.Batch) (processors.Batch, error) {
 	h := t.history
 	if h == nil || h.shape == finalRows || h.rows.isEmpty() {
@@ -446,8 +449,8 @@ func (h *history) retractions(computed processors.Batch, from, to int64) (proces
 	return concatBatches(h.retractPart(from, to, math.MaxInt), h.withoutStored(computed))
 }
 
-// retractHidden hands the retractions of the stored rows before horizon, which a tier hides, to take. A piece of rows on disk has
-// about size bytes. h may be nil.
+// retractHidden passes the stored rows of the expired buckets, which are those before horizon, to take with weight -1. Rows on disk are
+// passed in batches of about size bytes. h may be nil.
 func (h *history) retractHidden(horizon int64, size int, take func(processors.Batch) error) error {
 	next, end := op.AppendTime(nil, op.Before), op.AppendTime(nil, horizon)
 	for h != nil && bytes.Compare(next, end) < 0 {

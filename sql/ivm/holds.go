@@ -18,8 +18,8 @@ const (
 	clockTolerance = int64(time.Minute / time.Microsecond)
 )
 
-// openTxn is a Kafka transaction in one partition. Its records follow all that had taken effect there when it began, so it keeps the
-// partition's event time at newest, the value of that moment. heard is the log's time of its last write.
+// openTxn is an open Kafka transaction in one partition. Its records are invisible until it commits, and must not be late then. It
+// therefore holds the partition's event time at newest, the value when the transaction began. heard is the log's time of its last write.
 type openTxn struct {
 	partition, producer int64
 	progress
@@ -77,8 +77,8 @@ func (s *eventStream) endsTxn() bool {
 	return slices.ContainsFunc(s.open, func(t openTxn) bool { return t.ends })
 }
 
-// excuse keeps the log's time between from and to from counting as silence. A timeout that had not run out starts again, because producers
-// need time to find out that the server is back.
+// excuse discounts an outage of the server, between the log's times from and to, so that no partition counts as silent because of it. An
+// idle timeout that had not run out starts again, because producers need time to find out that the server is back.
 func (s *eventStream) excuse(from, to int64) {
 	for i, p := range s.partitions {
 		if !s.isSilent(p, from) {

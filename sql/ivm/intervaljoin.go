@@ -15,10 +15,11 @@ import (
 // joinBound says that in each pair of a join the other side's time is at most the own side's time plus slack, and that a watermark
 // covers the other side's time. The own side can then forget its old rows.
 type joinBound struct {
-	// ownTime and otherTime are over the columns of the two sides. They are the pair of keys at key, or plain columns if key is -1.
+	// ownTime and otherTime are the compared times, each an expression over the columns of its own side.
 	ownTime, otherTime expr.Expr
-	key                int
-	slack              int64
+	// key is the index of the pair of join keys that these times are. It is -1 if they are plain columns of an inequality.
+	key   int
+	slack int64
 }
 
 // clockChange is the most by which a local day differs from 24 hours.

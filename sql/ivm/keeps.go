@@ -28,9 +28,10 @@ type keptInput struct {
 	relation *catalog.Relation
 	// finer is the relation's own circuit, if it is a tier that is running.
 	finer *timed
-	// The buckets of finer before floor reached this view as deletes, under an earlier release that did not recognize the view's bucket
-	// expression. findsFloor says that the checkpoint was written by such a release.
-	floor      int64
+	// floor is the first bucket of finer whose expired rows stay in this view. An earlier release, which did not recognize this view's
+	// bucket expression, has applied the expiry of older buckets as deletes.
+	floor int64
+	// findsFloor says that such a release wrote the checkpoint, so StandOn must set floor.
 	findsFloor bool
 	// unseen are the expired rows that finer still holds, which a backfill must read too. It may be nil.
 	unseen *circuit.Rows
@@ -221,7 +222,8 @@ func Preserves(view *catalog.Relation, snap *catalog.Snapshot, programOf func(*c
 		if !ok || !in.Expires() {
 			continue
 		}
-		// What expires from a tier is a delete for a view that does not keep it. A recomputed view reads what is left anyway.
+		// Rows that expire from an input view arrive as deletes, unless this view Keeps them. A view of class Recompute reads only the
+		// remaining rows, so it preserves nothing either.
 		if p := programOf(view); p != nil && (p.Keeps(id) || in.OnlyAdds() && p.Class != Recompute && feedsWindows(view, snap, programOf)) {
 			return in
 		}

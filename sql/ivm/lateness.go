@@ -13,7 +13,7 @@ import (
 const (
 	// latenessPeriod is how long a watermark may be held back without a warning. Late rows are counted for one to two such periods.
 	latenessPeriod = int64(5 * time.Minute / time.Microsecond)
-	// A partition is warned of when more than one of lateShare of its rows are late, and at least leastLate of them.
+	// A partition gets a warning if more than 1/lateShare of its rows are late, and the late rows number at least leastLate.
 	lateShare, leastLate = 100, 10
 )
 
@@ -22,7 +22,8 @@ type lateness struct {
 	// tallies count rows by partition: index 0 for the current period, whose number is period, and index 1 for the period before it.
 	tallies [2]map[int32]tally
 	period  int64
-	// The stream's event time has stayed at reached since the log's time since, although there were newer events. since is 0 otherwise.
+	// reached is the event time at which the stream is stuck although it has newer events.
+	// since is the log's time when it got stuck there, or 0 if it is not stuck.
 	reached, since int64
 }
 

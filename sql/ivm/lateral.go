@@ -167,8 +167,8 @@ func (c *compiler) sortedSide(n plan.Node, kept map[int]bool, keys []expr.Expr, 
 // OneGroup is in a Program.Reason after each part that is computed from all its rows for each change.
 const OneGroup = " (all rows are one group)"
 
-// regroup adds an op.Regroup, which runs p again for changed groups, and makes out its output. If it recomputes whole groups, what is added
-// to Program.Reason.
+// regroup adds an op.Regroup, which runs p again for changed groups, and connects out to its output. The argument what names this part of
+// the query in Program.Reason, if the operator recomputes whole groups.
 func (c *compiler) regroup(out *stream, spec op.RegroupSpec, what string, p *subplan, wires ...circuit.Wire) error {
 	spec.Stream = p.stream
 	for _, in := range p.inputs {

@@ -10,9 +10,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// The stored groups of a view that has stopped lack the events that have arrived since. A plain Fill would take those events for a part of
-// what the groups have counted already (history.go). So the graph is filled without them, and then takes them in steps, whose changes are
-// merged into the stored groups like any later change.
+// When a stopped view resumes, its stored groups lack the events that have arrived since it stopped. A plain Fill would assume that the
+// stored groups already include those events (history.go). So the graph is filled without the missed events, and then gets them in ordinary
+// steps, whose changes are merged into the stored groups.
 
 // MergesMissedEvents reports whether the view can use TakeMissed. One that follows a watermark cannot tell which events would have been late.
 func (p *Program) MergesMissedEvents() bool {
@@ -20,7 +20,8 @@ func (p *Program) MergesMissedEvents() bool {
 	return len(t.events) > 0 && t.watermarks == nil && t.arrivals == nil && p.continuation().shape == groupedRows
 }
 
-// TakeMissed follows Continue. missed has, for relations of Events, the number of their last rows that the stored rows lack.
+// TakeMissed tells the view how many events it has missed while it was stopped, for each relation in Events. The missed events are the last
+// rows of the relation. It is called after Continue and before Fill.
 func (p *Program) TakeMissed(missed map[delta.RelationID]int) { p.time.history.missed = missed }
 
 // fillWithMissed is the Fill after TakeMissed. It yields retractions too.

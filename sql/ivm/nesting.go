@@ -84,7 +84,8 @@ func nextChange(f func(int64) row.Value, t int64) int64 {
 	return t + leastStep(func(d int64) bool { v := f(t + d); return v.IsNull() || now.IsNull() || !row.Equal(v, now) })
 }
 
-// leastStep is the least positive distance that is far enough, or longestBucket.
+// leastStep returns the least positive distance for which far is true, or longestBucket if there is none below that. far must stay true for
+// all greater distances.
 func leastStep(far func(int64) bool) int64 {
 	high := int64(1)
 	for high < longestBucket && !far(high) {

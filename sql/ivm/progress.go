@@ -16,7 +16,7 @@ import (
 type Progress struct {
 	// Times has the state of the watermarks.
 	Times []byte
-	// Crossings has the encoded records of where late rows arrived (see crossing), by their slots.
+	// Crossings has the encoded records of where late rows arrived (see crossing). The key is a record's number modulo keptCrossings.
 	Crossings map[uint16][]byte
 	// Failed counts the events that await a corrected query.
 	Failed map[EventID]int64
@@ -64,9 +64,9 @@ func (x *crossing) find(s *eventStream) int {
 	return slices.IndexFunc(x.places, func(p place) bool { return p.isOf(s) })
 }
 
-// watermarksFor returns the watermarks that the streams of a query have at a crossing, which may be that of a query with other inputs.
-// New inputs take the least watermark of the removed ones, or else of all. An input that is only removed holds the others back, as it has
-// held the results back.
+// watermarksFor returns a function that looks up a stream's watermark in x. After CREATE OR REPLACE, x may come from a query with other
+// inputs than streams. A new input then gets the least watermark of the removed inputs, or of all inputs if none was removed. If inputs
+// were only removed, their least watermark caps the others, because it has held the old query's results back.
 func (x *crossing) watermarksFor(streams []*eventStream) func(*eventStream) int64 {
 	var all, removed []int64
 	for _, p := range x.places {
@@ -127,7 +127,7 @@ func (c *closer) noteCrossing() {
 	c.crossings++
 }
 
-// storedTimes is Progress.Times.
+// storedTimes is the decoded form of Progress.Times.
 type storedTimes struct {
 	clock, late, firstCrossing int64
 	// gap and setAside are those of history: when the view resumed after missing rows, and how many changes it could not apply.
@@ -171,9 +171,10 @@ func (p *Progress) decode() (st storedTimes, list []crossing, err error) {
 	return st, list, nil
 }
 
-// Resumable reports whether the view has a Progress. A view that may retract rows has none, and is computed again instead. Neither has the
-// second stage of a sharded view, whose input rows are deleted once read, nor a join of an earlier release, whose single watermark says too
-// little about its streams.
+// Resumable reports whether the view stores a Progress, from which an empty circuit can resume. These views do not:
+//   - A view that may retract rows is computed again instead.
+//   - The second stage of a sharded view deletes its input rows once it has read them.
+//   - A join of an earlier release has a single watermark, which says too little about its streams.
 func (p *Program) Resumable() bool {
 	c := p.time.watermarks
 	return p.AppendOnly && p.time.arrivals == nil && (p.options.Semantics >= catalog.StreamSemantics || p.time.closer != nil && len(c.streams) == 1)

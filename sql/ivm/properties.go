@@ -342,7 +342,8 @@ func (d *deriver) nearest(n *optimize.NearestJoin) properties {
 		return p
 	}
 	p.held, p.delaysAll = true, true
-	if n.Order[0].Desc { // the next row of the right side may come at any time
+	// Only a join that looks back keeps its event times. A join that looks ahead may wait any time for the next right row.
+	if n.Order[0].Desc {
 		p.eventTimes = l.releasedAt(n.Left, n.Time, 0)
 		p.eventTimes = p.eventTimes.awaiting(n.Left, n.Time, r.frontierOf(n.Right, n.Order[0].Expr))
 	} else if l.endless != nil && d.lookahead(n) == op.Never {

@@ -9,8 +9,8 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// rangeSpan is how far apart the order keys of two rows can be if one row is in a RANGE frame that a change of the other row affects. It may
-// be too large, which only costs time, so it is computed in floating point.
+// rangeSpan bounds how far the RANGE frames of a window reach before and after a row's sort key, and so which rows a change can affect. An
+// overestimate only costs time, so the bounds are computed in floating point.
 type rangeSpan struct {
 	key                  row.Type
 	desc                 bool

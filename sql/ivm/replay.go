@@ -188,8 +188,9 @@ func (r *resumer) findWrongClock(s *eventStream) error {
 	return err
 }
 
-// rewind replays the range of events in which a wrong clock has taken the watermarks into the future. They go only as far as it takes to
-// close what that jump has closed. The rows that have been late since then count again.
+// rewind replays jump, the range of events in which a producer's wrong clock has moved the watermarks into the future. It raises them only
+// as far as is needed to close the windows that the jump has closed, which the view has already emitted. Later rows that were late only
+// because of the jump are then counted.
 func (r *resumer) rewind(ctx context.Context, jump stretch) error {
 	upTo := func(time int64) func(*eventStream) int64 {
 		return func(s *eventStream) int64 {

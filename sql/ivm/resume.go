@@ -24,19 +24,20 @@ type Resumption struct {
 	Progress
 	// Missed has, for each relation of Program.Events, the number of its last rows that the Progress does not cover.
 	Missed map[delta.RelationID]int
-	// Interrupted says that the view has missed more than the tick of a definition, and Lost that some missed rows have expired.
+	// Interrupted says that the view had stopped, and so has missed more than the one tick that has changed its definition.
+	// Lost says that some of the missed rows have expired.
 	Interrupted, Lost bool
 	// Failing says that the view had faults, and did not skip them.
 	Failing bool
 	// Empty says that the view has never had a row, so that the replay of the covered events emits its result too.
 	Empty bool
-	// Repeats says that the Progress is the same query's at the same Position, and that only its state is wanted.
+	// Repeats says that the same query has stored the Progress at the same Position, so the Fill only rebuilds the circuit's state.
 	Repeats bool
 	// IfInexact, unless it is nil, is the error of a Fill that could not compute the former state exactly.
 	IfInexact error
 	// IsAwaited says that a reader may close windows by the watermark that the view passes on.
 	IsAwaited bool
-	// Replicated is Moment.Replicated.
+	// Replicated says that other members of a cluster compute the view too.
 	Replicated bool
 	Expiry     Expiry
 }
@@ -59,7 +60,7 @@ func (p *Program) Resume(r Resumption) { p.time.resumption = &r }
 type resumer struct {
 	Resumption
 	t *timed
-	// c has no streams if the view follows no watermark.
+	// c tracks the view's watermarks. It is empty, not nil, if the view follows no watermark.
 	c      *closer
 	at     delta.Position
 	now    int64
@@ -170,8 +171,8 @@ func (r *resumer) eachRecord(id delta.RelationID, columns []int, visit func(rec 
 	})
 }
 
-// restore gives a stream the time that it had reached, and the stream's present progress. A stream that is new to the view, or has followed a
-// wrong clock, begins as in a new view instead.
+// restore sets the event time of s from the stored Progress, and normally the progress of its partitions from the StreamTracker. If the
+// stream is new to the view, or its stored time is implausibly far in the future, it starts as in a new view instead.
 func (r *resumer) restore(s *eventStream) error {
 	i := r.stored.end.find(s)
 	if i >= 0 {
@@ -193,7 +194,8 @@ func (r *resumer) restore(s *eventStream) error {
 		known.whole.heard = max(known.whole.heard, was.whole.heard)
 		s.streamState = known
 		s.advance(r.now)
-	case r.Interrupted: // The view knows more than its stream does, except for the time of its stop.
+	case r.Interrupted:
+		// The view's stored progress is more complete than the tracker's, so it is kept. The time of the stop must not count as silence.
 		s.excuse(s.whole.heard, r.now)
 		s.open = known.open
 	}

@@ -29,7 +29,7 @@ type running struct {
 // step returns the next value of a state. first says that the row is the first among its peers.
 type step func(env *expr.Ctx, state row.Row, arg row.Value, first bool) (row.Value, error)
 
-// selfCombining are the aggregates whose result can be given to them in the place of the values that it came from.
+// selfCombining lists the aggregates f for which f(a, b, c) = f(f(a, b), c), so the result so far is the only state that they need.
 var selfCombining = []string{"min", "max", "bool_and", "bool_or", "every", "bit_and", "bit_or", "bit_xor"}
 
 // runningOf returns the running function for a call, or nil if the call cannot be computed as one.

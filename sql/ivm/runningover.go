@@ -240,8 +240,8 @@ func (w *runningWindow) addPeers(env *expr.Ctx, carry row.Row, peers []row.Row, 
 	return good, w.shareResults(env, good, divided.Final)
 }
 
-// shareResults gives computed peers the results of the last of them, for the functions whose frame has all peers. If that row is not among
-// them, final is the carry after it.
+// shareResults gives all rows with equal sort keys (peers) the result of the last peer, as RANGE and GROUPS frames require. If the peers
+// are divided among several calls, final is the functions' encoded state after the last peer.
 func (w *runningWindow) shareResults(env *expr.Ctx, peers []row.Row, final []byte) (err error) {
 	var carry row.Row
 	if final != nil {

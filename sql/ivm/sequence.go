@@ -38,7 +38,8 @@ type sequencing struct {
 	// sessions is the node that forms session windows, if those partition the rows. time is then the start of a session, and needs no
 	// watermark.
 	sessions plan.Node
-	// bound is op.SequenceSpec.Bound. It is not in the label, because it changes no result and no format.
+	// bound, if set, limits the rows that are kept to the first ranks of each partition. It is not in the label, because it changes neither
+	// the result nor the checkpoint's format.
 	bound *op.RankBound
 	// ahead describes what a row waits for once the watermark has passed it; "" for nothing.
 	ahead string
@@ -62,9 +63,11 @@ type partition struct {
 	carry row.Row
 	// emit puts out a row with the columns of sequencing.output and its event time. It does not keep the row.
 	emit func(time int64, r row.Row) error
-	// isolating is set in a view with catalog.WatermarkSemantics.
+	// isolating says that a failing row becomes a fault by itself, instead of failing its whole partition. It is set from
+	// catalog.WatermarkSemantics on.
 	isolating bool
-	// places has the index in the turn of each of rows, and then the number of the turn's rows. It is nil until a row has failed.
+	// places maps each index in rows to the index that the row had before any rows were removed, which is what op.Turn refers to. An extra
+	// last entry has the original number of rows. It is nil until a row has failed.
 	places []int
 }
 
@@ -164,7 +167,7 @@ type machine struct {
 	in     subplanInput
 	shown  []int
 	schema *row.Schema
-	// isolating is partition.isolating.
+	// isolating says that a failing row does not fail its whole partition: see partition.isolating.
 	isolating bool
 }
 

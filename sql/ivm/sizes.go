@@ -23,12 +23,12 @@ func (p *Program) DependsOnOrder() bool {
 	return p.AppendOnly || t.watermarks != nil || t.sequenced || len(t.lookingUp) > 0
 }
 
-// BeginParts is circuit.Circuit.BeginParts.
+// BeginParts announces that the following steps are parts of one large change: see circuit.Circuit.BeginParts.
 func (p *Program) BeginParts(changeOf func(delta.RelationID) circuit.Change) {
 	p.graph.BeginParts(changeOf)
 }
 
-// EndParts is circuit.Circuit.EndParts.
+// EndParts announces that the next step is the last part of the change.
 func (p *Program) EndParts() { p.graph.EndParts() }
 
 // Partitioned returns the operators whose state can be saved while the view runs.
@@ -62,8 +62,8 @@ func (t *timed) graphOverflow(view processors.Overflow) processors.Overflow {
 	}}
 }
 
-// ExpiresFirst reports whether rows expire at the moment of At, in a tier whose large changes overflow. A step in which rows expire holds its
-// whole output, so the caller should take one without input first.
+// ExpiresFirst reports whether the caller should take a step without input before a large change, because time buckets expire at the moment
+// set by At. A step in which buckets expire keeps its whole output in memory, so it should not include that change.
 func (p *Program) ExpiresFirst() bool {
 	t := p.time
 	return t.tier != nil && !t.holdsOutput() && t.expires(t.moment.Now)
@@ -74,9 +74,9 @@ func (t *timed) wholeStepper(ctx context.Context, to delta.Position) stepper {
 	return t.stepper(processors.WithOverflow(ctx, processors.Overflow{}), to)
 }
 
-// tierStepper returns the stepper for timed.stepTier. Under a context with an Overflow, the rows of a large change go there in pieces, apart
-// from those of hidden buckets, which belong to Program.Expired. Nothing overflows in a step in which buckets expire, because a coarser tier
-// must get their deletes together with the rows that cancel them.
+// tierStepper returns the function with which stepTier steps the graph. If ctx has an Overflow, a large output goes there in pieces, except
+// for the rows of expired buckets, which Program.Expired returns. A step in which buckets expire emits nothing early, because a coarser
+// tier must get their deletes together with the rows that cancel those deletes (keeps.go).
 func (t *timed) tierStepper(ctx context.Context, to delta.Position) stepper {
 	overflow := processors.OverflowOf(ctx)
 	if overflow.Take == nil || t.expires(t.moment.Now) {

@@ -51,7 +51,8 @@ func (p *Program) Clocked() bool {
 	return p.Restless || t.volatile || last.Catalog == nil || last.Partial || last.Ahead || expires || len(t.thresholds) > 0
 }
 
-// The warnings about lateness age with the view's last tick, so longestQuiet bounds how outdated they are.
+// shortestQuiet and longestQuiet bound the durations that Quiet tries. Warnings about late rows are updated only when the view gets a tick,
+// so longestQuiet also bounds how outdated they can be.
 const (
 	shortestQuiet = 16 * time.Millisecond
 	longestQuiet  = 20 * time.Second

@@ -79,10 +79,11 @@ func (t *timed) queryOf(node plan.Node, q Query, schema *row.Schema) op.Query {
 	}
 }
 
-// stream is the op.StreamFunc.
+// stream implements op.StreamFunc: it runs the plan over one group that may be larger than memory.
 //
 // A result is retracted by computing it again, so it must not depend on whether the executor spills. That holds for windows, patterns and
-// gap filling, whose sorts are stable. The joins and aggregates of a subquery change their order when they spill, so they do not.
+// gap filling, whose sorts are stable. Spilling would reorder the rows of a subquery's joins and aggregates, so it is turned off for a plan
+// with several inputs.
 func (p *subplan) stream(ctx context.Context, in []iter.Seq[arrow.Record], yield func(arrow.Record) error) error {
 	terms := p.time.spillTerms()
 	if len(in) > 1 {
@@ -111,9 +112,9 @@ type demand uint8
 const (
 	// allRows means that they are read to the end.
 	allRows demand = iota
-	// firstRows means that the reader may stop early, and that nothing can fail on the rest of its last batch.
+	// firstRows means that the reader may stop early, as LIMIT does, and that no expression can fail on the unread rows of the last batch.
 	firstRows
-	// firstBatches means that something may fail on that rest.
+	// firstBatches means that the reader may stop early, and that an expression may fail on the unread rows of the last batch.
 	firstBatches
 )
 

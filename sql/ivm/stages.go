@@ -14,7 +14,8 @@ import (
 // as the rows of a relation that is in no catalog. Each of those rows describes a run of the view's new rows: how many there are, and the
 // watermark of each event-time column when they arrived. The last run is empty, and has the watermarks at the end of the step.
 
-// Relation ids stay below these bits.
+// Each of these bits turns a relation's id into the id of a pseudo-relation: see watermarksOf, lateOf and Arrived. The ids of real
+// relations stay below them.
 const (
 	watermarksBit = 1 << 30
 	lateBit       = 1 << 29

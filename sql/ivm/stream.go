@@ -45,14 +45,15 @@ type compiler struct {
 	bindings   map[*plan.Binding]*stream
 	// regrouped names the parts of the query that are recomputed by whole groups. They make the view's class ByGroup.
 	regrouped []string
-	// readsAll is Program.ReadsAll.
+	// readsAll names a part of the query that may read all rows for one change, or is empty. It becomes Program.ReadsAll.
 	readsAll string
 	time     *timed
-	// guard is, while the arguments of an aggregate are added, its FILTER: extend computes them only where that is true.
+	// guard is the FILTER condition of the aggregate whose arguments are being compiled, or nil. extend computes the arguments only where
+	// it is true, so that they cannot fail on rows that the filter excludes.
 	guard expr.Expr
 	// ranked is, while the input of a filter is compiled, the bound that the filter puts on a rank, or nil.
 	ranked *rankBound
-	// released is Options.released.
+	// released says that the plan is compiled as earlier releases did, so that their checkpoints load: see Program.Released.
 	released bool
 	// sessionChecks has, by the input node of final sessions, the expressions to check when an event arrives. See earlychecks.go.
 	sessionChecks map[plan.Node][]expr.Expr

@@ -13,8 +13,8 @@ import (
 // Each part has a second delta that says which partition brought which of its rows. That delta takes the id under which a view
 // passes on its watermarks (stages.go), so it is stored and delivered together with the rows.
 
-// PartDeltas returns the deltas of one part of a stream's rows. Those of appends that belong to the stream divide the rows among its
-// partitions.
+// PartDeltas returns the deltas for one part of a large append: the rows, and a delta that says which partition each run of rows came from.
+// It computes the second delta from the entries of appends for the same stream.
 func PartDeltas(rows delta.Delta, appends []Append) map[delta.RelationID]delta.Delta {
 	var runs []row.Row
 	for _, a := range appends {

@@ -69,8 +69,9 @@ type StreamTracker struct {
 	// changed are the streams whose entries in last are out of date.
 	changed []*trackedStream
 	last    Streams
-	// lent are the streams that other trackers follow. In such a tracker, only is its stream.
+	// lent has the streams that Defer has handed to background trackers.
 	lent map[delta.RelationID]loan
+	// only is the one stream that a background tracker follows. It is 0 in the main tracker.
 	only delta.RelationID
 }
 
@@ -114,7 +115,8 @@ func (t *StreamTracker) follow(snap *catalog.Snapshot, now int64) {
 			s = &trackedStream{eventStream: newEventStream(rel, rel.EventTime()), incomplete: t.catalog == nil || t.catalog.Version(rel.ID) != 0}
 		}
 		if delay, _ := plan.Watermark(rel); delay.Microseconds() > s.delay {
-			s.reached = op.Before // A checkpoint does not have it.
+			// A checkpoint does not store reached, so the floor must not depend on it, or it would differ after a restart.
+			s.reached = op.Before
 			s.floor = max(s.floor, s.watermarkFor(s.reachedAt(now)))
 		}
 		maxFuture := s.rules.maxFuture

@@ -34,7 +34,8 @@ type tier struct {
 	reprieve           time.Time // see Moment
 	// expired is the last step's change of the hidden rows.
 	expired processors.Batch
-	// lending is held while a coarser tier copies the hidden rows. The tier takes no step then, but several coarser tiers may.
+	// lending is held while a coarser tier copies this tier's expired rows (TakeHidden). This tier takes no tick meanwhile, but several
+	// coarser tiers may try to copy at once.
 	lending iolock.Mutex
 }
 
@@ -151,8 +152,9 @@ func (t *timed) expirePart(ctx context.Context, to delta.Position) (delta.Delta,
 	return out, nil
 }
 
-// retractPart returns the retractions of the next expired rows on disk: first the stored rows, and then the graph's. The last of the graph's
-// parts moves tier.horizon, the earliest bucket that is shown. If there is none, the tick's next step does that.
+// retractPart returns the retractions of the next batch of expired rows on disk. The rows kept from an earlier computation (history.go)
+// come first, and then the graph's groups. The last batch of groups advances tier.horizon, the earliest bucket that is shown. If the graph
+// has no expired group on disk, the tick's next step advances it instead.
 func (t *timed) retractPart(step stepper) (processors.Batch, error) {
 	tier := t.tier
 	from, until := tier.horizon, tier.horizonAt(t.timing, t.moment.Now)

@@ -99,7 +99,7 @@ type timed struct {
 	spill func() exec.Spill
 	// keyed are the aggregates by the key of a keyed stream.
 	keyed []keyedAggregate
-	// piece is circuit.Sizes.Piece.
+	// piece is the size of the batches in which a large change is processed (circuit.Sizes.Piece).
 	piece limit.Bytes
 
 	// volatile says that the view runs a query whose result may change without its inputs.
@@ -110,16 +110,19 @@ type timed struct {
 	// reach is how long an event may affect other rows after the watermark has closed its window. op.Never means without a bound.
 	reach int64
 
-	// events are the inputs that only add rows. byEvent says that each row of the view comes from one of their rows, of which the graph
-	// keeps nothing, and delaysAll that each row waits for the watermark.
-	events             []*catalog.Relation
+	// events are the inputs that only add rows.
+	events []*catalog.Relation
+	// byEvent says that each row of the view comes from a single event, and that the graph keeps no state for events.
+	// delaysAll says that no event affects the view before the watermark has passed it.
 	byEvent, delaysAll bool
-	// tumbles says that each event affects one window, and nothing else. scans counts the paths in the plan from each input to the result.
+	// tumbles says that the view is a single windowed aggregate in which each event belongs to exactly one window.
 	tumbles bool
-	scans   map[delta.RelationID]int
-	// correctable says that the view notes its failing events. failed has those that Program.TakeProgress has yet to return.
+	// scans counts how often the plan reads each relation. It only needs to tell one scan from several.
+	scans map[delta.RelationID]int
+	// correctable says that the view records the events on which it fails, so that a corrected query can compute them (failedevents.go).
 	correctable bool
-	failed      map[EventID]int64
+	// failed counts the recorded events that Program.TakeProgress has not returned yet.
+	failed map[EventID]int64
 	// resumption is set between Program.Resume and the Fill.
 	resumption *Resumption
 
@@ -268,7 +271,7 @@ func concatBatches(batches ...processors.Batch) (processors.Batch, error) {
 	return op.Union{}.Step(context.Background(), delta.Position{}, batches)
 }
 
-// fill is circuit.Circuit.Fill at the moment. No row that is already there counts as late.
+// fill backfills the view as of t.moment: see circuit.Circuit.Fill. No stored row counts as late.
 func (t *timed) fill(ctx context.Context, at delta.Position, read circuit.Source, yield func(processors.Batch) error) error {
 	t.now, t.meter = t.moment.Now.UnixMicro(), processors.MeterOf(ctx)
 	t.moment.AwaitsCorrection = false // Otherwise a cluster member that backfills would note other failing events than the rest.
@@ -318,7 +321,8 @@ func (t *timed) withPieces(ctx context.Context, yield func(processors.Batch) err
 	return processors.WithOverflow(ctx, processors.Overflow{Bytes: int(t.piece), Take: yield})
 }
 
-// endFill takes the watermarks and the clock to the moment.
+// endFill ends a backfill with a step without input, which advances the watermarks and the clock to t.moment. It yields the resulting rows,
+// such as those of the windows that close.
 func (t *timed) endFill(ctx context.Context, at delta.Position, yield func(processors.Batch) error) error {
 	closed, err := t.Step(t.withPieces(ctx, yield), nil, at)
 	if err != nil || closed.Len() == 0 {

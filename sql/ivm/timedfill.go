@@ -55,9 +55,11 @@ type storedRows struct {
 	stop    func()
 	// filter, unless it is nil, selects the rows that take returns.
 	filter func(processors.Batch) processors.Batch
-	// piece is the last result of next, of which the first used of size rows have been taken.
-	piece       processors.Batch
-	used, size  int
+	// piece is the batch that next has last returned.
+	piece processors.Batch
+	// size is the number of rows in piece, and used is how many of them take has consumed.
+	used, size int
+	// rows is the number of stored rows in the input, and given is how many of them take has consumed.
 	given, rows int
 	err         error
 }
@@ -184,7 +186,8 @@ func (t *timed) fillByTime(ctx context.Context, at delta.Position, read circuit.
 	}, yield)
 }
 
-// stretch is a part of the stored rows. It ends at an index in each input, and takes no watermark beyond a limit.
+// stretch is a range of the stored rows to feed to the graph. rows returns the index at which the range ends in an input, and limit returns
+// how far a stream's watermark may rise meanwhile.
 type stretch struct {
 	rows  func(*storedRows) int
 	limit func(*eventStream) int64

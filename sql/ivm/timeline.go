@@ -56,7 +56,8 @@ func rising(e expr.Expr) (arg expr.Expr, buckets bool) {
 			at = 1
 		case "+", "-":
 			by, ok := e.Args[len(e.Args)-1].(*expr.Const)
-			if !ok || by.Typ.OID == row.Interval && hasMonths(by.Value) { // a month before March 30 23:00 is later than one before March 31
+			if !ok || by.Typ.OID == row.Interval && hasMonths(by.Value) {
+				// Months do not preserve order: March 30 23:00 minus a month is later than March 31 00:00 minus a month.
 				return nil, false
 			}
 		default:
@@ -129,7 +130,8 @@ var firstCumulateEnd = &expr.Func{Name: "first_cumulate_end", Strict: true, Eval
 	return row.NewTimestamp(min(expr.FirstHop(args[0].Int(), step, step), math.MaxInt64-step) + step), nil
 }}
 
-// lastBucket turns the least value that rows with a time have into the greatest. They differ for windows that overlap.
+// lastBucket rewrites an expression for the earliest window that contains a time into an upper bound for the latest such window. The two
+// differ only if windows overlap, as with hop and cumulate.
 func lastBucket(least expr.Expr) expr.Expr {
 	return rewrite(least, func(x expr.Expr) expr.Expr {
 		if c, ok := x.(*expr.Call); ok && c.Func == firstHop {

@@ -38,7 +38,8 @@ func (p *Program) Under(timing catalog.Timing) *Program {
 	return &described
 }
 
-// growthOfAggregate returns the stream with which the groups of an Aggregate grow, given that of its input.
+// growthOfAggregate returns stream if the number of an Aggregate's groups grows with that stream without bound, and otherwise nil. stream
+// is the stream with which the input grows, or nil. It also adds the warnings about the Aggregate's state.
 func (d *deriver) growthOfAggregate(n *plan.Aggregate, stream *catalog.Relation) *catalog.Relation {
 	if stream == nil || d.expiring != nil && n == d.lowered[d.expiring] {
 		return nil
@@ -59,7 +60,7 @@ func (d *deriver) growthOfAggregate(n *plan.Aggregate, stream *catalog.Relation)
 	return stream
 }
 
-// growthOfThreshold returns the stream with which the rows that pass a temporal filter grow, given that of its input.
+// growthOfThreshold is like growthOfAggregate for a filter by now(). It returns nil if the filter drops old rows as time passes.
 func (d *deriver) growthOfThreshold(t *threshold, stream *catalog.Relation) *catalog.Relation {
 	if stream != nil && !t.rises() {
 		d.warn("a temporal filter keeps rows of stream %q for ever, because its limit may decrease: compare with now() minus an interval without months", stream.Name)

@@ -15,8 +15,8 @@ type wait struct {
 	// kind describes what else decides when the rows are emitted, such as the partitioning of sessions.
 	kind  string
 	gauge *gauge
-	// shift is the constant that the watermark in gauge adds to the start of its window, as window_end does. A row waits for span beyond
-	// its own time.
+	// shift is the constant by which gauge exceeds the start of the window, as it does if the query groups by window_end.
+	// span is how long a row waits beyond its own time: the gap of a session window, and otherwise 0.
 	shift, span int64
 }
 

@@ -20,8 +20,9 @@ import (
 // watermark of its append, so the result does not depend on how the log is divided into ticks.
 type closer struct {
 	zone *time.Location
-	// view and shared are Options.View and Options.SharedTime.
-	view   delta.RelationID
+	// view is the view's id.
+	view delta.RelationID
+	// shared says that the view reads sharded streams, whose watermarks move only by an Announcement (shards.go).
 	shared bool
 	// start is the progress of the streams at the end of the fill.
 	start Streams
@@ -38,25 +39,30 @@ type closer struct {
 	// filling is set until the backfill ends. Rows count as older than the view meanwhile, so none is late.
 	filling bool
 
-	// keepsProgress is set for a view that notes its failing events (timed.correctable), and notesCrossings if such a view is final. The
-	// view's crossings, which record the watermarks where late rows arrived (progress.go), have the numbers from firstCrossing up to
-	// crossings. unsaved has those that Program.TakeProgress has yet to return.
+	// keepsProgress is set if the view records its failing events (timed.correctable).
+	// notesCrossings is set if such a view is final. It then also records crossings: the watermarks at which late rows arrived
+	// (progress.go).
 	keepsProgress, notesCrossings bool
-	firstCrossing, crossings      int64
-	unsaved                       map[uint16][]byte
-	// replayEnd is set while the watermarks repeat those of a Progress, and returns where they will end at least.
+	// The view's crossings have the numbers in [firstCrossing, crossings).
+	firstCrossing, crossings int64
+	// unsaved has the encoded crossings that Program.TakeProgress has not returned yet.
+	unsaved map[uint16][]byte
+	// replayEnd is nil except while stored events are replayed (replay.go). It returns a watermark that the stream is certain to have
+	// reached at the end of the replay.
 	replayEnd func(*eventStream) int64
 	waits     []wait // when each operator emits its rows
 
 	// gauges are in an order in which each follows those that it is computed from.
 	gauges           []*gauge
 	gaugesByFrontier map[*frontier]*gauge
-	// exported are the view's own event times, and runs are their watermarks in the last step.
+	// exported are the view's event-time columns, whose watermarks it passes on to its readers.
 	exported []exportedTime
-	runs     []row.Row
-	output   gatheredOutput
+	// runs has those watermarks for the rows of the last step: see Runs.
+	runs   []row.Row
+	output gatheredOutput
 	// dropsLate says that late rows are removed before they reach the graph. It is set in a final view that reads a view and another input.
-	// The rows of the two have no order among each other, so replays could not agree on the other input's watermark for a late row.
+	// The log does not order the rows of those inputs relative to each other, so a late row could meet a different watermark of the other
+	// input in a replay, and give a different result.
 	dropsLate bool
 	// several says that a view with catalog.StreamSemantics follows more than one relation. sources are then the streams behind them.
 	several bool
@@ -135,7 +141,7 @@ func (c *closer) due(now int64, running Running) bool {
 			(slices.ContainsFunc(c.waiting, func(has func(int64) bool) bool { return has(now) }) || c.gaugesDue(now, running))
 }
 
-// fill finds the newest event times among the rows that are there.
+// fill begins a backfill: it reads each stream's stored rows to find its newest event time.
 func (c *closer) fill(now time.Time, read circuit.Source) error {
 	c.filling = true
 	for _, s := range c.streams {

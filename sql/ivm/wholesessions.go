@@ -15,7 +15,8 @@ type sessionGroups struct {
 	// sessions is the node that makes the sessions, and start the index of the expression that is their start.
 	sessions plan.Node
 	start    int
-	// ends are the expressions that follow from the end of the session, and so divide nothing.
+	// ends has the indexes of the expressions that depend only on the session's end, such as window_end. They are constant within a
+	// session, so they are not needed in a unique key.
 	ends []int
 }
 
