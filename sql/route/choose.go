@@ -23,16 +23,17 @@ import (
 // fewRows is the size of relations below which the row executor always answers.
 const fewRows = 5000
 
-// The cost of the analytical engine, in the microseconds of physical.Plan: for each relation, and for each of its rows.
+// engineStart is the analytical engine's fixed cost for each relation that it reads, and engineRow its cost for each row. Both are in
+// microseconds, like the costs of a physical.Plan.
 const engineStart, engineRow = 1500, 0.005
 
 // The engine also pays for each term of a long condition: to translate and plan it, and to evaluate it for a row. The elements of an IN list
 // are hashed, so they cost nothing per row. engineStart and engineRow cover the first ordinaryTerms.
 const engineTerm, engineTermRow, ordinaryTerms = 15, 0.001, 100
 
-// indexedAllowance is how many times the engine's cost the row executor's plan may cost and still be chosen, if it scans no large relation
-// whole. The engine has to wait until the column store has the latest commits, and the cost of such a plan does not grow with the
-// relations.
+// indexedAllowance favours a row executor's plan that scans no large relation whole: the plan is chosen even at up to this multiple of the
+// analytical engine's cost. The reasons are that the engine must wait until the column store has the latest commits, and that the cost of
+// such a plan does not grow with the relations.
 const indexedAllowance = 4
 
 // maxImage is the most rows that a relation may have for the analytical engine to get an image of it, which is a copy in memory (image.go).
@@ -101,7 +102,7 @@ func (s *Frame) choose(r *Route, args []row.Value) (choice, error) {
 	case rel == nil || forced == "analytic":
 	case r.single && rel.Kind == catalog.MaterializedView:
 		return choice{reason: "the view's rows are returned as they are read"}, nil
-	case rel.Events != nil: // The reload of a dump numbers the events again, and the engine reads files whose rows a flush may have moved.
+	case rel.Events != nil: // The engine may reorder events, and reloading a dump assigns revisions in the order of its rows.
 		return choice{reason: "each key's events are returned in their order"}, nil
 	}
 	d := s.newDelegation(r, r.correlated, args)

@@ -90,8 +90,8 @@ func (d *delegation) cut(n plan.Node, cautious bool) plan.Node {
 	return cutter.Cut(n)
 }
 
-// projectsScan reports whether a plan computes a row from each row that it reads. The rows of a query that may fail late are held back
-// until its end, so such a projection is left to the row executor, which streams.
+// projectsScan reports whether a plan is only a projection over a scan, with an optional filter. If the analytical engine may fail partway
+// through a result (FailsLate), all rows are buffered until the end. Such a plan is then left to the row executor, which streams its rows.
 func projectsScan(n plan.Node) bool {
 	p, ok := n.(*plan.Project)
 	if !ok {
@@ -127,7 +127,7 @@ func (d *delegation) mirror(ctx context.Context) error {
 		if rel.Kind != catalog.MaterializedView || rel.AppendOnly || d.s.Estimate(rel) < fewRows {
 			continue
 		}
-		if d.s.pinned == nil && d.s.outer == nil { // Mirror would give up behind a long step that the statement must wait for anyway
+		if d.s.pinned == nil && d.s.outer == nil { // Wait for the view first, or Mirror could give up during a long step.
 			held, err := d.s.acquire(ctx, true, rel)
 			if err == nil {
 				err = held.Release()

@@ -78,7 +78,7 @@ type step struct {
 	estimate int64
 	// counted is false without ANALYZE, and inside a part that another executor has run.
 	counted bool
-	// out are the counts after the step's filter, own those of its Node.
+	// own has the counts of the step's Node, and out the counts after the step's filter has been applied.
 	out, own exec.Counts
 }
 

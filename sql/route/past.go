@@ -160,8 +160,9 @@ func (s *Reader) endOfTick(v *version.Version, r *Route, asked log.Position) (lo
 	return at, nil
 }
 
-// isPassedCommit reports whether the user has named the exact Position of a commit that a view has passed within a step, and at which other
-// views have a state. Showing an earlier state of that view would look like a lost commit.
+// isPassedCommit reports whether miracledb.as_of names the exact Position of a SQL commit at which a tick has ended. The caller has found
+// that a view has no state there, because it took several ticks in one step. Showing an earlier state of that view instead would look like
+// a lost commit.
 func (s *Reader) isPassedCommit(v *version.Version, at log.Position) bool {
 	if _, err := version.ParseToken(s.session.Modes().AsOf); err != nil {
 		return false

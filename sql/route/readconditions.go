@@ -58,7 +58,8 @@ func (c *readConditions) addPlan(ctx context.Context, root plan.Node) {
 	})
 }
 
-// readsPlace reports whether a term reads a hidden column of a stream, which the rows of a concurrent commit do not have yet.
+// readsPlace reports whether a term reads a hidden column of a stream, such as the offset. The term cannot be checked against a concurrent
+// commit, whose rows do not have those values yet.
 func readsPlace(rel *catalog.Relation, term expr.Expr) (reads bool) {
 	expr.Walk(term, func(e expr.Expr) bool {
 		c, ok := e.(*expr.Column)

@@ -60,8 +60,9 @@ type Reader struct {
 	session Session
 	// seen is the newest Position that the session has written or read. Views are read at or after it.
 	seen log.Position
-	// exchanged remembers the last read of a view that merges the results of shards (stages.go): the input Position that it needed, and the
-	// value of seen after it.
+	// exchanged remembers the session's last read of a view that merges the results of shards. needed is the input Position that the read
+	// required, and seen is Reader.seen after the read. While Reader.seen stays the same, the next read requires no newer input: see
+	// neededInput.
 	exchanged struct{ needed, seen log.Position }
 	// pinned is the version that a REPEATABLE READ or SERIALIZABLE transaction reads.
 	pinned Version

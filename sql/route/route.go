@@ -35,8 +35,9 @@ type Route struct {
 	single bool
 	// locks says that the plan locks rows. generates says that a series or a recursion may return any number of rows without reading one.
 	locks, generates bool
-	// views, columns and rowOnly say what is among the relations: a materialized view, a stream that is read from the column store, and a
-	// relation that only the row executor can read, respectively.
+	// views says that the plan reads a materialized view.
+	// columns says that it reads a stream from the column store.
+	// rowOnly says that it reads a relation which only the row executor can read, such as a system catalog.
 	views, columns, rowOnly bool
 	// lock is the table lock that the plan takes on each relation.
 	lock txn.Mode

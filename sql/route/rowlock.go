@@ -14,7 +14,8 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// lock locks a row that a scan is about to read from the newest rows of its table, and waits until those have its newest version.
+// lock locks a row for a locking scan, and waits until the heap has the row's newest version, because the scan reads the row from there. ok
+// is false if SKIP LOCKED skips the row.
 func (s *source) lock(ctx context.Context, rel *catalog.Relation, key []byte, strength plan.LockStrength, wait plan.WaitPolicy) (ok bool, err error) {
 	if _, err := s.s.session.Begin().Lock(ctx, rel, key, txn.ToRead(strength), s.patience(wait)); err != nil {
 		return false, refusedLock(err, rel, wait)

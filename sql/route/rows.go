@@ -51,7 +51,7 @@ func (r *Rows) Next(context.Context) ([]row.Row, error) {
 
 // release frees the batch that was refused, because the client may keep its failed transaction open.
 func (r *Rows) release() {
-	_ = r.src.s.results.resize(&r.held, 0) // Less is never refused.
+	_ = r.src.s.results.resize(&r.held, 0) // Shrinking cannot fail.
 	_ = r.rows.Close()                     // The refusal is the error to report.
 	r.rows = nil
 }

@@ -42,7 +42,9 @@ func (s *Reader) Whole(rel *catalog.Relation, what string) error {
 	return errs.SQL(codes.FeatureNotSupported, "%s is not supported for sharded relation %q", what, rel.Name).WithDetail("Each node has only its shard of the rows.")
 }
 
-// mayScan guards every read of stored rows. A relation that the transaction has created has no stored rows in any shard.
+// mayScan fails if a scan would silently return only this node's shard of a relation. Every read of stored rows calls it. It allows the
+// scan in a worker, which is meant to read one shard, and for a relation that the transaction has created, which has no stored rows in any
+// shard.
 func (s *Frame) mayScan(rel *catalog.Relation) error {
 	if s.effort != nil || !s.o.Shards.Partial() || s.uncommitted(rel) {
 		return nil
@@ -73,7 +75,8 @@ func (s *Frame) checkLosses(r *Route, held Version) error {
 	return nil
 }
 
-// anySharded reports whether a query that is not known yet may need other shards.
+// anySharded reports whether some relation has rows on other shards. It decides for callers that do not know yet which relations will be
+// read, as when a transaction takes its snapshot.
 func (d *Stores) anySharded() bool {
 	if !d.o.Shards.Partial() {
 		return false
@@ -295,7 +298,7 @@ func (s *Frame) withOwnRows(n plan.Node, src *source) plan.Node {
 	})
 }
 
-// insertedRows are a transaction's own rows as those of a leaf.
+// insertedRows adapts the rows that the transaction has inserted to exec.Rows, so that they can be a leaf of a plan.
 type insertedRows struct{ own *ownRows }
 
 func (r insertedRows) Next() ([]row.Row, error) {

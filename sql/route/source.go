@@ -37,7 +37,8 @@ type source struct {
 	lent bool
 	// readAt is the end of the log after the last read of a source that has no fixed state.
 	readAt log.Position
-	// route and args are the query, if there is one. noted are the relations for which read has told the transaction of its conditions.
+	// route is the query, or nil, and args are its parameters.
+	// noted lists the relations whose reads have already been recorded for a SERIALIZABLE transaction: see source.read.
 	route *Route
 	args  []row.Value
 	noted []delta.RelationID

@@ -92,7 +92,8 @@ func (s *Frame) mergedAtRead(ctx context.Context, r *Route) (*Route, error) {
 	return merged, err
 }
 
-// compares reports whether a statement reads, beside a view with two stages, another relation with sharded sources or a source of that view.
+// compares reports whether a statement could notice that a view with two stages lags behind its input. It could if two of its relations
+// both have sharded sources, or have a source in common.
 func compares(snap *catalog.Snapshot, relations []*catalog.Relation) bool {
 	var seen []*catalog.Relation
 	for _, rel := range relations {
@@ -158,7 +159,7 @@ func (s *Frame) exchangedVersion(ctx context.Context, r *Route) (Version, error)
 			return nil, errors.Join(errs.SQL(codes.SerializationFailure, "%v", paused).WithHint("Retry the transaction."), h.Release())
 		}
 	}
-	if len(r.relations) == 1 { // else the session has seen later input, and the stored rows must not take it back in time
+	if len(r.relations) == 1 { // Another relation may have shown later input, which the next read of the view must include.
 		s.exchanged.needed, s.exchanged.seen = needed, s.seen
 	}
 	return h, err

@@ -83,7 +83,8 @@ func (s *Reader) EachStored(ctx context.Context, rel *catalog.Relation, fn func(
 const (
 	// scanBatchBytes is the size of rows at which a batch of a stream's scan ends.
 	scanBatchBytes = 64 << 10
-	// leastSpill is how much a scan writes to its file at least, because it must open the segment again afterwards.
+	// leastSpill is the least number of bytes that scanThroughFile copies to its temporary file at a time, because each refill must open
+	// the segment again.
 	leastSpill = 1 << 20
 	// decodedFactor estimates the memory of a row group from the size of its segment, until the scan has decoded the group.
 	decodedFactor = 4

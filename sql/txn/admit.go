@@ -47,7 +47,8 @@ type admission struct {
 	parts   []part
 	// relations are those whose rows the append changes.
 	relations []*catalog.Relation
-	// codecs and decoded are shared by the batches of keyed streams, of which there may be one for each event. decoded is the size of their rows.
+	// codecs caches the codec of each keyed stream, because an append may have a separate batch for each event.
+	// decoded is the total size of the events decoded so far, so that one memory limit covers all those batches.
 	codecs  map[*catalog.Relation]*ingest.Codec
 	decoded limit.Bytes
 }
@@ -168,8 +169,8 @@ func (in *admission) order(a log.Append) (*log.Ticket, error) {
 	if !s.mayAdmit(in.relations...) {
 		return nil, errAdmitAgain
 	}
-	// Rows are attached only to a single batch, which is what Kafka clients send. After a new definition, of the table or of its types,
-	// the applier decodes the batch again.
+	// Attaching the decoded rows saves the applier from decoding them again. That is done only for an append with a single batch, which is
+	// what Kafka clients send, and only if no newer definition may have changed the table or its types.
 	a.Attachment = nil
 	if len(a.Batches) > 1 {
 		a.Attachment = admitted{}

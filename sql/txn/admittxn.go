@@ -12,9 +12,10 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// The records of a Kafka transaction are ordered among SQL's commits all at once, when it commits. Its changes of tables are then pending like
-// those of any produced batch (admit.go). If they do not fit in memory, the transaction counts as a change of every row instead: it
-// overtakes the tables' writers, and holds an EXCLUSIVE lock of the tables until it is applied.
+// The records of a Kafka transaction are ordered among SQL's commits all at once, when it commits. Its changes of tables then stay in
+// memory until they are applied, like those of any produced batch (admit.go). If they do not fit in memory, the transaction counts as a
+// change of every row instead: the open SQL transactions that write those tables fail with 40001, and the tables stay locked in EXCLUSIVE
+// mode until it is applied.
 
 // AdmitTxn returns the hook for the commits of Kafka transactions with records of tables.
 func (s *Sequencer) AdmitTxn(table func(log.TopicID) *catalog.Relation) log.TxnHook {
@@ -104,7 +105,8 @@ func (s *Sequencer) orderTxn(relations []*catalog.Relation, submit func() (*log.
 	return t, nil
 }
 
-// admitLargeTxn submits the end of a transaction whose rows are not known one by one. It never waits for a lock, as no produced record does.
+// admitLargeTxn submits the commit of a Kafka transaction that is too large to decode in memory, so its keys are unknown. Like any produced
+// record, it aborts the holders of conflicting locks instead of waiting for them.
 func (s *Sequencer) admitLargeTxn(relations []*catalog.Relation, submit func() (*log.Ticket, error)) (*log.Ticket, error) {
 	owner := s.Begin(ReadCommitted)
 	t, err := s.orderTxn(relations, submit, func(r *catalog.Relation, t *log.Ticket) {
@@ -129,8 +131,8 @@ func (s *Sequencer) admitLargeTxn(relations []*catalog.Relation, submit func() (
 	return t, nil
 }
 
-// seize gives tx an EXCLUSIVE lock of a table at once. The transactions that write the table or lock its rows fail, because records were
-// produced into the table produced. The caller holds the sequencer's mutex.
+// seize gives tx an EXCLUSIVE lock of a table without waiting. The transactions that write the table or lock its rows fail with 40001.
+// Their error names produced, the table that has received the records. The caller holds the sequencer's mutex.
 func (tx *Tx) seize(table delta.RelationID, produced *catalog.Relation) {
 	s, res := tx.seq, Resource{ID: table}
 	tx.disableFastPathLocked(table)

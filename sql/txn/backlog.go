@@ -23,7 +23,8 @@ type backlog struct {
 	bytes   limit.Bytes
 	// shrunk is closed when an append is removed. It is nil while no batch waits.
 	shrunk chan struct{}
-	// unkept has the last unapplied append whose rows were not kept, for each table and unique index that has one.
+	// unkept lists the tables and unique indexes with unapplied changes that were not kept in memory, because the backlog was full. The
+	// value is the Position of the last such append.
 	unkept map[delta.RelationID]log.Position
 }
 
@@ -55,10 +56,12 @@ func (s *Sequencer) keepsProduced() bool {
 	return s.mu.backlog.bytes <= s.o.Spill || s.o.Log.Shared() == nil
 }
 
-// setUnkept replaces setPending for a row that is not kept. The caller holds mu.
+// setUnkept is called instead of setPending when the backlog has no room for a row. It records only that the row's table or index has an
+// unapplied change. The caller holds mu.
 func (s *Sequencer) setUnkept(p *pendingRow) { s.mu.backlog.unkept[p.res.ID] = p.ticket.Position }
 
-// hasUnkept reports whether any key of a table or index may have a version that is neither pending nor applied. The caller holds mu.
+// hasUnkept reports whether a table or an index has changes that are neither in the heap nor in mu.pending, so that the newest version of
+// any of its keys is unknown. The caller holds mu.
 func (s *Sequencer) hasUnkept(id delta.RelationID) bool {
 	_, found := s.mu.backlog.unkept[id]
 	return found

@@ -31,8 +31,9 @@ func (tx *Tx) Define(rs ...*catalog.Record) error {
 // stampBuckets is the size of the hash tables in stamps. Lock names that share a bucket only cause a statement to be planned once more.
 const stampBuckets = 4096
 
-// stamps have, by the hash of the name that was passed to LockDefinition, the Position of the last commit that held the lock in any mode,
-// and exclusively.
+// stamps record when each definition lock was last held by a commit, so that LockDefinition can detect a stale plan. Both arrays are
+// indexed by the hash of the lock's name. any has the Position of the last commit that held the lock in any mode, and exclusive that of the
+// last commit that held it exclusively.
 type stamps struct{ any, exclusive [stampBuckets]log.Position }
 
 var stampSeed = maphash.MakeSeed()

@@ -14,7 +14,7 @@ import (
 // maxDepartures bounds how many deletions and key changes of rows are remembered for the transactions that are open.
 const maxDepartures = 1 << 16
 
-// departure says that a commit has taken the row that was at a key away from it.
+// departure records that a commit has deleted the row at the key from, or has changed that row's primary key.
 type departure struct {
 	from Resource
 	// to is the row's key after the commit, or nil if the row was deleted.
@@ -47,7 +47,7 @@ func (tx *Tx) departures() (list []*departure, err error) {
 		res := Resource{c.Relation.ID, string(c.Key)}
 		d, touched := occupants[res]
 		if c.New != nil {
-			occupants[res] = d // a row that moved here was entered by its delete
+			occupants[res] = d // if a row has moved here, the delete of its old key has set d
 			return nil
 		}
 		if !touched {

@@ -14,8 +14,9 @@ import (
 // would. The heap has only the newest version of each row, so the sequencer records the versions that are committed while any snapshot is
 // open. rows.go checks writes against this history, and reads.go checks reads.
 
-// maxHistory bounds the memory of the history. For a snapshot that is older than the history, a written row is compared by value, and any
-// change of a relation counts against the reads of it.
+// maxHistory bounds the memory of the history. Beyond it the oldest versions are dropped, and the checks for older snapshots become
+// coarser: a write compares the row's newest value with the snapshot's, and any change of a relation conflicts with all reads of that
+// relation.
 const maxHistory = 64 * limit.MiB
 
 // history has the row versions that were ordered after the oldest snapshot of an open transaction. While no transaction has a snapshot,

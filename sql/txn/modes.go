@@ -20,12 +20,12 @@ const (
 
 // These modes do not exist in PostgreSQL. They use the remaining bits of modes.
 const (
-	// writing is added to the strength of a row lock whose holder changes the row. It conflicts only with afterWriters, in which Tx.Peek
-	// waits.
+	// writing is added to a row lock whose holder changes the row. It conflicts only with afterWriters, which Tx.Peek requests in order to
+	// wait for writers but not for locking reads.
 	writing      = AccessExclusive + 1
 	afterWriters = Mode(0)
-	// steady is the lock on a relation that holds its Kafka producers back (producers.go). It conflicts only with producing, in which a batch
-	// waits.
+	// steady is the lock on a relation that holds its Kafka producers back (producers.go). It conflicts only with producing, which a
+	// produced batch requests in order to wait for the holder.
 	steady    = AccessExclusive + 2
 	producing = AccessExclusive + 3
 )

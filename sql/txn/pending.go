@@ -32,7 +32,8 @@ type pendingRow struct {
 	row    []byte // nil for a deleted row
 	ticket *log.Ticket
 	older  *pendingRow
-	// undecided says that only the applier will know the version: a constraint may reject the record, or its row was not kept.
+	// undecided says that the row's value is unknown until the append is applied, because a constraint may reject the produced record, or
+	// because the row was not kept in memory (backlog.go).
 	undecided bool
 	// dropped says that this version and all older ones are no longer pending, so readers must use the heap.
 	dropped bool
@@ -153,8 +154,9 @@ func (tx *Tx) awaitEarlier(ctx context.Context) error {
 	return nil
 }
 
-// AwaitSeen waits until the commits are durable whose rows the transaction has seen under its locks. It comes before any result that depends on
-// such a row and is not protected by the transaction's own append, such as a row that is skipped. It fails with 40001 if one of the commits does.
+// AwaitSeen waits until all commits whose rows the transaction has seen under its locks are durable. A commit releases its locks earlier,
+// and may still fail; AwaitSeen then fails with 40001. It must be called before a client gets a result that depends on such a row, as when
+// a row is skipped, unless the transaction's own append confirms that result.
 func (tx *Tx) AwaitSeen(ctx context.Context) error {
 	err := tx.awaitEarlier(ctx)
 	switch {

@@ -94,8 +94,9 @@ func (tx *Tx) CheckReads() error {
 	return err
 }
 
-// versionsSince returns the history's versions after the snapshot, skipping the first n that it ever had, and the n for the next call. It
-// fails if a relation that was read has changes that the history lacks. The caller holds the sequencer's mutex.
+// versionsSince returns the row versions that are newer than the snapshot and have not been checked yet. n is 0, or the result end of an
+// earlier call, which counts all versions that the history had received by then. It fails if a relation that was read has changes that the
+// history lacks. The caller holds the sequencer's mutex.
 func (tx *Tx) versionsSince(n int) (_ []pastVersion, end int, err error) {
 	s, h := tx.seq, &tx.seq.mu.history
 	for id := range tx.reads {

@@ -65,7 +65,7 @@ type Sequencer struct {
 	o Options
 	// strong counts the transactions that hold, or have asked for, a lock of a relation above ROW EXCLUSIVE: see Tx.LockTable.
 	strong [strongBuckets]atomic.Int32
-	// behind is set while the heap has not reached mu.early.
+	// behind is set while the heap may lack an acknowledged commit, which is until it reaches mu.early. Readers check it without the mutex.
 	behind atomic.Bool
 	mu     struct {
 		sync.Mutex

@@ -21,8 +21,9 @@ type Party struct {
 	// PID identifies it in reports of locks. It is set before the first lock.
 	PID   int32
 	waits *waiter // guarded by the sequencer
-	// viewed is its last commit that changes a view and was acknowledged before it was applied. Its next commit waits until that one is
-	// applied, so that the two are in separate ticks (batches of changes). The past of a view is known only at the ends of ticks.
+	// viewed is the Position of the session's last commit that changes a view's input and was acknowledged before it was applied. The
+	// session's next commit waits until that Position is applied, so that the two are in separate ticks (batches of changes). A view's past
+	// can be read only at the ends of ticks.
 	viewed log.Position
 	// activity counts the calls of SetWorking that changed something: it is odd during a statement or a commit.
 	activity atomic.Uint64
@@ -181,7 +182,8 @@ func (t *lockTable) publish(tx *Tx, rel delta.RelationID) {
 // strongBuckets is the number of counters of strong locks. Relations that share a counter only lose the fast path for their weak locks.
 const strongBuckets = 1024
 
-// Barred reports whether someone may have locked a relation against readers or writers, or waits to.
+// Barred reports whether a transaction may hold or be waiting for a lock above ROW EXCLUSIVE on a relation. Relations share counters, so
+// there are false positives.
 func (s *Sequencer) Barred(rel delta.RelationID) bool { return s.strong[rel%strongBuckets].Load() > 0 }
 
 // enter and leave maintain the list of the transactions that may hold locks. The caller holds mu.

@@ -310,7 +310,8 @@ func (tx *Tx) validate() error {
 			return err
 		}
 	}
-	// Table locks rule this out, unless the definition's transaction gave up waiting for the outcome of its commit.
+	// Fail if a relation was altered after the transaction wrote its rows. Table locks normally prevent that, unless the altering
+	// transaction gave up waiting for the outcome of its commit.
 	for r := range tx.Relations() {
 		if r.Version < tx.seq.mu.reshaped[r.ID] {
 			return errs.SQL(codes.SerializationFailure, "relation %q was changed concurrently", r.Name).WithHint("Retry the transaction.")

@@ -87,8 +87,9 @@ func (tx *Tx) awaitApplied(ctx context.Context, t *log.Ticket) error {
 	return err
 }
 
-// awaitHeap waits for the applier, which reads the write buffer of a large transaction until its tables have caught up. It also waits
-// for the indexes of an altered table, which may be new. The session waits for the first rows of a new relation, because a cancel must end that.
+// awaitHeap waits until the append t is applied, including what the applier writes in the background: the rows of a large transaction,
+// which it reads from the write buffer, and the new indexes of an altered table. It does not wait for the initial rows of a new relation.
+// The session does, because a client must be able to cancel that wait.
 func (tx *Tx) awaitHeap(ctx context.Context, t *log.Ticket) error {
 	o := &tx.seq.o
 	if err := o.WaitApplied(ctx, t.Position); err != nil {

@@ -9,8 +9,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// producedRows are changes that wait to be applied (pending) and are not yet listed, that is, entered by key into Sequencer.mu.pending.
-// Most tables that clients produce into have no other writer, so their rows are listed only when a transaction asks for one of them.
+// producedRows are the unapplied changes of one table in one append that are not yet indexed by key in Sequencer.mu.pending. Indexing them
+// is called listing. Most tables that clients produce into have no other writer, so their rows are listed only when a transaction asks for
+// a row of the table.
 type producedRows struct {
 	changes []ingest.RecordChange
 	ticket  *log.Ticket
@@ -51,7 +52,8 @@ func (s *Sequencer) listAll(table delta.RelationID) {
 	}
 }
 
-// lockListed locks mu at a moment when mu.pending has all unapplied rows of a table. Other commits may pass while it enters a long backlog.
+// lockListed locks mu, and returns once all unapplied rows of a table have moved from mu.unlisted to mu.pending. It releases mu between
+// batches, so that a long backlog does not block other commits.
 func (s *Sequencer) lockListed(table delta.RelationID) {
 	s.mu.Lock()
 	for n := len(s.mu.unlisted[table]); n > 1 && s.listBatch(table); n-- {

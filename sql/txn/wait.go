@@ -28,7 +28,7 @@ type waiter struct {
 	passive bool
 	// only, if it is not nil, limits the holders that a passive waiter waits for.
 	only []*Tx
-	// passes says that it waits for holders alone, because its place in the queue would close a cycle.
+	// passes lets the waiter jump the queue and wait only for the lock's holders, because waiting in order would cause a deadlock.
 	passes bool
 	// yields says that a deadlock ends this wait with errYield instead of failing another transaction: see LockTables.
 	yields bool

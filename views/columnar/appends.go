@@ -36,7 +36,8 @@ const runBytes = 32
 
 // History says how far back the changes of a relation without keys can be read.
 type History struct {
-	// Unplaced is the last append whose rows may be stored without their Position.
+	// Unplaced is the last append whose rows may lack their Position, because a release that did not record Positions stored them. Changes
+	// can be read only after it.
 	Unplaced delta.Position `json:"unplaced,omitzero"`
 	// Expired is the last append of which rows have expired.
 	Expired delta.Position `json:"expired,omitzero"`

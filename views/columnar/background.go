@@ -35,7 +35,8 @@ func (s *Store) Leave(to delta.Position, keyed, unkeyed map[delta.RelationID]*ar
 	return g
 }
 
-// add adds a relation, given as it is without rows. Caller holds apply.
+// add includes a relation in the Background. empty has its id and schema but no rows. It provides the placeholder for snapshots, and
+// becomes the relation if the store does not have it yet. Caller holds apply.
 func (g *Background) add(empty *relation) {
 	s := g.store
 	shown := s.view(empty)
@@ -56,8 +57,8 @@ func (g *Background) add(empty *relation) {
 // belong to a tick of one append, as for Store.ApplyPart. Errors: those of Store.Apply.
 func (g *Background) Apply(changes ...RelationChange) error { return g.apply(false, changes...) }
 
-// Finish applies the last changes of one relation without keys, and makes all of them visible. No flush sees the one without the other, so
-// the rows may belong to several appends.
+// Finish applies the last changes of one relation without keys, and makes all its changes visible. Both happen under one hold of the lock,
+// so no flush can save a partial tick in between. Unlike in Apply, the rows may therefore belong to several appends.
 func (g *Background) Finish(changes ...RelationChange) error { return g.apply(true, changes...) }
 
 func (g *Background) apply(isLast bool, changes ...RelationChange) error {

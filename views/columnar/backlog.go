@@ -44,8 +44,8 @@ type waitingEdit struct {
 
 func (b *backlog) memory() int64 { return int64(len(b.rows) + 40*len(b.edits)) }
 
-// debt says that a published Relation lacks the first edits of its relation's backlog. Its reader uses paid, a copy that has them, instead:
-// see Relation.complete.
+// debt describes the changes that a published Relation still lacks. Usually these are the oldest undecoded edits in the backlog of the
+// relation of, and edits is their number. A reader calls Relation.complete, which returns paid, a copy that includes the changes.
 type debt struct {
 	of    *relation
 	edits int

@@ -76,7 +76,8 @@ type cursor struct {
 	segment *segment
 	file    *segmentReader
 
-	// stored is a batch or a row group, and padded is the current piece of it.
+	// stored is the batch or row group that is being read. padded is the current slice of it, with the defaults of columns that were added
+	// later.
 	stored, padded numberedRows
 	padder         *padder
 }

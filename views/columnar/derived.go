@@ -39,9 +39,9 @@ type Extension struct {
 // Storable reports whether the store can hold rows of a schema.
 func Storable(schema *arrow.Schema) bool { return schema.NumFields() > 0 && storable(schema) == nil }
 
-// DeriveFrom sets the function that flushes the store from which the derived relations get their rows. A flush calls it before making their
-// changes durable, so that no crash leaves a derived relation ahead of its source. It also does before it saves a part of a tick, whose
-// Position the source has reached: that tells the next start how far the parts may reach.
+// DeriveFrom sets the function that flushes the source, the store from which the derived relations get their rows. A flush calls it before
+// making their changes durable, so that no crash leaves a derived relation ahead of the source. A flush also calls it before saving a
+// partly applied tick. The source has reached that tick, so its Position tells the next start how far the saved rows may reach.
 func (s *Store) DeriveFrom(flushSource func() error) {
 	s.apply.Lock()
 	defer s.apply.Unlock()

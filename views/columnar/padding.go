@@ -44,7 +44,7 @@ func (p *padder) repeatDefault(column int, n int64) (arrow.Array, error) {
 	return array.NewSlice(p.defaults[column], 0, n), nil
 }
 
-// pieceRows returns the number of rows whose padding takes a quarter of a tail.
+// pieceRows returns how many rows of u are padded at once, so that the added columns take about a quarter of Options.RelationTail.
 func (p *padder) pieceRows(u unpadded) (int64, error) {
 	width := int64(0)
 	for c := range p.defaults {

@@ -29,7 +29,8 @@ func (r *Relation) Read(ctx context.Context, columns []int, fn func(rec arrow.Re
 		fields[i] = r.Schema.Field(c)
 	}
 	p := newPadder(&r.store.opts, arrow.NewSchema(fields, nil))
-	// The relation had width columns when rec was stored, and rec has the wanted ones among them.
+	// give passes a stored record to fn, without its dead rows and with the defaults of columns that were added later. width is the number
+	// of columns that the relation had when rec was stored; rec has only the requested columns below width.
 	give := func(rec arrow.Record, width int, first int64, dead *roaring.Bitmap) error {
 		if err := r.checkCanceled(ctx); err != nil {
 			return err

@@ -15,7 +15,7 @@ type spares[T any] struct {
 	create func() *T
 	mu     struct {
 		sync.Mutex
-		// unused is a stack, so the values that are not needed grow old.
+		// unused is a stack, so surplus values stay at the bottom until age drops them.
 		unused []spare[T]
 		// isAging says that the next collection calls age.
 		isAging     bool
@@ -50,7 +50,7 @@ func (s *spares[T]) put(value *T) {
 	}
 }
 
-// awaitCollection is called with the mutex held.
+// awaitCollection arranges for age to run after the next garbage collection, if there are unused values. The caller holds mu.
 func (s *spares[T]) awaitCollection() {
 	s.mu.isAging = len(s.mu.unused) > 0
 	if s.mu.isAging {

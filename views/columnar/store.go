@@ -129,8 +129,10 @@ type Store struct {
 		flushSource   func() error // see DeriveFrom
 		sourceChanges uint64       // counts the changes of derived relations, and the parts of ticks
 
-		// These sets spare a tick from visiting every relation. They hold the relations that differ from the newest version, whose tails are
-		// due for a flush, and that may have rows of a tick whose last part has not been applied.
+		// These sets spare a tick from visiting every relation.
+		// changed has the relations that differ from the newest published version.
+		// due has the relations whose tails are large enough for a flush.
+		// unfinished has the relations that may have rows of a partly applied tick.
 		changed, due, unfinished relationSet
 		// droppedFrom has the saved Positions of the relations that a replay has dropped at or below durable. The replay may fill such a
 		// relation again, with rows that the manifest does not have.

@@ -6,7 +6,8 @@ import "math/bits"
 // so new rows do not pay for it.
 type tailKeys struct {
 	hashes []keyHash // by row
-	// slots has the newest row of each key among the first indexed rows, plus one. At most half of the slots are used.
+	// slots is a hash table with linear probing, which covers hashes[:indexed]. A slot has the number of a key's newest row plus one, or 0
+	// if it is free. At most half of the slots are used.
 	slots   []uint32
 	indexed int
 }

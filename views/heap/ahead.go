@@ -62,8 +62,8 @@ func (s *Store) SetComplete(pos delta.Position) error {
 	return nil
 }
 
-// FlushReached makes it durable that some relations have reached pos, whether or not they were written there. The caller must have read
-// them at pos. Without this a replay would have to compute them at pos, which it cannot do for each relation.
+// FlushReached durably records that some relations have reached pos, even if they did not change there. The caller must have read them at
+// pos. Without the record, a replay after a crash would have to compute them at pos again, which is not possible for all relations.
 func (s *Store) FlushReached(pos delta.Position, relations ...delta.RelationID) error {
 	if len(relations) == 0 || !s.DurablePosition().Less(pos) {
 		return nil

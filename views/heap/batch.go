@@ -35,7 +35,8 @@ type Batch struct {
 	overlay map[string]*written
 	runs    map[delta.RelationID][]rowRun // rows that the batch has written and that are not in overlay yet
 	stats   map[delta.RelationID]*counts
-	// undone has the relations with undo records. For one that only Rewrite has written, in ascending order, it has the highest key.
+	// undone has an entry for each relation for which the batch has undo records. If only Rewrite has written the relation, in ascending
+	// order, the value is the highest key so far, above which Rewrite can keep its fast path. Otherwise the value is nil.
 	undone  map[delta.RelationID][]byte
 	undo    int
 	scratch []byte

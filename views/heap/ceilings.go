@@ -36,7 +36,8 @@ type ceilings struct {
 	}
 }
 
-// ceiling says that nothing has been stored above key and below end since an epoch. Both are Pebble keys.
+// ceiling is a range of Pebble keys in which nothing is stored: above key and below end. since is the row cache's epoch (its count of
+// writes) from which that is known, so an older snapshot cannot rely on it.
 type ceiling struct {
 	key, end []byte
 	since    uint64
@@ -50,7 +51,8 @@ func (c *ceilings) find(full []byte) (list []*ceiling, i int, above bool) {
 	return list, i, i < len(list) && bytes.Compare(full, list[i].key) > 0
 }
 
-// check reports whether a full key is absent for a reader of an epoch, and whether it has a ceiling.
+// check looks a Pebble key up in the cached empty ranges. known says that a range contains the key. absent says that the range was already
+// empty at the reader's epoch, so that the reader need not ask Pebble.
 func (c *ceilings) check(full []byte, epoch uint64) (absent, known bool) {
 	c.mu.RLock()
 	defer c.mu.RUnlock()

@@ -34,7 +34,8 @@ func (s *Store) UndoFloor() delta.Position {
 	return s.mu.wanted
 }
 
-// Under a light load, Options.UndoBatch/lightUndoShare undo records are enough for a removal, once nobody needs any of them.
+// lightUndoShare lowers the threshold for removing undo records under a light load. Once Options.UndoBatch/lightUndoShare records have been
+// written, prune removes them as soon as no reader needs any of them.
 const lightUndoShare = 50
 
 // prune adds the removal of the undo records below the floor to the batch. The floor is the oldest Position that readers need. A removal

@@ -18,7 +18,8 @@ const (
 	watchedMoves = 256
 )
 
-// state is what a reader sees: the newest keys or a snapshot, with at least the writes up to a version of the store's gaps.
+// state is what a scan reads: the live Pebble database or a snapshot of it. version is the store's count of writes (gaps.version) just
+// before the state was taken. The scan may skip only the key ranges that were empty by then.
 type state struct {
 	getter
 	store   *Store
@@ -37,7 +38,7 @@ type walker struct {
 	// rest is the part of the bounds that has not been passed. It is updated only while there are gaps to find or to jump over.
 	rest span
 	edge []byte // the buffer for the bound of rest that moves
-	// stepping says that a step from the iterator's key leads into rest; otherwise that takes a seek.
+	// stepping says that Next or Prev reaches the first key of rest. Otherwise the iterator must seek there.
 	stepping bool
 	valid    bool
 	watched  int // how many more moves are counted
@@ -169,7 +170,8 @@ func (w *walker) stepsTaken() int {
 	return stats.ForwardStepCount[pebble.InternalIterCall] + stats.ReverseStepCount[pebble.InternalIterCall]
 }
 
-// watch notes a gap if the move that has just been made within rest was a long one.
+// watch records the range that the last move has crossed as a gap, if Pebble needed at least gapSteps internal steps for it. rest is the
+// range that remained before the move.
 func (w *walker) watch(rest span) {
 	before := w.steps
 	w.steps = w.stepsTaken()

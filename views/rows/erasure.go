@@ -16,8 +16,8 @@ func Digest(rel *catalog.Relation, r row.Row) log.KeyDigest {
 	return digest(rel, Order(nil, rel, rel.ErasableKey(), r))
 }
 
-// digest includes the relation's KeyEra, which grows when a key may come to name another row, and the numbers of the key's columns, so that
-// it matches no row under another primary key.
+// digest hashes an encoded key together with the numbers of the key's columns and the relation's KeyEra, which grows whenever the same key
+// may come to identify another row. An old erasure therefore matches no row after the primary key has changed.
 func digest(rel *catalog.Relation, key []byte) log.KeyDigest {
 	named := make([]byte, 0, 96)
 	if rel.KeyEra != 0 {

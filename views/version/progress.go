@@ -131,7 +131,8 @@ type EventTime struct {
 	Stream delta.RelationID
 	// Reached is the event time from which the view's watermark is derived. Settled is the event time that idle partitions count as having.
 	Reached, Settled int64
-	// Whole, for the stream, and Partitions are pairs of the newest event time and the log's time of the last rows.
+	// Whole describes the whole stream, and Partitions each of its partitions. In each pair, the first value is the newest event time, and
+	// the second is the log's time when rows last arrived.
 	Whole      [2]int64
 	Partitions [][2]int64
 }

@@ -35,7 +35,7 @@ type Version struct {
 
 	mu struct {
 		sync.Mutex
-		// arrived has the views that have arrived, and for a version of the past the views that were asked for.
+		// arrived has the Missing views that Add has added since. In a version of the past, it caches the results of pastView.
 		arrived map[delta.RelationID]View
 		mirrors map[delta.RelationID]mirror
 		// owned are the further snapshots that Close closes.

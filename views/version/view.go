@@ -25,7 +25,8 @@ type State struct {
 	HasPast bool
 	// Closing has the event times that this shard has seen, for a sharded view that waits for a watermark.
 	Closing Closing
-	// Watermarks are those of the inputs of a view with final rows, and Exported those of its own event-time columns.
+	// Watermarks has the watermarks of the inputs of a view with emit = 'on_window_close'.
+	// Exported has the watermark of each of the view's own event-time columns, for the views that read it.
 	Watermarks []int64
 	Exported   map[int]int64
 }

@@ -61,7 +61,8 @@ type Chunk struct {
 	Part bool
 	// Retracts says that some of the relation's rows have a negative weight.
 	Retracts bool
-	// Rows counts the relation's rows, Appends the appends that have brought them, and Bytes is their size in memory.
+	// Rows is the number of changed rows, and Appends the number of appends that have brought them. Bytes is the size of the chunk's deltas
+	// in memory.
 	Rows, Appends int
 	Bytes         int64
 	// Arrivals divides the rows of the tick's streams among their appends.

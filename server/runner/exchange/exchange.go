@@ -69,10 +69,11 @@ type exchange struct {
 	shards int
 	// refused has the views whose rows the log has recently refused, by version.ProgressPart.
 	refused map[int64]refusal
-	// swept is the last catalog for which the table had no rows of dropped views.
+	// swept is the last catalog for which removeDropped found nothing to delete. It does not search again until the catalog changes.
 	swept *catalog.Snapshot
-	// at is the Position at which the shards were last asked, and written counts the rows that the last iteration of Run has written. waits
-	// says that the passing of time alone may move a watermark.
+	// at is the Position at which the shards were last asked.
+	// written counts the rows that the last round has written, which determine the pause before the next round.
+	// waits says that the passing of time alone may move a watermark.
 	at      log.Position
 	written int
 	waits   bool
@@ -195,8 +196,9 @@ func (e *exchange) forgetBehind() {
 	e.behind = nil
 }
 
-// findThrough returns, by version.ProgressPart, the Position up to which the shards' computation of each view with partial results
-// (Relation.Exchanged) has received its input. For a view that reads another Exchanged view, that may be before the version's Position.
+// findThrough returns, for each view that is merged from the shards' partial results, the Position up to which those results reflect the
+// view's input. The map's key is version.ProgressPart. The Position is that of v, unless the view reads another merged view whose own
+// exchange is behind.
 func (e *exchange) findThrough(v *version.Version) (map[int64]log.Position, error) {
 	all := map[int64]log.Position{}
 	for _, view := range v.Catalog.Relations() {

@@ -125,7 +125,8 @@ func (c *copier) comparePart(ctx context.Context, part *catalog.Relation, to *de
 	return c.putDifference(partial{table: to.table, part: id}, difference.Each)
 }
 
-// checkCutHas fails unless the shards' tables, as of the Position at which this exchange reads them, have the last commit of a part's rows.
+// checkCutHas fails if the last commit of a part's rows is newer than the shared cut at which the shards are read. comparePart would then
+// compare with stored rows that are out of date.
 func (c *copier) checkCutHas(part *catalog.Relation, committed version.Progress) error {
 	v := c.survey.Version
 	then, err := version.ProgressOf(v.Catalog, v.Tables, part)

@@ -114,7 +114,7 @@ func sendStored(ctx context.Context, v *version.Version, shard log.Shard, parts 
 	}
 	var message []byte
 	add := func(p partial, stored []byte) error {
-		if !shard.Holds(p.partition) { // A new shard has the rows of the other shards of its split for a moment.
+		if !shard.Holds(p.partition) { // Right after a split, a shard still stores rows that now belong to other shards.
 			return nil
 		}
 		message = binary.AppendUvarint(message, uint64(len(stored)))

@@ -24,8 +24,8 @@ type survey struct {
 	// awaited has the partitions that, at the cut, had records on their way to the log. Records that have arrived since then are not in the
 	// status.
 	awaited awaited
-	// through is nil until the watermarks of the groups have been announced. It is then the result of findThrough for the earlier survey
-	// from which those watermarks came, because the input has taken effect only that far.
+	// through is nil unless the survey was started in order to copy rows after an announcement of watermarks. It is then the result of
+	// findThrough for the earlier survey from which the watermarks came, because the input has taken effect only that far.
 	through map[int64]log.Position
 }
 

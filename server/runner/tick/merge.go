@@ -11,14 +11,16 @@ import (
 	"github.com/miracledb/miracledb/views/columnar"
 )
 
-// Span says whether a view may process a tick in one step with its neighbours. That is allowed only if the applier could have made them one
-// tick, had it read their appends at once. The zero Span forbids merging.
+// Span says whether a view may process a tick in one step together with the ticks before and after it. Ticks may be merged only if their
+// boundary is an accident of timing: the applier would have built one tick if it had read all their appends at once. The zero Span forbids
+// merging.
 type Span struct {
 	// Open says that the tick may be merged at all. Closes says that it ends where the applier must end a tick, so that no later tick may be
 	// merged with it.
 	Open, Closes bool
-	// Events and Tables say that the tick has rows for that side of a temporal join. An event must not see a later change of the joined
-	// table, so a tick with Tables is not merged into an earlier tick with Events.
+	// Events and Tables concern temporal joins, which join each event with a table as it was when the event arrived. Events says that the
+	// tick has such events, and Tables that it changes such a table. An event must not see a later change of the table, so a tick with
+	// Tables is not merged into an earlier tick with Events.
 	Events, Tables bool
 	// Commits says that the tick contains more than events from producers. A view merges such ticks only if it must.
 	Commits bool
@@ -56,7 +58,7 @@ func (t *Tick) JoinStreams() error {
 	return nil
 }
 
-// concatenate returns a record that shares no buffer with a row.Loan.
+// concatenate joins pieces into one record. It copies even a single piece if that is a row.Loan, whose buffers will be reused.
 func concatenate(pieces []arrow.Record) (arrow.Record, error) {
 	if _, lent := pieces[0].(*row.Loan); !lent && len(pieces) == 1 {
 		return pieces[0], nil

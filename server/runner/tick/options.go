@@ -53,16 +53,17 @@ type Options struct {
 	// Shard is the node's shard. Split says from which larger shard its stores were copied.
 	Shard log.Shard
 	Split log.Split
-	// MarkTime appends an event with the current time to a log that is not Replicated, without waiting for it. It is nil if another node
-	// writes the log. An event that frees space is appended even on a full disk.
+	// MarkTime appends a record with the current time to the log, and does not wait for it. Circuits read no clock, so such records advance
+	// their time while nobody writes. freesSpace says that the record lets data expire; it is then appended even on a full disk. MarkTime
+	// is for a log that is not Replicated, and is nil if another node writes the log.
 	MarkTime func(ctx context.Context, freesSpace bool) error
 
 	// Applied is called after each tick with the Position of the tables' heap.
 	Applied func(log.Position)
 	// Defined is called for every change of a definition, before the change takes effect.
 	Defined func(before, after *catalog.Relation)
-	// Rejected is called with the number of records that could not enter a relation. Broken is called when a view is no longer maintained;
-	// for hasPast, see version.State.
+	// Rejected is called with the number of records that could not enter a relation.
+	// Broken is called when a view stops. hasPast says that the view may have rows that cannot be computed from its current inputs.
 	Rejected func(rel *catalog.Relation, records int)
 	Broken   func(view *catalog.Relation, hasPast bool, cause error)
 	// Damaged, unless it is nil, is called when a view finds damage in its checkpoint or in its state on disk.
@@ -82,7 +83,8 @@ type Options struct {
 	CheckpointRecords  int64
 	// Window is how long undo records are kept for subscribers and for queries of the past. The default is an hour.
 	Window time.Duration
-	// Holders has the other readers that need history. The runner adds its own holds, and removes what nobody needs.
+	// Holders registers everything that still needs old data, such as log records and undo records. The runner registers its own needs
+	// there too, and removes the history that no holder needs.
 	Holders *views.Holders
 	// Cuts has, for each relation in a publication, the Positions from which the sending of its changes resumes. A replay ends a tick at each
 	// of them.
@@ -98,11 +100,13 @@ type Options struct {
 	BeforeStep func(context.Context, delta.RelationID)
 	// Sizes say when circuits divide their work. The default depends on Memory.
 	Sizes circuit.Sizes
-	// OlderMembers reports whether checkpoints must stay readable for a release that knows fewer partitioned operators. It may be nil.
+	// OlderMembers reports whether the cluster may have members of an earlier release, which can partition the state of fewer operators.
+	// Checkpoints must then stay readable for that release. It may be nil.
 	OlderMembers func() bool
 	// AreCutsAwaited reports whether a reader on any member waits for shared cuts, so that the leader should append more. It may be nil.
 	AreCutsAwaited func() bool
-	// RecoveryPatience is how long a start keeps the tables waiting for the views. If it is 0, they wait until the views have recovered.
+	// RecoveryPatience is how long a starting server waits for its views to recover before it serves the tables without them. 0 means that
+	// it waits until the views have recovered.
 	RecoveryPatience time.Duration
 	// WithoutViews runs no view, and leaves their rows and checkpoints for a later start: see view/repair.go.
 	WithoutViews bool
@@ -110,13 +114,13 @@ type Options struct {
 	Rebuild Rebuild
 }
 
-// Rebuild is how a start replaces the stores that are missing beside the heap of tables.
+// Rebuild says how a starting server computes the stores that are missing from its data directory, other than the heap of tables.
 type Rebuild uint8
 
 const (
 	// FromLog replays the whole log.
 	FromLog Rebuild = iota
-	// ViewsFromTables replays what the stores that exist lack, and computes all views from their inputs.
+	// ViewsFromTables replays the log only to bring the existing stores up to date, and computes all views from their inputs' stored rows.
 	ViewsFromTables
 	// ColumnsFromTables also fills an empty column store: streams from the log, and tables from their heap.
 	ColumnsFromTables

@@ -6,7 +6,7 @@ import "github.com/miracledb/miracledb/log"
 type Replay struct {
 	// ReplayEnd is the log's end, and TablesAt the Position of the heap of tables.
 	ReplayEnd, TablesAt log.Position
-	// Together is the highest Position of any other store. The relations cannot be queried as of an earlier tick, because one store may
-	// already hold rows of later ticks.
+	// Together is the highest Position of any store other than the heap of tables. Until the replay reaches it, some store already has rows
+	// of later ticks, so the relations cannot be queried.
 	Together log.Position
 }

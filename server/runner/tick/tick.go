@@ -31,8 +31,9 @@ type Tick struct {
 	Appends map[delta.RelationID][]columnar.Append
 	// Large lists the keyed tables whose changes do not fit in memory and are stored only in the heap.
 	Large []*catalog.Relation
-	// Parts, unless it is nil, yields the rows of all streams instead of Streams, because they do not fit in memory. It reads them from the
-	// log. Such a tick has one append. InParts are the streams that may have such rows.
+	// Parts replaces Streams if the streams' rows do not fit in memory, and is otherwise nil. It reads the rows from the log, and yields
+	// them piece by piece. Such a tick has one append.
+	// InParts lists the streams for which Parts may yield rows.
 	Parts   func(ctx context.Context, yield func(stream delta.RelationID, deltas changes.Deltas) error) error
 	InParts []*catalog.Relation
 	// Rest is the part of the tick that is written in the background. It is nil unless the tick may change a table, or a stream's rejected
@@ -65,16 +66,17 @@ const Overhead = 1 << 10
 
 // Rest is the part of a tick that the applier writes in the background.
 type Rest struct {
-	// Relations are those that it may change, and Bytes estimates its memory.
+	// Relations lists the relations that the background write may change. Bytes estimates the memory that the write holds.
 	Relations []delta.RelationID
 	Bytes     int64
-	// Declared is as in a Tick.
+	// Declared says that a new relation gets rows from the records that its topic already had: see Tick.Declared.
 	Declared bool
 	// Edits and Large are as in a Tick. They are set when Job has succeeded.
 	Job   *workers.Job
 	Edits map[delta.RelationID][]heap.Edit
 	Large []*catalog.Relation
-	// Written has the undo records of Large, even if a table is dropped meanwhile, until Release is called.
+	// Written is the heap's background batch. Its snapshot keeps the undo records of the tables in Large readable until Release is called,
+	// even if a table is dropped meanwhile.
 	Written *heap.Background
 	Release func()
 }
@@ -82,8 +84,9 @@ type Rest struct {
 // Definition is one change of the catalog.
 type Definition struct{ Before, After *catalog.Relation }
 
-// NeedsAtOnce reports whether the tick's definitions must be stored together with its rows of a relation, which then cannot be left to the
-// background. Those of a table, or of a stream that begins empty in the tick, need not, unless they add to its copy in the column store.
+// NeedsAtOnce reports whether a relation's rows in this tick must be stored together with the tick's catalog changes, and so cannot be
+// written in the background. They must if the tick changes the relation's generation or number of columns, or alters an existing relation
+// other than a table. They also must in any tick that erases keys or is Declared.
 func (t *Tick) NeedsAtOnce(id delta.RelationID) bool {
 	isNew := false
 	for _, d := range t.Changed {
@@ -91,7 +94,7 @@ func (t *Tick) NeedsAtOnce(id delta.RelationID) bool {
 		case d.After == nil || d.After.ID != id:
 		case d.Before == nil:
 			isNew = true
-		case d.After.Kind == catalog.Rejected && d.After.Repaired == nil: // It only follows its table.
+		case d.After.Kind == catalog.Rejected && d.After.Repaired == nil: // Its definition changes only because its table's does.
 		case !isNew && d.After.Kind != catalog.Table:
 			return true
 		case d.Before.Generation != d.After.Generation || len(d.Before.Columns) != len(d.After.Columns):

@@ -82,7 +82,7 @@ func (k *Task) takeResult(ctx context.Context, t *Step, b *viewstore.Batch) erro
 	}
 	v.settle()
 	t.runs = append(t.runs, v.program.TakeRuns()...)
-	t.addOutput(v.program.Expired()) // These rows cancel none of the deletes in v.pending: see ivm.Program.ExpiresFirst.
+	t.addOutput(v.program.Expired()) // Expired rows never cancel a delete in v.pending, so they bypass it: see ivm.Program.ExpiresFirst.
 	if v.pending != nil {
 		defer d.Release()
 		return k.fail(ctx, errs.Guard(func() error { return v.pending.Add(d, 1) }))

@@ -107,7 +107,7 @@ func (v *view) query(ctx context.Context, node plan.Node, at log.Position, yield
 		return err
 	}
 	options := ivm.RunOptions(ctx)
-	if !v.o.Replicated || !ivm.ShowsHashOrder(node) { // Members spill at different rows, and must still agree.
+	if !v.o.Replicated || !ivm.ShowsHashOrder(node) { // Spilling changes the row order, differently on each member.
 		options.Spill = v.spillTerms()
 	}
 	rows, err := prepared.Run(ctx, v.reading, expr.At(now, v.program.Zone()), options)

@@ -36,8 +36,9 @@ func (v *view) findOutdated(snap *catalog.Snapshot) []*catalog.Relation {
 	return list
 }
 
-// findCandidates returns the lists of definitions with which the checkpoint of a view may open: first without the view's earlier text,
-// which may name a type that has been renamed since, and then with it.
+// findCandidates returns the sets of earlier definitions with which Restore tries to recompile the plan that wrote a view's checkpoint. The
+// first set has only the inputs' definitions. The view's own earlier query is added only in the second set, because it may name a type that
+// has been renamed since.
 func findCandidates(earlier []*catalog.Relation, view delta.RelationID) (lists [][]*catalog.Relation) {
 	inputs := slices.DeleteFunc(slices.Clone(earlier), func(r *catalog.Relation) bool { return r.ID == view })
 	if len(inputs) > 0 {

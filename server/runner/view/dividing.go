@@ -20,8 +20,9 @@ const (
 	pieceShare = 64
 	// A step keeps its result in memory up to 1/heldShare of the free memory, because consolidating and writing the result take several copies.
 	heldShare = 16
-	// partitionFrom is the size of state from which an operator is partitioned. A smaller state is quick to save, and its steps gain less
-	// from workers than the exchange of rows costs. Each partition has spare room, so the views' memory must be partitionShare times as large.
+	// partitionFrom is the size of state at which an operator is split into partitions by key. A smaller state is quick to save, and
+	// parallel steps would gain less than distributing the rows costs. Each partition allocates spare capacity, so operators are split only
+	// if the views' memory is at least partitionShare times partitionFrom.
 	partitionFrom  = 16 * limit.MiB
 	partitionShare = 16
 	// workersFrom is the number of rows from which the partitions of an operator are stepped side by side.
@@ -54,7 +55,7 @@ func (v *view) withOverflow(ctx context.Context) context.Context {
 		if v.program.Class != ivm.Incremental { // Its whole result may come in one step, however the input was divided.
 			ordinary += inputFactor * measureInputs()
 		}
-		if (size-ordinary)/limit.Bytes(max(v.appends, 1)) > v.o.Memory.Limit() { // an accidental product must not fill the disk
+		if (size-ordinary)/limit.Bytes(max(v.appends, 1)) > v.o.Memory.Limit() { // a runaway cross join must not fill the disk
 			return v.o.Memory.Exhausted("one change of the view", size)
 		}
 		if v.pending == nil {
@@ -65,8 +66,9 @@ func (v *view) withOverflow(ctx context.Context) context.Context {
 	}})
 }
 
-// ordinaryChange returns an upper bound on the size of a change that is in proportion to the view, such as a change that replaces all its
-// rows, or that gives each row of a join's state one more match.
+// ordinaryChange returns the size up to which one change is plausible for this view: a multiple of its stored rows and its state. That
+// covers replacing all its rows, or one more match for each row in a join's state. The limits that stop a runaway query start from this
+// size.
 func (v *view) ordinaryChange() limit.Bytes {
 	const proportion, rowBytes = 4, 64
 	stored := v.o.Views.Stats(v.rel.ID)

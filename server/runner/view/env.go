@@ -48,7 +48,7 @@ func (o *Env) Open() (err error) {
 // SharedMemory returns how much of the views' pool belongs to no single view.
 func (o *Env) SharedMemory() limit.Bytes { return o.storeCache.size() }
 
-// Place is what the scheduler does for one task, during its steps.
+// Place is a task's handle on the scheduler. The task calls it during its steps.
 type Place interface {
 	// NoteCompiled reports that the task has compiled a Definition, and whether the view has no incremental form.
 	NoteCompiled(isRecomputed bool)
@@ -69,7 +69,7 @@ type Neighbours interface {
 	NeedsRoom() bool
 	// EvictIdle moves the largest state that is not in use to disk, and reports whether there was any.
 	EvictIdle() bool
-	// AwaitOtherStep waits a while for the end of a step, which may free memory. isLast says that all other steps are waiting for memory
-	// too. inStep says that the caller is among the running steps.
+	// AwaitOtherStep waits a limited time for another view's step to end, which may free memory. inStep says that the caller is itself one
+	// of the running steps. ended reports that a step has ended, and isLast that all other steps are waiting for memory too.
 	AwaitOtherStep(ctx context.Context, inStep bool) (ended, isLast bool)
 }

@@ -62,7 +62,7 @@ func (k *Task) recompute(ctx context.Context, t *Step, from *viewstore.Reading) 
 	}
 	// Closed windows cannot be computed again, because the inputs do not record which rows arrived too late for them.
 	keepsClosed := v.keepsClosed && !v.program.MayRetract(v.rel.Semantics)
-	if v.origin == stateLost { // No replay has to repeat what an earlier release did here.
+	if v.origin == stateLost { // No definition is being replayed, so the rules of the current release apply.
 		keepsClosed = !v.program.MayRetract(catalog.CurrentMapping)
 	}
 	closed := v.rel.Final && !v.rel.Staged() && v.program.Continuable() && (v.rel.KeepsRows || keepsClosed && hasRows)
@@ -142,17 +142,18 @@ func (k *Task) preservesHistory(v *view) bool {
 	return k.o.preservesHistory(v.rel, v.program, k.catalog)
 }
 
-// inheritsRows reports whether the view that replaces old takes over its stored rows. The tiers for which old keeps its history
-// may have been created since its last step.
+// inheritsRows reports whether the view that replaces old takes over old's stored rows. It consults the catalog instead of the cached
+// old.history, because the answer also depends on downsampling views (tiers) that may have been created since old's last step.
 func (k *Task) inheritsRows(d *Definition, old *view) bool {
 	program := old.program
-	if program == nil && !k.o.WithoutViews { // The view may have been withheld: see checkWithheld.
+	if program == nil && !k.o.WithoutViews { // The view may never have been compiled: see checkWithheld.
 		program = new(view).open(k.o, old.rel, d.Earlier).program
 	}
 	return d.After.KeepsRows || k.o.preservesHistory(old.rel, program, d.Earlier)
 }
 
-// preservesHistory is ivm.Preserves for a view whose program is own. The answer depends on snap alone, and not on how far other views are.
+// preservesHistory reports whether the view rel, compiled as own, keeps results that its inputs can no longer produce (ivm.Preserves). The
+// answer depends only on the catalog snap, and not on the Positions that other views have reached.
 func (o *Env) preservesHistory(rel *catalog.Relation, own *ivm.Program, snap *catalog.Snapshot) bool {
 	return nil != ivm.Preserves(rel, snap, func(other *catalog.Relation) *ivm.Program {
 		if other.ID == rel.ID {
@@ -162,7 +163,8 @@ func (o *Env) preservesHistory(rel *catalog.Relation, own *ivm.Program, snap *ca
 	})
 }
 
-// findProgram returns a program of a relation in a catalog, of which only the plan's properties may be read. It is nil if there is none.
+// findProgram returns the compiled program of a materialized view, or nil if rel is another kind of relation or does not compile. Another
+// task may be running the program, so the caller may read the properties of its plan, but not its state.
 func (o *Env) findProgram(rel *catalog.Relation, snap *catalog.Snapshot) *ivm.Program {
 	if rel.Kind != catalog.MaterializedView {
 		return nil

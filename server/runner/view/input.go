@@ -151,8 +151,9 @@ func unlessStopped(err error) error {
 	return err
 }
 
-// feedExpiry steps a tier (a downsampling view) without input until it has removed the expired time buckets from its result. Those whose
-// state is on disk may not fit into memory together. The others go first only if the step has input, whose change may be large.
+// feedExpiry removes the expired time buckets from a tier (a downsampling view) before the step's input is fed, by calling the circuit
+// without input. Buckets whose state is on disk may take several calls, because they may not fit into memory together. The remaining
+// buckets get a call of their own only if the step has input, whose change may be large.
 func (t *Step) feedExpiry(v *view, hasInput bool, run func(changes.Deltas, delta.Position, ivm.Moment) error) error {
 	if _, isTier := v.program.Tier(); !isTier {
 		return nil

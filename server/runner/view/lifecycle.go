@@ -50,7 +50,7 @@ func (v *view) awaitParts(at *version.Version) {
 		return
 	}
 	v.phase = empty
-	if p, err := version.ProgressOf(at.Catalog, at.Tables, v.rel); err == nil && !p.Filled { // Computing the view reports damage.
+	if p, err := version.ProgressOf(at.Catalog, at.Tables, v.rel); err == nil && !p.Filled { // An error recurs when the view is computed.
 		v.phase = awaitingParts
 	}
 }

@@ -67,9 +67,9 @@ func (v *view) readsExpiringTier(snap *catalog.Snapshot) bool {
 	})
 }
 
-// A view that has stopped for a cause that may pass is tried again after a pause that
-// doubles from firstRetry to lastRetry. After a lack of memory or time, the pause is also at least retryShare times as long as the step
-// of the failed attempt, because an attempt takes those from the other views.
+// A view that has stopped for a temporary cause is retried after a pause that doubles from firstRetry to lastRetry. If it ran out of memory
+// or time, the pause is also at least retryShare times as long as the failed step took, because each attempt takes memory and time away
+// from the other views.
 const (
 	firstRetry, lastRetry = 2 * time.Second, 10 * time.Minute
 	retryShare            = 10

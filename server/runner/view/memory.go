@@ -33,13 +33,14 @@ func (v *view) releaseMemory() {
 
 // memoryUse is what other goroutines know of a task's memory, as of its last step. The sizes are in bytes.
 type memoryUse struct {
-	// State is the state in memory, Evictable the part that Evict would free, and Releasable what Suspend would free. Worked estimates the
-	// working memory of recent steps, and Loaded is the size that the state had when it was loaded from a checkpoint.
+	// State is the size of the state in memory. Evictable is how much Evict would free, and Releasable how much Suspend would free.
+	// Worked estimates the working memory of recent steps.
+	// Loaded is the size that the state had when it was loaded from a checkpoint.
 	State, Evictable, Releasable, Worked, Loaded atomic.Int64
 	// Evicted says that some state is on disk. Spared says that the view is the last to be stopped for lack of memory. Partitioned says that
 	// the circuit has partitioned operators.
 	Evicted, Spared, Partitioned atomic.Bool
-	// needsSmallTicks belongs to the task's owner.
+	// needsSmallTicks says that the view is counted in merging.small. Only the goroutine that owns the task uses this field.
 	needsSmallTicks bool
 }
 

@@ -25,7 +25,7 @@ const (
 type merging struct {
 	records atomic.Int64
 	initial int64
-	// small counts the views that keep the limit from growing beyond initial.
+	// small counts the views that need small steps (view.needsSmallTicks). While there are any, the limit does not grow beyond initial.
 	small atomic.Int32
 }
 

@@ -8,24 +8,25 @@ import (
 	"github.com/miracledb/miracledb/server/runner/viewstore"
 )
 
-// A view whose stored groups cannot be computed again (history.go) must still count the events that arrive while it has no state. It
-// therefore stores the Position after which the groups lack their input, and its next circuit adds the events from there on. A member of a
-// cluster stores none, because it copies the view from a member on which it has not stopped.
+// A view whose stored aggregates cannot be computed again (history.go) must still count the events that arrive while it has no state, as
+// when it is stopped. It therefore stores the Position up to which its aggregates include their input, and its next circuit adds the later
+// events. A member of a cluster does not store this Position, because it copies the view from a member on which the view still runs.
 
-// mergesMissedEvents reports whether the view stores that Position when it has no state.
+// mergesMissedEvents reports whether the view, once it has a state again, adds the events that it has missed to its stored aggregates.
 func (v *view) mergesMissedEvents() bool {
 	return !v.o.Replicated && !v.rel.AppendOnly && v.program != nil && v.program.MergesMissedEvents()
 }
 
-// holdOutput is called before the circuit takes a part of a step's input. The output of a view with history then waits for the last part,
-// so that a failure leaves the stored groups with none of the step's events.
+// holdOutput makes a view that preserves history buffer its output in v.pending until the step ends. It is called when a large input is fed
+// in several calls. If a later call fails, the stored aggregates then include none of the step's events, instead of an unknown share.
 func (v *view) holdOutput() {
 	if v.pending == nil && v.history && v.mergesMissedEvents() {
 		v.pending = v.newDifference()
 	}
 }
 
-// saveLacking stores where the view's groups begin to lack input, in the first step that the view has not completed.
+// saveLacking stores the Position after which the view's stored aggregates lack input. It keeps a Position that is already stored, because
+// the gap begins in the first step that the view has not completed.
 func (k *Task) saveLacking(t *Step, b *viewstore.Batch) error {
 	if !k.v.mergesMissedEvents() {
 		return nil
@@ -34,13 +35,13 @@ func (k *Task) saveLacking(t *Step, b *viewstore.Batch) error {
 		return err
 	}
 	after := t.From
-	if t.emitted > t.expired { // Some groups have the step's events. A gap is reported, whereas events that count twice would not be.
+	if t.emitted > t.expired { // Some groups have the step's events. Skip them all: a gap is reported, but double counting would be silent.
 		after = t.To
 	}
 	return viewstore.WriteLacking(b, k.v.rel.ID, after)
 }
 
-// handOverLacking passes the stored Position on to the task's view from the view that it replaces.
+// handOverLacking copies the Position that saveLacking has stored for the replaced view old to the task's new view.
 func (k *Task) handOverLacking(old *view, b *viewstore.Batch) error {
 	after, found, err := viewstore.ReadLacking(k.o.Views, old.rel.ID)
 	if !found || err != nil {
@@ -49,7 +50,8 @@ func (k *Task) handOverLacking(old *view, b *viewstore.Batch) error {
 	return viewstore.WriteLacking(b, k.v.rel.ID, after)
 }
 
-// findLacking returns the Position after which the stored groups lack their input. found is false if they lack none that the view may add.
+// findLacking returns the Position after which the view's stored aggregates lack input. found is false if the view has missed no events, or
+// cannot add them.
 func (k *Task) findLacking(t *Step, from *viewstore.Reading) (after log.Position, found bool, err error) {
 	v := k.v
 	if !v.mergesMissedEvents() || !k.o.Views.PositionOf(v.rel.ID).Less(t.To) { // A replay may find the step in the heap already.

@@ -29,8 +29,8 @@ type Outcome struct {
 	Running bool
 	// gap says why the stored rows are out of date, and is 0 if they are up to date.
 	gap heap.Cause
-	// unrecorded says that the circuit is not running, and that a replay cannot supply the views which read this view with its changes from
-	// the heap instead: see readsUnrecorded.
+	// unrecorded says that a replay cannot get this view's changes: the circuit is not running, and the heap does not have the changes
+	// either. The views that read it must then be computed again: see readsUnrecorded.
 	unrecorded bool
 	// Broken is the reason why the view is not maintained, or nil. readable says that queries may read its stored rows all the same.
 	Broken   error

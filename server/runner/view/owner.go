@@ -31,7 +31,8 @@ func (k *Task) Open(rel *catalog.Relation, snap *catalog.Snapshot) error {
 	return nil
 }
 
-// SettleStart sets the Result of t, an empty step, so that the view is known to others after it was loaded or divided among shards.
+// SettleStart describes the view in the Result of t, a step without changes, so that queries and other views can use the view before its
+// first real step. It is called after the view was opened, restored from a checkpoint or divided among shards.
 func (k *Task) SettleStart(t *Step) (err error) {
 	t.task = k
 	k.classify(t.Frame.Catalog, t.Frame.Ordered)
@@ -62,8 +63,9 @@ func (k *Task) RunningProgram() *ivm.Program {
 // Computed returns the Position at which the view was last computed from its inputs since the start.
 func (k *Task) Computed() log.Position { return k.v.computed }
 
-// NeedsTick reports whether a tick without rows would change the view at a time. A view that has stopped between steps needs one to be
-// published as stopped. isRested says that enough time has passed for another tick of a view that is recomputed whenever the time advances.
+// NeedsTick reports whether the view needs a tick at the time now although no rows have arrived. A view that has stopped between steps
+// does, because only a step publishes the stop. isRested limits the rate for a view that is recomputed whenever time advances: it says that
+// the pause since the last such tick is long enough.
 func (k *Task) NeedsTick(now time.Time, isRested bool, others ivm.Running) bool {
 	v := k.v
 	switch {

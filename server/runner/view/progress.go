@@ -15,7 +15,8 @@ import (
 // progress with its rows: its watermarks, and the events on which it has failed. An empty circuit resumes from that progress. See "Going on
 // from stored progress" in sql/ivm/DESIGN.md.
 
-// newest is the zero Position, under which the heap has the progress that belongs to the view's newest rows.
+// newest is the zero Position. Passed to ReadTimes or WriteTimes, it selects the view's current progress instead of a copy kept for a
+// replay.
 var newest log.Position
 
 // saveProgress stores the view's watermarks and failing events at the end of a step. b is nil when the heap already contains the step.
@@ -75,8 +76,8 @@ func (k *Task) stopAt(p *viewstore.Progress, t *Step, rel *catalog.Relation) {
 	}
 }
 
-// handOver gives the task's new view the progress of the view that it replaces. A definition that an earlier release has written gets the
-// progress only in the cases in which that release lost no event either.
+// handOver gives the task's new view the stored progress of old, the view that it replaces. If an earlier release wrote the new definition,
+// the progress is passed on only where that release also continued without losing events, so that a replay repeats its result.
 func (k *Task) handOver(t *Step, old *view, b *viewstore.Batch) error {
 	v := k.v
 	p, err := viewstore.ReadTimes(k.o.Views, old.rel.ID, newest)
@@ -132,9 +133,9 @@ func (k *Task) findProgress(ctx context.Context, t *Step, from *viewstore.Readin
 	return r, p.ReadEvents(source, v.rel.ID)
 }
 
-// countMissed counts the rows that the input in has received after the progress p, and reports whether some are lost. The first rows of a new
-// input view do not count, because they stand for earlier events. They must be excluded here because only a backfill dates them before the
-// view's definition, and a follower and a replay have no backfill.
+// countMissed counts the rows that the input in has received after the progress p, and reports whether some are no longer stored. The
+// initial rows of a newly created input view do not count, because they result from earlier events. A backfill gives those rows a Position
+// before the input's definition, but a follower or a replay runs no backfill, so they are excluded here.
 func countMissed(ctx context.Context, from *viewstore.Reading, in *catalog.Relation, p *viewstore.Progress) (count int, lost bool, _ error) {
 	after := p.At
 	if in.AppendOnly && !p.Interrupted {
@@ -175,7 +176,7 @@ func (k *Task) resume(ctx context.Context, t *Step, from *viewstore.Reading, r *
 		Empty: r.empty, IsAwaited: v.hasOrderedReader && len(v.rel.EventTimes) > 0, Replicated: k.o.Replicated, Expiry: from.Expiry})
 	v.continued, t.resumed = true, r.Progress
 	err := v.compute(ctx, from, yield)
-	if v.program.Stateless && v.rel.SkipsFaults() && !r.Failing { // The events that were set aside have not been read again.
+	if v.program.Stateless && v.rel.SkipsFaults() && !r.Failing { // The skipped events were not read again, so their faults stay.
 		v.faults.all = false
 	}
 	return err

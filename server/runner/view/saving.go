@@ -25,7 +25,8 @@ func (k *Task) Restore(saved *checkpoint.Checkpoint) error {
 	if !saved.Has(v.rel.ID) || v.broken != nil || k.rows.IsIncomplete() {
 		return nil
 	}
-	// The circuit would take changes that never reached the stored rows.
+	// Ignore the checkpoint if the view has stopped or lost its state since. A replay would otherwise give the circuit changes that never
+	// reached the stored rows.
 	if lost, err := k.o.Views.WasLost(v.rel.ID, saved.Position()); lost || err != nil {
 		return err
 	}
@@ -100,7 +101,8 @@ func (v *view) load(s checkpoint.State, fits bool) error {
 func (k *Task) reserve(size limit.Bytes) (fits bool) {
 	for !k.v.account.SetState(size) {
 		if !k.o.Neighbours.EvictIdle() {
-			// The state goes to disk as it is read. Its whole size would leave no memory for anybody else meanwhile.
+			// The state will move to disk while it is read, so reserve only a small share. Reserving its whole size would leave the other
+			// views no memory meanwhile.
 			k.v.account.SetState(k.o.Memory.Limit() / leastShare)
 			return false
 		}
@@ -133,11 +135,11 @@ func (k *Task) Save(w *checkpoint.Writer, at log.Position, snap *catalog.Snapsho
 	if w == nil || !v.isRunning() {
 		return cleanup, nil
 	}
-	v.program.SetSizes(k.o.circuitSizes()) // The last member may have been upgraded.
+	v.program.SetSizes(k.o.circuitSizes()) // The sizes change once all members of a cluster are upgraded.
 	if k.o.EvictAlways && v.store != nil {
 		_ = v.store.Suspend() // Add meets the error again.
 	}
-	if v.store != nil && v.store.Reclaims() != v.savedReclaims { // A link to the last file would keep the space of deleted keys taken.
+	if v.store != nil && v.store.Reclaims() != v.savedReclaims { // Reusing the last checkpoint's files would keep deleted keys on disk.
 		v.savedReclaims = v.store.Reclaims()
 		v.edition++
 	}

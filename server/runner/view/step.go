@@ -34,7 +34,8 @@ type Frame struct {
 	Orders tick.Orders
 	// Arrival is the time, in Unix microseconds, from which the rows that views append in the tick age.
 	Arrival int64
-	// Expirations are the expirations of rows of append-only views. No step passes a frame that has some.
+	// Expirations say which rows of append-only views expire in the tick. If there are any, a step ends at this frame instead of merging
+	// later ticks.
 	Expirations []columnar.RelationChange
 	// Ordered has the views whose order of changes matters, because a temporal join or a view with emit = 'on_window_close' reads them,
 	// directly or not.
@@ -70,9 +71,9 @@ type Step struct {
 	Result
 
 	task *Task
-	// reprieve is when the log was resumed after a restore to the past, or when its clock jumped. Nothing expires for one retention period
-	// after that. It is read once, and hasReprieve is then set. A large step calls the circuit several times, and all calls must see the same
-	// value, so that the time buckets of a downsampling view expire in the first call.
+	// reprieve is the time at which the log was resumed after a restore to the past, or at which its clock jumped. Nothing expires for one
+	// retention period after that. The value is cached (hasReprieve), because a large step calls the circuit several times, and the time
+	// buckets of a downsampling view must all expire in the first call.
 	reprieve    time.Time
 	hasReprieve bool
 	// output is the part of the view's change that is not in the changes.Buffer yet.
@@ -81,7 +82,8 @@ type Step struct {
 	runs ivm.Runs
 	// filled is set if the step has computed the view from all its input rows, and the views that read it may have to be computed again too.
 	filled *filled
-	// emitted counts the rows of the whole change, and expired those of them that a tier has retracted before it took any input.
+	// emitted counts the rows that the step has output so far. expired counts the first of these rows, with which a downsampling view has
+	// retracted its expired time buckets before it took any input.
 	emitted, expired int64
 	// resumed is set if the step has rebuilt the circuit from the watermarks that were stored with the view's rows.
 	resumed *viewstore.Progress
@@ -96,7 +98,8 @@ type Result struct {
 	State   *version.State
 	// Wrote says that the step has changed the view's store, so that earlier snapshots of the stores are out of date for the view.
 	Wrote bool
-	// IsSaved says that a replay can compute the step's definition at any later tick, so that it needs no checkpoint.
+	// IsSaved says that the view which the step has defined needs no checkpoint of its own, because computing it at any later tick of a
+	// replay gives the same rows.
 	IsSaved bool
 	// Timed says that the view needs ticks that change none of its inputs. Quiet is how long it can do without such ticks, or 0.
 	Timed bool

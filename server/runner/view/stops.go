@@ -17,7 +17,8 @@ import (
 // record of the replacement therefore says where the view had stopped, and a replay stops it there too. Only a single node does this: a
 // member of a cluster copies a stopped view from the others.
 
-// recordedStop says that the definitions of a view below a version have taken no input after a Position.
+// recordedStop tells a replay where a view stopped in the original run. The view took no input beyond the Position after, for as long as
+// the version of its definition was less than belowVersion.
 type recordedStop struct {
 	after        log.Position
 	belowVersion uint64
@@ -26,7 +27,8 @@ type recordedStop struct {
 // FindStop returns the Position after which a view that goes on from its stored rows has stopped, for catalog.Record.StoppedAfter. It is
 // zero for any other view. Any goroutine may call it.
 func (o *Env) FindStop(id delta.RelationID) (log.Position, error) {
-	// A view that is resuming has an interrupted progress too, but may well take its events before the replacement commits.
+	// The stored progress alone does not prove a stop. It is still marked as interrupted while a view resumes, and that view may process
+	// its missed events before the replacement commits.
 	k := o.Neighbours.Find(id)
 	if o.Replicated || k == nil || !k.Latest().isStopped() {
 		return log.Position{}, nil

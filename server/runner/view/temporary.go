@@ -8,13 +8,13 @@ import (
 	"github.com/miracledb/miracledb/sql/exec"
 )
 
-// This file has the terms on which the steps of a view write temporary files.
+// This file decides when a view's step spills to temporary files, how large they may grow, and what happens on a full disk.
 
 const (
-	// The row executor spills a view's rows from 1/executorShare of the views' memory on.
+	// When the row executor runs a query for a view, it spills to disk once it holds 1/executorShare of the views' memory.
 	executorShare = 16
-	// One computation may have inputFactor times the size of the view's inputs, in which each row counts inputRowBytes more, because the
-	// column store compresses them.
+	// The limit on the temporary data of one computation grows by inputFactor times the size of the view's inputs. That size includes an
+	// extra inputRowBytes for each row, because the column store reports compressed sizes.
 	inputFactor, inputRowBytes = 16, 256
 )
 
@@ -33,7 +33,8 @@ func (v *view) retryUntilDropped(write func() error) error {
 	})
 }
 
-// spillTerms returns the terms for one run of the row executor. Their limit keeps an accidental product from filling the disk.
+// spillTerms returns the spill settings for one query that the row executor runs for the view. They limit its temporary files, so that a
+// runaway query, such as an accidental cross join, cannot fill the disk.
 func (v *view) spillTerms() exec.Spill {
 	terms := exec.Spill{Space: v.o.Spill, Retry: v.retryUntilDropped}
 	if pool := v.o.Memory; pool != nil {

@@ -38,8 +38,8 @@ type view struct {
 	// keepsClosed is set when the stored rows, if the view has emit = 'on_window_close', are closed windows that filling the circuit must
 	// keep.
 	keepsClosed bool
-	// discardsRows is set when the stored rows are those of a replaced query that kept no history, so that nobody has checked whether they
-	// have a meaning for this one. A backfill does not keep them either.
+	// discardsRows is set when the stored rows come from a replaced query that preserved no history. Nothing has checked that such rows are
+	// valid for the new query, so filling the circuit does not keep them, just as a backfill does not.
 	discardsRows bool
 	// defined is the Position of the tick in which a new definition emptied the circuit. missed is set when the stored
 	// rows that were kept may lack some input: see mayMissInput.
@@ -75,7 +75,8 @@ type view struct {
 	unrelieved bool
 	// lacksExpired is set when the view has lost its state, and was computed again from inputs that have lost rows.
 	lacksExpired bool
-	// mustNotWait is set while the scheduler asks the circuit a question under its mutex.
+	// mustNotWait is set while the scheduler calls NeedsTick with its mutex held. A read of suspended state then fails with errSuspended
+	// instead of waiting for the disk.
 	mustNotWait bool
 	// account tracks the memory of the circuit's state and of the running step. loaded is the size of the state when it
 	// was loaded from a checkpoint.
@@ -87,7 +88,8 @@ type view struct {
 	store *lsm.Map
 	// edition grows whenever the circuit's state may have changed, so that a checkpoint can reuse the file of an unchanged view.
 	edition int64
-	// savedReclaims is the store's Reclaims at the last checkpoint.
+	// savedReclaims is the value of store.Reclaims at the last checkpoint. If it has changed, the store has freed disk space, and Save must
+	// not reuse the old files.
 	savedReclaims int64
 	// state is the last result of describeState.
 	state *version.State
@@ -141,8 +143,8 @@ func (v *view) step(ctx context.Context, deltas map[delta.RelationID]delta.Delta
 	v.account.ResetPeak()
 	v.failed = v.runGuarded(ctx, func(ctx context.Context) (err error) {
 		m.Ahead = v.role == backfilling
-		// Steps up to the view's definition do not count as steps that all members of a cluster take, because a member without a backfill does
-		// not take them.
+		// Shared marks a step that all members of a cluster take. The steps of a backfill and the step of the view's definition do not
+		// qualify, because a member that has run no backfill does not take them.
 		m.Shared = m.Shared && !m.Ahead && v.agreed != to
 		m.AwaitsCorrection = v.awaitsCorrection() && !m.Ahead && v.agreed != to
 		v.program.At(m, v.rel.Timing)

@@ -35,8 +35,8 @@ type appendedRows struct {
 	// isIncomplete is set when the column store has lost rows that are not in the journal.
 	isIncomplete bool
 	columns      columnCopy
-	// recalled is the ordinal up to which Changes has read. trimmed is the ordinal up to which the journal is empty; only the cleanup
-	// functions of Checkpoint use it.
+	// recalled is the ordinal (row number) up to which Changes has read the journal.
+	// trimmed is the ordinal up to which rows have been removed from the journal. Only the cleanup functions of Checkpoint use it.
 	recalled, trimmed int64
 	chunk             []byte
 }

@@ -54,7 +54,7 @@ func (a *appendedRows) Publish(ctx context.Context) (bool, error) {
 		return true, a.Unstage()
 	}
 	trim := func() { a.o.Columnar.Trim(a.rel.ID, a.head.First, a.head.Restarted, a.head.Lost) }
-	trim() // The new rows could otherwise share an arrival with removed rows.
+	trim() // Trim first, or new rows could join the removed rows in one range of rows that expire together.
 	for _, e := range c.fresh {
 		if err := a.extend(ctx, e); err != nil {
 			return false, err

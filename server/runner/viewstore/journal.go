@@ -24,8 +24,10 @@ const headsIndex = version.Failures
 type head struct {
 	// First is the ordinal of the oldest row that has not been removed, and Next that of the next row.
 	First, Next int64
-	// Birth tells the view from an earlier one with the same id whose definition never committed. Restarted is where all its rows were last
-	// replaced. The changes up to Lost cannot be read.
+	// Birth is the Position at which the view's rows were created. It distinguishes the view from an earlier view with the same id whose
+	// definition never committed.
+	// Restarted is the Position at which all rows were last replaced.
+	// Lost is the Position up to which the view's changes can no longer be read.
 	Birth, Restarted, Lost log.Position
 }
 

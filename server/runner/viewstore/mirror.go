@@ -117,8 +117,8 @@ func (m *mirror) apply(enc *encoder, d delta.Delta, b *Batch) error {
 	return m.write()
 }
 
-// countFilled returns how many ordinals of a key fill has passed: math.MaxInt64 if fill is beyond the key, and 0 if it
-// has not reached the key.
+// countFilled returns how many duplicates of the row at key the method fill has copied to the mirror. The result is math.MaxInt64 if fill
+// is beyond the key, and 0 if it has not reached the key.
 func (m *mirror) countFilled(key []byte) int64 {
 	switch order := bytes.Compare(key, m.nextKey); {
 	case m.complete.Load() || order < 0:

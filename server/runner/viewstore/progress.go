@@ -31,8 +31,9 @@ type Stop struct {
 	// At is the Position up to which the view has processed all input. Beyond counts the rows that it has emitted for later input.
 	At     log.Position
 	Beyond int64
-	// Interrupted says that the view has missed more than the tick of a definition, and Failing that it had failing rows which it did not
-	// skip. Redefined says that the view's query has been replaced since the stop.
+	// Interrupted says that the view stopped or lost its state, as opposed to being replaced while it was running.
+	// Failing says that its query had failed on rows that it did not skip.
+	// Redefined says that its query has been replaced since the stop.
 	Interrupted, Failing, Redefined bool
 }
 
@@ -87,7 +88,8 @@ func (p *Progress) ReadEvents(from heap.Reader, view delta.RelationID) error {
 	return errors.Join(it.Err(), it.Close())
 }
 
-// WriteTimes stores the Stop and the Times: as the newest if at is zero, and otherwise for a replay of the definition at that Position.
+// WriteTimes stores the Stop and the watermarks (Times). If at is zero, they become the view's current progress. Otherwise they are kept
+// under at, the Position of a new definition, so that a replay of that definition resumes from the same progress.
 func (p *Progress) WriteTimes(b *Batch, view delta.RelationID, at log.Position) error {
 	value, err := binary.Append(nil, binary.BigEndian, &p.Stop)
 	if err != nil {
@@ -132,7 +134,8 @@ func ResetProgress(b *Batch, view delta.RelationID) error {
 	return b.DeleteIndex(progressIndex(view), timesKey(log.Position{}))
 }
 
-// ReadLacking returns the Position after which the stored groups of a view without state lack their input.
+// ReadLacking returns the Position up to which a view's stored aggregates include their input. It is stored only while the view has no
+// state, so that the view can add the later events when it resumes.
 func ReadLacking(from heap.Reader, view delta.RelationID) (after log.Position, found bool, _ error) {
 	value, found, err := from.GetIndex(progressIndex(view), []byte{lackingEntry})
 	if err != nil || !found {
@@ -142,12 +145,12 @@ func ReadLacking(from heap.Reader, view delta.RelationID) (after log.Position, f
 	return after, true, err
 }
 
-// WriteLacking stores the result of ReadLacking.
+// WriteLacking records that a view's stored aggregates lack the input after a Position.
 func WriteLacking(b *Batch, view delta.RelationID, after log.Position) error {
 	return b.SetIndex(progressIndex(view), []byte{lackingEntry}, after.AppendBinary(nil))
 }
 
-// DeleteLacking is called when a view has its state again.
+// DeleteLacking removes the record of WriteLacking. It is called when the view has its state again.
 func DeleteLacking(b *Batch, view delta.RelationID) error {
 	return b.DeleteIndex(progressIndex(view), []byte{lackingEntry})
 }

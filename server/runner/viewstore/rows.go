@@ -61,7 +61,8 @@ type Rows interface {
 	// Checkpoint announces that all stores are about to be durable at a Position. Once they are, cleanup is called, from any goroutine.
 	Checkpoint(at log.Position) (cleanup func() error)
 
-	// Restarted returns the Position of the last Restart that Changes does not show.
+	// Restarted returns the Position at which Restart last removed all rows of an append-only view, a removal that Changes does not report.
+	// It is zero for other views.
 	Restarted() log.Position
 	// IsIncomplete reports whether rows are lost, because the column store was removed or replaced by an older copy.
 	IsIncomplete() bool
@@ -98,7 +99,7 @@ func (s *Store) Rows(rel *catalog.Relation) Rows {
 	return a
 }
 
-// flushPiece is flushChanges for rows that make a whole piece. It keeps fewer.
+// flushPiece passes the rows collected in c to yield once they reach Options.PieceRows or Options.PieceBytes. Until then they stay in c.
 func flushPiece(o *tick.Options, c *tick.Changes, yield func(delta.Delta) error) error {
 	if c.Rows.Len() < o.PieceRows() && c.Rows.Bytes() < o.PieceBytes() {
 		return nil
