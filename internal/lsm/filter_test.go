@@ -70,7 +70,7 @@ func TestFilterHidesNoKey(t *testing.T) {
 	t.Parallel()
 	const keys = 5000
 	fs, random := vfs.NewMem(), rand.New(rand.NewPCG(5, 6))
-	cache := NewCache(limit.MiB, limit.KiB, testLayout)
+	cache := NewCache(CacheSizes{Blocks: limit.MiB, Filter: limit.KiB}, testLayout)
 	defer cache.Close()
 	var both [2]filtered
 	for round := range 120 {

@@ -48,7 +48,7 @@ func writesTo(part string) func(errorfs.Op) bool {
 	}
 }
 
-func must(t *testing.T, err error) {
+func must(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)

@@ -53,32 +53,6 @@ func OpenMap(fs vfs.FS, dir string, memory limit.Bytes, checkpoint ...string) (*
 	return openMap(fs, dir, memory, nil, checkpoint)
 }
 
-// Cache is a cache of blocks and a filter of keys (filter.go) that several Maps share.
-type Cache struct {
-	blocks *pebble.Cache
-	layout Layout
-	filter atomic.Pointer[filter]
-	// maps counts the Maps that were opened.
-	maps atomic.Uint64
-}
-
-// NewCache returns an empty Cache. All its Maps have one Layout.
-func NewCache(blocks, filter limit.Bytes, layout Layout) *Cache {
-	c := &Cache{blocks: pebble.NewCache(int64(blocks)), layout: layout}
-	c.filter.Store(newFilter(filter, 0))
-	return c
-}
-
-// Close frees the Cache once its Maps are closed.
-func (c *Cache) Close() { c.blocks.Unref() }
-
-// OpenMap is the package's OpenMap for a Map that is read by key, and written in long ascending runs. The Map's own memory holds only its
-// writes. A read of a missing key is cheap as long as the filter has some bits for each key. Only the writer may read, and only
-// with Get, Find and Scan.
-func (c *Cache) OpenMap(fs vfs.FS, dir string, memory limit.Bytes, checkpoint ...string) (*Map, error) {
-	return openMap(fs, dir, memory, c, checkpoint)
-}
-
 func openMap(fs vfs.FS, dir string, memory limit.Bytes, shared *Cache, checkpoint []string) (*Map, error) {
 	m := &Map{fs: fs, dir: dir, memTable: max(int(memory/3), 256<<10)}
 	m.options = m.pebbleOptions(len(checkpoint) > 0, shared)
@@ -184,13 +158,14 @@ func (m *Map) pebbleOptions(exists bool, shared *Cache) *pebble.Options {
 	}
 	o.TargetFileSizes[0] = 8 << 20
 	if shared != nil {
-		// An eviction fills many files, but only one sublevel. A merge therefore has that much more to move, and a base level
-		// that is smaller than one merge would pass all of it on at once.
-		const baseFactor = 256
-		o.Cache, o.LBaseMaxBytes = shared.blocks, baseFactor*o.LBaseMaxBytes
-		// A merge of random keys rewrites the whole base level, so it waits for 48 sublevels, which is half of this threshold. The Bloom
-		// filters of those sublevels cost the reads about as much time as more frequent merges would take.
-		o.L0CompactionThreshold = 96
+		o.Cache, o.FileCache = shared.blocks, shared.files
+		// A merge of random keys rewrites the whole base level, so it waits for 48 sublevels, which is half of the first threshold. The Bloom
+		// filters of those sublevels cost the reads about as much time as more frequent merges would take. An eviction adds one sublevel of
+		// some twenty files, so Pebble's default for the number of files would start the merge much earlier.
+		o.L0CompactionThreshold, o.L0CompactionFileThreshold = 96, 1200
+		// The base level has room for a few such merges. A smaller one would pass each of them on at once, and so write it twice.
+		const baseFactor, largestBase = 1024, 16 << 30
+		o.LBaseMaxBytes = min(baseFactor*o.LBaseMaxBytes, largestBase)
 		o.Experimental.ReadSamplingMultiplier = -1
 		o.Experimental.TombstoneDenseCompactionThreshold = -1              // The reclaimer takes its place.
 		o.Experimental.EnableColumnarBlocks = func() bool { return false } // Most keys are written more often than they are read.

@@ -25,7 +25,7 @@ var testLayout = Layout{Section: 1, Group: func(key []byte) int {
 }}
 
 func openRuns(fs vfs.FS, dir string, memory limit.Bytes, checkpoint ...string) (*Map, error) {
-	cache := NewCache(4*limit.MiB, 32*limit.KiB, testLayout)
+	cache := NewCache(CacheSizes{Blocks: 4 * limit.MiB, Filter: 32 * limit.KiB}, testLayout)
 	defer cache.Close()
 	return cache.OpenMap(fs, dir, memory, checkpoint...)
 }
@@ -147,7 +147,7 @@ func TestRunsAgainstAModel(t *testing.T) {
 
 func TestManyMapsLeaveRoomInTheirCache(t *testing.T) {
 	t.Parallel()
-	fs, cache := vfs.NewMem(), NewCache(limit.MiB, limit.KiB, testLayout)
+	fs, cache := vfs.NewMem(), NewCache(CacheSizes{Blocks: limit.MiB, Filter: limit.KiB}, testLayout)
 	defer cache.Close()
 	var m *Map
 	for i := range 8 {
@@ -166,5 +166,40 @@ func TestManyMapsLeaveRoomInTheirCache(t *testing.T) {
 	}
 	if misses > 0 {
 		t.Errorf("the second read of a key has missed %d blocks", misses)
+	}
+}
+
+// putSpread writes one run of about the given number of files. Its keys lie between those of the runs with other numbers.
+func putSpread(t *testing.T, m *Map, run, files int) {
+	t.Helper()
+	value := make([]byte, m.runSize()/4)
+	for i := range 4 * files {
+		must(t, m.Put(keyIn('a', 100*i+run), value))
+	}
+	must(t, m.Commit())
+}
+
+// An eviction adds many files to one sublevel, and a search visits them all in turn.
+func TestManySmallFilesAreNeitherMergedEarlyNorOpenedAgain(t *testing.T) {
+	t.Parallel()
+	const runs, files = 30, 20
+	cache := NewCache(CacheSizes{Blocks: 4 * limit.MiB, Filter: limit.KiB, Files: 2 * runs * files}, testLayout)
+	defer cache.Close()
+	m, err := cache.OpenMap(vfs.NewMem(), "map", 0)
+	must(t, err)
+	defer func() { must(t, m.Close()) }()
+	for run := range runs {
+		putSpread(t, m, run, files)
+	}
+	var wanted [][]byte
+	for i := range 4 * files {
+		wanted = append(wanted, key(100*i))
+	}
+	for range 3 {
+		must(t, m.Find([]byte("a"), wanted, func(int, []byte) {}))
+	}
+	got := m.db.Metrics()
+	if merges := got.Compact.Count + got.Compact.NumInProgress; merges > 0 || got.FileCache.Misses > runs*files {
+		t.Errorf("%d merges, and %d files were opened %d times", merges, runs*files, got.FileCache.Misses)
 	}
 }

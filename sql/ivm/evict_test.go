@@ -54,7 +54,7 @@ func (e *evicting) use(p *Program, files ...string) {
 	p.UseSpill(func() exec.Spill { return exec.Spill{Space: space, From: d.LargeGroup} })
 	d.Open = func() (_ state.Backing, err error) {
 		if e.stores[p] == nil {
-			cache := lsm.NewCache(limit.MiB, 64, storeLayout)
+			cache := lsm.NewCache(lsm.CacheSizes{Blocks: limit.MiB, Filter: 64}, storeLayout)
 			defer cache.Close()
 			e.stores[p], err = cache.OpenMap(e.fs, fmt.Sprint("store", e.rng.Int()), 0, files...)
 		}

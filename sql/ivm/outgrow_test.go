@@ -112,7 +112,7 @@ func newBoundedView(tb testing.TB, sql string, memory limit.Bytes) *boundedView 
 	v.p.UseSpill(func() exec.Spill { return exec.Spill{Space: space, From: memory / 16} })
 	disk.Open = func() (_ state.Backing, err error) {
 		if v.store == nil {
-			cache := lsm.NewCache(max(memory/8, 2*limit.MiB), memory/10, storeLayout)
+			cache := lsm.NewCache(lsm.CacheSizes{Blocks: max(memory/8, 2*limit.MiB), Filter: memory / 10}, storeLayout)
 			defer cache.Close()
 			v.store, err = cache.OpenMap(vfs.Default, tb.TempDir(), memory/32)
 			tb.Cleanup(func() { v.must(v.store.Close()) })

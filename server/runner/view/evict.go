@@ -51,7 +51,7 @@ func (o *Env) openStore(files []string) (*lsm.Map, error) {
 	if c.users == 0 {
 		blocks := min(o.Memory.Limit()/cacheShare, maxStoreCache)
 		filter := min(o.Memory.Limit()/filterShare, maxStoreFilter)
-		c.cache = lsm.NewCache(blocks, filter, lsm.Layout{Section: state.PartPrefix, Group: state.GroupPrefix})
+		c.cache = lsm.NewCache(lsm.CacheSizes{Blocks: blocks, Filter: filter}, lsm.Layout{Section: state.PartPrefix, Group: state.GroupPrefix})
 		c.account.Pool = o.Memory
 		c.account.SetState(blocks + filter)
 	}
