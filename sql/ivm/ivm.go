@@ -207,7 +207,7 @@ func compileIncremental(ctx context.Context, node plan.Node, o Options) (*Progra
 		time: &timed{zone: o.Zone, watermarks: newCloser(o.Zone), arrivals: o.Arrivals}}
 	c.time.watermarks.view, c.time.watermarks.shared = o.View, o.SharedTime
 	c.graph.Variant, c.released, c.stopsEarly = o.variant(), o.released, hasUnsortedLimit(node)
-	node = inOnePass(pushFunctions(node))
+	node = inOnePass(pushFunctions(node, o.Semantics))
 	if o.Final && c.derived.isolates {
 		node = c.derived.inTimeOrder(plan.Rewrite(node, withLocalTimes))
 	}

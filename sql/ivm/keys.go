@@ -16,6 +16,9 @@ type uniqueness struct {
 	keys [][]int
 	// twins maps a column of times to an earlier column from which it differs by a constant, as window_end does from window_start.
 	twins map[int]int
+	// notNull are the columns that come from a primary key, and that no outer join has padded. NOT NULL does not count, because it can be
+	// dropped while a view keeps its key.
+	notNull []int
 }
 
 func uniqueBy(key []int) uniqueness {
@@ -33,6 +36,11 @@ func (u *uniqueness) key() []int {
 	return u.keys[0]
 }
 
+// isNeverNull reports whether some column of a key has a value in every row.
+func (u *uniqueness) isNeverNull(key []int) bool {
+	return slices.ContainsFunc(key, func(column int) bool { return slices.Contains(u.notNull, column) })
+}
+
 // namedBy reports whether some expressions include all columns of the preferred key.
 func (u *uniqueness) namedBy(exprs []expr.Expr) bool {
 	return u.key() != nil && !slices.ContainsFunc(u.key(), func(column int) bool {
@@ -46,6 +54,9 @@ func (u *uniqueness) project(exprs []expr.Expr, byTwins bool) uniqueness {
 	out, times := uniqueness{twins: map[int]int{}}, map[int]expr.Expr{}
 	first := map[string]int{}
 	for i, e := range exprs {
+		if slices.Contains(u.notNull, columnOf(e)) {
+			out.notNull = append(out.notNull, i)
+		}
 		if !byTwins || !isTime(e.Type()) {
 			continue
 		}
@@ -142,7 +153,7 @@ func (u *uniqueness) withRanks(groups []expr.Expr, b *rankBound) uniqueness {
 	if len(key) == 0 || slices.Contains(key, -1) || b != nil && b.spec.Ranking != op.RowNumber {
 		return *u
 	}
-	return uniqueness{keys: append([][]int{key}, u.keys...), twins: u.twins}
+	return uniqueness{keys: append([][]int{key}, u.keys...), twins: u.twins, notNull: u.notNull}
 }
 
 // joinedUniqueness has the left key when each left row has at most one partner, and otherwise the keys of both sides together.
@@ -155,11 +166,23 @@ func joinedUniqueness(n *plan.Join, l, r *uniqueness, width int) uniqueness {
 	for column, twin := range r.twins {
 		out.twins[column+width] = twin + width
 	}
+	if n.Kind == plan.Inner || n.Kind == plan.Left {
+		out.notNull = slices.Clone(l.notNull)
+	}
+	if n.Kind == plan.Inner || n.Kind == plan.Right {
+		for _, column := range r.notNull {
+			out.notNull = append(out.notNull, column+width)
+		}
+	}
 	if r.key() == nil {
 		return out
 	}
 	single := (n.Kind == plan.Inner || n.Kind == plan.Left) && r.namedBy(n.RightKeys)
 	for _, key := range l.keys {
+		// Each side may have a row without a partner whose key is all NULL, and padding makes the keys of those two rows equal.
+		if n.Kind == plan.Full && !l.isNeverNull(key) && !r.isNeverNull(r.key()) {
+			continue
+		}
 		key = slices.Clone(key)
 		if !single {
 			for _, k := range r.key() {

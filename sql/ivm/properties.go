@@ -141,6 +141,9 @@ func (d *deriver) derive(n plan.Node) properties {
 func (d *deriver) scan(n *plan.Scan) properties {
 	rel := n.Relation
 	p := properties{uniqueness: uniqueBy(rel.Key)}
+	if rel.Kind != catalog.MaterializedView {
+		p.notNull = rel.Key
+	}
 	if !rel.OnlyAdds() && rel.Kind != catalog.Raw && rel.Kind != catalog.Rejected {
 		p.retracts = string(rel.Kind) + " " + rel.Name
 	}

@@ -3,42 +3,82 @@ package ivm
 import (
 	"slices"
 
+	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/ivm/vector"
 	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/views/catalog"
 )
 
 // pushed lists the functions that are computed below a join if they read only one of its sides. They are strict and cheap, do not fail on
 // ordinary times if their first argument is a valid constant, and have fewer distinct values than their argument.
 var pushed = map[string]bool{"date_trunc": true, "time_bucket": true, "date_bin": true, "date_part": true, "extract": true}
 
-// pushFunctions rewrites aggregates over joins so that such functions in them are computed below the join, which then keeps
+// isPushable reports whether a call may be computed below a join. It then runs on rows that have no partner or that a CASE excludes, and
+// does not run on the NULLs with which an outer join pads. So its arguments must be as harmless as the function. A view of an earlier
+// release keeps its plan, because its checkpoint may have rows that have expired from its inputs.
+func isPushable(c *expr.Call, rules catalog.Semantics) bool {
+	if !pushed[c.Func.Name] || !isConstant(c.Args[0]) {
+		return false
+	}
+	return rules < catalog.WatermarkSemantics || !has(c, func(e expr.Expr) bool { return !isHarmless(e) })
+}
+
+// isHarmless reports whether the top of an expression is strict, and does not fail on ordinary times.
+func isHarmless(e expr.Expr) bool {
+	if arg, _ := rising(e); arg != nil {
+		return true
+	}
+	switch e := e.(type) {
+	case *expr.Column, *expr.Const:
+		return true
+	case *expr.Cast:
+		return e.To.OID == row.Float8 && isNumber(e.Arg.Type())
+	case *expr.Call:
+		switch name := e.Func.Name; {
+		case pushed[name] || name == "timezone":
+			return len(e.Args) == 2 && isConstant(e.Args[0])
+		case name == "to_timestamp":
+			return len(e.Args) == 1
+		case name == "/": // The divisor must be a positive constant.
+			return risingLimit(e) != nil
+		}
+	}
+	return false
+}
+
+func isConstant(e expr.Expr) bool {
+	_, ok := e.(*expr.Const)
+	return ok
+}
+
+// pushFunctions rewrites aggregates over joins so that their pushable calls are computed below the join, which then keeps
 // their values and not their arguments.
-func pushFunctions(n plan.Node) plan.Node {
+func pushFunctions(n plan.Node, rules catalog.Semantics) plan.Node {
 	switch n := n.(type) {
 	case *plan.Filter:
 		c := *n
-		c.Input = pushFunctions(n.Input)
+		c.Input = pushFunctions(n.Input, rules)
 		return &c
 	case *plan.Project:
 		c := *n
-		c.Input = pushFunctions(n.Input)
+		c.Input = pushFunctions(n.Input, rules)
 		return &c
 	case *plan.Sort:
 		c := *n
-		c.Input = pushFunctions(n.Input)
+		c.Input = pushFunctions(n.Input, rules)
 		return &c
 	case *plan.Limit:
 		c := *n
-		c.Input = pushFunctions(n.Input)
+		c.Input = pushFunctions(n.Input, rules)
 		return &c
 	case *plan.Aggregate:
-		return pushAggregate(n)
+		return pushAggregate(n, rules)
 	}
 	return n
 }
 
-func pushAggregate(n *plan.Aggregate) plan.Node {
+func pushAggregate(n *plan.Aggregate, rules catalog.Semantics) plan.Node {
 	a := *n
 	for {
 		if plan.HasSubquery(&a) || plan.HasSubquery(a.Input) { // the columns that subqueries read must stay in their places
@@ -54,7 +94,7 @@ func pushAggregate(n *plan.Aggregate) plan.Node {
 	if !ok || j.Lateral || j.Kind == plan.Semi || j.Kind == plan.Anti {
 		return &a
 	}
-	return pushBelow(&a, j)
+	return pushBelow(&a, j, rules)
 }
 
 // mapExprs gives the aggregate with f applied to its expressions.
@@ -97,7 +137,7 @@ func inline(a *plan.Aggregate, p *plan.Project) *plan.Aggregate {
 }
 
 // pushBelow moves functions of one side below join j.
-func pushBelow(a *plan.Aggregate, j *plan.Join) plan.Node {
+func pushBelow(a *plan.Aggregate, j *plan.Join, rules catalog.Semantics) plan.Node {
 	width := len(j.Left.Columns())
 	var left, right []expr.Expr // over each side's own columns
 	texts := map[string][2]int{}
@@ -119,10 +159,7 @@ func pushBelow(a *plan.Aggregate, j *plan.Join) plan.Node {
 	find := func(e expr.Expr) expr.Expr { // find collects the calls that move below the join.
 		return rewrite(e, func(x expr.Expr) expr.Expr {
 			c, ok := x.(*expr.Call)
-			if !ok || !pushed[c.Func.Name] || side(c) < 0 {
-				return nil
-			}
-			if _, fixed := c.Args[0].(*expr.Const); !fixed {
+			if !ok || !isPushable(c, rules) || side(c) < 0 {
 				return nil
 			}
 			text := describe(c)
