@@ -30,6 +30,8 @@ type ThresholdSpec struct {
 	None  []byte
 	// Rising promises that the dividing sort key never moves down, so the rows below it are not kept.
 	Rising bool
+	// Floor, if set, weakens that promise: it returns the least cut of the time now and all later times. The rows from there on are kept.
+	Floor func(now int64) ([]byte, error)
 }
 
 // Threshold is a filter that compares rows with a limit that changes, as in WHERE time > now() - interval '1 hour'. Its second input has at
@@ -43,6 +45,8 @@ type Threshold struct {
 	rows  state.Ordered // entries as those of sortedRows
 	root  uint32
 	disk  Disk
+	// floor is the last result of ThresholdSpec.Floor. After a Restore it is nil until the clock moves, so all rows are kept until then.
+	floor []byte
 	// limits has the weight of each limit, as a sort key, that the second input has inserted or retracted since the cut last moved.
 	limits map[string]int64
 	// moving is the range of rows that the cut has moved over and that are not all emitted yet, or nil.
@@ -99,13 +103,21 @@ func (t *Threshold) Step(ctx context.Context, _ delta.Position, in []processors.
 			if below == t.spec.Below {
 				out.add(t.encoded.Row(i), b.Weight(i))
 			}
-			if !below || !t.spec.Rising {
+			if t.keeps(order) {
 				t.entry = binary.BigEndian.AppendUint32(append(append(t.entry[:0], order...), t.encoded.Row(i)...), uint32(len(order)))
 				t.root = t.rows.Add(t.root, t.entry, b.Weight(i))
 			}
 		}
 	}
 	return out.batch(t.codec), nil
+}
+
+// keeps reports whether the cut may yet move over a sort key, so that its rows must be stored.
+func (t *Threshold) keeps(order []byte) bool {
+	if t.spec.Floor != nil {
+		return bytes.Compare(order, t.floor) >= 0
+	}
+	return !t.spec.Rising || bytes.Compare(order, t.cut) >= 0
 }
 
 // Release implements Waiting. It applies a new limit that Step has put off, because only the subquery's result had changed.
@@ -122,11 +134,15 @@ func (t *Threshold) noteLimits(b processors.Batch) error {
 			t.limits[string(t.spec.CutOf(b.Rows, i))] += b.Weight(i)
 			continue
 		}
-		cut, err := t.spec.Cut(TimeAt(b.Rows.Column(0), i))
+		now := TimeAt(b.Rows.Column(0), i)
+		cut, err := t.spec.Cut(now)
 		if t.isFault(err) {
 			err = t.report(processors.Fault{Whole: true, Weight: b.Weight(i)}, nil, err)
 		} else if err == nil && b.Weight(i) > 0 {
 			t.limits[string(cut)]++
+			if t.spec.Floor != nil {
+				t.floor, _ = t.spec.Floor(now) // Without a floor, all rows are kept.
+			}
 		}
 		if err != nil {
 			return err
@@ -211,18 +227,44 @@ func (t *Threshold) move(meter processors.Meter, out *weightedRows, size int) (m
 		}
 	}
 	if t.spec.Rising {
-		for _, c := range crossed {
-			t.root = t.rows.Add(t.root, c.entry, -c.weight)
-		}
+		t.dropPassed(crossed)
 		meter.Reset(taken) // the pages that were read are free again
 	}
 	if more {
 		m.next = append(crossed[len(crossed)-1].entry, 0)
 	} else {
 		t.moving = nil
+		t.dropBelowFloor(meter)
 		t.rows.OpenAround(t.root, t.cut) // Due can then answer without a step.
 	}
 	return more
+}
+
+// dropPassed removes those of some stored rows that the cut cannot move over again.
+func (t *Threshold) dropPassed(stored []change) {
+	for _, c := range stored {
+		if !t.keeps(orderOf(c.entry)) {
+			t.root = t.rows.Add(t.root, c.entry, -c.weight)
+		}
+	}
+}
+
+// dropBelowFloor removes the rows that were kept for a fall of the cut which no step has seen, as when the server was stopped then.
+func (t *Threshold) dropBelowFloor(meter processors.Meter) {
+	const rowsAtOnce = 64
+	for taken := meter.Taken(); t.floor != nil; meter.Reset(taken) {
+		var passed []change
+		for entry, count := range t.rows.Scan(t.root, nil) {
+			if t.keeps(orderOf(entry)) || len(passed) == rowsAtOnce {
+				break
+			}
+			passed = append(passed, change{entry: bytes.Clone(entry), weight: count})
+		}
+		if len(passed) == 0 {
+			return
+		}
+		t.dropPassed(passed)
+	}
 }
 
 // Due reports whether a Step with the clock at now may put something out, or fail.

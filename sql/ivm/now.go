@@ -169,7 +169,7 @@ func thresholdOf(n *plan.Join) *threshold {
 	return t
 }
 
-// rises reports whether the limit never falls.
+// rises reports whether the limit never falls, except where the clocks of the view's time zone change.
 func (t *threshold) rises() bool {
 	for e := t.limit; e != nil; e = risingLimit(e) {
 		if _, ok := e.(*expr.Column); ok {
@@ -227,6 +227,19 @@ func (t *threshold) cut(zone *time.Location) (func(int64) ([]byte, error), error
 	}, err
 }
 
+// floor is like cut for the least value that a rising limit has at the log's time or later. It returns nil if that is always the limit
+// itself.
+func (t *threshold) floor(zone *time.Location) (func(int64) ([]byte, error), error) {
+	if zone == nil || !has(t.limit, func(e expr.Expr) bool { return shiftedArgument(e) != nil }) {
+		return nil, nil
+	}
+	least, err := acrossClockChanges(t.limit)
+	if err != nil {
+		return nil, err
+	}
+	return (&threshold{t.value, least, t.test}).cut(zone)
+}
+
 // cutAt returns the byte string that divides the rows' sort keys, as keyColumn encodes them, into those below and above a limit.
 func (t *threshold) cutAt(limit row.Value) []byte {
 	switch {
@@ -260,6 +273,11 @@ func (c *compiler) threshold(n *plan.Join, t *threshold, need map[int]bool) (*st
 	spec.Rising = t.rises()
 	if spec.Cut, err = t.cut(c.time.zone); err != nil {
 		return nil, err
+	}
+	if spec.Rising && !c.derived.of(n).appendOnly() { // A filter that only delays events must not take one back.
+		if spec.Floor, err = t.floor(c.time.zone); err != nil {
+			return nil, err
+		}
 	}
 	filter, err := op.NewThreshold(s.schema, spec)
 	if err != nil {
