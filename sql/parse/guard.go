@@ -67,7 +67,7 @@ func Check(sql string) error {
 			levels[0] = level{}
 		case open:
 			levels = append(levels, level{})
-			if len(levels) > limit.SQLBrackets {
+			if len(levels)-1 > limit.SQLBrackets { // The first level is the statement's.
 				return tooComplex("brackets are nested deeper than %d", limit.SQLBrackets).At(utf8.RuneCountInString(sql[:t.start]) + 1)
 			}
 		case closing:

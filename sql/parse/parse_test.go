@@ -73,7 +73,7 @@ func TestLongButFlatTextsPass(t *testing.T) {
 		"comment":  "SELECT 1 --" + r("((+1", 100000) + "\n",
 		"columns":  "SELECT a+b" + r(",a+b", 5000) + " FROM t",
 		"many":     r("SELECT 1+1;", 5000),
-		"brackets": "SELECT " + r("(", 400) + "1" + r(")", 400),
+		"brackets": "SELECT " + r("(", 500) + "1" + r(")", 500),
 		"array":    "SELECT " + r("ARRAY[", 5) + "1" + r("]", 5),
 	} {
 		if _, err := Parse(sql); err != nil {
