@@ -122,9 +122,10 @@ func (s *Store) cut(all bool) (jobs []*job, m *manifest, old []*counted, err err
 		}
 		m.Position = a.durable
 	}
+	least := s.findLeastDue()
 	for _, r := range a.relations {
 		r.listed = true
-		over := r.memory() >= int64(s.opts.RelationTail) || a.memory >= int64(s.opts.AllTails) && 8*r.memory() >= a.memory
+		over := r.memory() >= least
 		isAhead := s.positionOf(r).Less(s.savedPosition(r.id))
 		switch {
 		case r.dirty && (all || over && !isAhead), all && slices.ContainsFunc(r.segments, (*placed).outdated):
@@ -156,6 +157,28 @@ func (s *Store) cut(all bool) (jobs []*job, m *manifest, old []*counted, err err
 	old, a.garbage = a.garbage, nil
 	s.publish()
 	return jobs, m, old, nil
+}
+
+// findLeastDue returns the memory from which the tails of a relation are over their budget. If all tails together are, the largest ones
+// count as over, and at least so many that their flush frees half of the memory. Caller holds apply.
+func (s *Store) findLeastDue() int64 {
+	a, least := &s.apply, int64(s.opts.RelationTail)
+	if a.memory < int64(s.opts.AllTails) {
+		return least
+	}
+	var sizes []int64
+	for _, r := range a.relations {
+		sizes = append(sizes, r.memory())
+	}
+	slices.Sort(sizes)
+	kept := int64(0)
+	for _, size := range sizes {
+		kept += size
+		if 2*kept > a.memory {
+			return min(least, size, a.memory/8)
+		}
+	}
+	return least
 }
 
 // awaitsRefill reports whether a replay has dropped a relation that it may yet fill again. A manifest without that relation would say that
@@ -194,7 +217,7 @@ func (s *Store) cutRelation(r *relation, all bool) (*job, error) {
 		}
 		j.sources = append(j.sources, c)
 	}
-	fold := s.foldable(r, fresh, bytes/max(rows, 1), r.keyed && !all)
+	fold := s.foldable(r, fresh, bytes/max(rows, 1), !all)
 	maps.DeleteFunc(fold, func(g *placed, _ bool) bool { return g.damage.Load() != nil })
 	if r.derived != nil {
 		r.keepOrder(fold)
@@ -236,8 +259,9 @@ const largeFileBytes = 2 << 20
 // in which a quarter of the rows are dead, one segment that must be rewritten (outdated), and small segments where that lowers the number
 // of files.
 //
-// A small segment of wide rows waits until the new segment has as many rows, or else each flush would rewrite it. busy means that a table
-// changes fast enough to fill its tail. More rows of a segment are then about to die, so the segment waits until three quarters are dead.
+// busy means that the flush frees memory, so the next may follow at once. A small segment then waits until the new segment has as many rows,
+// or else each flush would rewrite it. So does one of wide rows in any flush. In a busy table more rows of a segment are about to die, so
+// the segment waits until three quarters are dead.
 func (s *Store) foldable(r *relation, fresh, width int64, busy bool) map[*placed]bool {
 	fold := map[*placed]bool{}
 	var small []*placed
@@ -245,7 +269,7 @@ func (s *Store) foldable(r *relation, fresh, width int64, busy bool) map[*placed
 	for _, g := range r.segments {
 		dead := g.dead.count()
 		switch live := g.rows - dead; {
-		case dead > 0 && (4*dead >= g.rows && !busy || 4*live <= g.rows || g.purging) && total+live <= maxSegmentRows/4,
+		case dead > 0 && (4*dead >= g.rows && !(busy && r.keyed) || 4*live <= g.rows || g.purging) && total+live <= maxSegmentRows/4,
 			g.outdated() && len(fold) == 0 && total+live <= maxSegmentRows:
 			fold[g] = true
 			total += live
@@ -255,7 +279,7 @@ func (s *Store) foldable(r *relation, fresh, width int64, busy bool) map[*placed
 	}
 	if len(small) > 1 || total > 0 {
 		for _, g := range slices.Backward(small) {
-			if live := g.rows - g.dead.count(); total+live <= maxSegmentRows/4 && (live <= total || live*width <= int64(s.opts.RelationTail)) {
+			if live := g.rows - g.dead.count(); total+live <= maxSegmentRows/4 && (live <= total || !busy && live*width <= int64(s.opts.RelationTail)) {
 				fold[g] = true
 				total += live
 			}

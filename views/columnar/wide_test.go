@@ -10,6 +10,7 @@ import (
 	"github.com/apache/arrow/go/v17/arrow"
 	pebblevfs "github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/vfs"
 )
 
@@ -125,5 +126,32 @@ func TestFoldingHoldsNoDeadRows(t *testing.T) {
 				t.Errorf("%d rows, which are not the %d living ones", len(got), len(kept)+1)
 			}
 		})
+	}
+}
+
+// None of many equal relations has a large tail, yet all together must keep their budget, without rewriting their files at each flush.
+func TestManyRelationsShareTheBudgetOfTails(t *testing.T) {
+	const relations, rounds, width, budget = 20, 150, 2000, 60_000
+	s := openStore(t, Options{FS: vfs.NewMem(), RelationTail: 1 << 20, AllTails: budget})
+	defer s.Close()
+	written, rows := map[*segment]bool{}, int64(0)
+	for i := range relations * rounds {
+		id := delta.RelationID(100 + i%relations)
+		change := RelationChange{Relation: id, Rows: record([]string{fmt.Sprintf("%0*d", width, i)}, []int64{0})}
+		if err := s.Apply(at(uint64(i+1)), change); err != nil {
+			t.Fatal(err)
+		}
+		if s.apply.memory >= 2*budget {
+			t.Fatalf("the tails take %d bytes after %d rows", s.apply.memory, i+1)
+		}
+		for _, g := range s.apply.relations[id].segments {
+			if !written[g.segment] {
+				written[g.segment] = true
+				rows += g.rows
+			}
+		}
+	}
+	if rows > 6*relations*rounds {
+		t.Errorf("%d rows were written for %d", rows, relations*rounds)
 	}
 }
