@@ -319,6 +319,16 @@ func TestSessionWaitsForWhatItHasSeen(t *testing.T) {
 	}
 }
 
+func TestRowLockAfterAWriteWaitsForViews(t *testing.T) {
+	s := nodetest.Start(t)
+	c := s.Connect(t)
+	defer holdChain(t, s.Connect(t))()
+	nodetest.Exec(t, c, "BEGIN; INSERT INTO t VALUES (9, 0, 0); SAVEPOINT s; SELECT FROM t FOR UPDATE; ROLLBACK TO s")
+	answers(t, c, "SELECT count(*) FROM slow", "1")
+	nodetest.Exec(t, c, "SELECT FROM t FOR UPDATE")
+	waits(t, c, "TABLE slow")
+}
+
 // The new type makes the server compute the views again. That is no reason to cancel the step for which a reader waits.
 func TestAlteredInputFailsNoReaderOfASlowView(t *testing.T) {
 	s := nodetest.Start(t)

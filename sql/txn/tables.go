@@ -40,16 +40,16 @@ type tableLock struct {
 	mode Mode
 }
 
-// note reports whether the lock is held. If it is not in the list, note adds it, provided that free reports that no strong lock can conflict.
+// note reports whether the lock is held. If it is not in the list, note adds it, provided that a stronger lock covers it, or that free
+// reports that no strong lock can conflict. Of the covered locks only ROW SHARE is added, because LocksRows looks for it.
 func (t *tables) note(id delta.RelationID, mode Mode, free func() bool) (held, added bool) {
 	t.Lock()
 	defer t.Unlock()
-	for i := range t.list {
-		if t.list[i].id == id && t.list[i].mode >= mode {
-			return true, false
-		}
+	isCovered := slices.ContainsFunc(t.list, func(l tableLock) bool { return l.id == id && l.mode >= mode })
+	if isCovered && (mode != RowShare || slices.Contains(t.list, tableLock{id, mode})) {
+		return true, false
 	}
-	if !free() {
+	if !isCovered && !free() {
 		return false, false
 	}
 	t.list = append(t.list, tableLock{id, mode})
