@@ -1,12 +1,14 @@
 package route
 
 import (
-	"bytes"
 	"context"
-	"slices"
+	"encoding/binary"
+	"errors"
+	"io"
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/internal/spill"
 	"github.com/miracledb/miracledb/sql/exec"
 	"github.com/miracledb/miracledb/sql/txn"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -57,33 +59,68 @@ func (s *source) withoutIndex(ctx context.Context, h *exec.HeapSource, q *exec.S
 		return it, nil
 	}
 	defer func() { _ = it.Close() }()
-	type sortable struct {
-		entry []byte
-		row   row.Row
+	terms := s.s.Spill()
+	space := terms.Space.With(spill.Terms{Limit: terms.Limit, Check: ctx.Err})
+	sorted := &inIndexOrder{sorter: space.NewSorter(spill.SorterOptions{})}
+	if err := sorted.fill(it, q); err != nil {
+		return nil, errors.Join(err, sorted.Close())
 	}
-	var found []sortable
-	for {
+	return sorted, nil
+}
+
+// inIndexOrder yields rows in the order of an index. It sorts them in a temporary file if they are many.
+type inIndexOrder struct {
+	sorter *spill.Sorter
+	next   spill.Cursor
+}
+
+// fill sorts all rows of an iterator. Rows with equal entries keep their order, or reverse it as a backward scan of the index does.
+func (o *inIndexOrder) fill(it exec.Iterator, q *exec.ScanRequest) error {
+	var key, value []byte
+	for serial := uint64(0); ; {
 		batch, err := it.Next()
+		if err != nil {
+			return err
+		}
+		if len(batch) == 0 {
+			o.next, err = o.sorter.Finish()
+			return err
+		}
+		for _, r := range batch {
+			serial++
+			key = binary.BigEndian.AppendUint64(rows.Order(key[:0], q.Relation, q.Index.Columns, r), serial)
+			for i := 0; q.Reverse && i < len(key); i++ {
+				key[i] = ^key[i]
+			}
+			value = row.EncodeRow(value[:0], r)
+			if err := o.sorter.Add(key, value); err != nil {
+				return err
+			}
+		}
+	}
+}
+
+func (o *inIndexOrder) Next() (batch []row.Row, _ error) {
+	for size := 0; size < scanBatchBytes; {
+		_, value, err := o.next()
+		if err == io.EOF {
+			break
+		} else if err != nil {
+			return nil, err
+		}
+		r, _, err := row.DecodeRow(value, nil, nil)
 		if err != nil {
 			return nil, err
 		}
-		if len(batch) == 0 {
-			break
-		}
-		for _, r := range batch {
-			entry, _ := rows.Entry(q.Relation, q.Index, r)
-			found = append(found, sortable{entry, r})
-		}
+		batch = append(batch, r)
+		size += int(r.Bytes())
 	}
-	slices.SortStableFunc(found, func(a, b sortable) int { return bytes.Compare(a.entry, b.entry) })
-	sorted := make([]row.Row, len(found))
-	for i, f := range found {
-		sorted[i] = f.row
-	}
-	if q.Reverse {
-		slices.Reverse(sorted)
-	}
-	return &rowsIterator{sorted}, nil
+	return batch, nil
+}
+
+func (o *inIndexOrder) Close() error {
+	o.sorter.Close()
+	return nil
 }
 
 // bounded yields the rows that are in a request's index and within its bounds.

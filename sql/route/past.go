@@ -5,7 +5,6 @@ import (
 	"errors"
 	"time"
 
-	"github.com/apache/arrow/go/v17/arrow"
 	"github.com/jeroenrinzema/psql-wire/codes"
 	"github.com/zeebo/xxh3"
 
@@ -29,7 +28,7 @@ import (
 // snapshotTooOld is PostgreSQL's snapshot_too_old.
 const snapshotTooOld codes.Code = "72000"
 
-// maxSince bounds the rows appended to a stream since the moment that is read: their hashes are held in memory.
+// maxSince bounds the rows without a Position that a stream has got since the moment that is read: their hashes are held in memory.
 const maxSince = 4_000_000
 
 // longestTick is how much older than asked the state of a view may be.
@@ -295,49 +294,39 @@ func (s *source) pastRecords(ctx context.Context, rel *catalog.Relation) (exec.I
 	return it, nil
 }
 
-// pastStream returns the rows of the iterator all, without those that were appended after the Position that is read. Rows are matched by
-// their hash, so equal rows are not told apart.
-func (s *source) pastStream(ctx context.Context, rel *catalog.Relation, all exec.Iterator) (exec.Iterator, error) {
-	it := &withoutIterator{Iterator: all, since: map[xxh3.Uint128]int{}}
-	n := 0
-	err := s.appendedSince(ctx, rel, func(_ log.Position, r row.Row) error {
-		n++
-		if n > maxSince {
+// pastStream reads the stored rows of a stream, without those that were appended after the Position that is read.
+func (s *source) pastStream(ctx context.Context, q *exec.ScanRequest, stored *columnar.Relation) (exec.Iterator, error) {
+	rel, at := q.Relation, s.held.Value.At
+	if stored.Derived != nil && at.Less(stored.Derived.Restarted) {
+		return nil, errs.SQL(snapshotTooOld, "the rows of %q were computed again at position %v: its history begins there", rel.Name, stored.Derived.Restarted)
+	}
+	open := func(through log.Position, columns []int) exec.Iterator {
+		it := s.s.newColumnIterator(ctx, s.held.Retain(), rel, stored, columns)
+		it.through = &through
+		return it
+	}
+	unplaced := stored.History.Unplaced
+	if !at.Less(unplaced) {
+		return open(at, q.Columns), nil
+	}
+	// An earlier release stored some of the later rows without their Positions. They are read from the log, and matched by their hash.
+	codec, err := s.s.o.Codec(rel)
+	if err != nil {
+		return nil, err
+	}
+	it := &withoutIterator{since: map[xxh3.Uint128]int{}}
+	err = ingest.Appended(ctx, s.s.o.Log, rel, codec, at, unplaced, func(_ log.Position, r row.Row) error {
+		if len(it.since) >= maxSince {
 			return errs.SQL(codes.ProgramLimitExceeded, "more than %d rows were appended to stream %q since then", maxSince, rel.Name)
 		}
 		it.since[it.hash(r)]++
 		return nil
 	})
 	if err != nil {
-		return nil, errors.Join(s.s.tooEarly(log.Position{}, err), all.Close())
+		return nil, s.s.tooEarly(log.Position{}, err)
 	}
+	it.Iterator = open(unplaced, nil)
 	return it, nil
-}
-
-// appendedSince calls fn with the rows that a stream has got after the moment that is read.
-func (s *source) appendedSince(ctx context.Context, rel *catalog.Relation, fn func(log.Position, row.Row) error) error {
-	from, to := s.held.Value.At, s.held.Value.Of.Value.At
-	stored, err := s.held.Value.Columns(ctx, rel.ID)
-	if stored == nil {
-		return err
-	}
-	if stored.Derived != nil && from.Less(stored.Derived.Restarted) {
-		return errs.SQL(snapshotTooOld, "the rows of %q were computed again at position %v: its history begins there", rel.Name, stored.Derived.Restarted)
-	}
-	if unplaced := stored.History.Unplaced; from.Less(unplaced) { // an earlier release stored them without their Positions
-		codec, err := s.s.o.Codec(rel)
-		if err == nil {
-			err = ingest.Appended(ctx, s.s.o.Log, rel, codec, from, unplaced, fn)
-		}
-		if err != nil {
-			return err
-		}
-		from = unplaced
-	}
-	schema := rel.RowSchema()
-	return stored.Living(ctx, from, to, func(o columnar.Origin, rec arrow.Record, i int) error {
-		return fn(o.At, row.RowAt(rec, i, schema, nil))
-	})
 }
 
 // withoutIterator drops rows by their hash. since counts how many rows with each hash remain to be dropped.

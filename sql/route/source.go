@@ -226,7 +226,7 @@ func (s *source) scan(ctx context.Context, q *exec.ScanRequest) (exec.Iterator, 
 		rows, err := s.s.session.Computed(ctx, rel)
 		return &rowsIterator{rows: rows}, err
 	case catalog.Raw:
-		if s.past() || s.s.fixed != nil {
+		if s.past() || s.s.fixed != nil || s.s.pinned != nil && s.held != nil {
 			return s.pastRecords(ctx, rel)
 		}
 		return newRawIterator(ctx, s.s.o.Log, rel)

@@ -14,6 +14,7 @@ import (
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/internal/spill"
+	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/exec"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/columnar"
@@ -30,8 +31,8 @@ func (s *source) stream(ctx context.Context, q *exec.ScanRequest) (exec.Iterator
 	if err != nil {
 		return nil, err
 	}
-	if s.past() {
-		return s.pastStream(ctx, q.Relation, s.s.newColumnIterator(ctx, s.held.Retain(), q.Relation, stored, nil))
+	if s.past() && stored != nil {
+		return s.pastStream(ctx, q, stored)
 	}
 	it := s.s.newColumnIterator(ctx, s.held.Retain(), q.Relation, stored, q.Columns)
 	if s.own.Changed(q.Relation.ID) {
@@ -101,6 +102,8 @@ type columnIterator struct {
 	types   []row.Type // of stored rows: the definition may be newer than the snapshot
 	columns []int
 	memory  limit.Account
+	// through is the Position after which rows are left out, or nil. It may be set until the first call of Next.
+	through *log.Position
 
 	next  func() ([]row.Row, bool)
 	stop  func()
@@ -151,7 +154,7 @@ func (c *columnIterator) scan(ctx context.Context) error {
 	}
 	// An estimate is charged at once, so that scans which begin together see each other's memory.
 	c.memory.SetWork(min(limit.Bytes(decodedFactor*largest), pool.Limit()/16))
-	if c.stored.InOrder() {
+	if c.stored.InOrder() && c.through == nil {
 		return c.stored.Read(ctx, c.columns, func(rec arrow.Record) error {
 			err := c.hold(rec)
 			for i := 0; i < int(rec.NumRows()) && err == nil; i++ {
@@ -161,7 +164,7 @@ func (c *columnIterator) scan(ctx context.Context) error {
 		})
 	}
 	var current arrow.Record
-	return c.stored.VisitFrom(ctx, 0, func(_ columnar.Origin, rec arrow.Record, i int) error {
+	return c.visit(ctx, 0, func(_ columnar.Origin, rec arrow.Record, i int) error {
 		if rec != current {
 			current = rec
 			if err := c.hold(rec); err != nil {
@@ -170,6 +173,14 @@ func (c *columnIterator) scan(ctx context.Context) error {
 		}
 		return c.add(c.rowAt(rec, i, false))
 	})
+}
+
+// visit passes the rows of the scan to fn, except for the first skip rows.
+func (c *columnIterator) visit(ctx context.Context, skip int64, fn columnar.Visitor) error {
+	if c.through != nil {
+		return c.stored.VisitThrough(ctx, *c.through, skip, fn)
+	}
+	return c.stored.VisitFrom(ctx, skip, fn)
 }
 
 // hold charges the record that the scan reads to the memory pool. It fails only if the record is large and the pool is far overdrawn, as
@@ -245,7 +256,7 @@ func (c *columnIterator) fill(ctx context.Context, file *spill.File, skip int64)
 		return err
 	}
 	var current arrow.Record
-	err = c.stored.VisitFrom(ctx, skip, func(_ columnar.Origin, rec arrow.Record, i int) error {
+	err = c.visit(ctx, skip, func(_ columnar.Origin, rec arrow.Record, i int) error {
 		if rec != current && file.Size() >= leastSpill {
 			return errFilled
 		}

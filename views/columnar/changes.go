@@ -59,6 +59,11 @@ func (r *Relation) VisitFrom(ctx context.Context, skip int64, fn Visitor) error 
 	return r.visit(ctx, delta.Position{}, unheld, skip, fn)
 }
 
+// VisitThrough is VisitFrom without the rows that were appended after a Position. It includes all rows that have no Position.
+func (r *Relation) VisitThrough(ctx context.Context, through delta.Position, skip int64, fn Visitor) error {
+	return r.visit(ctx, delta.Position{}, through, skip, fn)
+}
+
 // tailRows are the rows of a tail in a snapshot.
 type tailRows struct {
 	sealed, open []arrow.Record
