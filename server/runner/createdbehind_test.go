@@ -43,3 +43,17 @@ func TestNewRelationFallsBehind(t *testing.T) {
 		})
 	}
 }
+
+// The log has all records of a new topic, so the stores need no flush, whose cost grows with the number of relations.
+func TestCreatingAndFillingARelationFlushesNothing(t *testing.T) {
+	s := nodetest.Start(t)
+	c := latest(t, s)
+	saveCheckpoint(t, s)
+	before := s.Columnar.DurablePosition()
+	nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t SELECT generate_series(1, 9)",
+		"CREATE TABLE e (id int) WITH (append_only); INSERT INTO e TABLE t")
+	answers(t, c, "SELECT count(*) FROM t JOIN e USING (id)", "9")
+	if after := s.Columnar.DurablePosition(); after != before {
+		t.Errorf("the column store was flushed at %v", after)
+	}
+}

@@ -15,9 +15,11 @@ import (
 
 	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/server/node"
 	"github.com/miracledb/miracledb/server/node/nodetest"
 	"github.com/miracledb/miracledb/server/node/tests/fixture"
+	"github.com/miracledb/miracledb/server/runner/tick"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -240,4 +242,37 @@ func TestCancelEndsTheWaitForADeclaredRelation(t *testing.T) {
 	}
 	h.holding.Store(nil)
 	answers(t, latest(t, h.Server), "SELECT sum(id) FROM big", "55")
+}
+
+func TestExpirationOfRejectedRecordsHoldsUpNobody(t *testing.T) {
+	h := startHeldBackground(t, node.Config{})
+	h.createTopic(t)
+	produceNumbers(t, h.Server, 1, 9)
+	produceNumbers(t, h.Server, 10, 19)
+	nodetest.Exec(t, h.c, "CREATE TABLE quick (id int) WITH (append_only, partitions = 1)")
+	_, err := produce(t.Context(), h.Server, "quick", []string{`{"id": "none"}`})
+	fixture.MustSucceed(t, err)
+	answers(t, h.c, "SELECT count(*) FROM quick__rejected", "1")
+	finish := h.hold(t, "CREATE TABLE big (id int, n int) WITH (append_only)", "TABLE big")
+
+	// The order covers the first record of each stream.
+	orders := tick.Orders{Rejected: map[delta.RelationID]map[int32]int64{}}
+	for _, rel := range h.Catalog.Current().Relations() {
+		if rel.Kind == catalog.Stream {
+			orders.Rejected[rel.ID] = map[int32]int64{0: 1}
+		}
+	}
+	batch, err := orders.Batch(time.Now())
+	fixture.MustSucceed(t, err)
+	topic, _ := h.Log.Topic(catalog.TimeTopic)
+	_, err = h.Log.Submit(t.Context(), log.Append{Batches: []log.PartitionBatch{{Partition: log.Partition{Topic: topic.ID}, Batch: batch}}})
+	fixture.MustSucceed(t, err)
+	nodetest.Exec(t, h.c, "SET statement_timeout = '20s'", "INSERT INTO small VALUES (2)")
+	answers(t, h.c, "TABLE other; SELECT count(*) FROM quick__rejected", "2\n0")
+	amid := flushAndCopy(t, h.Server, h.disk)
+	finish()
+
+	const query = "SELECT count(*) FROM big__rejected; SELECT count(*) FROM quick__rejected; SELECT count(*) FROM big"
+	answers(t, h.c, query, "1\n0\n19")
+	answers(t, latest(t, nodetest.StartOn(t, amid)), query, "1\n0\n19")
 }

@@ -19,9 +19,8 @@ import (
 
 // A large append must not hold up the appends after it, and neither must a definition that reads earlier data (derived.go). So their
 // tables fall behind: a second Applier writes them in the background, while the first continues with all other relations. The second
-// Applier also takes the later changes of those tables, until it has caught up. A catalog change that concerns them waits for that, and so
-// does an expiration of rejected records. The heap makes the readers of those tables wait, and records what a crash would lose: see
-// heap.Omission.
+// Applier also takes the later changes of those tables, until it has caught up. A catalog change that concerns them waits for that. The heap
+// makes the readers of those tables wait, and records what a crash would lose: see heap.Omission.
 //
 // The heap has a keyed stream as a table, which falls behind like any other. A stream without a key falls behind here only with its
 // rejected records. The second Applier decodes the large append to find those. The first decodes the later appends as usual, and hands on
@@ -57,7 +56,7 @@ func (a *Applier) catchUpFor(e *log.Entry) error {
 	if err != nil {
 		return err
 	}
-	if slices.ContainsFunc(records, a.behind.mayDependOn) || len(a.ordersOf(e).Rejected) > 0 {
+	if slices.ContainsFunc(records, a.behind.mayDependOn) {
 		return a.catchUp()
 	}
 	return nil
@@ -76,7 +75,7 @@ func (a *Applier) chooseBehind(t *tick.Tick, entries []log.Entry) error {
 		return nil
 	}
 	declared := maps.Clone(behind)
-	for _, used := range findUsedRelations(a.o.Catalog.Current(), entries, a.size.isLarge) {
+	for _, used := range a.findUsedRelations(entries) {
 		if a.size.isLarge || used.overlaps(a.behind) || used.overlaps(declared) || used.overlaps(indexed) {
 			maps.Copy(behind, used)
 		}
@@ -102,9 +101,20 @@ func (a *Applier) mayFallBehind(at log.Position) bool {
 	return a.replayEnd.Less(at) && log.LevelOf(a.o.Log) > log.LevelChecked && !a.isSplitting(at)
 }
 
-// findUsedRelations returns, for each table that some appends write, the relations that its changes may read or write. withStreams
-// adds the streams without a key that get produced records.
-func findUsedRelations(snap *catalog.Snapshot, entries []log.Entry, withStreams bool) (list []relationSet) {
+// findUsedRelations returns, for each table that the appends of a tick write, the relations that its changes may read or write. A stream
+// without a key counts if its rejected records expire, or if it gets produced records in a large tick.
+func (a *Applier) findUsedRelations(entries []log.Entry) (list []relationSet) {
+	snap := a.o.Catalog.Current()
+	use := func(rel *catalog.Relation, connected bool) {
+		used := relationSet{}
+		used.add(snap, rel, connected)
+		list = append(list, used)
+	}
+	for id := range a.ordersOf(&entries[0]).Rejected { // Such an order is alone in its tick.
+		if rel, ok := snap.ByID(id); ok {
+			use(rel, false)
+		}
+	}
 	isProduced := map[log.TopicID]bool{}
 	for i := range entries {
 		e := &entries[i]
@@ -113,10 +123,8 @@ func findUsedRelations(snap *catalog.Snapshot, entries []log.Entry, withStreams 
 		}
 	}
 	for topic, produced := range isProduced {
-		if rel, ok := snap.ByTopic(topic); ok && (rel.AsTable().Kind == catalog.Table || withStreams && produced && rel.Kind == catalog.Stream) {
-			used := relationSet{}
-			used.add(snap, rel, produced && rel.Kind == catalog.Table)
-			list = append(list, used)
+		if rel, ok := snap.ByTopic(topic); ok && (rel.AsTable().Kind == catalog.Table || a.size.isLarge && produced && rel.Kind == catalog.Stream) {
+			use(rel, produced && rel.Kind == catalog.Table)
 		}
 	}
 	return list
@@ -181,7 +189,7 @@ func (s relationSet) listWithIndexes() (ids []delta.RelationID) {
 	return ids
 }
 
-// commitLeaving commits the batch of a tick, and leaves the tables that are behind to the background.
+// commitLeaving commits the tick's batch without the tables that are behind, and queues a job in which a second Applier writes their changes.
 func (a *Applier) commitLeaving(ctx context.Context, t *tick.Tick, entries []log.Entry) error {
 	changed := maps.Clone(a.behind)
 	maps.DeleteFunc(changed, func(id delta.RelationID, _ *catalog.Relation) bool { return a.derived.unchanged[id] != nil })

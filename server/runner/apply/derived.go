@@ -32,8 +32,8 @@ type newIndex struct {
 	isStaged bool
 }
 
-// findDerivations returns the derivations for the definitions of a tick, which the append at pos has applied.
-func (a *Applier) findDerivations(t *tick.Tick, pos log.Position) (d derivations, err error) {
+// findDerivations returns the derivations for the definitions of a tick, which the append e has applied.
+func (a *Applier) findDerivations(t *tick.Tick, e *log.Entry) (d derivations, err error) {
 	for _, changed := range t.Changed { // Only the last append of a tick changes definitions.
 		if changed.After == nil {
 			continue
@@ -44,7 +44,7 @@ func (a *Applier) findDerivations(t *tick.Tick, pos log.Position) (d derivations
 		if changed.Before != nil {
 			continue
 		}
-		if d.declared, err = a.appendDeclared(d.declared, t, changed.After, pos); err != nil {
+		if d.declared, err = a.appendDeclared(d.declared, t, changed.After, e); err != nil {
 			return d, fmt.Errorf("reading the past of %q: %w", changed.After.Name, err)
 		}
 	}
@@ -62,7 +62,7 @@ func (a *Applier) findSlow(d derivations) (declared, indexed relationSet) {
 		}
 	}
 	for _, rel := range d.declared {
-		if rel.Starts != nil { // A new topic has only the records of the definition's own append.
+		if rel.Starts != nil { // In a Kafka cluster even a new topic has further offsets, for the markers of transactions.
 			declared.add(snap, rel, rel.Kind == catalog.Table)
 		}
 	}
@@ -122,8 +122,8 @@ func hasIndexEntries(rel *catalog.Relation, x *catalog.Index) bool {
 	return slices.ContainsFunc(indexesOf(rel), func(other catalog.Index) bool { return other.ID == x.ID })
 }
 
-// appendDeclared appends a relation that the append at pos creates, if its topic has earlier records. It counts them in the tick.
-func (a *Applier) appendDeclared(list []*catalog.Relation, t *tick.Tick, created *catalog.Relation, pos log.Position) ([]*catalog.Relation, error) {
+// appendDeclared appends a relation that the append e creates, if its topic has earlier records. It counts them in the tick.
+func (a *Applier) appendDeclared(list []*catalog.Relation, t *tick.Tick, created *catalog.Relation, e *log.Entry) ([]*catalog.Relation, error) {
 	if topic := created.Topic.String(); a.loading[topic] { // All records of the topic take effect with this same append.
 		delete(a.loading, topic)
 		return list, nil
@@ -135,16 +135,24 @@ func (a *Applier) appendDeclared(list []*catalog.Relation, t *tick.Tick, created
 	if a.batch == nil && rel.Kind == catalog.Table { // The heap may have rows of records that the log has lost since.
 		a.touch(rel)
 	}
-	ranges, err := a.findPast(rel, pos)
+	ranges, err := a.findPast(rel, e.Position)
 	if errors.Is(err, log.ErrUnknownPartition) { // The topic has been dropped, and the drop follows in the log.
 		return list, nil
+	}
+	if err != nil {
+		return list, err
 	}
 	offsets := int64(0)
 	for _, r := range ranges {
 		offsets += max(r.end-r.start, 0)
 	}
-	if offsets == 0 || err != nil {
-		return list, err
+	for _, b := range e.Batches { // The ranges include the append's own records.
+		if i := int(b.Partition.Index); b.Partition.Topic == rel.Topic && i < len(ranges) && ranges[i].has(b.BaseOffset) {
+			offsets -= int64(b.Records)
+		}
+	}
+	if offsets <= 0 {
+		return list, nil
 	}
 	t.Records += offsets
 	return append(list, rel), nil

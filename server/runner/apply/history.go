@@ -16,6 +16,8 @@ import (
 // offsetRange is the offsets of one partition in [start, end).
 type offsetRange struct{ start, end int64 }
 
+func (r offsetRange) has(offset int64) bool { return r.start <= offset && offset < r.end }
+
 // findPast returns, for each partition, the records that a topic had when the append at pos declared a relation over it.
 func (a *Applier) findPast(rel *catalog.Relation, pos log.Position) ([]offsetRange, error) {
 	topic, _ := a.o.Log.TopicByID(rel.Topic)

@@ -24,7 +24,7 @@ const (
 func (a *Applier) expireRejected(streams map[delta.RelationID]map[int32]int64) error {
 	for id, ends := range streams {
 		rejected, ok := a.o.Catalog.Current().RejectedOf(id)
-		if !ok {
+		if !ok || !a.owns(rejected.ID) {
 			continue
 		}
 		if a.batch == nil {

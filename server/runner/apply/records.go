@@ -28,7 +28,7 @@ func (a *Applier) prepare(ctx context.Context, t *tick.Tick, entries []log.Entry
 	if err := a.define(t, e); err != nil {
 		return err
 	}
-	derived, err := a.findDerivations(t, e.Position)
+	derived, err := a.findDerivations(t, e)
 	if err != nil {
 		return err
 	}
@@ -60,7 +60,6 @@ func (a *Applier) entry(ctx context.Context, t *tick.Tick, entries []log.Entry, 
 	}
 	if orders := a.ordersOf(e); orders.ExpiresFailures() {
 		t.Orders.Faults = orders.Faults
-		return a.expireRejected(orders.Rejected)
 	}
 	if err := a.applyRecords(ctx, e); err != nil {
 		return err
@@ -71,6 +70,9 @@ func (a *Applier) entry(ctx context.Context, t *tick.Tick, entries []log.Entry, 
 // applyRecords applies the records of an append to the relations that the Applier owns.
 func (a *Applier) applyRecords(ctx context.Context, e *log.Entry) error {
 	a.at, a.fromSQL = e.Position, e.Txn != 0
+	if orders := a.ordersOf(e); orders.ExpiresFailures() {
+		return a.expireRejected(orders.Rejected)
+	}
 	attached, _ := e.Attachment.(*ingest.Decoded)
 	if attached != nil && attached.Incomplete {
 		attached = nil
