@@ -32,8 +32,18 @@ import (
 // can trigger the next. Time spent waiting for a view that is behind does not count as work.
 const checkpointPause = 10
 
-// longSteps triggers a checkpoint when the steps since the last one have taken this long in total, however few records they had.
+// longSteps triggers a checkpoint when a restart would need this long for the steps since the last one, however few records they had.
 const longSteps = 2 * time.Second
+
+// estimateReplay returns how long a restart would need to repeat a step. State on disk is several times as slow then, because the cache
+// and the filter of keys begin empty.
+func estimateReplay(step time.Duration, hasStateOnDisk bool) time.Duration {
+	const coldFactor = 5
+	if hasStateOnDisk {
+		return coldFactor * step
+	}
+	return step
+}
 
 // quietPause is how long no record must have arrived for a checkpoint to cut short the checkpointPause. Otherwise a crash long after a load
 // would repeat much of that load. Such a checkpoint is expected to cost less than the steps that it saves.

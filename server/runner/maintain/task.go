@@ -129,7 +129,7 @@ func (t *step) take(ctx context.Context) error {
 	if err := k.Take(ctx, &t.Step); err != nil {
 		return err
 	}
-	k.s.o.unsavedSteps.Add(int64(time.Since(began)))
+	k.s.o.unsavedSteps.Add(int64(estimateReplay(time.Since(began), k.Memory.Evicted.Load())))
 	k.s.o.noteDefined(t.Definition != nil && !t.IsSaved)
 	return nil
 }
