@@ -80,7 +80,9 @@ type meteredLeft struct {
 	in   cursor
 	rest []row.Row
 	size int
-	// given counts the rows passed on, and read the rows that their lookups have read before mark, a value of shared.read.
+	// given counts the left rows that were passed on.
+	// read counts the rows that their lookups have read.
+	// mark is the value of shared.read from which further reads have yet to be added to read.
 	given, read, mark int
 	patience          float64
 	impatient         bool
@@ -104,5 +106,5 @@ func (l *meteredLeft) next() (rows []row.Row, err error) {
 	return rows, nil
 }
 
-// close leaves the input open for the join's next method.
+// close leaves the input open, because the hash join continues with the remaining left rows.
 func (l *meteredLeft) close() {}

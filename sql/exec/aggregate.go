@@ -63,7 +63,7 @@ type aggState struct {
 	acc  expr.Accumulator
 	seen *table  // DISTINCT
 	list []keyed // ORDER BY: arguments waiting for their order
-	// counted is the most that an accumulator which is expr.Sized has taken.
+	// counted is the largest size in bytes that acc has reported so far, if it implements expr.Sized.
 	counted int64
 }
 
@@ -159,7 +159,7 @@ type aggregateOp struct {
 	input  operator
 	groups []expr.Evaluator
 	types  []row.Type
-	sets   [][]int // nil: one of all
+	sets   [][]int // the grouping sets; nil means one set with all group expressions
 	calls  []*aggCall
 	// stateBytes is what the calls' states of one group take before they have seen a row.
 	stateBytes int64
@@ -203,7 +203,7 @@ type grouping struct {
 	mask   int64 // a bit is set for each group expression that is not in the set, the first one the highest
 	table  *table
 	states [][]aggState
-	// last is the entry of the row before: rows often come in runs.
+	// last is the table entry of the previous row's group. It is tried first, because consecutive rows often share a group.
 	last int
 	mem  reservation
 	// overflow is nil until memory is full. level is how often the rows were partitioned on disk.
@@ -269,7 +269,7 @@ func (op *aggregateOp) newGrouping(x *execution, set []int) *grouping {
 		g.mask &^= 1 << (len(op.groups) - 1 - at)
 	}
 	g.table = newTable(types)
-	if len(set) == 0 { // one group, also of no rows
+	if len(set) == 0 { // The empty grouping set has one group, even if there are no rows.
 		g.table.put(row.Row{})
 		g.states = append(g.states, op.start())
 	}
@@ -339,7 +339,7 @@ func (op *aggregateOp) addRow(x *execution, g *grouping, all row.Row, r row.Row)
 	return nil
 }
 
-// results yields a row for each group, and lets go of a group's states once it has.
+// results yields a row for each group, and frees each group's states once its row is computed.
 func (op *aggregateOp) results(x *execution, g *grouping) (cursor, error) {
 	entry := 0
 	inMemory := &rowCursor{release: g.release, read: func() (row.Row, bool, error) {

@@ -10,14 +10,16 @@ import (
 	"github.com/miracledb/miracledb/sql/expr"
 )
 
-// groupOverflow is what a grouping writes to disk once memory is full. The groups that it has stay in memory and soon stop growing.
+// groupOverflow is what a grouping writes to disk once memory is full. The existing groups stay in memory. The rows of new groups are
+// written out, and so are the arguments that would make the existing groups much larger.
 type groupOverflow struct {
 	file *spill.File
-	// rows are those of new groups, each after the values of the group expressions. Each part is aggregated later by itself.
+	// rows has the input rows of new groups, each prefixed with the values of its group expressions. Each partition is aggregated
+	// separately later.
 	rows *partitions
 	both row.Row
-	// deferred has the later arguments of each call that keeps its arguments, or whose states have grown while the groups took more than
-	// mostBytes. It has nil for other calls.
+	// deferred has, for each call, the arguments that are set aside until the results are computed, or nil if the call still accumulates in
+	// memory. A call is deferred if it keeps its arguments, or if its state grows while the groups take more than mostBytes.
 	deferred  []*deferredArgs
 	mostBytes int64
 }
@@ -30,7 +32,7 @@ type deferredArgs struct {
 	more   bool // head is a row
 }
 
-// startOverflow also moves the arguments that wait for their order to disk.
+// startOverflow makes a grouping spill from now on. The arguments that calls with ORDER BY have buffered move to sorters, which can spill.
 func (op *aggregateOp) startOverflow(x *execution, g *grouping) error {
 	o := &groupOverflow{file: x.newFile(), deferred: make([]*deferredArgs, len(op.calls)), mostBytes: g.mem.spillable * 5 / 4}
 	o.rows, g.overflow = x.newPartitions(o.file, g.level), o
@@ -136,7 +138,8 @@ func (d *deferredArgs) result(x *execution, entry int, acc expr.Accumulator) (_ 
 	return acc.Result(x.ectx)
 }
 
-// spillingCollector moves a collector's items to disk whenever it has taken the least share of the budget. Its Result is called once.
+// spillingCollector moves a collector's items to a spool or a sorter, which can spill, whenever they exceed 1/leastShare of the budget. Its
+// Result is called once.
 type spillingCollector struct {
 	expr.Collector
 	x      *execution

@@ -6,10 +6,11 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
-// A finite run (Options.Finite) has nobody who could cancel it, so the two things that can go on for ever have bounds. They count
-// rows and not time, so the same data gives the same outcome.
+// A run with Options.Finite has no client that could cancel it, so recursive queries and generate_series are bounded. The bounds count rows
+// and not time, so the same data has the same outcome.
 const (
-	// freeRounds of a recursion are not counted: hierarchies are less deep, and may be of any size.
+	// freeRounds is the number of iterations of a recursion that do not count towards maxRecursionWork. Real hierarchies are shallower than
+	// that, so their size is not limited.
 	freeRounds = 100
 	// maxRecursionWork bounds the rows that the later rounds of all recursions read and produce. A round counts as roundWork rows.
 	maxRecursionWork = 20_000_000

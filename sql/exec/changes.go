@@ -10,7 +10,8 @@ import (
 	"github.com/miracledb/miracledb/sql/expr"
 )
 
-// ChangeSource is a Source that also gives the rows of changes(). plan.ChangesRelation and its neighbours index args.
+// ChangeSource is a Source that also returns the rows of the SQL function changes(). args are the function's arguments, indexed by
+// constants such as plan.ChangesRelation.
 type ChangeSource interface {
 	Changes(ctx context.Context, args row.Row, columns []row.Type) (Iterator, error)
 }

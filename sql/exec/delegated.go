@@ -109,4 +109,4 @@ func (c delegatedCursor) next() ([]row.Row, error) {
 	return rows, err
 }
 
-func (c delegatedCursor) close() { _ = c.rows.Close() } // the rows that were read stand
+func (c delegatedCursor) close() { _ = c.rows.Close() } // a failure to close does not affect the rows that were read

@@ -65,7 +65,8 @@ type gateOp struct {
 	cond  expr.Predicate
 }
 
-// gated puts a gateOp before the operator of a filter, if that may spare the call of a routine in FROM. A recursion ends that way.
+// gated wraps a filter's operator in a gateOp if some conditions read no input column, and the input calls a user-defined function in FROM.
+// A recursive function may rely on such a condition to end its recursion.
 func (c *compiler) gated(n *plan.Filter, op operator) (operator, error) {
 	fixed := slices.DeleteFunc(slices.Clone(expr.Conjuncts(n.Cond)), func(e expr.Expr) bool {
 		read := make([]bool, len(n.Input.Columns()))

@@ -47,11 +47,15 @@ type filler struct {
 	*fillCall
 	constant row.Value
 	maxGap   uint64
-	// before is the last anchor that was passed, and after the next one: of a row if ahead is set, else beyond. An absent anchor
-	// has a NULL value.
+	// before is the last anchor that was passed, and after is the next anchor.
+	// beyond is the anchor after the series' end, from the argument next of interpolate.
+	// ahead says that after comes from a row of the series; otherwise it equals beyond.
+	// An absent anchor has a NULL value.
 	before, after, beyond anchor
 	ahead                 bool
-	// rows is the series, searched how many of them were searched for anchors, and bucket the column of their time.
+	// rows are the rows of the series.
+	// searched counts the rows that findAnchor has examined.
+	// bucket is the index of the column with their time.
 	rows             *spool
 	searched, bucket int
 }
@@ -98,7 +102,8 @@ func (f *filler) findAnchor(ectx *expr.Ctx) error {
 	return nil
 }
 
-// gapLength is max_gap in points. A month counts as 31 days, so that '1 month' reaches from any month to the next.
+// gapLength converts max_gap to the unit of expr.Point, which is microseconds for times. A month counts as 31 days, so that '1 month'
+// reaches from any month to the next.
 func gapLength(v row.Value) (uint64, error) {
 	length := float64(v.Int())
 	if v.Kind() == row.KindInterval {
@@ -114,7 +119,7 @@ func gapLength(v row.Value) (uint64, error) {
 	return uint64(length), nil
 }
 
-// outside reads prev or next of interpolate.
+// outside converts the argument prev or next of interpolate, a record of a time and a value, to an anchor.
 func (f *filler) outside(record row.Value) (anchor, error) {
 	fields := record.List()
 	switch {

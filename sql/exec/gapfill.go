@@ -59,7 +59,8 @@ type gapFillCursor struct {
 	op      *gapFillOp
 	x       *execution
 	buckets expr.Buckets
-	// first and last are the ends of the filled range, both inclusive. The extremes of int64 stand for each series' own ends.
+	// first and last are the ends of the filled range, both inclusive. math.MinInt64 and math.MaxInt64 mean that there is no bound, so each
+	// series is filled from its own first row or up to its own last row.
 	first, last int64
 	waiting     lookahead // the rows of the series that have not begun
 

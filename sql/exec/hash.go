@@ -2,8 +2,8 @@ package exec
 
 import "github.com/miracledb/miracledb/internal/row"
 
-// table is a hash table from key rows to a number: that of the group, or of the first entry of a chain. NULLs are equal to
-// each other.
+// table is a hash table that numbers distinct keys from 0, in the order of insertion. Callers use that number, the entry, as an index into
+// their own slices. NULLs are equal to each other.
 type table struct {
 	types []row.Type
 	heads map[uint64]int32 // hash → the newest entry + 1
@@ -41,7 +41,7 @@ func (t *table) find(key row.Row) int {
 	return -1
 }
 
-// put gives the entry of key, made when there was none; the key is kept.
+// put returns the entry of key, and adds the key if it is new. It does not copy the key.
 func (t *table) put(key row.Row) (entry int, fresh bool) {
 	h := t.hash(key)
 	for e := t.heads[h]; e > 0; e = t.next[e-1] {

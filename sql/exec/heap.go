@@ -17,9 +17,10 @@ import (
 // HeapSource is a Source over the heap: its newest rows, a snapshot, or a batch.
 type HeapSource struct {
 	Reader heap.Reader
-	// Own are the changes that scans lay over the rows of their relation; nil: none.
+	// Own are the transaction's uncommitted changes, which scans merge with the stored rows. It may be nil.
 	Own OwnRows
-	// Lock locks a row by its key before it is read; ok is false when it is skipped. nil: locks are 0A000.
+	// Lock locks a row by its key before it is read. ok is false if SKIP LOCKED skips the row. If Lock is nil, locking reads fail with
+	// 0A000.
 	Lock func(ctx context.Context, rel *catalog.Relation, key []byte, strength plan.LockStrength, wait plan.WaitPolicy) (ok bool, err error)
 }
 
@@ -126,14 +127,14 @@ type heapIterator struct {
 	ctx    context.Context
 	q      ScanRequest
 	it     *heap.Iterator
-	rows   finder // reads it
+	rows   finder // finds the rows, using the iterator above
 	ended  bool
 	size   int
 	out    []row.Row
 	bytes  int // of the stored rows behind out
 	// covered says that the index entries have all wanted columns.
 	covered bool
-	// blank is every row of a scan that wants no column.
+	// blank is an all-NULL row. A scan that needs no column returns it for every row, to save decoding.
 	blank row.Row
 }
 
@@ -148,7 +149,7 @@ func (h *heapIterator) Next() ([]row.Row, error) {
 		if err != nil {
 			return nil, err
 		}
-		if len(h.out) == 1 { // Most scans find one row. The others are spared the smallest steps of growth.
+		if len(h.out) == 1 { // Most scans find one row. For the others, grow the slice in one step.
 			h.out = slices.Grow(h.out, firstOrderedRows-1)
 		}
 		for range times {
@@ -159,7 +160,7 @@ func (h *heapIterator) Next() ([]row.Row, error) {
 	return h.out, nil
 }
 
-// read decodes a row and says how often it counts: 0 when it has gone meanwhile.
+// read decodes a row, and returns its number of duplicates in the relation. That number is 0 if the row is skipped or has been deleted.
 func (h *heapIterator) read(found hit) (row.Row, int64, error) {
 	if found.own != nil { // the transaction has its lock
 		return found.own, 1, nil

@@ -29,11 +29,11 @@ func (q *ScanRequest) terms() (groups [][]rows.Term) {
 type candidates struct {
 	ctx    context.Context
 	q      *ScanRequest
-	it     *heap.Iterator // one for all terms, which so read one state
+	it     *heap.Iterator // shared by all terms, so that they read the same snapshot
 	own    OwnRows        // nil: none
 	groups []union
 	most   int    // keys that one term buffers
-	from   []byte // no key below it is left
+	from   []byte // the least key that may still be returned
 }
 
 func newCandidates(ctx context.Context, q *ScanRequest, groups [][]rows.Term, it *heap.Iterator, own OwnRows) *candidates {
@@ -87,10 +87,10 @@ func (c *candidates) locate(digest []byte) (hit, bool, error) {
 // postings are the keys of the rows that have one term.
 type postings struct {
 	term  rows.Term
-	keys  [][]byte // the next ones; none before the first read
-	ended bool     // no other follows them
+	keys  [][]byte // the buffered keys; empty before the first read
+	ended bool     // the term has no keys after the buffered keys
 	take  int      // how many are read at once
-	used  int      // how many seeks those have answered
+	used  int      // how many seeks the buffered keys have answered
 }
 
 func (p *postings) head() []byte {

@@ -143,7 +143,7 @@ type joinCursor struct {
 
 	// inner is where a lateral right side runs.
 	inner *execution
-	// lefts are those of the left side's last batch that are still to be joined: each may find many.
+	// lefts are the rows of the last left batch that are not joined yet. The output batch may fill up before the left batch ends.
 	lefts []row.Row
 	// paused is the lateral right side of lefts[0], after it has filled a batch.
 	paused cursor

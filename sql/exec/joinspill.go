@@ -65,7 +65,8 @@ func (m *blockMatches) note(found bool) bool {
 	return m.found[word]&bit != 0
 }
 
-// inBlocks joins a right side that no key divides: it takes as many right rows as fit, and reads the left side once for each such block.
+// inBlocks is a block nested loop join, for a right side that hash partitioning cannot make small enough. It loads as many right rows as
+// fit in memory, and reads the left side once for each such block.
 func (op *joinOp) inBlocks(x *execution, left, right cursor) (cursor, error) {
 	lefts, err := spoolOf(x, opened{left})
 	if err != nil {

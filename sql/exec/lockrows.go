@@ -16,12 +16,12 @@ import (
 
 // RowLocker is a Source whose rows can be locked after they were read.
 type RowLocker interface {
-	// LockRow locks the row that was seen, by its key, and gives its newest version, nil when it has gone; changed says that this is
-	// not what was seen. ok is false when the row is skipped.
+	// LockRow locks the row with the key of seen, and returns its newest version, or nil if it has been deleted. changed says that this
+	// version differs from seen. ok is false if SKIP LOCKED skips the row.
 	LockRow(ctx context.Context, rel *catalog.Relation, seen row.Row, strength plan.LockStrength, wait plan.WaitPolicy) (newest row.Row, changed, ok bool, err error)
 }
 
-// lockRowsOp locks the rows that its input is made of.
+// lockRowsOp implements FOR UPDATE and FOR SHARE. It locks the table rows from which each input row was computed.
 type lockRowsOp struct {
 	node         *plan.LockRows
 	input, again operator
@@ -140,7 +140,8 @@ func (c *lockRowsCursor) next() ([]row.Row, error) {
 	}
 }
 
-// lock locks what r is made of and gives r as it is then; nil: it is skipped, or has gone.
+// lock locks the table rows from which r was computed. If any of them has changed, it computes r again from their newest versions, like
+// PostgreSQL's EvalPlanQual. It returns nil if a row is skipped or deleted, or if the query's conditions no longer hold.
 func (c *lockRowsCursor) lock(r row.Row) (row.Row, error) {
 	leaves := c.op.node.Leaves
 	var newest []row.Row
@@ -184,7 +185,7 @@ func (c *lockRowsCursor) lock(r row.Row) (row.Row, error) {
 	return rows[0], nil
 }
 
-// absent reports whether a leaf has no row in this one: an outer join has filled it with NULLs.
+// absent reports whether a table's columns in a joined row are all NULL, which means that an outer join has padded them.
 func absent(r row.Row) bool {
 	for _, v := range r {
 		if !v.IsNull() {
@@ -196,7 +197,7 @@ func absent(r row.Row) bool {
 
 func (c *lockRowsCursor) close() { c.in.close() }
 
-// givenOp yields the row of a leaf that is being made again.
+// givenOp replaces a table's scan while lockRowsCursor.lock computes a result row again. It yields only that table's part of the row.
 type givenOp struct{ leaf *plan.Leaf }
 
 func (op *givenOp) open(x *execution) (cursor, error) {

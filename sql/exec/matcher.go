@@ -195,10 +195,11 @@ func (m *Matcher) earliestRows() []int {
 	return earliest
 }
 
-// findLookback is exact enough that PATTERN (START DOWN+) with PREV in the condition of DOWN keeps no row of a finished match.
+// findLookback returns how many rows before the start of a match the search may read. It allows for the rows that must precede a variable
+// within the match, so PATTERN (START DOWN+) with PREV in the condition of DOWN needs none.
 func (m *Matcher) findLookback() (lookback int) {
 	if m.node.HasStep(plan.StepStart) {
-		lookback = 1 // so that the first row that is kept is a start only if it is the partition's first row
+		lookback = 1 // so that the anchor ^ does not match the first kept row after earlier rows were dropped
 	}
 	earliest := m.earliestRows()
 	for owner, e := range slices.Concat(m.define, m.measures) {

@@ -11,7 +11,7 @@ const scansBeforeHash = 4
 // membership is what one execution keeps for an IN whose subquery is the same for all rows.
 type membership struct {
 	asked int
-	// whole are the subquery's rows without a NULL, partial the others; nil: not built.
+	// whole has the subquery's rows without a NULL, and partial has the rows with a NULL. Both are nil until build has run.
 	whole, partial *rowSet
 }
 

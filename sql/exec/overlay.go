@@ -29,7 +29,9 @@ func (q *ScanRequest) Whole() bool {
 // hit is a row that a scan has found. Its bytes are valid until the next one is asked for.
 type hit struct {
 	key []byte
-	// stored is the row in the heap if the scan is by primary key, own the transaction's version. Without either it is read by key.
+	// stored is the encoded row, if the scan is by primary key.
+	// own is the transaction's version of the row, if it has changed the row.
+	// If both are nil, the caller must read the row by key.
 	stored []byte
 	own    row.Row
 }
@@ -55,7 +57,7 @@ func (s storedRows) next() (hit, bool, error) {
 	return hit{key: s.it.Key(), stored: s.it.Value()}, true, nil
 }
 
-// The own entries that a scan takes at once double from fewEntries to manyEntries.
+// A scan fetches the index entries of the transaction's own rows in batches, whose size doubles from fewEntries to manyEntries.
 const (
 	fewEntries  = 4
 	manyEntries = 256
@@ -72,7 +74,7 @@ type overlaidRows struct {
 
 	own          OwnRows
 	entries      []rows.Pair
-	lower, upper []byte // of the own entries after those
+	lower, upper []byte // the range of the transaction's entries that are not fetched yet
 	take         int    // how many of them to take next; 0: there are none
 }
 
@@ -106,7 +108,7 @@ func (o *overlaidRows) next() (_ hit, _ bool, err error) {
 	return hit{}, false, context.Cause(o.ctx)
 }
 
-// current reports whether an entry is that of a version of its row.
+// current reports whether an index entry matches r, the newest version of its row. The transaction also keeps entries of earlier versions.
 func (o *overlaidRows) current(e rows.Pair, r row.Row) bool {
 	return o.q.Index == nil || slices.ContainsFunc(rows.Entries(o.q.Relation, o.q.Index, r, e.Key), func(entry []byte) bool { return bytes.HasPrefix(e.Entry, entry) })
 }

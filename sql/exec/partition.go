@@ -30,11 +30,11 @@ type partition struct {
 	// current is the row that is being computed, and peers is its peer group.
 	current peerRow
 	peers   span
-	// edges are the bounds of the frame before. The search for the next ones starts there.
+	// edges are the bounds of the previous row's frame. The search for the next frame starts there.
 	edges span
 	whole [1]span // holds a frame, so that no row allocates one
 
-	// For an aggregate: state has the rows of added, and value is its result.
+	// For an aggregate, added is the frame whose rows have been accumulated in state, and value is the result for that frame.
 	state   aggState
 	added   []span
 	value   row.Value
@@ -63,8 +63,8 @@ func (p *partition) valueOf(i int) (row.Value, error) {
 	return p.function(i)
 }
 
-// search finds the first row for which reached holds, or the partition's size. Its steps double from near on, so it reads few
-// rows, and those close to near.
+// search returns the first row for which reached holds, or else the partition's size. It is an exponential search from the index near, so
+// it reads few rows if the result is close to near.
 func (p *partition) search(near int, reached func(*peerRow) bool) (int, error) {
 	low, high := 0, p.size
 	for at, step := min(near, high-1), 1; low < high; step = min(2*step, p.size) {
@@ -359,7 +359,7 @@ func (p *partition) rangeEdge(preceding bool, offset row.Value, end bool) (int, 
 		if errs.KindOf(err) != errs.Invalid {
 			return 0, err
 		}
-		// Beyond the type's range: no row is out of it.
+		// The bound overflows the key's type, so the frame includes all keys in that direction, apart from NULLs.
 		return p.search(near, func(r *peerRow) bool {
 			if r.keys[0].IsNull() {
 				return !p.call.order.nullsFirst[0]

@@ -183,7 +183,7 @@ func (c *compiler) compileSubquery(s *expr.Subquery) error {
 		return nil
 	}
 	op, err := c.compile(node)
-	if c.singly && s.Kind == expr.Exists { // The kept rows of a subquery are computed to their end.
+	if c.singly && s.Kind == expr.Exists { // The rows of an uncorrelated subquery are all computed, but EXISTS needs only one.
 		op = &limitOp{input: op, count: func(*expr.Ctx, row.Row) (row.Value, error) { return row.NewInt(1), nil }}
 	}
 	if err == nil {

@@ -14,7 +14,8 @@ type presortedOp struct {
 	sorts bool
 }
 
-// inRuns returns the operator that over makes, over all of an input or over each of its runs, as the plan says.
+// inRuns builds an operator by calling over. If the input is already sorted by some of the keys (Step.Runs), the operator is applied
+// separately to each run of rows that are equal in those keys. Otherwise it is applied to the whole input.
 func (c *compiler) inRuns(n plan.Node, input operator, over func(operator) operator) (operator, error) {
 	runs := c.step(n).Runs
 	if runs == nil {

@@ -30,7 +30,9 @@ type Counts struct {
 	Startup, Total time.Duration
 	// Removed counts the rows that failed the condition of a filter or a join.
 	Removed int64
-	// Read counts the rows that a scan got from the stores, in so many Requests. Offered are those in the files of another executor.
+	// Read counts the rows that a scan got from the stores.
+	// Requests counts its calls of Get and Scan.
+	// Offered counts the rows in the files that another executor was given for the scan.
 	Read, Requests, Offered int64
 	// Declined is the error with which another executor has returned a Delegated leaf, and Fallback the plan that ran instead.
 	Declined error

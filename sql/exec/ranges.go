@@ -68,14 +68,16 @@ func (c *compiler) bound(b *physical.Bound) (expr.Evaluator, error) {
 	return c.expr(b.Value)
 }
 
-// passes turns a range into requests, one at a time and in the range's order.
+// passes turns an index range into ScanRequests, one at a time and in the range's order. An IN list, for example, needs a request for each
+// value.
 type passes struct {
 	x    *execution
 	op   *rangeOp
 	base ScanRequest
 	// cond is what the rows of the requests must pass; nil: nothing.
 	cond expr.Predicate
-	// lists are the values of each column of Equal, in order, and at the next combination of them; nil: there is none.
+	// lists has the sorted values to look up for each column of Equal.
+	// at has an index into each list, which together select the next combination of values. It is nil after the last combination.
 	lists [][]row.Value
 	at    []int
 	// parts is what remains of the current combination, last first. Only an order with mixed directions, or a list of ctids, has several.
@@ -83,7 +85,7 @@ type passes struct {
 	mem   reservation
 }
 
-// start evaluates the range's bounds. A range that has a NULL where a value must be has no request.
+// start evaluates the range's bounds. A comparison with NULL matches no row, so such a range yields no request.
 func (p *passes) start(x *execution, op *rangeOp, base ScanRequest) error {
 	p.x, p.op, p.base, p.lists, p.at, p.mem.s = x, op, base, nil, nil, x.shared
 	p.base.Index, p.base.Ordered = op.Index, op.Order != nil
@@ -216,8 +218,9 @@ func (p *passes) combination() ScanRequest {
 	return q
 }
 
-// direct gives a request its direction, if one pass has the range's order. Otherwise it divides the request into parts: the NULLs of
-// its next column and the rest, or the first value of that column and the rest.
+// direct sets a request's direction and reports true, if a single forward or backward scan returns its rows in the range's order. Otherwise
+// it splits the request in two, which it adds to p.parts: the rows with NULL in the next column, or with that column's first value, and the
+// remaining rows.
 func (p *passes) direct(q *ScanRequest) (ok bool, err error) {
 	order := p.op.Order[min(len(q.Equal), len(p.op.Order)):]
 	if len(order) == 0 {

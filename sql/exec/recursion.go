@@ -5,14 +5,14 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// recursion makes the rows of a recursive binding, a round at a time, as they are asked for: a recursion without end ends with its reader,
-// by a LIMIT or a cancel.
+// recursion computes the rows of a recursive WITH query on demand, one iteration (round) at a time. An endless recursion therefore stops
+// when its reader does, as at a LIMIT.
 type recursion struct {
 	of     *cteRows
 	begun  bool
 	ended  bool
 	rounds int
-	// rows are those of all rounds, or of the last one alone when the binding is read once. Then spare takes the next round.
+	// rows has the rows of all rounds. If the query is read only once, rows has just the last round, and spare receives the next round.
 	rows, spare *spool
 	// fresh is the last round among rows: the working table of the next one.
 	fresh span
@@ -96,7 +96,7 @@ func (c *recursionCursor) next() ([]row.Row, error) {
 
 func (c *recursionCursor) close() {}
 
-// readOnce reports whether the body of a WITH reads a binding in one place, to which nothing goes back.
+// readOnce reports whether a WITH query has a single scan, which is never restarted, so that its rows need not be kept.
 func readOnce(n *plan.With, b *plan.Binding) bool {
 	scans := plan.CountReads(n, b) - plan.CountReads(b.Recursive, b)
 	at := n.Body

@@ -32,7 +32,8 @@ type Rows interface {
 	Close() error
 }
 
-// Modify runs a data-modifying WITH and gives the rows of its RETURNING. It may read those that others have given before it.
+// Modify runs a data-modifying WITH query, and returns its RETURNING rows. given has the results of the earlier such queries, which it may
+// read.
 type Modify func(ctx context.Context, s plan.Statement, given Given) ([]row.Row, error)
 
 // Given are the rows of data-modifying statements that have run.
@@ -176,17 +177,18 @@ type shared struct {
 	fetched         map[*Delegated]*spool
 	ctes            map[*plan.Binding]*cteRows
 	results         map[*subplan]*subplanRows
-	// leaves are the rows of the leaves of a query that is being made again for one row: see plan.LockRows.
+	// leaves has one row of each table while a result row is computed again after locking: see lockRowsCursor.lock.
 	leaves map[*plan.Leaf]row.Row
 	seeks  map[*seekOp]*seekIndex
 	ticks  uint
-	// scanned counts the rows that were read from the source, recursed the work of deep rounds of recursions.
+	// scanned counts the rows that scans have read from the source.
+	// recursed is the work that counts towards maxRecursionWork.
 	scanned, recursed int
-	// read is scanned with the rows that were read by key.
+	// read counts the rows of scans and of lookups by primary key. An adaptive join measures its cost by it.
 	read   int
 	finite bool
 	singly bool // see HasEffects
-	// argument is where an aggregate of one argument gets it.
+	// argument is a buffer that saves an allocation for each row of an aggregate with one argument.
 	argument [1]row.Value
 }
 
@@ -234,7 +236,7 @@ func (s *shared) check() error {
 	return nil
 }
 
-// canceled makes 57014 of an error that came of the context.
+// canceled replaces an error by SQLSTATE 57014 (query_canceled) if the statement's context has ended.
 func (s *shared) canceled(err error) error {
 	if s.ctx.Err() == nil {
 		return err
@@ -284,7 +286,7 @@ func OutOfMemory(err error) bool {
 	return ok && e.State == codes.OutOfMemory
 }
 
-// reservation is what one cursor holds.
+// reservation counts the memory of one cursor: n bytes that cannot spill to disk, and spillable bytes that can.
 type reservation struct {
 	s         *shared
 	n         int64

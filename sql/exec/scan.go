@@ -52,7 +52,7 @@ func (op *scanOp) open(x *execution) (cursor, error) {
 type scanCursor struct {
 	x    *execution
 	base ScanRequest
-	// ranges are those that have not begun, and passes is the current one.
+	// ranges are the ranges that have not begun. passes produces the requests of the current range.
 	ranges []*rangeOp
 	passes passes
 	it     Iterator
@@ -93,7 +93,7 @@ func (c *scanCursor) next() (rows []row.Row, err error) {
 	}
 }
 
-// start begins the next request, if there is one. That for a whole primary key is answered at once.
+// start begins the next request, if there is one. A request for a whole primary key needs no iterator, so start returns its row directly.
 func (c *scanCursor) start() (rows []row.Row, more bool, err error) {
 	q, ok, err := c.passes.next()
 	for ; !ok && err == nil && len(c.ranges) > 0; c.ranges = c.ranges[1:] {
@@ -170,7 +170,7 @@ type pointPlan struct {
 	key   []expr.Evaluator
 	cond  expr.Predicate
 	exprs []expr.Evaluator // nil: the row as it is
-	// columns, when not nil, are the row's columns that the expressions are.
+	// columns replaces exprs if the projection has only plain columns. It lists their indexes in the row.
 	columns []int
 	// want are the columns of the row that are read.
 	want []int
@@ -258,7 +258,7 @@ func (p *Prepared) runPoint(ctx context.Context, src Source, ectx *expr.Ctx) (Ro
 	return &pointRows{rows: [1]row.Row{r}, done: r == nil}, nil
 }
 
-// get reads the row and computes the result's; nil: there is none.
+// get reads the row and applies the projection. It returns nil if no row matches.
 func (p *pointPlan) get(ctx context.Context, src Source, ectx *expr.Ctx) (row.Row, error) {
 	var stack [4]row.Value
 	key := stack[:0]

@@ -102,7 +102,7 @@ func (s *search) advance(out []row.Row) (_ []row.Row, decided bool, _ error) {
 	found, err := s.attempt()
 	s.steps = min(s.steps+refillPerRow*(s.reach+1), searchSteps)
 	if s.expired {
-		s.failed = nil // a later start has more time
+		s.failed = nil // Failures that WITHIN has caused may not recur from a later start, which has a later deadline.
 	}
 	switch {
 	case err == nil && found:
@@ -360,7 +360,7 @@ func (s *search) outputRow(position int) row.Row {
 
 // appendMatch appends the rows of the match that the attempt has found.
 func (s *search) appendMatch(out []row.Row) (_ []row.Row, err error) {
-	defer func(steps int) { s.steps = steps }(s.steps) // measures are no backtracking
+	defer func(steps int) { s.steps = steps }(s.steps) // computing measures does not count towards the budget of steps
 	if len(s.mapped) == 0 && s.node.OmitEmpty {
 		return out, nil
 	}

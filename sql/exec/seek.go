@@ -15,7 +15,7 @@ import (
 // the query as it is written. When more follow, the rows are read and sorted once, and each surrounding row searches them.
 type seekOp struct {
 	written operator
-	// patience is how often written is run.
+	// patience is the number of outer rows for which the original query (written) runs, before the rows are sorted for searching.
 	patience          int
 	rows              operator
 	keys, probes      []expr.Evaluator

@@ -6,7 +6,8 @@ import "github.com/miracledb/miracledb/internal/row"
 type seekFile struct {
 	rows *spool
 	keys *sortKeys
-	// pivots are the rows that searches compare before they are within one page, as many as fit in room bytes.
+	// pivots caches the rows that the first steps of a binary search compare, which all searches share. room is how many more bytes it may
+	// take.
 	pivots map[int]keyed
 	room   int64
 }

@@ -26,7 +26,8 @@ type sliding struct {
 	}
 }
 
-// slidingOf gives nil for a call that cannot slide or need not. A sum of floats cannot: PostgreSQL rounds it after each row.
+// slidingOf returns the state that updates an aggregate as its frame moves, or nil if that is impossible or saves nothing. It is impossible
+// for a sum of floats, which PostgreSQL rounds after each row.
 func slidingOf(p *partition) *sliding {
 	agg, frame := p.call.agg, p.call.frame
 	if p.size < slideFrom || !p.call.repeatable || frame.Start.Kind == plan.UnboundedPreceding && frame.Exclude == plan.ExcludeNoOthers {
@@ -180,7 +181,7 @@ func (s *slidingSum) result() (row.Value, bool, error) {
 		mean, _ := new(big.Float).SetPrec(53).Quo(&s.floats, big.NewFloat(float64(s.count))).Float64()
 		return row.NewFloat(mean), true, nil
 	}
-	var widest int32 // the scale of a sum decides that of its quotient
+	var widest int32 // The sum must have the largest scale in the frame, which also decides the scale of avg.
 	for scale, n := range s.scales {
 		if n > 0 {
 			widest = max(widest, scale)

@@ -16,7 +16,7 @@ const (
 	crowdedBlockBytes = 8 << 10
 	// partitionBits is how many bits of a key's hash choose its partition at one level of partitioning.
 	partitionBits = 5
-	// leastShare is the part of the budget that an operator may take even when others have taken all of it.
+	// An operator may take 1/leastShare of the budget even when other operators have taken all of it.
 	leastShare = 16
 )
 
@@ -38,15 +38,16 @@ func (r *reservation) grow(n int64) {
 	r.s.spillable += n
 }
 
-// full reports whether the holder should spill now. At twice the budget, or when the shared pool is short, even holders of less
-// than the least share do.
+// full reports whether the reservation's operator should spill now. Normally it should when the statement is over its budget and the
+// operator holds more than 1/leastShare of it. At twice the budget, or when the shared pool is short, it should as soon as it holds more
+// than the buffers for spilling would take.
 func (r *reservation) full() bool {
 	all := r.s.used + r.s.spillable
 	pressed := r.s.short() || all > 2*r.s.budget || r.s.isCrowded()
 	return all > r.s.budget && r.spillable > r.s.budget/leastShare || pressed && r.spillable > int64(r.s.partitionBlock())<<partitionBits
 }
 
-// isCrowded reports whether the statement can spill, and so many others run that their least shares overdraw the pool.
+// isCrowded reports whether the statement can spill, and the running statements together have overdrawn the shared pool.
 func (s *shared) isCrowded() bool { return s.canSpill() && s.account.Pool.Overdrawn(0) }
 
 // partitionBlock returns the size of the blocks of new partitions.

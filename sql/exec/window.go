@@ -32,7 +32,7 @@ type windowCall struct {
 	frame     plan.Frame
 	// sameWindow says that partition and order are those of the call before.
 	sameWindow bool
-	// start and end are the frame's offsets; low and high add them to the order key in RANGE mode.
+	// start and end are the frame's offsets. In RANGE mode, less and more apply start to the order key, and lessEnd and moreEnd apply end.
 	start, end  expr.Evaluator
 	ignoreNulls bool
 	repeatable  bool                                                     // the arguments have the same values each time that they are computed

@@ -66,7 +66,7 @@ type cteRows struct {
 }
 
 func (op *withOp) open(x *execution) (cursor, error) {
-	// Bindings belong to this opening: a correlated body that is opened again has new ones.
+	// Each call of open computes the WITH queries again, because they may depend on an outer row.
 	inner := &execution{shared: x.shared, ectx: x.ectx}
 	if x.ctes == nil {
 		x.ctes = map[*plan.Binding]*cteRows{}

@@ -43,7 +43,8 @@ func joinScans(n plan.Node) plan.Node {
 	return n
 }
 
-// joinScan is joinValue for aggregates over rows that are not found by key, unless the left side is one row.
+// joinScan is joinValue for a correlated scalar subquery that would scan its table for each left row. It declines if the subquery can use a
+// key or an index, or if the left side has at most one row, because running the subquery is then cheap.
 func joinScan(left plan.Node, s *expr.Subquery) (expr.Expr, plan.Node, bool) {
 	if !s.Correlated || s.Kind != expr.Scalar || classifyAccess(left) == byKey || findsByKey(s.Plan.(plan.Node)) {
 		return nil, nil, false

@@ -58,7 +58,7 @@ func mergesExactly(c plan.AggregateCall) bool {
 	return AggregateOf(c.Func.Name, nil, c.Args...).Func == c.Func // not a user's aggregate of the same name
 }
 
-// eagerStage is the first stage on its way down.
+// eagerStage is the first, partial aggregation, for which insert searches a place below the joins.
 type eagerStage struct {
 	large     func(plan.Node) bool
 	groupable func(row.Type) bool
@@ -67,10 +67,13 @@ type eagerStage struct {
 	arguments []int
 }
 
-// columnUse says what the operators above a node do with its columns: they are arguments of the calls, keys, or read by expressions.
+// columnUse says how the operators above a node use its columns.
+// arguments are the columns that the aggregate calls read.
+// keys are the columns that serve unchanged as group keys or join keys.
+// computed are the columns that any other expression reads.
 type columnUse struct{ arguments, keys, computed []int }
 
-// reading adds the columns of expressions that are keys.
+// reading adds group keys or join keys to the use. A plain column counts as a key, and the columns of any other expression as computed.
 func (u columnUse) reading(exprs ...expr.Expr) columnUse {
 	for _, e := range exprs {
 		if c, plain := e.(*expr.Column); plain {
@@ -90,7 +93,7 @@ func (u columnUse) computing(e expr.Expr) columnUse {
 	return u
 }
 
-// within returns the use of n columns from first on.
+// within returns the use of one side of a join: the n columns that begin at first, renumbered from 0.
 func (u columnUse) within(first, n int) columnUse {
 	narrow := func(columns []int) (own []int) {
 		for _, i := range columns {
@@ -173,7 +176,8 @@ func (e *eagerStage) insertInJoin(j *plan.Join, use columnUse) plan.Node {
 	return withStates(j, &staged, own, columns[first:][:len(added)])
 }
 
-// aggregate puts the stage on top of n. Columns that are no keys become NULL.
+// aggregate puts the partial aggregation on top of n, grouped by use.keys. The other columns of n become NULL, so that all columns keep
+// their indexes. It returns nil if n cannot be grouped that way.
 func (e *eagerStage) aggregate(n plan.Node, use columnUse) plan.Node {
 	if len(use.computed) > 0 || len(use.keys) == 0 {
 		return nil

@@ -40,7 +40,7 @@ func joinExistenceTests(n plan.Node) plan.Node {
 // cheaper than a join.
 func isPointRead(f *plan.Filter) bool { return classifyAccess(f) == byKey }
 
-// reached says how a scan's rows are found, the best way last.
+// reached is the access path of a scan. A greater value finds the rows more directly.
 type reached uint8
 
 const (

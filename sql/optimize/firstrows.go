@@ -8,14 +8,16 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// NearestJoin is a left as-of join, which Unnest makes for circuits. Each left row gets the first right row of
-// its keys, in Order, whose first sort key is at Time or, when Strict, beyond it. No key or first sort key of Right is NULL.
+// NearestJoin is a left as-of join, which Unnest creates for circuits. Among the right rows with equal join keys, each left row gets the
+// first in Order whose first sort key is at or beyond Time. Strict excludes the rows at Time. Right has no NULL in its join keys or its
+// first sort key.
 type NearestJoin struct {
 	plan.Join
 	Time   expr.Expr // over the left row
 	Strict bool
 	Order  []plan.SortKey // over the right row
-	// Tolerance are the bounds at the far end, over the joined row. The plan applies them to the join's result.
+	// Tolerance are the conditions that limit how far from Time the right row may be. They read the joined row, and are applied above the
+	// join.
 	Tolerance []expr.Expr
 }
 

@@ -40,7 +40,8 @@ type separator struct {
 	failed  bool
 }
 
-// separateNode separates a plan that sees the left row at the given depth, and of which the columns read are used.
+// separateNode replaces the parts of n that do not depend on the lateral join's left row. depth is the Column.Depth by which n refers to
+// that row, and read has the columns of n that the operators above it use.
 func (s *separator) separateNode(n plan.Node, depth int, read map[int]bool) plan.Node {
 	if !readsRelations(n) {
 		return n
@@ -113,7 +114,7 @@ func (p *Independent) findKeys(conds []expr.Expr) {
 	}
 }
 
-// Presorted reports whether a plan's rows come in the order of a sort, which a circuit's wire does not keep.
+// Presorted reports whether a plan's rows come in the order of a sort. A circuit loses that order between two operators.
 func Presorted(n plan.Node) bool {
 	switch n.(type) {
 	case *plan.Sort:

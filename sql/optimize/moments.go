@@ -15,7 +15,7 @@ func HasMoments(c plan.AggregateCall) bool {
 	return !c.Distinct && len(c.OrderBy) == 0 && (slices.Contains(variances, c.Func.Name) || c.Func.Name == "avg" && c.Typ.OID == row.Interval)
 }
 
-// splitMoments is splitIntoStages for those calls.
+// splitMoments is splitIntoStages for the calls that HasMoments accepts.
 func splitMoments(c plan.AggregateCall) *staged {
 	numeric, double, v := row.T(row.Numeric), row.T(row.Float8), c.Args[0]
 	count := AggregateOf("count", c.Filter, v)
@@ -31,7 +31,8 @@ func splitMoments(c plan.AggregateCall) *staged {
 		v = expr.Convert(v, numeric)
 		return newStaged(variance, sum(c.Filter, v), sum(c.Filter, expr.Apply("*", v, v)), count)
 	}
-	// A sum of squares in doubles would cancel. Each place gives its mean and variance, from which the sums follow in exact arithmetic.
+	// A sum of squares in floating point would lose precision through cancellation. So each shard returns its mean and variance, from which
+	// the sums are computed in exact arithmetic.
 	s := newStaged(nil, AggregateOf("avg", c.Filter, v), AggregateOf("var_pop", c.Filter, v), count)
 	s.merge = func(state []expr.Expr) *staged {
 		exact := func(e expr.Expr) expr.Expr {

@@ -135,7 +135,7 @@ func inline(ctx context.Context, n plan.Node) plan.Node {
 	return &plan.With{Bindings: kept, Body: w.Body}
 }
 
-// replaceReads puts a binding's query in the place of its scan. Bindings are shared with the plan, which is ours.
+// replaceReads replaces the scans of a WITH query by the query itself. It may change n in place, because n is Optimize's own copy.
 func replaceReads(n plan.Node, b *plan.Binding) plan.Node {
 	if n == nil || plan.CountReads(n, b) == 0 {
 		return n

@@ -12,7 +12,7 @@ import (
 // window functions, and aggregates such as array_agg. The row executor passes rows on in their order; circuits and DuckDB do not.
 func ExplicitOrder(n plan.Node) plan.Node { return plan.Rewrite(n, makeOrderExplicit) }
 
-// Resorted ends a plan of ExplicitOrder with a sort by the order that its rows inherit, if there is one.
+// Resorted adds a final sort to a result of ExplicitOrder, if the plan's rows inherit an order from a sorted subquery.
 func Resorted(n plan.Node) plan.Node {
 	rows, keys := separateOrder(n)
 	if keys == nil {

@@ -9,13 +9,13 @@ import (
 
 // windowInput is the input of an Aggregate that reads a time window directly.
 type windowInput struct {
-	bounds *plan.Project // the projection that withBounds made
+	bounds *plan.Project // the projection that adds window_start and window_end
 	start  int           // the place of window_start; window_end follows
 	where  []expr.Expr
 }
 
-// findWindowInput finds the operators below an Aggregate that may form a time window. The Aggregate's expressions must
-// be movable.
+// findWindowInput finds the operators below an Aggregate that may form a time window. ok is false if the Aggregate or its filter has a
+// subquery or a volatile call, because the rewrites move those expressions.
 func findWindowInput(agg *plan.Aggregate) (w windowInput, ok bool) {
 	n := agg.Input
 	if f, ok := n.(*plan.Filter); ok {

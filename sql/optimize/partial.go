@@ -113,7 +113,8 @@ func appendPartials(n plan.Node) (plan.Node, map[int]*plan.Partial) {
 	return n, found
 }
 
-// StorePartials returns a new materialized view the hidden columns of WithPartials, and gives that query.
+// StorePartials adds the hidden columns of WithPartials to the definition of a new materialized view, and returns the query that fills
+// them.
 func StorePartials(rel *catalog.Relation, query plan.Node) plan.Node {
 	n, found := appendPartials(query)
 	for _, c := range n.Columns()[len(rel.Columns):] {

@@ -51,7 +51,7 @@ func pushJoin(ctx context.Context, j *plan.Join, conds []expr.Expr) plan.Node {
 			above = append(above, c)
 		}
 	}
-	for _, c := range j.Conditions() { // its own
+	for _, c := range j.Conditions() { // the join's ON conditions
 		s := findSides(c, width)
 		switch {
 		case plan.Volatile(c):
@@ -134,7 +134,7 @@ func splitEquality(c expr.Expr, width int) (l, r expr.Expr, eq *expr.Func) {
 // wider kind returns.
 func narrowOuterJoin(j *plan.Join, conds []expr.Expr) *plan.Join {
 	width := len(j.Left.Columns())
-	dropsLeft, dropsRight := false, false // rows in which that side is all NULL
+	dropsLeft, dropsRight := false, false // whether conds reject the rows in which that side is all NULL
 	for _, c := range conds {
 		dropsLeft = dropsLeft || rejectsNull(c, func(i int) bool { return i < width })
 		dropsRight = dropsRight || rejectsNull(c, func(i int) bool { return i >= width })

@@ -33,7 +33,7 @@ type JoinGroup struct {
 	columns []expr.Expr
 }
 
-// GroupOf returns nil for a join whose inputs must keep their places.
+// GroupOf flattens a tree of inner joins. It returns nil if the inputs cannot be reordered.
 func GroupOf(j *plan.Join) *JoinGroup {
 	if !canReorder(j) {
 		return nil

@@ -59,7 +59,8 @@ func replaceNearestJoin(n plan.Node) plan.Node {
 		j.AsOf, j.Cond = true, &expr.Call{Func: compare, Args: []expr.Expr{n.Time, plan.Shift(time.Expr, len(j.Left.Columns()))}, Typ: row.T(row.Bool)}
 		if len(n.Order) > 1 { // the further keys decide between rows of one time
 			first := (&firstRows{rows: j.Right, order: n.Order[1:], count: 1}).rankRows(append(slices.Clone(j.RightKeys), time.Expr))
-			// Nearly every row is alone at its time, so a sort is faster than the groups of selectFirstOfEach, which takes only "<= 1".
+			// Few rows share a time, so ranking them is faster than the grouping of selectFirstOfEach. Writing "< 2" instead of "<= 1"
+			// keeps narrowFirstOfEach from applying that rewrite.
 			first = &plan.Filter{Input: first.Inputs()[0], Cond: expr.Apply("<", lastColumn(first), expr.Bigint(2))}
 			j.Right = projectExpressions(first, plan.Identity(j.Right)...)
 		}

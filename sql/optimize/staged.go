@@ -8,14 +8,14 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// staged is an aggregate in two stages: calls compute a partial state, and final makes the result of that state. The states of
-// several groups merge into the state of their union. Panes and tiers stand on that.
+// staged is an aggregate in two stages: calls compute a partial state, and final computes the result from that state. The states of several
+// groups merge into the state of their union. That lets overlapping windows share work, and a coarse tier read a finer tier.
 type staged struct {
 	calls []plan.AggregateCall
 	// types are the types of the state's parts. A merging call may widen them: a sum of counts is a numeric.
 	types []row.Type
 	final func(state []expr.Expr) expr.Expr
-	// merge is set for a state whose parts do not merge one by one. It replaces merging.
+	// merge, if set, replaces the default of mergeStates, which merges each part of the state separately.
 	merge func(state []expr.Expr) *staged
 	// method and growing are the fields of catalog.Partial. method is "" if no tier keeps the state.
 	method  string

@@ -103,7 +103,8 @@ func computeAsTier(agg *plan.Aggregate) (*plan.Project, error) {
 	return finishAggregate(out, stages, agg.Cols), nil
 }
 
-// splitTierCall splits one tiered aggregate of agg. It widens the input of agg where that hides the time of downsample.
+// splitTierCall splits one tiered aggregate of agg into stages. downsample needs each row's time before bucketing. If a subquery passes on
+// only the bucket, splitTierCall adds the time as a column to the input of agg.
 func splitTierCall(agg *plan.Aggregate, c plan.AggregateCall) (*staged, error) {
 	if c.Func.Name != "downsample" {
 		s := splitIntoStages(c)

@@ -7,9 +7,9 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// InTwoSteps divides an Aggregate whose input lies in several places. partial runs in each place, and final computes
-// the Aggregate's rows from the partial rows of all places. apart reports whether equal values of an expression are
-// always in one place. partial is nil if a call does not merge.
+// InTwoSteps divides an Aggregate whose input is spread over several places, such as shards. partial runs in each place, and final computes
+// the Aggregate's rows from all partial rows. apart reports whether equal values of an expression are always in one place. partial is nil
+// if the partial results of some call cannot be merged.
 func InTwoSteps(agg *plan.Aggregate, apart func(expr.Expr) bool) (partial *plan.Aggregate, final func(partials plan.Node) plan.Node) {
 	groups := slices.Clone(agg.Groups)
 	grouped := func(e expr.Expr) expr.Expr {

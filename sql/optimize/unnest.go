@@ -39,7 +39,8 @@ func Unnest(n plan.Node) plan.Node {
 	return n
 }
 
-// makeInputOrderExplicit writes out the order that array_agg and its kin get from a sorted subquery, in a released plan without ExplicitOrder.
+// makeInputOrderExplicit gives aggregates such as array_agg the ORDER BY of their sorted subquery. It is for the views of earlier releases,
+// whose plans have not passed through ExplicitOrder.
 func makeInputOrderExplicit(a *plan.Aggregate) *plan.Aggregate {
 	in := a.Input
 	if l, ok := in.(*plan.Limit); ok {
@@ -83,7 +84,8 @@ func joinSubqueries(n plan.Node) plan.Node {
 	return out.WithInputs([]plan.Node{in})
 }
 
-// guardsSubquery reports whether e may skip a scalar subquery that can fail with more than one row. Such an e stays whole.
+// guardsSubquery reports whether e, such as a CASE, may skip a scalar subquery that fails if it returns several rows. Such a subquery must
+// not be joined separately from e, because it could then fail on a row for which e skips it.
 func guardsSubquery(e expr.Expr) (found bool) {
 	switch e.(type) {
 	case *expr.Case, *expr.Coalesce, *expr.And, *expr.Or:

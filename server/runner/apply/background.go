@@ -95,8 +95,8 @@ func (a *Applier) chooseBehind(t *tick.Tick, entries []log.Entry) error {
 }
 
 // mayFallBehind reports whether an append may begin to leave work to the background. It may not in a cluster with a member of an earlier
-// release, because that member may copy the heap and would not know that it lacks the unfinished writes. Nor may it in a replay, for whose
-// single appends nothing waits. A split writes any table.
+// release, because that member may copy the heap and would not know that it lacks the unfinished writes. In a replay there is no gain,
+// because no client waits for a single append. During the split of a shard, splitHeap may write any table.
 func (a *Applier) mayFallBehind(at log.Position) bool {
 	return a.replayEnd.Less(at) && log.LevelOf(a.o.Log) > log.LevelChecked && !a.isSplitting(at)
 }

@@ -51,8 +51,9 @@ func (a *Applier) findDerivations(t *tick.Tick, e *log.Entry) (d derivations, er
 	return d, nil
 }
 
-// findSlow returns the relations whose derivations read anything. declared has those with earlier records, and the relations that those
-// records may read or write. indexed has the tables with rows for a new index.
+// findSlow returns the relations whose new definitions must read existing data, and so should be written in the background.
+// declared has the relations over existing topics, and the relations that their records may read or write.
+// indexed has the tables that have rows and get an index which no session has built ahead.
 func (a *Applier) findSlow(d derivations) (declared, indexed relationSet) {
 	snap := a.o.Catalog.Current()
 	declared, indexed = relationSet{}, relationSet{}

@@ -33,7 +33,7 @@ type effectList struct {
 	// records has the encoded effects, which name their relations by an index in relations.
 	records   spill.Log
 	relations []*catalog.Relation
-	// places has a number for a row or a unique value (see place), in the groups below.
+	// places maps a row or a unique value (see place) to a number. The constants below name its key spaces, and say what the number means.
 	places *spill.Index
 	// count is the number of effects, and written is the number of those after the first that have a Row.
 	count, written int

@@ -22,7 +22,7 @@ type waitList struct {
 	// changes has the encoded changes, which name their relations by an index in relations.
 	changes   spill.Log
 	relations []*catalog.Relation
-	// numbers finds changes by a place (see the function of that name), in the groups below. It stores a change's number plus one.
+	// numbers maps a row, a unique value or a reference (see place) to a change's number plus one. The constants below name its key spaces.
 	numbers *spill.Index
 	// freed has the places that have changed since the last call of takeUnblocked. They are noted only while isSettling is set.
 	freed      spill.Log

@@ -57,7 +57,7 @@ func (c *Writer) Divide(ctx context.Context, t *tick.Tick) (*Rest, error) {
 		Deltas: map[delta.RelationID]delta.Delta{}}
 	c.divideTables(t, r)
 	c.divideStreams(t, r)
-	if len(r.relations) == 0 && t.Rest == nil { // A checkpoint waits for the applier's background through this one.
+	if len(r.relations) == 0 && t.Rest == nil { // A checkpoint waits for the applier's job only through this Rest.
 		return nil, nil
 	}
 	tables, streams := map[delta.RelationID]*arrow.Schema{}, map[delta.RelationID]*arrow.Schema{}
@@ -155,7 +155,7 @@ func (c *Writer) Start(ctx context.Context, r *Rest, readers Readers, end func(e
 	})
 }
 
-// crowdedShare is the part of the queue from which producers wait. The rest is for the appends that have been admitted already, and for SQL.
+// Producers wait once 1/crowdedShare of the queue is full. The remainder is for the appends that have been admitted already, and for SQL.
 const crowdedShare = 4
 
 // IsCrowded reports whether a relation is behind, and so many changes wait in the background that more would soon hold up all relations. A

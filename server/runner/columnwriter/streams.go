@@ -25,8 +25,8 @@ func (c *Writer) IsBehind(id delta.RelationID) bool {
 	return c.behind[id] != nil && (c.unstarted != nil || !c.Background().HasSucceeded())
 }
 
-// mayDeferParts reports whether a tick has parts that can be applied in the background. Nothing waits for the single appends of a replay.
-// A split and the erasure of a key need the stream as it is at their tick.
+// mayDeferParts reports whether a tick has large changes of streams (tick.Parts) that can be applied in the background. A replay would gain
+// nothing, because no client waits for a single append. The split of a shard and the erasure of a key need the stream to be up to date.
 func (c *Writer) mayDeferParts(t *tick.Tick) bool {
 	if t.Parts == nil || !c.replay.ReplayEnd.Less(t.To) || t.From == c.o.Split.At {
 		return false

@@ -42,8 +42,9 @@ type Writer struct {
 	background *columnar.Background
 	// queued is the size of the jobs that have not begun. Any goroutine may load it.
 	queued atomic.Int64
-	// unstarted is the Rest of the tick in progress, or nil. allButLast is the job before the queue's last, and isLastQuick
-	// says that the last has nothing but the rows that an ordinary tick brings to streams.
+	// unstarted is the Rest that Divide has returned and Start has not queued yet, or nil.
+	// allButLast is the second to last job in the queue.
+	// isLastQuick says that the last job has no changes of tables and no large changes of streams.
 	unstarted   *Rest
 	allButLast  *workers.Job
 	isLastQuick bool

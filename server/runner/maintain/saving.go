@@ -98,8 +98,8 @@ const (
 type saving struct {
 	o        *options
 	requests []checkpointRequest
-	// writer is nil if the newest checkpoint has the same Position. That is not overwritten, because a crash could then leave none. reached
-	// is that checkpoint if a replay from an earlier Position has ended at it, so that the stores must still be flushed.
+	// writer is nil if the newest checkpoint already has this Position. Overwriting that checkpoint could leave none after a crash.
+	// reached is that existing checkpoint if a replay has just arrived at its Position. The stores must then still be flushed.
 	writer  *checkpoint.Writer
 	reached *checkpoint.Checkpoint
 	// at is the Position at which the checkpoint saves all views, its cut. catalog and cutTick are the catalog and the tick there.
@@ -390,7 +390,7 @@ func (c *source) endCheckpoint() error {
 		s.writer.Close()
 	}
 	err := s.mu.err
-	if err != nil { // The next attempt must wait for more work, or a full disk would meet one after the other.
+	if err != nil { // Wait for more work before the next attempt, or a full disk would cause a loop of failing checkpoints.
 		c.o.resetUnsaved()
 	}
 	if s.result != nil {

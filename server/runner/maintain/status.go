@@ -71,7 +71,8 @@ func (r *Views) Status() (list []version.Status) {
 	return withoutParts(list)
 }
 
-// passOnGaps gives the warning of a gap to the views that group a view with a gap by time, because they keep the inexact rows for longer.
+// passOnGaps copies the warning about inexact rows (gapPrefix) to the views that aggregate such a view by time. Their results stay inexact
+// after its rows have expired.
 func (s *scheduler) passOnGaps(list []version.Status) {
 	var inexact []delta.RelationID
 	for _, one := range list {

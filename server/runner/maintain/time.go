@@ -31,7 +31,7 @@ type timekeeping struct {
 	expired  time.Time
 	// wasHeld says that the last expiration was put off because a view still needed the rows: see holdsExpiry.
 	wasHeld bool
-	// arrival is the time, in Unix microseconds, from which the rows age that views append in the current or the last tick.
+	// arrival is the time, in Unix microseconds, from which retention is measured for the rows that views append in the latest tick.
 	arrival int64
 	streams *ivm.StreamTracker
 }
@@ -56,8 +56,9 @@ func (c *source) listExpiring() {
 	c.time.expiring = slices.DeleteFunc(c.catalog.WithInternal(), func(r *catalog.Relation) bool { return !r.OnlyAdds() || r.Retention == 0 })
 }
 
-// noteArrival sets the time from which the rows age that views append in a tick. The members of a cluster must expire the same rows
-// although their ticks differ, so there it is the time of the first append after the last shared cut, where all members end a tick.
+// noteArrival sets the time from which retention is measured for the rows that views append in a tick. The members of a cluster must expire
+// the same rows although their ticks differ. So they use the time of the first append after the last shared cut, where all members end a
+// tick.
 func (c *source) noteArrival(ctx context.Context, t *tick.Tick) {
 	switch {
 	case !c.o.Replicated:
