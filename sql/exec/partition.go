@@ -354,7 +354,7 @@ func (p *partition) rangeEdge(preceding bool, offset row.Value, end bool) (int, 
 			move = p.call.lessEnd
 		}
 	}
-	limit, err := move(p.x.ectx, []row.Value{key, offset})
+	limit, rounding, err := move(p.x.ectx, key, offset)
 	if err != nil {
 		if errs.KindOf(err) != errs.Invalid {
 			return 0, err
@@ -378,9 +378,15 @@ func (p *partition) rangeEdge(preceding bool, offset row.Value, end bool) (int, 
 			return !end
 		})
 	}
+	if p.call.order.desc[0] {
+		rounding = -rounding
+	}
 	bound := row.Row{limit}
 	return p.search(near, func(r *peerRow) bool {
 		c := p.call.order.compare(r.keys, bound)
+		if c == 0 {
+			c = rounding
+		}
 		return c > 0 || c == 0 && !end
 	})
 }

@@ -1,6 +1,8 @@
 package exec
 
 import (
+	"slices"
+
 	"context"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
@@ -50,6 +52,8 @@ type compiler struct {
 	plan     *physical.Plan
 	profile  *Profile // nil: nothing is counted
 	singly   bool     // see HasEffects
+	// recursions are the bindings whose recursive terms are being compiled.
+	recursions []*plan.Binding
 }
 
 func (c *compiler) step(n plan.Node) physical.Step { return c.plan.Step(n) }
@@ -187,18 +191,33 @@ func (c *compiler) compileSubquery(s *expr.Subquery) error {
 		op = &limitOp{input: op, count: func(*expr.Ctx, row.Row) (row.Value, error) { return row.NewInt(1), nil }}
 	}
 	if err == nil {
-		c.subplans[s.Plan] = &subplan{op: op, once: !s.Correlated && !recursing(node), hashable: hashableIn(s)}
+		c.subplans[s.Plan] = &subplan{op: op, once: !s.Correlated && !c.recursing(node), hashable: hashableIn(s)}
 	}
 	return err
 }
 
-// recursing reports whether a plan reads a recursive binding: its working table changes from round to round.
-func recursing(n plan.Node) (found bool) {
+// recursing reports whether a plan's rows must not be computed ahead and kept. That is so if it scans a recursive binding, which may be
+// endless, or if it reads the previous round of an enclosing recursion, even through subqueries and other bindings.
+func (c *compiler) recursing(n plan.Node) (found bool) {
 	plan.Walk(n, func(n plan.Node) bool {
 		s, ok := n.(*plan.CTEScan)
 		found = found || ok && s.Binding.Recursive != nil
 		return !found
 	})
+	if found || len(c.recursions) == 0 {
+		return found
+	}
+	seen := map[*plan.Binding]bool{}
+	var visit func(plan.Node)
+	visit = func(n plan.Node) {
+		if s, ok := n.(*plan.CTEScan); ok && !found && !seen[s.Binding] {
+			seen[s.Binding] = true
+			found = slices.Contains(c.recursions, s.Binding)
+			plan.EachNode(s.Binding.Query, visit)
+			plan.EachNode(s.Binding.Recursive, visit)
+		}
+	}
+	plan.EachNode(n, visit)
 	return found
 }
 

@@ -212,7 +212,7 @@ func (c *compiler) limit(n *plan.Limit) (operator, error) {
 	} else {
 		op.input, err = c.compile(n.Input)
 	}
-	if s := c.step(n.Input).Seek; err == nil && s != nil && !recursing(n.Input) {
+	if s := c.step(n.Input).Seek; err == nil && s != nil && !c.recursing(n.Input) {
 		op.input, err = c.seek(op.input, s)
 	}
 	if err != nil {

@@ -117,6 +117,8 @@ type keyed struct {
 	n    int
 }
 
+func (k keyed) bytes() int64 { return k.keys.Bytes() + k.row.Bytes() }
+
 func (k *sortKeys) order(a, b keyed) int {
 	if c := k.compare(a.keys, b.keys); c != 0 {
 		return c
@@ -165,6 +167,9 @@ type topOp struct {
 // maxTop is the limit up to which rows are kept in a heap instead of being sorted whole.
 const maxTop = 10_000
 
+// leastSpilledTop is the size in bytes below which that heap stays in memory, because a sort of the whole input would take no less.
+const leastSpilledTop = 1 << 20
+
 func (op *topOp) open(x *execution) (cursor, error) {
 	count, offset, err := op.bounds.limits(x.ectx)
 	if err != nil {
@@ -173,30 +178,44 @@ func (op *topOp) open(x *execution) (cursor, error) {
 	if count > maxTop || offset > maxTop {
 		return op.sortOp.open(x)
 	}
-	most := int(count + offset)
 	in, err := op.input.open(x)
 	if err != nil {
 		return nil, err
 	}
-	defer in.close()
-	var heap []keyed // the greatest first
-	n := 0
+	mem := &reservation{s: x.shared}
+	heap, ended, err := op.keepFirst(x, in, int(count+offset), mem)
+	slices.SortFunc(heap, op.keys.order)
+	first := make([]row.Row, len(heap))
+	for i := range heap {
+		first[i] = heap[i].row
+	}
+	if !ended { // The first rows alone are too large for memory, so they are sorted with the remaining input.
+		mem.release()
+		return (&sortOp{opened{&prefixed{rows: first, cursor: in}}, op.keys}).open(x)
+	}
+	in.close()
+	if err != nil {
+		mem.release()
+		return nil, err
+	}
+	return &listCursor{first, mem}, nil
+}
+
+// keepFirst returns the least rows of a cursor as a heap, the greatest first. ended is false if it has stopped because mem is full.
+func (op *topOp) keepFirst(x *execution, in cursor, most int, mem *reservation) (heap []keyed, ended bool, _ error) {
 	scratch := make(row.Row, len(op.keys.exprs))
-	for {
+	for n := 0; mem.spillable < leastSpilledTop || !mem.full() || !x.canSpill(); {
 		rows, err := in.next()
-		if err != nil {
-			return nil, err
+		if err == nil {
+			err = x.check()
 		}
-		if len(rows) == 0 {
-			break
-		}
-		if err := x.check(); err != nil {
-			return nil, err
+		if err != nil || len(rows) == 0 {
+			return heap, true, err
 		}
 		for _, r := range rows {
 			for i, e := range op.keys.exprs {
 				if scratch[i], err = e(x.ectx, r); err != nil {
-					return nil, err
+					return nil, true, err
 				}
 			}
 			n++
@@ -205,21 +224,18 @@ func (op *topOp) open(x *execution) (cursor, error) {
 				continue
 			}
 			k.keys = slices.Clone(scratch)
+			mem.grow(k.bytes())
 			if len(heap) < most {
 				heap = append(heap, k)
 				op.up(heap)
 			} else {
+				mem.grow(-heap[0].bytes())
 				heap[0] = k
 				op.down(heap)
 			}
 		}
 	}
-	slices.SortFunc(heap, op.keys.order)
-	out := make([]row.Row, len(heap))
-	for i := range heap {
-		out[i] = heap[i].row
-	}
-	return &listCursor{rows: out}, nil
+	return heap, false, nil
 }
 
 func (op *topOp) up(h []keyed) {

@@ -4,11 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"slices"
-	"time"
 
-	"github.com/jeroenrinzema/psql-wire/codes"
-
-	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/plan"
@@ -33,12 +29,10 @@ type windowCall struct {
 	// sameWindow says that partition and order are those of the call before.
 	sameWindow bool
 	// start and end are the frame's offsets. In RANGE mode, less and more apply start to the order key, and lessEnd and moreEnd apply end.
-	start, end  expr.Evaluator
-	ignoreNulls bool
-	repeatable  bool                                                     // the arguments have the same values each time that they are computed
-	less, more  func(ctx *expr.Ctx, args []row.Value) (row.Value, error) // key - offset, key + offset
-	lessEnd     func(ctx *expr.Ctx, args []row.Value) (row.Value, error)
-	moreEnd     func(ctx *expr.Ctx, args []row.Value) (row.Value, error)
+	start, end                   expr.Evaluator
+	ignoreNulls                  bool
+	repeatable                   bool // the arguments have the same values each time that they are computed
+	less, more, lessEnd, moreEnd keyShift
 }
 
 func (c *compiler) window(n *plan.Window) (operator, error) {
@@ -102,78 +96,6 @@ func (c *compiler) windowCall(p *plan.WindowCall) (*windowCall, error) {
 		err = call.rangeOffsets(p)
 	}
 	return call, err
-}
-
-// pastMidnight fails if a time of day has wrapped around when an interval moved it. The frame then reaches the end of the day.
-func pastMidnight(t row.Type, op string, from, by, to row.Value) error {
-	_, _, micros := by.Interval()
-	order := row.CompareTyped(t, to, from)
-	switch {
-	case micros < 24*time.Hour.Microseconds() && (op == "+" && order >= 0 || op == "-" && order <= 0):
-		return nil
-	case t.OID == row.TimeTZ: // the day ends at another instant in each zone
-		return errs.SQL(codes.FeatureNotSupported, "a RANGE frame over time with time zone cannot reach past midnight")
-	}
-	return errs.SQL(codes.DatetimeFieldOverflow, "time out of range")
-}
-
-// rangeOffsets finds the + and - that move the order key.
-func (call *windowCall) rangeOffsets(p *plan.WindowCall) error {
-	if len(p.OrderBy) != 1 {
-		return errs.SQL(codes.Windowing, "RANGE with offset PRECEDING/FOLLOWING requires exactly one ORDER BY column")
-	}
-	key := p.OrderBy[0].Expr.Type()
-	find := func(op string, offset expr.Expr) (func(*expr.Ctx, []row.Value) (row.Value, error), error) {
-		if offset == nil {
-			return nil, nil
-		}
-		f, castTo, ret, err := expr.ResolveOperator(op, key, offset.Type())
-		if err != nil {
-			return nil, err
-		}
-		eval := f.Bind(castTo, ret)
-		var casts [2]expr.CastFunc
-		for i, from := range []row.Type{key, offset.Type()} {
-			if casts[i], err = expr.NewCast(from, castTo[i], expr.Implicit); err != nil {
-				return nil, err
-			}
-		}
-		back, err := expr.NewCast(ret, key, expr.Explicit)
-		if err != nil {
-			return nil, err
-		}
-		return func(ctx *expr.Ctx, args []row.Value) (_ row.Value, err error) {
-			in := []row.Value{args[0], args[1]}
-			for i, cast := range casts {
-				if cast == nil {
-					continue
-				}
-				if in[i], err = cast(ctx, in[i]); err != nil {
-					return row.Null, err
-				}
-			}
-			v, err := eval(ctx, in)
-			if err == nil && (key.OID == row.Time || key.OID == row.TimeTZ) {
-				err = pastMidnight(key, op, in[0], in[1], v)
-			}
-			if err != nil || back == nil {
-				return v, err
-			}
-			return back(ctx, v)
-		}, nil
-	}
-	var err error
-	if call.less, err = find("-", p.Frame.Start.Offset); err != nil {
-		return err
-	}
-	if call.more, err = find("+", p.Frame.Start.Offset); err != nil {
-		return err
-	}
-	if call.lessEnd, err = find("-", p.Frame.End.Offset); err != nil {
-		return err
-	}
-	call.moreEnd, err = find("+", p.Frame.End.Offset)
-	return err
 }
 
 func (op *windowOp) open(x *execution) (cursor, error) {

@@ -39,7 +39,10 @@ func (c *compiler) with(n *plan.With) (operator, error) {
 			}
 		}
 		if b.Recursive != nil {
-			if e.recursive, err = c.compile(b.Recursive); err != nil {
+			c.recursions = append(c.recursions, b)
+			e.recursive, err = c.compile(b.Recursive)
+			c.recursions = c.recursions[:len(c.recursions)-1]
+			if err != nil {
 				return nil, err
 			}
 		}

@@ -67,6 +67,15 @@ type Options struct {
 	released bool
 }
 
+// corrections returns the version up to which wrong results are corrected. A stored view keeps those of its release, because it must retract
+// the rows that it has stored. A circuit without a view, such as a live query's, has all corrections whatever its operators.
+func (o Options) corrections() catalog.Semantics {
+	if o.View == 0 {
+		return catalog.CurrentMapping
+	}
+	return o.Semantics
+}
+
 // variant returns the circuit.Graph.Variant of a view: the options that belong in the plan's hash although no operator's description shows
 // them.
 func (o Options) variant() string {
@@ -207,7 +216,7 @@ func compileIncremental(ctx context.Context, node plan.Node, o Options) (*Progra
 		time: &timed{zone: o.Zone, watermarks: newCloser(o.Zone), arrivals: o.Arrivals}}
 	c.time.watermarks.view, c.time.watermarks.shared = o.View, o.SharedTime
 	c.graph.Variant, c.released, c.stopsEarly = o.variant(), o.released, hasUnsortedLimit(node)
-	node = inOnePass(pushFunctions(node, o.Semantics))
+	node = inOnePass(pushFunctions(node, o.corrections()))
 	if o.Final && c.derived.isolates {
 		node = c.derived.inTimeOrder(plan.Rewrite(node, withLocalTimes))
 	}

@@ -151,7 +151,7 @@ func (p *subplan) each(ctx context.Context, group exec.Source, spill exec.Spill,
 			err = cmp.Or(memory.Err, err)
 		}
 	}()
-	result, err := p.prepared.Run(ctx, group, expr.InZone(cmp.Or(p.time.zone, time.UTC)), options)
+	result, err := p.prepared.Run(ctx, group, expr.InZone(cmp.Or(p.time.zone, time.UTC)).ForView(p.time.program.options.corrections()), options)
 	if err != nil {
 		return err
 	}

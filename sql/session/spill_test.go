@@ -19,6 +19,7 @@ func spillQueries() []string {
 		"SELECT id, s FROM a ORDER BY k DESC NULLS LAST, s, id",
 		"SELECT id, ARRAY[k, id], ROW(s, n), interval '1 hour' * k FROM a ORDER BY n", // equal rows keep their order
 		"SELECT id FROM a ORDER BY s, id LIMIT 20000 OFFSET 3",
+		"SELECT id, s FROM a ORDER BY n DESC LIMIT 4000 OFFSET 3",
 		"SELECT to_json(r) FROM (SELECT id, CASE WHEN k > 9 THEN ROW(a) ELSE ROW(to_timestamp(k), s) END r FROM a ORDER BY s, id OFFSET 0) mixed",
 		"SELECT array_agg(DISTINCT k) FROM a",
 		"SELECT DISTINCT k, s FROM a",
