@@ -136,7 +136,7 @@ type Codec struct {
 	format schema.Type
 	rules  *Rules
 	// arrival are the columns whose default is now(). They get the record's timestamp.
-	arrival []int
+	arrival []arrivalColumn
 	// volatile are the columns with any other default that is not constant. A replay could not repeat it, so a record without them is
 	// rejected.
 	volatile []int
@@ -170,7 +170,9 @@ func New(rel *catalog.Relation, rules *Rules, w Writers) (*Codec, error) {
 			}
 			opts.Defaults[i], opts.HasDefault[i] = v, true
 		case isNow(col.Default):
-			c.arrival = append(c.arrival, i)
+			if err := c.addArrival(i); err != nil {
+				return nil, err
+			}
 			opts.HasDefault[i] = true
 		case col.Default != "":
 			c.volatile = append(c.volatile, i)
@@ -212,14 +214,6 @@ func (c *Codec) decode(r record.Record, at Place) (row.Row, outcome, string) {
 // missing is the placeholder for a column with a volatile default that a record has no field for. NULL cannot serve, because it is an
 // ordinary value that SQL may have written. No column has a value of this kind.
 var missing = row.NewRecord(nil)
-
-func isNow(def string) bool {
-	switch def {
-	case "now()", "CURRENT_TIMESTAMP", "current_timestamp", "transaction_timestamp()", "LOCALTIMESTAMP", "statement_timestamp()":
-		return true
-	}
-	return false
-}
 
 // Placed reports whether a record's row depends on the offset or the timestamp that the log assigns. Decoding before the append is then not
 // final.
@@ -401,18 +395,6 @@ func (c *Codec) nullKey(r row.Row) bool {
 		}
 	}
 	return false
-}
-
-// arrivalTime is the record's timestamp as a value of a date or time column.
-func arrivalTime(t row.Type, ms int64) row.Value {
-	if t.OID == row.Date {
-		day := ms / 86_400_000
-		if ms%86_400_000 < 0 {
-			day--
-		}
-		return row.NewDate(day)
-	}
-	return row.NewTimestamp(ms * 1000)
 }
 
 // placeID returns the row id for a record of a table without a primary key, built from its topic, partition and offset, which never change.

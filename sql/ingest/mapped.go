@@ -109,8 +109,8 @@ func (m *mapped) read(r *record.Record, partition int32, anyJSON bool) (mapping.
 
 // value maps a record's value. anyJSON accepts JSON, as SQL writes it, also when the format is Avro or Protobuf.
 func (m *mapped) value(r *record.Record, anyJSON bool) (out mapping.Record, err error) {
-	for _, i := range m.arrival {
-		m.values.SetDefault(i, arrivalTime(m.schema.Columns[i].Type, r.Timestamp))
+	for _, column := range m.arrival {
+		m.values.SetDefault(column.index, column.at(r.Timestamp))
 	}
 	if e := m.Relation.Events; m.metadata.isKeyOf(e) && r.Key != nil {
 		m.values.SetDefault(e.Key, row.Null)

@@ -240,8 +240,8 @@ func (c *released) value(value []byte, at Place, timestamp int64) (row.Row, erro
 	} else if _, rest, ok := schema.Frame(value); ok {
 		payload = rest
 	}
-	for _, i := range c.arrival {
-		d.SetDefault(i, arrivalTime(c.schema.Columns[i].Type, timestamp))
+	for _, column := range c.arrival {
+		d.SetDefault(column.index, column.at(timestamp))
 	}
 	return d.Decode(payload)
 }

@@ -78,7 +78,33 @@ func (e *effects) find() error {
 	if e.written == 0 {
 		return nil
 	}
-	return e.eachCaused(e.checkRow)
+	if err := e.eachCaused(e.checkRow); err != nil {
+		return err
+	}
+	return e.eachLast(e.claimUnique)
+}
+
+// comparesEffects reports whether the effects on a table are checked against each other too. Earlier releases checked them only against the
+// stored rows, and so must their replay.
+func comparesEffects(table *catalog.Relation) bool {
+	return table.Mapping >= catalog.WatermarkSemantics
+}
+
+// claimUnique checks that no other effect has left a row with a unique value of the row of f.
+func (e *effects) claimUnique(f *effect) error {
+	if f.Row == nil || !comparesEffects(f.Relation) {
+		return nil
+	}
+	for x, entry := range rows.Unique(f.Relation, f.Row) {
+		claims, err := e.get(uniqueClaimed, x.ID, entry)
+		if err != nil {
+			return err
+		}
+		if claims > 0 {
+			return stop(place(x.ID, entry), fmt.Sprintf("duplicate key value violates unique constraint %q", x.Name))
+		}
+	}
+	return e.setUnique(uniqueClaimed, f.Relation, f.Row, 1)
 }
 
 // eachCaused calls fn with the last effect on each row, unless that is the producer's own change.
@@ -220,6 +246,9 @@ func (e *effects) follow(child, parent *catalog.Relation, fk *catalog.ForeignKey
 		return e.add(effect{RecordChange: change, old: r, now: next})
 	}
 	_, taken, err := e.a.batch.Get(child.ID, change.Key)
+	if err == nil && !taken && comparesEffects(child) {
+		taken, err = e.supplies(rows.Reference{Parent: child, Key: change.Key})
+	}
 	if err != nil {
 		return err
 	}

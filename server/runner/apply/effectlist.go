@@ -47,6 +47,7 @@ const (
 	lastOfRow      = iota // the offset plus one of the last effect on a row
 	uniqueVacated         // 1 for a unique value that a replaced row had, and that no row has after all effects
 	uniqueSupplied        // 1 for a unique value that some effect writes
+	uniqueClaimed         // 1 for a unique value that claimUnique has seen
 )
 
 // effectReadBytes is how much of the disk is read for one effect, unless it is larger.

@@ -1,0 +1,65 @@
+package ingest
+
+import (
+	"time"
+
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// A replay must repeat a column's default, so now() stands for the timestamp of a produced record, in UTC.
+
+func isNow(def string) bool {
+	switch def {
+	case "now()", "CURRENT_TIMESTAMP", "current_timestamp", "transaction_timestamp()", "LOCALTIMESTAMP", "statement_timestamp()":
+		return true
+	}
+	return false
+}
+
+// arrivalColumn is a column whose default is now().
+type arrivalColumn struct {
+	index int
+	// at returns the default for a timestamp in Unix milliseconds.
+	at func(ms int64) row.Value
+}
+
+// addArrival compiles the default of a column, for which isNow is true.
+func (c *Codec) addArrival(index int) error {
+	to, from := c.schema.Columns[index].Type, row.T(row.TimestampTZ)
+	isExact := to.OID == row.Date || (to.OID == row.Timestamp || to.OID == row.TimestampTZ) && to.TypMod() < 0
+	if isExact || c.Relation.Mapping < catalog.WatermarkSemantics { // Earlier releases stored a timestamp in a column of any type.
+		c.arrival = append(c.arrival, arrivalColumn{index, func(ms int64) row.Value { return arrivalTime(to, ms) }})
+		return nil
+	}
+	if c.Relation.Columns[index].Default == "LOCALTIMESTAMP" {
+		from = row.T(row.Timestamp)
+	}
+	cast, err := expr.Compile(&expr.Cast{Arg: &expr.Column{Typ: from}, To: to, Context: expr.Assignment})
+	if err != nil {
+		return err
+	}
+	utc := expr.InZone(time.UTC)
+	c.volatile = append(c.volatile, index) // A record is rejected if it needs a default that the column cannot hold.
+	c.arrival = append(c.arrival, arrivalColumn{index, func(ms int64) row.Value {
+		v, err := cast(utc, row.Row{arrivalTime(from, ms)})
+		if err != nil {
+			return missing
+		}
+		return v
+	}})
+	return nil
+}
+
+// arrivalTime returns a record's timestamp as a date for that type, and otherwise as a timestamp.
+func arrivalTime(t row.Type, ms int64) row.Value {
+	if t.OID == row.Date {
+		day := ms / 86_400_000
+		if ms%86_400_000 < 0 {
+			day--
+		}
+		return row.NewDate(day)
+	}
+	return row.NewTimestamp(ms * 1000)
+}
