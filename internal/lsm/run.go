@@ -3,7 +3,6 @@ package lsm
 import (
 	"bytes"
 	"context"
-	"errors"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/objstorage/objstorageprovider"
@@ -102,7 +101,11 @@ func (m *Map) writeRun(path string) (err error) {
 		return err
 	}
 	w := sstable.NewRawWriter(objstorageprovider.NewFileWritable(f), m.run.writer)
-	defer func() { err = errors.Join(err, w.Close()) }()
+	defer func() {
+		if unclosed := w.Close(); err == nil { // Close repeats the error of a write.
+			err = unclosed
+		}
+	}()
 	for entries := m.out.Reader(); ; {
 		kind, key, value, ok, err := entries.Next()
 		if !ok {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"math"
 	"slices"
+	"syscall"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
@@ -107,6 +108,9 @@ func must(err error) {
 func Unusable(err error) error {
 	unusable := errs.New(errs.Limit, "the view's state on disk cannot be used: %w", err)
 	unusable.State = codes.Io
+	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
+		unusable.State = codes.DiskFull
+	}
 	return unusable
 }
 

@@ -2,8 +2,15 @@ package state
 
 import (
 	"encoding/binary"
+	"errors"
+	"fmt"
 	"slices"
+	"syscall"
 	"testing"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
 )
 
 // countedDeletes counts the keys that are deleted singly.
@@ -41,5 +48,13 @@ func TestFilterRemovesLongAndShortRuns(t *testing.T) {
 	})
 	if !slices.Equal(got, want) || backing.count > records/4 {
 		t.Errorf("after %d single deletions the records are %v, want %v", backing.count, got, want)
+	}
+}
+
+func TestFullDiskHasItsOwnCode(t *testing.T) {
+	for cause, want := range map[error]codes.Code{syscall.ENOSPC: codes.DiskFull, syscall.EIO: codes.Io} {
+		if e, _ := errors.AsType[*errs.Error](Unusable(fmt.Errorf("write: %w", cause))); e.State != want {
+			t.Errorf("%v has the code %s, want %s", cause, e.State, want)
+		}
 	}
 }
