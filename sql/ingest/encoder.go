@@ -2,6 +2,7 @@ package ingest
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -258,6 +259,9 @@ func (e *Encoder) Size() int { return e.size }
 // Take returns the batches so far and empties the Encoder. Each element of rounds is one append, with at most one record batch for each
 // partition, as the log requires of an idempotent producer. They must be written in order.
 func (e *Encoder) Take() (rounds [][]log.PartitionBatch, err error) {
+	// Only the partitions that are still being written keep their buffers, or a transaction would hold one for each of its relations.
+	maps.DeleteFunc(e.streams, func(_ log.Partition, s *stream) bool { return s.records == 0 })
+	e.order = slices.DeleteFunc(e.order, func(s *stream) bool { return s.records == 0 })
 	for _, s := range e.order {
 		p := s.partition
 		if s.builder.Count() > 0 {

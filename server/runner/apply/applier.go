@@ -94,6 +94,8 @@ type Applier struct {
 	newUnique []newUnique
 	widths    widths
 	decoders  decoders
+	// decodedBytes estimates what codecs, committed and decoders have read since limitDecoders last dropped them.
+	decodedBytes int64
 	// behind are the tables that a second Applier writes in the background: see background.go. In that second Applier, background is nil.
 	// leaves says that the tick has work for it.
 	behind     relationSet
@@ -232,6 +234,7 @@ func (a *Applier) write(ctx context.Context, t *tick.Tick, entries []log.Entry, 
 	}
 	defer a.discard()
 	a.noted, a.edits = map[delta.RelationID]int{}, t.Edits
+	a.limitDecoders(entries)
 	a.decoders.decodeAhead(a.o, a.o.Catalog.Current(), entries)
 	err = a.writeEach(entries, func(e *log.Entry) error {
 		if err := a.endFills(a.entry(ctx, t, entries, e)); err != nil {

@@ -112,3 +112,22 @@ func (a *Applier) decodeStream(rel *catalog.Relation, b log.PartitionBatch) (fau
 	}
 	return faults, retried, err
 }
+
+// decodedShare is the part of the views' memory that the decoders of all relations may keep alive.
+const decodedShare = 8
+
+// limitDecoders is called before each tick. A decoder keeps its last batch alive, and a buffer for its decompressed records. With many
+// relations that adds up, so all decoders are dropped whenever the batches since the last time exceed decodedShare.
+func (a *Applier) limitDecoders(entries []log.Entry) {
+	if a.decodedBytes > int64(a.o.Memory.Limit()/decodedShare) {
+		clear(a.codecs)
+		clear(a.committed)
+		a.decoders, a.decodedBytes = decoders{}, 0
+	}
+	for i := range entries {
+		a.decodedBytes += sumRecords(&entries[i], a.widths.of)
+		for _, b := range entries[i].Batches {
+			a.decodedBytes += int64(len(b.Batch))
+		}
+	}
+}

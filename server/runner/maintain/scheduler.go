@@ -190,6 +190,7 @@ func (s *scheduler) finish(t *step, err error) *step {
 	} else {
 		unused = s.complete(t)
 	}
+	t.Version = nil // Even a closed version references the unflushed rows of all relations, and an idle task keeps its step.
 	s.noteEnded(t.planned.Task.Value)
 	wasHeavy := t.IsHeavy
 	next := s.next()
