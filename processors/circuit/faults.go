@@ -119,6 +119,9 @@ func (c *Circuit) endStep() {
 	for i := range c.nodes {
 		c.nodes[i].hasRight, c.nodes[i].taken = false, nil
 		c.nodes[i].width.learn()
+		if b, ok := c.nodes[i].operator.(op.Buffering); ok {
+			b.FreeBuffers()
+		}
 		if k := c.nodes[i].key; k != nil {
 			k.rows = nil
 		}

@@ -37,6 +37,7 @@ func (c *Consolidator) Consolidate(b processors.Batch) processors.Batch {
 	if cap(c.rows.Data) > keptScratch {
 		c.rows = state.Rows{}
 	}
+	c.rows.Free()
 	weights := make([]int64, table.IDs())
 	first := make([]int32, table.IDs())
 	for i, id := range ids {

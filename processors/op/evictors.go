@@ -42,7 +42,6 @@ func (a *Aggregate) Attach(d Disk) {
 
 // Evict implements Evictor.
 func (a *Aggregate) Evict() {
-	a.keys, a.shows, a.results = state.Rows{}, state.Rows{}, state.Rows{}
 	for _, d := range a.distinct {
 		if d != nil {
 			d.evict(&a.groups)

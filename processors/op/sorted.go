@@ -255,7 +255,7 @@ const scratchKept = 32 << 20
 // take returns an empty slice with room for n bytes.
 func (s *scratch) take(n int) []byte {
 	if cap(s.block)-len(s.block) < n {
-		s.block = make([]byte, 0, max(n, min(2*cap(s.block), 2*scratchKept), 1<<10))
+		s.block = state.GrowBuffer(nil, max(n, min(2*cap(s.block), 2*scratchKept), 1<<10))[:0]
 	}
 	at := len(s.block)
 	s.block = s.block[:at+n]

@@ -222,7 +222,7 @@ func (c *Codec) encodeVarying(cols []arrow.Array, from, n int, dst *Rows) {
 		size := int(ends[n] - ends[0])
 		most += n + size + size/0x80 // A length takes one byte, plus at most one for every 128 bytes of its value.
 	}
-	data, offsets, at := grow(dst.Data, most), dst.Offsets[1:n+1], 0
+	data, offsets, at := GrowBuffer(dst.Data, most), dst.Offsets[1:n+1], 0
 	for i := range offsets {
 		if c.fixedSize <= shortValue {
 			*(*[shortValue]byte)(data[at:]) = [shortValue]byte{}

@@ -38,7 +38,6 @@ type appendedRows struct {
 	// recalled is the ordinal (row number) up to which Changes has read the journal.
 	// trimmed is the ordinal up to which rows have been removed from the journal. Only the cleanup functions of Checkpoint use it.
 	recalled, trimmed int64
-	chunk             []byte
 }
 
 // change must be called before each change of a.head, the range of rows that the view has. It creates the head if necessary, and notes that
@@ -123,21 +122,19 @@ func (a *appendedRows) Write(ctx context.Context, b *Batch, d delta.Delta) error
 }
 
 func (a *appendedRows) writeJournal(b *Batch, rec arrow.Record) (err error) {
-	reader := newRowReader(rec, a.schema)
+	reader, chunk := newRowReader(rec, a.schema), chunks.Get().(*[]byte)
+	defer chunks.Put(chunk)
 	for i, n := 0, int(rec.NumRows()); i < n; {
-		if a.chunk, err = binary.Append(a.chunk[:0], binary.BigEndian, entryHeader{First: a.head.Next, At: b.At, Time: b.Arrival}); err != nil {
+		if *chunk, err = binary.Append((*chunk)[:0], binary.BigEndian, entryHeader{First: a.head.Next, At: b.At, Time: b.Arrival}); err != nil {
 			return err
 		}
-		for ; i < n && len(a.chunk) < chunkBytes; i++ {
-			a.chunk = appendRow(a.chunk, reader.peek(i))
+		for ; i < n && len(*chunk) < chunkBytes; i++ {
+			*chunk = appendRow(*chunk, reader.peek(i))
 			a.head.Next++
 		}
-		if err := b.SetIndex(a.rel.ID, entryKey(a.head.Next), a.chunk); err != nil {
+		if err := b.SetIndex(a.rel.ID, entryKey(a.head.Next), *chunk); err != nil {
 			return err
 		}
-	}
-	if cap(a.chunk) > 4*chunkBytes {
-		a.chunk = nil
 	}
 	return a.head.write(b, a.rel.ID)
 }

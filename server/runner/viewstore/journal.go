@@ -3,6 +3,7 @@ package viewstore
 import (
 	"encoding/binary"
 	"errors"
+	"sync"
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
@@ -68,6 +69,9 @@ func readHeads(from heap.Reader) (_ map[delta.RelationID]head, err error) {
 
 // chunkBytes is the size at which a chunk of encoded rows ends.
 const chunkBytes = 256 << 10
+
+// chunks are the buffers in which entries are encoded. All views share them, so that an idle view holds none.
+var chunks = sync.Pool{New: func() any { return new([]byte) }}
 
 // appendRow adds a row to a chunk, which is a sequence of encoded rows, each after its length in four bytes.
 func appendRow(chunk []byte, r row.Row) []byte {
