@@ -123,7 +123,7 @@ func (s *stepper) accumulates(i int, whole bool) bool {
 	if a.waits == nil {
 		a.waits = s.findWaiting(s.describeInput)
 	}
-	return a.waits[i]
+	return a.waits[i] || a.inputs[i] != nil // A piece must not overtake rows that have begun to wait since the node was evicted.
 }
 
 func (s *stepper) describeInput(id delta.RelationID) Change {

@@ -32,7 +32,10 @@ func (c *Circuit) SetSizes(s Sizes) {
 // sorts reports whether a node, such as a window function, takes a large change sorted by group (op.Sorting). A circuit that keeps the
 // order of its rows sorts nothing, because a watermark might pass the rows that wait.
 func (c *Circuit) sorts(n *node) bool {
-	_, ok := op.SortingOf(n.operator, 0)
+	sorting, ok := op.SortingOf(n.operator, 0)
+	if sorting.OnlyOnDisk && !n.attached && !c.filling { // A fill cannot know yet whether its state will fit.
+		return false
+	}
 	return ok && !c.sizes.KeepsOrder
 }
 

@@ -289,6 +289,8 @@ type Sorting struct {
 	// Defers says that the operator computes a very large set of rows with one sort key only after the last chunk that changes it, so the
 	// set may be divided between chunks at little cost. That applies only if the circuit offers Spilling.
 	Defers bool
+	// OnlyOnDisk says that the order only spares reads of evicted rows, so that an operator whose state fits in memory needs no sort.
+	OnlyOnDisk bool
 }
 
 // Chunked is an operator with a Sorting.
@@ -309,6 +311,8 @@ func SortingOf(o processors.Operator, input int) (_ Sorting, ok bool) {
 		byGroup, byItself := o.spec.Margin == WholeGroup, len(o.spec.Inputs) > 1 && input == 0
 		return Sorting{input: o.spec.Inputs[input], ByGroup: byGroup, Together: byGroup && !byItself || o.spec.Near != nil, Causal: byGroup,
 			Defers: byGroup && !o.spec.NeedsOneBatch}, true
+	case *TopK: // Without groups, it has all rows of its input in one ordered set.
+		return Sorting{input: o.input, OnlyOnDisk: true}, len(o.spec.Keys) == 0 && !o.spec.AppendOnly
 	}
 	return Sorting{}, false
 }

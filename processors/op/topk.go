@@ -50,6 +50,7 @@ type TopKSpec struct {
 type TopK struct {
 	sortedGroups
 	spec    TopKSpec
+	input   SortedInput
 	schema  *arrow.Schema
 	emitted []place // by group: what was put out; for each entry its uvarint length, itself and its uvarint count
 	bytes   state.Arena
@@ -130,7 +131,8 @@ func NewTopK(schema *arrow.Schema, spec TopKSpec) (*TopK, error) {
 		fields = append(fields, arrow.Field{Name: "rank", Type: arrow.PrimitiveTypes.Int64})
 	}
 	t := &TopK{spec: spec, schema: arrow.NewSchema(fields, nil)}
-	err := t.init(SortedInput{Schema: schema, Keys: spec.Keys, Order: spec.Order, Columns: spec.Show})
+	t.input = SortedInput{Schema: schema, Keys: spec.Keys, Order: spec.Order, Columns: spec.Show}
+	err := t.init(t.input)
 	t.store.of = t
 	return t, err
 }
@@ -160,6 +162,12 @@ func (t *TopK) Step(ctx context.Context, _ delta.Position, batches []processors.
 	t.settle(!t.spec.AppendOnly)
 	return out, nil
 }
+
+// BeginChunks implements Chunked. No step leaves work to the next.
+func (t *TopK) BeginChunks() {}
+
+// EndChunks implements Chunked.
+func (t *TopK) EndChunks() {}
 
 func (t *TopK) dropOutput() {
 	t.lost, t.won = nil, nil

@@ -82,6 +82,7 @@ type boundedView struct {
 	timing  catalog.Timing
 	account limit.Account
 	store   *lsm.Map
+	evicted int
 	steps   uint64
 	rows    int64
 	sum     uint64
@@ -117,10 +118,21 @@ func newBoundedView(tb testing.TB, sql string, memory limit.Bytes) *boundedView 
 			v.store, err = cache.OpenMap(vfs.Default, tb.TempDir(), memory/32)
 			tb.Cleanup(func() { v.must(v.store.Close()) })
 		}
-		return v.store, err
+		return countedPuts{v.store, &v.evicted}, err
 	}
 	v.must(v.p.UseDisk(disk, false))
 	return v
+}
+
+// countedPuts adds up the bytes of the records that are written to a Map.
+type countedPuts struct {
+	*lsm.Map
+	bytes *int
+}
+
+func (c countedPuts) Put(key, value []byte) error {
+	*c.bytes += len(key) + len(value)
+	return c.Map.Put(key, value)
 }
 
 func (v *boundedView) must(err error) {
@@ -460,5 +472,17 @@ func BenchmarkLargeState(b *testing.B) {
 				b.ReportMetric(float64(cpu()-before)/float64(b.N), "cpu-ns/event")
 			})
 		}
+	}
+}
+
+// In the order of the table, each row would read a page of the sorted rows back from disk, and write it again.
+func TestFillOfATopWritesItsRowsOnce(t *testing.T) {
+	const events, rowBytes, sql = 30_000, 100, "select id, k from r order by k limit 20"
+	inputs, _ := storedEvents(events)
+	small, ample := newBoundedView(t, sql, limit.MiB), newBoundedView(t, sql, limit.GiB)
+	small.fill(inputs[tableR.ID])
+	ample.fill(inputs[tableR.ID])
+	if small.rows != 20 || small.sum != ample.sum || small.evicted == 0 || small.evicted > 2*events*rowBytes {
+		t.Errorf("%d rows with the sum %d, want %d; %d bytes were evicted", small.rows, small.sum, ample.sum, small.evicted)
 	}
 }
