@@ -29,9 +29,10 @@ const (
 
 // Pages has the pages of all multisets of one operator.
 type Pages struct {
-	cold   Cold
-	serial uint64
-	bytes  int
+	cold Cold
+	// serial is the highest serial number that is used or reserved, and unused how many of the last serialBlock numbers are left.
+	serial, unused uint64
+	bytes          int
 }
 
 // NewPages returns the pages in a part of an operator's evicted state.
@@ -42,6 +43,21 @@ func NewPages(c Cold) *Pages {
 		return false
 	})
 	return p
+}
+
+// serialBlock is how many serial numbers are reserved at once.
+const serialBlock = 1 << 20
+
+// newSerial returns an unused serial number. The numbers of a block descend, so that the keys of consecutive pages ascend, and the Backing
+// can store them without sorting and merging them.
+func (p *Pages) newSerial() uint64 {
+	if p.unused == 0 {
+		p.serial += serialBlock
+		p.unused = serialBlock
+	}
+	next := p.serial - serialBlock + p.unused
+	p.unused--
+	return next
 }
 
 // pageKey returns the key on disk of a stub's page. It inverts the id, so that NewPages finds the highest serial number in the first key.
@@ -137,8 +153,7 @@ func (p *Pages) appendPage(dst, entries []byte, n, level int) []byte {
 	if n == 1 {
 		return append(dst, entries...)
 	}
-	p.serial++
-	stub := math.MinInt64 + int64(p.serial<<levelBits) + int64(level)
+	stub := math.MinInt64 + int64(p.newSerial()<<levelBits) + int64(level)
 	p.cold.Put(pageKey(stub), entries)
 	_, first, _ := cutEntry(entries)
 	return append(appendEntryHead(dst, stub, len(first)), first...)

@@ -158,3 +158,25 @@ func TestPagesStayBalanced(t *testing.T) {
 		}
 	}
 }
+
+// Ascending keys enter the Backing as whole files. No key may recur, in a later block of serial numbers or after a restart.
+func TestKeysOfNewPagesAscend(t *testing.T) {
+	cold, seen := newPagedSet(t).cold, map[string]bool{}
+	entries := append(appendEntryHead(nil, 1, 1), 'a')
+	for range 2 {
+		pages := NewPages(cold.Part(9))
+		for range 2 {
+			last := ""
+			for range 3 {
+				stub, _, _ := cutEntry(pages.appendPage(nil, entries, 2, 1))
+				key := string(pageKey(stub))
+				if key <= last || seen[key] {
+					t.Fatalf("the key %x follows %x, and was used before: %t", key, last, seen[key])
+				}
+				last, seen[key] = key, true
+			}
+			pages.unused = 0
+		}
+		pages.cold.Commit()
+	}
+}
