@@ -123,7 +123,9 @@ func (s *stepper) accumulates(i int, whole bool) bool {
 	if a.waits == nil {
 		a.waits = s.findWaiting(s.describeInput)
 	}
-	return a.waits[i] || a.inputs[i] != nil // A piece must not overtake rows that have begun to wait since the node was evicted.
+	// A node may begin to sort within a change, when it is evicted. Later pieces must not overtake the rows that wait since then. In a
+	// recursive query, waiting rows belong to a later phase instead.
+	return a.waits[i] || a.inputs[i] != nil && s.nodes[i].loop == 0
 }
 
 func (s *stepper) describeInput(id delta.RelationID) Change {
