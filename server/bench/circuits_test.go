@@ -67,8 +67,8 @@ func TestViewsBesideAnotherProgram(t *testing.T) {
 }
 
 func TestNeighbours(t *testing.T) {
-	r, err := bench.Neighbours(t.Context(), bench.NeighboursOptions{Rows: 20_000, Cases: []string{"update", "table-index"}})
-	if err != nil || len(r.Cases) != 2 {
+	r, err := bench.Neighbours(t.Context(), bench.NeighboursOptions{Rows: 20_000, Cases: []string{"update", "table-producer", "table-index"}})
+	if err != nil || len(r.Cases) != 3 {
 		t.Fatal(r, err)
 	}
 	for _, c := range r.Cases {

@@ -27,51 +27,6 @@ type NeighboursOptions struct {
 	Progress Progress
 }
 
-// load is slow work on some relations. In its statements, $rows stands for NeighboursOptions.Rows.
-type load struct {
-	name         string
-	prepare, run []string
-}
-
-const (
-	bigTable  = "CREATE TABLE big (id int PRIMARY KEY, k int, note text); INSERT INTO big SELECT i, i % 5000, md5(i::text) FROM generate_series(1, $rows) i"
-	bigStream = `CREATE TABLE big (id int, k int, ts timestamptz) WITH (append_only, event_time = 'ts', watermark = '1 second');
-		INSERT INTO big SELECT i, i % 5000, '2026-01-01'::timestamptz + i * interval '1 second' FROM generate_series(1, $rows) i`
-	readHeavy = "SELECT * FROM heavy LIMIT 1"
-	keepTopic = "ALTER TABLE big SET (keep_topic); DROP TABLE big"
-)
-
-var loads = []load{
-	{"update", []string{bigTable, "CREATE MATERIALIZED VIEW heavy AS SELECT k, string_agg(note, ',' ORDER BY id) FROM big GROUP BY k"},
-		[]string{"UPDATE big SET note = reverse(note)", readHeavy}},
-	{"final", []string{bigStream},
-		[]string{"CREATE MATERIALIZED VIEW heavy WITH (emit = 'on_window_close') AS SELECT id, ts, lag(id) OVER (PARTITION BY k ORDER BY ts) FROM big"}},
-	{"stream-load", []string{strings.ReplaceAll(bigStream, "$rows", "1"), "CREATE MATERIALIZED VIEW heavy AS SELECT k, count(*) FROM big GROUP BY k"},
-		[]string{"INSERT INTO big SELECT i, i % 5000, now() FROM generate_series(1, 4 * $rows) i", readHeavy}},
-	{"event-load", []string{"CREATE TABLE big (k int, note text) WITH (append_only, key = 'k')", "CREATE MATERIALIZED VIEW heavy AS SELECT k, count(*) FROM big GROUP BY k"},
-		[]string{"INSERT INTO big SELECT i % 5000, md5(i::text) FROM generate_series(1, $rows) i", readHeavy}},
-	{"copy", []string{bigTable}, []string{"CREATE TABLE heavy AS TABLE big", readHeavy}},
-	{"rewrite", []string{bigTable}, []string{"ALTER TABLE big ALTER k TYPE text", "SELECT count(k) FROM big"}},
-	{"index", []string{bigTable, "CREATE MATERIALIZED VIEW heavy AS SELECT id, note FROM big"}, []string{"CREATE INDEX ON heavy (note)", readHeavy}},
-	{"table-index", []string{bigTable}, []string{"CREATE UNIQUE INDEX CONCURRENTLY ON big (note)", "SELECT id FROM big WHERE note = ''"}},
-	{"declaration", []string{strings.ReplaceAll(bigStream, "$rows", "4 * $rows"), keepTopic},
-		[]string{"CREATE TABLE big (id int, k int, ts timestamptz) WITH (append_only)", "SELECT count(k) FROM big"}},
-	{"table-declaration", []string{bigTable, keepTopic}, []string{"CREATE TABLE big (id int PRIMARY KEY, k int, note text)", "SELECT count(k) FROM big"}},
-	{"erasure", []string{"CREATE TABLE big (k int, note text) WITH (append_only, key = 'k'); INSERT INTO big SELECT i % 5000, md5(i::text) FROM generate_series(1, $rows) i",
-		"CREATE MATERIALIZED VIEW heavy AS SELECT k, count(DISTINCT note) FROM big GROUP BY k"}, []string{"SELECT erase_key('big', 7)", readHeavy}},
-	{"lookup", []string{bigStream, "CREATE TABLE names (k int PRIMARY KEY, name text); INSERT INTO names SELECT i, md5(i::text) FROM generate_series(0, 4999) i"},
-		[]string{"CREATE MATERIALIZED VIEW heavy AS SELECT id, name FROM big JOIN lookup(names) n ON n.k = big.k"}},
-	// The deleted row has about a quarter of the tree below it.
-	{"recursion", []string{"CREATE TABLE big (id int PRIMARY KEY, parent int); INSERT INTO big SELECT i, i / 4 FROM generate_series(1, $rows) i",
-		"CREATE MATERIALIZED VIEW heavy AS WITH RECURSIVE below AS (SELECT 1 AS id UNION SELECT big.id FROM big JOIN below ON parent = below.id) SELECT count(*) FROM below"},
-		[]string{"DELETE FROM big WHERE id = 4", readHeavy}},
-	{"replacement", []string{bigTable, "CREATE MATERIALIZED VIEW heavy AS SELECT id, note FROM big"},
-		[]string{"CREATE OR REPLACE MATERIALIZED VIEW heavy AS SELECT id, upper(note) AS note FROM big"}},
-	// The slow view reads the view that the probes read.
-	{"reader", []string{bigTable, "CREATE MATERIALIZED VIEW heavy AS SELECT id, rank() OVER (ORDER BY id + last % 2) FROM big, (SELECT max(last) AS last FROM last_readings) l WHERE id % 10 = 0"},
-		[]string{readHeavy, readHeavy}},
-}
-
 // Validate returns every fault at once.
 func (o NeighboursOptions) Validate() error {
 	names := []string{"idle"}
@@ -169,7 +124,7 @@ func (l load) measure(ctx context.Context, d deployment, rows *strings.Replacer)
 		return Figures{}, err
 	}
 	began, cpu := time.Now(), s.cpu()
-	err = runAll(ctx, conn, rows, l.run...)
+	err = l.execute(ctx, s, conn, rows)
 	if err == nil && d.reader != s {
 		err = l.awaitOn(ctx, d.reader)
 	}

@@ -14,14 +14,14 @@ func newBenchNeighbours() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "neighbours",
 		Short: "How long unrelated relations wait during slow work, and what idle relations cost",
-		Long: `neighbours runs one slow statement in each case. Meanwhile four clients write every 20 ms, and each waits until an unrelated view,
+		Long: `neighbours runs one kind of slow work in each case. Meanwhile four clients write every 20 ms, and each waits until an unrelated view,
 stream, subscriber or publication has its write. The percentiles are of those waits.
 The case idle has 10 and 1,000 unused tables with a view each. Its p50 is the time from a write until a view shows it, its seconds are those
 of a CREATE MATERIALIZED VIEW, and its MiB are what the server writes in 35 s.`,
 		Example: "  miracledb bench neighbours\n  miracledb bench neighbours --cases update,index --against ./miracledb-old",
 	}
 	cmd.Flags().IntVar(&o.Rows, "rows", 0, "rows of the relations that the slow statements work on (default 600000)")
-	cmd.Flags().StringSliceVar(&o.Cases, "cases", nil, "of update, final, stream-load, event-load, copy, rewrite, index, table-index, declaration, table-declaration, erasure, lookup, recursion, replacement, reader and idle (default all)")
+	cmd.Flags().StringSliceVar(&o.Cases, "cases", nil, "of none, update, batches, wide-rows, table-producer, stream-producer, final, stream-load, event-load, copy, rewrite, index, table-index, declaration, table-declaration, erasure, lookup, recursion, replacement, reader and idle (default all)")
 	cmd.Flags().StringVar(&o.Mode, "mode", "single", "where the clients read: single, a cluster's leader or follower, brokers, or shards")
 	addCostFlags(cmd, &o.ServerOptions)
 	return asBench(cmd, &o, &o.Progress, bench.Neighbours)
