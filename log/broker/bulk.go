@@ -97,24 +97,18 @@ func (k *bulk) Write(ctx context.Context, batches []log.PartitionBatch) error {
 		return err
 	}
 	k.written = append(k.written, t)
-	for {
-		select {
-		case <-k.written[0].Done():
-			if err := k.written[0].Err(); err != nil {
-				return err // the ticket stays in written, so that Flush fails too
-			}
-			if k.written = k.written[1:]; len(k.written) > 0 {
-				continue
-			}
-		default:
-		}
-		return nil
-	}
+	return k.awaitAllBut(ctx, piecesAhead)
 }
 
+// piecesAhead is how many pieces of a bulk may wait for the disk. Every other append that arrives meanwhile waits behind them.
+const piecesAhead = 2
+
 // Flush implements log.Bulk.
-func (k *bulk) Flush(ctx context.Context) error {
-	for ; len(k.written) > 0; k.written = k.written[1:] {
+func (k *bulk) Flush(ctx context.Context) error { return k.awaitAllBut(ctx, 0) }
+
+// awaitAllBut waits until all but the last n pieces are durable. A piece that has failed stays in written, so that Flush fails too.
+func (k *bulk) awaitAllBut(ctx context.Context, n int) error {
+	for ; len(k.written) > n; k.written = k.written[1:] {
 		if err := k.written[0].Wait(ctx); err != nil {
 			return err
 		}
