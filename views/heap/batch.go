@@ -248,6 +248,8 @@ func (b *Batch) Commit() error {
 			err = b.ingest()
 		}
 		err = errors.Join(err, b.closeScratch())
+	} else {
+		err = b.presort()
 	}
 	s.files.committing.Lock()
 	defer s.files.committing.Unlock()

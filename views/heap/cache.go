@@ -179,6 +179,9 @@ func (s *cacheShard) evict() {
 	s.chunks[s.hand] = chunk[:kept]
 }
 
+// mostHidden is the number of keys above which a write empties the cache. Looking each one up would keep other writes waiting for too long.
+const mostHidden = 100_000
+
 // write calls apply, which makes the keys of b visible in Pebble, and keeps the cache consistent with it. A nil b means that apply may
 // write any key. Only one write runs at a time.
 func (c *rowCache) write(b *pebble.Batch, apply func() error) error {
@@ -187,7 +190,7 @@ func (c *rowCache) write(b *pebble.Batch, apply func() error) error {
 	}
 	next := c.epoch.Add(1) + 1
 	defer c.epoch.Add(1)
-	if b == nil || !c.hide(b) {
+	if b == nil || b.Count() > mostHidden || !c.hide(b) {
 		c.clear()
 	}
 	err := apply()
