@@ -15,6 +15,9 @@ import (
 // is DuckDB's vector size; a larger chunk crashes DuckDB's joins.
 const sealRows = 2048
 
+// sealBytes is the size at which a batch of wide rows is sealed early. The open rows are copied again each time their chunks are merged.
+const sealBytes = 4 << 20
+
 // openChunks bounds how many small records the open remainder of a tail is made of.
 const openChunks = 16
 
@@ -31,6 +34,7 @@ type tail struct {
 	sealedRows  int64
 	open        []arrow.Record // rows after the sealed ones, fewer than sealRows
 	openRows    int64
+	openBytes   int64
 	nan         []int // see AppendNaNColumns
 
 	dead     deadRows
@@ -60,7 +64,8 @@ func (t *tail) rows() int64 { return t.sealedRows + t.openRows }
 // append adds the rows of rec, sealing full batches on the way.
 func (t *tail) append(rec arrow.Record) error {
 	rec.Retain()
-	t.memory += recordBytes(rec)
+	size := recordBytes(rec)
+	t.memory += size
 	t.nan = AppendNaNColumns(t.nan, rec)
 	n := rec.NumRows()
 	if n >= 2*sealRows { // filling the open batch would copy rows that rec keeps in memory anyway
@@ -76,8 +81,9 @@ func (t *tail) append(rec arrow.Record) error {
 		}
 		t.open = append(t.open, part)
 		t.openRows += take
+		t.openBytes += size * take / n
 		from += take
-		if t.openRows == sealRows {
+		if t.openRows == sealRows || t.openBytes >= sealBytes {
 			if err := t.seal(); err != nil {
 				return err
 			}
@@ -105,7 +111,7 @@ func (t *tail) seal() error {
 	t.sealedBytes += recordBytes(rec)
 	t.sealed = append(t.sealed, rec)
 	t.sealedRows += rec.NumRows()
-	t.open, t.openRows = nil, 0
+	t.open, t.openRows, t.openBytes = nil, 0, 0
 	return nil
 }
 
