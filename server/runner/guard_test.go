@@ -271,3 +271,21 @@ func TestAStoppedTierResumes(t *testing.T) {
 	answers(t, c, "TABLE copy ORDER BY 1", "2024-01-01|1|4001\n2024-01-02|20001|1")
 	answers(t, c, "SELECT state, warning LIKE '%gap: the view had stopped%' FROM miracledb_views WHERE name = 'tier'", "live|t")
 }
+
+func TestViewResumesOnceItsCycleIsDeleted(t *testing.T) {
+	for name, step := range map[string]string{"incremental": "", "recomputed": "ORDER BY b LIMIT 1"} {
+		t.Run(name, func(t *testing.T) {
+			c := latest(t, nodetest.Start(t))
+			nodetest.Exec(t, c, "CREATE TABLE edges (a int PRIMARY KEY, b int)", "INSERT INTO edges VALUES (1, 2)",
+				"CREATE MATERIALIZED VIEW v AS WITH RECURSIVE r(n) AS (SELECT 1 UNION ALL (SELECT b FROM r JOIN edges ON a = n "+step+")) SELECT count(*) FROM r",
+				"INSERT INTO edges VALUES (2, 1)")
+			fails(t, c, "TABLE v", "55000")
+			nodetest.Exec(t, c, "UPDATE edges SET b = 3 WHERE a = 2")
+			nodetest.Until(t, "the view to resume", func() bool {
+				_, err := c.Exec(t.Context(), "TABLE v")
+				return err == nil
+			})
+			answers(t, c, "TABLE v", "3")
+		})
+	}
+}

@@ -3,6 +3,7 @@ package ivm
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -105,12 +106,18 @@ func (p *subplan) run(ctx context.Context, groups []op.Groups) (arrow.Record, er
 }
 
 // stopOnRunaway makes the error of an endless recursion or search stop the view. As a fault of some rows it would be computed again in each
-// tick, and all other views would wait for that.
+// tick.
 func stopOnRunaway(err error) error {
 	if e := processors.DataError(err); e != nil && e.State == codes.StatementTooComplex {
 		return errs.New(errs.Limit, "%w", err)
 	}
 	return err
+}
+
+// IsRunaway reports whether an error that has stopped a view is that of a recursion or a search that did not end.
+func IsRunaway(err error) bool {
+	e, ok := errors.AsType[*errs.Error](err)
+	return ok && (e.State == codes.StatementTooComplex || IsRunaway(e.Err))
 }
 
 // runGroup appends the result of one group to b, and adds its size to total.

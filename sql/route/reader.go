@@ -14,6 +14,7 @@ import (
 	"github.com/miracledb/miracledb/sql/dist"
 	"github.com/miracledb/miracledb/sql/exec"
 	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/ivm"
 	"github.com/miracledb/miracledb/sql/txn"
 	"github.com/miracledb/miracledb/views"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -191,7 +192,7 @@ func Following(v *version.Version, relations []*catalog.Relation) error {
 			if e, ok := errors.AsType[*errs.Error](err); ok && e.State == codes.Io {
 				return stopped.WithHint("Check the disk. If the view does not resume by itself within a minute, run CREATE OR REPLACE MATERIALIZED VIEW.")
 			}
-			if e, ok := errors.AsType[*errs.Error](err); ok && e.State == codes.StatementTooComplex {
+			if ivm.IsRunaway(err) {
 				return stopped.WithHint("If the rows form a cycle, delete it. CREATE OR REPLACE MATERIALIZED VIEW then computes the view without waiting for its next attempt.")
 			}
 			return stopped.WithHint("Correct the data or the query, then run CREATE OR REPLACE MATERIALIZED VIEW.")

@@ -9,10 +9,10 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/lsm"
-	"github.com/miracledb/miracledb/processors/circuit"
 	"github.com/miracledb/miracledb/server/runner/viewstore"
 	"github.com/miracledb/miracledb/server/runner/watchdog"
 	"github.com/miracledb/miracledb/sql/exec"
+	"github.com/miracledb/miracledb/sql/ivm"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -87,7 +87,7 @@ type retry struct {
 func (k *Task) retryLater(cause error) {
 	v := k.v
 	isLocal := k.o.Replicated && (exec.OutOfMemory(cause) || errors.Is(cause, watchdog.ErrBlocking))
-	mayPass := (isLocal || errors.Is(cause, circuit.ErrEndless)) && !v.rel.Final && !v.rel.Temporal
+	mayPass := (isLocal || ivm.IsRunaway(cause)) && !v.rel.Final && !v.rel.Temporal
 	if !mayPass && !errors.Is(cause, lsm.ErrUnusable) {
 		return
 	}
