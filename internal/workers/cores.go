@@ -16,6 +16,8 @@ const (
 	mostSpare = 8
 	// longAfter is the duration from which work is long. It exceeds the steps of a steady load, which spare threads would slow down.
 	longAfter = 300 * time.Millisecond
+	// rareAfter replaces longAfter for work that is no part of a steady load.
+	rareAfter = 20 * time.Millisecond
 	// spareKept is how long the spare threads outlast the work, which the stores' flushes and merges often follow.
 	spareKept = 500 * time.Millisecond
 )
@@ -47,11 +49,16 @@ func AllowSpareThreads() {
 }
 
 // BeginLong precedes background work that may compute for long. If it does, Go gets spare threads until shortly after the call of end.
-func BeginLong() (end func()) {
+func BeginLong() (end func()) { return beginLong(longAfter) }
+
+// BeginRare is BeginLong for work that a definition or an erasure causes, which gets the spare threads sooner.
+func BeginRare() (end func()) { return beginLong(rareAfter) }
+
+func beginLong(after time.Duration) (end func()) {
 	if cores.Load() == 0 {
 		return func() {}
 	}
-	timer := time.AfterFunc(longAfter, func() { countLong(1) })
+	timer := time.AfterFunc(after, func() { countLong(1) })
 	return func() {
 		if !timer.Stop() {
 			time.AfterFunc(spareKept, func() { countLong(-1) })

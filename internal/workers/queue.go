@@ -1,75 +1,153 @@
 package workers
 
 import (
+	"cmp"
 	"context"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
 
 	"golang.org/x/sync/semaphore"
 
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
-// Queue runs jobs in the background, one at a time and in their order. Its methods belong to one goroutine, which waits for the last job
-// before it ends.
-type Queue struct {
-	capacity int64
-	room     *semaphore.Weighted
-	last     *Job
+// mostRunning bounds the jobs of a Queue that run at once, because each has buffers of its own.
+const mostRunning = 4
+
+// Queue runs jobs in the background. Each job names one or more keys that it works on. Jobs with a key in common run one at a time and in their
+// order, and the others side by side. One goroutine calls Add, and waits for All before it ends. Any may call the other methods.
+type Queue[K comparable] struct {
+	capacity      int64
+	room, running *semaphore.Weighted
+	waiting       atomic.Int64
+
+	mu struct {
+		sync.Mutex
+		// last has the last job of each key, until that job has succeeded.
+		last map[K]*Job
+	}
 }
 
 // Job is the outcome of a job of a Queue.
 type Job struct {
-	done chan struct{}
-	err  error
+	hasBegun atomic.Bool
+	done     chan struct{}
+	err      error
 }
 
 // NewQueue returns a Queue whose waiting jobs have at most a total size.
-func NewQueue(capacity int64) *Queue {
-	q := &Queue{capacity: capacity, room: semaphore.NewWeighted(capacity), last: &Job{done: make(chan struct{})}}
-	close(q.last.done)
+func NewQueue[K comparable](capacity int64) *Queue[K] {
+	q := &Queue[K]{capacity: capacity, room: semaphore.NewWeighted(capacity), running: semaphore.NewWeighted(mostRunning)}
+	q.mu.last = map[K]*Job{}
 	return q
 }
 
-// Add waits for room, and adds a job. After a job has failed, the later ones fail with its error and do not run. end is always called.
-func (q *Queue) Add(size int64, run func() error, end func(error)) *Job {
+// Add adds a job. If the job cannot begin at once, Add waits for room. After a job has failed, the later jobs of its keys fail with its error
+// and do not run. end is always called, before any of those later jobs begins.
+func (q *Queue[K]) Add(keys []K, size int64, run func() error, end func(error)) *Job {
+	forever := context.Background()
+	job := &Job{done: make(chan struct{})}
+	earlier := q.follow(keys, job)
 	size = min(size, q.capacity)
-	_ = q.room.Acquire(context.Background(), size) // That context never ends.
-	earlier, job := q.last, &Job{done: make(chan struct{})}
-	q.last = job
+	waits := len(earlier) > 0 || !q.running.TryAcquire(1)
+	job.hasBegun.Store(!waits)
+	if waits {
+		q.waiting.Add(size)
+		_ = q.room.Acquire(forever, size)
+	}
 	go func() {
-		defer close(job.done)
-		job.err = earlier.Wait(context.Background())
-		q.room.Release(size)
+		if waits {
+			job.err = WaitAll(forever, earlier)
+			_ = q.running.Acquire(forever, 1)
+			q.room.Release(size)
+			q.waiting.Add(-size)
+			job.hasBegun.Store(true)
+		}
 		if job.err == nil {
 			defer BeginLong()()
 			job.err = errs.Guard(run)
 		}
 		end(job.err)
+		q.running.Release(1)
+		q.finish(job)
 	}()
 	return job
 }
 
-// Last returns the job that ends last.
-func (q *Queue) Last() *Job { return q.last }
-
-// HasSucceeded reports whether the job has ended without an error.
-func (j *Job) HasSucceeded() bool {
-	select {
-	case <-j.done:
-		return j.err == nil
-	default:
-		return false
+// follow makes a job the last one of its keys, and returns those that it must wait for.
+func (q *Queue[K]) follow(keys []K, job *Job) (earlier []*Job) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for _, key := range keys {
+		if last := q.mu.last[key]; last != nil && last != job {
+			earlier = append(earlier, last)
+		}
+		q.mu.last[key] = job
 	}
+	return earlier
 }
 
-// Wait returns the error of the job. It may be called from any goroutine.
+func (q *Queue[K]) finish(job *Job) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if job.err == nil {
+		maps.DeleteFunc(q.mu.last, func(_ K, last *Job) bool { return last == job })
+	}
+	close(job.done)
+}
+
+// Last returns the last job of a key, or nil if all its jobs have succeeded.
+func (q *Queue[K]) Last(key K) *Job {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.mu.last[key]
+}
+
+// Find returns the result of Last for each selected key that has one.
+func (q *Queue[K]) Find(selects func(K) bool) (jobs []*Job) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for key, job := range q.mu.last {
+		if selects(key) && !slices.Contains(jobs, job) {
+			jobs = append(jobs, job)
+		}
+	}
+	return jobs
+}
+
+// All is Find for all keys. Once these jobs have ended, all jobs so far have.
+func (q *Queue[K]) All() []*Job { return q.Find(func(K) bool { return true }) }
+
+// Waiting returns the total size of the jobs that have not begun.
+func (q *Queue[K]) Waiting() int64 { return q.waiting.Load() }
+
+// HasBegun reports whether the job no longer waits for any other.
+func (j *Job) HasBegun() bool { return j.hasBegun.Load() }
+
+// Done returns a channel that is closed when the job has ended.
+func (j *Job) Done() <-chan struct{} { return j.done }
+
+// Wait returns the error of the job, or that of ctx if the job has not ended.
 func (j *Job) Wait(ctx context.Context) error {
-	if j.HasSucceeded() {
-		return nil
+	select {
+	case <-j.done:
+	case <-ctx.Done():
 	}
 	select {
 	case <-j.done:
 		return j.err
-	case <-ctx.Done():
+	default:
 		return context.Cause(ctx)
 	}
+}
+
+// WaitAll waits for every job, and returns the first error.
+func WaitAll(ctx context.Context, jobs []*Job) (first error) {
+	for _, job := range jobs {
+		err := job.Wait(ctx)
+		first = cmp.Or(first, err)
+	}
+	return first
 }

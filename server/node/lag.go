@@ -31,6 +31,21 @@ func (n *Node) recoveryPatience() time.Duration {
 // crowdedPoll is how often a producer that waits for its relation checks again.
 const crowdedPoll = 10 * time.Millisecond
 
+// awaitDefinable implements txn.Options.AwaitDefinable. It does not wait on a full disk, where the work cannot end.
+func (n *Node) awaitDefinable(ctx context.Context, records []*catalog.Record) error {
+	ends := n.Runner.FindAwaited(records)
+	for len(ends) > 0 && !n.disk.isFull() {
+		select {
+		case <-ends[0]:
+			ends = ends[1:]
+		case <-time.After(crowdedPoll):
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	return nil
+}
+
 // newThrottle returns the hook that keeps producers from outrunning the relations which they write, and under --max-view-lag the views that
 // are computed from those. No producer waits for any other relation.
 func (n *Node) newThrottle() log.AdmissionHook {
@@ -54,7 +69,10 @@ func (n *Node) newThrottle() log.AdmissionHook {
 				return nil, context.Cause(ctx)
 			}
 		}
-		return admit(ctx, ids, a, submit)
+		if len(ids) == 0 {
+			return submit(a)
+		}
+		return admit(ctx, ids, a, func(a log.Append) (*log.Ticket, error) { return n.Runner.AdmitFairly(ctx, ids[0], a, submit) })
 	}
 }
 

@@ -306,7 +306,7 @@ func (n *Node) openSQL() (err error) {
 		return err
 	}
 	n.onClose(n.temporaries.Close)
-	n.Versions.Asked = func() { n.Runner.Hurry() }
+	n.Versions.Asked = func() { n.Runner.NoteReader() }
 	n.compaction = runner.NewCompaction(n.Log, n.codec)
 	markTime := n.markTime
 	if n.traits.FailsOver {

@@ -93,7 +93,7 @@ func TestCrashWhileAKeyedStreamIsBehind(t *testing.T) {
 	}
 }
 
-// The heap has the events, and so the erasure commits, while the column store still lacks them.
+// The heap has the events, and so the erasure finds them, while the column store still lacks them.
 func TestErasureWaitsForColumnsThatAreBehind(t *testing.T) {
 	var slow heldViews
 	holdColumns := func(ctx context.Context, id delta.RelationID) {

@@ -3,6 +3,7 @@ package runner
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -27,10 +28,11 @@ type Runner struct {
 	stop context.CancelFunc // ends Options.Stopping
 	// Views maintains the materialized views, and writes checkpoints.
 	*maintain.Views
-	o       Options
-	applier *apply.Applier
-	hurry   chan struct{} // capacity 1: see Hurry
-	waiters atomic.Int32  // the number of callers in WaitApplied
+	o        Options
+	applier  *apply.Applier
+	hurry    chan struct{} // capacity 1: see Hurry
+	fairness fairness
+	waiters  atomic.Int32 // the number of callers in WaitApplied
 
 	mu struct {
 		sync.Mutex
@@ -176,7 +178,7 @@ func (r *Runner) WaitApplied(ctx context.Context, p log.Position) error {
 		if changed == nil {
 			return errs.New(errs.Unavailable, "the views have stopped: %w", err)
 		}
-		r.Hurry()
+		r.NoteReader()
 		r.waiters.Add(1)
 		select {
 		case <-changed:
@@ -208,4 +210,15 @@ func (r *Runner) Filling() (relation, index delta.RelationID, rows, done int64, 
 // StageIndex begins to build an index of a table before its definition commits. rel is that definition.
 func (r *Runner) StageIndex(rel *catalog.Relation, x *catalog.Index) *apply.StagedIndex {
 	return r.applier.StageIndex(rel, x)
+}
+
+// FindAwaited returns the ends of the background work for which all relations would wait if some catalog records were applied now.
+func (r *Runner) FindAwaited(records []*catalog.Record) (ends []<-chan struct{}) {
+	for _, job := range append(r.applier.FindAwaited(records), r.Views.FindAwaited(records)...) {
+		ends = append(ends, job.Done())
+	}
+	if slices.ContainsFunc(records, func(record *catalog.Record) bool { return record.Erasure != nil }) {
+		ends = append(ends, r.o.Columnar.FindErasures()...)
+	}
+	return ends
 }

@@ -49,12 +49,12 @@ func (t *StreamTracker) Defer(snap *catalog.Snapshot, now time.Time, stream delt
 	return &DeferredTick{l, t.now}
 }
 
-// Reclaim takes the lent streams back. All deferred ticks must have ended.
-func (t *StreamTracker) Reclaim() {
-	for id, l := range t.lent {
-		t.streams[id] = l.tracker.streams[id]
+// Reclaim takes a stream back if it is lent. All its deferred ticks must have ended.
+func (t *StreamTracker) Reclaim(stream delta.RelationID) {
+	if l, isLent := t.lent[stream]; isLent {
+		t.streams[stream] = l.tracker.streams[stream]
+		delete(t.lent, stream)
 	}
-	clear(t.lent)
 }
 
 // TakePart reads the event times in one part of a large append: see StreamTracker.TakePart.

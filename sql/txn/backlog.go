@@ -23,8 +23,8 @@ type backlog struct {
 	bytes   limit.Bytes
 	// shrunk is closed when an append is removed. It is nil while no batch waits.
 	shrunk chan struct{}
-	// unkept lists the tables and unique indexes with unapplied changes that were not kept in memory, because the backlog was full. The
-	// value is the Position of the last such append.
+	// unkept lists the tables and unique indexes with unapplied changes that were not kept in memory, because the backlog was full or a
+	// commit had many. The value is the Position of the last such append.
 	unkept map[delta.RelationID]log.Position
 }
 

@@ -100,7 +100,7 @@ func (tx *Tx) checkBoundaries() error {
 	for i := range tx.boundaries {
 		b := &tx.boundaries[i]
 		arrivals := b.stream.Events.Arrivals
-		// The events of a commit that has spilled to disk are not in mu.pending, so they cannot be checked until the heap has them. Waiting
+		// The events of a large commit are not in mu.pending, so they cannot be checked until the heap has them. Waiting
 		// for that under the mutex would block all commits, so this transaction fails instead.
 		if s.mu.applied.Less(s.mu.written[arrivals]) || s.o.Heap.IsBehind(arrivals) {
 			return errs.SQL(codes.SerializationFailure, "could not serialize access: a large transaction is appending to %q", b.stream.Name).WithHint("Retry the transaction.")

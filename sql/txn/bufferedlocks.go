@@ -92,6 +92,7 @@ func (f *bufferedLocks) takeSince(since LockMark) (list []heldLock, err error) {
 
 // bufferLocks moves the row locks from the lock table to the buffer. After an error the transaction cannot commit.
 func (tx *Tx) bufferLocks() error {
+	tx.newLocks = 0
 	held := tx.locksInMemory()
 	if len(held) == 0 {
 		tx.taken.list = slices.DeleteFunc(tx.taken.list, takenLock.isRow)

@@ -40,6 +40,9 @@ func (tx *Tx) Write(c Change) error {
 	}
 	tx.removes = tx.removes || c.New == nil
 	tx.temporary = tx.temporary || c.Relation.Temporary()
+	if err := tx.limitLocks(); err != nil {
+		return err
+	}
 	return tx.limitMemory(tx.seq.o.Spill)
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/workers"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/txn/buffer"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -53,6 +54,7 @@ func (tx *Tx) appendLarge(ctx context.Context, rows *Committed, now time.Time) (
 		return nil, err
 	}
 	defer func() { _ = k.Abort(context.WithoutCancel(ctx)) }()
+	defer workers.BeginLong()()
 	var sorting sync.WaitGroup
 	var sortErr error
 	sorting.Go(func() { sortErr = errs.Guard(func() error { return rows.Sort(ctx) }) })

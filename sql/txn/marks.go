@@ -35,7 +35,11 @@ func (tx *Tx) ForgetMark() {
 }
 
 func (tx *Tx) noteTaken(res Resource, added modes) {
-	if tx.taken.open > 0 && added != 0 {
+	if added == 0 {
+		return
+	}
+	tx.newLocks++
+	if tx.taken.open > 0 {
 		tx.taken.list = append(tx.taken.list, takenLock{heldLock{res, added}, tx.taken.last})
 	}
 }

@@ -6,12 +6,25 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/spill"
+	"github.com/miracledb/miracledb/internal/workers"
 	"github.com/miracledb/miracledb/sql/txn/buffer"
 )
 
 // A transaction below 1/leastSpill of Options.Spill stays in memory even when the pool is short, because on disk it would need about as much
 // memory for buffers.
 const leastSpill = 8
+
+// manyRows bounds the locks and index entries that a transaction handles under one hold of the sequencer's mutex, which every other
+// transaction needs. So many take a few milliseconds.
+const manyRows = 8192
+
+// limitLocks moves the row locks from the lock table to the write buffer, once they are many.
+func (tx *Tx) limitLocks() error {
+	if tx.newLocks < manyRows {
+		return nil
+	}
+	return tx.bufferLocks()
+}
 
 // limitMemory moves the changes to disk when their memory reaches most, or when the pool that transactions share with queries is short. A
 // transaction that cannot spill fails with 53200 when the pool is short.
@@ -34,6 +47,7 @@ func (tx *Tx) spills() bool { return tx.seq.o.Space != nil && !tx.temporary }
 
 // spill moves the write buffer and the row locks to disk. A full disk loses nothing, so a rollback to a savepoint may follow.
 func (tx *Tx) spill() error {
+	workers.NoteLong()
 	if err := tx.bufferLocks(); err != nil {
 		return err
 	}

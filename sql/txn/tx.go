@@ -49,6 +49,7 @@ type Tx struct {
 
 	changes    *buffer.Buffer
 	buffered   *bufferedLocks // nil if all its locks are in the lock table
+	newLocks   int            // how many locks it has taken since bufferLocks
 	ahead      *encoder       // nil if no record is encoded before the commit
 	temporary  bool           // it has changed a temporary table, so it must not spill
 	reserve    bool           // it frees space, so it may commit on a full disk
@@ -179,6 +180,12 @@ func (tx *Tx) Commit(ctx context.Context, now time.Time) (log.Position, error) {
 	if err := tx.checkBeforeCommit(); err != nil {
 		tx.Rollback()
 		return log.Position{}, err
+	}
+	if await := tx.seq.o.AwaitDefinable; await != nil && len(tx.records) > 0 {
+		if err := await(ctx, tx.records); err != nil {
+			tx.Rollback()
+			return log.Position{}, err
+		}
 	}
 	if tx.Large() {
 		return tx.commitLarge(ctx, now)
@@ -367,6 +374,10 @@ func (tx *Tx) setRowsPending(changes []ingest.RecordChange, t *log.Ticket) {
 // setEntriesPending notes the unique index entries of changed rows that the heap does not have yet. The
 // caller holds the sequencer's mutex.
 func (tx *Tx) setEntriesPending(decoded *ingest.Decoded, t *log.Ticket) {
+	if len(decoded.Changes) > manyRows {
+		tx.setEntriesUnkept(t)
+		return
+	}
 	for i := range decoded.Changes {
 		c := &decoded.Changes[i]
 		if len(c.Row) == 0 {
@@ -377,6 +388,20 @@ func (tx *Tx) setEntriesPending(decoded *ingest.Decoded, t *log.Ticket) {
 		}
 		for x, entry := range rows.Unique(c.Relation, c.Row) {
 			tx.seq.setPending(&pendingRow{res: Resource{x.ID, string(entry)}, row: bytes.Clone(c.Key), ticket: t})
+		}
+	}
+}
+
+// setEntriesUnkept makes the users of the indexes that tx has changed wait until it is applied. The caller holds the sequencer's mutex.
+func (tx *Tx) setEntriesUnkept(t *log.Ticket) {
+	s := tx.seq
+	for r := range tx.Relations() {
+		for _, x := range r.Indexes {
+			s.mu.backlog.unkept[x.ID] = t.Position
+		}
+		if r.Events != nil {
+			s.mu.backlog.unkept[r.Events.Heads] = t.Position
+			s.mu.written[r.Events.Arrivals] = t.Position
 		}
 	}
 }

@@ -58,6 +58,18 @@ func (s *Store) IsErasing(id delta.RelationID) bool {
 	return r != nil && r.erasure != nil
 }
 
+// FindErasures returns, for each search that is running, a channel that is closed at its end. A further erasure waits for all of them.
+func (s *Store) FindErasures() (ends []<-chan struct{}) {
+	s.apply.Lock()
+	defer s.apply.Unlock()
+	for _, r := range s.apply.relations {
+		if r.erasure != nil {
+			ends = append(ends, r.erasure.ended)
+		}
+	}
+	return ends
+}
+
 // applyErasing is applyTick for the last part of a tick, which may begin erasures. It leaves their searches to a goroutine.
 func (s *Store) applyErasing(pos delta.Position, changes []RelationChange) (full bool, err error) {
 	if slices.ContainsFunc(changes, func(c RelationChange) bool { return c.Erase != nil }) {
@@ -135,7 +147,7 @@ func (s *Store) finishErasures() (failure error) {
 
 // searchErased returns the erased rows of each segment.
 func (s *Store) searchErased(e *erasure) (map[*segment]*roaring.Bitmap, error) {
-	defer workers.BeginLong()()
+	defer workers.BeginRare()()
 	found := map[*segment]*roaring.Bitmap{}
 	for _, g := range e.segments {
 		rows := roaring.New()

@@ -17,12 +17,12 @@ import (
 // A batch may leave some relations to a background batch, so that the batches after it need not wait for a large write. The steps are:
 //
 //  1. Batch.Leave records the Omission with the batch's Position. From then on, a read of those relations waits.
-//  2. Store.BeginOmitted begins the background batch, whose commit removes that record. Background batches commit in their order.
+//  2. Store.BeginOmitted begins the background batch, whose commit removes that record.
 //  3. Background.End takes a snapshot, from which the snapshots of the meantime read those relations.
 //
-// Until all background batches have ended, each includes the relations of the previous background batch, and no other batch uses those
-// relations. A reader therefore waits only for the last background batch up to its Position. After a crash, Omissions says what the replay
-// must write again.
+// The background batches of one relation commit in their order, and no other batch uses the relation until they have ended. A reader
+// therefore waits only for the relation's last background batch up to the reader's Position. Those of different relations are independent.
+// After a crash, Omissions says what the replay must write again.
 
 // Omission says that some relations and indexes lack the appends in (From, To].
 type Omission struct {
@@ -93,14 +93,14 @@ func (b *Batch) Leave(ids []delta.RelationID) *Background {
 	defer s.mu.Unlock()
 	for _, id := range ids {
 		s.mu.changed[id] = b.pos
+		s.mu.background[id] = append(s.mu.background[id], g)
 	}
-	s.mu.background = append(s.mu.background, g)
-	s.lastBackground.Store(g)
+	s.publishBackgrounds()
 	return g
 }
 
 // BeginOmitted starts the background batch for the appends from first through last. It writes the changes that an earlier batch has left
-// out (Leave). The appends must be the first of o, which must be the earliest Omission.
+// out (Leave). The appends must be the first of o, which must be the earliest Omission of its relations.
 func (s *Store) BeginOmitted(o Omission, first, last delta.Position) (*Batch, error) {
 	b, err := s.BeginFor(first, []delta.RelationID{}...)
 	if err != nil {
@@ -129,8 +129,13 @@ func (g *Background) End(failure error) {
 		return
 	}
 	s.mu.Lock()
-	s.mu.background = slices.Delete(s.mu.background, 0, 1)
-	s.lastBackground.CompareAndSwap(g, nil)
+	for _, id := range g.IDs {
+		s.mu.background[id] = slices.Delete(s.mu.background[id], 0, 1)
+		if len(s.mu.background[id]) == 0 {
+			delete(s.mu.background, id)
+		}
+	}
+	s.publishBackgrounds()
 	s.mu.Unlock()
 	g.release()
 }
@@ -145,15 +150,14 @@ func (g *Background) Hold() (release func()) {
 func (g *Background) Result() *Snapshot { return g.result }
 
 func (g *Background) release() {
-	if g != nil && g.holders.Add(-1) == 0 {
+	if g.holders.Add(-1) == 0 {
 		_ = g.result.Close() // It has only been read.
 	}
 }
 
-func (g *Background) has(id delta.RelationID) bool { return g != nil && slices.Contains(g.IDs, id) }
-
-func (g *Background) isAwaited(id delta.RelationID) bool {
-	if !g.has(id) {
+// isAwaited and await treat a nil Background as one that has ended.
+func (g *Background) isAwaited() bool {
+	if g == nil {
 		return false
 	}
 	select {
@@ -164,8 +168,8 @@ func (g *Background) isAwaited(id delta.RelationID) bool {
 	}
 }
 
-func (g *Background) await(ctx context.Context, id delta.RelationID) error {
-	if !g.has(id) {
+func (g *Background) await(ctx context.Context) error {
+	if g == nil {
 		return nil
 	}
 	select {
@@ -177,40 +181,72 @@ func (g *Background) await(ctx context.Context, id delta.RelationID) error {
 }
 
 // IsBehind reports whether a read of a relation or an index has to wait.
-func (s *Store) IsBehind(id delta.RelationID) bool { return s.lastBackground.Load().isAwaited(id) }
+func (s *Store) IsBehind(id delta.RelationID) bool { return s.lastBackground(id).isAwaited() }
 
 // Await waits until a relation or an index has reached the store's Position. Every read does so too, but cannot be canceled.
 func (s *Store) Await(ctx context.Context, id delta.RelationID) error {
-	return s.lastBackground.Load().await(ctx, id)
+	return s.lastBackground(id).await(ctx)
 }
 
 // IsBehind is Store.IsBehind for a snapshot.
-func (s *Snapshot) IsBehind(id delta.RelationID) bool { return s.background.isAwaited(id) }
+func (s *Snapshot) IsBehind(id delta.RelationID) bool { return s.background[id].isAwaited() }
 
 // Await is Store.Await for a snapshot.
 func (s *Snapshot) Await(ctx context.Context, id delta.RelationID) error {
-	return s.background.await(ctx, id)
+	return s.background[id].await(ctx)
 }
 
-// holdBackground returns the last background batch up to a Position, or nil. The caller holds the store's mutex.
-func (s *Store) holdBackground(through delta.Position) *Background {
-	for _, g := range slices.Backward(s.mu.background) {
-		if !through.Less(g.To) {
-			g.holders.Add(1)
-			return g
-		}
+// backgrounds has, for each relation or index that is behind, the background batch that its readers wait for. It is never changed.
+type backgrounds map[delta.RelationID]*Background
+
+// publishBackgrounds is called after a change of mu.background. The caller holds the store's mutex.
+func (s *Store) publishBackgrounds() {
+	last := backgrounds{}
+	for id, list := range s.mu.background {
+		last[id] = list[len(list)-1]
+	}
+	s.lastBackgrounds.Store(&last)
+}
+
+func (s *Store) lastBackground(id delta.RelationID) *Background {
+	if last := s.lastBackgrounds.Load(); last != nil {
+		return (*last)[id]
 	}
 	return nil
+}
+
+// holdBackgrounds returns each relation's last background batch up to a Position. The caller holds the store's mutex.
+func (s *Store) holdBackgrounds(through delta.Position) backgrounds {
+	if len(s.mu.background) == 0 {
+		return nil
+	}
+	held := backgrounds{}
+	for id, list := range s.mu.background {
+		for _, g := range slices.Backward(list) {
+			if !through.Less(g.To) {
+				g.holders.Add(1)
+				held[id] = g
+				break
+			}
+		}
+	}
+	return held
+}
+
+func (b backgrounds) release() {
+	for _, g := range b {
+		g.release()
+	}
 }
 
 // snapshotFor returns the snapshot from which a relation or an index is read: s itself, or the result of the background batch that writes it,
 // for which it waits. The result is valid until s is closed.
 func (s *Snapshot) snapshotFor(id delta.RelationID) (*Snapshot, error) {
-	g := s.background
-	if !g.has(id) {
+	g := s.background[id]
+	if g == nil {
 		return s, nil
 	}
-	if err := g.await(context.Background(), id); err != nil {
+	if err := g.await(context.Background()); err != nil {
 		return nil, err
 	}
 	return &Snapshot{s: g.result.s, state: g.result.state, epoch: g.result.epoch, pos: s.pos, past: s.past}, nil

@@ -98,8 +98,8 @@ type Snapshot struct {
 	pos   delta.Position
 	// past is set for a result of AsOf. It has the earlier rows that differ from s.
 	past *past
-	// background is the background batch whose relations s may lack, or nil.
-	background *Background
+	// background has the background batches whose writes s may lack.
+	background backgrounds
 }
 
 // Snapshot pins the newest committed state. Close it soon: what it pins cannot be compacted away.
@@ -108,7 +108,7 @@ func (s *Store) Snapshot() (*Snapshot, error) {
 	defer s.mu.RUnlock()
 	snap, err := s.snapshot()
 	if err == nil {
-		snap.background = s.holdBackground(snap.pos)
+		snap.background = s.holdBackgrounds(snap.pos)
 	}
 	return snap, err
 }

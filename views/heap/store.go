@@ -96,9 +96,9 @@ type Store struct {
 	// settled is the Position of the last batch in Pebble, so that a snapshot need not read it. It is nil during a commit, and before the
 	// first commit.
 	settled atomic.Pointer[delta.Position]
-	// lastBackground is the last of mu.background, or nil.
-	lastBackground atomic.Pointer[Background]
-	omissions      []Omission
+	// lastBackgrounds has the last batch of each relation in mu.background, for readers that take no lock.
+	lastBackgrounds atomic.Pointer[backgrounds]
+	omissions       []Omission
 
 	mu struct {
 		sync.RWMutex
@@ -112,8 +112,8 @@ type Store struct {
 		// Open.
 		changed map[delta.RelationID]delta.Position
 		opened  delta.Position
-		// background are the background batches that have not succeeded, in their order.
-		background []*Background
+		// background has the background batches of each relation that have not succeeded, in their order.
+		background map[delta.RelationID][]*Background
 		// wanted is the Position below which nobody needs undo records, as SetUndoFloor has last declared. floor is the Position up to which
 		// undo records have actually been removed.
 		wanted, floor delta.Position
@@ -134,6 +134,7 @@ type Store struct {
 func Open(opts Options) (*Store, error) {
 	opts.defaults()
 	s := &Store{opts: opts, undoRelations: map[delta.RelationID]struct{}{}}
+	s.mu.background = map[delta.RelationID][]*Background{}
 	s.mu.stats, s.mu.written = map[delta.RelationID]Stats{}, map[delta.RelationID]int64{}
 	s.mu.changed, s.mu.ahead = map[delta.RelationID]delta.Position{}, map[delta.RelationID]delta.Position{}
 	s.buffers.New = func() any { return new(undoBuffers) }

@@ -97,9 +97,9 @@ type Applier struct {
 	// decodedBytes estimates what codecs, committed and decoders have read since limitDecoders last dropped them.
 	decodedBytes int64
 	// behind are the tables that a second Applier writes in the background: see background.go. In that second Applier, background is nil.
-	// leaves says that the tick has work for it.
+	// left are those of them for which the current tick has work.
 	behind     relationSet
-	leaves     bool
+	left       relationSet
 	background *background
 }
 
@@ -107,7 +107,7 @@ type Applier struct {
 func New(o *tick.Options, start log.Position, cuts []log.Position) *Applier {
 	a := newApplier(o, o.Log.End())
 	a.pos, a.cuts = start, cuts
-	a.background = &background{queue: workers.NewQueue(o.QueueBytes()), omitted: o.Tables.Omissions()}
+	a.background = &background{queue: workers.NewQueue[delta.RelationID](o.QueueBytes()), omitted: o.Tables.Omissions()}
 	return a
 }
 
@@ -123,7 +123,8 @@ func newApplier(o *tick.Options, replayEnd log.Position) *Applier {
 		watermarked: map[delta.RelationID]bool{},
 		noted:       map[delta.RelationID]int{},
 		loading:     map[string]bool{},
-		widths:      widths{},
+		behind:      relationSet{},
+		left:        relationSet{},
 		filling:     new(atomic.Pointer[filling]),
 	}
 }
@@ -146,6 +147,7 @@ func (a *Applier) Cut(entries []log.Entry, records int64) int {
 		a.cuts = a.cuts[1:]
 	}
 	var until time.Time
+	var awaited *workers.Job
 	a.temporal.follow(a.o.Catalog.Current())
 	a.common.follow(a.o)
 	events, room := false, int64(a.o.Memory.Limit()/tickShare)
@@ -157,9 +159,16 @@ func (a *Applier) Cut(entries []log.Entry, records int64) int {
 		if !until.IsZero() && entries[i].Time.After(until) || events && writes(&entries[i], a.temporal.tables) {
 			return i
 		}
+		// A tick has one background job, which would make two tables that are behind wait for each other.
+		if job := a.findJob(&entries[i]); job != nil {
+			if awaited != nil && job != awaited {
+				return i
+			}
+			awaited = job
+		}
 		events = events || writes(&entries[i], a.temporal.events)
 		until = a.arrivesBy(&entries[i], until)
-		if a.standsAlone(&entries[i]) || isUnbounded(&entries[i]) {
+		if a.standsAlone(&entries[i]) || isUnbounded(&entries[i]) || a.isSlow(&entries[i]) {
 			return max(i, 1)
 		}
 		if a.endsTick(&entries[i]) {
@@ -224,7 +233,7 @@ func (a *Applier) complete(ctx context.Context, t *tick.Tick, entries []log.Entr
 
 // write applies the appends of a tick. In a replay the heap has them already, and there is no batch.
 func (a *Applier) write(ctx context.Context, t *tick.Tick, entries []log.Entry, replaying bool) error {
-	a.leaves = false
+	clear(a.left)
 	err := a.catchUpFor(&entries[0])
 	if err == nil && !replaying {
 		a.batch, err = a.o.Tables.Begin(entries[0].Position)
@@ -247,7 +256,7 @@ func (a *Applier) write(ctx context.Context, t *tick.Tick, entries []log.Entry, 
 	switch {
 	case err != nil || replaying:
 		return err
-	case a.leaves:
+	case len(a.left) > 0:
 		return a.commitLeaving(ctx, t, entries)
 	}
 	return a.commit()

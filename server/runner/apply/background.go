@@ -17,10 +17,11 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// A large append must not hold up the appends after it, and neither must a definition that reads earlier data (derived.go). So their
-// tables fall behind: a second Applier writes them in the background, while the first continues with all other relations. The second
-// Applier also takes the later changes of those tables, until it has caught up. A catalog change that concerns them waits for that. The heap
-// makes the readers of those tables wait, and records what a crash would lose: see heap.Omission.
+// A slow append (large.go) must not hold up the appends after it, and neither must a definition that reads earlier data (derived.go). So
+// their tables fall behind: a second Applier writes them in a background job, while the first continues with all other relations. The later
+// changes of such a table become jobs too, until it has caught up. A job waits only for the earlier jobs of its own tables, and a catalog
+// change for those of the tables that it concerns. The heap makes the readers of those tables wait, and records what a crash would lose:
+// see heap.Omission.
 //
 // The heap has a keyed stream as a table, which falls behind like any other. A stream without a key falls behind here only with its
 // rejected records. The second Applier decodes the large append to find those. The first decodes the later appends as usual, and hands on
@@ -31,7 +32,7 @@ type relationSet map[delta.RelationID]*catalog.Relation
 
 // background is the first Applier's state for the tables that are behind.
 type background struct {
-	queue *workers.Queue
+	queue *workers.Queue[delta.RelationID]
 	// omitted are the writes that a crash interrupted, and that the replay must repeat.
 	omitted []heap.Omission
 }
@@ -42,56 +43,77 @@ func (a *Applier) owns(id delta.RelationID) bool {
 }
 
 // Wait waits until no table is behind. The caller of Apply must call it last.
-func (a *Applier) Wait() error { return a.background.queue.Last().Wait(context.Background()) }
+func (a *Applier) Wait() error {
+	return workers.WaitAll(context.Background(), a.background.queue.All())
+}
 
-// catchUpFor waits for the background if an append changes how its tables are written.
+// FindAwaited returns the background jobs for which the applier would wait before it applied some catalog records. Any goroutine may call it.
+func (a *Applier) FindAwaited(records []*catalog.Record) []*workers.Job {
+	return a.background.queue.Find(func(id delta.RelationID) bool {
+		return slices.ContainsFunc(records, func(r *catalog.Record) bool { return mayConcern(r, id) })
+	})
+}
+
+// catchUpFor waits for the tables that are behind and that the catalog records of an append concern.
 func (a *Applier) catchUpFor(e *log.Entry) error {
-	if a.background.queue.Last().HasSucceeded() {
-		a.behind = nil
-	}
-	if a.behind == nil {
+	if len(a.behind) == 0 {
 		return nil
 	}
 	records, err := decodeDefinitions(e)
 	if err != nil {
 		return err
 	}
-	if slices.ContainsFunc(records, a.behind.mayDependOn) {
-		return a.catchUp()
-	}
-	return nil
+	return a.catchUp(a.FindAwaited(records))
 }
 
-func (a *Applier) catchUp() error {
-	a.behind = nil
-	return a.Wait()
+// catchUp waits for some jobs, and then takes back the tables that have no job left.
+func (a *Applier) catchUp(jobs []*workers.Job) error {
+	err := workers.WaitAll(context.Background(), jobs)
+	maps.DeleteFunc(a.behind, func(id delta.RelationID, _ *catalog.Relation) bool { return a.background.queue.Last(id) == nil })
+	return err
 }
 
-// chooseBehind sets the tables that are behind in a tick, and whether the tick may change one of them. The tick's definitions are applied
-// already, so a table that it creates or rewrites falls behind like any other.
-func (a *Applier) chooseBehind(t *tick.Tick, entries []log.Entry) error {
-	behind, indexed := a.findSlow(a.derived)
-	if a.behind == nil && (!a.size.isLarge && len(behind)+len(indexed) == 0 || !a.mayFallBehind(entries[0].Position)) {
+// findJob returns the last background job of some relation that an append writes, or nil.
+func (a *Applier) findJob(e *log.Entry) *workers.Job {
+	if len(a.behind) == 0 {
 		return nil
 	}
-	declared := maps.Clone(behind)
-	for _, used := range a.findUsedRelations(entries) {
-		if a.size.isLarge || used.overlaps(a.behind) || used.overlaps(declared) || used.overlaps(indexed) {
-			maps.Copy(behind, used)
+	for topic := range topicsOf(e) {
+		if rel, ok := a.o.Catalog.Current().ByTopic(topic); ok && a.behind[rel.ID] != nil {
+			return a.background.queue.Last(rel.ID)
 		}
-	}
-	maps.DeleteFunc(indexed, func(id delta.RelationID, _ *catalog.Relation) bool { return behind[id] != nil })
-	maps.Copy(behind, indexed)
-	for id := range behind {
-		if t.NeedsAtOnce(id) {
-			return a.catchUp()
-		}
-	}
-	if len(behind) > 0 {
-		maps.Copy(behind, a.behind)
-		a.behind, a.leaves, a.derived.unchanged = behind, true, indexed
 	}
 	return nil
+}
+
+// chooseBehind chooses the tables whose changes a tick leaves to the background. The tick's definitions are applied already, so a table that
+// it creates or rewrites falls behind like any other.
+func (a *Applier) chooseBehind(t *tick.Tick, entries []log.Entry) error {
+	left, indexed := a.findSlow(a.derived)
+	if len(a.behind) == 0 && (!a.size.isSlow && len(left)+len(indexed) == 0 || !a.mayFallBehind(entries[0].Position)) {
+		return nil
+	}
+	declared := maps.Clone(left)
+	for _, used := range a.findUsedRelations(entries) {
+		if a.size.isSlow || used.overlaps(a.behind) || used.overlaps(declared) || used.overlaps(indexed) {
+			maps.Copy(left, used)
+		}
+	}
+	maps.DeleteFunc(indexed, func(id delta.RelationID, _ *catalog.Relation) bool { return left[id] != nil })
+	maps.Copy(left, indexed)
+	for id := range left {
+		if t.NeedsAtOnce(id) {
+			return a.catchUp(a.background.queue.Find(func(id delta.RelationID) bool { return left[id] != nil }))
+		}
+	}
+	maps.Copy(a.behind, left)
+	a.left, a.derived.unchanged = left, indexed
+	return nil
+}
+
+// leaveRejected leaves the tick's rejected records of a stream that is behind to the background.
+func (a *Applier) leaveRejected(stream *catalog.Relation) {
+	a.left.add(a.o.Catalog.Current(), stream, false)
 }
 
 // mayFallBehind reports whether an append may begin to leave work to the background. It may not in a cluster with a member of an earlier
@@ -161,10 +183,10 @@ func (s relationSet) add(snap *catalog.Snapshot, rel *catalog.Relation, connecte
 	}
 }
 
-// mayDependOn reports whether a record of the catalog may change how the tables are written, or make another table read them.
-func (s relationSet) mayDependOn(r *catalog.Record) bool {
-	refers := r.Relation != nil && slices.ContainsFunc(r.Relation.ForeignKeys, func(fk catalog.ForeignKey) bool { return s[fk.Table] != nil })
-	return refers || s[r.ID] != nil || r.Type != nil || r.Routine != nil || r.Namespace != nil || r.Erasure != nil
+// mayConcern reports whether a record of the catalog may change how a table is written, or make another table read it.
+func mayConcern(r *catalog.Record, table delta.RelationID) bool {
+	refers := r.Relation != nil && slices.ContainsFunc(r.Relation.ForeignKeys, func(fk catalog.ForeignKey) bool { return fk.Table == table })
+	return refers || r.ID == table || r.Type != nil || r.Routine != nil || r.Namespace != nil || r.Erasure != nil
 }
 
 func (s relationSet) overlaps(other relationSet) bool {
@@ -191,7 +213,7 @@ func (s relationSet) listWithIndexes() (ids []delta.RelationID) {
 
 // commitLeaving commits the tick's batch without the tables that are behind, and queues a job in which a second Applier writes their changes.
 func (a *Applier) commitLeaving(ctx context.Context, t *tick.Tick, entries []log.Entry) error {
-	changed := maps.Clone(a.behind)
+	changed := maps.Clone(a.left)
 	maps.DeleteFunc(changed, func(id delta.RelationID, _ *catalog.Relation) bool { return a.derived.unchanged[id] != nil })
 	ids := changed.listWithIndexes()
 	for _, x := range a.derived.indexes {
@@ -209,12 +231,13 @@ func (a *Applier) commitLeaving(ctx context.Context, t *tick.Tick, entries []log
 	rest.Declared = len(a.derived.declared) > 0
 	for i := range entries {
 		entries[i].Attachment = a.keepAttachment(entries[i].Attachment)
-		if !a.size.isLargeAppend() || len(entries[i].Commits) == 0 { // Otherwise the rows are on disk.
+		if !a.size.isSlow || len(entries[i].Commits) == 0 { // Otherwise the rows are on disk.
 			rest.Bytes += sumRecords(&entries[i], a.widths.of)
 		}
 	}
 	second := a.newSecond()
-	rest.Job = a.background.queue.Add(rest.Bytes, func() error {
+	rest.Keys = slices.Collect(maps.Keys(a.left))
+	rest.Job = a.background.queue.Add(rest.Keys, rest.Bytes, func() error {
 		if a.o.BeforeStep != nil {
 			a.o.BeforeStep(ctx, slices.Min(left.IDs))
 		}
@@ -222,6 +245,7 @@ func (a *Applier) commitLeaving(ctx context.Context, t *tick.Tick, entries []log
 		if err == nil && rest.Declared {
 			err = a.o.UnlessScarce(a.o.Tables.Flush())
 		}
+		a.widths.learnEdits(a.o.Catalog.Current(), second.edits)
 		rest.Edits, rest.Large = second.edits, slices.Collect(maps.Values(second.touched))
 		if len(rest.Large) == 0 {
 			rest.Release()
@@ -245,7 +269,7 @@ func (a *Applier) keepAttachment(attachment any) any {
 	case *ingest.Decoded:
 		return new(*attached) // The sequencer clears the original.
 	case *txn.Committed: // Its transaction keeps it open only for as long as one of its own relations is behind.
-		if slices.ContainsFunc(attached.Relations(), func(id delta.RelationID) bool { return a.behind[id] != nil }) {
+		if slices.ContainsFunc(attached.Relations(), func(id delta.RelationID) bool { return a.left[id] != nil }) {
 			return attached
 		}
 	}

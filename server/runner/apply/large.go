@@ -25,6 +25,8 @@ type tickSize struct {
 	isUnbounded bool
 	// isLarge says that the changes of tables do not fit in memory. The tick's readers get those of the touched relations from the heap.
 	isLarge bool
+	// isSlow says that the tick is one append, which takes too long for other relations to wait: see background.go.
+	isSlow bool
 	// editBytes is the size of the edits so far.
 	editBytes int64
 }
@@ -49,15 +51,53 @@ func (a *Applier) isLarge(e *log.Entry) bool {
 	return sumRecords(e, func(log.TopicID) int64 { return 1 }) > a.o.LargeTick
 }
 
+// A commit of more than slowRows rows or slowBytes takes tens of milliseconds to apply. A row that goes to the heap takes about as long as
+// heapCost rows of a stream without a key.
+const (
+	slowRows  = 8192
+	slowBytes = ReadBytes
+	heapCost  = 8
+)
+
+// isSlow reports whether an append takes too long for other relations to wait. Produced records are slow only if they are large: SQL writers
+// wait for a table that is behind, whereas producers could keep it behind for ever.
+func (a *Applier) isSlow(e *log.Entry) bool {
+	if isLarge := a.isLarge(e); isLarge || e.Txn == 0 {
+		return isLarge
+	}
+	cost := sumRecords(e, func(topic log.TopicID) int64 {
+		if rel, ok := a.o.Catalog.Current().ByTopic(topic); ok && rel.AsTable().Kind != catalog.Table {
+			return 1
+		}
+		return heapCost
+	})
+	return len(e.Commits) > 0 || cost > slowRows*heapCost || batchBytes(e) > slowBytes
+}
+
+func batchBytes(e *log.Entry) (n int64) {
+	for _, b := range e.Batches {
+		n += int64(len(b.Batch))
+	}
+	return n
+}
+
 // beginMeasuring is called before the appends of a tick are applied.
 func (a *Applier) beginMeasuring(entries []log.Entry) {
-	isLarge := a.isLarge(&entries[0])
-	a.size = tickSize{isUnbounded: isLarge || isUnbounded(&entries[0]), isLarge: isLarge}
+	e := &entries[0]
+	isSlow := a.isSlow(e)
+	a.size = tickSize{isUnbounded: isSlow || isUnbounded(e), isLarge: a.isLarge(e), isSlow: isSlow}
 	a.streams = streamParts{}
 }
 
-// mostEditBytes is the size up to which a tick holds its edits.
-func (a *Applier) mostEditBytes() int64 { return max(a.o.TickBytes(), tick.Overhead) }
+// mostEditBytes is the size up to which a tick holds its edits. A slow tick holds little more than a piece, because copying
+// a huge column cannot be preempted, and so makes all goroutines wait for the garbage collector.
+func (a *Applier) mostEditBytes() int64 {
+	most := max(a.o.TickBytes(), tick.Overhead)
+	if a.size.isSlow {
+		return min(most, 2*tick.MaxPieceBytes)
+	}
+	return most
+}
 
 // keepEdits adds edits of a table to the tick, or notes that its readers must get them from the heap. It may keep the slice.
 func (a *Applier) keepEdits(rel *catalog.Relation, edits []heap.Edit) {

@@ -121,17 +121,20 @@ func (a *Applier) readEffects(ctx context.Context, e *log.Entry, wanted func(log
 }
 
 // beginStream reports whether this Applier must decode the records of a stream that take effect with an append. It leaves the rows of a
-// large transaction to the tick's readers, and what the heap needs of them to the background.
+// slow transaction to the tick's readers, and what the heap needs of them to the background.
 func (a *Applier) beginStream(rel *catalog.Relation, e *log.Entry) (decodes bool) {
 	mayReject := !a.fromSQL
 	if a.background == nil {
 		return (mayReject || rel.Events != nil) && a.owns(rel.ID)
 	}
-	if !a.size.isLargeAppend() || len(e.Commits) == 0 || mayReject && a.owns(rel.ID) {
+	inParts := a.fromSQL && a.size.isSlow || a.size.isLargeAppend() && len(e.Commits) > 0
+	if !inParts || mayReject && a.owns(rel.ID) {
 		return true
 	}
 	a.streams.areDropped = true
-	a.leaves = a.leaves || mayReject // The tick may have become large only after chooseBehind.
+	if mayReject { // The tick may have become large only after chooseBehind.
+		a.leaveRejected(rel)
+	}
 	return rel.Events != nil && a.owns(rel.ID)
 }
 
@@ -168,7 +171,9 @@ func (a *Applier) stream(snap *catalog.Snapshot, rel *catalog.Relation, b log.Pa
 		return err
 	}
 	if !a.owns(rel.ID) {
-		a.leaves = a.leaves || len(faults)+len(retried) > 0
+		if len(faults)+len(retried) > 0 {
+			a.leaveRejected(rel)
+		}
 		return nil
 	}
 	if err := a.unreject(rel, retried); err != nil {

@@ -87,6 +87,7 @@ func (a *Applier) leaveStreams(t *tick.Tick, e *log.Entry) error {
 	if len(t.InParts) == 0 {
 		return nil
 	}
+	t.PartsBytes = batchBytes(e)
 	t.Parts = func(ctx context.Context, yield func(delta.RelationID, changes.Deltas) error) error {
 		second := newApplier(a.o, a.replayEnd)
 		second.size.isUnbounded, second.streams.yield = true, yield

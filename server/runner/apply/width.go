@@ -1,6 +1,8 @@
 package apply
 
 import (
+	"sync"
+
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/processors"
@@ -18,11 +20,12 @@ const (
 )
 
 // widths has, for each topic, the mean size in bytes of a decoded row in the latest tick that held some of its rows in memory.
-type widths map[log.TopicID]int64
+// Background jobs update it too.
+type widths struct{ byTopic sync.Map }
 
-func (w widths) of(topic log.TopicID) int64 {
-	if width, ok := w[topic]; ok {
-		return width
+func (w *widths) of(topic log.TopicID) int64 {
+	if width, ok := w.byTopic.Load(topic); ok {
+		return width.(int64)
 	}
 	return unknownWidth
 }
@@ -38,16 +41,16 @@ func sumRecords(e *log.Entry, weight func(log.TopicID) int64) (n int64) {
 	return n
 }
 
-func (w widths) learnEdits(snap *catalog.Snapshot, all map[delta.RelationID][]heap.Edit) {
+func (w *widths) learnEdits(snap *catalog.Snapshot, all map[delta.RelationID][]heap.Edit) {
 	for id, edits := range all {
 		if rel, ok := snap.ByID(id); ok { // a NULL takes one byte in an edit, and more in a delta
-			w[rel.Topic] = tick.EditBytes(edits...)/int64(len(edits)) + 8*int64(len(rel.Columns))
+			w.byTopic.Store(rel.Topic, tick.EditBytes(edits...)/int64(len(edits))+8*int64(len(rel.Columns)))
 		}
 	}
 }
 
 // learn updates the widths from the rows of a tick.
-func (w widths) learn(t *tick.Tick) {
+func (w *widths) learn(t *tick.Tick) {
 	w.learnEdits(t.Catalog, t.Edits)
 	sizes := map[delta.RelationID][2]int64{}
 	for id, rec := range t.EachRecord {
@@ -55,7 +58,7 @@ func (w widths) learn(t *tick.Tick) {
 	}
 	for id, size := range sizes {
 		if rel, ok := t.Catalog.ByID(id); ok {
-			w[rel.Topic] = size[0] / size[1]
+			w.byTopic.Store(rel.Topic, size[0]/size[1])
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/internal/workers"
+	"github.com/miracledb/miracledb/processors"
 	"github.com/miracledb/miracledb/server/runner/tick"
 	"github.com/miracledb/miracledb/sql/ivm"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -19,9 +20,9 @@ import (
 
 // A table that the applier writes in the background (see apply/background.go) falls behind in the column store too. A second Writer applies
 // its changes in the background until it has caught up, which happens after the heap has caught up. Streams use the same
-// queue (streams.go).
+// queue (streams.go). A job waits only for the earlier jobs of its own relations.
 
-// Rest is the part of a tick that is applied in the background.
+// Rest is a part of a tick that one job applies in the background: the tables or the streams of a slow append, or one relation that is behind.
 type Rest struct {
 	relations []delta.RelationID
 	// streams has an entry for each stream among relations.
@@ -33,101 +34,158 @@ type Rest struct {
 	columns     *columnar.Background
 }
 
-// Background returns the last background job. Once it has ended, the column store has all ticks so far.
-func (c *Writer) Background() *workers.Job { return c.queue.Last() }
+// Background returns the jobs after which the column store has all ticks so far.
+func (c *Writer) Background() []*workers.Job { return c.queue.All() }
 
-// Divide removes from a tick the changes of the relations that are written in the background, and returns them, or nil if the tick has
-// none. It is called before Apply. The caller must pass a result that is not nil to Start.
-func (c *Writer) Divide(ctx context.Context, t *tick.Tick) (*Rest, error) {
+// FindAwaited returns the jobs for which Divide may wait in a tick with some catalog records. Any goroutine may call it.
+func (c *Writer) FindAwaited(records []*catalog.Record) []*workers.Job {
+	return c.queue.Find(func(id delta.RelationID) bool {
+		return slices.ContainsFunc(records, func(r *catalog.Record) bool { return r.ID == id || r.Erasure != nil })
+	})
+}
+
+// Divide removes from a tick the changes of the relations that are written in the background, and returns them. It is called before Apply.
+// The caller must pass each result to Start or Abandon.
+func (c *Writer) Divide(ctx context.Context, t *tick.Tick) ([]*Rest, error) {
 	defer func() { c.catalog = t.Catalog }()
-	if c.needsBackground(t) {
-		if err := c.Background().Wait(ctx); err != nil {
-			return nil, err
-		}
-	}
-	if len(c.behind) > 0 && c.Background().HasSucceeded() {
-		clear(c.behind)
-		c.tracker().Reclaim()
+	if err := c.catchUp(ctx, t); err != nil {
+		return nil, err
 	}
 	if t.Rest == nil && len(c.behind) == 0 && !c.mayDeferParts(t) {
 		return nil, nil
 	}
-	r := &Rest{bytes: tick.Overhead}
-	r.tick = tick.Tick{From: t.From, To: t.To, Catalog: t.Catalog, Moment: t.Moment, Rest: t.Rest, Edits: map[delta.RelationID][]heap.Edit{},
-		Deltas: map[delta.RelationID]delta.Delta{}}
-	c.divideTables(t, r)
-	c.divideStreams(t, r)
-	if len(r.relations) == 0 && t.Rest == nil { // A checkpoint waits for the applier's job only through this Rest.
-		return nil, nil
+	rests := c.divideSlow(t)
+	for id, rel := range c.behind {
+		if r := rests[id]; r != nil {
+			c.move(t, rel, r)
+		} else if c.concerns(t, rel) {
+			c.move(t, rel, c.addRest(t))
+		}
 	}
+	for _, r := range c.unstarted {
+		c.leaveColumns(r)
+	}
+	return c.unstarted, nil
+}
+
+// addRest begins an empty Rest of a tick.
+func (c *Writer) addRest(t *tick.Tick) *Rest {
+	r := &Rest{bytes: tick.Overhead, streams: map[delta.RelationID]*ivm.DeferredTick{}}
+	r.tick = tick.Tick{From: t.From, To: t.To, Catalog: t.Catalog, Moment: t.Moment, Edits: map[delta.RelationID][]heap.Edit{},
+		Deltas: map[delta.RelationID]delta.Delta{}, Streams: map[delta.RelationID][]arrow.Record{}, Appends: map[delta.RelationID][]columnar.Append{}}
+	c.unstarted = append(c.unstarted, r)
+	return r
+}
+
+// catchUp waits for the relations that a tick cannot leave to the background, and then takes back those that have no job left. It also waits
+// for a stream whose last, quick job has begun, because under a steady load that stream would otherwise never catch up.
+func (c *Writer) catchUp(ctx context.Context, t *tick.Tick) error {
+	for id := range c.behind {
+		if job := c.queue.Last(id); job != nil && (c.quick[id] == job && job.HasBegun() || c.needsAtOnce(t, id)) {
+			if err := job.Wait(ctx); err != nil {
+				return err
+			}
+		}
+		if c.queue.Last(id) == nil {
+			delete(c.behind, id)
+			delete(c.quick, id)
+			c.tracker().Reclaim(id)
+		}
+	}
+	return nil
+}
+
+// needsAtOnce reports whether a tick changes a relation in a way that cannot be left to a job.
+func (c *Writer) needsAtOnce(t *tick.Tick, id delta.RelationID) bool {
+	is := func(rel *catalog.Relation) bool { return rel != nil && rel.ID == id }
+	for rel := range catalog.KeysByRelation(t.Erasures) {
+		if rel.Events != nil && is(rel) {
+			return true
+		}
+	}
+	return slices.ContainsFunc(t.Large, is) || slices.ContainsFunc(t.InParts, is) && !c.mayDeferParts(t) ||
+		slices.ContainsFunc(t.Changed, func(d tick.Definition) bool { return is(d.Before) })
+}
+
+// divideSlow moves the parts of streams and the applier's background job from a tick to new Rests, whose relations fall behind. It returns
+// the Rest of each of those relations.
+func (c *Writer) divideSlow(t *tick.Tick) map[delta.RelationID]*Rest {
+	rests := map[delta.RelationID]*Rest{}
+	var r *Rest
+	if c.mayDeferParts(t) {
+		r = c.addRest(t)
+		r.tick.Parts, t.Parts = t.Parts, nil
+		r.bytes += t.PartsBytes
+		for _, rel := range t.InParts {
+			c.behind[rel.ID], rests[rel.ID] = rel, r
+		}
+	}
+	if t.Rest == nil {
+		return rests
+	}
+	if r == nil || !t.Rest.Declared { // A declared stream becomes visible only when both stores have saved it.
+		r = c.addRest(t)
+	}
+	r.tick.Rest, t.Rest = t.Rest, nil
+	r.bytes += r.tick.Rest.Bytes
+	for _, id := range r.tick.Rest.Relations {
+		if rel, _ := t.Catalog.ByID(id); rel.Kind != catalog.Stream { // Of a stream, the applier has put off only what the heap stores.
+			c.behind[id], rests[id] = rel, r
+		}
+	}
+	return rests
+}
+
+// concerns reports whether a tick changes the rows of a relation, or may change a stream's watermark.
+func (c *Writer) concerns(t *tick.Tick, rel *catalog.Relation) bool {
+	if rel.Kind != catalog.Stream {
+		return t.Edits[rel.ID] != nil
+	}
+	_, expires := t.Orders.Expire[rel.ID]
+	return t.Streams[rel.ID] != nil || expires || t.Moment.Waited || t.Catalog != c.catalog ||
+		slices.ContainsFunc(t.Moment.Appends, func(a ivm.Append) bool { return a.Relation == rel.ID })
+}
+
+// move moves the changes of a relation from a tick to r.
+func (c *Writer) move(t *tick.Tick, rel *catalog.Relation, r *Rest) {
+	id := rel.ID
+	r.relations = append(r.relations, id)
+	if edits := t.Edits[id]; edits != nil {
+		r.tick.Edits[id] = edits
+		r.bytes += tick.EditBytes(edits...)
+		delete(t.Edits, id)
+	}
+	if rel.Kind != catalog.Stream {
+		return
+	}
+	r.streams[id] = c.tracker().Defer(t.Catalog, t.Moment.Now, id)
+	if pieces := t.Streams[id]; pieces != nil {
+		r.tick.Streams[id], r.tick.Appends[id] = pieces, t.Appends[id]
+		delete(t.Streams, id)
+		for _, piece := range pieces {
+			r.bytes += int64(processors.Batch{Rows: piece}.Bytes())
+		}
+	}
+}
+
+// leaveColumns makes the column store's readers of the relations in r wait for it.
+func (c *Writer) leaveColumns(r *Rest) {
 	tables, streams := map[delta.RelationID]*arrow.Schema{}, map[delta.RelationID]*arrow.Schema{}
 	for _, id := range r.relations {
-		if rel, _ := t.Catalog.ByID(id); rel.Kind == catalog.Table {
+		if rel, _ := r.tick.Catalog.ByID(id); rel.Kind == catalog.Table {
 			tables[id] = c.decoderOf(rel).empty.Schema()
 		} else if rel.Kind == catalog.Stream {
 			streams[id] = row.ArrowSchema(rel.RowSchema())
 		}
 	}
-	r.columns = c.o.Columnar.Leave(t.To, tables, streams)
-	c.unstarted, t.Rest = r, nil
-	return r, nil
-}
-
-// needsBackground reports whether a tick waits for the background. It must if it changes a relation that is behind in a way that cannot be
-// left to a job. It also waits if only one quick job is left, because under a steady load a stream would otherwise never catch up.
-func (c *Writer) needsBackground(t *tick.Tick) bool {
-	if len(c.behind) == 0 {
-		return false
-	}
-	isBehind := func(rel *catalog.Relation) bool { return rel != nil && c.behind[rel.ID] != nil }
-	if c.isLastQuick && c.allButLast.HasSucceeded() {
-		return true
-	}
-	for rel := range catalog.KeysByRelation(t.Erasures) {
-		if rel.Events != nil && isBehind(rel) {
-			return true
-		}
-	}
-	return slices.ContainsFunc(t.Large, isBehind) || slices.ContainsFunc(t.InParts, isBehind) && !c.mayDeferParts(t) ||
-		slices.ContainsFunc(t.Changed, func(d tick.Definition) bool { return isBehind(d.Before) })
-}
-
-// divideTables moves from a tick to its Rest the changes of the tables that are behind.
-func (c *Writer) divideTables(t *tick.Tick, r *Rest) {
-	for id, edits := range t.Edits {
-		if c.behind[id] != nil {
-			r.tick.Edits[id] = edits
-			r.relations = append(r.relations, id)
-			r.bytes += tick.EditBytes(edits...)
-			delete(t.Edits, id)
-		}
-	}
-	if t.Rest == nil {
-		return
-	}
-	r.bytes += t.Rest.Bytes
-	for _, id := range t.Rest.Relations {
-		if rel, _ := t.Catalog.ByID(id); rel.Kind != catalog.Stream { // Of a stream, the applier has put off only the rejected records.
-			c.behind[id] = rel
-			r.relations = append(r.relations, id)
-		}
-	}
+	r.columns = c.o.Columnar.Leave(r.tick.To, tables, streams)
 }
 
 // Relations returns the tables and streams that the Rest may change.
-func (r *Rest) Relations() []delta.RelationID {
-	if r == nil {
-		return nil
-	}
-	return r.relations
-}
+func (r *Rest) Relations() []delta.RelationID { return r.relations }
 
 // Abandon is called instead of Start after a failure.
-func (r *Rest) Abandon(failure error) {
-	if r != nil {
-		r.end(failure)
-	}
-}
+func (r *Rest) Abandon(failure error) { r.end(failure) }
 
 func (r *Rest) end(failure error) {
 	if r.tick.Rest != nil {
@@ -142,17 +200,19 @@ func (r *Rest) end(failure error) {
 // Start applies a Rest in the background, and then calls end.
 func (c *Writer) Start(ctx context.Context, r *Rest, readers Readers, end func(error)) {
 	second := &Writer{o: c.o, replay: c.replay, readers: readers, decoders: map[delta.RelationID]*tableDecoder{}, background: r.columns}
-	c.unstarted, c.allButLast = nil, c.queue.Last()
-	c.isLastQuick = r.tick.Rest == nil && r.tick.Parts == nil && len(r.tick.Edits) == 0
-	c.queued.Add(r.bytes)
-	run := func() error {
-		c.queued.Add(-r.bytes)
-		return second.applyRest(ctx, r)
+	c.unstarted = nil
+	isQuick := r.tick.Rest == nil && r.tick.Parts == nil && len(r.streams) > 0
+	keys := r.relations
+	if r.tick.Rest != nil { // A checkpoint waits for the applier's job only through this one.
+		keys = slices.Concat(keys, r.tick.Rest.Keys)
 	}
-	c.queue.Add(r.bytes, run, func(err error) {
+	job := c.queue.Add(keys, r.bytes, func() error { return second.applyRest(ctx, r) }, func(err error) {
 		r.end(err)
 		end(err)
 	})
+	if isQuick {
+		c.quick[keys[0]] = job
+	}
 }
 
 // Producers wait once 1/crowdedShare of the queue is full. The remainder is for the appends that have been admitted already, and for SQL.
@@ -161,15 +221,7 @@ const crowdedShare = 4
 // IsCrowded reports whether a relation is behind, and so many changes wait in the background that more would soon hold up all relations. A
 // job of the applier's background is part of a job here, so this covers both queues. Any goroutine may call it.
 func (c *Writer) IsCrowded(id delta.RelationID) bool {
-	if c.queued.Load() <= c.o.QueueBytes()/crowdedShare {
-		return false
-	}
-	snap, err := c.o.Columnar.DerivedSnapshot()
-	if err != nil { // The server is stopping.
-		return false
-	}
-	defer func() { _ = snap.Close() }()
-	return snap.IsBehind(id)
+	return c.queue.Waiting() > c.o.QueueBytes()/crowdedShare && c.queue.Last(id) != nil
 }
 
 func (c *Writer) applyRest(ctx context.Context, r *Rest) error {
@@ -196,8 +248,11 @@ func (c *Writer) applyRest(ctx context.Context, r *Rest) error {
 // isDeclared reports whether the Rest has the first rows of a relation over an existing topic: see tick.Tick.Declared.
 func (r *Rest) isDeclared() bool { return r.tick.Rest != nil && r.tick.Rest.Declared }
 
-// editsPerTurn is the number of edits that a background job applies at once. They hold up the other ticks for a few milliseconds.
-const editsPerTurn = 2048
+// A background job applies at most editsPerTurn edits at once, of about bytesPerTurn. They hold up the other ticks for a few milliseconds.
+const (
+	editsPerTurn = 2048
+	bytesPerTurn = 2 << 20
+)
 
 // applyBehind is applyPartOf in the background.
 func (c *Writer) applyBehind(ctx context.Context, part *tick.Tick) error {
@@ -206,7 +261,8 @@ func (c *Writer) applyBehind(ctx context.Context, part *tick.Tick) error {
 		if rel.Kind != catalog.Table {
 			continue
 		}
-		for some := range slices.Chunk(edits, editsPerTurn) {
+		turns := int(tick.EditBytes(edits...)/bytesPerTurn) + 1
+		for some := range slices.Chunk(edits, min(editsPerTurn, len(edits)/turns+1)) {
 			if err := c.o.RetryColumnWrite(ctx, func() error { return c.background.Apply(c.columnEdits(rel, some, true)) }); err != nil {
 				return err
 			}

@@ -5,13 +5,9 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/apache/arrow/go/v17/arrow"
-
 	"github.com/miracledb/miracledb/internal/delta"
-	"github.com/miracledb/miracledb/processors"
 	"github.com/miracledb/miracledb/server/runner/changes"
 	"github.com/miracledb/miracledb/server/runner/tick"
-	"github.com/miracledb/miracledb/sql/ivm"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/columnar"
 )
@@ -22,7 +18,7 @@ import (
 
 // IsBehind reports whether the column store may lack changes of a relation from the ticks so far.
 func (c *Writer) IsBehind(id delta.RelationID) bool {
-	return c.behind[id] != nil && (c.unstarted != nil || !c.Background().HasSucceeded())
+	return c.behind[id] != nil && (c.unstarted != nil || c.queue.Last(id) != nil)
 }
 
 // mayDeferParts reports whether a tick has large changes of streams (tick.Parts) that can be applied in the background. A replay would gain
@@ -34,47 +30,11 @@ func (c *Writer) mayDeferParts(t *tick.Tick) bool {
 	return !slices.ContainsFunc(t.InParts, func(rel *catalog.Relation) bool { return t.NeedsAtOnce(rel.ID) || c.o.Columnar.IsErasing(rel.ID) })
 }
 
-// divideStreams moves from a tick to its Rest what concerns the streams that are behind.
-func (c *Writer) divideStreams(t *tick.Tick, r *Rest) {
-	concerned := map[delta.RelationID]bool{}
-	if c.mayDeferParts(t) {
-		r.tick.Parts, t.Parts = t.Parts, nil
-		for _, rel := range t.InParts {
-			c.behind[rel.ID], concerned[rel.ID] = rel, true
-		}
-	}
-	for _, a := range t.Moment.Appends {
-		concerned[a.Relation] = true
-	}
-	for id := range t.Orders.Expire {
-		concerned[id] = true
-	}
-	r.tick.Streams, r.tick.Appends = map[delta.RelationID][]arrow.Record{}, map[delta.RelationID][]columnar.Append{}
-	r.streams = map[delta.RelationID]*ivm.DeferredTick{}
-	for id, rel := range c.behind {
-		pieces := t.Streams[id]
-		if rel.Kind != catalog.Stream || pieces == nil && !concerned[id] && !t.Moment.Waited && t.Catalog == c.catalog {
-			continue
-		}
-		r.relations = append(r.relations, id)
-		r.streams[id] = c.tracker().Defer(t.Catalog, t.Moment.Now, id)
-		if pieces == nil {
-			continue
-		}
-		r.tick.Streams[id], r.tick.Appends[id] = pieces, t.Appends[id]
-		delete(t.Streams, id)
-		for _, piece := range pieces {
-			r.bytes += int64(processors.Batch{Rows: piece}.Bytes())
-		}
-	}
-}
-
-// deferExpirations leaves the expirations of the streams that are behind to the tick's Rest, and returns the others.
+// deferExpirations leaves the expirations of the streams that are behind to their Rests, and returns the others.
 func (c *Writer) deferExpirations(all []columnar.RelationChange) (others []columnar.RelationChange) {
-	r := c.unstarted
 	for _, change := range all {
-		if r != nil && slices.Contains(r.relations, change.Relation) {
-			r.expirations = append(r.expirations, change)
+		if i := slices.IndexFunc(c.unstarted, func(r *Rest) bool { return slices.Contains(r.relations, change.Relation) }); i >= 0 {
+			c.unstarted[i].expirations = append(c.unstarted[i].expirations, change)
 		} else {
 			others = append(others, change)
 		}

@@ -2,7 +2,6 @@ package columnwriter
 
 import (
 	"context"
-	"sync/atomic"
 
 	"github.com/apache/arrow/go/v17/arrow"
 
@@ -38,22 +37,18 @@ type Writer struct {
 	// the Writers that run the queue's jobs.
 	behind     map[delta.RelationID]*catalog.Relation
 	catalog    *catalog.Snapshot
-	queue      *workers.Queue
+	queue      *workers.Queue[delta.RelationID]
 	background *columnar.Background
-	// queued is the size of the jobs that have not begun. Any goroutine may load it.
-	queued atomic.Int64
-	// unstarted is the Rest that Divide has returned and Start has not queued yet, or nil.
-	// allButLast is the second to last job in the queue.
-	// isLastQuick says that the last job has no changes of tables and no large changes of streams.
-	unstarted   *Rest
-	allButLast  *workers.Job
-	isLastQuick bool
+	// unstarted are the Rests that Divide has returned and Start has not queued yet.
+	unstarted []*Rest
+	// quick has, for a stream, its latest job without a large change, which takes about as long as a tick.
+	quick map[delta.RelationID]*workers.Job
 }
 
 // New returns a writer of o.Columnar. It gives tracker the rows of streams that come in parts or are applied in the background.
 func New(o *tick.Options, replay tick.Replay, readers Readers, tracker func() *ivm.StreamTracker) *Writer {
 	return &Writer{o: o, replay: replay, readers: readers, decoders: map[delta.RelationID]*tableDecoder{}, tracker: tracker,
-		behind: map[delta.RelationID]*catalog.Relation{}, queue: workers.NewQueue(o.QueueBytes())}
+		quick: map[delta.RelationID]*workers.Job{}, behind: map[delta.RelationID]*catalog.Relation{}, queue: workers.NewQueue[delta.RelationID](o.QueueBytes())}
 }
 
 // Apply applies the changes of a tick's tables and streams to the column store, and passes them on. The expirations come last, because

@@ -34,9 +34,6 @@ func (d *delivery) PassOn(id delta.RelationID, deltas changes.Deltas, appends in
 // startRest applies, in the background, the changes that the newest tick has put off, and then lets the readers of those relations
 // take the tick.
 func (c *source) startRest(ctx context.Context, rest *columnwriter.Rest) {
-	if rest == nil {
-		return
-	}
 	s := c.o.scheduler
 	c.columns.Start(ctx, rest, &delivery{o: c.o, number: c.pending.number}, func(err error) {
 		s.mu.Lock()

@@ -7,9 +7,11 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/internal/workers"
 	"github.com/miracledb/miracledb/processors"
 	"github.com/miracledb/miracledb/server/runner/tick"
 	"github.com/miracledb/miracledb/server/runner/watchdog"
+	"github.com/miracledb/miracledb/views/catalog"
 )
 
 // This file applies backpressure. Ticks wait in a short queue for the source, the goroutine that passes them on to the views, and their
@@ -143,6 +145,11 @@ func (r *Views) awaitsRoom() <-chan struct{} {
 // IsCrowded reports whether the producers of a table or stream must wait for it, so that it holds up no other relation while it is behind.
 func (r *Views) IsCrowded(id delta.RelationID) bool { return r.source.columns.IsCrowded(id) }
 
+// FindAwaited returns the background jobs for which the source may wait in a tick with some catalog records.
+func (r *Views) FindAwaited(records []*catalog.Record) []*workers.Job {
+	return r.source.columns.FindAwaited(records)
+}
+
 // BeginStop says that the server is stopping. If a commit then waits behind a full queue, Send discards all further ticks, and the next
 // start replays them.
 func (r *Views) BeginStop() { r.queue.stopping.Store(new(time.Now())) }
@@ -161,5 +168,5 @@ func tickBytes(t *tick.Tick) (n int64) {
 	for _, rec := range t.EachRecord {
 		n += int64(processors.Batch{Rows: rec}.Bytes()) + rec.NumCols()*columnOverhead
 	}
-	return n + tick.Overhead
+	return n + t.PartsBytes + tick.Overhead
 }

@@ -107,7 +107,7 @@ type saving struct {
 	at      log.Position
 	cutTick schedule.Tick
 	// tables is the background work that brings the column store's tables and streams up to the cut.
-	tables *workers.Job
+	tables []*workers.Job
 
 	phase phase
 	// done is closed when the phase has ended. cancel ends the goroutine of a phase, if it has one.
@@ -355,7 +355,7 @@ func (s *saving) commit(ctx context.Context) (err error) {
 	if s.writer == nil && s.reached == nil {
 		return nil
 	}
-	if err := s.tables.Wait(ctx); err != nil {
+	if err := workers.WaitAll(ctx, s.tables); err != nil {
 		return err
 	}
 	if err := s.o.Views.SetComplete(s.at); err != nil {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/workers"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/server/runner/changes"
 	"github.com/miracledb/miracledb/server/runner/columnwriter"
@@ -87,7 +88,7 @@ func (r *Views) Follow(ctx context.Context) error {
 	watching.Go(func() { r.awaitRecovery(ctx) })
 	err := r.follow(ctx)
 	cancel()
-	_ = c.columns.Background().Wait(context.Background()) // A failure has stopped the scheduler.
+	_ = workers.WaitAll(context.Background(), c.columns.Background()) // A failure has stopped the scheduler.
 	if s.ctx.Err() != nil {
 		err = context.Cause(s.ctx)
 	}
@@ -176,17 +177,25 @@ func (c *source) take(ctx context.Context, t *tick.Tick) error {
 	size := tickBytes(t)
 	c.noteLeftovers(t)
 	c.checkpoints.isWanted = c.checkpoints.isWanted || t.Declared || t.Rest != nil && t.Rest.Declared
-	rest, err := c.columns.Divide(ctx, t)
+	rests, err := c.columns.Divide(ctx, t)
 	if err != nil {
 		return err
 	}
-	made, err := c.advance(ctx, t, size, rest.Relations())
+	var owed []delta.RelationID
+	for _, rest := range rests {
+		owed = append(owed, rest.Relations()...)
+	}
+	made, err := c.advance(ctx, t, size, owed)
 	if err != nil {
-		rest.Abandon(err)
+		for _, rest := range rests {
+			rest.Abandon(err)
+		}
 		return err
 	}
 	defer release(made)
-	c.startRest(ctx, rest)
+	for _, rest := range rests {
+		c.startRest(ctx, rest)
+	}
 	c.o.Changes.RemoveFiles()
 	c.pos = t.To
 	c.isReplaying.Store(c.pos.Less(c.o.ReplayEnd))

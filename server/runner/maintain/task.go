@@ -108,7 +108,9 @@ type step struct {
 // take runs the step in a worker, after any work for a checkpoint that is due. An error stops all views.
 func (t *step) take(ctx context.Context) error {
 	k := t.planned.Task.Value
-	if t.IsHeavy {
+	if t.Definition != nil || k.Fill != nil {
+		defer workers.BeginRare()()
+	} else if t.IsHeavy {
 		defer workers.BeginLong()()
 	}
 	if t.visitDue != nil {

@@ -36,6 +36,8 @@ type Tick struct {
 	// InParts lists the streams for which Parts may yield rows.
 	Parts   func(ctx context.Context, yield func(stream delta.RelationID, deltas changes.Deltas) error) error
 	InParts []*catalog.Relation
+	// PartsBytes is the size of the records that Parts keeps in memory.
+	PartsBytes int64
 	// Rest is the part of the tick that is written in the background. It is nil unless the tick may change a table, or a stream's rejected
 	// records, whose writes have moved to the background because of a large append.
 	Rest *Rest
@@ -69,6 +71,8 @@ type Rest struct {
 	// Relations lists the relations that the background write may change. Bytes estimates the memory that the write holds.
 	Relations []delta.RelationID
 	Bytes     int64
+	// Keys are the Relations, and the tables of which the write only fills an index.
+	Keys []delta.RelationID
 	// Declared says that a new relation gets rows from the records that its topic already had: see Tick.Declared.
 	Declared bool
 	// Edits and Large are as in a Tick. They are set when Job has succeeded.

@@ -1,0 +1,45 @@
+package runner
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/record"
+)
+
+func TestFastProducerWaitsForTheApplier(t *testing.T) {
+	var b record.Builder
+	for range fairRecords + 1 {
+		b.Add(0, nil, nil)
+	}
+	batch, err := b.Build()
+	if err != nil {
+		t.Fatal(err)
+	}
+	synctest.Test(t, func(t *testing.T) {
+		r := &Runner{}
+		r.mu.changed = make(chan struct{})
+		var end log.Position
+		produce := func(when string, id delta.RelationID, want time.Duration) {
+			began := time.Now()
+			_, err := r.AdmitFairly(t.Context(), id, log.Append{Batches: []log.PartitionBatch{{Batch: batch}}}, func(log.Append) (*log.Ticket, error) {
+				end.Sequence++
+				return log.NewTicket(log.Appended{Position: end}), nil
+			})
+			if waited := time.Since(began); err != nil || waited != want {
+				t.Errorf("%s: waited %v instead of %v: %v", when, waited, want, err)
+			}
+		}
+		r.NoteReader()
+		produce("at first", 1, 0)
+		produce("another relation", 2, 0)
+		produce("while the applier is stuck", 1, fairPatience)
+		time.AfterFunc(time.Millisecond, func() { r.setApplied(end) })
+		produce("until the applier has caught up", 1, time.Millisecond)
+		time.Sleep(readersLast)
+		produce("without readers", 1, 0)
+	})
+}
