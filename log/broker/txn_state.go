@@ -30,7 +30,7 @@ const (
 	lastEpoch = math.MaxInt16 - 1
 )
 
-// txn is a transactional id with its newest transaction. All of it changes by events, and so is the same after a restart.
+// txn is a transactional id with its newest transaction. Only events in the journal change it, so a replay restores it exactly.
 type txn struct {
 	// The header is never modified, because a checkpoint that is being encoded may share the txn. txnChanged replaces the whole txn
 	// instead.

@@ -98,7 +98,7 @@ func unlink(l uint32) uint32 {
 	return l - linkOffset
 }
 
-// Row is the bytes of entry e, with their prefix; they must not be kept over an Update.
+// Row returns the id of entry e's key, followed by its row. The bytes are valid until the next Update.
 func (a *Arrangement) Row(e uint32) []byte { return a.rows.Key(e) }
 
 // Drop gives entry e the weight zero, so that Sweep removes it.

@@ -30,7 +30,8 @@ func Arrived(part *catalog.Relation) *catalog.Relation {
 		AppendOnly: true, Interleaved: true, EventTimes: part.EventTimes}
 }
 
-// decodeArrived returns a part's new rows among changes of the table, and the watermarks that follow them, by column.
+// decodeArrived returns a part's new rows among changes of the table, and the watermarks that follow them, by column. The table's
+// columns are the part's id, a key and the encoded row.
 func decodeArrived(part *catalog.Relation, changes processors.Batch) (_ processors.Batch, watermarks map[int]int64, err error) {
 	b := row.NewBuilder(nil, part.RowSchema())
 	defer b.Release()
@@ -61,6 +62,8 @@ func (a *Arrivals) unpack(changes delta.Delta) (map[delta.RelationID]delta.Delta
 		if err != nil {
 			return deltas, err
 		}
+		// A run is a row count followed by pairs of a column and its watermark. The new rows come first, and an empty run then advances the
+		// watermarks.
 		before, after := row.Row{row.NewInt(int64(added.Len()))}, row.Row{row.NewInt(0)}
 		for column, at := range watermarks {
 			before = append(before, row.NewInt(int64(column)), row.NewInt(op.Before))

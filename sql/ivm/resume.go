@@ -189,7 +189,7 @@ func (r *resumer) restore(s *eventStream) error {
 	switch {
 	case r.Repeats:
 		s.failed = was.failed
-	case s.stage:
+	case s.stage: // The input is a view that reports its own watermark, so the stored state stays.
 	case !incomplete || known.whole.newest > was.whole.newest:
 		known.whole.heard = max(known.whole.heard, was.whole.heard)
 		s.streamState = known

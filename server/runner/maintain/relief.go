@@ -70,8 +70,8 @@ func (s *scheduler) isCrowded() bool {
 	return s.o.Memory.Busy() || buffers > s.o.Memory.Limit()/3
 }
 
-// estimateBuffers returns the memory that a step takes outside the pool. It holds its input, and its output as columns, as encoded rows and in
-// the heap's batch. A large input passes in pieces, so one step alone never crowds out another.
+// estimateBuffers estimates a heavy step's memory outside the pool as four times its input: the input itself, and the output as columns, as
+// encoded rows and in the heap's batch. The input counts up to QueueBytes, because a larger one passes in pieces.
 func (s *scheduler) estimateBuffers(next schedule.Step[*task]) limit.Bytes {
 	const copies = 4
 	if !next.Heavy {
