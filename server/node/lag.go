@@ -31,9 +31,9 @@ func (n *Node) recoveryPatience() time.Duration {
 // crowdedPoll is how often a producer that waits for its relation checks again.
 const crowdedPoll = 10 * time.Millisecond
 
-// awaitDefinable implements txn.Options.AwaitDefinable. It does not wait on a full disk, where the work cannot end.
-func (n *Node) awaitDefinable(ctx context.Context, records []*catalog.Record) error {
-	ends := n.Runner.FindAwaited(records)
+// awaitBehind implements txn.Options.AwaitBehind. It does not wait on a full disk, where the work cannot end.
+func (n *Node) awaitBehind(ctx context.Context, records []*catalog.Record, written []delta.RelationID) error {
+	ends := n.Runner.FindAwaited(records, written)
 	for len(ends) > 0 && !n.disk.isFull() {
 		select {
 		case <-ends[0]:

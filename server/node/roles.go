@@ -122,7 +122,7 @@ func (n *Node) openTerm() *term {
 		hurry = nil // the Kafka cluster's clients write to tables without passing the sequencer
 	}
 	t.Sequencer = txn.New(txn.Options{Log: t.Log, Rows: tables, Heap: n.Tables, Catalog: n.Catalog, Codec: n.codec, Space: n.spill, Spill: n.config.Spill.Transaction,
-		Memory: n.budget.Statements, Hurry: hurry, WaitApplied: n.Runner.WaitApplied, AwaitTable: n.Tables.Await, AwaitDefinable: n.awaitDefinable,
+		Memory: n.budget.Statements, Hurry: hurry, WaitApplied: n.Runner.WaitApplied, AwaitTable: n.Tables.Await, AwaitBehind: n.awaitBehind,
 		OrderStream: n.orderStream, DiskFull: n.disk.isExhausted})
 	o := session.Options{Log: t.Log, Catalog: n.Catalog, Tables: tables, Temporary: n.temporaries, Views: n.Views,
 		Versions: n.Versions, Sequencer: t.Sequencer, Engine: n.Engine, MaxTransaction: n.config.MaxTransaction, Codec: n.codec, WaitApplied: n.Runner.WaitApplied, Circuits: n.Runner, Filling: n.Runner.Filling,

@@ -5,6 +5,7 @@ import (
 	"context"
 	"runtime/debug"
 	"slices"
+	"sync"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -49,12 +50,14 @@ func holdManyEvents(t *testing.T, config node.Config) (s *nodetest.Server, c *pg
 	nodetest.Exec(t, conditional, "BEGIN", "SELECT expect_no_events('ledger', '{a}', NULL)", "INSERT INTO small VALUES (0)")
 	await := execLater(t, s, "INSERT INTO ledger SELECT i % 3, i, '{a}' FROM generate_series(0, 300) i")
 	nodetest.Until(t, "the stream to fall behind", func() bool { return s.Tables.IsBehind(ledger) })
-	fails(t, conditional, "COMMIT", "40001")
+	var committing sync.WaitGroup
+	committing.Go(func() { fails(t, conditional, "COMMIT", "23505") })
 	nodetest.Exec(t, c, "INSERT INTO small VALUES (1)")
 	answers(t, c, "TABLE other", "1")
 	return s, c, func() {
 		slow.open()
 		await()
+		committing.Wait()
 	}
 }
 

@@ -8,18 +8,20 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/views/catalog"
 )
 
 // The log accepts records faster than the applier stores them, and the applier takes the appends of all relations in one order. One fast
-// producer could thus put seconds of work ahead of every other write. So while the stores have readers, a producer that has many unapplied
-// records waits for the applier. Without readers the log absorbs the burst, and the applier takes it in fewer, larger ticks.
+// producer could thus put seconds of work ahead of every other write. So while other relations are written and the stores have readers, a
+// producer that has many unapplied records waits for the applier. Otherwise the log absorbs the burst, and the applier takes it in fewer,
+// larger ticks.
 const (
 	// fairRecords is how many unapplied records a relation may have without its producers waiting.
 	fairRecords = 4096
 	// fairPatience bounds the wait of one append, because the applier may be waiting itself, for disk space or at the start.
 	fairPatience = 200 * time.Millisecond
-	// readersLast is how long after a read the stores count as having readers.
-	readersLast = 10 * time.Second
+	// fairMemory is how long a read, or a write of another relation, makes producers wait.
+	fairMemory = 10 * time.Second
 )
 
 type fairness struct {
@@ -29,6 +31,9 @@ type fairness struct {
 	mu struct {
 		sync.Mutex
 		lastRead time.Time
+		// newest is the relation that was written last, at newestAt. othersAt is the last write of any other.
+		newest             delta.RelationID
+		newestAt, othersAt time.Time
 		// unapplied are the produced appends that the applier has not passed, and records sums them by relation.
 		unapplied []producedAppend
 		records   map[delta.RelationID]int64
@@ -65,13 +70,39 @@ func (f *fairness) isAhead(id delta.RelationID, applied log.Position) bool {
 	return s.records[id] > fairRecords
 }
 
-func (f *fairness) hasReaders() bool {
+// noteWrites is called by the applier with the appends that it has read.
+func (f *fairness) noteWrites(snap *catalog.Snapshot, entries []log.Entry) {
+	now := time.Now()
+	for i := range entries {
+		for _, b := range entries[i].Batches {
+			if rel, ok := snap.ByTopic(b.Partition.Topic); ok && (rel.Kind == catalog.Table || rel.Kind == catalog.Stream) {
+				f.noteWrite(rel.ID, now)
+			}
+		}
+	}
+}
+
+func (f *fairness) noteWrite(id delta.RelationID, now time.Time) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if id != f.mu.newest {
+		f.mu.newest, f.mu.othersAt = id, f.mu.newestAt
+	}
+	f.mu.newestAt = now
+}
+
+// mayDelayOthers reports whether a reader may have to wait behind the records of a relation for the writes of another.
+func (f *fairness) mayDelayOthers(id delta.RelationID) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.wasRead.Swap(false) {
 		f.mu.lastRead = time.Now()
 	}
-	return time.Since(f.mu.lastRead) < readersLast
+	written := f.mu.newestAt
+	if id == f.mu.newest {
+		written = f.mu.othersAt
+	}
+	return max(time.Since(f.mu.lastRead), time.Since(written)) < fairMemory
 }
 
 func (f *fairness) note(a producedAppend) {
@@ -87,7 +118,7 @@ func (f *fairness) note(a producedAppend) {
 // AdmitFairly submits a produced append of a table or stream, once it would not keep the writes of other relations waiting for long.
 func (r *Runner) AdmitFairly(ctx context.Context, id delta.RelationID, a log.Append, submit func(log.Append) (*log.Ticket, error)) (*log.Ticket, error) {
 	f := &r.fairness
-	if !f.hasReaders() {
+	if !f.mayDelayOthers(id) {
 		return submit(a)
 	}
 	r.awaitTurn(ctx, id)

@@ -34,12 +34,17 @@ func TestFastProducerWaitsForTheApplier(t *testing.T) {
 			}
 		}
 		r.NoteReader()
+		r.fairness.noteWrite(1, time.Now())
+		produce("alone", 1, 0)
+		produce("still alone", 1, 0)
+		r.fairness.noteWrite(2, time.Now())
 		produce("at first", 1, 0)
 		produce("another relation", 2, 0)
 		produce("while the applier is stuck", 1, fairPatience)
 		time.AfterFunc(time.Millisecond, func() { r.setApplied(end) })
 		produce("until the applier has caught up", 1, time.Millisecond)
-		time.Sleep(readersLast)
+		time.Sleep(fairMemory)
+		r.fairness.noteWrite(2, time.Now())
 		produce("without readers", 1, 0)
 	})
 }

@@ -132,6 +132,7 @@ func (r *Runner) apply(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		r.fairness.noteWrites(r.o.Catalog.Current(), entries)
 		for rest := entries; len(rest) > 0; {
 			n := r.applier.Cut(rest, r.Views.MergeLimit())
 			t, err := r.applier.Apply(ctx, rest[:n])
@@ -212,9 +213,10 @@ func (r *Runner) StageIndex(rel *catalog.Relation, x *catalog.Index) *apply.Stag
 	return r.applier.StageIndex(rel, x)
 }
 
-// FindAwaited returns the ends of the background work for which all relations would wait if some catalog records were applied now.
-func (r *Runner) FindAwaited(records []*catalog.Record) (ends []<-chan struct{}) {
-	for _, job := range append(r.applier.FindAwaited(records), r.Views.FindAwaited(records)...) {
+// FindAwaited returns the ends of the background work for which all relations would wait if some catalog records were applied now, and of
+// that of the written relations.
+func (r *Runner) FindAwaited(records []*catalog.Record, written []delta.RelationID) (ends []<-chan struct{}) {
+	for _, job := range append(r.applier.FindAwaited(records), r.Views.FindAwaited(records, written)...) {
 		ends = append(ends, job.Done())
 	}
 	if slices.ContainsFunc(records, func(record *catalog.Record) bool { return record.Erasure != nil }) {

@@ -7,8 +7,11 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/record"
 	"github.com/miracledb/miracledb/server/node"
 	"github.com/miracledb/miracledb/server/node/nodetest"
+	"github.com/miracledb/miracledb/server/node/tests/fixture"
 )
 
 // finishes fails unless a statement ends. A commit cannot be canceled, so statement_timeout would not do.
@@ -135,4 +138,40 @@ func TestWriterAfterASlowCommitSeesItsKeys(t *testing.T) {
 	}
 	answers(t, c, "SELECT * FROM t WHERE u <> id ORDER BY id", "-1|-7\n9|100009")
 	answers(t, c, "SELECT count(DISTINCT _revision) FROM e", "3")
+}
+
+func TestEventAfterALargeProducedBatchGetsTheNextRevision(t *testing.T) {
+	s := nodetest.StartWith(t, node.Config{Memory: 4 << 30})
+	c := latest(t, s)
+	nodetest.Exec(t, c, "CREATE TABLE e (k int) WITH (append_only, key = 'k', partitions = 1)")
+	topic, _ := s.Log.Topic("e")
+	var b record.Builder
+	for range 20_000 {
+		b.Add(time.Now().UnixMilli(), nil, []byte(`{"k":1}`))
+	}
+	batch, err := b.Build()
+	fixture.MustSucceed(t, err)
+	_, err = s.Log.Produce(t.Context(), log.Append{Batches: []log.PartitionBatch{{Partition: log.Partition{Topic: topic.ID}, Batch: batch}}})
+	fixture.MustSucceed(t, err)
+	_, err = produce(t.Context(), s, "e", []string{`{"k":1}`}) // The first batch is not applied yet.
+	fixture.MustSucceed(t, err)
+	answers(t, c, "SELECT count(*), max(_revision) FROM e", "20001|20001")
+}
+
+// Otherwise the commits would fill the queue of the background, and then hold up all relations.
+func TestSlowCommitWaitsForItsStream(t *testing.T) {
+	var held heldViews
+	s := nodetest.StartWith(t, node.Config{Memory: 4 << 30, BeforeStep: held.wait})
+	t.Cleanup(held.open)
+	c := latest(t, s)
+	const load = "INSERT INTO ledger SELECT repeat('x', 300000) FROM generate_series(1, 20)"
+	nodetest.Exec(t, c, "CREATE TABLE ledger (note text) WITH (append_only)")
+	held.hold(findLedger(s))
+	nodetest.Exec(t, c, load, "INSERT INTO ledger VALUES ('small')")
+	nodetest.Until(t, "the stream to fall behind", func() bool { return isBehind(t, s) })
+	nodetest.Exec(t, c, "BEGIN", load)
+	waits(t, c, "COMMIT")
+	held.open()
+	nodetest.Exec(t, c, load)
+	answers(t, c, "SELECT count(*) FROM ledger", "41")
 }

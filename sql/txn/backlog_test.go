@@ -96,3 +96,20 @@ func TestBacklogOfSharedLogIsBounded(t *testing.T) {
 		})
 	}
 }
+
+func TestWriterWaitsForTheUniqueValuesOfAManyRowCommit(t *testing.T) {
+	table := &catalog.Relation{ID: catalog.FirstID, Kind: catalog.Table, Indexes: []catalog.Index{{ID: catalog.FirstID + 1, Unique: true}}}
+	heap := &lateRows{}
+	s := New(Options{Log: &durableTo{}, Rows: heap, WaitApplied: func(context.Context, log.Position) error {
+		heap.applied = true
+		return nil
+	}})
+	first := s.Begin(ReadCommitted)
+	if err := first.Write(Change{Relation: table, Key: []byte("k")}); err != nil {
+		t.Fatal(err)
+	}
+	first.setEntriesUnkept(log.NewTicket(log.Appended{Position: log.Position{Sequence: 1}}))
+	if _, found, err := s.Begin(ReadCommitted).Entry(t.Context(), table.Indexes[0].ID, []byte("v")); !found || err != nil {
+		t.Errorf("the second writer misses a unique value: %v", err)
+	}
+}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
+	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/sql/ingest"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -93,6 +94,35 @@ func (b *boundary) check(encoded []byte) error {
 	return e
 }
 
+// lacksEvents reports whether a large commit has events for an index of tags that are neither in mu.pending nor in the heap. The caller holds
+// mu.
+func (s *Sequencer) lacksEvents(arrivals delta.RelationID) bool {
+	return s.mu.applied.Less(s.mu.written[arrivals]) && !s.isSettled() || s.o.Heap.IsBehind(arrivals)
+}
+
+// isSettled reports whether every append that was submitted so far is applied or has failed. The caller holds mu.
+func (s *Sequencer) isSettled() bool { return s.isOver(s.mu.last) && !s.mu.applied.Less(s.o.Log.End()) }
+
+// awaitCheckable waits for the large commits whose events checkBoundaries could not check yet.
+func (tx *Tx) awaitCheckable(ctx context.Context) error {
+	s := tx.seq
+	for _, b := range tx.boundaries {
+		s.mu.Lock()
+		lacks := s.lacksEvents(b.stream.Events.Arrivals)
+		s.mu.Unlock()
+		if !lacks {
+			continue
+		}
+		if _, err := s.Settle(ctx); err != nil {
+			return err
+		}
+		if err := s.o.AwaitTable(ctx, b.stream.ID); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // checkBoundaries fails if an event that ExpectNoEvents has ruled out is in any append submitted so far. The caller holds the sequencer's
 // mutex.
 func (tx *Tx) checkBoundaries() error {
@@ -100,9 +130,8 @@ func (tx *Tx) checkBoundaries() error {
 	for i := range tx.boundaries {
 		b := &tx.boundaries[i]
 		arrivals := b.stream.Events.Arrivals
-		// The events of a large commit are not in mu.pending, so they cannot be checked until the heap has them. Waiting
-		// for that under the mutex would block all commits, so this transaction fails instead.
-		if s.mu.applied.Less(s.mu.written[arrivals]) || s.o.Heap.IsBehind(arrivals) {
+		// Such a commit has come since awaitCheckable. Waiting for it under the mutex would block all commits.
+		if s.lacksEvents(arrivals) {
 			return errs.SQL(codes.SerializationFailure, "could not serialize access: a large transaction is appending to %q", b.stream.Name).WithHint("Retry the transaction.")
 		}
 		for p := s.mu.pending.at(Resource{arrivals, b.Tags[0]}).valid(); p != nil && p.ticket.Position.Sequence > b.checked; p = p.older.valid() {

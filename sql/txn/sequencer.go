@@ -37,9 +37,8 @@ type Options struct {
 	WaitApplied func(ctx context.Context, p log.Position) error
 	// AwaitTable, if set, waits until a table or an index is not behind the rest of the heap.
 	AwaitTable func(context.Context, delta.RelationID) error
-	// AwaitDefinable, if set, waits for the background work that must end before some catalog records can be applied. Once the records are in
-	// the log, all later appends would wait with them.
-	AwaitDefinable func(context.Context, []*catalog.Record) error
+	// AwaitBehind, if set, waits for the background work of the written relations, and of those that some catalog records concern.
+	AwaitBehind func(ctx context.Context, records []*catalog.Record, written []delta.RelationID) error
 	// Hurry asks the applier to apply appends at once instead of gathering them. If it is set, small commits are acknowledged as soon as they
 	// are durable, which needs a log whose tables are written through this Sequencer alone. If it is nil, every commit waits for the heap.
 	Hurry func()

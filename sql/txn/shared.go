@@ -98,6 +98,9 @@ func (s *Sequencer) exists(to rows.Reference) bool {
 	if p := s.pending(res); p != nil {
 		return p.row != nil && !p.undecided
 	}
+	if s.o.Heap.IsBehind(res.ID) { // The read would wait, and every append with it.
+		return false
+	}
 	_, found, err := get(res.ID, to.Key)
 	return found && err == nil
 }

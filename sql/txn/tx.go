@@ -181,11 +181,9 @@ func (tx *Tx) Commit(ctx context.Context, now time.Time) (log.Position, error) {
 		tx.Rollback()
 		return log.Position{}, err
 	}
-	if await := tx.seq.o.AwaitDefinable; await != nil && len(tx.records) > 0 {
-		if err := await(ctx, tx.records); err != nil {
-			tx.Rollback()
-			return log.Position{}, err
-		}
+	if err := tx.awaitBehind(ctx); err != nil {
+		tx.Rollback()
+		return log.Position{}, err
 	}
 	if tx.Large() {
 		return tx.commitLarge(ctx, now)
@@ -220,6 +218,25 @@ func (tx *Tx) checkBeforeCommit() error {
 		return err
 	}
 	return tx.CheckReads()
+}
+
+// A commit of more than bulkyBytes waits for the relations that it writes, because few such commits fit into the queues of the background.
+const bulkyBytes = 4 << 20
+
+// awaitBehind waits for the background work that the commit would otherwise wait for in the log, with all later appends behind it.
+func (tx *Tx) awaitBehind(ctx context.Context) error {
+	var written []delta.RelationID
+	if tx.Large() || tx.Size() > bulkyBytes {
+		for rel := range tx.Relations() {
+			written = append(written, rel.ID)
+		}
+	}
+	if await := tx.seq.o.AwaitBehind; await != nil && len(tx.records)+len(written) > 0 {
+		if err := await(ctx, tx.records, written); err != nil {
+			return err
+		}
+	}
+	return tx.awaitCheckable(ctx)
 }
 
 // keepsLocks reports whether the locks stay until the commit is applied. Otherwise they end as soon as it is ordered.
@@ -280,7 +297,11 @@ func (tx *Tx) submit(ctx context.Context, a log.Append, decoded *ingest.Decoded)
 			tx.setRowsPending(rest[:n], t)
 			rest = rest[n:]
 		}
-		tx.setEntriesPending(decoded, t)
+		if len(decoded.Changes) > manyRows {
+			tx.setEntriesUnkept(t)
+		} else {
+			tx.setEntriesPending(decoded, t)
+		}
 		s.mu.departures.add(departures, t)
 		tx.early = s.acknowledgesEarly(tx, t.Position)
 		if !tx.keepsLocks() {
@@ -374,10 +395,6 @@ func (tx *Tx) setRowsPending(changes []ingest.RecordChange, t *log.Ticket) {
 // setEntriesPending notes the unique index entries of changed rows that the heap does not have yet. The
 // caller holds the sequencer's mutex.
 func (tx *Tx) setEntriesPending(decoded *ingest.Decoded, t *log.Ticket) {
-	if len(decoded.Changes) > manyRows {
-		tx.setEntriesUnkept(t)
-		return
-	}
 	for i := range decoded.Changes {
 		c := &decoded.Changes[i]
 		if len(c.Row) == 0 {

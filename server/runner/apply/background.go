@@ -30,7 +30,7 @@ import (
 // relationSet has tables, streams and rejected relations by their ids.
 type relationSet map[delta.RelationID]*catalog.Relation
 
-// background is the first Applier's state for the tables that are behind.
+// background tracks the writes of tables that the main Applier has handed to background jobs.
 type background struct {
 	queue *workers.Queue[delta.RelationID]
 	// omitted are the writes that a crash interrupted, and that the replay must repeat.

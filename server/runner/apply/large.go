@@ -81,7 +81,7 @@ func batchBytes(e *log.Entry) (n int64) {
 	return n
 }
 
-// beginMeasuring is called before the appends of a tick are applied.
+// beginMeasuring classifies a tick by its first append, and resets what was measured of the previous tick.
 func (a *Applier) beginMeasuring(entries []log.Entry) {
 	e := &entries[0]
 	isSlow := a.isSlow(e)

@@ -37,10 +37,11 @@ type Rest struct {
 // Background returns the jobs after which the column store has all ticks so far.
 func (c *Writer) Background() []*workers.Job { return c.queue.All() }
 
-// FindAwaited returns the jobs for which Divide may wait in a tick with some catalog records. Any goroutine may call it.
-func (c *Writer) FindAwaited(records []*catalog.Record) []*workers.Job {
+// FindAwaited returns the jobs for which Divide may wait in a tick with some catalog records, and those of the written relations. Any
+// goroutine may call it.
+func (c *Writer) FindAwaited(records []*catalog.Record, written []delta.RelationID) []*workers.Job {
 	return c.queue.Find(func(id delta.RelationID) bool {
-		return slices.ContainsFunc(records, func(r *catalog.Record) bool { return r.ID == id || r.Erasure != nil })
+		return slices.Contains(written, id) || slices.ContainsFunc(records, func(r *catalog.Record) bool { return r.ID == id || r.Erasure != nil })
 	})
 }
 

@@ -13,12 +13,12 @@ import (
 )
 
 // A stream whose rows come in parts (tick.Parts) falls behind like a table (background.go). Its later rows, and all that concerns its
-// watermark, then go through the background too, until it has caught up. This node does not decide meanwhile that
+// watermark, then go through the background too, until it has caught up. While it has a job, this node does not decide that
 // any of its rows expire, but carries out what a leader has decided.
 
-// IsBehind reports whether the column store may lack changes of a relation from the ticks so far.
+// IsBehind reports whether the column store lacks changes of a relation from the ticks before the one in progress.
 func (c *Writer) IsBehind(id delta.RelationID) bool {
-	return c.behind[id] != nil && (c.unstarted != nil || c.queue.Last(id) != nil)
+	return c.behind[id] != nil && c.queue.Last(id) != nil
 }
 
 // mayDeferParts reports whether a tick has large changes of streams (tick.Parts) that can be applied in the background. A replay would gain

@@ -145,9 +145,9 @@ func (r *Views) awaitsRoom() <-chan struct{} {
 // IsCrowded reports whether the producers of a table or stream must wait for it, so that it holds up no other relation while it is behind.
 func (r *Views) IsCrowded(id delta.RelationID) bool { return r.source.columns.IsCrowded(id) }
 
-// FindAwaited returns the background jobs for which the source may wait in a tick with some catalog records.
-func (r *Views) FindAwaited(records []*catalog.Record) []*workers.Job {
-	return r.source.columns.FindAwaited(records)
+// FindAwaited returns the column store's background jobs of the written relations, and of those that some catalog records concern.
+func (r *Views) FindAwaited(records []*catalog.Record, written []delta.RelationID) []*workers.Job {
+	return r.source.columns.FindAwaited(records, written)
 }
 
 // BeginStop says that the server is stopping. If a commit then waits behind a full queue, Send discards all further ticks, and the next
