@@ -231,7 +231,7 @@ func (a *Applier) commitLeaving(ctx context.Context, t *tick.Tick, entries []log
 	rest.Declared = len(a.derived.declared) > 0
 	for i := range entries {
 		entries[i].Attachment = a.keepAttachment(entries[i].Attachment)
-		if !a.size.isSlow || len(entries[i].Commits) == 0 { // Otherwise the rows are on disk.
+		if !a.size.isSlow && !a.size.isLargeAppend() || len(entries[i].Commits) == 0 { // Otherwise the rows are on disk.
 			rest.Bytes += sumRecords(&entries[i], a.widths.of)
 		}
 	}
