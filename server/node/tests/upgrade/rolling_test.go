@@ -124,11 +124,12 @@ func executeOnLeader(ctx context.Context, members []*member, statement string) e
 // each stage, and changes definitions that the members of the other release must follow.
 func TestRollingUpgradeFromTheRelease(t *testing.T) {
 	for commit, unreadable := range withClusters {
-		t.Run(commit, func(t *testing.T) { upgradeCluster(t, buildRelease(t, commit), unreadable) })
+		hasKeyedStreams := commit != "2ea9ec983659"
+		t.Run(commit, func(t *testing.T) { upgradeCluster(t, buildRelease(t, commit), unreadable, hasKeyedStreams) })
 	}
 }
 
-func upgradeCluster(t *testing.T, released string, unreadables []string) {
+func upgradeCluster(t *testing.T, released string, unreadables []string, hasKeyedStreams bool) {
 	current := testenv.Build(t, moduleRoot, "./cmd/miracledb")
 	members := []*member{newMember(t), newMember(t), newMember(t)}
 	members[1].join, members[2].join = members[0].cluster, members[0].cluster
@@ -140,8 +141,7 @@ func upgradeCluster(t *testing.T, released string, unreadables []string) {
 		fixture.MustSucceed(t, executeOnLeader(t.Context(), members, statement))
 	}
 	define(`CREATE TABLE inserted (id bigint PRIMARY KEY, n bigserial); CREATE TABLE produced (id bigint PRIMARY KEY);
-		CREATE TABLE posted (id bigint PRIMARY KEY); CREATE MATERIALIZED VIEW counts AS SELECT count(*) FROM produced;
-		CREATE TABLE events (k text, event text, id bigint) WITH (append_only, partitions = 4, key = 'k', event_id = 'event')`)
+		CREATE TABLE posted (id bigint PRIMARY KEY); CREATE MATERIALIZED VIEW counts AS SELECT count(*) FROM produced`)
 	producer := fixture.NewKafkaClient(t, members[0].kafka, kgo.SeedBrokers(members[0].kafka, members[1].kafka, members[2].kafka), kgo.MetadataMinAge(100*time.Millisecond))
 	writers := []*writer{
 		{table: "inserted", write: func(ctx context.Context, id int64) error {
@@ -154,17 +154,20 @@ func upgradeCluster(t *testing.T, released string, unreadables []string) {
 			}
 			return nil
 		}},
-		{table: "(SELECT id FROM events WHERE id > 0 GROUP BY id HAVING count(*) = 5) whole", write: func(ctx context.Context, id int64) error {
+		{table: "produced", write: func(ctx context.Context, id int64) error {
+			return producer.ProduceSync(ctx, &kgo.Record{Topic: "produced", Value: fmt.Appendf(nil, `{"id": %d}`, id)}).FirstErr()
+		}},
+	}
+	if hasKeyedStreams {
+		define("CREATE TABLE events (k text, event text, id bigint) WITH (append_only, partitions = 4, key = 'k', event_id = 'event')")
+		writers = append(writers, &writer{table: "(SELECT id FROM events WHERE id > 0 GROUP BY id HAVING count(*) = 5) whole", write: func(ctx context.Context, id int64) error {
 			// The append returns to its partitions, and the next one reuses an id for other content.
 			const events = "INSERT INTO events (k, event, id) SELECT n %% 3, concat(%[1]d, '.', n), %[2]d FROM generate_series(1, %[3]d) n"
 			if err := executeOnLeader(ctx, members, fmt.Sprintf(events, id, id, 5)); err != nil {
 				return err
 			}
 			return executeOnLeader(ctx, members, fmt.Sprintf(events, id, -id, 1))
-		}},
-		{table: "produced", write: func(ctx context.Context, id int64) error {
-			return producer.ProduceSync(ctx, &kgo.Record{Topic: "produced", Value: fmt.Appendf(nil, `{"id": %d}`, id)}).FirstErr()
-		}},
+		}})
 	}
 	ctx, stopWriting := context.WithCancel(t.Context())
 	var writing sync.WaitGroup
@@ -200,7 +203,7 @@ func upgradeCluster(t *testing.T, released string, unreadables []string) {
 	stopWriting()
 	writing.Wait()
 	for _, m := range members {
-		checkRows(t, m, writers)
+		checkRows(t, m, writers, hasKeyedStreams)
 	}
 	for _, definition := range newDefinitions {
 		define(definition)
@@ -234,7 +237,7 @@ func awaitProgress(t *testing.T, writers []*writer) {
 }
 
 // checkRows compares a member's rows with what was acknowledged.
-func checkRows(t *testing.T, m *member, writers []*writer) {
+func checkRows(t *testing.T, m *member, writers []*writer, hasKeyedStreams bool) {
 	c, err := pgx.Connect(t.Context(), "postgres://miracledb@"+m.pg+"/miracledb?sslmode=disable")
 	fixture.MustSucceed(t, err)
 	defer func() { _ = c.Close(t.Context()) }()
@@ -242,7 +245,9 @@ func checkRows(t *testing.T, m *member, writers []*writer) {
 		acknowledged := fmt.Sprint(w.acknowledged.Load())
 		nodetest.Eventually(t, c, "SELECT count(*) FROM "+w.table+" WHERE id <= "+acknowledged, acknowledged)
 	}
-	nodetest.Expect(t, c, "SELECT count(*) FROM events WHERE id < 0", "0")
+	if hasKeyedStreams {
+		nodetest.Expect(t, c, "SELECT count(*) FROM events WHERE id < 0", "0")
+	}
 	nodetest.Eventually(t, c, "SELECT (TABLE counts) = (SELECT count(*) FROM produced), count(*) = count(DISTINCT n) FROM inserted", "t|t")
 	for stage := range 3 {
 		for leader := 1; leader <= 3; leader++ {
