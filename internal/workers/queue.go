@@ -123,7 +123,7 @@ func (q *Queue[K]) All() []*Job { return q.Find(func(K) bool { return true }) }
 // Waiting returns the total size of the jobs that have not begun.
 func (q *Queue[K]) Waiting() int64 { return q.waiting.Load() }
 
-// HasBegun reports whether the job no longer waits for any other.
+// HasBegun reports whether the job is running or has ended.
 func (j *Job) HasBegun() bool { return j.hasBegun.Load() }
 
 // Done returns a channel that is closed when the job has ended.

@@ -130,7 +130,7 @@ func (r *Runner) AdmitFairly(ctx context.Context, id delta.RelationID, a log.App
 	return t, err
 }
 
-// awaitTurn waits until a relation is no longer far ahead of the applier, for at most fairPatience.
+// awaitTurn waits while a relation is far ahead of the applier, for at most fairPatience.
 func (r *Runner) awaitTurn(ctx context.Context, id delta.RelationID) {
 	deadline := time.Now().Add(fairPatience)
 	for {
