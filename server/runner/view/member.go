@@ -104,11 +104,10 @@ func (k *Task) retryLater(cause error) {
 
 func (k *Task) isRetryDue(now time.Time) bool { return k.v.retries && !now.Before(k.retry.at) }
 
-// mustRetry reports whether the view must be computed again in a step. It must if its retry is due. In a cluster, a view without an
-// incremental form must also be computed if the step expires rows of a stream that it reads. Its query would otherwise see the expiration
-// whenever this member next runs it, which may differ between members.
-func (k *Task) mustRetry(t *Step) bool {
-	return k.isRetryDue(k.o.Clock.Now()) || k.o.Replicated && k.v.isDue(t.To) && k.v.isRecomputed() && t.expiresInputs(k.v)
+// losesInputRows reports whether a step expires rows that a view without an incremental form has read, in a cluster. Its result is then out
+// of date. If it waited for its next input, the members could see the expiration at different Positions.
+func (k *Task) losesInputRows(t *Step) bool {
+	return k.o.Replicated && k.v.isDue(t.To) && k.v.isRecomputed() && t.expiresInputs(k.v)
 }
 
 // expiresInputs reports whether a step may expire rows of a view's inputs.

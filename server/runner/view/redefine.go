@@ -129,7 +129,7 @@ func (k *Task) adapt(t *Step, b *viewstore.Batch) {
 	v := k.v
 	readable := b != nil && t.isReadable()
 	switch {
-	case readable && k.mustRetry(t):
+	case k.losesInputRows(t), readable && k.isRetryDue(k.o.Clock.Now()):
 		k.open(v.rel)
 	case !readable && v.isDue(t.To) && t.readsUnrecorded(v):
 		k.open(v.rel)
@@ -148,7 +148,8 @@ func (k *Task) adapt(t *Step, b *viewstore.Batch) {
 
 // isReopenedBy reports whether adapt may empty the circuit.
 func (k *Task) isReopenedBy(t *Step) bool {
-	return k.mustRetry(t) || t.readsUnrecorded(k.v) || slices.ContainsFunc(t.Inputs, func(in Input) bool { return in.filledAt(t) != nil })
+	return k.losesInputRows(t) || k.isRetryDue(k.o.Clock.Now()) || t.readsUnrecorded(k.v) ||
+		slices.ContainsFunc(t.Inputs, func(in Input) bool { return in.filledAt(t) != nil })
 }
 
 // classify updates the view's properties that depend on other relations, whenever the catalog has changed.

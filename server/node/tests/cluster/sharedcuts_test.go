@@ -36,7 +36,10 @@ type jumpingClock struct{ ahead atomic.Int64 }
 
 func (c *jumpingClock) Now() time.Time { return time.Now().Add(time.Duration(c.ahead.Load())) }
 
-const finalView = "WITH (emit = 'on_window_close') AS "
+const (
+	finalView       = "WITH (emit = 'on_window_close') AS "
+	recomputedCount = "whole AS SELECT count(*) AS n, (WITH RECURSIVE r (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM r WHERE i < 2) SELECT max(i) FROM r) FROM e"
+)
 
 var (
 	memberTables = []string{
@@ -56,7 +59,7 @@ var (
 		"looked AS SELECT e.k, sum(e.v * t.v) AS n FROM e JOIN lookup(t) ON t.id = e.k GROUP BY 1",
 		"fine WITH (retention = '4 seconds') AS SELECT k, time_bucket('1 second', ts) AS ts, sum(v) AS n FROM e GROUP BY 1, 2",
 		"coarse AS SELECT time_bucket('10 seconds', ts) AS ts, count(*) AS buckets, sum(n) AS n FROM fine GROUP BY 1",
-		"whole AS SELECT count(*) AS n, (WITH RECURSIVE r (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM r WHERE i < 2) SELECT max(i) FROM r) FROM e",
+		recomputedCount,
 		"recent AS SELECT k, count(*) AS n FROM s WHERE ts > now() - interval '3 seconds' GROUP BY k",
 		"young " + finalView + "SELECT window_start, count(*) AS n FROM tumble(s, ts, '2 seconds') WHERE ts > now() - interval '4 seconds' GROUP BY 1",
 		"closed " + finalView + "SELECT window_start, k, sum(v) AS n FROM hop(s, ts, '1 second', '3 seconds') GROUP BY 1, 2",
@@ -220,6 +223,32 @@ func TestARowExpiresInTheTickOfItsArrival(t *testing.T) {
 		member.reach(t, at)
 		sameDigests(t, leader.Runner, member.runner, at)
 	}
+}
+
+// A replay cannot run a view's query while the tables are ahead. The view must still notice that rows of its stream have expired there.
+func TestARecomputedViewSeesAnExpirationInAReplay(t *testing.T) {
+	t.Parallel()
+	clock := &jumpingClock{}
+	leader := fixture.StartWithRoles(t, node.Config{Log: broker.Options{Clock: clock}, Pace: time.Microsecond})
+	conn := leader.Connect(t)
+	nodetest.Exec(t, conn, "CREATE TABLE t (k int)", "CREATE TABLE e (k int) WITH (append_only, retention = '1 minute')",
+		"CREATE MATERIALIZED VIEW "+recomputedCount, "INSERT INTO e VALUES (1)")
+	member := startShadow(t, leader, func() int { return 1 })
+	catchUp := func() log.Position {
+		at, err := leader.Runner.Check(t.Context())
+		fixture.MustSucceed(t, err)
+		member.reach(t, at)
+		return at
+	}
+	catchUp()
+	fixture.MustSucceed(t, member.runner.Checkpoint(t.Context()))
+	clock.ahead.Add(int64(time.Hour))
+	nodetest.Eventually(t, conn, "SELECT n FROM whole", "0")
+	nodetest.Exec(t, conn, "INSERT INTO t VALUES (1)")
+	catchUp()
+	fixture.MustSucceed(t, member.o.Tables.Flush())
+	member.crash(t)
+	sameDigests(t, leader.Runner, member.runner, catchUp())
 }
 
 func sameDigests(t *testing.T, leader, member *runner.Runner, at log.Position) {
