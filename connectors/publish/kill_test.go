@@ -16,7 +16,10 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/testenv"
+	"github.com/miracledb/miracledb/internal/vfs"
+	"github.com/miracledb/miracledb/server/node"
 	"github.com/miracledb/miracledb/server/node/nodetest"
+	"github.com/miracledb/miracledb/views/heap"
 )
 
 // The server is killed while it copies, while it sends large transactions and while small ones flow; once it also loses all stores but the log.
@@ -107,14 +110,24 @@ func checkReplay(t *testing.T, c *pgx.Conn, name string) {
 
 // A replay need not repeat a view's ticks, so no change leaves before the heap has it on disk. Killed servers flush too often to show this.
 func TestViewsAreDurableBeforeTheyLeave(t *testing.T) {
-	s := nodetest.Start(t)
+	disk := vfs.NewMem()
+	s := nodetest.StartWith(t, node.Config{Data: "/data", Host: node.Host{FS: disk}})
 	c := s.Connect(t)
 	nodetest.Exec(t, c, "CREATE TABLE t (g int)", "CREATE MATERIALIZED VIEW v AS SELECT g FROM t GROUP BY g", "CREATE PUBLICATION p FOR TABLE v WITH (topic = 'out')",
 		"INSERT INTO t VALUES (1)")
 	settle(t, c)
 	sent, err := delta.ParsePosition(nodetest.Text(t, c, "SELECT _headers ->> 'miracledb.position' FROM out"))
-	if durable := s.Views.DurablePosition(); err != nil || durable.Less(sent) {
-		t.Errorf("a change at %v has left, the heap is durable up to %v: %v", sent, durable, err)
+	if err != nil {
+		t.Fatal(err)
+	}
+	afterPowerCut, err := heap.Open(heap.Options{FS: disk.CrashClone(vfs.CrashCloneCfg{}), Dir: "/data/views"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = afterPowerCut.Close() }()
+	view, _ := s.Catalog.Current().Lookup("public", "v")
+	if durable := afterPowerCut.PositionOf(view.ID); durable.Less(sent) {
+		t.Errorf("a change at %v has left, the view is durable up to %v", sent, durable)
 	}
 }
 

@@ -85,6 +85,11 @@ func TestALargeChangeFreesTheBatchesBeforeIt(t *testing.T) {
 	c := s.Connect(t)
 	nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY, v text)")
 	all := subscribeMany(t, s, 8)
+	// A subscriber joins the channel after its first message, and before it sends any change.
+	nodetest.Exec(t, c, "INSERT INTO t VALUES (0, '')")
+	for _, one := range all {
+		one.next()
+	}
 	for _, step := range []struct{ first, last, files int }{{1, 1, 1}, {2, 50, 0}} {
 		nodetest.Exec(t, c, fmt.Sprintf("INSERT INTO t SELECT i, repeat('x', 100000) FROM generate_series(%d, %d) i", step.first, step.last))
 		for _, one := range all {
