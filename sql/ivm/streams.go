@@ -99,7 +99,7 @@ func (t *StreamTracker) follow(snap *catalog.Snapshot, now int64) {
 	}
 	before := t.streams
 	t.streams, t.changed, t.last = map[delta.RelationID]*trackedStream{}, nil, nil
-	for _, rel := range snap.Relations() {
+	for _, rel := range snap.Timed() {
 		if rel.Kind != catalog.Stream || t.only != 0 && rel.ID != t.only {
 			continue
 		}

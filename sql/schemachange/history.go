@@ -172,7 +172,7 @@ func (d *definer) checkInputs(view *catalog.Relation) error {
 				WithHint("Group a relation with finer buckets, such as days for months, in the same time zone.")
 		}
 	}
-	if slices.ContainsFunc(snap.Relations(), func(r *catalog.Relation) bool { return r.Retention > 0 }) {
+	if slices.ContainsFunc(snap.Timed(), func(r *catalog.Relation) bool { return r.Retention > 0 }) {
 		for _, source := range d.shrinking(p, programOf) {
 			d.warnOfLoss(view, source)
 		}

@@ -178,25 +178,12 @@ func (s *Sequencer) acknowledgesEarly(tx *Tx, pos log.Position) bool {
 	s.mu.early = pos
 	s.behind.Store(true)
 	for r := range tx.Relations() {
-		if s.viewed(r.ID) {
+		if s.o.Catalog.Current().IsReadByView(r.ID) {
 			tx.party.viewed = pos
 			s.o.Hurry() // other sessions read a materialized view without waiting for it
 		}
 	}
 	return true
-}
-
-// viewed reports whether a view reads the relation. The caller holds mu.
-func (s *Sequencer) viewed(rel delta.RelationID) bool {
-	if snap := s.o.Catalog.Current(); snap != s.mu.viewedIn {
-		s.mu.viewedIn, s.mu.viewed = snap, map[delta.RelationID]bool{}
-		for _, r := range snap.Relations() {
-			for _, id := range r.DependsOn {
-				s.mu.viewed[id] = true
-			}
-		}
-	}
-	return s.mu.viewed[rel]
 }
 
 // setBarrier notes an append that takes long to apply, or whose effects the sequencer does not fully know. Until it is applied, every new

@@ -86,12 +86,10 @@ type Sequencer struct {
 		stamps     stamps
 		history    history
 		departures departures
-		last       *log.Ticket               // of the newest append that was ordered here
-		defining   *log.Ticket               // of the newest append with definitions
-		early      log.Position              // of the newest commit that does not wait for the heap
-		barrier    log.Position              // until it is applied, every new commit waits for the applier
-		viewed     map[delta.RelationID]bool // the relations that views of viewedIn read
-		viewedIn   *catalog.Snapshot
+		last       *log.Ticket  // of the newest append that was ordered here
+		defining   *log.Ticket  // of the newest append with definitions
+		early      log.Position // of the newest commit that does not wait for the heap
+		barrier    log.Position // until it is applied, every new commit waits for the applier
 		nextTx     uint64
 		active     *Tx // the first of the transactions that may hold locks
 	}

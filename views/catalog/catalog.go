@@ -61,7 +61,6 @@ func New(system ...*Relation) *Catalog {
 	for _, r := range system {
 		s.put(r)
 	}
-	s.referring = sync.OnceValue(s.references)
 	c.mu.system, c.mu.history = system, newHistory()
 	c.current.Store(s)
 	return c
@@ -73,7 +72,6 @@ func (c *Catalog) Compile(f func(*Relation) (Program, error)) {
 	defer c.mu.Unlock()
 	s := *c.current.Load()
 	s.compile = f
-	s.referring = sync.OnceValue(s.references)
 	c.current.Store(&s)
 }
 
@@ -178,9 +176,9 @@ type Snapshot struct {
 	byName     hashed[name, *Relation]
 	byID       relationSet
 	byTopic    hashed[log.TopicID, *Relation]
-	byPart     hashed[name, relationSet]               // the relations that have an index or a constraint of each name
-	referring  func() map[delta.RelationID][]*Relation // the result of references, computed on first use
-	namespaces map[name]*Namespace                     // keyed by names whose relation field is empty
+	byPart     hashed[name, relationSet] // the relations that have an index or a constraint of each name
+	byUse      hashed[use, relationSet]  // see uses.go
+	namespaces map[name]*Namespace       // keyed by names whose relation field is empty
 	databases  map[delta.RelationID]*Database
 	types      map[delta.RelationID]*UserType
 	enums      Enums
@@ -219,7 +217,6 @@ type name struct {
 
 func (s *Snapshot) clone() *Snapshot {
 	n := *s
-	n.referring = sync.OnceValue(n.references)
 	n.namespaces, n.databases = maps.Clone(s.namespaces), maps.Clone(s.databases)
 	n.scopes, n.acrossRoutines = &scopes{}, &sync.Map{}
 	return &n
@@ -306,6 +303,7 @@ func (s *Snapshot) Prepare(r *Relation) (err error) {
 func (s *Snapshot) put(r *Relation) {
 	s.builtinTriggers = s.builtinTriggers || slices.ContainsFunc(r.Triggers, func(t TriggerDef) bool { return t.Function == SuppressUpdates })
 	s.byID.add(r)
+	s.editUses(r, func(set *relationSet) { set.add(r) })
 	if !r.Internal() {
 		s.byName.set(r.key(), r)
 		s.editParts(r, func(set *relationSet) { set.add(r) })
@@ -325,6 +323,7 @@ func (s *Snapshot) remove(r *Relation) {
 		return
 	}
 	s.byID.delete(r.ID)
+	s.editUses(r, func(set *relationSet) { set.delete(r.ID) })
 	s.editParts(r, func(set *relationSet) { set.delete(r.ID) })
 	if s.byName.at(r.key()) == r {
 		s.byName.delete(r.key())
@@ -332,22 +331,6 @@ func (s *Snapshot) remove(r *Relation) {
 	if s.byTopic.at(r.Topic) == r {
 		s.byTopic.delete(r.Topic)
 	}
-}
-
-// references maps each table to the tables whose foreign keys refer to it.
-func (s *Snapshot) references() map[delta.RelationID][]*Relation {
-	referring := map[delta.RelationID][]*Relation{}
-	for r := range s.byID.all() {
-		for i := range r.ForeignKeys {
-			if to := r.ForeignKeys[i].Table; !slices.Contains(referring[to], r) {
-				referring[to] = append(referring[to], r)
-			}
-		}
-	}
-	for _, rs := range referring {
-		sortByID(rs)
-	}
-	return referring
 }
 
 // reserve keeps every id that a record names from being assigned again.
@@ -434,19 +417,16 @@ const RejectedSuffix = "__rejected"
 
 // Relations lists all relations by id, system ones included.
 func (s *Snapshot) Relations() []*Relation {
-	rs := slices.DeleteFunc(s.WithInternal(), (*Relation).Internal)
-	if s.scoped {
-		rs = slices.DeleteFunc(rs, func(r *Relation) bool { return r.Database != s.database && r.Kind != System })
-	}
-	return rs
+	return slices.DeleteFunc(s.WithInternal(), s.isUnlisted)
+}
+
+func (s *Snapshot) isUnlisted(r *Relation) bool {
+	return r.Internal() || s.scoped && r.Database != s.database && r.Kind != System
 }
 
 func sortByID(rs []*Relation) {
 	slices.SortFunc(rs, func(a, b *Relation) int { return int(int64(a.ID) - int64(b.ID)) })
 }
-
-// Referring lists the tables with a foreign key to id, sorted by their ids. The table id itself may be among them.
-func (s *Snapshot) Referring(id delta.RelationID) []*Relation { return s.referring()[id] }
 
 // Namespaces lists the schemas by name.
 func (s *Snapshot) Namespaces() []*Namespace {
@@ -462,18 +442,6 @@ func (s *Snapshot) Namespaces() []*Namespace {
 func (s *Snapshot) Namespace(name string) (*Namespace, bool) {
 	n, ok := s.namespaces[nameIn(s.database, name, "")]
 	return n, ok
-}
-
-// Dependents lists the relations whose query reads id, and its Rejected relation.
-func (s *Snapshot) Dependents(id delta.RelationID) []*Relation {
-	var rs []*Relation
-	for r := range s.byID.all() {
-		if slices.Contains(r.DependsOn, id) && r.PartOf == 0 || r.Of == id && id != 0 {
-			rs = append(rs, r)
-		}
-	}
-	sortByID(rs)
-	return rs
 }
 
 // System returns an error if the relation is a system catalog, which users may not write.

@@ -20,13 +20,6 @@ func (s *Snapshot) editParts(r *Relation, edit func(*relationSet)) {
 		parts = append(parts, x.Name)
 	}
 	for _, part := range parts {
-		key := nameIn(r.Database, r.Schema, part)
-		set := s.byPart.at(key)
-		edit(&set)
-		if set.len() > 0 {
-			s.byPart.set(key, set)
-		} else {
-			s.byPart.delete(key)
-		}
+		editSet(&s.byPart, nameIn(r.Database, r.Schema, part), edit)
 	}
 }

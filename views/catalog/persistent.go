@@ -160,3 +160,14 @@ func (s relationSet) all() iter.Seq[*Relation] {
 	}
 	return s.m.each
 }
+
+// editSet changes one set of an index, which keeps no empty set.
+func editSet[K comparable](index *hashed[K, relationSet], key K, edit func(*relationSet)) {
+	set := index.at(key)
+	edit(&set)
+	if set.len() > 0 {
+		index.set(key, set)
+	} else {
+		index.delete(key)
+	}
+}

@@ -2,7 +2,6 @@ package catalog
 
 import (
 	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -107,27 +106,4 @@ func Readable(text string, relation, userType func(id delta.RelationID) (string,
 		replace(typed, userType, func(n string) string { return n })
 	}
 	return text
-}
-
-// OwnerOf finds the column that owns a sequence, and with which the sequence is dropped.
-func (s *Snapshot) OwnerOf(sequence delta.RelationID) (r *Relation, column int, ok bool) {
-	for r := range s.byID.all() {
-		for i := range r.Columns {
-			if slices.Contains(r.Columns[i].Owns, sequence) {
-				return r, i, true
-			}
-		}
-	}
-	return nil, 0, false
-}
-
-// Users lists the tables with a column whose default names a relation.
-func (s *Snapshot) Users(id delta.RelationID) (users []*Relation) {
-	for r := range s.byID.all() {
-		if slices.ContainsFunc(r.Columns, func(c Column) bool { return slices.Contains(c.Uses(), id) }) {
-			users = append(users, r)
-		}
-	}
-	sortByID(users)
-	return users
 }

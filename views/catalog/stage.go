@@ -103,11 +103,12 @@ func partIDs(views ...*Relation) (ids []delta.RelationID) {
 // replaceParts replaces the parts of a view's old definition by those of its new definition. Either definition may be nil.
 func (s *Snapshot) replaceParts(before, after *Relation) {
 	for _, id := range partIDs(before) {
-		s.byID.delete(id)
+		s.remove(s.byID.at(id))
 		s.versions.set(id, before.Version+1)
 	}
 	for _, part := range s.PartsOf(after) {
 		s.byID.add(part)
+		s.editUses(part, func(set *relationSet) { set.add(part) })
 		s.versions.set(part.ID, part.Version)
 		s.next = max(s.next, part.ID+1)
 	}

@@ -25,8 +25,8 @@ func (t *temporalTopics) follow(snap *catalog.Snapshot) {
 		return
 	}
 	*t = temporalTopics{of: snap, events: map[log.TopicID]bool{}, tables: map[log.TopicID]bool{}, merged: map[log.TopicID]bool{}}
-	for _, view := range snap.Relations() {
-		if view.Temporal || view.Final {
+	for _, view := range snap.Timed() {
+		if (view.Temporal || view.Final) && !view.Internal() {
 			for _, in := range t.inputsOf(view) {
 				t.add(in, in.OnlyAdds())
 			}

@@ -15,9 +15,11 @@ import (
 // rebuildsColumns reports whether a tick changes a table's Generation, which is the request to rebuild its copy in the
 // column store from the heap. The request is in the log, so a replay repeats a rebuild that a crash has interrupted.
 func rebuildsColumns(t *tick.Tick, rel *catalog.Relation) bool {
-	return rel.Kind == catalog.Table && slices.ContainsFunc(t.Changed, func(d tick.Definition) bool {
-		return d.Before != nil && d.After != nil && d.After.ID == rel.ID && d.After.Generation != d.Before.Generation
-	})
+	return slices.ContainsFunc(t.Changed, func(d tick.Definition) bool { return asksForRebuild(d) && d.After.ID == rel.ID })
+}
+
+func asksForRebuild(d tick.Definition) bool {
+	return d.Before != nil && d.After != nil && d.After.Kind == catalog.Table && d.After.Generation != d.Before.Generation
 }
 
 // rebuildColumns rewrites, in the column store, each table for which rebuildsColumns holds, with its rows as of the end
@@ -25,7 +27,7 @@ func rebuildsColumns(t *tick.Tick, rel *catalog.Relation) bool {
 // heap.
 func (c *Writer) rebuildColumns(ctx context.Context, t *tick.Tick) error {
 	all := c.o.Rebuild == tick.ColumnsFromTables && !c.replay.TablesAt.Less(t.To)
-	if all && t.To != c.replay.TablesAt || !all && len(t.Changed) == 0 {
+	if all && t.To != c.replay.TablesAt || !all && !slices.ContainsFunc(t.Changed, asksForRebuild) {
 		return nil
 	}
 	for _, rel := range t.Catalog.Relations() {

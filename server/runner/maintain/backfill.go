@@ -126,7 +126,7 @@ func (c *source) startBackfill(fill *view.Backfill, old delta.RelationID) (*task
 	s.endGroup()
 	s.mu.plan.SetInputs(k.place, inputs)
 	s.mu.backfills = append(s.mu.backfills, k)
-	s.listTasks()
+	s.enlist(k)
 	s.repeatFrame(&visit{}, []*task{k})
 	c.group = group{}
 	s.dispatch()
@@ -154,6 +154,7 @@ func (s *scheduler) takeBackfill(rel *catalog.Relation) *task {
 		k.Fill.Cancel()
 	}
 	s.mu.backfills = slices.Delete(s.mu.backfills, i, i+1)
+	s.delist(k)
 	s.mu.plan.EndWith(k.place, s.mu.plan.Newest())
 	return k
 }
@@ -171,7 +172,7 @@ func (s *scheduler) abandon(k *task) error {
 	s.mu.Lock()
 	s.mu.backfills = slices.DeleteFunc(s.mu.backfills, func(other *task) bool { return other == k })
 	s.mu.plan.Abandon(k.place)
-	s.listTasks()
+	s.delist(k)
 	unused := k.dropVersions()
 	s.mu.Unlock()
 	release(unused...)

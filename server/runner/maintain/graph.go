@@ -46,6 +46,7 @@ func (s *scheduler) redefine(t *tick.Tick, earlier *catalog.Snapshot) (wanted, d
 		k := cmp.Or(s.mu.byID[id], dropped[rel.Replaces])
 		if k == nil {
 			k = s.newTask()
+			s.enlist(k)
 		}
 		delete(dropped, k.id)
 		d := pendingDefinition{Definition: &view.Definition{Before: k.id, After: rel, Earlier: earlier}, tick: next, filler: s.takeBackfill(rel)}
@@ -62,12 +63,10 @@ func (s *scheduler) redefine(t *tick.Tick, earlier *catalog.Snapshot) (wanted, d
 		defined = append(defined, k)
 		s.mu.plan.EndWith(k.place, next)
 		s.noteSaved(k)
+		s.delist(k)
 	}
 	wanted = append(wanted, defined...)
 	s.connect(wanted, t.Catalog, next)
-	if len(defined) > 0 {
-		s.listTasks(defined...)
-	}
 	return wanted, defined
 }
 
@@ -80,7 +79,6 @@ func (s *scheduler) connect(tasks []*task, snap *catalog.Snapshot, from schedule
 		}
 		done[k] = true
 		rel, _ := snap.ByID(k.id)
-		k.needsOrder = rel.Final || rel.Temporal
 		inputs := s.inputsOf(rel, snap, view.AppendDefinitionsRead(nil, rel, snap))
 		if n := len(k.definitions); n > 0 && k.definitions[n-1].tick == from && k.definitions[n-1].Fill != nil {
 			inputs = append(inputs, schedule.Input[*task]{Producer: k.definitions[n-1].filler.place, Held: true})
@@ -149,37 +147,48 @@ func (s *scheduler) inputsOf(rel *catalog.Relation, snap *catalog.Snapshot, read
 	return inputs
 }
 
-// listTasks rebuilds s.tasks in topological order. defined are the tasks that may not be in the list yet.
-func (s *scheduler) listTasks(defined ...*task) {
-	list := make([]*task, 0, len(s.mu.byID)+len(s.mu.backfills))
-	s.mu.lists++
+// enlist adds a task to s.tasks, and delist removes it.
+func (s *scheduler) enlist(k *task) { s.tasks.Store(new(append(slices.Clip(*s.tasks.Load()), k))) }
+
+func (s *scheduler) delist(k *task) {
+	s.tasks.Store(new(slices.DeleteFunc(slices.Clone(*s.tasks.Load()), func(other *task) bool { return other == k })))
+}
+
+// withProducers returns some tasks and those of the views that they read, directly or not. Each comes after those that it reads.
+func (s *scheduler) withProducers(tasks []*task) (list []*task) {
+	seen := map[*task]bool{}
 	var add func(*task)
 	add = func(k *task) {
-		if k.listedIn == s.mu.lists || s.mu.byID[k.id] != k {
+		if seen[k] {
 			return
 		}
-		k.listedIn = s.mu.lists
+		seen[k] = true
 		for producer := range s.mu.plan.Producers(k.place) {
-			add(producer.Value)
+			if in := producer.Value; s.mu.byID[in.id] == in {
+				add(in)
+			}
 		}
 		list = append(list, k)
 	}
-	for _, k := range slices.Concat(*s.tasks.Load(), defined) {
+	for _, k := range tasks {
 		add(k)
 	}
-	list = append(list, s.mu.backfills...)
-	s.tasks.Store(&list)
+	return list
 }
 
 // findOrdered returns the views whose order of changes matters, because a temporal join or a view with emit = 'on_window_close' reads them,
-// directly or not.
-func (s *scheduler) findOrdered() map[delta.RelationID]bool {
+// directly or not. snap is the newest catalog.
+func (s *scheduler) findOrdered(snap *catalog.Snapshot) map[delta.RelationID]bool {
+	var readers []*task
+	for _, rel := range snap.Timed() {
+		if k := s.mu.byID[rel.ID]; k != nil && (rel.Final || rel.Temporal) {
+			readers = append(readers, k)
+		}
+	}
 	ordered := map[delta.RelationID]bool{}
-	for _, k := range slices.Backward(*s.tasks.Load()) {
-		if ordered[k.id] || k.needsOrder {
-			for producer := range s.mu.plan.Producers(k.place) {
-				ordered[producer.Value.id] = true
-			}
+	for _, k := range s.withProducers(readers) {
+		for producer := range s.mu.plan.Producers(k.place) {
+			ordered[producer.Value.id] = true
 		}
 	}
 	return ordered

@@ -31,7 +31,7 @@ const (
 // scheduler runs the steps that a schedule.Schedule chooses. The source adds the ticks: see frames.go.
 type scheduler struct {
 	o *options
-	// tasks lists the tasks of the views, each after those that it reads, and then those of the backfills. The list is replaced, never changed.
+	// tasks lists the tasks of the views and of the backfills, oldest first. The list is replaced, never changed.
 	tasks atomic.Pointer[[]*task]
 	// ctx ends the steps. Its cause is the first error that concerns all views.
 	ctx     context.Context
@@ -49,8 +49,6 @@ type scheduler struct {
 		load   load
 		// byID has the task of each view in the newest catalog.
 		byID map[delta.RelationID]*task
-		// lists counts the calls of listTasks: see task.listedIn.
-		lists int
 		// states has the State of each view after its last step. A version shares the map while statesShared is set.
 		states       map[delta.RelationID]*version.State
 		statesShared bool
@@ -366,9 +364,16 @@ func (s *scheduler) Find(id delta.RelationID) *view.Task {
 	return nil
 }
 
+// sortTasks returns all tasks, each after those that it reads.
+func (s *scheduler) sortTasks() []*task {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.withProducers(*s.tasks.Load())
+}
+
 // List implements view.Neighbours.
 func (s *scheduler) List() (list []*view.Task) {
-	for _, k := range *s.tasks.Load() {
+	for _, k := range s.sortTasks() {
 		list = append(list, k.Task)
 	}
 	return list

@@ -324,7 +324,7 @@ func (c *source) addFrame(t *tick.Tick, wanted, defined []*task) (made held, err
 	defer s.mu.Unlock()
 	f.records, f.Ordered = s.mu.newest.records+t.Records, s.mu.newest.Ordered
 	if len(defined) > 0 {
-		f.Ordered = s.findOrdered()
+		f.Ordered = s.findOrdered(t.Catalog)
 	}
 	for _, e := range f.Expirations {
 		if k := s.mu.byID[e.Relation]; k != nil {

@@ -50,7 +50,7 @@ func (c *source) split(ctx context.Context, t *tick.Tick) (err error) {
 	if err != nil {
 		return err
 	}
-	for _, k := range *o.scheduler.tasks.Load() {
+	for _, k := range o.scheduler.sortTasks() {
 		if k.Latest().Rel.Spread == nil {
 			continue
 		}

@@ -22,10 +22,6 @@ type task struct {
 	place *schedule.Task[*task]
 	// id is the view's id in the newest catalog, and 0 for a backfill.
 	id delta.RelationID
-	// needsOrder says that the view depends on the order of its inputs' changes. listedIn is the value of scheduler.mu.lists when listTasks
-	// last listed the task.
-	needsOrder bool
-	listedIn   int
 	// from is the frame at which the next step begins, and behindSince the time of the oldest change that the view lacks.
 	from        *frame
 	behindSince time.Time

@@ -53,7 +53,7 @@ func (c *source) trackStreams(t *tick.Tick) {
 }
 
 func (c *source) listExpiring() {
-	c.time.expiring = slices.DeleteFunc(c.catalog.WithInternal(), func(r *catalog.Relation) bool { return !r.OnlyAdds() || r.Retention == 0 })
+	c.time.expiring = slices.DeleteFunc(c.catalog.Timed(), func(r *catalog.Relation) bool { return !r.OnlyAdds() || r.Retention == 0 })
 }
 
 // noteArrival sets the time from which retention is measured for the rows that views append in a tick. The members of a cluster must expire

@@ -285,7 +285,7 @@ var canceled = func() context.Context {
 	return ctx
 }()
 
-// addStored adds a task for each view of the catalog at the start, and returns them in the order of s.tasks.
+// addStored adds a task for each view of the catalog at the start, and returns each after those that it reads.
 func (s *scheduler) addStored(snap *catalog.Snapshot, at log.Position) []*task {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -301,10 +301,10 @@ func (s *scheduler) addStored(snap *catalog.Snapshot, at log.Position) []*task {
 		}
 	}
 	s.connect(tasks, snap, 1)
-	s.listTasks(tasks...)
-	s.mu.newest.Ordered = s.findOrdered()
+	s.tasks.Store(&tasks)
+	s.mu.newest.Ordered = s.findOrdered(snap)
 	s.endGroup()
-	return *s.tasks.Load()
+	return s.withProducers(tasks)
 }
 
 // publishStored publishes the first version of a start that has nothing to replay.
@@ -317,7 +317,7 @@ func (c *source) publishStored() error {
 	c.moment.Shared = found && !m.Local || o.Frozen && c.pos == o.Log.End()
 	c.moment.Now, _ = o.Log.TimeOf(c.pos) // an empty log has no time
 	s.mu.newest.Moment.Now = c.moment.Now
-	for _, k := range *s.tasks.Load() {
+	for _, k := range s.sortTasks() {
 		if err := k.settle(); err != nil {
 			return err
 		}

@@ -114,7 +114,7 @@ func (d *dependency) restrict(what string) error {
 
 // policies notes the policies of tables that stay for which uses is true. own is a table whose policies count even without a subquery.
 func (d *dependency) policies(on string, own *catalog.Relation, uses func(*bind.Bound) bool) {
-	for _, r := range d.a.o.Catalog.Relations() {
+	for _, r := range d.a.o.Catalog.WithPolicies() {
 		if r != own && (slices.Contains(d.gone, r) || !slices.ContainsFunc(r.Policies, func(p catalog.Policy) bool { return len(p.DependsOn) > 0 })) {
 			continue
 		}

@@ -1,0 +1,107 @@
+package catalog
+
+import (
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/delta"
+)
+
+// A Snapshot indexes its relations by what their definitions use, so that a change of the catalog need not visit the unrelated ones.
+
+// use is a key of that index. of is the relation that is used, for the kinds that have one.
+type use struct {
+	kind useKind
+	of   delta.RelationID
+}
+
+type useKind uint32
+
+const (
+	inQuery useKind = iota
+	asRejected
+	inForeignKey
+	asOwner
+	inDefault
+	usesPolicies
+	usesTime
+)
+
+func (r *Relation) listUses() (uses []use) {
+	add := func(kind useKind, ids ...delta.RelationID) {
+		for _, id := range ids {
+			uses = append(uses, use{kind, id})
+		}
+	}
+	if r.Kind == Stream || r.Retention > 0 || r.Final || r.Temporal {
+		add(usesTime, 0)
+	}
+	if r.PartOf != 0 { // Its view stands for it.
+		return uses
+	}
+	add(inQuery, r.DependsOn...)
+	if r.Of != 0 {
+		add(asRejected, r.Of)
+	}
+	for i := range r.ForeignKeys {
+		add(inForeignKey, r.ForeignKeys[i].Table)
+	}
+	for i := range r.Columns {
+		add(asOwner, r.Columns[i].Owns...)
+		add(inDefault, r.Columns[i].Uses()...)
+	}
+	if len(r.Policies) > 0 {
+		add(usesPolicies, 0)
+	}
+	return uses
+}
+
+// editUses applies edit to the set in byUse of everything that r uses.
+func (s *Snapshot) editUses(r *Relation, edit func(*relationSet)) {
+	for _, u := range r.listUses() {
+		editSet(&s.byUse, u, edit)
+	}
+}
+
+// listUsers returns the relations with a use, in the order of their ids.
+func (s *Snapshot) listUsers(kind useKind, of delta.RelationID) []*Relation {
+	users := s.byUse.at(use{kind, of})
+	if users.len() == 0 { // Writes ask for each row, and most tables have no user.
+		return nil
+	}
+	return slices.Collect(users.all())
+}
+
+// Dependents lists the relations whose query reads id, and its Rejected relation.
+func (s *Snapshot) Dependents(id delta.RelationID) []*Relation {
+	list := append(s.listUsers(inQuery, id), s.listUsers(asRejected, id)...)
+	sortByID(list)
+	return list
+}
+
+// IsReadByView reports whether the query of a view reads id.
+func (s *Snapshot) IsReadByView(id delta.RelationID) bool {
+	return s.byUse.at(use{inQuery, id}).len() > 0
+}
+
+// Referring lists the tables with a foreign key to id, sorted by their ids. The table id itself may be among them.
+func (s *Snapshot) Referring(id delta.RelationID) []*Relation { return s.listUsers(inForeignKey, id) }
+
+// OwnerOf finds the column that owns a sequence, and with which the sequence is dropped.
+func (s *Snapshot) OwnerOf(sequence delta.RelationID) (r *Relation, column int, ok bool) {
+	owners := s.listUsers(asOwner, sequence)
+	if len(owners) == 0 {
+		return nil, 0, false
+	}
+	return owners[0], slices.IndexFunc(owners[0].Columns, func(c Column) bool { return slices.Contains(c.Owns, sequence) }), true
+}
+
+// Users lists the tables with a column whose default names a relation.
+func (s *Snapshot) Users(id delta.RelationID) []*Relation { return s.listUsers(inDefault, id) }
+
+// WithPolicies lists those of Relations that have a policy of row security.
+func (s *Snapshot) WithPolicies() []*Relation {
+	return slices.DeleteFunc(s.listUsers(usesPolicies, 0), s.isUnlisted)
+}
+
+// Timed lists those of WithInternal for which it matters when rows arrive: streams, relations with a retention, final views and temporal joins.
+func (s *Snapshot) Timed() []*Relation { return s.listUsers(usesTime, 0) }
