@@ -308,14 +308,19 @@ func TestViewThatWasBehindHasEveryCommit(t *testing.T) {
 
 func TestSessionWaitsForWhatItHasSeen(t *testing.T) {
 	for _, read := range []string{"BEGIN ISOLATION LEVEL REPEATABLE READ; TABLE t; COMMIT", "SELECT FROM changes('t', snapshot => true, follow => false)",
-		"BEGIN; SELECT FROM t FOR UPDATE", "BEGIN; LOCK TABLE t IN SHARE MODE"} {
-		s := nodetest.Start(t)
-		c := s.Connect(t)
-		open := holdChain(t, s.Connect(t))
-		nodetest.Expect(t, c, "SELECT count(*) FROM slow", "1")
-		nodetest.Exec(t, c, read)
-		waits(t, c, "TABLE slow")
-		open()
+		"BEGIN; SELECT FROM t FOR UPDATE", "BEGIN; LOCK TABLE t IN SHARE MODE", "TABLE t", "SELECT v FROM t WHERE id = 2", "SELECT FROM t a JOIN t b USING (id)",
+		"BEGIN; DECLARE c CURSOR FOR TABLE t; FETCH 2 FROM c", "COPY t TO STDOUT", "UPDATE t SET v = 1 WHERE id = 2 AND v < 0",
+		"INSERT INTO t VALUES (2, 0, 0) ON CONFLICT DO NOTHING"} {
+		t.Run(read, func(t *testing.T) {
+			s := nodetest.Start(t)
+			c := s.Connect(t)
+			open := holdChain(t, s.Connect(t))
+			defer open()
+			nodetest.Exec(t, c, "CREATE TEMPORARY TABLE own (n int)", "INSERT INTO own VALUES (1)", "TABLE own", "SELECT FROM pg_class")
+			nodetest.Expect(t, c, "SELECT count(*) FROM slow", "1")
+			nodetest.Exec(t, c, read)
+			waits(t, c, "TABLE slow")
+		})
 	}
 }
 
@@ -323,9 +328,9 @@ func TestRowLockAfterAWriteWaitsForViews(t *testing.T) {
 	s := nodetest.Start(t)
 	c := s.Connect(t)
 	defer holdChain(t, s.Connect(t))()
-	nodetest.Exec(t, c, "BEGIN; INSERT INTO t VALUES (9, 0, 0); SAVEPOINT s; SELECT FROM t FOR UPDATE; ROLLBACK TO s")
+	nodetest.Exec(t, c, "BEGIN; INSERT INTO t VALUES (9, 0, 0); SAVEPOINT s; LOCK TABLE t IN ROW SHARE MODE; ROLLBACK TO s")
 	answers(t, c, "SELECT count(*) FROM slow", "1")
-	nodetest.Exec(t, c, "SELECT FROM t FOR UPDATE")
+	nodetest.Exec(t, c, "LOCK TABLE t IN ROW SHARE MODE")
 	waits(t, c, "TABLE slow")
 }
 

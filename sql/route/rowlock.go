@@ -34,11 +34,14 @@ func (s *source) sight() txn.Sight {
 	return sight
 }
 
-// noteUnpinned records how far a source without a snapshot may have read, after each of its reads. The heap has only durable appends, so
-// the end of the log bounds what was read.
-func (s *source) noteUnpinned() {
-	if s.unpinned() && s.s.session.Tx() != nil {
+// noteRead records how far a source without a version may have read, after each of its reads, so that the session gets no older state from a
+// view. The heap has only durable appends, so the end of the log bounds what was read without a snapshot.
+func (s *source) noteRead(rel *catalog.Relation) {
+	if s.unpinned() {
 		s.readAt = s.s.o.Log.End()
+	}
+	if s.held == nil && !rel.Temporary() && rel.Kind != catalog.System && rel.Kind != catalog.Sequence {
+		s.s.Saw(s.sight().At)
 	}
 }
 

@@ -154,7 +154,7 @@ func (s *source) Get(ctx context.Context, rel *catalog.Relation, key []row.Value
 	if err != nil {
 		return nil, false, err
 	}
-	defer s.noteUnpinned()
+	defer s.noteRead(rel)
 	s.readKey(ctx, rel, key)
 	if s.own.Dirty() {
 		k := rows.KeyOf(nil, rel, key)
@@ -208,7 +208,7 @@ func (s *source) Scan(ctx context.Context, q *exec.ScanRequest) (exec.Iterator, 
 	if err := s.s.mayScan(q.Relation); err != nil {
 		return nil, err
 	}
-	defer s.noteUnpinned()
+	defer s.noteRead(q.Relation)
 	if tx := s.s.tracking(); tx != nil {
 		return s.scanTracked(ctx, tx, q)
 	}

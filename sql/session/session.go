@@ -360,6 +360,7 @@ func (s *Session) commit(ctx context.Context) error {
 		undo()
 	}
 	if err == nil {
+		s.hasTriedWrites = s.hasTriedWrites && pos.IsZero()
 		err = s.keepTemporary(own)
 		s.sendSignals()
 	}
@@ -420,6 +421,9 @@ func (s *Session) append(ctx context.Context) (log.Position, error) {
 func (s *Session) endTx(committed bool) {
 	if s.tx != nil && !committed {
 		s.tx.Rollback()
+	}
+	if s.hasTriedWrites { // A client whose retry has found its row there already expects that row in the views too.
+		s.reader.Saw(s.db.o.Log.End())
 	}
 	s.transaction = transaction{}
 	s.changer.EndTransaction()

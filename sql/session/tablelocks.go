@@ -69,6 +69,7 @@ func (s *Session) use(ctx context.Context, rel *catalog.Relation, mode txn.Mode)
 	}
 	if s.tx != nil {
 		s.noteUsed(rel)
+		s.hasTriedWrites = s.hasTriedWrites || mode > txn.AccessShare && rel.Kind != catalog.Sequence && !rel.Temporary()
 		if err := s.tx.LockTable(ctx, rel.ID, mode, s.lockTimeout()); err != nil {
 			return err
 		}
