@@ -163,6 +163,7 @@ type Config struct {
 type Spill struct {
 	Transaction limit.Bytes   // of a transaction's changes: see txn.Options
 	Tick        int64         // records that take effect at once: see runner.Options
+	Commit      int           // rows of a commit for which other relations wait: see runner.Options
 	Batch       limit.Bytes   // of what is written to a heap at once: see heap.Options
 	Undo        int           // undo records between two removals of old ones: see heap.Options
 	Query       limit.Bytes   // of the rows that a query sorts, joins or groups: see exec.Options

@@ -321,7 +321,7 @@ func (n *Node) openSQL() (err error) {
 		OlderMembers:      func() bool { return log.LevelOf(n.Log) < log.LevelOwnSettings },
 		AreCutsAwaited:    n.parts.AreCutsAwaited,
 		CheckpointRecords: n.config.Spill.Checkpoint, CheckpointInterval: n.config.Spill.CheckpointInterval,
-		Sizes: n.config.Spill.Circuit, Damaged: n.disk.noteCircuits, RecoveryPatience: n.recoveryPatience()})
+		Sizes: n.config.Spill.Circuit, SlowRows: n.config.Spill.Commit, Damaged: n.disk.noteCircuits, RecoveryPatience: n.recoveryPatience()})
 	if err != nil {
 		return err
 	}

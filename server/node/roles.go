@@ -123,7 +123,7 @@ func (n *Node) openTerm() *term {
 	}
 	t.Sequencer = txn.New(txn.Options{Log: t.Log, Rows: tables, Heap: n.Tables, Catalog: n.Catalog, Codec: n.codec, Space: n.spill, Spill: n.config.Spill.Transaction,
 		Memory: n.budget.Statements, Hurry: hurry, WaitApplied: n.Runner.WaitApplied, AwaitTable: n.Tables.Await, AwaitBehind: n.awaitBehind,
-		OrderStream: n.orderStream, DiskFull: n.disk.isExhausted})
+		SlowRows: n.config.Spill.Commit, OrderStream: n.orderStream, DiskFull: n.disk.isExhausted})
 	o := session.Options{Log: t.Log, Catalog: n.Catalog, Tables: tables, Temporary: n.temporaries, Views: n.Views,
 		Versions: n.Versions, Sequencer: t.Sequencer, Engine: n.Engine, MaxTransaction: n.config.MaxTransaction, Codec: n.codec, WaitApplied: n.Runner.WaitApplied, Circuits: n.Runner, Filling: n.Runner.Filling,
 		HistoryHolds: n.historyHolds, HistoryStart: n.Runner.HistoryStart,

@@ -15,6 +15,7 @@ import (
 	"github.com/miracledb/miracledb/server/runner/apply"
 	"github.com/miracledb/miracledb/server/runner/maintain"
 	"github.com/miracledb/miracledb/server/runner/tick"
+	"github.com/miracledb/miracledb/sql/txn"
 	"github.com/miracledb/miracledb/views"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/version"
@@ -48,6 +49,7 @@ func Open(o Options) (_ *Runner, err error) {
 	o.CheckpointRecords = orDefault(o.CheckpointRecords, 1_000_000)
 	o.Window = orDefault(o.Window, time.Hour)
 	o.LargeTick = orDefault(o.LargeTick, 100_000)
+	o.SlowRows = orDefault(o.SlowRows, txn.SlowRows)
 	o.Pace = orDefault(o.Pace, defaultPace)
 	if o.Clock == nil {
 		o.Clock = clock.System{}

@@ -25,8 +25,9 @@ var modeled = map[string]string{
 	"readings":   "SELECT id, v, ts FROM readings",
 }
 
-// definitionsQuery lists the views with their queries, and the publications with their relations.
-const definitionsQuery = "SELECT matviewname AS name, definition AS of FROM pg_matviews UNION ALL SELECT pubname, tablename FROM pg_publication_tables"
+// definitionsQuery lists the views with their queries, and the publications with their relations. The model has no view of a churn.
+const definitionsQuery = "SELECT matviewname AS name, definition AS of FROM pg_matviews WHERE schemaname NOT LIKE 'passing%' " +
+	"UNION ALL SELECT pubname, tablename FROM pg_publication_tables"
 
 // check ends all faults, and then checks every guarantee on every server.
 func (r *run) check(o Operation) (err error) {

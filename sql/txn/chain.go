@@ -22,6 +22,10 @@ func (c *Chain) Commit(ctx context.Context, tx *Tx, now time.Time) (wait func() 
 		_, err := tx.Commit(ctx, now)
 		return func() error { return nil }, err
 	}
+	if err := tx.awaitBehind(ctx); err != nil {
+		tx.Rollback()
+		return nil, err
+	}
 	a, decoded, err := tx.encode(now)
 	if err != nil {
 		tx.Rollback()

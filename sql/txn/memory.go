@@ -14,13 +14,15 @@ import (
 // memory for buffers.
 const leastSpill = 8
 
-// manyRows bounds the locks and index entries that a transaction handles under one hold of the sequencer's mutex, which every other
-// transaction needs. So many take a few milliseconds.
-const manyRows = 8192
+// A commit of more than SlowRows rows or SlowBytes takes tens of milliseconds to apply, so it is applied in the background.
+const (
+	SlowRows  = 8192
+	SlowBytes = 4 << 20
+)
 
 // limitLocks moves the row locks from the lock table to the write buffer, once they are many.
 func (tx *Tx) limitLocks() error {
-	if tx.newLocks < manyRows {
+	if tx.newLocks < tx.seq.o.SlowRows {
 		return nil
 	}
 	return tx.bufferLocks()

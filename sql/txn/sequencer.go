@@ -49,6 +49,9 @@ type Options struct {
 	// Spill is about how much of its changes, by Tx.Size, a transaction holds in memory before it moves them to Space. It also bounds
 	// the produced rows that wait for the applier (backlog.go). Default 64 MiB.
 	Spill limit.Bytes
+	// SlowRows bounds the locks and index entries that a transaction handles under one hold of the sequencer's mutex, which every other
+	// transaction needs. The default is the constant SlowRows.
+	SlowRows int
 	// Memory is the pool that transactions share with queries. They spill early when it is short. If it is nil, there is no such limit.
 	Memory *limit.Pool
 	// DiskFull, if set, reports whether the applier may be waiting for space.
@@ -99,6 +102,9 @@ type Sequencer struct {
 func New(o Options) *Sequencer {
 	if o.Spill == 0 {
 		o.Spill = 64 * limit.MiB
+	}
+	if o.SlowRows == 0 {
+		o.SlowRows = SlowRows
 	}
 	if o.Patience == 0 {
 		o.Patience = 5 * time.Second

@@ -220,13 +220,13 @@ func (tx *Tx) checkBeforeCommit() error {
 	return tx.CheckReads()
 }
 
-// A commit of more than bulkyBytes waits for the relations that it writes, because few such commits fit into the queues of the background.
-const bulkyBytes = 4 << 20
+// isBulky reports whether only few commits of this size fit into the queues of the background.
+func (tx *Tx) isBulky() bool { return tx.Large() || tx.Size() > SlowBytes }
 
 // awaitBehind waits for the background work that the commit would otherwise wait for in the log, with all later appends behind it.
 func (tx *Tx) awaitBehind(ctx context.Context) error {
 	var written []delta.RelationID
-	if tx.Large() || tx.Size() > bulkyBytes {
+	if tx.isBulky() {
 		for rel := range tx.Relations() {
 			written = append(written, rel.ID)
 		}
@@ -297,7 +297,7 @@ func (tx *Tx) submit(ctx context.Context, a log.Append, decoded *ingest.Decoded)
 			tx.setRowsPending(rest[:n], t)
 			rest = rest[n:]
 		}
-		if len(decoded.Changes) > manyRows {
+		if len(decoded.Changes) > s.o.SlowRows {
 			tx.setEntriesUnkept(t)
 		} else {
 			tx.setEntriesPending(decoded, t)

@@ -5,6 +5,7 @@ import (
 
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/server/runner/tick"
+	"github.com/miracledb/miracledb/sql/txn"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/heap"
 )
@@ -51,13 +52,8 @@ func (a *Applier) isLarge(e *log.Entry) bool {
 	return sumRecords(e, func(log.TopicID) int64 { return 1 }) > a.o.LargeTick
 }
 
-// A commit of more than slowRows rows or slowBytes takes tens of milliseconds to apply. A row that goes to the heap takes about as long as
-// heapCost rows of a stream without a key.
-const (
-	slowRows  = 8192
-	slowBytes = ReadBytes
-	heapCost  = 8
-)
+// A row that goes to the heap takes about as long to apply as heapCost rows of a stream without a key.
+const heapCost = 8
 
 // isSlow reports whether an append takes too long for other relations to wait. Produced records are slow only if they are large: SQL writers
 // wait for a table that is behind, whereas producers could keep it behind for ever.
@@ -71,7 +67,7 @@ func (a *Applier) isSlow(e *log.Entry) bool {
 		}
 		return heapCost
 	})
-	return len(e.Commits) > 0 || cost > slowRows*heapCost || batchBytes(e) > slowBytes
+	return len(e.Commits) > 0 || cost > int64(a.o.SlowRows)*heapCost || batchBytes(e) > txn.SlowBytes
 }
 
 func batchBytes(e *log.Entry) (n int64) {

@@ -74,6 +74,8 @@ type Options struct {
 	// LargeTick is the number of records from which an append counts as large, so that its changes are not held in memory. The default is
 	// 100,000.
 	LargeTick int64
+	// SlowRows is the number of rows above which a commit is applied in the background. The default is txn.SlowRows.
+	SlowRows int
 	// Pace is how long small commits, and the records of topics without a schema, accumulate for one tick while no reader waits for them.
 	// The default is 20 ms.
 	Pace time.Duration
