@@ -126,7 +126,7 @@ func (l load) measure(ctx context.Context, d deployment, rows *strings.Replacer)
 	began, cpu := time.Now(), s.cpu()
 	err = l.execute(ctx, s, conn, rows)
 	if err == nil && d.reader != s {
-		err = l.awaitOn(ctx, d.reader)
+		err = l.awaitOn(ctx, d.reader, rows)
 	}
 	f := Figures{Seconds: seconds(time.Since(began)), CPU: seconds(s.cpu() - cpu), PeakRSS: s.memory.peakMiB()}
 	waits, failure := p.stop()
@@ -135,7 +135,7 @@ func (l load) measure(ctx context.Context, d deployment, rows *strings.Replacer)
 }
 
 // awaitOn repeats the query with which a load ends, if any, on a server that may do the slow work later than the writer.
-func (l load) awaitOn(ctx context.Context, s *server) error {
+func (l load) awaitOn(ctx context.Context, s *server, rows *strings.Replacer) error {
 	last := l.run[len(l.run)-1]
 	if !strings.HasPrefix(last, "SELECT") {
 		return nil
@@ -145,8 +145,7 @@ func (l load) awaitOn(ctx context.Context, s *server) error {
 		return err
 	}
 	defer func() { _ = conn.Close(ctx) }()
-	_, err = answerRows(ctx, conn, "SET miracledb.read = latest; "+last)
-	return err
+	return runAll(ctx, conn, rows, "SET miracledb.read = latest", last)
 }
 
 // idlePeriod includes one checkpoint.
