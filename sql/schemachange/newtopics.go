@@ -39,13 +39,16 @@ func (d *Database) lockNames(ctx context.Context) (unlock func(), err error) {
 	}
 }
 
-// ClaimNames comes before the commit of a transaction, and unlock after it. It fails with 40001 when a topic that was created meanwhile has a name
+// GuardNames comes before the commit of a transaction. It makes the commit fail with 40001 when a topic that was created meanwhile has a name
 // that the transaction has given to something else.
-func (s *Changer) ClaimNames(ctx context.Context) (unlock func(), err error) {
-	records := s.session.Tx().Records()
-	if len(records) == 0 || s.definingSince == nil {
-		return func() {}, nil
+func (s *Changer) GuardNames() {
+	if tx := s.session.Tx(); len(tx.Records()) > 0 && s.definingSince != nil {
+		tx.ClaimNamesWith(s.claimNames)
 	}
+}
+
+func (s *Changer) claimNames(ctx context.Context) (unlock func(), err error) {
+	records := s.session.Tx().Records()
 	if unlock, err = s.db.lockNames(ctx); err != nil {
 		return nil, err
 	}

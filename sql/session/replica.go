@@ -83,12 +83,8 @@ func (r *Replica) CommitIn(ctx context.Context, chain *txn.Chain) (wait func() e
 		r.Close()
 		return nil, err
 	}
-	unlock, err := r.s.changer.ClaimNames(ctx)
-	defer r.s.endTx(err == nil)
-	if err != nil {
-		return nil, err
-	}
-	defer unlock()
+	r.s.changer.GuardNames()
+	defer r.s.endTx(true)
 	return chain.Commit(ctx, tx, r.s.txStart)
 }
 

@@ -406,11 +406,7 @@ func (s *Session) completeChanges(ctx context.Context) error {
 
 // append writes the transaction to the log.
 func (s *Session) append(ctx context.Context) (log.Position, error) {
-	unlock, err := s.changer.ClaimNames(ctx)
-	if err != nil {
-		return log.Position{}, err
-	}
-	defer s.tx.AfterOutcome(unlock)
+	s.changer.GuardNames()
 	if s.tx.UsesReserve() && s.db.o.Disk != nil {
 		s.db.o.Disk.Release()
 	}

@@ -106,6 +106,12 @@ func (tx *Tx) makeTopics(ctx context.Context) (made []*catalog.Record, err error
 		topic.Name, topic.Becomes = loadingPrefix+strconv.FormatUint(uint64(r.ID), 10), topic.Name
 		made = append(made, &catalog.Record{ID: r.ID, Topic: &topic})
 	}
+	if err := tx.names.acquire(ctx); err != nil {
+		return nil, err
+	}
+	if tx.seq.o.Log.Shared() == nil { // A Kafka cluster cannot rename a topic, so the real names are in use from here on.
+		defer tx.names.release()
+	}
 	return made, tx.seq.appendCatalog(ctx, made)
 }
 

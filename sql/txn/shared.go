@@ -16,6 +16,9 @@ import (
 // order validates tx, submits a, and calls ordered, all under one hold of the sequencer's mutex. A log.SharedLog chooses the moment of that
 // step, so tx keeps its locks until the produced records with lower offsets have been checked against them (admit.go).
 func (tx *Tx) order(ctx context.Context, a log.Append, submit func(log.Append) (*log.Ticket, error), ordered func(*log.Ticket)) (_ *log.Ticket, err error) {
+	if err := tx.names.acquire(ctx); err != nil {
+		return nil, err
+	}
 	if a.Check, err = tx.checkProduced(ctx); err != nil {
 		return nil, err
 	}

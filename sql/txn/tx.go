@@ -60,6 +60,7 @@ type Tx struct {
 	memory     limit.Account  // its share of Options.Memory
 	locked     lastLocked
 	records    []*catalog.Record
+	names      nameClaim
 	savepoints []savepoint
 	truncated  truncations
 	removes    bool               // a change has taken a row away from its key
@@ -184,6 +185,9 @@ func (tx *Tx) Commit(ctx context.Context, now time.Time) (log.Position, error) {
 	if err := tx.awaitBehind(ctx); err != nil {
 		tx.Rollback()
 		return log.Position{}, err
+	}
+	if len(tx.records) > 0 {
+		defer tx.AfterOutcome(tx.names.release)
 	}
 	if tx.Large() {
 		return tx.commitLarge(ctx, now)

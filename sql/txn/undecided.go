@@ -95,6 +95,7 @@ func (tx *Tx) awaitHeap(ctx context.Context, t *log.Ticket) error {
 	if err := o.WaitApplied(ctx, t.Position); err != nil {
 		return err
 	}
+	tx.names.release()
 	for rel := range tx.Relations() {
 		if err := o.AwaitTable(ctx, rel.ID); err != nil {
 			return err
