@@ -13,15 +13,18 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
-// mostRunning bounds the jobs of a Queue that run at once, because each has buffers of its own.
-const mostRunning = 4
+// These bound the jobs of a Queue that run at once, because each has buffers of its own. A short job never waits for the place of a long one.
+const (
+	mostLong  = 4
+	mostShort = 2
+)
 
 // Queue runs jobs in the background. Each job names one or more keys that it works on. Jobs with a key in common run one at a time and in their
 // order, and the others side by side. One goroutine calls Add, and waits for All before it ends. Any may call the other methods.
 type Queue[K comparable] struct {
-	capacity      int64
-	room, running *semaphore.Weighted
-	waiting       atomic.Int64
+	capacity          int64
+	room, long, short *semaphore.Weighted
+	waiting           atomic.Int64
 
 	mu struct {
 		sync.Mutex
@@ -39,19 +42,23 @@ type Job struct {
 
 // NewQueue returns a Queue whose waiting jobs have at most a total size.
 func NewQueue[K comparable](capacity int64) *Queue[K] {
-	q := &Queue[K]{capacity: capacity, room: semaphore.NewWeighted(capacity), running: semaphore.NewWeighted(mostRunning)}
+	q := &Queue[K]{capacity: capacity, room: semaphore.NewWeighted(capacity), long: semaphore.NewWeighted(mostLong), short: semaphore.NewWeighted(mostShort)}
 	q.mu.last = map[K]*Job{}
 	return q
 }
 
 // Add adds a job. If the job cannot begin at once, Add waits for room. After a job has failed, the later jobs of its keys fail with its error
 // and do not run. end is always called, before any of those later jobs begins.
-func (q *Queue[K]) Add(keys []K, size int64, run func() error, end func(error)) *Job {
+func (q *Queue[K]) Add(keys []K, size int64, isLong bool, run func() error, end func(error)) *Job {
 	forever := context.Background()
 	job := &Job{done: make(chan struct{})}
 	earlier := q.follow(keys, job)
 	size = min(size, q.capacity)
-	waits := len(earlier) > 0 || !q.running.TryAcquire(1)
+	running := q.short
+	if isLong {
+		running = q.long
+	}
+	waits := len(earlier) > 0 || !running.TryAcquire(1)
 	job.hasBegun.Store(!waits)
 	if waits {
 		q.waiting.Add(size)
@@ -60,7 +67,7 @@ func (q *Queue[K]) Add(keys []K, size int64, run func() error, end func(error)) 
 	go func() {
 		if waits {
 			job.err = WaitAll(forever, earlier)
-			_ = q.running.Acquire(forever, 1)
+			_ = running.Acquire(forever, 1)
 			q.room.Release(size)
 			q.waiting.Add(-size)
 			job.hasBegun.Store(true)
@@ -70,7 +77,7 @@ func (q *Queue[K]) Add(keys []K, size int64, run func() error, end func(error)) 
 			job.err = errs.Guard(run)
 		}
 		end(job.err)
-		q.running.Release(1)
+		running.Release(1)
 		q.finish(job)
 	}()
 	return job

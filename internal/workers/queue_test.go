@@ -12,7 +12,7 @@ func TestJobsWaitOnlyForTheirKeys(t *testing.T) {
 		q, gate := NewQueue[rune](10), make(chan struct{})
 		var ran []string
 		add := func(keys string, size int64, run func() error) {
-			q.Add([]rune(keys), size, run, func(error) { ran = append(ran, keys) })
+			q.Add([]rune(keys), size, true, run, func(error) { ran = append(ran, keys) })
 			synctest.Wait()
 		}
 		succeed := func() error { return nil }

@@ -42,12 +42,20 @@ func (s *Schedule[T]) isWithheld(step Step[T]) bool {
 	return step.From+1 >= s.withheld && (step.Heavy || s.o.IsHeavy(step))
 }
 
-// isOwed reports whether a step needs changes that a table has not supplied yet.
-func (s *Schedule[T]) isOwed(step Step[T]) bool {
+// FindOwing returns a table that has yet to supply changes which an awake task lacks, or 0 if there is none or the task is busy.
+func (s *Schedule[T]) FindOwing(t *Task[T]) delta.RelationID {
+	if t.busy {
+		return 0
+	}
+	return s.findOwing(Step[T]{Task: t, From: t.at, To: s.newest})
+}
+
+// findOwing returns a table that has yet to supply changes which a step needs, or 0.
+func (s *Schedule[T]) findOwing(step Step[T]) delta.RelationID {
 	for in := range s.InputsOf(step) {
 		if ticks := s.owed[in.Relation]; len(ticks) > 0 && ticks[0] <= step.To {
-			return true
+			return in.Relation
 		}
 	}
-	return false
+	return 0
 }

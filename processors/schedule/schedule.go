@@ -294,7 +294,7 @@ func (s *Schedule[T]) Next(light, heavy bool) (Step[T], bool) {
 		step := Step[T]{Task: t, From: t.at, To: s.findEnd(t), Heavy: queue == &s.heavy}
 		if other := s.findObstacle(step); other != nil {
 			other.blocked = append(other.blocked, t)
-		} else if s.isOwed(step) || s.isWithheld(step) {
+		} else if s.findOwing(step) != 0 || s.isWithheld(step) {
 			s.parked = append(s.parked, t)
 		} else if !step.Heavy && s.o.IsHeavy(step) {
 			s.heavy = append(s.heavy, t)

@@ -214,10 +214,10 @@ func lagAlarms(s *version.Status, v httpapi.Viewer) []httpapi.Alarm {
 	late := httpapi.Alarm{Severity: "warning", Message: fmt.Sprintf("view %q is %v behind the log", s.Relation.Name, s.Lag.Round(time.Second)),
 		Hint: "Its readers wait for it. EXPLAIN shows which of its operators takes the time."}
 	if s.WaitsFor != nil {
-		late.Hint = "It waits for another view."
+		late.Hint = "It waits for another relation."
 	}
 	if s.WaitsFor != nil && v.Sees(s.WaitsFor) {
-		late.Hint = fmt.Sprintf("It waits for view %q.", s.WaitsFor.Name)
+		late.Hint = fmt.Sprintf("It waits for %s %q.", s.WaitsFor.Kind.Word(), s.WaitsFor.Name)
 	}
 	return []httpapi.Alarm{late}
 }

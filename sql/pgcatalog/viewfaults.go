@@ -41,7 +41,7 @@ func miracledbViewFaults(c *scan) {
 	}
 }
 
-// showsView reports whether a materialized view is in the session's database, and the role may read it.
+// showsView reports whether a view, or a relation that it reads, is in the session's database, and the role may read it.
 func (c *scan) showsView(rel *catalog.Relation) bool {
 	who := c.session.Who()
 	return rel.Database == c.snapshot.Within() && who.Reaches(c.snapshot, rel) == nil && who.HeldOn(rel, &rel.Access, catalog.Select) != 0

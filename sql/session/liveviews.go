@@ -129,9 +129,7 @@ func (s *Session) onlyGrantsOrComments(r *catalog.Record) bool {
 	if !ok || r.Relation == nil || r.Relation.Comment == old.Comment && reflect.DeepEqual(r.Relation.Access, old.Access) {
 		return false
 	}
-	rest := *r.Relation
-	rest.Version, rest.Since, rest.Comment, rest.Access = old.Version, old.Since, old.Comment, old.Access
-	return reflect.DeepEqual(&rest, old)
+	return r.Relation.DiffersOnlyInAccess(old)
 }
 
 // LiveViews implements pgcatalog.LiveViews.

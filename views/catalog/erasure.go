@@ -92,3 +92,12 @@ func KeysByRelation(erasures []*Erasure) map[*Relation]ErasedKeys {
 	}
 	return groups
 }
+
+// Changes reports whether a record defines a relation, or erases a key from it.
+func (s *Snapshot) Changes(r *Record, id delta.RelationID) bool {
+	if r.Erasure == nil {
+		return r.ID == id
+	}
+	erased, ok := s.ByTopic(r.Erasure.Topic)
+	return ok && erased.ID == id
+}

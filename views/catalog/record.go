@@ -99,3 +99,15 @@ func ParseTopicID(s string) (id log.TopicID, err error) {
 	}
 	return log.TopicID(b), nil
 }
+
+// DiffersOnlyInAccess reports whether two versions of a relation are equal apart from their owners, privileges and comments.
+func (r *Relation) DiffersOnlyInAccess(other *Relation) bool {
+	rest := *r
+	rest.Version, rest.Comment, rest.Access = other.Version, other.Comment, other.Access
+	mine, err := json.Marshal(&rest)
+	if err != nil {
+		return false
+	}
+	theirs, err := json.Marshal(other)
+	return err == nil && string(mine) == string(theirs) && r.Topic == other.Topic && r.Partitions == other.Partitions
+}

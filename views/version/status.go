@@ -23,7 +23,7 @@ type Status struct {
 	// Faults counts the rows on which the view fails. Failure is set while it cannot be read because of faults, its own or those of its inputs.
 	Faults  int64
 	Failure *Failure
-	// Lag is the age of the oldest change that the view has not processed. WaitsFor is the view that holds it up, or nil.
+	// Lag is the age of the oldest change that the view has not processed. WaitsFor is the relation that holds it up, or nil.
 	Lag      time.Duration
 	WaitsFor *catalog.Relation
 	// Rate is the number of rows inserted and deleted per second, over the last ten seconds.

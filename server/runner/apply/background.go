@@ -50,7 +50,7 @@ func (a *Applier) Wait() error {
 // FindAwaited returns the background jobs for which the applier would wait before it applied some catalog records. Any goroutine may call it.
 func (a *Applier) FindAwaited(records []*catalog.Record) []*workers.Job {
 	return a.background.queue.Find(func(id delta.RelationID) bool {
-		return slices.ContainsFunc(records, func(r *catalog.Record) bool { return mayConcern(r, id) })
+		return slices.ContainsFunc(records, func(r *catalog.Record) bool { return a.mayConcern(r, id) })
 	})
 }
 
@@ -184,9 +184,9 @@ func (s relationSet) add(snap *catalog.Snapshot, rel *catalog.Relation, connecte
 }
 
 // mayConcern reports whether a record of the catalog may change how a table is written, or make another table read it.
-func mayConcern(r *catalog.Record, table delta.RelationID) bool {
+func (a *Applier) mayConcern(r *catalog.Record, table delta.RelationID) bool {
 	refers := r.Relation != nil && slices.ContainsFunc(r.Relation.ForeignKeys, func(fk catalog.ForeignKey) bool { return fk.Table == table })
-	return refers || r.ID == table || r.Type != nil || r.Routine != nil || r.Namespace != nil || r.Erasure != nil
+	return refers || a.o.Catalog.Current().Changes(r, table) || r.Type != nil || r.Routine != nil || r.Namespace != nil
 }
 
 func (s relationSet) overlaps(other relationSet) bool {
@@ -237,7 +237,7 @@ func (a *Applier) commitLeaving(ctx context.Context, t *tick.Tick, entries []log
 	}
 	second := a.newSecond()
 	rest.Keys = slices.Collect(maps.Keys(a.left))
-	rest.Job = a.background.queue.Add(rest.Keys, rest.Bytes, func() error {
+	rest.Job = a.background.queue.Add(rest.Keys, rest.Bytes, t.IsLong, func() error {
 		if a.o.BeforeStep != nil {
 			a.o.BeforeStep(ctx, slices.Min(left.IDs))
 		}

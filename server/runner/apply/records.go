@@ -33,6 +33,7 @@ func (a *Applier) prepare(ctx context.Context, t *tick.Tick, entries []log.Entry
 		return err
 	}
 	a.derived = derived
+	t.IsLong = a.size.isLarge || a.size.isSlow && len(e.Commits) > 0 || len(derived.indexes)+len(derived.declared) > 0
 	if a.batch == nil {
 		err = a.replayOmitted(ctx, entries)
 	} else {

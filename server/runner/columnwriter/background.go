@@ -41,12 +41,12 @@ func (c *Writer) Background() []*workers.Job { return c.queue.All() }
 // goroutine may call it.
 func (c *Writer) FindAwaited(records []*catalog.Record, written []delta.RelationID) []*workers.Job {
 	return c.queue.Find(func(id delta.RelationID) bool {
-		return slices.Contains(written, id) || slices.ContainsFunc(records, func(r *catalog.Record) bool { return r.ID == id || r.Erasure != nil })
+		return slices.Contains(written, id) || slices.ContainsFunc(records, func(r *catalog.Record) bool { return c.o.Catalog.Current().Changes(r, id) })
 	})
 }
 
 // Divide removes from a tick the changes of the relations that are written in the background, and returns them. It is called before Apply.
-// The caller must pass each result to Start or Abandon.
+// The caller must pass each result to Start or End.
 func (c *Writer) Divide(ctx context.Context, t *tick.Tick) ([]*Rest, error) {
 	defer func() { c.catalog = t.Catalog }()
 	if err := c.catchUp(ctx, t); err != nil {
@@ -72,7 +72,7 @@ func (c *Writer) Divide(ctx context.Context, t *tick.Tick) ([]*Rest, error) {
 // addRest begins an empty Rest of a tick.
 func (c *Writer) addRest(t *tick.Tick) *Rest {
 	r := &Rest{bytes: tick.Overhead, streams: map[delta.RelationID]*ivm.DeferredTick{}}
-	r.tick = tick.Tick{From: t.From, To: t.To, Catalog: t.Catalog, Moment: t.Moment, Edits: map[delta.RelationID][]heap.Edit{},
+	r.tick = tick.Tick{From: t.From, To: t.To, IsLong: t.IsLong, Catalog: t.Catalog, Moment: t.Moment, Edits: map[delta.RelationID][]heap.Edit{},
 		Deltas: map[delta.RelationID]delta.Delta{}, Streams: map[delta.RelationID][]arrow.Record{}, Appends: map[delta.RelationID][]columnar.Append{}}
 	c.unstarted = append(c.unstarted, r)
 	return r
@@ -185,10 +185,8 @@ func (c *Writer) leaveColumns(r *Rest) {
 // Relations returns the tables and streams that the Rest may change.
 func (r *Rest) Relations() []delta.RelationID { return r.relations }
 
-// Abandon is called instead of Start after a failure.
-func (r *Rest) Abandon(failure error) { r.end(failure) }
-
-func (r *Rest) end(failure error) {
+// End releases the Rest and its readers. After a failure it is called instead of Start.
+func (r *Rest) End(failure error) {
 	if r.tick.Rest != nil {
 		r.tick.Rest.Release()
 	}
@@ -207,8 +205,8 @@ func (c *Writer) Start(ctx context.Context, r *Rest, readers Readers, end func(e
 	if r.tick.Rest != nil { // A checkpoint waits for the applier's job only through this one.
 		keys = slices.Concat(keys, r.tick.Rest.Keys)
 	}
-	job := c.queue.Add(keys, r.bytes, func() error { return second.applyRest(ctx, r) }, func(err error) {
-		r.end(err)
+	job := c.queue.Add(keys, r.bytes, r.tick.IsLong && !isQuick, func() error { return second.applyRest(ctx, r) }, func(err error) {
+		r.End(err)
 		end(err)
 	})
 	if isQuick {

@@ -188,7 +188,7 @@ func (c *source) take(ctx context.Context, t *tick.Tick) error {
 	made, err := c.advance(ctx, t, size, owed)
 	if err != nil {
 		for _, rest := range rests {
-			rest.Abandon(err)
+			rest.End(err)
 		}
 		return err
 	}

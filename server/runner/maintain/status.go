@@ -34,15 +34,18 @@ func (s *scheduler) isInLongStep(k *task) bool {
 	return slices.Contains(s.mu.running, &k.step) && time.Since(k.step.began) > statusPatience
 }
 
-// findLag returns the age of the oldest change that a view lacks, and the view that it waits for, or nil.
+// findLag returns the age of the oldest change that a view lacks, and the relation that it waits for, or nil.
 func (s *scheduler) findLag(k *task) (lag time.Duration, waitsFor *catalog.Relation) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !k.place.Awake() || k.Fill != nil || k.behindSince.IsZero() {
 		return 0, nil
 	}
-	if cause := s.mu.plan.FindCause(k.place).Value; cause != k {
-		waitsFor = cause.Latest().Rel
+	cause := s.mu.plan.FindCause(k.place)
+	if owing := s.mu.plan.FindOwing(cause); owing != 0 {
+		waitsFor, _ = s.mu.newest.Catalog.ByID(owing)
+	} else if cause != k.place {
+		waitsFor = cause.Value.Latest().Rel
 	}
 	return max(0, s.o.Clock.Now().Sub(k.behindSince)), waitsFor
 }
@@ -64,11 +67,24 @@ func (r *Views) Status() (list []version.Status) {
 	for _, k := range tasks {
 		if one, ok := k.Status(); ok {
 			one.Lag, one.WaitsFor = s.findLag(k)
+			if k.Fill == nil {
+				one.Relation = r.newest(one.Relation)
+			}
+			one.WaitsFor = r.newest(one.WaitsFor)
 			list = append(list, one)
 		}
 	}
 	s.passOnGaps(list)
 	return withoutParts(list)
+}
+
+// newest returns the present definition of a relation, which may be nil. A view that is behind still has its earlier name and privileges.
+func (r *Views) newest(rel *catalog.Relation) *catalog.Relation {
+	if rel == nil {
+		return nil
+	}
+	now, _ := r.o.Catalog.Current().ByID(rel.ID)
+	return cmp.Or(now, rel)
 }
 
 // passOnGaps copies the warning about inexact rows (gapPrefix) to the views that aggregate such a view by time. Their results stay inexact

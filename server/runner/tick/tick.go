@@ -41,6 +41,8 @@ type Tick struct {
 	// Rest is the part of the tick that is written in the background. It is nil unless the tick may change a table, or a stream's rejected
 	// records, whose writes have moved to the background because of a large append.
 	Rest *Rest
+	// IsLong says that Parts and Rest may take any length of time.
+	IsLong bool
 	// Catalog is the catalog at To. Changed lists the definitions that the tick changes. Only its last append can change any.
 	Catalog *catalog.Snapshot
 	Changed []Definition
@@ -90,7 +92,7 @@ type Definition struct{ Before, After *catalog.Relation }
 
 // NeedsAtOnce reports whether a relation's rows in this tick must be stored together with the tick's catalog changes, and so cannot be
 // written in the background. They must if the tick changes the relation's generation or number of columns, or alters an existing relation
-// other than a table. They also must in any tick that erases keys or is Declared.
+// other than a table beyond its privileges. They also must in any tick that erases keys or is Declared.
 func (t *Tick) NeedsAtOnce(id delta.RelationID) bool {
 	isNew := false
 	for _, d := range t.Changed {
@@ -99,6 +101,7 @@ func (t *Tick) NeedsAtOnce(id delta.RelationID) bool {
 		case d.Before == nil:
 			isNew = true
 		case d.After.Kind == catalog.Rejected && d.After.Repaired == nil: // Its definition changes only because its table's does.
+		case d.After.DiffersOnlyInAccess(d.Before):
 		case !isNew && d.After.Kind != catalog.Table:
 			return true
 		case d.Before.Generation != d.After.Generation || len(d.Before.Columns) != len(d.After.Columns):
