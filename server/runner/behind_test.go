@@ -310,7 +310,8 @@ func TestSessionWaitsForWhatItHasSeen(t *testing.T) {
 	for _, read := range []string{"BEGIN ISOLATION LEVEL REPEATABLE READ; TABLE t; COMMIT", "SELECT FROM changes('t', snapshot => true, follow => false)",
 		"BEGIN; SELECT FROM t FOR UPDATE", "BEGIN; LOCK TABLE t IN SHARE MODE", "TABLE t", "SELECT v FROM t WHERE id = 2", "SELECT FROM t a JOIN t b USING (id)",
 		"BEGIN; DECLARE c CURSOR FOR TABLE t; FETCH 2 FROM c", "COPY t TO STDOUT", "UPDATE t SET v = 1 WHERE id = 2 AND v < 0",
-		"INSERT INTO t VALUES (2, 0, 0) ON CONFLICT DO NOTHING"} {
+		"INSERT INTO t VALUES (2, 0, 0) ON CONFLICT DO NOTHING", "BEGIN; INSERT INTO t VALUES (2, 0, 0) ON CONFLICT DO NOTHING",
+		"BEGIN; DO $$BEGIN INSERT INTO t VALUES (2, 0, 0); EXCEPTION WHEN unique_violation THEN END$$"} {
 		t.Run(read, func(t *testing.T) {
 			s := nodetest.Start(t)
 			c := s.Connect(t)

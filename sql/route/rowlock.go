@@ -40,7 +40,11 @@ func (s *source) noteRead(rel *catalog.Relation) {
 	if s.unpinned() {
 		s.readAt = s.s.o.Log.End()
 	}
-	if s.held == nil && !rel.Temporary() && rel.Kind != catalog.System && rel.Kind != catalog.Sequence {
+	switch {
+	case s.held != nil, rel.Temporary(), rel.Kind == catalog.System, rel.Kind == catalog.Sequence:
+	case rel.Kind == catalog.Raw: // Its records come from the log itself.
+		s.s.Saw(s.s.o.Log.End())
+	default:
 		s.s.Saw(s.sight().At)
 	}
 }

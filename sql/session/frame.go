@@ -43,7 +43,19 @@ func (s *frame) run(ctx context.Context, p *prepared, args []row.Value) (*result
 			_ = r.Close()
 		}
 	}
+	if s.hasTriedWrites && (err != nil || revealsRows(p)) {
+		s.reader.Saw(s.db.o.Log.End())
+	}
 	return r, err
+}
+
+// revealsRows reports whether a statement is a write whose result may tell the client about the newest rows of its table.
+func revealsRows(p *prepared) bool {
+	if st, inserts := p.plan.(*plan.Insert); inserts && !p.modifiesInWith {
+		return st.Conflict != nil || st.Table.Events != nil
+	}
+	_, writes := p.plan.(plan.Modification)
+	return writes || p.modifiesInWith
 }
 
 // Expression implements route.Statement.
