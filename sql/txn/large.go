@@ -106,6 +106,9 @@ func (tx *Tx) makeTopics(ctx context.Context) (made []*catalog.Record, err error
 		topic.Name, topic.Becomes = loadingPrefix+strconv.FormatUint(uint64(r.ID), 10), topic.Name
 		made = append(made, &catalog.Record{ID: r.ID, Topic: &topic})
 	}
+	if len(made) == 0 {
+		return nil, nil
+	}
 	if err := tx.names.acquire(ctx); err != nil {
 		return nil, err
 	}
