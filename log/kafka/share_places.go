@@ -87,7 +87,7 @@ func (s *shares) put(p *place) {
 	of[p.of.partition] = p
 }
 
-// drop removes a place from memory. The caller holds mu.
+// drop removes from memory the delivery state (place) of one share group in one partition. The caller holds mu.
 func (s *shares) drop(of placeOf) {
 	p := s.mu.places[of.group][of.partition]
 	if p == nil {

@@ -89,7 +89,8 @@ type cuts struct {
 	ends []int
 	// bytes is the size of the rows once they are decoded. When it exceeds most, add only counts further rows, and flush fails.
 	bytes, most int
-	// rowBytes is added to the size of each row.
+	// rowBytes is the extra memory that the function needs for each row (RegroupSpec.RowBytes). It is counted in bytes, so that the
+	// limit covers it too.
 	rowBytes int
 	// ended is the part of bytes that belongs to the cuts in ends.
 	ended int

@@ -31,13 +31,18 @@ func (d *deriver) closes(n *plan.Aggregate) bool {
 		staysOpen := func(set []int) bool {
 			return !slices.ContainsFunc(set, func(g int) bool { return slices.Contains(closing, g) })
 		}
+		// Every grouping set needs a column that closes it. Only views with at least catalog.WatermarkSemantics (isolates) close sets.
 		return d.isolates && !slices.ContainsFunc(n.Sets, staysOpen)
 	}
 	windowed := len(d.closingGroups(n)) > 0
 	if !d.streams {
+		// A view below catalog.StreamSemantics passes no event times through its operators, so its window must be computed from a
+		// stream's watermark column.
 		windowed = hasReleasedWindow(n)
 	}
-	if windowed && n.Panes { // Here a late row forms a group of its own, which nothing could retract.
+	// Panes are partial results that another Aggregate merges. A late row is emitted at once as an extra partial result, which cannot be
+	// retracted, so the input must be append-only.
+	if windowed && n.Panes {
 		return d.of(n.Input).appendOnly()
 	}
 	return windowed
@@ -70,6 +75,8 @@ func (d *deriver) closingGroups(n *plan.Aggregate) []int {
 	first := -1 // the event time from which the first window is computed
 	for i, g := range n.Groups {
 		time, ok := in.find(n.Input, g)
+		// Rows can fall behind a loose watermark although no event is late. Such a watermark therefore closes only the first window and
+		// other windows of the same event time, and never a plain (raw) event time.
 		switch loose := ok && in.bases[time.base].loose; {
 		case !ok, loose && (time.raw || first >= 0 && time.base != first):
 		case time.raw:
@@ -91,6 +98,7 @@ func (d *deriver) closingGroups(n *plan.Aggregate) []int {
 func (c *compiler) closing(n *plan.Aggregate, set []int, a *op.Aggregate) (*op.Closing, error) {
 	w := c.time.watermarks
 	if s := c.derived.groupsSessions(n); s != nil {
+		// The input emits a session's rows only when the session has closed, so no group stays open here and no row is dropped as late.
 		all := &op.Window{Buckets: op.NewBuckets(a, slices.Index(set, s.start)), Watermark: &w.watermark, Open: func(int64) int64 { return op.Never }}
 		return &op.Closing{Windows: []*op.Window{all}, KeepLate: true}, nil
 	}
@@ -154,7 +162,8 @@ func (d *deriver) overWholeSessions(n *plan.Aggregate) bool {
 	return slices.EqualFunc(n.Groups, append(slices.Clip(sessionsOf(n.Input).PartitionBy), start), expr.Equal)
 }
 
-// endsOfSessions returns the event times of an Aggregate over whole sessions.
+// endsOfSessions returns the output columns of an Aggregate over whole sessions that can serve as event times. They are the calls of max
+// over the session's time column, because those give the time of each session's last event.
 func (d *deriver) endsOfSessions(n *plan.Aggregate) (times eventTimes) {
 	args := sessionsOf(n.Input).Args
 	for i, call := range n.Calls {

@@ -18,14 +18,17 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// This file preserves a view's stored rows when the view is computed again after some of its input has expired. A tier is a view whose
+// time buckets can expire under a retention, and a final view is one with emit = 'on_window_close'. op.Before is earlier than every
+// time, and op.Never is later than every time, so it also stands for a NULL or unknown time.
+
 // Expiry reports whether any rows of a stream have expired, and the greatest value of a time column among those rows. The value is op.Never
 // if it is not known.
 type Expiry func(stream *catalog.Relation, column int) (newest int64, some bool)
 
-// history has the rows that a view had stored when it was computed again from inputs whose older rows have expired. The new state is
-// incomplete for those groups, so history filters the graph's output: it keeps the stored row of such a group, and merges later changes into
-// it (historymerge.go). The caller builds it with Continue, Keep for each stored row, and Kept, and then calls Fill. A nil history has no
-// rows.
+// history holds the stored rows of a view that cannot be computed again, because some input of their groups has expired. The graph's
+// results for those groups are incomplete, so history keeps each stored row instead, and merges later changes into it (historymerge.go).
+// The caller builds it by calling Continue, then Keep for each stored row, and then Kept, all before Fill. A nil history has no rows.
 type history struct {
 	*continuation
 	schema *row.Schema
@@ -55,7 +58,7 @@ type history struct {
 	first      int64
 	// closes says that the view is final and has windows that wait for a stream.
 	closes bool
-	// missed is the argument of Program.TakeMissed, or nil.
+	// missed counts, for each input, the events that arrived while the view was stopped. It is nil unless Program.TakeMissed has set it.
 	missed map[delta.RelationID]int
 	key    []byte
 }
@@ -103,6 +106,8 @@ func (p *Program) missing(expiry Expiry, line *timeline) (newest int64, some boo
 	return newest, some
 }
 
+// missingFrom reports whether a scan can no longer supply all the rows that the view has read from it, and an upper bound for their time
+// in column. Lookups and scans of late rows always count as incomplete, because a backfill cannot repeat what they returned.
 func (p *Program) missingFrom(s *plan.Scan, column int, expiry Expiry) (newest int64, some bool) {
 	k := p.time.keptInput(s.Relation.ID)
 	switch {
@@ -189,8 +194,8 @@ func (p *Program) Keep(r row.Row, weight int64) (bool, error) {
 	})
 }
 
-// Kept follows the last Keep. It notes a gap if the old circuit may have had state that no stored row shows: an open window with expired rows,
-// or a group with a fault.
+// Kept must be called after the last Keep. It makes the view warn of inexact results if the old circuit may have had state that no
+// stored row shows, because that state is lost. Such state is an open window with expired input, or a group with a fault.
 func (p *Program) Kept(expiry Expiry, hadFaults bool) {
 	h := p.time.history
 	lost := hadFaults
@@ -430,7 +435,7 @@ func (h *history) shownBetween(from, to int64) (first, end []byte) {
 // has reports whether a tier shows stored rows in the buckets in [from, to).
 func (h *history) has(from, to int64) bool { return h != nil && h.rows.has(h.shownBetween(from, to)) }
 
-// hasEvicted is has for the rows on disk.
+// hasEvicted is like has, but reports false unless stored rows have been moved to disk.
 func (h *history) hasEvicted(from, to int64) bool {
 	return h != nil && h.rows.cold != nil && h.has(from, to)
 }

@@ -60,8 +60,8 @@ func (c *closer) noteRun(rows int, at func(op.Watermark) int64) {
 	c.runs = append(c.runs, run)
 }
 
-// Runs are the watermarks of a view's new rows, for the views that read it. Each run has a number of consecutive rows, followed by pairs of
-// a column and its watermark.
+// Runs tells the readers of a view which watermarks applied to its new rows. Each element describes consecutive rows that share their
+// watermarks. Its first value is the count of those rows, and the rest are pairs of a column index and that column's watermark.
 type Runs []row.Row
 
 // TakeRuns returns the Runs of the last step, which also cover the rows that it has passed to its Overflow. A view without an event time

@@ -194,8 +194,8 @@ func appendRoutineVersions(b []byte, snap *catalog.Snapshot) []byte {
 	return b
 }
 
-// appendUserType describes what a definition can change in a type: the names of its fields, and its enums, whose labels enum_range lists and
-// sort keys rank.
+// appendUserType appends to b the parts of a type that DDL can change: its field names and the versions of its enums. Subscribers must
+// not share a plan across such a change, because it can alter results, such as those of enum_range or of sorting by an enum.
 func appendUserType(b []byte, t row.Type, snap *catalog.Snapshot) []byte {
 	fields, _ := t.Fields()
 	for _, f := range fields {

@@ -112,7 +112,7 @@ func (tx *Tx) makeTopics(ctx context.Context) (made []*catalog.Record, err error
 	if err := tx.names.acquire(ctx); err != nil {
 		return nil, err
 	}
-	if tx.seq.o.Log.Shared() == nil { // A Kafka cluster cannot rename a topic, so the real names are in use from here on.
+	if tx.seq.o.Log.Shared() == nil { // Otherwise the real names are in use from here on, because Kafka cannot rename a topic.
 		defer tx.names.release()
 	}
 	return made, tx.seq.appendCatalog(ctx, made)

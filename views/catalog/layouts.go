@@ -8,12 +8,13 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// Layout is the definition with which the records of a table or keyed stream are decoded, if they take effect at From or later.
+// Layout is one version of the definition of a table or keyed stream. It decodes the records that take effect at From or later, until
+// the next layout. The catalog keeps earlier layouts because the topic may still have records that were written under them.
 type Layout struct {
 	*Relation
 	From log.Position
-	// declares is set for the first layout of a relation that was declared over the topic. That layout also applies to the topic's earlier
-	// records.
+	// declares marks the layout with which a relation was created over the topic, as opposed to altered or rewritten. That layout also
+	// decodes the records that the topic already had.
 	declares bool
 }
 
@@ -43,7 +44,8 @@ func (c *Catalog) noteLayout(r *Record, rel *Relation, at log.Position) {
 	}
 }
 
-// Layouts returns the layouts of the declaration that a definition belongs to, oldest first. The caller must not change the list.
+// Layouts returns the layouts of rel from its creation through all its alterations and rewrites, oldest first. It omits those of other
+// relations that were created over the same topic. The caller must not change the list, because the catalog shares it.
 func (c *Catalog) Layouts(rel *Relation) []Layout {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -65,7 +67,9 @@ func (c *Catalog) Layouts(rel *Relation) []Layout {
 	return list[first:end:end]
 }
 
-// KeyEraOf returns the KeyEra of a relation that is being declared over an existing topic.
+// KeyEraOf returns the KeyEra for a relation that is being created over an existing topic. The relation keeps the era of the topic's
+// last layout if their key columns have the same names. Otherwise it gets the next era, so that earlier erasures do not match keys that
+// may now identify other rows.
 func (c *Catalog) KeyEraOf(rel *Relation) uint32 {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -260,7 +260,8 @@ func (w *pieceWriter) discard() error {
 	return vfs.SyncDir(w.fs, w.dir)
 }
 
-// movedTo describes the finished checkpoint after its packs have moved to the folder dir. A nil writer has no pieces.
+// movedTo returns the pieces of the finished checkpoint with dir as their folder, so that the next checkpoint can reuse them. The caller
+// is responsible for moving their files (packs) there. The result is empty if w is nil.
 func (w *pieceWriter) movedTo(dir string) pieces {
 	if w == nil {
 		return pieces{}

@@ -30,7 +30,8 @@ func (c *Writer) mayDeferParts(t *tick.Tick) bool {
 	return !slices.ContainsFunc(t.InParts, func(rel *catalog.Relation) bool { return t.NeedsAtOnce(rel.ID) || c.o.Columnar.IsErasing(rel.ID) })
 }
 
-// deferExpirations leaves the expirations of the streams that are behind to their Rests, and returns the others.
+// deferExpirations hands the expiration of each stream that is behind to the stream's background job (Rest), so that it is applied in
+// order with the stream's rows. It returns the other expirations, which the caller applies at once.
 func (c *Writer) deferExpirations(all []columnar.RelationChange) (others []columnar.RelationChange) {
 	for _, change := range all {
 		if i := slices.IndexFunc(c.unstarted, func(r *Rest) bool { return slices.Contains(r.relations, change.Relation) }); i >= 0 {
