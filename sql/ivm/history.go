@@ -106,7 +106,7 @@ func (p *Program) missing(expiry Expiry, line *timeline) (newest int64, some boo
 	return newest, some
 }
 
-// missingFrom reports whether a scan can no longer supply all the rows that the view has read from it, and an upper bound for their time
+// missingFrom reports whether a scan lacks some of the rows that the view has read from it, and an upper bound for their time
 // in column. Lookups and scans of late rows always count as incomplete, because a backfill cannot repeat what they returned.
 func (p *Program) missingFrom(s *plan.Scan, column int, expiry Expiry) (newest int64, some bool) {
 	k := p.time.keptInput(s.Relation.ID)
