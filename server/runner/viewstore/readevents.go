@@ -163,11 +163,11 @@ func (r *Reading) Expiry(stream *catalog.Relation, column int) (newest int64, so
 const unknownAhead = 24 * time.Hour
 
 // HasExpiredSince reports whether the column store may have lost rows that a relation had at the reading's Position. The heaps are read
-// through their undo records, and so lose none.
+// through their undo records, and so lose none. A stream enters the column store with its first row.
 func (r *Reading) HasExpiredSince(id delta.RelationID) bool {
 	if rel, ok := r.Catalog.ByID(id); !ok || !rel.OnlyAdds() || !rel.Expires() {
 		return false
 	}
 	of, ok := r.ColumnsOf(id)
-	return !ok || of.History.MayHaveExpiredAfter(r.At)
+	return ok && of.History.MayHaveExpiredAfter(r.At)
 }

@@ -251,6 +251,24 @@ func TestARecomputedViewSeesAnExpirationInAReplay(t *testing.T) {
 	sameDigests(t, leader.Runner, member.runner, catchUp())
 }
 
+// The column store does not have a stream before its first row. No row of such a stream has expired, so a replay may compute its views.
+func TestAReplayComputesAViewOverAStreamWithoutRows(t *testing.T) {
+	t.Parallel()
+	leader := fixture.StartWithRoles(t, node.Config{Pace: time.Microsecond})
+	conn := leader.Connect(t)
+	nodetest.Exec(t, conn, "CREATE TABLE t (k int)", "CREATE TABLE e (k int) WITH (append_only, retention = '1 hour')",
+		"CREATE MATERIALIZED VIEW ever AS SELECT k, count(*) AS n FROM e GROUP BY k", "INSERT INTO t VALUES (1)")
+	member := startShadow(t, leader, func() int { return 1 })
+	member.reach(t, leader.Broker.End())
+	fixture.MustSucceed(t, member.o.Tables.Flush())
+	member.crash(t)
+	nodetest.Exec(t, conn, "INSERT INTO e VALUES (1)")
+	at, err := leader.Runner.Check(t.Context())
+	fixture.MustSucceed(t, err)
+	member.reach(t, at)
+	sameDigests(t, leader.Runner, member.runner, at)
+}
+
 func sameDigests(t *testing.T, leader, member *runner.Runner, at log.Position) {
 	t.Helper()
 	want, err := leader.DigestsAt(t.Context(), at)
