@@ -20,7 +20,7 @@ type producedRows struct {
 // concernsNobody reports whether produced changes affect no constraint, snapshot or lock, and so need not be entered by key into
 // mu.pending. The caller holds mu.
 func (s *Sequencer) concernsNobody(r *catalog.Relation, changes []ingest.RecordChange) bool {
-	if r.Constrained() || len(s.o.Catalog.Current().Referring(r.ID))+len(s.mu.history.readers)+len(s.mu.locks.buffering) > 0 {
+	if r.Constrained() || s.o.Catalog.Current().IsReferredTo(r.ID) || len(s.mu.history.readers)+len(s.mu.locks.buffering) > 0 {
 		return false
 	}
 	for i := 0; i < len(changes) && s.mu.locks.locks.len() > 0; i++ {

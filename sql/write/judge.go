@@ -33,7 +33,7 @@ func (s *Statement) related() bool {
 		return true
 	}
 	for _, rel := range s.tables {
-		if len(rel.ForeignKeys) > 0 || len(s.o.Catalog().Referring(rel.ID)) > 0 || hasDeferrable(rel) {
+		if len(rel.ForeignKeys) > 0 || s.o.Catalog().IsReferredTo(rel.ID) || hasDeferrable(rel) {
 			return true
 		}
 	}

@@ -86,6 +86,11 @@ func (s *Snapshot) IsReadByView(id delta.RelationID) bool {
 // Referring lists the tables with a foreign key to id, sorted by their ids. The table id itself may be among them.
 func (s *Snapshot) Referring(id delta.RelationID) []*Relation { return s.listUsers(inForeignKey, id) }
 
+// IsReferredTo reports whether some table has a foreign key to id.
+func (s *Snapshot) IsReferredTo(id delta.RelationID) bool {
+	return s.byUse.at(use{inForeignKey, id}).len() > 0
+}
+
 // OwnerOf finds the column that owns a sequence, and with which the sequence is dropped.
 func (s *Snapshot) OwnerOf(sequence delta.RelationID) (r *Relation, column int, ok bool) {
 	owners := s.listUsers(asOwner, sequence)

@@ -83,7 +83,7 @@ func (k *overKafka) noteLack(missing external.Lack) {
 // judge them again. A crash before the next checkpoint raises an alarm for those that came in between.
 func (k *overKafka) beforeDrop(ctx context.Context, topic log.TopicID) {
 	snap := k.Catalog.Current()
-	if rel, ok := snap.ByTopic(topic); !ok || len(rel.ForeignKeys)+len(snap.Referring(rel.ID)) == 0 {
+	if rel, ok := snap.ByTopic(topic); !ok || len(rel.ForeignKeys) == 0 && !snap.IsReferredTo(rel.ID) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, dropPatience)

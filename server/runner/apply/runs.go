@@ -43,7 +43,7 @@ func (a *Applier) gather(c *ingest.RecordChange) error {
 
 // mayReject reports whether a constraint between rows could reject a producer's change, or make it change other rows.
 func (a *Applier) mayReject(c *ingest.RecordChange) bool {
-	return c.Relation.Constrained() || c.Row == nil && len(a.o.Catalog.Current().Referring(c.Relation.ID)) > 0
+	return c.Relation.Constrained() || c.Row == nil && a.o.Catalog.Current().IsReferredTo(c.Relation.ID)
 }
 
 // writeRuns writes all gathered changes to the batch.

@@ -128,10 +128,9 @@ func (k *Task) open(rel *catalog.Relation) {
 func (k *Task) adapt(t *Step, b *viewstore.Batch) {
 	v := k.v
 	readable := b != nil && t.isReadable()
-	switch {
-	case k.losesInputRows(t), readable && k.isRetryDue(k.o.Clock.Now()):
-		k.open(v.rel)
-	case !readable && v.isDue(t.To) && t.readsUnrecorded(v):
+	retries := readable && k.isRetryDue(k.o.Clock.Now())
+	lacksChanges := !readable && v.isDue(t.To) && t.readsUnrecorded(v)
+	if retries || lacksChanges || k.losesInputRows(t) {
 		k.open(v.rel)
 	}
 	for _, in := range t.Inputs {

@@ -253,11 +253,11 @@ func (x *alteration) enableTriggers(c *pg.AlterTableCmd) (changed bool, _ error)
 			t.Enabled, changed = cmp.Or(triggerModes[c.Subtype], "O"), true
 		}
 	}
-	if c.Subtype == pg.AlterTableType_AT_DisableTrigAll && len(x.rel.ForeignKeys)+len(x.a.o.Catalog.Referring(x.rel.ID)) > 0 {
+	if c.Subtype == pg.AlterTableType_AT_DisableTrigAll && (len(x.rel.ForeignKeys) > 0 || x.a.o.Catalog.IsReferredTo(x.rel.ID)) {
 		x.out.Notices = append(x.out.Notices, fmt.Sprintf("the foreign keys from and to table %q stay in force", x.rel.Name))
 	}
 	if c.Subtype == pg.AlterTableType_AT_DisableTrigAll || c.Subtype == pg.AlterTableType_AT_EnableTrigAll {
-		disabled := c.Subtype == pg.AlterTableType_AT_DisableTrigAll && len(x.a.o.Catalog.Referring(x.rel.ID)) > 0
+		disabled := c.Subtype == pg.AlterTableType_AT_DisableTrigAll && x.a.o.Catalog.IsReferredTo(x.rel.ID)
 		x.rel.ActionsDisabled, changed = disabled, changed || disabled != x.rel.ActionsDisabled
 	}
 	if mode := triggerModes[c.Subtype]; mode == "A" || mode == "R" {
