@@ -23,18 +23,15 @@ type awaited struct {
 	asked   time.Time
 	// hasArrived says that awaited records have arrived, so the shards must next be asked at a new shared cut that includes them.
 	hasArrived bool
+	// hasEarlier says that offsets has got the records that were produced while there was no writer.
+	hasEarlier bool
 }
 
-// updateAwaited refreshes e.awaited before the exchange asks the shards for their state. A writer's first call also awaits the records that
-// were produced while there was no writer.
+// updateAwaited refreshes e.awaited before the exchange asks the shards for their state.
 func (e *exchange) updateAwaited(ctx context.Context) error {
 	a := &e.awaited
 	if l, ok := e.Log.(awaitingLog); ok && time.Since(a.asked) >= clockEvery {
-		if topics := findWatermarked(e.Catalog.Current()); len(topics) > 0 {
-			arrived, _ := l.UpdateAwaited(ctx, topics, a.offsets, a.asked.IsZero()) // An unresponsive broker must not stop all windows.
-			a.hasArrived = a.hasArrived || arrived
-		}
-		a.asked = time.Now()
+		a.ask(ctx, l, findWatermarked(e.Catalog.Current()))
 	}
 	if !a.hasArrived {
 		return nil
@@ -44,6 +41,18 @@ func (e *exchange) updateAwaited(ctx context.Context) error {
 		e.at, a.hasArrived = at, false
 	}
 	return err
+}
+
+// ask updates the offsets from the cluster. It returns no error, because an unresponsive broker must not stop all windows.
+func (a *awaited) ask(ctx context.Context, l awaitingLog, topics []log.TopicID) {
+	var arrived bool
+	var err error
+	if len(topics) > 0 {
+		arrived, err = l.UpdateAwaited(ctx, topics, a.offsets, !a.hasEarlier)
+	}
+	a.hasArrived = a.hasArrived || arrived
+	a.hasEarlier = a.hasEarlier || err == nil
+	a.asked = time.Now()
 }
 
 func findWatermarked(snap *catalog.Snapshot) (topics []log.TopicID) {
