@@ -51,6 +51,8 @@ var loads = []load{
 	{"table-declaration", []string{bigTable, keepTopic}, []string{"CREATE TABLE big (id int PRIMARY KEY, k int, note text)", "SELECT count(k) FROM big"}},
 	{"erasure", []string{"CREATE TABLE big (k int, note text) WITH (append_only, key = 'k'); INSERT INTO big SELECT i % 5000, md5(i::text) FROM generate_series(1, $rows) i",
 		"CREATE MATERIALIZED VIEW heavy AS SELECT k, count(DISTINCT note) FROM big GROUP BY k"}, []string{"SELECT erase_key('big', 7)", readHeavy}},
+	{"large-erasure", []string{"CREATE TABLE big (k int, note text) WITH (append_only, key = 'k'); INSERT INTO big SELECT i % 2, md5(i::text) FROM generate_series(1, $rows) i",
+		"CREATE MATERIALIZED VIEW heavy AS SELECT k, count(*) FROM big GROUP BY k"}, []string{"SELECT erase_key('big', 1)", readHeavy}},
 	{"lookup", []string{bigStream, "CREATE TABLE names (k int PRIMARY KEY, name text); INSERT INTO names SELECT i, md5(i::text) FROM generate_series(0, 4999) i"},
 		[]string{"CREATE MATERIALIZED VIEW heavy AS SELECT id, name FROM big JOIN lookup(names) n ON n.k = big.k"}},
 	// The deleted row has about a quarter of the tree below it.

@@ -78,7 +78,7 @@ func Neighbours(ctx context.Context, o NeighboursOptions) (*Result, error) {
 	}
 	rows := strings.NewReplacer("$rows", strconv.Itoa(cmp.Or(o.Rows, 600_000)))
 	for _, l := range loads {
-		if !chosen(o.Cases, l.name) || l.name == "erasure" && (o.Mode == "brokers" || o.Mode == "shards") { // No key can be erased from Kafka.
+		if !chosen(o.Cases, l.name) || strings.HasSuffix(l.name, "erasure") && (o.Mode == "brokers" || o.Mode == "shards") { // No key can be erased from Kafka.
 			continue
 		}
 		if err := measure(l.name, func(d deployment) (Figures, error) { return l.measure(ctx, d, rows) }); err != nil {

@@ -120,6 +120,47 @@ func TestErasureWaitsForColumnsThatAreBehind(t *testing.T) {
 	answers(t, c, "SELECT count(*) FROM ledger", "200")
 }
 
+// Key 1 has 150 events and a rejected one. The key is used again once it is erased, and a crash comes while the erasure is being applied.
+func TestLargeErasureDelaysNoOtherRelation(t *testing.T) {
+	const erase = "SELECT erase_key('ledger', 1)"
+	const load = "INSERT INTO ledger SELECT i % 2, i FROM generate_series(301, 500) i; "
+	for name, spill := range eventSpills {
+		for statement, remaining := range map[string]string{erase: "150", load + erase: "250"} {
+			t.Run(name+" "+remaining, func(t *testing.T) {
+				var slow heldViews
+				disk := vfs.NewCrashableMem()
+				s := nodetest.StartWith(t, node.Config{Data: "/data", Host: node.Host{FS: disk}, Spill: spill, BeforeStep: slow.wait})
+				t.Cleanup(slow.open)
+				c := latest(t, s)
+				nodetest.Exec(t, c, "CREATE TABLE ledger (k int, id int, v int) WITH (append_only, key = 'k', event_id = 'id')",
+					"CREATE TABLE small (id int)", "CREATE MATERIALIZED VIEW other AS SELECT count(*) FROM small",
+					"CREATE MATERIALIZED VIEW total AS SELECT k, count(*) FROM ledger GROUP BY k",
+					"INSERT INTO ledger SELECT i % 2, i FROM generate_series(1, 300) i", "INSERT INTO ledger VALUES (1, 3, 0)")
+				answers(t, c, "SELECT count(*) FROM ledger__rejected", "1")
+				saveCheckpoint(t, s)
+				slow.hold(findLedger(s))
+				await := execLater(t, s, statement)
+				nodetest.Until(t, "the stream to fall behind", func() bool { return s.Tables.IsBehind(findLedger(s)) })
+				nodetest.Exec(t, c, "INSERT INTO small VALUES (1)")
+				answers(t, c, "TABLE other", "1")
+				for _, query := range []string{"TABLE ledger", "SELECT FROM ledger WHERE k = 1", "TABLE ledger__rejected", "TABLE total"} {
+					waits(t, c, query)
+				}
+				crashed := flushAndCopy(t, s, disk)
+				slow.open()
+				await()
+				for _, c := range []*pgx.Conn{c, latest(t, nodetest.StartOn(t, crashed))} {
+					nodetest.Exec(t, c, "INSERT INTO ledger VALUES (1, 1)")
+					answers(t, c, "SELECT count(*) FROM ledger__rejected; SELECT _revision FROM ledger WHERE k = 1", "0\n1")
+					for _, query := range []string{"TABLE total", "SET miracledb.route = analytic; SELECT k, count(*) FROM ledger GROUP BY k"} {
+						answers(t, c, query+" ORDER BY k", "0|"+remaining+"\n1|1")
+					}
+				}
+			})
+		}
+	}
+}
+
 func findLedger(s *nodetest.Server) delta.RelationID {
 	all := s.Catalog.Current().Relations()
 	return all[slices.IndexFunc(all, func(rel *catalog.Relation) bool { return rel.Name == "ledger" })].ID

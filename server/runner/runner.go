@@ -3,7 +3,6 @@ package runner
 import (
 	"context"
 	"errors"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -220,9 +219,6 @@ func (r *Runner) StageIndex(rel *catalog.Relation, x *catalog.Index) *apply.Stag
 func (r *Runner) FindAwaited(records []*catalog.Record, written []delta.RelationID) (ends []<-chan struct{}) {
 	for _, job := range append(r.applier.FindAwaited(records), r.Views.FindAwaited(records, written)...) {
 		ends = append(ends, job.Done())
-	}
-	if slices.ContainsFunc(records, func(record *catalog.Record) bool { return record.Erasure != nil }) {
-		ends = append(ends, r.o.Columnar.FindErasures()...)
 	}
 	return ends
 }

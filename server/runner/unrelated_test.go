@@ -54,6 +54,16 @@ func TestErasureWaitsForNoOtherRelation(t *testing.T) {
 	expectLargeUpdate(t, c)
 }
 
+func TestNewObjectsWaitForNoTable(t *testing.T) {
+	s, c, finish := holdLargeUpdate(t, node.Config{Spill: node.Spill{Tick: 50}})
+	finishes(t, s, "CREATE SCHEMA team; CREATE TYPE team.mood AS ENUM ('calm')")
+	finishes(t, s, "CREATE FUNCTION team.usual() RETURNS team.mood RETURN 'calm'::team.mood")
+	answers(t, c, "SELECT team.usual()", "calm")
+	waits(t, c, "ALTER TYPE team.mood ADD VALUE 'quiet'")
+	finish()
+	expectLargeUpdate(t, c)
+}
+
 func TestViewNamesTheTableThatItWaitsFor(t *testing.T) {
 	_, c, finish := holdLargeUpdate(t, node.Config{Spill: node.Spill{Tick: 50}})
 	defer finish()

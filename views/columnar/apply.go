@@ -38,8 +38,6 @@ type RelationChange struct {
 	// as Decode is the same function.
 	Edits  iter.Seq[Edit]
 	Decode Decoder
-	// Erase, unless it is nil, selects rows to delete from a relation without keys (erase.go). Only Apply takes it.
-	Erase *Selection
 	// Drop removes the relation and all its rows; nothing else may be set.
 	Drop bool
 	// Time is when the Rows of a stream arrived. Expire removes the rows that arrived up to that instant. Both are in Unix microseconds,
@@ -56,7 +54,7 @@ type RelationChange struct {
 // Unavailable if there is no file descriptor or disk space; the caller then applies the same tick again. After an error in the middle of
 // the changes the store is Stopped, and must be reopened.
 func (s *Store) Apply(pos delta.Position, changes ...RelationChange) error {
-	full, err := s.applyErasing(pos, changes)
+	full, err := s.applyTick(pos, true, changes)
 	if err != nil || !full {
 		return err
 	}
@@ -285,9 +283,6 @@ func (s *Store) change(pos delta.Position, c *RelationChange, tails newTails) er
 		r.expire(AlignedExpiry(c.Expire, c.Time), c.Time, unheld)
 	} else if c.Expire != 0 {
 		r.expire(c.Expire, c.Time, s.held(r.id))
-	}
-	if c.Erase != nil {
-		s.beginErasure(r, c.Erase)
 	}
 	for _, key := range c.Deletes {
 		r.markDead(hashKey(s.apply.seed, key))

@@ -20,7 +20,7 @@ type Background struct {
 }
 
 // Leave begins a Background for some relations with keys and some without, given by their schemas. It is called before the Apply of the
-// tick that ends at to. The caller must call End. No relation may have an unfinished erasure.
+// tick that ends at to. The caller must call End.
 func (s *Store) Leave(to delta.Position, keyed, unkeyed map[delta.RelationID]*arrow.Schema) *Background {
 	a := &s.apply
 	a.Lock()
@@ -126,13 +126,13 @@ func (g *Background) reveal(r *relation) {
 	s.noteChange(r)
 }
 
-// IsBehind reports whether a Background or an erasure was changing the relation when the snapshot was taken.
+// IsBehind reports whether a Background was changing the relation when the snapshot was taken.
 func (s *Snapshot) IsBehind(id delta.RelationID) bool {
 	r, ok := s.v.relations.get(id)
 	return ok && r.debt != nil && r.debt.ended != nil
 }
 
-// Await waits until the Backgrounds or the erasure that the relation lacks have ended. Snapshot.Relation waits too, but cannot be canceled.
+// Await waits until the Backgrounds that the relation lacks have ended. Snapshot.Relation waits too, but cannot be canceled.
 func (s *Snapshot) Await(ctx context.Context, id delta.RelationID) error {
 	if !s.IsBehind(id) {
 		return nil
@@ -154,12 +154,9 @@ func (s *Store) positionOf(r *relation) delta.Position {
 	return s.apply.position
 }
 
-// show returns a new reference to the immutable copy of r for the next version, or to a placeholder whose readers wait if a Background or an
-// erasure is changing r. Caller holds apply.
+// show returns a new reference to the immutable copy of r for the next version, or to a placeholder whose readers wait if a Background is
+// changing r. Caller holds apply.
 func (s *Store) show(r *relation) *Relation {
-	if r.erasure != nil {
-		return s.showErasing(r)
-	}
 	if len(r.background) == 0 {
 		return r.owe(s.view(r))
 	}

@@ -49,7 +49,7 @@ func (b *backlog) memory() int64 { return int64(len(b.rows) + 40*len(b.edits)) }
 type debt struct {
 	of    *relation
 	edits int
-	// ended is set if the relation lacks a Background or an erasure instead of edits. It is closed when that ends.
+	// ended is set if the relation lacks a Background instead of edits. It is closed when that ends.
 	ended chan struct{}
 	// paid is the relation including what it lacked. It is nil until the edits are decoded and added.
 	paid atomic.Pointer[Relation]

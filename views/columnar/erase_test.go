@@ -8,6 +8,7 @@ import (
 	"github.com/apache/arrow/go/v17/arrow"
 	"github.com/apache/arrow/go/v17/arrow/array"
 
+	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/vfs"
 )
 
@@ -15,13 +16,17 @@ func streamRows(values ...int64) RelationChange {
 	return RelationChange{Relation: stream, Rows: record(make([]string, len(values)), values)}
 }
 
-// eraseValues erases the rows with some values. It calls before with each value that it examines.
-func eraseValues(before func(int64), values ...int64) RelationChange {
-	return RelationChange{Relation: stream, Erase: &Selection{Column: 1, Has: func(column arrow.Record, i int) bool {
+// selectValues selects the rows with some values. It calls before with each value that it examines.
+func selectValues(before func(int64), values ...int64) Selection {
+	return Selection{Column: 1, Has: func(column arrow.Record, i int) bool {
 		value := column.Column(0).(*array.Int64).Value(i)
 		before(value)
 		return slices.Contains(values, value)
-	}}}
+	}}
+}
+
+func leaveStream(s *Store, to delta.Position) *Background {
+	return s.Leave(to, nil, map[delta.RelationID]*arrow.Schema{stream: streamRows().Rows.Schema()})
 }
 
 func snapshotOf(t *testing.T, s *Store, errs ...error) *Snapshot {
@@ -43,48 +48,53 @@ func wantValues(t *testing.T, snap *Snapshot, want ...int64) {
 	}
 }
 
+// A tick and a flush run in the middle of the search of a segment, which has 1, and of a tail, which has 10.
 func TestTicksGoOnDuringAnErasure(t *testing.T) {
-	opts := Options{FS: vfs.NewMem()}
-	s := openStore(t, opts)
-	before := snapshotOf(t, s, s.Apply(at(1), streamRows(1, 2, 3, 4, 5, 6, 7, 8, 9)), s.Flush(),
-		s.Apply(at(2), eraseValues(func(int64) {}, 9), streamRows(10, 11)))
-	resume := make(chan struct{})
-	pause := func(value int64) {
-		if value == 1 {
-			<-resume
+	for _, interrupted := range []int64{1, 10} {
+		opts := Options{FS: vfs.NewMem()}
+		s := openStore(t, opts)
+		before := snapshotOf(t, s, s.Apply(at(1), streamRows(1, 2, 3, 4, 5, 6, 7, 8, 9)), s.Flush(),
+			s.Erase(t.Context(), at(2), stream, selectValues(func(int64) {}, 9)), s.Apply(at(2), streamRows(10, 11)))
+		g := leaveStream(s, at(3))
+		var erased *Snapshot
+		interrupt := func(value int64) {
+			if value == interrupted && erased == nil {
+				erased = snapshotOf(t, s, s.Apply(at(3)), s.Flush())
+			}
 		}
+		err := s.Erase(t.Context(), at(3), stream, selectValues(interrupt, 2, 4, 9, 10))
+		wantValues(t, before, 1, 2, 3, 4, 5, 6, 7, 8, 10, 11)
+		canceled, cancel := context.WithCancel(t.Context())
+		cancel()
+		if erased.Await(canceled, stream) == nil {
+			t.Error("the stream can be read before the erasure has ended")
+		}
+		if size := erased.SizeOf(stream); size.Rows != 10 || size.Bytes == 0 {
+			t.Errorf("during the erasure the stream has %+v", size)
+		}
+		g.End(err)
+		if size := erased.SizeOf(stream); size.Rows != 7 {
+			t.Errorf("after the erasure the stream has %+v", size)
+		}
+		wantValues(t, erased, 1, 3, 5, 6, 7, 8, 11)
+		wantValues(t, snapshotOf(t, s, s.Apply(at(4), streamRows(2)), s.Flush()), 1, 3, 5, 6, 7, 8, 11, 2)
+		if err := s.Close(); err != nil {
+			t.Fatal(err)
+		}
+		s = openStore(t, opts)
+		defer s.Close()
+		replayed := s.Erase(t.Context(), at(3), stream, selectValues(func(int64) {}, 2))
+		wantValues(t, snapshotOf(t, s, replayed, s.Apply(at(5))), 1, 3, 5, 6, 7, 8, 11, 2)
 	}
-	erased := snapshotOf(t, s, s.Apply(at(3), eraseValues(pause, 2, 9, 10), eraseValues(pause, 4)))
-	flushed := make(chan error)
-	go func() { flushed <- s.Flush() }()
-	later := snapshotOf(t, s, s.Apply(at(4), streamRows(2)))
-	wantValues(t, before, 1, 2, 3, 4, 5, 6, 7, 8, 10, 11)
-	canceled, cancel := context.WithCancel(t.Context())
-	cancel()
-	if err := later.Await(canceled, stream); err == nil {
-		t.Error("the stream can be read before the erasure has ended")
-	}
-	if size := later.SizeOf(stream); size.Rows != 10 || size.Bytes == 0 {
-		t.Errorf("during the erasure the stream has %+v", size)
-	}
-	close(resume)
-	wantValues(t, erased, 1, 3, 5, 6, 7, 8, 11)
-	wantValues(t, later, 1, 3, 5, 6, 7, 8, 11, 2)
-	if err := <-flushed; err != nil {
-		t.Fatal(err)
-	}
-	if err := s.Close(); err != nil {
-		t.Fatal(err)
-	}
-	s = openStore(t, opts)
-	defer s.Close()
-	wantValues(t, snapshotOf(t, s), 1, 3, 5, 6, 7, 8, 11, 2)
 }
 
 func TestFailedErasureShowsNoRow(t *testing.T) {
 	s := openStore(t, Options{})
 	defer s.Close()
-	snap := snapshotOf(t, s, s.Apply(at(1), streamRows(1, 2)), s.Flush(), s.Apply(at(2), eraseValues(func(int64) { panic("in Has") }, 1)))
+	wantValues(t, snapshotOf(t, s, s.Apply(at(1), streamRows(1, 2)), s.Flush()), 1, 2)
+	g := leaveStream(s, at(2))
+	snap := snapshotOf(t, s, s.Apply(at(2)))
+	g.End(s.Erase(t.Context(), at(2), stream, selectValues(func(int64) { panic("in Has") }, 1)))
 	defer snap.Close()
 	if err := snap.Await(t.Context(), stream); err == nil {
 		t.Error("the erasure has not failed")
@@ -97,7 +107,7 @@ func TestFailedErasureShowsNoRow(t *testing.T) {
 	if r.Appended(t.Context(), at(0), at(2), skip) == nil || r.RowsAt(t.Context(), at(2), skip) == nil {
 		t.Error("a follower takes the stream for empty")
 	}
-	if s.Stopped() == nil || s.Flush() == nil {
-		t.Error("the store goes on without the erasure")
+	if err := s.Flush(); err != nil || s.savedPosition(stream) != at(1) {
+		t.Errorf("the stream is saved at %v without the erasure: %v", s.savedPosition(stream), err)
 	}
 }

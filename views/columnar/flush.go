@@ -106,8 +106,6 @@ func (s *Store) Flush() error {
 // cut freezes the tails of the relations to flush, and begins the manifest for the current Position. m is nil if there is nothing to do.
 // old are the files that the new manifest no longer names.
 func (s *Store) cut(all bool) (jobs []*job, m *manifest, old []*counted, err error) {
-	s.erasing.Lock()
-	defer s.erasing.Unlock()
 	a := &s.apply
 	a.Lock()
 	defer a.Unlock()
@@ -475,8 +473,6 @@ func (s *Store) commit(jobs []*job, m *manifest) (tried bool, err error) {
 
 // install replaces the sources of each job by its new segment. old are the files that the new manifest no longer names.
 func (s *Store) install(jobs []*job, m *manifest, old []*counted) {
-	s.erasing.Lock()
-	defer s.erasing.Unlock()
 	a := &s.apply
 	a.Lock()
 	defer a.Unlock()

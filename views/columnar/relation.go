@@ -124,7 +124,6 @@ type relation struct {
 
 	// background are the unfinished Backgrounds that change the relation, oldest first.
 	background []*Background
-	erasure    *erasure // nil unless the segments are being searched for erased rows
 	unfinished unfinished
 	history    History
 	derived    *Derived // nil unless the relation is an append-only view

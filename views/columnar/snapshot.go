@@ -50,7 +50,7 @@ func (s *Snapshot) Close() error {
 }
 
 // Relation returns a relation, or false if the relation has never had rows. It may first have to decode the Edits of the latest ticks, or
-// to wait for a Background or an erasure.
+// to wait for a Background.
 func (s *Snapshot) Relation(id delta.RelationID) (*Relation, bool) {
 	r, ok := s.v.relations.get(id)
 	return r.complete(), ok
@@ -115,7 +115,7 @@ type Relation struct {
 	store    *Store
 	size     Size
 	debt     *debt // the changes that the relation lacks, or nil
-	failure  error // the error of decoding its Edits, or of its Background or erasure
+	failure  error // the error of decoding its Edits, or of its Background
 	tailRows []tailRows
 	open     []arrow.Record
 	openAt   int64 // the tail row number of the first open row

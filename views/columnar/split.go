@@ -1,22 +1,20 @@
 package columnar
 
 import (
+	"context"
+
 	"github.com/miracledb/miracledb/internal/delta"
 )
 
 // Remove erases the selected rows of a relation without keys between two ticks, so that the next Snapshot lacks them. No replay repeats
 // that: the caller must discard the store if it crashes before a Flush.
-func (s *Store) Remove(id delta.RelationID, selected Selection) (err error) {
-	s.erasing.Lock()
-	defer func() { err = s.finishErasures() }()
+func (s *Store) Remove(ctx context.Context, id delta.RelationID, selected Selection) error {
+	if err := s.erase(ctx, id, selected); err != nil {
+		return err
+	}
 	s.apply.Lock()
 	defer s.apply.Unlock()
-	if r := s.apply.relations[id]; r != nil {
-		s.beginErasure(r, &selected)
-		r.dirty = true
-		s.noteChange(r)
-		s.publish()
-	}
+	s.publish()
 	return nil
 }
 

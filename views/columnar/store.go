@@ -104,8 +104,6 @@ type Store struct {
 
 	// flushing is held for the duration of a flush. It is locked before apply.
 	flushing iolock.Mutex
-	// erasing is held for the duration of an erasure (erase.go). It is locked after flushing, and before apply.
-	erasing iolock.Mutex
 	// flushedChanges is apply.sourceChanges as of the last flush of their source. Guarded by flushing.
 	flushedChanges uint64
 
@@ -125,7 +123,6 @@ type Store struct {
 		failed    error
 		flushErr  error // of the last flush
 
-		erasures      []*erasure   // whose searches have yet to start
 		flushSource   func() error // see DeriveFrom
 		sourceChanges uint64       // counts the changes of derived relations, and the parts of ticks
 
@@ -448,8 +445,6 @@ func (s *Store) Close() error {
 
 // closeSegments releases all files without removing any segment.
 func (s *Store) closeSegments() {
-	s.erasing.Lock()
-	defer s.erasing.Unlock()
 	s.apply.Lock()
 	defer s.apply.Unlock()
 	for _, r := range s.apply.relations {

@@ -137,6 +137,9 @@ func (a *Applier) findUsedRelations(entries []log.Entry) (list []relationSet) {
 			use(rel, false)
 		}
 	}
+	for _, r := range a.derived.removals {
+		use(r.rejected, false)
+	}
 	isProduced := map[log.TopicID]bool{}
 	for i := range entries {
 		e := &entries[i]
@@ -186,7 +189,9 @@ func (s relationSet) add(snap *catalog.Snapshot, rel *catalog.Relation, connecte
 // mayConcern reports whether a record of the catalog may change how a table is written, or make another table read it.
 func (a *Applier) mayConcern(r *catalog.Record, table delta.RelationID) bool {
 	refers := r.Relation != nil && slices.ContainsFunc(r.Relation.ForeignKeys, func(fk catalog.ForeignKey) bool { return fk.Table == table })
-	return refers || a.o.Catalog.Current().Changes(r, table) || r.Type != nil || r.Routine != nil || r.Namespace != nil
+	snap := a.o.Catalog.Current()
+	mayBeUsed := (r.Type != nil || r.Routine != nil || r.Namespace != nil) && snap.Version(r.ID) > 0 // No table uses a new object yet.
+	return refers || mayBeUsed || snap.Changes(r, table)
 }
 
 func (s relationSet) overlaps(other relationSet) bool {

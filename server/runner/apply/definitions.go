@@ -41,7 +41,8 @@ func (a *Applier) define(t *tick.Tick, e *log.Entry) error {
 			return err
 		}
 	}
-	return a.noteErasures(t, records)
+	noteErasures(t, records)
+	return nil
 }
 
 // redefine removes from the heap of tables what a changed definition has dropped. What it adds is derived later: see derived.go.
@@ -52,8 +53,6 @@ func (a *Applier) redefine(before, after *catalog.Relation) error {
 	if after == nil {
 		delete(a.codecs, before.ID)
 		delete(a.committed, before.ID)
-	} else if after.Repaired != nil {
-		return a.removeRejected(after, after.Repaired)
 	}
 	if a.batch == nil || before == nil {
 		return nil

@@ -20,6 +20,7 @@ type derivations struct {
 	indexes []newIndex
 	// declared are the relations whose topics have earlier records.
 	declared []*catalog.Relation
+	removals []rejectedRecords
 	// unchanged are the tables that fall behind only for a new index. Their rows stay readable until a later append is left to the background.
 	unchanged relationSet
 }
@@ -34,6 +35,7 @@ type newIndex struct {
 
 // findDerivations returns the derivations for the definitions of a tick, which the append e has applied.
 func (a *Applier) findDerivations(t *tick.Tick, e *log.Entry) (d derivations, err error) {
+	d.removals = a.findRemovals(t)
 	for _, changed := range t.Changed { // Only the last append of a tick changes definitions.
 		if changed.After == nil {
 			continue
@@ -77,6 +79,14 @@ func (a *Applier) derive(ctx context.Context, d derivations, pos log.Position) (
 			continue
 		}
 		if err := a.fill(x); err != nil {
+			return false, err
+		}
+	}
+	for _, r := range d.removals {
+		if !a.owns(r.rejected.ID) {
+			continue
+		}
+		if err := a.removeRejected(r.rejected, r.records); err != nil {
 			return false, err
 		}
 	}

@@ -44,22 +44,41 @@ func (a *Applier) unreject(rel *catalog.Relation, copies []ingest.Retried) error
 	return nil
 }
 
-// noteErasures passes the erasures among an append's definitions on to the tick, and removes their rejected records.
-func (a *Applier) noteErasures(t *tick.Tick, records []*catalog.Record) (err error) {
+// noteErasures passes the erasures among an append's definitions on to the tick.
+func noteErasures(t *tick.Tick, records []*catalog.Record) {
 	t.OnlyErases = !slices.ContainsFunc(records, func(r *catalog.Record) bool {
 		return r.Erasure == nil && (r.Relation == nil || r.Relation.Kind != catalog.MaterializedView)
 	})
 	for _, r := range records {
 		if e := r.Erasure; e != nil && e.Of != nil {
 			t.Erasures = append(t.Erasures, e)
-			if rejected, ok := a.o.Catalog.Current().RejectedOf(e.Of.ID); ok {
-				if err == nil {
-					err = a.removeRejected(rejected, e.Rejected)
-				}
-			}
 		}
 	}
-	return err
+}
+
+// rejectedRecords names rejected records that were repaired or erased.
+type rejectedRecords struct {
+	rejected *catalog.Relation
+	records  catalog.OffsetRanges
+}
+
+// findRemovals returns the rejected records that the definitions of a tick remove.
+func (a *Applier) findRemovals(t *tick.Tick) (list []rejectedRecords) {
+	snap := a.o.Catalog.Current()
+	for _, d := range t.Changed {
+		if d.After == nil || d.After.Repaired == nil {
+			continue
+		}
+		if rejected, ok := snap.ByID(d.After.ID); ok {
+			list = append(list, rejectedRecords{rejected, d.After.Repaired})
+		}
+	}
+	for _, e := range t.Erasures {
+		if rejected, ok := snap.RejectedOf(e.Of.ID); ok && len(e.Rejected) > 0 {
+			list = append(list, rejectedRecords{rejected, e.Rejected})
+		}
+	}
+	return list
 }
 
 // removeRejected removes rejected records that were repaired or erased.

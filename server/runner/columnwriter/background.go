@@ -27,6 +27,8 @@ type Rest struct {
 	relations []delta.RelationID
 	// streams has an entry for each stream among relations.
 	streams map[delta.RelationID]*ivm.DeferredTick
+	// hasSlowStreams says that the Rest has the tick's parts of streams and its erasures.
+	hasSlowStreams bool
 	// expirations are those of the streams.
 	expirations []columnar.RelationChange
 	tick        tick.Tick
@@ -52,7 +54,7 @@ func (c *Writer) Divide(ctx context.Context, t *tick.Tick) ([]*Rest, error) {
 	if err := c.catchUp(ctx, t); err != nil {
 		return nil, err
 	}
-	if t.Rest == nil && len(c.behind) == 0 && !c.mayDeferParts(t) {
+	if t.Rest == nil && len(c.behind) == 0 && !c.mayDeferStreams(t) {
 		return nil, nil
 	}
 	rests := c.divideSlow(t)
@@ -99,25 +101,22 @@ func (c *Writer) catchUp(ctx context.Context, t *tick.Tick) error {
 // needsAtOnce reports whether a tick changes a relation in a way that cannot be left to a job.
 func (c *Writer) needsAtOnce(t *tick.Tick, id delta.RelationID) bool {
 	is := func(rel *catalog.Relation) bool { return rel != nil && rel.ID == id }
-	for rel := range catalog.KeysByRelation(t.Erasures) {
-		if rel.Events != nil && is(rel) {
-			return true
-		}
-	}
-	return slices.ContainsFunc(t.Large, is) || slices.ContainsFunc(t.InParts, is) && !c.mayDeferParts(t) ||
+	return slices.ContainsFunc(t.Large, is) || slices.ContainsFunc(listSlowStreams(t), is) && !c.mayDeferStreams(t) ||
 		slices.ContainsFunc(t.Changed, func(d tick.Definition) bool { return is(d.Before) })
 }
 
-// divideSlow moves the parts of streams and the applier's background job from a tick to new Rests, whose relations fall behind. It returns
+// divideSlow moves the slow changes of streams and the applier's background job from a tick to new Rests, whose relations fall behind. It returns
 // the Rest of each of those relations.
 func (c *Writer) divideSlow(t *tick.Tick) map[delta.RelationID]*Rest {
 	rests := map[delta.RelationID]*Rest{}
 	var r *Rest
-	if c.mayDeferParts(t) {
+	if c.mayDeferStreams(t) {
 		r = c.addRest(t)
 		r.tick.Parts, t.Parts = t.Parts, nil
 		r.bytes += t.PartsBytes
-		for _, rel := range t.InParts {
+		r.hasSlowStreams = true
+		r.tick.Erasures = t.Erasures
+		for _, rel := range listSlowStreams(t) {
 			c.behind[rel.ID], rests[rel.ID] = rel, r
 		}
 	}
@@ -200,12 +199,13 @@ func (r *Rest) End(failure error) {
 func (c *Writer) Start(ctx context.Context, r *Rest, readers Readers, end func(error)) {
 	second := &Writer{o: c.o, replay: c.replay, readers: readers, decoders: map[delta.RelationID]*tableDecoder{}, background: r.columns}
 	c.unstarted = nil
-	isQuick := r.tick.Rest == nil && r.tick.Parts == nil && len(r.streams) > 0
+	isQuick := r.tick.Rest == nil && !r.hasSlowStreams && len(r.streams) > 0
 	keys := r.relations
 	if r.tick.Rest != nil { // A checkpoint waits for the applier's job only through this one.
 		keys = slices.Concat(keys, r.tick.Rest.Keys)
 	}
-	job := c.queue.Add(keys, r.bytes, r.tick.IsLong && !isQuick, func() error { return second.applyRest(ctx, r) }, func(err error) {
+	isLong := r.tick.IsLong && !isQuick || len(r.tick.Erasures) > 0
+	job := c.queue.Add(keys, r.bytes, isLong, func() error { return second.applyRest(ctx, r) }, func(err error) {
 		r.End(err)
 		end(err)
 	})

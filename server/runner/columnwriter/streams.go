@@ -21,13 +21,19 @@ func (c *Writer) IsBehind(id delta.RelationID) bool {
 	return c.behind[id] != nil && c.queue.Last(id) != nil
 }
 
-// mayDeferParts reports whether a tick has large changes of streams (tick.Parts) that can be applied in the background. A replay would gain
-// nothing, because no client waits for a single append. The split of a shard and the erasure of a key need the stream to be up to date.
-func (c *Writer) mayDeferParts(t *tick.Tick) bool {
-	if t.Parts == nil || !c.replay.ReplayEnd.Less(t.To) || t.From == c.o.Split.At {
+// listSlowStreams returns the streams that a tick changes in parts or erases keys from.
+func listSlowStreams(t *tick.Tick) []*catalog.Relation {
+	return append(listErasedStreams(t), t.InParts...)
+}
+
+// mayDeferStreams reports whether a tick has slow changes of streams that can be applied in the background. A replay would gain nothing,
+// because no client waits for a single append. The split of a shard needs the streams to be up to date.
+func (c *Writer) mayDeferStreams(t *tick.Tick) bool {
+	slow := listSlowStreams(t)
+	if len(slow) == 0 || !c.replay.ReplayEnd.Less(t.To) || t.From == c.o.Split.At {
 		return false
 	}
-	return !slices.ContainsFunc(t.InParts, func(rel *catalog.Relation) bool { return t.NeedsAtOnce(rel.ID) || c.o.Columnar.IsErasing(rel.ID) })
+	return !slices.ContainsFunc(slow, func(rel *catalog.Relation) bool { return t.NeedsAtOnce(rel.ID) })
 }
 
 // deferExpirations hands the expiration of each stream that is behind to the stream's background job (Rest), so that it is applied in
@@ -47,7 +53,7 @@ func (c *Writer) deferExpirations(all []columnar.RelationChange) (others []colum
 // in its Deltas.
 func (c *Writer) applyStreamsBehind(ctx context.Context, r *Rest) error {
 	t := &r.tick
-	if c.o.BeforeStep != nil && t.Parts != nil {
+	if c.o.BeforeStep != nil && r.hasSlowStreams {
 		c.o.BeforeStep(ctx, slices.Min(slices.Collect(maps.Keys(r.streams))))
 	}
 	if err := t.JoinStreams(); err != nil {
@@ -57,6 +63,9 @@ func (c *Writer) applyStreamsBehind(ctx context.Context, r *Rest) error {
 		r.streams[stream].TakePart(t.Catalog, &t.Moment, deltas)
 	})
 	if err != nil {
+		return err
+	}
+	if err := c.eraseEvents(ctx, t); err != nil {
 		return err
 	}
 	finish := r.columns.Finish

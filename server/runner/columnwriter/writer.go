@@ -3,19 +3,13 @@ package columnwriter
 import (
 	"context"
 
-	"github.com/apache/arrow/go/v17/arrow"
-
 	"github.com/miracledb/miracledb/internal/delta"
-	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/internal/workers"
 	"github.com/miracledb/miracledb/server/runner/changes"
 	"github.com/miracledb/miracledb/server/runner/tick"
-	"github.com/miracledb/miracledb/server/runner/viewstore"
 	"github.com/miracledb/miracledb/sql/ivm"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/columnar"
-	"github.com/miracledb/miracledb/views/heap"
-	"github.com/miracledb/miracledb/views/rows"
 )
 
 // Readers are the views that read tables and streams.
@@ -65,6 +59,9 @@ func (c *Writer) Apply(ctx context.Context, t *tick.Tick, expirations []columnar
 	if err := c.applyParts(ctx, t); err != nil {
 		return err
 	}
+	if err := c.eraseEvents(ctx, t); err != nil {
+		return err
+	}
 	if err := c.rebuildColumns(ctx, t); err != nil {
 		return err
 	}
@@ -75,10 +72,8 @@ func (c *Writer) Apply(ctx context.Context, t *tick.Tick, expirations []columnar
 	return c.passOn(t)
 }
 
-// collectColumnChanges returns what the tick changes in the column store: rows and definitions of tables and streams,
-// and erasures.
-func (c *Writer) collectColumnChanges(t *tick.Tick) []columnar.RelationChange {
-	cs := c.erasedEvents(t)
+// collectColumnChanges returns what the tick changes in the column store: rows and definitions of tables and streams.
+func (c *Writer) collectColumnChanges(t *tick.Tick) (cs []columnar.RelationChange) {
 	for _, d := range t.Changed {
 		if d.After == nil && d.Before != nil && (d.Before.Kind == catalog.Table || d.Before.Kind == catalog.Stream) {
 			cs = append(cs, columnar.RelationChange{Relation: d.Before.ID, Drop: true})
@@ -104,29 +99,6 @@ func (c *Writer) collectColumnChanges(t *tick.Tick) []columnar.RelationChange {
 		}
 	}
 	return cs
-}
-
-// erasedEvents returns the changes that remove a tick's erased keys from the columns of keyed streams. The erased rows of tables are
-// ordinary deletions, and the same tick computes the views again.
-func (c *Writer) erasedEvents(t *tick.Tick) (list []columnar.RelationChange) {
-	for rel, keys := range catalog.KeysByRelation(t.Erasures) {
-		if rel.Events == nil {
-			continue
-		}
-		erased := rows.NewErasedEvents(rel, keys)
-		// The undo records only save time, and a replay may lack them.
-		_ = c.o.Tables.Changes(rel.ID, t.From, t.To, func(d heap.Difference) error {
-			erased.Meet(d.Key)
-			return nil
-		})
-		key, event := rel.Events.Key, make(row.Row, len(rel.Columns))
-		schema := &row.Schema{Columns: rel.RowSchema().Columns[key : key+1]}
-		list = append(list, columnar.RelationChange{Relation: rel.ID, Erase: &columnar.Selection{Column: key, Has: func(column arrow.Record, i int) bool {
-			viewstore.Peek(column, i, schema, event[key:key+1])
-			return erased.Has(event)
-		}}})
-	}
-	return list
 }
 
 // passOn passes on the changes of a tick, or of a part of it, that views read.

@@ -92,7 +92,7 @@ type Definition struct{ Before, After *catalog.Relation }
 
 // NeedsAtOnce reports whether a relation's rows in this tick must be stored together with the tick's catalog changes, and so cannot be
 // written in the background. They must if the tick changes the relation's generation or number of columns, or alters an existing relation
-// other than a table beyond its privileges. They also must in any tick that erases keys or is Declared.
+// other than a table beyond its privileges. They also must in any tick that is Declared.
 func (t *Tick) NeedsAtOnce(id delta.RelationID) bool {
 	isNew := false
 	for _, d := range t.Changed {
@@ -100,7 +100,7 @@ func (t *Tick) NeedsAtOnce(id delta.RelationID) bool {
 		case d.After == nil || d.After.ID != id:
 		case d.Before == nil:
 			isNew = true
-		case d.After.Kind == catalog.Rejected && d.After.Repaired == nil: // Its definition changes only because its table's does.
+		case d.After.Kind == catalog.Rejected: // Its columns never change.
 		case d.After.DiffersOnlyInAccess(d.Before):
 		case !isNew && d.After.Kind != catalog.Table:
 			return true
@@ -108,7 +108,7 @@ func (t *Tick) NeedsAtOnce(id delta.RelationID) bool {
 			return true
 		}
 	}
-	return t.Declared || len(t.Erasures) > 0
+	return t.Declared
 }
 
 // Release releases the tick's deltas and its snapshots.

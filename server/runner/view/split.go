@@ -157,7 +157,7 @@ func (o *Env) BeginDivision(ctx context.Context, from viewstore.Reading, to log.
 			return nil, err
 		}
 	}
-	if err := o.splitStreams(&from); err != nil {
+	if err := o.splitStreams(ctx, &from); err != nil {
 		return nil, err
 	}
 	d := &Division{o: o, from: from, to: to}
@@ -303,14 +303,14 @@ func (o *Env) owns(rel *catalog.Relation) func(key row.Value) bool {
 	}
 }
 
-func (o *Env) splitStreams(from *viewstore.Reading) error {
+func (o *Env) splitStreams(ctx context.Context, from *viewstore.Reading) error {
 	for _, rel := range from.Catalog.Relations() {
 		if key, sharded := rel.ShardKey(); sharded {
 			owns := o.owns(rel)
 			foreign := func(rec arrow.Record, i int) bool {
 				return !owns(row.PeekArrow(rec.Column(0), i, rel.Columns[key].Type))
 			}
-			if err := o.Columnar.Remove(rel.ID, columnar.Selection{Column: key, Has: foreign}); err != nil {
+			if err := o.Columnar.Remove(ctx, rel.ID, columnar.Selection{Column: key, Has: foreign}); err != nil {
 				return err
 			}
 		}

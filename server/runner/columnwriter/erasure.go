@@ -1,0 +1,58 @@
+package columnwriter
+
+import (
+	"context"
+
+	"github.com/apache/arrow/go/v17/arrow"
+
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/server/runner/tick"
+	"github.com/miracledb/miracledb/server/runner/viewstore"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/columnar"
+	"github.com/miracledb/miracledb/views/heap"
+	"github.com/miracledb/miracledb/views/rows"
+)
+
+// The erasure of a key reaches a table as ordinary deletions. The column store keeps no keys for a stream, and so must search all its rows.
+// Such a stream falls behind like one with a large change (streams.go).
+
+// listErasedStreams returns the streams from which a tick erases keys, some of them several times.
+func listErasedStreams(t *tick.Tick) (list []*catalog.Relation) {
+	for erased := range catalog.KeysByRelation(t.Erasures) {
+		if rel, ok := t.Catalog.ByID(erased.ID); ok && rel.Events != nil {
+			list = append(list, rel)
+		}
+	}
+	return list
+}
+
+// eraseEvents removes the events of a tick's erased keys from the column store, except in the streams that are left to the background.
+func (c *Writer) eraseEvents(ctx context.Context, t *tick.Tick) error {
+	for rel, keys := range catalog.KeysByRelation(t.Erasures) {
+		if _, exists := t.Catalog.ByID(rel.ID); !exists || rel.Events == nil || c.behind[rel.ID] != nil {
+			continue
+		}
+		selected := c.selectErased(t, rel, keys)
+		if err := c.o.RetryColumnWrite(ctx, func() error { return c.o.Columnar.Erase(ctx, t.To, rel.ID, selected) }); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// selectErased returns the Selection of a stream's events that have one of the erased keys.
+func (c *Writer) selectErased(t *tick.Tick, rel *catalog.Relation, keys catalog.ErasedKeys) columnar.Selection {
+	erased := rows.NewErasedEvents(rel, keys)
+	// The undo records reveal the keys, which saves computing a digest for each event. A replay may lack them.
+	_ = c.o.Tables.Changes(rel.ID, t.From, t.To, func(d heap.Difference) error {
+		erased.Meet(d.Key)
+		return nil
+	})
+	key, event := rel.Events.Key, make(row.Row, len(rel.Columns))
+	schema := &row.Schema{Columns: rel.RowSchema().Columns[key : key+1]}
+	return columnar.Selection{Column: key, Has: func(column arrow.Record, i int) bool {
+		viewstore.Peek(column, i, schema, event[key:key+1])
+		return erased.Has(event)
+	}}
+}
