@@ -61,6 +61,8 @@ type flusher struct {
 	// applied is the newest index that a member has applied.
 	applied func() uint64
 	wake    chan struct{}
+	// removalFailure is the last error in the current pass of remove, whose goroutine alone uses it.
+	removalFailure error
 	// removing has capacity 1, and wakes remove when mu.toRemove has grown.
 	removing chan struct{}
 

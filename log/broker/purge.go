@@ -118,17 +118,13 @@ func (b *Broker) purgeSegment(ctx context.Context, store *segment.Store, base in
 }
 
 // Sweep waits until the segments have everything that is durable, and all obsolete files are removed. Errors: Conflict while a pin keeps one
-// of the topics although it was dropped.
+// of the topics although it was dropped, and the error of a deletion that has failed.
 func (b *Broker) Sweep(ctx context.Context, topics ...log.TopicID) error {
 	if err := b.Checkpoint(ctx); err != nil {
 		return err
 	}
-	removed := make(chan struct{})
-	b.flusher.removeLater(func() error { close(removed); return nil })
-	select {
-	case <-removed:
-	case <-ctx.Done():
-		return ctx.Err()
+	if err := b.flusher.awaitRemovals(ctx); err != nil {
+		return err
 	}
 	b.durable.mu.RLock()
 	kept := slices.ContainsFunc(b.durable.mu.state.dropped, func(d droppedTopic) bool { return slices.Contains(topics, d.topic.ID) })

@@ -2,7 +2,9 @@ package broker
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io/fs"
 	"regexp"
 	"slices"
 	"strings"
@@ -61,6 +63,21 @@ func (f *flusher) removeLater(remove ...func() error) {
 	}
 }
 
+// awaitRemovals waits until all queued deletions have been tried, and returns the error of one that has left its file behind.
+func (f *flusher) awaitRemovals(ctx context.Context) error {
+	tried := make(chan error, 1)
+	f.removeLater(func() error {
+		tried <- f.removalFailure
+		return nil
+	})
+	select {
+	case err := <-tried:
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
 // remove runs the queued deletions in order until ctx ends. It has its own goroutine, because deleting a terabyte takes minutes, in which the
 // flusher could not flush. A failed deletion is retried with the next ones. Files that remain are deleted at the next start.
 func (f *flusher) remove(ctx context.Context) {
@@ -75,11 +92,13 @@ func (f *flusher) remove(ctx context.Context) {
 		f.mu.toRemove = nil
 		f.mu.Unlock()
 		var failed []func() error
+		f.removalFailure = nil
 		for _, remove := range files {
 			if ctx.Err() != nil {
 				return
 			}
-			if remove() != nil {
+			if err := remove(); err != nil && !errors.Is(err, fs.ErrNotExist) {
+				f.removalFailure = err
 				failed = append(failed, remove)
 			}
 		}

@@ -256,7 +256,8 @@ func (e *ending) offsetBatch(s *state, t *txn, now int64) (pb log.PartitionBatch
 		b.Add(now/1e6, o.Key, o.Value)
 		e.offsets = append(e.offsets, o)
 	}
-	return pb, build()
+	err = build()
+	return pb, err
 }
 
 // markers makes the control batches that end a transaction in the partitions that have records of it.
