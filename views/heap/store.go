@@ -148,6 +148,7 @@ func Open(opts Options) (*Store, error) {
 		return nil, wrap("open "+opts.Dir, err)
 	}
 	if err := s.clearScratch(); err != nil {
+		defer s.cache.Unref()
 		return nil, errors.Join(wrap("open "+opts.Dir, err), db.Close())
 	}
 	s.db = db

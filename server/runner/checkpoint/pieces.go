@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"io"
 
 	"github.com/zeebo/xxh3"
@@ -308,7 +309,7 @@ func (r *pieceReader) load(p piece) error {
 	}
 	b := r.buffer[:min(p.Length, mostPiece)]
 	if _, err := io.ReadFull(io.NewSectionReader(f, p.Offset, int64(len(b))), b); err != nil {
-		return errors.New("it is cut short")
+		return fmt.Errorf("it is cut short or unreadable: %v", err)
 	}
 	if sumOf(b) != p.Sum {
 		return errors.New("its checksum does not match")
