@@ -143,7 +143,7 @@ func (c *Catalog) apply(old *Snapshot, r *Record, p log.Position) (*Snapshot, er
 	if e := r.Erasure; e != nil && e.Skipped {
 		c.mu.skipped = append(c.mu.skipped, e)
 	} else if e != nil {
-		e.At, e.Of = p, s.byTopic.at(e.Topic)
+		e.locate(s, p)
 		c.mu.erasures = append(c.mu.erasures, e)
 	}
 	if r.Member != nil {

@@ -29,6 +29,8 @@ type Erasure struct {
 	// At is the Position of the record, and Of the relation's definition there. A Catalog sets them.
 	At log.Position `json:"-"`
 	Of *Relation    `json:"-"`
+	// RejectedIn is the relation of the Rejected records, or 0. It keeps its id when a later rewrite gives Of another one.
+	RejectedIn delta.RelationID `json:"-"`
 }
 
 // Listed returns the erasure's entries in the log's list.
@@ -80,6 +82,17 @@ func (c *Catalog) SplitErasures(at log.Position) (upTo, after []*Erasure) {
 
 // ErasedKeys has the Position of the last erasure of each key.
 type ErasedKeys map[log.KeyDigest]log.Position
+
+// locate sets the fields that follow from the place of the erasure's record.
+func (e *Erasure) locate(s *Snapshot, at log.Position) {
+	e.At, e.Of = at, s.byTopic.at(e.Topic)
+	if e.Of == nil {
+		return
+	}
+	if rejected, ok := s.RejectedOf(e.Of.ID); ok {
+		e.RejectedIn = rejected.ID
+	}
+}
 
 // KeysByRelation groups erasures by the definitions under which they were made.
 func KeysByRelation(erasures []*Erasure) map[*Relation]ErasedKeys {

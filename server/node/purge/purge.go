@@ -187,9 +187,7 @@ func (p *Purger) purgeStores(ctx context.Context, erasures []*catalog.Erasure) (
 		for _, id := range e.Views {
 			last[id] = p.computed
 		}
-		if rejected, ok := snap.RejectedOf(e.Of.ID); ok {
-			last[rejected.ID] = e.At
-		}
+		last[e.RejectedIn] = e.At
 	}
 	for id, at := range last {
 		rel, ok := snap.ByID(id)

@@ -74,7 +74,7 @@ func (a *Applier) findRemovals(t *tick.Tick) (list []rejectedRecords) {
 		}
 	}
 	for _, e := range t.Erasures {
-		if rejected, ok := snap.RejectedOf(e.Of.ID); ok && len(e.Rejected) > 0 {
+		if rejected, ok := snap.ByID(e.RejectedIn); ok && len(e.Rejected) > 0 {
 			list = append(list, rejectedRecords{rejected, e.Rejected})
 		}
 	}

@@ -241,6 +241,26 @@ func TestErasureAfterMigrations(t *testing.T) {
 	nodetest.Expect(t, c, "SELECT name, (SELECT id FROM rekeyed WHERE k = 2) FROM b", "bob|1")
 }
 
+// A rewrite gives the table another id, while its rejected records stay in their relation.
+func TestErasureBeforeARewriteReachesRejectedRecords(t *testing.T) {
+	const erase, rewrite = "SELECT erase_key('b', '" + erased + "')", "ALTER TABLE b ALTER age TYPE text"
+	for name, statements := range map[string][]string{"together": {"BEGIN", erase, rewrite, "COMMIT"}, "apart": {erase, rewrite}} {
+		t.Run(name, func(t *testing.T) {
+			s, c := start(t)
+			nodetest.Exec(t, c, "CREATE TABLE b (name text PRIMARY KEY, age int)")
+			fixture.Send(t, fixture.NewProducer(t, s.Kafka), &kgo.Record{Topic: "b", Value: []byte(`{"name": "` + erased + `", "age": "old"}`)})
+			nodetest.Eventually(t, c, "SELECT count(*) FROM b__rejected", "1")
+			nodetest.Exec(t, c, statements...)
+			nodetest.Expect(t, c, "SELECT count(*) FROM b__rejected", "0")
+			awaitErasure(t, c, fmt.Sprint(s.Catalog.Erasures()[0].ID))
+			s.Stop(t)
+			if files := filesWith(t, s.Data, erased); files != nil {
+				t.Errorf("the key remains in %v", files)
+			}
+		})
+	}
+}
+
 func TestErasureWithoutViews(t *testing.T) {
 	s, c := start(t)
 	populate(t, c, s.Kafka)
