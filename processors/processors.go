@@ -88,9 +88,9 @@ type Circuit interface {
 	// Position is the end of the last tick.
 	Position() delta.Position
 	// Step runs the tick (Position, to]. inputs holds the deltas of the input relations in that range, one per relation and
-	// none for a relation without changes; deltas of other relations are ignored. Step borrows them. They may be cut
-	// differently from run to run, as long as each is the whole change of its relation in the range; the first may be a
-	// snapshot: all rows at to, with weight 1.
+	// none for a relation without changes; deltas of other relations are ignored. Step borrows them. The log may be divided into ticks
+	// differently from run to run, as long as each delta is the whole change of its relation in the range. The deltas of the first step may
+	// be snapshots: all rows at to, with weight 1.
 	//
 	// The result is the change of the view, owned by the caller. It is consolidated: no row appears with opposite weights, and retractions come
 	// before insertions. Equal rows may appear more than once.

@@ -5,6 +5,9 @@ import (
 	"io"
 )
 
+// This file has three services that the caller may offer to a circuit, which has no goroutines or files of its own: Workers for parallel
+// steps, an Overflow for output that is too large for memory, and a Splicer for incremental checkpoints.
+
 // Workers calls do for each task in [0, tasks), possibly side by side, and returns when all calls have. A circuit starts no goroutine
 // itself, and its result does not depend on its Workers.
 type Workers func(tasks int, do func(task int) error) error
