@@ -53,7 +53,8 @@ type node struct {
 	// needsWhole says that the node's output must not be passed on in several pieces, because a later operator needs the whole tick at
 	// once. reachesState says that some later operator has state.
 	needsWhole, reachesState bool
-	// comesFirst says that the node computes an input which an operator takes before its others: see takesRightFirst.
+	// comesFirst says that the node helps to compute the right input of an op.Lookup or an op.Threshold, such as a table or the clock. That
+	// input must be complete before any left row arrives, so the node is stepped early.
 	comesFirst bool
 	// loop is the last node of the recursive query to which the node belongs, or 0: see loop.go.
 	loop Wire

@@ -22,7 +22,7 @@ type Disk struct {
 	NewTally func() Tally
 	// Least is the smallest amount of state that is worth an eviction, and Large the size from which the state of one key is read in parts.
 	Least, Large limit.Bytes
-	// LargeGroup is op.Spilling.LargeFrom.
+	// LargeGroup is the size from which an operator computes a group of rows through temporary files instead of in memory. 0 means never.
 	LargeGroup limit.Bytes
 	// Evicting, if set, is called before an eviction, and the function that it returns is called afterwards.
 	Evicting func() (done func())

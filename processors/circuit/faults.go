@@ -128,8 +128,8 @@ func (c *Circuit) endStep() {
 	}
 }
 
-// FindResultOperators reports, for each operator by its number in faults, whether it computes or reads results. Results are groups and other
-// rows that outlast the events from which they came. hasResults reports whether an input relation has such rows.
+// FindResultOperators reports, for each operator by its number (processors.Fault.Operator), whether it computes or reads rows that outlast
+// the events from which they came, such as the groups of an aggregate. hasResults reports whether an input relation has such rows.
 func (c *Circuit) FindResultOperators(hasResults func(delta.RelationID) bool) map[int]bool {
 	found := map[int]bool{}
 	for i := range c.nodes {

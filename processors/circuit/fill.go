@@ -12,6 +12,9 @@ import (
 	"github.com/miracledb/miracledb/processors/op"
 )
 
+// This file is the backfill of a new circuit: it computes the operators' state and the view's first rows from the rows that the inputs
+// already have. Those may exceed memory, so they pass through the circuit in batches of a bounded size, called pieces.
+
 // heldPiece bounds the size of the batches in which Fill passes on output that it has held back until it could no longer be retracted.
 const heldPiece = 256 * limit.KiB
 

@@ -13,6 +13,9 @@ import (
 	"github.com/miracledb/miracledb/processors/op"
 )
 
+// A circuit that replaces another, as when a view is redefined, often has sub-plans in common with it. This file copies the state of those
+// sub-plans, so that the backfill (Fill) need not read their inputs again.
+
 // Inherit copies into a new circuit the state of the sub-plans that old has too. It skips state that is on disk, and sub-plans with an
 // operator that cannot reproduce its output from its state (processors.Replayer). old is not changed. The caller must then call Fill at the
 // Position of old.

@@ -89,7 +89,9 @@ func (c *Circuit) findWaiting(changeOf func(delta.RelationID) Change) []bool {
 		switch n.kind().(type) {
 		case *op.Join, *op.Regroup:
 			waits[i] = len(n.inputs) > 1 && (changes[i] == Transient || changes[i] == Retracts && (sides > 1 || reverses))
-		case *op.Expand: // An accumulated row has lost the key by which its fault would be named.
+		case *op.Expand:
+			// Rows that come straight from an input do not wait: a row that has waited cannot be traced back to its primary key, by which
+			// an error report names it.
 			waits[i] = changes[i] == Transient && c.nodes[c.findOrigin(n.inputs[0])].operator != nil
 		}
 		if c.sorts(n) {
@@ -123,8 +125,8 @@ func (s *stepper) accumulates(i int, whole bool) bool {
 	if a.waits == nil {
 		a.waits = s.findWaiting(s.describeInput)
 	}
-	// A node may begin to sort within a change, when it is evicted. Later pieces must not overtake the rows that wait since then. In a
-	// recursive query, waiting rows belong to a later phase instead.
+	// A node may begin to accumulate in the middle of a change, when its state is evicted. Once rows wait, later rows must wait too, or
+	// they would overtake them. A recursive query is exempt: its waiting rows belong to a later phase of the loop.
 	return a.waits[i] || a.inputs[i] != nil && s.nodes[i].loop == 0
 }
 

@@ -9,6 +9,10 @@ import (
 	"github.com/miracledb/miracledb/processors/op"
 )
 
+// During a backfill (Fill), a small batch of input can make an operator emit, or read from disk, more than fits in memory, as in a join
+// with many matches for each row. This file divides such a batch (a piece) into slices, and sizes each slice by the cost of the previous
+// slice.
+
 // pacedBytes is about how much one step of an operator should emit or read from disk during a fill.
 const pacedBytes = 4 << 20
 

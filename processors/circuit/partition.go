@@ -8,6 +8,9 @@ import (
 	"github.com/miracledb/miracledb/processors/op"
 )
 
+// This file has the sizes from which a circuit divides its work. It also replaces an operator whose state has become large by an
+// op.Partitioned, which divides that state by key so that several workers can step it.
+
 // Sizes say when a circuit divides its work. They change no row of its result. A zero size means never.
 type Sizes struct {
 	// Piece is the processors.Batch.Footprint from which an input, or the output of a join, passes through the circuit in pieces.

@@ -7,6 +7,10 @@ import (
 	"github.com/miracledb/miracledb/processors/op"
 )
 
+// To bound memory, a node may push a large output through the rest of the circuit in several batches, called pieces. That is correct only
+// if every later operator accepts its input divided, and has already received any other input that it needs first. This file finds the
+// nodes for which that holds.
+
 // planPieces chooses the order in which the nodes are stepped, and decides which nodes may pass a large output on to their readers in
 // pieces, before their step is complete. It sets needsWhole and reachesState, which describe what comes after each node.
 func (c *Circuit) planPieces() {

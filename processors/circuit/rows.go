@@ -41,7 +41,7 @@ func (r *Rows) Close() {
 	}
 }
 
-// spillLarge moves the rows of an accumulator to disk if they take more memory than a piece.
+// spillLarge moves the rows of an accumulator to disk if they take more than Sizes.Piece bytes of memory.
 func (c *Circuit) spillLarge(a *accumulator) error {
 	if c.disk.NewTally == nil || c.sizes.Piece == 0 || a.memory() <= c.sizes.Piece {
 		return nil

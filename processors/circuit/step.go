@@ -17,8 +17,8 @@ import (
 const consolidationBytes = 64
 
 // stepper is one run of Step. It steps each operator once, in order. A large input or a large output of a join is instead pushed through
-// its readers piece by piece, as if each piece were a tick. Rows and faults that exist only between two pieces cancel out in the result,
-// and before they reach a join: see netchange.go.
+// its readers piece by piece, as if each piece were a tick. Rows and faults that one piece adds and a later piece retracts cancel out in
+// the result. A join could multiply such rows, so it waits for the net change of its inputs (netchange.go).
 //
 // A part is the input of one call of Step, when a tick comes in several. A slice is what an operator with evicted state takes at once.
 type stepper struct {
