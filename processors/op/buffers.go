@@ -4,7 +4,7 @@ import "github.com/miracledb/miracledb/processors/state"
 
 // Buffering is an operator that encodes its input in buffers, whose size follows that of the rows.
 type Buffering interface {
-	// FreeBuffers is called between the steps of the circuit: see state.FreeBuffer.
+	// FreeBuffers returns the large buffers to a shared pool, so that an idle view does not hold them. It is called between steps.
 	FreeBuffers()
 }
 

@@ -11,6 +11,9 @@ import (
 	"github.com/miracledb/miracledb/processors"
 )
 
+// This file has the window aggregate that emits each result once, when the watermark closes its window. It also has Watermark and Waiting,
+// which all operators that wait for event time use.
+
 // Watermark is the event time that an input has reached before (Old) and after (New) a step of a circuit. The circuit's owner sets it.
 type Watermark struct{ Old, New int64 }
 

@@ -10,6 +10,9 @@ import (
 	"github.com/miracledb/miracledb/processors/state"
 )
 
+// This file copies the state of single keys (groups) between operators of the same kind. That is needed when an operator is partitioned by
+// key, and when a new circuit takes over some groups of an old circuit's aggregate.
+
 // copyGroups copies the state of some groups (keys) of an operator to the operators that targetOf returns for their keys, by way of their
 // encoding on disk. The result maps each group's id in from to its id in the target, or to state.None if it was not copied.
 func copyGroups(from grouped, groups []uint32, targetOf func(key []byte) grouped) (ids []uint32) {

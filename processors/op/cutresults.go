@@ -12,9 +12,10 @@ import (
 	"github.com/miracledb/miracledb/processors/state"
 )
 
-// cutResults computes the new results minus the old results of some cuts, which are the runs of rows that a Regroup recomputes. The sum
-// starts in memory. A few rows may have a very large result, as in gap filling. The sum then moves to a difference, which can spill to
-// disk, and the cuts are computed one at a time with RegroupSpec.Stream.
+// cutResults computes the output of a Regroup, which runs a function over the rows that a change affects, once before and once after the
+// change. Each run of consecutive rows that the function gets is called a cut, and the output is the sum of the cuts' new results minus
+// their old results. The sum starts in memory. A few rows may have a very large result, as in gap filling. The sum then moves to a
+// difference, which can spill to disk, and the cuts are computed one at a time with RegroupSpec.Stream.
 type cutResults struct {
 	of *Regroup
 	// rows and weights hold the sum while it is in memory.

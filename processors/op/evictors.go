@@ -6,10 +6,14 @@ import (
 	"github.com/miracledb/miracledb/processors/state"
 )
 
+// This file lets joins, aggregates, set operations and the operators with sorted rows move their state to disk when memory is short
+// (Evictor). All but the join use a store for that, and implement its interface grouped: appendGroup encodes the state of one key (a
+// group), readGroup decodes it, and freeGroup and clearGroups free the memory of one group and of all groups.
+
 // Attach implements Evictor.
 func (j *Join) Attach(d Disk) {
 	for i, s := range []*side{&j.left, &j.right} {
-		part := d.Part(i) // Earlier releases wrote here, without Bloom filters of the join keys.
+		part := d.Part(i) // State of earlier releases is in this key range, whose join keys have no Bloom filters.
 		if !part.Used() {
 			part = d.Part(state.GroupedParts + i)
 		}
@@ -146,7 +150,7 @@ func (d *distinctSet) evict(groups *state.Table) {
 
 func (d *distinctSet) clear() { d.values, d.counts, d.zero = state.Table{}, nil, nil }
 
-// fetch moves the evicted counts of the chunk's values into memory. A count that is not zero is there already.
+// fetch reads back from disk the counts of the values in d.ids. A value whose count in memory is not zero has no count on disk.
 func (d *distinctSet) fetch(groups *state.Table) {
 	if !d.cold.Used() {
 		return

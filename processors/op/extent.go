@@ -1,7 +1,7 @@
 package op
 
-// extent decides how many neighbours of a changed row a Regroup must recompute in one direction. Regroup computes window functions with a
-// bounded frame. The changed rows with those neighbours are called a cut. The cut takes the rows that are near the change
+// extent decides how many neighbours of a changed row, in one direction, a Regroup must recompute for window functions with a bounded
+// frame. For ROWS frames they are the next margin rows. With RANGE frames they are the rows whose sort keys are near that of the change
 // (RegroupSpec.Near), then margin further rows, and then the rows that are near the last of these. That suffices for a result that reads
 // both a number of rows and a range of values.
 type extent struct {

@@ -52,7 +52,7 @@ type Faults struct {
 	Describe Describer
 	// Trace finds the relation's row from which row i of the first input comes. Whether it succeeds depends only on the circuit's graph.
 	Trace func(i int) (Origin, bool)
-	// Locate finds the processors.Fault.Input of such a row. It may be nil.
+	// Locate finds row i of the first input as the circuit has received it, for processors.Fault.Input. It may be nil.
 	Locate func(i int) processors.InputRow
 
 	kept []int32 // the input rows behind the last output of a Map or Filter; nil means all rows

@@ -12,7 +12,8 @@ import (
 	"github.com/miracledb/miracledb/processors"
 )
 
-// This file recomputes a group of a Regroup that is too large for memory, in three phases:
+// A Regroup runs a function, such as a window function, over a group's rows before and after a change, and emits the difference. This file
+// does that for a group that is too large for memory, in three phases:
 //
 //  1. The group's old rows stream through RegroupSpec.Stream, and the results go into a difference on disk. The group is now "open".
 //  2. The changes are applied. If a large change comes in chunks, the group stays open until a chunk has a later group or is empty.
@@ -173,7 +174,8 @@ func (r *Regroup) streamGroup(ctx context.Context, g uint32, sign int64) error {
 	return err
 }
 
-// streamOuterRows is streamGroup for some entries of the first of several inputs.
+// streamOuterRows runs a correlated subquery for some outer rows of the large group g, and adds the results to r.open.results with the
+// weight sign. An outer row on which the subquery fails is reported and left out.
 func (r *Regroup) streamOuterRows(ctx context.Context, g uint32, sign int64, entries iter.Seq2[[]byte, int64]) error {
 	for rows := range inBatches(entries, r.large) {
 		rec := decodeRows(r.inputs[0].rowCodec, rows)

@@ -6,8 +6,9 @@ import (
 	"github.com/miracledb/miracledb/processors/state"
 )
 
-// A Sequence with a RankBound needs only the leading rows of each partition, as for row_number() <= k. This file removes the other rows as
-// they arrive, so that they take no state while the partition waits for the watermark.
+// A Sequence stores the rows of each partition until the watermark has passed them. With a RankBound, as for row_number() <= k, it needs
+// only the leading rows. This file removes the other rows as they arrive, so that they take no state while the partition waits for the
+// watermark.
 
 // RankBound says that only the rows of a partition up to a rank are wanted.
 type RankBound struct {

@@ -152,7 +152,8 @@ func (s *longStep) emit() error {
 		return s.emitCounts(0)
 	case old.compare(s.changed[0].entry) < 0:
 		return s.emitRanks(s.top.newBoundaries()[1])
-	case old.ranking != RowNumber && bytes.Equal(old.unit, now.unit): // Only the last peers have changed, of which there may be many.
+	case old.ranking != RowNumber && bytes.Equal(old.unit, now.unit):
+		// Only the rows that tie for the last rank have changed. They may be many, so they are not all read.
 		return s.emitCounts(old.before + 1)
 	}
 	return s.emitRanks(*old)

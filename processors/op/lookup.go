@@ -11,8 +11,9 @@ import (
 	"github.com/miracledb/miracledb/processors/state"
 )
 
-// Lookup is a Join that keeps no left row, so a change of the right side revises no result. The left input has no retractions, and
-// the kind is Inner, Left, Semi or Anti. Within a Step the right side changes first. The output has the order of the left input.
+// Lookup is a lookup join: each left row, such as an event, is joined with the right side as it is at that moment. It keeps no left row, so
+// a change of the right side revises no result. The left input has no retractions, and the kind is Inner, Left, Semi or Anti. Within a Step
+// the right side changes first. The output has the order of the left input.
 type Lookup struct{ *Join }
 
 // Step implements processors.Operator.
@@ -49,8 +50,8 @@ func (l *Lookup) Step(ctx context.Context, to delta.Position, in []processors.Ba
 	}
 }
 
-// stepWhole is Step for a caller that needs all output at once. The left rows are divided all the same, because the pairs of a key whose
-// partners stay on disk are formed after all others.
+// stepWhole is Step for a caller that needs all output at once. The left rows are still joined in several batches, to preserve their order:
+// within one batch, the Join emits last the pairs of a key whose right rows stay on disk.
 func (l *Lookup) stepWhole(ctx context.Context, to delta.Position, in []processors.Batch) (processors.Batch, error) {
 	var pieces []processors.Batch
 	defer func() { releaseAll(pieces) }()

@@ -13,6 +13,9 @@ import (
 // This file handles a Running in which more rows have the same sort key than fit in memory, such as all orders of one day in a running
 // total by day. Such rows are peers, and the result of each depends on all of them. They therefore stream through the function twice: once
 // to find the function's state (the carry) after the last peer, and once to compute their results.
+//
+// As in running.go, a sweep is the recomputation of one group, a round is the range of rows that it recomputes at once, and a position is a
+// sort key. A large change arrives in sorted chunks, one for each step, and a round stays open while the next chunk may change it.
 
 // DividedPeers is shared by the calls of a RunningFunc when rows with equal sort keys (peers) are too many for one call.
 type DividedPeers struct {
@@ -93,7 +96,8 @@ func (r *Running) streamRound(ctx context.Context, s *sweep) (more bool, _ error
 	return more, s.streamed.results.emit(processors.OverflowOf(ctx), nil)
 }
 
-// keepOpen leaves the rest of a round to the next chunk. The end of the step frees the bytes that the sweep refers to, so they are copied.
+// keepOpen suspends the recomputation s until the next chunk of input. It copies the keys and the state that s refers to, because the end
+// of the step frees their memory.
 func (r *Running) keepOpen(s *sweep) {
 	s.evictedKey = append([]byte{}, r.groups.Key(s.g)...)
 	s.from, s.to, s.after = bytes.Clone(s.from), bytes.Clone(s.to), bytes.Clone(s.after)

@@ -51,7 +51,8 @@ type partition struct {
 	saver    Saver
 	// isAttached says that the operator may have evicted state.
 	isAttached bool
-	// entries and memory are the operator's size after its last change. Only the goroutine of the step uses them.
+	// entries and memory are the operator's size after its last change. They are written under the mutex, and the goroutine of the step may
+	// read them without it.
 	entries int
 	memory  limit.Bytes
 	step    Reporting

@@ -11,11 +11,13 @@ import (
 	"github.com/miracledb/miracledb/processors/state"
 )
 
+// This file writes and reads the checkpoint of an operator that is partitioned by key: PartitionedMagic, and then each partition in order.
+
 // PartitionedMagic begins the checkpoint of a Partitioned. The checkpoints of other operators begin with a small number.
 const PartitionedMagic = "MIRACLEK"
 
-// Checkpoint implements processors.Stateful. Each partition is followed by an empty list of steps, which only an earlier release filled:
-// see repeat.
+// Checkpoint implements processors.Stateful. Each partition is followed by an empty list. In checkpoints of release 0.20261228 that list
+// has input batches, which Restore replays.
 func (p *Partitioned) Checkpoint(out io.Writer) error {
 	if _, err := io.WriteString(out, PartitionedMagic); err != nil {
 		return err

@@ -175,7 +175,8 @@ func (q *Recompute) Evict() {
 	q.rows, q.counts = state.Table{}, nil
 }
 
-// noteFailure replaces the fault of the last run with that of this one, and drops the rows of a run that has failed.
+// noteFailure retracts the reported failure of the query's previous run, if any. If this run has failed, it reports cause and drops the
+// run's rows.
 func (q *Recompute) noteFailure(cause error) error {
 	if cause != nil && !q.isFault(cause) {
 		return cause

@@ -250,7 +250,7 @@ func (r *Regroup) stepSingle(ctx context.Context) error {
 // the function's memory. A range (Near) may span the whole group, so a piece has at least as many changes as the previous piece has read
 // unchanged rows.
 func (r *Regroup) stepGroup(ctx context.Context, g uint32, changes []change, margin int64) error {
-	// The changes take at most a quarter of a cut, so that only their neighbours can make it too large.
+	// The changes take at most a quarter of the function's memory limit, so that only their neighbours can exceed it.
 	fitting := 1 + r.before[0].most/4/(collectedBytes(changes[0].entry, 1)+r.before[0].rowBytes)
 	for size := int(max(margin, int64(min(r.runRows, fitting)))); len(changes) > 0; {
 		piece, read := changes[:min(size, len(changes))], 0

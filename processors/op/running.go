@@ -112,7 +112,7 @@ type sweep struct {
 	// g is invalid while the group is evicted. It is then found by evictedKey.
 	g          uint32
 	evictedKey []byte
-	// covered are the changes of the round, and changes those after them.
+	// covered has the changes within the current round's range of rows, and changes has the later changes.
 	covered, changes []change
 	// from and to are the sort keys at which the round begins and ends. nil means the start or the end of the group.
 	from, to []byte
@@ -199,7 +199,7 @@ func (r *Running) Step(ctx context.Context, _ delta.Position, in []processors.Ba
 		if overflow.Take == nil {
 			err = meterOutput(meter, b)
 		}
-		// A large round may retract the rows of earlier rounds, so those are passed on first.
+		// streamRound passes its output on at once, and may retract rows that are still in out, so out is passed on first.
 		for ; overflow.Take != nil && (held >= overflow.Bytes || large != nil) && len(out) > 0 && err == nil; out = out[1:] {
 			err = lend(out[0], overflow.Take)
 		}

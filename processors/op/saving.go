@@ -25,7 +25,8 @@ const (
 	leastJournal = 16 << 10
 )
 
-// journaled is an operator whose state is all in Tables.
+// journaled is an operator that can be checkpointed incrementally, because all its state belongs to the keys of state.Tables, which track
+// their changes.
 type journaled interface {
 	processors.Stateful
 	journals() state.Journals
@@ -169,7 +170,7 @@ func (c *store) records() state.Records {
 	}
 }
 
-// groupedSets is a grouped operator whose groups have any size.
+// groupedSets is an operator that stores a multiset of values for each key, so the state of one key may have any size.
 type groupedSets interface {
 	// exceeds reports whether a set of a group takes more than so many bytes.
 	exceeds(g uint32, bytes int) bool

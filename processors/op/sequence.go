@@ -17,6 +17,9 @@ import (
 	"github.com/miracledb/miracledb/processors/state"
 )
 
+// This file has Sequence, which buffers events until the watermark has passed them, and then feeds them in time order to a state machine
+// for each PARTITION BY key. It serves computations that need their events in order, such as MATCH_RECOGNIZE.
+
 // SequenceSpec describes a Sequence.
 type SequenceSpec struct {
 	// Input names the partition of each row, the order of rows that have the same time, and the columns that the Machine reads.

@@ -11,9 +11,9 @@ import (
 	"github.com/miracledb/miracledb/processors"
 )
 
-// Regroup, Running and Sequence spend most of their time in a function of the plan, which treats each group independently. To run it in
-// parallel, they divide the groups of one call into shares for the workers, and concatenate the results in order. So their state need not
-// be partitioned, and the output is that of a single call.
+// The operators Regroup, Running and Sequence spend most of their time in a function that the query supplies, such as a window function,
+// which treats each group independently. To run it in parallel, they divide the groups of one call into shares for the workers, and
+// concatenate the results in order. So their state need not be partitioned, and the output is that of a single call.
 
 // share is the groups [from, to) of one call of the function, which one worker computes.
 type share struct{ from, to int }

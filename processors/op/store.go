@@ -58,7 +58,8 @@ type Disk struct {
 // NewDisk opens the evicted state of an operator.
 func NewDisk(c state.Cold) Disk { return Disk{c, state.NewPages(c.Part(pagesPart))} }
 
-// grouped is an operator whose state is a record for each key of a Table: docs/internals/format/circuit.md.
+// grouped is an operator that can encode the state of each key (a group) as one record, for eviction and for incremental checkpoints.
+// docs/internals/format/circuit.md specifies the records.
 type grouped interface {
 	table() *state.Table
 	// appendGroup appends the record of a group.

@@ -112,7 +112,7 @@ func (t *Threshold) Step(ctx context.Context, _ delta.Position, in []processors.
 	return out.batch(t.codec), nil
 }
 
-// keeps reports whether the cut may yet move over a sort key, so that its rows must be stored.
+// keeps reports whether the filter's limit may yet move over a sort key, so that the rows with that key must be stored.
 func (t *Threshold) keeps(order []byte) bool {
 	if t.spec.Floor != nil {
 		return bytes.Compare(order, t.floor) >= 0
@@ -240,7 +240,7 @@ func (t *Threshold) move(meter processors.Meter, out *weightedRows, size int) (m
 	return more
 }
 
-// dropPassed removes those of some stored rows that the cut cannot move over again.
+// dropPassed removes each of the given stored rows if the filter's limit can never move over it again.
 func (t *Threshold) dropPassed(stored []change) {
 	for _, c := range stored {
 		if !t.keeps(orderOf(c.entry)) {
@@ -249,7 +249,8 @@ func (t *Threshold) dropPassed(stored []change) {
 	}
 }
 
-// dropBelowFloor removes the rows that were kept for a fall of the cut which no step has seen, as when the server was stopped then.
+// dropBelowFloor removes the rows below t.floor, the least value that the filter's limit can still take. Such rows were stored because the
+// limit would fall, as at a change of the clocks, and remain if no step ran during that fall, as when the server was stopped.
 func (t *Threshold) dropBelowFloor(meter processors.Meter) {
 	const rowsAtOnce = 64
 	for taken := meter.Taken(); t.floor != nil; meter.Reset(taken) {

@@ -13,6 +13,9 @@ import (
 	"github.com/miracledb/miracledb/processors/state"
 )
 
+// This file has event-time timers, by which an operator finds the keys that a watermark makes due without reading all its state. They cover
+// both the keys in memory and the keys that were evicted to disk.
+
 // Before and Never are below and above every time.
 const (
 	Before int64 = math.MinInt64

@@ -46,7 +46,9 @@ type TopKSpec struct {
 	AppendOnly bool
 }
 
-// TopK puts out the first rows of each group. It lists them for each group, until they are many: see longtop.go.
+// TopK maintains the first rows of each group in an order, for LIMIT, DISTINCT ON and row_number() <= k. It stores each group's output as a
+// list, and emits the difference between the old and the new list. For a long output it stores only where the output begins and ends among
+// the group's sorted rows (longtop.go).
 type TopK struct {
 	sortedGroups
 	spec    TopKSpec
