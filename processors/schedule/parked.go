@@ -2,9 +2,9 @@ package schedule
 
 import "github.com/miracledb/miracledb/internal/delta"
 
-// A task is parked when its next step waits for the driver and not for another task. There are two causes: a table has yet to supply its
-// changes (Owe), or the driver delays the heavy steps so that they take more ticks at once (Withhold). Supply and Release put all parked
-// tasks back into the queue, where Next examines them again.
+// A task, which computes one view, is parked when its next step waits for the schedule's caller (the driver) and not for another task.
+// There are two causes: a table has yet to supply its changes (Owe), or the driver delays the slow (heavy) steps so that they take more
+// ticks at once (Withhold). Supply and Release put all parked tasks back into the queue, where Next examines them again.
 
 // Owe records that the changes of the tables in the newest tick are not available yet. Their readers take that tick only after Supply.
 func (s *Schedule[T]) Owe(tables []delta.RelationID) {
