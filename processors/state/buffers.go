@@ -2,8 +2,9 @@ package state
 
 import "sync"
 
-// An operator needs its buffers only during a step, and no account counts them. If each kept those of its largest step, many idle views
-// would hold more memory than their state. Large buffers are therefore shared, and the garbage collector takes those that stay unused.
+// An operator needs its buffers only during a step, and no memory limit counts them. If each operator kept the buffers of its largest step,
+// many idle views would hold more memory than their state. Large buffers are therefore shared, and the garbage collector takes those that
+// stay unused.
 
 // ownBuffer is the size up to which a buffer stays with its operator.
 const ownBuffer = 16 << 10

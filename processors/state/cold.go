@@ -299,7 +299,7 @@ func (c *Cold) TakeCounter(key, name []byte) int64 {
 	return a
 }
 
-// counterOf is a counter that scanCounters lends.
+// counterOf is one counter on disk, with its two sums a and b. Its slices are valid only during the callback of scanCounters.
 type counterOf struct {
 	// full is the Backing's key.
 	full, key, name []byte

@@ -139,7 +139,8 @@ func (a *Arrangement) Probe(keys *Rows, ids []uint32) (large [][]byte) {
 	return large
 }
 
-// EachBlock lends the entries of a key that Probe has returned, some at a time. fn may change their degrees.
+// EachBlock calls fn with the evicted rows of a key that Probe has found too large for memory, one block at a time. fn may change their
+// degrees (counts of matches), which are written back.
 func (a *Arrangement) EachBlock(key []byte, fn func(block *Arrangement) error) (err error) {
 	in, size := loader{to: &Arrangement{}}, 0
 	flush := func() {

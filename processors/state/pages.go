@@ -15,7 +15,7 @@ func allocate[T any](n int) []T {
 	return s
 }
 
-// Extend returns s with at least n elements. Those beyond its capacity are zero.
+// Extend returns s with at least n elements. The elements beyond the old capacity are zero, and those within it keep their earlier values.
 func Extend[T any](s []T, n int) []T {
 	if n > cap(s) {
 		s = append(allocate[T](max(n, len(s)+len(s)/2))[:0], s...)

@@ -8,9 +8,10 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
-// A multiset that is too large for one record is evicted in pages. A page is a run of consecutive entries on disk. In the multiset, one
-// entry called a stub replaces the page: it has the page's first key, and its count encodes the page's id. Runs of stubs become pages in
-// turn, so the pages form a tree. A search or a traversal that meets a stub moves its page back into memory, except for a Scan.
+// An ordered multiset (Ordered) that is too large to be read back from disk at once is evicted in pages. A page is a run of consecutive
+// entries on disk. In the multiset, one entry called a stub replaces the page: it has the page's first key, and its count encodes the
+// page's id. Runs of stubs become pages in turn, so the pages form a tree. A search or a traversal that meets a stub moves its page back
+// into memory, except for a Scan.
 
 const (
 	// stubsBelow tells stubs from ordinary entries: a stub's count, which is math.MinInt64 plus the page's id, is below it.

@@ -5,6 +5,9 @@ import (
 	"slices"
 )
 
+// This file reads an ordered multiset that may be larger than memory. Runs of its entries may be on disk as pages, and the tree has one
+// placeholder entry, called a stub, for each such page.
+
 // Scan returns the keys of a multiset at or above from, in order, with their positive counts. Unlike AscendFrom it leaves the pages that it
 // passes on disk, so the range may be larger than memory. Only the pages around from move into memory.
 //
