@@ -43,7 +43,8 @@ type manifest struct {
 	isReleased bool
 }
 
-// excuses reports whether the error of reading a circuit's file is no damage: see isReleased.
+// excuses reports whether err only says that a circuit's file is missing from the checkpoint of an earlier release, which removes such
+// files on purpose.
 func (m *manifest) excuses(err error) bool { return m.isReleased && errors.Is(err, os.ErrNotExist) }
 
 func (m *manifest) position() log.Position { return log.Position{Epoch: m.Epoch, Sequence: m.Sequence} }

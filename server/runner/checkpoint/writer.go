@@ -163,7 +163,8 @@ func (w *Writer) Commit(root string, at log.Position) (*Checkpoint, error) {
 		m.Files[name] = f.sum
 		c.files.Store(f.program, f.movedTo(w.fs.PathJoin(c.dir, name)))
 	}
-	// The images of a circuit that was replaced before its Add may have erased values, and later checkpoints would link them.
+	// Remove what SaveImages has stored for a circuit that was replaced before its Add. It may contain the values of an erased key, which
+	// later checkpoints would keep on disk by linking the file.
 	for _, packs := range w.mu.images {
 		if err := packs.discard(); err != nil {
 			return nil, err
