@@ -21,7 +21,8 @@ type awaitingLog interface {
 type awaited struct {
 	offsets map[log.Partition]int64
 	asked   time.Time
-	// hasArrived says that awaited records have arrived, so the shards must next be asked at a new shared cut that includes them.
+	// hasArrived says that awaited records have arrived, so the shards must next be asked at a new Position (a shared cut) that includes
+	// them.
 	hasArrived bool
 	// hasEarlier says that offsets has got the records that were produced while there was no writer.
 	hasEarlier bool

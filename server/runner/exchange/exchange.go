@@ -55,7 +55,7 @@ type Options struct {
 	Feed   *feed.Feed
 	Tally  func() *spill.Tally
 	Clock  clock.Clock
-	// Exempt returns the views that are too slow to end a step at each of the exchange's cuts.
+	// Exempt returns the views that are too slow to end a step at each shared cut that the exchange appends. Each cut lists them as exempt.
 	Exempt func() []delta.RelationID
 	// Failed is called after each round with its error, or with nil if it succeeded.
 	Failed func(error)

@@ -7,6 +7,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// A view over sharded streams is exchanged: each shard computes a partial result, and the node that writes the log commits those results. A
+// slow view may be exchanged later than the others. This file finds the views that must nevertheless be exchanged together.
+
 // group is a set of views that have their shards' partial results committed at the same Positions, so that a reader of several never sees
 // an event in only some of them.
 type group []delta.RelationID

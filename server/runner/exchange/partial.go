@@ -12,6 +12,9 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
+// Each shard computes its share of a view in internal views, called parts. Their rows are committed to the log as rows of a table of
+// partial results: (the part's id, a key, the encoded row). This file encodes and writes those rows.
+
 // partial is a row of a table of partial results, which holds the rows that the shards have computed for views: see
 // docs/internals/format/external.md.
 type partial struct {

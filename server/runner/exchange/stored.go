@@ -139,7 +139,7 @@ func sendStored(ctx context.Context, v *version.Version, shard log.Shard, parts 
 func (c *copier) removeDropped(ctx context.Context) error {
 	v := c.survey.Version
 	snap := v.Catalog
-	if c.swept == snap || v.At != c.at { // An earlier cut lacks the newest views.
+	if c.swept == snap || v.At != c.at { // An older catalog lacks the newest views, whose rows would be deleted.
 		return nil
 	}
 	maps.DeleteFunc(c.copied, func(id delta.RelationID, _ log.Position) bool {

@@ -13,6 +13,10 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// The partial results of a view must come from the same Position in all shards. This file has the shards keep a snapshot (a version) at
+// such a Position, and asks them which views have reached it. It then announces the new watermarks of those views in the log, and has their
+// rows copied.
+
 // survey is a shared cut, a Position at which all nodes have a version, that the shards keep open until the partial results of some views
 // have been copied as of that cut. A slow view stays with its survey while the other views move on to later surveys, because the slow view
 // might never reach the newest cut.
