@@ -174,7 +174,7 @@ func (b *Backfill) fill(t *Step) error {
 	return v.pending.Compact(b.ctx)
 }
 
-// inheritState copies the state that the view shares with the donor, which waits for this step.
+// inheritState copies the state of the sub-plans that the new view shares with the running view b.donor, which takes no step meanwhile.
 func (b *Backfill) inheritState() error {
 	if b.donor == nil {
 		return nil

@@ -12,8 +12,8 @@ import (
 	"github.com/miracledb/miracledb/sql/ivm"
 )
 
-// This file chooses the sizes at which a circuit divides its work: into pieces, so that a large change fits into memory, and into partitions
-// by key, so that a large state can be stepped in parallel.
+// This file chooses the sizes at which a circuit divides its work: into pieces, which are batches of rows that pass through the circuit one
+// at a time, so that a large change fits into memory, and into partitions by key, so that a large state can be stepped in parallel.
 
 const (
 	// A circuit takes a large change in pieces of 1/pieceShare of the views' memory.

@@ -14,6 +14,9 @@ import (
 	"github.com/miracledb/miracledb/server/runner/watchdog"
 )
 
+// A Task maintains one materialized view. This file has everything outside the view that a task may use: the stores and buffers that all
+// views share (Env), the scheduler (Place), and the other tasks (Neighbours).
+
 // Env is what the tasks of all views share.
 type Env struct {
 	tick.Options

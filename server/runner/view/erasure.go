@@ -9,6 +9,9 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
+// An erasure removes all events of one key from a keyed stream. The views over that stream cannot retract events, so each is computed again
+// with a new circuit.
+
 // inheritUnerased speeds up the computation that follows the erasure of a key: the new circuit takes over the GROUP BY groups of all other
 // keys from the view old, which may be nil. This is only an optimization, so it is skipped if anything besides the erasure has happened.
 func (k *Task) inheritUnerased(old *view, t *Step, b *viewstore.Batch) {

@@ -30,7 +30,7 @@ const (
 	maxStoreMemory = 128 * limit.MiB
 	maxStoreCache  = 4 * limit.GiB
 	maxStoreFilter = limit.GiB
-	// leastReleased is the smallest state that is worth the files of a store, even if that takes no memory.
+	// leastReleased is the smallest state that is worth the files of a store, even if that store is then suspended and takes no memory.
 	leastReleased = 64 * limit.KiB
 )
 
@@ -124,7 +124,8 @@ type patientStore struct {
 	v     *view
 }
 
-// errSuspended makes a circuit assume that something is due. The step that follows resumes the store.
+// errSuspended fails a read of a suspended store when the caller must not wait for the disk. A circuit that is asked whether it has work
+// then assumes that it has, and the step that follows reopens the store.
 var errSuspended = errors.New("the store is suspended")
 
 func (s patientStore) resume() error {

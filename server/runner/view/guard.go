@@ -11,6 +11,8 @@ import (
 	"github.com/miracledb/miracledb/server/runner/watchdog"
 )
 
+// This file confines a failure to the view in which it happens. A panic or an exceeded limit stops that view, and the other views go on.
+
 // runGuarded runs work on the view's circuit. It charges the work's memory to the view's account, cancels slow work
 // when the view is dropped or replaced, and returns a panic as an error.
 func (v *view) runGuarded(ctx context.Context, work func(context.Context) error) error {

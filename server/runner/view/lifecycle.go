@@ -43,8 +43,8 @@ func (v *view) start() { v.phase = running }
 // stop ends the maintenance of the view.
 func (v *view) stop(cause error) { v.phase, v.broken = stopped, cause }
 
-// awaitParts moves an empty view into or out of the phase awaitingParts. Such a view keeps its stored rows, because its result over no
-// rows was never that of its query.
+// awaitParts moves an empty view into or out of the phase awaitingParts. A view that has yet to receive the shards' partial results is not
+// computed and keeps its stored rows, because computing it from no input would give a result that its query never had.
 func (v *view) awaitParts(at *version.Version) {
 	if !v.isEmpty() || !v.rel.Staged() {
 		return

@@ -17,7 +17,8 @@ import (
 )
 
 // In a replicated database, a view can stop or lose its state on one member alone. That member computes the view again
-// only if the result is certain to equal the rows of the other members.
+// only if the result is certain to equal the rows of the other members. This file makes that decision, and schedules the retries of stopped
+// views.
 
 // errDiverges stops a view whose rows, if computed again, might differ from those of the other members.
 var errDiverges = errs.New(errs.Unavailable, "its state is lost on this member, and computing it again could give other rows than the other members have: "+
@@ -54,7 +55,8 @@ func (k *Task) mayDiverge(t *Step, from *viewstore.Reading) bool {
 	if !k.o.Replicated || !v.hasPast(k.catalog) {
 		return false
 	}
-	if v.agreed == t.To { // A column store that is ahead may have expired rows that the other members have read.
+	if v.agreed == t.To {
+		// In a replay the column store may be ahead of this tick, and may already have removed rows that the other members read in it.
 		return from.Ahead && v.program.Lacks(from.Expiry) && slices.ContainsFunc(v.inputs, from.HasExpiredSince)
 	}
 	return v.rel.Final || v.rel.KeepsRows || v.rel.AppendOnly && v.rel.Expires() || v.program.Lacks(from.Expiry) || v.readsExpiringTier(k.catalog)

@@ -8,9 +8,10 @@ import (
 	"github.com/miracledb/miracledb/server/runner/viewstore"
 )
 
-// A view whose stored aggregates cannot be computed again (history.go) must still count the events that arrive while it has no state, as
-// when it is stopped. It therefore stores the Position up to which its aggregates include their input, and its next circuit adds the later
-// events. A member of a cluster does not store this Position, because it copies the view from a member on which the view still runs.
+// A view whose stored aggregates cannot be computed again, because some of their input has expired, must still count the events that arrive
+// while it has no state, as when it is stopped. It therefore stores the Position up to which its aggregates include their input, and its
+// next circuit adds the later events. A member of a cluster does not store this Position, because it copies the view from a member on which
+// the view still runs.
 
 // mergesMissedEvents reports whether the view, once it has a state again, adds the events that it has missed to its stored aggregates.
 func (v *view) mergesMissedEvents() bool {

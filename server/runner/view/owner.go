@@ -103,7 +103,7 @@ const (
 	mostFillTurn  = 100 * time.Millisecond
 )
 
-// FillMirror gives one turn to the mirror of the view with an id, and reports whether it needs more.
+// FillMirror copies more of the rows of the view id to its columnar copy, for a bounded time, and reports whether rows remain.
 func (k *Task) FillMirror(id delta.RelationID, fill *viewstore.MirrorFill) bool {
 	return k.v != nil && k.v.rel.ID == id && fill.Continue(k.rows, min(max(k.v.flow.last, leastFillTurn), mostFillTurn))
 }

@@ -7,9 +7,10 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// With Options.WithoutViews, tables and the column store advance, but the heap of views, the checkpoint and the pin that keeps the log's
-// records for a replay stay where they are, and streams do not expire. A crash can leave the same state, so the next normal start is an
-// ordinary replay.
+// An administrator can start the server with --without-views (Options.WithoutViews), in order to drop or replace a view without running it.
+// That is called a repair. In that mode, tables and the column store advance, but the heap of views, the checkpoint and the pin that keeps
+// the log's records for a replay stay where they are, and streams do not expire. A crash can leave the same state, so the next normal start
+// is an ordinary replay.
 
 // ErrWithoutViews is the reason why every view is stopped under Options.WithoutViews.
 var ErrWithoutViews = errs.New(errs.Unavailable, "the server was started with --without-views")

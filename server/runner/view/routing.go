@@ -12,8 +12,8 @@ import (
 	"github.com/miracledb/miracledb/sql/ivm"
 )
 
-// routes divides the changes of a relation among the views that select rows by the same column: see ivm.Selection. A row then costs one
-// lookup instead of a comparison in each view, and a view that gets no row is not stepped.
+// routes divides the changes of a relation among the views that filter it by the same column, such as one view for each WHERE tenant = N
+// (ivm.Selection). A row then costs one lookup instead of a comparison in each view, and a view that gets no row is not stepped.
 type routes struct {
 	mu struct {
 		sync.Mutex

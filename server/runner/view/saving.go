@@ -117,7 +117,7 @@ func (v *view) describeCircuit() checkpoint.Circuit {
 		IsForOlderMembers: v.o.hasOlderMembers(), LargeFrom: v.o.Sizes.Partition}
 }
 
-// NameOperators is checkpoint.Writer.NameOperators for the view.
+// NameOperators registers the view's partitioned operators with a checkpoint, which can then save their state while the view keeps running.
 func (k *Task) NameOperators(w *checkpoint.Writer) {
 	if k.v.isRunning() {
 		w.NameOperators(k.v.describeCircuit())

@@ -26,6 +26,8 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
+// This file divides the streams, and the rows and state of the views over them, when a shard is split into several smaller shards.
+
 // inheritance is the way in which a sharded view is divided when its shard is split. Each new shard, a child, begins with the stores of the
 // larger shard, its parent. Before its first tick the child removes what belongs to its siblings. A circuit's state cannot be taken apart, so
 // the state is computed again, kept whole by every child, or kept whole by one child, the heir.

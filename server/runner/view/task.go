@@ -212,7 +212,7 @@ func (k *Task) apply(ctx context.Context, t *Step, b *viewstore.Batch) error {
 	return k.noteGap(t, b)
 }
 
-// findGap returns why the stored rows are out of date at the end of a step, or 0.
+// findGap returns why the view's stored rows are out of date at the end of a step, or 0 if they are up to date.
 func (k *Task) findGap(t *Step) (gap heap.Cause) {
 	switch v := k.v; {
 	case v.broken != nil:

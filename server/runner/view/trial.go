@@ -8,6 +8,10 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
+// A view's new query is normally computed by a backfill before its definition commits, so an error leaves the old query in place. Some
+// views can be computed only after that commit (see MustComputeInStep). A trial is a dry run of such a query before the commit, which finds
+// the error while the statement can still fail.
+
 // NeedsTrial reports whether a view that will be computed in the step of its definition should first be computed as a trial, before it
 // replaces old. If the view exceeded a limit in that step, it would be too late to keep the old query. old may be nil.
 func (b *Backfill) NeedsTrial(old *Task) bool {

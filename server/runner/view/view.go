@@ -45,7 +45,8 @@ type view struct {
 	// rows that were kept may lack some input: see mayMissInput.
 	defined log.Position
 	missed  bool
-	// agreed is the Position of the tick in which all members of a cluster compute the view.
+	// agreed is the Position of the tick in which a new definition, of this view or of an input, has the view computed from its inputs. All
+	// members of a cluster compute it in that tick, whereas a lost state is computed again by one member alone.
 	agreed log.Position
 	// computed is the Position of the tick in which the view was last computed since the start.
 	computed log.Position
