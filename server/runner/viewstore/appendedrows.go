@@ -21,6 +21,10 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
+// This file stores the rows of a view that only adds rows. Two stores are involved: the heap of views, which is the key-value store to
+// which each step of a view commits atomically, and the column store. The rows are numbered in order by ordinals, and the view's head is
+// the range of ordinals that it has.
+
 // appendedRows are the Rows of an append-only view. A step writes them to a journal in the heap of views, in the batch that also has the
 // view's faults and Position. After the commit they are copied to the column store, where all statements read them, and the next
 // checkpoint removes them from the journal. The column store flushes the heap first, so the Position of the heap alone decides which rows

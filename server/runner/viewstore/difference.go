@@ -14,6 +14,9 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
+// When a view is computed again, the stored rows are subtracted from the result, so that only what differs is written and passed on. A
+// Difference computes that, and also buffers the output of a step that is too large for memory.
+
 // Difference is a set of weighted rows (a Z-set) of a view, which spills to disk when it is large. Each entry consists
 // of the row's key, the encoded row, and the key's length in four bytes. Entries are sorted, so the old and the new row
 // of a key are adjacent.

@@ -21,6 +21,9 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
+// A circuit emits a view's change as Arrow columns with weights, whereas the heap, which is a key-value store, takes encoded rows by key.
+// This file converts the change, in pieces of bounded size and on several cores.
+
 // encoder turns changes of a view into edits of the heap.
 type encoder struct {
 	rel    *catalog.Relation

@@ -159,7 +159,8 @@ func (m *mirror) fill(from heap.Reader) error {
 		return err
 	}
 	m.keys, m.keyBytes = [][]byte{}, nil
-	// The version that gets the mirror would keep its unflushed rows in memory until the next commit, outside the store's budget.
+	// A large mirror is flushed first. Otherwise the snapshot from which queries read it would keep its unflushed rows in memory until the
+	// next commit, outside the store's budget.
 	if m.o.Views.Stats(m.rel.ID).Bytes > int64(m.o.PieceBytes()/unflushedShare) {
 		m.all.flush()
 	}

@@ -14,6 +14,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// This file lets the row executor scan a Reading, which shows all relations as of one Position. A view without an incremental form runs its
+// whole query that way.
+
 // Get implements exec.Source.
 func (r *Reading) Get(ctx context.Context, rel *catalog.Relation, key []row.Value, want []int, lock plan.LockStrength) (row.Row, bool, error) {
 	return (&exec.HeapSource{Reader: r.Heap(rel)}).Get(ctx, rel, key, want, lock)

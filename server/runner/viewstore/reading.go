@@ -21,13 +21,16 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
+// A view that is computed from its inputs must read them all as of one Position, although they are in different stores: tables and most
+// views in heaps (key-value stores), and streams and append-only views in the column store. This file hides those differences.
+
 // Reading gives access to the relations as of one Position: that of a version, or the end of a step.
 type Reading struct {
 	At      log.Position
 	Now     time.Time
 	Catalog *catalog.Snapshot
 	Tables  heap.Reader
-	// RowsOf returns the heap that has a view, and ColumnsOf is columnar.Snapshot.Relation.
+	// RowsOf returns the heap that has a view. ColumnsOf returns a relation's data in the column store, and false if that store lacks it.
 	RowsOf    func(delta.RelationID) heap.Reader
 	ColumnsOf func(delta.RelationID) (*columnar.Relation, bool)
 	// Undone is set when Tables is reconstructed from undo records. Its indexes cannot be used then.

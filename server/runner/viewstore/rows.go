@@ -34,9 +34,11 @@ type Rows interface {
 	Define(ctx context.Context, b *Batch, before, after *catalog.Relation) error
 	// Write applies a change. Its retractions must come first, and must be of stored rows.
 	Write(ctx context.Context, b *Batch, d delta.Delta) error
-	// Expire removes the rows that are older than an expiration allows, and reports whether there were any. Readers see no change.
+	// Expire removes the rows that are older than an expiration allows, and reports whether there were any. The views over this view get no
+	// retractions for them.
 	Expire(ctx context.Context, b *Batch, expiration columnar.RelationChange) (bool, error)
-	// Filter keeps the rows that keep accepts, or none if it is nil. It passes to removed the change that the view's readers see.
+	// Filter keeps the rows that keep accepts, or none if keep is nil. It calls removed with the retractions that the views over this view
+	// must see.
 	Filter(ctx context.Context, b *Batch, keep func(rec arrow.Record, i int) bool, removed func(delta.Delta) error) error
 	// Restart removes all rows. With isLost, the earlier changes become unreadable too.
 	Restart(ctx context.Context, b *Batch, isLost bool) error
