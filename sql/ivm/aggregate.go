@@ -117,7 +117,8 @@ func (g *grouping) set(set []int, mask bool) (*stream, error) {
 	return g.finish(s, set, mask)
 }
 
-// wire adds the aggregate to the graph, wrapped if necessary so that a tier's buckets can expire or that groups wait for the watermark.
+// wire adds the aggregate to the graph, wrapped if necessary so that the view's retention can remove its time buckets, or so that groups
+// wait for the watermark.
 func (g *grouping) wire(a *op.Aggregate, set []int, label string) (s *stream, err error) {
 	s = &stream{schema: a.Schema()}
 	var operator processors.Operator = a

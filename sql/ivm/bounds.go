@@ -15,6 +15,9 @@ import (
 	"github.com/miracledb/miracledb/sql/ivm/vector"
 )
 
+// This file bounds the resources of a view: the size of the plan that is compiled, and the memory of the running view, whose state can be
+// moved to disk.
+
 // Bounds on compiling one view. A plan that is too deep or too large for a circuit is recomputed instead.
 const (
 	// maxDepth is the nesting of operators. A UNION ALL of n queries has a depth of n.

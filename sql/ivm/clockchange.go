@@ -9,8 +9,9 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// A local time, and a time plus whole days, rise with their argument except where the clocks change: there they fall back. The watermark of
-// such a value must not pass the value to which it will fall, or the rows of the repeated hour would be late.
+// A local time, and a time plus whole days, rise with their argument except where the clocks change: at the end of daylight saving time,
+// 02:59 may be followed by 02:00. The watermark of such a value must not pass the value to which it will fall, or the rows of the repeated
+// hour would be late.
 
 // localTime is the name given to AT TIME ZONE where its result counts as an event time. Views of earlier releases keep the name timezone, and
 // have no event time there.

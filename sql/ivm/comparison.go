@@ -13,6 +13,10 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
+// In WHERE x > (SELECT avg(x) FROM t), nearly every change moves the subquery's value, and a join would then compare all rows again. This
+// file compiles such a condition as an op.Threshold instead, which keeps the rows sorted by x and reads only the rows between the old and
+// the new value.
+
 // comparisonOf recognizes a join that only compares each left row with the one row of an uncorrelated subquery, as in WHERE x > (SELECT
 // avg(x) ...). It returns nil for any other join, in a final view or a view of an earlier release, and unless the comparison is <, <=, > or
 // >= of numbers or times whose subquery side cannot fail on ordinary values (see mayFail).

@@ -11,6 +11,10 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// This file writes expressions and plans as text. The texts become the labels of operators, whose hash decides whether a checkpoint fits a
+// view, so a changed text invalidates existing checkpoints. The file also has functions that walk a plan, and the check that a plan's
+// result depends only on its inputs.
+
 // describe returns a complete text of an expression: two expressions with the same text compute the same. The text goes into the labels of
 // operators, and so into the plan's hash.
 func describe(e expr.Expr) string {

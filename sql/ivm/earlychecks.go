@@ -14,9 +14,10 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// Once a final view has emitted a session or a pattern match without a failing event, no correction of the query can change that row. So an
-// event that is certain to fail after the watermark has passed it is made to fail when it arrives. In a view that awaits corrections, the
-// event then holds the watermark back until the query is corrected (failedevents.go).
+// A final view (emit = 'on_window_close') computes a session or a pattern match only after the watermark has passed its events, and never
+// changes an emitted row. If an expression failed on an event only then, the row would lack that event for ever, even after the query is
+// corrected. So this file also computes such expressions when the event arrives, and makes it fail there. In a view that awaits
+// corrections, the event then holds the watermark back until the query is corrected (failedevents.go).
 
 // earlyCheck has expressions over the input of an operator that waits for the watermark. A row fails if an expression in computed fails on
 // it, unless one of the conditions in excuses is true for it.

@@ -10,9 +10,10 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// This file tracks which columns of each plan node are event times, so that the deriver knows what a watermark can close. Each such column is
-// a rising function of a base, which is usually the event time of an input. Each base has a frontier, which is its watermark at that point
-// of the plan, and the functions here say how an operator changes the frontiers of its input. DESIGN.md has a table of these rules.
+// This file tracks which columns of each plan node are event times, so that the compiler knows what a watermark can close. Each such column
+// is a non-decreasing function of a base, which is usually the event time of an input: the base of time_bucket('1 hour', ts) is ts. Each
+// base has a frontier, which is its watermark at that point of the plan, and the functions here say how an operator changes the frontiers
+// of its input. DESIGN.md has a table of these rules.
 
 // frontier is the watermark of a value inside a plan: a row that comes later and has a smaller value is late. It is a function of the
 // watermarks of the view's inputs, and never falls.

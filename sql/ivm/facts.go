@@ -6,7 +6,10 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// KeyOf returns the columns of an optimized plan whose values name a row, as Program.Key does. The plan may have parameters.
+// This file answers questions about a plan without compiling it into a circuit.
+
+// KeyOf returns the columns of an optimized plan that form a unique key, as Program.Key does, or nil if no key is known. The plan may have
+// parameters.
 func KeyOf(node plan.Node) []int {
 	return newDeriver(Options{Semantics: catalog.StreamSemantics}).of(optimize.Decorrelate(node)).key()
 }

@@ -15,11 +15,14 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// An event of a stream cannot be corrected, so an append-only view that fails on one waits for a corrected query, unless it skips its
-// faults or is one shard's part of a larger view (see Moment.AwaitsCorrection). Until then the event holds the view's watermark back, which
-// keeps the event's window open in this view and in the views that read it. Where rows do not wait for that watermark, the view remembers
-// the ids of the events that have produced no rows yet, and the corrected query computes them (resume.go). It also remembers a result on
-// which only the view's last expressions fail, since nothing else depends on that result.
+// An append-only view may fail on an event, as in a division by zero. The event cannot be updated, so the view waits for the user to
+// correct its query, unless it skips failing rows or is one shard's part of a larger view (see Moment.AwaitsCorrection). This file keeps
+// what the corrected query needs in order to compute the missing rows (resume.go).
+//
+// The failing event holds the view's watermark back, which keeps the event's window open in this view and in the views that read it. Where
+// rows do not wait for that watermark, the view remembers the ids of the events that have produced no rows yet. If only the view's last
+// expressions fail, on a computed row (a result) such as a closed window, the view remembers that result's id, since nothing else depends
+// on it.
 
 // EventID identifies an event or a result. Equal rows of a view have the same id. The zero value counts the failures that no corrected query
 // can repair.

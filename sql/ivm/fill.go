@@ -8,6 +8,8 @@ import (
 	"github.com/miracledb/miracledb/processors/circuit"
 )
 
+// This file has the entry points of a fill: the backfill that computes a new Program's state and rows from the stored rows of its inputs.
+
 // Inherit copies from old into a new Program the state of the sub-plans that both have. The caller then calls Fill at the Position of old.
 func (p *Program) Inherit(old *Program) error {
 	if !old.hasAllGroups() {

@@ -15,10 +15,11 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// This file compiles the window functions (OVER) of a final view. An op.Sequence holds the rows until the watermark has passed them, and then
-// gives each partition a turn with its rows in time order (sequence.go). In a turn, windowMachine emits the rows whose frames are complete,
-// and drops the rows that no later frame reaches. Running functions, such as a running total, keep their state in the carry, which is a few
-// values that a partition keeps between turns. The row executor computes the other, "framed" functions.
+// This file compiles the window functions (OVER) of a final view (emit = 'on_window_close'), which emits each row once. An op.Sequence
+// holds the rows until the watermark has passed them, and then gives each partition a turn with its rows in time order (sequence.go). In a
+// turn, windowMachine emits the rows whose frames are complete, and drops the rows that no later frame reaches. Running functions, such as
+// a running total, keep their state in the carry, which is a few values that a partition keeps between turns. The row executor computes the
+// other, "framed" functions.
 
 // finalWindow says how the window functions over one window are computed behind the watermark.
 type finalWindow struct {

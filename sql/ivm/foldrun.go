@@ -16,6 +16,10 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
+// This file computes an aggregate that has no incremental form, such as string_agg, by running the row executor's accumulator over the
+// stored elements of a group. An element encodes one input row: its sort key for the aggregate's ORDER BY, the aggregate's arguments, and
+// the length of the key in four bytes.
+
 const (
 	// foldedBytes is about the size of the elements that are decoded at once.
 	foldedBytes = 32 << 10
@@ -36,7 +40,7 @@ type foldRun struct {
 	// keeps says that the accumulator has all its arguments in memory. closeFiles is set once it has them on disk instead.
 	keeps      bool
 	closeFiles func()
-	// These are the batch: the encoded arguments of its elements, where each ends, and how often it occurs.
+	// data, ends and counts hold the current batch: the encoded arguments of its elements, where each ends, and how often it occurs.
 	data   []byte
 	ends   []int
 	counts []int64
@@ -168,7 +172,8 @@ func (f *foldRun) addRepeated(args []row.Value, count int64) error {
 	return nil
 }
 
-// inputOrder lists the indexes of n elements in the order in which the aggregate takes them. They are in that of its ORDER BY already.
+// inputOrder lists the indexes of n elements in the order in which the aggregate takes them. The elements are already sorted by its ORDER
+// BY, if it has one. An aggregate that lists DISTINCT values without an ORDER BY gets them in ascending order.
 func inputOrder(c *plan.AggregateCall, types []row.Type, n int, arguments func(i int) []row.Value) []int {
 	order := indexes(n)
 	if len(c.InputOrder()) == len(c.OrderBy) {

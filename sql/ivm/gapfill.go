@@ -10,7 +10,8 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// gapFill keeps the buckets of each series, and fills a series again when one of its buckets changes.
+// gapFill compiles gap filling, which adds a row for each time bucket that a series lacks. The operator stores the buckets of each series,
+// and fills a series again when one of its buckets changes.
 func (c *compiler) gapFill(n *plan.GapFill, need map[int]bool) (*stream, error) {
 	if plan.HasSubquery(n) {
 		return nil, unsupported("a subquery in gap filling")
@@ -51,8 +52,8 @@ func (c *compiler) gapFill(n *plan.GapFill, need map[int]bool) (*stream, error) 
 	return out, c.regroup(out, spec, "gap filling", p, s.wire)
 }
 
-// withPlaceholder adds a column that is true, and one row of NULLs. A Regroup computes only groups that have a row, but a query
-// without series columns has its buckets even when there is none.
+// withPlaceholder adds one placeholder row of NULLs to a plan, and a column that is true in all other rows. An op.Regroup computes only
+// groups that have a row, but gap filling without series columns must return its buckets even for an empty input.
 func withPlaceholder(n plan.Node) plan.Node {
 	boolean := row.T(row.Bool)
 	out := plan.Output{Cols: append(slices.Clone(n.Columns()), plan.Column{Name: "real", Type: boolean})}

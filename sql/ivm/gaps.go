@@ -8,8 +8,9 @@ import (
 	"github.com/miracledb/miracledb/processors/op"
 )
 
-// A view that starts with an empty circuit and resumes from its stored Progress (resume.go) cannot always reproduce its former state, for
-// example because events have expired. That is a gap. This file detects gaps, which the view then shows as warnings.
+// An append-only view that has lost its state rebuilds it by replaying the stored events up to its saved Progress (resume.go). That cannot
+// always reproduce the former state, for example because events have expired. That is a gap. This file detects gaps, which the view then
+// shows as warnings.
 
 // noteGaps gives the view a warning if its rows may differ from those of a view that has never lost its state. Those rows are never
 // corrected, so the warning is stored as a part of the Progress.

@@ -10,6 +10,10 @@ import (
 	"github.com/miracledb/miracledb/sql/expr"
 )
 
+// Operators inside a plan wait for watermarks that are derived from those of the view's inputs. For example, a GROUP BY hour over the UNION
+// ALL of two streams waits for the lesser of their watermarks, truncated to the hour. A frontier is such a formula, and this file computes
+// its value while the view runs. The closer is the object that holds all watermarks of one view.
+
 // gauge has the current value of a frontier, which is the watermark of a value inside the plan. Operators read it through the embedded
 // op.Watermark. A gauge has no state of its own: it is computed from the watermarks of the inputs before each step of the graph.
 type gauge struct {

@@ -13,9 +13,12 @@ import (
 	"github.com/miracledb/miracledb/processors/state"
 )
 
-// historyRows has the encoded rows of a history, by group and in the order of a tier's buckets. They are either all in memory or all in the
-// view's store of evicted state. They never return from there, because few of them change again. A failure of that store is a panic, as in
-// an operator.
+// When a view is computed again after some of its input has expired, the groups that lack input keep the rows that the view had stored.
+// Those rows are the view's history, and this file is their storage.
+
+// historyRows has the encoded rows of a history, by group and, if the view's time buckets can expire, in the order of the buckets. They are
+// either all in memory or all in the view's store of evicted state. They never return from there, because few of them change again. A
+// failure of that store is a panic, as in an operator.
 type historyRows struct {
 	disk *circuit.Disk
 	// cold is nil while the rows are in memory.

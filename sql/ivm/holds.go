@@ -116,8 +116,8 @@ func (s *eventStream) forgetWrongClock(t stagedTime, now int64) {
 	}
 }
 
-// excuse applies Moment.Waited to all streams. Each stream first advances to the time of the previous append, because the view may have
-// skipped that tick.
+// excuse discounts an outage of the server that ends at now (Moment.Waited) for all of the view's streams. Each stream first advances to
+// the time of the previous append, because the view may have skipped that tick.
 func (c *closer) excuse(now int64) {
 	streams := slices.DeleteFunc(slices.Clone(c.streams), func(s *eventStream) bool { return s.rules.released() })
 	for _, s := range streams {

@@ -67,8 +67,9 @@ type Options struct {
 	released bool
 }
 
-// corrections returns the version up to which wrong results are corrected. A stored view keeps those of its release, because it must retract
-// the rows that it has stored. A circuit without a view, such as a live query's, has all corrections whatever its operators.
+// corrections returns the version up to which corrections of wrong results apply to the circuit. A stored view keeps the version of its
+// definition, because it must retract exactly the rows that it has stored. A circuit without a view, such as a live query's, uses the
+// current version.
 func (o Options) corrections() catalog.Semantics {
 	if o.View == 0 {
 		return catalog.CurrentMapping

@@ -10,6 +10,9 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
+// This file chooses the operator for a join, and compiles hash joins. Their keys are compared as bytes, so both sides of an equality are
+// first converted to a form in which equal values have equal bytes.
+
 var joinKinds = map[plan.JoinKind]op.JoinKind{plan.Inner: op.Inner, plan.Left: op.Left, plan.Right: op.Right, plan.Full: op.Full,
 	plan.Semi: op.Semi, plan.Anti: op.Anti}
 

@@ -15,8 +15,11 @@ import (
 )
 
 // When rows expire from a relation, a view that groups them into time buckets keeps their contribution. This file handles the case in which
-// that relation is itself a tier (a view of time buckets with a retention), the "finer" one. The finer tier hides its expired buckets from
-// queries, but still reports their changes as a second delta (ExpiredOf), which cancels the deletes for the coarser tier.
+// that relation is itself a tier: a view of time buckets with a retention. For example, daily totals (the coarser tier) must not shrink
+// when the hourly totals that they sum (the finer tier) expire.
+//
+// The finer tier deletes an expired bucket from its result, but may keep it in its state, where it is called hidden. It reports the changes
+// of its hidden rows as a second delta (ExpiredOf). An expiring row is an insertion there, which cancels the delete for the coarser tier.
 
 // ExpiredOf returns the id of the delta that has the changes to a tier's hidden rows, which are those that its retention has removed. A
 // coarser tier adds this delta to the tier's own changes. It therefore loses nothing when a bucket expires, and gets the late rows of expired
@@ -28,8 +31,8 @@ type keptInput struct {
 	relation *catalog.Relation
 	// finer is the relation's own circuit, if it is a tier that is running.
 	finer *timed
-	// floor is the first bucket of finer whose expired rows stay in this view. An earlier release, which did not recognize this view's
-	// bucket expression, has applied the expiry of older buckets as deletes.
+	// floor is the first bucket of finer whose expired rows stay in this view. It is op.Before unless the view has run under an earlier
+	// release that did not recognize its bucket expression, and has therefore already subtracted the older buckets.
 	floor int64
 	// findsFloor says that such a release wrote the checkpoint, so StandOn must set floor.
 	findsFloor bool

@@ -10,6 +10,8 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
+// This file derives the unique keys of a plan node from those of its inputs. The preferred key of the top node becomes the view's key.
+
 // uniqueness has the unique keys of a plan node.
 type uniqueness struct {
 	// keys are lists of columns in which no two rows are equal, the preferred key first. NULLs count as equal.

@@ -10,6 +10,9 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
+// This file warns the user of two problems with a view's watermark: many events arrive behind it, or a partition or an open Kafka
+// transaction has kept it from advancing for minutes.
+
 const (
 	// latenessPeriod is how long a watermark may be held back without a warning. Late rows are counted for one to two such periods.
 	latenessPeriod = int64(5 * time.Minute / time.Microsecond)

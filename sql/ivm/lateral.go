@@ -12,6 +12,9 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
+// This file compiles the plan nodes that compute rows from each row of their input: lateral joins, correlated subqueries, set-returning
+// functions and as-of joins. All but the as-of join use a subplan, which is a part of the plan that the row executor runs.
+
 // sidesOf divides columns of a joined row into those of the left side, which has width columns, and those of the right.
 func sidesOf(cols map[int]bool, width int) (left, right map[int]bool) {
 	left, right = map[int]bool{}, map[int]bool{}

@@ -14,6 +14,9 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
+// This file compiles two special inputs of a view. With stream JOIN lookup(table), each event is joined with the table as it is when the
+// event arrives, and later changes of the table revise no result. late_rows(stream) has the events that arrive behind the watermark.
+
 func misplacedLookup(detail string) error {
 	return errs.SQL(codes.InvalidObjectDefinition, "lookup() must be the right side of an inner or left join whose left side is a stream").WithDetail("%s", detail).
 		WithHint("Write FROM stream JOIN lookup(table) ON ..., before other joins and aggregates.")

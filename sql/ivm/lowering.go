@@ -9,6 +9,10 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
+// This file rewrites plan nodes into equivalent nodes before they are compiled. Most rewrites are for final views (emit =
+// 'on_window_close'), and choose a form whose operator can wait for the watermark and then emit each row once, such as GROUP BY for
+// DISTINCT.
+
 // lower rewrites the top of a plan into the nodes that circuits have operators for. The deriver and the compiler see the same result.
 func (d *deriver) lower(n plan.Node) plan.Node {
 	if d.lowered[n] != nil {

@@ -13,6 +13,8 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
+// This file compiles two families of aggregates: sketches, which are stored as bins with counts, and first and last.
+
 // histogram compiles a mergeable aggregate, such as percentile_agg or hyperloglog. Each group stores bins with their counts, instead of all
 // its values.
 func (g *grouping) histogram(c *plan.AggregateCall, call op.Call, m expr.Mergeable) {
@@ -22,7 +24,7 @@ func (g *grouping) histogram(c *plan.AggregateCall, call op.Call, m expr.Mergeab
 	call.Elements = func(col arrow.Array, i int, add func([]byte, int64)) error {
 		return m.Bins(row.PeekArrow(col, i, arg), func(bin uint64, count int64) { add(binary.BigEndian.AppendUint64(key[:0], bin), count) })
 	}
-	if c.Func.Name == "rollup" { // the one whose argument can be malformed
+	if c.Func.Name == "rollup" { // Its argument is an encoded sketch, which may be malformed.
 		call.Check = func(col arrow.Array, i int) error { return m.Bins(row.PeekArrow(col, i, arg), func(uint64, int64) {}) }
 	}
 	call.Fold = func(b array.Builder, each func(func([]byte, int64) bool)) error {

@@ -10,11 +10,13 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// When a stopped view resumes, its stored groups lack the events that have arrived since it stopped. A plain Fill would assume that the
-// stored groups already include those events (history.go). So the graph is filled without the missed events, and then gets them in ordinary
-// steps, whose changes are merged into the stored groups.
+// A view that has stopped is computed again when it resumes. If some of its input has expired, it keeps the stored rows of the affected
+// groups (history.go), and those rows lack the events that have arrived since the stop. A plain backfill (Fill) would assume that the rows
+// already include those events. So the operators are backfilled without the missed events, and then get them in ordinary steps, whose
+// changes are merged into the stored rows.
 
-// MergesMissedEvents reports whether the view can use TakeMissed. One that follows a watermark cannot tell which events would have been late.
+// MergesMissedEvents reports whether the view can use TakeMissed. A view that follows a watermark cannot, because it cannot tell which
+// events would have been late.
 func (p *Program) MergesMissedEvents() bool {
 	t := p.time
 	return len(t.events) > 0 && t.watermarks == nil && t.arrivals == nil && p.continuation().shape == groupedRows
@@ -39,7 +41,7 @@ func (t *timed) fillWithMissed(ctx context.Context, at delta.Position, read circ
 	if err := t.fill(ctx, at, t.withoutJoinedEvents(withFirstRows(read, covered)), yield); err != nil {
 		return err
 	}
-	// No bucket expires in these steps, because a coarser tier must get its deletes in a step of the view.
+	// No bucket expires in these steps, because the views that downsample this view must learn of an expiry in an ordinary step.
 	defer func(timing catalog.Timing) { t.timing = timing }(t.timing)
 	t.timing = catalog.Timing{}
 	for _, rel := range t.events {

@@ -10,8 +10,9 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// Whether one kind of bucket nests in another is tested on sample dates, and not derived from the expressions. One rule thus covers all
-// widths, origins, offsets and time zones.
+// A view that rolls up the time buckets of another view is exact only if each fine bucket lies within one coarse bucket: hours nest in
+// days, but weeks do not nest in months. This file checks that. Nesting is tested on sample dates, and not derived from the expressions.
+// One rule thus covers all widths, origins, offsets and time zones.
 const (
 	// The samples are every other Wednesday of two years, each at another time of day. Clocks change on weekends.
 	nestingSamples = 53

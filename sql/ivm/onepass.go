@@ -7,9 +7,10 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// inOnePass makes a UNION ALL over one keyed stream, such as an upcast with a branch for each version, keep the order of the events.
-// A union operator emits one branch after the other, so each event is joined laterally with all branches instead.
-// An event time passes that join only as a column of the stream, so a union whose branches compute times from it stays as it is.
+// inOnePass rewrites a UNION ALL over one keyed stream so that its rows keep the order of the events. An example is a query that converts
+// old events to a new schema, with a branch for each version. A union operator would emit one branch after the other, so each event is
+// joined laterally with all branches instead. That join passes on the watermark only for columns of the stream itself, so a union whose
+// branches compute times from the stream's times stays as it is.
 func inOnePass(n plan.Node) plan.Node {
 	switch n.(type) {
 	case *plan.Project, *plan.Filter:

@@ -11,6 +11,10 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
+// This file compiles the window functions (OVER) that do not wait for a watermark. Their operator stores each partition's rows in order.
+// After a change it resumes a running function from a saved state, recomputes the neighbouring rows if the frames are bounded, and
+// otherwise recomputes the partition. A filter on a rank, as in WHERE rn <= 10, becomes a top-k instead.
+
 // over compiles window functions. The calls over the last call's window get one operator, above those of the other windows.
 func (c *compiler) over(n *plan.Window, need map[int]bool) (*stream, error) {
 	if plan.HasSubquery(n) {

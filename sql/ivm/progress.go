@@ -8,9 +8,10 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// An append-only view normally (see Resumable) stores its Progress with its rows, so that an empty circuit can resume from there
-// (resume.go). The Progress describes the input and not the query, so a replacement of the query can use it too.
-// docs/internals/format/heap.md has the encoding.
+// An append-only view must not emit a row twice, even after it has lost its circuit's state. So it normally (see Resumable) stores a
+// Progress with its rows: how much input it has read, and under which watermarks. An empty circuit resumes from there (resume.go). The
+// Progress describes the input and not the query, so a replacement of the query can use it too. docs/internals/format/heap.md has the
+// encoding.
 
 // Progress says how far a view has got.
 type Progress struct {

@@ -315,8 +315,8 @@ func (d *deriver) looksUp(n *plan.Join) bool {
 	return n.Kind != plan.Right && n.Kind != plan.Full && d.fixes(n.Left, n.Right)
 }
 
-// fixes reports whether the rows of events are final and those of table change independently of any watermark. A join of the two then fixes
-// the table's values at the time when each final row is emitted.
+// fixes reports whether a join of events with table should use the table's values as of the time when each row of events is emitted. That
+// is so if events only adds rows and has waited for a watermark, while table may retract rows and has waited for none.
 func (d *deriver) fixes(events, table plan.Node) bool {
 	return d.waits() && d.of(events).appendOnly() && d.of(events).held && !d.of(table).appendOnly() && !d.of(table).held
 }

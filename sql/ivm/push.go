@@ -10,6 +10,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// A join stores the columns that its consumer needs, and equal rows share one entry. If an aggregate over the join groups by
+// date_trunc('hour', ts), this file computes that call below the join, so that the join stores the hour instead of each distinct ts.
+
 // pushed lists the functions that are computed below a join if they read only one of its sides. They are strict and cheap, do not fail on
 // ordinary times if their first argument is a valid constant, and have fewer distinct values than their argument.
 var pushed = map[string]bool{"date_trunc": true, "time_bucket": true, "date_bin": true, "date_part": true, "extract": true}

@@ -9,6 +9,9 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
+// This file compiles WITH RECURSIVE as a loop in the circuit, which maintains the result incrementally. A query that is refused here as
+// unsupported is run again as a whole after each change instead.
+
 // checkRecursion refuses a recursive query that must not be computed by a loop in the circuit. A loop computes all rows, whereas the row
 // executor can stop reading a recursion that has no end.
 func (c *compiler) checkRecursion(b *plan.Binding) error {

@@ -12,9 +12,10 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// This file has the first phase of resuming a view that has state (resume.go). The stored events are fed to the empty graph again, in
-// stretches between the crossings of the Progress. A crossing has the watermarks that were in force where late rows arrived, so the same rows
-// are late as the first time, and the graph ends with the state that it had.
+// This file rebuilds the state of an append-only view that starts with an empty circuit, by feeding it the stored events again. That is the
+// first phase of resuming (resume.go). The events do not show which of them were late, so the view has saved crossings: the points of its
+// input at which late rows arrived, each with the watermarks in force there. The replay proceeds from one crossing to the next (a stretch)
+// and sets those watermarks, so the same rows are late as the first time, and the operators end with the state that they had.
 
 // replay rebuilds the state of the graph. Of the results it emits only those on which the old query failed. It withholds the events on which
 // the old query failed, and computes them at its end. Those events have held the watermark back, so they are not late at that point.

@@ -12,6 +12,9 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
+// Each member of a cluster computes its views by itself, and may batch the log into other ticks than the other members. All must still get
+// the same rows. This file finds what in a query could make them differ: volatile functions, the order of rows, and where ticks end.
+
 // local reports whether other members of a cluster may have no tick that ends at this moment. Changes that time alone causes and that
 // cannot be undone, such as closing a window, then wait for a shared cut: a Position at which all members end a tick.
 func (m *Moment) local() bool { return m.Replicated && !m.Shared }

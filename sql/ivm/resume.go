@@ -15,9 +15,10 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// An append-only view whose circuit is empty, for example after CREATE OR REPLACE, resumes from its stored Progress in two phases. It first
-// replays the events that the Progress covers, under the watermarks that they met the first time, and discards the result, which the view has
-// stored already (replay.go). It then takes the remaining events, and emits their result.
+// An append-only view whose circuit is empty, for example after CREATE OR REPLACE, must go on without emitting its stored rows again. Its
+// stored Progress says how much input it had read, and it resumes from there in two phases. It first replays the events that the Progress
+// covers, under the watermarks that they met the first time, and discards the result, which the view has stored already (replay.go). It
+// then takes the remaining events, and emits their result.
 
 // Resumption has what an empty circuit needs in order to resume.
 type Resumption struct {

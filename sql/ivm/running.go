@@ -9,6 +9,9 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
+// This file defines the window functions that can be computed row by row from a small state, such as row_number() or a running sum. Peers
+// are rows with equal ORDER BY keys, and the carry is the row of values that holds the states of all such functions of one partition.
+
 // running is a window function over all earlier rows of a partition that needs only a few values of state, such as a running total.
 type running struct {
 	call plan.WindowCall

@@ -15,8 +15,9 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// runningWindow computes running functions, such as running totals, in a view that is not final. It implements op.RunningFunc for the calls
-// over one window. The operator passes it blocks of sorted rows, each with a carry: the functions' state before the block.
+// runningWindow computes running functions, such as running totals, in a view that revises its results when earlier rows change. It
+// implements op.RunningFunc for the calls over one window. The operator passes it blocks of sorted rows, each with a carry: the functions'
+// state before the block.
 type runningWindow struct {
 	functions []*running
 	// in has the columns of the plan's input, and room for the results.
@@ -93,7 +94,8 @@ func runningLag(call *plan.WindowCall) *running {
 	return r
 }
 
-// runningRoutine keeps the encoded state of a user's aggregate.
+// runningRoutine returns a user-defined aggregate over all earlier rows as a running function, or nil for any other call. Its state is one
+// value: the aggregate's encoded state.
 func runningRoutine(call *plan.WindowCall) *running {
 	if call.Func.Routine == nil || call.Func.Kind != expr.AggregateFunc || !readsAllEarlier(call.Frame) {
 		return nil

@@ -9,6 +9,9 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
+// This file finds filters such as WHERE tenant = 7 or WHERE kind IN ('a', 'b') directly above a scan. When many views read one relation,
+// the caller can then give each view only its own rows.
+
 // Selection says that a view ignores the rows of a relation unless a column has one of some values. A caller may leave the other rows out of
 // a Step: they change no row, no state and no fault.
 type Selection struct {

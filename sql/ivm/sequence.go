@@ -14,10 +14,10 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// A final view computes window functions, deduplication, as-of joins and row patterns in the same way. An op.Sequence keeps rows by partition
-// until the watermark has passed them, and then releases them in time order. Each partition with released rows or a due timer gets a turn, in
-// which a state machine emits rows and says which rows it still needs. This file adapts such machines, which work on row.Row, to the
-// operator.
+// A final view (emit = 'on_window_close') computes window functions, deduplication, as-of joins and row patterns in the same way. An
+// op.Sequence keeps rows by partition until the watermark has passed them, and then releases them in time order. Each partition with
+// released rows or a due timer gets a turn, in which a state machine emits rows and says which rows it still needs. This file adapts such
+// machines, which work on row.Row, to the operator.
 
 // sequencing describes one such state machine. All expressions are over the columns of input, which must only add rows.
 type sequencing struct {

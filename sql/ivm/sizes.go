@@ -10,6 +10,10 @@ import (
 	"github.com/miracledb/miracledb/processors/op"
 )
 
+// This file bounds the memory of a step with a large input or output. The caller may divide a large input into parts, one for each Step. A
+// large output is handed to a processors.Overflow in pieces while the step runs. The output of the operators (the graph) is not always the
+// view's change, however: a tier, which is a view of time buckets with a retention, must first take out the rows of its expired buckets.
+
 // SetSizes says when the view's circuit divides its work.
 func (p *Program) SetSizes(s circuit.Sizes) {
 	s.KeepsOrder = p.DependsOnOrder()

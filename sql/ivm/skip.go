@@ -87,7 +87,8 @@ func (t *timed) tierStill(m *Moment) bool {
 	return tier.horizon == op.Before || !t.moment.local() && tier.forgettable(t.keptInput(tier.line.relation.ID)) == tier.forgotten
 }
 
-// thresholdsStill reports whether the temporal filters pass the same rows at a time as in the last step, and had no fault in that.
+// thresholdsStill reports whether the temporal filters pass the same rows at a time as in the last step, and could compute their limits at
+// both times.
 func (t *timed) thresholdsStill(now int64) bool {
 	return !t.thresholdsDue(t.now) && !t.thresholdsDue(now)
 }

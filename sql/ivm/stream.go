@@ -17,6 +17,8 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
+// This file has the compiler's state, and its tools for adding computed columns and keys to the output of an operator.
+
 // stream describes the output of a compiled plan node: a wire of the graph, and the columns of the records on it. It is unrelated to a stream
 // of the catalog. The wire's columns differ from the node's: unneeded columns are left out, and computed ones may be added.
 type stream struct {

@@ -29,7 +29,7 @@ type StreamProgress struct {
 	known chan struct{}
 }
 
-// awaited returns p once it is known.
+// awaited blocks until a background tracker, if there is one, has filled in p, and returns p.
 func (p *StreamProgress) awaited() *StreamProgress {
 	if p.known != nil {
 		<-p.known
@@ -44,7 +44,7 @@ func (list Streams) find(id delta.RelationID) (int, bool) {
 	return slices.BinarySearchFunc(list, id, func(p *StreamProgress, id delta.RelationID) int { return cmp.Compare(p.Stream, id) })
 }
 
-// decode returns the progress of a stream. Nothing is known of one that the list lacks.
+// decode returns the progress of a stream. For a stream that the list lacks, the progress is empty and incomplete.
 func (list Streams) decode(id delta.RelationID) (known streamState, incomplete bool) {
 	i, found := list.find(id)
 	if !found || decodeWords(list[i].awaited().State, known.fields) != nil {

@@ -105,8 +105,8 @@ func (p *subplan) run(ctx context.Context, groups []op.Groups) (arrow.Record, er
 	return b.NewRecord(), nil
 }
 
-// stopOnRunaway makes the error of an endless recursion or search stop the view. As a fault of some rows it would be computed again in each
-// tick.
+// stopOnRunaway makes the error of an endless recursion or search stop the view. If only the failing rows were left out, as for other
+// errors, each tick that touches them would repeat the endless computation.
 func stopOnRunaway(err error) error {
 	if e := processors.DataError(err); e != nil && e.State == codes.StatementTooComplex {
 		return errs.New(errs.Limit, "%w", err)

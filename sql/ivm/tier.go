@@ -14,6 +14,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// A tier is a view that downsamples its input into time buckets, such as totals by hour, and that may have a retention. A coarser tier,
+// such as totals by day, may read it. This file removes the buckets that the retention has expired.
+
 // tier implements the retention of a view that groups by a time bucket and has that bucket as a column. Expired buckets are first hidden:
 // they are retracted from the view, but their groups stay in the state. They are forgotten, which removes them from the state, once the
 // input can no longer retract one of their rows, unless an aggregate has DISTINCT. The retention is not part of the graph, so ALTER changes

@@ -17,6 +17,8 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// The operators of a circuit read no clock. This file connects them with the log's time, on which now(), watermarks and retention depend.
+
 // Moment has the time of a tick, and the other facts about it that watermarks and retention depend on. All of it comes from the log, so a
 // replay gives the same view.
 type Moment struct {
@@ -28,7 +30,8 @@ type Moment struct {
 	Partial bool
 	// Expiring says that the step only retracts some expired rows: see Program.ExpiresInParts.
 	Expiring bool
-	// Reprieve is when the server resumed after a restore to the past: see catalog.Timing.Reprieved.
+	// Reprieve is when the server resumed after a restore to the past, or when its clock jumped. Nothing expires for one retention period
+	// from then on: see catalog.Timing.Reprieved.
 	Reprieve time.Time
 	// Catalog has the options and partitions of the streams. If it is nil, they are as they were when the view was compiled.
 	Catalog *catalog.Snapshot
@@ -47,7 +50,7 @@ type Moment struct {
 	Previous time.Time
 	// Announcements are the event times of sharded streams that take effect at the end of the tick: see shards.go.
 	Announcements []Announcement
-	// AwaitsCorrection says that an event which fails is not skipped: see failedevents.go.
+	// AwaitsCorrection says that an event on which the query fails is not skipped, but waits for a corrected query: see failedevents.go.
 	AwaitsCorrection bool
 }
 

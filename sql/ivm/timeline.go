@@ -12,6 +12,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// This file traces an expression down the plan to the time column from which it is computed. That tells whether a GROUP BY key is a time
+// bucket, and when each bucket ends, which both retention and the closing of windows need.
+
 // timeline says that a column of a plan node is a rising function of a time column of a relation, as time_bucket('1 hour', ts) is of ts. A
 // window or bucket b of that column has ended at a time T exactly when b < least(T), whatever its width, origin or time zone.
 type timeline struct {

@@ -11,7 +11,7 @@ import (
 )
 
 // This file warns of a view's state that grows for as long as a stream gets rows. State that grows with a table, or with the number of
-// keys, is bounded by those.
+// keys, counts as bounded, and gets no warning.
 
 // warningsOf warns of each such part of a plan, and says what would bound it. expiring is an Aggregate whose groups a retention removes.
 func warningsOf(n plan.Node, o Options, expiring plan.Node) []string {

@@ -9,6 +9,9 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
+// CREATE OR REPLACE may give a view with emit = 'on_window_close' a new query, which continues from the old query's watermarks. If the two
+// closed their windows at different watermarks, rows would be emitted twice or never. This file compares when their operators emit.
+
 // wait says when an operator emits its rows. Two queries with the same waits have emitted the same windows at any watermark, so one can go
 // on where the other has stopped.
 type wait struct {
@@ -70,7 +73,7 @@ func (c *closer) hasSessions() bool {
 	return slices.ContainsFunc(c.waits, func(w wait) bool { return w.span > 0 })
 }
 
-// The kinds of windows. The watermark of those byDate is in days.
+// These are the values of wait.kind for windows over timestamps and over dates. The watermark of a window over dates is in days.
 const (
 	byWindow = "window"
 	byDate   = "date"

@@ -12,8 +12,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// closer keeps the watermarks of a view that is final, passes event times on to its readers, or reads late rows. It has an eventStream for
-// each event-time column of the inputs, and computes from them the gauges, which are the watermarks by which operators close their windows.
+// closer keeps the watermarks of a view that is final (emit = 'on_window_close'), passes event times on to its readers, or reads late rows.
+// It has an eventStream for each event-time column of the inputs, and computes from them the gauges, which are the watermarks by which
+// operators close their windows.
 //
 // For each tick, step reads the appends in the log's order. see counts an append's late rows, commit moves the streams' times, and advance
 // steps the graph with the rows seen so far and the new watermarks. A watermark moves only between appends, and each late row meets the exact

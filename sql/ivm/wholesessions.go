@@ -7,8 +7,9 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// All rows of a session leave its operator in one step, when the watermark has closed it. An aggregate or a window function whose groups
-// lie within one session can therefore emit them at the end of that step.
+// In a view with emit = 'on_window_close', the operator for session windows emits all rows of a session in one step, when the watermark has
+// closed the session. An aggregate or a window function whose groups each lie within one session therefore has complete groups at the end
+// of that step, and can emit its results then. This file recognizes such groups.
 
 // sessionGroups says that some expressions divide rows into sessions, or into parts of them.
 type sessionGroups struct {
