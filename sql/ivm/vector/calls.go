@@ -10,6 +10,9 @@ import (
 	"github.com/miracledb/miracledb/sql/expr"
 )
 
+// This file speeds up the calls that are computed row by row. It passes arguments without copying them where that is safe, and caches the
+// results of expressions whose input values repeat.
+
 // borrowing lists strict functions that retain neither their slice of arguments nor the texts in it, so a call needs no copies.
 var borrowing = map[string]bool{"split_part": true, "replace": true, "length": true, "char_length": true, "lower": true, "upper": true,
 	"substr": true, "left": true, "right": true, "strpos": true, "btrim": true, "starts_with": true}

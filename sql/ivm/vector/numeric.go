@@ -13,6 +13,9 @@ import (
 	"github.com/miracledb/miracledb/sql/expr"
 )
 
+// This file computes sums, differences, products and comparisons of SQL numerics in 64-bit integers. A row whose values do not fit falls
+// back to arbitrary precision.
+
 // decimal is the numeric coef * 10^-scale. If scale is the constant wide, the number is in the vector's values instead: it is NaN, an
 // infinity, or has a coefficient beyond 64 bits.
 type decimal struct {
@@ -24,7 +27,8 @@ const wide = -1
 
 var powersOfTen = [...]int64{1, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9, 1e10, 1e11, 1e12, 1e13, 1e14, 1e15, 1e16, 1e17, 1e18}
 
-// maxLoopScale is far below the scale at which a product is rounded.
+// maxLoopScale bounds the scale of a product that is computed here. It is far below the scale at which numeric multiplication rounds, so
+// this file never has to round.
 const maxLoopScale = 1000
 
 func (v *vec) setNumeric(i int, x row.Value) {
