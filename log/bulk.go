@@ -11,8 +11,8 @@ type Bulk interface {
 	Write(ctx context.Context, batches []PartitionBatch) error
 	// Flush waits until all that was written is durable. It comes before Commit.
 	Flush(ctx context.Context) error
-	// Commit orders the end of the Bulk as Submit orders an append. The batches of a join that last append, and must belong to CatalogTopic.
-	// The ticket is done when the whole Bulk is durable.
+	// Commit orders the end of the Bulk as Submit orders an append. a.Batches become part of that last append, and must belong to
+	// CatalogTopic. The ticket is done when the whole Bulk is durable.
 	Commit(a Append) (*Ticket, error)
 	// Abort discards what was written. After Commit it does nothing.
 	Abort(ctx context.Context) error

@@ -5,6 +5,9 @@ import (
 	"time"
 )
 
+// As in Kafka, a broker setting such as log.retention.ms supplies the default of a topic setting such as retention.ms. Broker settings are
+// stored in the log's Properties, which all members share. This file reads them for topics and for the timeouts of transactions.
+
 // BrokerProperty names the property that stores the value in force of a broker setting. Broker settings apply to the whole cluster.
 func BrokerProperty(name string) string { return "kafka/broker/" + name }
 

@@ -26,7 +26,7 @@ type Erased struct {
 // Effect describes where a record took effect. Together with the record's bytes it determines which row the record changes.
 type Effect struct {
 	Partition Partition
-	// Position is that of the record's append, or of the end of its Kafka transaction. BySQL says that this append has a Txn.
+	// Position is that of the record's append, or of the end of its Kafka transaction. BySQL says that this append is a SQL commit.
 	Position Position
 	BySQL    bool
 }

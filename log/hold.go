@@ -5,6 +5,9 @@ import (
 	"time"
 )
 
+// A backup continues from the end of the previous backup in its repository, so the log must keep what was appended since. It does so with a
+// pin (Log.Pin): a named Position after which no data is removed. The pin of a backup repository is called a hold.
+
 // HoldPrefix, followed by a repository's URL, is the holder name of a pin (Log.Pin) that keeps what the next backup into that repository
 // needs. Such a pin only keeps files: retention still advances the start offsets of partitions.
 const HoldPrefix = "backup "

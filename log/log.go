@@ -159,7 +159,7 @@ type Entry struct {
 	Thinned bool
 	// Purged is set when the append wrote to a topic that was dropped since, and those batches are not kept.
 	Purged bool
-	// Lacking names the topics that Thinned and Purged are about, where the log knows them.
+	// Lacking names the topics whose records are missing when Thinned or Purged is set, if the log knows them.
 	Lacking    []TopicID
 	Attachment any
 }

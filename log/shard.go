@@ -10,6 +10,9 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
+// In a sharded cluster, the nodes divide the partitions of each sharded topic among them, round robin: shard 1/2 has the partitions 0, 2, 4
+// and so on, and shard 2/2 the others. The shards with the same count form a set, which together has all partitions.
+
 // MaxShards bounds the shards of one set.
 const MaxShards = 1024
 

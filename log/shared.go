@@ -52,7 +52,7 @@ type Turn struct {
 type Need struct {
 	// Topics are read to their current ends first.
 	Topics []TopicID
-	// Ready is closed when it is time to ask again.
+	// Ready is closed when the log should ask again what the batch needs.
 	Ready <-chan struct{}
 	// Marks are facts about the batch's records, which are stored with its topic no later than the batch is ordered.
 	Marks Marks
