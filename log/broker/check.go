@@ -17,6 +17,10 @@ import (
 	"github.com/miracledb/miracledb/log/segment"
 )
 
+// This file checks the files of a stopped log for damage. It starts from the newest snapshot of the log's state, and reads the segments,
+// the commit index (which lists the offsets that each append wrote), the journal and the key index. Beside checksums, it verifies that the
+// commit index and the lists of aborted transactions agree with the segments.
+
 // Report is what Check found.
 type Report struct {
 	// End is the newest append.
@@ -136,7 +140,7 @@ func (r *Report) checkCommits(opts Options, dirs directories, snap *snapshot, st
 	defer index.Close()
 	next := map[log.Partition]int64{}
 	through := map[log.Partition]uint64{} // the sequence of the append that last set next
-	thinned := uint64(0)                  // sequence of the newest append that has left the index
+	thinned := uint64(0)                  // sequence of the newest append that was removed from the index
 	var last commits.Commit
 	index.Check(r.fault, func(c commits.Commit) {
 		r.Appends++
@@ -147,7 +151,9 @@ func (r *Report) checkCommits(opts Options, dirs directories, snap *snapshot, st
 		if c.Thinned {
 			thinned = c.Position.Sequence
 		}
-		restored := c.Position.Epoch < snap.state.epoch // the offsets of a Kafka cluster have gaps, and so has a thinned log's backup
+		// Restored appends may have gaps between their offsets, if they come from a Kafka cluster, or from the backup of a log whose
+		// records were partly removed.
+		restored := c.Position.Epoch < snap.state.epoch
 		for _, ref := range c.Refs {
 			if at, seen := next[ref.Partition]; seen && (ref.Base < at || ref.Base > at && thinned < through[ref.Partition] && !restored) {
 				r.fault(errs.New(errs.Corrupt, "commit index: append %v writes offset %d of %s partition %d, which ends at %d",

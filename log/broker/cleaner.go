@@ -47,8 +47,8 @@ func (c *cleaner) run(ctx context.Context, pass func(context.Context) error) {
 	}
 }
 
-// retention is one pass over the partitions that are not compacted. It first releases the pins of backups that keep too much (boundHolds),
-// and on a cluster member drops the aborted transactions below the start offsets that its readers have passed (forgetPassed).
+// retention applies retention once to the partitions that are not compacted. It first releases the pins of backups that keep too much. On a
+// cluster member it also drops the aborted transactions that have expired and that the member's own readers have passed.
 func (c *cleaner) retention(ctx context.Context) error {
 	c.broker.openTxns.note(c.broker.durable.openTxnsNow(), c.broker.pins.kept())
 	c.broker.boundHolds()

@@ -255,7 +255,7 @@ func (r *round) choose(infos []segment.Info, cleaned int64, kept uint64, stable 
 	if err != nil {
 		ratio = 0.5
 	}
-	if r.topic.ID == log.CatalogTopicID { // One small record may replace most of it.
+	if r.topic.ID == log.CatalogTopicID { // One small new record may make most of the catalog obsolete.
 		ratio = 0
 	}
 	return dirty > 0 && (overdue || float64(dirty)/float64(dirty+clean) >= ratio)

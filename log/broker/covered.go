@@ -7,6 +7,9 @@ import (
 	"github.com/miracledb/miracledb/log/segment"
 )
 
+// A backup that has the stores at some Position need not copy the segments whose records those stores already contain. Such segments are
+// called covered. This file finds them, and lets a restore open the log without them.
+
 // Prefix is the oldest segments of one partition in a copy of the log's files (Linked).
 type Prefix struct {
 	Partition log.Partition

@@ -11,6 +11,9 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
+// When a read finds a corrupt segment, the log keeps running. This file remembers the first damage of each partition, so that it can be
+// reported and, in a cluster, repaired from other members. It also adds the advice for the operator to the error.
+
 // Remedy is what an operator does about a damaged log.
 const Remedy = "Check the disk. Stop the server and run `miracledb log check` to list all damage, then restore a backup into a new directory. " +
 	"If only one topic is damaged and its data is not needed, drop it instead."

@@ -24,7 +24,7 @@ type durable struct {
 	mu struct {
 		sync.RWMutex
 		state      *state
-		tail       []tailEntry // dense sequences up to state.sequence
+		tail       []tailEntry // consecutive appends up to state.sequence
 		bytes      int64       // of memory that tail takes
 		flushed    uint64      // sequence of the last append in segments and commit index
 		partitions map[log.Partition]*partitionView

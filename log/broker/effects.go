@@ -31,7 +31,7 @@ type appendedRange struct {
 }
 
 // of returns the effect of a data batch. ended is false if its transaction has no marker in the segments, and has not aborted either. A
-// restore aborts the open transactions without markers, and their batches count as of their own appends.
+// restore aborts the open transactions without markers, and each of their batches then counts as taking effect with its own append.
 func (e *effects) of(b record.Batch) (_ log.Effect, ended bool, err error) {
 	offset := b.LastOffset()
 	if b.Transactional() {

@@ -66,8 +66,9 @@ func (m startMoved) encode(e *encoder) {
 	e.int(m.start)
 }
 
-// abortedForgotten removes the aborted transactions of a partition whose markers are below an offset, because compaction has
-// removed their records. Only earlier releases write this event, since each member now compacts and drops them on its own.
+// abortedForgotten removes the aborted transactions of a partition whose markers are below an offset, because compaction has removed their
+// records. The event occurs only in the journals of earlier releases. This release does not write it, because each member compacts and
+// drops them on its own.
 type abortedForgotten struct {
 	partition log.Partition
 	below     int64

@@ -8,6 +8,9 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
+// Clients choose transactional ids freely, so their number is limited. At the limit, a new id evicts the ids that have been idle longest.
+// The eviction is an event, a change of state that is written to the journal, so every member and every replay forgets the same ids.
+
 // One in evictedShare of the idle transactional ids is evicted at a time, because choosing them sorts them all.
 const evictedShare = 20
 
@@ -40,7 +43,7 @@ func (v txnsEvicted) apply(s *state) {
 }
 
 // evictTxns returns the event that makes room for a new transactional id, by forgetting the ids that have been idle longest. level is the
-// cluster's. Errors: Limit.
+// newest format that all members can read (log.ClusterLevel). Errors: Limit.
 func (s *state) evictTxns(level int) (event, error) {
 	if level < log.LevelChecked {
 		return nil, errs.New(errs.Limit, "the limit of %d transactional ids is reached, and idle ids are kept until all members are upgraded", len(s.txns))

@@ -43,8 +43,9 @@ func (c *cleaner) forgetPassed() {
 	}
 }
 
-// passedStarts returns the offset below which each partition's files may go. On a single node that is its start. A member's readers may lag
-// behind the leader's, and a relation that was declared before a start moved reads the records below it.
+// passedStarts returns the offset below which each partition's files may go. On a single node that is its start. On a cluster member it is
+// the start that the partition had at the lowest pin, not counting backups. The leader moves the start without regard to this member's
+// readers, which may lag, and a relation that was declared before the move still reads the records below it.
 func (b *Broker) passedStarts() map[log.Partition]int64 {
 	pin, pinned := b.pins.lowestOf(false)
 	d := b.durable

@@ -7,6 +7,9 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
+// A restore to an earlier moment needs the properties and the partitions' start offsets of that moment, but their changes are not appends.
+// This file records those changes with their times in log.History, and encodes that history for the snapshot of the log's state.
+
 // dated wraps a change of a start offset or of properties with its time, so that applying it also records the change in log.History.
 type dated struct {
 	time   int64 // Unix nanoseconds

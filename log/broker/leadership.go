@@ -7,6 +7,10 @@ import (
 	"github.com/miracledb/miracledb/log/topics"
 )
 
+// In a cluster only the Raft leader may write, and a write that was begun in one term must not slip into a later term. This file ties each
+// write to its term, and implements log.Replicated. It also keeps a follower's sequencer, the stage that checks appends and assigns their
+// offsets, up to date, so that the follower can lead at once.
+
 // leadership is the state of one term in which this node leads. Every write names its leadership, and the sequencer accepts only the current
 // one. A single node has one leadership, which never ends. On a member, only the handles of terms (log.Role) have one that is ever current.
 type leadership struct {

@@ -5,6 +5,9 @@ import (
 	"github.com/miracledb/miracledb/log/journal"
 )
 
+// This file is the group commit of a single node. An item is one append or other change of the log's state that has been ordered. The items
+// that have gathered are written to the journal (the write-ahead log) as one entry, synced once, and then shown to readers.
+
 // localWriter is the writer of a single node: the appends that have gathered become one journal entry and one sync.
 type localWriter struct {
 	broker *Broker

@@ -89,7 +89,7 @@ func (w *localWriter) write(items []*item, _ *leadership) (n int, err error) {
 	if n, err = w.commit(items); err != nil {
 		return n, err
 	}
-	err = f.catchUp() // before a task can seal a segment
+	err = f.catchUp() // The batches must be flushed before compaction or retention can close their segment.
 	for p := range large {
 		if store := f.stores[p]; err == nil && store != nil && log.Failed(large[p][0].ticket) != nil {
 			err = store.DiscardAhead()

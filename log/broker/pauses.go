@@ -9,7 +9,7 @@ import (
 )
 
 // This file detects that the process was paused, as in a suspended machine, and then appends the batch of Options.AfterPause. All writers
-// wake at once after a pause, so only the sequencer can put that batch before their appends.
+// wake at once after a pause, so only the sequencer, which orders all appends under one lock, can put that batch before theirs.
 const (
 	// pulseEvery is how often an idle log reads its clock, and shortestPause is the time between two readings that counts as a pause.
 	pulseEvery    = 250 * time.Millisecond

@@ -8,6 +8,9 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
+// Properties are cluster-wide named values outside any topic, such as credentials, ACLs and quotas. A change of them is an event: it is
+// written to the journal and replicated like an append, but has no Position. This file has that event and implements log.PropertyStore.
+
 // propertiesChanged sets and removes properties.
 type propertiesChanged []property
 

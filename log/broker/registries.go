@@ -9,6 +9,9 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
+// This file has two small registries of the broker: the pins, by which readers keep the log after a Position from being removed, and the
+// ids that are handed out to idempotent producers.
+
 // pins has the Position of each holder of a pin (log.Log.Pin). The log keeps every append after the lowest one.
 type pins struct {
 	mu struct {

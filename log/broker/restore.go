@@ -13,6 +13,10 @@ import (
 	"github.com/miracledb/miracledb/log/topics"
 )
 
+// A restore builds a log from the appends of a backup, either from nothing or on top of a copy of a log's files. It writes the appends
+// straight to the segments and the commit index, without the journal. It then begins a new epoch, the first half of a Position, so that new
+// appends are not confused with those that the original log made after the restored moment.
+
 // restoredProducerGap is how many producer ids are skipped after the highest one in the restored records. Ids that had been allocated without
 // being used in a record must not be allocated again.
 const restoredProducerGap = 1 << 20

@@ -26,7 +26,7 @@ func (c *cleaner) shrinkJournal(ctx context.Context) error {
 	}
 	recent, file := limit.Bytes(b.written.Swap(0)), b.opts.JournalFileSize
 	isCalm, allowed := recent < file/calmShare, 2*recent+journalSlack
-	if isCalm { // No file is recycled under such a load, so more than the first step of a new one is of no use.
+	if isCalm { // Such a load recycles no file, so the journal needs no more than the zero-filled beginning of one new file.
 		allowed = journalSlack / 2
 	}
 	if b.journal.Size() <= allowed {

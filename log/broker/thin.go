@@ -23,8 +23,8 @@ type thinner struct {
 }
 
 // thin removes from the commit index the appends that have no record left in any segment, after retention, DeleteRecords, compaction or a
-// dropped topic. Readers see those appends as Thinned. A new traversal of the index begins if segments have lost records since the last
-// one, or if Options.HistoryStart has passed the appends that were kept only for their times.
+// dropped topic. Readers get those appends without batches, and with log.Entry.Thinned set. A new traversal of the index begins if segments
+// have lost records since the last one, or if Options.HistoryStart has passed the appends that were kept only for their times.
 func (c *cleaner) thin(ctx context.Context) error {
 	b, t := c.broker, &c.thinner
 	isRecent := func(time.Time) bool { return false }

@@ -392,7 +392,8 @@ func (b *Broker) expireTxns(ctx context.Context) {
 	}
 	met := map[txnBegun]time.Time{}
 	for clock.Sleep(ctx, min(txnTick, b.opts.CleanInterval)) {
-		// No abort may precede the append that marks the server's start, or the downtime would count as silence of the producers.
+		// No transaction is aborted while the starting server still refuses producers. The abort would precede the append that marks the
+		// server's start, and the downtime would then count as time in which the producers were silent.
 		if b.hooks.Refusal() != nil {
 			continue
 		}

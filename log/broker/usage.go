@@ -10,6 +10,9 @@ import (
 	"github.com/miracledb/miracledb/log/segment"
 )
 
+// This file computes which segments of a topic have expired, and reports each topic's size on disk. The report shows the bytes that would
+// be gone but for a pin: a Position after which some reader, such as a backup, has yet to read the log.
+
 // expiry returns a function that computes the offset below which a partition of t may lose its segments, or -1 if it keeps them all. kept
 // is the sequence of the newest append that may be removed. It considers retention and Options.Cut, but not compaction.
 func (b *Broker) expiry(t *log.Topic, now time.Time, history *log.History, kept uint64) func([]segment.Info) int64 {
