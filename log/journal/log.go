@@ -10,6 +10,10 @@ import (
 	"github.com/miracledb/miracledb/internal/limit"
 )
 
+// This file stores a cluster member's Raft log and votes in the journal's append-only files. Where Raft would truncate its log, the new
+// entry is simply appended, and replaces all entries from its index on. A sparse index in memory (locations) finds entries for members that
+// lag. After a checkpoint the older files are released, which means that recovery does not need them.
+
 // copiedPayload is how much of a payload is copied behind its header, so that a small entry is one write.
 const copiedPayload = 64 << 10
 

@@ -8,6 +8,9 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
+// A Raft leader reads old entries back from the journal's files to send them to members that lag. The file offset is known only for some
+// entries, the anchors, so a read scans forward from the last anchor at or before its first entry.
+
 const readBuffer = 64 << 10
 
 // ErrReleased is returned for an entry whose file was released and is no longer readable.
