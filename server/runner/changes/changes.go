@@ -11,6 +11,9 @@ import (
 	"github.com/miracledb/miracledb/sql/ivm"
 )
 
+// Each view consumes the changes of its inputs at its own pace. The Buffer therefore keeps a queue for each relation, ordered by tick (a
+// numbered batch of appends), from which every reader takes its own range of ticks. An entry of the queue is a chunk.
+
 const (
 	// smallChunk is the size up to which a chunk stays in memory beyond the budget, until twice the budget is used. Small chunks belong to
 	// the fast views, which should not pay for a file because a slow view fills the memory.

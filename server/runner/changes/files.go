@@ -16,6 +16,9 @@ import (
 	"github.com/miracledb/miracledb/internal/spill"
 )
 
+// This file spills chunks, the buffered changes of one relation, to temporary files when the Buffer's memory is used up. The chunks of all
+// relations are appended to the same file until it is full. Space is freed only by removing a file in which no chunk is needed any more.
+
 // fileBytes is the size at which the next chunk begins a new file. A file is removed with its last chunk.
 const fileBytes = 64 << 20
 

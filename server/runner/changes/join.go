@@ -13,6 +13,9 @@ import (
 	"github.com/miracledb/miracledb/sql/ivm"
 )
 
+// A view that is behind takes several buffered changes (chunks) of an input in one step. This file concatenates such chunks into one
+// change, and caches the result for the other views that read the same range. "Join" means concatenation here, not a relational join.
+
 // parallelRows is the number of rows from which the columns of records are concatenated in parallel.
 const parallelRows = 4096
 
@@ -93,7 +96,7 @@ func (b *Buffer) join(chunks []*Chunk) (*Joined, error) {
 			return nil, err
 		}
 		for _, column := range d.Rows.Columns() {
-			column.NullN() // as in Add
+			column.NullN() // This fills the array's cached null count, on which concurrent readers would otherwise race.
 		}
 		j.Deltas[id] = d
 	}
