@@ -48,8 +48,8 @@ func (c *catchingUp) noteStep(now time.Time, backlog schedule.Tick) {
 	c.since, c.backlog, c.steps = now, backlog, 0
 }
 
-// addPreferredEnd asks the tasks that are behind to end a step at the tick of f, which borders on a SQL commit, unless they merge commits.
-// The caller holds the mutex.
+// addPreferredEnd records f, the end of a tick just before or just after a SQL commit. Views that are behind end a step there, so that each
+// commit gets a step of its own, unless they merge commits (see merges). The caller holds the mutex.
 func (s *scheduler) addPreferredEnd(f *frame) {
 	if s.mu.plan.IsIdle() {
 		return
@@ -58,7 +58,7 @@ func (s *scheduler) addPreferredEnd(f *frame) {
 		s.mu.commits = slices.Delete(s.mu.commits, 0, maxCommits/2)
 	}
 	kept := *f
-	kept.version = nil // a closed version would keep its memory
+	kept.version = nil // The pointer would keep the version's memory alive after it has closed.
 	s.mu.commits = append(s.mu.commits, &kept)
 }
 

@@ -22,8 +22,8 @@ const (
 	// as often as awaitedCutEvery only while appends arrive and some reader waits for them.
 	cutEvery        = 100 * time.Millisecond
 	awaitedCutEvery = 20 * time.Millisecond
-	// The cuts that a slow view must compute are cutPause times the duration of its step apart, so that it catches up on every member: see
-	// exempt.go.
+	// cutPause spaces out the cuts at which a slow view must end a step: they are cutPause times the duration of its step apart, so that
+	// the view catches up on every member. The leader exempts the view from the cuts in between (exempt.go).
 	cutPause = 2
 	// expiryPatience is how long rows that are due to expire wait for a cut that exempts no view. They can expire only at such a cut.
 	expiryPatience = time.Minute
@@ -133,7 +133,7 @@ func (c *source) expirable(now time.Time) map[delta.RelationID]int64 {
 			continue
 		}
 		until := rel.Horizon(now)
-		if c.pos != c.o.Log.End() { // the column store cannot tell whether later rows are held
+		if c.pos != c.o.Log.End() { // The column store has not seen the later rows, so it cannot tell whether a reader still needs them.
 			until = min(until, c.moment.Now.UnixMicro()-1)
 		}
 		if until, due := c.expirableInShards(rel, until, now); due && !c.o.scheduler.isFilling(rel.ID) && !rel.Reprieved(c.o.Log.History().Reprieve(), now) {

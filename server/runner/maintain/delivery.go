@@ -10,6 +10,10 @@ import (
 	"github.com/miracledb/miracledb/server/runner/columnwriter"
 )
 
+// This file hands the changes of tables and streams to the views that read them. The column store's writer produces the changes while it
+// applies a tick (the appends between two Positions), and they wait in the changes.Buffer until the task of each view takes them. The
+// writer may put off some relations of a tick, as a columnwriter.Rest. Their changes are delivered in the background.
+
 // delivery passes the changes of one tick on to the tasks. It implements columnwriter.Readers.
 type delivery struct {
 	o       *options

@@ -38,8 +38,9 @@ func listWithReaders(slow []slowView) []delta.RelationID {
 	return slices.Sorted(maps.Keys(all))
 }
 
-// findSlowViews returns the views that are too slow for cuts at an interval, the quickest first. blocking is the longest step among such views
-// that cannot be exempted, which delay all cuts. Each counts with the shorter of its last two steps, so that a single slow step delays nothing.
+// findSlowViews finds the views that cannot keep up with one cut per interval. slow lists the views that can be exempted, the quickest
+// first. The other views delay all cuts, and blocking is the longest step among them. For blocking, each view counts with the shorter of
+// its last two steps, so that a single slow step delays nothing.
 func (s *scheduler) findSlowViews(interval time.Duration) (slow []slowView, blocking time.Duration) {
 	// Members of earlier releases ignore exemptions.
 	mayExempt := log.LevelOf(s.o.Log) > log.LevelChecked
@@ -94,7 +95,7 @@ func (s *scheduler) addWithReaders(set map[delta.RelationID]bool, k *task) bool 
 	if !ok || rel.Final || rel.Temporal || rel.AppendOnly || rel.KeepsRows || rel.Expires() || rel.Staged() || rel.PartOf != 0 || k.place.Holds() {
 		return false
 	}
-	if rel.Spread != nil && s.o.Versions.Keep > 0 { // The exchange reads its state at any cut.
+	if rel.Spread != nil && s.o.Versions.Keep > 0 { // Package exchange may read this view's state at any cut.
 		return false
 	}
 	for reader := range s.mu.plan.Readers(k.id) {

@@ -36,7 +36,7 @@ type held = *views.Held[*version.Version]
 func release(list ...held) {
 	for _, h := range list {
 		if h != nil {
-			_ = h.Release() // it only closes snapshots
+			_ = h.Release() // The error is ignored, because Release only closes snapshots.
 		}
 	}
 }
@@ -86,7 +86,7 @@ type frames struct {
 	stops, boundaries, commits []*frame
 	// last keeps the newest version open, and candidate the version of the tick that findStop has last returned.
 	last, candidate held
-	// pins last until all tasks have passed their ticks.
+	// pins keep versions open on behalf of all tasks. Each is released when every task has passed its tick.
 	pins []pin
 }
 
@@ -137,10 +137,11 @@ func (s *scheduler) endGroup() {
 	s.mu.boundaries = append(s.mu.boundaries, f)
 }
 
-// pinForQueries keeps the newest frame's version open for the views that have no incremental form, and so need a version to run their whole
-// query. It does so only where others depend on their result: at a cut, where a tick must end, or if a view that reads them depends on the
-// order of changes. Elsewhere such a view skips to the next open version. At a cut it also pins the version for a view that was exempt from
-// the cut before.
+// pinForQueries keeps the newest version open for views that are behind and will need it when they get there.
+//
+// A view without an incremental form needs a version to run its whole query. It normally skips to the next open version, but must not skip
+// this one if a tick has to end here (isCut), or if a view that reads it depends on the order of changes. If isCut is set, a view that was
+// exempt from the previous cut keeps the version too, for its subscribers. The tasks in passing are exempt from this cut, and keep nothing.
 func (s *scheduler) pinForQueries(isCut bool, passing []*task) {
 	f := s.mu.newest
 	for k := range s.eachAwake {
@@ -181,7 +182,8 @@ func (s *scheduler) advance(f *frame, changed []delta.RelationID, wanted []*task
 }
 
 // addVersion completes v with snapshots of the stores, marks the views that have yet to take the tick as missing, and makes v the version
-// of the newest frame. past is Frame.Past. It returns the reference to the previous version, which the caller must release.
+// of the newest frame. past says that some store is ahead of the tick, as happens in a replay. It returns the reference to the previous
+// version, which the caller must release.
 func (s *scheduler) addVersion(v *version.Version, past bool) (previous held, err error) {
 	v.Missing = map[delta.RelationID]struct{}{}
 	for k := range s.eachAwake {
@@ -268,7 +270,8 @@ func (s *scheduler) complete(t *step) (unused []held) {
 	k := t.planned.Task.Value
 	if t.Outcome != nil {
 		k.addOutcome(t.Outcome, s.mu.plan.Passed())
-		if t.Outcome.ConcernsReaders() && t.IsRead && t.Version != nil { // its readers may have to be computed there too
+		// The views that read this view may have to be computed from the same version, so it stays open.
+		if t.Outcome.ConcernsReaders() && t.IsRead && t.Version != nil {
 			s.mu.pins = append(s.mu.pins, pin{t.Ticks.To, t.Version.Retain()})
 		}
 	}

@@ -87,8 +87,8 @@ func (s *scheduler) connect(tasks []*task, snap *catalog.Snapshot, from schedule
 	}
 }
 
-// findOutlived returns the tasks of the views under rel that read a relation with a retention. Whether they keep a history depends on the
-// views over them, and they notice that in a step. rel may be nil.
+// findOutlived returns the tasks of those views among rel and its direct and indirect inputs that read a relation with a retention. Whether
+// such a view keeps a history depends on the views that read it, so it must take a step to notice that rel has changed. rel may be nil.
 func (s *scheduler) findOutlived(snap *catalog.Snapshot, rel *catalog.Relation) (list []*task) {
 	if rel == nil {
 		return nil
@@ -154,7 +154,7 @@ func (s *scheduler) delist(k *task) {
 	s.tasks.Store(new(slices.DeleteFunc(slices.Clone(*s.tasks.Load()), func(other *task) bool { return other == k })))
 }
 
-// withProducers returns some tasks and those of the views that they read, directly or not. Each comes after those that it reads.
+// withProducers returns some tasks and those of the views that they read, directly or not. Every task comes after the tasks of its inputs.
 func (s *scheduler) withProducers(tasks []*task) (list []*task) {
 	seen := map[*task]bool{}
 	var add func(*task)

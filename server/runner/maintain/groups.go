@@ -8,6 +8,10 @@ import (
 	"github.com/miracledb/miracledb/server/runner/tick"
 )
 
+// A view that is behind catches up faster if it takes several ticks (batches of appends) in one step, but the step must fit into memory.
+// Consecutive ticks are therefore collected into groups with a bounded number of records and bytes. The end of a group is a boundary, at
+// which a step must end.
+
 // MergeLimit returns the number of records up to which appends may be merged into one tick. A single append is never
 // split.
 func (r *Views) MergeLimit() int64 { return r.o.Merging.Limit() }

@@ -97,8 +97,8 @@ func (s *scheduler) listBehind(id delta.RelationID) (holds []views.HistoryHold) 
 	return holds
 }
 
-// retainFrom says that the next start replays the log from p. It moves the pins of the log and the floors of the undo records to what all
-// holders still need.
+// retainFrom records that the next start replays the log from p. It then lets the log and the heaps discard the log records and undo
+// records that no holder needs any more.
 func (c *source) retainFrom(p log.Position) error {
 	o, past := c.o, &c.checkpoints.past
 	past.mu.Lock()

@@ -53,7 +53,8 @@ func (r *Views) Mirror(ctx context.Context, id delta.RelationID) error {
 	return nil
 }
 
-// holdCurrent returns the newest version that has the stored rows of a task that the caller owns between two steps, or nil.
+// holdCurrent returns a reference to the newest version that shows the view's rows as they are stored at present, or nil if there is none.
+// The caller has claimed the task, so no step changes the rows meanwhile.
 func (k *task) holdCurrent() held {
 	s := k.s
 	s.mu.Lock()

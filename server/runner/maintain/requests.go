@@ -10,6 +10,9 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
+// One goroutine, Views.Follow, applies the ticks (batches of appends) and owns the state of the source. This file lets other goroutines run
+// a function in that goroutine between two ticks, either at once or when all views have caught up, as a backup needs.
+
 // do runs a request in the goroutine that applies the ticks (Follow), between two ticks. The request receives the context of Follow; ctx
 // only bounds the wait for it to start.
 func (r *Views) do(ctx context.Context, request func(running context.Context) error) error {

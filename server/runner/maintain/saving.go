@@ -157,7 +157,9 @@ func (c *source) isCheckpointDue() bool {
 	return k.isWanted || len(k.requests) > 0 || isLong && k.isAffordable(time.Now(), steps)
 }
 
-// isAffordable reports whether a checkpoint that spares a restart some steps may begin: see checkpointPause and quietPause.
+// isAffordable reports whether a checkpoint is worth its cost at the time now. steps is how long a restart would need to repeat the views'
+// work. Either the pause after the last checkpoint must be over, or the log must be quiet and steps must exceed what the last checkpoint
+// cost.
 func (k *checkpoints) isAffordable(now time.Time, steps time.Duration) bool {
 	if now.Sub(k.ended) > checkpointPause*k.worked {
 		return true
@@ -395,7 +397,7 @@ func (c *source) endCheckpoint() error {
 	}
 	if s.result != nil {
 		k.at, k.newest = s.at, s.result
-		_ = c.retainFrom(k.at) // the pin stays where it was
+		_ = c.retainFrom(k.at) // After an error the log merely keeps more records than necessary.
 		for _, cleanup := range s.mu.cleanups {
 			err = errors.Join(err, cleanup())
 		}

@@ -8,6 +8,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// In a sharded deployment the leader decides for all shards when the rows of a stream expire, but it stores only its own shard. This file
+// makes it order expirations also for rows that only the other shards may have.
+
 // expirySteps is how many times within one retention period the leader orders the expiration of a sharded stream when its own shard has no
 // rows to expire.
 const expirySteps = 32

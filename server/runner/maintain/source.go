@@ -22,6 +22,11 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
+// This file is the event loop that feeds the materialized views. Its input is ticks: a tick has the changes of all relations between two
+// Positions of the log. For each tick the loop updates the column store, hands the changes to the tasks (one for each view), and gives the
+// scheduler a frame, the record of the tick's end. It then publishes a version, which is the catalog and the stores at that Position as
+// queries read them. Between ticks the loop advances checkpoints and serves requests from other goroutines.
+
 // source applies the ticks to the column store, passes their changes on to the tasks, and publishes a version for each. It belongs to the
 // goroutine that runs Views.Follow, and goes on to the next tick without waiting for the views' steps, unless their backlog is full or a
 // checkpoint must be completed first.
@@ -35,7 +40,8 @@ type source struct {
 	// ended at Open.
 	failed      error
 	isReplaying atomic.Bool
-	// readable counts the first two ticks since the start at which all relations can be read: see addFrame.
+	// readable counts, up to 2, the ticks since the start at which all relations can be read. addFrame keeps the versions of these ticks
+	// open for views that have lost their state.
 	readable int
 	// pending is what the tick in progress gives the tasks.
 	pending pendingFrame
@@ -437,7 +443,7 @@ func (c *source) publish(made held, exempt []delta.RelationID) error {
 // close is called after the last step. It releases the kept versions, abandons the backfills, and frees the memory of the views.
 func (c *source) close() {
 	if c.checkpoints.saving != nil {
-		_ = c.endCheckpoint() // the last checkpoint meets a lasting error again
+		_ = c.endCheckpoint() // If the error persists, the checkpoint in Views.Close reports it.
 	}
 	c.checkpoints.answer(errStopped)
 	c.isClosed = true
@@ -453,7 +459,8 @@ func (c *source) close() {
 	}
 }
 
-// eachAwake yields the tasks that are awake. The caller holds the mutex, unless the scheduler has stopped.
+// eachAwake yields the tasks that are awake, which means that they have ticks left to take. The caller holds the mutex, unless the
+// scheduler has stopped.
 func (s *scheduler) eachAwake(yield func(*task) bool) {
 	for place := range s.mu.plan.Awake() {
 		if !yield(place.Value) {

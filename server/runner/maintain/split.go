@@ -9,6 +9,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// A shard is split by starting each new, smaller shard from a copy of the old shard's stores. This file checks beforehand that the views
+// can be divided, and on a new shard it removes what belongs to the other new shards.
+
 // CheckSplit fails if the stores could not be divided among smaller shards now. uneven reports that one new shard would inherit the whole
 // state of some view: see log.Split. Errors: 0A000.
 func (r *Views) CheckSplit(ctx context.Context) (uneven bool, err error) {

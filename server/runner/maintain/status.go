@@ -12,6 +12,9 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
+// This file reports the state, lag and resource use of each materialized view. A view's task can be inspected only between two of its
+// steps, so a view that is in a long step is reported with its previous status.
+
 // statusPatience is how long a reader of the status waits for the steps that are running before it settles for the previous status.
 const statusPatience = 250 * time.Millisecond
 

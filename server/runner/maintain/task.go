@@ -13,6 +13,10 @@ import (
 	"github.com/miracledb/miracledb/sql/ivm"
 )
 
+// A task maintains one materialized view. It advances in steps, each of which takes the changes of a range of ticks (batches of appends)
+// and ends at a frame, the record of a tick's end. Package view computes the step. This file has what the scheduler remembers about each
+// task, and the function that runs a step in a worker.
+
 // task is a view.Task with its place in the schedule. The scheduler's mutex guards the other fields. It implements view.Place.
 type task struct {
 	*view.Task

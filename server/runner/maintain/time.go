@@ -150,7 +150,7 @@ type alarms struct {
 	earliest time.Time
 }
 
-// set makes a task's alarm go off when quiet has passed after now. A quiet of 0 removes the alarm.
+// set schedules a task's alarm for the time now + quiet. A quiet of 0 removes the alarm.
 func (a *alarms) set(k *task, now time.Time, quiet time.Duration) {
 	if quiet == 0 {
 		delete(a.until, k)

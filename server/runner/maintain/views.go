@@ -21,6 +21,10 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
+// This file has Views, the package's entry point, and its lifecycle. Open finds the Position from which the log must be replayed, Restore
+// loads the views, Follow applies the ticks (batches of appends), Stop ends the work, and Close writes a last checkpoint. Behind Views are
+// the source, which is the goroutine that receives the ticks, one task for each view, and the scheduler, which runs the tasks' steps.
+
 // options is what the source, the scheduler and the tasks share.
 type options struct {
 	view.Env
@@ -151,7 +155,7 @@ func (r *Views) Restore() error {
 		}
 	}
 	saved := r.saved
-	r.saved = nil // It refers to the programs, which must not outlive their views.
+	r.saved = nil // The checkpoint references the views' programs, which must not outlive their views.
 	if o.RecoveryPatience == 0 {
 		if err := restoreAll(tasks, saved); err != nil {
 			return err
@@ -285,7 +289,7 @@ var canceled = func() context.Context {
 	return ctx
 }()
 
-// addStored adds a task for each view of the catalog at the start, and returns each after those that it reads.
+// addStored adds a task for each view of the catalog at the start, and returns the tasks in dependency order, inputs first.
 func (s *scheduler) addStored(snap *catalog.Snapshot, at log.Position) []*task {
 	s.mu.Lock()
 	defer s.mu.Unlock()
