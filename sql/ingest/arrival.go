@@ -8,7 +8,8 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// A replay must repeat a column's default, so now() stands for the timestamp of a produced record, in UTC.
+// A produced record may lack a column whose default is now(). Replaying the log must give the same row again, so the clock cannot supply
+// the value. Such a column gets the record's own timestamp instead, in UTC.
 
 func isNow(def string) bool {
 	switch def {

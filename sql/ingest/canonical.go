@@ -8,8 +8,9 @@ import (
 	"github.com/miracledb/miracledb/internal/row/jsonrow"
 )
 
-// misplaced returns the reason why a record of a table with CanonicalKeys is rejected, or "": its key or partition is not the one that SQL
-// would write. Only a replay encounters such a definition. A row whose id was generated from its offset has no key to compare.
+// misplaced returns the reason why a record is rejected for its key or partition, or "". It applies to tables with CanonicalKeys, which
+// accept only the key bytes and the partition that SQL would write for the row. Only a replay of old records encounters such a definition.
+// A row whose id was generated from its offset has no key to compare.
 func (c *Codec) misplaced(r row.Row, key []byte, at Place) string {
 	n := c.Relation.CanonicalKeys
 	if n == 0 || c.generated {

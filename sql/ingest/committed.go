@@ -12,6 +12,10 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
+// This file decodes the records that SQL has written, which must give back exactly the committed rows. Their values are JSON. The columns
+// whose text is ambiguous, such as enums, whose labels can be renamed, are called carried. Their values are also in the record header
+// valuesHeader, in the binary row encoding.
+
 // Reader turns the batches of one partition into rows. A Codec reads the batches of clients, and a Committed those of SQL.
 type Reader interface {
 	// Decode returns a keyed relation's changes or an append-only relation's rows.

@@ -28,7 +28,8 @@ type Encoder struct {
 	// Rewritten has the relations whose rows were all copied by ALTER TABLE. Their records get rewrittenHeader.
 	Rewritten map[delta.RelationID]bool
 	// EventsInOrder begins a new batch whenever a keyed stream's next event goes to another partition. The batches of an append take effect
-	// one after the other, so every reader then gets the events in the order of writing. Take does not allow it.
+	// one after the other, so every reader then gets the events in the order of writing. An Encoder with this option must be read with
+	// Finish, not with Take.
 	EventsInOrder bool
 
 	now        int64
@@ -44,7 +45,7 @@ type Encoder struct {
 	dealt      int64 // counts the rows without a key, which go to the partitions round-robin
 }
 
-// shape is the compiled form of how a relation's rows are written as records.
+// shape has everything that is derived once from a relation's definition in order to write its rows as records.
 type shape struct {
 	rel    *catalog.Relation
 	schema *row.Schema
@@ -69,7 +70,7 @@ func shapeOf(rel *catalog.Relation) *shape {
 		schema := systemColumnsOf(rel).hide(rel.RowSchema())
 		shardKey := hashedColumn(rel)
 		s = &shape{rel, schema, jsonrow.NewEncoder(schema), shardKey, rel.ShardPartitions(), writtenFormat(rel), rel.Options[mapping.Partitioner], carriedColumns(schema), carriedKey(schema), MetadataOf(rel)}
-		if s.keyFormat != "" { // Committed reads only canonical keys
+		if s.keyFormat != "" { // A replay parses only the default (canonical) key format, so a tombstone must have its key in a header too.
 			s.carriedKey = schema.Key
 		}
 		slot.Store(s)

@@ -21,7 +21,7 @@ type ErasedRecords struct {
 	it       record.Iterator
 }
 
-// erasedKeys were erased under one definition.
+// erasedKeys are the keys that were erased under one definition of the relation, with the finder that reads keys by that definition.
 type erasedKeys struct {
 	finder *KeyFinder
 	keys   catalog.ErasedKeys

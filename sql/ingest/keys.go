@@ -20,6 +20,10 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
+// A Kafka consumer expects all records of one row to have the same key bytes and the same partition, whether SQL or a producer wrote them.
+// This file encodes a primary key as a record key, in the default (canonical) format or in the table's key_format, and implements the
+// partitioners of common Kafka clients. KeyOptions infers both settings from a topic's existing records.
+
 // PartitionBy returns the partition, of n, that one of mapping's partitioners chooses for a key.
 func PartitionBy(partitioner string, key []byte, n int32) int32 {
 	switch {

@@ -9,6 +9,10 @@ import (
 	"github.com/miracledb/miracledb/log/record"
 )
 
+// Some releases wrongly rejected rows that SQL had committed, when they replayed the log. Such rows are among the relation's rejected
+// records instead of in the relation. This file finds them in the log, so that the caller can commit them again unless the row has changed
+// since.
+
 // Lost is a change that SQL committed and that a release up to 0.20261225 rejected when it replayed the log.
 type Lost struct {
 	RecordChange

@@ -152,7 +152,8 @@ func clearUnsent(v *row.Value, zeroToo bool) {
 	}
 }
 
-// direct is decode for a stream without checks, generated columns or computed defaults, and a record without headers. The row is borrowed.
+// direct is a faster decode for a stream without checks, generated columns or computed defaults, and a record without headers. The next
+// call reuses the row's memory.
 func (m *mapped) direct(r *record.Record, at Place) (row.Row, string) {
 	v, err := m.read(r, at.Partition, m.past(at))
 	if err != nil {
@@ -171,7 +172,7 @@ func (m *mapped) decode(r record.Record, at Place) (_ row.Row, _ outcome, reason
 	original, retried := m.retriedFrom(r)
 	if retried && m.past(at) {
 		if m.keys == nil || !marked(r, rewrittenHeader) {
-			return nil, skipped, "" // the new declaration reads the original too
+			return nil, skipped, "" // The relation reads the original too, so this copy would be a duplicate.
 		}
 		retried = false // This copy is needed after all: ALTER TABLE has rewritten the older row after the original.
 	}

@@ -12,6 +12,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// A sharded stream rejects a record that is not in the partition of its shard key, as happens when a producer uses another partitioner.
+// This file reads such records back as rows, so that the caller can write them to the right partitions.
+
 // EachAcceptable calls fn with the row of each rejected record of a sharded stream that the stream's current definition accepts, apart from
 // its partition. rejected has their offsets, ascending, for each partition. fn owns the row, whose partition and offset columns are NULL.
 func EachAcceptable(ctx context.Context, l log.Log, c *Codec, rejected map[int32][]int64, fn func(partition int32, offset int64, r row.Row) error) error {

@@ -19,6 +19,10 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// This file infers a CREATE TABLE statement for an existing topic from a sample of its records: the columns, their types, the format and
+// the key. It proposes a primary key only if the topic is compacted, has tombstones or has Debezium's envelope, and otherwise an
+// append-only stream.
+
 // A proposal looks at the newest records of a topic, up to these bounds.
 const (
 	sampleRecords = 1000

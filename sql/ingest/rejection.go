@@ -24,7 +24,8 @@ func Rejection(table *catalog.Relation, reason string, key, value []byte) row.Ro
 	return row.Row{row.NewBytes(table.Topic[:]), row.NewText(reason), row.NewBytes(key), row.NewBytes(value), row.NewInt(0), row.Null}
 }
 
-// RejectedEvent makes a row of Rejections for an event whose Receipt is Rejected, as Stamp does of a produced one. Its topic has n partitions.
+// RejectedEvent makes a row of Rejections for an event whose Receipt is Rejected, because it reuses an id with other content. It does for
+// an event from SQL what Stamp does for a produced event. The stream's topic has n partitions.
 func RejectedEvent(stream *catalog.Relation, event row.Row, receipt Receipt, n int32) (row.Row, error) {
 	s := shapeOf(stream)
 	key, err := s.metadata.AppendKey(nil, event)

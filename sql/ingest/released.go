@@ -51,7 +51,8 @@ func newReleased(c *Codec, opts jsonrow.Options, w Writers) *released {
 	return r
 }
 
-// direct is decode for a stream without checks, generated columns or computed defaults, and a record without headers. The row is borrowed.
+// direct is a faster decode for a stream without checks, generated columns or computed defaults, and a record without headers. The next
+// call reuses the row's memory.
 func (c *released) direct(r *record.Record, at Place) (row.Row, string) {
 	borrowed, err := c.value(r.Value, at, r.Timestamp)
 	if err != nil {

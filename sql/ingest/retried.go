@@ -12,6 +12,10 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
+// A record that a relation has rejected may fit after the definition has changed. Retry then appends a copy of it, with a header that names
+// the original. This file writes and reads that header, so that the copy can take the original's place among the rejected records or as a
+// row.
+
 // retriedHeader marks the copy of a rejected record. Its value is "topic id/partition/offset" of the original.
 const retriedHeader = "miracledb.retry-of"
 
@@ -27,7 +31,8 @@ func retryOf(topic log.TopicID, partition int32, offset int64) record.Header {
 	return record.Header{Key: []byte(retriedHeader), Value: fmt.Appendf(nil, "%s/%d/%d", topic, partition, offset)}
 }
 
-// retriedFrom reads a record's retriedHeader. One that was mirrored from another topic means nothing here. The result refers to the record's bytes.
+// retriedFrom reads a record's retriedHeader. It ignores a header that names another topic, as that of a mirrored record does. The result
+// refers to the record's bytes.
 func (c *Codec) retriedFrom(r record.Record) (Retried, bool) {
 	for _, h := range r.Headers {
 		if string(h.Key) != retriedHeader {

@@ -14,6 +14,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// A stream can have hidden columns that say where each event is in the log: _partition, _offset, _timestamp and _position, called its
+// place. A keyed stream also has _revision, the event's number within its key. This file fills those columns when a record is decoded.
+
 // systemColumns are the indexes of a stream's hidden columns, each -1 if the stream lacks it. They do not come from the record's value. They
 // are filled last, so that no constraint depends on them, and a record that was accepted before the append is accepted after it too.
 type systemColumns struct{ revision, partition, offset, timestamp, position int }
