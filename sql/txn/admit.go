@@ -199,7 +199,9 @@ func (in *admission) order(a log.Append) (*log.Ticket, error) {
 func (s *Sequencer) producedTo(r *catalog.Relation, t *log.Ticket) {
 	for _, h := range s.mu.locks.holders(Resource{ID: r.ID}) {
 		if h.modes&steady.set() != 0 {
-			h.tx.overtake(r) // a Kafka cluster has acknowledged the records, so they could not be held back
+			// This transaction needs the relation to stay unchanged, so it is aborted. The records could not be held back, because an
+			// external Kafka cluster has acknowledged them already.
+			h.tx.overtake(r)
 		}
 	}
 	s.mu.written[r.ID] = t.Position

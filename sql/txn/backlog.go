@@ -13,8 +13,9 @@ import (
 // A produced batch is acknowledged once it is durable, and its rows stay in memory until the applier has written them to the heap. Producers
 // can be faster than the applier for any length of time, so a batch for a table waits while too many rows are ahead of it.
 //
-// The batches of a log.SharedLog cannot wait, so their rows are not kept while the backlog is full. They still overtake exactly the
-// transactions that have locked them. The applier decodes them again, and a writer that needs any row of the table waits until it has.
+// The batches of a log.SharedLog (an external Kafka cluster) cannot wait, so their rows are not kept while the backlog is full. Such a
+// batch still aborts exactly the transactions that have locked its rows. The applier decodes the batch again, and a writer that needs any
+// row of the table waits until the batch is applied.
 
 // backlog measures the produced rows of tables that wait for the applier.
 type backlog struct {

@@ -61,8 +61,8 @@ func (f *bufferedLocks) note(list []takenLock) {
 	f.taken.Add(b)
 }
 
-// takeSince removes from the last chunk the locks that were taken after since, such as a savepoint, and returns them. An empty result means
-// that none is left.
+// takeSince removes the locks that were taken after the mark since, such as a savepoint, from the last chunk only, and returns them. An
+// empty result means that none is left.
 func (f *bufferedLocks) takeSince(since LockMark) (list []heldLock, err error) {
 	if len(f.chunks) == 0 || f.chunks[len(f.chunks)-1].last < since {
 		return nil, nil
@@ -119,8 +119,8 @@ func (tx *Tx) bufferLocks() error {
 	return nil
 }
 
-// noteLoaded lists the locks on the keys of a bulk insert, so that a rollback to a savepoint can release them. tx.taken must have no row
-// lock, because that older lock would be listed after these.
+// noteLoaded lists the locks on the keys of a bulk insert, so that a rollback to a savepoint can release them. The list must stay in the
+// order of the savepoints, so the caller has first moved the older row locks out of tx.taken (bufferLocks).
 func (tx *Tx) noteLoaded(sets []keySet) {
 	var list []takenLock
 	for i := 0; i < len(sets) && tx.taken.open > 0; i++ {

@@ -107,7 +107,7 @@ func (tx *Tx) Follow(rel *catalog.Relation, key []row.Value, n int) ([]row.Value
 	}
 }
 
-// changedBefore reports whether one of the first n changes is of a row.
+// changedBefore reports whether one of the transaction's first n changes has changed the row res.
 func (tx *Tx) changedBefore(res Resource, n int) bool {
 	_, found := tx.lastRecord(res.ID, []byte(res.Key), n)
 	return found

@@ -72,7 +72,8 @@ func (tx *Tx) isRepeated(ctx context.Context, table *catalog.Relation, key []byt
 	return ingest.SameEvent(table.Stream, earlier, event), nil
 }
 
-// readEvent returns an event of another transaction, whose id this one has locked and found.
+// readEvent returns the event that another transaction has appended at key. The caller has locked the event's id and found it in use, so
+// the event must exist.
 func (tx *Tx) readEvent(ctx context.Context, table *catalog.Relation, key []byte) (row.Row, error) {
 	s := tx.seq
 	encoded, found, err := s.o.Heap.Get(table.ID, key)

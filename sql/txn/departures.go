@@ -114,9 +114,9 @@ func (s *Sequencer) pruneDepartures() {
 	}
 }
 
-// departureAfter returns the first commit after a Position that has deleted the row at a key or moved it away (a departure), or nil. vacant
-// says that the key has no row now. The row that the reader saw must then have left, so the last departure is returned even if it is not
-// after at. unlisted says that a row of the table may have moved without a recorded departure.
+// departureAfter returns the first commit after the Position at that has deleted the row res or given it another key, or nil. vacant says
+// that the key has no row now. The row that the reader saw must then have left, so the last departure is returned even if it is not after
+// at. unlisted says that a row of the table may have moved without a recorded departure.
 func (s *Sequencer) departureAfter(res Resource, at log.Position, vacant bool) (first *departure, unlisted bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -144,7 +144,7 @@ func (p *piece) encodeColumns() (err error) {
 	if err != nil {
 		return err
 	}
-	for i := range p.changes { // The sequencer's history may need them.
+	for i := range p.changes { // A SERIALIZABLE transaction may check its reads against these encoded rows.
 		decoded.Changes = append(decoded.Changes, ingest.RecordChange{Relation: stream, Row: row.Row{}, Encoded: p.changes[i].New})
 	}
 	decoded.Stream, decoded.Columns = stream, append(decoded.Columns, columns.NewRecord())
@@ -204,7 +204,7 @@ func joinDecoded(pieces []*ingest.Decoded) *ingest.Decoded {
 }
 
 // joinBatches concatenates the batches of each partition. The partitions keep the order of their first batches. The batches of keyed
-// streams stay as they are: see ingest.Encoder.EventsInOrder.
+// streams stay separate, because joining them would change the order of events across partitions.
 func (tx *Tx) joinBatches(pieces [][]log.PartitionBatch) (joined []log.PartitionBatch) {
 	if len(pieces) == 1 {
 		return pieces[0]

@@ -130,7 +130,7 @@ func (e *encoder) start(finishing bool) (err error) {
 		p.records = ingest.NewEncoder(e.now, e.partitions, 0)
 		p.records.Codec = record.Snappy
 	}
-	if finishing { // Until then the map may change.
+	if finishing { // Before the commit, statements may still change the map while the piece is encoded.
 		p.records.Rewritten = e.tx.rewritten
 	}
 	e.running = append(e.running, p)

@@ -11,6 +11,9 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
+// An erasure removes all data of one key, from the log too. A transaction requests it with a catalog record, which names the key only by a
+// digest. This file lists a transaction's erasures, and refuses new rows that must not commit with them.
+
 // Erasures returns the erasures that the transaction has defined.
 func (tx *Tx) Erasures() (list []log.Erased) {
 	for i := 0; tx.erases && i < len(tx.records); i++ {

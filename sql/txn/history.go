@@ -30,7 +30,7 @@ type history struct {
 	latest   map[Resource]log.Position
 	// from is the Position after which versions is complete, apart from the relations in untracked.
 	from log.Position
-	// began is the last append before the history was begun, or nil.
+	// began is the last append before the recording of versions started, or nil.
 	began *log.Ticket
 	// untracked has the last change of each relation whose changed rows the sequencer does not know, such as a change of a raw topic, by a
 	// transaction that has spilled to disk, or by the ON DELETE CASCADE of a produced record.

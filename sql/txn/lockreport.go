@@ -7,6 +7,9 @@ import (
 	"time"
 )
 
+// This file reports the held and awaited locks in the form of PostgreSQL's pg_locks and pg_blocking_pids. A Party is the owner of locks,
+// normally a session.
+
 // These are the Resource.ID values of advisory locks and of definition locks. No relation has them.
 const (
 	AdvisorySpace   = math.MaxUint32

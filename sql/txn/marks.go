@@ -1,5 +1,9 @@
 package txn
 
+// A rollback to a savepoint releases the locks that were taken after it, as in PostgreSQL. While a savepoint or another LockMark is open,
+// the transaction therefore lists each new lock with the newest mark. A transaction with very many row locks keeps them in its write buffer
+// instead of the lock table, so a release looks in both places.
+
 // LockMark is a point in a transaction, such as a savepoint. ReleaseLocks releases the locks that were taken after it.
 type LockMark int
 

@@ -10,6 +10,9 @@ import (
 	"github.com/miracledb/miracledb/sql/txn/buffer"
 )
 
+// This file bounds the memory of a transaction. When its row locks become many, they move from the lock table, which all transactions
+// share, into its own write buffer. When the write buffer grows too large, it spills to disk.
+
 // A transaction below 1/leastSpill of Options.Spill stays in memory even when the pool is short, because on disk it would need about as much
 // memory for buffers.
 const leastSpill = 8

@@ -2,10 +2,13 @@ package txn
 
 import "context"
 
-// A commit with catalog records excludes the creation of topics, which takes no other lock, from the check of its names until the catalog
-// has them. It must not do so while it waits or writes its rows, because every other definition needs the same exclusion.
+// The creation of a topic takes no SQL lock, so a new topic could take a name that a transaction is about to define. A commit with catalog
+// records therefore claims its names: it blocks the creation of topics, checks that the names are free, and lifts the block when the
+// catalog has them. Every other commit with definitions needs the same block, so a transaction must not hold it while it waits for other
+// work or writes its rows.
 
-// ClaimNamesWith sets the function that begins that exclusion, and fails if a name is taken. Commit may call it more than once.
+// ClaimNamesWith sets the function that blocks the creation of topics until release is called, and that fails if one of the transaction's
+// names is taken. Commit may call the function more than once.
 func (tx *Tx) ClaimNamesWith(claim func(context.Context) (release func(), err error)) {
 	tx.names.claim = claim
 }

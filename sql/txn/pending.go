@@ -91,7 +91,8 @@ func (s *Sequencer) Applied(at log.Position) {
 	}
 }
 
-// pending returns the newest version of res that is not applied, or nil. If that is not known, the result is undecided and has no ticket.
+// pending returns the newest version of res that is not applied, or nil. If the table or index has unapplied changes that were not kept in
+// memory, that version is unknown. The result then has undecided set, and no ticket.
 func (s *Sequencer) pending(res Resource) *pendingRow {
 	s.lockListed(res.ID)
 	defer s.mu.Unlock()
@@ -106,8 +107,9 @@ func (tx *Tx) Newest(ctx context.Context, rel delta.RelationID, key []byte) (enc
 	return tx.newest(ctx, Resource{rel, string(key)}, tx.seq.o.Rows.Get)
 }
 
-// newest returns the version of res that waits to be applied, if there is one, and otherwise calls applied. If that version is undecided,
-// it waits until the version is applied. It ignores an undecided version that was submitted during the wait.
+// newest returns the newest version of res. That is its version in memory if one waits to be applied, and otherwise the stored version,
+// which the function applied reads. If only the applier can tell the value (pendingRow.undecided), newest first waits for the applier. It
+// ignores a further such version that was submitted during the wait.
 func (tx *Tx) newest(ctx context.Context, res Resource, applied func(delta.RelationID, []byte) ([]byte, bool, error)) ([]byte, bool, error) {
 	if tx.Truncated(res.ID) {
 		return nil, false, nil
@@ -180,7 +182,8 @@ func (s *Sequencer) acknowledgesEarly(tx *Tx, pos log.Position) bool {
 	for r := range tx.Relations() {
 		if s.o.Catalog.Current().IsReadByView(r.ID) {
 			tx.party.viewed = pos
-			s.o.Hurry() // other sessions read a materialized view without waiting for it
+			// Other sessions read a materialized view without waiting for this commit, so it is applied at once to keep the view fresh.
+			s.o.Hurry()
 		}
 	}
 	return true

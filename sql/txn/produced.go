@@ -157,7 +157,7 @@ func (c *producedCheck) checkAppend(ctx context.Context, e *log.Entry) error {
 		c.scanned += limit.Bytes(len(b.Batch))
 	}
 	switch {
-	case e.Txn != 0: // the history has the rows of SQL's commits
+	case e.Txn != 0: // This is a SQL commit, whose rows checkVersions compares with the reads.
 		return nil
 	case slices.ContainsFunc(e.Lacking, c.wasRead):
 		return errReadChanged

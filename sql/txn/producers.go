@@ -16,8 +16,9 @@ import (
 // acknowledged until the transaction has ended, and so follow its definitions in the log. If the transaction is idle for Options.Patience,
 // the batch goes first and the transaction fails. On an external Kafka cluster (log.SharedLog) the batch always goes first.
 
-// HoldProducers holds back the batches that are produced to a table until the transaction ends, and waits until the earlier ones are applied.
-// The transaction has a table lock that excludes writers. A log.SharedLog has acknowledged a batch already, so there the batch always goes first.
+// HoldProducers holds back the batches that are produced to a table until the transaction ends, and waits until the earlier ones are
+// applied. The transaction has a table lock that excludes writers. An external Kafka cluster (log.SharedLog) acknowledges batches by
+// itself, so they cannot be held back, and such a batch makes the transaction fail instead.
 func (tx *Tx) HoldProducers(ctx context.Context, rel delta.RelationID) error {
 	if tx.strong[rel]&steady.set() != 0 {
 		return nil

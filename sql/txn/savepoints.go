@@ -9,6 +9,9 @@ import (
 	"github.com/miracledb/miracledb/sql/txn/buffer"
 )
 
+// A savepoint records how far each of the transaction's lists has grown: its row changes, catalog records, truncated tables, and conditions
+// on events (boundaries). A rollback to the savepoint cuts each list back, and releases the locks that were taken since.
+
 type savepoint struct {
 	name       string
 	changes    buffer.Mark

@@ -76,10 +76,10 @@ type Sequencer struct {
 		sync.Mutex
 		locks      lockTable
 		pending    resourceMap[*pendingRow]            // rows appended and not yet applied
-		queue      []*pendingRow                       // the same; those of one table are in order of position
-		unlisted   map[delta.RelationID][]producedRows // such rows that are not in pending and queue yet
+		queue      []*pendingRow                       // the rows of pending, in log order within each table
+		unlisted   map[delta.RelationID][]producedRows // unapplied rows that are not in pending and queue yet
 		attached   []attachment                        // in order of position
-		backlog    backlog                             // the size of those that clients have produced
+		backlog    backlog                             // the size of the unapplied rows that clients have produced
 		producedAt log.Position                        // of the last record that a client has produced into a table
 		written    map[delta.RelationID]log.Position   // last change of each relation since the start; key 0 is the catalog
 		applied    log.Position                        // what the heap has

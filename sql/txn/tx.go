@@ -224,10 +224,11 @@ func (tx *Tx) checkBeforeCommit() error {
 	return tx.CheckReads()
 }
 
-// isBulky reports whether only few commits of this size fit into the queues of the background.
+// isBulky reports whether the commit is so large that it is applied in the background, where only a few commits of this size can be queued.
 func (tx *Tx) isBulky() bool { return tx.Large() || tx.Size() > SlowBytes }
 
-// awaitBehind waits for the background work that the commit would otherwise wait for in the log, with all later appends behind it.
+// awaitBehind waits until the background jobs on the relations that the commit defines or bulk-writes have ended. If the commit were
+// appended first, the applier would have to wait for these jobs, and would hold up all later appends.
 func (tx *Tx) awaitBehind(ctx context.Context) error {
 	var written []delta.RelationID
 	if tx.isBulky() {
@@ -413,7 +414,8 @@ func (tx *Tx) setEntriesPending(decoded *ingest.Decoded, t *log.Ticket) {
 	}
 }
 
-// setEntriesUnkept makes the users of the indexes that tx has changed wait until it is applied. The caller holds the sequencer's mutex.
+// setEntriesUnkept replaces setEntriesPending for a commit with too many rows to note each index entry. It marks the whole indexes as
+// changed, so a writer that looks up an entry waits until the commit is applied. The caller holds the sequencer's mutex.
 func (tx *Tx) setEntriesUnkept(t *log.Ticket) {
 	s := tx.seq
 	for r := range tx.Relations() {
