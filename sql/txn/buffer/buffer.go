@@ -29,7 +29,8 @@ type Buffer struct {
 	index       *spill.Index // nil until a key is set
 	scratch     []byte
 	count       int
-	// starts is a sparse index from the numbers of changes to their offsets. Its first sparse entries are on disk, diskStride apart.
+	// starts is a sparse index from the numbers of changes to their offsets. The entries starts[:sparse] point to records on disk, and are
+	// at least diskStride apart.
 	starts []place
 	sparse int
 	// size is the Size of all records, and spilledSize that of those on disk.
@@ -122,7 +123,7 @@ func (b *Buffer) write(c *Change, stored Stored, e entry) error {
 
 // Claim notes that the row at key takes a value of a unique index.
 func (b *Buffer) Claim(index delta.RelationID, value, key []byte) error {
-	const claimValues = 4 // A claim and its lock take about as much as so many values.
+	const claimValues = 4 // A claim and its lock take about as much memory as this many row values.
 	e, err := b.entry(index, value)
 	if err != nil {
 		return err
@@ -174,8 +175,8 @@ func (b *Buffer) Mark() Mark {
 	return Mark{place{b.count, b.records.End()}, b.size, len(b.definitions), len(b.redefined)}
 }
 
-// Rollback forgets the changes, the claimed unique values and the redefinitions after Mark returned to, also for open snapshots. Locks
-// stay. After an error the Buffer can only be closed.
+// Rollback returns the Buffer to the state that the Mark describes. It forgets the later changes, claimed unique values and redefinitions,
+// and removes them from open snapshots too. Locks stay. After an error the Buffer can only be closed.
 func (b *Buffer) Rollback(to Mark) error {
 	if err := b.rollbackOrders(to.offset); err != nil {
 		return err

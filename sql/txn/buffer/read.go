@@ -11,6 +11,10 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// This file reads a transaction's changes back from its Buffer, in their order or by key. Changes are numbered from 0, so "the first n
+// changes" is an earlier state of the transaction. Each record points to the previous record of its key, which leads to a row's older
+// versions. Claims, the records that note a taken value of a unique index, lie between the changes and are not counted.
+
 const (
 	// BatchChanges and batchBytes bound the changes that a read returns at once. The column store takes a block of BatchChanges rows without
 	// copying it.

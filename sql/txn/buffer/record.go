@@ -10,6 +10,9 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
+// This file encodes the records of a transaction's Buffer. A record begins with its kind, and with its owner, its number and the offset of
+// its key's previous record as varints. The key, the old row, the new row and an optional moved row follow, each after its length.
+
 // Change is one row's change: Old is nil for an insert, New for a delete. Key is the heap key of the row.
 type Change struct {
 	Relation *catalog.Relation
@@ -126,7 +129,8 @@ func decode(rel *catalog.Relation, encoded []byte) (row.Row, error) {
 // Row returns the new row, or nil for a delete.
 func (r *Record) Row() (row.Row, error) { return decode(r.Relation, r.New) }
 
-// change decodes the rows. Like all that a Buffer decodes they are copies, since a value that is kept would otherwise hold a whole chunk.
+// change decodes the rows. They are copies, because a value that the caller keeps would otherwise keep a whole block of the Buffer's memory
+// alive.
 func (r *Record) change() (c Change, err error) {
 	c = Change{Relation: r.Relation, Key: r.Key}
 	if c.Old, err = decode(r.Relation, r.Old); err != nil {
