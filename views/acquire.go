@@ -128,8 +128,8 @@ func channelOf(waiters *chan struct{}) chan struct{} {
 // somethingMissing is what findArrival returns to a caller that does not wait.
 var somethingMissing = make(chan struct{})
 
-// findArrival returns nil if the version has the views of a need, or if there is no version. For a caller that waits, it otherwise returns a
-// channel that is closed when that may have changed.
+// findArrival returns nil if h has all the views that n asks for, or if h is nil. Otherwise it returns a channel. If waits is set, the
+// channel is closed when a missing view may have arrived; if not, it is only a non-nil marker. The caller holds Latest.mu.
 func (h *Held[V]) findArrival(n Need, waits bool) chan struct{} {
 	if h == nil || len(h.missing) == 0 {
 		return nil

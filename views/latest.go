@@ -26,7 +26,8 @@ type Latest[V Snapshot] struct {
 
 	// expecting counts the readers that wait for nothing but the next version.
 	expecting atomic.Int32
-	// sharedSought is when a reader last looked for a shared version, in Unix nanoseconds. One that waits does so after each publication.
+	// sharedSought is when a reader last looked for a shared version, in Unix nanoseconds. A waiting reader looks again after each
+	// publication, which renews the time.
 	sharedSought atomic.Int64
 
 	mu struct {
@@ -176,8 +177,8 @@ func (h *Held[V]) TryRetain() bool {
 	return h.refs > 0
 }
 
-// TryPass reports whether the slow views that Publish has named as exempt may skip the version, which they may if it is open only because
-// of Keep. Once the result is true, it stays true.
+// TryPass reports whether the slow views that Publish has named as exempt may skip this version instead of being computed at its Position.
+// They may if nobody reads the version, and only Latest.Keep holds it open. Once the result is true, it stays true.
 func (h *Held[V]) TryPass() bool {
 	h.latest.mu.Lock()
 	defer h.latest.mu.Unlock()
