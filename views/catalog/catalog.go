@@ -177,7 +177,7 @@ type Snapshot struct {
 	byID       relationSet
 	byTopic    hashed[log.TopicID, *Relation]
 	byPart     hashed[name, relationSet] // the relations that have an index or a constraint of each name
-	byUse      hashed[use, relationSet]  // see uses.go
+	byUse      hashed[use, relationSet]  // the relations whose definitions use each object or feature
 	namespaces map[name]*Namespace       // keyed by names whose relation field is empty
 	databases  map[delta.RelationID]*Database
 	types      map[delta.RelationID]*UserType
@@ -186,7 +186,7 @@ type Snapshot struct {
 	builtins   map[delta.RelationID]*BuiltinACL
 	versions   hashed[delta.RelationID, uint64]
 	next       delta.RelationID
-	// See Partials and ShardedPartials.
+	// partials and shardedPartials are the ids of the two tables in which shards exchange the partial results of views, or 0.
 	partials, shardedPartials delta.RelationID
 	position                  log.Position
 	prunes                    int
@@ -428,7 +428,7 @@ func sortByID(rs []*Relation) {
 	slices.SortFunc(rs, func(a, b *Relation) int { return int(int64(a.ID) - int64(b.ID)) })
 }
 
-// Namespaces lists the schemas by name.
+// Namespaces lists the schemas in the order of their ids.
 func (s *Snapshot) Namespaces() []*Namespace {
 	ns := slices.Collect(maps.Values(s.namespaces))
 	if s.scoped {

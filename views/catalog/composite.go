@@ -5,6 +5,9 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 )
 
+// This file resolves the OIDs of composite types: those of CREATE TYPE … AS, and the row types of relations. A row type's OID is computed
+// from its relation's id. The OID of a composite type or an enum is even, and the next odd number is its array type.
+
 // IsComposite reports whether the type was created by CREATE TYPE … AS (…).
 func (t *UserType) IsComposite() bool { return t.Fields != nil }
 
@@ -62,7 +65,8 @@ func (s *Snapshot) ResolveType(oid TypeRef) row.Type {
 	return t
 }
 
-// CurrentType returns the OID that a type has now: see RelationOfType.
+// CurrentType returns the present OID of a type. It differs from oid only for the row type, or its array, of a relation that has been
+// rewritten under a new id.
 func (s *Snapshot) CurrentType(oid TypeRef) TypeRef {
 	if r := s.RelationOfType(oid); r != nil {
 		return row.CompositeOID(uint32(r.ID)) | oid&1

@@ -33,7 +33,7 @@ type Erasure struct {
 	RejectedIn delta.RelationID `json:"-"`
 }
 
-// Listed returns the erasure's entries in the log's list.
+// Listed returns the entries by which the log's own list of erasures (log.Erasures) records this erasure, one for each digest of the key.
 func (e *Erasure) Listed() []log.Erased {
 	list := []log.Erased{e.Erased}
 	for _, digest := range e.Former {

@@ -8,6 +8,10 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 )
 
+// A keyed stream is an event store: it numbers the events of each key with consecutive revisions, recognizes a repeated event by its id,
+// and finds events by their tags. This file has the part of a definition that describes such a stream, and the hidden columns of all
+// streams.
+
 // The options of a keyed stream. Each names a column, as does KeyOption.
 const (
 	EventIDOption = "event_id"

@@ -92,7 +92,8 @@ func (h *history) note(old, s *Snapshot, id delta.RelationID, at log.Position) {
 	}
 }
 
-// noteType is note for a type. was is nil if the record creates the type, and is if it drops it. Types and relations share their names.
+// noteType is note for a type. The old definition, was, is nil if the record creates the type. The new definition, is, is nil if the record
+// drops it. Types and relations share their names.
 func (h *history) noteType(was, is *UserType, at log.Position) {
 	nameOf := func(t *UserType) name { return nameIn(t.Database, t.Schema, t.Name) }
 	moved := was == nil || is == nil || nameOf(was) != nameOf(is)
@@ -112,7 +113,8 @@ func (h *history) noteType(was, is *UserType, at log.Position) {
 	}
 }
 
-// Retyped returns the last Position at which a query that computes values of some types got another meaning through them.
+// Retyped returns the last Position at which one of the types changed in a way that alters the result of a query that casts to it: the type
+// took over a name that was in use before, or its labels or fields changed.
 func (c *Catalog) Retyped(types []row.Type) (last log.Position) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

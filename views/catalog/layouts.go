@@ -67,9 +67,9 @@ func (c *Catalog) Layouts(rel *Relation) []Layout {
 	return list[first:end:end]
 }
 
-// KeyEraOf returns the KeyEra for a relation that is being created over an existing topic. The relation keeps the era of the topic's
-// last layout if their key columns have the same names. Otherwise it gets the next era, so that earlier erasures do not match keys that
-// may now identify other rows.
+// KeyEraOf returns the KeyEra for a relation that is being created over an existing topic. The era is a counter that is hashed into the
+// digests of erased keys. The relation keeps the era of the topic's last layout if their key columns have the same names. Otherwise it gets
+// the next era, so that earlier erasures do not match keys that may now identify other rows.
 func (c *Catalog) KeyEraOf(rel *Relation) uint32 {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -2,6 +2,9 @@ package catalog
 
 import "time"
 
+// A fault is a row on which a materialized view's query fails, as with a division by zero. This file has the option that decides whether
+// such a row makes reads of the view fail or is left out, and how long the fault of a skipped row is kept.
+
 // The values of a materialized view's option on_fault.
 const (
 	// FailOnFault, the default, makes reads fail while the view has a fault.

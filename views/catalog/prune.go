@@ -8,6 +8,10 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
+// The catalog's topic keeps every version of every object, so it would grow forever under a load that creates and drops tables. Pruning
+// forgets the dropped objects that nothing needs any more: one Prune record lists them, and carries the few facts that must outlive their
+// records.
+
 // pruneID is the id of the records that have a Prune. No object has it.
 const pruneID delta.RelationID = 1
 

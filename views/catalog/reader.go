@@ -9,6 +9,9 @@ import (
 	"github.com/miracledb/miracledb/log/record"
 )
 
+// This file reads and decodes the catalog's topic. An object is pruned when a later Prune record says that it was dropped and that nothing
+// needs its records any more. Compaction may have removed any of those records already, so a reader can ask to skip them all.
+
 // DecodeBatches appends the records of whole batches of the catalog's topic to list.
 func DecodeBatches(list []*Record, batches []byte) ([]*Record, error) {
 	return decodeSome(list, batches, nil)

@@ -28,7 +28,8 @@ const (
 // CurrentMapping is the Mapping of a new definition, once all members of a cluster read it.
 const CurrentMapping = WatermarkSemantics
 
-// FirstMissing returns the oldest version that a stored definition of a table or stream lacks, or 0 if the definition is current.
+// FirstMissing returns the version after the Mapping of a stored table or stream, which is the oldest change of the rules that its
+// definition lacks. It returns 0 if the definition is current, and for any other relation.
 func (r *Relation) FirstMissing() Semantics {
 	if r.Kind != Table && r.Kind != Stream || r.Version == 0 || r.Temporary() || r.Mapping >= CurrentMapping {
 		return 0

@@ -10,6 +10,9 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
+// In a sharded cluster, each node stores only some partitions of a sharded stream: its shard. One column, the shard key, decides a row's
+// partition. This file says which relations are sharded, and whether a query may rely on all rows with one key being in one shard.
+
 // ShardKeyOption names the column by which the rows of a stream or of a view that merges the shards' results are placed in partitions, and
 // so in shards.
 const ShardKeyOption = "shard_key"

@@ -6,6 +6,10 @@ import (
 	"time"
 )
 
+// This file has the parts of a definition that concern time: how long rows are kept, and whether a view emits a window only when it closes.
+// A downsampling view, or tier, aggregates its input into time buckets, and may keep them longer than the input keeps its rows. The file
+// also compares the definitions of a view, and lists the relations that a view is computed from.
+
 // Timing holds the effective values of the options retention and emit, whose text is in Relation.Options. A definition that an earlier
 // release stored has only the text, which has no effect until ALTER ... SET sets it again.
 type Timing struct {

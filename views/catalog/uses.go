@@ -35,7 +35,7 @@ func (r *Relation) listUses() (uses []use) {
 	if r.Kind == Stream || r.Retention > 0 || r.Final || r.Temporal {
 		add(usesTime, 0)
 	}
-	if r.PartOf != 0 { // Its view stands for it.
+	if r.PartOf != 0 { // An internal part of a view is not listed as a user, because the view itself is.
 		return uses
 	}
 	add(inQuery, r.DependsOn...)
@@ -103,10 +103,11 @@ func (s *Snapshot) OwnerOf(sequence delta.RelationID) (r *Relation, column int, 
 // Users lists the tables with a column whose default names a relation.
 func (s *Snapshot) Users(id delta.RelationID) []*Relation { return s.listUsers(inDefault, id) }
 
-// WithPolicies lists those of Relations that have a policy of row security.
+// WithPolicies is Relations restricted to the relations that have a row security policy.
 func (s *Snapshot) WithPolicies() []*Relation {
 	return slices.DeleteFunc(s.listUsers(usesPolicies, 0), s.isUnlisted)
 }
 
-// Timed lists those of WithInternal for which it matters when rows arrive: streams, relations with a retention, final views and temporal joins.
+// Timed lists the relations, internal ones included, for which it matters when rows arrive: streams, relations with a retention, final
+// views and temporal joins.
 func (s *Snapshot) Timed() []*Relation { return s.listUsers(usesTime, 0) }
