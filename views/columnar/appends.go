@@ -41,7 +41,8 @@ type History struct {
 	Unplaced delta.Position `json:"unplaced,omitzero"`
 	// Expired is the last append of which rows have expired.
 	Expired delta.Position `json:"expired,omitzero"`
-	// Thinned is the last tick that ordered rows of a stream to expire. It is zero where that is not recorded.
+	// Thinned is the Position of the last change that asked for rows of the stream to expire (RelationChange.Expire). It is zero where that
+	// is not recorded.
 	Thinned delta.Position `json:"thinned,omitzero"`
 	// Newest has the greatest times among the rows that have expired. If Untimed is set, it omits some of those rows.
 	Newest  newestTimes `json:"newest,omitzero"`

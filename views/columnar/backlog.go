@@ -8,6 +8,11 @@ import (
 	"github.com/apache/arrow/go/v17/arrow"
 )
 
+// Turning every small commit into Arrow arrays would be wasted on a table that nobody scans. A table's changes therefore wait, still
+// encoded, in a backlog, and are decoded (fed) into its tail, the in-memory columns, only when needed. A snapshot that is published
+// meanwhile records a debt: how many of the waiting changes belong to it. Feeding pays the debt, by giving the snapshot a copy of the
+// relation with exactly those changes.
+
 // backlogEdits is the number of edits at which a backlog is decoded and added to the columns. It is limited because ticks wait meanwhile.
 const backlogEdits = 16 << 10
 
@@ -44,8 +49,8 @@ type waitingEdit struct {
 
 func (b *backlog) memory() int64 { return int64(len(b.rows) + 40*len(b.edits)) }
 
-// debt describes the changes that a published Relation still lacks. Usually these are the oldest undecoded edits in the backlog of the
-// relation of, and edits is their number. A reader calls Relation.complete, which returns paid, a copy that includes the changes.
+// debt describes the changes that a published Relation still lacks. Usually they are the undecoded changes of.backlog.edits[:edits]. A
+// reader calls Relation.complete, which returns paid, a copy that includes the changes.
 type debt struct {
 	of    *relation
 	edits int
@@ -149,7 +154,7 @@ func (r *Relation) complete() *Relation {
 	if r.debt.paid.Load() == nil {
 		r.store.apply.Lock()
 		defer r.store.apply.Unlock()
-		_ = r.store.feed(r.debt.of) // the result has the error
+		_ = r.store.feed(r.debt.of) // feed also stores its error in the failure field of the relation that is returned.
 	}
 	return r.debt.paid.Load()
 }

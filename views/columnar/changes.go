@@ -36,7 +36,7 @@ func (r *Relation) Appended(ctx context.Context, after, through delta.Position, 
 	return r.Living(ctx, after, through, fn)
 }
 
-// Living is Appended without the rows that have expired or have no Position.
+// Living is like Appended, but skips the rows that have expired or have no Position instead of failing because of them.
 func (r *Relation) Living(ctx context.Context, after, through delta.Position, fn Visitor) error {
 	if !after.Less(through) {
 		return nil

@@ -14,6 +14,9 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
+// This file has the two containers from which a Parquet column chunk is encoded: a list of values in Parquet's physical layout, which
+// shares Arrow's buffers where the layouts agree, and the hash table for dictionary encoding.
+
 // valueList has values of one of Parquet's physical types, and no nulls. A boolean takes a byte.
 type valueList struct {
 	// width is the size of each value. If it is 0, value i is data[offsets[i]:offsets[i+1]].

@@ -12,6 +12,10 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 )
 
+// PostgreSQL's numeric can be NaN, but the decimals of Arrow and Parquet cannot. A NaN is therefore stored as a reserved integer below all
+// real values. This file converts that integer between widths, and finds the columns that may contain it, so that a reader of the files
+// does not take it for a number.
+
 // narrowDecimal converts a decimal to the integer that a segment stores. NaN becomes the least integer of that width, which no precision
 // reaches.
 func narrowDecimal[T int32 | int64](v decimal128.Num, least T) T {

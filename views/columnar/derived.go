@@ -10,8 +10,9 @@ import (
 )
 
 // A derived relation holds the rows of an append-only materialized view. Its rows are not in the log, so Apply does not change it. Extend
-// and Trim do, at any Position of the store. Its rows are numbered from 0 in the order of their arrival, and these ordinals make both calls
-// idempotent after a crash. Segments and tails stay in that order, and rows are removed only from the front.
+// and Trim do, at any Position of the store. Its rows are numbered from 0 in the order of their arrival, and these numbers (ordinals) make
+// both calls idempotent after a crash. Its Parquet segments and its tails (the unflushed rows in memory) stay in that order, and rows are
+// removed only from the front.
 
 // Derived describes a derived relation, which holds the rows of an append-only materialized view.
 type Derived struct {
@@ -190,7 +191,8 @@ func (r *relation) trim(before int64) {
 	})
 }
 
-// ExpiredBefore returns the ordinal below which the rows of a derived relation expire under a RelationChange with this Expire and Time.
+// ExpiredBefore returns the ordinal of the first row of a derived relation that survives if, at the time now, the rows that arrived up to
+// the instant until expire. Both times are in Unix microseconds. It removes nothing.
 func (s *Store) ExpiredBefore(id delta.RelationID, until, now int64) int64 {
 	s.apply.Lock()
 	defer s.apply.Unlock()

@@ -69,8 +69,8 @@ func (n newestTimes) with(other newestTimes) newestTimes {
 // arrivals covers the rows of a tail or segment of a stream, in their order.
 type arrivals []arrival
 
-// maxArrivals limits the length of a list of arrivals. Because of it, a row outlives its retention by about a thirtieth of the time that
-// its segment spans.
+// maxArrivals limits the length of a list of arrivals. Joined arrivals expire together, so a row may outlive its retention by about a
+// thirtieth of the time that its segment spans.
 const maxArrivals = 64
 
 // add notes more rows. A full list joins the two neighbours that span the least time.

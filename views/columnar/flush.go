@@ -157,8 +157,9 @@ func (s *Store) cut(all bool) (jobs []*job, m *manifest, old []*counted, err err
 	return jobs, m, old, nil
 }
 
-// findLeastDue returns the memory from which the tails of a relation are over their budget. If all tails together are, the largest ones
-// count as over, and at least so many that their flush frees half of the memory. Caller holds apply.
+// findLeastDue returns the size from which the unflushed rows of a relation must be flushed. That is Options.RelationTail, unless all
+// relations together have reached Options.AllTails. The size is then lowered until the flush frees at least half of the memory. Caller
+// holds apply.
 func (s *Store) findLeastDue() int64 {
 	a, least := &s.apply, int64(s.opts.RelationTail)
 	if a.memory < int64(s.opts.AllTails) {
@@ -253,13 +254,13 @@ func livingRows(sources []source) (n int64) {
 // largeFileBytes is the size from which a segment of a stream is not small, however few rows it has.
 const largeFileBytes = 2 << 20
 
-// foldable chooses the segments to merge with the rows of the frozen tails, which are fresh rows of width bytes each. It chooses segments
-// in which a quarter of the rows are dead, one segment that must be rewritten (outdated), and small segments where that lowers the number
-// of files.
+// foldable chooses the old segments that a flush merges into its new segment. fresh is the number of live rows that the flush takes from
+// memory, and width their average size in bytes. It chooses segments in which a quarter of the rows are dead, one segment that must be
+// rewritten (outdated), and small segments where that lowers the number of files.
 //
-// busy means that the flush frees memory, so the next may follow at once. A small segment then waits until the new segment has as many rows,
-// or else each flush would rewrite it. So does one of wide rows in any flush. In a busy table more rows of a segment are about to die, so
-// the segment waits until three quarters are dead.
+// busy means that the flush frees memory, so the next may follow at once. A small segment then waits until the new segment has as many
+// rows, or else each flush would rewrite it. In any flush, the same rule holds for a small segment whose rows are so wide that they exceed
+// Options.RelationTail. In a busy table more rows of a segment are about to die, so the segment waits until three quarters are dead.
 func (s *Store) foldable(r *relation, fresh, width int64, busy bool) map[*placed]bool {
 	fold := map[*placed]bool{}
 	var small []*placed

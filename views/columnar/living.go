@@ -10,6 +10,9 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
+// A deleted, replaced or expired row stays in its Arrow record, and is only marked dead in a bitmap. This file copies the other rows, the
+// living ones, into a new record, for a read or a flush.
+
 // rowSpan is the rows [from, to) of a record.
 type rowSpan struct{ from, to int }
 

@@ -5,6 +5,9 @@ import (
 	"slices"
 )
 
+// An update or a deletion must find the key's old row to mark it dead. Each Parquet segment has a key file, which maps the hashes of keys
+// to rows, but searching all of them gets slow as segments accumulate. The locator is an index in memory that says which key files to try.
+
 const (
 	// A locator is a hash table that finds the segment of a key. A slot has a segment's number in its low bits, and a part of a key's hash
 	// above them. An unused slot is zero.
@@ -113,7 +116,7 @@ func (l *locator) follow(segments []*placed) {
 	}
 }
 
-// fits reports whether so many more rows leave the table sparse enough for short searches.
+// fits reports whether the hash table, with the given number of further rows, stays sparse enough for short searches.
 func (l *locator) fits(rows int64) bool {
 	return len(l.segments) <= locatorMask && 8*(l.used+rows) <= 7*int64(len(l.slots))
 }

@@ -10,6 +10,9 @@ import (
 	"github.com/miracledb/miracledb/internal/vfs"
 )
 
+// Deleted and erased rows are only marked dead, so their bytes stay in the Parquet segments. Purge removes the bytes: it has flushes
+// rewrite those segments, and waits until no snapshot keeps the old files.
+
 // livingRuns divides runs (the ranges of rows that came with one append) at their dead rows, so that each living row keeps its Origin.
 func livingRuns(runs []run, dead *roaring.Bitmap) (living []run) {
 	if dead == nil {

@@ -9,6 +9,9 @@ import (
 	"github.com/parquet-go/parquet-go"
 )
 
+// This file lets a scan skip data that cannot satisfy its range conditions. It judges a Parquet segment by the minimums and maximums in its
+// footer, as a zone map does, and records in memory by their values.
+
 // Range is the values from Low to High, both included, of an integer, date or timestamp column.
 type Range struct {
 	Column    int
@@ -21,7 +24,7 @@ type statistics struct {
 	sketches []*sketch
 	widest   [][]extent
 	nan      []int
-	unsigned bool // see nanColumns
+	unsigned bool // some bounds of decimals are wrong, because their writer compared them as unsigned
 }
 
 // statistics reads a segment's footer once, and caches the result. If the footer cannot be read, the result rules nothing out, and reading

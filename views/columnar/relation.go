@@ -11,6 +11,10 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
+// This file has the writer's state of one relation. Its rows are in segments, which are immutable Parquet files, and in tails, which hold
+// the unflushed rows in memory. No row is changed in place: an update marks the old row dead in a bitmap, and appends the new row to the
+// tail. Snapshots share segments and tails by reference counts.
+
 // counted is a reference count. It calls free when the last reference is released.
 type counted struct {
 	refs     atomic.Int64

@@ -10,8 +10,8 @@ import (
 )
 
 // Sift rewrites an append-only view (a derived relation) with the rows that keep selects from each record, or with no rows if keep is nil.
-// The rows get new row numbers (ordinals) from Derived.Next on, and keep their order, Positions and age. Sift returns their number. As with
-// Remove, the caller must discard the store after a crash before the next Flush.
+// The rows get new row numbers (ordinals) from Derived.Next on, and keep their order, Positions and age. Sift returns their number. No
+// replay repeats the rewrite, so the caller must discard the store if the process crashes before the next Flush.
 func (s *Store) Sift(ctx context.Context, id delta.RelationID, keep func(arrow.Record) arrow.Record) (kept int64, err error) {
 	snap, err := s.DerivedSnapshot()
 	if err != nil {
@@ -55,7 +55,8 @@ func (s *Store) Sift(ctx context.Context, id delta.RelationID, keep func(arrow.R
 	return kept, err
 }
 
-// renew replaces a derived relation by an empty relation with the same History. It returns the arrivals of the old rows, whose End is an ordinal.
+// renew replaces a derived relation by an empty relation with the same History. It returns the times at which the old rows arrived, by
+// ranges of rows. The End of each range is a row number in the whole relation, not in a segment.
 func (s *Store) renew(id delta.RelationID) (ages arrivals) {
 	s.apply.Lock()
 	defer s.apply.Unlock()

@@ -24,6 +24,10 @@ import (
 	"github.com/miracledb/miracledb/views"
 )
 
+// This file opens, runs and closes the column store. A relation's rows are in immutable Parquet files (segments) and, until the next flush,
+// in memory (its tail). The manifest lists the durable segments, and each relation's Position in the log. A crash loses the tails, and the
+// caller restores them by applying the ticks (batches of appends) after that Position again.
+
 var _ views.Store = (*Store)(nil)
 
 // Options says where the store is and how much memory it may use.

@@ -115,8 +115,8 @@ func (t *tail) seal() error {
 	return nil
 }
 
-// widenInto puts the tail's rows into w, whose schema begins with the tail's own: older rows have what row.Absent gives in the
-// new columns.
+// widenInto copies the tail's rows into w, whose schema may have further columns at the end. In such a column the rows get NULL, or the
+// default with which the column was added (row.Absent).
 func (t *tail) widenInto(w *tail, o *Options) error {
 	p := newPadder(o, w.schema)
 	for i, rec := range slices.Concat(t.sealed, t.open) {
