@@ -40,7 +40,7 @@ func (s *Store) BeginFor(pos delta.Position, owners ...delta.RelationID) (*Batch
 // SetComplete makes the batch record that all relations have reached pos. By default it records that they have reached its own Position.
 func (b *Batch) SetComplete(pos delta.Position) { b.complete = &pos }
 
-// SetComplete is Batch.SetComplete between the batches of Begin.
+// SetComplete records that all relations have reached pos, in a write of its own. It must be called between two batches of Begin.
 func (s *Store) SetComplete(pos delta.Position) error {
 	s.files.committing.Lock()
 	defer s.files.committing.Unlock()
@@ -126,7 +126,8 @@ func (s *Store) Ahead() map[delta.RelationID]delta.Position {
 	return ahead
 }
 
-// SnapshotAt is Snapshot for a reader of relations that are at pos.
+// SnapshotAt returns a snapshot of the newest state that reports pos as its Position. It undoes no write, so the caller must read only
+// relations that are at pos.
 func (s *Store) SnapshotAt(pos delta.Position) (*Snapshot, error) {
 	snap, err := s.Snapshot()
 	if err == nil {

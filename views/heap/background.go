@@ -18,11 +18,11 @@ import (
 //
 //  1. Batch.Leave records the Omission with the batch's Position. From then on, a read of those relations waits.
 //  2. Store.BeginOmitted begins the background batch, whose commit removes that record.
-//  3. Background.End takes a snapshot, from which the snapshots of the meantime read those relations.
+//  3. Background.End takes a new snapshot. Snapshots that were taken since step 1 read those relations from it.
 //
 // The background batches of one relation commit in their order, and no other batch uses the relation until they have ended. A reader
-// therefore waits only for the relation's last background batch up to the reader's Position. Those of different relations are independent.
-// After a crash, Omissions says what the replay must write again.
+// therefore waits only for the relation's last background batch up to the reader's Position. The background batches of different relations
+// are independent. After a crash, Omissions says what the replay must write again.
 
 // Omission says that some relations and indexes lack the appends in (From, To].
 type Omission struct {

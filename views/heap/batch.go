@@ -299,7 +299,7 @@ func (b *Batch) Discard() {
 	b.end()
 }
 
-// seal adds the Position and the statistics.
+// seal adds the keys that record the batch's Position, and the new row counts and sizes of the changed relations.
 func (b *Batch) seal() error {
 	if err := b.sealPosition(); err != nil {
 		return wrap("commit", err)

@@ -8,6 +8,9 @@ import (
 	"github.com/miracledb/miracledb/internal/limit"
 )
 
+// This file lets the size of Pebble's block cache follow the server's needs. Lend adds spare memory to the cache (a loan), and Frugal keeps
+// the cache from growing during a large scan whose blocks will not be read again.
+
 // frugalCache is the size to which the block cache may still grow under Store.Frugal.
 const frugalCache = 64 * limit.MiB
 

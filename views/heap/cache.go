@@ -14,6 +14,10 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 )
 
+// This file is the row cache, which serves reads by key without a search in Pebble. It is divided into shards, each with its own mutex. A
+// shard packs its entries into byte slices (chunks), and finds them through a hash table. An epoch in this file is the cache's counter of
+// writes, not the epoch of a Position. getCached is the path of a read, and rowCache.write that of a write.
+
 const (
 	cacheShards = 256
 	// cacheChunk is the unit in which a shard grows, and in which it looks for entries to evict. An entry takes at most half a chunk.

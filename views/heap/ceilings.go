@@ -43,8 +43,8 @@ type ceiling struct {
 	since    uint64
 }
 
-// find returns the ceilings of a full key's prefix, the index of the first that ends above the key, and whether the key is above that ceiling.
-// The caller holds mu.
+// find returns the known empty ranges of the relation or index to which the Pebble key full belongs. i is the index of the first range that
+// ends above the key, and above reports whether the key lies inside that range. The caller holds mu.
 func (c *ceilings) find(full []byte) (list []*ceiling, i int, above bool) {
 	list = c.mu.byPrefix[[prefixSize]byte(full)]
 	i = sort.Search(len(list), func(i int) bool { return bytes.Compare(full, list[i].end) < 0 })

@@ -17,8 +17,8 @@ import (
 	"github.com/miracledb/miracledb/internal/vfs"
 )
 
-// This file lets a copy of a store omit the files that hold only old undo records. UndoFiles names those files, and DropUndo repairs a copy
-// that lacks them, so that it can be opened.
+// This file lets a copy of a store omit the files that hold only old undo records (previous values of rows). UndoFiles names those files,
+// and DropUndo repairs a copy that lacks them, so that it can be opened.
 
 // UndoFiles names the store's files that hold nothing but undo records at or before floor. A copy that Link has made before the call can do
 // without them: see DropUndo.

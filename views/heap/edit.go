@@ -10,6 +10,10 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 )
 
+// This file has three ways to write a list of changes to one relation. Batch.Edit takes them in any order. Batch.Rewrite is faster, but
+// needs them sorted by key. Store.Stage writes outside any batch, for a view that is computed before its definition commits. Each way also
+// writes undo records, which keep the previous rows for readers of the past.
+
 // Edit is the change of one key.
 type Edit struct {
 	Key []byte

@@ -12,6 +12,10 @@ import (
 	"github.com/miracledb/miracledb/internal/iolock"
 )
 
+// A table that is used as a queue has many deleted keys at its front, and each scan from the start would step over all their tombstones
+// again. This file remembers such empty key ranges, called gaps, so that a scan can seek past them. Each gap records since which write it
+// has been empty, because an older snapshot may still have rows in it.
+
 const (
 	// maxGaps bounds the number of gaps (remembered ranges of deleted keys) of a store. Beyond it the older half is forgotten, and found
 	// again by the scans that need it.
@@ -44,7 +48,7 @@ type gap struct {
 	steps   int      // about how many steps of Pebble a jump over the gap saves
 }
 
-// at returns the widest extent that a reader of a version may skip.
+// at returns the widest part of the gap that was already empty when gaps.version had the given value. A reader of that state may skip it.
 func (g *gap) at(version uint64) (span, bool) {
 	if g.since <= version {
 		return g.span, true

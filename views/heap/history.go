@@ -10,6 +10,10 @@ import (
 	"github.com/miracledb/miracledb/internal/spill"
 )
 
+// This file lists every change of a relation's rows, each with its old and its new row. The store keeps only undo records, which have the
+// row before a change. The row after the change is therefore taken from the key's next undo record, or from the current state if the key
+// has not changed again.
+
 // History calls fn for every change of rel after from, up to the Position of snap, ordered by Position and then by key. Unlike Changes, it
 // reports each intermediate version of a row. A history larger than Options.Batch is prepared on disk. fn may keep the bytes. Errors:
 // NotFound when the past is no longer kept, and what fn returns.

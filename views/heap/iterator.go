@@ -62,7 +62,8 @@ func newIterator(in state, space byte, id delta.RelationID, lower, upper []byte,
 	return it
 }
 
-// layer puts what a spilled batch has written, or the earlier rows of AsOf, over base.
+// layer makes the entries of the on-disk map s override the stored entries. The map has the writes of a batch that has outgrown memory, or
+// the earlier rows of AsOf.
 func (it *Iterator) layer(s *spill.Map, space byte, id delta.RelationID, lower, upper []byte) {
 	if it.err != nil {
 		return

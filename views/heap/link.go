@@ -12,7 +12,9 @@ func (s *Store) Link(dir string) error {
 	if err := s.Damage(); err != nil {
 		return err
 	}
-	obsolete := &s.files.obsolete // the flushed files may not have the deletion of their keys yet
+	// Obsolete undo files are linked too, because the deletion of the keys that name them may not be flushed yet. The copy would then fail
+	// to open without them.
+	obsolete := &s.files.obsolete
 	obsolete.Lock()
 	defer obsolete.Unlock()
 	err := s.db.Checkpoint(dir)

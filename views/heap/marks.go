@@ -66,8 +66,9 @@ func decodeMark(b []byte) (m Mark, err error) {
 	return Mark{Local: b[1] == markLocal, Stale: ids}, nil
 }
 
-// Mark records that the store's state is known at the batch's Position. It is for a store whose batches cover several appends. After a
-// crash the replay may group the appends differently, and Changes from a Position inside a batch include the whole batch.
+// Mark records that the store's state is known at the batch's Position. A store whose batches cover several appends needs this record.
+// Changes from a Position inside a batch include the whole batch, so only the ends of batches are exact, and a replay after a crash may end
+// its batches elsewhere.
 func (b *Batch) Mark(m Mark) error {
 	b.undo++
 	b.undone[marks] = nil

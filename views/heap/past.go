@@ -12,6 +12,9 @@ import (
 	"github.com/miracledb/miracledb/internal/vfs"
 )
 
+// This file reads the rows of an earlier Position. Each change leaves an undo record with the key's previous row. The earlier state is the
+// snapshot's state, overlaid with the oldest undo record of each key that has changed since that Position.
+
 // AsOf returns the state at an earlier Position, computed from undo records. For each relation that is read, it gathers the rows that have
 // changed since pos, on disk if they outgrow Options.Batch. The caller must close the result, which is valid until s is closed.
 // Errors: NotFound if pos is below the floor of the undo records.

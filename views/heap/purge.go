@@ -13,9 +13,12 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
+// This file removes erased data from the store for good. Deleting a row is not enough, because its bytes stay in undo records (the previous
+// values that are kept for reading the past) and in Pebble's files. Forget deletes the undo records, and Purge rewrites the files.
+
 // Purge implements views.Store. It does not remove undo records; Forget does.
 func (s *Store) Purge(ctx context.Context) error {
-	s.rows.clear() // it remembers deleted keys as absent
+	s.rows.clear() // The row cache may have the bytes of a deleted key, in an entry that marks the key as absent.
 	files, err := s.emptyUndoFiles(ctx)
 	if err == nil {
 		err = s.retireUndo(files, func() error { return s.db.Purge(ctx) })

@@ -6,6 +6,9 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 )
 
+// A batch that applies many changes must read the previous value of each key. If the keys are sorted, one Pebble iterator (a probe) finds
+// them more cheaply than separate reads do. This file reads that way, and looks at the batch's own writes and the row cache first.
+
 // probeAfter is the number of single reads after which an iterator is likely to repay its cost.
 const probeAfter = 4
 

@@ -11,6 +11,9 @@ import (
 	"github.com/miracledb/miracledb/views"
 )
 
+// This file implements Reader for the Store, for a Snapshot and for a Batch. A large write may go on in a background batch while the store
+// advances. A read of its relations through the Store or a Snapshot waits until that batch has ended (Await, snapshotFor).
+
 var _ views.Snapshot = (*Snapshot)(nil)
 
 // Reader reads the newest rows (a *Store), the rows at one Position (a *Snapshot), or the rows that a batch sees (a *Batch). Rows come in

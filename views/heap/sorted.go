@@ -11,6 +11,9 @@ import (
 	"github.com/miracledb/miracledb/internal/vfs"
 )
 
+// A batch that is too large for memory bypasses Pebble's memtable: its keys are written as sstables, which Pebble then ingests. This file
+// writes those sstables. It waits while the disk is full, because the changes are in the log already and must be applied.
+
 const (
 	// ingestFile is the approximate size, in bytes of keys and values, of each file that is ingested for a spilled batch.
 	ingestFile = 64 << 20

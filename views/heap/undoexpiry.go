@@ -16,8 +16,10 @@ import (
 	"github.com/miracledb/miracledb/internal/vfs"
 )
 
-// An undo file (undofile.go) is removed in three steps. First the references to it are deleted or replaced. Then its metaUndoFile key is
-// deleted. Once that deletion is durable and no older snapshot is open, the file itself is removed.
+// An undo file keeps large blocks of undo records (previous values of rows) outside Pebble. Pebble has a reference to each block, and a
+// metaUndoFile key for the file. A crash must not leave a reference without its file, so the file is removed in three steps. First the
+// references to it are deleted or replaced. Then its metaUndoFile key is deleted. Once that deletion is durable and no older snapshot is
+// open, the file itself is removed.
 
 // listUndoFiles returns the undo files that have a key. Errors: Corrupt if one is missing or too short.
 func (s *Store) listUndoFiles() (map[undoFileID]undoExtent, error) {

@@ -11,9 +11,11 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
-// A relation that advances separately (ahead.go) may skip some of the Positions that the store has marked as readable (marks.go), or be out
-// of date for a while. Its undo records do not give its true rows in such an interval of Positions. Each interval is stored as an undo
-// record of a pseudo-relation, under the Position of the interval's end, so that it is removed with the other undo records of that time.
+// The past of a relation is computed from its undo records, the previous values of its rows. That works only at Positions at which the
+// relation was up to date. A slow view may go from Position 10 to 20 in one step, although the store has marked 15 as readable, and a
+// stopped view is out of date for a while. This file records such intervals, so that a reader of the past can tell that the rows are
+// unknown there. Each interval is stored as an undo record of a pseudo-relation, under the Position of the interval's end, so that it is
+// removed with the other undo records of that time.
 
 func unknownOf(rel delta.RelationID) delta.RelationID { return rel | 1<<29 }
 

@@ -34,7 +34,7 @@ type walker struct {
 	*pebble.Iterator
 	state   state
 	reverse bool
-	known   []*gap // those within the bounds
+	known   []*gap // the known gaps that overlap the iterator's bounds
 	// rest is the part of the bounds that has not been passed. It is updated only while there are gaps to find or to jump over.
 	rest span
 	edge []byte // the buffer for the bound of rest that moves
