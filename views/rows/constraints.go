@@ -9,6 +9,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// This file computes the encoded keys that unique and foreign key constraints compare: a row's entries in unique indexes, the key that a
+// row references, and the key by which other rows reference it. The callers look these keys up, lock them and enforce the constraints.
+
 // Unique yields the unique indexes of a table in which a row has an entry, with that entry.
 func Unique(rel *catalog.Relation, r row.Row) iter.Seq2[*catalog.Index, []byte] {
 	return func(yield func(*catalog.Index, []byte) bool) {

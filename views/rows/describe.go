@@ -24,7 +24,7 @@ func Describe(names []string, types []row.Type, values row.Row) string {
 	return "(" + strings.Join(names, ", ") + ")=(" + strings.Join(texts, ", ") + ")"
 }
 
-// Clip shortens a text to about so many bytes.
+// Clip shortens a text that is longer than the given number of bytes, and appends "..." to show that.
 func Clip(text string, bytes int) string {
 	if len(text) <= bytes {
 		return text

@@ -7,6 +7,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// A keyed stream numbers the events of each key 1, 2, 3 and so on, and this number is the event's revision. An event may also have tags.
+// This file encodes the entries of two indexes of such a stream: the newest revision by key, and the events by tag.
+
 // HeadEntry returns the entry of an event's key in the index catalog.Events.Heads, which has the newest revision of each key of a keyed
 // stream.
 func HeadEntry(rel *catalog.Relation, event row.Row) []byte {
