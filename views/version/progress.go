@@ -67,8 +67,9 @@ func (v *Version) TroubleOf(view *catalog.Relation) Trouble {
 	return Trouble{}
 }
 
-// ProgressPart is the value of the column part in the row that has a view's Progress. A view whose internal views in the shards (its parts)
-// are new begins without such a row.
+// ProgressPart returns the value of the key column "part" under which the table of partial results stores a view's Progress. If internal
+// views (parts) compute the view in the shards, the value derives from the first part's id, so a view that gets new parts begins without a
+// Progress.
 func ProgressPart(view *catalog.Relation) int64 {
 	if view.Stage != nil {
 		return -int64(view.Stage.Parts[0].ID)

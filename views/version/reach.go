@@ -10,6 +10,9 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
+// A client may present a Position, for example to read its own writes or to resume a subscription. This file checks such a Position against
+// this node's log: whether the log has reached it, and whether a restore has removed it from the history.
+
 // confirmWithin bounds the wait for the leader's confirmation. It is longer than an election takes.
 const confirmWithin = 10 * time.Second
 

@@ -15,8 +15,9 @@ import (
 	"github.com/miracledb/miracledb/views/heap"
 )
 
-// Version is everything a statement may read at one Position. It has the tables and streams from the start. A materialized view may arrive
-// later, so its reader must have asked for it: see views.Need.
+// Version is everything a statement may read at one Position. It has the tables and streams from the start. A materialized view is added
+// only when it has been computed up to that Position, so a reader must name its views when it acquires the version (views.Need), and
+// thereby wait for them.
 type Version struct {
 	At      log.Position
 	Time    time.Time // when the append at At was committed: now() of the views
@@ -83,8 +84,9 @@ func (v *Version) ColumnSize(id delta.RelationID) columnar.Size {
 	return v.ColumnSnapshot(id).SizeOf(id)
 }
 
-// ColumnSnapshot returns the snapshot of the column store from which a relation is read. Its waits cannot be canceled, so it is for the
-// steps of views, which begin only when their inputs are complete.
+// ColumnSnapshot returns the snapshot of the column store from which a relation is read. A read through it may wait for a relation that is
+// behind, and that wait cannot be canceled. The method is therefore for the steps of views, which begin only when their inputs are
+// complete. Statements use Columns.
 func (v *Version) ColumnSnapshot(id delta.RelationID) *columnar.Snapshot {
 	if v.Of != nil {
 		return v.Of.Value.ColumnSnapshot(id)

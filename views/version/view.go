@@ -12,6 +12,10 @@ import (
 	"github.com/miracledb/miracledb/views/heap"
 )
 
+// A Version is published before all materialized views have reached its Position, and each late view is added with store snapshots of its
+// own. This file finds the right snapshots for a view. It also keeps the version's mirrors: copies by column, for analytical queries, of
+// views that are stored by row.
+
 // State is what is known of a materialized view at a Position, apart from its rows.
 type State struct {
 	// Changed is the Position of the view's last change. It lets callers cache what they derive from the rows. It is zero if the view has
@@ -147,7 +151,7 @@ func IDs(relations ...*catalog.Relation) (ids []delta.RelationID) {
 // Inspect calls fn with the newest version that has a relation, if there is one. It is for reports, which must not wait for a slow view.
 func Inspect(l *views.Latest[*Version], rel *catalog.Relation, fn func(*Version)) {
 	if held, ok := l.NewestWith(rel.ID); ok {
-		defer func() { _ = held.Release() }() // it only closes snapshots
+		defer func() { _ = held.Release() }() // The error is ignored, because Release only closes snapshots.
 		fn(held.Value)
 	}
 }
