@@ -17,6 +17,9 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
+// This file defines the broker settings that Kafka's admin clients can read and change, such as num.partitions. A changed value is stored
+// in the log's properties, a small key-value map that all members of a cluster share.
+
 // The broker settings that this package reads.
 const (
 	autoCreate     = "auto.create.topics.enable"

@@ -10,7 +10,7 @@ import (
 	"github.com/miracledb/miracledb/log/access"
 )
 
-// Ways of a DescribeClientQuotas component to match a part of an entity.
+// The match types of a component of a DescribeClientQuotas filter: one name, the default entity, or any name.
 const (
 	matchExact   = 0
 	matchDefault = 1
@@ -63,7 +63,7 @@ func quotaParts(e access.QuotaEntity) map[string]string {
 	return parts
 }
 
-// quotaName is a part of an entity in the protocol: null is the default.
+// quotaName returns a user or client id as the protocol encodes it, where null stands for the default entity.
 func quotaName(name string) *string {
 	if name == access.DefaultEntity {
 		return nil

@@ -49,7 +49,7 @@ type endpoint struct {
 	port int32
 }
 
-// layout is the cluster as one client sees it.
+// layout is what Metadata tells one client about the cluster: the brokers, and the leader and replicas that all partitions share.
 type layout struct {
 	// fenced are the members that have been silent too long to be among the brokers.
 	brokers, fenced []endpoint

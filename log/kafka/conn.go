@@ -398,7 +398,7 @@ func (c *conn) sendToken(token []byte) error {
 
 const maxHostName = 253
 
-// advertised is where the client of this connection reaches us.
+// advertised returns the address of this broker that Metadata gives to the client of this connection.
 func (c *conn) advertised() (host string, port int32) {
 	o := &c.server.options
 	host, port = o.AdvertisedHost, o.AdvertisedPort

@@ -60,7 +60,7 @@ func (s *Server) describeQuorum(_ context.Context, r *request, q *kmsg.DescribeQ
 	return answer{response: a}
 }
 
-// listPartitionReassignments finds none, because every voter always has every partition (KIP-455).
+// listPartitionReassignments returns an empty list, because every voter always has every partition (KIP-455).
 func (s *Server) listPartitionReassignments(_ context.Context, r *request, _ *kmsg.ListPartitionReassignmentsRequest) answer {
 	a := kmsg.NewPtrListPartitionReassignmentsResponse()
 	if !s.mayCluster(r) {

@@ -16,6 +16,9 @@ import (
 	"github.com/miracledb/miracledb/log/share"
 )
 
+// This file defines the settings of single consumer groups and share groups, which IncrementalAlterConfigs changes. They are stored in the
+// log's properties, a small key-value map that all members of a cluster share.
+
 // groupSettings are the effective settings of a share group.
 type groupSettings struct {
 	share.Limits
@@ -30,7 +33,7 @@ type resetPolicy int
 const (
 	resetLatest resetPolicy = iota
 	resetEarliest
-	resetSince // so long before now
+	resetSince // the group begins groupSettings.since before the present
 )
 
 // end returns the offset up to which the group may read a partition.

@@ -26,11 +26,10 @@ type api struct {
 	begin              func(*Server, context.Context, *request) (finisher, error)
 }
 
-// apis are the keys that we serve: Kafka 3.9's highest versions, and Kafka 4's where transactions (KIP-890) and
-// consumer groups (KIP-848) need them. The lowest ones are 0 wherever an old client looks for
-// an exact old version in its feature table: librdkafka before 2.12 compresses only if Produce 0 is offered, and speaks
-// the group protocol only if JoinGroup 0 is. Produce 0 to 2 (message formats 0 and 1) are offered for that alone and
-// refused per partition, as Kafka 4 does (KAFKA-18659).
+// apis are the keys that we serve: Kafka 3.9's highest versions, and Kafka 4's where transactions (KIP-890) and consumer groups (KIP-848)
+// need them. The lowest version is 0 wherever an old client looks for an exact old version in its feature table: librdkafka before 2.12
+// compresses only if Produce 0 is offered, and speaks the group protocol only if JoinGroup 0 is. Produce 0 to 2 (message formats 0 and 1)
+// are offered for that alone and refused per partition, as Kafka 4 does (KAFKA-18659).
 var apis map[int16]api
 
 func init() {
@@ -126,7 +125,7 @@ func decoded[Q any, P interface {
 	}
 }
 
-// onArrival begins a request by decoding and serving it at once.
+// onArrival decodes and serves a request on the connection's reader, before the next request is read. Only its answer waits for its turn.
 func onArrival[Q any, P interface {
 	*Q
 	kmsg.Request

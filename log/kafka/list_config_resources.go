@@ -13,7 +13,8 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// listConfigResources lists what has settings (KIP-1142). Version 0 asks for the subscriptions to client metrics, of which there are none.
+// listConfigResources lists the topics, brokers and groups that have settings (KIP-1142). Version 0 asks for the subscriptions to client
+// metrics, of which there are none.
 func (s *Server) listConfigResources(_ context.Context, r *request, q *kmsg.ListConfigResourcesRequest) answer {
 	a := kmsg.NewPtrListConfigResourcesResponse()
 	if !s.mayCluster(r) {

@@ -110,7 +110,8 @@ func (c *coordinator) submitMembers(ctx context.Context) ([]group.Record, *log.T
 	c.mu.Lock()
 	due, ticket := c.mu.machine.Changed() && time.Now().After(c.mu.saveAfter), c.mu.saving
 	c.mu.Unlock()
-	// An older leader would not update the records, and the next one would restore members that are long gone.
+	// Nothing is saved during a rolling upgrade. A leader of an earlier release would not update the records, and its successor would
+	// restore members that are long gone.
 	if !due || c.options.level() < log.LevelChecked {
 		return nil, ticket, nil
 	}

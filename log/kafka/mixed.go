@@ -49,7 +49,7 @@ func (o *Options) checkTopicConfig(config map[string]string) error {
 	return nil
 }
 
-// errReplacesBrokerSettings refuses AlterConfigs for the brokers below log.LevelOwnSettings. The client may have read the settings that it writes back
-// from an older member, which reports a broker's own settings as defaults.
+// errReplacesBrokerSettings refuses AlterConfigs of broker settings while the cluster's feature level is below log.LevelOwnSettings. The
+// client may have read the settings that it writes back from an older member, which reports a broker's own settings as defaults.
 var errReplacesBrokerSettings = &fault{kerr.InvalidRequest, "broker settings cannot be replaced as a whole until all members are upgraded, because an older member " +
 	"reports them incompletely: use IncrementalAlterConfigs, as kafka-configs.sh of Kafka 4 does"}

@@ -181,7 +181,7 @@ func (t *transactional) check(b *record.Batch) error {
 	return nil
 }
 
-// mayProduce checks the batches for one partition, and gives how many records they have.
+// mayProduce checks the batches for one partition, and returns the number of their records.
 func (s *Server) mayProduce(to *target, index int32, records []byte) (messages int64, err error) {
 	switch {
 	case to.refusal != nil:

@@ -40,7 +40,7 @@ type Log interface {
 	// taken from limit is released before it returns.
 	Section(p log.Partition, offset int64, limit log.ReadLimit) (_ log.Section, ok bool)
 	Transactions
-	// Keeps reports whether a topic is that of a stream, which keeps its records unless the topic itself limits them.
+	// Keeps reports whether a topic belongs to a stream that is exempt from the default retention. Only the topic's own settings limit it.
 	Keeps(log.TopicID) bool
 	// Producers returns the idempotent producers that a partition remembers. Size returns the bytes of a partition's records on disk.
 	Producers(p log.Partition) []log.ActiveProducer

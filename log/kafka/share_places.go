@@ -341,7 +341,7 @@ func (s *shares) next(of placeOf, g groupSettings) (l look, ok bool, err error) 
 	return l, ok && l.from < l.to, nil
 }
 
-// acquire locks the available records among the batches found for a member, and returns them. size is the total size of those batches.
+// acquire locks, for a member, the available records of the batches in found, and returns them. size is the total size of those batches.
 func (s *shares) acquire(p *place, from int64, found []share.Batch, size int, want share.Want, g groupSettings) []share.Delivery {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -404,7 +404,8 @@ func (s *shares) release(who sharer, partitions []log.Partition) {
 	}
 }
 
-// notify signals the channel to whenever records of the group may have become available in one of the partitions, until cancel is called.
+// notify sends on the given channel whenever records of the group may have become available in one of the partitions, until cancel is
+// called.
 func (s *shares) notify(name string, partitions []log.Partition, to chan<- struct{}) (cancel func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
