@@ -22,6 +22,9 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
+// This file builds the answer of /v1/health: the node's status, and the alarms that it collects from its components. A Viewer is the role
+// that asks, and decides which relations, paths and error texts the answer may show.
+
 const (
 	// littleSpace is the share of the volume below which free space raises an alarm.
 	littleSpace = 0.1

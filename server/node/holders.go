@@ -9,7 +9,8 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// registerHolders registers the readers of old data other than the views, and makes the column store keep the expiring rows that they need.
+// registerHolders registers publications and shards in n.holders, the list of everything that still needs old data. It also makes the
+// column store keep the expired rows that any holder needs.
 func (n *Node) registerHolders() {
 	n.Publisher.RegisterHolds(&n.holders)
 	n.holders.Register("shards", views.ExpiringRows, n.listUncopiedParts)

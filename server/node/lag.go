@@ -16,6 +16,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// This file decides how long clients wait for stores and views that lag behind the log: at the start, before a commit that concerns a
+// relation with unfinished background work, and when a producer writes faster than its records are applied.
+
 // recoveryPatience returns how long a start waits for the views before it serves clients, or 0 if it waits until they have recovered. Only
 // an ordinary start of a single node serves clients before its views have recovered. Other nodes rely on the views of a node that is ready,
 // and a rebuild, a repair or a restore is incomplete without them.
@@ -31,7 +34,8 @@ func (n *Node) recoveryPatience() time.Duration {
 // crowdedPoll is how often a producer that waits for its relation checks again.
 const crowdedPoll = 10 * time.Millisecond
 
-// awaitBehind implements txn.Options.AwaitBehind. It does not wait on a full disk, where the work cannot end.
+// awaitBehind implements txn.Options.AwaitBehind. It waits for the background jobs of the relations that a commit redefines or writes. It
+// does not wait on a full disk, where those jobs cannot end.
 func (n *Node) awaitBehind(ctx context.Context, records []*catalog.Record, written []delta.RelationID) error {
 	ends := n.Runner.FindAwaited(records, written)
 	for len(ends) > 0 && !n.disk.isFull() {
@@ -47,7 +51,7 @@ func (n *Node) awaitBehind(ctx context.Context, records []*catalog.Record, writt
 }
 
 // newThrottle returns the hook that keeps producers from outrunning the relations which they write, and under --max-view-lag the views that
-// are computed from those. No producer waits for any other relation.
+// are computed from those relations. No producer waits for any other relation.
 func (n *Node) newThrottle() log.AdmissionHook {
 	var throttles sync.Map // by relation
 	var admit func(context.Context, []delta.RelationID, log.Append, func(log.Append) (*log.Ticket, error)) (*log.Ticket, error)

@@ -116,7 +116,7 @@ func (n *Node) live(ctx context.Context, q feed.Request) (feed.Query, error) {
 	return n.term().Database.LiveWith(ctx, r)
 }
 
-// visible waits until there is a version at or after a Position.
+// visible waits until queries can see the append at p: until a version, a readable state of all stores, exists at or after p.
 func (n *Node) visible(ctx context.Context, p log.Position) (log.Position, error) {
 	return n.AwaitVersion(ctx, n.Log, p)
 }

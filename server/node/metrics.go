@@ -17,7 +17,7 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// sqlMeter is the session.Meter of all terms.
+// sqlMeter implements session.Meter. It belongs to the node, so its counts continue when the node's role changes.
 type sqlMeter struct {
 	statements, commits prometheus.Histogram
 	errors              *prometheus.CounterVec
@@ -61,7 +61,7 @@ var (
 	maxSessionsMetric  = prometheus.NewDesc("miracledb_sessions_limit", "How many SQL sessions may be open.", nil, nil)
 )
 
-// Describe describes nothing, which makes the collector an unchecked one.
+// Describe sends no descriptors, so Prometheus treats the collector as unchecked, and accepts whichever metrics Collect sends.
 func (resources) Describe(chan<- *prometheus.Desc) {}
 
 func (r resources) Collect(to chan<- prometheus.Metric) {

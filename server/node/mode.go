@@ -137,7 +137,8 @@ func (n *Node) shardOptions() overkafka.ShardOptions {
 		IsBackingUp: func() bool { return n.backups.running.Load() > 0 }}
 }
 
-// newTrial returns a follower on the directory and the listeners of a writer that has not opened its log yet.
+// newTrial returns a second Node that only follows the Kafka cluster's log. It uses the directory and the listeners of n, which is to write
+// that log but has not opened it yet.
 func (n *Node) newTrial() overkafka.Trial {
 	c := n.config
 	c.Follow = true

@@ -13,6 +13,9 @@ import (
 	"github.com/miracledb/miracledb/log/kafka"
 )
 
+// This file enforces --secure, which requires TLS and credentials on every listener. Without that flag it lists what a client can do
+// without them, for the alarms. It also raises the alarms about certificates that expire.
+
 // ValidateSecure returns an error for each setting that contradicts Secure.
 func (c Config) ValidateSecure() error {
 	if !c.Secure {

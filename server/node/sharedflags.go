@@ -16,6 +16,9 @@ import (
 	"github.com/miracledb/miracledb/log/kafka"
 )
 
+// The members of a cluster compare their flags, because a difference, as in --history, would change the database's behavior at a failover.
+// This file turns a Config into the names and texts that are compared, without its secrets.
+
 // localFields are the fields of Config that may differ between members: where a node listens and stores its data, its identity, and the
 // size of its machine. Every other exported field is compared, apart from functions and interfaces, so a new flag is compared until it is
 // listed here.

@@ -169,8 +169,8 @@ func (n *Node) checkStores() (together bool, err error) {
 		"To lose those rows and rebuild from what is left, remove tables, columnar, views and circuits, create the empty file %s, and start again.", n.dir.Join(datadir.RebuildSignal))
 }
 
-// proveCommits tells a member's log the highest Position of the stores. The stores apply only committed appends, so the log is committed at
-// least that far.
+// proveCommits tells the log of a cluster member the highest Position of the stores. The stores apply only committed appends, so the log is
+// committed at least that far.
 func (n *Node) proveCommits() error {
 	stores := append([]log.Position{n.Tables.Position(), n.Views.Position(), n.Columnar.DurablePosition()}, n.Columnar.Positions()...)
 	return n.parts.Files.Prove(slices.MaxFunc(stores, log.Position.Compare))

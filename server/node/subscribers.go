@@ -11,7 +11,7 @@ import (
 	"github.com/miracledb/miracledb/sql/session"
 )
 
-// logoutSubject takes the place of a topic when a follower forwards a logout.
+// A follower forwards records to the leader under the name of their topic. It forwards a web user's logout under logoutSubject instead.
 const logoutSubject = "/logout"
 
 // openLogins prepares the authentication of web pages: the identity provider and the login sessions. Both outlive changes of the node's
@@ -34,7 +34,7 @@ func (n *Node) newHub(d *session.Database) *live.Hub {
 		Memory: n.budget.Statements, Spill: n.spill, EvictAlways: n.config.Spill.State})
 }
 
-// LiveQueries returns the figures of the present term's live queries.
+// LiveQueries returns the figures of the live queries since the node's role last changed.
 func (n *Node) LiveQueries() live.Stats { return n.term().hub.Stats() }
 
 func (m *metrics) observeLiveQueries(n *Node) {
