@@ -17,15 +17,18 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// Rejected records and faults expire with their stream, and the rejected records of a table when its topic is cut. The writer decides when,
-// and appends an order, so that every member and every replay removes the same ones.
+// This file expires two kinds of failures: rejected records, which could not enter their table or stream, and faults, which are rows on
+// which a view's query has failed. Both expire with the retention of their stream. The rejected records of a table expire when its topic
+// gives up their records. The writer, which is the node that leads, decides when. It appends that decision to the log as an "order"
+// (tick.Orders), so that every member and every replay removes the same failures.
 
 const (
 	// outlivedEvery is how often the writer looks for relations that are due.
 	outlivedEvery = 250 * time.Millisecond
-	// A relation is due outlivedSteps times within its retention, and at most once a second. Each step reads all faults of a view.
+	// The failures of a relation are examined outlivedSteps times within its retention, and at most once a second. Each such step reads all
+	// faults of a view.
 	outlivedSteps = 32
-	// longestRejectedStep keeps the rejected records of one step few.
+	// longestRejectedStep bounds the time between two steps of a table or stream, so that one step has few rejected records to remove.
 	longestRejectedStep = time.Minute
 )
 
@@ -39,7 +42,7 @@ type FailureOptions struct {
 	Clock         clock.Clock
 	// Shard is the part of the sharded streams that the stores have.
 	Shard log.Shard
-	// TableLogRetention is how long the topics of tables keep records; 0: for ever.
+	// TableLogRetention is how long the topics of tables keep records. Zero means for ever.
 	TableLogRetention time.Duration
 	// WithoutViews says that no view is computed, so that nothing may be ordered.
 	WithoutViews bool
@@ -50,7 +53,8 @@ type failureExpiry struct {
 	FailureOptions
 	// visited has the time of each relation's last step.
 	visited map[delta.RelationID]time.Time
-	// expiring are the relations of a catalog whose failures expire, so that other relations cost nothing.
+	// expiring caches the relations whose failures expire, so that other relations cost nothing. It is valid for the catalog in the field
+	// of.
 	of       *catalog.Snapshot
 	expiring []*catalog.Relation
 }
@@ -142,8 +146,8 @@ func (x *failureExpiry) decide(now time.Time) tick.Orders {
 	return orders
 }
 
-// findOutlived returns the offsets below which a relation has rejected records that expire. isBehind says that this node has more of them
-// than one order removes.
+// findOutlived returns the offsets below which a relation has rejected records that expire. isBehind says that this node has more such
+// records than one order removes. elsewhere says that other shards may have some, so no partition is left out for being empty here.
 func (x *failureExpiry) findOutlived(snap *catalog.Snapshot, rel *catalog.Relation, horizon time.Time, elsewhere bool) (ends map[int32]int64, isBehind bool) {
 	rejected, ok := snap.RejectedOf(rel.ID)
 	if !ok || !elsewhere && x.Tables.Stats(rejected.ID).Rows == 0 {

@@ -12,13 +12,13 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// Dropped definitions are pruned once they are older than --history. The writer decides which, and appends a record, so that every node
-// and every replay forgets the same ones.
+// The catalog's topic keeps the definitions of dropped objects. They are pruned (forgotten) once they are older than --history. The writer,
+// which is the node that leads, chooses them and appends a record, so that every node and every replay forgets the same definitions.
 
 const (
-	// fewestPruned objects are worth a record, and about mostPruned keep it small.
+	// A record is appended only for at least fewestPruned objects. It names at most about mostPruned, so that it stays small.
 	fewestPruned, mostPruned = 32, 2000
-	// The writer looks pruneSteps times within --history, but at least once in longestPruneStep.
+	// The writer looks for such objects pruneSteps times within --history, but at least once in longestPruneStep.
 	pruneSteps                          = 4
 	shortestPruneStep, longestPruneStep = 50 * time.Millisecond, time.Minute
 )
@@ -31,7 +31,7 @@ type PruneOptions struct {
 	Runner      *runner.Runner
 	Clock       clock.Clock
 	Logger      *slog.Logger
-	// History is --history; 0: its default.
+	// History is the value of --history. Zero means its default.
 	History time.Duration
 	// MayWrite reports whether the server may append a record that no client has asked for.
 	MayWrite func() bool
@@ -41,7 +41,7 @@ type PruneOptions struct {
 type pruner struct {
 	PruneOptions
 	collector *catalog.Collector
-	// settled is a Catalog.CountDropped at which no more could be pruned.
+	// settled is the number of dropped objects at which a search last found too few to prune. No search runs until that number changes.
 	settled int
 }
 
