@@ -62,14 +62,15 @@ type Options struct {
 	Holds func() []log.Hold
 	// Solitary says that no other process reads or writes the log.
 	Solitary bool
-	// Members asks all members for their progress; nil: the node is alone.
+	// Members asks all members for their progress. It is nil if the node is alone.
 	Members func(context.Context) []admin.PurgeProgress
 }
 
 // Purger removes the bytes of erased keys from a node's files. Every member runs its own, and each step may be repeated after a crash.
 type Purger struct {
 	Options
-	// computed is a Position by which the views of the erasures in the checkpoint were computed.
+	// An erasure makes views compute their rows again. computed is a Position by which they all had done so, as of the last checkpoint.
+	// Their undo records up to it may have erased data.
 	computed log.Position
 	mu       struct {
 		sync.Mutex
@@ -80,7 +81,8 @@ type Purger struct {
 // New returns a Purger, and starts nothing.
 func New(o Options) *Purger { return &Purger{Options: o} }
 
-// purgeParts are purged in this order. The checkpoint comes first, because no replay may need what the others remove.
+// purgeParts are the kinds of files that may have erased data, in the order in which they are purged. The checkpoint comes first, because
+// no replay may need what the others remove.
 var purgeParts = [...]string{"checkpoints", "stores", "journal", "segments"}
 
 func (p *Purger) path() string { return filepath.Join(p.Dir.Join(backup.LogFolder), purgedFile) }
@@ -106,7 +108,8 @@ func (p *Purger) Run(ctx context.Context) error {
 		backoff.Reset()
 		done = all[len(all)-1].At
 		_ = p.recordDone(done) // Without the record, the next start purges again.
-		// A round rewrites much, so the next erasures gather. The pause is bounded, because the round may have waited out a long outage.
+		// A round rewrites many files, so a pause lets further erasures share the next round. The pause is bounded, because the round may
+		// have waited out a long outage.
 		clock.Sleep(ctx, min(time.Since(began), purgeAtLeastEvery))
 	}
 	return nil
@@ -141,16 +144,16 @@ func (p *Purger) AwaitRestored(ctx context.Context) error {
 	return nil
 }
 
-// round purges each part of the erasures that it has yet to complete.
+// round goes through purgeParts, and purges from each part the erasures that it may still have. It stops at the first failure.
 func (p *Purger) round(ctx context.Context, all []*catalog.Erasure) error {
-	_ = p.MarkTime(ctx, false) // also if the round fails at once: an append lets publications store their places
+	_ = p.MarkTime(ctx, false) // Even if the round fails at once, this append lets publications save their progress.
 	ctx, stop := context.WithCancel(ctx)
 	var ticking sync.WaitGroup
 	defer ticking.Wait()
 	defer stop()
 	ticking.Go(func() { // only an append replaces the newest version, which holds old files, and makes the journal begin a file
 		for clock.Sleep(ctx, purgeEvery) {
-			_ = p.MarkTime(ctx, false) // a follower gets the leader's cuts
+			_ = p.MarkTime(ctx, false) // This fails on a follower, which gets the leader's appends instead.
 		}
 	})
 	journal := func(ctx context.Context, _ []*catalog.Erasure) error { return p.Log.(purgeableLog).PurgeJournal(ctx) }
@@ -227,7 +230,7 @@ func (p *Purger) purgeSegments(ctx context.Context, erasures []*catalog.Erasure)
 	if err := p.purgeCheckpoints(ctx, nil); err != nil {
 		return err
 	}
-	if err := l.Sweep(ctx); err != nil { // a checkpoint moves the pins
+	if err := l.Sweep(ctx); err != nil { // After the checkpoint, no replay needs the older records.
 		return err
 	}
 	var topics []log.TopicID
