@@ -282,9 +282,9 @@ func (r *tableRows) Alike(a, b log.Position) bool {
 	return r.at(a) == r.at(b) && r.history(a) == r.history(b) && (a == b || !r.registry)
 }
 
-// Forgets implements log.Rows. It requires a single partition, because the partition that has a deletion knows nothing of the others. It
-// also excludes records from before the table's declaration: they may have been compacted by record key, which does not know which row a
-// deletion deletes.
+// Forgets implements log.Rows: it reports whether the cleaner may remove a deletion that took effect at a Position. That requires a single
+// partition, because the partition that has a deletion knows nothing of the others. It also excludes records from before the table's
+// declaration: they may have been compacted by record key, which does not know which row a deletion deletes.
 func (r *tableRows) Forgets(at log.Position) bool {
 	all := r.definitions
 	return r.topic.Partitions == 1 && all[len(all)-1].era == 0 && !at.Less(all[0].from)

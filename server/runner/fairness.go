@@ -20,7 +20,7 @@ const (
 	fairRecords = 4096
 	// fairPatience bounds the wait of one append, because the applier may be waiting itself, for disk space or at the start.
 	fairPatience = 200 * time.Millisecond
-	// fairMemory is how long a read, or a write of another relation, makes producers wait.
+	// fairMemory is how recent both a read and a write of another relation must be for a producer to be slowed down.
 	fairMemory = 10 * time.Second
 )
 
@@ -46,7 +46,8 @@ type producedAppend struct {
 	ticket   *log.Ticket
 }
 
-// NoteReader says that a client reads the stores, or waits for them. It includes Hurry.
+// NoteReader says that a client reads the stores, or waits for them. Fast producers may then be slowed down for fairMemory. NoteReader also
+// calls Hurry.
 func (r *Runner) NoteReader() {
 	if f := &r.fairness; !f.wasRead.Load() { // A store by every reader would move the flag between the cores' caches.
 		f.wasRead.Store(true)
@@ -91,7 +92,8 @@ func (f *fairness) noteWrite(id delta.RelationID, now time.Time) {
 	f.mu.newestAt = now
 }
 
-// mayDelayOthers reports whether a reader may have to wait behind the records of a relation for the writes of another.
+// mayDelayOthers reports whether a backlog of a relation could delay other clients: within fairMemory, another relation was written and the
+// stores were read.
 func (f *fairness) mayDelayOthers(id delta.RelationID) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()

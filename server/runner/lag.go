@@ -11,7 +11,7 @@ import (
 	"github.com/miracledb/miracledb/log/record"
 )
 
-// lagPoll is how often a waiting producer looks again.
+// lagPoll is how often a waiting producer checks whether the views have caught up.
 const lagPoll = 5 * time.Millisecond
 
 // Throttle bounds the lag of the views of one relation by delaying the relation's producers. It lets only as many records wait as the views

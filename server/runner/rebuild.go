@@ -177,7 +177,7 @@ func (c *lineage) check(ctx context.Context, now time.Time, all bool) error {
 	return errs.New(errs.NotFound, "%w: %s", ErrIncompleteLog, strings.Join(lost[:min(len(lost), 10)], "; "))
 }
 
-// lineage is what the catalog's topic says about where rows came from.
+// lineage is the history of the definitions in the catalog's topic, as far as it says which topics the rows of each relation depend on.
 type lineage struct {
 	log    log.Log
 	alive  map[delta.RelationID]*catalog.Relation

@@ -214,8 +214,8 @@ func (r *Runner) StageIndex(rel *catalog.Relation, x *catalog.Index) *apply.Stag
 	return r.applier.StageIndex(rel, x)
 }
 
-// FindAwaited returns the ends of the background work for which all relations would wait if some catalog records were applied now, and of
-// that of the written relations.
+// FindAwaited returns a channel for each background job that a commit should wait for, which is closed when the job ends. These are the
+// jobs of the written relations, and the jobs that would hold up all relations if the catalog records were applied at once.
 func (r *Runner) FindAwaited(records []*catalog.Record, written []delta.RelationID) (ends []<-chan struct{}) {
 	for _, job := range append(r.applier.FindAwaited(records), r.Views.FindAwaited(records, written)...) {
 		ends = append(ends, job.Done())
