@@ -21,9 +21,10 @@ import (
 	"github.com/miracledb/miracledb/views/heap"
 )
 
-// This file has the applier's work on one tick. The runner calls Next to read appends from the log, Cut to choose how many of them form a
-// tick, and Apply. Apply writes the changes of tables in one batch of their heap, and gathers the rows of streams for the tick. In a replay
-// the heap may have the appends already. There is then no batch, and the changes of tables come from the heap's undo records.
+// This file has the applier's work on one tick, which is the changes of a range of appends. The runner calls Next to read appends from the
+// log, Cut to choose how many of them form a tick, and Apply. Apply writes the changes of tables in one batch of their heap, and gathers
+// the rows of streams for the tick. In a replay the heap may have the appends already. There is then no batch, and the changes of tables
+// come from the heap's undo records.
 
 // ReadBytes is about how much of the log the applier reads for one tick. It is large enough that a tick's fixed cost is negligible when the
 // applier is behind, and small enough that a tick is applied in tens of milliseconds.
@@ -97,7 +98,7 @@ type Applier struct {
 	// decodedBytes estimates what codecs, committed and decoders have read since limitDecoders last dropped them.
 	decodedBytes int64
 	// behind are the tables that a second Applier writes in the background: see background.go. In that second Applier, background is nil.
-	// left are those of them for which the current tick has work.
+	// left is the subset of behind for which the current tick queues a job.
 	behind     relationSet
 	left       relationSet
 	background *background

@@ -17,15 +17,15 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// A slow append (large.go) must not hold up the appends after it, and neither must a definition that reads earlier data (derived.go). So
-// their tables fall behind: a second Applier writes them in a background job, while the first continues with all other relations. The later
-// changes of such a table become jobs too, until it has caught up. A job waits only for the earlier jobs of its own tables, and a catalog
-// change for those of the tables that it concerns. The heap makes the readers of those tables wait, and records what a crash would lose:
-// see heap.Omission.
+// An append that takes long to apply (large.go) must not hold up the appends after it, and neither must a definition that reads earlier
+// data, such as a new index (derived.go). So their tables "fall behind": a second Applier writes them in a background job, while the first
+// continues with all other relations. The later changes of such a table become jobs too, until it has caught up. A job waits only for the
+// earlier jobs of its own tables, and a catalog change waits only for the jobs of the tables that it concerns. The heap makes the readers
+// of those tables wait, and records what a crash would lose: see heap.Omission.
 //
-// The heap has a keyed stream as a table, which falls behind like any other. A stream without a key falls behind here only with its
-// rejected records. The second Applier decodes the large append to find those. The first decodes the later appends as usual, and hands on
-// only the ticks in which it meets a rejected or retried record.
+// The heap stores a keyed stream as a table, which falls behind like any other. Of a stream without a key the heap has only the rejected
+// records, so only they fall behind here. The second Applier decodes the large append to find them. The first Applier decodes the later
+// appends as usual, and queues a job only for a tick in which it meets a rejected or retried record.
 
 // relationSet has tables, streams and rejected relations by their ids.
 type relationSet map[delta.RelationID]*catalog.Relation
@@ -37,7 +37,8 @@ type background struct {
 	omitted []heap.Omission
 }
 
-// owns reports whether this Applier writes a relation in the current tick.
+// owns reports whether this Applier writes a relation in the current tick. The first Applier writes the relations that are not behind, and
+// the Applier of a background job writes only the relations of that job.
 func (a *Applier) owns(id delta.RelationID) bool {
 	return (a.behind[id] != nil) == (a.background == nil)
 }
@@ -66,7 +67,7 @@ func (a *Applier) catchUpFor(e *log.Entry) error {
 	return a.catchUp(a.FindAwaited(records))
 }
 
-// catchUp waits for some jobs, and then takes back the tables that have no job left.
+// catchUp waits for some jobs, and then lets this Applier write the tables again that have no job left.
 func (a *Applier) catchUp(jobs []*workers.Job) error {
 	err := workers.WaitAll(context.Background(), jobs)
 	maps.DeleteFunc(a.behind, func(id delta.RelationID, _ *catalog.Relation) bool { return a.background.queue.Last(id) == nil })

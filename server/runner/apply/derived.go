@@ -12,8 +12,9 @@ import (
 )
 
 // A definition may need data that is derived from earlier data of any size: a new index needs entries for its table's rows (fill.go), and a
-// relation over an existing topic needs rows for that topic's records (history.go). The Applier that owns the relation derives them, before
-// it applies the append's own records. Such a relation therefore falls behind like one with a large change (background.go).
+// relation over an existing topic needs rows for that topic's records (history.go). The Applier that writes the relation derives that data
+// before it applies the append's own records. That may take long, so the work goes to a background job, as a large change does
+// (background.go).
 
 // derivations are what the definitions of one append derive from earlier data.
 type derivations struct {

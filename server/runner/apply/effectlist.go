@@ -16,8 +16,9 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// effect is one change. old is the row that it replaces, and now is the row to which references to old should point afterwards, or nil. Row
-// is now, or nil if the change deletes its key.
+// effect is the change of one row: a producer's own change, or one that it causes through a foreign key, as by ON DELETE CASCADE. old is
+// the row that it replaces, and now is the row to which references to old should point afterwards, or nil. Row is now, or nil if the change
+// deletes its key.
 type effect struct {
 	ingest.RecordChange
 	old, now row.Row
@@ -191,7 +192,8 @@ func (l *effectList) get(group uint32, id delta.RelationID, key []byte) (uint64,
 	return l.places.Get(group, []byte(place(id, key)))
 }
 
-// set sets the number of a place, and moves to disk what has outgrown its memory. A short list never touches the disk, which may be full.
+// set stores n for a row or a unique value in one key space of places, and moves to disk what has outgrown its memory. A short list never
+// touches the disk, which may be full.
 func (l *effectList) set(group uint32, id delta.RelationID, key []byte, n uint64) error {
 	l.places.Set(group, []byte(place(id, key)), n)
 	if l.records.End() <= l.memory {

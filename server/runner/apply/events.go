@@ -42,7 +42,8 @@ func (a *Applier) events(rel *catalog.Relation, b log.PartitionBatch) error {
 	return a.reject(a.o.Catalog.Current(), rel, b.Partition.Index, d.Faults)
 }
 
-// storeEvent writes an event and its index entries to the heap, or removes an erased event. An erasure removes all events of a key.
+// storeEvent writes an event and its index entries to the heap, or removes an erased event. An erasure removes all events of a key, so the
+// entry with the key's newest revision (Events.Heads) is deleted too.
 func (a *Applier) storeEvent(c *ingest.RecordChange) (err error) {
 	table, event, write := c.Relation, c.Row, a.batch.SetIndex
 	if event != nil {

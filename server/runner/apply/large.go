@@ -85,8 +85,8 @@ func (a *Applier) beginMeasuring(entries []log.Entry) {
 	a.streams = streamParts{}
 }
 
-// mostEditBytes is the size up to which a tick holds its edits. A slow tick holds little more than a piece, because copying
-// a huge column cannot be preempted, and so makes all goroutines wait for the garbage collector.
+// mostEditBytes is the size up to which a tick holds its edits. A slow tick holds little more than one piece of a scan
+// (tick.MaxPieceBytes), because copying a huge column cannot be preempted, and so makes all goroutines wait for the garbage collector.
 func (a *Applier) mostEditBytes() int64 {
 	most := max(a.o.TickBytes(), tick.Overhead)
 	if a.size.isSlow {
@@ -112,7 +112,7 @@ func (a *Applier) keepEdits(rel *catalog.Relation, edits []heap.Edit) {
 	}
 }
 
-// dropEdits makes the tick a large one.
+// dropEdits frees the edits that the tick has gathered, and marks the tick as large, so that its readers get the changes from the heap.
 func (a *Applier) dropEdits() {
 	a.size.isLarge = true
 	snap := a.o.Catalog.Current()

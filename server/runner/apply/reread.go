@@ -72,7 +72,8 @@ func (a *Applier) emitParts() error {
 	return nil
 }
 
-// leaveStreams is called at the end of an append. If some of its rows were dropped, it drops the rest and gives the tick its Parts.
+// leaveStreams is called at the end of an append. If some rows of streams did not fit in memory, it discards the remaining rows too, and
+// sets t.Parts, with which the tick's readers decode all of them from the log.
 func (a *Applier) leaveStreams(t *tick.Tick, e *log.Entry) error {
 	if !a.streams.areDropped {
 		return nil

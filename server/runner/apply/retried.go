@@ -10,6 +10,9 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
+// A record that cannot enter its table or stream is stored in a companion relation of rejected records. This file removes it from there
+// when a client has produced it again (retried), when SQL has committed its row again (repaired), or when its key is erased.
+
 // unreject removes the rejected records that have been retried: a copy of each has arrived, with a header that names the original. Any
 // client can write that header, so the copy's key and value must also equal the original's.
 func (a *Applier) unreject(rel *catalog.Relation, copies []ingest.Retried) error {

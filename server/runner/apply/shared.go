@@ -13,6 +13,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// Each member of a cluster groups the log's appends into ticks by its own timing, but the rows of some views depend on where a tick ends.
+// This file finds the appends at which every member must end a tick, and reads the decisions that the leader has recorded in them.
+
 // commonEnds finds the appends at which all members of a replicated database must end a tick, so that their views agree. These are the
 // shared cuts, which the leader appends to catalog.TimeTopic for that purpose, and the appends to a stream that is among the
 // ivm.Program.Triggers of a view. Appends to the table of the shards' partial results count too, if a view takes its rows as events.

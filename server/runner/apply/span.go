@@ -7,6 +7,9 @@ import (
 	"github.com/miracledb/miracledb/server/runner/tick"
 )
 
+// A tick normally merges as many appends as the applier has read. This file has the rules for the appends that must be alone in their tick,
+// or last in it. They are also recorded in the tick, because a view that is behind merges whole ticks.
+
 func definesRelations(e *log.Entry) bool {
 	return slices.ContainsFunc(e.Batches, func(b log.PartitionBatch) bool { return b.Partition.Topic == log.CatalogTopicID })
 }

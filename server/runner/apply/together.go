@@ -7,6 +7,9 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
+// Rows that a producer writes in one append may reference each other, as two employees who are each other's deputy. Neither row passes its
+// foreign key alone, so both wait in the waitList (constraints.go). This file applies such rows together.
+
 // admitCycles applies the waiting changes of one append that are blocked only by each other, because their references form a cycle. It assumes
 // at first that all waiting rows exist, then repeatedly excludes the rows that would still violate a constraint, and applies the rest.
 func (a *Applier) admitCycles(l *waitList) error {
@@ -82,8 +85,8 @@ func (a *Applier) assumeAdded(l *waitList, i int) (bool, error) {
 	return true, nil
 }
 
-// checkInCycle returns the obstacle of a waiting change, if the changes that are set in assumed were applied with it. suppliers are those
-// of them that add a row which it references.
+// checkInCycle returns the violation that would still block waiting change i if all changes marked in assumed were applied with it, or nil.
+// suppliers are the assumed changes that add a row which change i references.
 func (a *Applier) checkInCycle(l *waitList, i int, assumed []bool) (suppliers []int, _ *obstacle, _ error) {
 	w, err := l.load(i)
 	if err != nil {

@@ -11,6 +11,9 @@ import (
 	"github.com/miracledb/miracledb/views/heap"
 )
 
+// The applier must decide how many appends fit in one tick before it has decoded them. This file estimates their decoded size from the
+// number of their records and the width of the topic's earlier rows.
+
 const (
 	// The decoded rows of the appends that are merged into one tick may take 1/tickShare of the views' memory. ReadBytes does not bound
 	// them, because the log is compressed.
