@@ -18,18 +18,20 @@ import (
 	"github.com/miracledb/miracledb/views/heap"
 )
 
-// A table that the applier writes in the background (see apply/background.go) falls behind in the column store too. A second Writer applies
-// its changes in the background until it has caught up, which happens after the heap has caught up. Streams use the same
-// queue (streams.go). A job waits only for the earlier jobs of its own relations.
+// The column store takes one tick (the changes of a range of appends) at a time, so one slow change would hold up all relations. Divide
+// therefore moves slow changes out of their tick, and Start queues them as jobs, each of which runs a second Writer. A relation with such a
+// job is "behind": its readers wait, and its later changes become jobs too, until it has caught up. A job waits only for the earlier jobs
+// of its own relations. A table falls behind when the applier writes it to the heap in the background (apply/background.go), and catches up
+// here after the heap has. A stream falls behind with a large append or an erasure (streams.go).
 
 // Rest is a part of a tick that one job applies in the background: the tables or the streams of a slow append, or one relation that is behind.
 type Rest struct {
 	relations []delta.RelationID
 	// streams has an entry for each stream among relations.
 	streams map[delta.RelationID]*ivm.DeferredTick
-	// hasSlowStreams says that the Rest has the tick's parts of streams and its erasures.
+	// hasSlowStreams says that the job also does the tick's slow work on streams: it reads tick.Parts, and erases keys.
 	hasSlowStreams bool
-	// expirations are those of the streams.
+	// expirations remove the expired rows of the streams, after the tick's rows have been added.
 	expirations []columnar.RelationChange
 	tick        tick.Tick
 	bytes       int64
@@ -39,8 +41,8 @@ type Rest struct {
 // Background returns the jobs after which the column store has all ticks so far.
 func (c *Writer) Background() []*workers.Job { return c.queue.All() }
 
-// FindAwaited returns the jobs for which Divide may wait in a tick with some catalog records, and those of the written relations. Any
-// goroutine may call it.
+// FindAwaited returns the jobs of the written relations, and of the relations that the catalog records redefine or erase keys from. Divide
+// may have to wait for these jobs in the tick of such a commit. Any goroutine may call it.
 func (c *Writer) FindAwaited(records []*catalog.Record, written []delta.RelationID) []*workers.Job {
 	return c.queue.Find(func(id delta.RelationID) bool {
 		return slices.Contains(written, id) || slices.ContainsFunc(records, func(r *catalog.Record) bool { return c.o.Catalog.Current().Changes(r, id) })
@@ -80,8 +82,9 @@ func (c *Writer) addRest(t *tick.Tick) *Rest {
 	return r
 }
 
-// catchUp waits for the relations that a tick cannot leave to the background, and then takes back those that have no job left. It also waits
-// for a stream whose last, quick job has begun, because under a steady load that stream would otherwise never catch up.
+// catchUp waits for the relations that a tick cannot leave to the background, and then ends the state "behind" of each relation that has no
+// job left. It also waits for a stream whose last job is a small one (Writer.quick) and has begun, because under a steady load that stream
+// would otherwise never catch up.
 func (c *Writer) catchUp(ctx context.Context, t *tick.Tick) error {
 	for id := range c.behind {
 		if job := c.queue.Last(id); job != nil && (c.quick[id] == job && job.HasBegun() || c.needsAtOnce(t, id)) {
@@ -201,7 +204,7 @@ func (c *Writer) Start(ctx context.Context, r *Rest, readers Readers, end func(e
 	c.unstarted = nil
 	isQuick := r.tick.Rest == nil && !r.hasSlowStreams && len(r.streams) > 0
 	keys := r.relations
-	if r.tick.Rest != nil { // A checkpoint waits for the applier's job only through this one.
+	if r.tick.Rest != nil { // A checkpoint waits only for this queue, so this job stands in for the applier's job.
 		keys = slices.Concat(keys, r.tick.Rest.Keys)
 	}
 	isLong := r.tick.IsLong && !isQuick || len(r.tick.Erasures) > 0
@@ -244,7 +247,8 @@ func (c *Writer) applyRest(ctx context.Context, r *Rest) error {
 	return c.o.UnlessScarce(r.columns.Save())
 }
 
-// isDeclared reports whether the Rest has the first rows of a relation over an existing topic: see tick.Tick.Declared.
+// isDeclared reports whether the Rest has the first rows of a relation over an existing topic. A replay may not find the records of those
+// rows, so the rows must be saved before anybody reads them.
 func (r *Rest) isDeclared() bool { return r.tick.Rest != nil && r.tick.Rest.Declared }
 
 // A background job applies at most editsPerTurn edits at once, of about bytesPerTurn. They hold up the other ticks for a few milliseconds.
@@ -253,7 +257,8 @@ const (
 	bytesPerTurn = 2 << 20
 )
 
-// applyBehind is applyPartOf in the background.
+// applyBehind does the work of applyPartOf in a background job: it applies the edits of tables a few at a time, and passes them to the
+// views.
 func (c *Writer) applyBehind(ctx context.Context, part *tick.Tick) error {
 	for id, edits := range part.Edits {
 		rel, _ := part.Catalog.ByID(id)

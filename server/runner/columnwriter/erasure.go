@@ -14,8 +14,9 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// The erasure of a key reaches a table as ordinary deletions. The column store keeps no keys for a stream, and so must search all its rows.
-// Such a stream falls behind like one with a large change (streams.go).
+// An erasure (erase_key) removes all data of one key. It reaches a table as ordinary deletions. The column store has no index of a stream's
+// keys, and so must search all its rows. That search runs as a background job where possible, so that only the stream's readers wait for it
+// (streams.go).
 
 // listErasedStreams returns the streams from which a tick erases keys, some of them several times.
 func listErasedStreams(t *tick.Tick) (list []*catalog.Relation) {
@@ -44,7 +45,8 @@ func (c *Writer) eraseEvents(ctx context.Context, t *tick.Tick) error {
 // selectErased returns the Selection of a stream's events that have one of the erased keys.
 func (c *Writer) selectErased(t *tick.Tick, rel *catalog.Relation, keys catalog.ErasedKeys) columnar.Selection {
 	erased := rows.NewErasedEvents(rel, keys)
-	// The undo records reveal the keys, which saves computing a digest for each event. A replay may lack them.
+	// An erasure names its key only by a digest. The heap's undo records have the key itself, which saves computing a digest for each
+	// event. A replay may lack them, so the error is ignored.
 	_ = c.o.Tables.Changes(rel.ID, t.From, t.To, func(d heap.Difference) error {
 		erased.Meet(d.Key)
 		return nil

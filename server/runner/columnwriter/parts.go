@@ -13,6 +13,10 @@ import (
 	"github.com/miracledb/miracledb/views/heap"
 )
 
+// A tick, the changes of a range of appends, may be too large for memory. The applier then leaves the changes out of it, and this file
+// reads them back a part at a time: a table's from the heap's undo records, and a stream's from the log. Each part goes to the column
+// store, and is passed on to the views that read the relation.
+
 // applyParts applies the changes of a tick that is too large for memory to the column store and passes them on, one part
 // at a time. The last part of each table is left in t, and the caller applies it like any other tick.
 func (c *Writer) applyParts(ctx context.Context, t *tick.Tick) error {
@@ -113,8 +117,8 @@ func (c *Writer) readChanges(tables *heap.Snapshot, id delta.RelationID, t *tick
 // appends wrote may then have any of its versions there, because the ticks of a replay end at other Positions.
 func (c *Writer) mayHaveParts(t *tick.Tick) bool { return t.From.Less(c.replay.ReplayEnd) }
 
-// dropDeclared removes the parts that a crash has left of the streams which a tick declares over existing topics. The store would skip as
-// many rows, but the topics may have lost their first records since.
+// dropDeclared removes the parts that a crash has left of the streams which a tick declares over existing topics. The store would otherwise
+// resume by skipping as many rows as it has, which skips the wrong rows if a topic has lost its first records since.
 func (c *Writer) dropDeclared(ctx context.Context, t *tick.Tick) error {
 	if !t.Declared || c.replay.ReplayEnd.Less(t.To) {
 		return nil

@@ -12,9 +12,9 @@ import (
 	"github.com/miracledb/miracledb/views/columnar"
 )
 
-// A stream whose rows come in parts (tick.Parts) falls behind like a table (background.go). Its later rows, and all that concerns its
-// watermark, then go through the background too, until it has caught up. While it has a job, this node does not decide that
-// any of its rows expire, but carries out what a leader has decided.
+// A stream is written by a background job if an append brings it so many rows that they come in parts (tick.Parts), or erases a key. The
+// stream is then "behind" (background.go). Its later rows, and all that concerns its watermark, go through the background too, until it has
+// caught up. While it has a job, this node does not decide that any of its rows expire, but carries out what a leader has decided.
 
 // IsBehind reports whether the column store lacks changes of a relation from the ticks before the one in progress.
 func (c *Writer) IsBehind(id delta.RelationID) bool {
@@ -49,8 +49,8 @@ func (c *Writer) deferExpirations(all []columnar.RelationChange) (others []colum
 	return others
 }
 
-// applyStreamsBehind applies the rows of a Rest's streams to the column store, and passes on those that come in parts. The others are left
-// in its Deltas.
+// applyStreamsBehind applies the rows, erasures and expirations of a Rest's streams to the column store. Rows that come in parts are passed
+// on to the views here. The other rows stay in r.tick.Deltas, and the caller passes them on.
 func (c *Writer) applyStreamsBehind(ctx context.Context, r *Rest) error {
 	t := &r.tick
 	if c.o.BeforeStep != nil && r.hasSlowStreams {

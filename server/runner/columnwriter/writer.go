@@ -27,8 +27,8 @@ type Writer struct {
 	readers  Readers
 	tracker  func() *ivm.StreamTracker
 	decoders map[delta.RelationID]*tableDecoder
-	// behind are the relations whose changes go through queue: see background.go. catalog is that of the last tick. background is set only in
-	// the Writers that run the queue's jobs.
+	// behind are the relations whose changes are applied by the background jobs in queue. catalog is the catalog of the last tick.
+	// background is set only in the Writers that run the queue's jobs.
 	behind     map[delta.RelationID]*catalog.Relation
 	catalog    *catalog.Snapshot
 	queue      *workers.Queue[delta.RelationID]
