@@ -110,7 +110,7 @@ type Options struct {
 	// RecoveryPatience is how long a starting server waits for its views to recover before it serves the tables without them. 0 means that
 	// it waits until the views have recovered.
 	RecoveryPatience time.Duration
-	// WithoutViews runs no view, and leaves their rows and checkpoints for a later start: see view/repair.go.
+	// WithoutViews runs no view, and leaves their rows and checkpoints for a later start. It is for repairs (view/repair.go).
 	WithoutViews bool
 	// Rebuild says what missing stores are computed from. Unless it is FromLog, Dir has no checkpoint.
 	Rebuild Rebuild

@@ -41,7 +41,7 @@ type Tick struct {
 	// Rest is the part of the tick that is written in the background. It is nil unless the tick may change a table, or a stream's rejected
 	// records, whose writes have moved to the background because of a large append.
 	Rest *Rest
-	// IsLong says that Parts and Rest may take any length of time.
+	// IsLong says that reading Parts or writing Rest has no bound on its duration, as for a very large commit or a new index.
 	IsLong bool
 	// Catalog is the catalog at To. Changed lists the definitions that the tick changes. Only its last append can change any.
 	Catalog *catalog.Snapshot
@@ -73,7 +73,7 @@ type Rest struct {
 	// Relations lists the relations that the background write may change. Bytes estimates the memory that the write holds.
 	Relations []delta.RelationID
 	Bytes     int64
-	// Keys are the Relations, and the tables of which the write only fills an index.
+	// Keys are what the write is queued under: Relations, and the tables for which it only fills an index. Later jobs of these wait for it.
 	Keys []delta.RelationID
 	// Declared says that a new relation gets rows from the records that its topic already had: see Tick.Declared.
 	Declared bool
