@@ -41,7 +41,7 @@ type conn struct {
 	// binding is the data for SCRAM's channel binding, or nil. certified is the name in the client's verified certificate, or "".
 	binding   []byte
 	certified string
-	untrusted bool                 // see Origin
+	untrusted bool                 // the node that relays this connection requires credentials from the client
 	role      *access.Role         // nil until the client has authenticated
 	encrypted *tls.ConnectionState // nil without TLS
 	spent     spending

@@ -18,7 +18,7 @@ type binaryReader struct {
 	rest   []byte
 	begun  bool
 	ended  bool
-	growth row.Growth // of the batch that is being filled
+	growth row.Growth // bounds how much larger than its input the current batch may become
 }
 
 func (r *binaryReader) feed(to *copyBatch, b []byte, end bool) error {

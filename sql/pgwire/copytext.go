@@ -154,7 +154,8 @@ func (t *textReader) feed(to *copyBatch, b []byte, end bool) error {
 	return t.tooLong()
 }
 
-// isMarker reports whether text == marker. It compares the first byte inline, which avoids a call for most texts of the marker's length.
+// isMarker reports whether a field's text equals marker, the text that stands for NULL. It compares the first byte inline, which avoids a
+// call for most texts of the marker's length.
 func isMarker(text, marker string) bool {
 	return len(text) == len(marker) && (text == "" || text[0] == marker[0] && text == marker)
 }

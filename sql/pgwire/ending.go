@@ -49,7 +49,7 @@ func (e *ending) reason() error {
 // past is a deadline that ends a read at once.
 var past = time.Unix(1, 0)
 
-// terminate ends the connection as soon as it waits for its client: see sql.Options.
+// terminate ends the connection as soon as it waits for its client. Any goroutine may call it: it is the session's sql.Options.End.
 func (c *conn) terminate(reason error) {
 	c.ending.mu.Lock()
 	defer c.ending.mu.Unlock()

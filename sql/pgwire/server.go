@@ -42,7 +42,7 @@ type Options struct {
 type Server struct {
 	o  Options
 	wg sync.WaitGroup
-	// answered identifies, by its watch, the connection that was answered last: see poller.
+	// answered identifies, by its watch, the connection that was answered last. A connection busy-polls only while it is answered alone.
 	answered atomic.Pointer[watch]
 	mu       struct {
 		sync.Mutex
