@@ -11,7 +11,8 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// Deferred are expressions with subqueries that a statement evaluates over the rows that it writes. It may be shared by sessions.
+// Deferred has the expressions with subqueries that a statement evaluates for each row that it writes, such as RETURNING (SELECT count(*)
+// FROM t). Their plan stays open during the writes, and reads the state from before them. Sessions may share a Deferred.
 type Deferred struct {
 	route *Route
 	// Evaluators need the context that OpenDeferred returns.

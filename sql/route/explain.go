@@ -15,6 +15,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// This file implements EXPLAIN. Besides the plan, it shows which executor runs the query and why, which state the query reads, and the
+// circuits (dataflows of operators) that maintain its materialized views.
+
 // The names of the executors.
 const (
 	rowExecutor      = "row executor"

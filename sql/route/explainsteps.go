@@ -20,6 +20,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// This file builds the tree that both formats of EXPLAIN print: one step for each operator, with its estimate, its executor and, under
+// ANALYZE, its counts. A fallback is the plan that the row executor has run for a part that the analytical engine declined.
+
 // explainedRun is one query of an explained statement, compiled with counters.
 type explainedRun struct {
 	route    *Route

@@ -28,10 +28,11 @@ import (
 // snapshotTooOld is PostgreSQL's snapshot_too_old.
 const snapshotTooOld codes.Code = "72000"
 
-// maxSince bounds the rows without a Position that a stream has got since the moment that is read: their hashes are held in memory.
+// maxSince bounds the rows that pastStream must hide by their hashes, which it holds in memory. These are rows from after the moment that
+// is read, which an earlier release has stored without their Positions.
 const maxSince = 4_000_000
 
-// longestTick is how much older than asked the state of a view may be.
+// longestTick is how far the state of a view may precede the moment in miracledb.as_of before the query is refused.
 const longestTick = time.Second
 
 // Moment parses text as a Position, or as a time in the session's zone, and returns the Position. name is the setting or function that was
@@ -121,8 +122,8 @@ func (s *Reader) past(ctx context.Context, r *Route) (_ Version, err error) {
 	return views.Hold(v), nil
 }
 
-// endOfTick returns the last Position up to another at which the rows of views are known. In a cluster, that is one at which all members
-// end a tick.
+// endOfTick returns the last Position up to asked at which the rows of views are known. In a cluster, that is one at which all members end
+// a tick.
 func (s *Reader) endOfTick(v *version.Version, r *Route, asked log.Position) (log.Position, error) {
 	at, stopped, err := findKnown(v, r.relations, asked)
 	if err != nil {

@@ -69,7 +69,7 @@ type environment struct {
 	planning, caughtUp bool
 }
 
-// catchUp lets the sizes of tables include the acknowledged commits.
+// catchUp waits briefly, once, until the heap has the acknowledged commits, so that the planner's table sizes include them.
 func (e *environment) catchUp() {
 	if !e.caughtUp && len(e.route.relations) > 0 {
 		e.caughtUp = true

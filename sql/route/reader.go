@@ -21,6 +21,9 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
+// This file chooses the version that a session reads. A version is the state of all stores at one Position of the log. Views follow the log
+// with a delay, so the Reader remembers the newest Position that its session has written or read, and waits for a version that has it.
+
 // Session is what a Reader needs from its session.
 type Session interface {
 	// Tx returns the open transaction or nil. Begin opens one if necessary.
@@ -213,7 +216,7 @@ func (s *Reader) warnOfStopped(v *version.Version, relations []*catalog.Relation
 	}
 }
 
-// AwaitViews waits until a view has seen what this session has.
+// AwaitViews waits until a view reflects everything that this session has written or read.
 func (s *Reader) AwaitViews(ctx context.Context, view *catalog.Relation) error {
 	h, err := s.awaitVersion(ctx, s.seen, view)
 	if err != nil {

@@ -8,7 +8,8 @@ import (
 	"github.com/miracledb/miracledb/sql/exec"
 )
 
-// restarting are the rows of a query that starts again when it loses a worker, as long as it has returned no row.
+// restarting wraps the rows of a query across shards. If the query loses a node that works for it before it has returned a row, it starts
+// again, at most left times.
 type restarting struct {
 	exec.Rows
 	run  func() (exec.Rows, error)

@@ -14,6 +14,9 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
+// This file locks rows for SELECT FOR UPDATE and its weaker forms. A row may change between its read and its lock, so the file also tracks
+// the state in which a query has read its rows (txn.Sight).
+
 // lock locks a row for a locking scan, and waits until the heap has the row's newest version, because the scan reads the row from there. ok
 // is false if SKIP LOCKED skips the row.
 func (s *source) lock(ctx context.Context, rel *catalog.Relation, key []byte, strength plan.LockStrength, wait plan.WaitPolicy) (ok bool, err error) {
@@ -34,8 +37,9 @@ func (s *source) sight() txn.Sight {
 	return sight
 }
 
-// noteRead records how far a source without a version may have read, after each of its reads, so that the session gets no older state from a
-// view. The heap has only durable appends, so the end of the log bounds what was read without a snapshot.
+// noteRead is called after each read of a source. If the source reads the newest rows rather than a version, it raises the session's
+// Position, so that a later query of a view shows no older state. The heap has only durable appends, so the end of the log bounds what was
+// read without a snapshot.
 func (s *source) noteRead(rel *catalog.Relation) {
 	if s.unpinned() {
 		s.readAt = s.s.o.Log.End()

@@ -116,7 +116,7 @@ func (s *Reader) holdEverywhere(v Version) {
 	}
 }
 
-// acquireCut is acquire for a version that every node has.
+// acquireCut waits for a version like acquire, but only takes one at a shared cut, so that every node can read the same Position.
 func (s *Reader) acquireCut(ctx context.Context, withViews bool, relations ...*catalog.Relation) (h Version, err error) {
 	need := views.Need{Views: version.IDs(relations...), Shared: true}
 	least, wanted := s.wanted(true), s.wanted(withViews)

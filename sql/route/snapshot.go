@@ -34,7 +34,7 @@ func (s *Reader) pin(ctx context.Context) error {
 	return nil
 }
 
-// A transaction can export its version to others: the jobs of pg_dump all see the same rows that way.
+// A transaction can export its snapshot to other transactions. The parallel jobs of pg_dump all see the same rows that way.
 
 // ExportSnapshot is pg_export_snapshot(): the version stays until the transaction ends.
 func (s *Reader) ExportSnapshot(pid int32) (string, error) {

@@ -17,8 +17,8 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// source is what the row executor reads in one statement: a version, or the newest applied rows of tables, with the
-// transaction's own changes over both.
+// source is what the row executor reads in one statement: a version (the state of all stores at one Position), or the newest applied rows
+// of tables, with the transaction's own changes over both.
 type source struct {
 	s *Frame
 	// held is the version that the statement reads. It is nil if the statement reads the newest rows of tables.
@@ -133,7 +133,8 @@ func (s *source) heap(rel *catalog.Relation, lock plan.LockStrength) (*exec.Heap
 	return &exec.HeapSource{Reader: r}, s.await(r, rel.ID)
 }
 
-// await waits for a table or an index that is behind, so that a cancellation or a full disk can end the wait.
+// await waits for a table or an index that the heap is still writing in the background. It waits here, before the read, so that a
+// cancellation or a full disk can end the wait.
 func (s *source) await(in heap.Reader, id delta.RelationID) error {
 	lagging, ok := in.(interface {
 		IsBehind(delta.RelationID) bool

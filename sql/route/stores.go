@@ -64,7 +64,7 @@ type Options struct {
 	Standby bool
 }
 
-// Circuits is what queries need from the keeper of materialized views.
+// Circuits is what queries need from server/runner, which maintains the materialized views.
 type Circuits interface {
 	// Explain describes how a view is maintained; ok is false when it is not running.
 	Explain(id delta.RelationID) (text string, ok bool)
@@ -72,7 +72,7 @@ type Circuits interface {
 	Mirror(ctx context.Context, id delta.RelationID) error
 }
 
-// Version is a held version of all stores.
+// Version is the state of all stores at one Position. It stays readable until its holder releases it.
 type Version = *views.Held[*version.Version]
 
 // Stores is what the queries of all sessions share.

@@ -22,6 +22,9 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
+// This file lets the row executor scan streams and append-only views, whose rows are in the column store. It converts Arrow records to
+// rows, and bounds the memory that open scans hold.
+
 // stream reads an append-only relation from the columnar store, and the transaction's own rows.
 func (s *source) stream(ctx context.Context, q *exec.ScanRequest) (exec.Iterator, error) {
 	if s.held == nil {

@@ -11,6 +11,9 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
+// This file has the lookups for undoing committed changes: whether the earlier rows of a table are still kept, and which tables a
+// transaction has written.
+
 const restoreHint = "Restore the table from a backup: miracledb restore --table."
 
 // Undoable fails unless a version has the rows that a table had at a Position.

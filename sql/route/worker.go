@@ -21,6 +21,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// A query over sharded relations has a coordinator, the node that received it, which sends sub-plans (tasks) to the nodes with the shards
+// (sharded.go). This file is the side of such a node, a worker. It runs a task without a session or a transaction.
+
 // Work runs a coordinator's task over this node's rows in a version, with the executor that a query of its own would get.
 func (d *Stores) Work(ctx context.Context, v Version, task *dist.Task) (dist.Rows, error) {
 	ectx, err := task.Context()
