@@ -11,6 +11,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// This file serves the rate limits of the protocols. A client over its limit may be refused if its statements only read (OnlyReads), and is
+// otherwise delayed (Wait).
+
 // changing returns the names of the built-in functions that may have side effects.
 var changing = sync.OnceValue(func() map[string]bool {
 	names := map[string]bool{}
@@ -35,7 +38,8 @@ func changingIn(snap *catalog.Snapshot) map[string]bool {
 	})
 }
 
-// OnlyReads implements sql.Session. It judges by the syntax, because a statement cannot be planned before those in front of it have run.
+// OnlyReads implements sql.Session. It judges by the syntax, because a statement cannot be planned before the earlier statements of its
+// message have run.
 func (s *Session) OnlyReads(st sql.Statement) bool {
 	ps, ok := st.(*parse.Statement)
 	return ok && ps.OnlyReads(changingIn(s.snapshot()))

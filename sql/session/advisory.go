@@ -84,7 +84,8 @@ func (l *advisoryLocks) rollbackTo(n int) {
 	}
 }
 
-// restore holds each lock as often as in an earlier copy of held, except for one that another session has taken since it was released.
+// restore brings the locks back to an earlier copy of held, for a statement that restarts. It does not wait, so a released lock that
+// another session has taken meanwhile stays lost.
 func (l *advisoryLocks) restore(ctx context.Context, s *Session, earlier map[advisoryHold]int) {
 	for h, count := range l.held {
 		for range count - earlier[h] {
@@ -98,7 +99,7 @@ func (l *advisoryLocks) restore(ctx context.Context, s *Session, earlier map[adv
 	}
 }
 
-// keepSavepoints says that all savepoints but the first n were released.
+// keepSavepoints is called when all savepoints but the first n were released. Their locks then belong to savepoint n.
 func (l *advisoryLocks) keepSavepoints(n int) {
 	for i := len(l.inSavepoints) - 1; i >= 0 && l.inSavepoints[i].savepoints > n; i-- {
 		l.inSavepoints[i].savepoints = n

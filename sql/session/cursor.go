@@ -19,7 +19,10 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// cursor is a query that SQL's DECLARE opened. Its rows are computed as they are fetched, from what was there when it was declared.
+// This file implements DECLARE, FETCH, MOVE and CLOSE. A query yields its rows only once and in order, so a cursor that may move back keeps
+// the rows that it has read in a spool, which overflows to a temporary file.
+
+// cursor is a query that SQL's DECLARE opened. Its rows are computed as they are fetched, from the state of the database at the DECLARE.
 type cursor struct {
 	// buffered is the memory of the latest batch.
 	buffered limit.Bytes
@@ -41,7 +44,7 @@ type cursor struct {
 	changes int
 	// held says that the transaction that declared it has committed.
 	held bool
-	// source is the text with its DECLARE.
+	// source is the query text that contains the DECLARE, for pg_cursors.
 	source  string
 	created time.Time
 }

@@ -8,7 +8,8 @@ import (
 	"github.com/miracledb/miracledb/log/access"
 )
 
-// settleDeadLetters is replay_dead_letters(name) and discard_dead_letters(name).
+// settleDeadLetters implements replay_dead_letters(name) and discard_dead_letters(name). Dead letters are the changes that a publication
+// could not deliver to its webhook.
 func (s *Session) settleDeadLetters(function, name string) (row.Value, error) {
 	p := s.snapshot().Publication(name)
 	switch {

@@ -25,6 +25,9 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
+// This file connects a session with sql/schemachange, which runs DDL. It also has the wait that follows the commit of new definitions, and
+// the DDL that the server runs in a session of its own, as when a Kafka client creates a topic.
+
 // defining adapts a Session to the interface that schemachange.Changer needs.
 type defining struct{ reading }
 

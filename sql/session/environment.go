@@ -19,7 +19,8 @@ import (
 // environment is the session as functions (expr.Env) and the system catalogs (pgcatalog.Session) see it.
 type environment struct {
 	s *Session
-	// held is the version that the running statement reads. It is nil if the statement reads the newest rows of tables.
+	// held is the version (the state of all stores at one Position) that the running statement reads. It is nil if the statement reads the
+	// newest rows of tables.
 	held route.Version
 	// nested is set in the query of a function.
 	nested bool

@@ -14,7 +14,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// expectNoEvents is expect_no_events(stream, tags, position). A NULL position, which is max(_position) of no events, is the start of the log.
+// expectNoEvents implements expect_no_events(stream, tags, position), an optimistic check: the transaction fails, at once or at its commit,
+// if another has appended an event with all the tags after that position. A NULL position, which is max(_position) of no events, is the
+// start of the log.
 func (s *Session) expectNoEvents(args []row.Value) (row.Value, error) {
 	if args[0].IsNull() || args[1].IsNull() || slices.ContainsFunc(args[1].List(), func(v row.Value) bool { return v.Kind() != row.KindText }) {
 		return row.Null, errs.SQL(codes.InvalidParameterValue, "expect_no_events needs a stream and a one-dimensional array of tags, without nulls")

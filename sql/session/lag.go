@@ -28,7 +28,7 @@ func (d *Database) logProgress(function string) (row.Value, error) {
 	return row.Null, nil
 }
 
-// Standbys: see pgcatalog.Leading.
+// Standbys implements pgcatalog.Leading. It lists the reachable followers on a leader, and returns nil on any other node.
 func (e *environment) Standbys() []pgcatalog.Standby {
 	if o := &e.s.db.o; o.Replication != nil && !o.Standby {
 		return o.Replication.Standbys()

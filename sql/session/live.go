@@ -304,7 +304,7 @@ func copiedColumns(exprs []expr.Expr) []int {
 	return copies
 }
 
-// shownKey follows the key's columns through the projections.
+// shownKey returns the positions of the relation's key columns in the result, or nil if a projection drops one of them.
 func (l *Live) shownKey() []int {
 	key := slices.Clone(l.relation.Key)
 	for _, s := range l.steps {

@@ -35,8 +35,8 @@ type liveGrant struct {
 	}
 }
 
-// Meaning is equal for two plans of one text that are for the same role, read the same relations, and compute with the same settings, type
-// modifiers and field names.
+// Meaning returns a text by which Check notices that a subscribed query has changed its meaning. It is equal for two plans of one text that
+// are for the same role, read the same relations, and compute with the same settings, type modifiers and field names.
 func (l *Live) Meaning() string { return l.grant.meaning }
 
 func (l *Live) meaningIn(s *Session) string {
@@ -57,8 +57,8 @@ func computedTypes(query plan.Node) (types []row.Type) {
 	return types
 }
 
-// describeShapes returns the part of Meaning that follows the definitions of tables. A cast to varchar(3) is left out of a plan until its
-// column becomes wider, and a cast to a table's row type has the names of its columns.
+// describeShapes returns the type modifiers and field names of computed values, for Meaning. ALTER TABLE can change both: a cast to
+// varchar(3) is left out of a plan until its column becomes wider, and a cast to a table's row type has the names of its columns.
 func describeShapes(types []row.Type) string {
 	var text []byte
 	for _, t := range types {
@@ -81,7 +81,7 @@ func sameUserType(a, b row.Type) bool {
 // ReadsAll reports whether the user may now read every row and column of a relation. It is safe for concurrent use.
 func (l *Live) ReadsAll(rel *catalog.Relation) bool { return l.grant.db.readsAll(l.grant.role)(rel) }
 
-// readsAll is the version.ReadsAll of a role, by the committed privileges.
+// readsAll returns a function that reports whether a role may read every row and column of a relation, by the committed privileges.
 func (d *Database) readsAll(role uint32) version.ReadsAll {
 	return func(rel *catalog.Relation) bool {
 		snap := d.o.Catalog.Current().In(auth.DatabaseOf(rel))

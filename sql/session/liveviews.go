@@ -22,6 +22,9 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
+// This file is the session's side of materialized views. It computes a new view before its definition commits (the backfill), reports the
+// views' state to the system catalogs, and implements verify_view. A circuit is the dataflow of operators that maintains one view.
+
 // Circuits keeps the materialized views current. server/runner implements it.
 type Circuits interface {
 	admin.Circuits
@@ -100,8 +103,8 @@ func (s *Session) backfill(ctx context.Context, defined []*catalog.Record) (star
 	return started, nil
 }
 
-// findPredecessor returns the committed view whose place a new definition takes, or else rel itself. The name comes last, because the
-// transaction may have renamed views. It finds a view that was dropped and created again.
+// findPredecessor returns the committed view whose place a new definition takes, or else rel itself. It searches by id first, because the
+// transaction may have renamed views. The search by name finds a view that was dropped and created again.
 func findPredecessor(committed *catalog.Snapshot, rel *catalog.Relation) *catalog.Relation {
 	for _, id := range []delta.RelationID{rel.ID, rel.Replaces} {
 		if old, ok := committed.ByID(id); ok {

@@ -23,6 +23,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// This file has the statements that write rows in bulk: TRUNCATE, COPY, and the loader, which inserts the rows of COPY FROM, CREATE TABLE
+// AS and a large INSERT in batches. It also has the session's view of the disk, because TRUNCATE must work when the disk is full.
+
 // truncate implements TRUNCATE. It hides the committed rows, and the commit deletes them (deleteTruncated). If the disk has no room for
 // that, it replaces the tables with empty ones.
 func (s *Session) truncate(ctx context.Context, st *plan.Truncate) error {
@@ -194,13 +197,13 @@ func (s *frame) copyIntoView(st *plan.Copy, defaults []expr.Evaluator, ectx *exp
 	}, s.firing.Announce(view, catalog.OnInsert, nil)
 }
 
-// copying is how far a COPY FROM is: see pg_stat_progress_copy.
+// copying is the progress of a COPY FROM, for pg_stat_progress_copy.
 type copying struct {
 	relation    delta.RelationID
 	rows, bytes atomic.Int64
 }
 
-// loadBytes is about how much memory the rows take that a loader inserts together.
+// loadBytes is the approximate size of a batch of rows that a loader inserts together.
 const loadBytes = 512 << 10
 
 // loadAfter is how many rows an INSERT writes one by one before it inserts the rest in batches.

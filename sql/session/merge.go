@@ -17,6 +17,9 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
+// MERGE runs a query that joins its source with the target table. Each row of that join begins with the target's columns, which are NULL if
+// no target row matches. The first WHEN clause that applies to the row then inserts, updates or deletes.
+
 // mergeAction is a WHEN clause of MERGE, compiled.
 type mergeAction struct {
 	plan.MergeAction
@@ -93,7 +96,8 @@ func (s *frame) mergeOnce(ctx context.Context, p *prepared, w *writer, c *compil
 	return n - w.Skipped, err
 }
 
-// errTargetDeleted says that a source row is no longer matched. Another row that has taken the target's key is no match either.
+// errTargetDeleted says that the matched target row was deleted concurrently, so the source row is tried again as NOT MATCHED. That holds
+// even if another row has taken the target's key.
 var errTargetDeleted = errors.New("the target of MERGE was deleted")
 
 // chooseAction returns the first WHEN clause that applies to a row of the join; nil if none does.

@@ -16,6 +16,9 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
+// Some built-in functions run a query of their own inside the calling statement. This file runs such queries, and has the checks that keep
+// them, read-only sessions and dry runs from changing anything.
+
 // nestedBytes bounds the result of a function's query, which is held in memory in addition to what the calling statement holds.
 const nestedBytes = 64 * limit.MiB
 

@@ -75,8 +75,8 @@ func (r *Replica) Reject(table *catalog.Relation, reason string, key, value []by
 // Commit ends the transaction and waits until it is durable.
 func (r *Replica) Commit(ctx context.Context) error { return r.s.commit(ctx) }
 
-// CommitIn commits without waiting for the disk, so that the next transaction can begin. None in chain takes effect unless all before it
-// do.
+// CommitIn commits without waiting for the disk, so that the next transaction can begin. A transaction in chain takes effect only if all
+// earlier ones in chain do.
 func (r *Replica) CommitIn(ctx context.Context, chain *txn.Chain) (wait func() error, err error) {
 	tx := r.s.begin()
 	if err := r.s.completeChanges(ctx); err != nil {

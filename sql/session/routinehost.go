@@ -24,6 +24,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// sql/routine interprets routines (users' functions, procedures and triggers), but cannot run SQL. It calls a host for that. This file
+// implements the host with a session: a routine's statements, cursors, EXCEPTION blocks and COMMIT act on the caller's transaction.
+
 // host is the session as one running routine sees it. It implements routine.Session.
 type host struct {
 	environment

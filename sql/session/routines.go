@@ -23,7 +23,7 @@ type routines struct {
 	catalog *catalog.Snapshot
 	scopes  map[scopeKey]*routineScope
 	last    *routineScope
-	// caller is the routine whose statement is starting, or nil.
+	// caller is the host of the routine whose statement is starting, or nil.
 	caller *host
 	// prepared, unless it is nil, is called with each statement that a routine prepares, and may refuse it. A live query learns through it
 	// what its functions read.

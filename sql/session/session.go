@@ -418,7 +418,7 @@ func (s *Session) endTx(committed bool) {
 	if s.tx != nil && !committed {
 		s.tx.Rollback()
 	}
-	if s.hasTriedWrites { // A client whose retry has found its row there already expects that row in the views too.
+	if s.hasTriedWrites { // A client whose retried INSERT has found its row in the table expects that row in the views too.
 		s.reader.Saw(s.db.o.Log.End())
 	}
 	s.transaction = transaction{}

@@ -16,6 +16,10 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
+// In a sharded cluster, each node maintains a view over sharded streams for its own shard only. This file collects the state of such views
+// from all shards, for the system catalogs. It also waits for the exchange: the later commit by which the shards' partial results reach a
+// view that merges them. A fault is a row on which a view's query fails.
+
 const (
 	// statusPatience is how long a query of the views' status waits for the other shards.
 	statusPatience = 5 * time.Second
@@ -91,8 +95,8 @@ func (e *environment) withShardFaults(view *catalog.Relation, own []version.Faul
 	return own[:min(len(own), most)]
 }
 
-// awaitStages waits until the views that a commit has defined have the results of the shards. The commit stands even if they do not
-// arrive, and readers then get the reason.
+// awaitStages waits until the views that a commit has defined have the results of the shards. The commit stays valid even if those results
+// do not arrive, and readers of the views then get the reason.
 func (s *Session) awaitStages(ctx context.Context, defined []*catalog.Record, at log.Position) {
 	for _, r := range defined {
 		if rel, ok := s.db.o.Catalog.Current().ByID(r.ID); ok && rel.Exchanged() && !s.starting {
@@ -117,7 +121,8 @@ func (s *Session) awaitExchanged(ctx context.Context, relations ...*catalog.Rela
 }
 
 // awaitResumed waits while a source of a new view lacks the results of the other shards, because an earlier release has paused their
-// exchange. The view may keep what it computes from its first input, as lookup() does.
+// exchange. Without the wait, a view that never revises its rows, such as one with lookup(), would keep what it computes from incomplete
+// input.
 func (s *Session) awaitResumed(ctx context.Context, sources []*catalog.Relation) error {
 	if dist.FindPaused(s.db.o.Catalog.Current(), s.db.o.Tables, sources...) == nil {
 		return nil

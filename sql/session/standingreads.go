@@ -13,7 +13,7 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// Reads is what a result depends on, besides the catalog, the roles and the subscriber.
+// Reads is what the result of a live query depends on, besides the catalog, the roles and the subscriber.
 //
 // The text of a function does not tell what it reads: it may build its queries, or branch. So a subscriber's session notes each statement
 // that a function prepares. As long as nothing changes that those statements read, another run takes the same path to the same result.

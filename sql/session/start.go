@@ -67,7 +67,7 @@ func (d *Database) RaiseWatermarks(ctx context.Context) error {
 	return s.changer.RaiseWatermarks(ctx)
 }
 
-// MarkTime submits an event with the time to catalog.TimeTopic.
+// MarkTime submits an event with the current time to catalog.TimeTopic. Views read no clock, so such events advance their time.
 func (d *Database) MarkTime(ctx context.Context, key string) (*log.Ticket, error) {
 	return d.markTime(ctx, key, false)
 }

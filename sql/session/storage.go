@@ -2,7 +2,7 @@ package session
 
 import "github.com/miracledb/miracledb/sql/pgcatalog"
 
-// Storage: see pgcatalog.Storage.
+// Storage implements pgcatalog.Storage. It lists what uses the disk, and reports whether the role may monitor the server.
 func (e *environment) Storage() (_ []pgcatalog.Stored, monitors bool) {
 	db := e.s.db
 	if db.o.Storage == nil {

@@ -16,7 +16,7 @@ type subqueries struct {
 	deferred *route.Deferred // nil if no expression has a subquery
 }
 
-// compile returns an evaluator that can be used after prepare, inside withSubqueries.
+// compile returns the evaluator of an expression. If that has a subquery, the evaluator works only after prepare, inside withSubqueries.
 func (q *subqueries) compile(e expr.Expr) (expr.Evaluator, error) {
 	if !expr.HasSubquery(e) {
 		return expr.Compile(e)

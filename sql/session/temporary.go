@@ -10,6 +10,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// Temporary tables, views and sequences are private to their session, and never enter the log. A transaction changes them like any other
+// object. Its commit takes those changes out (takeTemporary), appends the rest, and then applies them locally (keepTemporary).
+
 // temporaries are the session's temporary objects. records has the newest catalog record of each, and they overlay the shared catalog.
 type temporaries struct {
 	records []*catalog.Record
@@ -77,7 +80,7 @@ func (s *Session) takeTemporary() temporaryPart {
 		if !rel.Temporary() || rel.OnCommit == "" {
 			continue
 		}
-		// Their rows never outlive a transaction, so that the heap has none.
+		// With ON COMMIT DELETE ROWS or DROP, no row outlives its transaction, so none is stored.
 		p.changed = slices.DeleteFunc(p.changed, func(c txn.Change) bool { return c.Relation.ID == rel.ID })
 		if rel.OnCommit == catalog.OnCommitDrop {
 			for _, view := range snap.Dependents(rel.ID) {

@@ -33,7 +33,8 @@ type transaction struct {
 	queried    bool   // a statement has taken a snapshot, so the modes are fixed
 	txStart    time.Time
 	txID       int64 // see transactionID; 0 until it is asked for
-	// hasTriedWrites says that a write or a lock may have met the newest rows of a table, and that no commit of the session follows those rows.
+	// hasTriedWrites says that a write or a lock may have seen the newest rows of a table, as an INSERT does that fails on a duplicate key.
+	// The session's later reads of views must include those rows. A commit that appends to the log ensures that, and clears the flag.
 	hasTriedWrites bool
 	// refreshed are the materialized views whose query runs in place of their rows, because REFRESH has followed a change of their inputs.
 	// toldOfOldViews is set once the client has been told that a view lacks the transaction's changes.

@@ -16,6 +16,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// This file connects writing statements with their triggers (triggers.go). It runs the statement-level triggers around a write, and
+// performs a write to a view through the view's INSTEAD OF triggers.
+
 func assignedColumns(list []plan.SetColumn) (columns []int) {
 	for _, set := range list {
 		columns = append(columns, set.Column)
@@ -92,7 +95,7 @@ func (s *frame) truncateFiring(ctx context.Context, st *plan.Truncate) (err erro
 	return s.firing.finish()
 }
 
-// compileViewWrite compiles a statement whose target is a view. Its set computes the assigned or inserted columns.
+// compileViewWrite compiles a statement whose target is a view. For an UPDATE, c.set computes the assigned columns.
 func compileViewWrite(m plan.Modification) (c *compiledWrite, err error) {
 	c = &compiledWrite{}
 	switch st := m.(type) {
