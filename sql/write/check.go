@@ -93,7 +93,7 @@ func TryIndexes(rel *catalog.Relation, p *plan.IndexProgram, r row.Row) error {
 	return nil
 }
 
-// newCheck makes a Check of a condition. local says that it depends on the settings of a session.
+// newCheck creates the Check of a condition. local says that the condition depends on the settings of a session.
 func newCheck(rel *catalog.Relation, name string, local bool, holds func(*expr.Ctx, row.Row) (bool, error)) ingest.Check {
 	defaults := expr.ForDefinition(rel)
 	c := ingest.Check{Name: name, Holds: func(r row.Row) (bool, error) { return holds(defaults, r) }}

@@ -15,6 +15,9 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
+// This file deletes the rows or events of an erased key (erase_key). A restore may bring the key back, and the server then repeats the
+// erasure at its start. No constraint may refuse that second erasure.
+
 // Erase deletes the rows or events whose heap keys begin with prefix and satisfy erased. The transaction must hold a lock that excludes other
 // writers.
 func (t *Table) Erase(ctx context.Context, prefix []byte, erased func(key []byte) bool) error {

@@ -10,7 +10,8 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 )
 
-// appendEvent is insert for a keyed stream. It returns nil for an event whose id the stream has already.
+// appendEvent inserts a row into a keyed stream, which numbers the events of each key. It returns nil for an event whose id the stream has
+// already.
 func (t *Table) appendEvent(ctx context.Context, event row.Row, conflict *Conflict) (row.Row, error) {
 	add := t.tx.AppendEvent
 	if conflict != nil {

@@ -42,7 +42,8 @@ func (s *Statement) related() bool {
 
 // Timing is the state of SET CONSTRAINTS. A copy stays valid, so that a savepoint can restore it.
 type Timing struct {
-	// modes says whether single constraints are deferred, and all says so for the others. If all is nil, those are as declared.
+	// modes says, for each constraint that SET CONSTRAINTS has named, whether it is deferred. all applies to the other constraints, and is
+	// nil if they keep their declared timing.
 	modes map[delta.RelationID]bool
 	all   *bool
 }

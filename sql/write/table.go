@@ -88,7 +88,8 @@ func (t *Table) InsertAll(ctx context.Context, rs []row.Row) (n int, err error) 
 	return len(rs), invalid
 }
 
-// Load is only the fast path of InsertAll, for a caller that expects many more rows. It inserts all rows or none (ok is false).
+// Load tries the batch insert of InsertAll, without its fallback to single rows. It is for a caller that expects many more rows. It inserts
+// all rows or none (ok is false).
 func (t *Table) Load(rs []row.Row) (ok bool, err error) {
 	if t.Fires() || hasDeferrable(t.Relation) || slices.ContainsFunc(rs, func(r row.Row) bool { return t.validate(r) != nil }) {
 		return false, nil

@@ -87,7 +87,7 @@ func (t *Table) Conclude() error {
 var ErrTriggeredChange = errs.SQL("27000", "tuple to be updated was already modified by an operation triggered by the current command").
 	WithHint("Consider using an AFTER trigger instead of a BEFORE trigger to propagate changes to other rows.")
 
-// fireBefore runs the BEFORE triggers of a row. key is that of old.
+// fireBefore runs the BEFORE triggers of a row. key is the key of the row old. proceed is false if a trigger skips the row or fails.
 func (t *Table) fireBefore(key []byte, old, next row.Row) (proceed bool, err error) {
 	if !t.Fires() {
 		return true, nil

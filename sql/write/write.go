@@ -53,7 +53,7 @@ func New(o Options) *Database {
 	return d
 }
 
-// Settings are what a transaction's owner decides.
+// Settings are the callbacks through which a Transaction reaches its owner, such as a SQL session.
 type Settings struct {
 	// Catalog returns the definitions that the transaction sees now.
 	Catalog func() *catalog.Snapshot
@@ -79,7 +79,8 @@ type Transaction struct {
 	putOff bool
 	// skipped are the foreign keys whose ON DELETE or ON UPDATE actions were due while they were disabled.
 	skipped []delta.RelationID
-	// ended are the changes of the statements that have ended, in ascending order: see withoutEnded.
+	// ended are the ranges of changes of the statements that have ended, in ascending order. An enclosing statement must not run their
+	// foreign keys' actions again (withoutEnded).
 	ended []span
 	// unsettled counts the statements whose ON DELETE and ON UPDATE actions are unfinished while their triggers run. postponed says that a
 	// row has lacked its parent meanwhile, so those statements must check all their changes again.
