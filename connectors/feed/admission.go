@@ -13,6 +13,10 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 )
 
+// The share is the memory limit of all subscribers together (memory.go). Three kinds of readers need working memory: a pass reads for one
+// subscriber that catches up, a channel reads a query's changes once for all its subscribers, and a circuit computes a live query. A turn
+// is one slot of a semaphore that bounds concurrent reads. Room is a number of bytes reserved for large (wide) rows.
+
 const (
 	// turnBytes is about the most that a read of ordinary rows takes. The subscribers' own reads have one turn for each turnBytes of the
 	// share, and at least leastTurns.
@@ -33,8 +37,8 @@ const (
 	widthLifetime = 2 * time.Second
 )
 
-// admission bounds the working memory of all who read the stores for subscribers: passes, channels and circuits. One change wakes them
-// all, and each makes its own copies of a row.
+// admission bounds the working memory of all passes, channels and circuits. One change wakes them all, and each makes its own copies of a
+// row.
 //
 // A read begins with a turn, which suffices for ordinary rows. The size of a row is known only once it has been read, so the first read
 // that meets a wide one records its width at the relation, and exchanges its turn for room in proportion. The other reads of the relation
@@ -133,7 +137,7 @@ type Permit struct {
 // NewPermit returns a permit that holds nothing, for Stored.With.
 func (f *Feed) NewPermit() *Permit { return &Permit{admission: f.share.reads} }
 
-// begin waits for one of some turns, or for room if the relation has wide rows.
+// begin waits for a slot of the semaphore turns or, if the relation has wide rows, for room.
 func (p *Permit) begin(ctx context.Context, rel *relationReads, turns *gate) error {
 	p.line = rel.plainLine
 	if turns == rel.circuits {

@@ -7,9 +7,9 @@ import (
 	"github.com/miracledb/miracledb/sql/auth"
 )
 
-// large is what subscribers are sending and cannot get in smaller pieces: long texts, and batches with all the rows of one event. It keeps
-// one copy of each long text, however many subscribers have read or computed it. Once the total has reached the size of the share, further
-// batches are sent from temporary files (spilled.go), so that no subscriber waits for another's client.
+// large accounts for the messages in flight that cannot be divided: long texts, and batches with all the rows of one event. It keeps one
+// copy of each long text, however many subscribers have read or computed it. Once the total has reached the subscribers' memory limit,
+// further batches are sent from temporary files (spilled.go), so that no subscriber waits for another's client.
 type large struct {
 	sync.Mutex
 	texts map[string]*longText

@@ -17,7 +17,7 @@ type spilled struct {
 	size          int
 }
 
-// spilledFrame is a frame without its long texts. One of the length Lent[i] follows Own[i].
+// spilledFrame is a frame without its long texts. In the whole frame, a long text of Lent[i] bytes follows Own[i].
 type spilledFrame struct {
 	ID    string
 	Again bool

@@ -21,7 +21,8 @@ func (f *Feed) Stored(rel *catalog.Relation) Stored { return Stored{r: reader{o:
 // With returns a reader that waits for memory. The caller releases the permit once it has finished its work on the rows.
 func (s Stored) With(p *Permit) Stored { return Stored{s.r, p} }
 
-// visit runs a read under the permit. The turn ends with the first row, because the circuit's work on the rows may take long.
+// visit runs a read under the permit. It frees its slot among the concurrent reads (its turn) at the first row, because the circuit's work
+// on the rows may take long.
 func (s Stored) visit(ctx context.Context, read func(visitor) error, fn visitor) error {
 	p := s.permit
 	if p == nil {
