@@ -80,7 +80,8 @@ func (b *Bus) Subscribe(ctx context.Context, sources ...Source) (*Subscription, 
 	return s, nil
 }
 
-// Advance takes in what was committed meanwhile. With wait it returns only after a further commit, to any relation.
+// Advance moves the subscription to a newer version of the database, up to which Next then reads. Without wait, that version has all
+// commits so far. With wait, it has at least one commit after Position, to any relation.
 func (s *Subscription) Advance(ctx context.Context, wait bool) (err error) {
 	s.Close()
 	to := s.bus.Log.End()
@@ -110,7 +111,8 @@ func (s *Subscription) Advance(ctx context.Context, wait bool) (err error) {
 	return ctx.Err()
 }
 
-// hasView reports whether a source is a materialized view or is sharded, whose changes the members of a replicated database read up to shared cuts.
+// hasView reports whether a source is a materialized view or is sharded. In a cluster, the changes of such a source are read only up to
+// Positions at which all members compute all views (shared cuts).
 func (s *Subscription) hasView(snap *catalog.Snapshot) bool {
 	return slices.ContainsFunc(s.sources, func(source Source) bool {
 		rel, ok := snap.ByID(source.Relation)
@@ -118,7 +120,7 @@ func (s *Subscription) hasView(snap *catalog.Snapshot) bool {
 	})
 }
 
-// Position is the one up to which Next reads.
+// Position returns the Position up to which Next reads.
 func (s *Subscription) Position() log.Position { return s.at }
 
 // Catalog is the catalog at Position.
@@ -193,7 +195,7 @@ func (s *Subscription) start() error {
 	return nil
 }
 
-// pull reads a stream's next event and puts the stream in its order.
+// pull reads a stream's next event and, if there is one, inserts the stream into s.streams in the order of that event.
 func (s *Subscription) pull(st *stream) error {
 	var ok bool
 	if st.head.Change, ok = st.next(); !ok {

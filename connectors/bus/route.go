@@ -20,7 +20,7 @@ type Message struct {
 // Sink makes one attempt to hand a message to something outside the server.
 type Sink func(ctx context.Context, m Message) error
 
-// Route is the way of messages to a sink.
+// Route is a sink with its retry policy.
 type Route struct {
 	Sink Sink
 	// Attempts is how often a message is tried, at least 1. Backoff is the first pause; each further one is about twice as long.

@@ -25,7 +25,8 @@ type Rows struct {
 	hidden []int
 }
 
-// Rows subscribes to a relation behind a token or, without one, from now on. columns are the types that the statement expects.
+// Rows subscribes to the changes of a relation after a token or, if the token is empty, from the present on. columns are the types that the
+// statement expects.
 func (b *Bus) Rows(ctx context.Context, rel *catalog.Relation, token string, snapshot bool, columns []row.Type) (_ *Rows, err error) {
 	shape, hidden := feed.ShapeOf(rel), rel.SystemColumns()
 	if !slices.EqualFunc(shape.Schema.Columns, columns[2:len(columns)-1-len(hidden)], func(c row.Column, t row.Type) bool { return c.Type.Same(t) }) {
@@ -83,7 +84,7 @@ func withState(err error) error {
 	return err
 }
 
-// relabeled reports whether a label has been renamed since the shape from which a statement has its types.
+// relabeled reports whether a label of an enum column has been renamed between two shapes. The statement has its types from then.
 func relabeled(now, then *feed.Shape) bool {
 	var is, was []row.Type
 	for i, c := range then.Schema.Columns {
