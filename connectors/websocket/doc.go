@@ -5,6 +5,6 @@
 //	GET /v1/subscribe?query=SELECT...[&params=JSON]
 //	GET /v1/subscribe, with the subprotocol miracledb.v1: several subscriptions on one WebSocket (multiplex.go)
 //
-// The messages come from connectors/feed and connectors/live; this package writes them to connections. Those of a feed are encoded once for all subscribers of a
-// subject, and one system call sends all frames of a version.
+// The messages come from connectors/feed and connectors/live, and this package writes them to connections. A feed's new changes are encoded
+// once for all subscribers with the same user and query, unless their tokens are signed. Small batches are combined into one system call.
 package websocket

@@ -11,7 +11,7 @@ import (
 // eventFormat makes server-sent events. In a snapshot the id comes last, because scripts take the first line of a stream for its first row.
 var eventFormat = &feed.Format{
 	Begin: func(dst []byte, _ int, id string, again bool) []byte {
-		if (id != "" || again) && !feed.InSnapshot(id) { // an empty id takes back the one before
+		if (id != "" || again) && !feed.InSnapshot(id) { // An empty id resets the client's Last-Event-ID.
 			dst = appendID(dst, id)
 		}
 		return append(dst, "data: "...)

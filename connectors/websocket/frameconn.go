@@ -14,7 +14,8 @@ import (
 	"github.com/miracledb/miracledb/connectors/feed"
 )
 
-// hijacker keeps hold of the connection that the WebSocket library takes over, so that frames which are made already can be sent as they are.
+// hijacker captures the connection that the WebSocket library takes over, so that frames which are already encoded can be written to it
+// directly.
 type hijacker struct {
 	http.ResponseWriter
 	conn *frameConn
@@ -34,8 +35,8 @@ func (h *hijacker) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	return h.conn, rw, nil
 }
 
-// frameConn is a connection on which two write whole frames: the library its answers to pings and closes, which are below the size of
-// its buffer and so one Write each, and we the rest.
+// frameConn is a connection with two writers, whose frames must not interleave. The WebSocket library writes pongs and close frames, which
+// fit into its buffer and so take one Write each. This package writes all other frames.
 type frameConn struct {
 	net.Conn
 	socket syscall.RawConn // nil under TLS
@@ -48,7 +49,7 @@ type frameConn struct {
 func (c *frameConn) Write(b []byte) (int, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if err := c.extend(); err != nil { // that of the last message may have passed on an idle connection
+	if err := c.extend(); err != nil { // On an idle connection the last deadline may have passed.
 		return 0, err
 	}
 	return c.Conn.Write(b)
@@ -63,7 +64,7 @@ func (c *frameConn) extend() error {
 	return c.SetWriteDeadline(c.extended.Add(writeTimeout))
 }
 
-// joined is up to what size batches are put together: one system call costs as much as copying that.
+// joined is the size up to which batches are combined into one write. A system call costs as much as copying that many bytes.
 const joined = 64 << 10
 
 // send writes batches. It closes the connection if it fails, because the client would take further frames for the rest of the unfinished one.
@@ -109,7 +110,7 @@ func (c *frameConn) write(batches []*feed.Batch) error {
 			return err
 		}
 	}
-	if cap(c.buf) > joined { // of thousands of subscribers most are never behind
+	if cap(c.buf) > joined { // Most subscribers are never behind, so a large buffer is not worth keeping.
 		c.buf = nil
 	}
 	return nil

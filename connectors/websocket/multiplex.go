@@ -20,7 +20,8 @@ import (
 const (
 	// subprotocol selects the connection on which a client subscribes and unsubscribes by messages.
 	subprotocol = "miracledb.v1"
-	// maxSubscriptions bounds those of one such connection, maxCommand a client's message, and maxID a subscription's id.
+	// maxSubscriptions bounds the subscriptions of one such connection. maxCommand bounds the bytes of a client's message, and maxID the
+	// bytes of a subscription's id.
 	maxSubscriptions = 1000
 	maxCommand       = 256 << 10
 	maxID            = 64

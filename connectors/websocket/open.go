@@ -51,7 +51,8 @@ func open(r *http.Request, f *feed.Feed, hub *live.Hub, q feed.Request) (runner,
 	}, nil
 }
 
-// statusOfCode has the refusals that trying again does not end. fault.Status gives them statuses that invite it, or that say "not found".
+// statusOfCode has the HTTP statuses of errors that a retry does not fix. fault.Status would return statuses that invite a retry, or that
+// say "not found".
 var statusOfCode = map[codes.Code]int{
 	codes.OutOfMemory:                http.StatusRequestEntityTooLarge,
 	codes.ConfigurationLimitExceeded: http.StatusTooManyRequests,

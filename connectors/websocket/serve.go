@@ -24,7 +24,7 @@ const (
 	writeTimeout = 60 * time.Second
 	// closeTimeout is how long a client may take to answer a close.
 	closeTimeout = 5 * time.Second
-	// maxClientFrame bounds what a client may send: credit and pings.
+	// maxClientFrame bounds a client's message on a connection with a single subscription, where such messages are discarded.
 	maxClientFrame = 16 << 10
 	// maxReason bounds a close frame's text (RFC 6455, 5.5).
 	maxReason = 123
@@ -45,7 +45,7 @@ func Handler(f *feed.Feed, hub *live.Hub) http.Handler {
 		socket := strings.EqualFold(r.Header.Get("Upgrade"), "websocket")
 		switch {
 		case err != nil && socket && q.From != "" && errs.Is(err, errs.Invalid):
-			refuseSocket(w, r, q, err) // a token that is no good: a page can read frames, not a handshake's status
+			refuseSocket(w, r, q, err) // A browser's script can read frames, but not the status of a handshake.
 		case err != nil:
 			refuse(w, q, err)
 		case socket:
