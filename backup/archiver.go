@@ -13,12 +13,16 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
+// An archive is a continuous backup, like PostgreSQL's WAL archive. A segment is a numbered object that describes the appends since the
+// segment before it; it is unrelated to the log's segment files. A chain is a base backup with the segments that follow it. The hold is the
+// pin with which the log keeps the records that have not been uploaded.
+
 const (
-	// segmentBytes is about the most appends of one segment, so that a backlog becomes restorable step by step.
+	// segmentBytes is the approximate limit on the bytes of appends in one segment, so that a backlog becomes restorable step by step.
 	segmentBytes = 64 << 20
 	// segmentsPerSnapshot bounds what a restore or a new leader reads before it can begin.
 	segmentsPerSnapshot = 8192
-	// idleSegment is the longest time between two segments. Those of an idle log say until when nothing has happened.
+	// idleSegment is the longest time between two segments. An idle log gets empty segments, which extend the time that can be restored.
 	idleSegment = time.Minute
 	// lostRaces is how often one upload reads the chain again, because its next number was taken.
 	lostRaces = 3
@@ -82,7 +86,7 @@ type Archiver struct {
 		iolock.Mutex
 		backup   CreateOptions // with the unlocked store
 		chain    *chain        // nil: it must be read
-		backups  []*Manifest   // when it was
+		backups  []*Manifest   // the repository's backups when chain was read
 		register *register
 		// rebuild makes the next chain begin with a full backup.
 		rebuild bool
@@ -291,7 +295,8 @@ func (a *Archiver) open(ctx context.Context) (*inventory, error) {
 	return readRepository(ctx, store)
 }
 
-// begin takes the snapshot at which a chain begins. No segment is written meanwhile, so its number stays the highest.
+// begin takes the snapshot at which a chain begins. This archiver writes no segment meanwhile, so the segment number that the snapshot
+// records stays the highest.
 func (a *Archiver) begin(ctx context.Context) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -408,7 +413,7 @@ func lastGap(topics []Topic) (last Gap) {
 	return last
 }
 
-// publish puts the chain into the status. The range is the newest one without a gap.
+// publish updates the status from the chain. It reports the newest range of restorable times that has no gap.
 func (a *Archiver) publish() {
 	c := a.mu.chain
 	oldest, until, gap := c.base, c.Covered, lastGap(c.Topics)

@@ -168,7 +168,7 @@ func (b *Block) validate() error {
 	return nil
 }
 
-// validDigest refuses what is no SHA-256 in hex: it is used as a name.
+// validDigest fails unless s is a SHA-256 in lower-case hex, because digests become parts of object names.
 func validDigest(s string) error {
 	if d, err := hex.DecodeString(s); err != nil || len(d) != sha256.Size || strings.ToLower(s) != s {
 		return errs.New(errs.Corrupt, "invalid SHA-256 %.80q", s)
@@ -234,11 +234,11 @@ func (b *Block) unseal(stored, into []byte) ([]byte, error) {
 // builder cuts a sequence of appends into blocks. Where it cuts depends on the appends and cuts alone.
 type builder struct {
 	size int // about the largest contents
-	// cuts are appends that end a block even so.
+	// cuts are the appends after which a block ends even if it is not full.
 	cuts  map[log.Position]bool
 	raw   []byte
 	block Block
-	// full takes a finished block; raw is its own.
+	// full receives each finished block, and may keep raw.
 	full func(b Block, raw []byte) error
 }
 
@@ -304,7 +304,7 @@ type joiner struct {
 	inside bool
 }
 
-// add returns the append that it completes, if it does.
+// add takes the next item. If the item completes an append, add returns that append and sets whole.
 func (j *joiner) add(it item) (e log.Entry, whole bool, err error) {
 	if it.flags&continues != 0 != j.inside || j.inside && it.entry.Position != j.entry.Position {
 		return e, false, errs.New(errs.Corrupt, "the pieces of append %v do not follow each other", it.entry.Position)

@@ -10,7 +10,9 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
-// An archive is a chain of segments that begins at the Link of a backup. Readers see it as one more backup: that one with the segments added.
+// An archive is a base backup followed by a chain of numbered segments, each of which describes further appends (segment.go). The base's
+// Link says after which segment the chain continues. Readers see the archive as one more backup, which is the base with the segments'
+// appends added.
 
 // chain is the archive of one timeline, from its newest backup with a Link on.
 type chain struct {
@@ -239,7 +241,8 @@ func (r *inventory) lostSnapshots() (lost []error) {
 	return lost
 }
 
-// stitch returns the blocks of m, after those that the backups before it have of earlier appends. It moves m's beginning there.
+// stitch returns the blocks of m, preceded by the blocks of earlier appends that its predecessors have. It changes m to begin at the first
+// of those blocks.
 func (q *planner) stitch(ctx context.Context, m *Manifest) ([]Block, error) {
 	own, err := q.lists.all(ctx, m)
 	if err != nil || !m.trimmed() {

@@ -150,7 +150,8 @@ func (o *CreateOptions) checkCluster(r *inventory) error {
 	return nil
 }
 
-// begin finds the backup to continue and takes over its blocks. When there is none it returns the blocks that are there.
+// begin finds the backup to continue and takes over its blocks. If there is none, it returns the blocks of the existing backups, which the
+// upload can reuse.
 func (o *CreateOptions) begin(ctx context.Context, m *Manifest, x *Index) (*origin, error) {
 	r, err := readRepository(ctx, o.Store)
 	if err == nil {
@@ -344,7 +345,7 @@ func (m *Manifest) note(e *log.Entry) {
 	m.Prior, m.To, m.ToTime = m.To, Position{e.Position}, e.Time
 }
 
-// finish writes the manifest, from when on the backup counts.
+// finish writes the block lists, the index and then the manifest. The backup exists once its manifest is written.
 func (o *CreateOptions) finish(ctx context.Context, m *Manifest, x *Index) error {
 	if m.Covered.Before(m.ToTime) {
 		m.Covered = m.ToTime

@@ -9,6 +9,9 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
+// This file decides which backups and archive segments a prune removes. A timeline is the history of the original database or of one
+// restored copy. Its window is how far back its archive must stay restorable, which the repository records (register.go).
+
 // runningArchive is how long after its last segment an archive may still have a writer.
 const runningArchive = 24 * time.Hour
 
@@ -43,7 +46,7 @@ func (o *PruneOptions) splitDamaged(r *inventory) (aged []*Manifest, unknown []d
 	return aged, unknown
 }
 
-// doomed returns the backups that go, and counts in p the snapshots that a window protects.
+// doomed returns the backups to remove, and counts in p the snapshots that only a window keeps.
 func (o *PruneOptions) doomed(r *inventory, p *Pruned) map[*Manifest]bool {
 	doomed := map[*Manifest]bool{}
 	if len(r.backups) == 0 {

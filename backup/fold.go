@@ -9,6 +9,9 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
+// This file connects backups with an archive, which is a base backup followed by a chain of segments with later appends. To fold is to
+// create a new base that takes over the appends of those segments, after which a prune can eventually remove the segments.
+
 // role is what a backup is to an archive.
 type role int
 
@@ -16,7 +19,8 @@ const (
 	_ role = iota // an ordinary backup
 	// beginning is an ordinary backup at whose end a chain of segments begins.
 	beginning
-	// folding takes over the appends of the segments since the last such backup, and no earlier ones. So a prune frees them with it.
+	// folding is a backup that takes over the appends of the segments since the previous base, but not the earlier history. A prune that
+	// removes the backup therefore frees those appends.
 	folding
 )
 

@@ -47,7 +47,7 @@ func (g *gapFinder) append(e *log.Entry) {
 	}
 }
 
-// batch takes in a batch of a partition that ended at the offset end before.
+// batch checks a batch for missing records, before it and within it. end is the partition's end offset before the batch.
 func (g *gapFinder) batch(t *Topic, e *log.Entry, b *log.PartitionBatch, end int64) {
 	if b.BaseOffset > end {
 		g.blame(t, g.seen[b.Partition]+1)
@@ -69,7 +69,8 @@ func partial(b *log.PartitionBatch) bool {
 	return left < b.Records
 }
 
-// dropped takes in the end of a topic. Its files leave the log all at once, so one that had a batch was still there.
+// dropped handles the drop of a topic. A topic's files leave the log all at once, so if this backup has read a batch of the topic, the drop
+// had removed nothing yet.
 func (g *gapFinder) dropped(t *Topic) {
 	if !g.read[t] {
 		g.blame(t, 0)
@@ -86,7 +87,8 @@ func (g *gapFinder) blame(t *Topic, from uint64) {
 	g.add(t, Gap{max(from, g.lacking[i].From), g.lacking[len(g.lacking)-1].To, g.lacking[i].Time})
 }
 
-// named takes in a topic that the log itself names as lacking records of an append. The offsets of a Kafka cluster do not tell: its markers leave gaps.
+// named records a gap for a topic that the log itself reports as lacking records of an append. In a Kafka cluster the offsets cannot show
+// that, because transaction markers leave holes in them too.
 func (g *gapFinder) named(t *Topic, e *log.Entry) {
 	if t != nil {
 		g.add(t, Gap{e.Position.Sequence, e.Position.Sequence, e.Time})

@@ -14,7 +14,11 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// plan is a target found in a backup, and the way there.
+// This file plans a restore: it finds the target among the backups, and chooses a route, which is a snapshot with the blocks of appends to
+// replay after it. Each restore begins a timeline, and a repository may have several (timeline.go). main is the newest backup of the
+// preferred timeline. A rehearsal is a restored copy that was only a test.
+
+// plan is a restore target, located in a backup, with the snapshot and the blocks that lead to it.
 type plan struct {
 	manifest *Manifest
 	blocks   []Block // of all its appends

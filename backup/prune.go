@@ -142,7 +142,7 @@ func (o *PruneOptions) unused(ctx context.Context, named map[string]bool, spent 
 	return unused, nil
 }
 
-// goes decides on the backup that is the i-th newest.
+// goes reports whether Keep and OlderThan remove m, which is the i-th newest backup, counted from 0.
 func (o *PruneOptions) goes(i int, m *Manifest) bool {
 	if i == 0 || m == o.latest || o.Keep == 0 && o.OlderThan == 0 {
 		return false

@@ -14,6 +14,9 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
+// A timeline is the history of the original database or of one restored copy, and several may share a repository. The timeline whose server
+// was the last to begin archiving is live, unless an operator has retired it. The earlier timelines are superseded.
+
 const (
 	// registerFolder has every version of the register, numbered densely. Each is stored twice.
 	registerFolder = "timelines/"

@@ -8,7 +8,8 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// This file keeps an Archiver and the repository's register in step.
+// This file keeps an Archiver in step with the register, which is the repository's record of whose history (timeline) is the live one: that
+// of the original database, or of a restored copy.
 
 // claimRepository enters the log's timeline in the register. The caller holds a.mu.
 func (a *Archiver) claimRepository(ctx context.Context, r *inventory) error {

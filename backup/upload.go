@@ -15,7 +15,7 @@ type uploads struct {
 	store   Store
 	there   map[string]string          // see known.blocks
 	left    map[string]string          // see findLeftovers
-	rewrite bool                       // those too are written
+	rewrite bool                       // blocks that the store already has are written again
 	name    func(digest string) string // of a new block's object
 	slots   chan struct{}
 	wg      sync.WaitGroup
