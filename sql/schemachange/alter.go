@@ -15,7 +15,7 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// checkAltered checks the rows that are there for what ALTER TABLE demands of them now: next is the relation as it is to be.
+// checkAltered checks the existing rows against the constraints that ALTER TABLE adds or validates. next is the new definition.
 func (s *Changer) checkAltered(ctx context.Context, st *plan.Alter, next *catalog.Relation) error {
 	for _, col := range st.CheckNotNull {
 		if err := s.checkNotNull(ctx, next, col); err != nil {
@@ -62,7 +62,8 @@ func (s *Changer) checkNotNull(ctx context.Context, rel *catalog.Relation, col i
 	})
 }
 
-// checkRetimed refuses ALTER CONSTRAINT while checks are deferred: one that is no longer deferred would never be made.
+// checkRetimed refuses ALTER CONSTRAINT while deferred checks are pending, because the pending check of a constraint that stops being
+// deferred would never run.
 func (s *Changer) checkRetimed(st *plan.Alter) error {
 	if slices.ContainsFunc(st.Retimed, s.session.Writes().Deferring) {
 		return errs.SQL(codes.ObjectInUse, "cannot ALTER TABLE %q because it has deferred constraint checks", st.Old.Name).

@@ -45,8 +45,9 @@ func (s *Changer) keepDistinct(next *catalog.Relation) {
 	}
 }
 
-// CheckHistories comes before the commit of a transaction. A view keeps the rows of expired events while a tier reads it. A statement that
-// replaces the view decides by the tiers that exist then, and the runner by those before and after the transaction, which may be others.
+// CheckHistories runs before the commit of a transaction that has replaced materialized views. A view keeps the results of expired events
+// while a tier, which is a view that aggregates by time bucket, reads it. The replacing statement decides by the tiers that exist at its
+// time. The runner decides by the tiers before and after the transaction, which may differ, so the replacement is checked again for those.
 func (s *Changer) CheckHistories(ctx context.Context) error {
 	d, snap, committed := &definer{s: s, ctx: ctx}, s.snapshot(), s.db.o.Catalog.Current()
 	for _, id := range s.requeried {

@@ -140,8 +140,8 @@ func (d *definer) number(rel *catalog.Relation) {
 	}
 }
 
-// addWithTopic makes a table or stream with its topic and its t__rejected. A topic that is there as a raw one is taken
-// over with all its records.
+// addWithTopic creates a table or stream with its topic and its t__rejected. If the topic exists without a schema (a raw topic), the
+// relation takes it over with all its records.
 func (d *definer) addWithTopic(rel *catalog.Relation) error {
 	s := d.s
 	name, t, ok, err := d.topicFor(rel)

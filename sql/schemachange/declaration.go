@@ -20,6 +20,10 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// This file handles the link between a table or stream and its topic: dropping or keeping the topic, and reading it again in another
+// format. A raw relation is how SQL shows a topic without a schema. A relation's Mapping is the version of the rules by which its records
+// become rows, and to raise it is to store a definition with newer rules.
+
 // hasRecords reports whether produced records become a relation's rows.
 func hasRecords(r *catalog.Relation) bool {
 	return (r.Kind == catalog.Table || r.Kind == catalog.Stream) && !r.Temporary()

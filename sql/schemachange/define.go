@@ -18,7 +18,7 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// definer makes the catalog records of one DDL statement.
+// definer builds the catalog records of one DDL statement.
 type definer struct {
 	s   *Changer
 	ctx context.Context // of the statement
@@ -90,7 +90,7 @@ func (d *definer) id() delta.RelationID {
 	return d.s.db.ids.take(d.s.db.o.Catalog.Current().NextID())
 }
 
-// add notes records with the transaction and shows them to its later statements.
+// add checks records, takes their locks and adds them to the transaction, whose later statements see them.
 func (d *definer) add(rs ...*catalog.Record) error {
 	for _, r := range rs {
 		if err := d.checkLevel(r); err != nil {
@@ -278,8 +278,8 @@ func (s *Changer) comment(ctx context.Context, st *plan.Comment) error {
 	return d.add(&catalog.Record{ID: next.ID, Relation: next, Topic: s.topicOf(next)})
 }
 
-// clone returns a relation whose ids can be set: that of a plan is kept with the plan, and may be defined again after a
-// rollback.
+// clone returns a copy of a relation in which the caller may set ids. A plan's own relation must not change, because the plan may run again
+// after a rollback. Only the lists of indexes, checks and foreign keys are copied; the columns and maps are shared.
 func clone(rel *catalog.Relation) *catalog.Relation {
 	c := *rel
 	c.Indexes, c.Checks, c.ForeignKeys = slices.Clone(rel.Indexes), slices.Clone(rel.Checks), slices.Clone(rel.ForeignKeys)

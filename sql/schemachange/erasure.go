@@ -15,6 +15,10 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// This file is the catalog's part of erase_key. The materialized views over the relation are computed again, except those that would lose
+// other rows by that (kept views). The erasure lists such views, and the other copies that it cannot remove, as unreached. A member is one
+// relation of a publication.
+
 // LockForErasure checks that the database can erase keys, and takes the catalog lock, so that no view is created from the rows meanwhile.
 func (s *Changer) LockForErasure(ctx context.Context) error {
 	switch {

@@ -11,6 +11,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// A final view has emit = 'on_window_close'. Over sharded streams it may have two stages: each shard computes hidden views (parts) from its
+// own rows, and the second stage merges their results (stages.go).
+
 // defineStreams gives a final view append-only parts, and reports whether it could. It cannot if a part may retract rows or has a type that
 // the column store lacks, or if the second stage has no watermark to wait for.
 func defineStreams(ctx context.Context, view *catalog.Relation, stages *dist.Stages) bool {

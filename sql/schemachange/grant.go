@@ -22,7 +22,7 @@ const (
 	notRevoked codes.Code = "01006"
 )
 
-// granting is one GRANT or REVOKE on its way.
+// granting is the state of one GRANT or REVOKE statement.
 type granting struct {
 	s  *Changer
 	d  *definer
@@ -89,7 +89,7 @@ func (g *granting) object(o object) error {
 	next := clone(o.relation)
 	next.Columns = slices.Clone(next.Columns)
 	o.relation = next
-	// Who loses a right on a table loses it on its columns, too.
+	// Revoking a privilege on a table revokes it on the table's columns too.
 	if also := rights & catalog.ClassColumn.Rights(); g.st.Revoke && also != 0 {
 		for i := range next.Columns {
 			if acl := next.Columns[i].ACL; len(acl) > 0 {
@@ -119,7 +119,7 @@ func (g *granting) store(before *object, o object) error {
 	return g.d.store(o)
 }
 
-// orNone is an ACL of columns, which begins with no grant: an empty one is none.
+// orNone returns nil for an empty column ACL. Columns have no default privileges, so the two mean the same.
 func orNone(acl catalog.ACL) catalog.ACL {
 	if len(acl) == 0 {
 		return nil
@@ -127,7 +127,7 @@ func orNone(acl catalog.ACL) catalog.ACL {
 	return acl
 }
 
-// rightsOn are the rights of the statement that there are on an object.
+// rightsOn returns the statement's privileges that apply to an object. Any other is a warning for a sequence, and otherwise an error.
 func (g *granting) rightsOn(o *object) (catalog.Right, error) {
 	if g.st.All {
 		return o.class.Rights(), nil
@@ -163,11 +163,12 @@ func (g *granting) columns(o *object, c plan.ColumnRights) error {
 	return nil
 }
 
-// change gives or takes rights. Who may pass on only some of them does that, and is told.
+// change grants or revokes privileges in an ACL, as far as the current role has the grant option for them. It warns if that leaves any out,
+// or for ALL PRIVILEGES if it leaves all out.
 func (g *granting) change(acl catalog.ACL, o *object, rights catalog.Right, all, column bool) (catalog.ACL, error) {
 	who := g.s.who()
 	by, may := who.Options(&o.access, acl, rights)
-	if more, held := who.Options(&o.access, o.access.Grants(o.class), rights); may == 0 && held != 0 { // of a column by the table's
+	if more, held := who.Options(&o.access, o.access.Grants(o.class), rights); may == 0 && held != 0 { // the table's option covers columns
 		by, may = more, held
 	}
 	if may == 0 && who.Held(&o.access, o.class, o.class.Rights()) == 0 && !(column && anyColumn(who, o.relation)) {
@@ -217,7 +218,8 @@ func (g *granting) apply(acl catalog.ACL, owner, by uint32, rights catalog.Right
 	return acl, nil
 }
 
-// revoke takes rights from a role, and with cascade what it gave others by them.
+// revoke revokes privileges from a role. If the role has passed them on under a grant option that it loses, revoke removes those grants too
+// with cascade, and fails without.
 func revoke(acl catalog.ACL, to, by uint32, rights catalog.Right, onlyOption bool, owner uint32, cascade bool) (catalog.ACL, error) {
 	options := func(acl catalog.ACL) (have catalog.Right) {
 		for _, g := range acl {
@@ -281,7 +283,8 @@ func (g *granting) defaults() error {
 	return nil
 }
 
-// defaultOf changes what objects of a role in a schema begin with. What is as without the statement is not kept.
+// defaultOf changes the default privileges of the objects that the role maker creates in a schema, or in any schema if that is 0. An entry
+// that equals the built-in default is not stored.
 func (g *granting) defaultOf(maker uint32, schema delta.RelationID, rights catalog.Right) error {
 	snap, class := g.s.snapshot(), g.st.Class
 	base := catalog.ACL{}

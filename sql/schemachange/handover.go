@@ -10,8 +10,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// A member ends with the commit that drops it, and one without a copy begins there. Other sessions and producers write until then, so the
-// wait of the statement that drops a member (drain) does not cover all its changes. The commit deals with the rest (endMembers).
+// A member is one relation of a publication. It ends with the commit that drops it, and a new member that does not copy the existing rows
+// begins there. The statement that drops a member waits for it to send its changes (drain). Other sessions and producers write until the
+// commit, so that wait does not cover all changes, and the commit deals with the rest (endMembers).
 
 // drain gives members of one publication that end time to send what is committed, and reports whether they have.
 func (d *definer) drain(ctx context.Context, p *catalog.Publication, members ...*catalog.Member) bool {

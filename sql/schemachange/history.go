@@ -11,6 +11,10 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// A materialized view can hold results whose input rows have expired, and computing it again would lose them. This file refuses or warns of
+// the definitions that would do so, and decides when a new query can continue from the stored rows instead. A tier is a view that
+// aggregates by time bucket. A coarser tier may merge the aggregate states of a finer tier.
+
 // programs compiles the materialized views of a catalog that the transaction has not dropped. It gives nil for other relations.
 func (d *definer) programs(snap *catalog.Snapshot) func(*catalog.Relation) *ivm.Program {
 	known := map[*catalog.Relation]*ivm.Program{}
@@ -46,7 +50,7 @@ func (d *definer) inspectNew(view *catalog.Relation) (*ivm.Program, error) {
 	return InspectView(placed, d.s.snapshot())
 }
 
-// recomputable refuses to compute a materialized view again when that loses rows of it, or of a tier that stands on it.
+// recomputable refuses to compute a materialized view again if that would lose rows which the view, or a tier that reads it, must keep.
 func (d *definer) recomputable(view *catalog.Relation) error {
 	if d.continued[view.ID] {
 		return nil
@@ -82,7 +86,7 @@ func losesHistory(view, in *catalog.Relation) *errs.Error {
 		WithHint("Create a second view beside it. Or copy its rows with CREATE TABLE ... AS TABLE %s, and drop it.", view.Name)
 }
 
-// merging finds a tier that has merged states of a view which the view's stored rows do not tell; nil: none.
+// merging returns a tier that has merged aggregate states of a view which cannot be recovered from the view's stored rows, or nil.
 func (d *definer) merging(view *catalog.Relation, programOf func(*catalog.Relation) *ivm.Program) *catalog.Relation {
 	if view.Kind != catalog.MaterializedView || !view.Expires() && !view.Growing() {
 		return nil
@@ -95,8 +99,8 @@ func (d *definer) merging(view *catalog.Relation, programOf func(*catalog.Relati
 	return nil
 }
 
-// continues decides whether rel takes over the stored rows of the materialized view old, and the tiers over it theirs. It refuses a
-// query for which they have no meaning. successor says that rel gets a new id.
+// continues decides whether rel takes over the stored rows of the materialized view old, and whether the tiers that read old keep their
+// rows. It refuses a query under which the stored rows have no meaning. successor says that rel gets a new id.
 func (d *definer) continues(old, rel *catalog.Relation, successor bool) error {
 	snap := d.s.snapshot()
 	d.s.requeried = append(d.s.requeried, d.s.committedID(old))

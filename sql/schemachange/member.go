@@ -18,6 +18,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// A member (catalog.Member) is one relation of a publication, with its destination. A published plain view has one member for each stream
+// that it reads. The publisher stores its progress under the member's id, and Since is zero until the member is committed.
+
 // setMembers makes relations the members of a publication. Existing members keep their position, unless restart is set.
 func (d *definer) setMembers(ctx context.Context, p *catalog.Publication, relations []*catalog.Relation, restart bool) error {
 	kept := map[delta.RelationID]bool{}

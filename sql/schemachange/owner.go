@@ -27,7 +27,7 @@ type object struct {
 	relation   *catalog.Relation
 }
 
-// objects are all with an owner in a snapshot's database, in the order in which they were made.
+// objects returns the objects of a snapshot's database that have an owner, grouped by kind.
 func objects(snap *catalog.Snapshot) (out []object) {
 	for _, r := range snap.Relations() {
 		if r.Kind != catalog.System && r.Kind != catalog.Rejected {
@@ -119,7 +119,7 @@ func (d *definer) store(o object) error {
 	return d.add(&catalog.Record{ID: id, Builtin: &catalog.BuiltinACL{Class: o.class, Object: uint32(o.id), Access: o.access}})
 }
 
-// needs lists what holds a role: what it owns, and where it stands in grants and policies.
+// needs describes the objects that keep a role from being dropped: those that it owns, and those whose grants or policies name it.
 func needs(list []object, role uint32) (lines []string) {
 	for _, o := range list {
 		switch {
@@ -145,7 +145,7 @@ func needs(list []object, role uint32) (lines []string) {
 	return lines
 }
 
-// unneeded fails when something of a role is left.
+// unneeded fails if objects or privileges still depend on a role.
 func (s *Changer) unneeded(r *access.Role) error {
 	snap := s.snapshot()
 	lines := needs(append(objects(snap), databaseObjects(snap)...), r.OID)
@@ -269,7 +269,7 @@ func (d *definer) give(o object, to uint32) error {
 	return nil
 }
 
-// owner is a role as objects note it: the first one needs no note.
+// owner returns the value of Access.Owner for a role. The bootstrap role is stored as 0.
 func owner(role uint32) uint32 {
 	if role == catalog.FirstRole {
 		return 0
@@ -341,7 +341,8 @@ func (s *Changer) reassign(ctx context.Context, st *plan.ReassignOwned) error {
 	return nil
 }
 
-// dropOrder puts what reads others, or has them, before them: views, tables, sequences, types and schemas, each from the newest on.
+// dropOrder sorts objects so that dependents come first: publications, views, tables, sequences and routines, types, and then schemas.
+// Within each group, higher ids come first.
 func dropOrder(list []object) []object {
 	rank := func(o *object) int {
 		switch {
@@ -437,7 +438,8 @@ func (o *object) dropName(snap *catalog.Snapshot) string {
 	return "schema " + quote(o.name)
 }
 
-// without takes what was granted to roles from an object, and them from its policies; a policy for nobody goes.
+// without returns an object without the grants to or by some roles, and reports whether that changes it. It also removes the roles from the
+// object's policies, and drops a policy that is left without roles.
 func without(o object, roles map[uint32]bool) (object, bool) {
 	changed := false
 	strip := func(acl catalog.ACL) catalog.ACL {

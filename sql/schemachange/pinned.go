@@ -17,8 +17,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// A materialized or published view, an index, a generated column and a check store or guarantee what a function has computed. They pin all that the
-// function reaches: no record may change what a name in its body means, or a replay would compute something else.
+// A materialized or published view, an index, a generated column and a check constraint store or guarantee what a function has computed.
+// They pin the function's reach (bind.Reach), which is the routines and types that its body uses, directly or not. No catalog record may
+// change what those names mean, because a replay of the log would then compute something else.
 
 // pinnedBy returns the reach of each routine whose results a stored text pins.
 func pinnedBy(snap *catalog.Snapshot, t bind.Text) (list []*bind.Reach) {

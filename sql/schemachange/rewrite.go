@@ -143,7 +143,7 @@ func (d *definer) moveRejected(old, next *catalog.Relation) error {
 	return d.add(&catalog.Record{ID: r.ID, Relation: moved})
 }
 
-// once gives new columns the value that all rows have which are there.
+// once evaluates the defaults of new columns a single time, and stores each result as the column's value in all existing rows.
 func (s *Changer) once(next *catalog.Relation, set []plan.SetColumn) error {
 	if len(set) == 0 {
 		return nil
@@ -172,8 +172,9 @@ func (s *Changer) once(next *catalog.Relation, set []plan.SetColumn) error {
 	return nil
 }
 
-// rewrite puts next in the place of old, with all its rows. It has an id of its own, so that nothing reads rows of the one as those of the
-// other; whatever names old names next afterwards. Its rows are written to the same topic: who follows that sees them in their new shape.
+// rewrite replaces old by next, and copies all rows. next gets a new id, so that rows of one definition are never decoded by the other, and
+// the views and foreign keys that refer to old then refer to next. The rows are written to the same topic, so its consumers see them in
+// their new shape.
 func (d *definer) rewrite(ctx context.Context, st *plan.Alter, old, next *catalog.Relation) error {
 	s, before := d.s, d.s.snapshot()
 	if err := d.freeze(old.ID); err != nil {
@@ -251,7 +252,7 @@ func (d *definer) renumber(old, next *catalog.Relation) {
 	d.number(next)
 }
 
-// computed returns what makes rows in the shape of next of old's.
+// computed returns a function that converts a row of old into a row of next.
 func (s *Changer) computed(st *plan.Alter, old, next *catalog.Relation) (func(row.Row) (row.Row, error), error) {
 	list := make([]expr.Evaluator, len(st.Compute))
 	for i, c := range st.Compute {
@@ -297,7 +298,7 @@ func (s *Changer) computed(st *plan.Alter, old, next *catalog.Relation) (func(ro
 	}, nil
 }
 
-// succeed makes everything name next that has named old, and ends old. Its topic stays.
+// succeed points the views and foreign keys that refer to old at next, and drops old. The topic stays.
 func (d *definer) succeed(old, next *catalog.Relation) error {
 	snap := d.s.snapshot()
 	if err := d.moveRejected(old, next); err != nil {
@@ -391,7 +392,7 @@ func (s *Changer) fits() error {
 	return nil
 }
 
-// duplicates is the 23505 of a key that is there twice when its index is made.
+// duplicates returns the error 23505 for a duplicate key that is found while a unique index is built.
 func duplicates(rel *catalog.Relation, name string, columns []int, r row.Row) error {
 	return &errs.Error{Kind: errs.Constraint, State: codes.UniqueViolation, Schema: rel.Schema, Table: rel.Name, Constraint: name,
 		Message: "could not create unique index \"" + name + "\"", Detail: write.KeyText(rel, columns, r) + " is duplicated."}

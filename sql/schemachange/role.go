@@ -73,7 +73,7 @@ func (e *roleEditor) done() {
 	e.s.defining = e.roleChanges
 }
 
-// change gives a role that may be changed.
+// change replaces a role by a copy that the caller may modify, and returns the copy.
 func (e *roleEditor) change(r *access.Role) *access.Role {
 	c := e.list[r.OID].Clone()
 	e.list[r.OID] = c
@@ -263,7 +263,7 @@ func (e *roleEditor) join(of, member *access.Role, admin bool) error {
 	return nil
 }
 
-// leave ends a membership, or with admin alone the right to give others one.
+// leave ends a membership or, if admin is set, revokes only its admin option.
 func (e *roleEditor) leave(of, member *access.Role, admin bool) {
 	m := e.change(member)
 	i := slices.IndexFunc(m.MemberOf, func(x access.Membership) bool { return x.Role == of.OID })
@@ -400,7 +400,7 @@ func (s *Changer) mayAlter(r *access.Role, st *plan.AlterRole) error {
 	return nil
 }
 
-// unused fails for a role that the session itself is.
+// unused refuses to rename the session's login role, session user or current user.
 func (e *roleEditor) unused(r *access.Role) error {
 	switch id := e.s.session.Identity(); {
 	case r.OID == id.Login || r.OID == id.Session.Role.OID:

@@ -45,7 +45,7 @@ func overtaken(before *auth.Roles, now *access.Snapshot, changes []access.RoleCh
 	return nil
 }
 
-// differences are what makes the roles before those after.
+// differences returns the changes that turn the roles before into the roles after.
 func differences(before, after *auth.Roles, passwords map[uint32]access.Password) (out []access.RoleChange) {
 	for _, old := range before.List() {
 		if now := after.ByOID(old.OID); now == nil || now.Name != old.Name {

@@ -83,7 +83,7 @@ func (d *definer) own(id delta.RelationID, owner *plan.ColumnOf) error {
 	return d.add(&catalog.Record{ID: table.ID, Relation: next, Topic: d.s.topicOf(table)})
 }
 
-// disown takes a sequence from its column, and with unused the defaults from the columns that take their values from it.
+// disown detaches a sequence from the column that owns it. If unused is set, it also removes the column defaults that use the sequence.
 func (d *definer) disown(id delta.RelationID, unused bool) error {
 	snap := d.s.snapshot()
 	tables := []*catalog.Relation{}

@@ -17,7 +17,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// This file defines and compiles the materialized views that read sharded relations: see sql/dist/DESIGN.md.
+// This file defines and compiles the materialized views that read sharded relations (sql/dist/DESIGN.md). If each shard can compute its own
+// rows of a view, the view has a Spread. Otherwise it has a Stage: the shards compute hidden views (parts), and a second stage merges their
+// partial results. A tier is a view that aggregates by time bucket.
 
 func hasPartials(view *catalog.Relation) bool { return view.Merged() || view.Staged() }
 

@@ -87,8 +87,8 @@ func (s *Changer) lockTopic(ctx context.Context, topic log.Topic) (*definer, *ca
 	}
 }
 
-// AlterTopic changes partitions and settings of a topic for a Kafka client. It is a commit of its own. The topic of a table
-// is cut by nothing, and is compacted if asked.
+// AlterTopic changes the partitions and settings of a topic for a Kafka client, in a commit of its own. A table's topic may be compacted,
+// but retention never deletes its records.
 func (s *Changer) AlterTopic(ctx context.Context, topic log.Topic, change func(*log.Topic) error) error {
 	def, rel, err := s.lockTopic(ctx, topic)
 	if err != nil {
@@ -119,8 +119,8 @@ func (s *Changer) AlterTopic(ctx context.Context, topic log.Topic, change func(*
 	return s.session.Commit(ctx)
 }
 
-// checkCleanup refuses what would lose rows of a table whose topic is to have the settings of t; without a cleanup.policy it
-// keeps everything. compacted: it was asked to compact before.
+// checkCleanup refuses the new settings t of a table's topic if they would lose rows. It sets a missing cleanup.policy to empty, which
+// keeps all records. compacted says that the topic's earlier settings asked for compaction too.
 func (s *Changer) checkCleanup(rel *catalog.Relation, t *log.Topic, compacted bool) error {
 	if _, set := t.Config[cleanupPolicy]; !set {
 		t.Config = maps.Clone(t.Config)

@@ -186,7 +186,7 @@ func (d *definer) typeUser(u *catalog.UserType) (what, drop string) {
 	})
 }
 
-// textUser is typeUser for any property of a text. It passes over the domain except.
+// textUser is typeUser for any property of a stored text. It skips the domain with the id except.
 func textUser(snap *catalog.Snapshot, except delta.RelationID, property func(bind.Text) bool) (what, drop string) {
 	uses := func(t bind.Text) bool {
 		return t.Part != bind.DomainCheckPart && (t.Part != bind.IndexPart || t.Name != "") && property(t)
