@@ -33,6 +33,9 @@ const (
 // conn is one client's connection. One goroutine runs it. While that goroutine waits for the client, another may write notifications: see
 // idle.
 type conn struct {
+	// accepted is the connection as the listener has returned it, by which the Server knows it.
+	accepted net.Conn
+
 	server *Server
 	net    net.Conn
 	in     *bufio.Reader
@@ -75,8 +78,9 @@ type statement struct {
 	prepared sql.Prepared // nil for the empty statement
 }
 
-func newConn(s *Server, c net.Conn) *conn {
-	return &conn{server: s, net: c, in: bufio.NewReaderSize(c, readBuffer), ending: ending{socket: c},
+func newConn(s *Server, accepted net.Conn) *conn {
+	c := direct(accepted)
+	return &conn{server: s, accepted: accepted, net: c, in: bufio.NewReaderSize(c, readBuffer), ending: ending{socket: c},
 		portals: map[string]*portal{}}
 }
 

@@ -72,7 +72,7 @@ func (c *conn) relay(ctx context.Context, code uint32, body []byte) error {
 		_ = other.SetReadDeadline(time.Now().Add(c.server.o.Parting))
 	}()
 	if c.relayLogin(other) == nil {
-		c.server.started(c.ending.socket)
+		c.server.started(c.accepted)
 		_, _ = io.Copy(c.net, other)
 	}
 	_, _ = other.Close(), c.net.Close()

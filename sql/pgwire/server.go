@@ -119,7 +119,7 @@ func (s *Server) serve(ctx context.Context, c net.Conn) {
 	if t, ok := c.(*net.TCPConn); ok {
 		_ = t.SetNoDelay(true)
 	}
-	cn := newConn(s, direct(c))
+	cn := newConn(s, c)
 	defer cn.close()
 	// Statements run under a separate context, so that at shutdown the reason is recorded before the running statement is canceled.
 	working, cancel := context.WithCancelCause(context.WithoutCancel(ctx))

@@ -140,13 +140,19 @@ func TestSuperusersKeepSessions(t *testing.T) {
 
 func TestSilentSocketsGiveWay(t *testing.T) {
 	s := nodetest.Start(t)
+	relay := func(context.Context, pgwire.Origin) (net.Conn, error) { return net.Dial("tcp", s.PG) }
+	t.Run("local", func(t *testing.T) { silentSocketsGiveWay(t, pgwire.Options{Database: s.Database(), MaxConnections: 3}) })
+	t.Run("relayed", func(t *testing.T) { silentSocketsGiveWay(t, pgwire.Options{Relay: relay, MaxConnections: 3}) })
+}
+
+func silentSocketsGiveWay(t *testing.T, o pgwire.Options) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	ctx, stop := context.WithCancel(t.Context())
 	var serving sync.WaitGroup
-	serving.Go(func() { _ = pgwire.New(pgwire.Options{Database: s.Database(), MaxConnections: 3}).Serve(ctx, ln) })
+	serving.Go(func() { _ = pgwire.New(o).Serve(ctx, ln) })
 	defer serving.Wait()
 	defer stop()
 	small := &nodetest.Server{PG: ln.Addr().String()}
