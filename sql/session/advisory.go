@@ -8,21 +8,22 @@ import (
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
+	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/txn"
 )
 
-// advisoryKey identifies an advisory lock by one 64-bit number or by two 32-bit numbers. As in PostgreSQL, the two forms never conflict.
+// advisoryKey identifies an advisory lock by one 64-bit number or by two 32-bit numbers. As in PostgreSQL, the two forms never conflict,
+// and neither do the locks of two databases.
 type advisoryKey struct {
-	n    int64
-	pair bool
+	database delta.RelationID
+	n        int64
+	numbers  byte // 1 or 2
 }
 
 func (k advisoryKey) resource() txn.Resource {
 	b := binary.BigEndian.AppendUint64(nil, uint64(k.n))
-	if k.pair {
-		b = append(b, 'p')
-	}
+	b = binary.BigEndian.AppendUint32(append(b, k.numbers), uint32(k.database))
 	return txn.Resource{ID: txn.AdvisorySpace, Key: string(b)}
 }
 
@@ -120,9 +121,9 @@ func (s *Session) advisory(function string, args []row.Value) (row.Value, error)
 		s.advisoryOwn.release()
 		return row.NewText(""), nil
 	}
-	h := advisoryHold{key: advisoryKey{n: args[0].Int()}, mode: txn.Exclusive}
+	h := advisoryHold{key: advisoryKey{database: s.database, n: args[0].Int(), numbers: byte(len(args))}, mode: txn.Exclusive}
 	if len(args) == 2 {
-		h.key = advisoryKey{n: args[0].Int()<<32 | args[1].Int()&0xFFFFFFFF, pair: true}
+		h.key.n = args[0].Int()<<32 | args[1].Int()&0xFFFFFFFF
 	}
 	if strings.HasSuffix(function, "_shared") {
 		h.mode = txn.Share

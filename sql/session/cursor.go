@@ -289,7 +289,7 @@ func (c *cursor) start(ctx context.Context, st *plan.Fetch) (*fetching, error) {
 	return f, nil
 }
 
-func (c *cursor) scrolls() bool { return c.kept != nil }
+func (c *cursor) scrolls() bool { return c.kept != nil && !c.st.NoScroll }
 
 func (c *cursor) forwardOnly() error {
 	return errs.SQL(codes.ObjectNotInPrerequisiteState, "cursor can only scan forward").

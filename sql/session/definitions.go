@@ -116,7 +116,7 @@ func (s defining) EachOf(ctx context.Context, query string, fn func(row.Row) err
 
 // awaitDefined waits after a commit until what it defined can be used: tables at once, a materialized view once it has
 // been computed, and a relation over existing records once its rows are durable. It also waits for the column store to erase the
-// events of a key, because the next erasure would hold up all ticks until then.
+// events of a key.
 func (s *Session) awaitDefined(ctx context.Context, rs []*catalog.Record, pos log.Position) error {
 	for _, r := range rs {
 		rel := s.findAwaited(r)

@@ -88,7 +88,7 @@ func (e *environment) Statements() (out []pgcatalog.Statement) {
 func (e *environment) Cursors() (out []pgcatalog.Cursor) {
 	for _, name := range slices.Sorted(maps.Keys(e.s.cursors)) {
 		c := e.s.cursors[name]
-		out = append(out, pgcatalog.Cursor{Name: name, Text: c.source, Created: c.created, Hold: c.st.Hold, Scroll: c.scrolls() && !c.st.NoScroll})
+		out = append(out, pgcatalog.Cursor{Name: name, Text: c.source, Created: c.created, Hold: c.st.Hold, Scroll: c.scrolls()})
 	}
 	return out
 }

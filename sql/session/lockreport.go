@@ -24,8 +24,8 @@ func (e *environment) Locks() (list []pgcatalog.Lock) {
 		switch key := l.Resource.Key; {
 		case l.Kind == txn.RelationLock:
 			out.Database, out.Relation = databases[l.PID], l.Resource.ID
-		case l.Kind == txn.AdvisoryLock && len(key) >= 8: // see advisoryKey.resource
-			out.Database, out.Key, out.KeyForm = databases[l.PID], int64(binary.BigEndian.Uint64([]byte(key))), len(key)-7
+		case l.Kind == txn.AdvisoryLock && len(key) > 8: // see advisoryKey.resource
+			out.Database, out.Key, out.KeyForm = databases[l.PID], int64(binary.BigEndian.Uint64([]byte(key))), int(key[8])
 		}
 		list = append(list, out)
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
+	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/row"
@@ -28,8 +29,14 @@ const (
 type exchange struct {
 	mu struct {
 		sync.Mutex
-		listeners map[string][]*mailbox // by channel
+		listeners map[channelKey][]*mailbox
 	}
+}
+
+// channelKey identifies a channel. As in PostgreSQL, each database has its own channels.
+type channelKey struct {
+	database delta.RelationID
+	name     string
 }
 
 // mailbox has the undelivered notifications of one listening session.
@@ -151,7 +158,7 @@ func (s *Session) admitSignals() error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	for _, x := range s.signals.pending {
-		for _, box := range e.mu.listeners[x.channel] {
+		for _, box := range e.mu.listeners[channelKey{s.database, x.channel}] {
 			if x.kind == notify && box.size > int(maxWaiting) {
 				return errs.SQL(codes.ProgramLimitExceeded, "too many notifications in the NOTIFY queue").
 					WithDetail("A session that listens to %q has been in a transaction for a long time.", x.channel)
@@ -179,19 +186,20 @@ func (s *Session) sendSignals() {
 				g.box = &mailbox{wake: make(chan struct{}, 1)}
 			}
 			if e.mu.listeners == nil {
-				e.mu.listeners = map[string][]*mailbox{}
+				e.mu.listeners = map[channelKey][]*mailbox{}
 			}
 			g.channels = append(g.channels, x.channel)
-			e.mu.listeners[x.channel] = append(e.mu.listeners[x.channel], g.box)
+			key := channelKey{s.database, x.channel}
+			e.mu.listeners[key] = append(e.mu.listeners[key], g.box)
 		case unlisten:
-			e.leave(g, x.channel)
+			e.leave(g, s.database, x.channel)
 		}
 	}
 	for _, x := range g.pending {
 		if x.kind != notify {
 			continue
 		}
-		for _, box := range e.mu.listeners[x.channel] {
+		for _, box := range e.mu.listeners[channelKey{s.database, x.channel}] {
 			box.waiting = append(box.waiting, sql.Notification{PID: s.pid, Channel: x.channel, Payload: x.text})
 			box.size += len(x.channel) + len(x.text) + 64
 			select {
@@ -203,14 +211,15 @@ func (s *Session) sendSignals() {
 }
 
 // leave ends listening to a channel, or to all. The caller holds the mutex.
-func (e *exchange) leave(g *signals, channel string) {
+func (e *exchange) leave(g *signals, database delta.RelationID, channel string) {
 	g.channels = slices.DeleteFunc(g.channels, func(c string) bool {
 		if channel != "" && c != channel {
 			return false
 		}
-		e.mu.listeners[c] = slices.DeleteFunc(e.mu.listeners[c], func(b *mailbox) bool { return b == g.box })
-		if len(e.mu.listeners[c]) == 0 {
-			delete(e.mu.listeners, c)
+		key := channelKey{database, c}
+		e.mu.listeners[key] = slices.DeleteFunc(e.mu.listeners[key], func(b *mailbox) bool { return b == g.box })
+		if len(e.mu.listeners[key]) == 0 {
+			delete(e.mu.listeners, key)
 		}
 		return true
 	})
@@ -220,7 +229,7 @@ func (e *exchange) leave(g *signals, channel string) {
 func (s *Session) stopListening() {
 	s.db.exchange.mu.Lock()
 	defer s.db.exchange.mu.Unlock()
-	s.db.exchange.leave(&s.signals, "")
+	s.db.exchange.leave(&s.signals, s.database, "")
 }
 
 // Notifications returns the notifications that have arrived since the last call. It returns none in a transaction block.

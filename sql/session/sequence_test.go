@@ -56,6 +56,13 @@ func TestSequenceAfterTheServerEnded(t *testing.T) {
 	}
 }
 
+func TestSequenceOverAllIntegersSurvivesACrash(t *testing.T) {
+	p := nodetest.StartProcess(t, filepath.Join(t.TempDir(), "data"))
+	nodetest.Exec(t, p.Connect(t), "CREATE SEQUENCE s MINVALUE -9223372036854775808", "SELECT nextval('s')")
+	p.Kill()
+	nodetest.Expect(t, p.Restart(t).Await(t).Connect(t), "SELECT nextval('s') BETWEEN -9223372036854775807 AND 0", "t")
+}
+
 // Many sessions insert into one serial table: every row has an id of its own.
 func TestManyInsertersOfOneSerial(t *testing.T) {
 	s := nodetest.Start(t)
