@@ -151,6 +151,7 @@ func TestMovingFromKafka(t *testing.T) {
 	_, text, _ := strings.Cut(string(page), "```properties\n")
 	text, _, _ = strings.Cut(text, "```")
 	text = strings.NewReplacer("kafka:9092", from, "miracledb:9092", to).Replace(text)
+	text += "plugin.discovery=service_load\n" // Otherwise MirrorMaker warns about its own class path.
 	for _, often := range []string{"emit.checkpoints", "sync.group.offsets", "refresh.groups", "sync.topic.configs"} {
 		text += often + ".interval.seconds=1\n"
 	}

@@ -37,16 +37,18 @@ func TestKafkaTools(t *testing.T) {
 		{"StreamsResetter", "--application-id verified --input-topics lines --to-offset 7", "Topic: lines Partition: 0 Offset: 7"},
 		{"TransactionsCommand", "find-hanging --broker-id 1", "StartOffset\tLastTimestamp"},
 		{"FeatureCommand", "describe", "group.version"},
+		{"MetadataQuorumCommand", "describe --status", `[{"id": 1, "endpoints": ["PLAINTEXT://` + s.Kafka},
+		{"reassign.ReassignPartitionsCommand", "--list", "No partition reassignments found."},
 
 		{"FeatureCommand", "upgrade --feature group.version=1", "does not support UPDATE_FEATURES"},
-		{"MetadataQuorumCommand", "describe --status", "does not support DESCRIBE_QUORUM"},
-		{"ClientMetricsCommand", "--list", "does not support LIST_CONFIG_RESOURCES"},
-		{"reassign.ReassignPartitionsCommand", "--list", "does not support LIST_PARTITION_REASSIGNMENTS"},
 		{"streams.StreamsGroupCommand", "--describe --group g", "does not support STREAMS_GROUP_DESCRIBE"},
 	} {
 		if out := tool(c.class, append([]string{"--bootstrap-server", s.Kafka}, strings.Fields(c.args)...)...); !strings.Contains(out, c.want) {
 			t.Errorf("%s %s: no %q in\n%s", c.class, c.args, c.want, out)
 		}
+	}
+	if out := tool("ClientMetricsCommand", "--bootstrap-server", s.Kafka, "--list"); strings.TrimSpace(out) != "" {
+		t.Errorf("the list of subscriptions to client metrics is not empty:\n%s", out)
 	}
 	s.Kill()
 	files, err := filepath.Glob(filepath.Join(s.dir, "log", "partitions", "*", "*.log"))
