@@ -61,17 +61,22 @@ type layout struct {
 
 // layout describes the cluster for the client of c, with the brokers' TLS addresses if that client uses TLS.
 func (s *Server) layout(c *conn) layout {
+	if s.options.Cluster != nil {
+		_, encrypted := c.net.(*tls.Conn)
+		return s.clusterLayout(encrypted)
+	}
+	l := layout{leader: endpoint{id: s.options.NodeID}, epoch: s.log.LeaderEpoch()}
+	l.leader.host, l.leader.port = c.advertised()
+	l.brokers, l.replicas, l.inSync = []endpoint{l.leader}, []int32{l.leader.id}, []int32{l.leader.id}
+	return l
+}
+
+// clusterLayout describes the members by their addresses with TLS, or by those without.
+func (s *Server) clusterLayout(encrypted bool) layout {
 	l := layout{leader: endpoint{id: noNode, port: -1}, epoch: s.log.LeaderEpoch()}
 	cluster := s.options.Cluster
-	if cluster == nil {
-		l.leader.id = s.options.NodeID
-		l.leader.host, l.leader.port = c.advertised()
-		l.brokers, l.replicas, l.inSync = []endpoint{l.leader}, []int32{l.leader.id}, []int32{l.leader.id}
-		return l
-	}
 	role, _ := cluster.Role()
 	offline := cluster.Offline()
-	_, encrypted := c.net.(*tls.Conn)
 	for _, m := range cluster.Members() {
 		e, listens := endpointOf(m, encrypted)
 		leads := m.ID == role.Leader.ID

@@ -113,7 +113,10 @@ func (s *Server) clusterMetrics(out *Metrics) {
 		out.Brokers, out.Controllers = 1, 1
 		return
 	}
-	l := s.layout(&conn{})
+	l := s.clusterLayout(false)
+	if secure := s.clusterLayout(true); len(secure.brokers) > len(l.brokers) { // Members may listen only with TLS.
+		l = secure
+	}
 	out.Brokers = len(l.brokers)
 	switch {
 	case s.options.leads():

@@ -290,7 +290,8 @@ func refuse(a *kmsg.ProduceResponseTopicPartition, err error) {
 // finish waits for the tickets and returns the answer. With acks=0 there is no answer, so a failure closes the connection, which is the
 // only way to notify such a client.
 func (p *producing) finish(ctx context.Context) (answer, error) {
-	deadline := time.NewTimer(max(p.timeout, time.Second))
+	expired := make(chan struct{}) // It is closed, because each partition may have to wait for it.
+	deadline := time.AfterFunc(max(p.timeout, time.Second), func() { close(expired) })
 	defer deadline.Stop()
 	next, failed := 0, false
 	for i := range p.response.Topics {
@@ -298,7 +299,7 @@ func (p *producing) finish(ctx context.Context) (answer, error) {
 		for j := range partitions {
 			ticket := p.tickets[next]
 			if ticket.Ticket != nil {
-				if err := await(ctx, ticket.Ticket, deadline.C); err != nil {
+				if err := await(ctx, ticket.Ticket, expired); err != nil {
 					refuse(&partitions[j], err)
 				} else {
 					partitions[j].BaseOffset = ticket.Offsets[ticket.at]
@@ -323,7 +324,7 @@ func (p *producing) finish(ctx context.Context) (answer, error) {
 	return answer{response: p.response}, nil
 }
 
-func await(ctx context.Context, ticket *log.Ticket, deadline <-chan time.Time) error {
+func await(ctx context.Context, ticket *log.Ticket, expired <-chan struct{}) error {
 	select {
 	case <-ticket.Done():
 		return ticket.Err()
@@ -332,7 +333,7 @@ func await(ctx context.Context, ticket *log.Ticket, deadline <-chan time.Time) e
 	select {
 	case <-ticket.Done():
 		return ticket.Err()
-	case <-deadline:
+	case <-expired:
 		return &fault{kerr.RequestTimedOut, "the records were not durable within the request's timeout; they may become so"}
 	case <-ctx.Done():
 		return ctx.Err()

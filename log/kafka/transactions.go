@@ -160,15 +160,16 @@ func (c *coordinator) ending(groups []string, by int) {
 
 // unstable reports which of a group's offsets a transaction may be about to change.
 func (c *coordinator) unstable(name string, l Transactions) func(topic string, partition int32) bool {
-	c.mu.Lock()
-	ending := c.mu.ending[name] > 0
-	c.mu.Unlock()
 	pending := map[topicPartition]bool{}
 	for _, p := range l.PendingOffsets(name) {
 		if key := kmsg.NewOffsetCommitKey(); key.ReadFrom(p) == nil {
 			pending[topicPartition{key.Topic, key.Partition}] = true
 		}
 	}
+	// This comes second, so that a transaction which commits meanwhile is found in one of the two places, or is loaded already.
+	c.mu.Lock()
+	ending := c.mu.ending[name] > 0
+	c.mu.Unlock()
 	return func(topic string, partition int32) bool { return ending || pending[topicPartition{topic, partition}] }
 }
 
