@@ -162,7 +162,7 @@ func TestFaultsOfRows(t *testing.T) {
 	s := nodetest.Start(t)
 	c := s.Connect(t)
 	nodetest.Exec(t, c, "CREATE ROLE ann", "GRANT CREATE ON DATABASE miracledb TO ann", "GRANT CREATE ON SCHEMA public TO ann", "CREATE TABLE t (id int PRIMARY KEY)",
-		"CREATE TABLE private (n int) WITH (append_only)", "SET ROLE ann")
+		"CREATE TABLE private (n int) WITH (append_only)", "SET ROLE ann", "CREATE TABLE ledger (k text) WITH (append_only, key = 'k')")
 	const good = "('good%d', 'k', 0, NULL, NULL, 1)"
 	faults := [][2]string{
 		{"('a b', 'k', 0, NULL, NULL, 1)", `"a b" cannot be the topic`},
@@ -177,6 +177,7 @@ func TestFaultsOfRows(t *testing.T) {
 		{"('other', 'k', 0, NULL, '[]', 1)", "not a JSON object"},
 		{"('other', 'k', 0, NULL, NULL, 0)", "division by zero"},
 		{"('other', 'k', 0, NULL, NULL, 2000000000)", "from one row"},
+		{"('ledger', 'k', 0, NULL, NULL, 1)", `belongs to table "ledger"`},
 	}
 	for i, fault := range faults {
 		nodetest.Exec(t, c, fmt.Sprintf(`CREATE TABLE e%d (dest text, k text, part int, at timestamptz, h jsonb, n int) WITH (append_only);

@@ -124,6 +124,9 @@ func TestRefusals(t *testing.T) {
 	} {
 		nodetest.Refused(t, c, statement, state)
 	}
+	nodetest.Refused(t, c, "CREATE TABLE s (id int) WITH (append_only, key = 'id', topic = 'out')", "42P07")
+	nodetest.Refused(t, c, `CREATE MATERIALIZED VIEW below AS SELECT id, count(*) FROM u GROUP BY id; CREATE MATERIALIZED VIEW above AS TABLE below;
+		`+create+`above WITH (topic = 'e'); CREATE OR REPLACE MATERIALIZED VIEW below AS SELECT id, count(*), 1 AS x FROM e GROUP BY id`, "42P17")
 	nodetest.Exec(t, c, "BEGIN; "+create+"t WITH (topic = 'x'); ROLLBACK", "DROP PUBLICATION IF EXISTS q")
 	nodetest.Refused(t, c, "SELECT * FROM x", "42P01")
 	nodetest.Expect(t, c, "SELECT * FROM pg_publication_tables", "p|public|v|{id,count}|")

@@ -93,9 +93,9 @@ func (g *granting) object(o object) error {
 	if also := rights & catalog.ClassColumn.Rights(); g.st.Revoke && also != 0 {
 		for i := range next.Columns {
 			if acl := next.Columns[i].ACL; len(acl) > 0 {
-				for _, to := range g.to {
-					by, _ := g.s.who().Options(&o.access, acl, also)
-					acl = acl.Take(to, by, also, g.st.Option)
+				by, _ := g.s.who().Options(&o.access, acl, also)
+				if acl, err = g.apply(acl, o.access.OwnerID(), by, also); err != nil {
+					return err
 				}
 				next.Columns[i].ACL = orNone(acl)
 			}

@@ -192,15 +192,14 @@ func checkLoop(snap *catalog.Snapshot, m *catalog.Member) error {
 	return errs.SQL(codes.InvalidObjectDefinition, "%q would get its rows from topic %q and publish its changes there", r.Name, m.Topic)
 }
 
-// closesNoLoop is checkLoop for all members under the new query of a view.
-func closesNoLoop(snap *catalog.Snapshot, view *catalog.Relation) error {
-	next, err := snap.With(&catalog.Record{ID: view.ID, Version: snap.Version(view.ID) + 1, Relation: clone(view)})
+// closesNoLoop is checkLoop for all members, after a view has got a new query.
+func closesNoLoop(snap *catalog.Snapshot) error {
 	for _, m := range snap.Members(func(m *catalog.Member) bool { return m.Topic != "" }) {
-		if err == nil {
-			err = checkLoop(next, m)
+		if err := checkLoop(snap, m); err != nil {
+			return err
 		}
 	}
-	return err
+	return nil
 }
 
 // feeds reports whether the records of a topic reach a relation, through views and publications too. With routed, a publication
@@ -318,10 +317,10 @@ func (d *definer) topicRelation(name string) *catalog.Relation {
 	return rel
 }
 
-// joinPublications adds a new table to the publications FOR ALL TABLES. It refuses a table over the topic of a publication, whose records would
-// pass by the table's locks.
+// joinPublications adds a new table to the publications FOR ALL TABLES. It refuses a table or keyed stream over the topic of a publication,
+// whose records would pass by the relation's locks.
 func (d *definer) joinPublications(r *catalog.Relation) error {
-	if !inAllTables(r) {
+	if !inAllTables(r) && r.Events == nil {
 		return nil
 	}
 	if p := d.s.snapshot().PublicationInto(r.TopicName); p != nil {
@@ -329,7 +328,7 @@ func (d *definer) joinPublications(r *catalog.Relation) error {
 			WithHint("Name another topic, or read this one as a stream: WITH (append_only).")
 	}
 	for _, p := range d.s.snapshot().Publications() {
-		if !p.AllTables {
+		if !p.AllTables || !inAllTables(r) {
 			continue
 		}
 		if err := d.addMembers(p, r, true, true); err != nil {

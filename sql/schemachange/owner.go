@@ -447,7 +447,12 @@ func without(o object, roles map[uint32]bool) (object, bool) {
 			return acl
 		}
 		changed = true
-		return slices.DeleteFunc(slices.Clone(acl), func(g catalog.Grant) bool { return roles[g.To] || roles[g.By] })
+		for _, g := range slices.Clone(acl) {
+			if roles[g.To] || roles[g.By] {
+				acl, _ = revoke(acl, g.To, g.By, g.Rights, false, o.access.OwnerID(), true) // It fails only without cascade.
+			}
+		}
+		return acl
 	}
 	o.access.ACL = strip(o.access.ACL)
 	if o.relation == nil {

@@ -227,7 +227,7 @@ func (s *Changer) RouteTopic(ctx context.Context, r *Records, name string) error
 			WithHint("Give each publication's topics a prefix of their own: topic = 'prefix.%s'.", catalog.TopicPlaceholder)
 	}
 	t, exists := s.db.o.Log.Topic(name)
-	if rel, ok := snap.ByTopic(t.ID); exists && ok && rel.Kind == catalog.Table {
+	if rel, ok := snap.ByTopic(t.ID); exists && ok && rel.AsTable().Kind == catalog.Table {
 		return errs.SQL(codes.DuplicateRelation, "topic %q belongs to table %q", name, rel.Name)
 	} else if exists {
 		return nil

@@ -62,7 +62,7 @@ func (d *definer) replace(ctx context.Context, old, rel *catalog.Relation) error
 		if !d.s.isCommitted(old) {
 			rel.Replaces = old.Replaces
 		}
-		return closesNoLoop(snap, rel)
+		return nil
 	}
 	return d.succeedView(old, rel)
 }

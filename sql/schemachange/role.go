@@ -349,6 +349,11 @@ func (s *Changer) alterRole(ctx context.Context, st *plan.AlterRole) error {
 	if err := s.mayAlter(r, st); err != nil {
 		return err
 	}
+	if len(st.Options.Members)+len(st.Options.Admins) > 0 {
+		if err := e.mayGrant(r); err != nil {
+			return err
+		}
+	}
 	switch {
 	case st.NewName != "":
 		if err := e.rename(r, st.NewName); err != nil {

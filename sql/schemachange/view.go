@@ -157,6 +157,11 @@ func (d *definer) addView(ctx context.Context, rel *catalog.Relation) error {
 	if err := checkMaterializedReaders(d.s.snapshot(), rel); err != nil {
 		return err
 	}
+	if snap := d.s.snapshot(); snap.Version(rel.ID) > 1 || rel.Replaces != 0 || snap.IsReadByView(rel.ID) { // A new view feeds no publication.
+		if err := closesNoLoop(snap); err != nil {
+			return err
+		}
+	}
 	return d.checkDistributed(rel)
 }
 

@@ -184,3 +184,34 @@ func TestMonitorSeesNoValues(t *testing.T) {
 	}
 	fixture.WantAnswer(t, v.Server, "monitor", "GET /metrics", "", 200, "vault.cards")
 }
+
+func TestRoleCannotGrantItselfWithItsPassword(t *testing.T) {
+	t.Parallel()
+	s := nodetest.Start(t)
+	nodetest.Exec(t, s.Connect(t), "CREATE USER ann PASSWORD 'secret'", "CREATE ROLE bob")
+	nodetest.Refused(t, fixture.ConnectAs(t, s, "ann"), "ALTER ROLE ann PASSWORD 'secret' USER bob", "42501")
+}
+
+func TestRevocationReachesPrivilegesThatWerePassedOn(t *testing.T) {
+	t.Parallel()
+	c := nodetest.Start(t).Connect(t)
+	nodetest.Exec(t, c, "CREATE ROLE a; CREATE ROLE b; CREATE ROLE c")
+	for _, privilege := range []string{"SELECT", "SELECT (x)"} {
+		for _, revocation := range []string{"DROP OWNED BY a", "REVOKE SELECT ON t FROM a CASCADE"} {
+			grant := "GRANT " + privilege + " ON t TO "
+			nodetest.Exec(t, c, "CREATE TABLE t (x int)", grant+"a WITH GRANT OPTION", "SET ROLE a", grant+"b WITH GRANT OPTION",
+				"SET ROLE b", grant+"c", "RESET ROLE", "GRANT INSERT ON t TO c")
+			nodetest.Refused(t, c, "REVOKE SELECT ON t FROM a", "2BP01")
+			nodetest.Exec(t, c, revocation)
+			nodetest.Expect(t, c, "SELECT has_column_privilege('c', 't', 'x', 'SELECT'), has_table_privilege('c', 't', 'INSERT')", "f|t")
+			nodetest.Exec(t, c, "DROP TABLE t")
+		}
+	}
+}
+
+func TestAddedSerialBelongsToTheOwnerOfItsTable(t *testing.T) {
+	t.Parallel()
+	c := nodetest.Start(t).Connect(t)
+	nodetest.Exec(t, c, "CREATE ROLE ann", "CREATE TABLE t (x int)", "ALTER TABLE t OWNER TO ann", "ALTER TABLE t ADD n serial", "SET ROLE ann")
+	nodetest.Expect(t, c, "INSERT INTO t VALUES (5) RETURNING n", "1")
+}
