@@ -159,10 +159,13 @@ func (a *alteration) run(ctx context.Context, columns []column) error {
 	if err := a.followKey(ctx); err != nil {
 		return err
 	}
-	if err := a.followGenerated(ctx); err != nil {
+	if err := a.followGenerated(ctx, columns); err != nil {
 		return err
 	}
 	if err := a.dropAndRename(ctx, columns); err != nil {
+		return err
+	}
+	if err := a.renameGenerated(ctx, columns); err != nil {
 		return err
 	}
 	for _, c := range columns {
@@ -197,6 +200,9 @@ func (a *alteration) followKey(ctx context.Context) error {
 	return a.alter(ctx, drop)
 }
 
+// interimName is the name of a column between the two steps of its renaming.
+func interimName(number int16) string { return fmt.Sprintf("miracledb_renaming_%d", number) }
+
 // dropAndRename skips what a user has done here already.
 func (a *alteration) dropAndRename(ctx context.Context, columns []column) error {
 	var first, second []string
@@ -206,7 +212,7 @@ func (a *alteration) dropAndRename(ctx context.Context, columns []column) error 
 		case i < 0:
 			first = append(first, "DROP COLUMN "+old.quoted())
 		case columns[i].Name != old.Name: // in two steps, because columns may exchange their names
-			between := fmt.Sprintf("miracledb_renaming_%d", old.Number)
+			between := interimName(old.Number)
 			first = append(first, "RENAME COLUMN "+old.quoted()+" TO "+between)
 			second = append(second, "RENAME COLUMN "+between+" TO "+columns[i].quoted())
 		}

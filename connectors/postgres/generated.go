@@ -66,8 +66,9 @@ func (d *definition) computed(rel *catalog.Relation) (columns []column) {
 	return columns
 }
 
-// followGenerated renames generated columns, and drops those that are gone or have another formula. addGenerated adds the latter again.
-func (a *alteration) followGenerated(ctx context.Context) error {
+// followGenerated drops the generated columns that are gone or have another formula. addGenerated adds the latter again. A renamed column
+// gives up its name here, and renameGenerated gives it the new one, because columns may exchange their names.
+func (a *alteration) followGenerated(ctx context.Context, columns []column) error {
 	if a.t.Generated == nil {
 		a.t.Generated = a.def.generated(a.relation())
 	}
@@ -78,11 +79,13 @@ func (a *alteration) followGenerated(ctx context.Context) error {
 		case now.Published && now.Name == g.Name: // add keeps the column, for the values that the source now sends
 		case now.Dropped || now.Published || now.Formula != g.Formula:
 			change = "DROP COLUMN " + name
-		default:
+		case now.Name == g.Name || !g.Computed || !computes(a.relation(), g.Name):
 			kept = append(kept, generated{g.Number, now.Name, g.Formula, g.Computed})
-			if now.Name != g.Name {
-				change = "RENAME COLUMN " + name + " TO " + now.quoted()
-			}
+		case g.Name != interimName(g.Number) && a.needsName(columns, g.Name):
+			change = "RENAME COLUMN " + name + " TO " + interimName(g.Number)
+			kept = append(kept, generated{g.Number, interimName(g.Number), g.Formula, g.Computed})
+		default:
+			kept = append(kept, g)
 		}
 		if change != "" && g.Computed && computes(a.relation(), g.Name) {
 			if err := a.alter(ctx, change); err != nil {
@@ -91,6 +94,31 @@ func (a *alteration) followGenerated(ctx context.Context) error {
 		}
 	}
 	a.t.Generated = kept
+	return nil
+}
+
+// needsName reports whether one of the stream's columns has a name, or one of the source's attributes.
+func (a *alteration) needsName(columns []column, name string) bool {
+	return slices.ContainsFunc(columns, func(c column) bool { return c.Name == name }) ||
+		slices.ContainsFunc(a.def.Attributes, func(at attribute) bool { return at.Name == name })
+}
+
+// renameGenerated gives the generated columns the names that they have in the source's catalog. While the stream has older columns than
+// that catalog, they may use the same names, so it waits.
+func (a *alteration) renameGenerated(ctx context.Context, columns []column) error {
+	if !sameShape(columns, a.def.columns()) {
+		return nil
+	}
+	for i, g := range a.t.Generated {
+		now := a.def.Attributes[g.Number-1]
+		if now.Name == g.Name {
+			continue
+		}
+		if err := a.alter(ctx, "RENAME COLUMN "+sql.Quote(g.Name)+" TO "+now.quoted()); err != nil {
+			return err
+		}
+		a.t.Generated[i].Name = now.Name
+	}
 	return nil
 }
 

@@ -22,6 +22,20 @@ func TestGeneratedColumnsEqualOrAbsent(t *testing.T) {
 	})
 }
 
+// In the second transaction, the stream has a row from a moment at which an ordinary column has a generated column's final name.
+func TestGeneratedColumnTakesTheNameOfAnother(t *testing.T) {
+	p := newPair(t)
+	p.source(`CREATE TABLE t (id int PRIMARY KEY, a int, b int GENERATED ALWAYS AS (id * 2) STORED, c int GENERATED ALWAYS AS (id * 3) STORED);
+		INSERT INTO t VALUES (1, 10); CREATE PUBLICATION p FOR TABLE t`)
+	p.local(p.create())
+	p.ready()
+	p.source("ALTER TABLE t RENAME a TO x; ALTER TABLE t RENAME c TO a; ALTER TABLE t RENAME b TO c; ALTER TABLE t RENAME x TO b; INSERT INTO t VALUES (2, 20)")
+	p.await(p.here, "SELECT sum(a), sum(b), sum(c) FROM t", "9|30|6")
+	p.source("ALTER TABLE t RENAME b TO y; INSERT INTO t VALUES (3, 30); ALTER TABLE t RENAME y TO z; ALTER TABLE t RENAME a TO y; INSERT INTO t VALUES (4, 40)")
+	p.await(p.here, "SELECT sum(y), sum(z), sum(c) FROM t", "30|100|20")
+	p.sound("t")
+}
+
 func TestSwapWithAnUnpublishedTable(t *testing.T) {
 	p := newPair(t)
 	p.source("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1); CREATE PUBLICATION p FOR TABLE t")
