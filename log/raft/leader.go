@@ -132,6 +132,11 @@ func (c *core) stepDown() {
 	}
 }
 
+// leaveTerm is stepDown that also works for the only voter, which is a majority by itself. Raft yields to any message of a later term.
+func (c *core) leaveTerm() {
+	c.step(&pb.Message{Type: pb.MsgHeartbeatResp.Enum(), From: &c.self.ID, Term: new(c.vote.Term + 1)})
+}
+
 // handOverIfUnfit transfers leadership to a fitter member. A leader whose clock has differed from the majority's in this term takes no
 // writes, so it does not pause between attempts. If its clock has turned out to be right after all, it steps down to get a new term.
 func (c *core) handOverIfUnfit() {
@@ -141,7 +146,7 @@ func (c *core) handOverIfUnfit() {
 	switch fitness := c.verdict(c.self.ID).Fitness; {
 	case c.barred == c.vote.Term:
 		if c.transfer(0) != nil && fitness != Skewed {
-			c.stepDown()
+			c.leaveTerm()
 		}
 	case c.leads() && fitness != Fit && c.now >= c.handOverAt && c.transfer(0) == nil:
 		c.handOverAt = c.now + handOverPause*c.election

@@ -260,6 +260,13 @@ func TestSimulation(t *testing.T) {
 	}
 }
 
+// In this history a leader whose clock has been wrong becomes the only voter. It must get a new term to take writes again.
+func TestOnlyVoterLeadsAfterItsClockWasWrong(t *testing.T) {
+	if _, failure := history(636, noCanary, false); failure != "" {
+		t.Fatal(failure)
+	}
+}
+
 func TestSimulationIsDeterministic(t *testing.T) {
 	for seed := range uint64(10) {
 		a, _ := history(seed, noCanary, false)
