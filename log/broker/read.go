@@ -363,9 +363,9 @@ func (b *Broker) OffsetForTime(p log.Partition, ms int64) (offset, timestamp int
 	}
 }
 
-// PositionOf: see log.Log. It returns the zero Position for a partition without records at or below offset. The append that wrote offset may
-// have left the commit index, because all its records are gone. The result is then an earlier Position, but none before the partition's
-// previous append that is still in the index.
+// PositionOf returns the Position of the append that wrote an offset, or zero if the partition has no records at or below it. The log
+// forgets an append once all its records are gone. The result is then an estimate, which lies between the forgotten append and the
+// partition's previous append that is still known.
 func (b *Broker) PositionOf(p log.Partition, offset int64) (log.Position, error) {
 	return b.positionOfOffset(p, offset, false)
 }

@@ -39,7 +39,8 @@ type snapshot struct {
 // membership is the Raft state in a member's snapshot.
 type membership struct {
 	raft.Checkpoint
-	// committed is an index that is known to be committed. The snapshot's files and pins may show the effects of entries up to it.
+	// committed is a Raft index that is known to be committed. It may be beyond the Checkpoint, because the snapshot's files may already
+	// show the effects of the entries up to it.
 	committed uint64
 }
 

@@ -60,6 +60,9 @@ func (a *Aggregate) Evict() {
 
 func (a *Aggregate) table() *state.Table { return &a.groups }
 
+// appendGroup encodes a group's fixed-size state (its words), and then what those words only point to: the multiset of an aggregate such as
+// min, and a sum of floats that has outgrown its words. The result that the group has last emitted follows. Where equal keys can look
+// different, as 1.0 and 1.00 do, the record ends with the form that is shown and with the forms (spellings) that the group's rows have.
 func (a *Aggregate) appendGroup(dst []byte, g uint32) []byte {
 	words := a.words[int(g)*a.stride:][:a.stride]
 	for _, w := range words {

@@ -42,7 +42,7 @@ func (a *Arrangement) write(key uint32, entries []uint32) []uint32 {
 	return entries
 }
 
-// sortedEntries is how many entries of a key are evicted in order, which the Backing takes with far less searching.
+// sortedEntries is the size of the batches in which a key's entries are sorted and written to disk. Sorted writes need far fewer searches.
 const sortedEntries = 1 << 16
 
 // fetch moves the evicted entries of keys into memory. A key with too many of them is noted as large instead. It overwrites ids.

@@ -38,7 +38,7 @@ const (
 	maxKafka = 10_000
 	maxHTTP  = 10_000
 	maxPG    = 2_000
-	// Beyond the sessions, 1/sparePG as many connections may be starting, canceling a query or waiting for their refusal.
+	// For every sparePG sessions, one extra connection is allowed, for clients that log in, cancel a query or are being refused.
 	sparePG = 10
 )
 

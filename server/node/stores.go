@@ -41,18 +41,17 @@ func (n *Node) openRowStores() error {
 	if err := n.checkForked(); err != nil {
 		return err
 	}
-	together, err := n.checkStores()
-	if err == nil && !together {
-		err = n.beginRebuild()
+	rebuildsAll, err := n.checkStores()
+	if err != nil {
+		return err
 	}
-	if err == nil && n.traits.ExternalLog && (together || n.Tables.Position().IsZero() || n.Columnar.DurablePosition().IsZero()) {
-		n.dir.Meta.Rebuilding = true
-		if together || n.Tables.Position().IsZero() {
-			n.dir.Meta.Begun, n.dir.Meta.Fresh = clock.OrSystem(n.config.Log.Clock).Now(), true
+	if !rebuildsAll {
+		if err := n.beginRebuild(); err != nil {
+			return err
 		}
-		err = n.dir.WriteMeta()
+		return n.noteRebuildFromKafka(n.Tables.Position().IsZero())
 	}
-	if err != nil || !together {
+	if err := n.noteRebuildFromKafka(true); err != nil {
 		return err
 	}
 	n.slog.Warn("a store is missing and cannot be rebuilt alone, so all stores are rebuilt from the log")
@@ -63,6 +62,20 @@ func (n *Node) openRowStores() error {
 		return err
 	}
 	return n.openHeapsAndColumns()
+}
+
+// noteRebuildFromKafka records in the data directory that an empty store is about to be filled from an external Kafka cluster, so that a
+// later start knows it too.
+func (n *Node) noteRebuildFromKafka(includesTables bool) error {
+	hasEmptyStore := includesTables || n.Columnar.DurablePosition().IsZero()
+	if !n.traits.ExternalLog || !hasEmptyStore {
+		return nil
+	}
+	n.dir.Meta.Rebuilding = true
+	if includesTables {
+		n.dir.Meta.Begun, n.dir.Meta.Fresh = clock.OrSystem(n.config.Log.Clock).Now(), true
+	}
+	return n.dir.WriteMeta()
 }
 
 func (n *Node) openHeapsAndColumns() (err error) {

@@ -170,12 +170,14 @@ func (p *Program) KeepsOldEvents() bool { return p.time.reach == op.Never }
 // in common, and the parameter columns is the number of those.
 func (p *Program) Continues(old *Program, columns int) error {
 	is, was := p.continuation(), old.continuation()
+	// A final view that has stored how far it has read can replay those events under the new query. Any other has only its rows to go by.
+	canReplay := p.time.correctable && old.Resumable() && old.options.Semantics >= catalog.StreamSemantics
 	switch {
 	case was.shape == noShape:
 		return fmt.Errorf("its rows are neither groups nor single events, so old and new ones cannot be told apart")
 	case was.shape == groupedRows && was.filtered:
 		return fmt.Errorf("the groups that its HAVING leaves out have no stored row, and would be lost")
-	case was.shape == finalRows && is.shape == finalRows && p.time.correctable && old.Resumable() && old.options.Semantics >= catalog.StreamSemantics:
+	case was.shape == finalRows && is.shape == finalRows && canReplay:
 		if !p.time.closer.hasWaitsOf(old.time.closer) {
 			return fmt.Errorf("the new query has other windows, or its rows wait for other events")
 		}

@@ -17,11 +17,17 @@ import (
 func (p *Program) Skip(m *Moment, to delta.Position) bool {
 	t := p.time
 	last := &t.moment
-	if p.Restless || t.volatile || last.Catalog == nil || last.Catalog != m.Catalog || last.Partial || last.Ahead || !last.Reprieve.Equal(m.Reprieve) {
+	hasSameRules := last.Catalog == m.Catalog && last.Reprieve.Equal(m.Reprieve) // A reprieve suspends retention.
+	if p.needsAnyTick() || !hasSameRules {
 		return false
 	}
 	now := m.Now.UnixMicro()
-	if t.watermarks != nil && t.watermarks.needsStep(m) || t.tier != nil && !t.tierStill(m) || len(t.thresholds) > 0 && !t.thresholdsStill(now) {
+	switch {
+	case t.watermarks != nil && t.watermarks.needsStep(m): // A window may close.
+		return false
+	case t.tier != nil && !t.tierStill(m): // A time bucket may expire.
+		return false
+	case len(t.thresholds) > 0 && !t.thresholdsStill(now): // A row may enter or leave a filter on now().
 		return false
 	}
 	if t.watermarks != nil {
@@ -31,7 +37,16 @@ func (p *Program) Skip(m *Moment, to delta.Position) bool {
 	return true
 }
 
-// needsStep reports whether a tick without rows concerns the watermarks.
+// needsAnyTick reports whether the next tick needs a Step, whatever its time.
+func (p *Program) needsAnyTick() bool {
+	last := &p.time.moment
+	mayAlwaysChange := p.Restless || p.time.volatile
+	hasTakenWholeTick := last.Catalog != nil && !last.Partial && !last.Ahead
+	return mayAlwaysChange || !hasTakenWholeTick
+}
+
+// needsStep reports whether a tick without rows concerns the watermarks. It does if it ends an outage of the server, begins or ends a Kafka
+// transaction, announces the event time of a sharded stream, or comes so late that a silent partition counts as idle.
 func (c *closer) needsStep(m *Moment) bool {
 	return m.Waited || c.notesTxns(m) || c.announces(m) || !c.still(m.Now.UnixMicro())
 }
@@ -46,9 +61,8 @@ func (p *Program) Timed() bool { return p.time.watermarks != nil || p.Clocked() 
 // Clocked reports whether the view may depend on the time of its last tick other than through watermarks, as with now() or a retention.
 func (p *Program) Clocked() bool {
 	t := p.time
-	last := &t.moment
 	expires := t.tier != nil && (t.timing.Retention > 0 || t.tier.horizon != op.Before)
-	return p.Restless || t.volatile || last.Catalog == nil || last.Partial || last.Ahead || expires || len(t.thresholds) > 0
+	return p.needsAnyTick() || expires || len(t.thresholds) > 0
 }
 
 // shortestQuiet and longestQuiet bound the durations that Quiet tries. Warnings about late rows are updated only when the view gets a tick,

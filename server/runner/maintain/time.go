@@ -92,15 +92,20 @@ func (c *source) findFirstAfterCut(ctx context.Context) time.Time {
 // shared cut (cuts.go) instead.
 func (c *source) beat(ctx context.Context) {
 	now, s := c.o.Clock.Now(), c.o.scheduler
-	switch {
-	case c.o.term.Load() != nil:
+	isIdle := c.idle(now)
+	if isLeader := c.o.term.Load() != nil; isLeader {
 		c.cuts.areAwaited = c.o.AreCutsAwaited != nil && c.o.AreCutsAwaited()
-		c.cuts.wanted = c.cuts.wanted || time.Since(c.cuts.applied) >= idleCutEvery || c.idle(now) && (s.needsEmptyTick(now) || len(c.expirable(now)) > 0)
-	case c.o.MayFollow() || c.o.WithoutViews || c.pos != c.o.Log.End():
-	case (c.idle(now) || c.time.wasHeld) && !s.holdsExpiry() && len(c.expirations(now)) > 0, c.idle(now) && c.hasLeftovers():
-		c.markTime(ctx, true)
-	case c.idle(now) && s.needsEmptyTick(now):
-		c.markTime(ctx, false)
+		isOverdue := time.Since(c.cuts.applied) >= idleCutEvery
+		c.cuts.wanted = c.cuts.wanted || isOverdue || isIdle && (s.needsEmptyTick(now) || len(c.expirable(now)) > 0)
+		return
+	}
+	if c.o.MayFollow() || c.o.WithoutViews || c.pos != c.o.Log.End() {
+		return // A follower cannot append, and appends that wait will advance the time anyway.
+	}
+	expiresRows := (isIdle || c.time.wasHeld) && !s.holdsExpiry() && len(c.expirations(now)) > 0
+	freesSpace := expiresRows || isIdle && c.hasLeftovers()
+	if freesSpace || isIdle && s.needsEmptyTick(now) {
+		c.markTime(ctx, freesSpace)
 	}
 }
 

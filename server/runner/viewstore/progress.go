@@ -25,7 +25,7 @@ type Progress struct {
 	ivm.Progress
 }
 
-// Stop records where a view stopped, and is zero while the view runs. The view's Position in the heap then says which input it has
+// Stop records where a view stopped. It is zero for a running view, whose Position in the heap already says which input it has
 // processed, so an idle view writes nothing.
 type Stop struct {
 	// At is the Position up to which the view has processed all input. Beyond counts the rows that it has emitted for later input.
@@ -46,6 +46,7 @@ const (
 	newestEntry   = 'n'
 )
 
+// progressIndex returns the id of the index that has a view's Progress. No id of the catalog has these high bits.
 func progressIndex(view delta.RelationID) delta.RelationID { return view | 3<<29 }
 
 // timesKey returns the key of the Stop and the encoded watermarks (Times) from which a view resumed at a Position. The zero Position gives
@@ -72,8 +73,8 @@ func ReadTimes(from heap.Reader, view delta.RelationID, at log.Position) (*Progr
 	return p, nil
 }
 
-// ReadEvents reads the rest of p that ReadTimes leaves out: the events on which the view has failed, and the crossings, which are the
-// points in its input at which late rows followed.
+// ReadEvents reads the rest of p that ReadTimes leaves out: the events on which the view has failed, and the crossings. A crossing has the
+// watermarks at a point of the input where late rows arrived, so that a replay takes the same rows for late.
 func (p *Progress) ReadEvents(from heap.Reader, view delta.RelationID) error {
 	p.Crossings, p.Failed = map[uint16][]byte{}, map[ivm.EventID]int64{}
 	it := from.IndexScan(progressIndex(view), nil, nil, false)
@@ -177,6 +178,7 @@ func (r *Reading) CountAfter(ctx context.Context, rel *catalog.Relation, after l
 	if err != nil || !rel.AppendOnly {
 		return count, lost, err
 	}
+	// A view's newest rows may be only in its journal. Its rows are numbered consecutively, so the first later row gives their count.
 	err = scanJournal(r.RowsOf(rel.ID), rel.ID, h.First, func(e entryHeader, _ []byte) error {
 		if !after.Less(e.At) {
 			return nil
