@@ -43,7 +43,11 @@ func TestMain(m *testing.M) {
 
 // gate gives a condition that holds a circuit at the row with an id until open is called.
 func gate(t *testing.T, id int) (condition string, open func()) {
-	path := filepath.Join(t.TempDir(), "gate")
+	return gateAt(t, filepath.Join(t.TempDir(), "gate"), id)
+}
+
+// gateAt is gate with the file that keeps it closed. Another call closes it again.
+func gateAt(t *testing.T, path string, id int) (condition string, open func()) {
 	if err := os.WriteFile(path, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}

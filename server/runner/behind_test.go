@@ -147,7 +147,8 @@ func TestOthersAreServedWhileAViewRecovers(t *testing.T) {
 		t.Skip("only a single node serves early")
 	}
 	config := node.Config{Data: filepath.Join(t.TempDir(), "data"), Memory: node.LeastMemory, RecoveryPatience: time.Millisecond}
-	held, open := gate(t, 0)
+	gateFile := filepath.Join(t.TempDir(), "gate")
+	held, open := gateAt(t, gateFile, 0)
 	s := nodetest.StartWith(t, config)
 	c := s.Connect(t)
 	table(t, c, 20_000)
@@ -165,7 +166,9 @@ func TestOthersAreServedWhileAViewRecovers(t *testing.T) {
 			}
 		}
 		if config.WithoutViews {
+			open() // Stop may compare the server with a replay, which runs the view.
 			s.Stop(t)
+			gateAt(t, gateFile, 0)
 		}
 	}
 	t.Cleanup(open) // before the server stops
