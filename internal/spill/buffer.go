@@ -56,11 +56,26 @@ func (b *buffer) held() limit.Bytes {
 	return limit.Bytes(cap(b.pairs) + refBytes*cap(b.refs) + hashBytes*len(b.byHash))
 }
 
-// add copies an entry. The buffer doubles, but not beyond most, because append's smaller steps would copy a large slice five times over.
+// grownSize returns the capacity that pairs needs for an entry of some size. It doubles, but not beyond most, because append's smaller steps
+// would copy a large slice five times over.
+func (b *buffer) grownSize(entry, most int) int {
+	if len(b.pairs)+entry+2*binary.MaxVarintLen32 <= cap(b.pairs) {
+		return cap(b.pairs)
+	}
+	return max(cap(b.pairs), min(2*len(b.pairs), most))
+}
+
+// expected returns what held will be after two more entries of the average size.
+func (b *buffer) expected(most int) limit.Bytes {
+	average := len(b.pairs) / max(len(b.refs), 1)
+	return b.held() + limit.Bytes(b.grownSize(2*average, most)-cap(b.pairs))
+}
+
+// add copies an entry.
 func (b *buffer) add(key, value []byte, most int) {
 	at := len(b.pairs)
-	if at+len(key)+len(value)+2*binary.MaxVarintLen32 > cap(b.pairs) {
-		b.pairs = slices.Grow(b.pairs, max(0, min(at, most-at)))
+	if size := b.grownSize(len(key)+len(value), most); size > cap(b.pairs) {
+		b.pairs = append(make([]byte, 0, size), b.pairs...) // slices.Grow may allocate a quarter more.
 	}
 	if n := len(b.refs); n == cap(b.refs) {
 		b.refs = slices.Grow(b.refs, n)

@@ -77,7 +77,7 @@ func (s *Sorter) MakeRoom() error {
 
 // isFull reports whether the buffer must be emptied, and whether the pool is short.
 func (s *Sorter) isFull() (full, short bool) {
-	short = s.memory.SetWork(s.mu.buffer.held())
+	short = s.memory.SetWork(s.mu.buffer.expected(int(s.o.Memory))) // The pool can thus refuse before the buffer doubles.
 	return short || s.mu.buffer.used() > s.o.Memory, short
 }
 

@@ -114,6 +114,20 @@ func TestTallyOfFewEntriesStaysInMemory(t *testing.T) {
 	}
 }
 
+// A buffer that the pool refuses must not be allocated first.
+func TestSorterAsksThePoolBeforeItGrows(t *testing.T) {
+	const pool = 6 * limit.MiB
+	s := newDisk(t, Options{Memory: pool, Buffer: limit.GiB}).space.NewSorter(SorterOptions{})
+	defer s.Close()
+	for i := range 10_000 {
+		s.Stage(fmt.Append(nil, i), make([]byte, 2000))
+		if held := s.mu.buffer.held(); held > pool {
+			t.Fatalf("the sorter holds %v of a pool of %v", held, pool)
+		}
+		must(t, s.MakeRoom())
+	}
+}
+
 // Sorters whose own limits exceed the pool spill instead of taking that memory.
 func TestSortersShareMemory(t *testing.T) {
 	const pool, entries = 4 * limit.MiB, 3000
