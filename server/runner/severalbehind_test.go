@@ -62,7 +62,8 @@ func TestLargeCommitsOfUnrelatedRelationsOvertake(t *testing.T) {
 
 func TestDefinitionWaitsAloneForARelationThatIsBehind(t *testing.T) {
 	s, c, finish := holdLargeUpdate(t, node.Config{Spill: node.Spill{Tick: 50}})
-	const mood = "CREATE TYPE mood AS ENUM ('fine')"
+	nodetest.Exec(t, c, "CREATE TYPE mood AS ENUM ('fine')")
+	const mood = "ALTER TYPE mood ADD VALUE 'sad'"
 	await := execLater(t, s, "COMMENT ON TABLE child IS 'later'")
 	waits(t, c, "TABLE total")
 	finishes(t, s, "INSERT INTO events VALUES (2); SELECT count(*) FROM other")

@@ -59,7 +59,6 @@ func TestNewObjectsWaitForNoTable(t *testing.T) {
 	finishes(t, s, "CREATE SCHEMA team; CREATE TYPE team.mood AS ENUM ('calm')")
 	finishes(t, s, "CREATE FUNCTION team.usual() RETURNS team.mood RETURN 'calm'::team.mood")
 	answers(t, c, "SELECT team.usual()", "calm")
-	waits(t, c, "ALTER TYPE team.mood ADD VALUE 'quiet'")
 	finish()
 	expectLargeUpdate(t, c)
 }
