@@ -32,6 +32,7 @@ func (c *circuit) useDisk() error {
 	d := circuits.Disk{Least: size, Large: pieceBytes, NewTally: func() circuits.Tally { return space.NewTally() }}
 	if o.EvictAlways {
 		d.Least, d.Always = 0, true
+		size = spill.MapMemory(0) // Every circuit gets a store then, and so many large ones would exceed the limit.
 	}
 	d.Open = func() (_ state.Backing, err error) {
 		if c.store == nil {
