@@ -151,7 +151,6 @@ func TestMovingFromKafka(t *testing.T) {
 	_, text, _ := strings.Cut(string(page), "```properties\n")
 	text, _, _ = strings.Cut(text, "```")
 	text = strings.NewReplacer("kafka:9092", from, "miracledb:9092", to).Replace(text)
-	text += "plugin.discovery=service_load\n" // Otherwise MirrorMaker warns about its own class path.
 	for _, often := range []string{"emit.checkpoints", "sync.group.offsets", "refresh.groups", "sync.topic.configs"} {
 		text += often + ".interval.seconds=1\n"
 	}
@@ -191,6 +190,10 @@ func TestMovingFromKafka(t *testing.T) {
 	})
 	same(t, "the records", values(committed(t, to, "customers")), values(records))
 	for line := range strings.Lines(m.output()) {
+		// Java echoes its options, and MirrorMaker comments on its own class path before it reaches any server.
+		if strings.HasPrefix(line, "Picked up JAVA_TOOL_OPTIONS") || strings.Contains(line, "All plugins have ServiceLoader manifests") {
+			continue
+		}
 		if strings.Contains(line, "WARN") || strings.Contains(line, "ERROR") {
 			t.Errorf("MirrorMaker says: %s", line)
 		}
