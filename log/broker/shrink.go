@@ -26,7 +26,7 @@ func (c *cleaner) shrinkJournal(ctx context.Context) error {
 	}
 	recent, file := limit.Bytes(b.written.Swap(0)), b.opts.JournalFileSize
 	isCalm, allowed := recent < file/calmShare, 2*recent+journalSlack
-	if isCalm { // Such a load recycles no file, so the journal needs no more than the zero-filled beginning of one new file.
+	if isCalm { // Such a load recycles no file, so the journal needs only the zero-filled beginning of one new file.
 		allowed = journalSlack / 2
 	}
 	if b.journal.Size() <= allowed {

@@ -10,7 +10,7 @@ import (
 )
 
 // A local time, and a time plus whole days, rise with their argument except where the clocks change: at the end of daylight saving time,
-// 02:59 may be followed by 02:00. The watermark of such a value must not pass the value to which it will fall, or the rows of the repeated
+// the local time falls by an hour. The watermark of such a value must not pass the value to which it falls, or the rows of the repeated
 // hour would be late.
 
 // localTime is the name given to AT TIME ZONE where its result counts as an event time. Views of earlier releases keep the name timezone, and

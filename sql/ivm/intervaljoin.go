@@ -13,7 +13,7 @@ import (
 )
 
 // This file compiles joins of two streams that are bounded in event time, by equal windows or by a condition such as b.ts BETWEEN a.ts AND
-// a.ts + interval '1 minute'. In a final view (emit = 'on_window_close'), the watermark then shows when a row can find no more partners.
+// a.ts + interval '1 minute'. In a final view (emit = 'on_window_close'), the watermark then shows when a row has met all its partners.
 // The join can forget the row at that point, and an outer join can emit it as unmatched.
 
 // joinBound says that in each pair of a join the other side's time is at most the own side's time plus slack, and that a watermark

@@ -23,7 +23,7 @@ import (
 
 // Large blocks of undo records (previous values of rows) are appended to undo files, and Pebble stores only a reference to each, so that no
 // memtable, flush or compaction handles their bytes. Every flush first seals the open undo file, which means that it syncs and closes it. A
-// durable reference therefore leads to a durable file that no longer changes. undoexpiry.go removes the files.
+// durable reference therefore leads to a durable, immutable file. undoexpiry.go removes the files.
 const (
 	undoReferenceTag = 3
 	undoSuffix       = ".undo"
