@@ -66,7 +66,7 @@ func (d *test) role(name, password string, change func(*access.Role)) {
 	if password != "" {
 		c.Password, _ = access.NewPassword(password)
 	}
-	if err := d.gate.Store.ChangeRoles(d.t.Context(), func(*access.Snapshot) ([]access.RoleChange, error) { return []access.RoleChange{c}, nil }); err != nil {
+	if _, err := d.gate.Store.ChangeRoles(d.t.Context(), func(*access.Snapshot) ([]access.RoleChange, error) { return []access.RoleChange{c}, nil }); err != nil {
 		d.t.Fatal(err)
 	}
 }

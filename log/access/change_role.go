@@ -1,6 +1,7 @@
 package access
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"maps"
@@ -22,16 +23,39 @@ type RoleChange struct {
 	Password Password
 }
 
-// ChangeRoles makes the changes that decide gives of the newest roles, all of them or none. decide must be quick, for every
+// ChangeRoles applies the changes that decide returns for the newest roles, all of them or none. decide must be quick, because every
 // append waits for it. Errors: decide's; 42704, 2BP01, 0A000, Invalid, Limit.
-func (s *Store) ChangeRoles(ctx context.Context, decide func(*Snapshot) ([]RoleChange, error)) error {
-	return s.log.ChangeProperties(ctx, func(p *log.Properties) (map[string][]byte, error) {
+func (s *Store) ChangeRoles(ctx context.Context, decide func(*Snapshot) ([]RoleChange, error)) (RoleUndo, error) {
+	var undo RoleUndo
+	err := s.log.ChangeProperties(ctx, func(p *log.Properties) (map[string][]byte, error) {
 		now := read(p)
 		changes, err := decide(now)
 		if err != nil {
 			return nil, err
 		}
-		return now.changeRoles(changes)
+		undo.before = p.Values
+		undo.written, err = now.changeRoles(changes)
+		return undo.written, err
+	})
+	return undo, err
+}
+
+// RoleUndo records what a call of ChangeRoles has overwritten. The old roles would not be enough, because a Role shows only one of its
+// credentials.
+type RoleUndo struct {
+	before, written map[string][]byte
+}
+
+// UndoRoles reverts a successful call of ChangeRoles. It keeps what others have written since then.
+func (s *Store) UndoRoles(ctx context.Context, undo RoleUndo) error {
+	return s.log.ChangeProperties(ctx, func(p *log.Properties) (map[string][]byte, error) {
+		restored := map[string][]byte{}
+		for name, value := range undo.written {
+			if name != secretName && bytes.Equal(p.Values[name], value) {
+				restored[name] = undo.before[name]
+			}
+		}
+		return restored, nil
 	})
 }
 

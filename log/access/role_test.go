@@ -15,7 +15,7 @@ import (
 
 func changeRoles(t *testing.T, s *Store, changes ...RoleChange) {
 	t.Helper()
-	if err := s.ChangeRoles(context.Background(), func(*Snapshot) ([]RoleChange, error) { return changes, nil }); err != nil {
+	if _, err := s.ChangeRoles(context.Background(), func(*Snapshot) ([]RoleChange, error) { return changes, nil }); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -131,7 +131,7 @@ func TestRolesThatCannotBe(t *testing.T) {
 		"42704": {Name: "ann"}, "2BP01": {Name: Bootstrap}, "0A000": {Name: Bootstrap, Role: weak}, "": {Role: NewRole("")},
 	} {
 		var e *errs.Error
-		err := s.ChangeRoles(context.Background(), func(*Snapshot) ([]RoleChange, error) { return []RoleChange{c}, nil })
+		_, err := s.ChangeRoles(context.Background(), func(*Snapshot) ([]RoleChange, error) { return []RoleChange{c}, nil })
 		if !errors.As(err, &e) || string(e.State) != state {
 			t.Errorf("%+v: %v, want %s", c, err, state)
 		}
@@ -155,5 +155,35 @@ func TestVerifier(t *testing.T) {
 		if p := newPassword(t, text); !p[ScramSHA256].matches(ScramSHA256, text) {
 			t.Errorf("%q is no password", text)
 		}
+	}
+}
+
+func TestUndoRestoresEveryCredential(t *testing.T) {
+	ann := NewRole("ann")
+	ann.Login = true
+	for name, change := range map[string]RoleChange{
+		"drop":     {Name: "ann"},
+		"password": {Name: "ann", Role: ann, Password: newPassword(t, "other")},
+	} {
+		s := NewStore(&properties{})
+		changeRoles(t, s, RoleChange{Name: "ann", Role: ann, Password: newPassword(t, "secret")})
+		undo, err := s.ChangeRoles(t.Context(), func(*Snapshot) ([]RoleChange, error) { return []RoleChange{change}, nil })
+		if err != nil {
+			t.Fatal(err)
+		}
+		expectLogin := func(password string) {
+			t.Helper()
+			if err := s.UndoRoles(t.Context(), undo); err != nil {
+				t.Fatal(err)
+			}
+			for _, m := range []Mechanism{ScramSHA256, ScramSHA512} {
+				if _, err := authenticate(t, s.Current(), m, "ann", password); err != nil {
+					t.Errorf("%s, %s, %s: %v", name, m, password, err)
+				}
+			}
+		}
+		expectLogin("secret")
+		changeRoles(t, s, RoleChange{Name: "ann", Role: ann, Password: newPassword(t, "later")})
+		expectLogin("later")
 	}
 }

@@ -50,7 +50,7 @@ func addRole(t *testing.T, s *nodetest.Server, name, password string, change fun
 			t.Fatal(err)
 		}
 	}
-	err := access.NewStore(s.Log).ChangeRoles(context.Background(), func(*access.Snapshot) ([]access.RoleChange, error) { return []access.RoleChange{c}, nil })
+	_, err := access.NewStore(s.Log).ChangeRoles(context.Background(), func(*access.Snapshot) ([]access.RoleChange, error) { return []access.RoleChange{c}, nil })
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -20,12 +20,11 @@ func (s *Changer) CommitRoles(ctx context.Context) (undo func(), err error) {
 	if len(forth) == 0 {
 		return func() {}, nil
 	}
-	err = s.db.o.Access.ChangeRoles(ctx, func(now *access.Snapshot) ([]access.RoleChange, error) { return forth, overtaken(before, now, forth) })
+	store := s.db.o.Access
+	written, err := store.ChangeRoles(ctx, func(now *access.Snapshot) ([]access.RoleChange, error) { return forth, overtaken(before, now, forth) })
 	return func() {
 		if err == nil {
-			_ = s.db.o.Access.ChangeRoles(context.WithoutCancel(ctx), func(*access.Snapshot) ([]access.RoleChange, error) {
-				return differences(after.roles, before, nil), nil
-			})
+			_ = store.UndoRoles(context.WithoutCancel(ctx), written)
 		}
 	}, err
 }

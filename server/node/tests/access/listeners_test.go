@@ -112,7 +112,7 @@ func createUsers(t *testing.T, s *nodetest.Server, settings map[string]string, n
 		r.Login, r.Superuser, r.Settings = true, true, settings
 		changes = append(changes, access.RoleChange{Name: name, Role: r, Password: password})
 	}
-	if err := access.NewStore(s.Log).ChangeRoles(t.Context(), func(*access.Snapshot) ([]access.RoleChange, error) { return changes, nil }); err != nil {
+	if _, err := access.NewStore(s.Log).ChangeRoles(t.Context(), func(*access.Snapshot) ([]access.RoleChange, error) { return changes, nil }); err != nil {
 		t.Fatal(err)
 	}
 }
