@@ -64,6 +64,9 @@ func (s *Changer) databases(ctx context.Context, st *plan.Database) error {
 	}
 	next := *named
 	if st.NewName != "" {
+		if who := s.who(); !who.Super && !who.Role.CreateDB {
+			return denied("permission denied to rename database")
+		}
 		if _, taken := s.snapshot().Database(st.NewName); taken {
 			return errs.SQL(codes.DuplicateDatabase, "database %q already exists", st.NewName)
 		}

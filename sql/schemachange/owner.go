@@ -25,28 +25,30 @@ type object struct {
 	text, name string
 	access     catalog.Access
 	relation   *catalog.Relation
+	// schema is empty for an object that lies in none.
+	schema string
 }
 
 // objects returns the objects of a snapshot's database that have an owner, grouped by kind.
 func objects(snap *catalog.Snapshot) (out []object) {
 	for _, r := range snap.Relations() {
 		if r.Kind != catalog.System && r.Kind != catalog.Rejected {
-			out = append(out, object{r.Class(), r.ID, bind.KindWord(r) + " " + r.Name, r.Name, r.Access, r})
+			out = append(out, object{r.Class(), r.ID, bind.KindWord(r) + " " + r.Name, r.Name, r.Access, r, r.Schema})
 		}
 	}
 	for _, p := range snap.Publications() {
-		out = append(out, object{catalog.ClassPublication, p.ID, "publication " + p.Name, p.Name, p.Access, nil})
+		out = append(out, object{catalog.ClassPublication, p.ID, "publication " + p.Name, p.Name, p.Access, nil, ""})
 	}
 	for _, n := range snap.Namespaces() {
 		if n.Name != catalog.TemporarySchema { // it ends with the session
-			out = append(out, object{catalog.ClassSchema, n.ID, "schema " + n.Name, n.Name, n.Access, nil})
+			out = append(out, object{catalog.ClassSchema, n.ID, "schema " + n.Name, n.Name, n.Access, nil, ""})
 		}
 	}
 	for _, r := range snap.Routines() {
-		out = append(out, object{catalog.ClassFunction, r.ID, "function " + ddl.Signature(snap, r), r.Name, r.Access, nil})
+		out = append(out, object{catalog.ClassFunction, r.ID, "function " + ddl.Signature(snap, r), r.Name, r.Access, nil, r.Schema})
 	}
 	for _, t := range snap.TypesAndCollations() {
-		out = append(out, object{catalog.ClassType, t.ID, t.Class() + " " + t.Name, t.Name, t.Access, nil})
+		out = append(out, object{catalog.ClassType, t.ID, t.Class() + " " + t.Name, t.Name, t.Access, nil, t.Schema})
 	}
 	return out
 }
@@ -54,7 +56,7 @@ func objects(snap *catalog.Snapshot) (out []object) {
 // databaseObjects are the databases.
 func databaseObjects(snap *catalog.Snapshot) (out []object) {
 	for _, d := range snap.Databases() {
-		out = append(out, object{catalog.ClassDatabase, d.ID, "database " + d.Name, d.Name, d.Access, nil})
+		out = append(out, object{catalog.ClassDatabase, d.ID, "database " + d.Name, d.Name, d.Access, nil, ""})
 	}
 	return out
 }
@@ -71,7 +73,7 @@ func (s *Changer) find(o plan.Object) (object, error) {
 	case catalog.ClassFunction, catalog.ClassLanguage, catalog.ClassType:
 		a, _ := snap.Builtin(o.Class, uint32(o.ID))
 		return object{o.Class, o.ID, map[catalog.Class]string{catalog.ClassFunction: "function ", catalog.ClassLanguage: "language ",
-			catalog.ClassType: "type "}[o.Class] + o.Name, o.Name, a, nil}, nil
+			catalog.ClassType: "type "}[o.Class] + o.Name, o.Name, a, nil, ""}, nil
 	}
 	if r, ok := snap.ByID(o.ID); ok && r.Kind == catalog.System {
 		return object{}, errs.SQL(codes.FeatureNotSupported, "privileges on system catalog %q cannot be changed", r.Name)
@@ -221,12 +223,8 @@ func (s *Changer) mayOwn(o object, to *access.Role) error {
 	who := s.roles().Who(to.OID, database)
 	switch {
 	case s.who().Super:
-	case o.relation != nil:
-		if ns, ok := snap.Namespace(o.relation.Schema); ok && !who.May(&ns.Access, catalog.ClassSchema, catalog.Create) {
-			return denied("permission denied for schema %s", ns.Name)
-		}
-	case snap.Routine(o.id) != nil:
-		if ns, ok := snap.Namespace(snap.Routine(o.id).Schema); ok && !who.May(&ns.Access, catalog.ClassSchema, catalog.Create) {
+	case o.schema != "":
+		if ns, ok := snap.Namespace(o.schema); ok && !who.May(&ns.Access, catalog.ClassSchema, catalog.Create) {
 			return denied("permission denied for schema %s", ns.Name)
 		}
 	case o.class == catalog.ClassSchema, o.class == catalog.ClassPublication:
@@ -257,8 +255,13 @@ func (d *definer) give(o object, to uint32) error {
 	if err := d.store(o); err != nil || o.relation == nil {
 		return err
 	}
-	for i := range o.relation.Columns {
-		for _, id := range o.relation.Columns[i].Owns {
+	return d.giveSequences(o.relation, to)
+}
+
+// giveSequences gives the sequences of a table's columns another owner.
+func (d *definer) giveSequences(table *catalog.Relation, to uint32) error {
+	for i := range table.Columns {
+		for _, id := range table.Columns[i].Owns {
 			if sequence, err := d.s.find(plan.Object{Class: catalog.ClassSequence, ID: id}); err == nil {
 				if err := d.give(sequence, to); err != nil {
 					return err
@@ -447,7 +450,7 @@ func without(o object, roles map[uint32]bool) (object, bool) {
 			return acl
 		}
 		changed = true
-		for _, g := range slices.Clone(acl) {
+		for _, g := range acl {
 			if roles[g.To] || roles[g.By] {
 				acl, _ = revoke(acl, g.To, g.By, g.Rights, false, o.access.OwnerID(), true) // It fails only without cascade.
 			}

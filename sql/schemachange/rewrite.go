@@ -56,9 +56,13 @@ func (s *Changer) alter(ctx context.Context, st *plan.Alter) error {
 	if err := s.snapshot().Prepare(next); err != nil {
 		return err
 	}
-	if err := s.once(next, st.Once); err != nil {
+	unfilled, err := s.evaluateDefaults(next, st.Once)
+	if err != nil {
 		return err
 	}
+	checked := *st // A prepared statement uses its plan again.
+	checked.CheckNotNull = slices.Concat(st.CheckNotNull, unfilled)
+	st = &checked
 	if err := d.alterSequences(ctx, st, next); err != nil {
 		return err
 	}
@@ -143,33 +147,34 @@ func (d *definer) moveRejected(old, next *catalog.Relation) error {
 	return d.add(&catalog.Record{ID: r.ID, Relation: moved})
 }
 
-// once evaluates the defaults of new columns a single time, and stores each result as the column's value in all existing rows.
-func (s *Changer) once(next *catalog.Relation, set []plan.SetColumn) error {
+// evaluateDefaults evaluates the defaults of new columns a single time, and stores each result as the column's value in all existing rows.
+// It returns the NOT NULL columns whose default is NULL.
+func (s *Changer) evaluateDefaults(next *catalog.Relation, set []plan.SetColumn) (unfilled []int, err error) {
 	if len(set) == 0 {
-		return nil
+		return nil, nil
 	}
 	next.Columns = slices.Clone(next.Columns)
 	ectx := s.session.Expression()
 	for _, c := range set {
 		f, err := expr.Compile(c.Expr)
 		if err != nil {
-			return err
+			return nil, err
 		}
 		v, err := f(ectx, nil)
 		if err != nil {
-			return err
+			return nil, err
 		}
 		col := &next.Columns[c.Column]
 		if v.IsNull() {
 			if col.NotNull {
-				return errs.SQL(codes.NotNullViolation, "column %q of relation %q contains null values", col.Name, next.Name)
+				unfilled = append(unfilled, c.Column)
 			}
 			continue
 		}
 		text := v.StoredText(col.Type)
 		col.Before = &text
 	}
-	return nil
+	return unfilled, nil
 }
 
 // rewrite replaces old by next, and copies all rows. next gets a new id, so that rows of one definition are never decoded by the other, and

@@ -192,19 +192,11 @@ func (d *definer) alterSequences(ctx context.Context, st *plan.Alter, next *cata
 	if err := d.addSequences(next, st.Sequences); err != nil {
 		return err
 	}
-	if next.Temporary() {
+	if len(st.Sequences) == 0 || next.Temporary() {
 		return nil
 	}
-	for _, n := range st.Sequences { // A superuser may alter the table of another role, which must be able to use the sequence.
-		sequence, err := d.s.find(plan.Object{Class: catalog.ClassSequence, ID: next.Columns[n.Column].Owns[0]})
-		if err != nil {
-			return err
-		}
-		if err := d.give(sequence, next.OwnerID()); err != nil {
-			return err
-		}
-	}
-	return nil
+	// A superuser may alter the table of another role, which must be able to use the new sequences.
+	return d.giveSequences(next, next.OwnerID())
 }
 
 // dropUnowned drops the sequences that ALTER TABLE took from their columns.
