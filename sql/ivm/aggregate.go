@@ -16,55 +16,55 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// grouping compiles one Aggregate in three parts: the columns that compute the arguments, the calls of the op.Aggregate, and the expressions
+// aggregateCompiler compiles one Aggregate in three parts: the columns that compute the arguments, the calls of the op.Aggregate, and the expressions
 // that turn the results of those calls into the plan's columns. For example, avg becomes a sum, a count and a division.
-type grouping struct {
+type aggregateCompiler struct {
 	c    *compiler
-	in   *stream
+	in   *nodeOutput
 	node *plan.Aggregate
 	// ofTier says that the groups are time buckets that the view's retention can remove (tier.go).
 	ofTier bool
-	// shown and keys have, for each GROUP BY expression, the input column of its value and that of its normal form, in which equal values
+	// valueColumns and keys have, for each GROUP BY expression, the input column of its value and that of its normal form, in which equal values
 	// have equal bytes.
-	shown, keys []int
-	calls       []op.Call
-	names       map[string]int // calls by what they compute
-	folds       []string       // descriptions of the calls of kind op.Fold, for the operator's label
-	results     []result
+	valueColumns, keys []int
+	calls              []op.Call
+	names              map[string]int // calls by what they compute
+	folds              []string       // descriptions of the calls of kind op.Fold, for the operator's label
+	results            []aggregateResult
 }
 
-// result computes one aggregate of the plan from some of the operator's calls. build gets the result columns of those calls.
-type result struct {
+// aggregateResult computes one aggregate of the plan from some of the operator's calls. build gets the result columns of those calls.
+type aggregateResult struct {
 	calls []int
 	build func(cols []expr.Expr) (expr.Expr, error)
 }
 
-func (c *compiler) aggregate(n *plan.Aggregate, ofTier bool) (*stream, error) {
+func (c *compiler) aggregate(n *plan.Aggregate, ofTier bool) (*nodeOutput, error) {
 	need := columnsOf(nil, plan.Exprs(n)...)
 	in, err := c.compile(n.Input, need)
 	if err != nil {
 		return nil, err
 	}
-	g := &grouping{c: c, node: n, ofTier: ofTier, names: map[string]int{}}
+	g := &aggregateCompiler{c: c, node: n, ofTier: ofTier, names: map[string]int{}}
 	groups := make([]expr.Expr, len(n.Groups))
 	for i, e := range n.Groups {
-		groups[i] = in.local(e)
+		groups[i] = in.remap(e)
 	}
-	if g.in, g.shown, g.keys, err = c.normal(in, groups); err != nil {
+	if g.in, g.valueColumns, g.keys, err = c.addNormalizedKeys(in, groups); err != nil {
 		return nil, err
 	}
 	for i := range n.Calls {
-		if err := g.call(&n.Calls[i]); err != nil {
+		if err := g.compileCall(&n.Calls[i]); err != nil {
 			return nil, err
 		}
 	}
 	if n.Sets == nil {
-		return g.set(indexes(len(n.Groups)), false)
+		return g.addGroupingSet(indexes(len(n.Groups)), false)
 	}
 	var wires []circuit.Wire
-	var out *stream
+	var out *nodeOutput
 	for _, s := range n.Sets {
-		if out, err = g.set(s, true); err != nil {
+		if out, err = g.addGroupingSet(s, true); err != nil {
 			return nil, err
 		}
 		wires = append(wires, out.wire)
@@ -75,14 +75,14 @@ func (c *compiler) aggregate(n *plan.Aggregate, ofTier bool) (*stream, error) {
 	return out, nil
 }
 
-// set adds the operator for one grouping set and the projection to the plan's columns.
-func (g *grouping) set(set []int, mask bool) (*stream, error) {
+// addGroupingSet adds the operator for one grouping set and the projection to the plan's columns.
+func (g *aggregateCompiler) addGroupingSet(set []int, mask bool) (*nodeOutput, error) {
 	spec := op.AggregateSpec{Calls: slices.Clone(g.calls)}
 	inexact := false
 	for _, i := range set {
 		spec.Keys = append(spec.Keys, g.keys[i])
-		spec.Show = append(spec.Show, g.shown[i])
-		inexact = inexact || g.keys[i] != g.shown[i]
+		spec.Show = append(spec.Show, g.valueColumns[i])
+		inexact = inexact || g.keys[i] != g.valueColumns[i]
 	}
 	if !inexact {
 		spec.Show = nil
@@ -96,7 +96,7 @@ func (g *grouping) set(set []int, mask bool) (*stream, error) {
 		calls = append(calls, spec.Calls[i].String())
 	}
 	label := fmt.Sprintf("aggregate by %v: %s%s", spec.Keys, strings.Join(calls, ", "), strings.Join(g.folds, ""))
-	s, err := g.wire(a, set, label)
+	s, err := g.addOperator(a, set, label)
 	if err != nil {
 		return nil, err
 	}
@@ -117,30 +117,30 @@ func (g *grouping) set(set []int, mask bool) (*stream, error) {
 	return g.finish(s, set, mask)
 }
 
-// wire adds the aggregate to the graph, wrapped if necessary so that the view's retention can remove its time buckets, or so that groups
+// addOperator adds the aggregate to the graph, wrapped if necessary so that the view's retention can remove its time buckets, or so that groups
 // wait for the watermark.
-func (g *grouping) wire(a *op.Aggregate, set []int, label string) (s *stream, err error) {
-	s = &stream{schema: a.Schema()}
+func (g *aggregateCompiler) addOperator(a *op.Aggregate, set []int, label string) (s *nodeOutput, err error) {
+	s = &nodeOutput{schema: a.Schema()}
 	var operator processors.Operator = a
-	switch t := g.c.time; {
+	switch t := g.c.timed; {
 	case g.ofTier:
 		operator, err = t.tier.operator(a, g.in.appendOnly, t.zone)
-	case g.c.derived.closes(g.node):
-		operator, err = g.c.closing(g.node, set, a)
+	case g.c.derived.closesGroups(g.node):
+		operator, err = g.c.newClosingOperator(g.node, set, a)
 		label += onClose
-	case g.c.derived.keepsOrder && slices.ContainsFunc(g.calls, readsWholeGroup):
+	case g.c.derived.hasOrderedOperators && slices.ContainsFunc(g.calls, readsWholeGroup):
 		operator = op.NewFolding(a)
 		if len(set) == 0 {
 			g.c.readsAll = "an aggregate without groups that is computed from all its values"
 		}
 	// A view of an earlier release has this stream's watermark in its checkpoint, although the watermark closes nothing here.
-	case t.closer != nil && !g.c.derived.streams && hasReleasedWindow(g.node):
+	case t.finalWatermarks != nil && !g.c.derived.streamSemantics && hasLegacyWindow(g.node):
 		_, line := windowKey(g.node, isWatermarked)
-		t.closer.follow(line)
+		t.finalWatermarks.awaitTimeline(line)
 	}
 	s.wire = g.c.graph.Add(operator, label, g.in.wire)
 	if events, group := findEventKey(g.node); events != nil && g.in.appendOnly {
-		g.c.time.keyed = append(g.c.time.keyed, keyedAggregate{s.wire, events, group})
+		g.c.timed.keyedAggregates = append(g.c.timed.keyedAggregates, keyedAggregate{s.wire, events, group})
 	}
 	return s, err
 }
@@ -150,7 +150,7 @@ func readsWholeGroup(c op.Call) bool {
 }
 
 // finish computes the plan's columns: groups (null when not in the set), calls, and the grouping mask.
-func (g *grouping) finish(s *stream, set []int, mask bool) (*stream, error) {
+func (g *aggregateCompiler) finish(s *nodeOutput, set []int, mask bool) (*nodeOutput, error) {
 	var exprs []expr.Expr
 	var names []string
 	bits := int64(0)
@@ -187,8 +187,8 @@ func (g *grouping) finish(s *stream, set []int, mask bool) (*stream, error) {
 	return g.c.project(s, exprs, names)
 }
 
-// add adds a call to the operator and returns its index. Equal calls are computed once.
-func (g *grouping) add(c op.Call) int {
+// addCall adds a call to the operator and returns its index. Equal calls are computed once.
+func (g *aggregateCompiler) addCall(c op.Call) int {
 	c.Result.Name = fmt.Sprintf("c%d", len(g.calls))
 	key := c.String()
 	if c.Kind == op.Fold {
@@ -202,82 +202,82 @@ func (g *grouping) add(c op.Call) int {
 	return len(g.calls) - 1
 }
 
-// columns adds expressions over the plan's input columns to the input stream, and returns their indexes among that stream's columns.
-func (g *grouping) columns(es ...expr.Expr) ([]int, error) {
+// addColumns adds expressions over the plan's input columns to the input stream, and returns their indexes among that stream's columns.
+func (g *aggregateCompiler) addColumns(es ...expr.Expr) ([]int, error) {
 	local := make([]expr.Expr, len(es))
 	for i, e := range es {
-		local[i] = g.in.local(e)
+		local[i] = g.in.remap(e)
 	}
 	in, places, _, err := g.c.extend(g.in, local, nil)
 	g.in = in
 	return places, err
 }
 
-// call adds what one aggregate of the plan needs.
-func (g *grouping) call(c *plan.AggregateCall) error {
+// compileCall adds what one aggregate of the plan needs.
+func (g *aggregateCompiler) compileCall(c *plan.AggregateCall) error {
 	call := op.Call{Arg: -1, Filter: -1, AppendOnly: g.in.appendOnly || c.Growing}
 	if c.Filter != nil {
-		at, err := g.columns(c.Filter)
+		at, err := g.addColumns(c.Filter)
 		if err != nil {
 			return err
 		}
 		call.Filter, g.c.guard = at[0], g.in.column(at[0])
 		defer func() { g.c.guard = nil }()
 	}
-	if kind, ok := endpoints[c.Func.Name]; ok {
-		return g.endpoint(c, kind, call)
+	if kind, ok := firstLastKinds[c.Func.Name]; ok {
+		return g.compileFirstOrLast(c, kind, call)
 	}
 	if kind, ok := extremes[c.Func.Name]; ok && !c.Args[0].Type().Has(row.ArrowOrder) { // min(x) is first(x, x)
-		return g.endpoint(&plan.AggregateCall{Args: []expr.Expr{c.Args[0], c.Args[0]}, Typ: c.Typ}, kind, call)
+		return g.compileFirstOrLast(&plan.AggregateCall{Args: []expr.Expr{c.Args[0], c.Args[0]}, Typ: c.Typ}, kind, call)
 	}
 	if len(c.Args) > 1 || len(c.Direct) > 0 {
 		return g.fold(c, call)
 	}
 	if len(c.Args) == 1 {
-		at, err := g.columns(c.Args[0])
+		at, err := g.addColumns(c.Args[0])
 		if err != nil {
 			return err
 		}
 		call.Arg, call.DistinctArg = at[0], at[0]
 	}
 	if c.Distinct {
-		in, _, keys, err := g.c.normal(g.in, []expr.Expr{g.in.column(call.Arg)})
+		in, _, keys, err := g.c.addNormalizedKeys(g.in, []expr.Expr{g.in.column(call.Arg)})
 		if err != nil {
 			return err
 		}
 		g.in, call.Distinct, call.DistinctArg = in, true, keys[0]
 	}
-	return g.simple(c, call)
+	return g.compileSimpleCall(c, call)
 }
 
-func only(cols []expr.Expr) (expr.Expr, error) { return cols[0], nil }
+func firstColumn(cols []expr.Expr) (expr.Expr, error) { return cols[0], nil }
 
-// simple maps an aggregate of at most one argument to calls of the operator.
-func (g *grouping) simple(c *plan.AggregateCall, call op.Call) error {
+// compileSimpleCall maps an aggregate of at most one argument to calls of the operator.
+func (g *aggregateCompiler) compileSimpleCall(c *plan.AggregateCall, call op.Call) error {
 	var arg row.Type
 	if len(c.Args) == 1 {
 		arg = c.Args[0].Type()
 	}
-	kind := func(k op.CallKind) int { call.Kind = k; return g.add(call) }
+	kind := func(k op.CallKind) int { call.Kind = k; return g.addCall(call) }
 	switch name := c.Func.Name; {
 	case name == "count":
-		g.results = append(g.results, result{[]int{kind(op.Count)}, only})
-	case name == "sum" && summable(arg):
-		g.results = append(g.results, result{[]int{kind(op.SumInt)}, castTo(c.Typ)})
-	case name == "avg" && summable(arg):
-		g.results = append(g.results, result{[]int{kind(op.SumInt), kind(op.Count)}, quotient(row.Numeric)})
+		g.results = append(g.results, aggregateResult{[]int{kind(op.Count)}, firstColumn})
+	case name == "sum" && fitsInt128Sum(arg):
+		g.results = append(g.results, aggregateResult{[]int{kind(op.SumInt)}, castTo(c.Typ)})
+	case name == "avg" && fitsInt128Sum(arg):
+		g.results = append(g.results, aggregateResult{[]int{kind(op.SumInt), kind(op.Count)}, quotient(row.Numeric)})
 	case (name == "sum" || name == "avg") && arg.OID == row.Numeric && !c.Distinct:
 		g.numericSum(call, arg, name == "avg")
 	case name == "sum" && row.KindOf(arg.OID) == row.KindFloat:
-		g.results = append(g.results, result{[]int{kind(op.SumFloat)}, castTo(c.Typ)})
+		g.results = append(g.results, aggregateResult{[]int{kind(op.SumFloat)}, castTo(c.Typ)})
 	case name == "avg" && row.KindOf(arg.OID) == row.KindFloat:
-		g.results = append(g.results, result{[]int{kind(op.SumFloat), kind(op.Count)}, quotient(row.Float8)})
+		g.results = append(g.results, aggregateResult{[]int{kind(op.SumFloat), kind(op.Count)}, quotient(row.Float8)})
 	case name == "min" || name == "max":
-		g.results = append(g.results, result{[]int{kind(extremes[name])}, castTo(c.Typ)})
+		g.results = append(g.results, aggregateResult{[]int{kind(extremes[name])}, castTo(c.Typ)})
 	case name == "bool_and" || name == "every":
-		g.results = append(g.results, result{[]int{kind(op.BoolAnd)}, only})
+		g.results = append(g.results, aggregateResult{[]int{kind(op.BoolAnd)}, firstColumn})
 	case name == "bool_or":
-		g.results = append(g.results, result{[]int{kind(op.BoolOr)}, only})
+		g.results = append(g.results, aggregateResult{[]int{kind(op.BoolOr)}, firstColumn})
 	default:
 		if m, ok := c.Func.NewAccumulator(typesOf(c.Args), c.Typ).(expr.Mergeable); ok {
 			g.histogram(c, call, m)
@@ -288,7 +288,7 @@ func (g *grouping) simple(c *plan.AggregateCall, call op.Call) error {
 			return g.fold(c, call)
 		}
 		call.Sum, call.Result = sumOf(c, a, arg), row.ArrowField(row.Column{Type: c.Typ})
-		g.results = append(g.results, result{[]int{kind(op.Additive)}, only})
+		g.results = append(g.results, aggregateResult{[]int{kind(op.Additive)}, firstColumn})
 	}
 	return nil
 }
@@ -319,8 +319,8 @@ func sumOf(c *plan.AggregateCall, a expr.Additive, arg row.Type) *op.Sum {
 	}
 }
 
-// summable reports whether values of t can be summed in 128 bits: integers, and decimals that leave room for 10^10 rows.
-func summable(t row.Type) bool {
+// fitsInt128Sum reports whether values of t can be summed in 128 bits: integers, and decimals that leave room for 10^10 rows.
+func fitsInt128Sum(t row.Type) bool {
 	switch t.OID {
 	case row.Int2, row.Int4, row.Int8:
 		return true

@@ -75,7 +75,7 @@ func (a *Arrivals) unpack(changes delta.Delta) (map[delta.RelationID]delta.Delta
 }
 
 // withArrived makes a backfill read the shards' rows from the table of partial results, and gives their watermarks to the view.
-func (t *timed) withArrived(read circuit.Source) circuit.Source {
+func (t *timedCircuit) withArrived(read circuit.Source) circuit.Source {
 	if t.arrivals == nil {
 		return read
 	}

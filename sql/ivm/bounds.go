@@ -48,12 +48,12 @@ func (c *compiler) enter() error {
 
 func (c *compiler) leave() { c.depth-- }
 
-// vector compiles expressions over the columns of a stream. They use the view's time zone, and charge their memory to the running step.
-func (c *compiler) vector(exprs []expr.Expr, names []string, s *stream) (*vector.Program, error) {
+// compileExprs compiles expressions over the columns of a stream. They use the view's time zone, and charge their memory to the running step.
+func (c *compiler) compileExprs(exprs []expr.Expr, names []string, s *nodeOutput) (*vector.Program, error) {
 	p, err := vector.Compile(exprs, names, s.types)
 	if err == nil {
-		p.Meter = &c.time.meter
-		p.InZone(c.time.zone)
+		p.Meter = &c.timed.meter
+		p.InZone(c.timed.zone)
 	}
 	return p, err
 }
@@ -64,7 +64,7 @@ func RunOptions(ctx context.Context) exec.Options {
 }
 
 // Memory is the size of the program's state.
-func (p *Program) Memory() limit.Bytes { return p.graph.Memory() + p.time.history.memory() }
+func (p *Program) Memory() limit.Bytes { return p.graph.Memory() + p.timed.history.memory() }
 
 // UseDisk lets the view move its state to disk: see circuit.Circuit.UseDisk. Here and in the next four methods, the state includes the rows
 // that the view has kept from an earlier computation (history.go).
@@ -72,24 +72,24 @@ func (p *Program) UseDisk(d circuit.Disk, evicted bool) error {
 	if p.AppendOnly { // Temporary files would change the order of a group's rows.
 		d.LargeGroup = 0
 	}
-	p.time.disk = d
+	p.timed.disk = d
 	return p.graph.UseDisk(d, evicted)
 }
 
 // Evictable returns about how much memory Evict would free, or 0 if that is too little to be worth an eviction.
 func (p *Program) Evictable() limit.Bytes {
-	if sum := p.Movable(); sum >= p.time.disk.Least {
+	if sum := p.Movable(); sum >= p.timed.disk.Least {
 		return sum
 	}
 	return 0
 }
 
 // Movable returns about how much memory Evict would free, however little that is.
-func (p *Program) Movable() limit.Bytes { return p.graph.Movable() + p.time.history.movable() }
+func (p *Program) Movable() limit.Bytes { return p.graph.Movable() + p.timed.history.movable() }
 
 // Evict moves the large parts of the view's state to disk. It is called between steps.
 func (p *Program) Evict() error {
-	if h := p.time.history; h.movable() > p.Movable()/16 { // A few rows are not worth the reads.
+	if h := p.timed.history; h.movable() > p.Movable()/16 { // A few rows are not worth the reads.
 		if err := errs.Guard(h.rows.evict); err != nil {
 			return err
 		}
@@ -99,22 +99,22 @@ func (p *Program) Evict() error {
 
 // MayExceed reports whether a new view may continue although the memory pool is full: see circuit.Circuit.MayExceed.
 func (p *Program) MayExceed() bool {
-	return p.graph.MayExceed(p.time.history.memory() - p.time.history.movable())
+	return p.graph.MayExceed(p.timed.history.memory() - p.timed.history.movable())
 }
 
 // Discard frees the state of a program that will not be stepped again. Its descriptive fields remain valid.
 func (p *Program) Discard(reason error) {
 	p.graph.Discard(reason)
-	p.time.thresholds, p.time.history = nil, nil
-	if t := p.time.tier; t != nil {
+	p.timed.thresholds, p.timed.history = nil, nil
+	if t := p.timed.tier; t != nil {
 		t.buckets, t.expired = &op.Buckets{}, processors.Batch{}
 	}
-	if c := p.time.watermarks; c != nil {
-		c.waiting = nil
-		for _, g := range c.gauges {
+	if c := p.timed.watermarks; c != nil {
+		c.legacyDueChecks = nil
+		for _, g := range c.frontiers {
 			g.due = nil
 		}
 	}
-	p.time.dropUnseen()
+	p.timed.dropHiddenRows()
 	p.StandAlone()
 }

@@ -47,7 +47,7 @@ func findEventKey(n *plan.Aggregate) (stream *catalog.Relation, group int) {
 
 // foldsInOrder reports whether a call is a user's aggregate whose rows arrive in its order.
 func (d *deriver) foldsInOrder(n *plan.Aggregate, c *plan.AggregateCall) bool {
-	if !d.keepsOrder || d.final || c.Func.Routine == nil || c.Distinct || len(c.OrderBy) == 0 || c.OrderBy[0].Desc {
+	if !d.hasOrderedOperators || d.final || c.Func.Routine == nil || c.Distinct || len(c.OrderBy) == 0 || c.OrderBy[0].Desc {
 		return false
 	}
 	grouped, _ := findEventKey(n)
@@ -68,7 +68,7 @@ func (p *Program) InheritUnerased(old *Program, isErased func(stream *catalog.Re
 	if !old.hasAllGroups() {
 		return
 	}
-	for _, a := range p.time.keyed {
+	for _, a := range p.timed.keyedAggregates {
 		of := a.stream.Columns[a.stream.Events.Key].Type
 		p.graph.InheritGroups(old.graph, a.wire, func(keys []arrow.Array, i int) bool {
 			return !isErased(a.stream, row.PeekArrow(keys[a.group], i, of))

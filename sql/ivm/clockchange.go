@@ -36,7 +36,7 @@ func withLocalTimes(n plan.Node) plan.Node {
 
 // shiftedArgument returns the argument of an expression that adds to a timestamp an amount which depends on the time zone; else nil.
 func shiftedArgument(e expr.Expr) expr.Expr {
-	arg, buckets := rising(e)
+	arg, buckets := monotonicArg(e)
 	if arg == nil || buckets || arg.Type().OID == row.Date {
 		return nil
 	}
@@ -73,13 +73,13 @@ func leastFrom(shift expr.Evaluator) func(*expr.Ctx, []row.Value) (row.Value, er
 			return now, err
 		}
 		after := func(micros int) int64 {
-			if v, err := shift(ctx, row.Row{row.NewTimestamp(later(args[0].Int(), int64(micros)))}); err == nil {
+			if v, err := shift(ctx, row.Row{row.NewTimestamp(addSaturating(args[0].Int(), int64(micros)))}); err == nil {
 				return v.Int()
 			}
 			return op.Never
 		}
-		fallen := func(micros int) bool { return after(micros) < later(now.Int(), int64(micros)) }
-		if span := int(clockChange.Microseconds()); fallen(span) {
+		fallen := func(micros int) bool { return after(micros) < addSaturating(now.Int(), int64(micros)) }
+		if span := int(maxClockChange.Microseconds()); fallen(span) {
 			return row.NewTimestamp(min(now.Int(), after(sort.Search(span, fallen)))), nil
 		}
 		return now, nil

@@ -18,13 +18,13 @@ import (
 // onClose ends the description (label) of an operator that waits for the watermark.
 const onClose = ", on window close"
 
-// closes reports whether each group of an Aggregate is emitted once, when a watermark closes it.
-func (d *deriver) closes(n *plan.Aggregate) bool {
+// closesGroups reports whether each group of an Aggregate is emitted once, when a watermark closes it.
+func (d *deriver) closesGroups(n *plan.Aggregate) bool {
 	if !d.final {
 		return false
 	}
 	if d.groupsSessions(n) != nil {
-		return d.of(n.Input).appendOnly()
+		return d.propertiesOf(n.Input).appendOnly()
 	}
 	if n.Sets != nil {
 		closing := d.closingGroups(n)
@@ -32,18 +32,18 @@ func (d *deriver) closes(n *plan.Aggregate) bool {
 			return !slices.ContainsFunc(set, func(g int) bool { return slices.Contains(closing, g) })
 		}
 		// Every grouping set needs a column that closes it. Only views with at least catalog.WatermarkSemantics (isolates) close sets.
-		return d.isolates && !slices.ContainsFunc(n.Sets, staysOpen)
+		return d.watermarkSemantics && !slices.ContainsFunc(n.Sets, staysOpen)
 	}
 	windowed := len(d.closingGroups(n)) > 0
-	if !d.streams {
+	if !d.streamSemantics {
 		// A view below catalog.StreamSemantics passes no event times through its operators, so its window must be computed from a
 		// stream's watermark column.
-		windowed = hasReleasedWindow(n)
+		windowed = hasLegacyWindow(n)
 	}
 	// Panes are partial results that another Aggregate merges. A late row is emitted at once as an extra partial result, which cannot be
 	// retracted, so the input must be append-only.
 	if windowed && n.Panes {
-		return d.of(n.Input).appendOnly()
+		return d.propertiesOf(n.Input).appendOnly()
 	}
 	return windowed
 }
@@ -70,7 +70,7 @@ func (d *deriver) groupsSessions(n *plan.Aggregate) *sessionGroups {
 // closingGroups returns the indexes of the GROUP BY expressions whose watermarks close the groups of an Aggregate. Those are its time
 // windows or, if it has none, the plain event times among them.
 func (d *deriver) closingGroups(n *plan.Aggregate) []int {
-	in := d.of(n.Input)
+	in := d.propertiesOf(n.Input)
 	var windows, instants []int
 	first := -1 // the event time from which the first window is computed
 	for i, g := range n.Groups {
@@ -78,8 +78,8 @@ func (d *deriver) closingGroups(n *plan.Aggregate) []int {
 		// Rows can fall behind a loose watermark although no event is late. Such a watermark therefore closes only the first window and
 		// other windows of the same event time, and never a plain (raw) event time.
 		switch loose := ok && in.bases[time.base].loose; {
-		case !ok, loose && (time.raw || first >= 0 && time.base != first):
-		case time.raw:
+		case !ok, loose && (time.isUnbucketed || first >= 0 && time.base != first):
+		case time.isUnbucketed:
 			instants = append(instants, i)
 		case first < 0:
 			first = time.base
@@ -94,43 +94,43 @@ func (d *deriver) closingGroups(n *plan.Aggregate) []int {
 	return windows
 }
 
-// closing returns the operator that emits each group of one grouping set once.
-func (c *compiler) closing(n *plan.Aggregate, set []int, a *op.Aggregate) (*op.Closing, error) {
-	w := c.time.watermarks
+// newClosingOperator returns the operator that emits each group of one grouping set once.
+func (c *compiler) newClosingOperator(n *plan.Aggregate, set []int, a *op.Aggregate) (*op.Closing, error) {
+	w := c.timed.watermarks
 	if s := c.derived.groupsSessions(n); s != nil {
 		// The input emits a session's rows only when the session has closed, so no group stays open here and no row is dropped as late.
 		all := &op.Window{Buckets: op.NewBuckets(a, slices.Index(set, s.start)), Watermark: &w.watermark, Open: func(int64) int64 { return op.Never }}
 		return &op.Closing{Windows: []*op.Window{all}, KeepLate: true}, nil
 	}
-	if !c.derived.streams {
-		return w.releasedClosing(n, a)
+	if !c.derived.streamSemantics {
+		return w.legacyClosing(n, a)
 	}
-	closing, in, seen := &op.Closing{KeepLate: n.Panes}, c.derived.of(n.Input), map[string]bool{}
+	closing, in, seen := &op.Closing{KeepLate: n.Panes}, c.derived.propertiesOf(n.Input), map[string]bool{}
 	for _, key := range c.derived.closingGroups(n) {
 		time, _ := in.find(n.Input, n.Groups[key])
-		bucket, shift := withoutShift(time.least)
+		bucket, shift := withoutShift(time.lowerBound)
 		name := fmt.Sprint(time.base, describe(bucket))
 		if !slices.Contains(set, key) || seen[name] { // window_end closes with window_start
 			continue
 		}
-		g, err := w.gaugeOf(in.frontierAt(time))
+		g, err := w.trackFrontier(in.frontierAt(time))
 		if err != nil {
 			return nil, err
 		}
-		window := &op.Window{Buckets: op.NewBuckets(a, slices.Index(set, key)), Watermark: &g.Watermark, Open: unchanged}
+		window := &op.Window{Buckets: op.NewBuckets(a, slices.Index(set, key)), Watermark: &g.Watermark, Open: identityTime}
 		closing.Windows, seen[name] = append(closing.Windows, window), true
-		w.awaitSources(g, map[*gauge]bool{})
-		w.wakesAt(g, window.Due)
+		w.awaitSources(g, map[*frontierValue]bool{})
+		w.addDueCheck(g, window.Due)
 		if bucket.Type().OID == row.Date {
-			w.waits = append(w.waits, wait{kind: byDate, gauge: g})
+			w.waits = append(w.waits, watermarkWait{kind: byDate, frontier: g})
 		} else if !n.Panes {
-			w.waits = append(w.waits, wait{kind: byWindow, gauge: g, shift: shift})
+			w.waits = append(w.waits, watermarkWait{kind: byWindow, frontier: g, shift: shift})
 		}
 	}
 	return closing, nil
 }
 
-func unchanged(time int64) int64 { return time }
+func identityTime(time int64) int64 { return time }
 
 // sessionsOf returns the call of a Window node that adds the start of its session to each row. It returns nil for other nodes.
 func sessionsOf(n plan.Node) *plan.WindowCall {
@@ -146,10 +146,10 @@ func (d *deriver) closesSessions(n plan.Node) bool {
 	if !d.final || call == nil {
 		return false
 	}
-	if !d.streams {
-		return releasedSessionTime(n) != nil
+	if !d.streamSemantics {
+		return legacySessionTime(n) != nil
 	}
-	_, ok := d.of(n.Inputs()[0]).find(n.Inputs()[0], call.Args[0])
+	_, ok := d.propertiesOf(n.Inputs()[0]).find(n.Inputs()[0], call.Args[0])
 	return ok
 }
 
@@ -176,7 +176,7 @@ func (d *deriver) endsOfSessions(n *plan.Aggregate) (times eventTimes) {
 
 // sessions compiles the node that assigns rows to session windows. If need includes the column after the node's last column, the operator
 // also emits the time of each session's last event there: see sessionsWithEnd.
-func (c *compiler) sessions(n *plan.Window, need map[int]bool) (*stream, error) {
+func (c *compiler) sessions(n *plan.Window, need map[int]bool) (*nodeOutput, error) {
 	call, width := sessionsOf(n), len(n.Input.Columns())
 	kept, _ := sidesOf(need, width)
 	check := earlyCheck{computed: c.sessionChecks[n.Input]}
@@ -185,12 +185,12 @@ func (c *compiler) sessions(n *plan.Window, need map[int]bool) (*stream, error) 
 	if err != nil {
 		return nil, err
 	}
-	s, keys, err := c.groupedBy(s, append(slices.Clip(call.PartitionBy), call.Args[0]))
+	s, keys, err := c.addGroupKeys(s, append(slices.Clip(call.PartitionBy), call.Args[0]))
 	if err != nil {
 		return nil, err
 	}
 	last := len(keys) - 1
-	spec := op.SessionsSpec{Keys: keys[:last], Time: keys[last], Columns: s.places(sortedColumns(kept)), Gap: call.Args[1].(*expr.Const).Value.Int()}
+	spec := op.SessionsSpec{Keys: keys[:last], Time: keys[last], Columns: s.indexesOf(sortedColumns(kept)), Gap: call.Args[1].(*expr.Const).Value.Int()}
 	label := fmt.Sprintf("sessions by %v of $%d gap %v keep %v", spec.Keys, spec.Time, time.Duration(spec.Gap)*time.Microsecond, spec.Columns)
 	var sessions *op.Sessions
 	if c.derived.closesSessions(n) {
@@ -209,28 +209,28 @@ func (c *compiler) sessions(n *plan.Window, need map[int]bool) (*stream, error) 
 	if sessions, err = op.NewSessions(s.schema, spec); err != nil {
 		return nil, err
 	}
-	out := &stream{at: map[int]int{width: len(kept)}, schema: sessions.Schema()}
-	out.carry(s, sortedColumns(kept), 0)
+	out := &nodeOutput{columnIndex: map[int]int{width: len(kept)}, schema: sessions.Schema()}
+	out.appendColumns(s, sortedColumns(kept), 0)
 	out.types, out.wire = append(out.types, call.Typ), c.graph.Add(sessions, label, s.wire)
 	if spec.ShowsLast {
-		out.at[width+1], out.types = len(kept)+1, append(out.types, call.Typ)
+		out.columnIndex[width+1], out.types = len(kept)+1, append(out.types, call.Typ)
 	}
 	return out, nil
 }
 
 // sessionWatermark returns the watermark that closes sessions. due tells whether a watermark would close one.
 func (c *compiler) sessionWatermark(n *plan.Window, due func(int64) bool) (*op.Watermark, error) {
-	w := c.time.watermarks
-	if !c.derived.streams {
-		w.wakes(due)
-		return w.follow(releasedSessionTime(n)), nil
+	w := c.timed.watermarks
+	if !c.derived.streamSemantics {
+		w.addLegacyDueCheck(due)
+		return w.awaitTimeline(legacySessionTime(n)), nil
 	}
-	g, err := w.gaugeOf(c.derived.frontierOfSessions(n))
+	g, err := w.trackFrontier(c.derived.frontierOfSessions(n))
 	if err != nil {
 		return nil, err
 	}
-	w.awaitSources(g, map[*gauge]bool{})
-	w.wakesAt(g, due)
-	w.waits = append(w.waits, wait{kind: "sessions by " + describeByName(n.Input, sessionsOf(n).PartitionBy), gauge: g, span: sessionsOf(n).Args[1].(*expr.Const).Value.Int()})
+	w.awaitSources(g, map[*frontierValue]bool{})
+	w.addDueCheck(g, due)
+	w.waits = append(w.waits, watermarkWait{kind: "sessions by " + describeByName(n.Input, sessionsOf(n).PartitionBy), frontier: g, span: sessionsOf(n).Args[1].(*expr.Const).Value.Int()})
 	return &g.Watermark, nil
 }

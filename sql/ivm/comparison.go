@@ -25,20 +25,20 @@ func (d *deriver) comparisonOf(n *plan.Join, need map[int]bool) *threshold {
 	call, isCall := n.Cond.(*expr.Call)
 	_, shown := sidesOf(need, width)
 	isFilter := (n.Kind == plan.Inner || n.Kind == plan.Semi) && len(n.LeftKeys) == 0 && len(shown) == 0
-	if !d.keepsOrder || d.final || !isFilter || !isCall || mirrored[call.Func.Name] == "" || call.Func.Routine != nil || !hasOneRow(n.Right) || temporal(n) {
+	if !d.hasOrderedOperators || d.final || !isFilter || !isCall || commutedOperator[call.Func.Name] == "" || call.Func.Routine != nil || !hasOneRow(n.Right) || isTemporalJoin(n) {
 		return nil
 	}
 	t := &threshold{call.Args[0], call.Args[1], call.Func.Name}
 	if _, right := sidesOf(columnsOf(nil, t.value), width); len(right) > 0 {
-		t = &threshold{t.limit, t.value, mirrored[t.test]}
+		t = &threshold{t.limit, t.value, commutedOperator[t.operator]}
 	}
 	_, right := sidesOf(columnsOf(nil, t.value), width)
 	left, _ := sidesOf(columnsOf(nil, t.limit), width)
 	typ, comparable := keyType(t.value.Type(), t.limit.Type())
-	if len(right) > 0 || len(left) > 0 || !comparable || !hasDistances(typ) || has(t.limit, mayFail) {
+	if len(right) > 0 || len(left) > 0 || !comparable || !isNumberOrTime(typ) || anySubexpr(t.limit, mayFail) {
 		return nil
 	}
-	t.value, t.limit = widened(t.value, typ), widened(shift(t.limit, -width), typ)
+	t.value, t.limit = widenKey(t.value, typ), widenKey(shiftColumns(t.limit, -width), typ)
 	if t.value.Type().OID != t.limit.Type().OID {
 		return nil
 	}
@@ -93,7 +93,7 @@ func isNonzero(e expr.Expr) bool {
 }
 
 // comparison compiles a join that comparisonOf has recognized as an op.Threshold: a filter whose limit is the subquery's current value.
-func (c *compiler) comparison(n *plan.Join, t *threshold, need map[int]bool) (*stream, error) {
+func (c *compiler) comparison(n *plan.Join, t *threshold, need map[int]bool) (*nodeOutput, error) {
 	s, spec, err := c.thresholdInput(n, t, need)
 	if err != nil {
 		return nil, err
@@ -103,15 +103,17 @@ func (c *compiler) comparison(n *plan.Join, t *threshold, need map[int]bool) (*s
 	if err != nil {
 		return nil, err
 	}
-	spec.None = t.cutAt(row.Null)
-	spec.CutOf = func(rec arrow.Record, i int) []byte { return t.cutAt(row.PeekArrow(rec.Column(limit.at[0]), i, typ)) }
+	spec.None = t.limitKey(row.Null)
+	spec.CutOf = func(rec arrow.Record, i int) []byte {
+		return t.limitKey(row.PeekArrow(rec.Column(limit.columnIndex[0]), i, typ))
+	}
 	filter, err := op.NewThreshold(s.schema, spec)
 	if err != nil {
 		return nil, err
 	}
-	out := &stream{at: map[int]int{}, schema: filter.Schema()}
-	out.carry(s, sortedColumns(need), 0)
-	label := fmt.Sprintf("compare with a subquery: $%d %s its $%d keep %v", spec.Order, t.test, limit.at[0], spec.Columns)
+	out := &nodeOutput{columnIndex: map[int]int{}, schema: filter.Schema()}
+	out.appendColumns(s, sortedColumns(need), 0)
+	label := fmt.Sprintf("compare with a subquery: $%d %s its $%d keep %v", spec.Order, t.operator, limit.columnIndex[0], spec.Columns)
 	out.wire = c.graph.Add(filter, label, s.wire, limit.wire)
 	return out, nil
 }

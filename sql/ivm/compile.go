@@ -23,13 +23,13 @@ import (
 // make up the plan's hash, so a changed label invalidates existing checkpoints.
 
 // compile adds the operators of a plan node to the graph. need is the set of the node's columns that the caller reads.
-func (c *compiler) compile(n plan.Node, need map[int]bool) (s *stream, err error) {
+func (c *compiler) compile(n plan.Node, need map[int]bool) (s *nodeOutput, err error) {
 	defer c.leave()
 	defer func() {
 		if s != nil && err == nil {
-			p, described := c.derived.of(n), *s
+			p, described := c.derived.propertiesOf(n), *s
 			described.appendOnly, described.key = p.appendOnly(), p.key()
-			s = described.named(n.Columns())
+			s = described.withNaming(n.Columns())
 		}
 	}()
 	if err := c.enter(); err != nil {
@@ -39,7 +39,7 @@ func (c *compiler) compile(n plan.Node, need map[int]bool) (s *stream, err error
 		return nil, err
 	}
 	c.noteSessionChecks(c.derived.lower(n))
-	ofTier := c.time.tier != nil && n == c.time.tier.node // lowering may copy the node
+	ofTier := c.timed.tier != nil && n == c.timed.tier.node // lowering may copy the node
 	switch n := c.derived.lower(n).(type) {
 	case *plan.Scan:
 		return c.scan(n, need)
@@ -49,8 +49,8 @@ func (c *compiler) compile(n plan.Node, need map[int]bool) (s *stream, err error
 		if b := c.derived.rankBound(n); b != nil {
 			return c.topRanks(b, need)
 		}
-		defer func(outer *rankBound) { c.ranked = outer }(c.ranked)
-		c.ranked = rankBoundOf(n)
+		defer func(outer *rankBound) { c.rankBound = outer }(c.rankBound)
+		c.rankBound = rankBoundOf(n)
 		return c.filter(n, need)
 	case *plan.Project:
 		return c.projection(n, need)
@@ -71,7 +71,7 @@ func (c *compiler) compile(n plan.Node, need map[int]bool) (s *stream, err error
 		return c.setOperation(n)
 	case *plan.With:
 		for _, b := range n.Bindings {
-			if b.Recursive != nil && (!c.derived.keepsOrder || c.derived.final) {
+			if b.Recursive != nil && (!c.derived.hasOrderedOperators || c.derived.final) {
 				return nil, unsupported("recursion")
 			}
 			if b.Modify != nil || b.Query == nil {
@@ -89,13 +89,13 @@ func (c *compiler) compile(n plan.Node, need map[int]bool) (s *stream, err error
 			return c.sessions(sessions, need)
 		}
 		if w := c.derived.finalWindow(n); w != nil {
-			return c.finalOver(n, w, need)
+			return c.compileFinalWindow(n, w, need)
 		}
-		s, err := c.over(n, need)
-		if _, calls := sidesOf(need, len(n.Input.Columns())); len(calls) == 0 && !c.derived.streams {
+		s, err := c.compileWindow(n, need)
+		if _, calls := sidesOf(need, len(n.Input.Columns())); len(calls) == 0 && !c.derived.streamSemantics {
 			// Earlier releases gave a window whose results nobody reads the properties of its input. Those affect the plan's hash, which
 			// must not change.
-			c.derived.known[n] = c.derived.of(n.Input)
+			c.derived.cache[n] = c.derived.propertiesOf(n.Input)
 		}
 		return s, err
 	case *plan.ProjectSet:
@@ -107,7 +107,7 @@ func (c *compiler) compile(n plan.Node, need map[int]bool) (s *stream, err error
 	case *plan.Match:
 		return c.match(n, need)
 	case *optimize.NearestJoin:
-		return c.nearest(n, need)
+		return c.asOfJoin(n, need)
 	}
 	return nil, unsupported("operator %T", n)
 }
@@ -132,14 +132,14 @@ func allColumns(n plan.Node) map[int]bool {
 	return need
 }
 
-func (c *compiler) scan(n *plan.Scan, need map[int]bool) (*stream, error) {
+func (c *compiler) scan(n *plan.Scan, need map[int]bool) (*nodeOutput, error) {
 	cols := slices.Sorted(maps.Keys(need))
-	s := &stream{at: map[int]int{}}
+	s := &nodeOutput{columnIndex: map[int]int{}}
 	fields := make([]arrow.Field, len(cols))
 	label := fmt.Sprintf("scan %s#%d", n.Relation.Name, n.Relation.ID)
 	for i, col := range cols {
 		t := n.Cols[col].Type
-		s.at[col] = i
+		s.columnIndex[col] = i
 		s.types = append(s.types, t)
 		fields[i] = row.ArrowField(row.Column{Name: n.Cols[col].Name, Type: t})
 		label += fmt.Sprintf(" %s %s", n.Cols[col].Name, t.StoredName())
@@ -154,12 +154,12 @@ func (c *compiler) scan(n *plan.Scan, need map[int]bool) (*stream, error) {
 	}
 	s.wire = c.graph.Input(id, append([]int{}, cols...), label)
 	c.declareKey(s.wire, n)
-	c.read(Input{Relation: n.Relation.ID, Name: n.Relation.Name, Columns: cols})
+	c.addInput(Input{Relation: n.Relation.ID, Name: n.Relation.Name, Columns: cols})
 	return s, nil
 }
 
-// read records an input of the view. A relation that is scanned twice has one entry, with the columns of both scans.
-func (c *compiler) read(in Input) {
+// addInput records an input of the view. A relation that is scanned twice has one entry, with the columns of both scans.
+func (c *compiler) addInput(in Input) {
 	for i := range c.inputs {
 		if c.inputs[i].Relation == in.Relation {
 			cols := append(slices.Clone(c.inputs[i].Columns), in.Columns...)
@@ -172,19 +172,19 @@ func (c *compiler) read(in Input) {
 }
 
 // values compiles rows that are known at compile time.
-func (c *compiler) values(n *plan.Values) (*stream, error) {
+func (c *compiler) values(n *plan.Values) (*nodeOutput, error) {
 	schema := &row.Schema{}
-	s := &stream{at: map[int]int{}}
+	s := &nodeOutput{columnIndex: map[int]int{}}
 	for i, col := range n.Cols {
 		schema.Columns = append(schema.Columns, row.Column{Name: col.Name, Type: col.Type})
 		s.types = append(s.types, col.Type)
-		s.at[i] = i
+		s.columnIndex[i] = i
 	}
 	b := row.NewBuilder(nil, schema)
 	for _, r := range n.Rows {
 		vals := make(row.Row, len(r))
 		for i, e := range r {
-			v, err := constantOf(e, c.time.zone)
+			v, err := constantOf(e, c.timed.zone)
 			if err != nil {
 				return nil, err
 			}
@@ -221,18 +221,18 @@ func constantOf(e expr.Expr, zone *time.Location) (row.Value, error) {
 	return f(expr.InZone(zone).WithMaxValue(maxConstant), nil)
 }
 
-func (c *compiler) filter(n *plan.Filter, need map[int]bool) (*stream, error) {
+func (c *compiler) filter(n *plan.Filter, need map[int]bool) (*nodeOutput, error) {
 	in, err := c.compile(n.Input, columnsOf(need, n.Cond))
 	if err != nil {
 		return nil, err
 	}
 	c.noteSelection(n)
-	return c.where(in, in.local(n.Cond))
+	return c.addFilter(in, in.remap(n.Cond))
 }
 
-// where keeps the rows for which a condition over the stream's columns is true.
-func (c *compiler) where(in *stream, cond expr.Expr) (*stream, error) {
-	p, err := c.vector([]expr.Expr{cond}, []string{"cond"}, in)
+// addFilter keeps the rows for which a condition over the stream's columns is true.
+func (c *compiler) addFilter(in *nodeOutput, cond expr.Expr) (*nodeOutput, error) {
+	p, err := c.compileExprs([]expr.Expr{cond}, []string{"cond"}, in)
 	if err != nil {
 		return nil, err
 	}
@@ -241,7 +241,7 @@ func (c *compiler) where(in *stream, cond expr.Expr) (*stream, error) {
 	return &out, nil
 }
 
-func (c *compiler) projection(n *plan.Project, need map[int]bool) (*stream, error) {
+func (c *compiler) projection(n *plan.Project, need map[int]bool) (*nodeOutput, error) {
 	cols := slices.Sorted(maps.Keys(need))
 	var exprs []expr.Expr
 	for _, i := range cols {
@@ -252,22 +252,22 @@ func (c *compiler) projection(n *plan.Project, need map[int]bool) (*stream, erro
 		return nil, err
 	}
 	for i, e := range exprs {
-		exprs[i] = in.local(e)
+		exprs[i] = in.remap(e)
 	}
 	out, places, _, err := c.extend(in, exprs, nil)
 	if err != nil {
 		return nil, err
 	}
 	s := *out
-	s.at = map[int]int{}
+	s.columnIndex = map[int]int{}
 	for i, col := range cols {
-		s.at[col] = places[i]
+		s.columnIndex[col] = places[i]
 	}
 	return &s, nil
 }
 
 // cte compiles a common table expression once. All its references read the same operator's output.
-func (c *compiler) cte(n *plan.CTEScan) (*stream, error) {
+func (c *compiler) cte(n *plan.CTEScan) (*nodeOutput, error) {
 	if s := c.bindings[n.Binding]; s != nil {
 		return s, nil
 	}
@@ -284,21 +284,21 @@ func (c *compiler) cte(n *plan.CTEScan) (*stream, error) {
 	return s, err
 }
 
-// arranged compiles a node into a stream that has exactly the node's columns, in their order, for operators that compare whole rows.
-func (c *compiler) arranged(n plan.Node) (*stream, error) {
+// compileAllColumns compiles a node into a stream that has exactly the node's columns, in their order, for operators that compare whole rows.
+func (c *compiler) compileAllColumns(n plan.Node) (*nodeOutput, error) {
 	s, err := c.compile(n, allColumns(n))
 	if err != nil {
 		return nil, err
 	}
-	return c.ordered(s, n.Columns())
+	return c.reorderColumns(s, n.Columns())
 }
 
-func (c *compiler) ordered(s *stream, cols []plan.Column) (*stream, error) {
+func (c *compiler) reorderColumns(s *nodeOutput, cols []plan.Column) (*nodeOutput, error) {
 	same := len(s.types) == len(cols)
 	exprs, names := make([]expr.Expr, len(cols)), make([]string, len(cols))
 	for i, col := range cols {
-		exprs[i], names[i] = s.column(s.at[i]), col.Name
-		same = same && s.at[i] == i
+		exprs[i], names[i] = s.column(s.columnIndex[i]), col.Name
+		same = same && s.columnIndex[i] == i
 	}
 	if same {
 		return s, nil
@@ -314,7 +314,7 @@ func indexes(n int) []int {
 	return out
 }
 
-func (s *stream) columns() []expr.Expr {
+func (s *nodeOutput) columns() []expr.Expr {
 	out := make([]expr.Expr, len(s.types))
 	for i := range out {
 		out[i] = s.column(i)
@@ -322,11 +322,11 @@ func (s *stream) columns() []expr.Expr {
 	return out
 }
 
-func (c *compiler) distinct(n *plan.Distinct) (*stream, error) {
+func (c *compiler) distinct(n *plan.Distinct) (*nodeOutput, error) {
 	if n.On != nil {
 		return c.distinctOn(n)
 	}
-	s, err := c.arranged(n.Input)
+	s, err := c.compileAllColumns(n.Input)
 	if err != nil {
 		return nil, err
 	}
@@ -335,11 +335,11 @@ func (c *compiler) distinct(n *plan.Distinct) (*stream, error) {
 
 // multiplicity adds DISTINCT or a set operation over streams with the same cols columns. f computes how often a row is in the result from how
 // often it is in each input.
-func (c *compiler) multiplicity(name string, f func([]int64) int64, cols int, ins ...*stream) (*stream, error) {
+func (c *compiler) multiplicity(name string, f func([]int64) int64, cols int, ins ...*nodeOutput) (*nodeOutput, error) {
 	var keys []int
 	var wires []circuit.Wire
 	for i := range ins {
-		s, _, k, err := c.normal(ins[i], ins[i].columns()[:cols])
+		s, _, k, err := c.addNormalizedKeys(ins[i], ins[i].columns()[:cols])
 		if err != nil {
 			return nil, err
 		}
@@ -355,20 +355,20 @@ func (c *compiler) multiplicity(name string, f func([]int64) int64, cols int, in
 	if err != nil {
 		return nil, err
 	}
-	out := &stream{types: ins[0].types[:cols], schema: m.Schema(), at: map[int]int{}}
+	out := &nodeOutput{types: ins[0].types[:cols], schema: m.Schema(), columnIndex: map[int]int{}}
 	for i := range cols {
-		out.at[i] = i
+		out.columnIndex[i] = i
 	}
 	out.wire = c.graph.Add(m, fmt.Sprintf("%s %v", name, keys), wires...)
 	return out, nil
 }
 
-func (c *compiler) setOperation(n *plan.SetOperation) (*stream, error) {
-	l, err := c.sameTypes(n.Left, n.Cols)
+func (c *compiler) setOperation(n *plan.SetOperation) (*nodeOutput, error) {
+	l, err := c.compileWithTypes(n.Left, n.Cols)
 	if err != nil {
 		return nil, err
 	}
-	r, err := c.sameTypes(n.Right, n.Cols)
+	r, err := c.compileWithTypes(n.Right, n.Cols)
 	if err != nil {
 		return nil, err
 	}
@@ -390,19 +390,19 @@ func (c *compiler) setOperation(n *plan.SetOperation) (*stream, error) {
 	return c.multiplicity("except", op.Except, cols, l, r)
 }
 
-// sameTypes compiles one side of a set operation with the operation's own column types.
-func (c *compiler) sameTypes(n plan.Node, cols []plan.Column) (*stream, error) {
+// compileWithTypes compiles one side of a set operation with the operation's own column types.
+func (c *compiler) compileWithTypes(n plan.Node, cols []plan.Column) (*nodeOutput, error) {
 	s, err := c.compile(n, allColumns(n))
 	if err != nil {
 		return nil, err
 	}
 	exprs, names := make([]expr.Expr, len(cols)), make([]string, len(cols))
 	for i, col := range cols {
-		exprs[i], names[i] = s.column(s.at[i]), col.Name
-		if !arrow.TypeEqual(row.ArrowType(s.types[s.at[i]]), row.ArrowType(col.Type)) {
+		exprs[i], names[i] = s.column(s.columnIndex[i]), col.Name
+		if !arrow.TypeEqual(row.ArrowType(s.types[s.columnIndex[i]]), row.ArrowType(col.Type)) {
 			exprs[i] = &expr.Cast{Arg: exprs[i], To: col.Type, Context: expr.Implicit}
 		} else {
-			exprs[i] = retyped(exprs[i], col.Type)
+			exprs[i] = withType(exprs[i], col.Type)
 		}
 	}
 	return c.project(s, exprs, names)

@@ -36,14 +36,14 @@ type continuation struct {
 	keys []int
 	// bucket is the column among keys that is a time bucket, or -1 if there is none. line says from which input column that bucket is
 	// computed.
-	bucket int
-	line   *timeline
+	bucket   int
+	timeline *timeline
 	// columns are the view's columns as expressions over top, the node that forms the groups. They are nil if there is more than projections
 	// and filters above that node.
 	columns []expr.Expr
 	top     plan.Node
-	// merges says that each group has exactly one row in the view, so that later changes can be merged into that row.
-	merges bool
+	// isMergeable says that each group has exactly one row in the view, so that later changes can be merged into that row.
+	isMergeable bool
 	// filtered says that a filter above the grouping, such as HAVING, may leave a group without a row in the view.
 	filtered bool
 }
@@ -54,7 +54,7 @@ func (p *Program) continuation() *continuation {
 		return c
 	}
 	switch {
-	case p.time.closer != nil && !p.MayRetract(p.options.Semantics):
+	case p.timed.finalWatermarks != nil && !p.MayRetract(p.options.Semantics):
 		c.shape, c.keys = finalRows, p.windowColumns()
 		return c
 	case c.findGroups(p.node):
@@ -67,8 +67,8 @@ func (p *Program) continuation() *continuation {
 	}
 	for _, i := range c.keys {
 		t := columnTimeline(p.node, i)
-		if t != nil && t.bucketed && !t.unordered && (c.line == nil || p.time.tier != nil && i == p.time.tier.column) {
-			c.bucket, c.line = i, t
+		if t != nil && t.bucketed && !t.unordered && (c.timeline == nil || p.timed.tier != nil && i == p.timed.tier.column) {
+			c.bucket, c.timeline = i, t
 		}
 	}
 	return c
@@ -93,7 +93,7 @@ func (p *Program) windowColumns() []int {
 // namesWindow reports whether a column of the view is a bound of windows that a watermark closes.
 func (p *Program) namesWindow(column int) bool {
 	t := columnTimeline(p.node, column)
-	return t != nil && t.bucketed && t.watermarked()
+	return t != nil && t.bucketed && t.hasWatermark()
 }
 
 // findGroups finds the Aggregate or DISTINCT that a view shows through projections and filters.
@@ -131,7 +131,7 @@ func (c *continuation) findGroups(n plan.Node) bool {
 				shown[col.Index] = true
 			}
 		}
-		c.columns, c.top, c.merges, c.filtered = columns, n, !filtered && len(shown) == groups, filtered
+		c.columns, c.top, c.isMergeable, c.filtered = columns, n, !filtered && len(shown) == groups, filtered
 		return len(c.keys) > 0 || groups == 0
 	}
 	return false
@@ -164,32 +164,32 @@ func (p *Program) MayRetract(rules catalog.Semantics) bool {
 func (p *Program) Continuable() bool { return p.continuation().shape != noShape }
 
 // KeepsOldEvents reports whether a final view's state may depend on events of any age, as a running total does.
-func (p *Program) KeepsOldEvents() bool { return p.time.reach == op.Never }
+func (p *Program) KeepsOldEvents() bool { return p.timed.eventLifetime == op.Never }
 
 // Continues returns the reason why the view cannot take over the stored rows of old, or nil if it can. The two views have their first columns
 // in common, and the parameter columns is the number of those.
 func (p *Program) Continues(old *Program, columns int) error {
 	is, was := p.continuation(), old.continuation()
 	// A final view that has stored how far it has read can replay those events under the new query. Any other has only its rows to go by.
-	canReplay := p.time.correctable && old.Resumable() && old.options.Semantics >= catalog.StreamSemantics
+	canReplay := p.timed.correctable && old.Resumable() && old.options.Semantics >= catalog.StreamSemantics
 	switch {
 	case was.shape == noShape:
 		return fmt.Errorf("its rows are neither groups nor single events, so old and new ones cannot be told apart")
 	case was.shape == groupedRows && was.filtered:
 		return fmt.Errorf("the groups that its HAVING leaves out have no stored row, and would be lost")
 	case was.shape == finalRows && is.shape == finalRows && canReplay:
-		if !p.time.closer.hasWaitsOf(old.time.closer) {
+		if !p.timed.finalWatermarks.hasWaitsOf(old.timed.finalWatermarks) {
 			return fmt.Errorf("the new query has other windows, or its rows wait for other events")
 		}
-		if !p.time.delaysAll && len(p.time.closer.waits) > 0 && !slices.Equal(p.eventIDs(), old.eventIDs()) {
+		if !p.timed.delaysAllEvents && len(p.timed.finalWatermarks.waits) > 0 && !slices.Equal(p.eventIDs(), old.eventIDs()) {
 			// Pairs of a join are emitted at once. The replay would assume that a pair with a new stream had been emitted, and drop it.
 			return fmt.Errorf("its rows wait for partners, and the new query reads other streams")
 		}
-	case was.shape == finalRows && (old.time.sequenced || p.time.sequenced):
+	case was.shape == finalRows && (old.timed.hasSequence || p.timed.hasSequence):
 		return fmt.Errorf("they do not tell which events were late, or still wait for the watermark or for a partner")
-	case was.shape == finalRows && len(old.time.lookingUp) > 0:
+	case was.shape == finalRows && len(old.timed.lookupStreams) > 0:
 		return fmt.Errorf("its open windows have no stored row, and their events cannot be looked up again")
-	case is.shape == finalRows && len(p.time.closer.awaited) > 0 && !slices.ContainsFunc(is.keys, p.namesWindow):
+	case is.shape == finalRows && len(p.timed.finalWatermarks.awaited) > 0 && !slices.ContainsFunc(is.keys, p.namesWindow):
 		return fmt.Errorf("no column names the window of a row, so closed and open rows cannot be told apart")
 	case is.shape != was.shape || p.Zone().String() != old.Zone().String() || !slices.Equal(is.describeKeys(p), was.describeKeys(old)):
 		return fmt.Errorf("the new query has other buckets or groups, or another time zone")
@@ -208,7 +208,7 @@ func (c *continuation) describeKeys(p *Program) (texts []string) {
 	for _, i := range c.keys {
 		text := ""
 		if t := columnTimeline(p.node, i); t != nil {
-			text = fmt.Sprintf("%s of %s.%s", describe(t.least), t.relation.Name, t.relation.Columns[t.column].Name)
+			text = fmt.Sprintf("%s of %s.%s", describe(t.lowerBound), t.relation.Name, t.relation.Columns[t.column].Name)
 		} else if c.columns != nil {
 			e := plan.Substitute(c.columns[i], func(col *expr.Column) expr.Expr { return groupsOf(c.top)[col.Index] })
 			text = describeByName(c.top.Inputs()[0], []expr.Expr{e})

@@ -236,7 +236,7 @@ func TestRowExecutorOfAStepAsksForRoom(t *testing.T) {
 		rows[i] = eventAt(int64(i+1), time.Time{})
 	}
 	v := newBoundedView(t, "select sum(length(wide)) from (select max(repeat(k, 40)) over (order by id groups 1 preceding) as wide from r) w", 16*limit.MiB)
-	inMemory := v.p.time.disk
+	inMemory := v.p.timed.disk
 	inMemory.LargeGroup = 0
 	v.must(v.p.UseDisk(inMemory, false))
 	other := limit.Account{Pool: v.account.Pool}

@@ -12,9 +12,9 @@ import (
 // stream to a separate tracker, which processes the stream's ticks in the background too. Meanwhile the stream's entry in Streams is a
 // placeholder, and reading it blocks until the background tracker has filled it in.
 
-// loan is a stream that a separate tracker follows in the background. progress is the stream's entry in Streams, which the latest
+// deferredStream is a stream that a separate tracker follows in the background. progress is the stream's entry in Streams, which the latest
 // DeferredTick fills in.
-type loan struct {
+type deferredStream struct {
 	tracker  *StreamTracker
 	progress *StreamProgress
 }
@@ -22,7 +22,7 @@ type loan struct {
 // DeferredTick is one tick of one stream, which another goroutine may take. The ticks of a stream must be taken in order. The methods of a
 // nil DeferredTick do nothing.
 type DeferredTick struct {
-	loan
+	deferredStream
 	// previous is the time of the tick before.
 	previous int64
 }
@@ -31,19 +31,19 @@ type DeferredTick struct {
 // background. Until Reclaim, it must be called for every tick that has an Append or rows of the stream, has Moment.Waited, or changes the
 // catalog. It returns nil for a stream without a watermark.
 func (t *StreamTracker) Defer(snap *catalog.Snapshot, now time.Time, stream delta.RelationID) *DeferredTick {
-	t.follow(snap, now.UnixMicro()) // The tick may create the stream.
+	t.applyCatalog(snap, now.UnixMicro()) // The tick may create the stream.
 	i, isTracked := t.Streams().find(stream)
 	if !isTracked {
 		return nil
 	}
-	l, isLent := t.lent[stream]
-	if !isLent {
+	l, isDeferred := t.deferred[stream]
+	if !isDeferred {
 		own := map[delta.RelationID]*trackedStream{stream: t.streams[stream]}
-		l.tracker = &StreamTracker{catalog: t.catalog, only: stream, streams: own, last: Streams{t.last[i]}}
+		l.tracker = &StreamTracker{catalog: t.catalog, onlyStream: stream, streams: own, last: Streams{t.last[i]}}
 		delete(t.streams, stream)
 	}
-	l.progress = &StreamProgress{Stream: stream, known: make(chan struct{})}
-	t.lent[stream] = l
+	l.progress = &StreamProgress{Stream: stream, ready: make(chan struct{})}
+	t.deferred[stream] = l
 	t.last = slices.Clone(t.last)
 	t.last[i] = l.progress
 	return &DeferredTick{l, t.now}
@@ -51,9 +51,9 @@ func (t *StreamTracker) Defer(snap *catalog.Snapshot, now time.Time, stream delt
 
 // Reclaim takes a stream back if it is lent. All its deferred ticks must have ended.
 func (t *StreamTracker) Reclaim(stream delta.RelationID) {
-	if l, isLent := t.lent[stream]; isLent {
+	if l, isDeferred := t.deferred[stream]; isDeferred {
 		t.streams[stream] = l.tracker.streams[stream]
-		delete(t.lent, stream)
+		delete(t.deferred, stream)
 	}
 }
 
@@ -79,6 +79,6 @@ func (d *DeferredTick) Take(snap *catalog.Snapshot, m *Moment, deltas map[delta.
 // Take has not run, they treat the stream's progress as unknown.
 func (d *DeferredTick) End() {
 	if d != nil {
-		close(d.progress.known)
+		close(d.progress.ready)
 	}
 }

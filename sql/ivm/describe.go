@@ -193,13 +193,13 @@ func rewrite(e expr.Expr, f func(expr.Expr) expr.Expr) expr.Expr {
 	})
 }
 
-// zoned are the stable functions that depend on the time zone alone, which is fixed in a view.
-var zoned = map[string]bool{"date_trunc": true, "date_part": true, "extract": true, "to_char": true, "timezone": true,
+// timeZoneFunctions are the stable functions that depend on the time zone alone, which is fixed in a view.
+var timeZoneFunctions = map[string]bool{"date_trunc": true, "date_part": true, "extract": true, "to_char": true, "timezone": true,
 	"to_timestamp": true, "date": true, "time_bucket": true, "date_bin": true}
 
-// formatting are the stable functions that depend on the time zone and on the styles of output, which are fixed in a view as well.
+// formattingFunctions are the stable functions that depend on the time zone and on the styles of output, which are fixed in a view as well.
 // Earlier releases recompute a view that calls them, and such a view keeps its circuit.
-var formatting = []string{"generate_series", "make_timestamptz", "timestamptz", "overlaps", "to_date", "to_number", "format_date",
+var formattingFunctions = []string{"generate_series", "make_timestamptz", "timestamptz", "overlaps", "to_date", "to_number", "format_date",
 	"concat", "concat_ws", "format", "quote_literal", "quote_nullable", "array_to_string", "convert_from", "convert_to",
 	"to_json", "to_jsonb", "row_to_json", "array_to_json", "json_build_array", "jsonb_build_array", "json_build_object", "jsonb_build_object",
 	"json_to_record", "jsonb_to_record", "json_to_recordset", "jsonb_to_recordset"}
@@ -214,7 +214,7 @@ func checkFunctions(node plan.Node, semantics catalog.Semantics) (err error) {
 					return err == nil
 				}
 				f := c.Func
-				fixed := zoned[f.Name] || semantics >= catalog.StreamSemantics && slices.Contains(formatting, f.Name)
+				fixed := timeZoneFunctions[f.Name] || semantics >= catalog.StreamSemantics && slices.Contains(formattingFunctions, f.Name)
 				if f.Volat == expr.Volatile || f.Volat == expr.Stable && !fixed && !f.IsOperator() {
 					err = unsupported("function %s depends on more than its arguments", f.Name)
 				}

@@ -14,19 +14,19 @@ import (
 // which must see each event's time, and in a view of an earlier release, which must keep its circuit. It is also so if the input only adds
 // rows: a view with a retention can then forget its expired buckets, which a second aggregate below it would prevent.
 func (d *deriver) aggregateEagerly(n *plan.Aggregate) *plan.Project {
-	if !d.streams || d.final {
+	if !d.streamSemantics || d.final {
 		return nil
 	}
-	p := optimize.AggregateBeforeJoins(n, func(n plan.Node) bool { return len(eventsIn(n)) > 0 }, exact)
+	p := optimize.AggregateBeforeJoins(n, func(n plan.Node) bool { return len(eventsIn(n)) > 0 }, hasByteEquality)
 	// Asking d itself would add warnings about the joins.
-	if p == nil || newDeriver(Options{Semantics: catalog.StreamSemantics}).of(n.Input).appendOnly() {
+	if p == nil || newDeriver(Options{Semantics: catalog.StreamSemantics}).propertiesOf(n.Input).appendOnly() {
 		return nil
 	}
 	return p
 }
 
 // stagedAggregate compiles an Aggregate, in two stages if aggregateEagerly finds them.
-func (c *compiler) stagedAggregate(n *plan.Aggregate, ofTier bool) (*stream, error) {
+func (c *compiler) stagedAggregate(n *plan.Aggregate, ofTier bool) (*nodeOutput, error) {
 	p := c.derived.aggregateEagerly(n)
 	if p == nil {
 		return c.aggregate(n, ofTier)
@@ -37,7 +37,7 @@ func (c *compiler) stagedAggregate(n *plan.Aggregate, ofTier bool) (*stream, err
 	}
 	exprs, names := make([]expr.Expr, len(p.Exprs)), make([]string, len(p.Exprs))
 	for i, e := range p.Exprs {
-		exprs[i], names[i] = s.local(e), fmt.Sprintf("a%d", i)
+		exprs[i], names[i] = s.remap(e), fmt.Sprintf("a%d", i)
 	}
 	return c.project(s, exprs, names)
 }

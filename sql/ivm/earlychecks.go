@@ -21,19 +21,19 @@ import (
 
 // earlyCheck has expressions over the input of an operator that waits for the watermark. A row fails if an expression in computed fails on
 // it, unless one of the conditions in excuses is true for it.
-type earlyCheck struct{ computed, excuses []expr.Expr }
+type earlyCheck struct{ computed, exemptions []expr.Expr }
 
 // noteSessionChecks finds the expressions that an aggregate or window function computes for each event of the session windows below it. It
 // records them, so that they are also computed when the event arrives, before its session closes.
 func (c *compiler) noteSessionChecks(n plan.Node) {
 	computed := argumentsOf(n)
-	for c.derived.isolates && len(computed) > 0 && !plan.HasSubquery(n) {
+	for c.derived.watermarkSemantics && len(computed) > 0 && !plan.HasSubquery(n) {
 		n = n.Inputs()[0]
 		switch n := n.(type) {
 		case *plan.Sort:
 		case *plan.Filter:
 			for i, e := range computed {
-				computed[i] = guarded(n.Cond, e)
+				computed[i] = nullUnless(n.Cond, e)
 			}
 		case *plan.Project:
 			for i, e := range computed {
@@ -43,9 +43,9 @@ func (c *compiler) noteSessionChecks(n plan.Node) {
 		case *plan.Window:
 			computed = slices.DeleteFunc(computed, func(e expr.Expr) bool { return plan.ReadsFrom(len(n.Input.Columns()), []expr.Expr{e}) })
 			if c.derived.closesSessions(n) {
-				c.sessionChecks[n.Input] = append(c.sessionChecks[n.Input], slices.DeleteFunc(computed, isPlain)...)
+				c.sessionChecks[n.Input] = append(c.sessionChecks[n.Input], slices.DeleteFunc(computed, isLeaf)...)
 			}
-			if !c.derived.of(n).bySession {
+			if !c.derived.propertiesOf(n).bySession {
 				return
 			}
 		default:
@@ -68,7 +68,7 @@ func subtractSize(budget int, e expr.Expr) int {
 	return budget
 }
 
-func isPlain(e expr.Expr) bool { return len(expr.Children(e)) == 0 }
+func isLeaf(e expr.Expr) bool { return len(expr.Children(e)) == 0 }
 
 // argumentsOf returns what an aggregate or a window function computes of each input row.
 func argumentsOf(n plan.Node) (list []expr.Expr) {
@@ -77,7 +77,7 @@ func argumentsOf(n plan.Node) (list []expr.Expr) {
 		list = slices.Clone(n.Groups)
 		for _, call := range n.Calls {
 			for _, e := range append([]expr.Expr{expr.Bigint(0)}, call.Args...) {
-				list = append(list, guarded(call.Filter, e))
+				list = append(list, nullUnless(call.Filter, e))
 			}
 		}
 	case *plan.Window:
@@ -109,43 +109,43 @@ func checkOfMatch(n *plan.Match) (check earlyCheck) {
 		case variable == n.Steps[first].Variable:
 			check.computed = append(check.computed, cond)
 		default:
-			check.excuses = append(check.excuses, cond)
+			check.exemptions = append(check.exemptions, cond)
 		}
 	}
 	return check
 }
 
 // checkEarly adds a check to a stream whose column time waits for a watermark.
-func (c *compiler) checkEarly(s *stream, check earlyCheck, time int, watermark *op.Watermark) (_ *stream, err error) {
-	if len(check.computed) == 0 || !s.appendOnly || !c.derived.isolates {
+func (c *compiler) checkEarly(s *nodeOutput, check earlyCheck, time int, watermark *op.Watermark) (_ *nodeOutput, err error) {
+	if len(check.computed) == 0 || !s.appendOnly || !c.derived.watermarkSemantics {
 		return s, nil
 	}
 	checker := &earlyChecker{time: time, watermark: watermark}
 	var computed []expr.Expr
 	for _, e := range check.computed {
-		computed = append(computed, &expr.IsNull{Arg: s.local(e)})
+		computed = append(computed, &expr.IsNull{Arg: s.remap(e)})
 	}
-	if checker.computed, err = c.vector(computed, make([]string, len(computed)), s); err != nil {
+	if checker.computed, err = c.compileExprs(computed, make([]string, len(computed)), s); err != nil {
 		return nil, err
 	}
-	for _, e := range check.excuses {
-		excuse, err := c.vector([]expr.Expr{s.local(e)}, []string{"cond"}, s)
+	for _, e := range check.exemptions {
+		excuse, err := c.compileExprs([]expr.Expr{s.remap(e)}, []string{"cond"}, s)
 		if err != nil {
 			return nil, err
 		}
-		checker.excuses = append(checker.excuses, excuse)
+		checker.exemptions = append(checker.exemptions, excuse)
 	}
 	out := *s
-	out.wire = c.addFallible(&op.Filter{Keep: checker.keep}, "check "+describeAll(slices.Concat(computed, check.excuses)), s.naming, s.wire)
+	out.wire = c.addFallible(&op.Filter{Keep: checker.keep}, "check "+describeAll(slices.Concat(computed, check.exemptions)), s.naming, s.wire)
 	return &out, nil
 }
 
 // earlyChecker is a compiled earlyCheck.
 type earlyChecker struct {
-	computed  *vector.Program
-	excuses   []*vector.Program
-	time      int
-	watermark *op.Watermark
+	computed   *vector.Program
+	exemptions []*vector.Program
+	time       int
+	watermark  *op.Watermark
 }
 
 // keep is an op.Predicate that is true wherever it does not fail.
@@ -173,16 +173,16 @@ func (e *earlyChecker) check(rec arrow.Record, from, to int64) error {
 			return err
 		}
 		return e.check(rec, (from+to)/2, to)
-	case to == from || e.isExcused(part):
+	case to == from || e.isExempt(part):
 		return nil
 	}
 	return err
 }
 
-// isExcused reports whether the operator may never compute the expressions of one row. It may drop a row that is late or has no time.
-func (e *earlyChecker) isExcused(one arrow.Record) bool {
+// isExempt reports whether the operator may never compute the expressions of one row. It may drop a row that is late or has no time.
+func (e *earlyChecker) isExempt(one arrow.Record) bool {
 	time := op.TimeAt(one.Column(e.time), 0)
-	return time < e.watermark.Old || time == op.Never || slices.ContainsFunc(e.excuses, func(excuse *vector.Program) bool {
+	return time < e.watermark.Old || time == op.Never || slices.ContainsFunc(e.exemptions, func(excuse *vector.Program) bool {
 		holds, err := excuse.Where(one)
 		if err != nil {
 			return false

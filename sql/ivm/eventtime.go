@@ -23,18 +23,18 @@ type frontier struct {
 	column   int
 	// If relation is nil, the frontier is computed from other frontiers as least(min(of)) - lag. least is a non-decreasing expression of
 	// column 0, or nil for no function.
-	of    []*frontier
-	least expr.Expr
-	lag   int64
+	inputs     []*frontier
+	lowerBound expr.Expr
+	lag        int64
 }
 
-func leastOf(all ...*frontier) *frontier { return &frontier{of: all} }
+func leastOf(all ...*frontier) *frontier { return &frontier{inputs: all} }
 
-func (f *frontier) lagging(micros int64) *frontier {
+func (f *frontier) withLag(micros int64) *frontier {
 	if micros == 0 {
 		return f
 	}
-	return &frontier{of: []*frontier{f}, lag: micros}
+	return &frontier{inputs: []*frontier{f}, lag: micros}
 }
 
 // eventTimes are the columns of a plan node that have a watermark (frontier). Each rises with a base, such as the time of the event that
@@ -46,10 +46,10 @@ type eventTimes struct {
 
 type eventTime struct {
 	base int
-	// least computes the column from its base, which is column 0.
-	least expr.Expr
-	// raw says that the column has the times of single events, and not those of windows.
-	raw bool
+	// lowerBound computes the column from its base, which is column 0.
+	lowerBound expr.Expr
+	// isUnbucketed says that the column has the times of single events, and not those of windows.
+	isUnbucketed bool
 }
 
 type timeBase struct {
@@ -81,7 +81,7 @@ func (t *eventTimes) add(column int, typ row.Type, base timeBase, raw bool) {
 	if t.columns == nil {
 		t.columns = map[int]eventTime{}
 	}
-	t.columns[column] = eventTime{base: len(t.bases), least: &expr.Column{Typ: typ}, raw: raw}
+	t.columns[column] = eventTime{base: len(t.bases), lowerBound: &expr.Column{Typ: typ}, isUnbucketed: raw}
 	t.bases = append(slices.Clip(t.bases), base)
 }
 
@@ -91,19 +91,19 @@ func (t *eventTimes) find(n plan.Node, e expr.Expr) (eventTime, bool) {
 		return eventTime{}, false
 	}
 	line := timelineOf(&plan.Scan{Output: plan.Output{Cols: n.Columns()}}, e)
-	if line == nil || line.loose {
+	if line == nil || line.approximate {
 		return eventTime{}, false
 	}
 	in, ok := t.columns[line.column]
 	if !ok {
 		return eventTime{}, false
 	}
-	least := plan.Substitute(line.least, func(*expr.Column) expr.Expr { return in.least })
-	return eventTime{base: in.base, least: least, raw: in.raw && !line.bucketed}, true
+	least := plan.Substitute(line.lowerBound, func(*expr.Column) expr.Expr { return in.lowerBound })
+	return eventTime{base: in.base, lowerBound: least, isUnbucketed: in.isUnbucketed && !line.bucketed}, true
 }
 
-// exact reports whether an expression has a watermark behind which only late events fall.
-func (t *eventTimes) exact(n plan.Node, e expr.Expr) bool {
+// hasStrictFrontier reports whether an expression has a watermark behind which only late events fall.
+func (t *eventTimes) hasStrictFrontier(n plan.Node, e expr.Expr) bool {
 	time, ok := t.find(n, e)
 	return ok && !t.bases[time.base].loose
 }
@@ -117,10 +117,10 @@ func (t *eventTimes) frontierOf(n plan.Node, e expr.Expr) *frontier {
 }
 
 func (t *eventTimes) frontierAt(time eventTime) *frontier {
-	if columnOf(time.least) == 0 {
+	if columnOf(time.lowerBound) == 0 {
 		return t.bases[time.base].frontier
 	}
-	return &frontier{of: []*frontier{t.bases[time.base].frontier}, least: time.least}
+	return &frontier{inputs: []*frontier{t.bases[time.base].frontier}, lowerBound: time.lowerBound}
 }
 
 // project returns the event times of expressions over the columns of n.
@@ -138,8 +138,8 @@ func (t *eventTimes) project(n plan.Node, exprs []expr.Expr) eventTimes {
 	return out
 }
 
-// loosened returns the event times after an operator that may emit a row at any later time.
-func (t *eventTimes) loosened() eventTimes {
+// withLooseFrontiers returns the event times after an operator that may emit a row at any later time.
+func (t *eventTimes) withLooseFrontiers() eventTimes {
 	out := eventTimes{columns: t.columns, bases: slices.Clone(t.bases)}
 	for i := range out.bases {
 		out.bases[i].loose = true
@@ -160,17 +160,17 @@ func (t *eventTimes) closedBy(columns []int) eventTimes {
 // releasedAt returns the event times of rows that wait until the watermark of an expression has passed their value by lag.
 func (t *eventTimes) releasedAt(n plan.Node, e expr.Expr, lag int64) eventTimes {
 	awaited, _ := t.find(n, e)
-	bucket, _ := withoutShift(awaited.least)
+	bucket, _ := withoutShift(awaited.lowerBound)
 	out := eventTimes{columns: map[int]eventTime{}, bases: slices.Clone(t.bases)}
 	own := &out.bases[awaited.base]
-	own.frontier = own.frontier.lagging(lag)
+	own.frontier = own.frontier.withLag(lag)
 	for column, time := range t.columns {
 		gap, near := t.bases[time.base].gaps[awaited.base]
 		switch {
-		case time.base == awaited.base && computedFrom(time.least, bucket):
+		case time.base == awaited.base && computedFrom(time.lowerBound, bucket):
 			out.columns[column] = time
 		case near && columnOf(bucket) == 0:
-			out.columns[column], out.bases[time.base].frontier = time, own.frontier.lagging(gap)
+			out.columns[column], out.bases[time.base].frontier = time, own.frontier.withLag(gap)
 		}
 	}
 	return out
@@ -190,15 +190,15 @@ func computedFrom(e, part expr.Expr) bool {
 // awaiting returns the event times of rows that may be emitted late, but only until the watermark other has passed their value of e. An
 // example is a row of a join that waits for partners.
 func (t *eventTimes) awaiting(n plan.Node, e expr.Expr, other *frontier) eventTimes {
-	out := t.loosened()
+	out := t.withLooseFrontiers()
 	awaited, ok := t.find(n, e)
-	ahead, bounded := aheadOfBase(awaited.least)
+	ahead, bounded := aheadOfBase(awaited.lowerBound)
 	if !ok || !bounded {
 		return out
 	}
 	for i, base := range t.bases {
 		if gap, near := base.gaps[awaited.base]; near || i == awaited.base {
-			out.bases[i].frontier, out.bases[i].loose = leastOf(base.frontier, other.lagging(ahead+gap)), base.loose
+			out.bases[i].frontier, out.bases[i].loose = leastOf(base.frontier, other.withLag(ahead+gap)), base.loose
 		}
 	}
 	return out
@@ -213,7 +213,7 @@ func aheadOfBase(least expr.Expr) (micros int64, bounded bool) {
 	if columnOf(least) == 0 {
 		return micros, true
 	}
-	arg, bucket := rising(least)
+	arg, bucket := monotonicArg(least)
 	if !bucket || arg.Type().OID != least.Type().OID {
 		return 0, false
 	}
@@ -221,14 +221,14 @@ func aheadOfBase(least expr.Expr) (micros int64, bounded bool) {
 	return micros + inner, bounded
 }
 
-// union returns the event times of UNION ALL.
-func union(n *plan.SetOperation, l, r *eventTimes) (out eventTimes) {
+// unionEventTimes returns the event times of UNION ALL.
+func unionEventTimes(n *plan.SetOperation, l, r *eventTimes) (out eventTimes) {
 	for _, column := range slices.Sorted(maps.Keys(l.columns)) {
 		left, typ := l.columns[column], n.Cols[column].Type
 		right, ok := r.columns[column]
-		if ok && left.least.Type().OID == typ.OID && right.least.Type().OID == typ.OID {
+		if ok && left.lowerBound.Type().OID == typ.OID && right.lowerBound.Type().OID == typ.OID {
 			base := timeBase{frontier: leastOf(l.frontierAt(left), r.frontierAt(right)), loose: l.bases[left.base].loose || r.bases[right.base].loose}
-			out.add(column, typ, base, left.raw && right.raw)
+			out.add(column, typ, base, left.isUnbucketed && right.isUnbucketed)
 		}
 	}
 	return out
@@ -239,10 +239,10 @@ func joinedTimes(n *plan.Join, l, r *properties, bounds [2]*joinBound) eventTime
 	inputs, sides := n.Inputs(), [2]*properties{l, r}
 	var times [2]eventTimes
 	for side, b := range bounds {
-		times[side] = sides[side].loosened()
+		times[side] = sides[side].withLooseFrontiers()
 		if b != nil && l.appendOnly() && r.appendOnly() {
 			partners := sides[1-side].frontierOf(inputs[1-side], b.otherTime)
-			times[side] = sides[side].awaiting(inputs[side], b.ownTime, partners.lagging(b.slack))
+			times[side] = sides[side].awaiting(inputs[side], b.ownTime, partners.withLag(b.slack))
 		}
 	}
 	if n.Kind == plan.Semi || n.Kind == plan.Anti {
@@ -270,7 +270,7 @@ func joinedTimes(n *plan.Join, l, r *properties, bounds [2]*joinBound) eventTime
 		}
 		own, known := sides[side].find(inputs[side], b.ownTime)
 		other, _ := sides[1-side].find(inputs[1-side], b.otherTime)
-		if known && columnOf(own.least) == 0 && columnOf(other.least) == 0 {
+		if known && columnOf(own.lowerBound) == 0 && columnOf(other.lowerBound) == 0 {
 			out.addGap(own.base+first[side], other.base+first[1-side], b.slack)
 		}
 	}
@@ -292,10 +292,10 @@ func (t *eventTimes) addGap(earlier, later int, gap int64) {
 	}
 }
 
-// exported returns the columns of timestamps, and optionally of dates, whose watermarks hold for the readers of a view.
-func (t *eventTimes) exported(dates bool) []int {
+// exportedColumns returns the columns of timestamps, and optionally of dates, whose watermarks hold for the readers of a view.
+func (t *eventTimes) exportedColumns(dates bool) []int {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(t.columns)), func(column int) bool {
 		time := t.columns[column]
-		return t.bases[time.base].loose || !dates && time.least.Type().OID == row.Date
+		return t.bases[time.base].loose || !dates && time.lowerBound.Type().OID == row.Date
 	})
 }

@@ -51,7 +51,7 @@ func ExplainAt(p *Program, nodes []circuit.Node, activity []Activity) string {
 	var show func(w circuit.Wire, depth int)
 	show = func(w circuit.Wire, depth int) {
 		n := nodes[w]
-		fmt.Fprintf(&b, "%s-> #%d %s", strings.Repeat("  ", depth+1), w, readable(n.Label))
+		fmt.Fprintf(&b, "%s-> #%d %s", strings.Repeat("  ", depth+1), w, formatLabel(n.Label))
 		if n.Memory > 0 {
 			fmt.Fprintf(&b, "  [state: %d entries, %s]", n.Entries, n.Memory)
 		}

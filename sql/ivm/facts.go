@@ -11,7 +11,7 @@ import (
 // KeyOf returns the columns of an optimized plan that form a unique key, as Program.Key does, or nil if no key is known. The plan may have
 // parameters.
 func KeyOf(node plan.Node) []int {
-	return newDeriver(Options{Semantics: catalog.StreamSemantics}).of(optimize.Decorrelate(node)).key()
+	return newDeriver(Options{Semantics: catalog.StreamSemantics}).propertiesOf(optimize.Decorrelate(node)).key()
 }
 
 // Describe writes a plan with all its relations, expressions and constants.

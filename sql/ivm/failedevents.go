@@ -58,7 +58,7 @@ func idOfResult(rows arrow.Record, i int) EventID {
 	return xxh3.Hash128(text).Bytes()
 }
 
-func (t *timed) noteFailed(id EventID, count int64) {
+func (t *timedCircuit) noteFailed(id EventID, count int64) {
 	if t.failed == nil {
 		t.failed = map[EventID]int64{}
 	}
@@ -66,7 +66,7 @@ func (t *timed) noteFailed(id EventID, count int64) {
 }
 
 // stepGraph steps the graph, and notes the events on which it fails.
-func (t *timed) stepGraph(ctx context.Context, inputs map[delta.RelationID]delta.Delta, to delta.Position) (delta.Delta, error) {
+func (t *timedCircuit) stepGraph(ctx context.Context, inputs map[delta.RelationID]delta.Delta, to delta.Position) (delta.Delta, error) {
 	if !t.moment.AwaitsCorrection || !t.correctable {
 		return t.Circuit.Step(ctx, inputs, to)
 	}
@@ -77,34 +77,34 @@ func (t *timed) stepGraph(ctx context.Context, inputs map[delta.RelationID]delta
 	out, err := t.Circuit.Step(processors.WithFaults(ctx, func(f processors.Fault) error {
 		switch {
 		case f.Weight <= 0:
-		case t.byEvent:
+		case t.isRowByRow:
 			failed = true
-		case t.tumbles && f.Input.Relation != 0 && t.closer.hasClosed(f.Input):
+		case t.isTumblingAggregate && f.Input.Relation != 0 && t.finalWatermarks.hasClosed(f.Input):
 			return nil
 		default:
 			t.noteFault(f)
 		}
 		return sink(f)
 	}), inputs, to)
-	for i := 0; failed && err == nil && i < len(t.events); i++ {
-		err = t.findFailed(ctx, t.events[i], batchOf(inputs[t.events[i].ID]))
+	for i := 0; failed && err == nil && i < len(t.eventInputs); i++ {
+		err = t.findFailed(ctx, t.eventInputs[i], batchOf(inputs[t.eventInputs[i].ID]))
 	}
 	return out, err
 }
 
 // noteFault records what a corrected query needs in order to repair a fault, in a view that has state.
-func (t *timed) noteFault(f processors.Fault) {
+func (t *timedCircuit) noteFault(f processors.Fault) {
 	in := f.Input
 	if in.Relation == 0 && in.Rows != nil {
 		t.noteFailed(idOfResult(in.Rows, in.Index), f.Weight)
 		return
 	}
-	held := t.closer.holdAt(in)
+	held := t.finalWatermarks.holdAt(in)
 	switch {
-	case held && t.delaysAll, t.tumbles && in.Relation != 0:
-	case held && t.scans[in.Relation] == 1 && t.closer.replayEnd == nil: // A second scan may have emitted rows of the event.
-		i := slices.IndexFunc(t.events, func(rel *catalog.Relation) bool { return rel.ID == in.Relation })
-		t.noteFailed(idOf(t.events[i], in.Rows, in.Index), 1)
+	case held && t.delaysAllEvents, t.isTumblingAggregate && in.Relation != 0:
+	case held && t.scanCounts[in.Relation] == 1 && t.finalWatermarks.replayEnd == nil: // A second scan may have emitted rows of the event.
+		i := slices.IndexFunc(t.eventInputs, func(rel *catalog.Relation) bool { return rel.ID == in.Relation })
+		t.noteFailed(idOf(t.eventInputs[i], in.Rows, in.Index), 1)
 	default:
 		t.noteFailed(EventID{}, 1)
 	}
@@ -112,7 +112,7 @@ func (t *timed) noteFault(f processors.Fault) {
 
 // hasClosed reports whether the window of an event has been emitted already. It is for views in which each event belongs to one window
 // (timed.tumbles).
-func (c *closer) hasClosed(event processors.InputRow) bool {
+func (c *watermarkTracker) hasClosed(event processors.InputRow) bool {
 	s := c.streams[0]
 	time, watermark := op.TimeAt(event.Rows.Column(s.column), event.Index), s.watermark.Old
 	if c.replayEnd != nil {
@@ -122,15 +122,17 @@ func (c *closer) hasClosed(event processors.InputRow) bool {
 }
 
 // IgnoresClosedEvents reports whether a view that keeps its rows cannot fail on an event whose window has closed.
-func (p *Program) IgnoresClosedEvents() bool { return p.time.tumbles && p.time.correctable }
+func (p *Program) IgnoresClosedEvents() bool {
+	return p.timed.isTumblingAggregate && p.timed.correctable
+}
 
 // findFailed finds and records the failing events among some rows, by bisection. Computing rows again is safe here, because the graph of such
 // a view keeps no state for events.
-func (t *timed) findFailed(ctx context.Context, rel *catalog.Relation, rows processors.Batch) error {
+func (t *timedCircuit) findFailed(ctx context.Context, rel *catalog.Relation, rows processors.Batch) error {
 	if rows.Len() == 0 {
 		return nil
 	}
-	fails, emits, err := t.try(ctx, rel.ID, rows)
+	fails, emits, err := t.probeEvents(ctx, rel.ID, rows)
 	switch {
 	case err != nil || !fails:
 		return err
@@ -151,8 +153,8 @@ func (t *timed) findFailed(ctx context.Context, rel *catalog.Relation, rows proc
 	return nil
 }
 
-// try reports whether some events cause a fault, and whether they give rows.
-func (t *timed) try(ctx context.Context, id delta.RelationID, rows processors.Batch) (fails, emits bool, _ error) {
+// probeEvents reports whether some events cause a fault, and whether they give rows.
+func (t *timedCircuit) probeEvents(ctx context.Context, id delta.RelationID, rows processors.Batch) (fails, emits bool, _ error) {
 	defer t.meter.Reset(t.meter.Taken())
 	ctx = processors.WithFaults(ctx, func(processors.Fault) error {
 		fails = true
@@ -170,7 +172,7 @@ func (t *timed) try(ctx context.Context, id delta.RelationID, rows processors.Ba
 // holdAt stops the watermarks at the time of a failing event, from the running step on, so that its window stays open for a corrected
 // query. It reports false if the watermark had already passed the earliest failing event. No earlier step can have passed an event that is
 // on time, so the result does not depend on where steps end. c may be nil.
-func (c *closer) holdAt(event processors.InputRow) (held bool) {
+func (c *watermarkTracker) holdAt(event processors.InputRow) (held bool) {
 	if c == nil || !c.follows(event.Relation) {
 		return false
 	}
@@ -178,41 +180,41 @@ func (c *closer) holdAt(event processors.InputRow) (held bool) {
 		if s.id != event.Relation {
 			continue
 		}
-		s.failed = min(s.failed, op.TimeAt(event.Rows.Column(s.column), event.Index), op.Never-1) // An event without a time is noted too.
-		held = held || s.failed >= s.watermark.Old
+		s.earliestFailure = min(s.earliestFailure, op.TimeAt(event.Rows.Column(s.column), event.Index), op.Never-1) // An event without a time is noted too.
+		held = held || s.earliestFailure >= s.watermark.Old
 		if c.replayEnd == nil {
-			s.watermark.New = max(s.watermark.Old, min(s.watermark.New, s.failed))
+			s.watermark.New = max(s.watermark.Old, min(s.watermark.New, s.earliestFailure))
 		}
 	}
-	c.watermark.New = max(c.watermark.Old, min(c.watermark.New, c.current()))
-	c.moveGauges()
+	c.watermark.New = max(c.watermark.Old, min(c.watermark.New, c.currentWatermark()))
+	c.updateFrontiers()
 	return held
 }
 
 // noteEvents records how the view's rows depend on the events of its inputs. The view needs that to resume from its stored Progress, and to
 // repair faults.
-func (t *timed) noteEvents(node plan.Node, top *properties, o Options) {
-	t.scans = map[delta.RelationID]int{}
+func (t *timedCircuit) noteEvents(node plan.Node, top *properties, o Options) {
+	t.scanCounts = map[delta.RelationID]int{}
 	t.countScans(node, map[*plan.Binding]int{})
-	t.tumbles = t.closer != nil && len(t.closer.streams) == 1 && top.appendOnly() && isOneWindow(node)
+	t.isTumblingAggregate = t.finalWatermarks != nil && len(t.finalWatermarks.streams) == 1 && top.appendOnly() && isOneWindow(node)
 	visitNodes(node, func(n plan.Node) {
 		s, ok := n.(*plan.Scan)
-		if ok && s.Relation.OnlyAdds() && !s.Lookup && !slices.ContainsFunc(t.events, func(r *catalog.Relation) bool { return r.ID == s.Relation.ID }) {
-			t.events = append(t.events, s.Relation)
+		if ok && s.Relation.OnlyAdds() && !s.Lookup && !slices.ContainsFunc(t.eventInputs, func(r *catalog.Relation) bool { return r.ID == s.Relation.ID }) {
+			t.eventInputs = append(t.eventInputs, s.Relation)
 		}
 	})
-	t.byEvent, t.delaysAll = top.rowByRow, top.delaysAll
+	t.isRowByRow, t.delaysAllEvents = top.rowByRow, top.delaysAllEvents
 	t.correctable = o.Semantics >= catalog.WatermarkSemantics && top.appendOnly() && o.Arrivals == nil
 	if c := t.watermarks; c != nil {
-		c.keepsProgress, c.notesCrossings = t.correctable, t.correctable && o.Final
+		c.keepsProgress, c.recordsLatePoints = t.correctable, t.correctable && o.Final
 	}
 }
 
 // countScans sets t.scans. It follows a WITH query at most twice, which is enough to tell one scan from several.
-func (t *timed) countScans(n plan.Node, followed map[*plan.Binding]int) {
+func (t *timedCircuit) countScans(n plan.Node, followed map[*plan.Binding]int) {
 	switch n := n.(type) {
 	case *plan.Scan:
-		t.scans[n.Relation.ID]++
+		t.scanCounts[n.Relation.ID]++
 	case *plan.CTEScan:
 		followed[n.Binding]++
 		if followed[n.Binding] <= 2 && n.Binding.Query != nil {

@@ -12,8 +12,8 @@ import (
 // obsolete once the view's retention has removed that row. The caller gets a timestamp for such a fault from DateResults, and later passes
 // it to HasOutlived to learn whether the fault can be deleted.
 
-// longestLead bounds how far into the future DateResults searches for the view's newest time bucket.
-const longestLead = 100 * 365 * 24 * time.Hour
+// maxBucketLead bounds how far into the future DateResults searches for the view's newest time bucket.
+const maxBucketLead = 100 * 365 * 24 * time.Hour
 
 // FindResultOperators reports which operators compute or read rows that outlast their events, such as groups: see
 // circuit.Circuit.FindResultOperators.
@@ -24,8 +24,8 @@ func (p *Program) FindResultOperators(hasResults func(delta.RelationID) bool) ma
 // DateResults returns a timestamp, in Unix microseconds, for the rows that the view has now. Once HasOutlived is true for that timestamp,
 // all of those rows have expired. It is later than now if the view has time buckets in the future.
 func (p *Program) DateResults(now time.Time) int64 {
-	t, date := p.time.tier, now.UnixMicro()
-	for lead := time.Second; t != nil && lead < longestLead; lead *= 2 {
+	t, date := p.timed.tier, now.UnixMicro()
+	for lead := time.Second; t != nil && lead < maxBucketLead; lead *= 2 {
 		if !t.buckets.Has(t.bucketAt(date)+1, op.Never) {
 			break
 		}
@@ -36,11 +36,11 @@ func (p *Program) DateResults(now time.Time) int64 {
 
 // HasOutlived reports whether the view's own retention has, by now, removed all results for which DateResults returned date.
 func (p *Program) HasOutlived(view *catalog.Relation, date int64, now time.Time) bool {
-	if t := p.time.tier; t != nil {
+	if t := p.timed.tier; t != nil {
 		return t.bucketAt(date) < t.horizonAt(view.Timing, now)
 	}
 	return view.AppendOnly && view.Expires() && date <= view.Horizon(now)
 }
 
 // bucketAt is the earliest bucket that has not ended at a time in Unix microseconds.
-func (t *tier) bucketAt(micros int64) int64 { return t.open(t.line.inUnit(micros)) }
+func (t *tier) bucketAt(micros int64) int64 { return t.firstOpenBucket(t.timeline.inUnit(micros)) }

@@ -39,11 +39,11 @@ func (n naming) describe(rec arrow.Record, i int) string {
 	return rows.Describe(names, types, values)
 }
 
-// named returns a copy of s whose faults identify a row by the plan node's key, if s has all its columns, and otherwise by the first
+// withNaming returns a copy of s whose faults identify a row by the plan node's key, if s has all its columns, and otherwise by the first
 // columns.
-func (s *stream) named(cols []plan.Column) *stream {
+func (s *nodeOutput) withNaming(cols []plan.Column) *nodeOutput {
 	shown := func(col int) bool {
-		place, ok := s.at[col]
+		place, ok := s.columnIndex[col]
 		return ok && place < len(s.types) && col < len(cols) && cols[col].Name != rows.IDColumn
 	}
 	list := s.key
@@ -54,14 +54,14 @@ func (s *stream) named(cols []plan.Column) *stream {
 	out := *s
 	out.naming = nil
 	for _, col := range list {
-		out.naming = append(out.naming, namedColumn{plan.Column{Name: nameOf(cols[col]), Type: s.types[s.at[col]]}, s.at[col]})
+		out.naming = append(out.naming, namedColumn{plan.Column{Name: nameOf(cols[col]), Type: s.types[s.columnIndex[col]]}, s.columnIndex[col]})
 	}
 	return &out
 }
 
 // namingOf returns the naming for records that have only the columns some of cols, in that order.
-func namingOf(cols []plan.Column, some []int) (n naming) {
-	for place, col := range some {
+func namingOf(cols []plan.Column, hasExpired []int) (n naming) {
+	for place, col := range hasExpired {
 		if cols[col].Name != rows.IDColumn && len(n) < maxNamed {
 			n = append(n, namedColumn{plan.Column{Name: nameOf(cols[col]), Type: cols[col].Type}, place})
 		}
@@ -87,8 +87,8 @@ func (c *compiler) declareKey(input circuit.Wire, n *plan.Scan) {
 	}
 }
 
-// guarded is e for the rows where a condition is true, and NULL for the others. A nil condition is true.
-func guarded(cond, e expr.Expr) expr.Expr {
+// nullUnless is e for the rows where a condition is true, and NULL for the others. A nil condition is true.
+func nullUnless(cond, e expr.Expr) expr.Expr {
 	if cond == nil {
 		return e
 	}
@@ -105,7 +105,7 @@ func windowArguments(calls []plan.WindowCall) (list []expr.Expr) {
 			continue
 		}
 		for _, e := range append([]expr.Expr{expr.Bigint(0)}, c.Args...) {
-			if e = guarded(c.Filter, e); len(expr.Children(e)) > 0 {
+			if e = nullUnless(c.Filter, e); len(expr.Children(e)) > 0 {
 				list = append(list, &expr.IsNull{Arg: e})
 			}
 		}
@@ -122,7 +122,7 @@ func rowArguments(calls []plan.WindowCall) (list []expr.Expr) {
 			args = args[:min(len(args), 2)]
 		}
 		for _, e := range args {
-			if e = guarded(c.Filter, e); len(expr.Children(e)) > 0 {
+			if e = nullUnless(c.Filter, e); len(expr.Children(e)) > 0 {
 				list = append(list, &expr.IsNull{Arg: e})
 			}
 		}
@@ -130,13 +130,13 @@ func rowArguments(calls []plan.WindowCall) (list []expr.Expr) {
 	return list
 }
 
-// checking wraps f so that it first evaluates checks, which are expressions over the columns of s, and fails if one of them fails. Their
+// withChecks wraps f so that it first evaluates checks, which are expressions over the columns of s, and fails if one of them fails. Their
 // values are discarded.
-func (c *compiler) checking(s *stream, checks []expr.Expr, f op.Func) (op.Func, error) {
+func (c *compiler) withChecks(s *nodeOutput, checks []expr.Expr, f op.Func) (op.Func, error) {
 	if len(checks) == 0 {
 		return f, nil
 	}
-	program, err := c.vector(checks, make([]string, len(checks)), s)
+	program, err := c.compileExprs(checks, make([]string, len(checks)), s)
 	return func(in arrow.Record) (arrow.Record, error) {
 		rec, err := program.Eval(in)
 		if err != nil {

@@ -20,7 +20,7 @@ func (p *Program) Inherit(old *Program) error {
 
 // hasAllGroups reports whether the graph's state covers all of the view's rows: no time bucket has expired, and no stored row was kept from
 // an earlier computation (history.go).
-func (p *Program) hasAllGroups() bool { return !p.time.expiring() && p.time.history == nil }
+func (p *Program) hasAllGroups() bool { return !p.timed.hasExpiredBuckets() && p.timed.history == nil }
 
 // Unread lists the relations that Fill will read. A relation is listed once for each time that it is read.
 func (p *Program) Unread() []delta.RelationID {
@@ -35,11 +35,11 @@ func (p *Program) Fill(ctx context.Context, at delta.Position, read circuit.Sour
 	if p.Class == Recompute { // its query reads the relations itself
 		return p.graph.Fill(ctx, at, func(delta.RelationID, []int, func(processors.Batch) error) error { return nil }, yield)
 	}
-	if p.time.resumption != nil {
-		return p.time.resume(ctx, at, read, yield)
+	if p.timed.resumption != nil {
+		return p.timed.resume(ctx, at, read, yield)
 	}
-	if h := p.time.history; h != nil && h.missed != nil {
-		return p.time.fillWithMissed(ctx, at, read, yield)
+	if h := p.timed.history; h != nil && h.missed != nil {
+		return p.timed.fillWithMissed(ctx, at, read, yield)
 	}
-	return p.time.fill(ctx, at, p.time.withoutJoinedEvents(p.time.withArrived(read)), yield)
+	return p.timed.fill(ctx, at, p.timed.withoutJoinedEvents(p.timed.withArrived(read)), yield)
 }

@@ -18,11 +18,11 @@ import (
 
 // joinsAtEventTime reports whether an as-of join compares the event times of two streams, so that each row can wait for its partner.
 func (d *deriver) joinsAtEventTime(n *optimize.NearestJoin) bool {
-	if !d.waits() {
+	if !d.mayAwaitWatermark() {
 		return false
 	}
-	l, r := d.of(n.Left), d.of(n.Right)
-	return l.appendOnly() && r.appendOnly() && l.exact(n.Left, n.Time) && r.exact(n.Right, n.Order[0].Expr)
+	l, r := d.propertiesOf(n.Left), d.propertiesOf(n.Right)
+	return l.appendOnly() && r.appendOnly() && l.hasStrictFrontier(n.Left, n.Time) && r.hasStrictFrontier(n.Right, n.Order[0].Expr)
 }
 
 // lookahead returns how far past a left row an as-of join that looks ahead searches for its partner; op.Never if it has no such bound.
@@ -30,7 +30,7 @@ func (d *deriver) lookahead(n *optimize.NearestJoin) int64 {
 	least := op.Never
 	for _, cond := range n.Tolerance {
 		low, high, slack := timeComparison(cond)
-		if d.isolates && low != nil && expr.Equal(high, n.Time) && expr.Equal(shift(low, -len(n.Left.Columns())), n.Order[0].Expr) {
+		if d.watermarkSemantics && low != nil && expr.Equal(high, n.Time) && expr.Equal(shiftColumns(low, -len(n.Left.Columns())), n.Order[0].Expr) {
 			least = min(least, max(slack, 0))
 		}
 	}
@@ -62,11 +62,11 @@ func (m *mergedSides) union(n plan.Node) plan.Node {
 }
 
 // finalAsOf compiles an as-of join as a state machine over the rows of both sides in time order.
-func (c *compiler) finalAsOf(n *optimize.NearestJoin, keys joinParts, need map[int]bool) (*stream, error) {
+func (c *compiler) finalAsOf(n *optimize.NearestJoin, keys joinParts, need map[int]bool) (*nodeOutput, error) {
 	var both mergedSides
 	j := &asOfMachine{width: len(n.Left.Columns()), places: map[int]int{}, columns: len(n.Cols), lookahead: c.derived.lookahead(n)}
-	q := sequencing{label: fmt.Sprintf("as-of join; earlier %v strict %v", n.Order[0].Desc, n.Strict), read: map[int]bool{}, output: n.Cols, need: need, run: j.joinNext,
-		reach: op.Never}
+	q := machineSpec{label: fmt.Sprintf("as-of join; earlier %v strict %v", n.Order[0].Desc, n.Strict), read: map[int]bool{}, output: n.Cols, need: need, run: j.joinNext,
+		eventLifetime: op.Never}
 	for _, column := range sortedColumns(need) {
 		name, typ := n.Cols[column].Name, n.Cols[column].Type
 		if column < j.width {
@@ -95,7 +95,7 @@ func (c *compiler) finalAsOf(n *optimize.NearestJoin, keys joinParts, need map[i
 	if n.Order[0].Desc {
 		q.run, q.carryWidth = j.joinLatest, len(both.cols)
 	} else {
-		q.ahead = fmt.Sprint("the next row within ", j.lookahead)
+		q.waitsFor = fmt.Sprint("the next row within ", j.lookahead)
 	}
 	return c.sequence(q)
 }
@@ -145,7 +145,7 @@ func (j *asOfMachine) joinNext(_ context.Context, p *partition) error {
 	for {
 		waiting := slices.IndexFunc(p.rows[p.Drop:], func(r row.Row) bool { return r[j.isRight].Bool() })
 		if waiting < 0 {
-			return j.emitUnanswered(p, out)
+			return j.emitUnmatched(p, out)
 		}
 		for i := range waiting {
 			if err := j.emit(p, out, p.Drop+i, p.rows[p.Drop+waiting]); err != nil {
@@ -156,10 +156,10 @@ func (j *asOfMachine) joinNext(_ context.Context, p *partition) error {
 	}
 }
 
-// emitUnanswered emits the waiting left rows for which no partner can come any more.
-func (j *asOfMachine) emitUnanswered(p *partition, out row.Row) error {
+// emitUnmatched emits the waiting left rows for which no partner can come any more.
+func (j *asOfMachine) emitUnmatched(p *partition, out row.Row) error {
 	for ; j.lookahead != op.Never && p.Drop < len(p.rows); p.Drop++ {
-		if last := later(p.Times[p.Drop], j.lookahead); last >= p.watermark {
+		if last := addSaturating(p.Times[p.Drop], j.lookahead); last >= p.watermark {
 			p.Wake = last
 			break
 		}

@@ -18,10 +18,10 @@ import (
 
 // whyMatchRetracts names what keeps the watermark from making the matches of a pattern final; "" if nothing does.
 func (d *deriver) whyMatchRetracts(n *plan.Match) string {
-	switch in, time := d.of(n.Input), n.OrderBy[0]; {
+	switch in, time := d.propertiesOf(n.Input), n.OrderBy[0]; {
 	case !in.appendOnly():
-		return in.retracts
-	case time.Desc || !in.exact(n.Input, time.Expr):
+		return in.retractReason
+	case time.Desc || !in.hasStrictFrontier(n.Input, time.Expr):
 		return "a MATCH_RECOGNIZE that is not ordered by event time"
 	case n.HasStep(plan.StepEnd):
 		return "a row pattern with $"
@@ -29,23 +29,25 @@ func (d *deriver) whyMatchRetracts(n *plan.Match) string {
 	return ""
 }
 
-func (d *deriver) closesMatches(n *plan.Match) bool { return d.waits() && d.whyMatchRetracts(n) == "" }
+func (d *deriver) closesMatches(n *plan.Match) bool {
+	return d.mayAwaitWatermark() && d.whyMatchRetracts(n) == ""
+}
 
 func (d *deriver) match(n *plan.Match) properties {
-	in := d.of(n.Input)
-	p := properties{held: in.held, endless: in.endless, uniqueness: uniquenessOfMatches(n, in)}
+	in := d.propertiesOf(n.Input)
+	p := properties{awaitedWatermark: in.awaitedWatermark, growsWith: in.growsWith, uniqueness: uniquenessOfMatches(n, in)}
 	if !d.closesMatches(n) {
-		p.retracts = cmp.Or(d.whyMatchRetracts(n), "MATCH_RECOGNIZE")
-		if in.endless != nil && !d.final && d.whyMatchRetracts(n) == "" {
-			d.warn("MATCH_RECOGNIZE keeps rows of stream %q for ever: the watermark frees them in a view WITH (emit = 'on_window_close')", in.endless.Name)
+		p.retractReason = cmp.Or(d.whyMatchRetracts(n), "MATCH_RECOGNIZE")
+		if in.growsWith != nil && !d.final && d.whyMatchRetracts(n) == "" {
+			d.warn("MATCH_RECOGNIZE keeps rows of stream %q for ever: the watermark frees them in a view WITH (emit = 'on_window_close')", in.growsWith.Name)
 		} else {
-			d.warnOfRows("MATCH_RECOGNIZE", in.endless)
+			d.warnOfRows("MATCH_RECOGNIZE", in.growsWith)
 		}
 		return p
 	}
-	p.held, p.delaysAll, p.eventTimes = true, true, eventTimesOfMatches(n, in)
-	if in.endless != nil && n.Within == 0 && repeatsWithoutBound(n) {
-		d.warn("an undecided match may keep any number of rows of stream %q: add WITHIN to its pattern", in.endless.Name)
+	p.awaitedWatermark, p.delaysAllEvents, p.eventTimes = true, true, eventTimesOfMatches(n, in)
+	if in.growsWith != nil && n.Within == 0 && repeatsWithoutBound(n) {
+		d.warn("an undecided match may keep any number of rows of stream %q: add WITHIN to its pattern", in.growsWith.Name)
 	}
 	return p
 }
@@ -97,7 +99,7 @@ func eventTimesOfMatches(n *plan.Match, in *properties) eventTimes {
 			// Each measure may come from another row, so it is a separate event time.
 			if time, ok := times.columns[columnOf(read.Value)]; ok && columnOf(read.Value) < n.ClassifierColumn() {
 				base := timeBase{frontier: times.frontierAt(time), loose: times.bases[time.base].loose}
-				times.add(n.ClassifierColumn()+i, measure.Type(), base, time.raw)
+				times.add(n.ClassifierColumn()+i, measure.Type(), base, time.isUnbucketed)
 			}
 		}
 	}
@@ -105,27 +107,27 @@ func eventTimesOfMatches(n *plan.Match, in *properties) eventTimes {
 }
 
 // finalMatch compiles MATCH_RECOGNIZE behind the watermark. It keeps only the rows that the search has not passed.
-func (c *compiler) finalMatch(n *plan.Match, read, need map[int]bool) (*stream, error) {
+func (c *compiler) finalMatch(n *plan.Match, read, need map[int]bool) (*nodeOutput, error) {
 	matcher, err := exec.NewMatcher(n)
 	if err != nil {
 		return nil, err
 	}
-	suspects, err := newSuspects(n)
+	suspects, err := newMatchFaultFinder(n)
 	if err != nil {
 		return nil, err
 	}
 	alone := n.WithInputs([]plan.Node{&plan.Values{Output: plan.Output{Cols: n.Input.Columns()}}})
-	numbered, zone := n.Uses(n.NumberColumn()), cmp.Or(c.time.zone, time.UTC)
-	return c.sequence(sequencing{label: "match_recognize; " + describeNode(alone), ahead: "a match within " + n.Within.String(),
+	numbered, zone := n.Uses(n.NumberColumn()), cmp.Or(c.timed.zone, time.UTC)
+	return c.sequence(machineSpec{label: "match_recognize; " + describeNode(alone), waitsFor: "a match within " + n.Within.String(),
 		input: n.Input, partitionBy: n.PartitionBy, time: n.OrderBy[0].Expr,
-		order: n.OrderBy[1:], read: read, output: n.Cols, need: need, carryWidth: 3, early: checkOfMatch(n), reach: op.Never,
+		order: n.OrderBy[1:], read: read, output: n.Cols, need: need, carryWidth: 3, early: checkOfMatch(n), eventLifetime: op.Never,
 		run: func(ctx context.Context, p *partition) (err error) {
 			progress := exec.MatchProgress{Start: int(p.carry[0].Int()), Covered: int(p.carry[1].Int()), Matches: p.carry[2].Int()}
 			env := expr.InZone(zone)
 			p.Drop, p.Wake, err = matcher.Continue(ctx, env, p.rows, &progress, p.watermark, p.emit)
-			for p.isolates(err) {
-				p.pass(p.Drop)
-				suspects.setAside(env, p, &progress, err)
+			for p.canSkipRow(err) {
+				p.dropFirst(p.Drop)
+				suspects.skipFailure(env, p, &progress, err)
 				p.Drop, p.Wake, err = matcher.Continue(ctx, env, p.rows, &progress, p.watermark, p.emit)
 			}
 			if err != nil {

@@ -25,42 +25,42 @@ import (
 type finalWindow struct {
 	// time is the expression whose watermark releases the rows, normally the first key of ORDER BY. If whole is set, it is a time window in
 	// PARTITION BY instead, and all functions are computed when that window closes.
-	time  expr.Expr
-	whole bool
+	time                 expr.Expr
+	awaitsWholePartition bool
 	// sessions is the node that forms the sessions, if the window in PARTITION BY is a session.
 	sessions plan.Node
-	// closes is set if PARTITION BY has a time window, and computes that window from the event time. A partition's state is dropped when
+	// partitionWindow is set if PARTITION BY has a time window, and computes that window from the event time. A partition's state is dropped when
 	// its window closes.
-	closes expr.Expr
+	partitionWindow expr.Expr
 	// The frames reach this many microseconds and this many rows back and ahead.
 	preceding, following         int64
 	precedingRows, followingRows int64
-	// keepsAll names a function that reads all earlier rows of its partition; "" if there is none.
-	keepsAll string
+	// unboundedFunc names a function that reads all earlier rows of its partition; "" if there is none.
+	unboundedFunc string
 }
 
 // finalWindow returns nil unless the watermark can make the results of a node with one window final.
 func (d *deriver) finalWindow(n *plan.Window) *finalWindow {
-	if !d.waits() || sessionsOf(n) != nil || plan.HasSubquery(n) || inInputOrder(n) {
+	if !d.mayAwaitWatermark() || sessionsOf(n) != nil || plan.HasSubquery(n) || inInputOrder(n) {
 		return nil
 	}
-	in, call := d.of(n.Input), &n.Calls[0]
+	in, call := d.propertiesOf(n.Input), &n.Calls[0]
 	if !in.appendOnly() || slices.ContainsFunc(n.Calls, func(c plan.WindowCall) bool { return describeWindow(&c) != describeWindow(call) }) {
 		return nil
 	}
 	if s := d.findSessions(n.Input, call.PartitionBy); s != nil {
-		return &finalWindow{time: call.PartitionBy[s.start], whole: true, sessions: s.sessions}
+		return &finalWindow{time: call.PartitionBy[s.start], awaitsWholePartition: true, sessions: s.sessions}
 	}
 	var whole *finalWindow
-	if i := slices.IndexFunc(call.PartitionBy, func(e expr.Expr) bool { return in.exact(n.Input, e) }); i >= 0 {
-		whole = &finalWindow{time: call.PartitionBy[i], whole: true}
+	if i := slices.IndexFunc(call.PartitionBy, func(e expr.Expr) bool { return in.hasStrictFrontier(n.Input, e) }); i >= 0 {
+		whole = &finalWindow{time: call.PartitionBy[i], awaitsWholePartition: true}
 	}
-	if len(call.OrderBy) == 0 || call.OrderBy[0].Desc || !in.exact(n.Input, call.OrderBy[0].Expr) {
+	if len(call.OrderBy) == 0 || call.OrderBy[0].Desc || !in.hasStrictFrontier(n.Input, call.OrderBy[0].Expr) {
 		return whole
 	}
 	w := &finalWindow{time: call.OrderBy[0].Expr}
 	for i := range n.Calls {
-		if runningOf(&n.Calls[i]) == nil && !w.reach(&n.Calls[i], d.zoned) {
+		if runningOf(&n.Calls[i]) == nil && !w.includeFrame(&n.Calls[i], d.hasTimeZone) {
 			return whole
 		}
 	}
@@ -69,23 +69,23 @@ func (d *deriver) finalWindow(n *plan.Window) *finalWindow {
 	}
 	time, _ := in.find(n.Input, w.time)
 	window, _ := in.find(n.Input, whole.time)
-	if w.following > 0 || w.followingRows > 0 || w.keepsAll != "" || window.base != time.base || columnOf(time.least) != 0 {
+	if w.following > 0 || w.followingRows > 0 || w.unboundedFunc != "" || window.base != time.base || columnOf(time.lowerBound) != 0 {
 		return whole
 	}
-	w.closes = window.least
+	w.partitionWindow = window.lowerBound
 	return w
 }
 
-// reach extends the distances in w, by time and by rows, so that they cover the frame of a call. It reports false if the call reads later
+// includeFrame extends the distances in w, by time and by rows, so that they cover the frame of a call. It reports false if the call reads later
 // rows without a bound.
-func (w *finalWindow) reach(call *plan.WindowCall, zoned bool) bool {
+func (w *finalWindow) includeFrame(call *plan.WindowCall, zoned bool) bool {
 	name, frame := call.Func.Name, call.Frame
 	bounds := []plan.Bound{frame.Start, frame.End}
 	switch {
 	case name == "lag" || name == "lead":
 		b := shiftOf(call)
 		frame.Mode, bounds = plan.Rows, []plan.Bound{b}
-		if rows, ok := distance(b); !ok || call.IgnoreNulls && rows > 0 {
+		if rows, ok := rowOffset(b); !ok || call.IgnoreNulls && rows > 0 {
 			return false
 		} else if call.IgnoreNulls {
 			bounds[0] = plan.Bound{Kind: plan.UnboundedPreceding}
@@ -94,10 +94,10 @@ func (w *finalWindow) reach(call *plan.WindowCall, zoned bool) bool {
 		return false
 	}
 	for _, b := range bounds {
-		micros, slack, timed := elapsed(b, zoned)
+		micros, slack, timed := rangeOffset(b, zoned)
 		rows, fixed := int64(0), false
 		if frame.Mode == plan.Rows {
-			rows, fixed = distance(b)
+			rows, fixed = rowOffset(b)
 		}
 		switch {
 		case b.Kind == plan.CurrentRow:
@@ -106,7 +106,7 @@ func (w *finalWindow) reach(call *plan.WindowCall, zoned bool) bool {
 		case frame.Mode == plan.Range && timed && w.time.Type().OID != row.Date:
 			w.preceding, w.following = max(w.preceding, slack-micros), max(w.following, micros+slack)
 		case b.Kind < plan.CurrentRow:
-			w.keepsAll = name
+			w.unboundedFunc = name
 		default:
 			return false
 		}
@@ -114,8 +114,8 @@ func (w *finalWindow) reach(call *plan.WindowCall, zoned bool) bool {
 	return true
 }
 
-// elapsed returns how many microseconds after the current row a bound of a RANGE frame lies, give or take slack where days differ in length.
-func elapsed(b plan.Bound, zoned bool) (micros, slack int64, ok bool) {
+// rangeOffset returns how many microseconds after the current row a bound of a RANGE frame lies, give or take slack where days differ in length.
+func rangeOffset(b plan.Bound, zoned bool) (micros, slack int64, ok bool) {
 	if b.Offset == nil || b.Offset.Type().OID != row.Interval {
 		return 0, 0, false
 	}
@@ -128,7 +128,7 @@ func elapsed(b plan.Bound, zoned bool) (micros, slack int64, ok bool) {
 	if months != 0 {
 		slack = int64(max(months, -months)+1) * microsPerDay
 	} else if days != 0 && zoned {
-		slack = clockChange.Microseconds()
+		slack = maxClockChange.Microseconds()
 	}
 	if b.Kind == plan.Preceding {
 		length = -length
@@ -138,34 +138,34 @@ func elapsed(b plan.Bound, zoned bool) (micros, slack int64, ok bool) {
 
 const microsPerDay = 24 * 60 * 60 * 1_000_000
 
-// finalOver compiles window functions as a state machine. Running functions keep a few values, and the row executor computes the
+// compileFinalWindow compiles window functions as a state machine. Running functions keep a few values, and the row executor computes the
 // other functions over the rows that their frames reach.
-func (c *compiler) finalOver(n *plan.Window, w *finalWindow, need map[int]bool) (*stream, error) {
+func (c *compiler) compileFinalWindow(n *plan.Window, w *finalWindow, need map[int]bool) (*nodeOutput, error) {
 	width := len(n.Input.Columns())
-	m := &windowMachine{finalWindow: w, width: width, columns: len(n.Cols), framed: &subplan{time: c.time}, time: c.time}
+	m := &windowMachine{finalWindow: w, width: width, columns: len(n.Cols), framed: &subplan{timed: c.timed}, timed: c.timed}
 	read, _ := sidesOf(need, width)
 	part := &plan.Window{Output: plan.Output{Cols: slices.Clone(n.Input.Columns())}}
-	q := sequencing{input: n.Input, partitionBy: n.Calls[0].PartitionBy, time: w.time, order: n.Calls[0].OrderBy, checks: windowArguments(n.Calls),
+	q := machineSpec{input: n.Input, partitionBy: n.Calls[0].PartitionBy, time: w.time, order: n.Calls[0].OrderBy, checks: windowArguments(n.Calls),
 		output: n.Cols, need: need, carryWidth: 1, run: m.run, sessions: w.sessions}
-	if b := c.ranked; b != nil && b.window == n && w.whole {
+	if b := c.rankBound; b != nil && b.window == n && w.awaitsWholePartition {
 		q.bound = &op.RankBound{Ranking: b.spec.Ranking, Limit: b.spec.Limit}
 	}
-	if c.derived.isolates {
+	if c.derived.watermarkSemantics {
 		q.checks = rowArguments(n.Calls)
 	}
 	if w.following > 0 || w.followingRows > 0 {
-		q.ahead = fmt.Sprint("following ", w.following, w.followingRows)
+		q.waitsFor = fmt.Sprint("following ", w.following, w.followingRows)
 	}
-	q.reach = later(w.preceding, w.following)
-	if w.precedingRows > 0 || w.followingRows > 0 || w.keepsAll != "" {
-		q.reach = op.Never
+	q.eventLifetime = addSaturating(w.preceding, w.following)
+	if w.precedingRows > 0 || w.followingRows > 0 || w.unboundedFunc != "" {
+		q.eventLifetime = op.Never
 	}
 	var names []string
 	for i, call := range n.Calls {
 		call.PartitionBy, names = nil, append(names, call.Func.Name)
 		read = columnsOf(read, plan.Exprs(&plan.Window{Calls: []plan.WindowCall{call}})...)
 		r := runningOf(&call)
-		if r == nil || w.whole {
+		if r == nil || w.awaitsWholePartition {
 			part.Calls, part.Cols, m.framedColumns = append(part.Calls, call), append(part.Cols, n.Cols[width+i]), append(m.framedColumns, width+i)
 			continue
 		}
@@ -175,11 +175,11 @@ func (c *compiler) finalOver(n *plan.Window, w *finalWindow, need map[int]bool) 
 		// A running function depends on all earlier rows. The row_number() that inTimeOrder adds for ORDER BY is never read, so it is
 		// exempt.
 		if need[width+i] {
-			q.reach = op.Never
+			q.eventLifetime = op.Never
 		}
-		m.running, q.carryWidth = append(m.running, r), q.carryWidth+len(r.steps)
+		m.running, q.carryWidth = append(m.running, r), q.carryWidth+len(r.updates)
 	}
-	part.Input, q.read = m.framed.input(n.Input.Columns(), read), read
+	part.Input, q.read = m.framed.addInput(n.Input.Columns(), read), read
 	if len(part.Calls) > 0 {
 		if _, err := m.framed.prepare(part, nil); err != nil {
 			return nil, err
@@ -197,17 +197,17 @@ func (c *compiler) finalOver(n *plan.Window, w *finalWindow, need map[int]bool) 
 type windowMachine struct {
 	*finalWindow
 	width, columns int
-	running        []*running
+	running        []*runningFunction
 	framed         *subplan
 	framedColumns  []int
 	order          []orderKey
-	// closing guards window and last, because partitions are computed in parallel.
-	closing sync.Mutex
+	// windowMu guards window and last, because partitions are computed in parallel.
+	windowMu sync.Mutex
 	// window is the compiled finalWindow.closes, or nil.
 	window func(int64) int64
 	// last caches the latest result of lastOfWindow.
-	last int64
-	time *timed
+	last  int64
+	timed *timedCircuit
 }
 
 type orderKey struct {
@@ -223,8 +223,8 @@ func (m *windowMachine) compileOrder(order []plan.SortKey) (err error) {
 		}
 		m.order = append(m.order, orderKey{value, k.Expr.Type()})
 	}
-	if m.closes != nil {
-		m.window, err = risingFunction(m.closes, m.time.zone)
+	if m.partitionWindow != nil {
+		m.window, err = compileMonotonic(m.partitionWindow, m.timed.zone)
 	}
 	return err
 }
@@ -233,7 +233,7 @@ func (m *windowMachine) run(ctx context.Context, p *partition) error {
 	done := int(countIn(p.carry[0]))
 	for ready := m.countReady(p); ready > done; ready = m.countReady(p) {
 		out, err := m.computeFramed(ctx, p.rows, done, ready)
-		if p.isolates(err) {
+		if p.canSkipRow(err) {
 			done, err = m.rejectFramed(ctx, p, done)
 		} else if err == nil {
 			done, err = m.emit(p, done, out)
@@ -256,7 +256,7 @@ func (m *windowMachine) rejectFramed(ctx context.Context, p *partition, done int
 		switch {
 		case err == nil:
 			good, more = good+more, 2*more
-		case !p.isolates(err):
+		case !p.canSkipRow(err):
 			return 0, err
 		case more > 1:
 			more /= 2
@@ -273,7 +273,7 @@ func (m *windowMachine) rejectFramed(ctx context.Context, p *partition, done int
 // countReady returns the number of leading rows whose frames are complete. Rows of one time are ready together.
 func (m *windowMachine) countReady(p *partition) int {
 	ready := max(len(p.rows)-int(m.followingRows), 0)
-	ready = sort.Search(ready, func(i int) bool { return p.Times[i] >= earlier(p.watermark, m.following) })
+	ready = sort.Search(ready, func(i int) bool { return p.Times[i] >= subSaturating(p.watermark, m.following) })
 	for len(m.running) > 0 && ready > 0 && ready < len(p.rows) && p.Times[ready-1] == p.Times[ready] {
 		ready--
 	}
@@ -295,7 +295,7 @@ func (m *windowMachine) computeRunning(p *partition, first int, out []row.Row) (
 	if len(m.running) == 0 {
 		return len(out), nil
 	}
-	env, before := m.time.exprContext(), make(row.Row, len(p.carry))
+	env, before := m.timed.exprContext(), make(row.Row, len(p.carry))
 	for complete < len(out) {
 		end, err := m.endOfPeers(env, out, complete)
 		if err != nil {
@@ -304,7 +304,7 @@ func (m *windowMachine) computeRunning(p *partition, first int, out []row.Row) (
 		copy(before, p.carry)
 		for _, r := range m.running {
 			failed, err := r.add(env, p.carry, out[complete:end])
-			if p.isolates(err) {
+			if p.canSkipRow(err) {
 				copy(p.carry, before)
 				p.reject(first+complete+failed, err)
 				return complete, nil
@@ -366,15 +366,15 @@ func (m *windowMachine) forget(p *partition, next int) {
 	if next < count {
 		from = p.Times[next]
 	}
-	if m.keepsAll == "" {
-		p.Drop = sort.Search(count, func(i int) bool { return p.Times[i] >= earlier(from, m.preceding) })
+	if m.unboundedFunc == "" {
+		p.Drop = sort.Search(count, func(i int) bool { return p.Times[i] >= subSaturating(from, m.preceding) })
 		p.Drop = max(min(p.Drop, next-int(m.precedingRows)), 0)
 	}
 	switch {
-	case next < count && later(from, m.following) >= p.watermark:
-		p.Wake = later(from, m.following)
-	case next == count && count > 0 && later(p.Times[count-1], m.preceding) >= p.watermark:
-		p.Wake = later(p.Times[count-1], m.preceding)
+	case next < count && addSaturating(from, m.following) >= p.watermark:
+		p.Wake = addSaturating(from, m.following)
+	case next == count && count > 0 && addSaturating(p.Times[count-1], m.preceding) >= p.watermark:
+		p.Wake = addSaturating(p.Times[count-1], m.preceding)
 	}
 	for _, r := range m.running {
 		p.Wake = min(p.Wake, r.expire(p.carry, p.watermark))
@@ -390,8 +390,8 @@ func (m *windowMachine) forget(p *partition, next int) {
 
 // forgetClosed removes a partition once its window has closed.
 func (m *windowMachine) forgetClosed(p *partition) {
-	m.closing.Lock()
-	defer m.closing.Unlock()
+	m.windowMu.Lock()
+	defer m.windowMu.Unlock()
 	if len(p.rows) == 0 || m.window(p.Times[0]) < m.window(p.watermark) {
 		p.Drop, p.Wake = len(p.rows), op.Never
 		clear(p.carry)
@@ -412,7 +412,7 @@ func (m *windowMachine) lastOfWindow(time int64) int64 {
 	return m.last
 }
 
-// earlier and later move a time by some microseconds, and stay within the range of times.
-func earlier(t, micros int64) int64 { return max(t, op.Before+micros) - micros }
+// subSaturating and later move a time by some microseconds, and stay within the range of times.
+func subSaturating(t, micros int64) int64 { return max(t, op.Before+micros) - micros }
 
-func later(t, micros int64) int64 { return min(t, op.Never-micros) + micros }
+func addSaturating(t, micros int64) int64 { return min(t, op.Never-micros) + micros }

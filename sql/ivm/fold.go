@@ -20,25 +20,25 @@ import (
 // computes the aggregate again from all elements of each group that a tick changes. Percentiles (byRank) and user-defined aggregates
 // (resuming) can avoid reading all of them. An element consists of the sort key for the aggregate's ORDER BY, the encoded arguments, and
 // the length of the key in four bytes. Without ORDER BY the elements are in the order of their bytes.
-func (g *grouping) fold(c *plan.AggregateCall, call op.Call) error {
+func (g *aggregateCompiler) fold(c *plan.AggregateCall, call op.Call) error {
 	direct := make([]row.Value, len(c.Direct))
 	types := make([]row.Type, 0, len(c.Direct)+len(c.Args))
 	for i, d := range c.Direct {
-		v, err := constantOf(d, g.c.time.zone)
+		v, err := constantOf(d, g.c.timed.zone)
 		if err != nil {
 			return err
 		}
 		direct[i], types = v, append(types, d.Type())
 	}
 	types = append(types, typesOf(c.Args)...)
-	args, err := g.columns(c.Args...)
+	args, err := g.addColumns(c.Args...)
 	if err != nil {
 		return err
 	}
 	order := keyColumn{}
 	for _, k := range c.OrderBy {
-		order.exprs = append(order.exprs, g.in.local(k.Expr))
-		order.desc, order.first = append(order.desc, k.Desc), append(order.first, k.NullsFirst)
+		order.exprs = append(order.exprs, g.in.remap(k.Expr))
+		order.desc, order.nullsFirst = append(order.desc, k.Desc), append(order.nullsFirst, k.NullsFirst)
 	}
 	in, _, places, err := g.c.extend(g.in, nil, []keyColumn{order})
 	if err != nil {
@@ -50,12 +50,12 @@ func (g *grouping) fold(c *plan.AggregateCall, call op.Call) error {
 		return err
 	}
 	call.Ranked = g.byRank(c, codec, types, direct)
-	e := &elements{codec: codec, args: args, order: places[0], skipNulls: !c.Func.NullsToo() || call.Ranked != nil}
-	in = g.widen(e, fmt.Sprintf("elements of %v by %s", args, &order))
+	e := &elementEncoder{codec: codec, args: args, order: places[0], skipNulls: !c.Func.NullsToo() || call.Ranked != nil}
+	in = g.addElementColumn(e, fmt.Sprintf("elements of %v by %s", args, &order))
 	call.Distinct = false // the fold itself leaves repetitions out
 	call.Kind, call.Arg = op.Fold, len(in.types)-1
-	if feed := foldOf(c, codec, types, direct, g.c.time); c.Func.Routine != nil && !c.Distinct {
-		call.Resume = resuming(c, feed)
+	if feed := foldOf(c, codec, types, direct, g.c.timed); c.Func.Routine != nil && !c.Distinct {
+		call.Resume = newResumeFunc(c, feed)
 		call.InOrder = g.in.appendOnly && !g.ofTier && g.c.derived.foldsInOrder(g.node, c)
 	} else {
 		call.Fold = func(b array.Builder, each func(func([]byte, int64) bool)) error {
@@ -70,12 +70,12 @@ func (g *grouping) fold(c *plan.AggregateCall, call op.Call) error {
 	if call.InOrder {
 		g.folds = append(g.folds, "; in the order of arrival")
 	}
-	g.results = append(g.results, result{[]int{g.add(call)}, only})
+	g.results = append(g.results, aggregateResult{[]int{g.addCall(call)}, firstColumn})
 	return nil
 }
 
-// widen appends the column of elements, each of which encodes a row's sort key and arguments, to the input stream.
-func (g *grouping) widen(e *elements, label string) *stream {
+// addElementColumn appends the column of elements, each of which encodes a row's sort key and arguments, to the input stream.
+func (g *aggregateCompiler) addElementColumn(e *elementEncoder, label string) *nodeOutput {
 	out := *g.in
 	out.types = append(append([]row.Type(nil), g.in.types...), row.T(row.Bytea))
 	fields := append(append([]arrow.Field(nil), g.in.schema.Fields()...), arrow.Field{Name: "e", Type: arrow.BinaryTypes.Binary, Nullable: true})
@@ -94,8 +94,8 @@ func pick(s *arrow.Schema, cols []int) *arrow.Schema {
 	return arrow.NewSchema(fields, nil)
 }
 
-// elements encodes the sort key and the aggregate's arguments of each row into one binary column.
-type elements struct {
+// elementEncoder encodes the sort key and the aggregate's arguments of each row into one binary column.
+type elementEncoder struct {
 	codec     *state.Codec
 	args      []int
 	order     int
@@ -104,7 +104,7 @@ type elements struct {
 	rows      state.Rows
 }
 
-func (e *elements) build(in arrow.Record) (arrow.Record, error) {
+func (e *elementEncoder) build(in arrow.Record) (arrow.Record, error) {
 	cols := make([]arrow.Array, len(e.args))
 	for i, a := range e.args {
 		cols[i] = in.Column(a)
@@ -136,8 +136,8 @@ func (e *elements) build(in arrow.Record) (arrow.Record, error) {
 // feeder adds elements to an accumulator, and appends its result to b unless that is nil.
 type feeder func(acc expr.Accumulator, b array.Builder, each func(func([]byte, int64) bool)) error
 
-// resuming lets a user's aggregate continue from its stored state.
-func resuming(c *plan.AggregateCall, feed feeder) op.ResumeFunc {
+// newResumeFunc lets a user's aggregate continue from its stored state.
+func newResumeFunc(c *plan.AggregateCall, feed feeder) op.ResumeFunc {
 	return func(b array.Builder, from []byte, each func(func([]byte, int64) bool)) ([]byte, error) {
 		acc := c.Func.Aggregate().(expr.Resumable)
 		if from != nil {

@@ -33,13 +33,13 @@ type foldRun struct {
 	codec  *state.Codec
 	types  []row.Type
 	direct []row.Value
-	time   *timed
+	timed  *timedCircuit
 
 	env *expr.Ctx
 	acc expr.Accumulator
-	// keeps says that the accumulator has all its arguments in memory. closeFiles is set once it has them on disk instead.
-	keeps      bool
-	closeFiles func()
+	// argsInMemory says that the accumulator has all its arguments in memory. closeFiles is set once it has them on disk instead.
+	argsInMemory bool
+	closeFiles   func()
 	// data, ends and counts hold the current batch: the encoded arguments of its elements, where each ends, and how often it occurs.
 	data   []byte
 	ends   []int
@@ -49,11 +49,11 @@ type foldRun struct {
 }
 
 // foldOf runs the aggregate's accumulator over a group's elements.
-func foldOf(c *plan.AggregateCall, codec *state.Codec, types []row.Type, direct []row.Value, t *timed) feeder {
+func foldOf(c *plan.AggregateCall, codec *state.Codec, types []row.Type, direct []row.Value, t *timedCircuit) feeder {
 	return func(acc expr.Accumulator, b array.Builder, each func(func([]byte, int64) bool)) error {
 		_, collects := acc.(expr.Collector)
-		f := &foldRun{call: c, codec: codec, types: types, direct: direct, time: t, env: t.exprContext(), acc: acc,
-			keeps: collects || strings.HasSuffix(c.Func.Name, "_agg")}
+		f := &foldRun{call: c, codec: codec, types: types, direct: direct, timed: t, env: t.exprContext(), acc: acc,
+			argsInMemory: collects || strings.HasSuffix(c.Func.Name, "_agg")}
 		f.env.Check = func() error { return t.meter.Take(0) }
 		v, err := f.run(each, b != nil)
 		if err != nil || b == nil {
@@ -68,7 +68,7 @@ func foldOf(c *plan.AggregateCall, codec *state.Codec, types []row.Type, direct 
 }
 
 func (f *foldRun) run(each func(func([]byte, int64) bool), wantsResult bool) (row.Value, error) {
-	defer f.time.meter.Reset(f.time.meter.Taken())
+	defer f.timed.meter.Reset(f.timed.meter.Taken())
 	defer func() {
 		if f.closeFiles != nil {
 			f.closeFiles()
@@ -104,15 +104,15 @@ func (f *foldRun) run(each func(func([]byte, int64) bool), wantsResult bool) (ro
 
 // charge counts the memory of further arguments if they are kept. An expr.Collector keeps them on disk instead, if the view can spill.
 func (f *foldRun) charge(size int) error {
-	if c, ok := f.acc.(expr.Collector); ok && f.keeps && f.time.spill != nil {
+	if c, ok := f.acc.(expr.Collector); ok && f.argsInMemory && f.timed.spill != nil {
 		// No context is needed here, because each call of the meter checks whether the step has been canceled.
-		f.acc, f.closeFiles = exec.SpillItems(context.Background(), c, f.env, exec.Options{Pool: f.time.meter.Pool(), Spill: f.time.spill()})
-		f.keeps = false
+		f.acc, f.closeFiles = exec.SpillItems(context.Background(), c, f.env, exec.Options{Pool: f.timed.meter.Pool(), Spill: f.timed.spill()})
+		f.argsInMemory = false
 	}
-	if !f.keeps && !f.call.Distinct {
+	if !f.argsInMemory && !f.call.Distinct {
 		size = 0
 	}
-	return f.time.meter.Take(size)
+	return f.timed.meter.Take(size)
 }
 
 // addBatch passes the batch to the accumulator, and empties it.

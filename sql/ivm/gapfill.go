@@ -12,7 +12,7 @@ import (
 
 // gapFill compiles gap filling, which adds a row for each time bucket that a series lacks. The operator stores the buckets of each series,
 // and fills a series again when one of its buckets changes.
-func (c *compiler) gapFill(n *plan.GapFill, need map[int]bool) (*stream, error) {
+func (c *compiler) gapFill(n *plan.GapFill, need map[int]bool) (*nodeOutput, error) {
 	if plan.HasSubquery(n) {
 		return nil, unsupported("a subquery in gap filling")
 	}
@@ -21,9 +21,9 @@ func (c *compiler) gapFill(n *plan.GapFill, need map[int]bool) (*stream, error) 
 	if len(n.Series) == 0 {
 		input = withPlaceholder(input)
 	}
-	columns, read := references(input), allColumns(input)
-	p, part := &subplan{time: c.time}, *n
-	part.Input = p.input(input.Columns(), read)
+	columns, read := columnRefs(input), allColumns(input)
+	p, part := &subplan{timed: c.timed}, *n
+	part.Input = p.addInput(input.Columns(), read)
 	if len(n.Series) == 0 {
 		part.Input = &plan.Project{Output: plan.Output{Cols: n.Cols[:width]}, Exprs: columns[:width],
 			Input: &plan.Filter{Input: part.Input, Cond: columns[width]}}
@@ -40,11 +40,11 @@ func (c *compiler) gapFill(n *plan.GapFill, need map[int]bool) (*stream, error) 
 	for _, i := range n.Series {
 		series = append(series, columns[i])
 	}
-	s, keys, err := c.groupedBy(s, series)
+	s, keys, err := c.addGroupKeys(s, series)
 	if err != nil {
 		return nil, err
 	}
-	s, in, err := c.sorted(s, keys, []plan.SortKey{{Expr: columns[n.Bucket]}}, sortedColumns(read))
+	s, in, err := c.addSortKey(s, keys, []plan.SortKey{{Expr: columns[n.Bucket]}}, sortedColumns(read))
 	if err != nil {
 		return nil, err
 	}
@@ -61,12 +61,12 @@ func withPlaceholder(n plan.Node) plan.Node {
 	for _, c := range out.Cols {
 		nulls = append(nulls, &expr.Const{Typ: c.Type})
 	}
-	marked := &plan.Project{Output: out, Input: n, Exprs: append(references(n), &expr.Const{Value: row.NewBool(true), Typ: boolean})}
+	marked := &plan.Project{Output: out, Input: n, Exprs: append(columnRefs(n), &expr.Const{Value: row.NewBool(true), Typ: boolean})}
 	return &plan.SetOperation{Output: out, All: true, Left: marked, Right: &plan.Values{Output: out, Rows: [][]expr.Expr{nulls}}}
 }
 
-// references are the columns of an operator as expressions.
-func references(n plan.Node) (columns []expr.Expr) {
+// columnRefs are the columns of an operator as expressions.
+func columnRefs(n plan.Node) (columns []expr.Expr) {
 	for i, c := range n.Columns() {
 		columns = append(columns, &expr.Column{Index: i, Typ: c.Type, Name: c.Name})
 	}

@@ -15,29 +15,29 @@ import (
 // noteGaps gives the view a warning if its rows may differ from those of a view that has never lost its state. Those rows are never
 // corrected, so the warning is stored as a part of the Progress.
 func (r *resumer) noteGaps() error {
-	t, h := r.t, newHistory(r.t.program)
+	t, h := r.timed, newHistory(r.timed.program)
 	h.keys, h.floors = nil, nil
 	if !r.Empty {
-		h.gap, h.setAside = r.stored.gap, r.stored.setAside
+		h.resumedAt, h.inexactChanges = r.stored.resumedAt, r.stored.inexactChanges
 	}
 	mayBeLate, err := r.mayHaveMissedLateRows()
-	if r.Lost || mayBeLate || r.Interrupted && r.hasMissed() && len(t.lookingUp) > 0 {
-		h.gap = r.now
+	if r.Lost || mayBeLate || r.Interrupted && r.hasMissed() && len(t.lookupStreams) > 0 {
+		h.resumedAt = r.now
 	}
-	wasHeld := slices.ContainsFunc(r.stored.streams, func(s *eventStream) bool { return s.failed != op.Never })
-	lacksFailed := r.Failing && (len(r.unfound) > 0 || len(r.Failed) == 0 && !wasHeld)
-	looksUpAgain := len(t.lookingUp) > 0 && (!t.byEvent || r.Failing)
+	wasHeld := slices.ContainsFunc(r.stored.streams, func(s *eventStream) bool { return s.earliestFailure != op.Never })
+	lacksFailed := r.Failing && (len(r.pendingFailures) > 0 || len(r.Failed) == 0 && !wasHeld)
+	looksUpAgain := len(t.lookupStreams) > 0 && (!t.isRowByRow || r.Failing)
 	// The view of an earlier release has not recorded which events were late.
-	dependsOnLate := t.closer != nil && (t.reach > 0 || r.c.hasSessions())
-	countsLate := dependsOnLate && r.stored.late > 0 && r.stored.end.number == 0
+	dependsOnLate := t.finalWatermarks != nil && (t.eventLifetime > 0 || r.watermarks.hasSessions())
+	countsLate := dependsOnLate && r.stored.lateRows > 0 && r.stored.end.number == 0
 	isInexact := lacksFailed || looksUpAgain || countsLate || r.hasEmittedLate && r.IsAwaited || r.lacksOpenRows()
-	if r.IfInexact != nil && (isInexact || dependsOnLate && r.lacksCrossings) {
+	if r.IfInexact != nil && (isInexact || dependsOnLate && r.lacksLatePoints) {
 		return r.IfInexact
 	}
 	if isInexact {
-		h.setAside++
+		h.inexactChanges++
 	}
-	if h.gap != 0 || h.setAside > 0 {
+	if h.resumedAt != 0 || h.inexactChanges > 0 {
 		t.history = h
 	}
 	return err
@@ -47,19 +47,19 @@ func (r *resumer) noteGaps() error {
 func (r *resumer) mayHaveMissedLateRows() (may bool, _ error) {
 	for _, in := range r.inputs {
 		for _, s := range in.streams {
-			if !r.Interrupted || r.t.closer == nil || r.Missed[in.id] == 0 || s.relation.Final {
+			if !r.Interrupted || r.timed.finalWatermarks == nil || r.Missed[in.id] == 0 || s.relation.Final {
 				continue
 			}
 			// A stream's event time passes its newest event only through an idle_timeout, an input view or other shards. Otherwise the
 			// stored progress says where the view had stopped.
 			newest := s.reached
-			if i := r.stored.end.find(s); i >= 0 && !s.stage && !s.shared && s.rules.idle == 0 {
-				newest = max(r.stored.streams[i].whole.newest, r.stored.streams[i].reached)
+			if i := r.stored.end.find(s); i >= 0 && !s.isView && !s.isSharded && s.rules.streamTimeout == 0 {
+				newest = max(r.stored.streams[i].overall.newest, r.stored.streams[i].reached)
 			}
 			err := r.eachRecord(in.id, []int{s.column}, func(rec arrow.Record, first int) {
-				for i := max(r.covered(in)-first, 0); i < int(rec.NumRows()); i++ {
+				for i := max(r.coveredRows(in)-first, 0); i < int(rec.NumRows()); i++ {
 					if time := op.TimeAt(rec.Column(0), i); time != op.Never {
-						may = may || time < earlier(newest, s.delay)
+						may = may || time < subSaturating(newest, s.delay)
 						newest = max(newest, time)
 					}
 				}
@@ -75,26 +75,26 @@ func (r *resumer) mayHaveMissedLateRows() (may bool, _ error) {
 // lacksOpenRows reports whether an operator might still hold an event that has expired.
 func (r *resumer) lacksOpenRows() bool {
 	expired := op.Before
-	for _, s := range r.c.streams {
-		if newest, some := r.Expiry(s.relation, s.column); some && s.relation.Expires() {
+	for _, s := range r.watermarks.streams {
+		if newest, hasExpired := r.Expiry(s.relation, s.column); hasExpired && s.relation.Expires() {
 			expired = max(expired, newest)
 		}
 	}
-	if r.t.closer == nil || expired == op.Before {
+	if r.timed.finalWatermarks == nil || expired == op.Before {
 		return false
 	}
-	if r.t.reach == op.Never || r.c.hasSessions() { // An open session may have begun at any time.
+	if r.timed.eventLifetime == op.Never || r.watermarks.hasSessions() { // An open session may have begun at any time.
 		return true
 	}
-	expired = later(expired, r.t.reach)
-	return r.c.awaitsTime(expired, stay) || slices.ContainsFunc(r.c.streams, func(s *eventStream) bool { return expired >= r.watermarkOf(s) })
+	expired = addSaturating(expired, r.timed.eventLifetime)
+	return r.watermarks.awaitsTime(expired, currentWatermark) || slices.ContainsFunc(r.watermarks.streams, func(s *eventStream) bool { return expired >= r.watermarkOf(s) })
 }
 
 // HoldsExpired reports whether a view whose failing query can be corrected still holds events in its state that have expired from their
 // stream. watermarks is a result of InputWatermarks, and the events are those that it has not passed yet.
 func (p *Program) HoldsExpired(watermarks []int64, expiry Expiry) bool {
-	c := p.time.closer
-	if c == nil || !p.time.correctable || len(watermarks) != len(c.streams) {
+	c := p.timed.finalWatermarks
+	if c == nil || !p.timed.correctable || len(watermarks) != len(c.streams) {
 		return false
 	}
 	least := op.Never
@@ -102,7 +102,7 @@ func (p *Program) HoldsExpired(watermarks []int64, expiry Expiry) bool {
 		least = min(least, s.inMicros(watermarks[i]))
 	}
 	return slices.ContainsFunc(c.streams, func(s *eventStream) bool {
-		newest, some := expiry(s.relation, s.column)
-		return some && newest >= least
+		newest, hasExpired := expiry(s.relation, s.column)
+		return hasExpired && newest >= least
 	})
 }

@@ -24,7 +24,7 @@ import (
 
 // Expiry reports whether any rows of a stream have expired, and the greatest value of a time column among those rows. The value is op.Never
 // if it is not known.
-type Expiry func(stream *catalog.Relation, column int) (newest int64, some bool)
+type Expiry func(stream *catalog.Relation, column int) (newest int64, hasExpired bool)
 
 // history holds the stored rows of a view that cannot be computed again, because some input of their groups has expired. The graph's
 // results for those groups are incomplete, so history keeps each stored row instead, and merges later changes into it (historymerge.go).
@@ -37,10 +37,10 @@ type history struct {
 	// rows has the stored rows, if the view's shape is groupedRows.
 	rows       historyRows
 	timeColumn int // -1 unless the view is a tier
-	// unretracted is the key in rows below which the view's retention has already retracted the rows.
-	unretracted []byte
-	// forgotten is the time bucket before which the rows have also been deleted from rows.
-	forgotten int64
+	// firstUnretracted is the key in rows below which the view's retention has already retracted the rows.
+	firstUnretracted []byte
+	// forgottenBefore is the time bucket before which the rows have also been deleted from rows.
+	forgottenBefore int64
 	// held has the changes of stored groups that the graph has emitted early in the running step. They wait for the end of the step, so
 	// that a group's old and new row are merged together. heldBytes is their size.
 	held      []processors.Batch
@@ -48,40 +48,40 @@ type history struct {
 	// floors has, in a final view, the greatest stored value of each window column. Rows that do not exceed one of them were emitted
 	// before. Only a view that an earlier release has left without a Progress has floors.
 	floors []int64
-	// gap is the log's time when the view resumed after a stop, or 0 if it has missed nothing. setAside counts the changes that could not be
+	// resumedAt is the log's time when the view resumed after a stop, or 0 if it has missed nothing. skipFailure counts the changes that could not be
 	// applied to stored rows.
-	gap, setAside int64
+	resumedAt, inexactChanges int64
 
 	// These fields are used until the backfill. incomplete reports whether a row's group lacks input, and first is the earliest stored
 	// bucket.
-	incomplete func(row.Row) bool
-	first      int64
-	// closes says that the view is final and has windows that wait for a stream.
-	closes bool
+	lacksInput  func(row.Row) bool
+	firstBucket int64
+	// hasClosingWindows says that the view is final and has windows that wait for a stream.
+	hasClosingWindows bool
 	// missed counts, for each input, the events that arrived while the view was stopped. It is nil unless Program.TakeMissed has set it.
 	missed map[delta.RelationID]int
 	key    []byte
 }
 
 func newHistory(p *Program) *history {
-	h := &history{continuation: p.continuation(), schema: &row.Schema{}, timeColumn: -1, first: op.Never, forgotten: op.Before}
-	h.rows.disk = &p.time.disk
+	h := &history{continuation: p.continuation(), schema: &row.Schema{}, timeColumn: -1, firstBucket: op.Never, forgottenBefore: op.Before}
+	h.rows.disk = &p.timed.disk
 	for _, c := range p.Output {
 		h.schema.Columns = append(h.schema.Columns, row.Column{Name: c.Name, Type: c.Type})
 	}
-	if t := p.time.tier; t != nil {
+	if t := p.timed.tier; t != nil {
 		h.timeColumn = t.column
 	}
 	h.merger = newMerger(h.continuation, p)
 	if h.shape == finalRows {
-		h.floors, h.closes = slices.Repeat([]int64{op.Before}, len(h.keys)), len(p.time.closer.awaited) > 0
+		h.floors, h.hasClosingWindows = slices.Repeat([]int64{op.Before}, len(h.keys)), len(p.timed.finalWatermarks.awaited) > 0
 	}
 	return h
 }
 
-// missing reports whether rows have expired from the view's inputs, and the newest value that those rows had in the time column of line.
+// findExpiredInput reports whether rows have expired from the view's inputs, and the newest value that those rows had in the time column of line.
 // op.Never means that they may have had any time.
-func (p *Program) missing(expiry Expiry, line *timeline) (newest int64, some bool) {
+func (p *Program) findExpiredInput(expiry Expiry, line *timeline) (newest int64, hasExpired bool) {
 	newest = op.Before
 	if p.node == nil {
 		return newest, false
@@ -95,21 +95,21 @@ func (p *Program) missing(expiry Expiry, line *timeline) (newest int64, some boo
 		if line != nil && slices.Contains(line.scans, s) {
 			column = line.column
 		}
-		if until, lacks := p.missingFrom(s, column, expiry); lacks {
-			some = true
+		if until, lacks := p.findExpiredInScan(s, column, expiry); lacks {
+			hasExpired = true
 			if column < 0 {
 				until = op.Never
 			}
 			newest = max(newest, until)
 		}
 	})
-	return newest, some
+	return newest, hasExpired
 }
 
-// missingFrom reports whether a scan lacks some of the rows that the view has read from it, and an upper bound for their time
+// findExpiredInScan reports whether a scan lacks some of the rows that the view has read from it, and an upper bound for their time
 // in column. Lookups and scans of late rows always count as incomplete, because a backfill cannot repeat what they returned.
-func (p *Program) missingFrom(s *plan.Scan, column int, expiry Expiry) (newest int64, some bool) {
-	k := p.time.keptInput(s.Relation.ID)
+func (p *Program) findExpiredInScan(s *plan.Scan, column int, expiry Expiry) (newest int64, hasExpired bool) {
+	k := p.timed.keptInput(s.Relation.ID)
 	switch {
 	case s.Lookup || s.Late:
 		return op.Never, true
@@ -123,7 +123,7 @@ func (p *Program) missingFrom(s *plan.Scan, column int, expiry Expiry) (newest i
 		return op.Never, true
 	}
 	// The input view still holds its later expired buckets, and TakeHidden supplies them.
-	before := k.finer.tier.forgotten
+	before := k.finer.tier.forgottenBefore
 	if k.finer.history != nil {
 		before = k.finer.tier.horizon
 	}
@@ -136,34 +136,34 @@ func (p *Program) missingFrom(s *plan.Scan, column int, expiry Expiry) (newest i
 // Lacks reports whether a Fill would miss rows from which the view was computed. The caller must have connected the view to its input views
 // with StandOn.
 func (p *Program) Lacks(expiry Expiry) bool {
-	_, some := p.missing(expiry, nil)
-	return some
+	_, hasExpired := p.findExpiredInput(expiry, nil)
+	return hasExpired
 }
 
 // Continue makes a new Program that is Continuable take over the stored rows that a Fill cannot compute. The caller then passes each stored
 // row to Keep, and calls Kept and Fill. gap is the log's time if the view has missed ticks, and zero otherwise.
 func (p *Program) Continue(expiry Expiry, gap time.Time) error {
 	h := newHistory(p)
-	p.time.history, h.incomplete = h, func(row.Row) bool { return true }
+	p.timed.history, h.lacksInput = h, func(row.Row) bool { return true }
 	if !gap.IsZero() {
-		h.gap = gap.UnixMicro()
+		h.resumedAt = gap.UnixMicro()
 	}
-	newest, _ := p.missing(expiry, h.line)
+	newest, _ := p.findExpiredInput(expiry, h.timeline)
 	if newest == op.Never {
 		return nil
 	}
 	if newest == op.Before { // all that has expired was without a time
-		h.incomplete = func(r row.Row) bool { return r[h.bucket].IsNull() }
+		h.lacksInput = func(r row.Row) bool { return r[h.bucket].IsNull() }
 		return nil
 	}
-	last := *h.line
-	last.least = lastBucket(last.least)
-	bucket, err := last.at(p.time.zone)
+	last := *h.timeline
+	last.lowerBound = lastBucket(last.lowerBound)
+	bucket, err := last.bucketFunc(p.timed.zone)
 	if err != nil {
 		return err
 	}
 	bound := bucket(newest)
-	h.incomplete = func(r row.Row) bool {
+	h.lacksInput = func(r row.Row) bool {
 		return bound.IsNull() || r[h.bucket].IsNull() || row.Compare(r[h.bucket], bound) <= 0
 	}
 	return nil
@@ -171,7 +171,7 @@ func (p *Program) Continue(expiry Expiry, gap time.Time) error {
 
 // Keep reports whether a stored row stays as it is. The Fill then yields nothing in its place. It fails if the row cannot be moved to disk.
 func (p *Program) Keep(r row.Row, weight int64) (bool, error) {
-	h := p.time.history
+	h := p.timed.history
 	if h.shape != groupedRows {
 		for i, c := range h.keys {
 			if t := timeOf(r[c]); t != op.Never {
@@ -181,9 +181,9 @@ func (p *Program) Keep(r row.Row, weight int64) (bool, error) {
 		return true, nil
 	}
 	if h.timeColumn >= 0 {
-		h.first = min(h.first, timeOf(r[h.timeColumn]))
+		h.firstBucket = min(h.firstBucket, timeOf(r[h.timeColumn]))
 	}
-	if !h.incomplete(r) {
+	if !h.lacksInput(r) {
 		return false, nil
 	}
 	return true, errs.Guard(func() (err error) {
@@ -197,19 +197,19 @@ func (p *Program) Keep(r row.Row, weight int64) (bool, error) {
 // Kept must be called after the last Keep. It makes the view warn of inexact results if the old circuit may have had state that no
 // stored row shows, because that state is lost. Such state is an open window with expired input, or a group with a fault.
 func (p *Program) Kept(expiry Expiry, hadFaults bool) {
-	h := p.time.history
+	h := p.timed.history
 	lost := hadFaults
 	if h.shape == finalRows {
-		for _, s := range p.time.closer.awaited {
+		for _, s := range p.timed.finalWatermarks.awaited {
 			if !s.relation.Expires() {
 				continue
 			}
-			newest, some := expiry(s.relation, s.column)
-			lost = lost || some && !slices.ContainsFunc(h.floors, func(closed int64) bool { return newest < closed })
+			newest, hasExpired := expiry(s.relation, s.column)
+			lost = lost || hasExpired && !slices.ContainsFunc(h.floors, func(closed int64) bool { return newest < closed })
 		}
 	}
 	if lost {
-		h.setAside++
+		h.inexactChanges++
 	}
 }
 
@@ -286,12 +286,12 @@ func (h *history) onlyNewRows(yield func(processors.Batch) error) func(processor
 	}
 }
 
-// continuedPiece is like continued, for a piece of output that the graph emits before its step ends. It holds the changes of stored groups
+// mergePieceWithHistory is like continued, for a piece of output that the graph emits before its step ends. It holds the changes of stored groups
 // back until that end, because a group's old and new row must be merged together. It takes ownership of b.
-func (t *timed) continuedPiece(b processors.Batch) (processors.Batch, error) {
+func (t *timedCircuit) mergePieceWithHistory(b processors.Batch) (processors.Batch, error) {
 	h := t.history
 	if h == nil || h.shape == finalRows || h.rows.isEmpty() {
-		return t.continued(b, nil)
+		return t.mergeWithHistory(b, nil)
 	}
 	defer b.Release()
 	isNew := h.isNew(b)
@@ -303,7 +303,7 @@ func (t *timed) continuedPiece(b processors.Batch) (processors.Batch, error) {
 
 // hold takes ownership of changes of stored groups. Pieces may change the same groups again, so they are consolidated whenever they have
 // doubled.
-func (t *timed) hold(b processors.Batch) error {
+func (t *timedCircuit) hold(b processors.Batch) error {
 	h := t.history
 	if b.Len() == 0 {
 		return nil
@@ -322,7 +322,7 @@ func (t *timed) hold(b processors.Batch) error {
 }
 
 // takeHeld returns the net change of the held rows and last, which it takes ownership of.
-func (t *timed) takeHeld(last processors.Batch) (processors.Batch, error) {
+func (t *timedCircuit) takeHeld(last processors.Batch) (processors.Batch, error) {
 	h := t.history
 	all, err := concatBatches(append(h.held, last)...)
 	h.held, h.heldBytes = nil, 0
@@ -330,11 +330,11 @@ func (t *timed) takeHeld(last processors.Batch) (processors.Batch, error) {
 	return t.Consolidate(all), err
 }
 
-// continued turns the result of a step of the graph into the change of the view, by merging changes of stored groups into their stored rows.
+// mergeWithHistory turns the result of a step of the graph into the change of the view, by merging changes of stored groups into their stored rows.
 // It takes ownership of b.
-func (t *timed) continued(b processors.Batch, err error) (processors.Batch, error) {
+func (t *timedCircuit) mergeWithHistory(b processors.Batch, err error) (processors.Batch, error) {
 	h := t.history
-	if h == nil || err != nil || h.rows.isEmpty() && (!h.closes || len(h.keys) == 0) {
+	if h == nil || err != nil || h.rows.isEmpty() && (!h.hasClosingWindows || len(h.keys) == 0) {
 		return b, err
 	}
 	if h.shape == finalRows {
@@ -392,12 +392,12 @@ func (h *history) mergeAll(b processors.Batch) (processors.Batch, error) {
 // merge returns the stored row of a group after a change.
 func (h *history) merge(change *groupChange) []byte {
 	if h.merger == nil {
-		h.setAside++
+		h.inexactChanges++
 		return change.stored.row
 	}
 	merged, whole := h.merger.merge(h.decode(change.stored.row), change.rows[0], change.rows[1])
 	if !whole {
-		h.setAside++
+		h.inexactChanges++
 	}
 	return row.EncodeRow(nil, merged)
 }
@@ -426,8 +426,8 @@ func (h *history) batch(rows [][]byte, weight int64) processors.Batch {
 // shownBetween returns the range of keys of the stored rows that a tier still shows in the buckets in [from, to).
 func (h *history) shownBetween(from, to int64) (first, end []byte) {
 	first, end = op.AppendTime(nil, from), op.AppendTime(nil, to)
-	if bytes.Compare(first, h.unretracted) < 0 {
-		first = h.unretracted
+	if bytes.Compare(first, h.firstUnretracted) < 0 {
+		first = h.firstUnretracted
 	}
 	return first, end
 }
@@ -444,7 +444,7 @@ func (h *history) hasEvicted(from, to int64) bool {
 func (h *history) retractPart(from, to int64, size int) processors.Batch {
 	first, end := h.shownBetween(from, to)
 	var rows [][]byte
-	rows, h.unretracted = h.rows.read(first, end, size)
+	rows, h.firstUnretracted = h.rows.read(first, end, size)
 	return h.batch(rows, -1)
 }
 
@@ -479,9 +479,9 @@ func (h *history) withoutStored(computed processors.Batch) processors.Batch {
 
 // forget removes the buckets before a time, as the graph has.
 func (h *history) forget(before int64) {
-	if h != nil && before > h.forgotten {
+	if h != nil && before > h.forgottenBefore {
 		h.rows.forget(before)
-		h.forgotten = before
+		h.forgottenBefore = before
 	}
 }
 
@@ -491,7 +491,7 @@ func (h *history) oldest() int64 {
 	if h == nil {
 		return op.Never
 	}
-	return h.first
+	return h.firstBucket
 }
 
 func (h *history) memory() limit.Bytes {
@@ -514,12 +514,12 @@ func (h *history) warnings() (texts []string) {
 	if h == nil {
 		return nil
 	}
-	if h.gap != 0 {
+	if h.resumedAt != 0 {
 		lacking := map[shape]string{groupedRows: "in the groups that had lost input, and where they have expired since", finalRows: "where they have expired since, and may count rows that were late"}[h.shape]
 		texts = append(texts, strings.TrimSpace(fmt.Sprintf("gap: the view had stopped and resumed at %s; it may lack the rows that came meanwhile %s",
-			time.UnixMicro(h.gap).UTC().Format(time.RFC3339), lacking)))
+			time.UnixMicro(h.resumedAt).UTC().Format(time.RFC3339), lacking)))
 	}
-	if h.setAside > 0 {
+	if h.inexactChanges > 0 {
 		texts = append(texts, "gap: some results could not be continued exactly, because their input had expired, had failed, was late, or was looked up again")
 	}
 	return texts

@@ -26,10 +26,10 @@ type mergeRule func(m *merger, stored, old, now row.Row) (row.Value, error)
 
 // newMerger returns nil if a column cannot be merged, such as an average or a count of distinct values.
 func newMerger(c *continuation, p *Program) *merger {
-	if !c.merges || c.columns == nil {
+	if !c.isMergeable || c.columns == nil {
 		return nil
 	}
-	m := &merger{rules: map[int]mergeRule{}, derived: map[int]func(*expr.Ctx, row.Row) (row.Value, error){}, ctx: expr.InZone(p.time.zone)}
+	m := &merger{rules: map[int]mergeRule{}, derived: map[int]func(*expr.Ctx, row.Row) (row.Value, error){}, ctx: expr.InZone(p.timed.zone)}
 	known := slices.Clone(c.keys)
 	for i := range c.columns {
 		if rule := c.ruleOf(i); rule != nil {
@@ -82,11 +82,11 @@ func (c *continuation) ruleOf(column int) mergeRule {
 	}
 	switch name := call.Func.Name; name {
 	case "count", "sum":
-		return summed(column, t)
+		return sumRule(column, t)
 	case "min", "bool_and", "every":
-		return extreme(column, -1, []int{column}, []row.Type{t})
+		return extremeRule(column, -1, []int{column}, []row.Type{t})
 	case "max", "bool_or":
-		return extreme(column, 1, []int{column}, []row.Type{t})
+		return extremeRule(column, 1, []int{column}, []row.Type{t})
 	case "first", "last":
 		sign, bound := map[string]int{"first": -1, "last": 1}[name], map[string]string{"first": "min", "last": "max"}[name]
 		at := slices.IndexFunc(c.columns, func(e expr.Expr) bool {
@@ -94,15 +94,15 @@ func (c *continuation) ruleOf(column int) mergeRule {
 			return time != nil && time.Func.Name == bound && plan.Same(time.Args[0], call.Args[1]) && describe(time.Filter) == describe(call.Filter)
 		})
 		if at >= 0 {
-			return extreme(column, sign, []int{at, column}, []row.Type{c.columns[at].Type(), t})
+			return extremeRule(column, sign, []int{at, column}, []row.Type{c.columns[at].Type(), t})
 		}
 	case "percentile_agg", "exact_percentile_agg", "hyperloglog", "rollup":
-		return binned(column)
+		return histogramRule(column)
 	}
 	return nil
 }
 
-func summed(column int, t row.Type) mergeRule {
+func sumRule(column int, t row.Type) mergeRule {
 	if expr.Lookup("+", t.OID, t.OID) == nil || expr.Lookup("-", t.OID, t.OID) == nil {
 		return nil
 	}
@@ -124,8 +124,8 @@ func summed(column int, t row.Type) mergeRule {
 	}
 }
 
-// extreme returns a rule that takes the column from the row which is greater (sign 1) or less (sign -1) in the columns by.
-func extreme(column, sign int, by []int, types []row.Type) mergeRule {
+// extremeRule returns a rule that takes the column from the row which is greater (sign 1) or less (sign -1) in the columns by.
+func extremeRule(column, sign int, by []int, types []row.Type) mergeRule {
 	beats := func(a, b row.Row) bool {
 		order := 0
 		for i := 0; i < len(by) && order == 0 && !a[by[i]].IsNull() && !b[by[i]].IsNull(); i++ {
@@ -147,8 +147,8 @@ func extreme(column, sign int, by []int, types []row.Type) mergeRule {
 // errRetracted says that the input may have retracted the stored minimum or maximum. The next value is not known.
 var errRetracted = errors.New("the extreme was retracted")
 
-// binned adds to a histogram what its bins have gained.
-func binned(column int) mergeRule {
+// histogramRule adds to a histogram what its bins have gained.
+func histogramRule(column int) mergeRule {
 	rollup := optimize.AggregateOf("rollup", nil, &expr.Column{Typ: row.T(row.Bytea)})
 	states := rollup.Func.NewAccumulator(typesOf(rollup.Args), rollup.Typ).(expr.Mergeable)
 	return func(_ *merger, stored, old, now row.Row) (row.Value, error) {

@@ -12,8 +12,8 @@ import (
 // while. The log records both. Flink's FLIP-471 has the second rule.
 
 const (
-	// longestHold bounds how long a transaction that writes no more holds its partition's time back, in case the log has lost its end.
-	longestHold = int64(24 * time.Hour / time.Microsecond)
+	// maxTxnHold bounds how long a transaction that writes no more holds its partition's time back, in case the log has lost its end.
+	maxTxnHold = int64(24 * time.Hour / time.Microsecond)
 	// clockTolerance is how far a producer's clock may be ahead of the log's without being taken for wrong.
 	clockTolerance = int64(time.Minute / time.Microsecond)
 )
@@ -22,16 +22,16 @@ const (
 // therefore holds the partition's event time at newest, the value when the transaction began. heard is the log's time of its last write.
 type openTxn struct {
 	partition, producer int64
-	progress
+	timeProgress
 	// ends is set while the append that ends it is read.
 	ends bool
 }
 
-// heldAt returns the least event time at which a transaction holds a partition; op.Never if none does.
-func (s *eventStream) heldAt(now int64) int64 {
+// minOpenTxnTime returns the least event time at which a transaction holds a partition; op.Never if none does.
+func (s *eventStream) minOpenTxnTime(now int64) int64 {
 	least := op.Never
-	for _, t := range s.open {
-		if now < t.heard+longestHold {
+	for _, t := range s.openTxns {
+		if now < t.activeAt+maxTxnHold {
 			least = min(least, t.newest)
 		}
 	}
@@ -44,91 +44,91 @@ func (s *eventStream) noteTxn(a Append) {
 	s.advance(now)
 	s.endExpiredTxns(now)
 	if a.Txn == TxnsAbandoned {
-		for i := range s.open {
-			s.open[i].ends = true
+		for i := range s.openTxns {
+			s.openTxns[i].ends = true
 		}
 		return
 	}
-	i := slices.IndexFunc(s.open, func(t openTxn) bool { return t.partition == int64(a.Partition) && t.producer == a.Producer })
+	i := slices.IndexFunc(s.openTxns, func(t openTxn) bool { return t.partition == int64(a.Partition) && t.producer == a.Producer })
 	if i < 0 {
-		newest := s.settled
-		if !s.isWhole(a.Partition) {
+		newest := s.silentTime
+		if !s.countsForAllPartitions(a.Partition) {
 			newest = s.partition(a.Partition).newest
 		}
-		i, s.open = len(s.open), append(s.open, openTxn{partition: int64(a.Partition), producer: a.Producer, progress: progress{newest: newest}})
+		i, s.openTxns = len(s.openTxns), append(s.openTxns, openTxn{partition: int64(a.Partition), producer: a.Producer, timeProgress: timeProgress{newest: newest}})
 	}
-	s.open[i].heard, s.open[i].ends = now, a.Txn != TxnWrites
-	if a.Txn == TxnAborts && s.whole.newest != op.Before { // the producer is about to send the records again
-		s.staged = append(s.staged, stagedTime{a.Partition, op.Before})
+	s.openTxns[i].activeAt, s.openTxns[i].ends = now, a.Txn != TxnWrites
+	if a.Txn == TxnAborts && s.overall.newest != op.Before { // the producer is about to send the records again
+		s.pendingTimes = append(s.pendingTimes, partitionTime{a.Partition, op.Before})
 	}
 }
 
 func (s *eventStream) endExpiredTxns(now int64) {
-	s.open = slices.DeleteFunc(s.open, func(t openTxn) bool { return t.heard+longestHold <= now })
+	s.openTxns = slices.DeleteFunc(s.openTxns, func(t openTxn) bool { return t.activeAt+maxTxnHold <= now })
 }
 
 // endTxns removes the transactions that an append has ended, after its rows have been read.
 func (s *eventStream) endTxns() {
-	s.open = slices.DeleteFunc(s.open, func(t openTxn) bool { return t.ends })
+	s.openTxns = slices.DeleteFunc(s.openTxns, func(t openTxn) bool { return t.ends })
 }
 
 // endsTxn reports whether the append that is being read ends a transaction.
 func (s *eventStream) endsTxn() bool {
-	return slices.ContainsFunc(s.open, func(t openTxn) bool { return t.ends })
+	return slices.ContainsFunc(s.openTxns, func(t openTxn) bool { return t.ends })
 }
 
-// excuse discounts an outage of the server, between the log's times from and to, so that no partition counts as silent because of it. An
+// discountOutage discounts an outage of the server, between the log's times from and to, so that no partition counts as silent because of it. An
 // idle timeout that had not run out starts again, because producers need time to find out that the server is back.
-func (s *eventStream) excuse(from, to int64) {
+func (s *eventStream) discountOutage(from, to int64) {
 	for i, p := range s.partitions {
 		if !s.isSilent(p, from) {
-			s.partitions[i].heard = to
+			s.partitions[i].activeAt = to
 		}
 	}
-	for i := range s.marks {
-		s.marks[i].heard += to - from
+	for i := range s.samples {
+		s.samples[i].activeAt += to - from
 	}
-	for i := range s.open {
-		s.open[i].heard += to - from
+	for i := range s.openTxns {
+		s.openTxns[i].activeAt += to - from
 	}
 	if s.isIdle(from) {
-		s.whole.heard += to - from
+		s.overall.activeAt += to - from
 	} else {
-		s.whole.heard = to
+		s.overall.activeAt = to
 	}
-	s.recent = append(s.recent[:0], s.whole)
+	s.recent = append(s.recent[:0], s.overall)
 }
 
 // forgetWrongClock discards a partition's newest event time if it is ahead of the log's clock, once the partition continues with a time that
 // is not. The wrong time would otherwise become the watermark when the other partitions pause.
-func (s *eventStream) forgetWrongClock(t stagedTime, now int64) {
+func (s *eventStream) forgetWrongClock(t partitionTime, now int64) {
 	p, present := s.partition(t.partition), now+clockTolerance
-	if s.rules.released() || t.newest == op.Before || t.newest > present || p.newest <= present+s.delay {
+	if s.rules.isLegacy() || t.newest == op.Before || t.newest > present || p.newest <= present+s.delay {
 		return
 	}
-	p.newest, s.whole.newest = t.newest, op.Before
+	p.newest, s.overall.newest = t.newest, op.Before
 	for _, other := range s.partitions {
-		s.whole.newest = max(s.whole.newest, other.newest)
+		s.overall.newest = max(s.overall.newest, other.newest)
 	}
-	s.settled = min(s.settled, s.whole.newest)
-	for i := range s.marks {
-		s.marks[i].newest = min(s.marks[i].newest, s.whole.newest)
+	s.silentTime = min(s.silentTime, s.overall.newest)
+	for i := range s.samples {
+		s.samples[i].newest = min(s.samples[i].newest, s.overall.newest)
 	}
 }
 
-// excuse discounts an outage of the server that ends at now (Moment.Waited) for all of the view's streams. Each stream first advances to
+// discountOutage discounts an outage of the server that ends at now (Moment.Waited) for all of the view's streams. Each stream first advances to
 // the time of the previous append, because the view may have skipped that tick.
-func (c *closer) excuse(now int64) {
-	streams := slices.DeleteFunc(slices.Clone(c.streams), func(s *eventStream) bool { return s.rules.released() })
+func (c *watermarkTracker) discountOutage(now int64) {
+	streams := slices.DeleteFunc(slices.Clone(c.streams), func(s *eventStream) bool { return s.rules.isLegacy() })
 	for _, s := range streams {
 		s.advance(c.now)
 	}
 	for _, s := range streams {
-		s.excuse(c.now, now)
+		s.discountOutage(c.now, now)
 	}
 }
 
-// notesTxns reports whether a tick has a TxnEvent for one of the view's streams.
-func (c *closer) notesTxns(m *Moment) bool {
+// hasTxnEvent reports whether a tick has a TxnEvent for one of the view's streams.
+func (c *watermarkTracker) hasTxnEvent(m *Moment) bool {
 	return slices.ContainsFunc(m.Appends, func(a Append) bool { return a.Txn != 0 && c.follows(a.Relation) })
 }

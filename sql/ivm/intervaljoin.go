@@ -26,21 +26,21 @@ type joinBound struct {
 	slack int64
 }
 
-// clockChange is the most by which a local day differs from 24 hours.
-const clockChange = 2 * time.Hour
+// maxClockChange is the most by which a local day differs from 24 hours.
+const maxClockChange = 2 * time.Hour
 
 // joinBounds finds the bounds of the left and the right side, in equal windows or in comparisons of times; nil for a side without one.
 func (d *deriver) joinBounds(n *plan.Join) (bounds [2]*joinBound) {
 	p, inputs, width := partsOf(n), n.Inputs(), len(n.Left.Columns())
 	offer := func(side int, b joinBound) {
 		other := inputs[1-side]
-		covered := d.streams && d.of(other).exact(other, b.otherTime) || !d.streams && releasedCovers(other, b.otherTime)
+		covered := d.streamSemantics && d.propertiesOf(other).hasStrictFrontier(other, b.otherTime) || !d.streamSemantics && hasLegacyWatermark(other, b.otherTime)
 		if covered && (bounds[side] == nil || b.slack < bounds[side].slack) {
 			bounds[side] = &b
 		}
 	}
 	for i := range p.left {
-		if !p.normal[i] && isTime(p.left[i].Type()) {
+		if !p.needsNormalizing[i] && isTime(p.left[i].Type()) {
 			offer(0, joinBound{key: i, ownTime: p.left[i], otherTime: p.right[i]})
 			offer(1, joinBound{key: i, ownTime: p.right[i], otherTime: p.left[i]})
 		}
@@ -51,9 +51,9 @@ func (d *deriver) joinBounds(n *plan.Join) (bounds [2]*joinBound) {
 			continue
 		}
 		if high.Index < width {
-			offer(0, joinBound{key: -1, ownTime: high, otherTime: shift(low, -width), slack: slack})
+			offer(0, joinBound{key: -1, ownTime: high, otherTime: shiftColumns(low, -width), slack: slack})
 		} else {
-			offer(1, joinBound{key: -1, ownTime: shift(high, -width), otherTime: low, slack: slack})
+			offer(1, joinBound{key: -1, ownTime: shiftColumns(high, -width), otherTime: low, slack: slack})
 		}
 	}
 	return bounds
@@ -62,7 +62,7 @@ func (d *deriver) joinBounds(n *plan.Join) (bounds [2]*joinBound) {
 // timeComparison recognizes a condition on two timestamp columns that implies low <= high + slack. low is nil for any other condition.
 func timeComparison(cond expr.Expr) (low, high *expr.Column, slack int64) {
 	call, ok := cond.(*expr.Call)
-	if !ok || mirrored[call.Func.Name] == "" {
+	if !ok || commutedOperator[call.Func.Name] == "" {
 		return nil, nil, 0
 	}
 	// add processes one term of the lesser side minus the greater side. positive is the term's sign in that difference.
@@ -86,7 +86,7 @@ func timeComparison(cond expr.Expr) (low, high *expr.Column, slack int64) {
 				length = -length
 			}
 			if _, days, _ := e.Value.Interval(); days != 0 {
-				length += clockChange
+				length += maxClockChange
 			}
 			slack += length.Microseconds()
 			return ok
@@ -103,9 +103,9 @@ func timeComparison(cond expr.Expr) (low, high *expr.Column, slack int64) {
 	return low, high, slack
 }
 
-// expiring wraps a join of a final view so that watermarks free its state. keys has the indexes of each side's key columns.
-func (c *compiler) expiring(n *plan.Join, j *op.Join, sides [2]*stream, keys [2][]int) (processors.Operator, error) {
-	w, bounds := c.time.closer, c.derived.joinBounds(n)
+// wrapExpiringJoin wraps a join of a final view so that watermarks free its state. keys has the indexes of each side's key columns.
+func (c *compiler) wrapExpiringJoin(n *plan.Join, j *op.Join, sides [2]*nodeOutput, keys [2][]int) (processors.Operator, error) {
+	w, bounds := c.timed.finalWatermarks, c.derived.joinBounds(n)
 	if w == nil || !sides[0].appendOnly || !sides[1].appendOnly || bounds == [2]*joinBound{} {
 		return j, nil
 	}
@@ -114,31 +114,31 @@ func (c *compiler) expiring(n *plan.Join, j *op.Join, sides [2]*stream, keys [2]
 		if b == nil {
 			continue
 		}
-		x := &op.Expiry{Own: sides[side].at[columnOf(b.ownTime)], Other: sides[1-side].at[columnOf(b.otherTime)], Slack: b.slack, Open: unchanged}
+		x := &op.Expiry{Own: sides[side].columnIndex[columnOf(b.ownTime)], Other: sides[1-side].columnIndex[columnOf(b.otherTime)], Slack: b.slack, Open: identityTime}
 		expiring.Expiry[side] = x
 		if b.key >= 0 {
 			x.Own, x.Other = keys[side][b.key], keys[1-side][b.key]
 		}
-		if !c.derived.streams {
-			if err := w.releasedExpiry(n, side, b, expiring); err != nil {
+		if !c.derived.streamSemantics {
+			if err := w.setLegacyExpiry(n, side, b, expiring); err != nil {
 				return nil, err
 			}
 			continue
 		}
-		g, err := w.gaugeOf(c.derived.partnersOf(n, side, b))
+		g, err := w.trackFrontier(c.derived.partnerFrontier(n, side, b))
 		if err != nil {
 			return nil, err
 		}
-		x.Watermark, c.time.reach = &g.Watermark, later(c.time.reach, max(b.slack, 0))
-		w.wakesAt(g, func(watermark int64) bool { return expiring.Due(side, watermark) })
+		x.Watermark, c.timed.eventLifetime = &g.Watermark, addSaturating(c.timed.eventLifetime, max(b.slack, 0))
+		w.addDueCheck(g, func(watermark int64) bool { return expiring.Due(side, watermark) })
 	}
 	return expiring, nil
 }
 
-// partnersOf returns the watermark of the other side's time, which tells one side of a join when no more partners can come.
-func (d *deriver) partnersOf(n *plan.Join, side int, b *joinBound) *frontier {
+// partnerFrontier returns the watermark of the other side's time, which tells one side of a join when no more partners can come.
+func (d *deriver) partnerFrontier(n *plan.Join, side int, b *joinBound) *frontier {
 	other := n.Inputs()[1-side]
-	return d.of(other).frontierOf(other, b.otherTime)
+	return d.propertiesOf(other).frontierOf(other, b.otherTime)
 }
 
 // preservedSides lists the sides whose rows are emitted also without a partner.
@@ -147,7 +147,7 @@ var preservedSides = map[plan.JoinKind][]int{plan.Left: {0}, plan.Anti: {0}, pla
 // waitsForPartners reports whether an outer or anti join emits a row without a partner only when the watermark shows that none can come.
 func (d *deriver) waitsForPartners(n *plan.Join) bool {
 	sides := preservedSides[n.Kind]
-	if !d.waits() || len(sides) == 0 || temporal(n) || !d.of(n.Left).appendOnly() || !d.of(n.Right).appendOnly() {
+	if !d.mayAwaitWatermark() || len(sides) == 0 || isTemporalJoin(n) || !d.propertiesOf(n.Left).appendOnly() || !d.propertiesOf(n.Right).appendOnly() {
 		return false
 	}
 	bounds := d.joinBounds(n)
@@ -157,14 +157,14 @@ func (d *deriver) waitsForPartners(n *plan.Join) bool {
 // waitingJoin compiles a join for which waitsForPartners holds. An ordinary join emits each row without a partner at once, and retracts it
 // when a partner comes. Here those rows pass through an op.Sequence, which holds them until no retraction can follow. Pairs do not wait, and
 // neither do rows without a time, which can have no partner.
-func (c *compiler) waitingJoin(n *plan.Join, need map[int]bool) (*stream, error) {
+func (c *compiler) waitingJoin(n *plan.Join, need map[int]bool) (*nodeOutput, error) {
 	bounds, shifts := c.derived.joinBounds(n), [2]int{0, len(n.Left.Columns())}
 	var times, alone []expr.Expr // by preserved side: its time, and the test for its rows that have no partner
 	for _, side := range preservedSides[n.Kind] {
-		time := shift(bounds[side].ownTime, shifts[side])
+		time := shiftColumns(bounds[side].ownTime, shifts[side])
 		test := []expr.Expr{expr.IsNotNull(time)}
 		if n.Kind != plan.Anti {
-			test = append(test, &expr.IsNull{Arg: shift(bounds[side].otherTime, shifts[1-side])})
+			test = append(test, &expr.IsNull{Arg: shiftColumns(bounds[side].otherTime, shifts[1-side])})
 		}
 		times, alone = append(times, time), append(alone, expr.Conjunction(test))
 	}
@@ -174,16 +174,16 @@ func (c *compiler) waitingJoin(n *plan.Join, need map[int]bool) (*stream, error)
 	}
 	rest, wires := all, make([]circuit.Wire, 1)
 	for i, side := range preservedSides[n.Kind] {
-		waiting, err := c.where(all, all.local(alone[i]))
+		waiting, err := c.addFilter(all, all.remap(alone[i]))
 		if err != nil {
 			return nil, err
 		}
-		q := sequencing{label: "wait for a partner", input: n, time: times[i], read: need, output: n.Cols, need: need, run: emitAll}
-		final, err := c.addSequence(waiting, q, op.SequenceSpec{KeepLate: true}, c.derived.partnersOf(n, side, bounds[side]).lagging(bounds[side].slack))
+		q := machineSpec{label: "wait for a partner", input: n, time: times[i], read: need, output: n.Cols, need: need, run: emitAll}
+		final, err := c.addSequence(waiting, q, op.SequenceSpec{KeepLate: true}, c.derived.partnerFrontier(n, side, bounds[side]).withLag(bounds[side].slack))
 		if err != nil {
 			return nil, err
 		}
-		if rest, err = c.where(rest, rest.local(&expr.Not{Arg: alone[i]})); err != nil {
+		if rest, err = c.addFilter(rest, rest.remap(&expr.Not{Arg: alone[i]})); err != nil {
 			return nil, err
 		}
 		wires = append(wires, final.wire)
@@ -191,13 +191,13 @@ func (c *compiler) waitingJoin(n *plan.Join, need map[int]bool) (*stream, error)
 	columns := sortedColumns(need)
 	exprs, names, at := make([]expr.Expr, len(columns)), make([]string, len(columns)), map[int]int{}
 	for i, column := range columns {
-		exprs[i], names[i], at[column] = retyped(rest.column(rest.at[column]), n.Cols[column].Type), n.Cols[column].Name, i
+		exprs[i], names[i], at[column] = withType(rest.column(rest.columnIndex[column]), n.Cols[column].Type), n.Cols[column].Name, i
 	}
 	out, err := c.project(rest, exprs, names)
 	if err != nil {
 		return nil, err
 	}
 	wires[0] = out.wire
-	out.at, out.wire = at, c.graph.Add(op.Union{}, "union all", wires...)
+	out.columnIndex, out.wire = at, c.graph.Add(op.Union{}, "union all", wires...)
 	return out, nil
 }

@@ -63,8 +63,8 @@ type Options struct {
 	// Arrivals is set for the second stage of a Final view with catalog.Stage.Streams, which merges the results of shards. See arrivals.go.
 	Arrivals *Arrivals
 
-	// released compiles the plan as earlier releases did, without later corrections that change its hash: see Program.Released.
-	released bool
+	// legacy compiles the plan as earlier releases did, without later corrections that change its hash: see Program.Released.
+	legacy bool
 }
 
 // corrections returns the version up to which corrections of wrong results apply to the circuit. A stored view keeps the version of its
@@ -130,7 +130,7 @@ type Program struct {
 
 	node              plan.Node // node is the plan after rewriting, or nil with class Recompute
 	graph             *circuit.Circuit
-	time              *timed
+	timed             *timedCircuit
 	unboundedRetained []string  // replaces Unbounded while the view has a retention
 	source            plan.Node // source and options are the arguments of Compile
 	options           Options
@@ -140,15 +140,17 @@ type Program struct {
 // old plan, and which cannot be computed again because its input has expired.
 func (p *Program) Released(ctx context.Context) (*Program, error) {
 	o := p.options
-	o.released = true
+	o.legacy = true
 	return Compile(ctx, p.source, o)
 }
 
 // Zone returns the time zone of the view's expressions.
-func (p *Program) Zone() *time.Location { return cmp.Or(p.time.zone, time.UTC) }
+func (p *Program) Zone() *time.Location { return cmp.Or(p.timed.zone, time.UTC) }
 
 // Windowed reports whether the view groups by time buckets or is final. The rows of its past windows are then meant to stay.
-func (p *Program) Windowed() bool { return len(p.time.kept) > 0 || p.time.closer != nil }
+func (p *Program) Windowed() bool {
+	return len(p.timed.keptInputs) > 0 || p.timed.finalWatermarks != nil
+}
 
 // notIncremental is the error of a plan that has no incremental form. compileAs then falls back to class Recompute.
 type notIncremental struct{ reason string }
@@ -171,7 +173,7 @@ func Compile(ctx context.Context, node plan.Node, o Options) (*Program, error) {
 
 // compileAs compiles the plan incrementally if it can, and with class Recompute otherwise.
 func compileAs(ctx context.Context, node plan.Node, o Options) (*Program, error) {
-	if !o.released {
+	if !o.legacy {
 		node = optimize.ExplicitOrder(optimize.BreakTies(node))
 	}
 	p, err := compileIncremental(ctx, node, o)
@@ -203,8 +205,8 @@ func compileIncremental(ctx context.Context, node plan.Node, o Options) (*Progra
 	if o.ForceRecompute {
 		return nil, unsupported("asked for")
 	}
-	if o.released {
-		node = withReleasedExprs(node)
+	if o.legacy {
+		node = withLegacyExprs(node)
 	}
 	node = plan.Rewrite(optimize.Decorrelate(node), func(n plan.Node) plan.Node { return withClock(n, o.Zone != nil) })
 	if err := checkFunctions(node, o.Semantics); err != nil {
@@ -213,18 +215,18 @@ func compileIncremental(ctx context.Context, node plan.Node, o Options) (*Progra
 	if err := checkLookups(node, map[*plan.Binding]bool{}); err != nil {
 		return nil, err
 	}
-	c := &compiler{ctx: ctx, derived: newDeriver(o), bindings: map[*plan.Binding]*stream{}, sessionChecks: map[plan.Node][]expr.Expr{},
-		time: &timed{zone: o.Zone, watermarks: newCloser(o.Zone), arrivals: o.Arrivals}}
-	c.time.watermarks.view, c.time.watermarks.shared = o.View, o.SharedTime
-	c.graph.Variant, c.released, c.stopsEarly = o.variant(), o.released, hasUnsortedLimit(node)
+	c := &compiler{ctx: ctx, derived: newDeriver(o), bindings: map[*plan.Binding]*nodeOutput{}, sessionChecks: map[plan.Node][]expr.Expr{},
+		timed: &timedCircuit{zone: o.Zone, watermarks: newWatermarkTracker(o.Zone), arrivals: o.Arrivals}}
+	c.timed.watermarks.view, c.timed.watermarks.isSharded = o.View, o.SharedTime
+	c.graph.Variant, c.legacy, c.stopsEarly = o.variant(), o.legacy, hasUnsortedLimit(node)
 	node = inOnePass(pushFunctions(node, o.corrections()))
-	if o.Final && c.derived.isolates {
+	if o.Final && c.derived.watermarkSemantics {
 		node = c.derived.inTimeOrder(plan.Rewrite(node, withLocalTimes))
 	}
 	if o.Final {
-		c.time.closer = c.time.watermarks
+		c.timed.finalWatermarks = c.timed.watermarks
 	} else {
-		c.time.tier = tierOf(node)
+		c.timed.tier = tierOf(node)
 	}
 	s, err := c.compile(node, allColumns(node))
 	if err != nil {
@@ -238,23 +240,23 @@ func compileIncremental(ctx context.Context, node plan.Node, o Options) (*Progra
 	if err != nil {
 		return nil, err
 	}
-	top := c.derived.of(node)
+	top := c.derived.propertiesOf(node)
 	eventTimes, err := c.completeWatermarks(node, top)
 	if err != nil {
 		return nil, err
 	}
-	c.time.kept = keptInputs(node, c.time.tier)
-	p := &Program{Circuit: c.time.over(g), time: c.time, graph: g, Output: node.Columns(), Schema: out.schema, node: node,
-		Key: top.key(), AppendOnly: top.appendOnly(), EventTimes: eventTimes, Interleaved: !top.ordered, Stateless: top.rowByRow && len(c.time.lookingUp) == 0}
-	c.time.noteEvents(node, top, o)
-	c.time.program = p
-	if c.derived.waits() && !top.appendOnly() {
-		p.NotFinal = fmt.Sprintf("the rows are not final, because they depend on %s: compute that in a view over this one", top.retracts)
+	c.timed.keptInputs = keptInputs(node, c.timed.tier)
+	p := &Program{Circuit: c.timed.attachGraph(g), timed: c.timed, graph: g, Output: node.Columns(), Schema: out.schema, node: node,
+		Key: top.key(), AppendOnly: top.appendOnly(), EventTimes: eventTimes, Interleaved: !top.ordered, Stateless: top.rowByRow && len(c.timed.lookupStreams) == 0}
+	c.timed.noteEvents(node, top, o)
+	c.timed.program = p
+	if c.derived.mayAwaitWatermark() && !top.appendOnly() {
+		p.NotFinal = fmt.Sprintf("the rows are not final, because they depend on %s: compute that in a view over this one", top.retractReason)
 	}
 	p.Selections = c.completeSelections()
 	p.Inputs = slices.DeleteFunc(c.inputs, func(in Input) bool { return in.Relation == clock.ID })
 	p.Restless, p.Unbounded = len(p.Inputs) < len(c.inputs), warningsOf(node, o, nil)
-	if t := c.time.tier; t != nil {
+	if t := c.timed.tier; t != nil {
 		p.unboundedRetained = warningsOf(node, o, t.node)
 	}
 	p.ReadsAll = c.readsAll
@@ -267,19 +269,19 @@ func compileIncremental(ctx context.Context, node plan.Node, o Options) (*Progra
 // completeWatermarks finishes the view's tracking of watermarks once all operators are compiled. It returns the columns whose watermarks
 // the view passes on to its readers.
 func (c *compiler) completeWatermarks(node plan.Node, top *properties) (columns []int, err error) {
-	w := c.time.watermarks
-	if c.derived.final && len(w.gauges) == 0 && (c.derived.streams || len(w.streams) == 0) {
+	w := c.timed.watermarks
+	if c.derived.final && len(w.frontiers) == 0 && (c.derived.streamSemantics || len(w.streams) == 0) {
 		return nil, errNothingFinal(node, top)
 	}
-	if c.derived.streams {
+	if c.derived.streamSemantics {
 		if top.appendOnly() {
-			columns = top.exported(c.derived.final && c.derived.isolates)
+			columns = top.exportedColumns(c.derived.final && c.derived.watermarkSemantics)
 		}
 		err = w.export(&top.eventTimes, columns)
 		w.complete(c.derived.final)
 	}
 	if len(w.streams) == 0 {
-		c.time.watermarks = nil
+		c.timed.watermarks = nil
 	}
 	return columns, err
 }
@@ -288,7 +290,7 @@ func (c *compiler) completeWatermarks(node plan.Node, top *properties) (columns 
 func errNothingFinal(node plan.Node, top *properties) error {
 	reason, timed := "Nothing in the query waits for a watermark.", false
 	if !top.appendOnly() {
-		reason = fmt.Sprintf("The rows can change, because they depend on %s.", top.retracts)
+		reason = fmt.Sprintf("The rows can change, because they depend on %s.", top.retractReason)
 	}
 	var untimed *catalog.Relation
 	visitNodes(node, func(n plan.Node) {
@@ -315,7 +317,7 @@ func errNothingFinal(node plan.Node, top *properties) error {
 
 // compileRecompute makes the circuit that runs the plan as a whole.
 func compileRecompute(node plan.Node, o Options, reason string) (*Program, error) {
-	p := &Program{Output: node.Columns(), Class: Recompute, Reason: reason, Restless: callsNow(node), time: &timed{zone: o.Zone}}
+	p := &Program{Output: node.Columns(), Class: Recompute, Reason: reason, Restless: callsNow(node), timed: &timedCircuit{zone: o.Zone}}
 	g := circuit.Graph{Variant: o.variant()}
 	var wires []circuit.Wire
 	seen := map[delta.RelationID]bool{}
@@ -328,13 +330,13 @@ func compileRecompute(node plan.Node, o Options, reason string) (*Program, error
 		wires = append(wires, g.Input(s.Relation.ID, nil, "scan "+s.Relation.Name))
 		p.Inputs = append(p.Inputs, Input{Relation: s.Relation.ID, Name: s.Relation.Name})
 	})
-	p.time.volatile = checkFunctions(node, o.Semantics) != nil
+	p.timed.volatile = checkFunctions(node, o.Semantics) != nil
 	schema := &row.Schema{}
 	for _, c := range node.Columns() {
 		schema.Columns = append(schema.Columns, row.Column{Name: c.Name, Type: c.Type})
 	}
 	p.Schema = row.ArrowSchema(schema)
-	q, err := op.NewRecompute(p.Schema, p.time.queryOf(node, o.Recompute, schema), p.time.volatile)
+	q, err := op.NewRecompute(p.Schema, p.timed.queryOf(node, o.Recompute, schema), p.timed.volatile)
 	if err != nil {
 		return nil, err
 	}

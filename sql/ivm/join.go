@@ -37,8 +37,8 @@ func keyType(l, r row.Type) (row.Type, bool) {
 	return l, true
 }
 
-// widened casts a key to the common type that keyType has chosen, if that changes its Arrow form.
-func widened(e expr.Expr, to row.Type) expr.Expr {
+// widenKey casts a key to the common type that keyType has chosen, if that changes its Arrow form.
+func widenKey(e expr.Expr, to row.Type) expr.Expr {
 	if k := row.KindOf(to.OID); (k == row.KindInt || k == row.KindFloat) && e.Type().OID != to.OID {
 		if e.Type().OID == row.Int2 || e.Type().OID == row.Int4 || e.Type().OID == row.Float4 {
 			return &expr.Cast{Arg: e, To: to, Context: expr.Implicit}
@@ -49,9 +49,9 @@ func widened(e expr.Expr, to row.Type) expr.Expr {
 
 // joinParts are a join's keys and condition as operators take them.
 type joinParts struct {
-	left, right []expr.Expr // equal pairs, each over its own input
-	normal      []bool      // whether each pair needs the normal form of row.AppendKey
-	cond        expr.Expr   // over the left columns, then the right ones
+	left, right      []expr.Expr // equal pairs, each over its own input
+	needsNormalizing []bool      // whether each pair needs the normal form of row.AppendKey
+	cond             expr.Expr   // over the left columns, then the right ones
 }
 
 func partsOf(n *plan.Join) joinParts {
@@ -73,12 +73,12 @@ func partsOf(n *plan.Join) joinParts {
 			conds = append(conds, &expr.Call{Func: n.Eq[i], Args: []expr.Expr{l, moved}, Typ: row.T(row.Bool)})
 			continue
 		}
-		p.left, p.right = append(p.left, widened(l, t)), append(p.right, widened(r, t))
-		same := exact(l.Type()) && exact(r.Type())
+		p.left, p.right = append(p.left, widenKey(l, t)), append(p.right, widenKey(r, t))
+		same := hasByteEquality(l.Type()) && hasByteEquality(r.Type())
 		if row.KindOf(l.Type().OID) == row.KindNumeric {
 			same = same && l.Type() == r.Type()
 		}
-		p.normal = append(p.normal, !same)
+		p.needsNormalizing = append(p.needsNormalizing, !same)
 	}
 	if n.Cond != nil {
 		conds = append(conds, n.Cond)
@@ -93,7 +93,7 @@ func partsOf(n *plan.Join) joinParts {
 	return p
 }
 
-func (c *compiler) join(n *plan.Join, need map[int]bool) (*stream, error) {
+func (c *compiler) join(n *plan.Join, need map[int]bool) (*nodeOutput, error) {
 	if n.Lateral {
 		return c.lateral(n, need)
 	}
@@ -109,7 +109,7 @@ func (c *compiler) join(n *plan.Join, need map[int]bool) (*stream, error) {
 	return c.hashJoin(n, need)
 }
 
-func (c *compiler) hashJoin(n *plan.Join, need map[int]bool) (*stream, error) {
+func (c *compiler) hashJoin(n *plan.Join, need map[int]bool) (*nodeOutput, error) {
 	p := partsOf(n)
 	width := len(n.Left.Columns())
 	kept := need
@@ -117,25 +117,25 @@ func (c *compiler) hashJoin(n *plan.Join, need map[int]bool) (*stream, error) {
 		kept = columnsOf(need, p.cond)
 	}
 	leftNeed, rightNeed := sidesOf(kept, width)
-	l, leftKeys, err := c.joinSide(n.Left, columnsOf(leftNeed, p.left...), p.left, p.normal)
+	l, leftKeys, err := c.joinSide(n.Left, columnsOf(leftNeed, p.left...), p.left, p.needsNormalizing)
 	if err != nil {
 		return nil, err
 	}
-	r, rightKeys, err := c.joinSide(n.Right, columnsOf(rightNeed, p.right...), p.right, p.normal)
+	r, rightKeys, err := c.joinSide(n.Right, columnsOf(rightNeed, p.right...), p.right, p.needsNormalizing)
 	if err != nil {
 		return nil, err
 	}
 	kind := joinKinds[n.Kind]
 	spec := op.JoinSpec{Kind: kind, LeftKeys: leftKeys, RightKeys: rightKeys}
-	out := &stream{at: map[int]int{}}
-	pair := &stream{at: map[int]int{}} // the columns that the condition sees
-	pair.carry(l, sortedColumns(leftNeed), 0)
-	pair.carry(r, sortedColumns(rightNeed), width)
-	spec.LeftColumns, spec.RightColumns = l.places(sortedColumns(leftNeed)), r.places(sortedColumns(rightNeed))
+	out := &nodeOutput{columnIndex: map[int]int{}}
+	pair := &nodeOutput{columnIndex: map[int]int{}} // the columns that the condition sees
+	pair.appendColumns(l, sortedColumns(leftNeed), 0)
+	pair.appendColumns(r, sortedColumns(rightNeed), width)
+	spec.LeftColumns, spec.RightColumns = l.indexesOf(sortedColumns(leftNeed)), r.indexesOf(sortedColumns(rightNeed))
 	label := fmt.Sprintf("%s join on %v = %v keep %v, %v", kind, leftKeys, rightKeys, spec.LeftColumns, spec.RightColumns)
 	if p.cond != nil {
-		cond := pair.local(p.cond)
-		program, err := c.vector([]expr.Expr{cond}, []string{"cond"}, pair)
+		cond := pair.remap(p.cond)
+		program, err := c.compileExprs([]expr.Expr{cond}, []string{"cond"}, pair)
 		if err != nil {
 			return nil, err
 		}
@@ -146,20 +146,20 @@ func (c *compiler) hashJoin(n *plan.Join, need map[int]bool) (*stream, error) {
 	if err != nil {
 		return nil, err
 	}
-	out.at, out.types, out.schema = pair.at, pair.types, j.Schema()
+	out.columnIndex, out.types, out.schema = pair.columnIndex, pair.types, j.Schema()
 	if kind == op.Semi || kind == op.Anti {
 		out.types = pair.types[:len(spec.LeftColumns)]
 	}
-	operator, err := c.joinOperator(n, j, [2]*stream{l, r}, [2][]int{leftKeys, rightKeys}, &label)
+	operator, err := c.joinOperator(n, j, [2]*nodeOutput{l, r}, [2][]int{leftKeys, rightKeys}, &label)
 	if err != nil {
 		return nil, err
 	}
-	out.wire = c.addFallible(operator, label, pair.named(slices.Concat(n.Left.Columns(), n.Right.Columns())).naming, l.wire, r.wire)
+	out.wire = c.addFallible(operator, label, pair.withNaming(slices.Concat(n.Left.Columns(), n.Right.Columns())).naming, l.wire, r.wire)
 	return out, nil
 }
 
 // joinSide compiles an input with its key columns.
-func (c *compiler) joinSide(n plan.Node, need map[int]bool, keys []expr.Expr, normal []bool) (*stream, []int, error) {
+func (c *compiler) joinSide(n plan.Node, need map[int]bool, keys []expr.Expr, normal []bool) (*nodeOutput, []int, error) {
 	s, err := c.compile(n, need)
 	if err != nil {
 		return nil, nil, err
@@ -167,9 +167,9 @@ func (c *compiler) joinSide(n plan.Node, need map[int]bool, keys []expr.Expr, no
 	var plain []expr.Expr
 	var computed []keyColumn
 	for i, k := range keys {
-		local := s.local(k)
+		local := s.remap(k)
 		if normal[i] {
-			computed = append(computed, keyColumn{exprs: []expr.Expr{local}, normal: true})
+			computed = append(computed, keyColumn{exprs: []expr.Expr{local}, isEqualityKey: true})
 		} else {
 			plain = append(plain, local)
 		}

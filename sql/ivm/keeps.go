@@ -30,14 +30,14 @@ func ExpiredOf(view delta.RelationID) delta.RelationID { return view | clock.ID 
 type keptInput struct {
 	relation *catalog.Relation
 	// finer is the relation's own circuit, if it is a tier that is running.
-	finer *timed
+	finer *timedCircuit
 	// floor is the first bucket of finer whose expired rows stay in this view. It is op.Before unless the view has run under an earlier
 	// release that did not recognize its bucket expression, and has therefore already subtracted the older buckets.
 	floor int64
-	// findsFloor says that such a release wrote the checkpoint, so StandOn must set floor.
-	findsFloor bool
-	// unseen are the expired rows that finer still holds, which a backfill must read too. It may be nil.
-	unseen *circuit.Rows
+	// needsFloor says that such a release wrote the checkpoint, so StandOn must set floor.
+	needsFloor bool
+	// hiddenRows are the expired rows that finer still holds, which a backfill must read too. It may be nil.
+	hiddenRows *circuit.Rows
 }
 
 // keptInputs returns the inputs whose expired rows stay in the view's time buckets. If the view is a tier, the relation from whose time it
@@ -56,7 +56,7 @@ func keptInputs(node plan.Node, of *tier) (kept []*keptInput) {
 	})
 	done := map[delta.RelationID]bool{}
 	for _, s := range scans {
-		if !slices.Contains(bucketed, s) && (of == nil || of.line.relation.ID != s.Relation.ID) {
+		if !slices.Contains(bucketed, s) && (of == nil || of.timeline.relation.ID != s.Relation.ID) {
 			done[s.Relation.ID] = true
 		}
 	}
@@ -84,9 +84,9 @@ func groupsOf(n plan.Node) []expr.Expr {
 
 func (k *keptInput) isView() bool { return k.relation.Kind == catalog.MaterializedView }
 
-func (t *timed) keptInput(id delta.RelationID) *keptInput {
-	if i := slices.IndexFunc(t.kept, func(k *keptInput) bool { return k.relation.ID == id }); i >= 0 {
-		return t.kept[i]
+func (t *timedCircuit) keptInput(id delta.RelationID) *keptInput {
+	if i := slices.IndexFunc(t.keptInputs, func(k *keptInput) bool { return k.relation.ID == id }); i >= 0 {
+		return t.keptInputs[i]
 	}
 	return nil
 }
@@ -110,11 +110,11 @@ func (k *keptInput) withExpired(inputs map[delta.RelationID]delta.Delta) (proces
 	return all, err
 }
 
-// withUnseen adds to what a backfill reads the expired rows that the input views still hold (see TakeHidden).
-func (t *timed) withUnseen(read circuit.Source) circuit.Source {
+// withHiddenRows adds to what a backfill reads the expired rows that the input views still hold (see TakeHidden).
+func (t *timedCircuit) withHiddenRows(read circuit.Source) circuit.Source {
 	return func(id delta.RelationID, columns []int, yield func(processors.Batch) error) error {
 		if k := t.keptInput(id); k != nil {
-			if err := k.unseen.Each(func(b processors.Batch) error { return yieldColumns(b, columns, yield) }); err != nil {
+			if err := k.hiddenRows.Each(func(b processors.Batch) error { return yieldColumns(b, columns, yield) }); err != nil {
 				return err
 			}
 		}
@@ -122,55 +122,55 @@ func (t *timed) withUnseen(read circuit.Source) circuit.Source {
 	}
 }
 
-// dropUnseen frees what TakeHidden has copied.
-func (t *timed) dropUnseen() {
-	for _, k := range t.kept {
-		k.unseen.Close()
-		k.unseen = nil
+// dropHiddenRows frees what TakeHidden has copied.
+func (t *timedCircuit) dropHiddenRows() {
+	for _, k := range t.keptInputs {
+		k.hiddenRows.Close()
+		k.hiddenRows = nil
 	}
 }
 
 // Keeps reports whether the rows that expire from a relation stay in the view's buckets. A view with the class Recompute keeps none.
-func (p *Program) Keeps(id delta.RelationID) bool { return p.time.keptInput(id) != nil }
+func (p *Program) Keeps(id delta.RelationID) bool { return p.timed.keptInput(id) != nil }
 
 // StandOn connects the view to finer, the Program of an input view whose expired rows it keeps (see Keeps). finer is nil if that view is
 // not running. finer must take each tick before this view does, and the two must never step concurrently.
 func (p *Program) StandOn(id delta.RelationID, finer *Program) {
-	k := p.time.keptInput(id)
+	k := p.timed.keptInput(id)
 	k.finer = nil
-	if finer != nil && finer.time.tier != nil {
-		k.finer = finer.time
-		if k.findsFloor {
+	if finer != nil && finer.timed.tier != nil {
+		k.finer = finer.timed
+		if k.needsFloor {
 			k.floor = k.finer.tier.horizon
 		}
 	}
-	k.findsFloor = false
+	k.needsFloor = false
 }
 
 // StandAlone undoes StandOn for all inputs, which may then step at any time.
 func (p *Program) StandAlone() {
-	for _, k := range p.time.kept {
+	for _, k := range p.timed.keptInputs {
 		k.finer = nil
 	}
 }
 
 // TakeHidden is called before Fill. It copies the expired rows that the input views (see StandOn) still hold and may yet retract.
 func (p *Program) TakeHidden(ctx context.Context) error {
-	for _, k := range p.time.kept {
+	for _, k := range p.timed.keptInputs {
 		finer := k.finer
-		if finer == nil || !finer.expiring() {
+		if finer == nil || !finer.hasExpiredBuckets() {
 			continue
 		}
-		k.unseen.Close()
-		k.unseen = finer.NewRows()
+		k.hiddenRows.Close()
+		k.hiddenRows = finer.NewRows()
 		keep := func(gone processors.Batch) error {
-			rows := finer.owned(negated(gone))
+			rows := finer.filterOwned(negateWeights(gone))
 			defer rows.Release()
 			gone.Release()
 			if err := context.Cause(ctx); err != nil {
 				return err
 			}
-			return k.unseen.Add(rows)
+			return k.hiddenRows.Add(rows)
 		}
 		// A cancelled step would break the finer view's circuit. A failure of its store is a panic.
 		if err := errs.Guard(func() error { return finer.retractHidden(context.WithoutCancel(ctx), keep) }); err != nil {
@@ -181,12 +181,12 @@ func (p *Program) TakeHidden(ctx context.Context) error {
 }
 
 // retractHidden hands a tier's rows of all hidden buckets to take, in pieces and with weight -1.
-func (t *timed) retractHidden(ctx context.Context, take func(processors.Batch) error) error {
-	t.tier.lending.Lock()
-	defer t.tier.lending.Unlock()
+func (t *timedCircuit) retractHidden(ctx context.Context, take func(processors.Batch) error) error {
+	t.tier.hiddenRowsMu.Lock()
+	defer t.tier.hiddenRowsMu.Unlock()
 	t.meter = processors.Meter{}
 	buckets, horizon := t.tier.buckets, t.tier.horizon
-	if err := t.history.retractHidden(horizon, int(t.piece), take); err != nil {
+	if err := t.history.retractHidden(horizon, int(t.pieceBytes), take); err != nil {
 		return err
 	}
 	takeSelected := func() error {
@@ -202,7 +202,7 @@ func (t *timed) retractHidden(ctx context.Context, take func(processors.Batch) e
 	}
 	defer buckets.EndParts()
 	for more := true; more; {
-		more = buckets.RetractPart(op.Before, horizon, int(t.piece))
+		more = buckets.RetractPart(op.Before, horizon, int(t.pieceBytes))
 		if err := takeSelected(); err != nil {
 			return err
 		}

@@ -16,8 +16,8 @@ import (
 type uniqueness struct {
 	// keys are lists of columns in which no two rows are equal, the preferred key first. NULLs count as equal.
 	keys [][]int
-	// twins maps a column of times to an earlier column from which it differs by a constant, as window_end does from window_start.
-	twins map[int]int
+	// shiftedFrom maps a column of times to an earlier column from which it differs by a constant, as window_end does from window_start.
+	shiftedFrom map[int]int
 	// notNull are the columns that come from a primary key, and that no outer join has padded. NOT NULL does not count, because it can be
 	// dropped while a view keeps its key.
 	notNull []int
@@ -43,28 +43,28 @@ func (u *uniqueness) isNeverNull(key []int) bool {
 	return slices.ContainsFunc(key, func(column int) bool { return slices.Contains(u.notNull, column) })
 }
 
-// namedBy reports whether some expressions include all columns of the preferred key.
-func (u *uniqueness) namedBy(exprs []expr.Expr) bool {
+// isKeyCoveredBy reports whether some expressions include all columns of the preferred key.
+func (u *uniqueness) isKeyCoveredBy(exprs []expr.Expr) bool {
 	return u.key() != nil && !slices.ContainsFunc(u.key(), func(column int) bool {
 		return !slices.ContainsFunc(exprs, func(e expr.Expr) bool { return columnOf(e) == column })
 	})
 }
 
-// project returns the uniqueness of expressions over the node's columns. With byTwins, a time that differs from a key column by a constant,
+// project returns the uniqueness of expressions over the node's columns. With allowShifts, a time that differs from a key column by a constant,
 // as window_end does from window_start, may replace that column.
-func (u *uniqueness) project(exprs []expr.Expr, byTwins bool) uniqueness {
-	out, times := uniqueness{twins: map[int]int{}}, map[int]expr.Expr{}
+func (u *uniqueness) project(exprs []expr.Expr, allowShifts bool) uniqueness {
+	out, times := uniqueness{shiftedFrom: map[int]int{}}, map[int]expr.Expr{}
 	first := map[string]int{}
 	for i, e := range exprs {
 		if slices.Contains(u.notNull, columnOf(e)) {
 			out.notNull = append(out.notNull, i)
 		}
-		if !byTwins || !isTime(e.Type()) {
+		if !allowShifts || !isTime(e.Type()) {
 			continue
 		}
 		times[i] = u.unshifted(e)
-		if twin, ok := first[describe(times[i])]; ok {
-			out.twins[i] = twin
+		if base, ok := first[describe(times[i])]; ok {
+			out.shiftedFrom[i] = base
 		} else {
 			first[describe(times[i])] = i
 		}
@@ -74,7 +74,7 @@ func (u *uniqueness) project(exprs []expr.Expr, byTwins bool) uniqueness {
 			return at
 		}
 		for i := range exprs {
-			if times[i] != nil && columnOf(times[i]) == u.firstTwin(column) {
+			if times[i] != nil && columnOf(times[i]) == u.baseColumn(column) {
 				return i
 			}
 		}
@@ -94,9 +94,9 @@ func (u *uniqueness) project(exprs []expr.Expr, byTwins bool) uniqueness {
 	return out
 }
 
-func (u *uniqueness) firstTwin(column int) int {
-	if twin, ok := u.twins[column]; ok {
-		return twin
+func (u *uniqueness) baseColumn(column int) int {
+	if base, ok := u.shiftedFrom[column]; ok {
+		return base
 	}
 	return column
 }
@@ -106,7 +106,7 @@ func (u *uniqueness) firstTwin(column int) int {
 func (u *uniqueness) unshifted(e expr.Expr) expr.Expr {
 	e, _ = withoutShift(e)
 	if column := columnOf(e); column >= 0 {
-		return &expr.Column{Index: u.firstTwin(column), Typ: e.Type()}
+		return &expr.Column{Index: u.baseColumn(column), Typ: e.Type()}
 	}
 	return e
 }
@@ -155,7 +155,7 @@ func (u *uniqueness) withRanks(groups []expr.Expr, b *rankBound) uniqueness {
 	if len(key) == 0 || slices.Contains(key, -1) || b != nil && b.spec.Ranking != op.RowNumber {
 		return *u
 	}
-	return uniqueness{keys: append([][]int{key}, u.keys...), twins: u.twins, notNull: u.notNull}
+	return uniqueness{keys: append([][]int{key}, u.keys...), shiftedFrom: u.shiftedFrom, notNull: u.notNull}
 }
 
 // joinedUniqueness has the left key when each left row has at most one partner, and otherwise the keys of both sides together.
@@ -163,10 +163,10 @@ func joinedUniqueness(n *plan.Join, l, r *uniqueness, width int) uniqueness {
 	if n.Kind == plan.Semi || n.Kind == plan.Anti {
 		return *l
 	}
-	out := uniqueness{twins: map[int]int{}}
-	maps.Copy(out.twins, l.twins)
-	for column, twin := range r.twins {
-		out.twins[column+width] = twin + width
+	out := uniqueness{shiftedFrom: map[int]int{}}
+	maps.Copy(out.shiftedFrom, l.shiftedFrom)
+	for column, base := range r.shiftedFrom {
+		out.shiftedFrom[column+width] = base + width
 	}
 	if n.Kind == plan.Inner || n.Kind == plan.Left {
 		out.notNull = slices.Clone(l.notNull)
@@ -179,7 +179,7 @@ func joinedUniqueness(n *plan.Join, l, r *uniqueness, width int) uniqueness {
 	if r.key() == nil {
 		return out
 	}
-	single := (n.Kind == plan.Inner || n.Kind == plan.Left) && r.namedBy(n.RightKeys)
+	single := (n.Kind == plan.Inner || n.Kind == plan.Left) && r.isKeyCoveredBy(n.RightKeys)
 	for _, key := range l.keys {
 		// Each side may have a row without a partner whose key is all NULL, and padding makes the keys of those two rows equal.
 		if n.Kind == plan.Full && !l.isNeverNull(key) && !r.isNeverNull(r.key()) {

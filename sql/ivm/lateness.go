@@ -16,8 +16,8 @@ import (
 const (
 	// latenessPeriod is how long a watermark may be held back without a warning. Late rows are counted for one to two such periods.
 	latenessPeriod = int64(5 * time.Minute / time.Microsecond)
-	// A partition gets a warning if more than 1/lateShare of its rows are late, and the late rows number at least leastLate.
-	lateShare, leastLate = 100, 10
+	// A partition gets a warning if more than 1/lateShare of its rows are late, and the late rows number at least minLateRows.
+	lateShare, minLateRows = 100, 10
 )
 
 // lateness has the statistics for the warnings about a stream's watermark. It affects no row, and is not saved in checkpoints.
@@ -33,13 +33,13 @@ type lateness struct {
 type tally struct{ rows, late int64 }
 
 func (l *lateness) count(a Append, rows, late int64) {
-	l.turn(a.Time.UnixMicro())
+	l.rotatePeriod(a.Time.UnixMicro())
 	t := l.tallies[0][a.Partition]
 	l.tallies[0][a.Partition] = tally{t.rows + rows, t.late + late}
 }
 
-// turn starts a new period if now lies outside the current one.
-func (l *lateness) turn(now int64) {
+// rotatePeriod starts a new period if now lies outside the current one.
+func (l *lateness) rotatePeriod(now int64) {
 	period := now / latenessPeriod
 	if period == l.period && l.tallies[0] != nil {
 		return
@@ -58,8 +58,8 @@ func (l *lateness) noteProgress(reached, newest, now int64) {
 	}
 }
 
-// worst returns the partition with the most late rows among those that have too many, at a time.
-func (l *lateness) worst(now int64) (partition int32, most tally) {
+// worstPartition returns the partition with the most late rows among those that have too many, at a time.
+func (l *lateness) worstPartition(now int64) (partition int32, most tally) {
 	sums := map[int32]tally{}
 	for age, tallies := range l.tallies {
 		if now/latenessPeriod > l.period-int64(age)+1 {
@@ -70,7 +70,7 @@ func (l *lateness) worst(now int64) (partition int32, most tally) {
 		}
 	}
 	for _, p := range slices.Sorted(maps.Keys(sums)) {
-		if t := sums[p]; t.late >= leastLate && t.late*lateShare > t.rows && t.late > most.late {
+		if t := sums[p]; t.late >= minLateRows && t.late*lateShare > t.rows && t.late > most.late {
 			partition, most = p, t
 		}
 	}
@@ -79,15 +79,15 @@ func (l *lateness) worst(now int64) (partition int32, most tally) {
 
 // Lateness warns if a view with final rows has lately got many late rows, or if its watermark has been held back for long.
 func (p *Program) Lateness() (warnings []version.Warning) {
-	c := p.time.closer
+	c := p.timed.finalWatermarks
 	if c == nil {
 		return nil
 	}
 	for _, s := range c.streams {
-		if c.late >= leastLate {
+		if c.lateRows >= minLateRows {
 			warnings = append(warnings, s.warnOfLateRows(c.now)...)
 		}
-		if since := s.lateness.since; since != 0 && c.now-since >= latenessPeriod && !s.shared {
+		if since := s.lateness.since; since != 0 && c.now-since >= latenessPeriod && !s.isSharded {
 			warnings = append(warnings, s.warnOfHold(c.now)...)
 		}
 	}
@@ -95,12 +95,12 @@ func (p *Program) Lateness() (warnings []version.Warning) {
 }
 
 func (s *eventStream) warnOfLateRows(now int64) []version.Warning {
-	partition, t := s.lateness.worst(now)
+	partition, t := s.lateness.worstPartition(now)
 	if t.late == 0 {
 		return nil
 	}
 	source := fmt.Sprintf("in partition %d of %q", partition, s.name)
-	if s.stage || partition == Everywhere {
+	if s.isView || partition == Everywhere {
 		source = fmt.Sprintf("of %q", s.name)
 	}
 	return []version.Warning{{Text: fmt.Sprintf("%d of the last %d events %s were late", t.late, t.rows, source),
@@ -116,13 +116,13 @@ func (s *eventStream) warnOfHold(now int64) []version.Warning {
 			p = s.partitions[index]
 		}
 		if s.isSilent(p, now) {
-			p.newest = max(p.newest, s.settled)
+			p.newest = max(p.newest, s.silentTime)
 		}
 		if p.newest < least {
 			cause, least = fmt.Sprintf("partition %d, which has no newer event", index), p.newest
 		}
 	}
-	for _, t := range s.open {
+	for _, t := range s.openTxns {
 		if t.newest <= s.reached {
 			cause = fmt.Sprintf("an open transaction of producer %d in partition %d", t.producer, t.partition)
 		}

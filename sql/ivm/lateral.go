@@ -30,7 +30,7 @@ func sidesOf(cols map[int]bool, width int) (left, right map[int]bool) {
 
 // function compiles functions in FROM that depend on no other item of it, as a lateral join with one row. That row has the arguments
 // which contain subqueries, so the functions themselves read no relation.
-func (c *compiler) function(n *plan.Function, need map[int]bool) (*stream, error) {
+func (c *compiler) function(n *plan.Function, need map[int]bool) (*nodeOutput, error) {
 	left := &plan.Project{Input: &plan.Values{Rows: [][]expr.Expr{{}}}}
 	lift := func(e expr.Expr) expr.Expr {
 		if !plan.HasSubquery(&plan.Project{Exprs: []expr.Expr{e}}) {
@@ -56,8 +56,8 @@ func (c *compiler) function(n *plan.Function, need map[int]bool) (*stream, error
 	return c.compile(shown, need)
 }
 
-func (c *compiler) projectSet(n *plan.ProjectSet, need map[int]bool) (*stream, error) {
-	p, part := &subplan{time: c.time}, *n
+func (c *compiler) projectSet(n *plan.ProjectSet, need map[int]bool) (*nodeOutput, error) {
+	p, part := &subplan{timed: c.timed}, *n
 	part.Exprs = slices.Clone(n.Exprs)
 	for i, e := range part.Exprs {
 		if _, plain := e.(*expr.Column); plain && !need[i] {
@@ -65,7 +65,7 @@ func (c *compiler) projectSet(n *plan.ProjectSet, need map[int]bool) (*stream, e
 		}
 	}
 	read := columnsOf(nil, part.Exprs...)
-	part.Input = p.input(n.Input.Columns(), read)
+	part.Input = p.addInput(n.Input.Columns(), read)
 	out, err := p.prepare(&part, need)
 	if err != nil {
 		return nil, err
@@ -74,13 +74,13 @@ func (c *compiler) projectSet(n *plan.ProjectSet, need map[int]bool) (*stream, e
 }
 
 // expandRows adds the stateless operator that runs p over each row of input, and makes out its output.
-func (c *compiler) expandRows(out *stream, p *subplan, input plan.Node, read map[int]bool) error {
+func (c *compiler) expandRows(out *nodeOutput, p *subplan, input plan.Node, read map[int]bool) error {
 	in, err := c.compile(input, read)
 	if err != nil {
 		return err
 	}
 	var exprs []expr.Expr
-	for _, at := range in.places(p.inputs[0].read) {
+	for _, at := range in.indexesOf(p.inputs[0].read) {
 		exprs = append(exprs, in.column(at))
 	}
 	if in, err = c.project(in, exprs, make([]string, len(exprs))); err != nil {
@@ -92,18 +92,18 @@ func (c *compiler) expandRows(out *stream, p *subplan, input plan.Node, read map
 
 // lateral compiles a join whose right side depends on the left row. The parts of the right side that do not depend on it become ordinary
 // operators. The row executor runs the rest again for the keys that a tick changes. A right side that reads no relation needs no state.
-func (c *compiler) lateral(n *plan.Join, need map[int]bool) (*stream, error) {
+func (c *compiler) lateral(n *plan.Join, need map[int]bool) (*nodeOutput, error) {
 	if plan.HasSubquery(n) {
 		return nil, unsupported("a subquery in the condition of a lateral join")
 	}
 	read, _ := sidesOf(optimize.ColumnsRead(need, n.Cond, &expr.Subquery{Plan: n.Right}), len(n.Left.Columns()))
-	p, join := &subplan{time: c.time}, *n
-	join.Left = p.input(n.Left.Columns(), read)
+	p, join := &subplan{timed: c.timed}, *n
+	join.Left = p.addInput(n.Left.Columns(), read)
 	var parts []optimize.Independent
 	var ok bool
 	join.Right, ok = optimize.ReplaceIndependent(n.Right, func(part optimize.Independent) plan.Node {
 		parts = append(parts, part)
-		return p.input(part.Query.Columns(), part.Read)
+		return p.addInput(part.Query.Columns(), part.Read)
 	})
 	if !ok {
 		return nil, unsupported("WITH in a correlated query")
@@ -147,7 +147,7 @@ func commonKeys(parts []optimize.Independent) ([][]expr.Expr, error) {
 		}
 		if t, _ := keyType(left.Type(), left.Type()); len(equal) == len(keys) {
 			for i, e := range equal {
-				keys[i] = append(keys[i], widened(e, t))
+				keys[i] = append(keys[i], widenKey(e, t))
 			}
 		}
 	}
@@ -159,12 +159,12 @@ func commonKeys(parts []optimize.Independent) ([][]expr.Expr, error) {
 }
 
 // sortedSide compiles an input of a join that keeps its rows in order.
-func (c *compiler) sortedSide(n plan.Node, kept map[int]bool, keys []expr.Expr, normal []bool, order []plan.SortKey) (*stream, op.SortedInput, error) {
+func (c *compiler) sortedSide(n plan.Node, kept map[int]bool, keys []expr.Expr, normal []bool, order []plan.SortKey) (*nodeOutput, op.SortedInput, error) {
 	s, places, err := c.joinSide(n, columnsOf(columnsOf(kept, keys...), orderExprs(order)...), keys, normal)
 	if err != nil {
 		return nil, op.SortedInput{}, err
 	}
-	return c.sorted(s, places, order, sortedColumns(kept))
+	return c.addSortKey(s, places, order, sortedColumns(kept))
 }
 
 // OneGroup is in a Program.Reason after each part that is computed from all its rows for each change.
@@ -172,7 +172,7 @@ const OneGroup = " (all rows are one group)"
 
 // regroup adds an op.Regroup, which runs p again for changed groups, and connects out to its output. The argument what names this part of
 // the query in Program.Reason, if the operator recomputes whole groups.
-func (c *compiler) regroup(out *stream, spec op.RegroupSpec, what string, p *subplan, wires ...circuit.Wire) error {
+func (c *compiler) regroup(out *nodeOutput, spec op.RegroupSpec, what string, p *subplan, wires ...circuit.Wire) error {
 	spec.Stream = p.stream
 	for _, in := range p.inputs {
 		spec.RowBytes = max(spec.RowBytes, len(in.types)*row.ValueBytes)
@@ -198,9 +198,9 @@ func (c *compiler) regroup(out *stream, spec op.RegroupSpec, what string, p *sub
 	return nil
 }
 
-// nearest compiles an as-of join. Both sides are sorted by time and then by a constant. The constant puts a left row before the right rows of
+// asOfJoin compiles an as-of join. Both sides are sorted by time and then by a constant. The constant puts a left row before the right rows of
 // the same time, or after them if the comparison is strict and they must not match.
-func (c *compiler) nearest(n *optimize.NearestJoin, need map[int]bool) (*stream, error) {
+func (c *compiler) asOfJoin(n *optimize.NearestJoin, need map[int]bool) (*nodeOutput, error) {
 	p := partsOf(&n.Join)
 	if p.cond != nil {
 		return nil, unsupported("an as-of join by keys of different types")
@@ -216,11 +216,11 @@ func (c *compiler) nearest(n *optimize.NearestJoin, need map[int]bool) (*stream,
 		leftOrder = order(n.Time, 1)
 	}
 	leftNeed, rightNeed := sidesOf(need, len(n.Left.Columns()))
-	l, left, err := c.sortedSide(n.Left, leftNeed, p.left, p.normal, leftOrder)
+	l, left, err := c.sortedSide(n.Left, leftNeed, p.left, p.needsNormalizing, leftOrder)
 	if err != nil {
 		return nil, err
 	}
-	r, right, err := c.sortedSide(n.Right, rightNeed, p.right, p.normal, append(order(n.Order[0].Expr, 0), n.Order[1:]...))
+	r, right, err := c.sortedSide(n.Right, rightNeed, p.right, p.needsNormalizing, append(order(n.Order[0].Expr, 0), n.Order[1:]...))
 	if err != nil {
 		return nil, err
 	}
@@ -228,16 +228,16 @@ func (c *compiler) nearest(n *optimize.NearestJoin, need map[int]bool) (*stream,
 	if err != nil {
 		return nil, err
 	}
-	out := &stream{at: map[int]int{}, schema: join.Schema()}
-	out.carry(l, sortedColumns(leftNeed), 0)
-	out.carry(r, sortedColumns(rightNeed), len(n.Left.Columns()))
+	out := &nodeOutput{columnIndex: map[int]int{}, schema: join.Schema()}
+	out.appendColumns(l, sortedColumns(leftNeed), 0)
+	out.appendColumns(r, sortedColumns(rightNeed), len(n.Left.Columns()))
 	out.wire = c.graph.Add(join, "as-of join "+describeInputs(left, right), l.wire, r.wire)
 	return out, nil
 }
 
-// carry appends to s the columns cols of an input's plan node. Column i of the input is column i+shift of the node that s describes.
-func (s *stream) carry(in *stream, cols []int, shift int) {
+// appendColumns appends to s the columns cols of an input's plan node. Column i of the input is column i+shift of the node that s describes.
+func (s *nodeOutput) appendColumns(in *nodeOutput, cols []int, shift int) {
 	for _, col := range cols {
-		s.at[col+shift], s.types = len(s.types), append(s.types, in.types[in.at[col]])
+		s.columnIndex[col+shift], s.types = len(s.types), append(s.types, in.types[in.columnIndex[col]])
 	}
 }

@@ -22,9 +22,9 @@ func misplacedLookup(detail string) error {
 		WithHint("Write FROM stream JOIN lookup(table) ON ..., before other joins and aggregates.")
 }
 
-// temporal reports whether a join is a temporal join, in which each event is joined once with the rows that a lookup() table has at that
+// isTemporalJoin reports whether a join is a temporal join, in which each event is joined once with the rows that a lookup() table has at that
 // time. A join of two lookup() tables is an ordinary join within the right side of such a join.
-func temporal(n *plan.Join) bool {
+func isTemporalJoin(n *plan.Join) bool {
 	if !n.Temporal() {
 		return false
 	}
@@ -46,7 +46,7 @@ func checkLookups(n plan.Node, seen map[*plan.Binding]bool) error {
 		}
 	case *plan.Join:
 		switch {
-		case !temporal(n):
+		case !isTemporalJoin(n):
 		case n.Lateral:
 			return misplacedLookup("It is in a correlated subquery.")
 		case n.Kind == plan.Right || n.Kind == plan.Full:
@@ -61,7 +61,7 @@ func checkLookups(n plan.Node, seen map[*plan.Binding]bool) error {
 		}
 		return found
 	}
-	if slices.ContainsFunc(plan.Exprs(n), func(e expr.Expr) bool { return has(e, looksUp) }) {
+	if slices.ContainsFunc(plan.Exprs(n), func(e expr.Expr) bool { return anySubexpr(e, looksUp) }) {
 		return misplacedLookup("It is in a subquery of an expression.")
 	}
 	for _, in := range inputs {
@@ -91,9 +91,9 @@ func eventsIn(n plan.Node) (streams []delta.RelationID) {
 
 // withoutJoinedEvents hides the events of temporal joins from the backfill of a view that keeps its stored rows (history.go). Those events
 // have already been joined with the tables as they were at the time.
-func (t *timed) withoutJoinedEvents(read circuit.Source) circuit.Source {
+func (t *timedCircuit) withoutJoinedEvents(read circuit.Source) circuit.Source {
 	return func(id delta.RelationID, columns []int, yield func(processors.Batch) error) error {
-		if t.history != nil && slices.Contains(t.lookingUp, id) {
+		if t.history != nil && slices.Contains(t.lookupStreams, id) {
 			return nil
 		}
 		return read(id, columns, yield)
@@ -102,15 +102,15 @@ func (t *timed) withoutJoinedEvents(read circuit.Source) circuit.Source {
 
 // joinOperator returns the operator for a hash join: an op.Lookup if later changes of the right side must not revise its rows, an
 // op.ExpiringJoin if watermarks can free its state, and otherwise j. For an op.Lookup it extends the label.
-func (c *compiler) joinOperator(n *plan.Join, j *op.Join, sides [2]*stream, keys [2][]int, label *string) (processors.Operator, error) {
-	if (!temporal(n) || c.derived.isolates) && c.derived.looksUp(n) {
+func (c *compiler) joinOperator(n *plan.Join, j *op.Join, sides [2]*nodeOutput, keys [2][]int, label *string) (processors.Operator, error) {
+	if (!isTemporalJoin(n) || c.derived.watermarkSemantics) && c.derived.isImplicitLookup(n) {
 		*label = "lookup: " + *label
 		return &op.Lookup{Join: j}, nil
 	}
-	if !temporal(n) {
-		return c.expiring(n, j, sides, keys)
+	if !isTemporalJoin(n) {
+		return c.wrapExpiringJoin(n, j, sides, keys)
 	}
-	delayed := c.derived.of(n.Left).held
+	delayed := c.derived.propertiesOf(n.Left).awaitedWatermark
 	visitNodes(n.Left, func(n plan.Node) {
 		_, grouped := n.(*plan.Aggregate)
 		delayed = delayed || grouped || sessionsOf(n) != nil
@@ -118,7 +118,7 @@ func (c *compiler) joinOperator(n *plan.Join, j *op.Join, sides [2]*stream, keys
 	if !sides[0].appendOnly || delayed {
 		return nil, misplacedLookup("The rows of the left side are not single events: they may change, or appear later.")
 	}
-	c.time.lookingUp = append(c.time.lookingUp, eventsIn(n.Left)...)
+	c.timed.lookupStreams = append(c.timed.lookupStreams, eventsIn(n.Left)...)
 	*label = "lookup: " + *label
 	return &op.Lookup{Join: j}, nil
 }
@@ -126,16 +126,16 @@ func (c *compiler) joinOperator(n *plan.Join, j *op.Join, sides [2]*stream, keys
 // readLate makes the view find the rows of a scan that arrive behind their watermark.
 func (c *compiler) readLate(n *plan.Scan) error {
 	times := eventTimesOf(n)
-	if len(times.bases) == 0 || !c.derived.streams {
+	if len(times.bases) == 0 || !c.derived.streamSemantics {
 		return errs.SQL(codes.ObjectNotInPrerequisiteState, "%q has no watermark, so none of its rows is late", n.Relation.Name)
 	}
 	for _, base := range times.bases {
-		c.time.watermarks.add(n.Relation, base.frontier.column).readsLate = true
+		c.timed.watermarks.addStream(n.Relation, base.frontier.column).readsLate = true
 	}
 	return nil
 }
 
 // readsLateRows reports whether a view, whose Program may be nil, reads the late rows of a relation.
 func readsLateRows(p *Program, id delta.RelationID) bool {
-	return p != nil && p.time.watermarks != nil && slices.ContainsFunc(p.time.watermarks.streams, func(s *eventStream) bool { return s.id == id && s.readsLate })
+	return p != nil && p.timed.watermarks != nil && slices.ContainsFunc(p.timed.watermarks.streams, func(s *eventStream) bool { return s.id == id && s.readsLate })
 }

@@ -22,7 +22,7 @@ func (d *deriver) lower(n plan.Node) plan.Node {
 		return d.lower(s.Input)
 	}
 	low := optimize.Unnest(n)
-	if d.waits() {
+	if d.mayAwaitWatermark() {
 		switch x := low.(type) {
 		case *plan.Distinct:
 			if x.On == nil {
@@ -43,14 +43,14 @@ func (d *deriver) lower(n plan.Node) plan.Node {
 // asGroups writes DISTINCT as GROUP BY, if the watermark closes those groups.
 func (d *deriver) asGroups(n *plan.Distinct) plan.Node {
 	groups := &plan.Aggregate{Output: plan.Output{Cols: n.Columns()}, Input: n.Input, Groups: plan.Identity(n.Input)}
-	if d.isolates && d.closes(groups) {
+	if d.watermarkSemantics && d.closesGroups(groups) {
 		return groups
 	}
 	return n
 }
 
-// numbered adds row_number() to the rows of a node.
-func numbered(input plan.Node, partitionBy []expr.Expr, order []plan.SortKey) *plan.Window {
+// withRowNumber adds row_number() to the rows of a node.
+func withRowNumber(input plan.Node, partitionBy []expr.Expr, order []plan.SortKey) *plan.Window {
 	call := plan.WindowCall{Func: expr.Lookup("row_number"), PartitionBy: partitionBy, OrderBy: order, Frame: plan.Frame{End: plan.Bound{Kind: plan.CurrentRow}}, Typ: row.T(row.Int8)}
 	return &plan.Window{Output: plan.WithColumn(input, "", call.Typ), Input: input, Calls: []plan.WindowCall{call}}
 }
@@ -61,7 +61,7 @@ func (d *deriver) inTimeOrder(n plan.Node) plan.Node {
 	case *plan.Project, *plan.With:
 		return n.WithInputs([]plan.Node{d.inTimeOrder(n.Inputs()[0])})
 	case *plan.Sort:
-		if w := numbered(n.Input, nil, n.Keys); !d.of(n.Input).held && d.finalWindow(w) != nil {
+		if w := withRowNumber(n.Input, nil, n.Keys); !d.propertiesOf(n.Input).awaitedWatermark && d.finalWindow(w) != nil {
 			return &plan.Project{Output: plan.Output{Cols: n.Columns()}, Input: w, Exprs: plan.Identity(n.Input)}
 		}
 	}
@@ -72,7 +72,7 @@ func (d *deriver) inTimeOrder(n plan.Node) plan.Node {
 func (d *deriver) asRanking(n *plan.Distinct) plan.Node {
 	input, order := sortedInput(n.Input)
 	order = slices.DeleteFunc(slices.Clone(order), func(k plan.SortKey) bool { return containsExpr(n.On, k.Expr) })
-	w := numbered(input, n.On, order)
+	w := withRowNumber(input, n.On, order)
 	if d.finalWindow(w) == nil {
 		return n
 	}
@@ -91,7 +91,7 @@ func (d *deriver) splitWindows(n *plan.Window) plan.Node {
 		}
 		windows[at] = append(windows[at], i)
 	}
-	if len(windows) == 1 || len(d.of(n.Input).columns) == 0 {
+	if len(windows) == 1 || len(d.propertiesOf(n.Input).columns) == 0 {
 		return n
 	}
 	width := len(n.Input.Columns())
@@ -108,7 +108,7 @@ func (d *deriver) splitWindows(n *plan.Window) plan.Node {
 			return 3
 		case w.followingRows > 0:
 			return 2
-		case w.whole:
+		case w.awaitsWholePartition:
 			return 1
 		}
 		return 0
@@ -128,7 +128,7 @@ func (d *deriver) splitWindows(n *plan.Window) plan.Node {
 // withFinalRowsLeft exchanges the sides of a join of a changing relation, on the left, with rows that a watermark has made final. op.Lookup
 // needs the final rows on the left.
 func (d *deriver) withFinalRowsLeft(n *plan.Join) plan.Node {
-	if n.Lateral || n.Kind != plan.Inner && n.Kind != plan.Right || !d.fixes(n.Right, n.Left) {
+	if n.Lateral || n.Kind != plan.Inner && n.Kind != plan.Right || !d.joinsAsOfEmit(n.Right, n.Left) {
 		return n
 	}
 	p, left, right := partsOf(n), len(n.Left.Columns()), len(n.Right.Columns())

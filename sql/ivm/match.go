@@ -9,15 +9,15 @@ import (
 
 // match compiles MATCH_RECOGNIZE. Unless a watermark makes the matches final, it keeps the rows of each partition, and searches a partition
 // again when one of its rows changes.
-func (c *compiler) match(n *plan.Match, need map[int]bool) (*stream, error) {
+func (c *compiler) match(n *plan.Match, need map[int]bool) (*nodeOutput, error) {
 	part := *n
 	part.PartitionBy = nil // it gets one partition at a time
 	read, _ := sidesOf(columnsOf(need, plan.Exprs(&part)...), len(n.Input.Columns()))
 	if c.derived.closesMatches(n) {
 		return c.finalMatch(n, read, need)
 	}
-	p := &subplan{time: c.time}
-	part.Input = p.input(n.Input.Columns(), read)
+	p := &subplan{timed: c.timed}
+	part.Input = p.addInput(n.Input.Columns(), read)
 	out, err := p.prepare(&part, need)
 	if err != nil {
 		return nil, err
@@ -26,11 +26,11 @@ func (c *compiler) match(n *plan.Match, need map[int]bool) (*stream, error) {
 	if err != nil {
 		return nil, err
 	}
-	s, keys, err := c.groupedBy(s, n.PartitionBy)
+	s, keys, err := c.addGroupKeys(s, n.PartitionBy)
 	if err != nil {
 		return nil, err
 	}
-	s, in, err := c.sorted(s, keys, n.OrderBy[:1], sortedColumns(read))
+	s, in, err := c.addSortKey(s, keys, n.OrderBy[:1], sortedColumns(read))
 	if err != nil {
 		return nil, err
 	}

@@ -13,16 +13,16 @@ import (
 // But the search makes the same attempts to match, with the same errors, however the rows are divided into steps. So the failing row is
 // identified after an error, among the rows that the failed attempt has read.
 
-// suspects finds the row on which an attempt of a pattern has failed.
-type suspects struct {
+// matchFaultFinder finds the row on which an attempt of a pattern has failed.
+type matchFaultFinder struct {
 	// checks are the parts of the conditions and measures that read a single row, as functions of that row.
 	checks []expr.Evaluator
 	// ahead is how many rows past its last one an attempt may read.
 	ahead int
 }
 
-func newSuspects(n *plan.Match) (*suspects, error) {
-	s := &suspects{}
+func newMatchFaultFinder(n *plan.Match) (*matchFaultFinder, error) {
+	s := &matchFaultFinder{}
 	var parts []expr.Expr
 	for _, read := range n.Reads {
 		s.ahead = max(s.ahead, read.Shift)
@@ -31,7 +31,7 @@ func newSuspects(n *plan.Match) (*suspects, error) {
 			continue
 		}
 		for _, e := range read.Exprs() {
-			parts = append(parts, guarded(read.Aggregate.Filter, e))
+			parts = append(parts, nullUnless(read.Aggregate.Filter, e))
 		}
 	}
 	for _, e := range slices.Concat(n.Define, n.Measures) {
@@ -79,17 +79,17 @@ func readsSameRow(a, b *plan.PatternRead) bool {
 	return a.Set == b.Set && a.Final == b.Final && a.First == b.First && a.Offset == b.Offset && a.Shift == b.Shift
 }
 
-// setAside lets the search continue after the attempt at progress has failed with cause. If a single row reproduces that error, the row is
+// skipFailure lets the search continue after the attempt at progress has failed with cause. If a single row reproduces that error, the row is
 // removed and recorded as a fault. Otherwise the error depends on several rows, as in 1 / (b.x - a.x). The attempt then counts as no match,
 // and the fault is recorded for its first row.
-func (s *suspects) setAside(env *expr.Ctx, p *partition, progress *exec.MatchProgress, cause error) {
+func (s *matchFaultFinder) skipFailure(env *expr.Ctx, p *partition, progress *exec.MatchProgress, cause error) {
 	end := progress.Start + progress.Mapped
 	progress.Mapped = 0
 	order := indexes(min(end+s.ahead, len(p.rows)))
 	slices.Reverse(order[:end]) // the row that was being tested is the likeliest
 	found := slices.IndexFunc(order, func(i int) bool { return s.fails(env, p.rows[i], cause) })
 	if found < 0 {
-		p.blame(progress.Start, cause)
+		p.reportFault(progress.Start, cause)
 		progress.Start++
 		return
 	}
@@ -103,7 +103,7 @@ func (s *suspects) setAside(env *expr.Ctx, p *partition, progress *exec.MatchPro
 	}
 }
 
-func (s *suspects) fails(env *expr.Ctx, r row.Row, cause error) bool {
+func (s *matchFaultFinder) fails(env *expr.Ctx, r row.Row, cause error) bool {
 	return slices.ContainsFunc(s.checks, func(check expr.Evaluator) bool {
 		_, err := check(env, r)
 		return err != nil && err.Error() == cause.Error()

@@ -17,7 +17,7 @@ import (
 
 // histogram compiles a mergeable aggregate, such as percentile_agg or hyperloglog. Each group stores bins with their counts, instead of all
 // its values.
-func (g *grouping) histogram(c *plan.AggregateCall, call op.Call, m expr.Mergeable) {
+func (g *aggregateCompiler) histogram(c *plan.AggregateCall, call op.Call, m expr.Mergeable) {
 	arg := c.Args[0].Type()
 	var key [8]byte
 	call.Kind, call.Result = op.Fold, row.ArrowField(row.Column{Type: c.Typ})
@@ -34,14 +34,14 @@ func (g *grouping) histogram(c *plan.AggregateCall, call op.Call, m expr.Mergeab
 		return nil
 	}
 	g.folds = append(g.folds, fmt.Sprintf("; histogram %s", c.Func.Name))
-	g.results = append(g.results, result{[]int{g.add(call)}, only})
+	g.results = append(g.results, aggregateResult{[]int{g.addCall(call)}, firstColumn})
 }
 
-// endpoints maps first and last to the minimum and the maximum of a byte string that encodes (time, value). See grouping.endpoint.
-var endpoints = map[string]op.CallKind{"first": op.Min, "last": op.Max}
+// firstLastKinds maps first and last to the minimum and the maximum of a byte string that encodes (time, value). See grouping.endpoint.
+var firstLastKinds = map[string]op.CallKind{"first": op.Min, "last": op.Max}
 
-// endpoint compiles first(value, time) or last(value, time) as the extreme of the packed arguments, from which unpack takes the value.
-func (g *grouping) endpoint(c *plan.AggregateCall, kind op.CallKind, call op.Call) error {
+// compileFirstOrLast compiles first(value, time) or last(value, time) as the extreme of the packed arguments, from which unpack takes the value.
+func (g *aggregateCompiler) compileFirstOrLast(c *plan.AggregateCall, kind op.CallKind, call op.Call) error {
 	types := typesOf(c.Args)
 	// The packed form is a sort key, then the encoded value, then the key's length. The value is repeated because a sort key drops whatever
 	// does not affect the order.
@@ -52,12 +52,12 @@ func (g *grouping) endpoint(c *plan.AggregateCall, kind op.CallKind, call op.Cal
 		key := row.AppendSortKey(row.AppendSortKey(make([]byte, 0, 48), types[1], args[1], false), types[0], args[0], false)
 		return row.NewBytes(binary.BigEndian.AppendUint32(row.EncodeRow(key, args[:1]), uint32(len(key)))), nil
 	}}
-	at, err := g.columns(&expr.Call{Func: pack, Args: c.Args, Typ: row.T(row.Bytea)})
+	at, err := g.addColumns(&expr.Call{Func: pack, Args: c.Args, Typ: row.T(row.Bytea)})
 	if err != nil {
 		return err
 	}
 	call.Kind, call.Arg = kind, at[0]
-	g.results = append(g.results, result{[]int{g.add(call)}, func(cols []expr.Expr) (expr.Expr, error) {
+	g.results = append(g.results, aggregateResult{[]int{g.addCall(call)}, func(cols []expr.Expr) (expr.Expr, error) {
 		return &expr.Call{Func: unpack, Args: cols, Typ: c.Typ}, nil
 	}})
 	return nil

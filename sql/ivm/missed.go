@@ -18,16 +18,16 @@ import (
 // MergesMissedEvents reports whether the view can use TakeMissed. A view that follows a watermark cannot, because it cannot tell which
 // events would have been late.
 func (p *Program) MergesMissedEvents() bool {
-	t := p.time
-	return len(t.events) > 0 && t.watermarks == nil && t.arrivals == nil && p.continuation().shape == groupedRows
+	t := p.timed
+	return len(t.eventInputs) > 0 && t.watermarks == nil && t.arrivals == nil && p.continuation().shape == groupedRows
 }
 
 // TakeMissed tells the view how many events it has missed while it was stopped, for each relation in Events. The missed events are the last
 // rows of the relation. It is called after Continue and before Fill.
-func (p *Program) TakeMissed(missed map[delta.RelationID]int) { p.time.history.missed = missed }
+func (p *Program) TakeMissed(missed map[delta.RelationID]int) { p.timed.history.missed = missed }
 
 // fillWithMissed is the Fill after TakeMissed. It yields retractions too.
-func (t *timed) fillWithMissed(ctx context.Context, at delta.Position, read circuit.Source, yield func(processors.Batch) error) error {
+func (t *timedCircuit) fillWithMissed(ctx context.Context, at delta.Position, read circuit.Source, yield func(processors.Batch) error) error {
 	missed, covered := t.history.missed, map[delta.RelationID]int{}
 	t.history.missed = nil
 	for id, count := range missed {
@@ -44,7 +44,7 @@ func (t *timed) fillWithMissed(ctx context.Context, at delta.Position, read circ
 	// No bucket expires in these steps, because the views that downsample this view must learn of an expiry in an ordinary step.
 	defer func(timing catalog.Timing) { t.timing = timing }(t.timing)
 	t.timing = catalog.Timing{}
-	for _, rel := range t.events {
+	for _, rel := range t.eventInputs {
 		if missed[rel.ID] == 0 {
 			continue
 		}
@@ -83,23 +83,23 @@ func withFirstRows(read circuit.Source, counts map[delta.RelationID]int) circuit
 }
 
 // feedMissed steps the view with the missed rows of an input, which follow the covered ones.
-func (t *timed) feedMissed(ctx context.Context, at delta.Position, rel *catalog.Relation, covered, missed int, read circuit.Source, yield func(processors.Batch) error) error {
+func (t *timedCircuit) feedMissed(ctx context.Context, at delta.Position, rel *catalog.Relation, covered, missed int, read circuit.Source, yield func(processors.Batch) error) error {
 	in, err := t.openStored(rel.ID, slices.Concat([]int{0}, rel.Key), read)
 	if err != nil {
 		return err
 	}
 	defer in.close()
-	for in.given < covered {
+	for in.consumed < covered {
 		skipped, err := in.take(covered)
 		if err != nil {
 			return err
 		}
 		skipped.Release()
 	}
-	if t.piece > 0 {
-		ctx = processors.WithOverflow(ctx, processors.Overflow{Bytes: int(t.piece), Take: yield})
+	if t.pieceBytes > 0 {
+		ctx = processors.WithOverflow(ctx, processors.Overflow{Bytes: int(t.pieceBytes), Take: yield})
 	}
-	for in.given < covered+missed {
+	for in.consumed < covered+missed {
 		rows, err := in.take(covered + missed)
 		if err != nil {
 			return err
@@ -112,7 +112,7 @@ func (t *timed) feedMissed(ctx context.Context, at delta.Position, rel *catalog.
 }
 
 // stepMissed steps the view with some missed rows of an input, which it releases.
-func (t *timed) stepMissed(ctx context.Context, at delta.Position, id delta.RelationID, rows processors.Batch, yield func(processors.Batch) error) error {
+func (t *timedCircuit) stepMissed(ctx context.Context, at delta.Position, id delta.RelationID, rows processors.Batch, yield func(processors.Batch) error) error {
 	defer t.meter.Reset(t.meter.Taken())
 	defer rows.Release()
 	out, err := t.Step(ctx, map[delta.RelationID]delta.Delta{id: {Relation: id, Rows: rows.Rows}}, at)

@@ -34,7 +34,7 @@ func (p *Program) Splits(id delta.RelationID, finer *Program) (splits bool) {
 	visitNodes(p.node, func(n plan.Node) {
 		for _, g := range groupsOf(n) {
 			coarse := timelineOf(n.Inputs()[0], g)
-			if coarse == nil || !coarse.bucketed || coarse.mixed || coarse.relation.ID != id {
+			if coarse == nil || !coarse.bucketed || coarse.fromSeveralScans || coarse.relation.ID != id {
 				continue
 			}
 			if fine := finer.bucketOf(coarse.column); fine != nil && !fine.unordered {
@@ -56,9 +56,9 @@ func (p *Program) bucketOf(column int) *timeline {
 
 // nests reports whether each coarse bucket begins with a fine one. Coarse buckets that never merge two fine ones only rename them.
 func nests(fine *timeline, fineZone *time.Location, coarse *timeline, coarseZone *time.Location) bool {
-	f, err1 := fine.at(fineZone)
-	g, err2 := coarse.at(coarseZone)
-	if err1 != nil || err2 != nil || len(columnsOf(nil, coarse.least)) != 1 {
+	f, err1 := fine.bucketFunc(fineZone)
+	g, err2 := coarse.bucketFunc(coarseZone)
+	if err1 != nil || err2 != nil || len(columnsOf(nil, coarse.lowerBound)) != 1 {
 		return true
 	}
 	merges, splits := false, false
@@ -73,7 +73,7 @@ func nests(fine *timeline, fineZone *time.Location, coarse *timeline, coarseZone
 		reaching := t + leastStep(func(d int64) bool { v := f(t + d); return v.IsNull() || v.Int() >= bound })
 		if next = f(reaching); bound-first.Int() < longestBucket && !next.IsNull() {
 			early := next.Int() - bound
-			splits = splits || early != 0 && !(coarse.loose && early == roundedSecond)
+			splits = splits || early != 0 && !(coarse.approximate && early == roundedSecond)
 		}
 	}
 	return !merges || !splits
@@ -96,12 +96,12 @@ func leastStep(far func(int64) bool) int64 {
 	return low + 1 + int64(sort.Search(int(high-low-1), func(d int) bool { return far(low + 1 + int64(d)) }))
 }
 
-// at returns a function that maps a time, in the unit of the relation's column, to its bucket. The function returns NULL on an error.
-func (t *timeline) at(zone *time.Location) (func(int64) row.Value, error) {
-	least, err := expr.Compile(t.least)
+// bucketFunc returns a function that maps a time, in the unit of the relation's column, to its bucket. The function returns NULL on an error.
+func (t *timeline) bucketFunc(zone *time.Location) (func(int64) row.Value, error) {
+	least, err := expr.Compile(t.lowerBound)
 	return func(time int64) row.Value {
 		at := row.NewTimestamp(time)
-		if t.dated() {
+		if t.isDate() {
 			at = row.NewDate(time)
 		}
 		v, err := least(expr.InZone(zone), row.Row{at})

@@ -41,7 +41,7 @@ func isNow(e expr.Expr) bool {
 	return ok && (c.Func.Name == "now" || c.Func.Name == "transaction_timestamp" || c.Func.Name == "statement_timestamp")
 }
 
-func has(e expr.Expr, is func(expr.Expr) bool) (found bool) {
+func anySubexpr(e expr.Expr, is func(expr.Expr) bool) (found bool) {
 	expr.Walk(e, func(x expr.Expr) bool {
 		found = found || is(x)
 		return !found
@@ -49,7 +49,7 @@ func has(e expr.Expr, is func(expr.Expr) bool) (found bool) {
 	return found
 }
 
-func hasNow(e expr.Expr) bool { return has(e, isNow) }
+func hasNow(e expr.Expr) bool { return anySubexpr(e, isNow) }
 
 func isSubquery(e expr.Expr) bool { _, ok := e.(*expr.Subquery); return ok }
 
@@ -60,7 +60,7 @@ func callsNow(node plan.Node) (found bool) {
 		return ok && (isNow(c) || c.Func.Name == "clock_timestamp" || c.Func.Name == "age" && len(c.Args) == 1)
 	}
 	visitNodes(node, func(n plan.Node) {
-		found = found || slices.ContainsFunc(plan.Exprs(n), func(e expr.Expr) bool { return has(e, current) })
+		found = found || slices.ContainsFunc(plan.Exprs(n), func(e expr.Expr) bool { return anySubexpr(e, current) })
 	})
 	return found
 }
@@ -78,8 +78,8 @@ func withClock(n plan.Node, zoned bool) plan.Node {
 			for _, cond := range expr.Conjuncts(n.Cond) {
 				switch {
 				case hasNow(cond) != timed:
-				case timed && !has(cond, isSubquery):
-					in = joinClock(plan.Semi, in, readClock(in, byTime(cond, zoned)))
+				case timed && !anySubexpr(cond, isSubquery):
+					in = joinClock(plan.Semi, in, readClock(in, rewriteAgeCondition(cond, zoned)))
 				default:
 					in = &plan.Filter{Input: in, Cond: cond}
 				}
@@ -112,13 +112,13 @@ func readClock(in plan.Node, e expr.Expr) expr.Expr {
 	})
 }
 
-// mirrored maps a comparison to the one that holds with its sides exchanged.
-var mirrored = map[string]string{"<": ">", "<=": ">=", ">": "<", ">=": "<="}
+// commutedOperator maps a comparison to the one that holds with its sides exchanged.
+var commutedOperator = map[string]string{"<": ">", "<=": ">=", ">": "<", ">=": "<="}
 
-// byTime writes a condition on age, now() - ts < interval, as one on time: now() - interval < ts. zoned says that a day may not have 24 hours.
-func byTime(cond expr.Expr, zoned bool) expr.Expr {
+// rewriteAgeCondition writes a condition on age, now() - ts < interval, as one on time: now() - interval < ts. zoned says that a day may not have 24 hours.
+func rewriteAgeCondition(cond expr.Expr, zoned bool) expr.Expr {
 	test, ok := cond.(*expr.Call)
-	if !ok || mirrored[test.Func.Name] == "" {
+	if !ok || commutedOperator[test.Func.Name] == "" {
 		return cond
 	}
 	age, isCall := test.Args[0].(*expr.Call)
@@ -136,31 +136,31 @@ func byTime(cond expr.Expr, zoned bool) expr.Expr {
 // threshold is the condition "value test limit", of a value of each row and a limit that all rows share.
 type threshold struct {
 	value, limit expr.Expr
-	test         string
+	operator     string
 }
 
 // thresholdOf recognizes a semi join with the clock that compares a value of each row with the time. It returns nil for any other join.
 func thresholdOf(n *plan.Join) *threshold {
 	scan, isScan := n.Right.(*plan.Scan)
 	call, isCall := n.Cond.(*expr.Call)
-	if !isScan || scan.Relation != clock || !isCall || mirrored[call.Func.Name] == "" {
+	if !isScan || scan.Relation != clock || !isCall || commutedOperator[call.Func.Name] == "" {
 		return nil
 	}
 	now := len(n.Left.Columns())
 	t := &threshold{call.Args[0], call.Args[1], call.Func.Name}
 	if columnsOf(nil, t.value)[now] {
-		t = &threshold{t.limit, t.value, mirrored[t.test]}
+		t = &threshold{t.limit, t.value, commutedOperator[t.operator]}
 	}
 	if columnsOf(nil, t.value)[now] || len(columnsOf(nil, t.limit)) != 1 {
 		return nil
 	}
-	t.limit = shift(t.limit, -now)
+	t.limit = shiftColumns(t.limit, -now)
 	for _, side := range []*expr.Expr{&t.value, &t.limit} { // keys compare within one type
 		switch (*side).Type().OID {
 		case row.Date, row.Timestamp:
 			*side = &expr.Cast{Arg: *side, To: row.T(row.TimestampTZ), Context: expr.Implicit}
 		case row.Int2, row.Int4:
-			*side = widened(*side, row.T(row.Int8))
+			*side = widenKey(*side, row.T(row.Int8))
 		}
 	}
 	if t.value.Type().OID != t.limit.Type().OID {
@@ -169,9 +169,9 @@ func thresholdOf(n *plan.Join) *threshold {
 	return t
 }
 
-// rises reports whether the limit never falls, except where the clocks of the view's time zone change.
-func (t *threshold) rises() bool {
-	for e := t.limit; e != nil; e = risingLimit(e) {
+// isMonotonic reports whether the limit never falls, except where the clocks of the view's time zone change.
+func (t *threshold) isMonotonic() bool {
+	for e := t.limit; e != nil; e = monotonicLimitArg(e) {
 		if _, ok := e.(*expr.Column); ok {
 			return true
 		}
@@ -179,9 +179,9 @@ func (t *threshold) rises() bool {
 	return false
 }
 
-// risingLimit returns the argument of which e is a non-decreasing function, or nil. Beyond what rising recognizes, it accepts a conversion
+// monotonicLimitArg returns the argument of which e is a non-decreasing function, or nil. Beyond what rising recognizes, it accepts a conversion
 // to UTC and arithmetic on the epoch.
-func risingLimit(e expr.Expr) expr.Expr {
+func monotonicLimitArg(e expr.Expr) expr.Expr {
 	switch e := e.(type) {
 	case *expr.Cast:
 		if isNumber(e.To) && isNumber(e.Arg.Type()) {
@@ -199,7 +199,7 @@ func risingLimit(e expr.Expr) expr.Expr {
 			}
 		}
 	}
-	arg, _ := rising(e)
+	arg, _ := monotonicArg(e)
 	return arg
 }
 
@@ -215,67 +215,67 @@ func constantText(e expr.Expr) string {
 	return ""
 }
 
-// cut returns a function that maps the log's time to the limit's place among the sort keys of the rows (see cutAt).
-func (t *threshold) cut(zone *time.Location) (func(int64) ([]byte, error), error) {
+// limitKeyFunc returns a function that maps the log's time to the limit's place among the sort keys of the rows (see limitKey).
+func (t *threshold) limitKeyFunc(zone *time.Location) (func(int64) ([]byte, error), error) {
 	limit, err := expr.Compile(t.limit)
 	return func(now int64) ([]byte, error) {
 		v, err := limit(expr.InZone(zone), row.Row{row.NewTimestamp(now)})
 		if err != nil {
 			return nil, err
 		}
-		return t.cutAt(v), nil
+		return t.limitKey(v), nil
 	}, err
 }
 
-// floor is like cut for the least value that a rising limit has at the log's time or later. It returns nil if that is always the limit
+// floorKeyFunc is like cut for the least value that a rising limit has at the log's time or later. It returns nil if that is always the limit
 // itself.
-func (t *threshold) floor(zone *time.Location) (func(int64) ([]byte, error), error) {
-	if zone == nil || !has(t.limit, func(e expr.Expr) bool { return shiftedArgument(e) != nil }) {
+func (t *threshold) floorKeyFunc(zone *time.Location) (func(int64) ([]byte, error), error) {
+	if zone == nil || !anySubexpr(t.limit, func(e expr.Expr) bool { return shiftedArgument(e) != nil }) {
 		return nil, nil
 	}
 	least, err := acrossClockChanges(t.limit)
 	if err != nil {
 		return nil, err
 	}
-	return (&threshold{t.value, least, t.test}).cut(zone)
+	return (&threshold{t.value, least, t.operator}).limitKeyFunc(zone)
 }
 
-// cutAt returns the byte string that divides the rows' sort keys, as keyColumn encodes them, into those below and above a limit.
-func (t *threshold) cutAt(limit row.Value) []byte {
+// limitKey returns the byte string that divides the rows' sort keys, as keyColumn encodes them, into those below and above a limit.
+func (t *threshold) limitKey(limit row.Value) []byte {
 	switch {
-	case limit.IsNull() && t.test[0] == '<': // no row passes a NULL limit
+	case limit.IsNull() && t.operator[0] == '<': // no row passes a NULL limit
 		return nil
 	case limit.IsNull():
 		return []byte{0xff}
 	}
 	key := row.AppendKey([]byte{1}, t.limit.Type(), limit, false)
-	if t.test == ">" || t.test == "<=" {
+	if t.operator == ">" || t.operator == "<=" {
 		key = append(key, 0) // Values equal to the limit then sort before the result.
 	}
 	return key
 }
 
 // thresholdInput compiles the left side of a join, in the order of the values that the threshold compares.
-func (c *compiler) thresholdInput(n *plan.Join, t *threshold, need map[int]bool) (s *stream, spec op.ThresholdSpec, err error) {
+func (c *compiler) thresholdInput(n *plan.Join, t *threshold, need map[int]bool) (s *nodeOutput, spec op.ThresholdSpec, err error) {
 	s, err = c.compile(&plan.Filter{Input: n.Left, Cond: &expr.IsNull{Arg: t.value, Negated: true}}, columnsOf(need, t.value))
 	if err != nil {
 		return nil, spec, err
 	}
-	s, in, err := c.sorted(s, nil, []plan.SortKey{{Expr: t.value}}, sortedColumns(need))
-	return s, op.ThresholdSpec{Order: in.Order, Columns: in.Columns, Below: t.test[0] == '<'}, err
+	s, in, err := c.addSortKey(s, nil, []plan.SortKey{{Expr: t.value}}, sortedColumns(need))
+	return s, op.ThresholdSpec{Order: in.Order, Columns: in.Columns, Below: t.operator[0] == '<'}, err
 }
 
-func (c *compiler) threshold(n *plan.Join, t *threshold, need map[int]bool) (*stream, error) {
+func (c *compiler) threshold(n *plan.Join, t *threshold, need map[int]bool) (*nodeOutput, error) {
 	s, spec, err := c.thresholdInput(n, t, need)
 	if err != nil {
 		return nil, err
 	}
-	spec.Rising = t.rises()
-	if spec.Cut, err = t.cut(c.time.zone); err != nil {
+	spec.Rising = t.isMonotonic()
+	if spec.Cut, err = t.limitKeyFunc(c.timed.zone); err != nil {
 		return nil, err
 	}
-	if spec.Rising && !c.derived.of(n).appendOnly() { // A filter that only delays events must not take one back.
-		if spec.Floor, err = t.floor(c.time.zone); err != nil {
+	if spec.Rising && !c.derived.propertiesOf(n).appendOnly() { // A filter that only delays events must not take one back.
+		if spec.Floor, err = t.floorKeyFunc(c.timed.zone); err != nil {
 			return nil, err
 		}
 	}
@@ -283,10 +283,10 @@ func (c *compiler) threshold(n *plan.Join, t *threshold, need map[int]bool) (*st
 	if err != nil {
 		return nil, err
 	}
-	c.time.thresholds = append(c.time.thresholds, filter)
-	out := &stream{at: map[int]int{}, schema: filter.Schema()}
-	out.carry(s, sortedColumns(need), 0)
-	label := fmt.Sprintf("temporal filter: key %d %s %s keep %v", spec.Order, t.test, describe(t.limit), spec.Columns)
+	c.timed.thresholds = append(c.timed.thresholds, filter)
+	out := &nodeOutput{columnIndex: map[int]int{}, schema: filter.Schema()}
+	out.appendColumns(s, sortedColumns(need), 0)
+	label := fmt.Sprintf("temporal filter: key %d %s %s keep %v", spec.Order, t.operator, describe(t.limit), spec.Columns)
 	out.wire = c.graph.Add(filter, label, s.wire, c.graph.Input(clock.ID, nil, "clock"))
 	return out, nil
 }

@@ -56,7 +56,7 @@ func TestTemporalFilterWhenTheClocksGoBack(t *testing.T) {
 				t.Fatalf("%s at %v: %d rows, want %d", test, now, v.rows, want)
 			}
 		}
-		if kept, _ := v.p.time.thresholds[0].Size(); kept > 0 {
+		if kept, _ := v.p.timed.thresholds[0].Size(); kept > 0 {
 			t.Errorf("%s: %d rows are kept after the limit has passed all", test, kept)
 		}
 	}

@@ -29,14 +29,14 @@ const (
 )
 
 // numericSum compiles sum or avg of numerics that may not fit into 128 bits, such as any product.
-func (g *grouping) numericSum(call op.Call, arg row.Type, average bool) {
+func (g *aggregateCompiler) numericSum(call op.Call, arg row.Type, average bool) {
 	sum := call
 	sum.Kind, sum.Elements, sum.Fold, sum.Result = op.Fold, numericTerms(arg), addTerms, row.ArrowField(row.Column{Type: row.T(row.Numeric)})
 	g.folds = append(g.folds, "; sum of numerics by limbs")
-	r := result{[]int{g.add(sum)}, only}
+	r := aggregateResult{[]int{g.addCall(sum)}, firstColumn}
 	call.Kind = op.Count
 	if average {
-		r = result{append(r.calls, g.add(call)), quotient(row.Numeric)}
+		r = aggregateResult{append(r.calls, g.addCall(call)), quotient(row.Numeric)}
 	}
 	g.results = append(g.results, r)
 }

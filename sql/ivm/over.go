@@ -15,8 +15,8 @@ import (
 // After a change it resumes a running function from a saved state, recomputes the neighbouring rows if the frames are bounded, and
 // otherwise recomputes the partition. A filter on a rank, as in WHERE rn <= 10, becomes a top-k instead.
 
-// over compiles window functions. The calls over the last call's window get one operator, above those of the other windows.
-func (c *compiler) over(n *plan.Window, need map[int]bool) (*stream, error) {
+// compileWindow compiles window functions. The calls over the last call's window get one operator, above those of the other windows.
+func (c *compiler) compileWindow(n *plan.Window, need map[int]bool) (*nodeOutput, error) {
 	if plan.HasSubquery(n) {
 		return nil, unsupported("a subquery in a window function")
 	}
@@ -44,33 +44,33 @@ func (c *compiler) over(n *plan.Window, need map[int]bool) (*stream, error) {
 		}
 	}
 	read = columnsOf(read, plan.Exprs(part)...)
-	p := &subplan{time: c.time}
-	part.Input = p.input(n.Cols, read)
+	p := &subplan{timed: c.timed}
+	part.Input = p.addInput(n.Cols, read)
 	out, err := p.prepare(part, shown)
 	if err != nil {
 		return nil, err
 	}
 	for col, at := range places {
-		out.at[col] = out.at[at]
+		out.columnIndex[col] = out.columnIndex[at]
 	}
-	s, err := c.over(n, columnsOf(read, last.PartitionBy...))
+	s, err := c.compileWindow(n, columnsOf(read, last.PartitionBy...))
 	if err != nil {
 		return nil, err
 	}
-	s, keys, err := c.groupedBy(s, last.PartitionBy)
+	s, keys, err := c.addGroupKeys(s, last.PartitionBy)
 	if err != nil {
 		return nil, err
 	}
-	s, in, err := c.sorted(s, keys, last.OrderBy, sortedColumns(read), windowArguments(part.Calls)...)
+	s, in, err := c.addSortKey(s, keys, last.OrderBy, sortedColumns(read), windowArguments(part.Calls)...)
 	if err != nil {
 		return nil, err
 	}
 	if functions := c.derived.runningFunctions(part.Calls); functions != nil {
-		return out, c.running(out, functions, in, p, s)
+		return out, c.addRunningOperator(out, functions, in, p, s)
 	}
-	spec := op.RegroupSpec{Inputs: []op.SortedInput{in}, F: p.run, Output: out.schema, Margin: margin(part.Calls)}
-	if span, others := splitRangeFrames(part.Calls); span != nil && margin(others) != op.WholeGroup && c.derived.streams {
-		spec.Margin, spec.Near = margin(others), span.near
+	spec := op.RegroupSpec{Inputs: []op.SortedInput{in}, F: p.run, Output: out.schema, Margin: rowMargin(part.Calls)}
+	if span, others := splitRangeFrames(part.Calls); span != nil && rowMargin(others) != op.WholeGroup && c.derived.streamSemantics {
+		spec.Margin, spec.Near = rowMargin(others), span.near
 	}
 	return out, c.regroup(out, spec, strings.Join(names, ", ")+" over a window", p, s.wire)
 }
@@ -84,12 +84,12 @@ func describeWindow(call *plan.WindowCall) string {
 	return describeAll(call.PartitionBy) + "; " + describeAll(orderExprs(call.OrderBy)) + describeDirections(call.OrderBy)
 }
 
-// margin returns how many rows before the current row plus how many after it the calls read, or op.WholeGroup if that has no bound.
-func margin(calls []plan.WindowCall) int64 {
+// rowMargin returns how many rows before the current row plus how many after it the calls read, or op.WholeGroup if that has no bound.
+func rowMargin(calls []plan.WindowCall) int64 {
 	var first, last int64
 	for i := range calls {
-		for _, b := range reach(&calls[i]) {
-			rows, ok := distance(b)
+		for _, b := range rowBounds(&calls[i]) {
+			rows, ok := rowOffset(b)
 			if !ok {
 				return op.WholeGroup
 			}
@@ -99,8 +99,8 @@ func margin(calls []plan.WindowCall) int64 {
 	return last - first
 }
 
-// reach returns the bounds, in rows, of what a call reads.
-func reach(call *plan.WindowCall) []plan.Bound {
+// rowBounds returns the bounds, in rows, of what a call reads.
+func rowBounds(call *plan.WindowCall) []plan.Bound {
 	switch name := call.Func.Name; {
 	case (name == "lag" || name == "lead") && !call.IgnoreNulls:
 		return []plan.Bound{shiftOf(call)}
@@ -128,8 +128,8 @@ func readsFrame(call *plan.WindowCall) bool {
 	return call.Func.Kind == expr.AggregateFunc || name == "first_value" || name == "last_value" || name == "nth_value"
 }
 
-// distance is how many rows after the current one a bound lies, if that is a constant of 32 bits.
-func distance(b plan.Bound) (rows int64, ok bool) {
+// rowOffset is how many rows after the current one a bound lies, if that is a constant of 32 bits.
+func rowOffset(b plan.Bound) (rows int64, ok bool) {
 	if b.Offset == nil {
 		return 0, b.Kind == plan.CurrentRow
 	}
@@ -185,13 +185,13 @@ func rankBoundOf(n plan.Node) *rankBound {
 }
 
 // topRanks compiles a rankBound as a top-k.
-func (c *compiler) topRanks(b *rankBound, need map[int]bool) (*stream, error) {
+func (c *compiler) topRanks(b *rankBound, need map[int]bool) (*nodeOutput, error) {
 	input, call := b.window.Input, &b.window.Calls[0]
 	kept, rank := sidesOf(columnsOf(need, b.rest...), len(input.Columns()))
 	b.spec.Numbered = len(rank) > 0
-	s, err := c.top(input, kept, call.PartitionBy, call.OrderBy, b.spec)
+	s, err := c.topK(input, kept, call.PartitionBy, call.OrderBy, b.spec)
 	if err != nil || len(b.rest) == 0 {
 		return s, err
 	}
-	return c.where(s, s.local(&expr.And{Args: b.rest}))
+	return c.addFilter(s, s.remap(&expr.And{Args: b.rest}))
 }

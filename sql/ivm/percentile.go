@@ -13,23 +13,23 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// mostFractions bounds how many positions in a group's sorted values one percentile call remembers, since each change is compared with all
+// maxFractions bounds how many positions in a group's sorted values one percentile call remembers, since each change is compared with all
 // of them.
-const mostFractions = 32
+const maxFractions = 32
 
 // byRank returns the op.Ranked with which an exact percentile reads only the few values that it needs. It returns nil for any other
 // aggregate, and for a percentile that must read all values. types has the types of the fraction and the value.
-func (g *grouping) byRank(c *plan.AggregateCall, codec *state.Codec, types []row.Type, direct []row.Value) *op.Ranked {
+func (g *aggregateCompiler) byRank(c *plan.AggregateCall, codec *state.Codec, types []row.Type, direct []row.Value) *op.Ranked {
 	reads := map[string]int{"percentile_cont": 2, "percentile_disc": 1}[c.Func.Name] // for each fraction
-	if !g.c.derived.keepsOrder || reads == 0 || c.Func.Routine != nil || c.Distinct || g.c.derived.closes(g.node) {
+	if !g.c.derived.hasOrderedOperators || reads == 0 || c.Func.Routine != nil || c.Distinct || g.c.derived.closesGroups(g.node) {
 		return nil
 	}
 	cursors := 1
 	if direct[0].Kind() == row.KindList {
-		cursors = min(max(len(direct[0].List()), 1), mostFractions)
+		cursors = min(max(len(direct[0].List()), 1), maxFractions)
 	}
 	return &op.Ranked{Cursors: cursors, Result: func(b array.Builder, n int64, at func(int, int64) []byte) error {
-		env, acc, calls := g.c.time.exprContext(), c.Func.NewAccumulator(types, c.Typ), 0
+		env, acc, calls := g.c.timed.exprContext(), c.Func.NewAccumulator(types, c.Typ), 0
 		if n > 0 {
 			if err := acc.Add(env, []row.Value{direct[0], row.Null}); err != nil {
 				return err

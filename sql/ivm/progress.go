@@ -17,60 +17,60 @@ import (
 type Progress struct {
 	// Times has the state of the watermarks.
 	Times []byte
-	// Crossings has the encoded records of where late rows arrived (see crossing). The key is a record's number modulo keptCrossings.
+	// Crossings has the encoded records of where late rows arrived (see crossing). The key is a record's number modulo maxLatePoints.
 	Crossings map[uint16][]byte
 	// Failed counts the events that await a corrected query.
 	Failed map[EventID]int64
 }
 
-// keptCrossings is the number of slots for crossings. A new crossing overwrites the oldest one.
-const keptCrossings = 1 << 14
+// maxLatePoints is the number of slots for crossings. A new crossing overwrites the oldest one.
+const maxLatePoints = 1 << 14
 
-// crossing records a point in a view's input at which late rows follow, with the watermarks at that point. The stored events do not show
+// latePoint records a point in a view's input at which late rows follow, with the watermarks at that point. The stored events do not show
 // which of them were late, so a replay needs the crossings. It needs no other watermarks, because a row that is on time gives the same result
 // under every watermark that it is not behind.
-type crossing struct {
+type latePoint struct {
 	number int64
-	places []place
+	inputs []inputPosition
 }
 
-// place has, for one input of a crossing, the number of rows read and the watermark.
-type place struct {
+// inputPosition has, for one input of a crossing, the number of rows read and the watermark.
+type inputPosition struct {
 	relation, column int64
-	counted
+	rowsRead
 	watermark int64
 }
 
-func (p place) isOf(s *eventStream) bool {
+func (p inputPosition) isOf(s *eventStream) bool {
 	return p.relation == int64(s.id) && p.column == int64(s.column)
 }
 
-// counted has the number of rows that a view has read from an input, and the event time of the last one. The count starts at an arbitrary
+// rowsRead has the number of rows that a view has read from an input, and the event time of the last one. The count starts at an arbitrary
 // point, so only differences have a meaning.
-type counted struct{ rows, last int64 }
+type rowsRead struct{ rows, last int64 }
 
-func (x *crossing) fields(f fields) {
-	f.words(&x.number)
-	if n := f.count(len(x.places), maxListed); f.reads() {
-		x.places = make([]place, n)
+func (x *latePoint) fields(f fieldCodec) {
+	f.int64s(&x.number)
+	if n := f.count(len(x.inputs), maxListLength); f.isDecoding() {
+		x.inputs = make([]inputPosition, n)
 	}
-	for i := range x.places {
-		p := &x.places[i]
-		f.words(&p.relation, &p.column, &p.rows, &p.last, &p.watermark)
+	for i := range x.inputs {
+		p := &x.inputs[i]
+		f.int64s(&p.relation, &p.column, &p.rows, &p.last, &p.watermark)
 	}
 }
 
 // find returns the index of a stream's place, or -1.
-func (x *crossing) find(s *eventStream) int {
-	return slices.IndexFunc(x.places, func(p place) bool { return p.isOf(s) })
+func (x *latePoint) find(s *eventStream) int {
+	return slices.IndexFunc(x.inputs, func(p inputPosition) bool { return p.isOf(s) })
 }
 
 // watermarksFor returns a function that looks up a stream's watermark in x. After CREATE OR REPLACE, x may come from a query with other
 // inputs than streams. A new input then gets the least watermark of the removed inputs, or of all inputs if none was removed. If inputs
 // were only removed, their least watermark caps the others, because it has held the old query's results back.
-func (x *crossing) watermarksFor(streams []*eventStream) func(*eventStream) int64 {
+func (x *latePoint) watermarksFor(streams []*eventStream) func(*eventStream) int64 {
 	var all, removed []int64
-	for _, p := range x.places {
+	for _, p := range x.inputs {
 		all = append(all, p.watermark)
 		if !slices.ContainsFunc(streams, p.isOf) {
 			removed = append(removed, p.watermark)
@@ -92,76 +92,76 @@ func (x *crossing) watermarksFor(streams []*eventStream) func(*eventStream) int6
 	}
 }
 
-// here returns the current row count and watermark of each input.
-func (c *closer) here() crossing {
-	x := crossing{number: c.crossings}
+// currentPoint returns the current row count and watermark of each input.
+func (c *watermarkTracker) currentPoint() latePoint {
+	x := latePoint{number: c.nextLatePoint}
 	for _, s := range c.streams {
-		x.places = append(x.places, place{int64(s.id), int64(s.column), s.taken, s.watermark.New})
+		x.inputs = append(x.inputs, inputPosition{int64(s.id), int64(s.column), s.consumed, s.watermark.New})
 	}
 	return x
 }
 
 // noteLate records the current watermarks (a crossing) before late rows of a relation, so that a replay finds the same rows late. It does
 // nothing if the last record has the same watermarks.
-func (c *closer) noteLate(id delta.RelationID) {
+func (c *watermarkTracker) noteLate(id delta.RelationID) {
 	moved := false
 	for _, s := range c.streams {
 		if s.id == id || !c.dropsLate {
-			moved = moved || s.crossed != s.watermark.New
-			s.crossed = s.watermark.New
+			moved = moved || s.recordedWatermark != s.watermark.New
+			s.recordedWatermark = s.watermark.New
 		}
 	}
 	if moved {
-		c.noteCrossing()
+		c.recordLatePoint()
 	}
 }
 
-func (c *closer) noteCrossing() {
-	if !c.notesCrossings {
+func (c *watermarkTracker) recordLatePoint() {
+	if !c.recordsLatePoints {
 		return
 	}
-	if c.unsaved == nil {
-		c.unsaved = map[uint16][]byte{}
+	if c.unsavedLatePoints == nil {
+		c.unsavedLatePoints = map[uint16][]byte{}
 	}
-	x := c.here()
-	c.unsaved[uint16(c.crossings%keptCrossings)] = encodeWords(x.fields)
-	c.crossings++
+	x := c.currentPoint()
+	c.unsavedLatePoints[uint16(c.nextLatePoint%maxLatePoints)] = encodeWords(x.fields)
+	c.nextLatePoint++
 }
 
 // storedTimes is the decoded form of Progress.Times.
 type storedTimes struct {
-	clock, late, firstCrossing int64
-	// gap and setAside are those of history: when the view resumed after missing rows, and how many changes it could not apply.
-	gap, setAside int64
-	end           crossing
+	clock, lateRows, firstLatePoint int64
+	// resumedAt and skipFailure are those of history: when the view resumed after missing rows, and how many changes it could not apply.
+	resumedAt, inexactChanges int64
+	end                       latePoint
 	// streams has the state of each input in end.places.
 	streams []*eventStream
 }
 
-func (st *storedTimes) fields(f fields) {
-	f.words(&st.clock, &st.late, &st.firstCrossing, &st.gap, &st.setAside)
+func (st *storedTimes) fields(f fieldCodec) {
+	f.int64s(&st.clock, &st.lateRows, &st.firstLatePoint, &st.resumedAt, &st.inexactChanges)
 	st.end.fields(f)
-	for i := range st.end.places {
-		if f.reads() {
+	for i := range st.end.inputs {
+		if f.isDecoding() {
 			st.streams = append(st.streams, &eventStream{})
 		}
 		s := st.streams[i]
-		f.words(&s.reached, &s.failed)
+		f.int64s(&s.reached, &s.earliestFailure)
 		s.streamState.fields(f)
 	}
 }
 
 // decode returns the stored watermarks, and the records of where late rows arrived (crossings), oldest first.
-func (p *Progress) decode() (st storedTimes, list []crossing, err error) {
+func (p *Progress) decode() (st storedTimes, list []latePoint, err error) {
 	if err := decodeWords(p.Times, st.fields); err != nil {
 		return st, nil, err
 	}
-	for number := max(st.firstCrossing, st.end.number-keptCrossings); number < st.end.number; number++ {
-		encoded, ok := p.Crossings[uint16(number%keptCrossings)]
+	for number := max(st.firstLatePoint, st.end.number-maxLatePoints); number < st.end.number; number++ {
+		encoded, ok := p.Crossings[uint16(number%maxLatePoints)]
 		if !ok {
 			continue
 		}
-		var x crossing
+		var x latePoint
 		if err := decodeWords(encoded, x.fields); err != nil {
 			return st, nil, err
 		}
@@ -177,32 +177,32 @@ func (p *Progress) decode() (st storedTimes, list []crossing, err error) {
 //   - The second stage of a sharded view deletes its input rows once it has read them.
 //   - A join of an earlier release has a single watermark, which says too little about its streams.
 func (p *Program) Resumable() bool {
-	c := p.time.watermarks
-	return p.AppendOnly && p.time.arrivals == nil && (p.options.Semantics >= catalog.StreamSemantics || p.time.closer != nil && len(c.streams) == 1)
+	c := p.timed.watermarks
+	return p.AppendOnly && p.timed.arrivals == nil && (p.options.Semantics >= catalog.StreamSemantics || p.timed.finalWatermarks != nil && len(c.streams) == 1)
 }
 
 // TakeProgress returns the Progress after the last step. Its Crossings and Failed have only what is new since the last call.
 func (p *Program) TakeProgress() Progress {
-	t := p.time
+	t := p.timed
 	taken := Progress{Times: p.Times(), Failed: t.failed}
 	t.failed = nil
 	if c := t.watermarks; c != nil {
-		taken.Crossings, c.unsaved = c.unsaved, nil
+		taken.Crossings, c.unsavedLatePoints = c.unsavedLatePoints, nil
 	}
 	return taken
 }
 
 // Times returns the Progress.Times after the last step.
 func (p *Program) Times() []byte {
-	t, st := p.time, storedTimes{clock: op.Before}
-	if t.clocked {
+	t, st := p.timed, storedTimes{clock: op.Before}
+	if t.readsClock {
 		st.clock = t.now
 	}
 	if t.history != nil {
-		st.gap, st.setAside = t.history.gap, t.history.setAside
+		st.resumedAt, st.inexactChanges = t.history.resumedAt, t.history.inexactChanges
 	}
 	if c := t.watermarks; c != nil {
-		st.late, st.firstCrossing, st.end, st.streams = c.late, c.firstCrossing, c.here(), c.streams
+		st.lateRows, st.firstLatePoint, st.end, st.streams = c.lateRows, c.firstLatePoint, c.currentPoint(), c.streams
 	}
 	return encodeWords(st.fields)
 }
@@ -210,5 +210,5 @@ func (p *Program) Times() []byte {
 // IsCoveredBy reports whether a Progress has all watermarks that the view follows.
 func (p *Program) IsCoveredBy(progress Progress) bool {
 	var st storedTimes
-	return decodeWords(progress.Times, st.fields) == nil && !slices.ContainsFunc(p.time.streams(), func(s *eventStream) bool { return st.end.find(s) < 0 })
+	return decodeWords(progress.Times, st.fields) == nil && !slices.ContainsFunc(p.timed.streams(), func(s *eventStream) bool { return st.end.find(s) < 0 })
 }

@@ -15,69 +15,69 @@ import (
 // properties are the facts that hold for the rows of a plan node in a view. The compiler chooses operators by them, and a view's key, event
 // times and warnings come from its top node. They do not change once they are derived.
 type properties struct {
-	// retracts names the part of the plan that can retract rows. It is empty if the node only adds rows.
-	retracts string
+	// retractReason names the part of the plan that can retract rows. It is empty if the node only adds rows.
+	retractReason string
 	// ordered says that the rows come in the order of one stream, however the log is divided into ticks.
 	ordered bool
 	// rowByRow says that each row comes from one row of a stream, and from what that row looks up.
 	rowByRow bool
-	// held says that the rows have waited for a watermark.
-	held bool
-	// delaysAll says that each event affects the rows only once the watermark of its own stream has passed it.
-	delaysAll bool
+	// awaitedWatermark says that the rows have waited for a watermark.
+	awaitedWatermark bool
+	// delaysAllEvents says that each event affects the rows only once the watermark of its own stream has passed it.
+	delaysAllEvents bool
 	// bySession is set for window functions whose partitions each lie within one closed session. It has no meaning for other nodes.
 	bySession bool
-	// endless is a stream with which the node's number of rows grows without bound, or nil if there is none.
-	endless *catalog.Relation
+	// growsWith is a stream with which the node's number of rows grows without bound, or nil if there is none.
+	growsWith *catalog.Relation
 	uniqueness
 	eventTimes
 }
 
-func (p *properties) appendOnly() bool { return p.retracts == "" }
+func (p *properties) appendOnly() bool { return p.retractReason == "" }
 
 // deriver derives the properties of the nodes of one plan, bottom up, and caches them. The compiler asks it which operator a node needs. It
 // also collects the warnings about unbounded state (unbounded.go).
 type deriver struct {
 	// final says that the view has emit = 'on_window_close'. streams says that the view has at least catalog.StreamSemantics, so that event
 	// times pass through its operators.
-	final, streams bool
-	// zoned says that a day may not have 24 hours.
-	zoned bool
+	final, streamSemantics bool
+	// hasTimeZone says that a day may not have 24 hours.
+	hasTimeZone bool
 	// expiring is an Aggregate whose groups a retention removes.
 	expiring plan.Node
 
-	known    map[plan.Node]*properties
+	cache    map[plan.Node]*properties
 	lowered  map[plan.Node]plan.Node
 	warnings []string
-	// isolates is set from catalog.WatermarkSemantics on. A row that fails after waiting for the watermark then affects no other row, an as-of
+	// watermarkSemantics is set from catalog.WatermarkSemantics on. A row that fails after waiting for the watermark then affects no other row, an as-of
 	// join waits at most for its tolerance, and grouping sets, DISTINCT, ORDER BY and the rows of sessions can be final.
-	isolates bool
-	// keepsOrder is also set from catalog.WatermarkSemantics on. Running window functions, percentiles, comparisons with a subquery and
+	watermarkSemantics bool
+	// hasOrderedOperators is also set from catalog.WatermarkSemantics on. Running window functions, percentiles, comparisons with a subquery and
 	// recursions are then incremental. An older view keeps its plan, because its checkpoint may have rows that have expired from its inputs.
-	keepsOrder bool
+	hasOrderedOperators bool
 	// onlyWarns is set when nothing but the warnings is used.
 	onlyWarns bool
 }
 
 func newDeriver(o Options) *deriver {
-	return &deriver{final: o.Final, streams: o.Semantics >= catalog.StreamSemantics, zoned: o.Zone != nil,
-		isolates: o.Semantics >= catalog.WatermarkSemantics, keepsOrder: o.Semantics >= catalog.WatermarkSemantics,
-		known: map[plan.Node]*properties{}, lowered: map[plan.Node]plan.Node{}}
+	return &deriver{final: o.Final, streamSemantics: o.Semantics >= catalog.StreamSemantics, hasTimeZone: o.Zone != nil,
+		watermarkSemantics: o.Semantics >= catalog.WatermarkSemantics, hasOrderedOperators: o.Semantics >= catalog.WatermarkSemantics,
+		cache: map[plan.Node]*properties{}, lowered: map[plan.Node]plan.Node{}}
 }
 
-// waits reports whether operators may hold rows back until the watermarks of their inputs have passed them.
-func (d *deriver) waits() bool { return d.final && d.streams }
+// mayAwaitWatermark reports whether operators may hold rows back until the watermarks of their inputs have passed them.
+func (d *deriver) mayAwaitWatermark() bool { return d.final && d.streamSemantics }
 
-// of returns the properties of a node.
-func (d *deriver) of(n plan.Node) *properties {
-	if d.known[n] == nil {
+// propertiesOf returns the properties of a node.
+func (d *deriver) propertiesOf(n plan.Node) *properties {
+	if d.cache[n] == nil {
 		p := d.derive(d.lower(n))
 		if n == d.expiring {
-			p.endless = nil
+			p.growsWith = nil
 		}
-		d.known[n] = &p
+		d.cache[n] = &p
 	}
-	return d.known[n]
+	return d.cache[n]
 }
 
 // derive has a case for every type of plan node. TestEveryNodeDeclaresItsProperties fails for a type without one.
@@ -89,53 +89,53 @@ func (d *deriver) derive(n plan.Node) properties {
 		return properties{}
 	case *plan.Function:
 		if plan.HasSubquery(n) {
-			return properties{retracts: "a function of a subquery"}
+			return properties{retractReason: "a function of a subquery"}
 		}
 		return properties{}
 	case *plan.Filter:
 		if b := d.rankBound(n); b != nil {
 			call := &b.window.Calls[0]
-			return d.top(b.window.Input, call.PartitionBy, call.OrderBy, b)
+			return d.topK(b.window.Input, call.PartitionBy, call.OrderBy, b)
 		}
 		return d.filter(n)
 	case *plan.Project:
-		p := *d.of(n.Input)
-		p.uniqueness, p.eventTimes = p.uniqueness.project(n.Exprs, d.streams), p.eventTimes.project(n.Input, n.Exprs)
+		p := *d.propertiesOf(n.Input)
+		p.uniqueness, p.eventTimes = p.uniqueness.project(n.Exprs, d.streamSemantics), p.eventTimes.project(n.Input, n.Exprs)
 		return p
 	case *plan.ProjectSet:
-		p := *d.of(n.Input)
+		p := *d.propertiesOf(n.Input)
 		p.uniqueness, p.eventTimes = uniqueness{}, p.eventTimes.project(n.Input, n.Exprs)
 		return p
 	case *plan.Sort:
-		return *d.of(n.Input)
+		return *d.propertiesOf(n.Input)
 	case *plan.With:
-		return *d.of(n.Body)
+		return *d.propertiesOf(n.Body)
 	case *plan.CTEScan:
 		if n.Binding.Query == nil || n.Binding.Recursive != nil {
-			return properties{retracts: "recursion"}
+			return properties{retractReason: "recursion"}
 		}
-		return *d.of(n.Binding.Query)
+		return *d.propertiesOf(n.Binding.Query)
 	case *plan.Join:
 		return d.join(n)
 	case *optimize.NearestJoin:
-		return d.nearest(n)
+		return d.asOfJoin(n)
 	case *plan.Aggregate:
 		return d.aggregate(n)
 	case *plan.Window:
 		return d.window(n)
 	case *plan.Limit:
-		return properties{retracts: "LIMIT", uniqueness: d.of(n.Input).uniqueness}
+		return properties{retractReason: "LIMIT", uniqueness: d.propertiesOf(n.Input).uniqueness}
 	case *plan.Distinct:
 		return d.distinct(n)
 	case *plan.SetOperation:
 		return d.setOperation(n)
 	case *plan.GapFill:
-		return properties{retracts: "gap filling", endless: d.of(n.Input).endless, uniqueness: uniqueBy(append(slices.Clone(n.Series), n.Bucket))}
+		return properties{retractReason: "gap filling", growsWith: d.propertiesOf(n.Input).growsWith, uniqueness: uniqueBy(append(slices.Clone(n.Series), n.Bucket))}
 	case *plan.Match:
 		return d.match(n)
 	case *plan.Given, *plan.LockRows, *plan.Secured, *exec.Delegated: // no circuit has these
 	}
-	return properties{retracts: "a query that is recomputed"}
+	return properties{retractReason: "a query that is recomputed"}
 }
 
 func (d *deriver) scan(n *plan.Scan) properties {
@@ -145,37 +145,37 @@ func (d *deriver) scan(n *plan.Scan) properties {
 		p.notNull = rel.Key
 	}
 	if !rel.OnlyAdds() && rel.Kind != catalog.Raw && rel.Kind != catalog.Rejected {
-		p.retracts = string(rel.Kind) + " " + rel.Name
+		p.retractReason = string(rel.Kind) + " " + rel.Name
 	}
 	if rel.OnlyAdds() {
-		p.endless, p.ordered, p.rowByRow = rel, !rel.Interleaved, !n.Late
+		p.growsWith, p.ordered, p.rowByRow = rel, !rel.Interleaved, !n.Late
 	}
-	if d.streams && !n.Late {
+	if d.streamSemantics && !n.Late {
 		p.eventTimes = eventTimesOf(n)
 	}
 	return p
 }
 
 func (d *deriver) filter(n *plan.Filter) properties {
-	p := *d.of(n.Input)
+	p := *d.propertiesOf(n.Input)
 	if b := rankBoundOf(n); b != nil { // the ranks are final, and the filter drops the rest
 		p.uniqueness = p.withRanks(b.window.Calls[0].PartitionBy, b)
 	}
 	return p
 }
 
-// top derives the properties of a top-k, which keeps the first rows of each group in an order: as many as b allows, or one if b is nil.
-func (d *deriver) top(input plan.Node, groups []expr.Expr, order []plan.SortKey, b *rankBound) properties {
-	in := d.of(input)
-	p := properties{retracts: "a choice of the first rows in an order", held: in.held, uniqueness: in.uniqueness, eventTimes: in.loosened()}
-	if d.streams {
+// topK derives the properties of a top-k, which keeps the first rows of each group in an order: as many as b allows, or one if b is nil.
+func (d *deriver) topK(input plan.Node, groups []expr.Expr, order []plan.SortKey, b *rankBound) properties {
+	in := d.propertiesOf(input)
+	p := properties{retractReason: "a choice of the first rows in an order", awaitedWatermark: in.awaitedWatermark, uniqueness: in.uniqueness, eventTimes: in.withLooseFrontiers()}
+	if d.streamSemantics {
 		p.uniqueness = in.withRanks(groups, b)
 	}
 	// State for the latest or greatest row of each key is bounded by the number of keys, as for GROUP BY. A choice of the earliest row is a
 	// deduplication, whose keys grow with the stream.
 	if len(groups) > 0 && (len(order) == 0 || !order[0].Desc || risesWithTime(input, groups)) {
-		p.endless = in.endless
-		d.warnOfRows("a choice of the first rows of each key", in.endless)
+		p.growsWith = in.growsWith
+		d.warnOfRows("a choice of the first rows of each key", in.growsWith)
 	}
 	return p
 }
@@ -186,26 +186,26 @@ func (d *deriver) distinct(n *plan.Distinct) properties {
 		for len(order) > 0 && containsExpr(n.On, order[0].Expr) {
 			order = order[1:]
 		}
-		return d.top(input, n.On, order, nil)
+		return d.topK(input, n.On, order, nil)
 	}
-	p := *d.of(n.Input)
+	p := *d.propertiesOf(n.Input)
 	p.keys, p.rowByRow = uniqueBy(indexes(len(n.Columns()))).keys, false
-	d.warnOfRows("DISTINCT", p.endless)
+	d.warnOfRows("DISTINCT", p.growsWith)
 	return p
 }
 
 func (d *deriver) setOperation(n *plan.SetOperation) properties {
-	l, r := d.of(n.Left), d.of(n.Right)
-	p := properties{retracts: "a set operation", held: l.held || r.held, endless: cmp.Or(l.endless, r.endless)}
+	l, r := d.propertiesOf(n.Left), d.propertiesOf(n.Right)
+	p := properties{retractReason: "a set operation", awaitedWatermark: l.awaitedWatermark || r.awaitedWatermark, growsWith: cmp.Or(l.growsWith, r.growsWith)}
 	if n.Kind == plan.Union && n.All {
-		p.delaysAll = l.delaysAll && r.delaysAll
-		p.retracts, p.rowByRow, p.eventTimes = cmp.Or(l.retracts, r.retracts), l.rowByRow && r.rowByRow, union(n, &l.eventTimes, &r.eventTimes)
+		p.delaysAllEvents = l.delaysAllEvents && r.delaysAllEvents
+		p.retractReason, p.rowByRow, p.eventTimes = cmp.Or(l.retractReason, r.retractReason), l.rowByRow && r.rowByRow, unionEventTimes(n, &l.eventTimes, &r.eventTimes)
 		return p
 	}
 	if !n.All {
 		p.uniqueness = uniqueBy(indexes(len(n.Cols)))
 	}
-	d.warnOfRows("a set operation", p.endless)
+	d.warnOfRows("a set operation", p.growsWith)
 	return p
 }
 
@@ -215,63 +215,63 @@ func (d *deriver) aggregate(n *plan.Aggregate) properties {
 			n = p.Input.(*plan.Aggregate)
 		}
 	}
-	in := d.of(n.Input)
-	p := properties{retracts: "an aggregate whose groups no watermark closes", held: in.held, endless: d.growthOfAggregate(n, in.endless)}
+	in := d.propertiesOf(n.Input)
+	p := properties{retractReason: "an aggregate whose groups no watermark closes", awaitedWatermark: in.awaitedWatermark, growsWith: d.growthOfAggregate(n, in.growsWith)}
 	if n.Sets == nil {
-		p.uniqueness = in.uniqueness.project(n.Groups, d.streams)
+		p.uniqueness = in.uniqueness.project(n.Groups, d.streamSemantics)
 		p.keys = uniqueBy(indexes(len(n.Groups))).keys
-	} else if !d.closes(n) {
+	} else if !d.closesGroups(n) {
 		return p
 	}
 	groups := in.eventTimes.project(n.Input, n.Groups)
-	if !d.closes(n) {
-		p.eventTimes = groups.loosened()
+	if !d.closesGroups(n) {
+		p.eventTimes = groups.withLooseFrontiers()
 		return p
 	}
 	closing := slices.DeleteFunc(d.closingGroups(n), func(group int) bool { return !inAllSets(n, group) })
-	p.retracts, p.held, p.eventTimes = "", true, groups.closedBy(closing)
-	p.delaysAll = true
+	p.retractReason, p.awaitedWatermark, p.eventTimes = "", true, groups.closedBy(closing)
+	p.delaysAllEvents = true
 	if s := d.groupsSessions(n); s != nil && n.Sets == nil {
 		p.keys = uniqueBy(slices.DeleteFunc(indexes(len(n.Groups)), func(group int) bool { return slices.Contains(s.ends, group) })).keys
 	}
-	if d.streams && d.overWholeSessions(n) {
+	if d.streamSemantics && d.overWholeSessions(n) {
 		p.eventTimes = d.endsOfSessions(n)
 	}
 	return p
 }
 
 func (d *deriver) window(n *plan.Window) properties {
-	p := *d.of(n.Input)
+	p := *d.propertiesOf(n.Input)
 	p.rowByRow, p.bySession = false, false
 	if sessionsOf(n) != nil {
-		p.retracts, p.ordered, p.eventTimes = "sessions that no watermark closes", false, eventTimes{}
+		p.retractReason, p.ordered, p.eventTimes = "sessions that no watermark closes", false, eventTimes{}
 		if d.closesSessions(n) {
-			p.retracts, p.held, p.delaysAll = "", true, true
-		} else if t := timelineOf(n.Input, sessionsOf(n).Args[0]); p.endless != nil && t != nil {
-			d.warn("all sessions of stream %q are kept: %s", p.endless.Name, byWatermark(t))
+			p.retractReason, p.awaitedWatermark, p.delaysAllEvents = "", true, true
+		} else if t := timelineOf(n.Input, sessionsOf(n).Args[0]); p.growsWith != nil && t != nil {
+			d.warn("all sessions of stream %q are kept: %s", p.growsWith.Name, watermarkHint(t))
 		}
 		return p
 	}
 	w := d.finalWindow(n)
 	if w == nil {
-		p.retracts, p.ordered, p.eventTimes = cmp.Or(p.retracts, "a window function that is not ordered or partitioned by event time"), false, p.loosened()
-		d.warnOfWindow(n, p.endless)
+		p.retractReason, p.ordered, p.eventTimes = cmp.Or(p.retractReason, "a window function that is not ordered or partitioned by event time"), false, p.withLooseFrontiers()
+		d.warnOfWindow(n, p.growsWith)
 		return p
 	}
 	if w.sessions != nil {
 		p.bySession = true
-		if findsEnd(n) {
+		if computesSessionEnd(n) {
 			p.eventTimes.add(len(n.Input.Columns()), n.Calls[0].Typ, d.endOfSession(n.Input), false)
 		}
 		return p
 	}
-	p.delaysAll = true
-	p.held, p.ordered = true, w.followingRows == 0 && w.following == 0
+	p.delaysAllEvents = true
+	p.awaitedWatermark, p.ordered = true, w.followingRows == 0 && w.following == 0
 	p.eventTimes = p.releasedAt(n.Input, w.time, w.following)
 	if w.followingRows > 0 {
 		p.eventTimes = eventTimes{} // a row may wait for the next row of its partition for any time
 	}
-	d.warnOfFinalWindow(n, w, p.endless)
+	d.warnOfFinalWindow(n, w, p.growsWith)
 	return p
 }
 
@@ -279,78 +279,78 @@ func (d *deriver) join(n *plan.Join) properties {
 	if n.Lateral {
 		return d.lateral(n)
 	}
-	l, r, width := d.of(n.Left), d.of(n.Right), len(n.Left.Columns())
+	l, r, width := d.propertiesOf(n.Left), d.propertiesOf(n.Right), len(n.Left.Columns())
 	if t := thresholdOf(n); t != nil {
-		p := properties{retracts: "a filter by now()", held: l.held, endless: d.growthOfThreshold(t, l.endless), uniqueness: l.uniqueness, eventTimes: l.loosened()}
-		if d.streams && t.test[0] == '<' && t.rises() { // it only delays rows
-			p.retracts = l.retracts
+		p := properties{retractReason: "a filter by now()", awaitedWatermark: l.awaitedWatermark, growsWith: d.growthOfThreshold(t, l.growsWith), uniqueness: l.uniqueness, eventTimes: l.withLooseFrontiers()}
+		if d.streamSemantics && t.operator[0] == '<' && t.isMonotonic() { // it only delays rows
+			p.retractReason = l.retractReason
 		}
 		return p
 	}
-	p := properties{retracts: cmp.Or(l.retracts, r.retracts), held: l.held || r.held, endless: cmp.Or(l.endless, r.endless),
+	p := properties{retractReason: cmp.Or(l.retractReason, r.retractReason), awaitedWatermark: l.awaitedWatermark || r.awaitedWatermark, growsWith: cmp.Or(l.growsWith, r.growsWith),
 		uniqueness: joinedUniqueness(n, &l.uniqueness, &r.uniqueness, width)}
-	if temporal(n) || d.looksUp(n) {
-		p.retracts, p.ordered, p.eventTimes = "", l.ordered && r.namedBy(n.RightKeys), l.eventTimes
-		p.rowByRow, p.delaysAll = l.rowByRow, l.delaysAll
+	if isTemporalJoin(n) || d.isImplicitLookup(n) {
+		p.retractReason, p.ordered, p.eventTimes = "", l.ordered && r.isKeyCoveredBy(n.RightKeys), l.eventTimes
+		p.rowByRow, p.delaysAllEvents = l.rowByRow, l.delaysAllEvents
 		return p
 	}
 	// A pair does not wait, and a row without a partner waits for the other side's watermark.
-	p.delaysAll = l.delaysAll && r.delaysAll
+	p.delaysAllEvents = l.delaysAllEvents && r.delaysAllEvents
 	bounds := d.joinBounds(n)
 	p.eventTimes = joinedTimes(n, l, r, bounds)
-	d.warnOfJoin(bounds, [2]*catalog.Relation{l.endless, r.endless})
+	d.warnOfJoin(bounds, [2]*catalog.Relation{l.growsWith, r.growsWith})
 	switch {
 	case n.Kind == plan.Inner || n.Kind == plan.Semi:
 	case d.waitsForPartners(n):
-		p.held = true
+		p.awaitedWatermark = true
 	default:
-		p.retracts = cmp.Or(p.retracts, "an outer join or NOT EXISTS without an interval of event times")
+		p.retractReason = cmp.Or(p.retractReason, "an outer join or NOT EXISTS without an interval of event times")
 	}
 	return p
 }
 
-// looksUp reports whether a join adds the current values of a changing relation to final rows. Such a join must not revise its rows when that
+// isImplicitLookup reports whether a join adds the current values of a changing relation to final rows. Such a join must not revise its rows when that
 // relation changes later.
-func (d *deriver) looksUp(n *plan.Join) bool {
-	return n.Kind != plan.Right && n.Kind != plan.Full && d.fixes(n.Left, n.Right)
+func (d *deriver) isImplicitLookup(n *plan.Join) bool {
+	return n.Kind != plan.Right && n.Kind != plan.Full && d.joinsAsOfEmit(n.Left, n.Right)
 }
 
-// fixes reports whether a join of events with table should use the table's values as of the time when each row of events is emitted. That
+// joinsAsOfEmit reports whether a join of events with table should use the table's values as of the time when each row of events is emitted. That
 // is so if events only adds rows and has waited for a watermark, while table may retract rows and has waited for none.
-func (d *deriver) fixes(events, table plan.Node) bool {
-	return d.waits() && d.of(events).appendOnly() && d.of(events).held && !d.of(table).appendOnly() && !d.of(table).held
+func (d *deriver) joinsAsOfEmit(events, table plan.Node) bool {
+	return d.mayAwaitWatermark() && d.propertiesOf(events).appendOnly() && d.propertiesOf(events).awaitedWatermark && !d.propertiesOf(table).appendOnly() && !d.propertiesOf(table).awaitedWatermark
 }
 
 func (d *deriver) lateral(n *plan.Join) properties {
-	p := *d.of(n.Left)
+	p := *d.propertiesOf(n.Left)
 	p.uniqueness = uniqueness{}
 	var parts []*properties
 	optimize.ReplaceIndependent(n.Right, func(part optimize.Independent) plan.Node {
-		parts = append(parts, d.of(part.Query))
+		parts = append(parts, d.propertiesOf(part.Query))
 		return part.Query
 	})
 	for _, part := range parts {
-		p = properties{retracts: "a correlated subquery", held: p.held, endless: cmp.Or(p.endless, part.endless), eventTimes: p.loosened()}
-		d.warnOfRows("a join", p.endless)
+		p = properties{retractReason: "a correlated subquery", awaitedWatermark: p.awaitedWatermark, growsWith: cmp.Or(p.growsWith, part.growsWith), eventTimes: p.withLooseFrontiers()}
+		d.warnOfRows("a join", p.growsWith)
 	}
 	return p
 }
 
-func (d *deriver) nearest(n *optimize.NearestJoin) properties {
-	l, r := d.of(n.Left), d.of(n.Right)
-	p := properties{held: l.held || r.held, endless: cmp.Or(l.endless, r.endless), uniqueness: l.uniqueness}
+func (d *deriver) asOfJoin(n *optimize.NearestJoin) properties {
+	l, r := d.propertiesOf(n.Left), d.propertiesOf(n.Right)
+	p := properties{awaitedWatermark: l.awaitedWatermark || r.awaitedWatermark, growsWith: cmp.Or(l.growsWith, r.growsWith), uniqueness: l.uniqueness}
 	if !d.joinsAtEventTime(n) {
-		p.retracts, p.eventTimes = cmp.Or(l.retracts, r.retracts, "an as-of join that is not by event times"), l.loosened()
-		d.warnOfRows("an as-of join", p.endless)
+		p.retractReason, p.eventTimes = cmp.Or(l.retractReason, r.retractReason, "an as-of join that is not by event times"), l.withLooseFrontiers()
+		d.warnOfRows("an as-of join", p.growsWith)
 		return p
 	}
-	p.held, p.delaysAll = true, true
+	p.awaitedWatermark, p.delaysAllEvents = true, true
 	// Only a join that looks back keeps its event times. A join that looks ahead may wait any time for the next right row.
 	if n.Order[0].Desc {
 		p.eventTimes = l.releasedAt(n.Left, n.Time, 0)
 		p.eventTimes = p.eventTimes.awaiting(n.Left, n.Time, r.frontierOf(n.Right, n.Order[0].Expr))
-	} else if l.endless != nil && d.lookahead(n) == op.Never {
-		d.warn("an as-of join keeps each row of stream %q until its partner comes: create the view with a tolerance, such as AND r.ts < l.ts + interval '1 hour'", l.endless.Name)
+	} else if l.growsWith != nil && d.lookahead(n) == op.Never {
+		d.warn("an as-of join keeps each row of stream %q until its partner comes: create the view with a tolerance, such as AND r.ts < l.ts + interval '1 hour'", l.growsWith.Name)
 	}
 	return p
 }

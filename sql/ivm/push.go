@@ -13,23 +13,23 @@ import (
 // A join stores the columns that its consumer needs, and equal rows share one entry. If an aggregate over the join groups by
 // date_trunc('hour', ts), this file computes that call below the join, so that the join stores the hour instead of each distinct ts.
 
-// pushed lists the functions that are computed below a join if they read only one of its sides. They are strict and cheap, do not fail on
+// pushableFunctions lists the functions that are computed below a join if they read only one of its sides. They are strict and cheap, do not fail on
 // ordinary times if their first argument is a valid constant, and have fewer distinct values than their argument.
-var pushed = map[string]bool{"date_trunc": true, "time_bucket": true, "date_bin": true, "date_part": true, "extract": true}
+var pushableFunctions = map[string]bool{"date_trunc": true, "time_bucket": true, "date_bin": true, "date_part": true, "extract": true}
 
 // isPushable reports whether a call may be computed below a join. It then runs on rows that have no partner or that a CASE excludes, and
 // does not run on the NULLs with which an outer join pads. So its arguments must be as harmless as the function. A view of an earlier
 // release keeps its plan, because its checkpoint may have rows that have expired from its inputs.
 func isPushable(c *expr.Call, rules catalog.Semantics) bool {
-	if !pushed[c.Func.Name] || !isConstant(c.Args[0]) {
+	if !pushableFunctions[c.Func.Name] || !isConstant(c.Args[0]) {
 		return false
 	}
-	return rules < catalog.WatermarkSemantics || !has(c, func(e expr.Expr) bool { return !isHarmless(e) })
+	return rules < catalog.WatermarkSemantics || !anySubexpr(c, func(e expr.Expr) bool { return !isStrictAndSafe(e) })
 }
 
-// isHarmless reports whether the top of an expression is strict, and does not fail on ordinary times.
-func isHarmless(e expr.Expr) bool {
-	if arg, _ := rising(e); arg != nil {
+// isStrictAndSafe reports whether the top of an expression is strict, and does not fail on ordinary times.
+func isStrictAndSafe(e expr.Expr) bool {
+	if arg, _ := monotonicArg(e); arg != nil {
 		return true
 	}
 	switch e := e.(type) {
@@ -39,12 +39,12 @@ func isHarmless(e expr.Expr) bool {
 		return e.To.OID == row.Float8 && isNumber(e.Arg.Type())
 	case *expr.Call:
 		switch name := e.Func.Name; {
-		case pushed[name] || name == "timezone":
+		case pushableFunctions[name] || name == "timezone":
 			return len(e.Args) == 2 && isConstant(e.Args[0])
 		case name == "to_timestamp":
 			return len(e.Args) == 1
 		case name == "/": // The divisor must be a positive constant.
-			return risingLimit(e) != nil
+			return monotonicLimitArg(e) != nil
 		}
 	}
 	return false
@@ -172,7 +172,7 @@ func pushBelow(a *plan.Aggregate, j *plan.Join, rules catalog.Semantics) plan.No
 					left = append(left, c)
 				} else {
 					texts[text] = [2]int{1, len(right)}
-					right = append(right, shift(c, -width))
+					right = append(right, shiftColumns(c, -width))
 				}
 			}
 			return x
@@ -183,7 +183,7 @@ func pushBelow(a *plan.Aggregate, j *plan.Join, rules catalog.Semantics) plan.No
 		return a
 	}
 	k := *j
-	k.Left, k.Right = widen(j.Left, left), widen(j.Right, right)
+	k.Left, k.Right = withExtraColumns(j.Left, left), withExtraColumns(j.Right, right)
 	move := func(i int) int { // move maps a column index of j to its index in k.
 		if i < width {
 			return i
@@ -216,7 +216,7 @@ func pushBelow(a *plan.Aggregate, j *plan.Join, rules catalog.Semantics) plan.No
 	return out
 }
 
-func shift(e expr.Expr, by int) expr.Expr {
+func shiftColumns(e expr.Expr, by int) expr.Expr {
 	return rewrite(e, func(x expr.Expr) expr.Expr {
 		if c, ok := x.(*expr.Column); ok && c.Depth == 0 {
 			moved := *c
@@ -227,8 +227,8 @@ func shift(e expr.Expr, by int) expr.Expr {
 	})
 }
 
-// widen adds computed columns to a plan.
-func widen(n plan.Node, es []expr.Expr) plan.Node {
+// withExtraColumns adds computed columns to a plan.
+func withExtraColumns(n plan.Node, es []expr.Expr) plan.Node {
 	if len(es) == 0 {
 		return n
 	}

@@ -22,7 +22,7 @@ type rangeSpan struct {
 func splitRangeFrames(calls []plan.WindowCall) (span *rangeSpan, others []plan.WindowCall) {
 	for i := range calls {
 		call := &calls[i]
-		if call.Frame.Mode != plan.Range || !readsFrame(call) || len(call.OrderBy) != 1 || !hasDistances(call.OrderBy[0].Expr.Type()) {
+		if call.Frame.Mode != plan.Range || !readsFrame(call) || len(call.OrderBy) != 1 || !isNumberOrTime(call.OrderBy[0].Expr.Type()) {
 			others = append(others, *call)
 			continue
 		}
@@ -36,7 +36,7 @@ func splitRangeFrames(calls []plan.WindowCall) (span *rangeSpan, others []plan.W
 	return span, others
 }
 
-func hasDistances(t row.Type) bool {
+func isNumberOrTime(t row.Type) bool {
 	return isTime(t) || slices.Contains([]row.OID{row.Int2, row.Int4, row.Int8, row.Numeric, row.Float4, row.Float8}, t.OID)
 }
 

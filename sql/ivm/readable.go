@@ -64,8 +64,8 @@ var (
 	columnsPattern    = regexp.MustCompile(`\$\d+|\[\d[\d ]*\]`)
 )
 
-// readable rewrites an operator's label for people. Columns are those of the operator's input, counted from 1.
-func readable(label string) string {
+// formatLabel rewrites an operator's label for people. Columns are those of the operator's input, counted from 1.
+func formatLabel(label string) string {
 	var constants []string
 	label = constantPattern.ReplaceAllStringFunc(label, func(quoted string) string {
 		value := strings.TrimSuffix(quoted, "::")

@@ -13,7 +13,7 @@ func TestReadableLabels(t *testing.T) {
 		"top 3 offset 0 by order($1) [true] [true] in groups [0] of [0 1]": "top 3 by sort key(column 2) DESC for each value of column 1",
 		"recompute affected groups by [1] in order $0 keep []":             "recompute affected groups by column 2",
 	} {
-		if got := readable(label); got != want {
+		if got := formatLabel(label); got != want {
 			t.Errorf("%s\n got %s\nwant %s", label, got, want)
 		}
 	}

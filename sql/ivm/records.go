@@ -31,12 +31,12 @@ func checkRecords(n plan.Node, need map[int]bool) error {
 // That is not so with an unconstrained numeric field, for example, where 1.0 equals 1.00.
 func keyedByText(t row.Type) bool {
 	fields, known := t.Fields()
-	return known && !slices.ContainsFunc(fields, func(f row.Field) bool { return !exact(f.Type) && !keyedByText(f.Type) })
+	return known && !slices.ContainsFunc(fields, func(f row.Field) bool { return !hasByteEquality(f.Type) && !keyedByText(f.Type) })
 }
 
 // keyInput returns the type as which the key k reads a value of type t: text for a record that is compared by its text, and otherwise t.
 func (c *compiler) keyInput(k *keyColumn, t row.Type) row.Type {
-	if t.HoldsRecords() && (c.released || k.normal && keyedByText(t)) {
+	if t.HoldsRecords() && (c.legacy || k.isEqualityKey && keyedByText(t)) {
 		return row.T(row.Text)
 	}
 	return t
@@ -51,9 +51,9 @@ func (c *compiler) keyLabel(k *keyColumn) string {
 	return k.String()
 }
 
-// withReleasedExprs returns a plan with expressions as earlier releases bound them: a whole row is never NULL, and case mapping and GREATEST
+// withLegacyExprs returns a plan with expressions as earlier releases bound them: a whole row is never NULL, and case mapping and GREATEST
 // ignore collations.
-func withReleasedExprs(node plan.Node) plan.Node {
+func withLegacyExprs(node plan.Node) plan.Node {
 	return plan.RewriteExprs(node, func(root expr.Expr, _ int) expr.Expr {
 		return rewrite(expr.Rewrite(root, expr.Uncollated), func(e expr.Expr) expr.Expr {
 			c, ok := e.(*expr.Case)

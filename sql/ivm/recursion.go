@@ -25,7 +25,7 @@ func (c *compiler) checkRecursion(b *plan.Binding) error {
 		return unsupported("a recursion whose step reads no relation")
 	case c.stopsEarly:
 		return unsupported("a recursion under LIMIT")
-	case !b.UnionAll && slices.ContainsFunc(b.Cols, func(c plan.Column) bool { return !exact(c.Type) }):
+	case !b.UnionAll && slices.ContainsFunc(b.Cols, func(c plan.Column) bool { return !hasByteEquality(c.Type) }):
 		return unsupported("a recursive UNION of values that are equal in several spellings")
 	}
 	return nil
@@ -43,17 +43,17 @@ func hasUnsortedLimit(node plan.Node) (found bool) {
 }
 
 // recursion compiles a recursive query as a loop.
-func (c *compiler) recursion(b *plan.Binding) (*stream, error) {
+func (c *compiler) recursion(b *plan.Binding) (*nodeOutput, error) {
 	if err := c.checkRecursion(b); err != nil {
 		return nil, err
 	}
-	base, err := c.term(b.Query, b.Cols)
+	base, err := c.compileTerm(b.Query, b.Cols)
 	if err != nil {
 		return nil, err
 	}
-	rows := &stream{at: map[int]int{}, types: base.types, schema: base.schema}
+	rows := &nodeOutput{columnIndex: map[int]int{}, types: base.types, schema: base.schema}
 	for i := range b.Cols {
-		rows.at[i] = i
+		rows.columnIndex[i] = i
 	}
 	var head processors.Operator = op.Union{}
 	label := "rows of the recursion"
@@ -65,7 +65,7 @@ func (c *compiler) recursion(b *plan.Binding) (*stream, error) {
 	}
 	rows.wire = c.graph.Head(head, label)
 	c.bindings[b] = rows
-	derived, err := c.term(b.Recursive, b.Cols)
+	derived, err := c.compileTerm(b.Recursive, b.Cols)
 	if err != nil {
 		return nil, err
 	}
@@ -78,15 +78,15 @@ func (c *compiler) recursion(b *plan.Binding) (*stream, error) {
 	return &result, nil
 }
 
-// term compiles one term of a recursive query, with the columns of that query.
-func (c *compiler) term(n plan.Node, cols []plan.Column) (*stream, error) {
+// compileTerm compiles one term of a recursive query, with the columns of that query.
+func (c *compiler) compileTerm(n plan.Node, cols []plan.Column) (*nodeOutput, error) {
 	s, err := c.compile(n, allColumns(n))
 	if err != nil {
 		return nil, err
 	}
 	exprs, names := make([]expr.Expr, len(cols)), make([]string, len(cols))
 	for i, col := range cols {
-		exprs[i], names[i] = retyped(s.column(s.at[i]), col.Type), col.Name
+		exprs[i], names[i] = withType(s.column(s.columnIndex[i]), col.Type), col.Name
 	}
 	return c.project(s, exprs, names)
 }

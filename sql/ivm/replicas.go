@@ -15,16 +15,16 @@ import (
 // Each member of a cluster computes its views by itself, and may batch the log into other ticks than the other members. All must still get
 // the same rows. This file finds what in a query could make them differ: volatile functions, the order of rows, and where ticks end.
 
-// local reports whether other members of a cluster may have no tick that ends at this moment. Changes that time alone causes and that
+// isLocalTick reports whether other members of a cluster may have no tick that ends at this moment. Changes that time alone causes and that
 // cannot be undone, such as closing a window, then wait for a shared cut: a Position at which all members end a tick.
-func (m *Moment) local() bool { return m.Replicated && !m.Shared }
+func (m *Moment) isLocalTick() bool { return m.Replicated && !m.Shared }
 
 // Replicable fails if the query calls a function whose result the log does not decide.
 func (p *Program) Replicable() error {
 	name := ""
 	visitNodes(p.source, func(n plan.Node) {
 		for _, e := range plan.Exprs(n) {
-			has(e, func(x expr.Expr) bool {
+			anySubexpr(e, func(x expr.Expr) bool {
 				if c, ok := x.(*expr.Call); ok && c.Func.Volat == expr.Volatile {
 					name = c.Func.Name
 				}
@@ -74,7 +74,7 @@ func observesOrder(n plan.Node) bool {
 		s, ok := e.(*expr.Subquery)
 		return ok && s.Kind == expr.ArrayOf
 	}
-	return observes || slices.ContainsFunc(plan.Exprs(n), func(e expr.Expr) bool { return has(e, isArray) })
+	return observes || slices.ContainsFunc(plan.Exprs(n), func(e expr.Expr) bool { return anySubexpr(e, isArray) })
 }
 
 // commutes reports whether an aggregate is known to give an equal result for any order of its rows.
@@ -91,11 +91,11 @@ func commutes(c *plan.AggregateCall) bool {
 // Triggers returns the streams whose events make the view emit rows that depend on its other inputs or on the clock at the end of the tick,
 // and that are never revised. Replicas compute the same rows only if they end a tick at each append to these streams.
 func (p *Program) Triggers() (streams []delta.RelationID) {
-	t := p.time
-	if t.clocked {
-		streams = slices.Clone(t.lookingUp)
+	t := p.timed
+	if t.readsClock {
+		streams = slices.Clone(t.lookupStreams)
 	}
-	if c := t.closer; c != nil && (t.clocked || slices.ContainsFunc(t.inputs, func(id delta.RelationID) bool { return !c.follows(id &^ watermarksBit) })) {
+	if c := t.finalWatermarks; c != nil && (t.readsClock || slices.ContainsFunc(t.inputs, func(id delta.RelationID) bool { return !c.follows(id &^ watermarksBit) })) {
 		for _, s := range c.streams {
 			streams = append(streams, s.id)
 		}

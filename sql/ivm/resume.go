@@ -44,10 +44,10 @@ type Resumption struct {
 }
 
 // Events returns the inputs that only add rows.
-func (p *Program) Events() []*catalog.Relation { return p.time.events }
+func (p *Program) Events() []*catalog.Relation { return p.timed.eventInputs }
 
 func (p *Program) eventIDs() (ids []delta.RelationID) {
-	for _, rel := range p.time.events {
+	for _, rel := range p.timed.eventInputs {
 		ids = append(ids, rel.ID)
 	}
 	slices.Sort(ids)
@@ -55,62 +55,62 @@ func (p *Program) eventIDs() (ids []delta.RelationID) {
 }
 
 // Resume makes the Fill of a new Program that is Resumable yield only the rows that follow a Progress, which may be that of another query.
-func (p *Program) Resume(r Resumption) { p.time.resumption = &r }
+func (p *Program) Resume(r Resumption) { p.timed.resumption = &r }
 
 // resumer has the state of one Fill that resumes from a Progress.
 type resumer struct {
 	Resumption
-	t *timed
-	// c tracks the view's watermarks. It is empty, not nil, if the view follows no watermark.
-	c      *closer
-	at     delta.Position
-	now    int64
-	read   circuit.Source
-	stored storedTimes
-	inputs []*storedRows
+	timed *timedCircuit
+	// watermarks tracks the view's watermarks. It is empty, not nil, if the view follows no watermark.
+	watermarks *watermarkTracker
+	at         delta.Position
+	now        int64
+	read       circuit.Source
+	stored     storedTimes
+	inputs     []*storedRows
 	// watermarkOf returns the watermark at which the replay of the covered events ends.
 	watermarkOf func(*eventStream) int64
-	// wrong has the streams whose watermark comes from a wrong clock, each with the earliest time that this clock has given.
-	wrong map[*eventStream]int64
-	// unfound counts the events and results that had failed, and that the replay has not met yet.
-	unfound map[EventID]int64
+	// wrongClocks has the streams whose watermark comes from a wrong clock, each with the earliest time that this clock has given.
+	wrongClocks map[*eventStream]int64
+	// pendingFailures counts the events and results that had failed, and that the replay has not met yet.
+	pendingFailures map[EventID]int64
 	// hasEmittedLate says that a result which had failed has been emitted, behind the watermark.
 	hasEmittedLate bool
-	// lacksCrossings says that some records of where late rows arrived were lost, so the replay may have counted such rows.
-	lacksCrossings bool
-	// replayed takes the result of the replay.
-	replayed func(processors.Batch) error
+	// lacksLatePoints says that some records of where late rows arrived were lost, so the replay may have counted such rows.
+	lacksLatePoints bool
+	// yieldReplayed takes the result of the replay.
+	yieldReplayed func(processors.Batch) error
 }
 
 func discard(processors.Batch) error { return nil }
 
-func (t *timed) resume(ctx context.Context, at delta.Position, read circuit.Source, yield func(processors.Batch) error) error {
-	stored, crossings, err := t.resumption.decode()
+func (t *timedCircuit) resume(ctx context.Context, at delta.Position, read circuit.Source, yield func(processors.Batch) error) error {
+	stored, latePoints, err := t.resumption.decode()
 	if err != nil {
 		return err
 	}
-	r := &resumer{Resumption: *t.resumption, t: t, c: cmp.Or(t.watermarks, &closer{}), at: at, now: t.moment.Now.UnixMicro(), read: t.withUnseen(read),
-		stored: stored, watermarkOf: stored.end.watermarksFor(t.streams()), wrong: map[*eventStream]int64{}}
+	r := &resumer{Resumption: *t.resumption, timed: t, watermarks: cmp.Or(t.watermarks, &watermarkTracker{}), at: at, now: t.moment.Now.UnixMicro(), read: t.withHiddenRows(read),
+		stored: stored, watermarkOf: stored.end.watermarksFor(t.streams()), wrongClocks: map[*eventStream]int64{}}
 	t.resumption, t.meter, t.now = nil, processors.MeterOf(ctx), r.now
 	if stored.clock != op.Before && !r.Replicated { // members have taken their last steps at different times
 		t.now = stored.clock
 	}
-	r.replayed = discard
+	r.yieldReplayed = discard
 	if r.Empty {
-		r.replayed, r.Failing = yield, false
+		r.yieldReplayed, r.Failing = yield, false
 		t.moment.AwaitsCorrection = false // As in any backfill, a failing event does not hold the watermark back.
 	}
 	if r.Failing {
-		r.unfound = maps.Clone(r.Failed)
+		r.pendingFailures = maps.Clone(r.Failed)
 	}
-	r.c.late, r.c.crossings, r.c.firstCrossing = stored.late, stored.end.number, stored.firstCrossing
+	r.watermarks.lateRows, r.watermarks.nextLatePoint, r.watermarks.firstLatePoint = stored.lateRows, stored.end.number, stored.firstLatePoint
 	isEvents := func(id delta.RelationID) bool {
-		return slices.ContainsFunc(t.events, func(rel *catalog.Relation) bool { return rel.ID == id })
+		return slices.ContainsFunc(t.eventInputs, func(rel *catalog.Relation) bool { return rel.ID == id })
 	}
-	if err := t.fillWithout(ctx, at, r.read, isEvents, r.replayed); err != nil {
+	if err := t.fillWithout(ctx, at, r.read, isEvents, r.yieldReplayed); err != nil {
 		return err
 	}
-	for _, rel := range t.events {
+	for _, rel := range t.eventInputs {
 		in, err := r.open(rel)
 		if err != nil {
 			return err
@@ -118,10 +118,10 @@ func (t *timed) resume(ctx context.Context, at delta.Position, read circuit.Sour
 		defer in.close()
 		r.inputs = append(r.inputs, in)
 	}
-	if t.byEvent {
-		err = r.retry(ctx, yield)
+	if t.isRowByRow {
+		err = r.retryFailedEvents(ctx, yield)
 	} else {
-		err = r.replay(ctx, crossings, yield)
+		err = r.replay(ctx, latePoints, yield)
 	}
 	if err != nil {
 		return err
@@ -132,21 +132,21 @@ func (t *timed) resume(ctx context.Context, at delta.Position, read circuit.Sour
 	return r.catchUp(ctx, yield)
 }
 
-// covered returns the number of an input's stored rows that the Progress covers.
-func (r *resumer) covered(in *storedRows) int { return max(in.rows-r.Missed[in.id], 0) }
+// coveredRows returns the number of an input's stored rows that the Progress covers.
+func (r *resumer) coveredRows(in *storedRows) int { return max(in.rows-r.Missed[in.id], 0) }
 
 // needsRows reports whether the graph may get any row of an input.
 func (r *resumer) needsRows(in *storedRows) bool {
-	return !r.t.byEvent || len(r.unfound) > 0 || r.Missed[in.id] > 0
+	return !r.timed.isRowByRow || len(r.pendingFailures) > 0 || r.Missed[in.id] > 0
 }
 
 // open prepares to read an input, and gives its streams the state that they have after all its rows.
 func (r *resumer) open(rel *catalog.Relation) (*storedRows, error) {
 	columns := []int{0}
-	if !r.t.delaysAll {
+	if !r.timed.delaysAllEvents {
 		columns = idColumns(rel, len(rel.Columns))
 	}
-	in, err := r.t.openStored(rel.ID, slices.Concat(columns, rel.Key), r.read)
+	in, err := r.timed.openStored(rel.ID, slices.Concat(columns, rel.Key), r.read)
 	if err != nil {
 		return nil, err
 	}
@@ -177,52 +177,54 @@ func (r *resumer) eachRecord(id delta.RelationID, columns []int, visit func(rec 
 func (r *resumer) restore(s *eventStream) error {
 	i := r.stored.end.find(s)
 	if i >= 0 {
-		s.taken = r.stored.end.places[i].counted
+		s.consumed = r.stored.end.inputs[i].rowsRead
 	}
-	if i < 0 || !r.Repeats && max(r.stored.streams[i].whole.newest, r.watermarkOf(s)) > s.plausibleAt(r.now) {
-		s.begin(r.c.start, r.now)
+	if i < 0 || !r.Repeats && max(r.stored.streams[i].overall.newest, r.watermarkOf(s)) > s.maxPlausibleTime(r.now) {
+		s.initProgress(r.watermarks.initialProgress, r.now)
 		s.advance(r.now)
 		return r.findWrongClock(s)
 	}
 	was := r.stored.streams[i]
-	s.streamState, s.reached, s.early = was.streamState, max(was.reached, s.announced), nil
-	known, incomplete := r.c.start.decode(s.id)
+	s.streamState, s.reached, s.futureTimes = was.streamState, max(was.reached, s.announced), nil
+	known, incomplete := r.watermarks.initialProgress.decode(s.id)
 	switch {
 	case r.Repeats:
-		s.failed = was.failed
-	case s.stage: // The input is a view that reports its own watermark, so the stored state stays.
-	case !incomplete || known.whole.newest > was.whole.newest:
-		known.whole.heard = max(known.whole.heard, was.whole.heard)
+		s.earliestFailure = was.earliestFailure
+	case s.isView: // The input is a view that reports its own watermark, so the stored state stays.
+	case !incomplete || known.overall.newest > was.overall.newest:
+		known.overall.activeAt = max(known.overall.activeAt, was.overall.activeAt)
 		s.streamState = known
 		s.advance(r.now)
 	case r.Interrupted:
 		// The view's stored progress is more complete than the tracker's, so it is kept. The time of the stop must not count as silence.
-		s.excuse(s.whole.heard, r.now)
-		s.open = known.open
+		s.discountOutage(s.overall.activeAt, r.now)
+		s.openTxns = known.openTxns
 	}
 	return nil
 }
 
-// retry replaces the replay in a view that computes each event by itself. Such a view has no state to rebuild, so retry computes only the
+// retryFailedEvents replaces the replay in a view that computes each event by itself. Such a view has no state to rebuild, so retry computes only the
 // events on which the old query had failed.
-func (r *resumer) retry(ctx context.Context, yield func(processors.Batch) error) error {
-	for _, s := range r.c.streams {
-		if _, isWrong := r.wrong[s]; !isWrong {
+func (r *resumer) retryFailedEvents(ctx context.Context, yield func(processors.Batch) error) error {
+	for _, s := range r.watermarks.streams {
+		if _, isWrong := r.wrongClocks[s]; !isWrong {
 			s.watermark.New = r.watermarkOf(s)
 		}
 	}
 	for k, in := range r.inputs {
 		if !r.needsRows(in) {
-			in.given = in.rows
+			in.consumed = in.rows
 		}
-		for in.given < r.covered(in) {
-			rows, err := in.take(r.covered(in))
+		for in.consumed < r.coveredRows(in) {
+			rows, err := in.take(r.coveredRows(in))
 			if err != nil {
 				return err
 			}
-			failed := op.Where(rows, func(i int) bool { return len(r.unfound) > 0 && r.claim(idOf(r.t.events[k], rows.Rows, i)) })
+			failed := op.Where(rows, func(i int) bool {
+				return len(r.pendingFailures) > 0 && r.takeFailure(idOf(r.timed.eventInputs[k], rows.Rows, i))
+			})
 			rows.Release()
-			if err := r.t.stepStored(ctx, r.at, in.id, failed, stay, yield); err != nil {
+			if err := r.timed.stepStored(ctx, r.at, in.id, failed, currentWatermark, yield); err != nil {
 				return err
 			}
 		}
@@ -230,13 +232,13 @@ func (r *resumer) retry(ctx context.Context, yield func(processors.Batch) error)
 	return nil
 }
 
-// claim reports whether the old query had failed on an event, and removes the event from r.unfound.
-func (r *resumer) claim(id EventID) bool {
-	count := r.unfound[id]
+// takeFailure reports whether the old query had failed on an event, and removes the event from r.unfound.
+func (r *resumer) takeFailure(id EventID) bool {
+	count := r.pendingFailures[id]
 	if count > 1 {
-		r.unfound[id]--
+		r.pendingFailures[id]--
 	} else {
-		delete(r.unfound, id)
+		delete(r.pendingFailures, id)
 	}
 	return count > 0
 }
@@ -244,20 +246,20 @@ func (r *resumer) claim(id EventID) bool {
 // catchUp follows the replay: it feeds the graph the rows that the Progress does not cover. How those rows were divided into appends is not
 // known, so only the rows behind the stored watermark are late.
 func (r *resumer) catchUp(ctx context.Context, yield func(processors.Batch) error) error {
-	if r.hasMissed() || len(r.wrong) > 0 {
-		r.c.noteCrossing()
+	if r.hasMissed() || len(r.wrongClocks) > 0 {
+		r.watermarks.recordLatePoint()
 	}
-	for _, s := range r.c.streams {
+	for _, s := range r.watermarks.streams {
 		if missed := r.Missed[s.id]; missed > 0 {
-			s.taken = counted{s.taken.rows + int64(missed), op.Before}
+			s.consumed = rowsRead{s.consumed.rows + int64(missed), op.Before}
 		}
 	}
-	r.c.watermark.New = r.c.least(func(s *eventStream) int64 { return later(s.watermark.New, s.delay) })
-	all := stretch{rows: func(in *storedRows) int { return in.rows }, limit: func(s *eventStream) int64 { return s.watermarkFor(s.reached) }}
-	if err := r.t.feedStored(ctx, r.at, r.inputs, all, yield); err != nil {
+	r.watermarks.watermark.New = r.watermarks.minWatermark(func(s *eventStream) int64 { return addSaturating(s.watermark.New, s.delay) })
+	all := replayRange{endRow: func(in *storedRows) int { return in.rows }, maxWatermark: func(s *eventStream) int64 { return s.watermarkFor(s.reached) }}
+	if err := r.timed.feedStored(ctx, r.at, r.inputs, all, yield); err != nil {
 		return err
 	}
-	return r.t.endFill(ctx, r.at, yield)
+	return r.timed.endFill(ctx, r.at, yield)
 }
 
 func (r *resumer) hasMissed() bool {

@@ -17,10 +17,10 @@ import (
 )
 
 // resume replaces the view's circuit by one that goes on from its Progress, after some appends. crossings are those that are stored.
-func (v *contractView) resume(appends []tick, crossings map[uint16][]byte) {
+func (v *contractView) resume(appends []tick, latePoints map[uint16][]byte) {
 	progress := v.p.TakeProgress()
-	maps.Copy(crossings, progress.Crossings)
-	progress.Crossings = crossings
+	maps.Copy(latePoints, progress.Crossings)
+	progress.Crossings = latePoints
 	v.compile()
 	v.p.At(Moment{Now: timeOfAppend(len(appends) - 1)}, v.timing)
 	v.p.Resume(Resumption{Progress: progress, Expiry: func(*catalog.Relation, int) (int64, bool) { return op.Before, false }})
@@ -46,7 +46,7 @@ func TestResumingLeavesNoTrace(t *testing.T) {
 		t.Run(fmt.Sprint(i), func(t *testing.T) {
 			for seed := range uint64(testenv.Repeats(2, 8, 60)) {
 				rng := rand.New(rand.NewPCG(seed, 12))
-				appends, crossings := randomAppends(rng), map[uint16][]byte{}
+				appends, latePoints := randomAppends(rng), map[uint16][]byte{}
 				plain := &contractView{contractQuery: q, t: t, results: bag{}}
 				resumed := &contractView{contractQuery: q, t: t, results: bag{}, sizes: circuit.Sizes{Piece: limit.Bytes(seed % 2 * 100)}}
 				plain.compile()
@@ -58,7 +58,7 @@ func TestResumingLeavesNoTrace(t *testing.T) {
 						t.Fatalf("%s\nseed %d, after append %d:\n%v\nwant\n%v", q.text, seed, at, resumed.results, plain.results)
 					}
 					if rng.IntN(4) == 0 {
-						resumed.resume(appends[:at+1], crossings)
+						resumed.resume(appends[:at+1], latePoints)
 					}
 				}
 			}

@@ -12,12 +12,12 @@ import (
 // This file defines the window functions that can be computed row by row from a small state, such as row_number() or a running sum. Peers
 // are rows with equal ORDER BY keys, and the carry is the row of values that holds the states of all such functions of one partition.
 
-// running is a window function over all earlier rows of a partition that needs only a few values of state, such as a running total.
-type running struct {
+// runningFunction is a window function over all earlier rows of a partition that needs only a few values of state, such as a running total.
+type runningFunction struct {
 	call plan.WindowCall
-	// steps has one function for each value of the state, which updates that value with a row. result computes the function from the state.
-	steps  []step
-	result func(env *expr.Ctx, state row.Row) (row.Value, error)
+	// updates has one function for each value of the state, which updates that value with a row. result computes the function from the state.
+	updates []stateUpdate
+	result  func(env *expr.Ctx, state row.Row) (row.Value, error)
 	// byPeers says that rows which are equal in the order get the result of the last of them.
 	byPeers bool
 	// span is the time for which a deduplication remembers an id, counted from the time in its state. It is 0 for other functions.
@@ -25,28 +25,28 @@ type running struct {
 
 	// column is the index of the result in the output row. place is the index at which this function's state begins in the carry, which is the
 	// row of values that a partition keeps for all its running functions.
-	column, place int
-	arg, filter   expr.Evaluator
+	column, stateIndex int
+	arg, filter        expr.Evaluator
 }
 
-// step returns the next value of a state. first says that the row is the first among its peers.
-type step func(env *expr.Ctx, state row.Row, arg row.Value, first bool) (row.Value, error)
+// stateUpdate returns the next value of a state. first says that the row is the first among its peers.
+type stateUpdate func(env *expr.Ctx, state row.Row, arg row.Value, first bool) (row.Value, error)
 
 // selfCombining lists the aggregates f for which f(a, b, c) = f(f(a, b), c), so the result so far is the only state that they need.
 var selfCombining = []string{"min", "max", "bool_and", "bool_or", "every", "bit_and", "bit_or", "bit_xor"}
 
 // runningOf returns the running function for a call, or nil if the call cannot be computed as one.
-func runningOf(call *plan.WindowCall) *running {
-	r := &running{call: *call, result: func(_ *expr.Ctx, state row.Row) (row.Value, error) { return state[0], nil }}
+func runningOf(call *plan.WindowCall) *runningFunction {
+	r := &runningFunction{call: *call, result: func(_ *expr.Ctx, state row.Row) (row.Value, error) { return state[0], nil }}
 	switch call.Func.Name {
 	case "row_number":
-		r.steps = []step{counting(0, everyRow)}
+		r.updates = []stateUpdate{countWhere(0, everyRow)}
 		return r
 	case "dense_rank":
-		r.steps = []step{counting(0, func(_ row.Value, first bool) bool { return first })}
+		r.updates = []stateUpdate{countWhere(0, func(_ row.Value, first bool) bool { return first })}
 		return r
 	case "rank":
-		r.steps = []step{nextRank, counting(1, everyRow)}
+		r.updates = []stateUpdate{nextRank, countWhere(1, everyRow)}
 		return r
 	}
 	if !readsAllEarlier(call.Frame) {
@@ -64,15 +64,15 @@ func readsAllEarlier(frame plan.Frame) bool {
 }
 
 // defineAggregate sets the steps of an aggregate, and reports whether it has any.
-func (r *running) defineAggregate() bool {
+func (r *runningFunction) defineAggregate() bool {
 	call, present := &r.call, func(arg row.Value, _ bool) bool { return !arg.IsNull() }
 	switch name := call.Func.Name; {
 	case call.Func == expr.StartsSpan:
 		r.defineDeduplication()
 	case name == "count":
-		r.steps = []step{counting(0, present)}
+		r.updates = []stateUpdate{countWhere(0, present)}
 		if len(call.Args) == 0 {
-			r.steps[0] = counting(0, everyRow)
+			r.updates[0] = countWhere(0, everyRow)
 		}
 		r.result = func(_ *expr.Ctx, state row.Row) (row.Value, error) { return row.NewInt(countIn(state[0])), nil }
 	case name == "sum" || name == "avg":
@@ -82,24 +82,24 @@ func (r *running) defineAggregate() bool {
 		}
 		add, err := expr.Compile(&expr.Call{Func: plus, Typ: call.Typ, Args: []expr.Expr{&expr.Column{Typ: call.Typ}, &expr.Column{Index: 1, Typ: call.Typ}}})
 		call.Args = []expr.Expr{expr.Convert(call.Args[0], call.Typ)}
-		r.steps = []step{combining(func(env *expr.Ctx, a, b row.Value) (row.Value, error) { return add(env, row.Row{a, b}) })}
-		return err == nil && (name == "sum" || r.defineMean(counting(1, present)))
+		r.updates = []stateUpdate{combineWith(func(env *expr.Ctx, a, b row.Value) (row.Value, error) { return add(env, row.Row{a, b}) })}
+		return err == nil && (name == "sum" || r.defineMean(countWhere(1, present)))
 	case slices.Contains(selfCombining, name) && call.Args[0].Type().OID == call.Typ.OID:
-		r.steps = []step{combining(r.aggregateOfTwo)}
+		r.updates = []stateUpdate{combineWith(r.aggregateOfTwo)}
 	case name == "first_value" && call.IgnoreNulls:
-		r.steps = []step{combining(func(_ *expr.Ctx, first, _ row.Value) (row.Value, error) { return first, nil })}
+		r.updates = []stateUpdate{combineWith(func(_ *expr.Ctx, first, _ row.Value) (row.Value, error) { return first, nil })}
 	case name == "last_value" && call.IgnoreNulls:
-		r.steps = []step{combining(func(_ *expr.Ctx, _, last row.Value) (row.Value, error) { return last, nil })}
+		r.updates = []stateUpdate{combineWith(func(_ *expr.Ctx, _, last row.Value) (row.Value, error) { return last, nil })}
 	case name == "first_value":
-		r.steps = []step{keepFirst, counting(1, everyRow)}
+		r.updates = []stateUpdate{keepFirst, countWhere(1, everyRow)}
 	case name == "last_value":
-		r.steps = []step{func(_ *expr.Ctx, _ row.Row, arg row.Value, _ bool) (row.Value, error) { return arg, nil }}
+		r.updates = []stateUpdate{func(_ *expr.Ctx, _ row.Row, arg row.Value, _ bool) (row.Value, error) { return arg, nil }}
 	}
-	return r.steps != nil
+	return r.updates != nil
 }
 
 // defineMean completes a sum to a mean.
-func (r *running) defineMean(count step) bool {
+func (r *runningFunction) defineMean(count stateUpdate) bool {
 	divisor := row.T(row.Float8)
 	if r.call.Typ.OID == row.Numeric {
 		divisor = row.T(row.Numeric)
@@ -110,15 +110,15 @@ func (r *running) defineMean(count step) bool {
 	}
 	mean, err := expr.Compile(&expr.Call{Func: divide, Typ: r.call.Typ,
 		Args: []expr.Expr{&expr.Column{Typ: r.call.Typ}, expr.Convert(&expr.Column{Index: 1, Typ: row.T(row.Int8)}, divisor)}})
-	r.steps, r.result = append(r.steps, count), mean
+	r.updates, r.result = append(r.updates, count), mean
 	return err == nil
 }
 
 // defineDeduplication defines the state for deduplicate(), which drops repetitions of an id within a span of time: whether the row began a
 // new span, and the time at which the current span began.
-func (r *running) defineDeduplication() {
+func (r *runningFunction) defineDeduplication() {
 	r.span = r.call.Args[1].(*expr.Const).Value.Int()
-	r.steps = []step{
+	r.updates = []stateUpdate{
 		func(_ *expr.Ctx, state row.Row, time row.Value, _ bool) (row.Value, error) {
 			return row.NewBool(expr.BeyondSpan(state[1], time, r.span)), nil
 		},
@@ -131,7 +131,7 @@ func (r *running) defineDeduplication() {
 	}
 }
 
-func (r *running) aggregateOfTwo(env *expr.Ctx, a, b row.Value) (row.Value, error) {
+func (r *runningFunction) aggregateOfTwo(env *expr.Ctx, a, b row.Value) (row.Value, error) {
 	acc := r.call.Func.NewAccumulator(typesOf(r.call.Args), r.call.Typ)
 	for _, v := range []row.Value{a, b} {
 		if err := acc.Add(env, []row.Value{v}); err != nil {
@@ -150,8 +150,8 @@ func countIn(v row.Value) int64 {
 	return v.Int()
 }
 
-// counting counts some rows in the value at a place of the state.
-func counting(place int, counts func(arg row.Value, first bool) bool) step {
+// countWhere counts some rows in the value at a place of the state.
+func countWhere(place int, counts func(arg row.Value, first bool) bool) stateUpdate {
 	return func(_ *expr.Ctx, state row.Row, arg row.Value, first bool) (row.Value, error) {
 		if !counts(arg, first) {
 			return state[place], nil
@@ -160,8 +160,8 @@ func counting(place int, counts func(arg row.Value, first bool) bool) step {
 	}
 }
 
-// combining folds the arguments that are not NULL into the first value of the state.
-func combining(combine func(env *expr.Ctx, a, b row.Value) (row.Value, error)) step {
+// combineWith folds the arguments that are not NULL into the first value of the state.
+func combineWith(combine func(env *expr.Ctx, a, b row.Value) (row.Value, error)) stateUpdate {
 	return func(env *expr.Ctx, state row.Row, arg row.Value, _ bool) (row.Value, error) {
 		switch {
 		case arg.IsNull():
@@ -189,8 +189,8 @@ func keepFirst(_ *expr.Ctx, state row.Row, arg row.Value, _ bool) (row.Value, er
 }
 
 // compile readies the function to write a column, with its state at the index place among the values that a partition keeps (the carry).
-func (r *running) compile(column, place int) (err error) {
-	r.column, r.place = column, place
+func (r *runningFunction) compile(column, place int) (err error) {
+	r.column, r.stateIndex = column, place
 	var arg, filter expr.Expr = &expr.Const{Typ: row.T(row.Bool)}, &expr.Const{Value: row.NewBool(true), Typ: row.T(row.Bool)}
 	if len(r.call.Args) > 0 {
 		arg = r.call.Args[0]
@@ -206,7 +206,7 @@ func (r *running) compile(column, place int) (err error) {
 
 // add takes rows that are equal in the window's order, and writes the function's result into each of them. With an error it returns the
 // index of the row that has failed.
-func (r *running) add(env *expr.Ctx, carry row.Row, peers []row.Row) (failed int, err error) {
+func (r *runningFunction) add(env *expr.Ctx, carry row.Row, peers []row.Row) (failed int, err error) {
 	for i, one := range peers {
 		if err := r.compute(env, carry, one, i == 0); err != nil {
 			return i, err
@@ -218,10 +218,12 @@ func (r *running) add(env *expr.Ctx, carry row.Row, peers []row.Row) (failed int
 	return 0, nil
 }
 
-func (r *running) stateIn(carry row.Row) row.Row { return carry[r.place : r.place+len(r.steps)] }
+func (r *runningFunction) stateIn(carry row.Row) row.Row {
+	return carry[r.stateIndex : r.stateIndex+len(r.updates)]
+}
 
 // compute adds one row to the state, and writes the result so far into that row. first says that it is the first among its peers.
-func (r *running) compute(env *expr.Ctx, carry, one row.Row, first bool) (err error) {
+func (r *runningFunction) compute(env *expr.Ctx, carry, one row.Row, first bool) (err error) {
 	if err := r.addRow(env, r.stateIn(carry), one, first); err != nil {
 		return err
 	}
@@ -229,24 +231,24 @@ func (r *running) compute(env *expr.Ctx, carry, one row.Row, first bool) (err er
 	return err
 }
 
-func (r *running) addRow(env *expr.Ctx, state, one row.Row, first bool) error {
+func (r *runningFunction) addRow(env *expr.Ctx, state, one row.Row, first bool) error {
 	if passes, err := r.filter(env, one); err != nil || passes.IsNull() || !passes.Bool() {
 		return err
 	}
 	arg, err := r.arg(env, one)
-	for i := 0; i < len(r.steps) && err == nil; i++ {
-		state[i], err = r.steps[i](env, state, arg, first)
+	for i := 0; i < len(r.updates) && err == nil; i++ {
+		state[i], err = r.updates[i](env, state, arg, first)
 	}
 	return err
 }
 
 // expire clears the state of a deduplication whose span the watermark has passed. It returns the time at which to try again.
-func (r *running) expire(carry row.Row, watermark int64) int64 {
+func (r *runningFunction) expire(carry row.Row, watermark int64) int64 {
 	state := r.stateIn(carry)
 	if r.span == 0 || state[1].IsNull() {
 		return op.Never
 	}
-	if end := later(state[1].Int(), r.span); end >= watermark {
+	if end := addSaturating(state[1].Int(), r.span); end >= watermark {
 		return end
 	}
 	clear(state)

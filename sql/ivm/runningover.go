@@ -19,12 +19,12 @@ import (
 // implements op.RunningFunc for the calls over one window. The operator passes it blocks of sorted rows, each with a carry: the functions'
 // state before the block.
 type runningWindow struct {
-	functions []*running
+	functions []*runningFunction
 	// in has the columns of the plan's input, and room for the results.
 	in         subplanInput
 	carryWidth int
 	sub        *subplan
-	time       *timed
+	timed      *timedCircuit
 }
 
 // peerReader has the buffers in which one call of a runningWindow reads its rows.
@@ -36,8 +36,8 @@ type peerReader struct {
 
 // runningFunctions returns the running functions for the calls. It returns nil if one call is not a running function, or if recomputing a few
 // rows around each change is enough for all calls.
-func (d *deriver) runningFunctions(calls []plan.WindowCall) (functions []*running) {
-	if !d.keepsOrder || len(calls[0].OrderBy) == 0 && calls[0].Func.Name != "row_number" || margin(calls) != op.WholeGroup {
+func (d *deriver) runningFunctions(calls []plan.WindowCall) (functions []*runningFunction) {
+	if !d.hasOrderedOperators || len(calls[0].OrderBy) == 0 && calls[0].Func.Name != "row_number" || rowMargin(calls) != op.WholeGroup {
 		return nil
 	}
 	for i := range calls {
@@ -56,15 +56,15 @@ func (d *deriver) runningFunctions(calls []plan.WindowCall) (functions []*runnin
 	return functions
 }
 
-// longestLag is the greatest offset of a call of lag that is computed as a running function, whose state then has that many values.
-const longestLag = 16
+// maxLagOffset is the greatest offset of a call of lag that is computed as a running function, whose state then has that many values.
+const maxLagOffset = 16
 
 // runningLag returns lag as a running function, or nil if it cannot be one. Its state is the last values, oldest first, and their number.
-func runningLag(call *plan.WindowCall) *running {
+func runningLag(call *plan.WindowCall) *runningFunction {
 	if call.Func.Name != "lag" || call.IgnoreNulls {
 		return nil
 	}
-	offset, ok := distance(shiftOf(call))
+	offset, ok := rowOffset(shiftOf(call))
 	missing, last := row.Null, int(-offset)
 	if len(call.Args) > 2 {
 		given, isConstant := call.Args[2].(*expr.Const)
@@ -73,14 +73,14 @@ func runningLag(call *plan.WindowCall) *running {
 		}
 		missing = given.Value
 	}
-	if !ok || last < 1 || last > longestLag {
+	if !ok || last < 1 || last > maxLagOffset {
 		return nil
 	}
-	r := &running{call: *call}
+	r := &runningFunction{call: *call}
 	for i := range last {
-		r.steps = append(r.steps, func(_ *expr.Ctx, state row.Row, _ row.Value, _ bool) (row.Value, error) { return state[i+1], nil })
+		r.updates = append(r.updates, func(_ *expr.Ctx, state row.Row, _ row.Value, _ bool) (row.Value, error) { return state[i+1], nil })
 	}
-	r.steps = append(r.steps,
+	r.updates = append(r.updates,
 		func(_ *expr.Ctx, _ row.Row, arg row.Value, _ bool) (row.Value, error) { return arg, nil },
 		func(_ *expr.Ctx, state row.Row, _ row.Value, _ bool) (row.Value, error) {
 			return row.NewInt(min(countIn(state[last+1]), int64(last)) + 1), nil
@@ -96,7 +96,7 @@ func runningLag(call *plan.WindowCall) *running {
 
 // runningRoutine returns a user-defined aggregate over all earlier rows as a running function, or nil for any other call. Its state is one
 // value: the aggregate's encoded state.
-func runningRoutine(call *plan.WindowCall) *running {
+func runningRoutine(call *plan.WindowCall) *runningFunction {
 	if call.Func.Routine == nil || call.Func.Kind != expr.AggregateFunc || !readsAllEarlier(call.Frame) {
 		return nil
 	}
@@ -111,9 +111,9 @@ func runningRoutine(call *plan.WindowCall) *running {
 		}
 		return acc, err
 	}
-	r := &running{call: *call, byPeers: call.Frame.Mode != plan.Rows}
+	r := &runningFunction{call: *call, byPeers: call.Frame.Mode != plan.Rows}
 	r.call.Args = []expr.Expr{&expr.Record{Fields: call.Args, Typ: row.T(row.Record)}}
-	r.steps = []step{func(env *expr.Ctx, state row.Row, args row.Value, _ bool) (row.Value, error) {
+	r.updates = []stateUpdate{func(env *expr.Ctx, state row.Row, args row.Value, _ bool) (row.Value, error) {
 		acc, err := resume(state[0])
 		if err == nil {
 			err = acc.Add(env, args.List())
@@ -130,10 +130,10 @@ func runningRoutine(call *plan.WindowCall) *running {
 	return r
 }
 
-// running adds the operator for running functions, whose results follow the columns of the subplan's input.
-func (c *compiler) running(out *stream, functions []*running, in op.SortedInput, p *subplan, from *stream) error {
+// addRunningOperator adds the operator for running functions, whose results follow the columns of the subplan's input.
+func (c *compiler) addRunningOperator(out *nodeOutput, functions []*runningFunction, in op.SortedInput, p *subplan, from *nodeOutput) error {
 	width := len(p.inputs[0].types)
-	w := &runningWindow{functions: functions, in: *p.inputs[0], sub: p, time: c.time}
+	w := &runningWindow{functions: functions, in: *p.inputs[0], sub: p, timed: c.timed}
 	spec := op.RunningSpec{Input: in, F: w.run, Output: out.schema}
 	var names []string
 	for i, r := range functions {
@@ -141,7 +141,7 @@ func (c *compiler) running(out *stream, functions []*running, in op.SortedInput,
 			return err
 		}
 		name := r.call.Func.Name
-		w.in.types, w.carryWidth, names = append(slices.Clip(w.in.types), r.call.Typ), w.carryWidth+len(r.steps), append(names, name)
+		w.in.types, w.carryWidth, names = append(slices.Clip(w.in.types), r.call.Typ), w.carryWidth+len(r.updates), append(names, name)
 		spec.ByPeers = spec.ByPeers || r.byPeers || name == "rank" || name == "dense_rank"
 	}
 	operator, err := op.NewRunning(spec)
@@ -158,8 +158,8 @@ func (w *runningWindow) run(ctx context.Context, runs *op.Runs) (_ arrow.Record,
 	reader := peerReader{in: &w.in}
 	b := row.NewBuilder(nil, w.sub.output)
 	defer b.Release()
-	env := w.time.exprContext()
-	carry, shown, next := make(row.Row, w.carryWidth), make(row.Row, len(w.sub.shown)), runs.Start
+	env := w.timed.exprContext()
+	carry, shown, next := make(row.Row, w.carryWidth), make(row.Row, len(w.sub.outputColumns)), runs.Start
 	for i := range runs.Blocks {
 		block := &runs.Blocks[i]
 		if !block.Continues {
@@ -181,7 +181,7 @@ func (w *runningWindow) run(ctx context.Context, runs *op.Runs) (_ arrow.Record,
 			}
 			good, err := w.addPeers(env, carry, peers, runs.Divided, func(i int, cause error) { faults = append(faults, op.RowFault{Row: first + i, Err: cause}) })
 			for k := 0; k < len(good) && err == nil; k++ {
-				for at, column := range w.sub.shown {
+				for at, column := range w.sub.outputColumns {
 					shown[at] = good[k][column]
 				}
 				b.AppendRow(shown)

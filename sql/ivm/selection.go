@@ -40,7 +40,7 @@ func (c *compiler) noteSelection(n *plan.Filter) {
 			s.Integers, s.Texts = slices.Compact(s.Integers), slices.Compact(s.Texts)
 			c.selections = append(c.selections, s)
 			return
-		} else if _, _, ok := comparison(cond, "<", "<=", "<>", ">=", ">"); !ok {
+		} else if _, _, ok := matchConstComparison(cond, "<", "<=", "<>", ">=", ">"); !ok {
 			return // the filter computes this condition for rows that a later condition rejects, and may find faults in them
 		}
 	}
@@ -54,7 +54,7 @@ func (s *Selection) match(cond expr.Expr) bool {
 	if list, ok := cond.(*expr.AnyAll); ok && !list.All {
 		return s.match(equalities(list))
 	}
-	column, value, ok := comparison(cond, "=")
+	column, value, ok := matchConstComparison(cond, "=")
 	if !ok || s.Column >= 0 && s.Column != column {
 		return false
 	}
@@ -85,8 +85,8 @@ func equalities(list *expr.AnyAll) *expr.Or {
 	return or
 }
 
-// comparison recognizes a built-in comparison of an integer or text column with a constant. Such a comparison cannot fail.
-func comparison(cond expr.Expr, operators ...string) (column int, value row.Value, ok bool) {
+// matchConstComparison recognizes a built-in comparison of an integer or text column with a constant. Such a comparison cannot fail.
+func matchConstComparison(cond expr.Expr, operators ...string) (column int, value row.Value, ok bool) {
 	call, ok := cond.(*expr.Call)
 	if !ok || len(call.Args) != 2 || !slices.Contains(operators, call.Func.Name) {
 		return 0, value, false
@@ -111,7 +111,7 @@ func comparison(cond expr.Expr, operators ...string) (column int, value row.Valu
 // completeSelections returns the selections of the relations whose rows reach the view through their filter alone.
 func (c *compiler) completeSelections() []Selection {
 	return slices.DeleteFunc(c.selections, func(s Selection) bool {
-		kept := c.time.keptInput(s.Relation)
-		return c.graph.Scans(s.Relation) > 1 || c.time.watermarks != nil || kept != nil && kept.isView()
+		kept := c.timed.keptInput(s.Relation)
+		return c.graph.Scans(s.Relation) > 1 || c.timed.watermarks != nil || kept != nil && kept.isView()
 	})
 }

@@ -19,8 +19,8 @@ import (
 // released rows or a due timer gets a turn, in which a state machine emits rows and says which rows it still needs. This file adapts such
 // machines, which work on row.Row, to the operator.
 
-// sequencing describes one such state machine. All expressions are over the columns of input, which must only add rows.
-type sequencing struct {
+// machineSpec describes one such state machine. All expressions are over the columns of input, which must only add rows.
+type machineSpec struct {
 	// label describes what the machine computes. It is a part of the plan's hash.
 	label       string
 	input       plan.Node
@@ -41,10 +41,10 @@ type sequencing struct {
 	// bound, if set, limits the rows that are kept to the first ranks of each partition. It is not in the label, because it changes neither
 	// the result nor the checkpoint's format.
 	bound *op.RankBound
-	// ahead describes what a row waits for once the watermark has passed it; "" for nothing.
-	ahead string
-	// reach is how long, in event time, a row may affect other rows after the watermark has passed it. It adds to timed.reach.
-	reach int64
+	// waitsFor describes what a row waits for once the watermark has passed it; "" for nothing.
+	waitsFor string
+	// eventLifetime is how long, in event time, a row may affect other rows after the watermark has passed it. It adds to timed.reach.
+	eventLifetime int64
 	// carryWidth is the length of partition.carry.
 	carryWidth int
 	// run processes the released rows of one partition. If partition.isolates says so, it reports a failing row as a fault and continues.
@@ -63,49 +63,49 @@ type partition struct {
 	carry row.Row
 	// emit puts out a row with the columns of sequencing.output and its event time. It does not keep the row.
 	emit func(time int64, r row.Row) error
-	// isolating says that a failing row becomes a fault by itself, instead of failing its whole partition. It is set from
+	// skipsFailingRows says that a failing row becomes a fault by itself, instead of failing its whole partition. It is set from
 	// catalog.WatermarkSemantics on.
-	isolating bool
-	// places maps each index in rows to the index that the row had before any rows were removed, which is what op.Turn refers to. An extra
+	skipsFailingRows bool
+	// originalIndexes maps each index in rows to the index that the row had before any rows were removed, which is what op.Turn refers to. An extra
 	// last entry has the original number of rows. It is nil until a row has failed.
-	places []int
+	originalIndexes []int
 }
 
-// isolates reports whether the machine goes on after an error.
-func (p *partition) isolates(err error) bool {
-	return p.isolating && err != nil && processors.DataError(stopOnRunaway(err)) != nil
+// canSkipRow reports whether the machine goes on after an error.
+func (p *partition) canSkipRow(err error) bool {
+	return p.skipsFailingRows && err != nil && processors.DataError(stopOnRunaway(err)) != nil
 }
 
-func (p *partition) notePlaces() {
-	if p.places == nil {
-		p.places = indexes(len(p.rows) + 1)
+func (p *partition) trackIndexes() {
+	if p.originalIndexes == nil {
+		p.originalIndexes = indexes(len(p.rows) + 1)
 	}
 }
 
-// blame reports a fault for row i, and keeps the row in the partition.
-func (p *partition) blame(i int, cause error) {
-	p.notePlaces()
-	p.Faults = append(p.Faults, op.RowFault{Row: p.places[i], Err: cause, Stays: true})
+// reportFault reports a fault for row i, and keeps the row in the partition.
+func (p *partition) reportFault(i int, cause error) {
+	p.trackIndexes()
+	p.Faults = append(p.Faults, op.RowFault{Row: p.originalIndexes[i], Err: cause, Stays: true})
 }
 
 // reject reports a fault for row i, and removes the row from the partition. Its cost is proportional to i.
 func (p *partition) reject(i int, cause error) {
-	p.notePlaces()
-	p.Faults = append(p.Faults, op.RowFault{Row: p.places[i], Err: cause})
+	p.trackIndexes()
+	p.Faults = append(p.Faults, op.RowFault{Row: p.originalIndexes[i], Err: cause})
 	copy(p.rows[1:], p.rows[:i])
 	copy(p.Times[1:], p.Times[:i])
-	copy(p.places[1:], p.places[:i])
-	p.pass(1)
+	copy(p.originalIndexes[1:], p.originalIndexes[:i])
+	p.dropFirst(1)
 }
 
-// pass removes the first n rows from the turn, so that they are dropped.
-func (p *partition) pass(n int) {
-	p.notePlaces()
-	p.rows, p.Times, p.places = p.rows[n:], p.Times[n:], p.places[n:]
+// dropFirst removes the first n rows from the turn, so that they are dropped.
+func (p *partition) dropFirst(n int) {
+	p.trackIndexes()
+	p.rows, p.Times, p.originalIndexes = p.rows[n:], p.Times[n:], p.originalIndexes[n:]
 }
 
 // sequence compiles the input of a state machine and adds the machine.
-func (c *compiler) sequence(q sequencing) (*stream, error) {
+func (c *compiler) sequence(q machineSpec) (*nodeOutput, error) {
 	s, err := c.compile(q.input, columnsOf(q.read, slices.Concat(q.partitionBy, []expr.Expr{q.time}, orderExprs(q.order), q.checks)...))
 	if err != nil {
 		return nil, err
@@ -113,32 +113,32 @@ func (c *compiler) sequence(q sequencing) (*stream, error) {
 	if q.sessions != nil {
 		return c.addSequence(s, q, op.SequenceSpec{KeepLate: true}, c.derived.frontierOfSessions(q.sessions))
 	}
-	in := c.derived.of(q.input)
+	in := c.derived.propertiesOf(q.input)
 	return c.addSequence(s, q, op.SequenceSpec{ByArrival: in.ordered}, in.frontierOf(q.input, q.time))
 }
 
 // addSequence adds a state machine over a compiled input. The machine gets each row once the watermark f has passed it.
-func (c *compiler) addSequence(s *stream, q sequencing, spec op.SequenceSpec, f *frontier) (*stream, error) {
-	s, keys, err := c.groupedBy(s, append(slices.Clip(q.partitionBy), q.time))
+func (c *compiler) addSequence(s *nodeOutput, q machineSpec, spec op.SequenceSpec, f *frontier) (*nodeOutput, error) {
+	s, keys, err := c.addGroupKeys(s, append(slices.Clip(q.partitionBy), q.time))
 	if err != nil {
 		return nil, err
 	}
 	read, last := sortedColumns(q.read), len(keys)-1
-	g, err := c.time.watermarks.gaugeOf(f)
+	g, err := c.timed.watermarks.trackFrontier(f)
 	if err != nil {
 		return nil, err
 	}
 	if s, err = c.checkEarly(s, q.early, keys[last], &g.Watermark); err != nil {
 		return nil, err
 	}
-	if s, spec.Input, err = c.sorted(s, keys[:last], q.order, read, q.checks...); err != nil {
+	if s, spec.Input, err = c.addSortKey(s, keys[:last], q.order, read, q.checks...); err != nil {
 		return nil, err
 	}
-	m := &machine{sequencing: q, in: subplanInput{types: q.input.OutputTypes(), read: read}, shown: sortedColumns(q.need), schema: &row.Schema{},
-		isolating: c.derived.isolates}
-	out := &stream{at: map[int]int{}}
-	for i, column := range m.shown {
-		out.at[column], out.types = i, append(out.types, q.output[column].Type)
+	m := &machine{machineSpec: q, in: subplanInput{types: q.input.OutputTypes(), read: read}, outputColumns: sortedColumns(q.need), schema: &row.Schema{},
+		skipsFailingRows: c.derived.watermarkSemantics}
+	out := &nodeOutput{columnIndex: map[int]int{}}
+	for i, column := range m.outputColumns {
+		out.columnIndex[column], out.types = i, append(out.types, q.output[column].Type)
 		m.schema.Columns = append(m.schema.Columns, row.Column{Name: q.output[column].Name, Type: q.output[column].Type})
 	}
 	spec.Time, spec.Watermark, spec.Machine = keys[last], &g.Watermark, m.run
@@ -147,28 +147,28 @@ func (c *compiler) addSequence(s *stream, q sequencing, spec op.SequenceSpec, f 
 	if err != nil {
 		return nil, err
 	}
-	c.time.watermarks.wakesAt(g, operator.Due)
-	c.time.sequenced, c.time.reach = true, later(c.time.reach, q.reach)
-	w := wait{kind: "in order", gauge: g}
-	if q.ahead != "" {
-		w.kind = q.ahead + " by " + describeByName(q.input, q.partitionBy)
+	c.timed.watermarks.addDueCheck(g, operator.Due)
+	c.timed.hasSequence, c.timed.eventLifetime = true, addSaturating(c.timed.eventLifetime, q.eventLifetime)
+	w := watermarkWait{kind: "in order", frontier: g}
+	if q.waitsFor != "" {
+		w.kind = q.waitsFor + " by " + describeByName(q.input, q.partitionBy)
 	}
 	if q.sessions == nil {
-		c.time.watermarks.waits = append(c.time.watermarks.waits, w)
+		c.timed.watermarks.waits = append(c.timed.watermarks.waits, w)
 	}
-	label := fmt.Sprintf("in time order of $%d by %v: %s; %s show %v arrival %v", spec.Time, spec.Input.Keys, q.label, describeInputs(spec.Input), m.shown, spec.ByArrival)
+	label := fmt.Sprintf("in time order of $%d by %v: %s; %s show %v arrival %v", spec.Time, spec.Input.Keys, q.label, describeInputs(spec.Input), m.outputColumns, spec.ByArrival)
 	out.schema, out.wire = row.ArrowSchema(m.schema), c.addFallible(operator, label, namingOf(q.input.Columns(), read), s.wire)
 	return out, nil
 }
 
 // machine is the op.Machine of a sequencing.
 type machine struct {
-	sequencing
-	in     subplanInput
-	shown  []int
-	schema *row.Schema
-	// isolating says that a failing row does not fail its whole partition: see partition.isolating.
-	isolating bool
+	machineSpec
+	in            subplanInput
+	outputColumns []int
+	schema        *row.Schema
+	// skipsFailingRows says that a failing row does not fail its whole partition: see partition.isolating.
+	skipsFailingRows bool
 }
 
 func (m *machine) run(ctx context.Context, groups op.Groups, turns []op.Turn, watermark int64) (arrow.Record, []int64, error) {
@@ -179,9 +179,9 @@ func (m *machine) run(ctx context.Context, groups op.Groups, turns []op.Turn, wa
 	b := row.NewBuilder(nil, m.schema)
 	defer b.Release()
 	var times []int64
-	shown := make(row.Row, len(m.shown))
-	p := &partition{watermark: watermark, isolating: m.isolating, carry: make(row.Row, m.carryWidth), emit: func(time int64, r row.Row) error {
-		for i, column := range m.shown {
+	shown := make(row.Row, len(m.outputColumns))
+	p := &partition{watermark: watermark, skipsFailingRows: m.skipsFailingRows, carry: make(row.Row, m.carryWidth), emit: func(time int64, r row.Row) error {
+		for i, column := range m.outputColumns {
 			shown[i] = r[column]
 		}
 		if err := meter.Take(int(shown.Bytes())); err != nil {
@@ -194,7 +194,7 @@ func (m *machine) run(ctx context.Context, groups op.Groups, turns []op.Turn, wa
 	rows := m.in.rowsOf(groups.Rows)
 	for i := range turns {
 		count := len(turns[i].Times)
-		p.Turn, p.rows, p.places, rows = &turns[i], rows[:count:count], nil, rows[count:]
+		p.Turn, p.rows, p.originalIndexes, rows = &turns[i], rows[:count:count], nil, rows[count:]
 		if p.Err = stopOnRunaway(m.takeTurn(ctx, p)); p.Err != nil && processors.DataError(p.Err) == nil {
 			return nil, nil, p.Err
 		}
@@ -210,13 +210,13 @@ func (m *machine) takeTurn(ctx context.Context, p *partition) (err error) {
 		}
 	}
 	times := p.Times
-	err = m.sequencing.run(ctx, p)
+	err = m.machineSpec.run(ctx, p)
 	p.Times = times
 	if err != nil {
 		return err
 	}
-	if p.places != nil {
-		p.Drop = p.places[p.Drop]
+	if p.originalIndexes != nil {
+		p.Drop = p.originalIndexes[p.Drop]
 	}
 	p.Carry = nil
 	if slices.ContainsFunc(p.carry, func(v row.Value) bool { return !v.IsNull() }) {

@@ -28,30 +28,30 @@ type Announcement struct {
 // SeenTimes returns this shard's report for Announce: the newest event time of each partition of the view's streams, and when it was seen,
 // as of the log's time now. It also has the count of late rows, and the watermarks that the view passes on.
 func (p *Program) SeenTimes(now time.Time) (seen version.Closing) {
-	if p.time.watermarks == nil {
+	if p.timed.watermarks == nil {
 		return seen
 	}
-	c := p.time.watermarks
-	seen.Late, seen.Watermarks = c.late, map[int]int64{}
-	values := c.measure(func(in *eventStream) int64 { return in.watermark.New })
+	c := p.timed.watermarks
+	seen.Late, seen.Watermarks = c.lateRows, map[int]int64{}
+	values := c.computeFrontiers(func(in *eventStream) int64 { return in.watermark.New })
 	for _, e := range c.exported {
-		seen.Watermarks[e.column] = values[e.gauge.index]
+		seen.Watermarks[e.column] = values[e.frontier.index]
 	}
 	for _, s := range c.streams {
 		// An input that is a view has no partitions to report.
-		if s.stage {
+		if s.isView {
 			continue
 		}
-		t := version.EventTime{Stream: s.id, Reached: s.reached, Whole: [2]int64{s.whole.newest, s.whole.heard}}
+		t := version.EventTime{Stream: s.id, Reached: s.reached, Whole: [2]int64{s.overall.newest, s.overall.activeAt}}
 		// Settled is the event time that silent partitions count as having reached.
-		t.Settled, _ = s.settledAt(now.UnixMicro())
+		t.Settled, _ = s.silentTimeAt(now.UnixMicro())
 		for _, partition := range s.partitions {
-			t.Partitions = append(t.Partitions, [2]int64{partition.newest, partition.heard})
+			t.Partitions = append(t.Partitions, [2]int64{partition.newest, partition.activeAt})
 		}
-		for _, txn := range s.open { // An open transaction keeps its partition and the stream from counting as silent.
-			if !s.isWhole(int32(txn.partition)) && now.UnixMicro() < txn.heard+longestHold {
-				t.Whole[1] = max(t.Whole[1], txn.heard+longestHold)
-				t.Partitions[txn.partition] = [2]int64{min(t.Partitions[txn.partition][0], txn.newest), txn.heard + longestHold}
+		for _, txn := range s.openTxns { // An open transaction keeps its partition and the stream from counting as silent.
+			if !s.countsForAllPartitions(int32(txn.partition)) && now.UnixMicro() < txn.activeAt+maxTxnHold {
+				t.Whole[1] = max(t.Whole[1], txn.activeAt+maxTxnHold)
+				t.Partitions[txn.partition] = [2]int64{min(t.Partitions[txn.partition][0], txn.newest), txn.activeAt + maxTxnHold}
 			}
 		}
 		seen.Times = append(seen.Times, t)
@@ -68,65 +68,65 @@ const clockStep = int64(time.Second / time.Microsecond)
 // announcements.
 func Announce(view delta.RelationID, seen []version.EventTime, snap *catalog.Snapshot, at time.Time,
 	isAwaited func(stream *catalog.Relation, partition int32) bool) (list []Announcement, waits bool) {
-	c, now := newCloser(nil), at.UnixMicro()
+	c, now := newWatermarkTracker(nil), at.UnixMicro()
 	lowest := map[*eventStream]int64{}
 	for _, t := range seen {
 		rel, ok := snap.ByID(t.Stream)
 		if !ok {
 			continue
 		}
-		s := c.add(rel, rel.EventTime())
+		s := c.addStream(rel, rel.EventTime())
 		if reached, known := lowest[s]; !known || t.Reached < reached {
 			lowest[s] = t.Reached
 		}
-		s.settled, s.whole = max(s.settled, t.Settled), s.whole.with(t.Whole)
+		s.silentTime, s.overall = max(s.silentTime, t.Settled), s.overall.merge(t.Whole)
 		for i, partition := range t.Partitions {
 			if i == len(s.partitions) {
 				s.partitions = append(s.partitions, noProgress)
 			}
-			s.partitions[i] = s.partitions[i].with(partition)
+			s.partitions[i] = s.partitions[i].merge(partition)
 		}
-		s.recent = []progress{s.whole}
+		s.recent = []timeProgress{s.overall}
 	}
 	for _, s := range c.streams {
 		for index := range int32(s.relation.Partitions) {
 			if isAwaited(s.relation, index) {
-				s.hear(index, now)
+				s.markActive(index, now)
 			}
 		}
 	}
 	c.sources = c.streams
 	for _, s := range c.streams {
 		// A stream that has never had a record borrows the event time of the view's other streams (silent.go).
-		reached := max(s.reachedAt(now), c.lend(s, now))
-		if reached > lowest[s] && (reached <= s.whole.newest || reached-clockStep >= lowest[s]) {
+		reached := max(s.reachedAt(now), c.inferEventTime(s, now))
+		if reached > lowest[s] && (reached <= s.overall.newest || reached-clockStep >= lowest[s]) {
 			list = append(list, Announcement{view, s.id, reached})
 		}
-		waits = waits || reached < s.whole.newest || s.rules.idle > 0
+		waits = waits || reached < s.overall.newest || s.rules.streamTimeout > 0
 	}
 	return list, waits
 }
 
-// hear marks a partition, and so the stream, as active at the log's time now, which restarts their idle timeouts.
-func (s *eventStream) hear(partition int32, now int64) {
-	s.whole.heard = now
-	s.recent = []progress{s.whole}
-	if !s.isWhole(partition) {
-		s.partition(partition).heard = now
+// markActive marks a partition, and so the stream, as active at the log's time now, which restarts their idle timeouts.
+func (s *eventStream) markActive(partition int32, now int64) {
+	s.overall.activeAt = now
+	s.recent = []timeProgress{s.overall}
+	if !s.countsForAllPartitions(partition) {
+		s.partition(partition).activeAt = now
 	}
 }
 
-func (p progress) with(other [2]int64) progress {
-	return progress{max(p.newest, other[0]), max(p.heard, other[1])}
+func (p timeProgress) merge(other [2]int64) timeProgress {
+	return timeProgress{max(p.newest, other[0]), max(p.activeAt, other[1])}
 }
 
-// announces reports whether a tick has an announcement for the view.
-func (c *closer) announces(m *Moment) bool {
+// hasAnnouncement reports whether a tick has an announcement for the view.
+func (c *watermarkTracker) hasAnnouncement(m *Moment) bool {
 	return slices.ContainsFunc(m.Announcements, func(a Announcement) bool { return a.View == c.view })
 }
 
-// obey applies the announcements of a tick, after its rows.
-func (c *closer) obey(m *Moment) {
+// applyAnnouncements applies the announcements of a tick, after its rows.
+func (c *watermarkTracker) applyAnnouncements(m *Moment) {
 	for _, a := range m.Announcements {
 		for _, s := range c.streams {
 			if a.View == c.view && a.Stream == s.id {
@@ -138,9 +138,9 @@ func (c *closer) obey(m *Moment) {
 
 // TakeWatermarks gives a view, before its Fill, the watermarks of another Program of the same definition.
 func (p *Program) TakeWatermarks(from *Program) {
-	for i := 0; p.time.watermarks != nil && from.time.watermarks != nil && i < len(p.time.watermarks.streams); i++ {
-		s := p.time.watermarks.streams[i]
-		for _, old := range from.time.watermarks.streams {
+	for i := 0; p.timed.watermarks != nil && from.timed.watermarks != nil && i < len(p.timed.watermarks.streams); i++ {
+		s := p.timed.watermarks.streams[i]
+		for _, old := range from.timed.watermarks.streams {
 			if old.id == s.id && old.column == s.column {
 				s.reached = old.reached
 			}
@@ -150,26 +150,26 @@ func (p *Program) TakeWatermarks(from *Program) {
 
 // ForgetLate resets the count of late rows. When a shard is divided, all new shards inherit its count, and only one of them must keep it.
 func (p *Program) ForgetLate() {
-	if c := p.time.watermarks; c != nil {
-		c.late = 0
+	if c := p.timed.watermarks; c != nil {
+		c.lateRows = 0
 	}
 }
 
 // Restrict makes the view emit only the rows that own accepts. A shard that has inherited the state of a larger shard uses it to leave out
 // the keys of its siblings.
-func (p *Program) Restrict(own func(rows arrow.Record, i int) bool) { p.time.own = own }
+func (p *Program) Restrict(own func(rows arrow.Record, i int) bool) { p.timed.ownsRow = own }
 
-// owned takes ownership of a batch of the view's rows, and returns the rows that Restrict accepts.
-func (t *timed) owned(b processors.Batch) processors.Batch {
-	if t.own == nil {
+// filterOwned takes ownership of a batch of the view's rows, and returns the rows that Restrict accepts.
+func (t *timedCircuit) filterOwned(b processors.Batch) processors.Batch {
+	if t.ownsRow == nil {
 		return b
 	}
 	defer b.Release()
-	return op.Where(b, func(i int) bool { return t.own(b.Rows, i) })
+	return op.Where(b, func(i int) bool { return t.ownsRow(b.Rows, i) })
 }
 
 // HoldsHidden reports whether the view's state may still have time buckets that its retention has removed from the result. Their rows may
 // yet be retracted.
 func (p *Program) HoldsHidden() bool {
-	return p.time.tier != nil && p.time.tier.forgotten < p.time.tier.horizon
+	return p.timed.tier != nil && p.timed.tier.forgottenBefore < p.timed.tier.horizon
 }

@@ -11,12 +11,12 @@ import (
 // whole tick, so each stream keeps its progress after each append of the last step: newest is its event time, and heard is the time
 // of the log at which that was reached or confirmed. The borrowed time thus depends only on the log, and not on where ticks end.
 
-// link finds the streams behind the inputs of a view, before a step. running is nil while the view is computed in the background.
-func (c *closer) link(running Running) {
+// findSources finds the streams behind the inputs of a view, before a step. running is nil while the view is computed in the background.
+func (c *watermarkTracker) findSources(running Running) {
 	c.running, c.sources = running, c.sources[:0]
 	for _, s := range c.streams {
 		s.sources = s.sources[:0]
-		if c.several {
+		if c.hasSeveralRelations {
 			s.sources = s.appendSources(s.sources, running)
 			c.sources = append(c.sources, s.sources...)
 		}
@@ -25,7 +25,7 @@ func (c *closer) link(running Running) {
 
 // appendSources appends the streams from which the watermark of an input is computed.
 func (s *eventStream) appendSources(list []*eventStream, running Running) []*eventStream {
-	if !s.stage {
+	if !s.isView {
 		if slices.Contains(list, s) {
 			return list
 		}
@@ -39,37 +39,37 @@ func (s *eventStream) appendSources(list []*eventStream, running Running) []*eve
 	return list
 }
 
-// wasSilent reports whether a stream has an idle_timeout, and had no record before its last step.
-func (s *eventStream) wasSilent() bool {
-	return s.rules.idle > 0 && len(s.recent) > 0 && s.recent[0].newest == op.Before && s.recent[0].heard != op.Before
+// hadNoRecords reports whether a stream has an idle_timeout, and had no record before its last step.
+func (s *eventStream) hadNoRecords() bool {
+	return s.rules.streamTimeout > 0 && len(s.recent) > 0 && s.recent[0].newest == op.Before && s.recent[0].activeAt != op.Before
 }
 
-// borrowedAt returns the event time that an input has borrowed at the log time now, or op.Before if it borrows none. An input borrows
+// inferredTimeAt returns the event time that an input has borrowed at the log time now, or op.Before if it borrows none. An input borrows
 // only while all its streams are silent, so now is capped at their first append.
-func (s *eventStream) borrowedAt(now int64) int64 {
-	if len(s.sources) == 0 || s.owner.shared || slices.ContainsFunc(s.sources, func(source *eventStream) bool { return !source.wasSilent() }) {
+func (s *eventStream) inferredTimeAt(now int64) int64 {
+	if len(s.sources) == 0 || s.owner.isSharded || slices.ContainsFunc(s.sources, func(source *eventStream) bool { return !source.hadNoRecords() }) {
 		return op.Before
 	}
 	for _, source := range s.sources {
 		if len(source.recent) > 1 {
-			now = min(now, source.recent[1].heard)
+			now = min(now, source.recent[1].activeAt)
 		}
 	}
-	return s.owner.lend(s, now)
+	return s.owner.inferEventTime(s, now)
 }
 
-// lend returns the event time that an input without any record may borrow at the log time now. Each stream behind that input takes the
+// inferEventTime returns the event time that an input without any record may borrow at the log time now. Each stream behind that input takes the
 // latest event time among the view's streams.
-func (c *closer) lend(s *eventStream, now int64) int64 {
-	if s.stage {
-		return s.askView(c.running, func(view *closer) []int64 {
-			return view.measure(func(in *eventStream) int64 { return in.watermarkFor(c.lend(in, now)) })
+func (c *watermarkTracker) inferEventTime(s *eventStream, now int64) int64 {
+	if s.isView {
+		return s.inputViewWatermark(c.running, func(view *watermarkTracker) []int64 {
+			return view.computeFrontiers(func(in *eventStream) int64 { return in.watermarkFor(c.inferEventTime(in, now)) })
 		})
 	}
 	reached := op.Before
 	for _, other := range c.sources {
-		if s.wasSilent() {
-			reached = max(reached, other.extrapolate(s.recent[0].heard+s.rules.idle, now))
+		if s.hadNoRecords() {
+			reached = max(reached, other.extrapolate(s.recent[0].activeAt+s.rules.streamTimeout, now))
 		}
 	}
 	return reached
@@ -82,22 +82,22 @@ func (s *eventStream) extrapolate(from, until int64) int64 {
 	for i, p := range s.recent {
 		end := until
 		if i+1 < len(s.recent) {
-			end = min(end, s.recent[i+1].heard)
+			end = min(end, s.recent[i+1].activeAt)
 		}
-		if p.newest != op.Before && p.heard < end && from <= end {
-			reached = max(reached, p.newest+end-p.heard)
+		if p.newest != op.Before && p.activeAt < end && from <= end {
+			reached = max(reached, p.newest+end-p.activeAt)
 		}
 	}
 	return reached
 }
 
-// settleBorrowed lets the silent inputs borrow up to the last append of the view's streams, whose recent progress the next step forgets.
-func (c *closer) settleBorrowed() {
+// applyInferredTimes lets the silent inputs borrow up to the last append of the view's streams, whose recent progress the next step forgets.
+func (c *watermarkTracker) applyInferredTimes() {
 	last := op.Before
 	for _, source := range c.sources {
-		last = max(last, source.whole.heard)
+		last = max(last, source.overall.activeAt)
 	}
 	for _, s := range c.streams {
-		s.reached = max(s.reached, s.borrowedAt(last))
+		s.reached = max(s.reached, s.inferredTimeAt(last))
 	}
 }

@@ -18,13 +18,13 @@ import (
 func (p *Program) SetSizes(s circuit.Sizes) {
 	s.KeepsOrder = p.DependsOnOrder()
 	p.graph.SetSizes(s)
-	p.time.piece = s.Piece
+	p.timed.pieceBytes = s.Piece
 }
 
 // DependsOnOrder reports whether the order of the rows within a tick matters to the view.
 func (p *Program) DependsOnOrder() bool {
-	t := p.time
-	return p.AppendOnly || t.watermarks != nil || t.sequenced || len(t.lookingUp) > 0
+	t := p.timed
+	return p.AppendOnly || t.watermarks != nil || t.hasSequence || len(t.lookupStreams) > 0
 }
 
 // BeginParts announces that the following steps are parts of one large change: see circuit.Circuit.BeginParts.
@@ -40,24 +40,24 @@ func (p *Program) Partitioned() []*op.Partitioned { return p.graph.Partitioned()
 
 // HoldsFanOut reports whether the memory of a step grows with the rows that joins and table functions make.
 func (p *Program) HoldsFanOut() bool {
-	t := p.time
+	t := p.timed
 	return (t.holdsOutput() || t.tier != nil || t.history != nil && t.history.shape != finalRows) && p.graph.FansOut()
 }
 
 // holdsOutput reports whether the graph's output for a step must be kept whole, because the view's change is computed from all of it.
 // Otherwise a large output may overflow: it is handed on in pieces during the step.
-func (t *timed) holdsOutput() bool {
-	return t.watermarks != nil && (t.tier != nil || t.watermarks.shared)
+func (t *timedCircuit) holdsOutput() bool {
+	return t.watermarks != nil && (t.tier != nil || t.watermarks.isSharded)
 }
 
 // graphOverflow returns the Overflow for the graph's output, given that for the view's.
-func (t *timed) graphOverflow(view processors.Overflow) processors.Overflow {
+func (t *timedCircuit) graphOverflow(view processors.Overflow) processors.Overflow {
 	if view.Take == nil || t.holdsOutput() {
 		return processors.Overflow{}
 	}
 	return processors.Overflow{Bytes: view.Bytes, Take: func(b processors.Batch) error {
-		b, err := t.continuedPiece(b.Retain())
-		b = t.owned(b)
+		b, err := t.mergePieceWithHistory(b.Retain())
+		b = t.filterOwned(b)
 		defer b.Release()
 		if err != nil || b.Len() == 0 {
 			return err
@@ -69,35 +69,35 @@ func (t *timed) graphOverflow(view processors.Overflow) processors.Overflow {
 // ExpiresFirst reports whether the caller should take a step without input before a large change, because time buckets expire at the moment
 // set by At. A step in which buckets expire keeps its whole output in memory, so it should not include that change.
 func (p *Program) ExpiresFirst() bool {
-	t := p.time
-	return t.tier != nil && !t.holdsOutput() && t.expires(t.moment.Now)
+	t := p.timed
+	return t.tier != nil && !t.holdsOutput() && t.hasRowsToExpire(t.moment.Now)
 }
 
-// wholeStepper returns a stepper whose result is the graph's whole output, even under a context with an Overflow.
-func (t *timed) wholeStepper(ctx context.Context, to delta.Position) stepper {
+// bufferingStepper returns a stepper whose result is the graph's whole output, even under a context with an Overflow.
+func (t *timedCircuit) bufferingStepper(ctx context.Context, to delta.Position) stepper {
 	return t.stepper(processors.WithOverflow(ctx, processors.Overflow{}), to)
 }
 
 // tierStepper returns the function with which stepTier steps the graph. If ctx has an Overflow, a large output goes there in pieces, except
 // for the rows of expired buckets, which Program.Expired returns. A step in which buckets expire emits nothing early, because a coarser
 // tier must get their deletes together with the rows that cancel those deletes (keeps.go).
-func (t *timed) tierStepper(ctx context.Context, to delta.Position) stepper {
+func (t *timedCircuit) tierStepper(ctx context.Context, to delta.Position) stepper {
 	overflow := processors.OverflowOf(ctx)
-	if overflow.Take == nil || t.expires(t.moment.Now) {
-		return t.wholeStepper(ctx, to)
+	if overflow.Take == nil || t.hasRowsToExpire(t.moment.Now) {
+		return t.bufferingStepper(ctx, to)
 	}
 	return func(inputs map[delta.RelationID]delta.Delta) (processors.Batch, error) {
 		var hidden []processors.Batch
 		size := limit.Bytes(0)
 		takeShown := func(b processors.Batch) error {
-			if expired := t.tier.part(b, true); expired.Len() > 0 {
+			if expired := t.tier.selectRows(b, true); expired.Len() > 0 {
 				hidden = append(hidden, expired)
 				size += limit.Bytes(expired.Footprint())
 			}
 			if pool := t.meter.Pool(); size > pool.Limit() {
 				return pool.Exhausted("one change of a tier's expired buckets", size)
 			}
-			return t.tier.shown(overflow.Take)(b)
+			return t.tier.withoutExpired(overflow.Take)(b)
 		}
 		rest, err := t.stepper(processors.WithOverflow(ctx, processors.Overflow{Bytes: overflow.Bytes, Take: takeShown}), to)(inputs)
 		if err != nil || hidden == nil {

@@ -15,7 +15,7 @@ import (
 // ends at the Position to and the moment m. The first tick after a backfill, a restore, a tick that ends inside an append, or a change of
 // the catalog always needs a Step.
 func (p *Program) Skip(m *Moment, to delta.Position) bool {
-	t := p.time
+	t := p.timed
 	last := &t.moment
 	hasSameRules := last.Catalog == m.Catalog && last.Reprieve.Equal(m.Reprieve) // A reprieve suspends retention.
 	if p.needsAnyTick() || !hasSameRules {
@@ -25,9 +25,9 @@ func (p *Program) Skip(m *Moment, to delta.Position) bool {
 	switch {
 	case t.watermarks != nil && t.watermarks.needsStep(m): // A window may close.
 		return false
-	case t.tier != nil && !t.tierStill(m): // A time bucket may expire.
+	case t.tier != nil && !t.isTierUnchanged(m): // A time bucket may expire.
 		return false
-	case len(t.thresholds) > 0 && !t.thresholdsStill(now): // A row may enter or leave a filter on now().
+	case len(t.thresholds) > 0 && !t.areThresholdsUnchanged(now): // A row may enter or leave a filter on now().
 		return false
 	}
 	if t.watermarks != nil {
@@ -39,16 +39,16 @@ func (p *Program) Skip(m *Moment, to delta.Position) bool {
 
 // needsAnyTick reports whether the next tick needs a Step, whatever its time.
 func (p *Program) needsAnyTick() bool {
-	last := &p.time.moment
-	mayAlwaysChange := p.Restless || p.time.volatile
+	last := &p.timed.moment
+	mayAlwaysChange := p.Restless || p.timed.volatile
 	hasTakenWholeTick := last.Catalog != nil && !last.Partial && !last.Ahead
 	return mayAlwaysChange || !hasTakenWholeTick
 }
 
 // needsStep reports whether a tick without rows concerns the watermarks. It does if it ends an outage of the server, begins or ends a Kafka
 // transaction, announces the event time of a sharded stream, or comes so late that a silent partition counts as idle.
-func (c *closer) needsStep(m *Moment) bool {
-	return m.Waited || c.notesTxns(m) || c.announces(m) || !c.still(m.Now.UnixMicro())
+func (c *watermarkTracker) needsStep(m *Moment) bool {
+	return m.Waited || c.hasTxnEvent(m) || c.hasAnnouncement(m) || !c.isUnchangedAt(m.Now.UnixMicro())
 }
 
 // MoveTo says that the state which was restored is also that of a later Position.
@@ -56,11 +56,11 @@ func (p *Program) MoveTo(at delta.Position) { p.graph.Skip(at) }
 
 // Timed reports whether a tick that changes none of the view's inputs may need a Step. Otherwise the view needs no call of Skip for such a
 // tick either.
-func (p *Program) Timed() bool { return p.time.watermarks != nil || p.Clocked() }
+func (p *Program) Timed() bool { return p.timed.watermarks != nil || p.Clocked() }
 
 // Clocked reports whether the view may depend on the time of its last tick other than through watermarks, as with now() or a retention.
 func (p *Program) Clocked() bool {
-	t := p.time
+	t := p.timed
 	expires := t.tier != nil && (t.timing.Retention > 0 || t.tier.horizon != op.Before)
 	return p.needsAnyTick() || expires || len(t.thresholds) > 0
 }
@@ -76,37 +76,37 @@ const (
 // During that time the caller may omit the ticks that have no rows for the view, although it is Timed. The caller must still deliver each
 // tick that has Moment.Waited or a TxnEvent of the view's streams.
 func (p *Program) Quiet(now time.Time) (quiet time.Duration) {
-	c := p.time.watermarks
-	if c == nil || p.Clocked() || c.shared || slices.ContainsFunc(c.streams, func(s *eventStream) bool { return s.shared || len(s.sources) > 0 }) {
+	c := p.timed.watermarks
+	if c == nil || p.Clocked() || c.isSharded || slices.ContainsFunc(c.streams, func(s *eventStream) bool { return s.isSharded || len(s.sources) > 0 }) {
 		return 0
 	}
 	// Without rows a watermark only rises, so it stays where it is at all earlier times too.
-	for d := shortestQuiet; d <= longestQuiet && c.still(now.Add(d).UnixMicro()); d *= 4 {
+	for d := shortestQuiet; d <= longestQuiet && c.isUnchangedAt(now.Add(d).UnixMicro()); d *= 4 {
 		quiet = d
 	}
 	return quiet
 }
 
-// still reports whether all watermarks stay where they are at a time, if no rows arrive.
-func (c *closer) still(now int64) bool {
+// isUnchangedAt reports whether all watermarks stay where they are at a time, if no rows arrive.
+func (c *watermarkTracker) isUnchangedAt(now int64) bool {
 	return !c.filling && !slices.ContainsFunc(c.streams, func(s *eventStream) bool { return s.reachedAt(now) > s.reached })
 }
 
-// tierStill reports whether the retention has nothing to do at a moment: no time bucket is to be removed from the result or from the state.
-func (t *timed) tierStill(m *Moment) bool {
+// isTierUnchanged reports whether the retention has nothing to do at a moment: no time bucket is to be removed from the result or from the state.
+func (t *timedCircuit) isTierUnchanged(m *Moment) bool {
 	tier := t.tier
 	if tier.horizonAt(t.timing, m.Now) != tier.horizon {
 		return false
 	}
-	return tier.horizon == op.Before || !t.moment.local() && tier.forgettable(t.keptInput(tier.line.relation.ID)) == tier.forgotten
+	return tier.horizon == op.Before || !t.moment.isLocalTick() && tier.forgettableBefore(t.keptInput(tier.timeline.relation.ID)) == tier.forgottenBefore
 }
 
-// thresholdsStill reports whether the temporal filters pass the same rows at a time as in the last step, and could compute their limits at
+// areThresholdsUnchanged reports whether the temporal filters pass the same rows at a time as in the last step, and could compute their limits at
 // both times.
-func (t *timed) thresholdsStill(now int64) bool {
+func (t *timedCircuit) areThresholdsUnchanged(now int64) bool {
 	return !t.thresholdsDue(t.now) && !t.thresholdsDue(now)
 }
 
-func (t *timed) thresholdsDue(now int64) bool {
+func (t *timedCircuit) thresholdsDue(now int64) bool {
 	return slices.ContainsFunc(t.thresholds, func(f *op.Threshold) bool { return f.Due(now) })
 }

@@ -14,9 +14,9 @@ import (
 // as ts::date, to_char(ts, 'YYYY-MM') or floor(extract(epoch FROM ts) / 60). This file recognizes the ways that rising (timeline.go) does
 // not.
 
-// risingLoosely is like rising, but recognizes the other ways to write a bucket: through local times, numbers and text. Such a value may fall
+// approximateMonotonicArg is like rising, but recognizes the other ways to write a bucket: through local times, numbers and text. Such a value may fall
 // a little, as a local time does by an hour. That is close enough for a retention, but not for a watermark.
-func risingLoosely(e expr.Expr) (arg expr.Expr, buckets bool) {
+func approximateMonotonicArg(e expr.Expr) (arg expr.Expr, buckets bool) {
 	switch e := e.(type) {
 	case *expr.Cast:
 		from := e.Arg.Type()
@@ -31,7 +31,7 @@ func risingLoosely(e expr.Expr) (arg expr.Expr, buckets bool) {
 			return x, true
 		}
 		if at := slices.IndexFunc(e.Args, varies); at >= 0 && !slices.ContainsFunc(e.Args[at+1:], varies) {
-			if rises, buckets := risesWith(e, at); rises {
+			if rises, buckets := isMonotonicIn(e, at); rises {
 				return e.Args[at], buckets
 			}
 		}
@@ -41,7 +41,7 @@ func risingLoosely(e expr.Expr) (arg expr.Expr, buckets bool) {
 
 // varies reports whether an expression reads a column or a subquery. A constant that depends on the view's time zone does not vary.
 func varies(e expr.Expr) bool {
-	return has(e, func(x expr.Expr) bool { _, column := x.(*expr.Column); return column || isSubquery(x) })
+	return anySubexpr(e, func(x expr.Expr) bool { _, column := x.(*expr.Column); return column || isSubquery(x) })
 }
 
 func isInteger(t row.Type) bool { return t.OID == row.Int4 || t.OID == row.Int8 }
@@ -58,8 +58,8 @@ func lessRemainder(e *expr.Call) expr.Expr {
 	return nil
 }
 
-// risesWith reports whether a call rises with its only argument that is not constant, and whether it makes buckets of it.
-func risesWith(e *expr.Call, at int) (rises, buckets bool) {
+// isMonotonicIn reports whether a call rises with its only argument that is not constant, and whether it makes buckets of it.
+func isMonotonicIn(e *expr.Call, at int) (rises, buckets bool) {
 	from, other := e.Args[at].Type(), constantText(e.Args[len(e.Args)-1-at])
 	positive := other != "" && other[0] != '-' && strings.ContainsAny(other, "123456789")
 	switch e.Func.Name {
@@ -73,7 +73,7 @@ func risesWith(e *expr.Call, at int) (rises, buckets bool) {
 		years := slices.Contains([]string{"year", "years", "isoyear", "decade", "century", "millennium"}, other)
 		return other == "epoch" || years && isTime(from), years
 	case "to_char":
-		return isTime(from) && risingFormat.MatchString(other), true
+		return isTime(from) && monotonicFormat.MatchString(other), true
 	case "left":
 		return at == 0 && positive, true
 	case "substr", "substring":
@@ -92,8 +92,8 @@ func risesWith(e *expr.Call, at int) (rises, buckets bool) {
 	return false, false
 }
 
-// risingFormat matches the formats of to_char, in lower case, that name fields from the year down.
-var risingFormat = regexp.MustCompile(strings.ReplaceAll(`^_(yyyy_(mm_(dd_(hh24_(mi_(ss_)?)?)?)?|(q|ww|ddd)_)?|iyyy_(iw_)?)$`, "_", `([^a-z"]|t|"[^"]*")*`))
+// monotonicFormat matches the formats of to_char, in lower case, that name fields from the year down.
+var monotonicFormat = regexp.MustCompile(strings.ReplaceAll(`^_(yyyy_(mm_(dd_(hh24_(mi_(ss_)?)?)?)?|(q|ww|ddd)_)?|iyyy_(iw_)?)$`, "_", `([^a-z"]|t|"[^"]*")*`))
 
 // labelTimeline follows an expression that names a bucket in no order, such as to_char(ts, 'Mon YYYY') or make_date(year, month, 1):
 // it reads one column, and a part of it is a bucket.
@@ -105,14 +105,14 @@ func labelTimeline(n plan.Node, e expr.Expr) (t *timeline) {
 	hasYear := ok && call.Func.Name == "to_char" && strings.Contains(constantText(call.Args[1]), "yy")
 	for _, part := range expr.Children(e) {
 		if t = timelineOf(n, part); t != nil && (t.bucketed || hasYear) {
-			column := t.least
-			t.least = rewrite(e, func(x expr.Expr) expr.Expr {
+			column := t.lowerBound
+			t.lowerBound = rewrite(e, func(x expr.Expr) expr.Expr {
 				if x == part {
 					return column
 				}
 				return nil
 			})
-			t.bucketed, t.loose, t.unordered = true, true, true
+			t.bucketed, t.approximate, t.unordered = true, true, true
 			return t
 		}
 	}

@@ -22,22 +22,22 @@ import (
 
 // UseSpill lets the row executor write temporary files for the view. terms is called for each such computation. Its Limit also bounds the
 // result of that computation.
-func (p *Program) UseSpill(terms func() exec.Spill) { p.time.spill = terms }
+func (p *Program) UseSpill(terms func() exec.Spill) { p.timed.spill = terms }
 
-func (t *timed) spillTerms() exec.Spill {
+func (t *timedCircuit) spillOptions() exec.Spill {
 	if t.spill == nil {
 		return exec.Spill{}
 	}
 	return t.spill()
 }
 
-var errOutOfProportion = errs.SQL(codes.OutOfMemory, "out of memory: one computation of the view has far more rows than its inputs, and than memory holds").
+var errResultTooLarge = errs.SQL(codes.OutOfMemory, "out of memory: one computation of the view has far more rows than its inputs, and than memory holds").
 	WithHint("Check that every join has its condition and that every recursive query ends, or start the server with a larger --memory.")
 
 // explainSpillLimit replaces the error for exec.Spill.Limit, which names a setting that views do not have.
 func explainSpillLimit(err error) error {
 	if e, ok := errors.AsType[*errs.Error](err); ok && e.State == codes.ConfigurationLimitExceeded {
-		return errOutOfProportion
+		return errResultTooLarge
 	}
 	return err
 }
@@ -52,7 +52,7 @@ func streamResult(schema *row.Schema, terms exec.Spill, yield func(arrow.Record)
 	var total, flushed int64
 	flush := func() error {
 		if terms.Limit > 0 && total > int64(terms.Limit) {
-			return errOutOfProportion
+			return errResultTooLarge
 		}
 		flushed = total
 		rec := b.NewRecord()
@@ -73,9 +73,9 @@ func streamResult(schema *row.Schema, terms exec.Spill, yield func(arrow.Record)
 	return flush()
 }
 
-func (t *timed) queryOf(node plan.Node, q Query, schema *row.Schema) op.Query {
+func (t *timedCircuit) queryOf(node plan.Node, q Query, schema *row.Schema) op.Query {
 	return func(ctx context.Context, at delta.Position, yield func(arrow.Record) error) error {
-		return streamResult(schema, t.spillTerms(), yield, func(add func(row.Row) error) error { return q(ctx, node, at, add) })
+		return streamResult(schema, t.spillOptions(), yield, func(add func(row.Row) error) error { return q(ctx, node, at, add) })
 	}
 }
 
@@ -85,16 +85,16 @@ func (t *timed) queryOf(node plan.Node, q Query, schema *row.Schema) op.Query {
 // gap filling, whose sorts are stable. Spilling would reorder the rows of a subquery's joins and aggregates, so it is turned off for a plan
 // with several inputs.
 func (p *subplan) stream(ctx context.Context, in []iter.Seq[arrow.Record], yield func(arrow.Record) error) error {
-	terms := p.time.spillTerms()
+	terms := p.timed.spillOptions()
 	if len(in) > 1 {
 		terms = exec.Spill{Limit: terms.Limit}
 	}
-	source, shown := &streamSource{plan: p, records: in, open: map[*streamedRows]bool{}}, make(row.Row, len(p.shown))
+	source, shown := &streamSource{plan: p, records: in, open: map[*streamedRows]bool{}}, make(row.Row, len(p.outputColumns))
 	defer source.close()
 	return streamResult(p.output, terms, yield, func(add func(row.Row) error) error {
 		return p.each(ctx, source, terms, func(rows []row.Row) error {
 			for _, r := range rows {
-				for i, col := range p.shown {
+				for i, col := range p.outputColumns {
 					shown[i] = r[col]
 				}
 				if err := add(shown); err != nil {

@@ -15,7 +15,7 @@ import (
 // newStreamingView returns a view for which some dozens of rows are a large group, and a chunk of a change.
 func newStreamingView(t *testing.T, sql string, evictsAlways bool) *boundedView {
 	v := newBoundedView(t, sql, 64*limit.MiB)
-	disk := v.p.time.disk
+	disk := v.p.timed.disk
 	disk.LargeGroup, disk.Large, disk.Least, disk.Always = limit.KiB, 4*limit.KiB, 0, evictsAlways
 	v.must(v.p.UseDisk(disk, false))
 	v.p.SetSizes(circuit.Sizes{Piece: limit.KiB})
@@ -68,7 +68,7 @@ func TestLargeGroupIsComputedOnceForAllChunks(t *testing.T) {
 	inputs, _ := storedEvents(3000)
 	for _, sql := range []string{"select id, count(*) over () from r", "select id, count(*) over (order by v) from r"} {
 		v, tallies := newStreamingView(t, sql, false), 0
-		disk, newTally := v.p.time.disk, v.p.time.disk.NewTally
+		disk, newTally := v.p.timed.disk, v.p.timed.disk.NewTally
 		disk.NewTally = func() circuit.Tally {
 			tallies++
 			return newTally()
@@ -104,7 +104,7 @@ func TestFewRowsHaveAResultBeyondMemory(t *testing.T) {
 func TestManyNewRowsComputeNoWholePartition(t *testing.T) {
 	inputs, _ := storedEvents(3000)
 	v := newBoundedView(t, "select id, lag(k) over (order by id) from r", 64*limit.MiB)
-	disk, newTally := v.p.time.disk, v.p.time.disk.NewTally
+	disk, newTally := v.p.timed.disk, v.p.timed.disk.NewTally
 	disk.LargeGroup = 16 * limit.KiB
 	disk.NewTally = func() circuit.Tally {
 		t.Error("the partition is streamed")

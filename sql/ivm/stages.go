@@ -32,9 +32,9 @@ func lateOf(stream delta.RelationID) delta.RelationID { return stream | lateBit 
 type Running func(delta.RelationID) *Program
 
 // export makes the view pass on the watermarks of its event-time columns.
-func (c *closer) export(times *eventTimes, columns []int) error {
+func (c *watermarkTracker) export(times *eventTimes, columns []int) error {
 	for _, column := range columns {
-		g, err := c.gaugeOf(times.frontierAt(times.columns[column]))
+		g, err := c.trackFrontier(times.frontierAt(times.columns[column]))
 		if err != nil {
 			return err
 		}
@@ -44,18 +44,18 @@ func (c *closer) export(times *eventTimes, columns []int) error {
 }
 
 type exportedTime struct {
-	column int
-	gauge  *gauge
+	column   int
+	frontier *frontierValue
 }
 
 // noteRun records, for the view's readers, the watermarks that apply to the view's next rows. at selects the old or the new value of each.
-func (c *closer) noteRun(rows int, at func(op.Watermark) int64) {
+func (c *watermarkTracker) noteRun(rows int, at func(op.Watermark) int64) {
 	if len(c.exported) == 0 {
 		return
 	}
 	run := row.Row{row.NewInt(int64(rows))}
 	for _, e := range c.exported {
-		run = append(run, row.NewInt(int64(e.column)), row.NewInt(at(e.gauge.Watermark)))
+		run = append(run, row.NewInt(int64(e.column)), row.NewInt(at(e.frontier.Watermark)))
 	}
 	c.runs = append(c.runs, run)
 }
@@ -67,7 +67,7 @@ type Runs []row.Row
 // TakeRuns returns the Runs of the last step, which also cover the rows that it has passed to its Overflow. A view without an event time
 // has none.
 func (p *Program) TakeRuns() (runs Runs) {
-	if c := p.time.watermarks; c != nil {
+	if c := p.timed.watermarks; c != nil {
 		runs, c.runs = c.runs, nil
 	}
 	return runs
@@ -96,7 +96,7 @@ func (r *Runs) Cut(view delta.RelationID, rows int64, all bool) delta.Delta {
 // ResumedWatermarks returns the delta of watermarks (see Runs) for a Fill that has resumed and yielded the given number of rows. Readers
 // get those rows before the new watermarks.
 func (p *Program) ResumedWatermarks(rows int) delta.Delta {
-	if c := p.time.watermarks; c != nil {
+	if c := p.timed.watermarks; c != nil {
 		c.runs = nil
 		c.noteRun(rows, func(op.Watermark) int64 { return op.Before })
 		c.noteRun(0, func(w op.Watermark) int64 { return w.New })
@@ -114,8 +114,8 @@ func runsDelta(view delta.RelationID, runs []row.Row) delta.Delta {
 	return delta.Delta{Relation: watermarksOf(view), Rows: b.NewRecord()}
 }
 
-// stageAppends converts the Runs of an input view into Appends, each with the watermarks under which its rows arrived.
-func stageAppends(m *Moment, view delta.RelationID, runs delta.Delta) (appends []Append) {
+// viewAppends converts the Runs of an input view into Appends, each with the watermarks under which its rows arrived.
+func viewAppends(m *Moment, view delta.RelationID, runs delta.Delta) (appends []Append) {
 	value := func(run, field int) int64 { return runs.Rows.Column(field).(*array.Int64).Value(run) }
 	end := 0
 	for run := range runs.Len() {
@@ -129,31 +129,31 @@ func stageAppends(m *Moment, view delta.RelationID, runs delta.Delta) (appends [
 	return appends
 }
 
-// foresee returns how far an input will have come at a time of the log, if no more rows arrive.
-func (s *eventStream) foresee(now int64, running Running) int64 {
-	if !s.stage {
+// predictReached returns how far an input will have come at a time of the log, if no more rows arrive.
+func (s *eventStream) predictReached(now int64, running Running) int64 {
+	if !s.isView {
 		return s.reachedAt(now)
 	}
-	return max(s.reachedAt(now), s.askView(running, func(c *closer) []int64 { return c.measureAt(now, running) }))
+	return max(s.reachedAt(now), s.inputViewWatermark(running, func(c *watermarkTracker) []int64 { return c.predictFrontiers(now, running) }))
 }
 
 // findView returns the watermarks of the view behind an input; nil if that view is not running.
-func (s *eventStream) findView(running Running) *closer {
+func (s *eventStream) findView(running Running) *watermarkTracker {
 	if running != nil {
 		if p := running(s.id); p != nil {
-			return p.time.watermarks
+			return p.timed.watermarks
 		}
 	}
 	return nil
 }
 
-// askView returns the watermark that the view behind an input has for the input's column. measure computes all watermarks inside that
+// inputViewWatermark returns the watermark that the view behind an input has for the input's column. measure computes all watermarks inside that
 // view's plan.
-func (s *eventStream) askView(running Running, measure func(*closer) []int64) int64 {
+func (s *eventStream) inputViewWatermark(running Running, measure func(*watermarkTracker) []int64) int64 {
 	if view := s.findView(running); view != nil {
 		for _, e := range view.exported {
 			if e.column == s.column {
-				return measure(view)[e.gauge.index]
+				return measure(view)[e.frontier.index]
 			}
 		}
 	}
@@ -162,13 +162,13 @@ func (s *eventStream) askView(running Running, measure func(*closer) []int64) in
 
 // Exported returns the watermark of each event-time column after the last step. It is nil if the view has no event time.
 func (p *Program) Exported() map[int]int64 {
-	c := p.time.watermarks
+	c := p.timed.watermarks
 	if c == nil || len(c.exported) == 0 {
 		return nil
 	}
-	values, byColumn := c.measure(func(in *eventStream) int64 { return in.watermark.New }), map[int]int64{}
+	values, byColumn := c.computeFrontiers(func(in *eventStream) int64 { return in.watermark.New }), map[int]int64{}
 	for _, e := range c.exported {
-		byColumn[e.column] = values[e.gauge.index]
+		byColumn[e.column] = values[e.frontier.index]
 	}
 	return byColumn
 }
@@ -176,12 +176,12 @@ func (p *Program) Exported() map[int]int64 {
 // StartAt gives a view, before its Fill, the progress of the streams and the Exported watermarks of the views that it reads. A view that is
 // filled without the latter gets them with the next step of those views.
 func (p *Program) StartAt(streams Streams, exported func(delta.RelationID) map[int]int64) {
-	if p.time.watermarks == nil {
+	if p.timed.watermarks == nil {
 		return
 	}
-	p.time.watermarks.start = streams
-	for _, s := range p.time.watermarks.streams {
-		if !s.stage {
+	p.timed.watermarks.initialProgress = streams
+	for _, s := range p.timed.watermarks.streams {
+		if !s.isView {
 			continue
 		}
 		s.announced = op.Before

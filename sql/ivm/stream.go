@@ -19,14 +19,14 @@ import (
 
 // This file has the compiler's state, and its tools for adding computed columns and keys to the output of an operator.
 
-// stream describes the output of a compiled plan node: a wire of the graph, and the columns of the records on it. It is unrelated to a stream
+// nodeOutput describes the output of a compiled plan node: a wire of the graph, and the columns of the records on it. It is unrelated to a stream
 // of the catalog. The wire's columns differ from the node's: unneeded columns are left out, and computed ones may be added.
-type stream struct {
+type nodeOutput struct {
 	wire   circuit.Wire
 	types  []row.Type
 	schema *arrow.Schema
-	// at maps a column of the plan node to its place, which is its index in the operator's output.
-	at map[int]int
+	// columnIndex maps a column of the plan node to its place, which is its index in the operator's output.
+	columnIndex map[int]int
 	// appendOnly and key are the properties of the plan operator.
 	appendOnly bool
 	key        []int
@@ -44,32 +44,32 @@ type compiler struct {
 	graph      circuit.Graph
 	inputs     []Input
 	selections []Selection
-	bindings   map[*plan.Binding]*stream
+	bindings   map[*plan.Binding]*nodeOutput
 	// regrouped names the parts of the query that are recomputed by whole groups. They make the view's class ByGroup.
 	regrouped []string
 	// readsAll names a part of the query that may read all rows for one change, or is empty. It becomes Program.ReadsAll.
 	readsAll string
-	time     *timed
+	timed    *timedCircuit
 	// guard is the FILTER condition of the aggregate whose arguments are being compiled, or nil. extend computes the arguments only where
 	// it is true, so that they cannot fail on rows that the filter excludes.
 	guard expr.Expr
-	// ranked is, while the input of a filter is compiled, the bound that the filter puts on a rank, or nil.
-	ranked *rankBound
-	// released says that the plan is compiled as earlier releases did, so that their checkpoints load: see Program.Released.
-	released bool
+	// rankBound is, while the input of a filter is compiled, the bound that the filter puts on a rank, or nil.
+	rankBound *rankBound
+	// legacy says that the plan is compiled as earlier releases did, so that their checkpoints load: see Program.Released.
+	legacy bool
 	// sessionChecks has, by the input node of final sessions, the expressions to check when an event arrives. See earlychecks.go.
 	sessionChecks map[plan.Node][]expr.Expr
 }
 
-// local rewrites a plan operator's expression to the stream's columns.
-func (s *stream) local(e expr.Expr) expr.Expr {
+// remap rewrites a plan operator's expression to the stream's columns.
+func (s *nodeOutput) remap(e expr.Expr) expr.Expr {
 	return rewrite(e, func(x expr.Expr) expr.Expr {
 		c, ok := x.(*expr.Column)
 		if !ok || c.Depth != 0 {
 			return nil
 		}
 		moved := *c
-		at, ok := s.at[c.Index]
+		at, ok := s.columnIndex[c.Index]
 		if !ok {
 			panic(fmt.Sprintf("ivm: column %d was not asked for", c.Index))
 		}
@@ -78,30 +78,30 @@ func (s *stream) local(e expr.Expr) expr.Expr {
 	})
 }
 
-func (s *stream) column(i int) *expr.Column { return &expr.Column{Index: i, Typ: s.types[i]} }
+func (s *nodeOutput) column(i int) *expr.Column { return &expr.Column{Index: i, Typ: s.types[i]} }
 
 // keyColumn is a computed binary column whose bytes are those of row.AppendKey over expressions.
 type keyColumn struct {
 	exprs []expr.Expr // over the stream's columns
 	// With normal, the column encodes one expression so that equal values have equal bytes, and is NULL where the expression is. Otherwise
 	// the column is a sort key over all expressions, and desc and first give DESC and NULLS FIRST for each.
-	normal      bool
-	desc, first []bool
+	isEqualityKey    bool
+	desc, nullsFirst []bool
 	// checks are computed too, for their errors alone.
 	checks []expr.Expr
 }
 
 func (k *keyColumn) String() string {
 	s := "order"
-	if k.normal {
+	if k.isEqualityKey {
 		s = "normal"
 	}
-	return fmt.Sprintf("%s(%s) %v %v", s, describeAll(k.exprs), k.desc, k.first)
+	return fmt.Sprintf("%s(%s) %v %v", s, describeAll(k.exprs), k.desc, k.nullsFirst)
 }
 
 // extend appends computed columns to a stream: first exprs, which are over the stream's columns, and then keys. An expression that is a plain
 // column is not copied. It returns the new stream, and the indexes of exprs and of keys among its columns.
-func (c *compiler) extend(s *stream, exprs []expr.Expr, keys []keyColumn) (*stream, []int, []int, error) {
+func (c *compiler) extend(s *nodeOutput, exprs []expr.Expr, keys []keyColumn) (*nodeOutput, []int, []int, error) {
 	out := *s
 	var list []expr.Expr
 	var labels []string
@@ -137,9 +137,9 @@ func (c *compiler) extend(s *stream, exprs []expr.Expr, keys []keyColumn) (*stre
 		all, names = append(all, s.column(i)), append(names, s.schema.Field(i).Name)
 	}
 	for i, e := range list {
-		all, names = append(all, guarded(c.guard, e)), append(names, fmt.Sprintf("e%d", i))
+		all, names = append(all, nullUnless(c.guard, e)), append(names, fmt.Sprintf("e%d", i))
 	}
-	program, err := c.vector(all, names, s)
+	program, err := c.compileExprs(all, names, s)
 	if err != nil {
 		return nil, nil, nil, err
 	}
@@ -159,7 +159,7 @@ func (c *compiler) extend(s *stream, exprs []expr.Expr, keys []keyColumn) (*stre
 		f = func(in arrow.Record) (arrow.Record, error) { return withKeys(program, makers, out.schema, in) }
 	}
 	for _, k := range keys {
-		if f, err = c.checking(s, k.checks, f); err != nil {
+		if f, err = c.withChecks(s, k.checks, f); err != nil {
 			return nil, nil, nil, err
 		}
 	}
@@ -216,7 +216,7 @@ func (m *keyMaker) build(rec arrow.Record) arrow.Array {
 	b.ReserveData(m.estimateBytes(rec))
 	var key []byte
 	for i := range int(rec.NumRows()) {
-		if m.normal {
+		if m.isEqualityKey {
 			v := row.PeekArrow(rec.Column(m.sources[0]), i, m.types[0])
 			if v.IsNull() {
 				b.AppendNull()
@@ -232,7 +232,7 @@ func (m *keyMaker) build(rec arrow.Record) arrow.Array {
 			switch {
 			case !v.IsNull():
 				key = row.AppendSortKey(append(key, 1), m.types[k], v, m.desc[k])
-			case m.first[k]:
+			case m.nullsFirst[k]:
 				key = append(key, 0)
 			default:
 				key = append(key, 2)
@@ -255,19 +255,19 @@ func (m *keyMaker) estimateBytes(rec arrow.Record) (n int) {
 	return n
 }
 
-// exact reports whether equal values of t have equal bytes in Arrow, and so can be keys as they are. Floats count as exact, because the key
+// hasByteEquality reports whether equal values of t have equal bytes in Arrow, and so can be keys as they are. Floats count as exact, because the key
 // codecs normalize them.
-func exact(t row.Type) bool {
+func hasByteEquality(t row.Type) bool {
 	return t.Has(row.ArrowEquality) || row.ArrowType(t).ID() == arrow.DECIMAL128
 }
 
-// normal adds the values of exprs to a stream, with their normal forms, in which equal values have equal bytes. It returns the column
+// addNormalizedKeys adds the values of exprs to a stream, with their normal forms, in which equal values have equal bytes. It returns the column
 // indexes of the values (shown) and of their normal forms (keys).
-func (c *compiler) normal(s *stream, exprs []expr.Expr) (out *stream, shown, keys []int, err error) {
+func (c *compiler) addNormalizedKeys(s *nodeOutput, exprs []expr.Expr) (out *nodeOutput, shown, keys []int, err error) {
 	var computed []keyColumn
 	for _, e := range exprs {
-		if !exact(e.Type()) {
-			computed = append(computed, keyColumn{exprs: []expr.Expr{e}, normal: true})
+		if !hasByteEquality(e.Type()) {
+			computed = append(computed, keyColumn{exprs: []expr.Expr{e}, isEqualityKey: true})
 		}
 	}
 	out, shown, places, err := c.extend(s, exprs, computed)
@@ -275,7 +275,7 @@ func (c *compiler) normal(s *stream, exprs []expr.Expr) (out *stream, shown, key
 		return nil, nil, nil, err
 	}
 	for i, e := range exprs {
-		if exact(e.Type()) {
+		if hasByteEquality(e.Type()) {
 			keys = append(keys, shown[i])
 		} else {
 			keys, places = append(keys, places[0]), places[1:]
@@ -285,15 +285,15 @@ func (c *compiler) normal(s *stream, exprs []expr.Expr) (out *stream, shown, key
 }
 
 // project computes exactly the given expressions over the stream's columns, under the given names.
-func (c *compiler) project(s *stream, exprs []expr.Expr, names []string) (*stream, error) {
-	program, err := c.vector(exprs, names, s)
+func (c *compiler) project(s *nodeOutput, exprs []expr.Expr, names []string) (*nodeOutput, error) {
+	program, err := c.compileExprs(exprs, names, s)
 	if err != nil {
 		return nil, err
 	}
 	out := *s
-	out.types, out.schema, out.at, out.naming = typesOf(exprs), program.Schema(), map[int]int{}, nil
+	out.types, out.schema, out.columnIndex, out.naming = typesOf(exprs), program.Schema(), map[int]int{}, nil
 	for i := range exprs {
-		out.at[i] = i
+		out.columnIndex[i] = i
 	}
 	label := "project "
 	if !program.Fast() {
@@ -304,21 +304,21 @@ func (c *compiler) project(s *stream, exprs []expr.Expr, names []string) (*strea
 }
 
 // finish projects a stream to exactly the view's columns, with their names and types.
-func (c *compiler) finish(s *stream, cols []plan.Column) (*stream, error) {
+func (c *compiler) finish(s *nodeOutput, cols []plan.Column) (*nodeOutput, error) {
 	exprs, names := make([]expr.Expr, len(cols)), make([]string, len(cols))
 	for i, col := range cols {
 		names[i] = col.Name
-		exprs[i] = s.column(s.at[i])
+		exprs[i] = s.column(s.columnIndex[i])
 		if t := exprs[i].Type(); row.ArrowType(t).ID() != row.ArrowType(col.Type).ID() {
 			exprs[i] = &expr.Cast{Arg: exprs[i], To: col.Type, Context: expr.Explicit}
 		}
-		exprs[i] = retyped(exprs[i], col.Type)
+		exprs[i] = withType(exprs[i], col.Type)
 	}
 	return c.project(s, exprs, names)
 }
 
-// retyped gives a plain column the type under which the view shows it (a typmod may differ).
-func retyped(e expr.Expr, t row.Type) expr.Expr {
+// withType gives a plain column the type under which the view shows it (a typmod may differ).
+func withType(e expr.Expr, t row.Type) expr.Expr {
 	if c, ok := e.(*expr.Column); ok && row.ArrowType(c.Typ) != nil && arrow.TypeEqual(row.ArrowType(c.Typ), row.ArrowType(t)) {
 		moved := *c
 		moved.Typ = t

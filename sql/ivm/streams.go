@@ -26,13 +26,13 @@ type StreamProgress struct {
 	Floor *int64 `json:"floor,omitempty"`
 
 	// known, unless it is nil, is closed once the fields after Stream are set: see deferredticks.go.
-	known chan struct{}
+	ready chan struct{}
 }
 
-// awaited blocks until a background tracker, if there is one, has filled in p, and returns p.
-func (p *StreamProgress) awaited() *StreamProgress {
-	if p.known != nil {
-		<-p.known
+// await blocks until a background tracker, if there is one, has filled in p, and returns p.
+func (p *StreamProgress) await() *StreamProgress {
+	if p.ready != nil {
+		<-p.ready
 	}
 	return p
 }
@@ -47,7 +47,7 @@ func (list Streams) find(id delta.RelationID) (int, bool) {
 // decode returns the progress of a stream. For a stream that the list lacks, the progress is empty and incomplete.
 func (list Streams) decode(id delta.RelationID) (known streamState, incomplete bool) {
 	i, found := list.find(id)
-	if !found || decodeWords(list[i].awaited().State, known.fields) != nil {
+	if !found || decodeWords(list[i].await().State, known.fields) != nil {
 		return noState, true
 	}
 	return known, list[i].Incomplete
@@ -55,7 +55,7 @@ func (list Streams) decode(id delta.RelationID) (known streamState, incomplete b
 
 // floorOf returns the StreamProgress.Floor of a stream, or op.Before.
 func (list Streams) floorOf(id delta.RelationID) int64 {
-	if i, found := list.find(id); found && list[i].awaited().Floor != nil {
+	if i, found := list.find(id); found && list[i].await().Floor != nil {
 		return *list[i].Floor
 	}
 	return op.Before
@@ -69,10 +69,10 @@ type StreamTracker struct {
 	// changed are the streams whose entries in last are out of date.
 	changed []*trackedStream
 	last    Streams
-	// lent has the streams that Defer has handed to background trackers.
-	lent map[delta.RelationID]loan
-	// only is the one stream that a background tracker follows. It is 0 in the main tracker.
-	only delta.RelationID
+	// deferred has the streams that Defer has handed to background trackers.
+	deferred map[delta.RelationID]deferredStream
+	// onlyStream is the one stream that a background tracker follows. It is 0 in the main tracker.
+	onlyStream delta.RelationID
 }
 
 type trackedStream struct {
@@ -83,8 +83,8 @@ type trackedStream struct {
 // NewStreamTracker returns a tracker that continues after a tick with the catalog snap and the time now. saved is the result of Streams for
 // that tick, or nil.
 func NewStreamTracker(snap *catalog.Snapshot, now time.Time, saved Streams) *StreamTracker {
-	t := &StreamTracker{now: now.UnixMicro(), lent: map[delta.RelationID]loan{}}
-	t.follow(snap, t.now)
+	t := &StreamTracker{now: now.UnixMicro(), deferred: map[delta.RelationID]deferredStream{}}
+	t.applyCatalog(snap, t.now)
 	for id, s := range t.streams {
 		s.streamState, s.incomplete = saved.decode(id)
 		s.floor = saved.floorOf(id)
@@ -92,22 +92,22 @@ func NewStreamTracker(snap *catalog.Snapshot, now time.Time, saved Streams) *Str
 	return t
 }
 
-// follow updates the tracked streams and their options from a catalog.
-func (t *StreamTracker) follow(snap *catalog.Snapshot, now int64) {
+// applyCatalog updates the tracked streams and their options from a catalog.
+func (t *StreamTracker) applyCatalog(snap *catalog.Snapshot, now int64) {
 	if snap == t.catalog {
 		return
 	}
 	before := t.streams
 	t.streams, t.changed, t.last = map[delta.RelationID]*trackedStream{}, nil, nil
 	for _, rel := range snap.Timed() {
-		if rel.Kind != catalog.Stream || t.only != 0 && rel.ID != t.only {
+		if rel.Kind != catalog.Stream || t.onlyStream != 0 && rel.ID != t.onlyStream {
 			continue
 		}
-		if l, isLent := t.lent[rel.ID]; isLent {
+		if l, isDeferred := t.deferred[rel.ID]; isDeferred {
 			t.last = append(t.last, l.progress)
 			continue
 		}
-		if _, ok := plan.Watermark(rel); !ok || rulesOf(rel).released() {
+		if _, ok := plan.Watermark(rel); !ok || rulesOf(rel).isLegacy() {
 			continue
 		}
 		s := before[rel.ID]
@@ -120,9 +120,9 @@ func (t *StreamTracker) follow(snap *catalog.Snapshot, now int64) {
 			s.floor = max(s.floor, s.watermarkFor(s.reachedAt(now)))
 		}
 		maxFuture := s.rules.maxFuture
-		s.follow(snap, now, false)
+		s.updateRules(snap, now, false)
 		if s.rules.maxFuture != maxFuture {
-			s.forgetAfter(s.plausibleAt(now))
+			s.forgetAfter(s.maxPlausibleTime(now))
 		}
 		t.streams[rel.ID], t.changed, s.isChanged = s, append(t.changed, s), true
 		t.last = append(t.last, &StreamProgress{Stream: rel.ID})
@@ -139,22 +139,22 @@ func (s *trackedStream) forgetAfter(plausible int64) {
 		}
 	}
 	forget(&s.floor)
-	forget(&s.settled)
-	forget(&s.whole.newest)
+	forget(&s.silentTime)
+	forget(&s.overall.newest)
 	for i := range s.partitions {
 		forget(&s.partitions[i].newest)
 	}
-	for i := range s.marks {
-		forget(&s.marks[i].newest)
+	for i := range s.samples {
+		forget(&s.samples[i].newest)
 	}
-	for i := range s.open {
-		forget(&s.open[i].newest)
+	for i := range s.openTxns {
+		forget(&s.openTxns[i].newest)
 	}
 	s.incomplete = true
 }
 
-// change returns a stream that is about to change, or nil if it is not followed.
-func (t *StreamTracker) change(id delta.RelationID) *trackedStream {
+// markChanged returns a stream that is about to change, or nil if it is not followed.
+func (t *StreamTracker) markChanged(id delta.RelationID) *trackedStream {
 	s := t.streams[id]
 	if s != nil && !s.isChanged {
 		t.changed, s.isChanged = append(t.changed, s), true
@@ -164,8 +164,8 @@ func (t *StreamTracker) change(id delta.RelationID) *trackedStream {
 
 // TakePart reads some rows that one append brings to a stream, as PartDeltas returns them. Take follows the last part.
 func (t *StreamTracker) TakePart(snap *catalog.Snapshot, now time.Time, stream delta.RelationID, deltas map[delta.RelationID]delta.Delta) {
-	t.follow(snap, now.UnixMicro())
-	s, rows := t.change(stream), deltas[stream]
+	t.applyCatalog(snap, now.UnixMicro())
+	s, rows := t.markChanged(stream), deltas[stream]
 	if s == nil {
 		return
 	}
@@ -173,24 +173,24 @@ func (t *StreamTracker) TakePart(snap *catalog.Snapshot, now time.Time, stream d
 		s.read(a, rows)
 	}
 	s.read(Append{Partition: Everywhere, End: rows.Len(), Time: now}, rows)
-	s.seen = 0
+	s.rowsObserved = 0
 }
 
 // Take applies a tick.
 func (t *StreamTracker) Take(snap *catalog.Snapshot, m *Moment, deltas map[delta.RelationID]delta.Delta) {
 	now := m.Now.UnixMicro()
-	t.follow(snap, now)
+	t.applyCatalog(snap, now)
 	if m.Waited {
 		previous := max(t.now, m.Previous.UnixMicro())
 		for id, s := range t.streams {
-			t.change(id).advance(previous)
-			s.excuse(previous, now)
+			t.markChanged(id).advance(previous)
+			s.discountOutage(previous, now)
 		}
 	}
 	t.now = now
 	var uncommitted []*trackedStream
 	for _, a := range m.Appends {
-		if s := t.change(a.Relation); s != nil {
+		if s := t.markChanged(a.Relation); s != nil {
 			s.read(a, deltas[s.id])
 			uncommitted = append(uncommitted, s)
 		}
@@ -216,18 +216,18 @@ func (s *trackedStream) read(a Append, rows delta.Delta) {
 	if a.Txn != 0 {
 		s.noteTxn(a)
 	}
-	if end := min(a.End, rows.Len()); end > s.seen {
+	if end := min(a.End, rows.Len()); end > s.rowsObserved {
 		s.advance(a.Time.UnixMicro())
 		s.rows = rows
-		s.see(a, op.Before)
-		s.rows, s.seen = delta.Delta{}, end
+		s.observeAppend(a, op.Before)
+		s.rows, s.rowsObserved = delta.Delta{}, end
 	}
 }
 
 // KeepTxns forgets the open transactions of the partitions that keep rejects, whose ends the tracker will not see.
 func (t *StreamTracker) KeepTxns(keep func(stream *catalog.Relation, partition int32) bool) {
 	for id, s := range t.streams {
-		t.change(id).open = slices.DeleteFunc(s.open, func(txn openTxn) bool { return !keep(s.relation, int32(txn.partition)) })
+		t.markChanged(id).openTxns = slices.DeleteFunc(s.openTxns, func(txn openTxn) bool { return !keep(s.relation, int32(txn.partition)) })
 	}
 }
 

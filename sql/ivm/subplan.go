@@ -28,12 +28,12 @@ import (
 // subplan is a part of a view's plan that the row executor runs over rows which an operator hands it. It serves plan nodes that have no
 // incremental operator. Scans of placeholder relations represent the operator's inputs.
 type subplan struct {
-	inputs   []*subplanInput
-	prepared *exec.Prepared
-	output   *row.Schema
-	shown    []int // the plan's columns that are put out
-	label    string
-	time     *timed
+	inputs        []*subplanInput
+	prepared      *exec.Prepared
+	output        *row.Schema
+	outputColumns []int // the plan's columns that are put out
+	label         string
+	timed         *timedCircuit
 }
 
 type subplanInput struct {
@@ -44,8 +44,8 @@ type subplanInput struct {
 
 func sortedColumns(set map[int]bool) []int { return slices.Sorted(maps.Keys(set)) }
 
-// input adds an input with the given columns, and returns the scan that represents it.
-func (p *subplan) input(cols []plan.Column, read map[int]bool) plan.Node {
+// addInput adds an input with the given columns, and returns the scan that represents it.
+func (p *subplan) addInput(cols []plan.Column, read map[int]bool) plan.Node {
 	rel := &catalog.Relation{ID: delta.RelationID(len(p.inputs)), Name: "input", Kind: catalog.Stream}
 	for _, c := range cols {
 		rel.Columns = append(rel.Columns, catalog.Column{Name: c.Name, Type: c.Type})
@@ -57,19 +57,19 @@ func (p *subplan) input(cols []plan.Column, read map[int]bool) plan.Node {
 
 // prepare compiles the plan n, whose scans are results of input. It returns the description of the output, with the needed columns. The
 // caller adds the operator, and sets the result's wire.
-func (p *subplan) prepare(n plan.Node, need map[int]bool) (_ *stream, err error) {
+func (p *subplan) prepare(n plan.Node, need map[int]bool) (_ *nodeOutput, err error) {
 	if err := checkFunctions(n, catalog.StreamSemantics); err != nil {
 		return nil, err
 	}
-	out := &stream{at: map[int]int{}}
-	p.shown, p.output = sortedColumns(need), &row.Schema{}
-	for i, col := range p.shown {
+	out := &nodeOutput{columnIndex: map[int]int{}}
+	p.outputColumns, p.output = sortedColumns(need), &row.Schema{}
+	for i, col := range p.outputColumns {
 		c := n.Columns()[col]
-		out.at[col], out.types = i, append(out.types, c.Type)
+		out.columnIndex[col], out.types = i, append(out.types, c.Type)
 		p.output.Columns = append(p.output.Columns, row.Column{Name: c.Name, Type: c.Type})
 	}
 	out.schema = row.ArrowSchema(p.output)
-	p.label = fmt.Sprintf("%s columns %v of", describeNode(n), p.shown)
+	p.label = fmt.Sprintf("%s columns %v of", describeNode(n), p.outputColumns)
 	for _, in := range p.inputs {
 		p.label += fmt.Sprint(" ", in.read)
 	}
@@ -122,11 +122,11 @@ func IsRunaway(err error) bool {
 
 // runGroup appends the result of one group to b, and adds its size to total.
 func (p *subplan) runGroup(ctx context.Context, group *groupSource, b *row.Builder, total *int) error {
-	meter, shown := processors.MeterOf(ctx), make(row.Row, len(p.shown))
+	meter, shown := processors.MeterOf(ctx), make(row.Row, len(p.outputColumns))
 	return p.each(ctx, group, exec.Spill{}, func(rows []row.Row) error {
 		size := int64(0)
 		for _, r := range rows {
-			for _, col := range p.shown {
+			for _, col := range p.outputColumns {
 				size += r[col : col+1].Bytes()
 			}
 		}
@@ -138,7 +138,7 @@ func (p *subplan) runGroup(ctx context.Context, group *groupSource, b *row.Build
 			return err
 		}
 		for _, r := range rows {
-			for i, col := range p.shown {
+			for i, col := range p.outputColumns {
 				shown[i] = r[col]
 			}
 			b.AppendRow(shown)
@@ -158,7 +158,7 @@ func (p *subplan) each(ctx context.Context, group exec.Source, spill exec.Spill,
 			err = cmp.Or(memory.Err, err)
 		}
 	}()
-	result, err := p.prepared.Run(ctx, group, expr.InZone(cmp.Or(p.time.zone, time.UTC)).ForView(p.time.program.options.corrections()), options)
+	result, err := p.prepared.Run(ctx, group, expr.InZone(cmp.Or(p.timed.zone, time.UTC)).ForView(p.timed.program.options.corrections()), options)
 	if err != nil {
 		return err
 	}
@@ -214,45 +214,45 @@ func (g *groupRows) Next() (rows []row.Row, _ error) {
 
 func (*groupRows) Close() error { return nil }
 
-// sorted prepares a stream as the input of an operator that stores rows in order. The operator groups by the stream's columns keys, sorts
+// addSortKey prepares a stream as the input of an operator that stores rows in order. The operator groups by the stream's columns keys, sorts
 // by order, and stores the plan columns kept. The returned stream has an added column with the sort key, and lacks the rows on which one of
 // checks fails.
-func (c *compiler) sorted(s *stream, keys []int, order []plan.SortKey, kept []int, checks ...expr.Expr) (*stream, op.SortedInput, error) {
+func (c *compiler) addSortKey(s *nodeOutput, keys []int, order []plan.SortKey, kept []int, checks ...expr.Expr) (*nodeOutput, op.SortedInput, error) {
 	by := orderColumn(s, order)
 	for _, e := range checks {
-		by.checks = append(by.checks, s.local(e))
+		by.checks = append(by.checks, s.remap(e))
 	}
 	s, _, places, err := c.extend(s, nil, []keyColumn{by})
 	if err != nil {
 		return nil, op.SortedInput{}, err
 	}
-	return s, op.SortedInput{Schema: s.schema, Keys: keys, Order: places[0], Columns: s.places(kept)}, nil
+	return s, op.SortedInput{Schema: s.schema, Keys: keys, Order: places[0], Columns: s.indexesOf(kept)}, nil
 }
 
-func orderColumn(s *stream, order []plan.SortKey) (by keyColumn) {
+func orderColumn(s *nodeOutput, order []plan.SortKey) (by keyColumn) {
 	for _, k := range order {
-		by.exprs, by.desc, by.first = append(by.exprs, s.local(k.Expr)), append(by.desc, k.Desc), append(by.first, k.NullsFirst)
+		by.exprs, by.desc, by.nullsFirst = append(by.exprs, s.remap(k.Expr)), append(by.desc, k.Desc), append(by.nullsFirst, k.NullsFirst)
 	}
 	return by
 }
 
-// places returns the indexes in the operator's output of some columns of the plan node.
-func (s *stream) places(cols []int) []int {
+// indexesOf returns the indexes in the operator's output of some columns of the plan node.
+func (s *nodeOutput) indexesOf(cols []int) []int {
 	out := make([]int, len(cols))
 	for i, col := range cols {
-		out[i] = s.at[col]
+		out[i] = s.columnIndex[col]
 	}
 	return out
 }
 
-// groupedBy adds grouping keys to a stream, and returns their column indexes. Each key is an expression over the plan's columns, encoded so
+// addGroupKeys adds grouping keys to a stream, and returns their column indexes. Each key is an expression over the plan's columns, encoded so
 // that equal values have equal bytes.
-func (c *compiler) groupedBy(s *stream, groups []expr.Expr) (*stream, []int, error) {
+func (c *compiler) addGroupKeys(s *nodeOutput, groups []expr.Expr) (*nodeOutput, []int, error) {
 	local := make([]expr.Expr, len(groups))
 	for i, g := range groups {
-		local[i] = s.local(g)
+		local[i] = s.remap(g)
 	}
-	s, _, keys, err := c.normal(s, local)
+	s, _, keys, err := c.addNormalizedKeys(s, local)
 	return s, keys, err
 }
 

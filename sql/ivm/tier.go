@@ -24,22 +24,22 @@ import (
 type tier struct {
 	node *plan.Aggregate
 	// key is the bucket's place among the groups, column its place in the view.
-	key, column int
-	line        *timeline
-	open        func(int64) int64 // maps a time to the earliest bucket that has not ended then
-	buckets     *op.Buckets
-	// forgets says that the groups of expired buckets can be removed, once the input retracts none of their rows. appendOnly says that the
+	key, column     int
+	timeline        *timeline
+	firstOpenBucket func(int64) int64 // maps a time to the earliest bucket that has not ended then
+	buckets         *op.Buckets
+	// canForget says that the groups of expired buckets can be removed, once the input retracts none of their rows. appendOnly says that the
 	// input never retracts a row. Otherwise the groups are removed only if the input is a tier that has forgotten those rows itself.
-	forgets, appendOnly bool
+	canForget, appendOnly bool
 
 	// The buckets before horizon are hidden, and the groups of those before forgotten are gone.
-	horizon, forgotten int64
-	reprieve           time.Time // see Moment
+	horizon, forgottenBefore int64
+	retentionGraceStart      time.Time // see Moment
 	// expired is the last step's change of the hidden rows.
 	expired processors.Batch
-	// lending is held while a coarser tier copies this tier's expired rows (TakeHidden). This tier takes no tick meanwhile, but several
+	// hiddenRowsMu is held while a coarser tier copies this tier's expired rows (TakeHidden). This tier takes no tick meanwhile, but several
 	// coarser tiers may try to copy at once.
-	lending iolock.Mutex
+	hiddenRowsMu iolock.Mutex
 }
 
 // tierOf returns the tier of a view whose rows come from an Aggregate by time bucket, through stateless operators alone. It returns nil for
@@ -54,14 +54,14 @@ func tierOf(n plan.Node) *tier {
 			}
 			// A bucket that never falls as time rises (not timeline.loose) is preferred, because existing checkpoints record the expiry of
 			// the first such bucket.
-			key, line := windowKey(n, func(group int, t *timeline) bool { return fits(group, t) && !t.loose })
+			key, line := windowKey(n, func(group int, t *timeline) bool { return fits(group, t) && !t.approximate })
 			if line == nil {
 				key, line = windowKey(n, fits)
 			}
 			if line == nil {
 				return nil
 			}
-			return &tier{node: n, key: key, column: slices.Index(shown, key), line: line, horizon: op.Before, forgotten: op.Before}
+			return &tier{node: n, key: key, column: slices.Index(shown, key), timeline: line, horizon: op.Before, forgottenBefore: op.Before}
 		case *plan.Project:
 			for i, at := range shown {
 				shown[i] = -1
@@ -84,27 +84,27 @@ func tierOf(n plan.Node) *tier {
 // operator makes the tier's Aggregate one whose buckets can expire.
 func (t *tier) operator(a *op.Aggregate, appendOnly bool, zone *time.Location) (_ processors.Operator, err error) {
 	t.buckets, t.appendOnly = op.NewBuckets(a, t.key), appendOnly
-	t.forgets = !slices.ContainsFunc(t.node.Calls, func(c plan.AggregateCall) bool { return c.Distinct })
-	t.open, err = risingFunction(t.line.least, zone)
+	t.canForget = !slices.ContainsFunc(t.node.Calls, func(c plan.AggregateCall) bool { return c.Distinct })
+	t.firstOpenBucket, err = compileMonotonic(t.timeline.lowerBound, zone)
 	return t.buckets, err
 }
 
 // horizonAt is the earliest bucket that has not expired at a time.
 func (t *tier) horizonAt(timing catalog.Timing, now time.Time) int64 {
-	if !timing.Expires() || timing.Reprieved(t.reprieve, now) {
+	if !timing.Expires() || timing.Reprieved(t.retentionGraceStart, now) {
 		return t.horizon
 	}
 	return max(t.horizon, t.bucketAt(timing.Horizon(now)))
 }
 
-// expires reports whether rows of a tier expire at a time.
-func (t *timed) expires(now time.Time) bool {
+// hasRowsToExpire reports whether rows of a tier expire at a time.
+func (t *timedCircuit) hasRowsToExpire(now time.Time) bool {
 	from, to := t.tier.horizon, t.tier.horizonAt(t.timing, now)
 	return to > from && (t.tier.buckets.Has(from, to) || t.history.has(from, to))
 }
 
 // retractions returns a tier's rows of the buckets in [from, to), with weight -1.
-func (t *timed) retractions(from, to int64, step stepper) (processors.Batch, error) {
+func (t *timedCircuit) retractions(from, to int64, step stepper) (processors.Batch, error) {
 	if from >= to {
 		return processors.Batch{}, nil
 	}
@@ -116,8 +116,8 @@ func (t *timed) retractions(from, to int64, step stepper) (processors.Batch, err
 	return t.history.retractions(computed, from, to)
 }
 
-// negated returns the rows of b with their weights negated.
-func negated(b processors.Batch) processors.Batch {
+// negateWeights returns the rows of b with their weights negated.
+func negateWeights(b processors.Batch) processors.Batch {
 	out := processors.Batch{Rows: b.Rows}.Retain()
 	for i := range b.Len() {
 		out.Weights = append(out.Weights, -b.Weight(i))
@@ -125,15 +125,15 @@ func negated(b processors.Batch) processors.Batch {
 	return out
 }
 
-// part returns the rows of b whose buckets have expired, or, if hidden is false, the other rows.
-func (t *tier) part(b processors.Batch, hidden bool) processors.Batch {
+// selectRows returns the rows of b whose buckets have expired, or, if hidden is false, the other rows.
+func (t *tier) selectRows(b processors.Batch, hidden bool) processors.Batch {
 	return op.Where(b, func(i int) bool { return op.TimeAt(b.Rows.Column(t.column), i) < t.horizon == hidden })
 }
 
 // ExpiresInParts reports whether groups on disk expire at the moment of At. They may not fit into memory together, so the tick must begin
 // with Expiring steps for as long as this holds.
 func (p *Program) ExpiresInParts() bool {
-	t := p.time
+	t := p.timed
 	if t.tier == nil {
 		return false
 	}
@@ -142,15 +142,15 @@ func (p *Program) ExpiresInParts() bool {
 }
 
 // expirePart retracts some of the expired rows from the view.
-func (t *timed) expirePart(ctx context.Context, to delta.Position) (delta.Delta, error) {
+func (t *timedCircuit) expirePart(ctx context.Context, to delta.Position) (delta.Delta, error) {
 	tier, out := t.tier, delta.Delta{Relation: t.View(), From: t.Position(), To: to}
-	gone, err := t.retractPart(t.wholeStepper(ctx, to))
+	gone, err := t.retractPart(t.bufferingStepper(ctx, to))
 	if err != nil {
 		return out, err
 	}
 	tier.expired.Release()
-	tier.expired = negated(gone)
-	gone = t.owned(gone)
+	tier.expired = negateWeights(gone)
+	gone = t.filterOwned(gone)
 	out.Rows, out.Weights = gone.Rows, gone.Weights
 	return out, nil
 }
@@ -158,13 +158,13 @@ func (t *timed) expirePart(ctx context.Context, to delta.Position) (delta.Delta,
 // retractPart returns the retractions of the next batch of expired rows on disk. The rows kept from an earlier computation (history.go)
 // come first, and then the graph's groups. The last batch of groups advances tier.horizon, the earliest bucket that is shown. If the graph
 // has no expired group on disk, the tick's next step advances it instead.
-func (t *timed) retractPart(step stepper) (processors.Batch, error) {
+func (t *timedCircuit) retractPart(step stepper) (processors.Batch, error) {
 	tier := t.tier
 	from, until := tier.horizon, tier.horizonAt(t.timing, t.moment.Now)
 	if t.history.hasEvicted(from, until) {
-		return t.history.retractPart(from, until, int(t.piece)), nil
+		return t.history.retractPart(from, until, int(t.pieceBytes)), nil
 	}
-	if more := tier.buckets.RetractPart(from, until, int(t.piece)); !more {
+	if more := tier.buckets.RetractPart(from, until, int(t.pieceBytes)); !more {
 		tier.horizon = until
 	}
 	gone, err := step(nil)
@@ -175,56 +175,56 @@ func (t *timed) retractPart(step stepper) (processors.Batch, error) {
 }
 
 // stepTier retracts the buckets that have expired, and then takes the tick's rows.
-func (t *timed) stepTier(inputs map[delta.RelationID]delta.Delta, step stepper) (processors.Batch, error) {
+func (t *timedCircuit) stepTier(inputs map[delta.RelationID]delta.Delta, step stepper) (processors.Batch, error) {
 	tier, horizon := t.tier, t.tier.horizonAt(t.timing, t.moment.Now)
 	gone, err := t.retractions(tier.horizon, horizon, step)
 	if err != nil {
 		return gone, err
 	}
 	tier.horizon = horizon
-	changes, err := t.continued(step(inputs))
+	changes, err := t.mergeWithHistory(step(inputs))
 	if err != nil || horizon == op.Before {
 		return changes, err
 	}
 	defer changes.Release()
 	// In a cluster, expired groups leave the state only where all members end a tick, because a late row starts a removed group again and
 	// the members must agree. They stay during a partial tick, because a later part may retract a row of the input view.
-	if !t.moment.local() && !t.moment.Partial {
-		tier.forget(t.keptInput(tier.line.relation.ID))
-		t.history.forget(tier.forgotten)
+	if !t.moment.isLocalTick() && !t.moment.Partial {
+		tier.forget(t.keptInput(tier.timeline.relation.ID))
+		t.history.forget(tier.forgottenBefore)
 	}
 	tier.expired.Release()
-	if tier.expired, err = concatBatches(negated(gone), tier.part(changes, true)); err != nil {
+	if tier.expired, err = concatBatches(negateWeights(gone), tier.selectRows(changes, true)); err != nil {
 		return gone, err
 	}
-	return concatBatches(gone, tier.part(changes, false))
+	return concatBatches(gone, tier.selectRows(changes, false))
 }
 
 // forget removes from the state the expired groups that no retraction can reach.
 func (t *tier) forget(in *keptInput) {
 	// The field is written only when it changes, because a coarser tier may read it concurrently if this tier has no retention.
-	if before := t.forgettable(in); before != t.forgotten {
-		t.forgotten = before
+	if before := t.forgettableBefore(in); before != t.forgottenBefore {
+		t.forgottenBefore = before
 	}
-	t.buckets.Forget(t.forgotten)
+	t.buckets.Forget(t.forgottenBefore)
 }
 
-// forgettable returns the bucket before which no retraction can reach an expired group.
-func (t *tier) forgettable(in *keptInput) int64 {
+// forgettableBefore returns the bucket before which no retraction can reach an expired group.
+func (t *tier) forgettableBefore(in *keptInput) int64 {
 	switch {
-	case !t.forgets:
+	case !t.canForget:
 	case t.appendOnly:
 		return t.horizon
-	case in != nil && in.finer != nil && t.line.direct && !t.line.loose && t.line.column == in.finer.tier.column:
-		return max(t.forgotten, min(t.horizon, t.open(in.finer.tier.forgotten)))
+	case in != nil && in.finer != nil && t.timeline.direct && !t.timeline.approximate && t.timeline.column == in.finer.tier.column:
+		return max(t.forgottenBefore, min(t.horizon, t.firstOpenBucket(in.finer.tier.forgottenBefore)))
 	}
-	return t.forgotten
+	return t.forgottenBefore
 }
 
-// shown wraps a function that takes the view's rows, so that it gets no rows of expired buckets.
-func (t *tier) shown(yield func(processors.Batch) error) func(processors.Batch) error {
+// withoutExpired wraps a function that takes the view's rows, so that it gets no rows of expired buckets.
+func (t *tier) withoutExpired(yield func(processors.Batch) error) func(processors.Batch) error {
 	return func(b processors.Batch) error {
-		shown := t.part(b, false)
+		shown := t.selectRows(b, false)
 		defer shown.Release()
 		if shown.Len() == 0 {
 			return nil
@@ -235,17 +235,17 @@ func (t *tier) shown(yield func(processors.Batch) error) func(processors.Batch) 
 
 // Tier returns the relation whose time the view puts into buckets. ok is false if the view is not a tier, and so has no retention.
 func (p *Program) Tier() (of delta.RelationID, ok bool) {
-	if p.time.tier == nil {
+	if p.timed.tier == nil {
 		return 0, false
 	}
-	return p.time.tier.line.relation.ID, true
+	return p.timed.tier.timeline.relation.ID, true
 }
 
 // Expired returns the changes that the last Step made to the rows of expired buckets, as the delta that ExpiredOf names. The caller owns
 // it.
 func (p *Program) Expired() (d delta.Delta) {
-	if t := p.time.tier; t != nil {
-		t.expired = p.time.owned(t.expired)
+	if t := p.timed.tier; t != nil {
+		t.expired = p.timed.filterOwned(t.expired)
 		d, t.expired = delta.Delta{Relation: ExpiredOf(p.graph.View()), Rows: t.expired.Rows, Weights: t.expired.Weights}, processors.Batch{}
 	}
 	return d

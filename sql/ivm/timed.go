@@ -86,42 +86,42 @@ const (
 // Everywhere is the Partition of rows that SQL has inserted.
 const Everywhere = -1
 
-// timed is the processors.Circuit of a Program. It wraps the graph of operators, which reads no clock, with everything that depends on time.
+// timedCircuit is the processors.Circuit of a Program. It wraps the graph of operators, which reads no clock, with everything that depends on time.
 // Before a step it gives the graph the clock's row and the watermarks, and afterwards it applies the view's retention (tier.go) to the
 // output, and merges it with rows kept from an earlier computation (history.go). The caller sets the time of each step with Program.At.
-type timed struct {
+type timedCircuit struct {
 	*circuit.Circuit
 	moment Moment
 	timing catalog.Timing
-	// lookingUp are the streams whose events are joined with a lookup() table.
-	lookingUp []delta.RelationID
-	zone      *time.Location // Options.Zone
+	// lookupStreams are the streams whose events are joined with a lookup() table.
+	lookupStreams []delta.RelationID
+	zone          *time.Location // Options.Zone
 	// meter is that of the running step, for the functions that the compiler has put into operators.
 	meter processors.Meter
 	// spill is the argument of Program.UseSpill, or nil.
 	spill func() exec.Spill
-	// keyed are the aggregates by the key of a keyed stream.
-	keyed []keyedAggregate
-	// piece is the size of the batches in which a large change is processed (circuit.Sizes.Piece).
-	piece limit.Bytes
+	// keyedAggregates are the aggregates by the key of a keyed stream.
+	keyedAggregates []keyedAggregate
+	// pieceBytes is the size of the batches in which a large change is processed (circuit.Sizes.Piece).
+	pieceBytes limit.Bytes
 
 	// volatile says that the view runs a query whose result may change without its inputs.
 	volatile bool
 
-	// sequenced says that the graph has an op.Sequence.
-	sequenced bool
-	// reach is how long an event may affect other rows after the watermark has closed its window. op.Never means without a bound.
-	reach int64
+	// hasSequence says that the graph has an op.Sequence.
+	hasSequence bool
+	// eventLifetime is how long an event may affect other rows after the watermark has closed its window. op.Never means without a bound.
+	eventLifetime int64
 
-	// events are the inputs that only add rows.
-	events []*catalog.Relation
-	// byEvent says that each row of the view comes from a single event, and that the graph keeps no state for events.
-	// delaysAll says that no event affects the view before the watermark has passed it.
-	byEvent, delaysAll bool
-	// tumbles says that the view is a single windowed aggregate in which each event belongs to exactly one window.
-	tumbles bool
-	// scans counts how often the plan reads each relation. It only needs to tell one scan from several.
-	scans map[delta.RelationID]int
+	// eventInputs are the inputs that only add rows.
+	eventInputs []*catalog.Relation
+	// isRowByRow says that each row of the view comes from a single event, and that the graph keeps no state for events.
+	// delaysAllEvents says that no event affects the view before the watermark has passed it.
+	isRowByRow, delaysAllEvents bool
+	// isTumblingAggregate says that the view is a single windowed aggregate in which each event belongs to exactly one window.
+	isTumblingAggregate bool
+	// scanCounts counts how often the plan reads each relation. It only needs to tell one scan from several.
+	scanCounts map[delta.RelationID]int
 	// correctable says that the view records the events on which it fails, so that a corrected query can compute them (failedevents.go).
 	correctable bool
 	// failed counts the recorded events that Program.TakeProgress has not returned yet.
@@ -130,25 +130,25 @@ type timed struct {
 	resumption *Resumption
 
 	inputs []delta.RelationID
-	// clocked says that the graph reads the clock, whose row has the time now.
-	clocked    bool
-	now        int64
-	thresholds []*op.Threshold
-	watermarks *closer // nil unless the view follows a watermark
-	closer     *closer // the same, but nil unless the view is final
-	tier       *tier   // nil unless the view groups by a bucket
-	kept       []*keptInput
-	history    *history     // nil unless the view has rows that its state does not cover
-	disk       circuit.Disk // for the history
-	program    *Program
-	own        func(arrow.Record, int) bool // see Restrict
-	arrivals   *Arrivals                    // Options.Arrivals
+	// readsClock says that the graph reads the clock, whose row has the time now.
+	readsClock      bool
+	now             int64
+	thresholds      []*op.Threshold
+	watermarks      *watermarkTracker // nil unless the view follows a watermark
+	finalWatermarks *watermarkTracker // the same, but nil unless the view is final
+	tier            *tier             // nil unless the view groups by a bucket
+	keptInputs      []*keptInput
+	history         *history     // nil unless the view has rows that its state does not cover
+	disk            circuit.Disk // for the history
+	program         *Program
+	ownsRow         func(arrow.Record, int) bool // see Restrict
+	arrivals        *Arrivals                    // Options.Arrivals
 }
 
-// over completes t with its graph.
-func (t *timed) over(graph *circuit.Circuit) *timed {
+// attachGraph completes t with its graph.
+func (t *timedCircuit) attachGraph(graph *circuit.Circuit) *timedCircuit {
 	t.Circuit, t.now = graph, op.Before
-	t.clocked = slices.Contains(graph.Inputs(), clock.ID)
+	t.readsClock = slices.Contains(graph.Inputs(), clock.ID)
 	t.inputs = slices.DeleteFunc(graph.Inputs(), func(id delta.RelationID) bool { return id == clock.ID || id&lateBit != 0 })
 	if t.watermarks != nil {
 		for _, id := range t.watermarks.inputs() {
@@ -157,7 +157,7 @@ func (t *timed) over(graph *circuit.Circuit) *timed {
 			}
 		}
 	}
-	for _, k := range t.kept {
+	for _, k := range t.keptInputs {
 		if k.isView() {
 			t.inputs = append(t.inputs, ExpiredOf(k.relation.ID))
 		}
@@ -167,20 +167,20 @@ func (t *timed) over(graph *circuit.Circuit) *timed {
 
 // At sets the moment of the next Step or Fill, and the view's options at that moment.
 func (p *Program) At(m Moment, timing catalog.Timing) {
-	p.time.moment, p.time.timing = m, timing
-	if p.time.tier != nil {
-		p.time.tier.reprieve = m.Reprieve
+	p.timed.moment, p.timed.timing = m, timing
+	if p.timed.tier != nil {
+		p.timed.tier.retentionGraceStart = m.Reprieve
 	}
 }
 
 // Due reports whether a tick without rows would change the view at a time. It ignores the uses of now() that make a view Restless.
 func (p *Program) Due(now time.Time, running Running) bool {
-	t := p.time
-	return t.tier != nil && t.expires(now) || t.closer != nil && t.closer.due(now.UnixMicro(), running) || t.thresholdsDue(now.UnixMicro())
+	t := p.timed
+	return t.tier != nil && t.hasRowsToExpire(now) || t.finalWatermarks != nil && t.finalWatermarks.isDue(now.UnixMicro(), running) || t.thresholdsDue(now.UnixMicro())
 }
 
 // Inputs implements processors.Circuit.
-func (t *timed) Inputs() []delta.RelationID {
+func (t *timedCircuit) Inputs() []delta.RelationID {
 	if t.arrivals != nil {
 		return []delta.RelationID{t.arrivals.Table}
 	}
@@ -188,9 +188,9 @@ func (t *timed) Inputs() []delta.RelationID {
 }
 
 // Step implements processors.Circuit.
-func (t *timed) Step(ctx context.Context, deltas map[delta.RelationID]delta.Delta, to delta.Position) (delta.Delta, error) {
+func (t *timedCircuit) Step(ctx context.Context, deltas map[delta.RelationID]delta.Delta, to delta.Position) (delta.Delta, error) {
 	t.meter = processors.MeterOf(ctx)
-	if !t.clocked && t.watermarks == nil && len(t.kept) == 0 && t.history == nil && t.own == nil {
+	if !t.readsClock && t.watermarks == nil && len(t.keptInputs) == 0 && t.history == nil && t.ownsRow == nil {
 		return t.stepGraph(ctx, deltas, to)
 	}
 	ctx = processors.WithOverflow(ctx, t.graphOverflow(processors.OverflowOf(ctx)))
@@ -214,12 +214,12 @@ func (t *timed) Step(ctx context.Context, deltas map[delta.RelationID]delta.Delt
 	for _, id := range t.inputs {
 		inputs[id] = deltas[id]
 	}
-	if now := t.moment.Now.UnixMicro(); t.clocked && now > t.now {
+	if now := t.moment.Now.UnixMicro(); t.readsClock && now > t.now {
 		inputs[clock.ID], t.now = clockDelta(t.now, now), now
 		defer inputs[clock.ID].Release()
 	}
 	out, step := delta.Delta{Relation: t.View(), From: t.Position(), To: to}, t.stepper(ctx, to)
-	for _, k := range t.kept {
+	for _, k := range t.keptInputs {
 		all, err := k.withExpired(inputs)
 		if err != nil {
 			return out, err
@@ -239,15 +239,15 @@ func (t *timed) Step(ctx context.Context, deltas map[delta.RelationID]delta.Delt
 			return t.Consolidate(all), err
 		})
 	case t.watermarks != nil:
-		b, err = t.continued(t.watermarks.step(t.moment, inputs, step))
+		b, err = t.mergeWithHistory(t.watermarks.step(t.moment, inputs, step))
 		defer b.Release()
 		b = t.Consolidate(b)
 	case t.tier != nil:
 		b, err = t.stepTier(inputs, t.tierStepper(ctx, to))
 	default:
-		b, err = t.continued(step(inputs))
+		b, err = t.mergeWithHistory(step(inputs))
 	}
-	b = t.owned(b)
+	b = t.filterOwned(b)
 	out.Rows, out.Weights = b.Rows, b.Weights
 	return out, err
 }
@@ -255,7 +255,7 @@ func (t *timed) Step(ctx context.Context, deltas map[delta.RelationID]delta.Delt
 // stepper steps the graph.
 type stepper func(map[delta.RelationID]delta.Delta) (processors.Batch, error)
 
-func (t *timed) stepper(ctx context.Context, to delta.Position) stepper {
+func (t *timedCircuit) stepper(ctx context.Context, to delta.Position) stepper {
 	return func(inputs map[delta.RelationID]delta.Delta) (processors.Batch, error) {
 		d, err := t.stepGraph(ctx, inputs, to)
 		return batchOf(d), err
@@ -275,13 +275,13 @@ func concatBatches(batches ...processors.Batch) (processors.Batch, error) {
 }
 
 // fill backfills the view as of t.moment: see circuit.Circuit.Fill. No stored row counts as late.
-func (t *timed) fill(ctx context.Context, at delta.Position, read circuit.Source, yield func(processors.Batch) error) error {
+func (t *timedCircuit) fill(ctx context.Context, at delta.Position, read circuit.Source, yield func(processors.Batch) error) error {
 	t.now, t.meter = t.moment.Now.UnixMicro(), processors.MeterOf(ctx)
 	t.moment.AwaitsCorrection = false // Otherwise a cluster member that backfills would note other failing events than the rest.
-	read = t.withUnseen(read)
-	defer t.dropUnseen()
+	read = t.withHiddenRows(read)
+	defer t.dropHiddenRows()
 	if t.tier != nil {
-		t.tier.horizon, yield = min(t.tier.horizonAt(t.timing, t.moment.Now), t.history.oldest()), t.tier.shown(yield)
+		t.tier.horizon, yield = min(t.tier.horizonAt(t.timing, t.moment.Now), t.history.oldest()), t.tier.withoutExpired(yield)
 	}
 	if t.history != nil {
 		t.history.rows.commit()
@@ -304,7 +304,7 @@ func (t *timed) fill(ctx context.Context, at delta.Position, read circuit.Source
 }
 
 // fillWithout fills the graph from the clock and from all inputs, except those for which follows is true. The caller feeds those in steps.
-func (t *timed) fillWithout(ctx context.Context, at delta.Position, read circuit.Source, follows func(delta.RelationID) bool, yield func(processors.Batch) error) error {
+func (t *timedCircuit) fillWithout(ctx context.Context, at delta.Position, read circuit.Source, follows func(delta.RelationID) bool, yield func(processors.Batch) error) error {
 	return t.Fill(ctx, at, func(id delta.RelationID, columns []int, yield func(processors.Batch) error) error {
 		if id&lateBit != 0 || follows(id) {
 			return nil
@@ -317,16 +317,16 @@ func (t *timed) fillWithout(ctx context.Context, at delta.Position, read circuit
 }
 
 // withPieces returns a context under which the graph yields a large result in pieces, if none of them can be retracted.
-func (t *timed) withPieces(ctx context.Context, yield func(processors.Batch) error) context.Context {
-	if !t.program.AppendOnly || t.piece == 0 {
+func (t *timedCircuit) withPieces(ctx context.Context, yield func(processors.Batch) error) context.Context {
+	if !t.program.AppendOnly || t.pieceBytes == 0 {
 		return ctx
 	}
-	return processors.WithOverflow(ctx, processors.Overflow{Bytes: int(t.piece), Take: yield})
+	return processors.WithOverflow(ctx, processors.Overflow{Bytes: int(t.pieceBytes), Take: yield})
 }
 
 // endFill ends a backfill with a step without input, which advances the watermarks and the clock to t.moment. It yields the resulting rows,
 // such as those of the windows that close.
-func (t *timed) endFill(ctx context.Context, at delta.Position, yield func(processors.Batch) error) error {
+func (t *timedCircuit) endFill(ctx context.Context, at delta.Position, yield func(processors.Batch) error) error {
 	closed, err := t.Step(t.withPieces(ctx, yield), nil, at)
 	if err != nil || closed.Len() == 0 {
 		return err
@@ -343,6 +343,6 @@ func yieldColumns(b processors.Batch, columns []int, yield func(processors.Batch
 }
 
 // exprContext returns a context for the expressions that the running step computes row by row.
-func (t *timed) exprContext() *expr.Ctx {
+func (t *timedCircuit) exprContext() *expr.Ctx {
 	return expr.InZone(t.zone).WithMaxValue(t.meter.MaxValue())
 }

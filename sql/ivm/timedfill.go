@@ -23,11 +23,11 @@ import (
 
 // FillsByTime reports whether the view needs far less state if it is filled at the Position of its definition. A fill that starts before the
 // definition is in the log (Moment.Ahead) cannot move the watermarks.
-func (p *Program) FillsByTime() bool { return p.time.sequenced && p.AppendOnly }
+func (p *Program) FillsByTime() bool { return p.timed.hasSequence && p.AppendOnly }
 
 // canFillByTime reports whether the watermarks may move during the fill. They must follow from the stored rows alone.
-func (t *timed) canFillByTime() bool {
-	closesAlone := t.program.AppendOnly && t.closer != nil && !t.closer.shared && t.arrivals == nil && t.own == nil
+func (t *timedCircuit) canFillByTime() bool {
+	closesAlone := t.program.AppendOnly && t.finalWatermarks != nil && !t.finalWatermarks.isSharded && t.arrivals == nil && t.ownsRow == nil
 	isInherited := func(n circuit.Node) bool { return n.Inherited }
 	return (closesAlone || t.program.FillsByTime()) && !t.moment.Ahead && !slices.ContainsFunc(t.Nodes(), isInherited)
 }
@@ -60,12 +60,12 @@ type storedRows struct {
 	// size is the number of rows in piece, and used is how many of them take has consumed.
 	used, size int
 	// rows is the number of stored rows in the input, and given is how many of them take has consumed.
-	given, rows int
-	err         error
+	consumed, rows int
+	err            error
 }
 
 // openStored reads the event times of an input, and prepares to read its rows with some further columns. The caller closes the result.
-func (t *timed) openStored(id delta.RelationID, columns []int, read circuit.Source) (*storedRows, error) {
+func (t *timedCircuit) openStored(id delta.RelationID, columns []int, read circuit.Source) (*storedRows, error) {
 	in := &storedRows{id: id, columns: columns}
 	for _, s := range t.streams() {
 		if s.id != id {
@@ -73,7 +73,7 @@ func (t *timed) openStored(id delta.RelationID, columns []int, read circuit.Sour
 		}
 		in.streams, in.columns, in.rows = append(in.streams, s), slices.Concat(in.columns, s.relation.Key, []int{s.column}), 0
 		err := read(id, []int{s.column}, func(b processors.Batch) error {
-			s.seeStored(b.Rows.Column(0), t.now)
+			s.observeStored(b.Rows.Column(0), t.now)
 			s.noteStored(b.Rows.Column(0), in.rows)
 			in.rows += b.Len()
 			return nil
@@ -102,7 +102,7 @@ func (t *timed) openStored(id delta.RelationID, columns []int, read circuit.Sour
 	return in, nil
 }
 
-func (t *timed) streams() []*eventStream {
+func (t *timedCircuit) streams() []*eventStream {
 	if t.watermarks == nil {
 		return nil
 	}
@@ -125,10 +125,10 @@ func (in *storedRows) take(end int) (processors.Batch, error) {
 		}
 		in.piece, in.used, in.size = piece, 0, piece.Len()
 	}
-	count := min(in.size-in.used, end-in.given)
+	count := min(in.size-in.used, end-in.consumed)
 	rows := in.piece.Slice(in.used, in.used+count)
 	defer rows.Release()
-	in.used, in.given = in.used+count, in.given+count
+	in.used, in.consumed = in.used+count, in.consumed+count
 	wide := processors.Batch{Rows: in.widen(rows.Rows)}
 	if in.filter == nil {
 		return wide, nil
@@ -149,10 +149,10 @@ func (in *storedRows) watermark() int64 {
 
 // earliestLeft returns a time that none of the remaining rows precedes in one of the input's streams.
 func (in *storedRows) earliestLeft(s *eventStream) int64 {
-	if in.given == in.rows {
+	if in.consumed == in.rows {
 		return op.Never
 	}
-	return s.earliest[in.given/blockRows]
+	return s.earliest[in.consumed/blockRows]
 }
 
 // widen puts the columns that were read at their places in the relation. The graph reads no other column.
@@ -166,7 +166,7 @@ func (in *storedRows) widen(rec arrow.Record) arrow.Record {
 }
 
 // fillByTime gives a graph that has all its other inputs the stored rows of the inputs that have a watermark.
-func (t *timed) fillByTime(ctx context.Context, at delta.Position, read circuit.Source, yield func(processors.Batch) error) error {
+func (t *timedCircuit) fillByTime(ctx context.Context, at delta.Position, read circuit.Source, yield func(processors.Batch) error) error {
 	c, inputs := t.watermarks, []*storedRows{}
 	c.filling = true
 	for i, s := range c.streams {
@@ -180,26 +180,28 @@ func (t *timed) fillByTime(ctx context.Context, at delta.Position, read circuit.
 		defer in.close()
 		inputs = append(inputs, in)
 	}
-	return t.feedStored(ctx, at, inputs, stretch{
-		rows:  func(in *storedRows) int { return in.rows },
-		limit: func(s *eventStream) int64 { return max(s.watermarkFor(s.reachedByOld(c.start, t.now)), s.announced) },
+	return t.feedStored(ctx, at, inputs, replayRange{
+		endRow: func(in *storedRows) int { return in.rows },
+		maxWatermark: func(s *eventStream) int64 {
+			return max(s.watermarkFor(s.reachedAfterBackfill(c.initialProgress, t.now)), s.announced)
+		},
 	}, yield)
 }
 
-// stretch is a range of the stored rows to feed to the graph. rows returns the index at which the range ends in an input, and limit returns
+// replayRange is a range of the stored rows to feed to the graph. rows returns the index at which the range ends in an input, and limit returns
 // how far a stream's watermark may rise meanwhile.
-type stretch struct {
-	rows  func(*storedRows) int
-	limit func(*eventStream) int64
+type replayRange struct {
+	endRow       func(*storedRows) int
+	maxWatermark func(*eventStream) int64
 }
 
-// stay leaves a watermark where it is.
-func stay(s *eventStream) int64 { return s.watermark.New }
+// currentWatermark leaves a watermark where it is.
+func currentWatermark(s *eventStream) int64 { return s.watermark.New }
 
 // feedStored steps the graph with the stored rows up to the end of part, and raises the watermarks as far as the remaining rows allow. No
 // watermark moves while a late row may remain, because several watermarks may decide whether that row is late.
-func (t *timed) feedStored(ctx context.Context, at delta.Position, inputs []*storedRows, part stretch, yield func(processors.Batch) error) error {
-	isDone := func(in *storedRows) bool { return in.given >= part.rows(in) }
+func (t *timedCircuit) feedStored(ctx context.Context, at delta.Position, inputs []*storedRows, part replayRange, yield func(processors.Batch) error) error {
+	isDone := func(in *storedRows) bool { return in.consumed >= part.endRow(in) }
 	mayBeLate := func(in *storedRows) bool {
 		return !isDone(in) && slices.ContainsFunc(in.streams, func(s *eventStream) bool { return in.earliestLeft(s) < s.watermark.New })
 	}
@@ -207,16 +209,16 @@ func (t *timed) feedStored(ctx context.Context, at delta.Position, inputs []*sto
 		in := slices.MinFunc(left, func(a, b *storedRows) int {
 			return cmp.Or(cmp.Compare(a.watermark(), b.watermark()), cmp.Compare(min(len(a.streams), 1), min(len(b.streams), 1)))
 		})
-		rows, err := in.take(part.rows(in))
+		rows, err := in.take(part.endRow(in))
 		if err != nil {
 			return err
 		}
 		waits := slices.ContainsFunc(left, mayBeLate)
 		err = t.stepStored(ctx, at, in.id, rows, func(s *eventStream) int64 {
 			if waits || s.id != in.id {
-				return stay(s)
+				return currentWatermark(s)
 			}
-			return min(part.limit(s), in.earliestLeft(s))
+			return min(part.maxWatermark(s), in.earliestLeft(s))
 		}, yield)
 		if err != nil {
 			return err
@@ -226,7 +228,7 @@ func (t *timed) feedStored(ctx context.Context, at delta.Position, inputs []*sto
 }
 
 // stepStored steps the graph with stored rows of one input, which it releases, and raises the watermarks.
-func (t *timed) stepStored(ctx context.Context, at delta.Position, id delta.RelationID, rows processors.Batch, watermark func(*eventStream) int64, yield func(processors.Batch) error) error {
+func (t *timedCircuit) stepStored(ctx context.Context, at delta.Position, id delta.RelationID, rows processors.Batch, watermark func(*eventStream) int64, yield func(processors.Batch) error) error {
 	defer t.meter.Reset(t.meter.Taken())
 	defer rows.Release()
 	inputs := map[delta.RelationID]delta.Delta{id: {Relation: id, Rows: rows.Rows}}
@@ -234,9 +236,9 @@ func (t *timed) stepStored(ctx context.Context, at delta.Position, id delta.Rela
 		for _, s := range c.streams {
 			s.watermark = op.Watermark{Old: s.watermark.New, New: max(s.watermark.New, watermark(s))}
 		}
-		c.moveGauges()
+		c.updateFrontiers()
 		if i := slices.IndexFunc(c.streams, func(s *eventStream) bool { return s.id == id }); i >= 0 {
-			defer c.give(c.streams[i], rows, inputs)()
+			defer c.addGraphInput(c.streams[i], rows, inputs)()
 		}
 	}
 	out, err := t.stepGraph(t.withPieces(ctx, yield), inputs, at)
@@ -247,7 +249,7 @@ func (t *timed) stepStored(ctx context.Context, at delta.Position, id delta.Rela
 }
 
 // yieldOutput ends a step within a fill: it fits the state into memory, and yields the step's output, which it releases.
-func (t *timed) yieldOutput(out delta.Delta, yield func(processors.Batch) error) error {
+func (t *timedCircuit) yieldOutput(out delta.Delta, yield func(processors.Batch) error) error {
 	defer out.Release()
 	if err := t.FitState(t.meter, t.history.memory()); err != nil || out.Len() == 0 {
 		return err

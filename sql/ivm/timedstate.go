@@ -24,21 +24,21 @@ import (
 const (
 	timedMagic   = "MIRACLET"
 	timedVersion = 3
-	// withEvictedRows is timedVersion for a view whose stored rows are on disk. A release that reads only timedVersion would overlook them.
-	withEvictedRows = 4
-	// withoutHolds is the version without open transactions and failing events. It is still written for a view that uses nothing of
+	// versionWithEvictedRows is timedVersion for a view whose stored rows are on disk. A release that reads only timedVersion would overlook them.
+	versionWithEvictedRows = 4
+	// versionWithoutTxns is the version without open transactions and failing events. It is still written for a view that uses nothing of
 	// catalog.WatermarkSemantics, so that cluster members of earlier releases can read it.
-	withoutHolds = 2
+	versionWithoutTxns = 2
 	// graphMagic begins the graph's checkpoint, which follows the times section.
 	graphMagic = "MIRACLEC"
-	// maxListed bounds the length of a list in the times section.
-	maxListed = 1 << 20
+	// maxListLength bounds the length of a list in the times section.
+	maxListLength = 1 << 20
 )
 
-func (t *timed) expiring() bool { return t.tier != nil && t.tier.horizon != op.Before }
+func (t *timedCircuit) hasExpiredBuckets() bool { return t.tier != nil && t.tier.horizon != op.Before }
 
-// fields is an encoder or a decoder, so that one function describes both directions. Exactly one of its members is set.
-type fields struct {
+// fieldCodec is an encoder or a decoder, so that one function describes both directions. Exactly one of its members is set.
+type fieldCodec struct {
 	w *state.Writer
 	r *state.Reader
 	// encoded and decoder are used instead of w and r for the stored Progress, whose numbers are varints.
@@ -46,24 +46,24 @@ type fields struct {
 	decoder *varint.Decoder
 }
 
-func encodeWords(pass func(fields)) []byte {
+func encodeWords(pass func(fieldCodec)) []byte {
 	encoded := make([]byte, 0, 256)
-	pass(fields{encoded: &encoded})
+	pass(fieldCodec{encoded: &encoded})
 	return encoded
 }
 
-func decodeWords(encoded []byte, pass func(fields)) error {
+func decodeWords(encoded []byte, pass func(fieldCodec)) error {
 	decoder := varint.NewDecoder(encoded)
-	pass(fields{decoder: &decoder})
+	pass(fieldCodec{decoder: &decoder})
 	if decoder.Err() != nil {
 		return errs.New(errs.Corrupt, "the stored progress of a materialized view is damaged")
 	}
 	return nil
 }
 
-func (f fields) reads() bool { return f.r != nil || f.decoder != nil }
+func (f fieldCodec) isDecoding() bool { return f.r != nil || f.decoder != nil }
 
-func (f fields) words(all ...*int64) {
+func (f fieldCodec) int64s(all ...*int64) {
 	for _, word := range all {
 		switch {
 		case f.encoded != nil:
@@ -79,7 +79,7 @@ func (f fields) words(all ...*int64) {
 }
 
 // count writes n, the length of a list, or reads a length. It returns the length in either case.
-func (f fields) count(n, most int) int {
+func (f fieldCodec) count(n, most int) int {
 	switch {
 	case f.decoder != nil:
 		return f.decoder.Count()
@@ -93,19 +93,19 @@ func (f fields) count(n, most int) int {
 	return n
 }
 
-func (f fields) progress(list *[]progress) {
-	if n := f.count(len(*list), maxListed); f.reads() {
-		*list = make([]progress, n)
+func (f fieldCodec) progress(list *[]timeProgress) {
+	if n := f.count(len(*list), maxListLength); f.isDecoding() {
+		*list = make([]timeProgress, n)
 	}
 	for i := range *list {
-		f.words(&(*list)[i].newest, &(*list)[i].heard)
+		f.int64s(&(*list)[i].newest, &(*list)[i].activeAt)
 	}
 }
 
-// outline returns the numbers that determine the layout of a checkpoint's times section: whether the view has time buckets that can expire,
+// checkpointLayout returns the numbers that determine the layout of a checkpoint's times section: whether the view has time buckets that can expire,
 // the number of inputs whose expired rows it keeps, and the number of its watermarks.
-func (t *timed) outline() [3]int64 {
-	outline := [3]int64{0, int64(len(t.kept)), -1}
+func (t *timedCircuit) checkpointLayout() [3]int64 {
+	outline := [3]int64{0, int64(len(t.keptInputs)), -1}
 	if t.tier != nil {
 		outline[0] = 1
 	}
@@ -116,67 +116,67 @@ func (t *timed) outline() [3]int64 {
 }
 
 // fields writes or reads the watermark state that a checkpoint's times section has from version 3 on.
-func (c *closer) fields(f fields) {
-	f.words(&c.now, &c.firstCrossing, &c.crossings)
+func (c *watermarkTracker) fields(f fieldCodec) {
+	f.int64s(&c.now, &c.firstLatePoint, &c.nextLatePoint)
 	for _, s := range c.streams {
-		f.words(&s.rules.semantics, &s.taken.rows, &s.taken.last, &s.crossed, &s.failed)
+		f.int64s(&s.rules.semantics, &s.consumed.rows, &s.consumed.last, &s.recordedWatermark, &s.earliestFailure)
 		s.txnFields(f)
 	}
 }
 
-func (s *streamState) fields(f fields) {
+func (s *streamState) fields(f fieldCodec) {
 	s.partitionFields(f)
 	s.txnFields(f)
 }
 
-func (s *streamState) partitionFields(f fields) {
-	f.words(&s.settled, &s.whole.newest, &s.whole.heard)
+func (s *streamState) partitionFields(f fieldCodec) {
+	f.int64s(&s.silentTime, &s.overall.newest, &s.overall.activeAt)
 	f.progress(&s.partitions)
-	f.progress(&s.marks)
+	f.progress(&s.samples)
 }
 
-func (s *streamState) txnFields(f fields) {
-	if n := f.count(len(s.open), maxListed); f.reads() {
-		s.open = make([]openTxn, n)
+func (s *streamState) txnFields(f fieldCodec) {
+	if n := f.count(len(s.openTxns), maxListLength); f.isDecoding() {
+		s.openTxns = make([]openTxn, n)
 	}
-	for i := range s.open {
-		t := &s.open[i]
-		f.words(&t.partition, &t.producer, &t.newest, &t.heard)
+	for i := range s.openTxns {
+		t := &s.openTxns[i]
+		f.int64s(&t.partition, &t.producer, &t.newest, &t.activeAt)
 	}
 }
 
 // version returns the oldest format of the checkpoint's times section that can hold the view's times.
-func (t *timed) version() byte {
+func (t *timedCircuit) version() byte {
 	if t.history != nil && t.history.rows.cold != nil {
-		return withEvictedRows
+		return versionWithEvictedRows
 	}
-	if c := t.watermarks; c != nil && (c.keepsProgress || slices.ContainsFunc(c.streams, func(s *eventStream) bool { return !s.rules.released() })) {
+	if c := t.watermarks; c != nil && (c.keepsProgress || slices.ContainsFunc(c.streams, func(s *eventStream) bool { return !s.rules.isLegacy() })) {
 		return timedVersion
 	}
-	return withoutHolds
+	return versionWithoutTxns
 }
 
-func (t *timed) fields(f fields, version byte) error {
-	outline := t.outline()
-	f.words(&outline[0], &outline[1], &outline[2])
-	if outline != t.outline() {
+func (t *timedCircuit) fields(f fieldCodec, version byte) error {
+	outline := t.checkpointLayout()
+	f.int64s(&outline[0], &outline[1], &outline[2])
+	if outline != t.checkpointLayout() {
 		return errs.New(errs.Conflict, "the checkpoint belongs to another plan of the view")
 	}
-	f.words(&t.now)
+	f.int64s(&t.now)
 	if t.tier != nil {
-		f.words(&t.tier.horizon, &t.tier.forgotten)
+		f.int64s(&t.tier.horizon, &t.tier.forgottenBefore)
 	}
-	for _, k := range t.kept {
-		f.words(&k.floor)
+	for _, k := range t.keptInputs {
+		f.int64s(&k.floor)
 	}
 	if c := t.watermarks; c != nil {
-		f.words(&c.watermark.New, &c.late)
+		f.int64s(&c.watermark.New, &c.lateRows)
 		for _, s := range c.streams {
-			f.words(&s.rules.partitions, &s.rules.maxFuture, &s.rules.patience, &s.rules.idle, &s.watermark.New, &s.reached)
+			f.int64s(&s.rules.partitions, &s.rules.maxFuture, &s.rules.partitionTimeout, &s.rules.streamTimeout, &s.watermark.New, &s.reached)
 			s.partitionFields(f)
 			s.relation = nil
 		}
-		if version > withoutHolds {
+		if version > versionWithoutTxns {
 			c.fields(f)
 		}
 	}
@@ -190,7 +190,7 @@ func (t *timed) fields(f fields, version byte) error {
 	if f.w == nil {
 		t.history = newHistory(t.program)
 	}
-	if f.w == nil && version == withEvictedRows {
+	if f.w == nil && version == versionWithEvictedRows {
 		if err := t.history.rows.attach(); err != nil {
 			return err
 		}
@@ -198,15 +198,15 @@ func (t *timed) fields(f fields, version byte) error {
 	return t.history.fields(f)
 }
 
-func (h *history) fields(f fields) error {
-	f.words(&h.gap, &h.setAside)
-	if n := f.count(len(h.floors), maxListed); n == 0 && h.shape == finalRows { // the view has resumed from its Progress
+func (h *history) fields(f fieldCodec) error {
+	f.int64s(&h.resumedAt, &h.inexactChanges)
+	if n := f.count(len(h.floors), maxListLength); n == 0 && h.shape == finalRows { // the view has resumed from its Progress
 		h.keys, h.floors = nil, nil
 	} else if n != len(h.floors) {
 		return errs.New(errs.Conflict, "the checkpoint belongs to another plan of the view")
 	}
 	for i := range h.floors {
-		f.words(&h.floors[i])
+		f.int64s(&h.floors[i])
 	}
 	for i := range f.count(len(h.rows.ordered), math.MaxInt) {
 		if f.w != nil {
@@ -227,20 +227,20 @@ func (h *history) fields(f fields) error {
 	return nil
 }
 
-// keepsMore reports whether the view keeps the expired rows of the input view k, although the release that wrote checkpoints of version 1
+// keepsExpiredSinceV2 reports whether the view keeps the expired rows of the input view k, although the release that wrote checkpoints of version 1
 // treated them as deletes.
-func (t *timed) keepsMore(k *keptInput) bool {
-	return k.isView() && (t.tier == nil || t.tier.line.loose || t.tier.line.relation.ID != k.relation.ID)
+func (t *timedCircuit) keepsExpiredSinceV2(k *keptInput) bool {
+	return k.isView() && (t.tier == nil || t.tier.timeline.approximate || t.tier.timeline.relation.ID != k.relation.ID)
 }
 
 // Checkpoint implements processors.Circuit.
-func (t *timed) Checkpoint(out io.Writer) error {
-	if t.clocked || t.watermarks != nil || t.expiring() || t.history != nil || slices.ContainsFunc(t.kept, t.keepsMore) {
+func (t *timedCircuit) Checkpoint(out io.Writer) error {
+	if t.readsClock || t.watermarks != nil || t.hasExpiredBuckets() || t.history != nil || slices.ContainsFunc(t.keptInputs, t.keepsExpiredSinceV2) {
 		if _, err := out.Write(append([]byte(timedMagic), t.version())); err != nil {
 			return err
 		}
 		w := state.NewWriter(out)
-		if err := t.fields(fields{w: w}, t.version()); err != nil {
+		if err := t.fields(fieldCodec{w: w}, t.version()); err != nil {
 			return err
 		}
 		if err := w.Close(); err != nil {
@@ -251,14 +251,14 @@ func (t *timed) Checkpoint(out io.Writer) error {
 }
 
 // Restore implements processors.Circuit.
-func (t *timed) Restore(in io.Reader) error {
+func (t *timedCircuit) Restore(in io.Reader) error {
 	buffered, version := bufio.NewReader(in), byte(0)
 	if start, _ := buffered.Peek(len(timedMagic) + 1); len(start) > len(timedMagic) && string(start[:len(timedMagic)]) == timedMagic {
 		version = start[len(timedMagic)]
 		_, _ = buffered.Discard(len(start))
 	}
-	for _, k := range t.kept {
-		k.findsFloor = version < withoutHolds && t.keepsMore(k)
+	for _, k := range t.keptInputs {
+		k.needsFloor = version < versionWithoutTxns && t.keepsExpiredSinceV2(k)
 	}
 	for i := 0; t.watermarks != nil && i < len(t.watermarks.streams); i++ {
 		t.watermarks.streams[i].rules.semantics = 0 // A checkpoint without this field was written under the oldest rules.
@@ -269,13 +269,13 @@ func (t *timed) Restore(in io.Reader) error {
 	r := state.NewReader(buffered)
 	switch version {
 	case 1:
-		t.restoreFirstVersion(fields{r: r}, buffered)
-	case withoutHolds, timedVersion, withEvictedRows:
-		if err := t.fields(fields{r: r}, version); err != nil {
+		t.restoreFirstVersion(fieldCodec{r: r}, buffered)
+	case versionWithoutTxns, timedVersion, versionWithEvictedRows:
+		if err := t.fields(fieldCodec{r: r}, version); err != nil {
 			return err
 		}
 	default:
-		return errs.New(errs.Conflict, "a view's times of format %d, want at most %d", version, withEvictedRows)
+		return errs.New(errs.Conflict, "a view's times of format %d, want at most %d", version, versionWithEvictedRows)
 	}
 	if err := r.Close(); err != nil {
 		return err
@@ -285,19 +285,19 @@ func (t *timed) Restore(in io.Reader) error {
 
 // restoreFirstVersion reads version 1 of a checkpoint's times section. It has a single newest time for each stream, and no fields for a
 // tier whose bucket expression that release did not recognize.
-func (t *timed) restoreFirstVersion(f fields, ahead *bufio.Reader) {
+func (t *timedCircuit) restoreFirstVersion(f fieldCodec, ahead *bufio.Reader) {
 	const clockAndSum = 16
 	next, _ := ahead.Peek(clockAndSum + len(graphMagic))
 	onlyClock := len(next) > clockAndSum && string(next[clockAndSum:]) == graphMagic
-	f.words(&t.now)
+	f.int64s(&t.now)
 	if t.tier != nil && !onlyClock {
-		f.words(&t.tier.horizon, &t.tier.forgotten)
+		f.int64s(&t.tier.horizon, &t.tier.forgottenBefore)
 	}
 	if c := t.watermarks; c != nil {
-		f.words(&c.watermark.New, &c.late)
+		f.int64s(&c.watermark.New, &c.lateRows)
 		for _, s := range c.awaited {
-			f.words(&s.settled)
-			s.reached, s.watermark.New = s.settled, s.watermarkFor(s.settled)
+			f.int64s(&s.silentTime)
+			s.reached, s.watermark.New = s.silentTime, s.watermarkFor(s.silentTime)
 		}
 	}
 }

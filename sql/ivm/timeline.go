@@ -20,31 +20,31 @@ import (
 type timeline struct {
 	relation *catalog.Relation
 	column   int
-	// least is an expression of a time, which is column 0. It computes the least value that the column has in rows of that time or later.
-	least expr.Expr
+	// lowerBound is an expression of a time, which is column 0. It computes the least value that the column has in rows of that time or later.
+	lowerBound expr.Expr
 	// bucketed says that many times map to one value. direct says that only filters and projections lie between the scan and the column.
 	bucketed, direct bool
 	// grouped says that an operator below has made one row of each bucket.
 	grouped bool
-	// loose says that the value may fall a little, or is not of a time type (see risingLoosely). unordered says that it only names its bucket,
+	// approximate says that the value may fall a little, or is not of a time type (see approximateMonotonicArg). unordered says that it only names its bucket,
 	// and does not sort by time. mixed says that it comes from several scans.
-	loose, unordered, mixed bool
-	scans                   []*plan.Scan
-	wait                    waiting
+	approximate, unordered, fromSeveralScans bool
+	scans                                    []*plan.Scan
+	delay                                    rowDelay
 }
 
-// waiting is how long after its event a row may appear.
-type waiting uint8
+// rowDelay is how long after its event a row may appear.
+type rowDelay uint8
 
 const (
-	waitsNot     waiting = iota
-	waitsToClose         // until its bucket closes
-	waitsUnknown
+	noDelay         rowDelay = iota
+	delayUntilClose          // until its bucket closes
+	unknownDelay
 )
 
-// rising returns the argument of which e is a non-decreasing function, or nil if there is none. buckets reports that e maps many times to one
+// monotonicArg returns the argument of which e is a non-decreasing function, or nil if there is none. buckets reports that e maps many times to one
 // value.
-func rising(e expr.Expr) (arg expr.Expr, buckets bool) {
+func monotonicArg(e expr.Expr) (arg expr.Expr, buckets bool) {
 	switch e := e.(type) {
 	case *expr.Cast:
 		if isTime(e.To) && isTime(e.Arg.Type()) {
@@ -91,31 +91,31 @@ func timelineOf(n plan.Node, e expr.Expr) *timeline {
 	if call, ok := e.(*expr.Call); ok && call.Func == expr.HopStarts {
 		t := timelineOf(n, call.Args[0])
 		if t != nil {
-			t.least, t.bucketed = &expr.Call{Func: firstHop, Args: []expr.Expr{t.least, call.Args[1], call.Args[2]}, Typ: call.Typ}, true
+			t.lowerBound, t.bucketed = &expr.Call{Func: firstHop, Args: []expr.Expr{t.lowerBound, call.Args[1], call.Args[2]}, Typ: call.Typ}, true
 		}
 		return t
 	}
 	if call, ok := e.(*expr.Call); ok && call.Func == expr.CumulateEnds {
 		t := timelineOf(n, call.Args[0])
 		if t != nil {
-			t.least, t.bucketed = &expr.Call{Func: firstCumulateEnd, Args: []expr.Expr{t.least, call.Args[1], call.Args[2]}, Typ: call.Typ}, true
+			t.lowerBound, t.bucketed = &expr.Call{Func: firstCumulateEnd, Args: []expr.Expr{t.lowerBound, call.Args[1], call.Args[2]}, Typ: call.Typ}, true
 		}
 		return t
 	}
-	arg, buckets := rising(e)
+	arg, buckets := monotonicArg(e)
 	loose := arg == nil
 	if loose {
-		arg, buckets = risingLoosely(e)
+		arg, buckets = approximateMonotonicArg(e)
 	}
 	if arg == nil {
 		return labelTimeline(n, e)
 	}
 	t := timelineOf(n, arg)
 	if t != nil {
-		t.bucketed, t.loose = t.bucketed || buckets, t.loose || loose
-		t.least = rewrite(e, func(x expr.Expr) expr.Expr {
+		t.bucketed, t.approximate = t.bucketed || buckets, t.approximate || loose
+		t.lowerBound = rewrite(e, func(x expr.Expr) expr.Expr {
 			if x == arg || loose && expr.Equal(x, arg) {
-				return t.least
+				return t.lowerBound
 			}
 			return nil
 		})
@@ -152,7 +152,7 @@ func columnTimeline(n plan.Node, i int) (t *timeline) {
 		if !isTime(n.Cols[i].Type) {
 			return nil
 		}
-		return &timeline{relation: n.Relation, column: i, least: &expr.Column{Typ: n.Cols[i].Type}, direct: true, scans: []*plan.Scan{n}}
+		return &timeline{relation: n.Relation, column: i, lowerBound: &expr.Column{Typ: n.Cols[i].Type}, direct: true, scans: []*plan.Scan{n}}
 	case *plan.Filter, *plan.Sort, *plan.With:
 		return columnTimeline(n.Inputs()[0], i)
 	case *plan.Project:
@@ -184,9 +184,9 @@ func groupTimeline(n *plan.Aggregate, i int) *timeline {
 	if t == nil {
 		return nil
 	}
-	t.grouped, t.wait = t.bucketed, max(t.wait, waitsToClose)
+	t.grouped, t.delay = t.bucketed, max(t.delay, delayUntilClose)
 	if !t.bucketed {
-		t.wait = waitsUnknown
+		t.delay = unknownDelay
 	}
 	return t
 }
@@ -201,7 +201,7 @@ func unionTimeline(n *plan.SetOperation, i int) *timeline {
 		return nil
 	}
 	t.bucketed, t.scans = t.bucketed && other.bucketed, append(t.scans, other.scans...)
-	t.loose, t.unordered, t.mixed = true, true, true
+	t.approximate, t.unordered, t.fromSeveralScans = true, true, true
 	return t
 }
 
@@ -217,36 +217,36 @@ func passedTimeline(n plan.Node, i int) *timeline {
 		}
 		t := columnTimeline(in, i)
 		if j, ok := n.(*plan.Join); t != nil && !(ok && side == 0 && j.Temporal()) {
-			t.wait = waitsUnknown
+			t.delay = unknownDelay
 		}
 		return t
 	}
 	return nil
 }
 
-// watermarked reports whether a stream's watermark covers the time.
-func (t *timeline) watermarked() bool {
+// hasWatermark reports whether a stream's watermark covers the time.
+func (t *timeline) hasWatermark() bool {
 	_, ok := plan.Watermark(t.relation)
-	return ok && t.column == t.relation.EventTime() && !t.loose
+	return ok && t.column == t.relation.EventTime() && !t.approximate
 }
 
 // inUnit converts Unix microseconds to the unit of the relation's column.
 func (t *timeline) inUnit(micros int64) int64 {
-	if t.dated() {
+	if t.isDate() {
 		return int64(math.Floor(float64(micros) / float64((24 * time.Hour).Microseconds())))
 	}
 	return micros
 }
 
-// windows names how the timeline divides time. window_start and window_end have the same name.
-func (t *timeline) windows() string {
-	if end, ok := t.least.(*expr.Call); ok && end.Func.Name == "+" {
+// describeWindows names how the timeline divides time. window_start and window_end have the same name.
+func (t *timeline) describeWindows() string {
+	if end, ok := t.lowerBound.(*expr.Call); ok && end.Func.Name == "+" {
 		return describe(end.Args[0])
 	}
-	return describe(t.least)
+	return describe(t.lowerBound)
 }
 
-func (t *timeline) dated() bool { return t.relation.Columns[t.column].Type.OID == row.Date }
+func (t *timeline) isDate() bool { return t.relation.Columns[t.column].Type.OID == row.Date }
 
 // windowKey finds the first group of an Aggregate that is a window or bucket and that ok accepts.
 func windowKey(n *plan.Aggregate, ok func(group int, t *timeline) bool) (int, *timeline) {

@@ -11,15 +11,15 @@ import (
 )
 
 // limit compiles LIMIT as a top-k with one group. Without ORDER BY the rows are in the order of their bytes.
-func (c *compiler) limit(n *plan.Limit) (*stream, error) {
+func (c *compiler) limit(n *plan.Limit) (*nodeOutput, error) {
 	if n.WithTies && n.Offset != nil {
 		return nil, unsupported("FETCH FIRST WITH TIES after an OFFSET")
 	}
-	count, err := bound(n.Count, math.MaxInt64)
+	count, err := evalLimit(n.Count, math.MaxInt64)
 	if err != nil {
 		return nil, err
 	}
-	offset, err := bound(n.Offset, 0)
+	offset, err := evalLimit(n.Offset, 0)
 	if err != nil {
 		return nil, err
 	}
@@ -40,11 +40,11 @@ func (c *compiler) limit(n *plan.Limit) (*stream, error) {
 	if n.WithTies {
 		spec.Ranking = op.Rank
 	}
-	return c.top(input, allColumns(input), nil, keys, spec)
+	return c.topK(input, allColumns(input), nil, keys, spec)
 }
 
-// bound returns the value of a LIMIT or OFFSET clause, or otherwise if the clause is missing or NULL.
-func bound(e expr.Expr, otherwise int64) (int64, error) {
+// evalLimit returns the value of a LIMIT or OFFSET clause, or otherwise if the clause is missing or NULL.
+func evalLimit(e expr.Expr, otherwise int64) (int64, error) {
 	if e == nil {
 		return otherwise, nil
 	}
@@ -59,22 +59,22 @@ func bound(e expr.Expr, otherwise int64) (int64, error) {
 }
 
 // distinctOn is a top-1 of each group.
-func (c *compiler) distinctOn(n *plan.Distinct) (*stream, error) {
+func (c *compiler) distinctOn(n *plan.Distinct) (*nodeOutput, error) {
 	input, keys := sortedInput(n.Input)
-	return c.top(input, allColumns(input), n.On, keys, op.TopKSpec{Limit: 1})
+	return c.topK(input, allColumns(input), n.On, keys, op.TopKSpec{Limit: 1})
 }
 
-// top compiles a top-k, which emits the needed columns of the first rows of each group. A rank, if one is needed, follows those columns.
-func (c *compiler) top(input plan.Node, need map[int]bool, groups []expr.Expr, keys []plan.SortKey, spec op.TopKSpec) (*stream, error) {
+// topK compiles a top-k, which emits the needed columns of the first rows of each group. A rank, if one is needed, follows those columns.
+func (c *compiler) topK(input plan.Node, need map[int]bool, groups []expr.Expr, keys []plan.SortKey, spec op.TopKSpec) (*nodeOutput, error) {
 	in, err := c.compile(input, columnsOf(columnsOf(need, groups...), orderExprs(keys)...))
 	if err != nil {
 		return nil, err
 	}
-	s, sorted, err := c.sorted(in, nil, keys, sortedColumns(need))
+	s, sorted, err := c.addSortKey(in, nil, keys, sortedColumns(need))
 	if err != nil {
 		return nil, err
 	}
-	if s, spec.Keys, err = c.groupedBy(s, groups); err != nil {
+	if s, spec.Keys, err = c.addGroupKeys(s, groups); err != nil {
 		return nil, err
 	}
 	spec.Order, spec.Show, spec.AppendOnly = sorted.Order, sorted.Columns, in.appendOnly && spec.Offset == 0
@@ -82,12 +82,12 @@ func (c *compiler) top(input plan.Node, need map[int]bool, groups []expr.Expr, k
 	if err != nil {
 		return nil, err
 	}
-	out := &stream{at: map[int]int{}, schema: t.Schema()}
-	out.carry(in, sortedColumns(need), 0)
+	out := &nodeOutput{columnIndex: map[int]int{}, schema: t.Schema()}
+	out.appendColumns(in, sortedColumns(need), 0)
 	order := orderColumn(in, keys)
 	label := fmt.Sprintf("top %d offset %d by %s in groups %v of %v", spec.Limit, spec.Offset, &order, spec.Keys, spec.Show)
 	if spec.Numbered {
-		out.at[len(input.Columns())], out.types = len(out.types), append(out.types, row.T(row.Int8))
+		out.columnIndex[len(input.Columns())], out.types = len(out.types), append(out.types, row.T(row.Int8))
 		label += " with " + spec.Ranking.String()
 	} else if spec.Ranking != op.RowNumber {
 		label += " by " + spec.Ranking.String()

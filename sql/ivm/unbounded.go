@@ -17,7 +17,7 @@ import (
 func warningsOf(n plan.Node, o Options, expiring plan.Node) []string {
 	d := newDeriver(o)
 	d.expiring, d.onlyWarns = expiring, true
-	d.of(n)
+	d.propertiesOf(n)
 	return d.warnings
 }
 
@@ -31,7 +31,7 @@ func (p *Program) Under(timing catalog.Timing) *Program {
 	if timing.Retention != 0 {
 		described.Unbounded = p.unboundedRetained
 	}
-	described.Unbounded = slices.Concat(described.Unbounded, p.time.history.warnings())
+	described.Unbounded = slices.Concat(described.Unbounded, p.timed.history.warnings())
 	if p.NotFinal != "" {
 		described.Unbounded = append(described.Unbounded, p.NotFinal)
 	}
@@ -44,11 +44,11 @@ func (d *deriver) growthOfAggregate(n *plan.Aggregate, stream *catalog.Relation)
 	if stream == nil || d.expiring != nil && n == d.lowered[d.expiring] {
 		return nil
 	}
-	_, line := windowKey(n, func(_ int, t *timeline) bool { return !t.loose || t.mixed })
+	_, line := windowKey(n, func(_ int, t *timeline) bool { return !t.approximate || t.fromSeveralScans })
 	switch {
-	case d.closes(n) || sessionsOf(n.Input) != nil:
+	case d.closesGroups(n) || sessionsOf(n.Input) != nil:
 	case line != nil:
-		d.warn("all windows of stream %q are kept: %s", stream.Name, byWatermark(line))
+		d.warn("all windows of stream %q are kept: %s", stream.Name, watermarkHint(line))
 	case risesWithTime(n.Input, n.Groups) && len(d.closingGroups(n)) > 0:
 		d.warn("a group for each time of stream %q is kept: the watermark bounds them in a view WITH (emit = 'on_window_close')", stream.Name)
 	default:
@@ -62,9 +62,9 @@ func (d *deriver) growthOfAggregate(n *plan.Aggregate, stream *catalog.Relation)
 
 // growthOfThreshold is like growthOfAggregate for a filter by now(). It returns nil if the filter drops old rows as time passes.
 func (d *deriver) growthOfThreshold(t *threshold, stream *catalog.Relation) *catalog.Relation {
-	if stream != nil && !t.rises() {
+	if stream != nil && !t.isMonotonic() {
 		d.warn("a temporal filter keeps rows of stream %q for ever, because its limit may decrease: compare with now() minus an interval without months", stream.Name)
-	} else if t.test[0] == '>' {
+	} else if t.operator[0] == '>' {
 		return nil
 	}
 	return stream
@@ -108,9 +108,9 @@ func (d *deriver) warnOfWindow(n *plan.Window, stream *catalog.Relation) {
 // warnOfFinalWindow warns of what window functions keep although they wait for the watermark.
 func (d *deriver) warnOfFinalWindow(n *plan.Window, w *finalWindow, stream *catalog.Relation) {
 	switch {
-	case stream == nil || w.whole || w.closes != nil:
-	case w.keepsAll != "":
-		d.warn("%s keeps all rows of stream %q: give its frame a start, or partition it by a window", w.keepsAll, stream.Name)
+	case stream == nil || w.awaitsWholePartition || w.partitionWindow != nil:
+	case w.unboundedFunc != "":
+		d.warn("%s keeps all rows of stream %q: give its frame a start, or partition it by a window", w.unboundedFunc, stream.Name)
 	case len(n.Calls[0].PartitionBy) > 0 && slices.ContainsFunc(n.Calls, func(c plan.WindowCall) bool { _, ranks := rankings[c.Func.Name]; return ranks }):
 		d.warn("a ranking keeps every key of stream %q for ever: partition it by a window, or use deduplicate() to forget ids after a span", stream.Name)
 	case len(n.Calls[0].PartitionBy) > 0 && w.precedingRows+w.followingRows > 0:
@@ -126,7 +126,7 @@ func (d *deriver) warnOfRows(what string, stream *catalog.Relation) {
 	}
 }
 
-func byWatermark(t *timeline) string {
+func watermarkHint(t *timeline) string {
 	column := t.relation.Columns[t.column].Name
 	if _, ok := plan.Watermark(t.relation); ok && t.column == t.relation.EventTime() || slices.Contains(t.relation.EventTimes, t.column) {
 		return fmt.Sprintf("the watermark on %q bounds them in a view WITH (emit = 'on_window_close')", column)

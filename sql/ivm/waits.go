@@ -12,12 +12,12 @@ import (
 // CREATE OR REPLACE may give a view with emit = 'on_window_close' a new query, which continues from the old query's watermarks. If the two
 // closed their windows at different watermarks, rows would be emitted twice or never. This file compares when their operators emit.
 
-// wait says when an operator emits its rows. Two queries with the same waits have emitted the same windows at any watermark, so one can go
+// watermarkWait says when an operator emits its rows. Two queries with the same waits have emitted the same windows at any watermark, so one can go
 // on where the other has stopped.
-type wait struct {
+type watermarkWait struct {
 	// kind describes what else decides when the rows are emitted, such as the partitioning of sessions.
-	kind  string
-	gauge *gauge
+	kind     string
+	frontier *frontierValue
 	// shift is the constant by which gauge exceeds the start of the window, as it does if the query groups by window_end.
 	// span is how long a row waits beyond its own time: the gap of a session window, and otherwise 0.
 	shift, span int64
@@ -26,17 +26,17 @@ type wait struct {
 // hasWaitsOf reports whether the view, if it resumes from the watermarks of old, has closed exactly the windows that old has. One window can
 // be written in many ways, so the watermarks that the operators wait for are compared by their values at sample times that are spread over
 // many years. In the samples, each input in turn is far behind the others.
-func (c *closer) hasWaitsOf(old *closer) bool {
+func (c *watermarkTracker) hasWaitsOf(old *watermarkTracker) bool {
 	const samples, stride = 256, 3_141_592_653_589
-	points := make([]crossing, samples+len(old.streams))
+	points := make([]latePoint, samples+len(old.streams))
 	for sample := range points {
-		points[sample] = old.here()
+		points[sample] = old.currentPoint()
 		for i, s := range old.streams {
 			strides := 2*samples + sample
 			if i == sample%(len(old.streams)+1) {
 				strides -= samples
 			}
-			points[sample].places[i].watermark = int64(strides) * stride / s.unit
+			points[sample].inputs[i].watermark = int64(strides) * stride / s.unit
 		}
 	}
 	return slices.Equal(c.describeWaits(points), old.describeWaits(points))
@@ -44,15 +44,15 @@ func (c *closer) hasWaitsOf(old *closer) bool {
 
 // describeWaits returns a text for each operator that waits for a watermark, with that watermark's values at the points. The texts are
 // sorted, without duplicates.
-func (c *closer) describeWaits(points []crossing) []string {
+func (c *watermarkTracker) describeWaits(points []latePoint) []string {
 	texts := make([]string, len(c.waits))
 	for i, w := range c.waits {
 		texts[i] = fmt.Sprint(w.kind, w.span)
 	}
 	for _, point := range points {
-		values := c.measure(point.watermarksFor(c.streams))
+		values := c.computeFrontiers(point.watermarksFor(c.streams))
 		for i, w := range c.waits {
-			texts[i] += fmt.Sprint(" ", values[w.gauge.index]-w.shift)
+			texts[i] += fmt.Sprint(" ", values[w.frontier.index]-w.shift)
 		}
 	}
 	slices.Sort(texts)
@@ -60,17 +60,17 @@ func (c *closer) describeWaits(points []crossing) []string {
 }
 
 // awaitsTime reports whether an event of some time may belong to a result that is still open at some watermarks.
-func (c *closer) awaitsTime(time int64, watermark func(*eventStream) int64) bool {
-	now := c.measure(watermark)
-	return slices.ContainsFunc(c.waits, func(w wait) bool {
+func (c *watermarkTracker) awaitsTime(time int64, watermark func(*eventStream) int64) bool {
+	now := c.computeFrontiers(watermark)
+	return slices.ContainsFunc(c.waits, func(w watermarkWait) bool {
 		// The watermark of overlapping windows is the earliest open one, so it is compared with the event's time too.
-		then := c.measure(func(*eventStream) int64 { return later(time, w.span) })[w.gauge.index]
-		return then >= now[w.gauge.index] || w.kind == byWindow && later(time, max(w.shift, 0)) >= now[w.gauge.index]
+		then := c.computeFrontiers(func(*eventStream) int64 { return addSaturating(time, w.span) })[w.frontier.index]
+		return then >= now[w.frontier.index] || w.kind == byWindow && addSaturating(time, max(w.shift, 0)) >= now[w.frontier.index]
 	})
 }
 
-func (c *closer) hasSessions() bool {
-	return slices.ContainsFunc(c.waits, func(w wait) bool { return w.span > 0 })
+func (c *watermarkTracker) hasSessions() bool {
+	return slices.ContainsFunc(c.waits, func(w watermarkWait) bool { return w.span > 0 })
 }
 
 // These are the values of wait.kind for windows over timestamps and over dates. The watermark of a window over dates is in days.

@@ -12,21 +12,21 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// closer keeps the watermarks of a view that is final (emit = 'on_window_close'), passes event times on to its readers, or reads late rows.
+// watermarkTracker keeps the watermarks of a view that is final (emit = 'on_window_close'), passes event times on to its readers, or reads late rows.
 // It has an eventStream for each event-time column of the inputs, and computes from them the gauges, which are the watermarks by which
 // operators close their windows.
 //
 // For each tick, step reads the appends in the log's order. see counts an append's late rows, commit moves the streams' times, and advance
 // steps the graph with the rows seen so far and the new watermarks. A watermark moves only between appends, and each late row meets the exact
 // watermark of its append, so the result does not depend on how the log is divided into ticks.
-type closer struct {
+type watermarkTracker struct {
 	zone *time.Location
 	// view is the view's id.
 	view delta.RelationID
-	// shared says that the view reads sharded streams, whose watermarks move only by an Announcement (shards.go).
-	shared bool
-	// start is the progress of the streams at the end of the fill.
-	start Streams
+	// isSharded says that the view reads sharded streams, whose watermarks move only by an Announcement (shards.go).
+	isSharded bool
+	// initialProgress is the progress of the streams at the end of the fill.
+	initialProgress Streams
 	// now is the time of the last tick.
 	now int64
 	// streams has an entry for each event-time column of an input that the view follows.
@@ -35,27 +35,27 @@ type closer struct {
 	awaited []*eventStream
 	// watermark is the least watermark of the awaited streams, or of all streams if none is awaited.
 	watermark op.Watermark
-	// late counts the rows that came behind the watermark.
-	late int64
+	// lateRows counts the rows that came behind the watermark.
+	lateRows int64
 	// filling is set until the backfill ends. Rows count as older than the view meanwhile, so none is late.
 	filling bool
 
 	// keepsProgress is set if the view records its failing events (timed.correctable).
-	// notesCrossings is set if such a view is final. It then also records crossings: the watermarks at which late rows arrived
+	// recordsLatePoints is set if such a view is final. It then also records crossings: the watermarks at which late rows arrived
 	// (progress.go).
-	keepsProgress, notesCrossings bool
-	// The view's crossings have the numbers in [firstCrossing, crossings).
-	firstCrossing, crossings int64
-	// unsaved has the encoded crossings that Program.TakeProgress has not returned yet.
-	unsaved map[uint16][]byte
+	keepsProgress, recordsLatePoints bool
+	// The view's crossings have the numbers in [firstLatePoint, crossings).
+	firstLatePoint, nextLatePoint int64
+	// unsavedLatePoints has the encoded crossings that Program.TakeProgress has not returned yet.
+	unsavedLatePoints map[uint16][]byte
 	// replayEnd is nil except while stored events are replayed (replay.go). It returns a watermark that the stream is certain to have
 	// reached at the end of the replay.
 	replayEnd func(*eventStream) int64
-	waits     []wait // when each operator emits its rows
+	waits     []watermarkWait // when each operator emits its rows
 
-	// gauges are in an order in which each follows those that it is computed from.
-	gauges           []*gauge
-	gaugesByFrontier map[*frontier]*gauge
+	// frontiers are in an order in which each follows those that it is computed from.
+	frontiers        []*frontierValue
+	valuesByFrontier map[*frontier]*frontierValue
 	// exported are the view's event-time columns, whose watermarks it passes on to its readers.
 	exported []exportedTime
 	// runs has those watermarks for the rows of the last step: see Runs.
@@ -65,92 +65,94 @@ type closer struct {
 	// The log does not order the rows of those inputs relative to each other, so a late row could meet a different watermark of the other
 	// input in a replay, and give a different result.
 	dropsLate bool
-	// several says that a view with catalog.StreamSemantics follows more than one relation. sources are then the streams behind them.
-	several bool
-	sources []*eventStream
-	running Running
+	// hasSeveralRelations says that a view with catalog.StreamSemantics follows more than one relation. sources are then the streams behind them.
+	hasSeveralRelations bool
+	sources             []*eventStream
+	running             Running
 
-	// waiting and holds are only for the views of earlier releases (releasedfinal.go). Each function in waiting reports whether an operator
+	// legacyDueChecks and holds are only for the views of earlier releases (releasedfinal.go). Each function in waiting reports whether an operator
 	// has work at a time of the log, without any more rows.
-	waiting []func(now int64) bool
-	holds   []hold
+	legacyDueChecks []func(now int64) bool
+	joinLags        []joinLag
 }
 
-func newCloser(zone *time.Location) *closer {
-	return &closer{zone: zone, watermark: op.Watermark{Old: op.Before, New: op.Before}, gaugesByFrontier: map[*frontier]*gauge{}}
+func newWatermarkTracker(zone *time.Location) *watermarkTracker {
+	return &watermarkTracker{zone: zone, watermark: op.Watermark{Old: op.Before, New: op.Before}, valuesByFrontier: map[*frontier]*frontierValue{}}
 }
 
-// add returns the eventStream of an event-time column, and creates it if necessary.
-func (c *closer) add(rel *catalog.Relation, column int) *eventStream {
+// addStream returns the eventStream of an event-time column, and creates it if necessary.
+func (c *watermarkTracker) addStream(rel *catalog.Relation, column int) *eventStream {
 	i := slices.IndexFunc(c.streams, func(s *eventStream) bool { return s.id == rel.ID && s.column == column })
 	if i < 0 {
 		i, c.streams = len(c.streams), append(c.streams, newEventStream(rel, column))
 		s := c.streams[i]
-		s.shared = c.shared && !s.stage
+		s.isSharded = c.isSharded && !s.isView
 	}
 	return c.streams[i]
 }
 
 // complete is called after the last add, in a view with catalog.StreamSemantics.
-func (c *closer) complete(final bool) {
+func (c *watermarkTracker) complete(final bool) {
 	staged := false
 	for _, s := range c.streams {
-		s.joins, s.owner = true, c
-		staged, c.several = staged || s.stage, c.several || s.id != c.streams[0].id
+		s.usesOwnWatermark, s.owner = true, c
+		staged, c.hasSeveralRelations = staged || s.isView, c.hasSeveralRelations || s.id != c.streams[0].id
 	}
-	c.dropsLate = final && staged && c.several
+	c.dropsLate = final && staged && c.hasSeveralRelations
 }
 
 // await makes the view's windows wait until s is lag past them.
-func (c *closer) await(s *eventStream, lag int64) {
+func (c *watermarkTracker) await(s *eventStream, lag int64) {
 	s.lag = max(s.lag, lag)
-	if !s.closes {
-		s.closes, c.awaited = true, append(c.awaited, s)
+	if !s.isAwaited {
+		s.isAwaited, c.awaited = true, append(c.awaited, s)
 	}
 }
 
 // follows reports whether the view follows a watermark of a relation.
-func (c *closer) follows(id delta.RelationID) bool {
+func (c *watermarkTracker) follows(id delta.RelationID) bool {
 	return slices.ContainsFunc(c.streams, func(s *eventStream) bool { return s.id == id })
 }
 
 // inputs returns what the closer reads beside the inputs of the graph.
-func (c *closer) inputs() (ids []delta.RelationID) {
+func (c *watermarkTracker) inputs() (ids []delta.RelationID) {
 	for _, s := range c.streams {
 		ids = append(ids, s.id, watermarksOf(s.id))
 	}
 	return ids
 }
 
-// least is the view's watermark, given how far each stream has come.
-func (c *closer) least(reached func(*eventStream) int64) int64 {
+// minWatermark is the view's watermark, given how far each stream has come.
+func (c *watermarkTracker) minWatermark(reached func(*eventStream) int64) int64 {
 	least := op.Never
 	for _, s := range c.streams {
-		if s.closes || len(c.awaited) == 0 {
-			least = min(least, earlier(s.inMicros(s.watermarkFor(reached(s))), s.lag))
+		if s.isAwaited || len(c.awaited) == 0 {
+			least = min(least, subSaturating(s.inMicros(s.watermarkFor(reached(s))), s.lag))
 		}
 	}
 	return least
 }
 
-func (c *closer) current() int64 { return c.least(func(s *eventStream) int64 { return s.reached }) }
+func (c *watermarkTracker) currentWatermark() int64 {
+	return c.minWatermark(func(s *eventStream) int64 { return s.reached })
+}
 
-// due reports whether a tick without rows would give up waiting for a partition, or close something.
-func (c *closer) due(now int64, running Running) bool {
-	return slices.ContainsFunc(c.streams, func(s *eventStream) bool { return s.partitionsAt(now) > s.reached }) ||
-		slices.ContainsFunc(c.streams, func(s *eventStream) bool { return s.foresee(now, running) > s.reached }) &&
-			(slices.ContainsFunc(c.waiting, func(has func(int64) bool) bool { return has(now) }) || c.gaugesDue(now, running))
+// isDue reports whether a tick without rows would give up waiting for a partition, or close something.
+func (c *watermarkTracker) isDue(now int64, running Running) bool {
+	return slices.ContainsFunc(c.streams, func(s *eventStream) bool { return s.minPartitionTime(now) > s.reached }) ||
+		slices.ContainsFunc(c.streams, func(s *eventStream) bool { return s.predictReached(now, running) > s.reached }) &&
+			(slices.ContainsFunc(c.legacyDueChecks, func(has func(int64) bool) bool { return has(now) }) || c.isAnyFrontierDue(now, running))
 }
 
 // fill begins a backfill: it reads each stream's stored rows to find its newest event time.
-func (c *closer) fill(now time.Time, read circuit.Source) error {
+func (c *watermarkTracker) fill(now time.Time, read circuit.Source) error {
 	c.filling = true
 	for _, s := range c.streams {
-		if s.stage {
+		if s.isView {
 			continue
 		}
 		err := read(s.id, []int{s.column}, func(b processors.Batch) error {
-			s.seeStored(b.Rows.Column(0), now.UnixMicro())
+			s.observeStored(b.Rows.Column(0), now.UnixMicro())
 			return nil
 		})
 		if err != nil {
@@ -162,18 +164,18 @@ func (c *closer) fill(now time.Time, read circuit.Source) error {
 
 // step processes a tick. The result is that of one step of the graph for each append, but it uses as few steps as possible: a new step begins
 // only before an append that has late rows, and only if a watermark has moved.
-func (c *closer) step(m Moment, inputs map[delta.RelationID]delta.Delta, step stepper) (processors.Batch, error) {
+func (c *watermarkTracker) step(m Moment, inputs map[delta.RelationID]delta.Delta, step stepper) (processors.Batch, error) {
 	c.runs = nil
-	appends := c.begin(&m, inputs)
+	appends := c.beginTick(&m, inputs)
 	if m.Waited && !c.filling {
 		c.now = max(c.now, m.Previous.UnixMicro())
-		c.excuse(m.Now.UnixMicro())
+		c.discountOutage(m.Now.UnixMicro())
 	}
 	c.now = m.Now.UnixMicro()
 	for _, a := range appends {
-		hasLate := c.see(a) > 0
-		if hasLate && c.moved() {
-			out, err := c.advance(inputs, step)
+		hasLate := c.observeAppend(a) > 0
+		if hasLate && c.hasWatermarkMoved() {
+			out, err := c.stepGraph(inputs, step)
 			if err != nil {
 				return processors.Batch{}, err
 			}
@@ -185,24 +187,24 @@ func (c *closer) step(m Moment, inputs map[delta.RelationID]delta.Delta, step st
 			c.noteLate(a.Relation)
 		}
 		for _, s := range c.streams {
-			s.pass(a)
+			s.markObserved(a)
 		}
-		if !a.More && !c.filling && (!m.Replicated || c.staged()) {
+		if !a.More && !c.filling && (!m.Replicated || c.hasPendingProgress()) {
 			c.commit(a.Time.UnixMicro())
 		}
 	}
-	if now := m.Now.UnixMicro(); !m.Partial && !m.Ahead && (!m.local() || c.filling || c.staged()) {
+	if now := m.Now.UnixMicro(); !m.Partial && !m.Ahead && (!m.isLocalTick() || c.filling || c.hasPendingProgress()) {
 		for _, s := range c.streams {
 			if c.filling {
-				s.begin(c.start, now)
+				s.initProgress(c.initialProgress, now)
 			}
 		}
 		c.filling = false
 		c.commit(now)
 	}
-	c.settleBorrowed()
-	c.obey(&m)
-	out, err := c.advance(inputs, step)
+	c.applyInferredTimes()
+	c.applyAnnouncements(&m)
+	out, err := c.stepGraph(inputs, step)
 	if err != nil {
 		return out, err
 	}
@@ -210,29 +212,29 @@ func (c *closer) step(m Moment, inputs map[delta.RelationID]delta.Delta, step st
 	return c.output.finish(out)
 }
 
-// begin gives each stream its rows of a tick, and returns the appends that divide them.
-func (c *closer) begin(m *Moment, inputs map[delta.RelationID]delta.Delta) []Append {
+// beginTick gives each stream its rows of a tick, and returns the appends that divide them.
+func (c *watermarkTracker) beginTick(m *Moment, inputs map[delta.RelationID]delta.Delta) []Append {
 	now, appends := m.Now.UnixMicro(), slices.Clip(m.Appends)
 	if m.Ahead {
 		m.Running = nil
 	}
-	c.link(m.Running)
+	c.findSources(m.Running)
 	if m.Catalog != nil { // The moment of a fill has neither Catalog nor Streams.
-		c.start = m.Streams
+		c.initialProgress = m.Streams
 	}
 	for _, s := range c.streams {
-		s.recent = append(s.recent[:0], s.whole)
-		s.follow(m.Catalog, now, c.filling)
+		s.recent = append(s.recent[:0], s.overall)
+		s.updateRules(m.Catalog, now, c.filling)
 		if !m.AwaitsCorrection {
-			s.failed = op.Never
+			s.earliestFailure = op.Never
 		}
-		s.rows, s.seen, s.given = inputs[s.id], 0, 0
+		s.rows, s.rowsObserved, s.rowsFed = inputs[s.id], 0, 0
 		if c.filling && s.rows.Len() > 0 {
-			s.seeStored(s.rows.Rows.Column(s.column), now)
-			s.seen = s.rows.Len()
+			s.observeStored(s.rows.Rows.Column(s.column), now)
+			s.rowsObserved = s.rows.Len()
 		}
-		if s.stage {
-			appends = append(appends, stageAppends(m, s.id, inputs[watermarksOf(s.id)])...)
+		if s.isView {
+			appends = append(appends, viewAppends(m, s.id, inputs[watermarksOf(s.id)])...)
 		} else if part := partAppends(s.id, m.Now, inputs); part != nil { // A transaction's rows precede the event of its commit.
 			appends = append(part, appends...)
 		}
@@ -242,13 +244,13 @@ func (c *closer) begin(m *Moment, inputs map[delta.RelationID]delta.Delta) []App
 	return appends
 }
 
-// see reads a part of an append at its time, and counts its late rows.
-func (c *closer) see(a Append) (late int64) {
+// observeAppend reads a part of an append at its time, and counts its late rows.
+func (c *watermarkTracker) observeAppend(a Append) (late int64) {
 	for _, s := range c.streams {
 		if s.id != a.Relation {
 			continue
 		}
-		if a.Txn != 0 && !c.filling && !s.rules.released() {
+		if a.Txn != 0 && !c.filling && !s.rules.isLegacy() {
 			s.noteTxn(a)
 		}
 		if watermark, ok := a.watermarks[s.column]; ok {
@@ -257,64 +259,64 @@ func (c *closer) see(a Append) (late int64) {
 				s.reached = max(s.reached, s.announced)
 			}
 		}
-		if min(a.End, s.rows.Len()) <= s.seen {
+		if min(a.End, s.rows.Len()) <= s.rowsObserved {
 			continue
 		}
 		for _, each := range c.streams {
-			if !s.stage { // The rows of an input view have no commit time of their own.
+			if !s.isView { // The rows of an input view have no commit time of their own.
 				each.advance(a.Time.UnixMicro())
 			}
 		}
-		s.reached = max(s.reached, s.borrowedAt(a.Time.UnixMicro()))
-		watermark, given := c.current(), c.watermark.New
-		if s.joins {
+		s.reached = max(s.reached, s.inferredTimeAt(a.Time.UnixMicro()))
+		watermark, given := c.currentWatermark(), c.watermark.New
+		if s.usesOwnWatermark {
 			watermark, given = s.watermarkFor(s.reached), s.watermark.New
 		}
-		if !s.rules.released() || c.keepsProgress { // the graph's watermark is ahead after the stream's delay has been raised
+		if !s.rules.isLegacy() || c.keepsProgress { // the graph's watermark is ahead after the stream's delay has been raised
 			watermark = max(watermark, given)
 		}
-		late = max(late, s.see(a, watermark))
+		late = max(late, s.observeAppend(a, watermark))
 	}
-	c.late += late
+	c.lateRows += late
 	return late
 }
 
-// staged reports whether the append that is being read has rows, or ends a transaction, that may move a watermark. In a cluster, time
+// hasPendingProgress reports whether the append that is being read has rows, or ends a transaction, that may move a watermark. In a cluster, time
 // passes only at such appends and at the Positions where all members end a tick, because windows close at the end of a tick and every
 // member must end one at the same place.
-func (c *closer) staged() bool {
-	return slices.ContainsFunc(c.streams, func(s *eventStream) bool { return len(s.staged) > 0 || s.endsTxn() })
+func (c *watermarkTracker) hasPendingProgress() bool {
+	return slices.ContainsFunc(c.streams, func(s *eventStream) bool { return len(s.pendingTimes) > 0 || s.endsTxn() })
 }
 
-func (c *closer) commit(now int64) {
+func (c *watermarkTracker) commit(now int64) {
 	for _, s := range c.streams {
 		s.commit(now)
 	}
 }
 
-// moved reports whether a watermark is ahead of the one that the graph has.
-func (c *closer) moved() bool {
+// hasWatermarkMoved reports whether a watermark is ahead of the one that the graph has.
+func (c *watermarkTracker) hasWatermarkMoved() bool {
 	return slices.ContainsFunc(c.streams, func(s *eventStream) bool { return s.watermarkFor(s.reached) > s.watermark.New })
 }
 
-// advance steps the graph with the rows that have been seen since the last step, any other inputs, and the new watermarks.
-func (c *closer) advance(inputs map[delta.RelationID]delta.Delta, step stepper) (processors.Batch, error) {
+// stepGraph steps the graph with the rows that have been seen since the last step, any other inputs, and the new watermarks.
+func (c *watermarkTracker) stepGraph(inputs map[delta.RelationID]delta.Delta, step stepper) (processors.Batch, error) {
 	defer clear(inputs)
 	for _, s := range c.streams {
 		s.watermark = op.Watermark{Old: s.watermark.New, New: max(s.watermark.New, s.floor, s.watermarkFor(s.reached))}
 	}
 	for _, s := range c.streams {
 		delete(inputs, s.id)
-		if s.given == s.seen {
+		if s.rowsFed == s.rowsObserved {
 			continue
 		}
-		rows := processors.Batch{Rows: s.rows.Rows}.Slice(s.given, s.seen)
+		rows := processors.Batch{Rows: s.rows.Rows}.Slice(s.rowsFed, s.rowsObserved)
 		defer rows.Release()
-		s.given = s.seen
-		defer c.give(s, rows, inputs)()
+		s.rowsFed = s.rowsObserved
+		defer c.addGraphInput(s, rows, inputs)()
 	}
-	c.watermark = op.Watermark{Old: c.watermark.New, New: max(c.watermark.New, c.current())}
-	c.moveGauges()
+	c.watermark = op.Watermark{Old: c.watermark.New, New: max(c.watermark.New, c.currentWatermark())}
+	c.updateFrontiers()
 	out, err := step(inputs)
 	if err != nil || len(c.exported) == 0 {
 		return out, err
@@ -325,26 +327,26 @@ func (c *closer) advance(inputs map[delta.RelationID]delta.Delta, step stepper) 
 	return rows, err
 }
 
-// give adds rows of a stream to the inputs of the graph. The caller calls release after the step.
-func (c *closer) give(s *eventStream, rows processors.Batch, inputs map[delta.RelationID]delta.Delta) (release func()) {
-	var behind, punctual processors.Batch
+// addGraphInput adds rows of a stream to the inputs of the graph. The caller calls release after the step.
+func (c *watermarkTracker) addGraphInput(s *eventStream, rows processors.Batch, inputs map[delta.RelationID]delta.Delta) (release func()) {
+	var behind, onTime processors.Batch
 	inputs[s.id] = delta.Delta{Relation: s.id, Rows: rows.Rows}
 	if s.readsLate {
 		behind = op.Where(rows, func(i int) bool { return c.isLate(s.id, rows, i) })
 		inputs[lateOf(s.id)] = delta.Delta{Relation: lateOf(s.id), Rows: behind.Rows}
 	}
 	if c.dropsLate {
-		punctual = op.Where(rows, func(i int) bool { return !c.isLate(s.id, rows, i) })
-		inputs[s.id] = delta.Delta{Relation: s.id, Rows: punctual.Rows}
+		onTime = op.Where(rows, func(i int) bool { return !c.isLate(s.id, rows, i) })
+		inputs[s.id] = delta.Delta{Relation: s.id, Rows: onTime.Rows}
 	}
 	return func() {
 		behind.Release()
-		punctual.Release()
+		onTime.Release()
 	}
 }
 
 // isLate reports whether row i of a relation's rows in a step is behind the watermark of one of its event times.
-func (c *closer) isLate(id delta.RelationID, rows processors.Batch, i int) bool {
+func (c *watermarkTracker) isLate(id delta.RelationID, rows processors.Batch, i int) bool {
 	return slices.ContainsFunc(c.streams, func(s *eventStream) bool {
 		return s.id == id && op.TimeAt(rows.Rows.Column(s.column), i) < s.watermark.Old
 	})
@@ -353,15 +355,15 @@ func (c *closer) isLate(id delta.RelationID, rows processors.Batch, i int) bool 
 // Watermark returns the watermark of a final view in Unix microseconds, and the number of late rows. ok is false if the view has no watermark
 // yet.
 func (p *Program) Watermark() (at, late int64, ok bool) {
-	if c := p.time.closer; c != nil {
-		return c.watermark.New, c.late, c.watermark.New != op.Before
+	if c := p.timed.finalWatermarks; c != nil {
+		return c.watermark.New, c.lateRows, c.watermark.New != op.Before
 	}
 	return 0, 0, false
 }
 
 // InputWatermarks returns the watermark of each event time that a view with final rows follows, and nil for any other view.
 func (p *Program) InputWatermarks() (watermarks []int64) {
-	if c := p.time.closer; c != nil {
+	if c := p.timed.finalWatermarks; c != nil {
 		for _, s := range c.streams {
 			watermarks = append(watermarks, s.watermark.New)
 		}
@@ -372,7 +374,7 @@ func (p *Program) InputWatermarks() (watermarks []int64) {
 // PinWatermarks makes Fill end at the InputWatermarks of another Program of the same definition, whatever the stored rows suggest.
 // The view must not be stepped afterwards.
 func (p *Program) PinWatermarks(watermarks []int64) {
-	if c := p.time.closer; c != nil && len(c.streams) == len(watermarks) {
+	if c := p.timed.finalWatermarks; c != nil && len(c.streams) == len(watermarks) {
 		for i, s := range c.streams {
 			s.pinned = &watermarks[i]
 		}

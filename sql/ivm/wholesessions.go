@@ -25,7 +25,7 @@ type sessionGroups struct {
 func (d *deriver) findSessions(n plan.Node, groups []expr.Expr) *sessionGroups {
 	groups = slices.Clone(groups)
 	var ends []int
-	for ; d.isolates && !plan.HasSubquery(n); n = n.Inputs()[0] {
+	for ; d.watermarkSemantics && !plan.HasSubquery(n); n = n.Inputs()[0] {
 		switch n := n.(type) {
 		case *plan.Filter, *plan.Sort:
 		case *plan.Project:
@@ -41,11 +41,11 @@ func (d *deriver) findSessions(n plan.Node, groups []expr.Expr) *sessionGroups {
 				}
 				return &sessionGroups{n, start, ends}
 			}
-			if !d.of(n).bySession {
+			if !d.propertiesOf(n).bySession {
 				return nil
 			}
 			for i, e := range groups {
-				if read := columnsOf(nil, e); findsEnd(n) && len(read) == 1 && read[width] {
+				if read := columnsOf(nil, e); computesSessionEnd(n) && len(read) == 1 && read[width] {
 					ends = append(ends, i)
 				}
 				if plan.ReadsFrom(width, []expr.Expr{e}) {
@@ -62,17 +62,17 @@ func (d *deriver) findSessions(n plan.Node, groups []expr.Expr) *sessionGroups {
 // frontierOfSessions returns the watermark that closes the sessions of a node.
 func (d *deriver) frontierOfSessions(n plan.Node) *frontier {
 	events := n.Inputs()[0]
-	return d.of(events).frontierOf(events, sessionsOf(n).Args[0])
+	return d.propertiesOf(events).frontierOf(events, sessionsOf(n).Args[0])
 }
 
 // endOfSession describes the last time of each session as an event time, from which window_end is computed.
 func (d *deriver) endOfSession(n plan.Node) timeBase {
 	events, args := n.Inputs()[0], sessionsOf(n).Args
-	return timeBase{frontier: d.frontierOfSessions(n).lagging(args[1].(*expr.Const).Value.Int()), loose: !d.of(events).exact(events, args[0])}
+	return timeBase{frontier: d.frontierOfSessions(n).withLag(args[1].(*expr.Const).Value.Int()), loose: !d.propertiesOf(events).hasStrictFrontier(events, args[0])}
 }
 
-// findsEnd reports whether a node is the window function with which session() finds the last time of each session.
-func findsEnd(n *plan.Window) bool {
+// computesSessionEnd reports whether a node is the window function with which session() finds the last time of each session.
+func computesSessionEnd(n *plan.Window) bool {
 	sessions, call := sessionsOf(n.Input), &n.Calls[0]
 	return sessions != nil && call.Func.Name == "max" && call.Filter == nil && len(call.OrderBy) == 0 &&
 		len(call.PartitionBy) == len(sessions.PartitionBy)+1 && expr.Equal(call.Args[0], sessions.Args[0])
@@ -82,7 +82,7 @@ func findsEnd(n *plan.Window) bool {
 // function would have to hold a whole session in memory.
 func (d *deriver) sessionsWithEnd(n *plan.Window) *plan.Window {
 	whole := plan.Frame{End: plan.Bound{Kind: plan.UnboundedFollowing}}
-	if len(n.Calls) != 1 || !findsEnd(n) || n.Calls[0].Frame != whole || !d.of(n).bySession {
+	if len(n.Calls) != 1 || !computesSessionEnd(n) || n.Calls[0].Frame != whole || !d.propertiesOf(n).bySession {
 		return nil
 	}
 	sessions, _ := d.lower(n.Input).(*plan.Window)

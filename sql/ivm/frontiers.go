@@ -1,0 +1,152 @@
+package ivm
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/processors/op"
+	"github.com/miracledb/miracledb/sql/expr"
+)
+
+// Operators inside a plan wait for watermarks that are derived from those of the view's inputs. For example, a GROUP BY hour over the UNION
+// ALL of two streams waits for the lesser of their watermarks, truncated to the hour. A frontier is such a formula, and this file computes
+// its value while the view runs. The closer is the object that holds all watermarks of one view.
+
+// frontierValue has the current value of a frontier, which is the watermark of a value inside the plan. Operators read it through the embedded
+// op.Watermark. A gauge has no state of its own: it is computed from the watermarks of the inputs before each step of the graph.
+type frontierValue struct {
+	op.Watermark
+	index int
+	// stream is set for the watermark of an input. Any other gauge follows earlier gauges, as frontier describes.
+	stream     *eventStream
+	inputs     []int
+	lowerBound func(int64) int64
+	lag        int64
+	// lowerBoundMu guards least, which the readers of the view call during their parallel steps.
+	lowerBoundMu sync.Mutex
+	// due has a function for each operator that waits for the gauge, which reports whether the operator has work at a value of it.
+	due []func(watermark int64) bool
+}
+
+// trackFrontier returns the gauge that holds the current value of a watermark inside the plan, and makes the view follow the watermarks that it
+// depends on.
+func (c *watermarkTracker) trackFrontier(f *frontier) (_ *frontierValue, err error) {
+	if g := c.valuesByFrontier[f]; g != nil {
+		return g, nil
+	}
+	g := &frontierValue{Watermark: op.Watermark{Old: op.Before, New: op.Before}, lag: f.lag}
+	if f.relation != nil {
+		g.stream = c.addStream(f.relation, f.column)
+	}
+	for _, part := range f.inputs {
+		in, err := c.trackFrontier(part)
+		if err != nil {
+			return nil, err
+		}
+		g.inputs = append(g.inputs, in.index)
+	}
+	least := f.lowerBound
+	if least != nil && (c.zone != nil || anySubexpr(least, isLocalTime)) {
+		least, err = acrossClockChanges(least)
+	}
+	if least != nil && err == nil {
+		g.lowerBound, err = compileMonotonic(least, c.zone)
+	}
+	g.index, c.frontiers, c.valuesByFrontier[f] = len(c.frontiers), append(c.frontiers, g), g
+	return g, err
+}
+
+// compileMonotonic compiles a rising function of one time. Its result is op.Before where the function has none.
+func compileMonotonic(least expr.Expr, zone *time.Location) (func(int64) int64, error) {
+	dated := anySubexpr(least, func(e expr.Expr) bool { return columnOf(e) == 0 && e.Type().OID == row.Date })
+	f, err := expr.Compile(least)
+	env, arg := expr.InZone(zone), make(row.Row, 1)
+	return func(time int64) int64 {
+		if time == op.Before {
+			return time
+		}
+		arg[0] = row.NewTimestamp(time)
+		if dated {
+			arg[0] = row.NewDate(time)
+		}
+		if v, err := f(env, arg); err == nil && !v.IsNull() {
+			return v.Int()
+		}
+		return op.Before
+	}, err
+}
+
+// computeFrontiers computes all watermarks inside the plan, one for each gauge, given the watermark of each input.
+func (c *watermarkTracker) computeFrontiers(watermark func(*eventStream) int64) []int64 {
+	values := make([]int64, len(c.frontiers))
+	for i, g := range c.frontiers {
+		v := op.Never
+		if g.stream != nil {
+			v = watermark(g.stream)
+		}
+		for _, in := range g.inputs {
+			v = min(v, values[in])
+		}
+		if g.lowerBound != nil {
+			g.lowerBoundMu.Lock()
+			v = g.lowerBound(v)
+			g.lowerBoundMu.Unlock()
+		}
+		if v != op.Before && g.lag >= 0 {
+			v = subSaturating(v, g.lag)
+		} else if v != op.Before {
+			v = addSaturating(v, -g.lag)
+		}
+		values[i] = v
+	}
+	return values
+}
+
+// updateFrontiers sets the old and new watermarks that the operators read in the next step of the graph.
+func (c *watermarkTracker) updateFrontiers() {
+	old := c.computeFrontiers(func(s *eventStream) int64 { return s.watermark.Old })
+	for i, now := range c.computeFrontiers(func(s *eventStream) int64 { return s.watermark.New }) {
+		c.frontiers[i].Watermark = op.Watermark{Old: old[i], New: now}
+	}
+}
+
+// addDueCheck registers an operator that waits for the watermark g. due reports whether the operator has work at a value of g.
+func (c *watermarkTracker) addDueCheck(g *frontierValue, due func(watermark int64) bool) {
+	g.due = append(g.due, due)
+}
+
+// isAnyFrontierDue reports whether an operator would have work at a time of the log, without any more rows.
+func (c *watermarkTracker) isAnyFrontierDue(now int64, running Running) bool {
+	return c.isDueAt(c.predictFrontiers(now, running))
+}
+
+// isDueAt reports whether an operator would have work if the watermarks inside the plan had the given values, one for each gauge.
+func (c *watermarkTracker) isDueAt(values []int64) bool {
+	for i, v := range values {
+		if slices.ContainsFunc(c.frontiers[i].due, func(due func(int64) bool) bool { return due(v) }) {
+			return true
+		}
+	}
+	return false
+}
+
+// predictFrontiers returns the value of each watermark inside the plan at a time of the log, if no more rows arrive.
+func (c *watermarkTracker) predictFrontiers(now int64, running Running) []int64 {
+	return c.computeFrontiers(func(s *eventStream) int64 { return s.watermarkFor(s.predictReached(now, running)) })
+}
+
+// awaitSources marks the inputs from whose watermarks g is computed as inputs for which the view's windows wait.
+func (c *watermarkTracker) awaitSources(g *frontierValue, seen map[*frontierValue]bool) {
+	if seen[g] {
+		return
+	}
+	seen[g] = true
+	if g.stream != nil {
+		c.await(g.stream, 0)
+	}
+	for _, in := range g.inputs {
+		c.awaitSources(c.frontiers[in], seen)
+	}
+}
