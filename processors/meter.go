@@ -16,26 +16,26 @@ import (
 type Meter struct {
 	ctx     context.Context
 	account *limit.Account
-	share   *share // nil unless other workers of the step use the account too
+	worker  *workerMeter // nil unless other workers of the step use the account too
 }
 
-// share counts the working memory of one of the workers that run a step in parallel.
-type share struct {
+// workerMeter counts the working memory of one of the workers that run a step in parallel.
+type workerMeter struct {
 	sync.Locker
 	account *limit.Account
 	// taken is the worker's working memory, and owed is the part of it that has not been charged to the account yet. Charges are batched
 	// because workers that count each row would otherwise contend for the lock.
-	taken, owed int
+	taken, uncharged int
 }
 
-// mostOwed is the number of bytes at which a worker charges share.owed to the account.
-const mostOwed = 16 << 10
+// maxUncharged is the number of bytes at which a worker charges share.owed to the account.
+const maxUncharged = 16 << 10
 
 // WithSharedMeter returns the context for one of several parallel workers of a step. The context's Meter holds lock while it uses the step's
 // account, and its Taken and Reset refer to that worker's memory alone. A worker must not call Keep or Shrink.
 func WithSharedMeter(ctx context.Context, lock sync.Locker) context.Context {
 	if a := MeterOf(ctx).account; a != nil {
-		return context.WithValue(ctx, accountKey{}, &share{Locker: lock, account: a})
+		return context.WithValue(ctx, accountKey{}, &workerMeter{Locker: lock, account: a})
 	}
 	return ctx
 }
@@ -60,7 +60,7 @@ func MeterOf(ctx context.Context) Meter {
 	switch a := ctx.Value(accountKey{}).(type) {
 	case *limit.Account:
 		return Meter{ctx: ctx, account: a}
-	case *share:
+	case *workerMeter:
 		return Meter{ctx, a.account, a}
 	}
 	return Meter{ctx: ctx}
@@ -74,18 +74,18 @@ func (m Meter) Take(n int) error {
 	if m.account == nil {
 		return nil
 	}
-	if s := m.share; s != nil {
+	if s := m.worker; s != nil {
 		s.taken += n
-		s.owed += n
-		if s.owed < mostOwed {
+		s.uncharged += n
+		if s.uncharged < maxUncharged {
 			return nil
 		}
-		n, s.owed = s.owed, 0
+		n, s.uncharged = s.uncharged, 0
 		s.Lock()
 		defer s.Unlock()
 	}
 	err := m.account.Take(limit.Bytes(n))
-	for err != nil && m.relieved() {
+	for err != nil && m.tryFreeMemory() {
 		work := m.account.Work()
 		m.account.SetWork(0) // so that the pool is asked again
 		err = m.account.Take(work)
@@ -93,9 +93,9 @@ func (m Meter) Take(n int) error {
 	return err
 }
 
-// relieved calls the function given to WithRelief, and reports whether to ask the pool again. It gives up at once if the step needs more than
+// tryFreeMemory calls the function given to WithRelief, and reports whether to ask the pool again. It gives up at once if the step needs more than
 // the whole pool.
-func (m Meter) relieved() bool {
+func (m Meter) tryFreeMemory() bool {
 	relieve, _ := m.ctx.Value(reliefKey{}).(func() bool)
 	return relieve != nil && m.account.Work() <= m.account.Pool.Size && relieve()
 }
@@ -105,19 +105,19 @@ func (m Meter) Taken() int {
 	if m.account == nil {
 		return 0
 	}
-	if m.share != nil {
-		return m.share.taken
+	if m.worker != nil {
+		return m.worker.taken
 	}
 	return int(m.account.Work())
 }
 
 // Reset sets the working memory back to an earlier result of Taken, which frees all memory counted since.
 func (m Meter) Reset(taken int) {
-	if s := m.share; s != nil {
+	if s := m.worker; s != nil {
 		s.Lock()
 		defer s.Unlock()
-		taken, s.taken = max(int(m.account.Work())+s.owed+taken-s.taken, 0), taken
-		s.owed = 0
+		taken, s.taken = max(int(m.account.Work())+s.uncharged+taken-s.taken, 0), taken
+		s.uncharged = 0
 	}
 	if m.account != nil {
 		m.account.SetWork(limit.Bytes(taken))

@@ -23,19 +23,19 @@ func InTurn(tasks int, do func(task int) error) (err error) {
 type workersKey struct{}
 
 type offeredWorkers struct {
-	workers   Workers
-	leastRows int
+	workers Workers
+	minRows int
 }
 
-// WithWorkers returns a context under which operators with partitioned state use w for steps of at least leastRows rows.
-func WithWorkers(ctx context.Context, w Workers, leastRows int) context.Context {
-	return context.WithValue(ctx, workersKey{}, offeredWorkers{w, leastRows})
+// WithWorkers returns a context under which operators with partitioned state use w for steps of at least minRows rows.
+func WithWorkers(ctx context.Context, w Workers, minRows int) context.Context {
+	return context.WithValue(ctx, workersKey{}, offeredWorkers{w, minRows})
 }
 
 // HasWorkers reports whether ctx offers Workers to a step with the given number of rows.
 func HasWorkers(ctx context.Context, rows int) bool {
 	o, ok := ctx.Value(workersKey{}).(offeredWorkers)
-	return ok && rows >= o.leastRows
+	return ok && rows >= o.minRows
 }
 
 // WorkersOf returns the Workers for a step with the given number of rows, or InTurn if ctx offers none.

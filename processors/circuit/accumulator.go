@@ -37,18 +37,18 @@ type accumulator struct {
 	weights []int64
 	spilled Tally
 	encoded state.Rows
-	// place computes the sort keys of rows, and is nil unless the rows must come out in order. An entry then consists of the key, the row, and
+	// encodeSortKeys computes the sort keys of rows, and is nil unless the rows must come out in order. An entry then consists of the key, the row, and
 	// the key's length in 4 bytes.
-	place func(rec arrow.Record, from, to int, into *state.Rows)
+	encodeSortKeys func(rec arrow.Record, from, to int, into *state.Rows)
 	// sorting is the zero value unless place is set.
 	sorting op.Sorting
-	// most bounds the number of units in the next chunk, and 0 means no bound. last is the number of units in the latest chunk.
+	// maxUnits bounds the number of units in the next chunk, and 0 means no bound. last is the number of units in the latest chunk.
 	// A unit is one row or, if sorting.Together is set, all rows with one sort key. Only a very large unit is divided between chunks.
-	most, last int
+	maxUnits, lastUnits int
 	// unitFactor is how many times larger than usual a chunk may become before it divides a unit.
 	unitFactor limit.Bytes
-	// dividesPlace says that the latest chunk has ended among rows with the same sort key.
-	dividesPlace bool
+	// splitsSortKey says that the latest chunk has ended among rows with the same sort key.
+	splitsSortKey bool
 }
 
 func newAccumulator(schema *arrow.Schema) (*accumulator, error) {
@@ -60,8 +60,8 @@ func (a *accumulator) add(b processors.Batch) {
 	for from := 0; from < b.Len(); from += accumulatedRows {
 		ids := make([]uint32, min(accumulatedRows, b.Len()-from))
 		a.codec.Encode(b.Rows.Columns(), from, from+len(ids), &a.encoded)
-		if a.place != nil {
-			a.addPlaces(b.Rows, from)
+		if a.encodeSortKeys != nil {
+			a.addSortKeys(b.Rows, from)
 		}
 		a.rows.Upsert(&a.encoded, ids)
 		a.weights = append(a.weights, make([]int64, max(0, a.rows.IDs()-len(a.weights)))...)
@@ -76,11 +76,11 @@ func (a *accumulator) add(b processors.Batch) {
 	}
 }
 
-// addPlaces adds its sort key to each row in a.encoded. Those are the rows of rec from the index from on.
-func (a *accumulator) addPlaces(rec arrow.Record, from int) {
+// addSortKeys adds its sort key to each row in a.encoded. Those are the rows of rec from the index from on.
+func (a *accumulator) addSortKeys(rec arrow.Record, from int) {
 	var places, entries state.Rows
 	var entry []byte
-	a.place(rec, from, from+a.encoded.Len(), &places)
+	a.encodeSortKeys(rec, from, from+a.encoded.Len(), &places)
 	entries.Reset(0)
 	for i := range places.Len() {
 		entry = append(append(entry[:0], places.Row(i)...), a.encoded.Row(i)...)
@@ -91,8 +91,8 @@ func (a *accumulator) addPlaces(rec arrow.Record, from int) {
 	a.encoded = entries
 }
 
-func (a *accumulator) split(entry []byte) (place, row []byte) {
-	if a.place == nil {
+func (a *accumulator) split(entry []byte) (sortKey, row []byte) {
+	if a.encodeSortKeys == nil {
 		return nil, entry
 	}
 	end := len(entry) - 4
@@ -106,7 +106,7 @@ func (a *accumulator) memory() limit.Bytes {
 
 func (a *accumulator) eachInMemory(fn func(entry []byte, weight int64) error) error {
 	ids := a.rows.Used()
-	if a.place != nil {
+	if a.encodeSortKeys != nil {
 		a.rows.SortIDs(ids)
 	}
 	for _, id := range ids {
@@ -140,10 +140,10 @@ func (a *accumulator) spill(open func() Tally) error {
 // accumulator that has never spilled or lost a row are in the order of their arrival.
 func (a *accumulator) each(sign int64, size limit.Bytes, yield func(processors.Batch) error) error {
 	var c chunk
-	flush := func(dividesPlace bool) error {
+	flush := func(splitsSortKey bool) error {
 		b := c.decode(a)
 		defer b.Release()
-		a.last, a.dividesPlace = c.units, dividesPlace
+		a.lastUnits, a.splitsSortKey = c.units, splitsSortKey
 		c = chunk{ends: c.ends[:0]}
 		return yield(b)
 	}
@@ -151,16 +151,16 @@ func (a *accumulator) each(sign int64, size limit.Bytes, yield func(processors.B
 		if weight*sign < 0 {
 			return nil
 		}
-		place, row := a.split(entry)
-		hasPlace := len(c.ends) > 0 && bytes.Equal(place, c.lastPlace)
-		joinsUnit := a.sorting.Together && hasPlace
+		sortKey, row := a.split(entry)
+		hasSameKey := len(c.ends) > 0 && bytes.Equal(sortKey, c.lastSortKey)
+		joinsUnit := a.sorting.Together && hasSameKey
 		if len(c.ends) > 0 && c.isFull(a, joinsUnit, size) {
-			if err := flush(hasPlace); err != nil {
+			if err := flush(hasSameKey); err != nil {
 				return err
 			}
 		}
 		if !joinsUnit || c.units == 0 {
-			c.lastPlace = append(c.lastPlace[:0], place...)
+			c.lastSortKey = append(c.lastSortKey[:0], sortKey...)
 			c.units++
 		}
 		c.values = append(c.values, row...)
@@ -185,8 +185,8 @@ type chunk struct {
 	ends    []int
 	weights []int64
 	units   int
-	// lastPlace is the sort key of the last row.
-	lastPlace []byte
+	// lastSortKey is the sort key of the last row.
+	lastSortKey []byte
 }
 
 // isFull reports whether the next row should begin another chunk. joinsUnit says that the row should stay with the previous row, which has
@@ -199,7 +199,7 @@ func (c *chunk) isFull(a *accumulator, joinsUnit bool, size limit.Bytes) bool {
 	case size == 0:
 		return len(c.ends) >= accumulatedRows
 	}
-	return footprint >= size || c.units == a.most
+	return footprint >= size || c.units == a.maxUnits
 }
 
 func (c *chunk) decode(a *accumulator) processors.Batch {

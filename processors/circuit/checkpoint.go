@@ -19,9 +19,9 @@ import (
 const (
 	magic         = "MIRACLEC"
 	formatVersion = 1
-	// withEvicted is the format version of a circuit with evicted state. A release that reads only formatVersion would overlook some of that
+	// versionWithEvicted is the format version of a circuit with evicted state. A release that reads only formatVersion would overlook some of that
 	// state.
-	withEvicted = 2
+	versionWithEvicted = 2
 )
 
 // hash identifies the plan by Graph.Variant, the descriptions (labels) of the operators, their connections, and the output columns. A
@@ -53,14 +53,14 @@ func (c *Circuit) Checkpoint(w io.Writer) error {
 		return c.broken
 	}
 	version := byte(formatVersion)
-	if slices.ContainsFunc(c.nodes, func(n node) bool { return n.attached }) {
-		version = withEvicted
+	if slices.ContainsFunc(c.nodes, func(n node) bool { return n.usesDisk }) {
+		version = versionWithEvicted
 	}
 	if _, err := w.Write(append([]byte(magic), version)); err != nil {
 		return err
 	}
 	head := state.NewWriter(w)
-	head.Uint(c.plan)
+	head.Uint(c.planHash)
 	head.Bytes(c.position.AppendBinary(nil))
 	if err := head.Close(); err != nil {
 		return err
@@ -80,7 +80,7 @@ func (n *node) checkpoint(w io.Writer) error {
 	switch {
 	case !ok:
 		return nil
-	case n.attached:
+	case n.usesDisk:
 		return s.Checkpoint(w)
 	}
 	return n.saver.Checkpoint(s, w)
@@ -93,8 +93,8 @@ func (c *Circuit) Restore(in io.Reader) error {
 	if _, err := io.ReadFull(r, start); err != nil || string(start[:len(magic)]) != magic {
 		return errs.New(errs.Corrupt, "not a circuit checkpoint")
 	}
-	if v := start[len(magic)]; v != formatVersion && v != withEvicted {
-		return errs.New(errs.Conflict, "a circuit's checkpoint of format %d, want at most %d", v, withEvicted)
+	if v := start[len(magic)]; v != formatVersion && v != versionWithEvicted {
+		return errs.New(errs.Conflict, "a circuit's checkpoint of format %d, want at most %d", v, versionWithEvicted)
 	}
 	head := state.NewReader(r)
 	plan := uint64(head.Int())
@@ -102,7 +102,7 @@ func (c *Circuit) Restore(in io.Reader) error {
 	if err := head.Close(); err != nil {
 		return err
 	}
-	if plan != c.plan {
+	if plan != c.planHash {
 		return errs.New(errs.Conflict, "the checkpoint belongs to another plan of the view")
 	}
 	position, err := delta.DecodePosition(at)

@@ -30,39 +30,39 @@ func (g *Graph) LabelBytes() int { return g.labels }
 
 // node is an operator of the circuit, or an input that supplies the changes of a relation.
 type node struct {
-	operator  processors.Operator // nil for an input
-	relation  delta.RelationID    // the relation that an input reads
-	columns   []int               // the columns that an input takes, or nil for all
-	taken     arrow.Record        // the rows of an input in the running step, with all columns
-	key       *key                // the primary key of an input's relation, or nil
-	width     rowWidth            // the width of an input's rows after its maps
-	inputs    []Wire
-	readers   int
-	label     string
-	rows      int64       // the number of rows emitted in all steps
-	usage     Usage       // the time taken in all steps
-	inherited bool        // its state comes from another circuit
-	memory    limit.Bytes // the size of its state when last measured
-	attached  bool        // it has a store on disk, and may have evicted state there
-	read      int         // the bytes that it has read from disk
-	resident  limit.Bytes // what stayed in memory at the last eviction
-	saver     op.Saver
+	operator            processors.Operator // nil for an input
+	relation            delta.RelationID    // the relation that an input reads
+	columns             []int               // the columns that an input takes, or nil for all
+	inputRows           arrow.Record        // the rows of an input in the running step, with all columns
+	key                 *key                // the primary key of an input's relation, or nil
+	width               rowWidth            // the width of an input's rows after its maps
+	inputs              []Wire
+	readers             int
+	label               string
+	rows                int64       // the number of rows emitted in all steps
+	usage               Usage       // the time taken in all steps
+	inherited           bool        // its state comes from another circuit
+	memory              limit.Bytes // the size of its state when last measured
+	usesDisk            bool        // it has a store on disk, and may have evicted state there
+	diskBytesRead       int         // the bytes that it has read from disk
+	memoryAfterEviction limit.Bytes // what stayed in memory at the last eviction
+	saver               op.Saver
 	// firstRow is the index of the first row being processed, while the operator takes a batch of input a few rows at a time: see
-	// stepPaced.
+	// stepInSlices.
 	firstRow int
-	// needsWhole says that the node's output must not be passed on in several pieces, because a later operator needs the whole tick at
+	// needsSingleBatch says that the node's output must not be passed on in several pieces, because a later operator needs the whole tick at
 	// once. reachesState says that some later operator has state.
-	needsWhole, reachesState bool
-	// comesFirst says that the node helps to compute the right input of an op.Lookup or an op.Threshold, such as a table or the clock. That
+	needsSingleBatch, reachesState bool
+	// stepsEarly says that the node helps to compute the right input of an op.Lookup or an op.Threshold, such as a table or the clock. That
 	// input must be complete before any left row arrives, so the node is stepped early.
-	comesFirst bool
+	stepsEarly bool
 	// loop is the last node of the recursive query to which the node belongs, or 0: see loop.go.
 	loop Wire
 	// stepping is set during the operator's Step, when its state cannot be evicted.
 	stepping bool
-	// hasRight is set once the operator has received its right input together with a part of its left input in the running step, so that it
+	// hasRightInput is set once the operator has received its right input together with a part of its left input in the running step, so that it
 	// does not receive that input twice: see takesRightFirst.
-	hasRight bool
+	hasRightInput bool
 }
 
 // Input adds a node that supplies the changes of a relation, with the given columns in that order, or with all columns if columns is nil.
@@ -96,23 +96,23 @@ func (g *Graph) Add(operator processors.Operator, label string, inputs ...Wire) 
 type Circuit struct {
 	variant string
 
-	nodes       []node
-	order       []int // the indexes of the nodes, in the order in which they are stepped
-	output      Wire
-	view        delta.RelationID
-	schema      *arrow.Schema
-	plan        uint64
-	position    delta.Position
-	broken      error
-	merge       *op.Consolidator
-	step        op.Reporting
-	memory      limit.Bytes // the size of the state of all nodes
-	disk        Disk
-	filling     bool
-	sizes       Sizes
-	outputPiece limit.Bytes // the Piece that SetSizes was given
-	accumulated accumulation
-	tail        tail
+	nodes        []node
+	order        []int // the indexes of the nodes, in the order in which they are stepped
+	output       Wire
+	view         delta.RelationID
+	schema       *arrow.Schema
+	planHash     uint64
+	position     delta.Position
+	broken       error
+	consolidator *op.Consolidator
+	step         op.Reporting
+	memory       limit.Bytes // the size of the state of all nodes
+	disk         Disk
+	filling      bool
+	sizes        Sizes
+	outputPiece  limit.Bytes // the Piece that SetSizes was given
+	accumulated  accumulation
+	tail         tail
 }
 
 // New returns an empty circuit for a view. The view's rows are the output of the node output, and have the given schema.
@@ -121,9 +121,9 @@ func New(g *Graph, output Wire, view delta.RelationID, schema *arrow.Schema) (*C
 	if err != nil {
 		return nil, err
 	}
-	c := &Circuit{variant: g.Variant, nodes: g.nodes, output: output, view: view, schema: schema, merge: merge}
+	c := &Circuit{variant: g.Variant, nodes: g.nodes, output: output, view: view, schema: schema, consolidator: merge}
 	c.nodes[output].readers++
-	c.plan = c.hash()
+	c.planHash = c.hash()
 	c.connectFaults()
 	c.assumeWidths()
 	c.planPieces()
@@ -151,7 +151,9 @@ func (c *Circuit) Skip(to delta.Position) { c.position = to }
 func (c *Circuit) View() delta.RelationID { return c.view }
 
 // Consolidate adds up the weights of equal rows, so that the concatenated results of several steps become the result of one step.
-func (c *Circuit) Consolidate(b processors.Batch) processors.Batch { return c.merge.Consolidate(b) }
+func (c *Circuit) Consolidate(b processors.Batch) processors.Batch {
+	return c.consolidator.Consolidate(b)
+}
 
 // Schema is the view's columns.
 func (c *Circuit) Schema() *arrow.Schema { return c.schema }
@@ -172,7 +174,7 @@ func (c *Circuit) Memory() limit.Bytes { return c.memory }
 // Discard frees the state. The circuit returns reason from then on.
 func (c *Circuit) Discard(reason error) {
 	c.accumulated.close()
-	c.nodes, c.merge, c.memory, c.broken = nil, nil, 0, reason
+	c.nodes, c.consolidator, c.memory, c.broken = nil, nil, 0, reason
 }
 
 // input selects the columns that an input node takes from a change of its relation. It remembers the whole rows for describing faults.
@@ -185,9 +187,9 @@ func (n *node) input(d processors.Batch) (processors.Batch, error) {
 			return processors.Batch{}, errs.New(errs.Internal, "a delta of relation %d has %d columns, but column %d is wanted", n.relation, d.Rows.NumCols(), c+1)
 		}
 	}
-	n.taken = d.Rows
+	n.inputRows = d.Rows
 	if n.key != nil {
-		n.key.rows, n.key.places = d.Rows, n.key.columns
+		n.key.rows, n.key.indexes = d.Rows, n.key.columns
 	}
 	return op.Columns(d, n.columns), nil
 }

@@ -60,7 +60,7 @@ func (n *node) evictor() op.Evictor {
 
 func (c *Circuit) attach(i int) error {
 	n := &c.nodes[i]
-	if n.attached {
+	if n.usesDisk {
 		return nil
 	}
 	d, err := c.openDisk(i)
@@ -68,7 +68,7 @@ func (c *Circuit) attach(i int) error {
 		return err
 	}
 	n.evictor().Attach(d)
-	n.attached = true
+	n.usesDisk = true
 	return nil
 }
 
@@ -79,7 +79,7 @@ func (c *Circuit) openDisk(i int) (op.Disk, error) {
 		return op.Disk{}, err
 	}
 	take := func(bytes int) error {
-		c.nodes[i].read += bytes
+		c.nodes[i].diskBytesRead += bytes
 		return c.step.Meter.Take(bytes)
 	}
 	return op.NewDisk(state.NewCold(backing, i, int(min(c.disk.Large, math.MaxInt32)), take)), nil
@@ -91,7 +91,7 @@ func (c *Circuit) restore(i int, r *bufio.Reader) error {
 	if !c.disk.EvictsRestored || n.evictor() == nil {
 		return n.restore(r)
 	}
-	if err := n.partitionLike(r); err != nil {
+	if err := n.partitionLikeCheckpoint(r); err != nil {
 		return err
 	}
 	p, isPartitioned := n.operator.(*op.Partitioned)
@@ -111,19 +111,19 @@ func (c *Circuit) restore(i int, r *bufio.Reader) error {
 	return c.evict(i)
 }
 
-// evictable estimates how much memory evicting a node would free. The state that stayed in memory after the last eviction would only be
+// evictableBytes estimates how much memory evicting a node would free. The state that stayed in memory after the last eviction would only be
 // encoded again, so the result is 0 until the node's state has grown by half.
-func (c *Circuit) evictable(n *node) limit.Bytes {
-	if c.disk.Open == nil || n.evictor() == nil || n.stepping || n.inherited && c.filling || n.memory < n.resident+n.resident/2 {
+func (c *Circuit) evictableBytes(n *node) limit.Bytes {
+	if c.disk.Open == nil || n.evictor() == nil || n.stepping || n.inherited && c.filling || n.memory < n.memoryAfterEviction+n.memoryAfterEviction/2 {
 		return 0
 	}
-	return n.memory - n.resident
+	return n.memory - n.memoryAfterEviction
 }
 
 // Movable is about how much memory Evict frees.
 func (c *Circuit) Movable() (sum limit.Bytes) {
 	for i := range c.nodes {
-		sum += c.evictable(&c.nodes[i])
+		sum += c.evictableBytes(&c.nodes[i])
 	}
 	return sum
 }
@@ -149,7 +149,7 @@ func (c *Circuit) Evict() error {
 		// Small operators stay in memory. Such an operator, for example an aggregate over a large join, is likely to be read again at once.
 		small := c.Evictable() / limit.Bytes(4*len(c.nodes)+1)
 		for i := range c.nodes {
-			if c.evictable(&c.nodes[i]) > small {
+			if c.evictableBytes(&c.nodes[i]) > small {
 				if err := c.evict(i); err != nil {
 					return err
 				}
@@ -173,20 +173,20 @@ func (c *Circuit) evict(i int) error {
 	n := &c.nodes[i]
 	n.evictor().Evict()
 	if p, ok := n.operator.(*op.Partitioned); ok {
-		n.operator, n.attached = p.Whole(), false
+		n.operator, n.usesDisk = p.Whole(), false
 	}
 	c.measure(n)
-	n.resident = n.memory
+	n.memoryAfterEviction = n.memory
 	return c.attach(i)
 }
 
-// account counts the output of a node's step and the growth of its state. It evicts the state when they do not fit.
-func (c *Circuit) account(i, output int) error {
+// chargeMemory counts the output of a node's step and the growth of its state. It evicts the state when they do not fit.
+func (c *Circuit) chargeMemory(i, output int) error {
 	n, meter := &c.nodes[i], c.step.Meter
 	taken := meter.Taken()
 	err := meter.Take(output + int(max(c.measure(n), 0)))
 	switch {
-	case (err != nil || c.disk.Always) && c.evictable(n) >= max(c.disk.Least, 1):
+	case (err != nil || c.disk.Always) && c.evictableBytes(n) >= max(c.disk.Least, 1):
 		err = c.evict(i)
 	case err != nil && c.Evictable() > 0:
 		err = c.Evict()

@@ -19,8 +19,8 @@ type key struct {
 	columns  []int
 	describe op.Describer
 	// rows is the batch that the input has taken in the running step, and places has the indexes of the key's columns in that batch.
-	rows   arrow.Record
-	places []int
+	rows    arrow.Record
+	indexes []int
 }
 
 // Key declares the primary key of an input's relation, by which faults name its rows. describe formats the values of those columns.
@@ -37,23 +37,23 @@ func (g *Graph) Describe(w Wire, describe op.Describer) {
 type tail struct {
 	// first is the first of those operators, or -1 if there is none.
 	first Wire
-	// gate is the function that SelectResults has set, or nil.
-	gate func(processors.Batch) processors.Batch
+	// filter is the function that SelectResults has set, or nil.
+	filter func(processors.Batch) processors.Batch
 	// rows is the last batch that has entered these operators in the running step. It is kept for describing faults.
 	rows processors.Batch
 }
 
 // SelectResults makes the following steps compute their last maps and filters only for the rows that gate returns, or for all if it is nil.
-func (c *Circuit) SelectResults(gate func(processors.Batch) processors.Batch) { c.tail.gate = gate }
+func (c *Circuit) SelectResults(gate func(processors.Batch) processors.Batch) { c.tail.filter = gate }
 
 // enter returns the rows of a batch for which the circuit's last maps and filters run (see SelectResults), and remembers them for
 // describing faults. The caller releases the result.
 func (t *tail) enter(b processors.Batch) processors.Batch {
 	t.rows.Release()
-	if t.gate == nil {
+	if t.filter == nil {
 		t.rows = b.Retain()
 	} else {
-		t.rows = t.gate(b)
+		t.rows = t.filter(b)
 	}
 	return t.rows.Retain()
 }
@@ -78,8 +78,8 @@ func (c *Circuit) connectFaults() {
 // because a later piece of the same change may still retract the fault.
 type fatalFaults []processors.Fault
 
-// mostFatalFaults is the number of faults at which the step fails without waiting for its end.
-const mostFatalFaults = 1024
+// maxFatalFaults is the number of faults at which the step fails without waiting for its end.
+const maxFatalFaults = 1024
 
 func (s *fatalFaults) add(f processors.Fault) error {
 	i := slices.IndexFunc(*s, func(k processors.Fault) bool { return k.Operator == f.Operator && k.Identity == f.Identity })
@@ -91,7 +91,7 @@ func (s *fatalFaults) add(f processors.Fault) error {
 	case f.Weight > 0:
 		*s = append(*s, f)
 	}
-	if len(*s) == mostFatalFaults {
+	if len(*s) == maxFatalFaults {
 		return s.first()
 	}
 	return nil
@@ -117,8 +117,8 @@ func (c *Circuit) endStep() {
 	c.tail.rows.Release()
 	c.tail.rows = processors.Batch{}
 	for i := range c.nodes {
-		c.nodes[i].hasRight, c.nodes[i].taken = false, nil
-		c.nodes[i].width.learn()
+		c.nodes[i].hasRightInput, c.nodes[i].inputRows = false, nil
+		c.nodes[i].width.updateEstimate()
 		if b, ok := c.nodes[i].operator.(op.Buffering); ok {
 			b.FreeBuffers()
 		}
@@ -133,7 +133,7 @@ func (c *Circuit) endStep() {
 func (c *Circuit) FindResultOperators(hasResults func(delta.RelationID) bool) map[int]bool {
 	found := map[int]bool{}
 	for i := range c.nodes {
-		switch n := &c.nodes[i]; n.kind().(type) {
+		switch n := &c.nodes[i]; n.baseOperator().(type) {
 		case nil:
 			found[i] = hasResults(n.relation)
 		case *op.Lookup, *op.Threshold: // They pass on the rows of their first input.
@@ -179,7 +179,7 @@ func (c *Circuit) trace(w Wire, row int) (op.Origin, bool) {
 	if n.key == nil {
 		return op.Origin{}, false
 	}
-	keys := op.Columns(processors.Batch{Rows: n.key.rows}, n.key.places)
+	keys := op.Columns(processors.Batch{Rows: n.key.rows}, n.key.indexes)
 	return op.Origin{Relation: n.relation, Key: keys.Rows, Index: row, Describe: n.key.describe}, true
 }
 
@@ -192,14 +192,14 @@ func (c *Circuit) locate(operator, row int) processors.InputRow {
 		return processors.InputRow{Rows: c.tail.rows.Rows, Index: row}
 	}
 	for _, i := range c.order[:max(slices.Index(c.order, operator), 0)] {
-		if c.nodes[i].waits() {
+		if c.nodes[i].defersOutput() {
 			return processors.InputRow{}
 		}
 	}
-	if n.taken == nil {
+	if n.inputRows == nil {
 		return processors.InputRow{}
 	}
-	return processors.InputRow{Relation: n.relation, Rows: n.taken, Index: row}
+	return processors.InputRow{Relation: n.relation, Rows: n.inputRows, Index: row}
 }
 
 // readWithKey reads all rows of an input together with its key, and yields the input's own columns.
@@ -216,7 +216,7 @@ func (n *node) readWithKey(read Source, yield func(processors.Batch) error) erro
 		return places
 	}
 	own := placesOf(n.columns)
-	n.key.places = placesOf(n.key.columns)
+	n.key.indexes = placesOf(n.key.columns)
 	return read(n.relation, all, func(b processors.Batch) error {
 		if b.Len() == 0 {
 			return yield(b)

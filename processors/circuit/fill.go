@@ -15,8 +15,8 @@ import (
 // This file is the backfill of a new circuit: it computes the operators' state and the view's first rows from the rows that the inputs
 // already have. Those may exceed memory, so they pass through the circuit in batches of a bounded size, called pieces.
 
-// heldPiece bounds the size of the batches in which Fill passes on output that it has held back until it could no longer be retracted.
-const heldPiece = 256 * limit.KiB
+// heldPieceBytes bounds the size of the batches in which Fill passes on output that it has held back until it could no longer be retracted.
+const heldPieceBytes = 256 * limit.KiB
 
 // collectedPieces bounds the input that Fill collects for one step of an operator, in multiples of Sizes.Piece.
 const collectedPieces = 2
@@ -39,9 +39,9 @@ func (c *Circuit) Fill(ctx context.Context, at delta.Position, read Source, yiel
 		c.position, c.broken, c.filling = at, err, false
 	}()
 	c.filling = true
-	f := &filler{Circuit: c, at: at, read: read, yield: yield, meter: processors.MeterOf(ctx), wanted: c.wanted(), done: make([]bool, len(c.nodes)),
-		divided: make([]bool, len(c.nodes)), held: map[Wire]*accumulator{}, waiting: map[Wire]*pieces{}, paces: map[inputOf]int{}}
-	defer func() { closeAll(slices.Collect(maps.Values(f.held))) }()
+	f := &filler{Circuit: c, at: at, read: read, yield: yield, meter: processors.MeterOf(ctx), needed: c.findNeededNodes(), done: make([]bool, len(c.nodes)),
+		takesSeveralSteps: make([]bool, len(c.nodes)), heldOutput: map[Wire]*accumulator{}, collectedInput: map[Wire]*pieces{}, sliceRows: map[inputOf]int{}}
+	defer func() { closeAll(slices.Collect(maps.Values(f.heldOutput))) }()
 	defer c.accumulated.close()
 	c.beginStep(ctx)
 	defer c.endStep()
@@ -60,7 +60,7 @@ func (c *Circuit) Fill(ctx context.Context, at delta.Position, read Source, yiel
 
 // Unread lists the relations that Fill will read, once for each scan. Relations that only inherited state depends on are not among them.
 func (c *Circuit) Unread() (ids []delta.RelationID) {
-	for i, wanted := range c.wanted() {
+	for i, wanted := range c.findNeededNodes() {
 		if n := &c.nodes[i]; wanted && n.operator == nil {
 			ids = append(ids, n.relation)
 		}
@@ -68,8 +68,8 @@ func (c *Circuit) Unread() (ids []delta.RelationID) {
 	return ids
 }
 
-// wanted marks the nodes whose whole output Fill needs.
-func (c *Circuit) wanted() []bool {
+// findNeededNodes marks the nodes whose whole output Fill needs.
+func (c *Circuit) findNeededNodes() []bool {
 	wanted := make([]bool, len(c.nodes))
 	wanted[c.output] = true
 	for i, n := range slices.Backward(c.nodes) {
@@ -87,16 +87,16 @@ type filler struct {
 	read  Source
 	yield func(processors.Batch) error
 	meter processors.Meter
-	// wanted marks the nodes whose whole output is needed, and done those that have delivered it.
-	wanted, done []bool
-	// divided marks the operators that take even their last input in several steps, so that a later step may retract their output.
-	divided []bool
-	// held has, by node, the output that is not passed on yet because later input may still retract it.
-	held map[Wire]*accumulator
-	// waiting has, by node, the input that feed collects so that a costly operator takes fewer steps.
-	waiting map[Wire]*pieces
-	// paces has, for each input of an operator, the number of rows to feed in its next step: see stepPaced.
-	paces map[inputOf]int
+	// needed marks the nodes whose whole output is needed, and done those that have delivered it.
+	needed, done []bool
+	// takesSeveralSteps marks the operators that take even their last input in several steps, so that a later step may retract their output.
+	takesSeveralSteps []bool
+	// heldOutput has, by node, the output that is not passed on yet because later input may still retract it.
+	heldOutput map[Wire]*accumulator
+	// collectedInput has, by node, the input that feed collects so that a costly operator takes fewer steps.
+	collectedInput map[Wire]*pieces
+	// sliceRows has, for each input of an operator, the number of rows to feed in its next step: see stepInSlices.
+	sliceRows map[inputOf]int
 }
 
 // pieces collects the batches that wait for an operator, with one list for each of its inputs.
@@ -133,19 +133,19 @@ func (f *filler) complete(ctx context.Context, w Wire) error {
 		taken := f.meter.Taken()
 		if err := n.operator.(processors.Replayer).Replay(func(b processors.Batch) error {
 			f.meter.Reset(taken) // what the operator has read from disk is state now
-			if err := f.keep(w); err != nil {
+			if err := f.chargeState(w); err != nil {
 				return err
 			}
 			return push(b)
 		}); err != nil {
 			return err
 		}
-		return f.keep(w)
+		return f.chargeState(w)
 	}
-	if held := f.held[w]; held != nil {
-		delete(f.held, w)
+	if held := f.heldOutput[w]; held != nil {
+		delete(f.heldOutput, w)
 		defer held.close()
-		return held.each(0, min(f.sizes.Piece, heldPiece), push)
+		return held.each(0, min(f.sizes.Piece, heldPieceBytes), push)
 	}
 	return nil
 }
@@ -154,7 +154,7 @@ func (f *filler) complete(ctx context.Context, w Wire) error {
 // then.
 func (f *filler) feedRest(ctx context.Context, w Wire) error {
 	n := &f.nodes[w]
-	if !f.sorts(n) { // Constants and aggregates without groups have an output without any input.
+	if !f.sortsInput(n) { // Constants and aggregates without groups have an output without any input.
 		return f.feed(ctx, w, make([]processors.Batch, len(n.inputs)))
 	}
 	for k := range slices.Backward(n.inputs) {
@@ -175,14 +175,14 @@ func (f *filler) feedSorted(ctx context.Context, w Wire, input int) error {
 		// This is a correlated subquery. Each outer row may read the subquery's rows from disk, so the rows are fed a few at a time.
 		return sorted.each(0, f.sizes.Piece, func(chunk processors.Batch) error {
 			in[input] = chunk
-			return f.stepPaced(ctx, w, in)
+			return f.stepInSlices(ctx, w, in)
 		})
 	}
 	chunked := f.nodes[w].operator.(op.Chunked)
 	chunked.BeginChunks()
 	defer chunked.EndChunks()
 	step := func(chunk processors.Batch) error {
-		f.divided[w] = !sorted.sorting.Causal || sorted.dividesPlace
+		f.takesSeveralSteps[w] = !sorted.sorting.Causal || sorted.splitsSortKey
 		_, err := f.stepRows(ctx, w, []processors.Batch{chunk}, 0, chunk.Len())
 		return err
 	}
@@ -202,7 +202,7 @@ func (f *filler) push(ctx context.Context, w Wire, b processors.Batch) error {
 	}
 	for i := w + 1; int(i) < len(f.nodes); i++ {
 		n := &f.nodes[i]
-		if !f.wanted[i] || n.inherited || !slices.Contains(n.inputs, w) {
+		if !f.needed[i] || n.inherited || !slices.Contains(n.inputs, w) {
 			continue
 		}
 		in := make([]processors.Batch, len(n.inputs))
@@ -224,32 +224,32 @@ func (f *filler) feed(ctx context.Context, w Wire, in []processors.Batch) error 
 	if _, ends := operator.(loopEnd); ends {
 		return f.feedEnd(ctx, w, in)
 	}
-	if f.sorts(&f.nodes[w]) {
+	if f.sortsInput(&f.nodes[w]) {
 		if err := f.accumulate(int(w), in); err != nil {
 			return err
 		}
-		return f.keep(w)
+		return f.chargeState(w)
 	}
 	s, stateful := operator.(processors.Stateful)
 	_, loads := operator.(processors.Loader)
 	monotone, _ := operator.(processors.Monotone)
-	if !stateful || loads || f.nodes[w].multiplies() || monotone != nil && monotone.Monotone(0) {
-		return f.stepPaced(ctx, w, in)
+	if !stateful || loads || f.nodes[w].multipliesRows() || monotone != nil && monotone.Monotone(0) {
+		return f.stepInSlices(ctx, w, in)
 	}
 	// A step of this operator may cost as much as its whole state. Its input is therefore collected until there are as many rows as the state
 	// has entries, which keeps the total cost linear, or until it takes the memory of several pieces.
-	if f.waiting[w] == nil {
-		f.waiting[w] = &pieces{batches: make([][]processors.Batch, len(in))}
+	if f.collectedInput[w] == nil {
+		f.collectedInput[w] = &pieces{batches: make([][]processors.Batch, len(in))}
 	}
-	p := f.waiting[w]
+	p := f.collectedInput[w]
 	for k, b := range in {
 		p.batches[k], p.rows, p.bytes = append(p.batches[k], b.Retain()), p.rows+b.Len(), p.bytes+b.Bytes()
 	}
 	isFull := f.sizes.Piece > 0 && limit.Bytes(p.bytes) >= collectedPieces*f.sizes.Piece
-	if entries, _ := s.Size(); p.rows < entries && !isFull && !f.final(w) {
-		return f.keep(w)
+	if entries, _ := s.Size(); p.rows < entries && !isFull && !f.isOutputFinal(w) {
+		return f.chargeState(w)
 	}
-	delete(f.waiting, w)
+	delete(f.collectedInput, w)
 	for k, batches := range p.batches {
 		var err error
 		if in[k], err = (op.Union{}).Step(ctx, f.at, batches); err != nil {
@@ -260,15 +260,15 @@ func (f *filler) feed(ctx context.Context, w Wire, in []processors.Batch) error 
 			b.Release()
 		}
 	}
-	if !f.nodes[w].attached {
+	if !f.nodes[w].usesDisk {
 		_, err := f.step(ctx, w, in)
 		return err
 	}
-	f.divided[w] = true
+	f.takesSeveralSteps[w] = true
 	for k, b := range slices.Backward(in) {
 		one := make([]processors.Batch, len(in))
 		one[k] = b
-		if err := f.stepPaced(ctx, w, one); err != nil {
+		if err := f.stepInSlices(ctx, w, one); err != nil {
 			return err
 		}
 	}
@@ -279,15 +279,15 @@ func (f *filler) feed(ctx context.Context, w Wire, in []processors.Batch) error 
 func (f *filler) step(ctx context.Context, w Wire, in []processors.Batch) (_ int, err error) {
 	taken := f.meter.Taken()
 	defer f.meter.Reset(taken)
-	laps := startLaps(ctx)
+	timer := startOperatorTimer(ctx)
 	var out processors.Batch
 	passed := 0
 	if l, ok := f.nodes[w].operator.(processors.Loader); ok {
 		err = l.Load(in)
 	} else {
-		out, passed, err = f.nodes[w].step(ctx, f.at, in, f.sizes.Piece, func(b processors.Batch) error { return f.pass(ctx, w, b) })
+		out, passed, err = f.nodes[w].step(ctx, f.at, in, f.sizes.Piece, func(b processors.Batch) error { return f.pushOrHold(ctx, w, b) })
 	}
-	laps.charge(&f.nodes[w])
+	timer.charge(&f.nodes[w])
 	if err != nil {
 		return 0, err
 	}
@@ -297,53 +297,53 @@ func (f *filler) step(ctx context.Context, w Wire, in []processors.Batch) (_ int
 	if err := f.meter.Take(out.Bytes()); err != nil {
 		return 0, err
 	}
-	if err := f.keep(w); err != nil {
+	if err := f.chargeState(w); err != nil {
 		return 0, err
 	}
-	return passed + max(out.Bytes(), 8*out.Len()), f.pass(ctx, w, out)
+	return passed + max(out.Bytes(), 8*out.Len()), f.pushOrHold(ctx, w, out)
 }
 
-// pass gives an operator's output to its readers, or holds it back while later input may still retract it.
-func (f *filler) pass(ctx context.Context, w Wire, out processors.Batch) error {
-	if out.Len() == 0 || f.held[w] == nil && f.final(w) && !f.divided[w] {
+// pushOrHold gives an operator's output to its readers, or holds it back while later input may still retract it.
+func (f *filler) pushOrHold(ctx context.Context, w Wire, out processors.Batch) error {
+	if out.Len() == 0 || f.heldOutput[w] == nil && f.isOutputFinal(w) && !f.takesSeveralSteps[w] {
 		return f.push(ctx, w, out)
 	}
-	if f.held[w] == nil {
+	if f.heldOutput[w] == nil {
 		held, err := newAccumulator(out.Rows.Schema())
 		if err != nil {
 			return err
 		}
-		f.held[w] = held
+		f.heldOutput[w] = held
 	}
-	f.held[w].add(out)
-	return f.keep(w)
+	f.heldOutput[w].add(out)
+	return f.chargeState(w)
 }
 
-// keep counts the state after an operator has taken input, together with the rows that wait between operators. It evicts what does not fit.
-func (f *filler) keep(w Wire) error {
+// chargeState counts the state after an operator has taken input, together with the rows that wait between operators. It evicts what does not fit.
+func (f *filler) chargeState(w Wire) error {
 	// State cannot be evicted in the middle of the operator's step, so its growth is counted only afterwards.
 	if n := &f.nodes[w]; !n.stepping {
 		f.measure(n)
 	}
-	err := f.meter.Keep(f.memory + f.between())
+	err := f.meter.Keep(f.memory + f.bufferedBytes())
 	if err == nil && !f.disk.Always {
 		return nil
 	}
-	for _, held := range f.held {
+	for _, held := range f.heldOutput {
 		if err := f.spillLarge(held); err != nil {
 			return err
 		}
 	}
-	return f.FitState(f.meter, f.between())
+	return f.FitState(f.meter, f.bufferedBytes())
 }
 
-// between is the memory of the rows that wait between operators.
-func (f *filler) between() limit.Bytes {
+// bufferedBytes is the memory of the rows that wait between operators.
+func (f *filler) bufferedBytes() limit.Bytes {
 	size := limit.Bytes(f.accumulated.bytes)
-	for _, s := range f.held {
+	for _, s := range f.heldOutput {
 		size += s.memory()
 	}
-	for _, p := range f.waiting {
+	for _, p := range f.collectedInput {
 		size += limit.Bytes(p.bytes)
 	}
 	return size
@@ -369,11 +369,11 @@ func (c *Circuit) FitState(meter processors.Meter, other limit.Bytes) error {
 	return err
 }
 
-// final reports whether an operator's output is final, because no input that it has yet to receive can retract that output.
-func (f *filler) final(w Wire) bool {
+// isOutputFinal reports whether an operator's output is final, because no input that it has yet to receive can retract that output.
+func (f *filler) isOutputFinal(w Wire) bool {
 	n := &f.nodes[w]
 	for k, in := range n.inputs {
-		if !f.done[in] && n.reverses(k) {
+		if !f.done[in] && n.retractsOnInsert(k) {
 			return false
 		}
 	}

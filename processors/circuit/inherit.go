@@ -27,7 +27,7 @@ func (c *Circuit) Inherit(old *Circuit) error {
 	for i, signature := range c.signatures() {
 		_, ok := c.nodes[i].operator.(processors.Replayer)
 		at := slices.Index(theirs, signature)
-		if !ok || at < 0 || signature == (xxh3.Uint128{}) || old.nodes[at].attached {
+		if !ok || at < 0 || signature == (xxh3.Uint128{}) || old.nodes[at].usesDisk {
 			continue
 		}
 		if err := copyState(&c.nodes[i], old.nodes[at].operator.(processors.Replayer)); err != nil {
@@ -46,7 +46,7 @@ func (c *Circuit) InheritGroups(old *Circuit, aggregate Wire, keep op.GroupFilte
 	isSame := func(a, b node) bool {
 		return a.label == b.label && a.relation == b.relation && slices.Equal(a.columns, b.columns) && slices.Equal(a.inputs, b.inputs)
 	}
-	if old.broken != nil || !slices.EqualFunc(c.nodes, old.nodes, isSame) || old.nodes[aggregate].attached || c.signatures()[aggregate] == (xxh3.Uint128{}) {
+	if old.broken != nil || !slices.EqualFunc(c.nodes, old.nodes, isSame) || old.nodes[aggregate].usesDisk || c.signatures()[aggregate] == (xxh3.Uint128{}) {
 		return
 	}
 	n := &c.nodes[aggregate]
@@ -65,7 +65,7 @@ func (c *Circuit) signatures() []xxh3.Uint128 {
 			inputs = append(inputs, out[w])
 		}
 		if (!stateful || ok && r.Replays()) && n.loop == 0 && !slices.Contains(inputs, xxh3.Uint128{}) {
-			out[i] = xxh3.HashString128(fmt.Sprintf("%q %T %q %d %v %v", c.variant, n.kind(), n.label, n.relation, n.columns, inputs))
+			out[i] = xxh3.HashString128(fmt.Sprintf("%q %T %q %d %v %v", c.variant, n.baseOperator(), n.label, n.relation, n.columns, inputs))
 		}
 	}
 	return out
@@ -74,32 +74,32 @@ func (c *Circuit) signatures() []xxh3.Uint128 {
 // copyState restores one operator from the checkpoint of another, without holding the checkpoint in memory.
 func copyState(to *node, from processors.Stateful) error {
 	next, stop := iter.Pull(func(yield func([]byte) bool) {
-		w := bufio.NewWriterSize(yielder(yield), 64<<10)
+		w := bufio.NewWriterSize(pipeWriter(yield), 64<<10)
 		if from.Checkpoint(w) == nil { // else Restore fails on what is missing
 			_ = w.Flush()
 		}
 	})
 	defer stop()
-	return to.restore(bufio.NewReader(&puller{next: next}))
+	return to.restore(bufio.NewReader(&pipeReader{next: next}))
 }
 
 // yielder and puller are the two ends of a pipe between coroutines.
 type (
-	yielder func([]byte) bool
-	puller  struct {
+	pipeWriter func([]byte) bool
+	pipeReader struct {
 		next func() ([]byte, bool)
 		rest []byte
 	}
 )
 
-func (y yielder) Write(b []byte) (int, error) {
+func (y pipeWriter) Write(b []byte) (int, error) {
 	if !y(b) {
 		return 0, io.ErrClosedPipe
 	}
 	return len(b), nil
 }
 
-func (p *puller) Read(b []byte) (int, error) {
+func (p *pipeReader) Read(b []byte) (int, error) {
 	if len(p.rest) == 0 {
 		var ok bool
 		if p.rest, ok = p.next(); !ok {

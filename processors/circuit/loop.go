@@ -119,8 +119,8 @@ func (c *Circuit) iterate(end Wire, feedHead func(input int, b processors.Batch)
 			if iteration > freeIterations {
 				deepRows, deepBytes = deepRows+b.Len(), deepBytes+b.Bytes()
 			}
-			isHeavy := slices.ContainsFunc(b.Weights, func(w int64) bool { return max(w, -w) > maxWeight })
-			if iteration > maxIterations || deepRows > maxDeepRows || deepBytes > int(maxDeepBytes) || isHeavy {
+			hasHugeWeight := slices.ContainsFunc(b.Weights, func(w int64) bool { return max(w, -w) > maxWeight })
+			if iteration > maxIterations || deepRows > maxDeepRows || deepBytes > int(maxDeepBytes) || hasHugeWeight {
 				return ErrEndless
 			}
 			return feedHead(derivedRows, b)
@@ -163,9 +163,9 @@ func (s *stepper) runLoop(ctx context.Context, end Wire) (processors.Batch, erro
 	for _, c := range changes {
 		defer c.rows.close()
 	}
-	taken := s.meter.Taken() - s.kept()
+	taken := s.meter.Taken() - s.retainedBytes()
 	feedHead := func(input int, b processors.Batch) error {
-		s.meter.Reset(max(taken+s.kept(), 0)) // the rows of earlier iterations are gone
+		s.meter.Reset(max(taken+s.retainedBytes(), 0)) // the rows of earlier iterations are gone
 		return s.stepSide(ctx, head, input, b)
 	}
 	for _, sign := range []int64{-1, 1} {
@@ -215,8 +215,8 @@ func (s *stepper) passResult(ctx context.Context, end Wire) (processors.Batch, e
 	defer func() { release(kept) }()
 	for _, sign := range []int64{-1, 1} {
 		err := result.each(sign, s.sizes.Piece, func(b processors.Batch) error {
-			if result.spilled != nil && s.takesPieces(&s.nodes[end]) {
-				return s.push(ctx, int(end), b, &laps{})
+			if result.spilled != nil && s.mayEmitPieces(&s.nodes[end]) {
+				return s.push(ctx, int(end), b, &operatorTimer{})
 			}
 			kept = append(kept, b.Retain())
 			return nil
@@ -242,7 +242,7 @@ func (f *filler) fillLoop(ctx context.Context, end Wire) error {
 	feedHead := func(input int, b processors.Batch) error {
 		in := make([]processors.Batch, input+1)
 		in[input] = b
-		return f.stepPaced(ctx, f.headOf(end), in)
+		return f.stepInSlices(ctx, f.headOf(end), in)
 	}
 	if base := f.takeWaiting(end, baseRows); base != nil {
 		defer base.close()

@@ -40,8 +40,8 @@ type accumulation struct {
 	// inputs has, by node, an accumulator for each input that has had rows. bytes is their memory.
 	inputs map[int][]*accumulator
 	bytes  int
-	// incomplete is set while more parts of the change will follow.
-	incomplete bool
+	// hasMoreParts is set while more parts of the change will follow.
+	hasMoreParts bool
 }
 
 func (a *accumulation) close() {
@@ -60,11 +60,11 @@ func closeAll(list []*accumulator) {
 // BeginParts says that the following steps are parts of one change, up to the first step after EndParts. changeOf describes the whole change
 // of each input. The results of those steps add up to the view's change, and the last may have most of it.
 func (c *Circuit) BeginParts(changeOf func(delta.RelationID) Change) {
-	c.accumulated.waits, c.accumulated.incomplete = c.findWaiting(changeOf), true
+	c.accumulated.waits, c.accumulated.hasMoreParts = c.findWaiting(changeOf), true
 }
 
 // EndParts says that the next step is the last part.
-func (c *Circuit) EndParts() { c.accumulated.incomplete = false }
+func (c *Circuit) EndParts() { c.accumulated.hasMoreParts = false }
 
 // findWaiting returns, for each node, whether it must accumulate its inputs.
 func (c *Circuit) findWaiting(changeOf func(delta.RelationID) Change) []bool {
@@ -79,26 +79,26 @@ func (c *Circuit) findWaiting(changeOf func(delta.RelationID) Change) []bool {
 			changes[i] = Retracts
 			continue
 		}
-		sides, reverses := 0, false
+		sides, retractsOnInsert := 0, false
 		for k, w := range n.inputs {
 			if changes[w] != Unchanged {
 				sides++
-				changes[i], reverses = max(changes[i], changes[w]), reverses || n.reverses(k)
+				changes[i], retractsOnInsert = max(changes[i], changes[w]), retractsOnInsert || n.retractsOnInsert(k)
 			}
 		}
-		switch n.kind().(type) {
+		switch n.baseOperator().(type) {
 		case *op.Join, *op.Regroup:
-			waits[i] = len(n.inputs) > 1 && (changes[i] == Transient || changes[i] == Retracts && (sides > 1 || reverses))
+			waits[i] = len(n.inputs) > 1 && (changes[i] == Transient || changes[i] == Retracts && (sides > 1 || retractsOnInsert))
 		case *op.Expand:
 			// Rows that come straight from an input do not wait: a row that has waited cannot be traced back to its primary key, by which
 			// an error report names it.
 			waits[i] = changes[i] == Transient && c.nodes[c.findOrigin(n.inputs[0])].operator != nil
 		}
-		if c.sorts(n) {
+		if c.sortsInput(n) {
 			waits[i] = sides > 0
 		}
-		waits[i] = waits[i] && !n.needsWhole
-		if reverses {
+		waits[i] = waits[i] && !n.needsSingleBatch
+		if retractsOnInsert {
 			changes[i] = Transient
 		} else if waits[i] {
 			changes[i] = min(changes[i], Retracts)
@@ -107,20 +107,20 @@ func (c *Circuit) findWaiting(changeOf func(delta.RelationID) Change) []bool {
 	return waits
 }
 
-// reverses reports whether an insertion into an input of the node can retract rows of its output.
-func (n *node) reverses(input int) bool {
+// retractsOnInsert reports whether an insertion into an input of the node can retract rows of its output.
+func (n *node) retractsOnInsert(input int) bool {
 	_, stateful := n.operator.(processors.Stateful)
-	monotone, _ := n.kind().(processors.Monotone)
+	monotone, _ := n.baseOperator().(processors.Monotone)
 	return stateful && (monotone == nil || !monotone.Monotone(input))
 }
 
-// accumulates reports whether the rows that reach node i must wait in an accumulator. whole is false for a piece of a large change that is
+// mustAccumulate reports whether the rows that reach node i must wait in an accumulator. whole is false for a piece of a large change that is
 // pushed through the circuit early, and true for the step's final pass over all nodes. A node that gets a whole change at once orders it by
 // itself, and need not wait.
-func (s *stepper) accumulates(i int, whole bool) bool {
+func (s *stepper) mustAccumulate(i int, isMainPass bool) bool {
 	a := &s.accumulated
-	if whole {
-		return a.inputs[i] != nil || a.incomplete && a.waits[i]
+	if isMainPass {
+		return a.inputs[i] != nil || a.hasMoreParts && a.waits[i]
 	}
 	if a.waits == nil {
 		a.waits = s.findWaiting(s.describeInput)
@@ -174,7 +174,7 @@ func (c *Circuit) accumulate(i int, in []processors.Batch) (err error) {
 
 func (c *Circuit) newInput(n *node, input int, schema *arrow.Schema) (*accumulator, error) {
 	a, err := newAccumulator(schema)
-	if err != nil || !c.sorts(n) {
+	if err != nil || !c.sortsInput(n) {
 		return a, err
 	}
 	a.sorting, _ = op.SortingOf(n.operator, input)
@@ -182,29 +182,29 @@ func (c *Circuit) newInput(n *node, input int, schema *arrow.Schema) (*accumulat
 		// The operator computes a large group only after its last chunk, so a group may be divided as soon as it is certain to be large.
 		a.unitFactor = 2
 	}
-	a.place, err = a.sorting.Places()
+	a.encodeSortKeys, err = a.sorting.Places()
 	return a, err
 }
 
 // sortsSmallChange reports whether a node takes even a small change in sorted chunks. It does if it has state on disk and would divide that
 // change anyway, or if the results of its groups may be as large as its state.
 func (s *stepper) sortsSmallChange(n *node, in []processors.Batch) bool {
-	if !s.sorts(n) || !s.takesPieces(n) {
+	if !s.sortsInput(n) || !s.mayEmitPieces(n) {
 		return false
 	}
 	const oneUpdate = 2
-	isLarge := n.attached || n.memory > s.sizes.Piece
+	isLarge := n.usesDisk || n.memory > s.sizes.Piece
 	for k, b := range in {
 		sorting, _ := op.SortingOf(n.operator, k)
-		if n.attached && b.Len() > op.FirstSlice || sorting.ByGroup && sorting.Together && b.Len() > oneUpdate && isLarge {
+		if n.usesDisk && b.Len() > op.FirstSlice || sorting.ByGroup && sorting.Together && b.Len() > oneUpdate && isLarge {
 			return true
 		}
 	}
 	return false
 }
 
-// turn selects the accumulated rows of one input whose weights have the given sign, or all its rows if sign is 0.
-type turn struct {
+// drainPass selects the accumulated rows of one input whose weights have the given sign, or all its rows if sign is 0.
+type drainPass struct {
 	input int
 	sign  int64
 }
@@ -216,7 +216,7 @@ func (s *stepper) drain(ctx context.Context, i int) error {
 	inputs := s.accumulated.inputs[i]
 	delete(s.accumulated.inputs, i)
 	defer closeAll(inputs)
-	var turns []turn
+	var passes []drainPass
 	freed := 0
 	for k, a := range slices.Backward(inputs) {
 		if a == nil {
@@ -224,17 +224,17 @@ func (s *stepper) drain(ctx context.Context, i int) error {
 		}
 		freed += int(a.memory())
 		switch {
-		case turns == nil && a.place != nil:
-			turns = []turn{{k, 0}}
-		case turns == nil && s.nodes[i].reverses(k): // Insertions first, so that an update never leaves a row of an outer join unmatched.
-			turns = []turn{{k, 1}, {k, -1}}
+		case passes == nil && a.encodeSortKeys != nil:
+			passes = []drainPass{{k, 0}}
+		case passes == nil && s.nodes[i].retractsOnInsert(k): // Insertions first, so that an update never leaves a row of an outer join unmatched.
+			passes = []drainPass{{k, 1}, {k, -1}}
 		default:
-			turns = slices.Concat([]turn{{k, -1}}, turns, []turn{{k, 1}})
+			passes = slices.Concat([]drainPass{{k, -1}}, passes, []drainPass{{k, 1}})
 		}
 	}
-	for _, t := range turns {
+	for _, t := range passes {
 		var err error
-		if a := inputs[t.input]; a.place != nil {
+		if a := inputs[t.input]; a.encodeSortKeys != nil {
 			err = s.drainSorted(ctx, i, a, t)
 		} else {
 			err = a.each(t.sign, s.sizes.Piece, func(chunk processors.Batch) error { return s.stepSide(ctx, i, t.input, chunk) })
@@ -250,33 +250,33 @@ func (s *stepper) drain(ctx context.Context, i int) error {
 // drainSorted feeds a node the accumulated rows that t selects, in sorted chunks. A chunk is sized so that the node reads about Sizes.Piece
 // bytes from disk for it. If the node computes whole groups, its output is bounded in the same way. For other nodes, smaller chunks would
 // only compute overlapping results again.
-func (s *stepper) drainSorted(ctx context.Context, i int, a *accumulator, t turn) error {
+func (s *stepper) drainSorted(ctx context.Context, i int, a *accumulator, t drainPass) error {
 	n := &s.nodes[i]
 	chunked := n.operator.(op.Chunked)
 	chunked.BeginChunks()
 	defer chunked.EndChunks()
 	if a.sorting.ByGroup {
-		a.most = 1
-	} else if n.attached {
-		a.most = op.FirstSlice
+		a.maxUnits = 1
+	} else if n.usesDisk {
+		a.maxUnits = op.FirstSlice
 	}
 	step := func(chunk processors.Batch) error {
-		in, before := make([]processors.Batch, len(n.inputs)), n.read
+		in, before := make([]processors.Batch, len(n.inputs)), n.diskBytesRead
 		in[t.input] = chunk
 		out, pushed, err := s.stepOnce(ctx, i, in)
 		if err != nil {
 			return err
 		}
-		read, output := n.read-before, pushed+out.Footprint()
+		read, output := n.diskBytesRead-before, pushed+out.Footprint()
 		if a.sorting.ByGroup {
-			a.most = op.NextSlice(a.last, max(read, output), int(s.sizes.Piece))
+			a.maxUnits = op.NextSlice(a.lastUnits, max(read, output), int(s.sizes.Piece))
 		} else {
-			a.most = n.nextSlice(a.last, read, output, int(s.sizes.Piece))
+			a.maxUnits = n.nextSliceRows(a.lastUnits, read, output, int(s.sizes.Piece))
 		}
-		return s.passOn(ctx, i, out)
+		return s.chargeAndPush(ctx, i, out)
 	}
 	err := a.each(t.sign, s.sizes.Piece, step)
-	if err == nil && a.last > 0 {
+	if err == nil && a.lastUnits > 0 {
 		err = step(processors.Batch{})
 	}
 	return err

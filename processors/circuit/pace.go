@@ -13,8 +13,8 @@ import (
 // with many matches for each row. This file divides such a batch (a piece) into slices, and sizes each slice by the cost of the previous
 // slice.
 
-// pacedBytes is about how much one step of an operator should emit or read from disk during a fill.
-const pacedBytes = 4 << 20
+// sliceTargetBytes is about how much one step of an operator should emit or read from disk during a fill.
+const sliceTargetBytes = 4 << 20
 
 // inputOf names one input of an operator.
 type inputOf struct {
@@ -22,38 +22,38 @@ type inputOf struct {
 	input int
 }
 
-// stepPaced feeds a piece to an operator during Fill. An operator that may turn one row into many, or that reads from disk, takes the piece
-// in slices so that no step needs much memory. The first slice has one row, and the slices grow as long as a step stays near pacedBytes. In
+// stepInSlices feeds a piece to an operator during Fill. An operator that may turn one row into many, or that reads from disk, takes the piece
+// in slices so that no step needs much memory. The first slice has one row, and the slices grow as long as a step stays near sliceTargetBytes. In
 // a self-join both inputs have the piece.
-func (f *filler) stepPaced(ctx context.Context, w Wire, in []processors.Batch) error {
+func (f *filler) stepInSlices(ctx context.Context, w Wire, in []processors.Batch) error {
 	k := slices.IndexFunc(in, func(b processors.Batch) bool { return b.Len() > 0 })
 	node := &f.nodes[w]
-	if k < 0 || !node.attached && !node.multiplies() {
+	if k < 0 || !node.usesDisk && !node.multipliesRows() {
 		_, err := f.step(ctx, w, in)
 		return err
 	}
 	input := inputOf{w, k}
 	for from := 0; from < in[k].Len(); {
-		f.paces[input] = max(f.paces[input], 1)
-		n := min(f.paces[input], in[k].Len()-from)
-		read := node.read
+		f.sliceRows[input] = max(f.sliceRows[input], 1)
+		n := min(f.sliceRows[input], in[k].Len()-from)
+		read := node.diskBytesRead
 		output, err := f.stepRows(ctx, w, in, from, from+n)
 		if err != nil {
 			return err
 		}
-		next := node.nextSlice(n, node.read-read, output, min(pacedBytes, cmp.Or(int(f.sizes.Piece), pacedBytes)))
-		if n == f.paces[input] || next < 2*n { // A short slice at the end of a batch says nothing about the limit.
-			f.paces[input] = next
+		next := node.nextSliceRows(n, node.diskBytesRead-read, output, min(sliceTargetBytes, cmp.Or(int(f.sizes.Piece), sliceTargetBytes)))
+		if n == f.sliceRows[input] || next < 2*n { // A short slice at the end of a batch says nothing about the limit.
+			f.sliceRows[input] = next
 		}
 		from += n
 	}
 	return nil
 }
 
-// nextSlice returns how many input rows the node should take in its next step. rows is the number in its last step, for which read and
+// nextSliceRows returns how many input rows the node should take in its next step. rows is the number in its last step, for which read and
 // output count the bytes read from disk and emitted. wanted is the target in bytes.
-func (n *node) nextSlice(rows, read, output, wanted int) int {
-	if n.multiplies() {
+func (n *node) nextSliceRows(rows, read, output, wanted int) int {
+	if n.multipliesRows() {
 		return op.NextSlice(rows, max(read, output), wanted)
 	}
 	// The rows of other operators differ less in their cost, and the disk is more efficient with many keys at once, so their slices grow

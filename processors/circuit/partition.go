@@ -32,11 +32,11 @@ func (c *Circuit) SetSizes(s Sizes) {
 	}
 }
 
-// sorts reports whether a node, such as a window function, takes a large change sorted by group (op.Sorting). A circuit that keeps the
+// sortsInput reports whether a node, such as a window function, takes a large change sorted by group (op.Sorting). A circuit that keeps the
 // order of its rows sorts nothing, because a watermark might pass the rows that wait.
-func (c *Circuit) sorts(n *node) bool {
+func (c *Circuit) sortsInput(n *node) bool {
 	sorting, ok := op.SortingOf(n.operator, 0)
-	if sorting.OnlyOnDisk && !n.attached && !c.filling { // A fill cannot know yet whether its state will fit.
+	if sorting.OnlyOnDisk && !n.usesDisk && !c.filling { // A fill cannot know yet whether its state will fit.
 		return false
 	}
 	return ok && !c.sizes.KeepsOrder
@@ -47,10 +47,10 @@ func (c *Circuit) sorts(n *node) bool {
 func (c *Circuit) partitionLarge() error {
 	for i := range c.nodes {
 		n, pool := &c.nodes[i], c.step.Meter.Pool()
-		if c.sizes.Partition == 0 || n.memory < c.sizes.Partition || n.attached || pool != nil && pool.Used()+n.memory > pool.Size {
+		if c.sizes.Partition == 0 || n.memory < c.sizes.Partition || n.usesDisk || pool != nil && pool.Used()+n.memory > pool.Size {
 			continue
 		}
-		if c.sizes.KeepsOrder && !n.waits() {
+		if c.sizes.KeepsOrder && !n.defersOutput() {
 			continue
 		}
 		if err := n.partition(); err != nil {
@@ -73,22 +73,22 @@ func (n *node) partition() error {
 	return err
 }
 
-// kind returns the node's operator, or the operator that was partitioned.
-func (n *node) kind() processors.Operator {
+// baseOperator returns the node's operator, or the operator that was partitioned.
+func (n *node) baseOperator() processors.Operator {
 	if p, ok := n.operator.(*op.Partitioned); ok {
 		return p.Whole()
 	}
 	return n.operator
 }
 
-// waits reports whether the node's operator is an op.Waiting, which holds output back until its Release is called.
-func (n *node) waits() bool {
-	_, ok := n.kind().(op.Waiting)
+// defersOutput reports whether the node's operator is an op.Waiting, which holds output back until its Release is called.
+func (n *node) defersOutput() bool {
+	_, ok := n.baseOperator().(op.Waiting)
 	return ok
 }
 
-// partitionLike partitions the node's operator if the checkpoint that comes next is that of a partitioned one.
-func (n *node) partitionLike(r *bufio.Reader) error {
+// partitionLikeCheckpoint partitions the node's operator if the checkpoint that comes next is that of a partitioned one.
+func (n *node) partitionLikeCheckpoint(r *bufio.Reader) error {
 	if start, _ := r.Peek(len(op.PartitionedMagic)); string(start) == op.PartitionedMagic {
 		return n.partition()
 	}
@@ -97,7 +97,7 @@ func (n *node) partitionLike(r *bufio.Reader) error {
 
 // restore reads the state of a stateful node into memory.
 func (n *node) restore(r *bufio.Reader) error {
-	if err := n.partitionLike(r); err != nil {
+	if err := n.partitionLikeCheckpoint(r); err != nil {
 		return err
 	}
 	return n.saver.Restore(n.operator.(processors.Stateful), r)

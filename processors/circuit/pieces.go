@@ -12,17 +12,17 @@ import (
 // nodes for which that holds.
 
 // planPieces chooses the order in which the nodes are stepped, and decides which nodes may pass a large output on to their readers in
-// pieces, before their step is complete. It sets needsWhole and reachesState, which describe what comes after each node.
+// pieces, before their step is complete. It sets needsSingleBatch and reachesState, which describe what comes after each node.
 func (c *Circuit) planPieces() {
 	places := c.orderNodes()
 	follows := make([]int, len(c.nodes)) // for each node, the last place in the order that must be stepped before it may push a piece
 	for i := range slices.Backward(c.nodes) {
 		n := &c.nodes[i]
-		n.needsWhole = n.needsWhole || places[i] <= follows[i]
+		n.needsSingleBatch = n.needsSingleBatch || places[i] <= follows[i]
 		_, stateful := n.operator.(processors.Stateful)
 		for k, w := range n.inputs {
 			in := &c.nodes[w]
-			in.needsWhole = in.needsWhole || n.needsWhole || !acceptsPieces(n.operator)
+			in.needsSingleBatch = in.needsSingleBatch || n.needsSingleBatch || !acceptsPieces(n.operator)
 			in.reachesState = in.reachesState || n.reachesState || stateful
 			follows[w] = max(follows[w], follows[i])
 			if k == 0 && takesRightFirst(n.operator) {
@@ -52,7 +52,7 @@ func (c *Circuit) orderNodes() []int {
 		}
 	}
 	for _, i := range c.order {
-		c.nodes[i].comesFirst = true
+		c.nodes[i].stepsEarly = true
 	}
 	for i := range c.nodes {
 		add(Wire(i))
@@ -79,30 +79,30 @@ func acceptsPieces(o processors.Operator) bool {
 	return false
 }
 
-// multiplies reports whether the node's operator can turn one input row into many output rows.
-func (n *node) multiplies() bool {
-	switch n.kind().(type) {
+// multipliesRows reports whether the node's operator can turn one input row into many output rows.
+func (n *node) multipliesRows() bool {
+	switch n.baseOperator().(type) {
 	case *op.Join, *op.ExpiringJoin, *op.Lookup, *op.Expand:
 		return true
 	}
 	return false
 }
 
-// overflows reports whether the node's operator can pass its output on during its step.
-func (n *node) overflows() bool {
-	switch n.kind().(type) {
+// canEmitEarly reports whether the node's operator can pass its output on during its step.
+func (n *node) canEmitEarly() bool {
+	switch n.baseOperator().(type) {
 	case *op.Threshold, *op.Running, *op.AsOf, *op.Sessions, *op.Regroup, *op.Recompute, *op.TopK:
 		return true
 	}
-	return n.multiplies()
+	return n.multipliesRows()
 }
 
 // FansOut reports whether the rows that a join or a table function makes reach the circuit's output.
 func (c *Circuit) FansOut() bool {
 	multiplied := make([]bool, len(c.nodes))
 	for i := range c.nodes {
-		multiplied[i] = c.nodes[i].multiplies() || slices.ContainsFunc(c.nodes[i].inputs, func(w Wire) bool { return multiplied[w] })
-		switch c.nodes[i].kind().(type) {
+		multiplied[i] = c.nodes[i].multipliesRows() || slices.ContainsFunc(c.nodes[i].inputs, func(w Wire) bool { return multiplied[w] })
+		switch c.nodes[i].baseOperator().(type) {
 		case *op.Aggregate, *op.Buckets, *op.Closing, *op.Folding:
 			multiplied[i] = false
 		}

@@ -31,8 +31,8 @@ type stepper struct {
 	// own.
 	wires []processors.Batch
 	// outputs is the result so far, and held its footprint. compacted is the footprint that was left when it was last consolidated.
-	outputs         []processors.Batch
-	held, compacted int
+	outputs                     []processors.Batch
+	outputBytes, compactedBytes int
 }
 
 // Step implements processors.Circuit.
@@ -55,9 +55,9 @@ func (c *Circuit) Step(ctx context.Context, inputs map[delta.RelationID]delta.De
 	}
 	var result processors.Batch
 	c.broken = errs.Guard(func() error {
-		laps := startLaps(ctx)
+		timer := startOperatorTimer(ctx)
 		s.wires = make([]processors.Batch, len(c.nodes))
-		if err := s.run(ctx, s.wires, true, &laps); err != nil {
+		if err := s.run(ctx, s.wires, true, &timer); err != nil {
 			return err
 		}
 		if err := fatal.first(); err != nil {
@@ -69,7 +69,7 @@ func (c *Circuit) Step(ctx context.Context, inputs map[delta.RelationID]delta.De
 		}
 		return c.partitionLarge()
 	})
-	if c.broken != nil || !c.accumulated.incomplete {
+	if c.broken != nil || !c.accumulated.hasMoreParts {
 		c.accumulated.close()
 	}
 	if c.broken != nil {
@@ -82,7 +82,7 @@ func (c *Circuit) Step(ctx context.Context, inputs map[delta.RelationID]delta.De
 
 // run steps the operators in order, adds the output to s.outputs, and releases the wires. If whole is set, it reads the tick's inputs and
 // steps every operator. Otherwise wires has one piece, and run steps only the operators that the piece reaches.
-func (s *stepper) run(ctx context.Context, wires []processors.Batch, whole bool, laps *laps) (err error) {
+func (s *stepper) run(ctx context.Context, wires []processors.Batch, isMainPass bool, timer *operatorTimer) (err error) {
 	defer release(wires)
 	sizes := make([]int, len(s.nodes)) // of the wires
 	left := make([]int, len(s.nodes))  // readers that have not read the wire yet
@@ -91,16 +91,16 @@ func (s *stepper) run(ctx context.Context, wires []processors.Batch, whole bool,
 		left[i] = n.readers
 		changed := slices.ContainsFunc(n.inputs, func(w Wire) bool { return wires[w].Len() > 0 })
 		switch {
-		case !whole && !changed:
+		case !isMainPass && !changed:
 			continue
 		case n.operator == nil:
-			wires[i], err = s.readInput(ctx, i, laps)
+			wires[i], err = s.readInput(ctx, i, timer)
 		default:
-			if wires[i], err = s.stepOperator(ctx, i, wires, whole); err == nil && (changed || wires[i].Len() > 0) {
-				laps.charge(n)
+			if wires[i], err = s.stepOperator(ctx, i, wires, isMainPass); err == nil && (changed || wires[i].Len() > 0) {
+				timer.charge(n)
 				sizes[i] = wires[i].Bytes()
 				s.noteWidth(Wire(i), sizes[i], wires[i].Len())
-				err = s.account(i, sizes[i])
+				err = s.chargeMemory(i, sizes[i])
 			}
 		}
 		if err != nil {
@@ -117,7 +117,7 @@ func (s *stepper) run(ctx context.Context, wires []processors.Batch, whole bool,
 		}
 	}
 	if b := wires[s.output]; b.Len() > 0 {
-		s.outputs, s.held = append(s.outputs, b.Retain()), s.held+b.Footprint()
+		s.outputs, s.outputBytes = append(s.outputs, b.Retain()), s.outputBytes+b.Footprint()
 	}
 	return nil
 }
@@ -128,8 +128,8 @@ func release(batches []processors.Batch) {
 	}
 }
 
-// takesPieces reports whether the output of a node may be passed to its readers in several pieces.
-func (s *stepper) takesPieces(n *node) bool { return s.sizes.Piece > 0 && !n.needsWhole }
+// mayEmitPieces reports whether the output of a node may be passed to its readers in several pieces.
+func (s *stepper) mayEmitPieces(n *node) bool { return s.sizes.Piece > 0 && !n.needsSingleBatch }
 
 // changeOf returns the tick's change of an input's relation, with all columns. It is empty for an operator.
 func (s *stepper) changeOf(n *node) processors.Batch {
@@ -143,20 +143,20 @@ func (s *stepper) changeOf(n *node) processors.Batch {
 // pieceRows returns how many rows of an input's change are passed on at once.
 func (s *stepper) pieceRows(n *node) int {
 	all := s.changeOf(n)
-	if all.Len() == 0 || !s.takesPieces(n) || !n.reachesState {
+	if all.Len() == 0 || !s.mayEmitPieces(n) || !n.reachesState {
 		return all.Len()
 	}
 	if all.Footprint() <= int(s.sizes.Piece) {
-		return min(all.Len(), s.mostRows(n))
+		return min(all.Len(), s.maxPieceRows(n))
 	}
 	b := op.Columns(all, n.columns)
 	defer b.Release()
-	return min(1+all.Len()/(1+b.Footprint()/int(s.sizes.Piece)), s.mostRows(n))
+	return min(1+all.Len()/(1+b.Footprint()/int(s.sizes.Piece)), s.maxPieceRows(n))
 }
 
 // readInput returns the rows of an input node. If the change is large, it pushes all pieces but the last through the circuit, and returns the
 // last.
-func (s *stepper) readInput(ctx context.Context, i int, laps *laps) (processors.Batch, error) {
+func (s *stepper) readInput(ctx context.Context, i int, timer *operatorTimer) (processors.Batch, error) {
 	n := &s.nodes[i]
 	all, size := s.changeOf(n), s.pieceRows(n)
 	if size >= all.Len() {
@@ -168,7 +168,7 @@ func (s *stepper) readInput(ctx context.Context, i int, laps *laps) (processors.
 		if err != nil || to == all.Len() {
 			return b, err
 		}
-		err = s.push(ctx, i, b, laps)
+		err = s.push(ctx, i, b, timer)
 		b.Release()
 		if err != nil {
 			return processors.Batch{}, err
@@ -178,7 +178,7 @@ func (s *stepper) readInput(ctx context.Context, i int, laps *laps) (processors.
 
 // stepOperator gives node i its inputs from the wires, and returns the output that it has not yet passed to the node's readers. whole is as
 // in run.
-func (s *stepper) stepOperator(ctx context.Context, i int, wires []processors.Batch, whole bool) (processors.Batch, error) {
+func (s *stepper) stepOperator(ctx context.Context, i int, wires []processors.Batch, isMainPass bool) (processors.Batch, error) {
 	n := &s.nodes[i]
 	in := make([]processors.Batch, len(n.inputs))
 	for k, w := range n.inputs {
@@ -188,24 +188,24 @@ func (s *stepper) stepOperator(ctx context.Context, i int, wires []processors.Ba
 		in[0] = s.tail.enter(in[0])
 		defer in[0].Release()
 	}
-	if takesRightFirst(n.operator) && (whole || in[0].Len() > 0) {
+	if takesRightFirst(n.operator) && (isMainPass || in[0].Len() > 0) {
 		in[1] = s.wires[n.inputs[1]]
-		if n.hasRight {
+		if n.hasRightInput {
 			in[1] = processors.Batch{}
 		}
-		n.hasRight = !whole
+		n.hasRightInput = !isMainPass
 	}
 	if n.loop != 0 {
 		steps, err := s.feedLoop(i, in)
-		if err == nil && whole && n.loop == Wire(i) && !s.awaitsParts(n) {
+		if err == nil && isMainPass && n.loop == Wire(i) && !s.awaitsParts(n) {
 			return s.runLoop(ctx, n.loop)
 		}
 		if err != nil || !steps {
 			return processors.Batch{}, err
 		}
 	}
-	out, err := s.feed(ctx, i, in, whole)
-	if n.waits() && whole && err == nil && !s.awaitsParts(n) {
+	out, err := s.feed(ctx, i, in, isMainPass)
+	if n.defersOutput() && isMainPass && err == nil && !s.awaitsParts(n) {
 		return s.releaseDue(ctx, i, out)
 	}
 	return out, err
@@ -216,20 +216,20 @@ func (s *stepper) stepOperator(ctx context.Context, i int, wires []processors.Ba
 // each part.
 func (s *stepper) awaitsParts(n *node) bool {
 	_, folds := n.operator.(*op.Folding)
-	return (folds || n.loop != 0) && s.accumulated.incomplete && !n.comesFirst
+	return (folds || n.loop != 0) && s.accumulated.hasMoreParts && !n.stepsEarly
 }
 
 // feed gives a node its input, or accumulates that input until it is complete. It returns the output that it has not yet passed to the
 // node's readers.
-func (s *stepper) feed(ctx context.Context, i int, in []processors.Batch, whole bool) (processors.Batch, error) {
+func (s *stepper) feed(ctx context.Context, i int, in []processors.Batch, isMainPass bool) (processors.Batch, error) {
 	n, rows, sides := &s.nodes[i], 0, 0
 	for _, b := range in {
 		rows, sides = rows+b.Len(), sides+min(b.Len(), 1)
 	}
 	divides := s.readsEvicted(n) && (rows > op.FirstSlice || sides > 1)
-	if s.accumulates(i, whole) || divides && sides > 1 && s.accumulates(i, false) || s.sortsSmallChange(n, in) {
+	if s.mustAccumulate(i, isMainPass) || divides && sides > 1 && s.mustAccumulate(i, false) || s.sortsSmallChange(n, in) {
 		err := s.accumulate(i, in)
-		if err != nil || !whole || s.accumulated.incomplete && !n.comesFirst {
+		if err != nil || !isMainPass || s.accumulated.hasMoreParts && !n.stepsEarly {
 			return processors.Batch{}, err
 		}
 		return processors.Batch{}, s.drain(ctx, i)
@@ -249,7 +249,7 @@ func (s *stepper) feed(ctx context.Context, i int, in []processors.Batch, whole 
 // readsEvicted reports whether a node takes its input in slices, so that what one slice has read from disk can be evicted before the next.
 func (s *stepper) readsEvicted(n *node) bool {
 	_, ignoresInput := n.operator.(*op.Recompute)
-	return n.attached && s.takesPieces(n) && !ignoresInput
+	return n.usesDisk && s.mayEmitPieces(n) && !ignoresInput
 }
 
 // stepSide steps a node with the change of one input, and pushes its output.
@@ -260,32 +260,32 @@ func (s *stepper) stepSide(ctx context.Context, i, side int, all processors.Batc
 	}
 	in := make([]processors.Batch, max(len(n.inputs), side+1)) // The first node of a recursive query lists no inputs.
 	for from := 0; from < all.Len(); {
-		read, count := n.read, min(size, all.Len()-from)
+		read, count := n.diskBytesRead, min(size, all.Len()-from)
 		in[side] = all.Slice(from, from+count)
 		out, pushed, err := s.stepOnce(ctx, i, in)
 		in[side].Release()
 		if err != nil {
 			return err
 		}
-		from, size = from+count, n.nextSlice(count, n.read-read, pushed+out.Footprint(), int(s.sizes.Piece))
-		if err := s.passOn(ctx, i, out); err != nil {
+		from, size = from+count, n.nextSliceRows(count, n.diskBytesRead-read, pushed+out.Footprint(), int(s.sizes.Piece))
+		if err := s.chargeAndPush(ctx, i, out); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// passOn counts the memory of out, a part of node i's output, pushes it through the rest of the circuit, and releases it. If memory is
+// chargeAndPush counts the memory of out, a part of node i's output, pushes it through the rest of the circuit, and releases it. If memory is
 // short, it evicts state first.
-func (s *stepper) passOn(ctx context.Context, i int, out processors.Batch) error {
+func (s *stepper) chargeAndPush(ctx context.Context, i int, out processors.Batch) error {
 	defer out.Release()
 	taken := s.meter.Taken()
-	err := s.account(i, out.Bytes())
+	err := s.chargeMemory(i, out.Bytes())
 	s.meter.Reset(taken)
 	if err != nil {
 		return err
 	}
-	return s.push(ctx, i, out, &laps{})
+	return s.push(ctx, i, out, &operatorTimer{})
 }
 
 // releaseDue calls Release of an op.Waiting that has received all its input, until it has no more output. first is the output of the node's
@@ -306,11 +306,11 @@ func (s *stepper) releaseDue(ctx context.Context, i int, first processors.Batch)
 		if !more {
 			return op.Union{}.Step(ctx, s.to, outputs)
 		}
-		if !s.takesPieces(n) {
-			err = s.account(i, out.Bytes())
+		if !s.mayEmitPieces(n) {
+			err = s.chargeMemory(i, out.Bytes())
 		}
-		for ; s.takesPieces(n) && len(outputs) > 0 && err == nil; outputs = outputs[1:] {
-			err = s.passOn(ctx, i, outputs[0])
+		for ; s.mayEmitPieces(n) && len(outputs) > 0 && err == nil; outputs = outputs[1:] {
+			err = s.chargeAndPush(ctx, i, outputs[0])
 		}
 		if err != nil {
 			return processors.Batch{}, err
@@ -318,22 +318,22 @@ func (s *stepper) releaseDue(ctx context.Context, i int, first processors.Batch)
 	}
 }
 
-// kept returns the working memory that stays in use after a piece of a large change has passed through the circuit: the result so far, and
+// retainedBytes returns the working memory that stays in use after a piece of a large change has passed through the circuit: the result so far, and
 // the accumulated inputs.
-func (s *stepper) kept() int { return s.held + s.accumulated.bytes }
+func (s *stepper) retainedBytes() int { return s.outputBytes + s.accumulated.bytes }
 
 // stepOnce calls an operator's Step, and also returns the footprint of the output that the operator has passed to its readers during that
 // call.
 func (s *stepper) stepOnce(ctx context.Context, i int, in []processors.Batch) (out processors.Batch, pushed int, err error) {
 	n, piece := &s.nodes[i], limit.Bytes(0)
-	if s.takesPieces(n) {
+	if s.mayEmitPieces(n) {
 		piece = s.sizes.Piece
 	}
-	taken := s.meter.Taken() - s.kept()
+	taken := s.meter.Taken() - s.retainedBytes()
 	out, pushed, err = n.step(ctx, s.to, in, piece, func(b processors.Batch) error {
-		return s.push(ctx, i, b, &laps{}) // the time of the readers counts as the node's, because a worker cannot read the stopwatch
+		return s.push(ctx, i, b, &operatorTimer{}) // the time of the readers counts as the node's, because a worker cannot read the stopwatch
 	})
-	s.meter.Reset(max(taken+s.kept(), 0))
+	s.meter.Reset(max(taken+s.retainedBytes(), 0))
 	return out, pushed, err
 }
 
@@ -341,7 +341,7 @@ func (s *stepper) stepOnce(ctx context.Context, i int, in []processors.Batch) (o
 // is the remaining output, and passed is the total footprint of those early batches.
 func (n *node) step(ctx context.Context, to delta.Position, in []processors.Batch, piece limit.Bytes, pass func(processors.Batch) error) (
 	out processors.Batch, passed int, err error) {
-	if piece > 0 && n.overflows() {
+	if piece > 0 && n.canEmitEarly() {
 		ctx = processors.WithOverflow(ctx, processors.Overflow{Bytes: int(piece), Take: func(b processors.Batch) error {
 			passed += b.Footprint()
 			return pass(b)
@@ -355,21 +355,21 @@ func (n *node) step(ctx context.Context, to delta.Position, in []processors.Batc
 
 // push passes a piece of a node's output through the rest of the circuit. It then frees the piece's working memory, apart from what s.kept
 // counts.
-func (s *stepper) push(ctx context.Context, i int, piece processors.Batch, laps *laps) error {
-	wires, taken := make([]processors.Batch, len(s.nodes)), s.meter.Taken()-s.kept()
+func (s *stepper) push(ctx context.Context, i int, piece processors.Batch, timer *operatorTimer) error {
+	wires, taken := make([]processors.Batch, len(s.nodes)), s.meter.Taken()-s.retainedBytes()
 	wires[i] = piece.Retain()
 	s.nodes[i].rows += int64(piece.Len())
-	if err := s.run(ctx, wires, false, laps); err != nil {
+	if err := s.run(ctx, wires, false, timer); err != nil {
 		return err
 	}
-	s.meter.Reset(max(taken+s.kept(), 0))
+	s.meter.Reset(max(taken+s.retainedBytes(), 0))
 	if err := s.fitState(); err != nil {
 		return err
 	}
 	if err := s.compactOutput(); err != nil {
 		return err
 	}
-	s.meter.Reset(max(taken+s.kept(), 0))
+	s.meter.Reset(max(taken+s.retainedBytes(), 0))
 	return s.meter.Take(0)
 }
 
@@ -389,19 +389,19 @@ func (s *stepper) fitState() error {
 
 // compactOutput consolidates the result so far whenever it has doubled, and passes it to the caller's Overflow if it stays large.
 func (s *stepper) compactOutput() error {
-	if s.held < 2*max(s.compacted, int(s.outputPiece)) {
+	if s.outputBytes < 2*max(s.compactedBytes, int(s.outputPiece)) {
 		return nil
 	}
 	b, err := s.takeOutput()
 	if err != nil {
 		return err
 	}
-	if s.compacted = b.Footprint(); s.overflow.Take != nil && s.compacted >= s.overflow.Bytes {
+	if s.compactedBytes = b.Footprint(); s.overflow.Take != nil && s.compactedBytes >= s.overflow.Bytes {
 		defer b.Release()
-		s.compacted = 0
+		s.compactedBytes = 0
 		return s.overflow.Take(b)
 	}
-	s.outputs, s.held = []processors.Batch{b}, s.compacted
+	s.outputs, s.outputBytes = []processors.Batch{b}, s.compactedBytes
 	return nil
 }
 
@@ -410,7 +410,7 @@ func (s *stepper) takeOutput() (processors.Batch, error) {
 	b, err := op.Union{}.Step(context.Background(), s.to, s.outputs)
 	defer b.Release()
 	release(s.outputs)
-	s.outputs, s.held = nil, 0
+	s.outputs, s.outputBytes = nil, 0
 	if err == nil && b.Weights != nil { // consolidating encodes the rows and puts them into a hash table
 		defer s.meter.Reset(s.meter.Taken())
 		err = s.meter.Take(2*b.Bytes() + consolidationBytes*b.Len())
@@ -418,5 +418,5 @@ func (s *stepper) takeOutput() (processors.Batch, error) {
 	if err != nil {
 		return processors.Batch{}, err
 	}
-	return s.merge.Consolidate(b), nil
+	return s.consolidator.Consolidate(b), nil
 }

@@ -25,13 +25,13 @@ func WithStopwatch(ctx context.Context, s Stopwatch) context.Context {
 	return context.WithValue(ctx, stopwatchKey{}, s)
 }
 
-// laps divides the time of a step among the operators, with one reading of the stopwatch for each.
-type laps struct {
+// operatorTimer divides the time of a step among the operators, with one reading of the stopwatch for each.
+type operatorTimer struct {
 	read Stopwatch // nil if nothing is timed
 	last Usage
 }
 
-func startLaps(ctx context.Context) (l laps) {
+func startOperatorTimer(ctx context.Context) (l operatorTimer) {
 	if l.read, _ = ctx.Value(stopwatchKey{}).(Stopwatch); l.read != nil {
 		l.last = l.read()
 	}
@@ -39,7 +39,7 @@ func startLaps(ctx context.Context) (l laps) {
 }
 
 // charge adds the time since the previous reading of the stopwatch to a node.
-func (l *laps) charge(n *node) {
+func (l *operatorTimer) charge(n *node) {
 	if l.read != nil {
 		now := l.read()
 		n.usage, l.last = n.usage.Add(now.Sub(l.last)), now

@@ -13,8 +13,8 @@ import (
 const (
 	// unknownWidth is assumed until rows have reached those maps.
 	unknownWidth = 2 << 10
-	// leastWidePiece is the smallest number of rows to which the width can reduce a piece.
-	leastWidePiece = 128
+	// minPieceRows is the smallest number of rows to which the width can reduce a piece.
+	minPieceRows = 128
 )
 
 // rowWidth estimates the bytes that a row of an input has after the maps that follow the input.
@@ -23,7 +23,7 @@ type rowWidth struct {
 	expected, seen int
 }
 
-func (w *rowWidth) learn() {
+func (w *rowWidth) updateEstimate() {
 	if w.seen > 0 {
 		*w = rowWidth{expected: w.seen}
 	}
@@ -46,24 +46,24 @@ func (c *Circuit) noteWidth(w Wire, bytes, rows int) {
 	}
 }
 
-// mostRows returns how many rows of an input take Sizes.Piece bytes once the maps have widened them.
-func (c *Circuit) mostRows(n *node) int {
+// maxPieceRows returns how many rows of an input take Sizes.Piece bytes once the maps have widened them.
+func (c *Circuit) maxPieceRows(n *node) int {
 	if c.sizes.Piece == 0 || n.width.expected == 0 {
 		return math.MaxInt32
 	}
-	return max(int(c.sizes.Piece)/n.width.expected, leastWidePiece)
+	return max(int(c.sizes.Piece)/n.width.expected, minPieceRows)
 }
 
-// inPieces returns a Source that yields at most mostRows at a time.
+// inPieces returns a Source that yields at most maxPieceRows at a time.
 func (c *Circuit) inPieces(n *node, read Source) Source {
 	return func(relation delta.RelationID, columns []int, yield func(processors.Batch) error) error {
 		return read(relation, columns, func(all processors.Batch) (err error) {
 			for from, to := 0, 0; from < all.Len() && err == nil; from = to {
-				to = min(from+c.mostRows(n), all.Len())
+				to = min(from+c.maxPieceRows(n), all.Len())
 				piece := all.Slice(from, to)
 				err = yield(piece)
 				piece.Release()
-				n.width.learn()
+				n.width.updateEstimate()
 			}
 			return err
 		})

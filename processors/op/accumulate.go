@@ -23,8 +23,8 @@ type counter struct{}
 
 func (counter) words() int { return 1 }
 
-func (counter) add(s *slab, groups []uint32, _ arrow.Array, _ int, weights []int64) error {
-	words, stride, at := s.words, s.stride, s.at
+func (counter) add(s *accumulatorState, groups []uint32, _ arrow.Array, _ int, weights []int64) error {
+	words, stride, at := s.words, s.stride, s.offset
 	if weights == nil {
 		for _, g := range groups {
 			words[int(g)*stride+at]++
@@ -37,12 +37,12 @@ func (counter) add(s *slab, groups []uint32, _ arrow.Array, _ int, weights []int
 	return nil
 }
 
-func (counter) result(s *slab, groups []uint32) (arrow.Array, error) {
+func (counter) result(s *accumulatorState, groups []uint32) (arrow.Array, error) {
 	b := array.NewInt64Builder(memory.DefaultAllocator)
 	defer b.Release()
 	b.Reserve(len(groups))
 	for _, g := range groups {
-		b.UnsafeAppend(s.of(g)[0])
+		b.UnsafeAppend(s.ofGroup(g)[0])
 	}
 	return b.NewArray(), nil
 }
@@ -50,13 +50,13 @@ func (counter) result(s *slab, groups []uint32) (arrow.Array, error) {
 // intSum is the accumulator of SumInt. Its state for a group is four int64s: the low and the high half of the 128-bit sum, the number of
 // values, and the number of NaNs. narrow is set if the result is an int64 rather than a decimal.
 type intSum struct {
-	narrow bool
-	out    *arrow.Decimal128Type
+	returnsInt64 bool
+	out          *arrow.Decimal128Type
 }
 
 func (*intSum) words() int { return 4 }
 
-func (a *intSum) add(s *slab, groups []uint32, col arrow.Array, from int, weights []int64) error {
+func (a *intSum) add(s *accumulatorState, groups []uint32, col arrow.Array, from int, weights []int64) error {
 	switch c := col.(type) {
 	case *array.Int16:
 		addInts(s, groups, c.Int16Values()[from:], weights)
@@ -74,7 +74,7 @@ func (a *intSum) add(s *slab, groups []uint32, col arrow.Array, from int, weight
 			if w == 0 {
 				continue
 			}
-			words := s.of(g)
+			words := s.ofGroup(g)
 			words[2] += w
 			if row.IsDecimalNaN(v) {
 				words[3] += w
@@ -91,8 +91,8 @@ func (a *intSum) add(s *slab, groups []uint32, col arrow.Array, from int, weight
 	return nil
 }
 
-func addInts[T int16 | int32 | int64](s *slab, groups []uint32, values []T, weights []int64) {
-	words, stride, at := s.words, s.stride, s.at
+func addInts[T int16 | int32 | int64](s *accumulatorState, groups []uint32, values []T, weights []int64) {
+	words, stride, at := s.words, s.stride, s.offset
 	values = values[:len(groups)]
 	if weights == nil {
 		for i, g := range groups {
@@ -122,12 +122,12 @@ func add128(words []int64, hi, lo uint64) {
 	words[0], words[1] = int64(sum), int64(uint64(words[1])+hi+carry)
 }
 
-func (a *intSum) result(s *slab, groups []uint32) (arrow.Array, error) {
-	if a.narrow {
+func (a *intSum) result(s *accumulatorState, groups []uint32) (arrow.Array, error) {
+	if a.returnsInt64 {
 		b := array.NewInt64Builder(memory.DefaultAllocator)
 		defer b.Release()
 		for _, g := range groups {
-			switch w := s.of(g); {
+			switch w := s.ofGroup(g); {
 			case w[2] == 0:
 				b.AppendNull()
 			case w[1] != w[0]>>63:
@@ -141,7 +141,7 @@ func (a *intSum) result(s *slab, groups []uint32) (arrow.Array, error) {
 	b := array.NewDecimal128Builder(memory.DefaultAllocator, a.out)
 	defer b.Release()
 	for _, g := range groups {
-		switch w := s.of(g); {
+		switch w := s.ofGroup(g); {
 		case w[2] == 0:
 			b.AppendNull()
 		case w[3] != 0:
@@ -153,12 +153,12 @@ func (a *intSum) result(s *slab, groups []uint32) (arrow.Array, error) {
 	return b.NewArray(), nil
 }
 
-// truth is the accumulator of BoolAnd and BoolOr. Its state for a group is two int64s: the numbers of true and of false values.
-type truth struct{ and bool }
+// boolAccumulator is the accumulator of BoolAnd and BoolOr. Its state for a group is two int64s: the numbers of true and of false values.
+type boolAccumulator struct{ and bool }
 
-func (truth) words() int { return 2 }
+func (boolAccumulator) words() int { return 2 }
 
-func (truth) add(s *slab, groups []uint32, col arrow.Array, from int, weights []int64) error {
+func (boolAccumulator) add(s *accumulatorState, groups []uint32, col arrow.Array, from int, weights []int64) error {
 	c := col.(*array.Boolean)
 	for i, g := range groups {
 		w := int64(1)
@@ -166,19 +166,19 @@ func (truth) add(s *slab, groups []uint32, col arrow.Array, from int, weights []
 			w = weights[i]
 		}
 		if c.Value(from + i) {
-			s.of(g)[0] += w
+			s.ofGroup(g)[0] += w
 		} else {
-			s.of(g)[1] += w
+			s.ofGroup(g)[1] += w
 		}
 	}
 	return nil
 }
 
-func (t truth) result(s *slab, groups []uint32) (arrow.Array, error) {
+func (t boolAccumulator) result(s *accumulatorState, groups []uint32) (arrow.Array, error) {
 	b := array.NewBooleanBuilder(memory.DefaultAllocator)
 	defer b.Release()
 	for _, g := range groups {
-		switch w := s.of(g); {
+		switch w := s.ofGroup(g); {
 		case w[0] == 0 && w[1] == 0:
 			b.AppendNull()
 		case t.and:
@@ -199,7 +199,7 @@ type additive struct {
 
 func (a *additive) words() int { return a.sum.Words }
 
-func (a *additive) add(s *slab, groups []uint32, col arrow.Array, from int, weights []int64) error {
+func (a *additive) add(s *accumulatorState, groups []uint32, col arrow.Array, from int, weights []int64) error {
 	for i, g := range groups {
 		w := int64(1)
 		if weights != nil {
@@ -208,18 +208,18 @@ func (a *additive) add(s *slab, groups []uint32, col arrow.Array, from int, weig
 		if w == 0 {
 			continue
 		}
-		if err := a.sum.Add(s.of(g)[:a.sum.Words], col, from+i, w); err != nil {
+		if err := a.sum.Add(s.ofGroup(g)[:a.sum.Words], col, from+i, w); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (a *additive) result(s *slab, groups []uint32) (arrow.Array, error) {
+func (a *additive) result(s *accumulatorState, groups []uint32) (arrow.Array, error) {
 	b := array.NewBuilder(memory.DefaultAllocator, a.typ)
 	defer b.Release()
 	for _, g := range groups {
-		if err := a.sum.Result(b, s.of(g)[:a.sum.Words]); err != nil {
+		if err := a.sum.Result(b, s.ofGroup(g)[:a.sum.Words]); err != nil {
 			return nil, err
 		}
 	}

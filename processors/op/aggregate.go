@@ -37,48 +37,48 @@ type Aggregate struct {
 	input  *arrow.Schema
 	schema *arrow.Schema
 	accs   []accumulator
-	slabs  []slab
+	states []accumulatorState
 	stride int
 
-	keyCodec  *state.Codec
-	showCodec *state.Codec // nil if the output shows the keys themselves
-	outCodec  *state.Codec // of the calls' results
+	keyCodec       *state.Codec
+	outputKeyCodec *state.Codec // nil if the output shows the keys themselves
+	outCodec       *state.Codec // of the calls' results
 
-	groups   state.Table
-	words    []int64 // by group: the number of rows, then the state of each accumulator
-	shown    []place // by group, in bytes
-	emitted  []place // by group: the results last emitted, in the arena bytes; zero or faulted if there is no row
-	distinct []*distinctSet
-	bytes    state.Arena
-	started  bool
-	store    store
+	groups     state.Table
+	words      []int64     // by group: the number of rows, then the state of each accumulator
+	outputKeys []arenaSpan // by group, in bytes
+	emitted    []arenaSpan // by group: the results last emitted, in the arena bytes; zero or faulted if there is no row
+	distinct   []*distinctSet
+	bytes      state.Arena
+	started    bool
+	store      store
 
-	spellings spellings
-	respelled map[uint32][]byte // during emit: the old form of each key whose form has changed, as from 1.00 to 1.0
+	spellings    spellings
+	oldSpellings map[uint32][]byte // during emit: the old form of each key whose form has changed, as from 1.00 to 1.0
 
-	touchedIn []uint32 // by group: the tick that touched it last
-	tick      uint32
-	touched   []uint32
+	lastTouched []uint32 // by group: the tick that touched it last
+	tick        uint32
+	touched     []uint32
 
-	keys, shows, results state.Rows
-	ids                  []uint32
-	weights              []int64
+	keys, outputKeyRows, results state.Rows
+	ids                          []uint32
+	weights                      []int64
 }
 
-// place locates a byte string in an arena. If ref is 0, there is no string.
-type place struct {
+// arenaSpan locates a byte string in an arena. If ref is 0, there is no string.
+type arenaSpan struct {
 	ref    state.Ref
 	length uint32
 }
 
-func (p place) word() uint64 { return uint64(p.ref)<<32 | uint64(p.length) }
+func (p arenaSpan) word() uint64 { return uint64(p.ref)<<32 | uint64(p.length) }
 
-func placeOf(word uint64) place { return place{state.Ref(word >> 32), uint32(word)} }
+func spanOf(word uint64) arenaSpan { return arenaSpan{state.Ref(word >> 32), uint32(word)} }
 
 // NewAggregate makes an Aggregate over input columns of schema.
 func NewAggregate(schema *arrow.Schema, spec AggregateSpec) (*Aggregate, error) {
 	a := &Aggregate{spec: spec, input: schema, stride: 1}
-	a.store.of = a
+	a.store.operator = a
 	var err error
 	if a.keyCodec, err = state.NewKeyCodec(pick(schema, spec.Keys), 0); err != nil {
 		return nil, err
@@ -86,7 +86,7 @@ func NewAggregate(schema *arrow.Schema, spec AggregateSpec) (*Aggregate, error) 
 	shown := spec.Keys
 	if spec.Show != nil {
 		shown = spec.Show
-		if a.showCodec, err = state.NewCodec(pick(schema, spec.Show), 0); err != nil {
+		if a.outputKeyCodec, err = state.NewCodec(pick(schema, spec.Show), 0); err != nil {
 			return nil, err
 		}
 	}
@@ -103,7 +103,7 @@ func NewAggregate(schema *arrow.Schema, spec AggregateSpec) (*Aggregate, error) 
 		}
 		c.Result.Type, c.Result.Nullable = typ, c.Kind != Count
 		a.accs = append(a.accs, acc)
-		a.slabs = append(a.slabs, slab{at: a.stride, bytes: &a.bytes})
+		a.states = append(a.states, accumulatorState{offset: a.stride, bytes: &a.bytes})
 		a.stride += acc.words()
 		fields = append(fields, c.Result)
 		var d *distinctSet
@@ -163,11 +163,11 @@ func (a *Aggregate) load(in []processors.Batch, emits bool) error {
 	a.tick++
 	a.touched = a.touched[:0]
 	if !a.started && len(a.spec.Keys) == 0 {
-		a.resolve(nil, 0, 1, nil)
+		a.resolveGroups(nil, 0, 1, nil)
 		a.touch(a.ids)
 	}
 	a.started = true
-	b, err := a.checked(in[0])
+	b, err := a.dropInvalidRows(in[0])
 	if err != nil {
 		return err
 	}
@@ -189,12 +189,12 @@ func (a *Aggregate) load(in []processors.Batch, emits bool) error {
 		}
 	}
 	a.groups.Touch(a.touched...) // The journal must learn of the group without keys too, which skips Upsert.
-	a.store.schedule(a.touched)
+	a.store.updateTimers(a.touched)
 	return nil
 }
 
-// checked returns b without the rows whose argument fails an aggregate's Call.Check, and reports those rows as faults.
-func (a *Aggregate) checked(b processors.Batch) (_ processors.Batch, err error) {
+// dropInvalidRows returns b without the rows whose argument fails an aggregate's Call.Check, and reports those rows as faults.
+func (a *Aggregate) dropInvalidRows(b processors.Batch) (_ processors.Batch, err error) {
 	if b.Len() == 0 || !slices.ContainsFunc(a.spec.Calls, func(c Call) bool { return c.Check != nil }) {
 		return b.Retain(), nil
 	}
@@ -222,8 +222,8 @@ func (a *Aggregate) rowWeight(c *Call, rec arrow.Record, i int) int64 {
 	return 1
 }
 
-// resolve sets a.ids to the group of each row in [from, from+n), and creates the groups that are new. rec may be nil if there are no keys.
-func (a *Aggregate) resolve(rec arrow.Record, from, n int, weights []int64) {
+// resolveGroups sets a.ids to the group of each row in [from, from+n), and creates the groups that are new. rec may be nil if there are no keys.
+func (a *Aggregate) resolveGroups(rec arrow.Record, from, n int, weights []int64) {
 	if cap(a.ids) < n {
 		a.ids = make([]uint32, max(n, chunkRows))
 	}
@@ -240,13 +240,13 @@ func (a *Aggregate) resolve(rec arrow.Record, from, n int, weights []int64) {
 		a.groups.Upsert(&a.keys, a.ids)
 	}
 	a.extendGroups()
-	if a.showCodec == nil || rec == nil {
+	if a.outputKeyCodec == nil || rec == nil {
 		return
 	}
-	a.showCodec.Encode(columns(rec, a.spec.Show), from, from+n, &a.shows)
+	a.outputKeyCodec.Encode(columns(rec, a.spec.Show), from, from+n, &a.outputKeyRows)
 	for i, g := range a.ids {
-		if b, p := a.shows.Row(i), a.shown[g]; p.ref == 0 {
-			a.shown[g] = place{a.bytes.Add(b), uint32(len(b))}
+		if b, p := a.outputKeyRows.Row(i), a.outputKeys[g]; p.ref == 0 {
+			a.outputKeys[g] = arenaSpan{a.bytes.Add(b), uint32(len(b))}
 		} else if string(b) != string(a.bytes.At(p.ref, int(p.length))) {
 			a.spellings.add(g, string(b), processors.Batch{Weights: weights}.Weight(i))
 		}
@@ -256,12 +256,12 @@ func (a *Aggregate) resolve(rec arrow.Record, from, n int, weights []int64) {
 // extendGroups makes room for the groups that were added to the table.
 func (a *Aggregate) extendGroups() {
 	m := a.groups.IDs()
-	a.words, a.emitted, a.touchedIn = extend(a.words, m*a.stride), extend(a.emitted, m), extend(a.touchedIn, m)
-	for i := range a.slabs {
-		a.slabs[i].words, a.slabs[i].stride = a.words, a.stride
+	a.words, a.emitted, a.lastTouched = extend(a.words, m*a.stride), extend(a.emitted, m), extend(a.lastTouched, m)
+	for i := range a.states {
+		a.states[i].words, a.states[i].stride = a.words, a.stride
 	}
-	if a.showCodec != nil {
-		a.shown = extend(a.shown, m)
+	if a.outputKeyCodec != nil {
+		a.outputKeys = extend(a.outputKeys, m)
 	}
 }
 
@@ -269,8 +269,8 @@ func extend[T any](s []T, n int) []T { return state.Extend(s, n) }
 
 func (a *Aggregate) touch(ids []uint32) {
 	for _, g := range ids {
-		if a.touchedIn[g] != a.tick {
-			a.touchedIn[g] = a.tick
+		if a.lastTouched[g] != a.tick {
+			a.lastTouched[g] = a.tick
 			a.touched = append(a.touched, g)
 		}
 	}
@@ -278,9 +278,9 @@ func (a *Aggregate) touch(ids []uint32) {
 
 // update adds rows [from, from+n) to their groups' row counts and accumulators.
 func (a *Aggregate) update(rec arrow.Record, from, n int, weights []int64) error {
-	a.resolve(rec, from, n, weights)
+	a.resolveGroups(rec, from, n, weights)
 	a.touch(a.ids)
-	rows := slab{words: a.words, stride: a.stride}
+	rows := accumulatorState{words: a.words, stride: a.stride}
 	if err := (counter{}).add(&rows, a.ids, nil, 0, weights); err != nil {
 		return err
 	}
@@ -288,13 +288,13 @@ func (a *Aggregate) update(rec arrow.Record, from, n int, weights []int64) error
 		c := &a.spec.Calls[i]
 		ws := a.callWeights(c, rec, from, n, weights)
 		if d := a.distinct[i]; d != nil {
-			ws = d.first(&a.groups, a.ids, rec.Column(c.DistinctArg), from, ws)
+			ws = d.distinctWeights(&a.groups, a.ids, rec.Column(c.DistinctArg), from, ws)
 		}
 		var col arrow.Array
 		if c.Arg >= 0 {
 			col = rec.Column(c.Arg)
 		}
-		if err := a.accs[i].add(&a.slabs[i], a.ids, col, from, ws); err != nil {
+		if err := a.accs[i].add(&a.states[i], a.ids, col, from, ws); err != nil {
 			return err
 		}
 	}
@@ -349,9 +349,9 @@ func keepWhereSet(weights []int64, of arrow.ArrayData, buffer, from int) {
 
 // Size implements processors.Stateful.
 func (a *Aggregate) Size() (int, limit.Bytes) {
-	m := a.groups.Memory() + a.store.memory() + a.bytes.Memory() + a.spellings.bytes + int64(cap(a.words))*8 + int64(cap(a.shown)+cap(a.emitted))*8 + int64(cap(a.touchedIn))*4
+	m := a.groups.Memory() + a.store.memory() + a.bytes.Memory() + a.spellings.bytes + int64(cap(a.words))*8 + int64(cap(a.outputKeys)+cap(a.emitted))*8 + int64(cap(a.lastTouched))*4
 	for i, acc := range a.accs {
-		if h, ok := acc.(heavy); ok {
+		if h, ok := acc.(multisetAccumulator); ok {
 			m += h.set().Memory()
 		}
 		if d := a.distinct[i]; d != nil {
@@ -367,11 +367,11 @@ func (a *Aggregate) Checkpoint(out io.Writer) error {
 	w.Bool(a.started)
 	a.groups.Checkpoint(w)
 	state.WriteWords(w, a.words)
-	a.spellings.checkpoint(w, a.shown)
-	writePlaces(w, a.emitted)
+	a.spellings.checkpoint(w, a.outputKeys)
+	writeSpans(w, a.emitted)
 	a.bytes.Checkpoint(w)
 	for i, acc := range a.accs {
-		if h, ok := acc.(heavy); ok {
+		if h, ok := acc.(multisetAccumulator); ok {
 			h.set().Checkpoint(w)
 		}
 		if d := a.distinct[i]; d != nil {
@@ -388,30 +388,30 @@ func (a *Aggregate) Restore(in io.Reader) error {
 	a.started = r.Bool()
 	a.groups.Restore(r)
 	a.words = state.ReadWords[int64](r, maxWords)
-	a.shown, a.emitted = a.spellings.restore(r), readPlaces(r)
+	a.outputKeys, a.emitted = a.spellings.restore(r), readSpans(r)
 	a.bytes.Restore(r)
 	n := a.groups.IDs()
-	if len(a.words) != n*a.stride || len(a.emitted) != n || a.showCodec != nil && len(a.shown) != n {
+	if len(a.words) != n*a.stride || len(a.emitted) != n || a.outputKeyCodec != nil && len(a.outputKeys) != n {
 		r.Fail("an aggregate's parts have different lengths")
 	}
-	for _, p := range append(append([]place(nil), a.shown...), a.emitted...) {
+	for _, p := range append(append([]arenaSpan(nil), a.outputKeys...), a.emitted...) {
 		if p.ref != 0 && !a.bytes.Valid(p.ref, int(p.length)) {
 			r.Fail("an aggregate's row is outside its arena")
 		}
 	}
 	for i, acc := range a.accs {
-		if h, ok := acc.(heavy); ok {
+		if h, ok := acc.(multisetAccumulator); ok {
 			h.set().Restore(r)
 			for g := 0; r.Err() == nil && g < n; g++ {
-				if w := a.words[g*a.stride+a.slabs[i].at]; w != int64(uint32(w)) || !h.set().Valid(uint32(w)) {
+				if w := a.words[g*a.stride+a.states[i].offset]; w != int64(uint32(w)) || !h.set().Valid(uint32(w)) {
 					r.Fail("an aggregate's values are outside their set")
 				}
 			}
 		}
 		if _, ok := acc.(floatSum); ok {
 			for g := 0; r.Err() == nil && g < n; g++ {
-				w := a.words[g*a.stride+a.slabs[i].at:]
-				if p := placeOf(uint64(w[1])); w[0] == wideSum && !a.bytes.Valid(p.ref, int(p.length)) {
+				w := a.words[g*a.stride+a.states[i].offset:]
+				if p := spanOf(uint64(w[1])); w[0] == wideSum && !a.bytes.Valid(p.ref, int(p.length)) {
 					r.Fail("an aggregate's sum is outside its arena")
 				}
 			}
@@ -424,28 +424,28 @@ func (a *Aggregate) Restore(in io.Reader) error {
 			}
 		}
 	}
-	a.touchedIn, a.tick = make([]uint32, n), 0
-	a.store.restored()
-	for i := range a.slabs { // a window may close before any row comes
-		a.slabs[i].words, a.slabs[i].stride = a.words, a.stride
+	a.lastTouched, a.tick = make([]uint32, n), 0
+	a.store.afterRestore()
+	for i := range a.states { // a window may close before any row comes
+		a.states[i].words, a.states[i].stride = a.words, a.stride
 	}
 	return r.Close()
 }
 
 const maxWords = 1 << 36
 
-func writePlaces(w *state.Writer, ps []place) {
+func writeSpans(w *state.Writer, ps []arenaSpan) {
 	w.Uint(uint64(len(ps)))
 	for _, p := range ps {
 		w.Uint(p.word())
 	}
 }
 
-func readPlaces(r *state.Reader) []place {
+func readSpans(r *state.Reader) []arenaSpan {
 	words := state.ReadWords[uint64](r, maxWords)
-	ps := make([]place, len(words))
+	ps := make([]arenaSpan, len(words))
 	for i, u := range words {
-		ps[i] = placeOf(u)
+		ps[i] = spanOf(u)
 	}
 	return ps
 }

@@ -45,13 +45,13 @@ func (a *AsOf) Schema() *arrow.Schema { return a.schema }
 func (a *AsOf) Step(ctx context.Context, _ delta.Position, in []processors.Batch) (processors.Batch, error) {
 	left, right := a.inputs[0], a.inputs[1]
 	a.stage(in)
-	revised := newRevision(ctx, &left.rows, func() (processors.Batch, error) { return a.batch(), nil })
+	emitter := newRangeEmitter(ctx, &left.rows, func() (processors.Batch, error) { return a.batch(), nil })
 	for slot, g := range a.touched {
 		// Retractions are joined with the old right rows and insertions with the new right rows, so every emitted pair exists before or
 		// after the tick.
 		changes := left.changes(slot)
 		a.changeLeft(g, changes, true)
-		if err := a.changeRight(g, right.changes(slot), revised); err != nil {
+		if err := a.changeRight(g, right.changes(slot), emitter); err != nil {
 			return processors.Batch{}, err
 		}
 		a.changeLeft(g, changes, false)
@@ -59,7 +59,7 @@ func (a *AsOf) Step(ctx context.Context, _ delta.Position, in []processors.Batch
 	if err := processors.MeterOf(ctx).Take(a.bytes); err != nil {
 		return processors.Batch{}, err
 	}
-	defer a.settle(true)
+	defer a.endTick(true)
 	return a.batch(), nil
 }
 
@@ -86,7 +86,7 @@ func (a *AsOf) changeLeft(g uint32, changes []change, retractions bool) {
 
 // changeRight applies changes of the right side. A left row's partner is the next right row in the order, so a change can give a new
 // partner only to the left rows that lie between the changed entry and the preceding right entry, old or new.
-func (a *AsOf) changeRight(g uint32, changes []change, revised *revision) error {
+func (a *AsOf) changeRight(g uint32, changes []change, emitter *rangeEmitter) error {
 	left, right := a.inputs[0], a.inputs[1]
 	if left.roots[g] == 0 {
 		right.apply(g, changes)
@@ -106,13 +106,13 @@ func (a *AsOf) changeRight(g uint32, changes []change, revised *revision) error 
 			return false
 		})
 		if now := a.partner(g, c.entry); !bytes.Equal(now, old[i]) {
-			err := revised.ascend(left.roots[g], from, func(entry []byte, count int64) int {
+			err := emitter.ascend(left.roots[g], from, func(entry []byte, count int64) int {
 				if bytes.Compare(entry, c.entry) > 0 {
 					return 0
 				}
 				a.put(entry, old[i], -count)
 				a.put(entry, now, count)
-				return 2*(len(entry)+cutRowBytes) + len(old[i]) + len(now)
+				return 2*(len(entry)+rowOverheadBytes) + len(old[i]) + len(now)
 			})
 			if err != nil {
 				return err

@@ -18,10 +18,10 @@ type Buckets struct {
 	// time is the index of the time among the keys.
 	time   int
 	timers *timers
-	// retracted lists the groups whose rows the next Step retracts.
-	retracted []uint32
-	// unretracted is the key on disk at which the next RetractPart continues, or nil before the first part.
-	unretracted []byte
+	// toRetract lists the groups whose rows the next Step retracts.
+	toRetract []uint32
+	// retractCursor is the key on disk at which the next RetractPart continues, or nil before the first part.
+	retractCursor []byte
 }
 
 // NewBuckets orders the groups of an Aggregate by the time in one of its keys.
@@ -33,26 +33,26 @@ func NewBuckets(a *Aggregate, time int) *Buckets {
 
 // Step implements processors.Operator.
 func (b *Buckets) Step(ctx context.Context, to delta.Position, in []processors.Batch) (processors.Batch, error) {
-	if groups := b.retracted; groups != nil {
-		b.retracted = nil
+	if groups := b.toRetract; groups != nil {
+		b.toRetract = nil
 		return b.retractions(groups), nil
 	}
 	out, err := b.Aggregate.Step(ctx, to, in)
-	b.store.schedule(b.touched)
+	b.store.updateTimers(b.touched)
 	return out, err
 }
 
 func (b *Buckets) retractions(groups []uint32) processors.Batch {
 	b.mute() // the groups stay, and so do the faults of their rows
-	groups = slices.DeleteFunc(groups, func(g uint32) bool { return b.emitted[g] == faulted })
+	groups = slices.DeleteFunc(groups, func(g uint32) bool { return b.emitted[g] == failedResult })
 	cols := b.outCodec.DecodeRows(nil)
 	defer newRecord(b.outCodec.Schema(), cols, 0).Release()
-	return b.changes(groups, nil, nil, cols)
+	return b.buildOutput(groups, nil, nil, cols)
 }
 
 // Restore implements processors.Stateful.
 func (b *Buckets) Restore(r io.Reader) error {
-	b.retracted, b.unretracted = nil, nil
+	b.toRetract, b.retractCursor = nil, nil
 	return b.Aggregate.Restore(r)
 }
 
@@ -70,10 +70,10 @@ func (b *Buckets) timesOf(keys [][]byte) []int64 {
 }
 
 // Has reports whether a group has a time in [from, to).
-func (b *Buckets) Has(from, to int64) bool { return b.timers.has(from, to) }
+func (b *Buckets) Has(from, to int64) bool { return b.timers.hasDue(from, to) }
 
 // Retract makes the next Step, which must have no input, retract the rows of the groups in [from, to). The groups stay.
-func (b *Buckets) Retract(from, to int64) { b.retracted = b.timers.between(from, to) }
+func (b *Buckets) Retract(from, to int64) { b.toRetract = b.timers.dueBetween(from, to) }
 
 // HasEvicted reports whether a group on disk has a time in [from, to).
 func (b *Buckets) HasEvicted(from, to int64) bool { return b.timers.hasEvicted(from, to) }
@@ -81,17 +81,17 @@ func (b *Buckets) HasEvicted(from, to int64) bool { return b.timers.hasEvicted(f
 // RetractPart is like Retract, for a range that has groups on disk (see HasEvicted). Each call selects the next groups, of about size bytes
 // in all. While it reports that more groups are left, the operator must get no input.
 func (b *Buckets) RetractPart(from, to int64, size int) (more bool) {
-	next := b.unretracted
+	next := b.retractCursor
 	if next == nil {
 		b.Evict() // With all groups on disk, one key separates the retracted groups from the others.
 		next = AppendTime(nil, from)
 	}
-	b.unretracted = nil
+	b.retractCursor = nil
 	var keys state.Rows
 	keys.Reset(0)
 	b.timers.cold.Peek(next, AppendTime(nil, to), func(key, record []byte) bool {
 		if size < 0 {
-			b.unretracted = slices.Clone(key)
+			b.retractCursor = slices.Clone(key)
 			return false
 		}
 		size -= dueGroupBytes + len(key) + len(record)
@@ -99,23 +99,23 @@ func (b *Buckets) RetractPart(from, to int64, size int) (more bool) {
 		return true
 	})
 	keys.Hash()
-	b.retracted = make([]uint32, keys.Len())
-	b.store.fetch(&keys, b.retracted)
-	b.groups.Lookup(&keys, b.retracted)
-	return b.unretracted != nil
+	b.toRetract = make([]uint32, keys.Len())
+	b.store.fetch(&keys, b.toRetract)
+	b.groups.Lookup(&keys, b.toRetract)
+	return b.retractCursor != nil
 }
 
 // EndParts makes the next RetractPart begin at the start of its range, even if groups were left.
-func (b *Buckets) EndParts() { b.unretracted = nil }
+func (b *Buckets) EndParts() { b.retractCursor = nil }
 
-// forgottenBytes is how much of the state Forget reads at a time.
-const forgottenBytes = 1 << 20
+// forgetBatchBytes is how much of the state Forget reads at a time.
+const forgetBatchBytes = 1 << 20
 
 // Forget removes the groups before a time and emits nothing. A later row of such a group starts it again.
 func (b *Buckets) Forget(before int64) {
 	for more := true; more; {
 		var groups []uint32
-		groups, _, more = b.timers.first(before, forgottenBytes)
+		groups, _, more = b.timers.earliestDue(before, forgetBatchBytes)
 		b.forget(groups)
 	}
 }
@@ -130,11 +130,11 @@ func (b *Buckets) forget(groups []uint32) {
 			d.cold.DropCounters(b.store.keysOf(alive))
 		}
 	}
-	b.settle(alive, nil, nil, alive)
-	b.store.schedule(groups)
+	b.storeEmitted(alive, nil, nil, alive)
+	b.store.updateTimers(groups)
 	for _, d := range b.distinct {
 		if d != nil {
-			d.forgetGone(&b.groups)
+			d.dropOrphans(&b.groups)
 		}
 	}
 }

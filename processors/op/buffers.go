@@ -11,7 +11,7 @@ type Buffering interface {
 // FreeBuffers implements Buffering.
 func (a *Aggregate) FreeBuffers() {
 	a.keys.Free()
-	a.shows.Free()
+	a.outputKeyRows.Free()
 	a.results.Free()
 	for _, d := range a.distinct {
 		if d != nil {
@@ -34,7 +34,7 @@ func (j *Join) FreeBuffers() {
 // FreeBuffers implements Buffering.
 func (m *Multiplicity) FreeBuffers() {
 	m.keys.Free()
-	m.shows.Free()
+	m.encodedOutput.Free()
 }
 
 // FreeBuffers implements Buffering.

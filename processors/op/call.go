@@ -114,27 +114,27 @@ type accumulator interface {
 	words() int
 	// add adds rows [from, from+len(groups)) of col to the state of their groups. If weights is nil, each row has weight 1. The caller has
 	// set the weight of a null value to 0.
-	add(s *slab, groups []uint32, col arrow.Array, from int, weights []int64) error
+	add(s *accumulatorState, groups []uint32, col arrow.Array, from int, weights []int64) error
 	// result builds the column for groups.
-	result(s *slab, groups []uint32) (arrow.Array, error)
+	result(s *accumulatorState, groups []uint32) (arrow.Array, error)
 }
 
-// heavy is an accumulator that keeps the values of each group in an ordered multiset. The first int64 of the group's state is the root node
+// multisetAccumulator is an accumulator that keeps the values of each group in an ordered multiset. The first int64 of the group's state is the root node
 // of that multiset.
-type heavy interface {
+type multisetAccumulator interface {
 	drop(words []int64)
 	set() *state.Ordered
 }
 
-// slab locates one accumulator's state in the array that holds the state of all groups and accumulators. Its state for group g begins at
+// accumulatorState locates one accumulator's state in the array that holds the state of all groups and accumulators. Its state for group g begins at
 // words[g*stride+at].
-type slab struct {
-	words      []int64
-	stride, at int
-	bytes      *state.Arena
+type accumulatorState struct {
+	words          []int64
+	stride, offset int
+	bytes          *state.Arena
 }
 
-func (s *slab) of(g uint32) []int64 { return s.words[int(g)*s.stride+s.at:] }
+func (s *accumulatorState) ofGroup(g uint32) []int64 { return s.words[int(g)*s.stride+s.offset:] }
 
 func newAccumulator(c *Call, arg arrow.DataType) (accumulator, arrow.DataType, error) {
 	switch c.Kind {
@@ -143,7 +143,7 @@ func newAccumulator(c *Call, arg arrow.DataType) (accumulator, arrow.DataType, e
 	case SumInt:
 		switch t := arg.(type) {
 		case *arrow.Int16Type, *arrow.Int32Type:
-			return &intSum{narrow: true}, arrow.PrimitiveTypes.Int64, nil
+			return &intSum{returnsInt64: true}, arrow.PrimitiveTypes.Int64, nil
 		case *arrow.Int64Type:
 			out := &arrow.Decimal128Type{Precision: 38}
 			return &intSum{out: out}, out, nil
@@ -162,7 +162,7 @@ func newAccumulator(c *Call, arg arrow.DataType) (accumulator, arrow.DataType, e
 		}
 	case BoolAnd, BoolOr:
 		if _, ok := arg.(*arrow.BooleanType); ok {
-			return truth{and: c.Kind == BoolAnd}, arrow.FixedWidthTypes.Boolean, nil
+			return boolAccumulator{and: c.Kind == BoolAnd}, arrow.FixedWidthTypes.Boolean, nil
 		}
 	case Additive:
 		return &additive{c.Sum, c.Result.Type}, c.Result.Type, nil

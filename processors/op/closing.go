@@ -66,7 +66,7 @@ func (c *Closing) Release(ctx context.Context, size int) (out processors.Batch, 
 func (c *Closing) releaseBefore(_ context.Context, until int64, size int) (out processors.Batch, more bool, err error) {
 	var closed []uint32
 	for _, w := range c.Windows {
-		groups, _, left := w.timers.first(min(w.Open(w.Watermark.New), until), size)
+		groups, _, left := w.timers.earliestDue(min(w.Open(w.Watermark.New), until), size)
 		closed, more = append(closed, groups...), more || left
 	}
 	if len(closed) == 0 {

@@ -9,8 +9,8 @@ import (
 	"github.com/miracledb/miracledb/processors/state"
 )
 
-// keptScratch is the size of the largest buffer that is kept for the next tick.
-const keptScratch = 4 << 20
+// maxKeptRowBuffer is the size of the largest buffer that is kept for the next tick.
+const maxKeptRowBuffer = 4 << 20
 
 // Consolidator adds up the weights of equal rows.
 type Consolidator struct {
@@ -34,7 +34,7 @@ func (c *Consolidator) Consolidate(b processors.Batch) processors.Batch {
 	var table state.Table
 	ids := make([]uint32, n)
 	table.Upsert(&c.rows, ids)
-	if cap(c.rows.Data) > keptScratch {
+	if cap(c.rows.Data) > maxKeptRowBuffer {
 		c.rows = state.Rows{}
 	}
 	c.rows.Free()

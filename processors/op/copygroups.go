@@ -15,11 +15,11 @@ import (
 
 // copyGroups copies the state of some groups (keys) of an operator to the operators that targetOf returns for their keys, by way of their
 // encoding on disk. The result maps each group's id in from to its id in the target, or to state.None if it was not copied.
-func copyGroups(from grouped, groups []uint32, targetOf func(key []byte) grouped) (ids []uint32) {
+func copyGroups(from groupedOperator, groups []uint32, targetOf func(key []byte) groupedOperator) (ids []uint32) {
 	ids = slices.Repeat([]uint32{state.None}, from.table().IDs())
 	var key state.Rows
 	var group []byte
-	var r record
+	var r recordReader
 	for _, g := range groups {
 		target := targetOf(from.table().Key(g))
 		target.table().Upsert(key.Set(from.table().Key(g)), ids[g:g+1])
@@ -31,7 +31,7 @@ func copyGroups(from grouped, groups []uint32, targetOf func(key []byte) grouped
 }
 
 // copyTo is copyGroups with the distinct values of the groups. Each target is an Aggregate.
-func (a *Aggregate) copyTo(groups []uint32, targetOf func(key []byte) grouped) {
+func (a *Aggregate) copyTo(groups []uint32, targetOf func(key []byte) groupedOperator) {
 	ids := copyGroups(a, groups, targetOf)
 	var value state.Rows
 	var id [1]uint32
@@ -73,7 +73,7 @@ func CopyGroups(to, from processors.Operator, keep GroupFilter) bool {
 	}
 	var kept []uint32
 	for groups := range slices.Chunk(source.groups.Used(), chunkRows) {
-		keys, _ := source.shownKeys(groups, 0)
+		keys, _ := source.decodeOutputKeys(groups, 0)
 		for i, g := range groups {
 			if keep(keys, i) {
 				kept = append(kept, g)
@@ -81,7 +81,7 @@ func CopyGroups(to, from processors.Operator, keep GroupFilter) bool {
 		}
 		releaseColumns(keys)
 	}
-	source.copyTo(kept, func([]byte) grouped { return target })
+	source.copyTo(kept, func([]byte) groupedOperator { return target })
 	return true
 }
 

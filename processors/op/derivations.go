@@ -31,7 +31,7 @@ type Derivations struct {
 }
 
 const (
-	shownWord       = 2
+	emittedWord     = 2
 	derivationWords = 3
 )
 
@@ -39,7 +39,7 @@ const (
 func NewDerivations(schema *arrow.Schema) (*Derivations, error) {
 	codec, err := state.NewCodec(schema, 0)
 	d := &Derivations{codec: codec}
-	d.store.of = d
+	d.store.operator = d
 	return d, err
 }
 
@@ -71,14 +71,14 @@ func (d *Derivations) take(input int, b processors.Batch) processors.Batch {
 	var out weightedRows
 	for i, id := range d.ids {
 		words, weight := d.wordsOf(id), int64(0)
-		if input < shownWord {
+		if input < emittedWord {
 			weight = b.Weight(i)
 			words[input] += weight
 		}
 		shown := b2i(words[0] > 0 || words[1] > 0 && weight >= 0)
-		if shown != words[shownWord] {
-			out.add(d.encoded.Row(i), shown-words[shownWord])
-			words[shownWord] = shown
+		if shown != words[emittedWord] {
+			out.add(d.encoded.Row(i), shown-words[emittedWord])
+			words[emittedWord] = shown
 		}
 	}
 	for _, id := range d.ids {
@@ -107,7 +107,7 @@ func (d *Derivations) appendGroup(dst []byte, id uint32) []byte {
 	return dst
 }
 
-func (d *Derivations) readGroup(id uint32, r *record) {
+func (d *Derivations) readGroup(id uint32, r *recordReader) {
 	d.words = extend(d.words, d.rows.IDs()*derivationWords)
 	for i := range derivationWords {
 		d.wordsOf(id)[i] = r.int()

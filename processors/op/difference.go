@@ -33,9 +33,9 @@ type Spilling interface {
 	EvictOperator(index int) error
 }
 
-// largeFrom returns the size in bytes from which a computation of this step should spill to disk, or 0 for never. Spilling would save
+// spillThreshold returns the size in bytes from which a computation of this step should spill to disk, or 0 for never. Spilling would save
 // nothing in a step without an Overflow, which must keep its whole output in memory anyway.
-func (r *Reporting) largeFrom(ctx context.Context) int {
+func (r *Reporting) spillThreshold(ctx context.Context) int {
 	if r == nil || r.Spilling == nil || processors.OverflowOf(ctx).Take == nil {
 		return 0
 	}
@@ -104,7 +104,7 @@ func (d *difference) eachChanged(fn func(row []byte, old, now int64) error) erro
 		return fn(row, old, now)
 	}
 	err := d.tally.Each(func(entry []byte, sum int64) error {
-		fields := record{entry}
+		fields := recordReader{entry}
 		if next := fields.bytes(); !bytes.Equal(next, row) {
 			if err := endRow(); err != nil {
 				return err
@@ -138,12 +138,12 @@ func (d *difference) emit(to processors.Overflow, note func(row []byte, count in
 		full := piece.batch(d.codec)
 		piece = weightedRows{}
 		copies.reset()
-		return lend(full, to.Take)
+		return yieldAndRelease(full, to.Take)
 	})
 	if err != nil || len(piece.rows) == 0 {
 		return err
 	}
-	return lend(piece.batch(d.codec), to.Take)
+	return yieldAndRelease(piece.batch(d.codec), to.Take)
 }
 
 // streamedBytes bounds the batches in which rows stream through a computation.
@@ -159,7 +159,7 @@ func inBatches(entries iter.Seq2[[]byte, int64], size int) iter.Seq[[][]byte] {
 		for entry, count := range entries {
 			for range count {
 				rows = append(rows, append(copies.take(len(rowOf(entry))), rowOf(entry)...))
-				taken += len(entry) + cutRowBytes
+				taken += len(entry) + rowOverheadBytes
 				if taken < min(size, streamedBytes) {
 					continue
 				}

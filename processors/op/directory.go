@@ -12,8 +12,8 @@ import (
 type directory struct {
 	state.Cold
 	// The next sweep starts at cursor, and may examine at most credit entries.
-	cursor []byte
-	credit int
+	cursor      []byte
+	sweepBudget int
 }
 
 // sweptPerGroup is how many entries are examined for each group that has left the disk. It bounds the share of the stale entries.
@@ -35,6 +35,6 @@ func (d *directory) locate(keys [][]byte, earliest int64) (stored [][]byte) {
 
 // sweep removes entries whose time is before that of the earliest record.
 func (d *directory) sweep(earliest int64) {
-	d.cursor = d.Filter(d.cursor, d.credit, func(time []byte) bool { return timeOf(time) >= earliest })
-	d.credit = 0
+	d.cursor = d.Filter(d.cursor, d.sweepBudget, func(time []byte) bool { return timeOf(time) >= earliest })
+	d.sweepBudget = 0
 }

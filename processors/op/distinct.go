@@ -33,9 +33,9 @@ func newDistinctSet(schema *arrow.Schema, col int) (*distinctSet, error) {
 
 const groupPrefix = 4
 
-// first counts a chunk's values, and returns the weight that the accumulator gets for each row: 1 if the row's value is new in its group,
+// distinctWeights counts a chunk's values, and returns the weight that the accumulator gets for each row: 1 if the row's value is new in its group,
 // -1 if it was the last occurrence, and otherwise 0. Rows of weight 0 (null or filtered out) are not counted.
-func (d *distinctSet) first(table *state.Table, groups []uint32, col arrow.Array, from int, weights []int64) []int64 {
+func (d *distinctSet) distinctWeights(table *state.Table, groups []uint32, col arrow.Array, from int, weights []int64) []int64 {
 	counted, n := extend(d.counted[:0], len(groups)), 0
 	for i := range counted {
 		w := int64(1)

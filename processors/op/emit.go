@@ -11,8 +11,8 @@ import (
 // This file is the second phase of an Aggregate's step. It computes the results of the touched groups, compares them with the rows that
 // were emitted before, and emits the difference. A group whose result fails has no row, and is reported as a fault (faults.go).
 
-// faulted marks, in Aggregate.emitted, a group whose result has failed. Such a group has a fault instead of an output row.
-var faulted = place{length: 1}
+// failedResult marks, in Aggregate.emitted, a group whose result has failed. Such a group has a fault instead of an output row.
+var failedResult = arenaSpan{length: 1}
 
 // countFitting returns how many leading groups can be emitted at once, so that their old and new results take about size bytes. It always
 // allows the first group. It assumes that the result of a Fold is as large as all its values, which is true of string_agg.
@@ -23,7 +23,7 @@ func (a *Aggregate) countFitting(groups []uint32, size int) int {
 		room -= float64(a.emitted[g].length)
 		for i, acc := range a.accs {
 			if f, ok := acc.(*fold); ok {
-				room -= float64(words[0]) * f.values.MeanKeyLen(uint32(words[a.slabs[i].at]))
+				room -= float64(words[0]) * f.values.MeanKeyLen(uint32(words[a.states[i].offset]))
 			}
 		}
 		if room < 0 {
@@ -43,15 +43,15 @@ func (a *Aggregate) emit() (processors.Batch, error) {
 		} else {
 			gone = append(gone, g)
 		}
-		if a.emitted[g] == faulted {
-			a.emitted[g] = place{}
+		if a.emitted[g] == failedResult {
+			a.emitted[g] = arenaSpan{}
 			if err := a.report(processors.Fault{Weight: -1}, a.groups.Key(g), nil); err != nil {
 				return processors.Batch{}, err
 			}
 		}
 	}
-	a.respelled = a.spellings.choose(present, a.shown, &a.bytes, func(g uint32) int64 { return a.words[int(g)*a.stride] })
-	defer func() { a.respelled = nil }()
+	a.oldSpellings = a.spellings.choose(present, a.outputKeys, &a.bytes, func(g uint32) int64 { return a.words[int(g)*a.stride] })
+	defer func() { a.oldSpellings = nil }()
 	var failed []uint32
 	cols, err := a.resultsOf(present)
 	if err != nil {
@@ -63,16 +63,16 @@ func (a *Aggregate) emit() (processors.Batch, error) {
 		return processors.Batch{}, err
 	}
 	defer releaseColumns(cols)
-	old, changed := a.differing(present, cols)
+	old, changed := a.diffResults(present, cols)
 	for _, g := range slices.Concat(gone, failed) {
 		if a.emitted[g].ref != 0 {
 			old = append(old, g)
 		}
 	}
-	out := a.changes(old, present, changed, cols)
-	a.settle(old, present, changed, gone)
+	out := a.buildOutput(old, present, changed, cols)
+	a.storeEmitted(old, present, changed, gone)
 	for _, g := range failed {
-		a.emitted[g] = faulted
+		a.emitted[g] = failedResult
 	}
 	return out, nil
 }
@@ -81,7 +81,7 @@ func (a *Aggregate) emit() (processors.Batch, error) {
 func (a *Aggregate) resultsOf(groups []uint32) ([]arrow.Array, error) {
 	cols := make([]arrow.Array, 0, len(a.accs))
 	for i, acc := range a.accs {
-		col, err := acc.result(&a.slabs[i], groups)
+		col, err := acc.result(&a.states[i], groups)
 		if err != nil {
 			releaseColumns(cols)
 			return nil, err
@@ -108,7 +108,7 @@ func (a *Aggregate) withoutFailing(groups []uint32, cause error) (good, failed [
 		return err
 	}, func(i int, cause error) error {
 		failed = append(failed, groups[i])
-		cols, schema := a.shownKeys(groups[i:i+1], 0)
+		cols, schema := a.decodeOutputKeys(groups[i:i+1], 0)
 		key := newRecord(schema, cols, 1)
 		defer key.Release()
 		return a.report(processors.Fault{Weight: 1, Row: a.describe(key, 0)}, a.groups.Key(groups[i]), cause)
@@ -116,13 +116,13 @@ func (a *Aggregate) withoutFailing(groups []uint32, cause error) (good, failed [
 	return good, failed, err
 }
 
-// differing compares the new results in cols with the emitted results. It returns the groups whose old row must be retracted, and the
+// diffResults compares the new results in cols with the emitted results. It returns the groups whose old row must be retracted, and the
 // indexes in present of the groups that get a new row.
-func (a *Aggregate) differing(present []uint32, cols []arrow.Array) (old []uint32, changed []int32) {
+func (a *Aggregate) diffResults(present []uint32, cols []arrow.Array) (old []uint32, changed []int32) {
 	a.outCodec.Encode(cols, 0, len(present), &a.results)
 	for i, g := range present {
 		if e := a.emitted[g]; e.ref != 0 {
-			if string(a.bytes.At(e.ref, int(e.length))) == string(a.results.Row(i)) && a.respelled[g] == nil {
+			if string(a.bytes.At(e.ref, int(e.length))) == string(a.results.Row(i)) && a.oldSpellings[g] == nil {
 				continue
 			}
 			old = append(old, g)
@@ -132,23 +132,23 @@ func (a *Aggregate) differing(present []uint32, cols []arrow.Array) (old []uint3
 	return old, changed
 }
 
-// shownKeys decodes the output keys of groups. Equal keys may be written differently, such as 1.0 and 1.00, and groups[:retracted] get the
+// decodeOutputKeys decodes the output keys of groups. Equal keys may be written differently, such as 1.0 and 1.00, and groups[:retracted] get the
 // form that they showed before this step.
-func (a *Aggregate) shownKeys(groups []uint32, retracted int) ([]arrow.Array, *arrow.Schema) {
-	if a.showCodec == nil {
+func (a *Aggregate) decodeOutputKeys(groups []uint32, retracted int) ([]arrow.Array, *arrow.Schema) {
+	if a.outputKeyCodec == nil {
 		return a.keyCodec.Decode(len(groups), func(i int) []byte { return a.groups.Key(groups[i]) }), a.keyCodec.Schema()
 	}
-	return a.showCodec.Decode(len(groups), func(i int) []byte {
-		if before := a.respelled[groups[i]]; before != nil && i < retracted {
+	return a.outputKeyCodec.Decode(len(groups), func(i int) []byte {
+		if before := a.oldSpellings[groups[i]]; before != nil && i < retracted {
 			return before
 		}
-		p := a.shown[groups[i]]
+		p := a.outputKeys[groups[i]]
 		return a.bytes.At(p.ref, int(p.length))
-	}), a.showCodec.Schema()
+	}), a.outputKeyCodec.Schema()
 }
 
-// changes builds the output: retractions of the emitted rows of the groups in old, then the new row of present[i] for each i in changed.
-func (a *Aggregate) changes(old, present []uint32, changed []int32, cols []arrow.Array) processors.Batch {
+// buildOutput builds the output: retractions of the emitted rows of the groups in old, then the new row of present[i] for each i in changed.
+func (a *Aggregate) buildOutput(old, present []uint32, changed []int32, cols []arrow.Array) processors.Batch {
 	n := len(old) + len(changed)
 	if n == 0 {
 		return processors.Batch{}
@@ -158,7 +158,7 @@ func (a *Aggregate) changes(old, present []uint32, changed []int32, cols []arrow
 	for _, i := range changed {
 		groups = append(groups, present[i])
 	}
-	out, _ := a.shownKeys(groups, len(old))
+	out, _ := a.decodeOutputKeys(groups, len(old))
 	olds := a.outCodec.Decode(len(old), func(i int) []byte {
 		p := a.emitted[old[i]]
 		return a.bytes.At(p.ref, int(p.length))
@@ -186,14 +186,14 @@ func (a *Aggregate) changes(old, present []uint32, changed []int32, cols []arrow
 	return b
 }
 
-// settle remembers what was put out, and forgets the groups that are gone.
-func (a *Aggregate) settle(old, present []uint32, changed []int32, gone []uint32) {
+// storeEmitted remembers what was put out, and forgets the groups that are gone.
+func (a *Aggregate) storeEmitted(old, present []uint32, changed []int32, gone []uint32) {
 	for _, g := range old {
-		freePlace(&a.bytes, &a.emitted[g])
+		freeSpan(&a.bytes, &a.emitted[g])
 	}
 	for _, i := range changed {
 		b := a.results.Row(int(i))
-		a.emitted[present[i]] = place{a.bytes.Add(b), uint32(len(b))}
+		a.emitted[present[i]] = arenaSpan{a.bytes.Add(b), uint32(len(b))}
 	}
 	for _, g := range gone {
 		a.freeGroup(g)

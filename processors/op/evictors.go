@@ -27,7 +27,7 @@ func (j *Join) Evict() {
 		if s.rows.Memory() > 0 { // the left side of a Lookup has neither rows nor a place for them
 			s.rows.Evict()
 		}
-		s.touchedIn, s.touched, s.was = nil, nil, nil
+		s.lastTouched, s.touched, s.oldDegrees = nil, nil, nil
 	}
 }
 
@@ -35,7 +35,7 @@ func (j *Join) Evict() {
 func (a *Aggregate) Attach(d Disk) {
 	a.store.attach(d)
 	for i, acc := range a.accs {
-		if h, ok := acc.(heavy); ok {
+		if h, ok := acc.(multisetAccumulator); ok {
 			h.set().Attach(d.pages)
 		}
 		if a.distinct[i] != nil {
@@ -54,7 +54,7 @@ func (a *Aggregate) Evict() {
 	if len(a.spec.Keys) > 0 {
 		a.store.evict()
 	} else {
-		a.store.shrink()
+		a.store.evictSingleGroup()
 	}
 }
 
@@ -69,41 +69,41 @@ func (a *Aggregate) appendGroup(dst []byte, g uint32) []byte {
 		dst = binary.AppendVarint(dst, w)
 	}
 	for i, acc := range a.accs {
-		switch own := words[a.slabs[i].at:]; acc := acc.(type) {
-		case heavy:
+		switch own := words[a.states[i].offset:]; acc := acc.(type) {
+		case multisetAccumulator:
 			dst = acc.set().AppendSet(dst, uint32(own[0]))
 		case floatSum:
 			if own[0] == wideSum {
-				dst = appendPlace(dst, &a.bytes, placeOf(uint64(own[1])))
+				dst = appendSpan(dst, &a.bytes, spanOf(uint64(own[1])))
 			}
 		}
 	}
-	dst = appendPlace(dst, &a.bytes, a.emitted[g])
-	if a.showCodec == nil {
+	dst = appendSpan(dst, &a.bytes, a.emitted[g])
+	if a.outputKeyCodec == nil {
 		return dst
 	}
-	return appendSpellings(appendPlace(dst, &a.bytes, a.shown[g]), &a.spellings, g)
+	return appendSpellings(appendSpan(dst, &a.bytes, a.outputKeys[g]), &a.spellings, g)
 }
 
-func (a *Aggregate) readGroup(g uint32, r *record) {
+func (a *Aggregate) readGroup(g uint32, r *recordReader) {
 	a.extendGroups()
 	words := a.words[int(g)*a.stride:][:a.stride]
 	for i := range words {
 		words[i] = r.int()
 	}
 	for i, acc := range a.accs {
-		switch own := words[a.slabs[i].at:]; acc := acc.(type) {
-		case heavy:
+		switch own := words[a.states[i].offset:]; acc := acc.(type) {
+		case multisetAccumulator:
 			own[0] = int64(r.set(acc.set()))
 		case floatSum:
 			if own[0] == wideSum {
-				own[1] = int64(r.place(&a.bytes).word())
+				own[1] = int64(r.span(&a.bytes).word())
 			}
 		}
 	}
-	a.emitted[g] = r.place(&a.bytes)
-	if a.showCodec != nil {
-		a.shown[g] = r.place(&a.bytes)
+	a.emitted[g] = r.span(&a.bytes)
+	if a.outputKeyCodec != nil {
+		a.outputKeys[g] = r.span(&a.bytes)
 		r.spellings(&a.spellings, g)
 	}
 }
@@ -112,26 +112,26 @@ func (a *Aggregate) freeGroup(g uint32) {
 	words := a.words[int(g)*a.stride:][:a.stride]
 	for i, acc := range a.accs {
 		switch acc := acc.(type) {
-		case heavy:
-			acc.drop(words[a.slabs[i].at:])
+		case multisetAccumulator:
+			acc.drop(words[a.states[i].offset:])
 		case floatSum:
-			clearSum(&a.bytes, words[a.slabs[i].at:])
+			clearSum(&a.bytes, words[a.states[i].offset:])
 		}
 	}
 	clear(words)
-	freePlace(&a.bytes, &a.emitted[g])
-	if a.showCodec != nil {
-		freePlace(&a.bytes, &a.shown[g])
+	freeSpan(&a.bytes, &a.emitted[g])
+	if a.outputKeyCodec != nil {
+		freeSpan(&a.bytes, &a.outputKeys[g])
 		a.spellings.forget(g)
 	}
 }
 
 func (a *Aggregate) clearGroups() {
 	a.groups, a.bytes, a.spellings = state.Table{}, state.Arena{}, spellings{}
-	a.words, a.shown, a.emitted, a.touchedIn, a.touched = nil, nil, nil, nil, nil
+	a.words, a.outputKeys, a.emitted, a.lastTouched, a.touched = nil, nil, nil, nil, nil
 	a.extendGroups()
 	for _, acc := range a.accs {
-		if h, ok := acc.(heavy); ok {
+		if h, ok := acc.(multisetAccumulator); ok {
 			h.set().Reset()
 		}
 	}
@@ -166,8 +166,8 @@ func (d *distinctSet) fetch(groups *state.Table) {
 	d.cold.Commit()
 }
 
-// forgetGone removes the values in memory whose groups are gone.
-func (d *distinctSet) forgetGone(groups *state.Table) {
+// dropOrphans removes the values in memory whose groups are gone.
+func (d *distinctSet) dropOrphans(groups *state.Table) {
 	for _, v := range d.values.Used() {
 		if !groups.Has(binary.LittleEndian.Uint32(d.values.Key(v))) {
 			d.counts[v] = 0
@@ -192,28 +192,28 @@ func (m *Multiplicity) appendGroup(dst []byte, id uint32) []byte {
 	for _, count := range m.countsOf(id) {
 		dst = binary.AppendVarint(dst, count)
 	}
-	return appendSpellings(appendPlace(dst, &m.bytes, m.shown[id]), &m.spellings, id)
+	return appendSpellings(appendSpan(dst, &m.bytes, m.outputRows[id]), &m.spellings, id)
 }
 
-func (m *Multiplicity) readGroup(id uint32, r *record) {
+func (m *Multiplicity) readGroup(id uint32, r *recordReader) {
 	m.extendRows()
 	counts := m.countsOf(id)
 	for i := range counts {
 		counts[i] = r.int()
 	}
-	m.shown[id] = r.place(&m.bytes)
+	m.outputRows[id] = r.span(&m.bytes)
 	r.spellings(&m.spellings, id)
 }
 
 func (m *Multiplicity) freeGroup(id uint32) {
 	clear(m.countsOf(id))
-	freePlace(&m.bytes, &m.shown[id])
+	freeSpan(&m.bytes, &m.outputRows[id])
 	m.spellings.forget(id)
 }
 
 func (m *Multiplicity) clearGroups() {
 	m.rows, m.bytes, m.spellings = state.Table{}, state.Arena{}, spellings{}
-	m.counts, m.shown, m.touchedIn, m.touched = nil, nil, nil, nil
+	m.counts, m.outputRows, m.lastTouched, m.touched = nil, nil, nil, nil
 }
 
 // Attach implements Evictor.
@@ -236,7 +236,7 @@ func (s *sortedGroups) appendGroup(dst []byte, g uint32) []byte {
 	return binary.AppendVarint(dst, b2i(s.failing[g]))
 }
 
-func (s *sortedGroups) readGroup(g uint32, r *record) {
+func (s *sortedGroups) readGroup(g uint32, r *recordReader) {
 	for _, in := range s.inputs {
 		in.roots = extend(in.roots, s.groups.IDs())
 		in.roots[g] = r.set(&in.rows)
@@ -268,18 +268,18 @@ func (s *sortedGroups) clearGroups() {
 }
 
 func (t *TopK) appendGroup(dst []byte, g uint32) []byte {
-	return appendPlace(t.sortedGroups.appendGroup(dst, g), &t.bytes, t.emitted[g])
+	return appendSpan(t.sortedGroups.appendGroup(dst, g), &t.bytes, t.emitted[g])
 }
 
-func (t *TopK) readGroup(g uint32, r *record) {
+func (t *TopK) readGroup(g uint32, r *recordReader) {
 	t.sortedGroups.readGroup(g, r)
 	t.emitted = extend(t.emitted, t.groups.IDs())
-	t.emitted[g] = r.place(&t.bytes)
+	t.emitted[g] = r.span(&t.bytes)
 }
 
 func (t *TopK) freeGroup(g uint32) {
 	t.sortedGroups.freeGroup(g)
-	freePlace(&t.bytes, &t.emitted[g])
+	freeSpan(&t.bytes, &t.emitted[g])
 }
 
 func (t *TopK) clearGroups() {

@@ -66,7 +66,7 @@ func (e *Expand) Step(ctx context.Context, _ delta.Position, in []processors.Bat
 				err = meterOutput(meter, b)
 			} else { // From now on every result is passed on at once.
 				for ; len(out) > 0 && err == nil; out = out[1:] {
-					err = lend(out[0], overflow.Take)
+					err = yieldAndRelease(out[0], overflow.Take)
 				}
 			}
 			if err := cmp.Or(CheckJoinRows(total), err); err != nil {
@@ -129,7 +129,7 @@ func (e *Expand) expand(ctx context.Context, in processors.Batch, rows []int32, 
 			rec.Release()
 		}
 		return err
-	}, func(i int, cause error) error { return e.ofInput(in)(int(rows[i]), cause) })
+	}, func(i int, cause error) error { return e.inputRowReporter(in)(int(rows[i]), cause) })
 	if err != nil {
 		return nil, err
 	}

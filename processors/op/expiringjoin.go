@@ -23,43 +23,43 @@ type Expiry struct {
 	Watermark *Watermark
 	Open      func(watermark int64) int64
 
-	// kept is the number of rows that the last scan for expired rows has left in memory, and middle is their median time.
-	kept   int
-	middle int64
+	// rowsAfterSweep is the number of rows that the last scan for expired rows has left in memory, and middle is their median time.
+	rowsAfterSweep int
+	medianTime     int64
 	// evicted bounds the times of the rows on disk. A scan that is spread over many steps removes the expired rows there.
 	// surviving bounds the times of the rows that this scan has kept or that were evicted since it began, and replaces evicted at its end.
 	evicted, surviving timeRange
 	// cursor is the key at which the scan continues, or nil if no scan is in progress.
 	cursor []byte
-	// credit is the number of rows that the scan may examine next. Each new input row adds to it.
-	credit int
+	// sweepBudget is the number of rows that the scan may examine next. Each new input row adds to it.
+	sweepBudget int
 }
 
 const (
 	// sweptPerRow is how many evicted rows are examined for each new row. It bounds the share of expired rows on disk.
 	sweptPerRow = 3
-	// leastSwept is how many evicted rows are examined at a time. A read from disk for fewer rows is not worthwhile.
-	leastSwept = 1024
+	// minSweepRows is how many evicted rows are examined at a time. A read from disk for fewer rows is not worthwhile.
+	minSweepRows = 1024
 )
 
 // timeRange bounds a set of times. The zero timeRange is empty.
 type timeRange struct {
 	oldest, newest int64
-	some           bool
+	nonEmpty       bool
 }
 
 func (r *timeRange) add(t int64) {
-	if !r.some {
+	if !r.nonEmpty {
 		*r = timeRange{t, t, true}
 	}
 	r.oldest, r.newest = min(r.oldest, t), max(r.newest, t)
 }
 
 // isBefore reports whether there are times, and all are before t.
-func (r *timeRange) isBefore(t int64) bool { return r.some && r.newest < t }
+func (r *timeRange) isBefore(t int64) bool { return r.nonEmpty && r.newest < t }
 
-// limit is the least own time of a row that may still find a partner at a watermark.
-func (x *Expiry) limit(watermark int64) int64 {
+// minLiveTime is the least own time of a row that may still find a partner at a watermark.
+func (x *Expiry) minLiveTime(watermark int64) int64 {
 	open := x.Open(watermark)
 	if open == Before {
 		return Before
@@ -90,31 +90,31 @@ func (j *ExpiringJoin) eachSide(yield func(*Expiry, *side) bool) {
 
 // Step implements processors.Operator.
 func (j *ExpiringJoin) Step(ctx context.Context, to delta.Position, in []processors.Batch) (processors.Batch, error) {
-	punctual := slices.Clone(in)
+	onTime := slices.Clone(in)
 	for i, x := range j.Expiry {
 		if x == nil {
 			continue
 		}
-		x.credit += sweptPerRow * in[i].Len()
+		x.sweepBudget += sweptPerRow * in[i].Len()
 		if other := in[1-i]; other.Len() > 0 {
 			open, times := x.Open(x.Watermark.Old), other.Rows.Column(x.Other)
-			punctual[1-i] = Where(other, func(k int) bool { return TimeAt(times, k) >= open })
-			defer punctual[1-i].Release()
+			onTime[1-i] = Where(other, func(k int) bool { return TimeAt(times, k) >= open })
+			defer onTime[1-i].Release()
 		}
 	}
-	return j.Join.Step(ctx, to, punctual)
+	return j.Join.Step(ctx, to, onTime)
 }
 
 // Release implements Waiting. It only frees state.
 func (j *ExpiringJoin) Release(ctx context.Context, _ int) (_ processors.Batch, more bool, _ error) {
 	for x, s := range j.eachSide {
-		limit := x.limit(x.Watermark.New)
+		limit := x.minLiveTime(x.Watermark.New)
 		if x.isWorthSweeping(s, limit) {
 			x.sweep(s, limit)
 		}
-		if !x.evicted.some || x.evicted.oldest >= limit {
-			x.credit = 0
-		} else if x.credit >= leastSwept || x.evicted.isBefore(limit) {
+		if !x.evicted.nonEmpty || x.evicted.oldest >= limit {
+			x.sweepBudget = 0
+		} else if x.sweepBudget >= minSweepRows || x.evicted.isBefore(limit) {
 			x.sweepEvicted(s, limit)
 			more = true
 		}
@@ -128,7 +128,7 @@ func (j *ExpiringJoin) Due(input int, watermark int64) bool {
 		return anyPartition(j.parts, func(part *ExpiringJoin) bool { return part.Due(input, watermark) })
 	}
 	x := j.Expiry[input]
-	limit := x.limit(watermark)
+	limit := x.minLiveTime(watermark)
 	return x.isWorthSweeping(j.side(input), limit) || x.evicted.isBefore(limit)
 }
 
@@ -136,7 +136,7 @@ func (j *ExpiringJoin) Due(input int, watermark int64) bool {
 // expired rows means reading all rows, so it must not run in every step.
 func (x *Expiry) isWorthSweeping(s *side, limit int64) bool {
 	rows := s.rows.Len()
-	return limit != Before && (rows > x.kept+x.kept/2 || rows > 0 && limit > x.middle)
+	return limit != Before && (rows > x.rowsAfterSweep+x.rowsAfterSweep/2 || rows > 0 && limit > x.medianTime)
 }
 
 // sweep removes the rows in memory before a time, and returns the times of the others in order.
@@ -153,23 +153,23 @@ func (x *Expiry) sweep(s *side, limit int64) (left []int64) {
 		return nil
 	})
 	s.rows.Sweep()
-	if x.kept = len(left); x.kept > 0 {
+	if x.rowsAfterSweep = len(left); x.rowsAfterSweep > 0 {
 		slices.Sort(left)
-		x.middle = left[(x.kept-1)/2]
+		x.medianTime = left[(x.rowsAfterSweep-1)/2]
 	}
 	return left
 }
 
 // sweepEvicted examines the next rows on disk, and removes those before a time.
 func (x *Expiry) sweepEvicted(s *side, limit int64) {
-	x.cursor = s.rows.FilterEvicted(x.cursor, leastSwept, func(keys, rows [][]byte) []bool {
+	x.cursor = s.rows.FilterEvicted(x.cursor, minSweepRows, func(keys, rows [][]byte) []bool {
 		keep := make([]bool, len(keys))
 		for i, t := range x.timesOf(s, len(keys), func(i int) []byte { return keys[i] }, func(i int) []byte { return rows[i] }) {
 			if keep[i] = t >= limit; keep[i] {
 				x.surviving.add(t)
 			}
 		}
-		x.credit = max(x.credit-len(keys), 0)
+		x.sweepBudget = max(x.sweepBudget-len(keys), 0)
 		return keep
 	})
 	if x.cursor == nil {
@@ -208,13 +208,13 @@ func (j *ExpiringJoin) Attach(d Disk) {
 // before the step.
 func (j *ExpiringJoin) Evict() {
 	for x, s := range j.eachSide {
-		for _, t := range x.sweep(s, x.limit(x.Watermark.Old)) {
+		for _, t := range x.sweep(s, x.minLiveTime(x.Watermark.Old)) {
 			x.evicted.add(t)
 			if x.cursor != nil {
 				x.surviving.add(t)
 			}
 		}
-		x.kept = 0
+		x.rowsAfterSweep = 0
 	}
 	j.Join.Evict()
 }
@@ -225,7 +225,7 @@ func (j *ExpiringJoin) Replays() bool { return false }
 // Restore implements processors.Stateful.
 func (j *ExpiringJoin) Restore(r io.Reader) error {
 	for x := range j.eachSide {
-		x.kept = 0
+		x.rowsAfterSweep = 0
 	}
 	return j.Join.Restore(r)
 }

@@ -8,24 +8,24 @@ type extent struct {
 	margin int64
 	near   func(a, b []byte) bool // nil if the function reads no range of values
 
-	anchor []byte // the sort key with which the next row is compared
-	left   int64  // the rows of the margin that are still to be taken
+	anchor    []byte // the sort key with which the next row is compared
+	remaining int64  // the rows of the margin that are still to be taken
 }
 
 // restart begins again at a changed entry.
-func (e *extent) restart(entry []byte) { e.anchor, e.left = orderOf(entry), e.margin }
+func (e *extent) restart(entry []byte) { e.anchor, e.remaining = orderOf(entry), e.margin }
 
 // take returns how many of the count rows of the next unchanged entry must be recomputed, and whether further entries may have to be.
 func (e *extent) take(entry []byte, count int64) (taken int64, more bool) {
 	if e.near == nil {
-		taken = min(count, e.left)
-		e.left -= taken
-		return taken, e.left > 0
+		taken = min(count, e.remaining)
+		e.remaining -= taken
+		return taken, e.remaining > 0
 	}
 	switch order := orderOf(entry); {
-	case (e.left == e.margin || e.left == 0) && e.near(e.anchor, order):
-	case e.left > 0:
-		e.anchor, e.left = order, max(e.left-count, 0)
+	case (e.remaining == e.margin || e.remaining == 0) && e.near(e.anchor, order):
+	case e.remaining > 0:
+		e.anchor, e.remaining = order, max(e.remaining-count, 0)
 	default:
 		return 0, false
 	}

@@ -99,29 +99,29 @@ func newExtreme(c *Call, t arrow.DataType) accumulator {
 	case !ok:
 		return nil
 	case c.AppendOnly && o.width > 0:
-		return &peak{orderedForm: o, typ: t, max: c.Kind == Max}
+		return &appendOnlyExtreme{orderedForm: o, typ: t, max: c.Kind == Max}
 	}
 	return &extreme{orderedForm: o, typ: t, max: c.Kind == Max, appendOnly: c.AppendOnly}
 }
 
-// peak is min or max of fixed-width values without retractions. Its state for a group is two integers: the extreme, as orderedForm.word
+// appendOnlyExtreme is min or max of fixed-width values without retractions. Its state for a group is two integers: the extreme, as orderedForm.word
 // encodes it, and 1 if there is a value.
-type peak struct {
+type appendOnlyExtreme struct {
 	orderedForm
 	typ arrow.DataType
 	max bool
 }
 
-func (*peak) words() int { return 2 }
+func (*appendOnlyExtreme) words() int { return 2 }
 
-func (p *peak) add(s *slab, groups []uint32, col arrow.Array, from int, weights []int64) error {
+func (p *appendOnlyExtreme) add(s *accumulatorState, groups []uint32, col arrow.Array, from int, weights []int64) error {
 	src := bytesOf(col.Data(), 1)
 	from += col.Data().Offset()
 	for i, g := range groups {
 		if weights != nil && weights[i] <= 0 {
 			continue
 		}
-		v, words := p.word(src, from+i), s.of(g)[:2]
+		v, words := p.word(src, from+i), s.ofGroup(g)[:2]
 		if words[1] == 0 || p.max == (v > uint64(words[0])) && v != uint64(words[0]) {
 			words[0], words[1] = int64(v), 1
 		}
@@ -129,9 +129,9 @@ func (p *peak) add(s *slab, groups []uint32, col arrow.Array, from int, weights 
 	return nil
 }
 
-func (p *peak) result(s *slab, groups []uint32) (arrow.Array, error) {
+func (p *appendOnlyExtreme) result(s *accumulatorState, groups []uint32) (arrow.Array, error) {
 	return p.build(p.typ, len(groups), func(i int) (uint64, bool) {
-		w := s.of(groups[i])
+		w := s.ofGroup(groups[i])
 		return uint64(w[0]), w[1] != 0
 	}), nil
 }
@@ -171,7 +171,7 @@ func (e *extreme) drop(words []int64)    { e.values.Clear(uint32(words[0])) }
 func (e *extreme) set() *state.Ordered   { return &e.values }
 func (e *extreme) root(w []int64) uint32 { return uint32(w[0]) }
 
-func (e *extreme) add(s *slab, groups []uint32, col arrow.Array, from int, weights []int64) error {
+func (e *extreme) add(s *accumulatorState, groups []uint32, col arrow.Array, from int, weights []int64) error {
 	var src []byte
 	at := from
 	if e.width > 0 {
@@ -193,7 +193,7 @@ func (e *extreme) add(s *slab, groups []uint32, col arrow.Array, from int, weigh
 		} else {
 			key = stringAt(col, from+i)
 		}
-		words := s.of(g)
+		words := s.ofGroup(g)
 		if e.appendOnly {
 			words[0] = int64(e.replace(e.root(words), key))
 			continue
@@ -219,13 +219,13 @@ func stringAt(col arrow.Array, i int) []byte {
 	return bytesOf(col.Data(), 2)[ends[0]:ends[1]]
 }
 
-func (e *extreme) result(s *slab, groups []uint32) (arrow.Array, error) {
+func (e *extreme) result(s *accumulatorState, groups []uint32) (arrow.Array, error) {
 	end := func(i int) (key []byte, ok bool) {
 		e.scratch = e.scratch[:0]
 		if e.max {
-			return e.values.Last(e.root(s.of(groups[i])), e.scratch)
+			return e.values.Last(e.root(s.ofGroup(groups[i])), e.scratch)
 		}
-		return e.values.First(e.root(s.of(groups[i])), e.scratch)
+		return e.values.First(e.root(s.ofGroup(groups[i])), e.scratch)
 	}
 	if e.width > 0 {
 		return e.build(e.typ, len(groups), func(i int) (uint64, bool) {
@@ -271,12 +271,12 @@ func (*fold) words() int            { return 1 }
 func (f *fold) drop(words []int64)  { f.values.Clear(uint32(words[0])) }
 func (f *fold) set() *state.Ordered { return &f.values }
 
-func (f *fold) add(s *slab, groups []uint32, col arrow.Array, from int, weights []int64) (err error) {
+func (f *fold) add(s *accumulatorState, groups []uint32, col arrow.Array, from int, weights []int64) (err error) {
 	var words []int64
 	w := int64(1)
 	add := func(element []byte, count int64) { words[0] = int64(f.values.Add(uint32(words[0]), element, w*count)) }
 	for i := 0; i < len(groups) && err == nil; i++ {
-		words = s.of(groups[i])
+		words = s.ofGroup(groups[i])
 		if weights != nil {
 			w = weights[i]
 		}
@@ -291,11 +291,11 @@ func (f *fold) add(s *slab, groups []uint32, col arrow.Array, from int, weights 
 	return err
 }
 
-func (f *fold) result(s *slab, groups []uint32) (arrow.Array, error) {
+func (f *fold) result(s *accumulatorState, groups []uint32) (arrow.Array, error) {
 	b := array.NewBuilder(memory.DefaultAllocator, f.typ)
 	defer b.Release()
 	for _, g := range groups {
-		if err := f.f(b, f.values.Scan(uint32(s.of(g)[0]), nil)); err != nil {
+		if err := f.f(b, f.values.Scan(uint32(s.ofGroup(g)[0]), nil)); err != nil {
 			return nil, err
 		}
 	}

@@ -174,17 +174,17 @@ func (f *Faults) goodRows(rec arrow.Record, cause error, try func(arrow.Record) 
 	return good, err
 }
 
-// ofInput returns the function that reports a row of the operator's first input.
-func (f *Faults) ofInput(b processors.Batch) func(int, error) error {
+// inputRowReporter returns the function that reports a row of the operator's first input.
+func (f *Faults) inputRowReporter(b processors.Batch) func(int, error) error {
 	return func(i int, cause error) error { return f.reportRow(b.Rows, i, b.Weight(i), true, cause) }
 }
 
-// selection returns the rows of rec for which a predicate is true. It calls failed for those on which the predicate fails.
-func (f *Faults) selection(rec arrow.Record, keep Predicate, failed func(i int, cause error) error) ([]int32, error) {
+// filterRows returns the rows of rec for which a predicate is true. It calls failed for those on which the predicate fails.
+func (f *Faults) filterRows(rec arrow.Record, keep Predicate, failed func(i int, cause error) error) ([]int32, error) {
 	mask, err := keep(rec)
 	if err == nil {
 		defer mask.Release()
-		return selected(mask), nil
+		return trueRows(mask), nil
 	}
 	var masks []*array.Boolean
 	good, err := f.goodRows(rec, err, func(part arrow.Record) error {
@@ -196,7 +196,7 @@ func (f *Faults) selection(rec arrow.Record, keep Predicate, failed func(i int, 
 	}, failed)
 	rows, at := []int32{}, 0
 	for _, mask := range masks {
-		for _, i := range selected(mask) {
+		for _, i := range trueRows(mask) {
 			rows = append(rows, good[at+int(i)])
 		}
 		at += mask.Len()

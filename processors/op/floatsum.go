@@ -29,7 +29,7 @@ const (
 
 func (floatSum) words() int { return 7 }
 
-func (floatSum) add(s *slab, groups []uint32, col arrow.Array, from int, weights []int64) error {
+func (floatSum) add(s *accumulatorState, groups []uint32, col arrow.Array, from int, weights []int64) error {
 	var wide []float64
 	if c, ok := col.(*array.Float64); ok {
 		wide = c.Float64Values()[from:]
@@ -44,7 +44,7 @@ func (floatSum) add(s *slab, groups []uint32, col arrow.Array, from int, weights
 			w = weights[i]
 		}
 		if w != 0 {
-			addFloat(s.bytes, s.of(g), wide[i], w)
+			addFloat(s.bytes, s.ofGroup(g), wide[i], w)
 		}
 	}
 	return nil
@@ -126,7 +126,7 @@ func exactSum(arena *state.Arena, words []int64) *big.Int {
 		}
 		return sum
 	}
-	p := placeOf(uint64(words[1]))
+	p := spanOf(uint64(words[1]))
 	sum.SetBytes(arena.At(p.ref, int(p.length)))
 	if words[2] < 0 {
 		sum.Neg(sum)
@@ -150,22 +150,22 @@ func storeSum(arena *state.Arena, words []int64, sum *big.Int) {
 		return
 	}
 	b := sum.Bytes()
-	words[0], words[1], words[2] = wideSum, int64(place{arena.Add(b), uint32(len(b))}.word()), int64(sum.Sign())
+	words[0], words[1], words[2] = wideSum, int64(arenaSpan{arena.Add(b), uint32(len(b))}.word()), int64(sum.Sign())
 }
 
 func clearSum(arena *state.Arena, words []int64) {
 	if words[0] == wideSum {
-		p := placeOf(uint64(words[1]))
+		p := spanOf(uint64(words[1]))
 		arena.Remove(p.ref, int(p.length))
 	}
 	clear(words[:3])
 }
 
-func (floatSum) result(s *slab, groups []uint32) (arrow.Array, error) {
+func (floatSum) result(s *accumulatorState, groups []uint32) (arrow.Array, error) {
 	b := array.NewFloat64Builder(memory.DefaultAllocator)
 	defer b.Release()
 	for _, g := range groups {
-		w := s.of(g)
+		w := s.ofGroup(g)
 		if w[3] == 0 { // A sum that an earlier release has saved may be inexact, and leave a remainder although no finite value is left.
 			clearSum(s.bytes, w)
 		}

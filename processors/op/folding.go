@@ -21,7 +21,7 @@ type Folding struct {
 // NewFolding makes a Folding of an Aggregate that has not stepped.
 func NewFolding(a *Aggregate) *Folding {
 	f := &Folding{Aggregate: a}
-	a.store.of = f
+	a.store.operator = f
 	f.stale = a.store.addTimers(timers{ofGroup: func(g uint32) int64 {
 		if int(g) < len(f.isStale) && f.isStale[g] {
 			return 0
@@ -31,7 +31,7 @@ func NewFolding(a *Aggregate) *Folding {
 	return f
 }
 
-func (f *Folding) mark(g uint32, isStale bool) {
+func (f *Folding) setStale(g uint32, isStale bool) {
 	f.isStale = state.Extend(f.isStale, int(g)+1)
 	f.isStale[g] = isStale
 }
@@ -40,25 +40,25 @@ func (f *Folding) mark(g uint32, isStale bool) {
 func (f *Folding) Step(_ context.Context, _ delta.Position, in []processors.Batch) (processors.Batch, error) {
 	err := f.Load(in)
 	for _, g := range f.touched {
-		f.mark(g, true)
+		f.setStale(g, true)
 	}
-	f.store.schedule(f.touched)
+	f.store.updateTimers(f.touched)
 	f.sweepDistinct()
 	return processors.Batch{}, err
 }
 
 // Release implements Waiting.
 func (f *Folding) Release(_ context.Context, size int) (out processors.Batch, more bool, err error) {
-	due, _, more := f.stale.first(1, size)
+	due, _, more := f.stale.earliestDue(1, size)
 	groups := due[:f.countFitting(due, size)]
 	f.touched = slices.Clone(groups)
 	if len(groups) > 0 {
 		out, err = f.emit()
 	}
 	for _, g := range groups {
-		f.mark(g, false)
+		f.setStale(g, false)
 	}
-	f.store.schedule(groups)
+	f.store.updateTimers(groups)
 	return out, more || len(groups) < len(due), err
 }
 
@@ -66,9 +66,9 @@ func (f *Folding) appendGroup(dst []byte, g uint32) []byte {
 	return append(f.Aggregate.appendGroup(dst, g), byte(b2i(f.stale.ofGroup(g) == 0)))
 }
 
-func (f *Folding) readGroup(g uint32, r *record) {
+func (f *Folding) readGroup(g uint32, r *recordReader) {
 	f.Aggregate.readGroup(g, r)
-	f.mark(g, r.next(1)[0] == 1)
+	f.setStale(g, r.next(1)[0] == 1)
 }
 
 func (f *Folding) clearGroups() {

@@ -58,56 +58,56 @@ type JoinSpec struct {
 type Join struct {
 	origins *origins // nil except in a step of a Lookup
 	faults
-	spec        JoinSpec
-	left, right side
-	pairSchema  *arrow.Schema
-	outSchema   *arrow.Schema
-	outSums     *Consolidator
+	spec            JoinSpec
+	left, right     side
+	pairSchema      *arrow.Schema
+	outSchema       *arrow.Schema
+	outConsolidator *Consolidator
 
 	meter processors.Meter
 	out   []processors.Batch
 	rows  int
 	// overflow receives the batches in out early, once they are large. held is their footprint, and counted is how much the meter has
 	// charged for them.
-	overflow      processors.Overflow
-	held, counted int
+	overflow               processors.Overflow
+	outBytes, chargedBytes int
 	// unpaired collects the changes of right rows without a partner while holdsUnpaired is set. Most of them cancel out by the end of the
 	// step, so they must not be passed on early.
 	unpaired      []processors.Batch
 	holdsUnpaired bool
 	// The pending pairs are matches by key that flush has not emitted yet. Pair i is the stored entry entries[i], whose weight is
 	// weights[i], and row takes[i] of the changing side's chunk.
-	entries []uint32
-	takes   []int32
-	weights []int64
-	bytes   int     // of the pending pairs
-	gained  []int64 // by row of the chunk: the total weight of the rows that it matches
+	entries      []uint32
+	probeRows    []int32
+	weights      []int64
+	bytes        int     // of the pending pairs
+	matchWeights []int64 // by row of the chunk: the total weight of the rows that it matches
 }
 
 // side is one input of a Join.
 type side struct {
-	keys, cols []int
-	input      *arrow.Schema
-	schema     *arrow.Schema // of cols
-	keyCodec   *state.Codec
-	rowCodec   *state.Codec
-	sums       *Consolidator // of the input
-	rows       state.Arrangement
+	keys, cols   []int
+	input        *arrow.Schema
+	schema       *arrow.Schema // of cols
+	keyCodec     *state.Codec
+	rowCodec     *state.Codec
+	consolidator *Consolidator // of the input
+	rows         state.Arrangement
 	// preserved is set if the side emits its rows that lack a partner or, in a semi join, that have one. Each of its stored rows then has a
 	// degree: the total weight of the rows that it matches.
 	preserved bool
-	// transient says that the side keeps no rows.
-	transient bool
-	isRight   bool
+	// keepsNoRows says that the side keeps no rows.
+	keepsNoRows bool
+	isRight     bool
 
-	// touchedIn has, for each stored row, the number of the pass that last changed its degree.
-	touchedIn []uint32
+	// lastTouched has, for each stored row, the number of the pass that last changed its degree.
+	lastTouched []uint32
 	// tick is the number of the current pass. A step makes up to three passes: see Join.
 	tick uint32
 	// touched lists the stored rows whose degree the current pass has changed.
 	touched []uint32
-	// was has the degree that each row in touched had before the pass.
-	was []int64
+	// oldDegrees has the degree that each row in touched had before the pass.
+	oldDegrees []int64
 
 	keyRows, encoded state.Rows
 	ids              []uint32
@@ -133,11 +133,11 @@ func NewJoin(left, right *arrow.Schema, spec JoinSpec) (*Join, error) {
 			fields[i].Nullable = true
 		}
 	}
-	if j.pairless() {
+	if j.isSemiOrAnti() {
 		fields = fields[:n]
 	}
 	j.outSchema = arrow.NewSchema(fields, nil)
-	j.outSums, err = NewConsolidator(j.outSchema)
+	j.outConsolidator, err = NewConsolidator(j.outSchema)
 	return j, err
 }
 
@@ -147,13 +147,13 @@ func (s *side) init(schema *arrow.Schema, keys, cols []int) (err error) {
 		s.rowCodec, err = state.NewCodec(s.schema, state.RowPrefix)
 	}
 	if err == nil {
-		s.sums, err = NewConsolidator(schema)
+		s.consolidator, err = NewConsolidator(schema)
 	}
 	return err
 }
 
-// pairless reports whether the join emits only left rows, and no pairs.
-func (j *Join) pairless() bool { return j.spec.Kind == Semi || j.spec.Kind == Anti }
+// isSemiOrAnti reports whether the join emits only left rows, and no pairs.
+func (j *Join) isSemiOrAnti() bool { return j.spec.Kind == Semi || j.spec.Kind == Anti }
 
 // Schema is the output's columns.
 func (j *Join) Schema() *arrow.Schema { return j.outSchema }
@@ -161,7 +161,7 @@ func (j *Join) Schema() *arrow.Schema { return j.outSchema }
 // Step implements processors.Operator.
 func (j *Join) Step(ctx context.Context, _ delta.Position, in []processors.Batch) (processors.Batch, error) {
 	j.out, j.rows, j.meter = nil, 0, processors.MeterOf(ctx)
-	j.overflow, j.held, j.counted = processors.OverflowOf(ctx), 0, 0
+	j.overflow, j.outBytes, j.chargedBytes = processors.OverflowOf(ctx), 0, 0
 	defer func() {
 		releaseAll(j.out)
 		releaseAll(j.unpaired)
@@ -172,7 +172,7 @@ func (j *Join) Step(ctx context.Context, _ delta.Position, in []processors.Batch
 	// A row that is inserted and deleted in this tick exists neither before nor after it, and must form no pair. In output that is passed
 	// on early, its retraction could also precede its insertion.
 	if right.Len() > 0 && Retracts(left) || j.overflow.Take != nil {
-		left, right = j.left.sums.Consolidate(left), j.right.sums.Consolidate(right)
+		left, right = j.left.consolidator.Consolidate(left), j.right.consolidator.Consolidate(right)
 		defer left.Release()
 		defer right.Release()
 	}
@@ -206,12 +206,12 @@ func (j *Join) finish(left processors.Batch, from int, right processors.Batch) (
 		return out, err
 	}
 	defer out.Release()
-	return j.outSums.Consolidate(out), nil // a right row may have lacked a partner between two passes only
+	return j.outConsolidator.Consolidate(out), nil // a right row may have lacked a partner between two passes only
 }
 
 func (s *side) begin() {
 	s.tick++
-	s.touched, s.was = s.touched[:0], s.was[:0]
+	s.touched, s.oldDegrees = s.touched[:0], s.oldDegrees[:0]
 }
 
 // pass runs rows [from, to) of the changes b of side s against the other side, and adds them to s.
@@ -250,8 +250,8 @@ func (j *Join) changeChunk(s, other *side, b processors.Batch) error {
 	s.keyCodec.Encode(columns(b.Rows, s.keys), 0, n, &s.keyRows)
 	s.ids = extend(s.ids[:0], n)
 	large := other.rows.Probe(&s.keyRows, s.ids)
-	j.gained = extend(j.gained[:0], n)
-	clear(j.gained)
+	j.matchWeights = extend(j.matchWeights[:0], n)
+	clear(j.matchWeights)
 	s.rowCodec.Encode(columns(b.Rows, s.cols), 0, n, &s.encoded)
 	if err := j.match(s, other, b); err != nil {
 		return err
@@ -261,26 +261,26 @@ func (j *Join) changeChunk(s, other *side, b processors.Batch) error {
 			return err
 		}
 	}
-	if !s.transient {
+	if !s.keepsNoRows {
 		s.rows.Update(&s.keyRows, &s.encoded, b.Weights, s.ids)
 	}
 	if !s.preserved {
 		return nil
 	}
-	var lone []int32
+	var unpaired []int32
 	for i, e := range s.ids {
-		if !s.transient {
-			s.rows.SetDegree(e, j.gained[i])
+		if !s.keepsNoRows {
+			s.rows.SetDegree(e, j.matchWeights[i])
 		}
-		if (j.gained[i] > 0) == (j.spec.Kind == Semi) {
-			lone = append(lone, int32(i))
+		if (j.matchWeights[i] > 0) == (j.spec.Kind == Semi) {
+			unpaired = append(unpaired, int32(i))
 		}
 	}
-	if len(lone) == 0 {
+	if len(unpaired) == 0 {
 		return nil
 	}
-	j.origins.add(lone)
-	return j.emitUnpaired(s, columnsOf(b.Rows, s.cols, lone), selectWeights(b.Weights, lone), len(lone))
+	j.origins.add(unpaired)
+	return j.emitUnpaired(s, columnsOf(b.Rows, s.cols, unpaired), selectWeights(b.Weights, unpaired), len(unpaired))
 }
 
 // splitNullKeys returns the rows with and without a key; keyless is nil when all have one.
@@ -323,7 +323,7 @@ func selectWeights(w []int64, rows []int32) []int64 {
 
 // match finds the pairs of b's rows with the other side's entries and puts them out.
 func (j *Join) match(s, other *side, b processors.Batch) error {
-	j.entries, j.takes, j.weights = j.entries[:0], j.takes[:0], j.weights[:0]
+	j.entries, j.probeRows, j.weights = j.entries[:0], j.probeRows[:0], j.weights[:0]
 	for i, key := range s.ids {
 		if key == state.None {
 			continue
@@ -334,7 +334,7 @@ func (j *Join) match(s, other *side, b processors.Batch) error {
 			if w == 0 {
 				continue
 			}
-			j.entries, j.takes, j.weights = append(j.entries, e), append(j.takes, int32(i)), append(j.weights, w)
+			j.entries, j.probeRows, j.weights = append(j.entries, e), append(j.probeRows, int32(i)), append(j.weights, w)
 			if j.bytes += own + len(other.rows.Row(e)); len(j.entries) >= chunkRows || j.bytes >= chunkBytes || j.overflows(j.bytes) {
 				if err := j.flush(s, other, b); err != nil {
 					return err
@@ -369,13 +369,13 @@ func (j *Join) flush(s, other *side, b processors.Batch) error {
 		return err
 	}
 	var rec arrow.Record
-	if j.spec.Cond != nil || !j.pairless() {
+	if j.spec.Cond != nil || !j.isSemiOrAnti() {
 		rec = j.pairs(s, other, b)
 		defer func() { rec.Release() }()
 	}
 	if j.spec.Cond != nil {
-		rows, err := j.selection(rec, j.spec.Cond, func(i int, cause error) error {
-			return j.reportRow(rec, i, j.weights[i]*b.Weight(int(j.takes[i])), false, cause)
+		rows, err := j.filterRows(rec, j.spec.Cond, func(i int, cause error) error {
+			return j.reportRow(rec, i, j.weights[i]*b.Weight(int(j.probeRows[i])), false, cause)
 		})
 		if err != nil {
 			return err
@@ -385,15 +385,15 @@ func (j *Join) flush(s, other *side, b processors.Batch) error {
 			rec.Release()
 			rec = kept
 			for i, r := range rows {
-				j.entries[i], j.takes[i], j.weights[i] = j.entries[r], j.takes[r], j.weights[r]
+				j.entries[i], j.probeRows[i], j.weights[i] = j.entries[r], j.probeRows[r], j.weights[r]
 			}
 			n = len(rows)
 		}
 	}
 	ones := true
 	for i := range n {
-		e, r, w := j.entries[i], j.takes[i], b.Weight(int(j.takes[i]))
-		j.gained[r] += j.weights[i]
+		e, r, w := j.entries[i], j.probeRows[i], b.Weight(int(j.probeRows[i]))
+		j.matchWeights[r] += j.weights[i]
 		if other.preserved {
 			other.addDegree(e, w)
 		}
@@ -401,13 +401,13 @@ func (j *Join) flush(s, other *side, b processors.Batch) error {
 		ones = ones && j.weights[i] == 1
 	}
 	weights := append([]int64(nil), j.weights[:n]...)
-	if !j.pairless() {
-		j.origins.add(j.takes[:n])
+	if !j.isSemiOrAnti() {
+		j.origins.add(j.probeRows[:n])
 	}
-	j.entries, j.takes, j.weights = j.entries[:0], j.takes[:0], j.weights[:0]
+	j.entries, j.probeRows, j.weights = j.entries[:0], j.probeRows[:0], j.weights[:0]
 	j.bytes = 0
 	j.meter.Reset(taken)
-	if j.pairless() || n == 0 {
+	if j.isSemiOrAnti() || n == 0 {
 		return nil
 	}
 	if ones {
@@ -419,7 +419,7 @@ func (j *Join) flush(s, other *side, b processors.Batch) error {
 // pairs builds the record of the pending pairs: left columns, then right ones.
 func (j *Join) pairs(s, other *side, b processors.Batch) arrow.Record {
 	n := len(j.entries)
-	changing := columnsOf(b.Rows, s.cols, j.takes)
+	changing := columnsOf(b.Rows, s.cols, j.probeRows)
 	arranged := other.rowCodec.Decode(n, func(i int) []byte { return other.rows.Row(j.entries[i]) })
 	if !s.isRight {
 		return newRecord(j.pairSchema, append(changing, arranged...), n)
@@ -429,11 +429,11 @@ func (j *Join) pairs(s, other *side, b processors.Batch) arrow.Record {
 
 // addDegree adds w to a stored row's degree (the weight of its matches), and notes the earlier degree for emitTransitions.
 func (s *side) addDegree(e uint32, w int64) {
-	s.touchedIn = extend(s.touchedIn, int(e)+1)
+	s.lastTouched = extend(s.lastTouched, int(e)+1)
 	d := s.rows.Degree(e)
-	if s.touchedIn[e] != s.tick {
-		s.touchedIn[e] = s.tick
-		s.touched, s.was = append(s.touched, e), append(s.was, d)
+	if s.lastTouched[e] != s.tick {
+		s.lastTouched[e] = s.tick
+		s.touched, s.oldDegrees = append(s.touched, e), append(s.oldDegrees, d)
 	}
 	s.rows.SetDegree(e, d+w)
 }
@@ -443,7 +443,7 @@ func (j *Join) emitTransitions(s *side) error {
 	var entries []uint32
 	var weights []int64
 	for i, e := range s.touched {
-		had, has := s.was[i] > 0, s.rows.Degree(e) > 0
+		had, has := s.oldDegrees[i] > 0, s.rows.Degree(e) > 0
 		w := s.rows.Weight(e)
 		if had == has || w == 0 {
 			continue
@@ -462,7 +462,7 @@ func (j *Join) emitTransitions(s *side) error {
 
 // emitUnpaired emits n rows of s without a partner. In an outer join, the other side's columns are null. It takes ownership of cols.
 func (j *Join) emitUnpaired(s *side, cols []arrow.Array, weights []int64, n int) error {
-	if !j.pairless() {
+	if !j.isSemiOrAnti() {
 		other := &j.right
 		if s.isRight {
 			other = &j.left
@@ -495,24 +495,24 @@ func (j *Join) put(rec arrow.Record, weights []int64) error {
 		weights = nil
 	}
 	b := processors.Batch{Rows: rec, Weights: weights}
-	j.out, j.rows, j.held = append(j.out, b), j.rows+b.Len(), j.held+b.Footprint()
+	j.out, j.rows, j.outBytes = append(j.out, b), j.rows+b.Len(), j.outBytes+b.Footprint()
 	taken := j.meter.Taken()
 	err := CheckJoinRows(j.rows)
 	if err == nil {
 		err = meterOutput(j.meter, b)
 	}
-	j.counted += j.meter.Taken() - taken
-	if err != nil || !j.overflows(j.held) {
+	j.chargedBytes += j.meter.Taken() - taken
+	if err != nil || !j.overflows(j.outBytes) {
 		return err
 	}
 	piece, err := concat(j.out)
 	releaseAll(j.out)
-	j.meter.Reset(j.meter.Taken() - j.counted)
-	j.out, j.held, j.counted = nil, 0, 0
+	j.meter.Reset(j.meter.Taken() - j.chargedBytes)
+	j.out, j.outBytes, j.chargedBytes = nil, 0, 0
 	if err != nil {
 		return err
 	}
-	return lend(piece, j.overflow.Take)
+	return yieldAndRelease(piece, j.overflow.Take)
 }
 
 func (j *Join) overflows(bytes int) bool {
@@ -527,7 +527,7 @@ func CheckJoinRows(n int) error {
 // Size implements processors.Stateful.
 func (j *Join) Size() (int, limit.Bytes) {
 	return j.left.rows.Len() + j.right.rows.Len(),
-		limit.Bytes(j.left.rows.Memory() + j.right.rows.Memory() + int64(cap(j.left.touchedIn)+cap(j.right.touchedIn))*4)
+		limit.Bytes(j.left.rows.Memory() + j.right.rows.Memory() + int64(cap(j.left.lastTouched)+cap(j.right.lastTouched))*4)
 }
 
 // Checkpoint implements processors.Stateful.
@@ -544,7 +544,7 @@ func (j *Join) Restore(in io.Reader) error {
 	j.left.rows.Restore(r)
 	j.right.rows.Restore(r)
 	for _, s := range []*side{&j.left, &j.right} {
-		s.touchedIn, s.tick = nil, 0
+		s.lastTouched, s.tick = nil, 0
 	}
 	if err := r.Close(); err != nil {
 		return errs.New(errs.KindOf(err), "join: %w", err)

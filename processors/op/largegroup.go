@@ -30,11 +30,11 @@ type openGroup struct {
 	results *difference
 }
 
-// cheapRowsFactor raises the size from which rows spill (Spilling.LargeFrom) in three cases where spilling is especially slow:
+// slowSpillFactor raises the size from which rows spill (Spilling.LargeFrom) in three cases where spilling is especially slow:
 //   - The rows of a correlated subquery would be read again for each outer row.
 //   - The whole group would be computed instead of only the rows near a change.
 //   - The result of a Recompute would be compared on disk after each change.
-const cheapRowsFactor = 4
+const slowSpillFactor = 4
 
 // BeginChunks implements Chunked.
 func (r *Regroup) BeginChunks() { r.inChunks = true }
@@ -54,20 +54,20 @@ func (r *Regroup) discardOpen() {
 
 // collectedBytes estimates the memory for computing count copies of an entry.
 func collectedBytes(entry []byte, count int64) int {
-	return int(min(max(count, 0), math.MaxInt32)) * (len(entry) + cutRowBytes)
+	return int(min(max(count, 0), math.MaxInt32)) * (len(entry) + rowOverheadBytes)
 }
 
 // isLarge reports whether group g, with the rows that changes insert, is too large to be computed in memory. If there are several inputs,
 // the first does not count, because its rows can be computed a few at a time.
 func (r *Regroup) isLarge(g uint32, changes [][]change) bool {
-	if r.large == 0 || r.spec.NeedsOneBatch {
+	if r.spillThreshold == 0 || r.spec.NeedsOneBatch {
 		return false
 	}
-	mostBytes, first := r.large, 0
+	mostBytes, first := r.spillThreshold, 0
 	if len(r.inputs) > 1 {
-		mostBytes, first = cheapRowsFactor*r.large, 1
+		mostBytes, first = slowSpillFactor*r.spillThreshold, 1
 	}
-	mostRows := int64(cheapRowsFactor * r.large / max(r.spec.RowBytes, 1))
+	mostRows := int64(slowSpillFactor * r.spillThreshold / max(r.spec.RowBytes, 1))
 	exceeds := func(entry []byte, count int64) bool {
 		mostBytes -= collectedBytes(entry, count)
 		mostRows -= max(count, 0)
@@ -177,7 +177,7 @@ func (r *Regroup) streamGroup(ctx context.Context, g uint32, sign int64) error {
 // streamOuterRows runs a correlated subquery for some outer rows of the large group g, and adds the results to r.open.results with the
 // weight sign. An outer row on which the subquery fails is reported and left out.
 func (r *Regroup) streamOuterRows(ctx context.Context, g uint32, sign int64, entries iter.Seq2[[]byte, int64]) error {
-	for rows := range inBatches(entries, r.large) {
+	for rows := range inBatches(entries, r.spillThreshold) {
 		rec := decodeRows(r.inputs[0].rowCodec, rows)
 		try := func(from, to int) error {
 			return r.attempt(ctx, g, sign, slices.Values([]arrow.Record{rec.NewSlice(int64(from), int64(to))}))
@@ -206,7 +206,7 @@ func (r *Regroup) attempt(ctx context.Context, g uint32, sign int64, first iter.
 func (r *Regroup) recordsOf(input int, g uint32) iter.Seq[arrow.Record] {
 	in := r.inputs[input]
 	return func(yield func(arrow.Record) bool) {
-		for rows := range inBatches(in.scan(g), r.large) {
+		for rows := range inBatches(in.scan(g), r.spillThreshold) {
 			if !yield(decodeRows(in.rowCodec, rows)) {
 				return
 			}

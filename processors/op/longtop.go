@@ -22,23 +22,23 @@ const boundariesTag = 0
 
 func (t *TopK) newBoundaries() boundaries {
 	offset := t.spec.Offset
-	return boundaries{{most: offset}, {ranking: t.spec.Ranking, most: offset + min(t.spec.Limit, math.MaxInt64-offset)}}
+	return boundaries{{maxRank: offset}, {ranking: t.spec.Ranking, maxRank: offset + min(t.spec.Limit, math.MaxInt64-offset)}}
 }
 
-func (s *boundaries) shown(entry []byte, count int64) int64 {
-	return s[1].inside(entry, count) - s[0].inside(entry, count)
+func (s *boundaries) countInOutput(entry []byte, count int64) int64 {
+	return s[1].countInside(entry, count) - s[0].countInside(entry, count)
 }
 
-func (t *TopK) isLong(emitted place) bool {
+func (t *TopK) isLong(emitted arenaSpan) bool {
 	return emitted.ref != 0 && t.bytes.At(emitted.ref, int(emitted.length))[0] == boundariesTag
 }
 
 func (t *TopK) loadBoundaries(g uint32) boundaries {
 	s := t.newBoundaries()
-	r := record{t.bytes.At(t.emitted[g].ref, int(t.emitted[g].length))[1:]}
+	r := recordReader{t.bytes.At(t.emitted[g].ref, int(t.emitted[g].length))[1:]}
 	for i := range s {
 		s[i].unit = slices.Clone(r.bytes())
-		s[i].before = r.int()
+		s[i].ranksBefore = r.int()
 		s[i].rows = r.int()
 	}
 	return s
@@ -48,7 +48,7 @@ func (t *TopK) storeBoundaries(g uint32, s boundaries) {
 	t.list = append(t.list[:0], boundariesTag)
 	for _, b := range s {
 		t.list = appendBytes(t.list, b.unit)
-		t.list = binary.AppendVarint(t.list, b.before)
+		t.list = binary.AppendVarint(t.list, b.ranksBefore)
 		t.list = binary.AppendVarint(t.list, b.rows)
 	}
 	t.storeList(g)
@@ -69,8 +69,8 @@ func (t *TopK) makeLong(g uint32) {
 	t.storeBoundaries(g, s)
 }
 
-// recount is an entry with its counts before and after a step.
-type recount struct {
+// countChange is an entry with its counts before and after a step.
+type countChange struct {
 	entry    []byte
 	old, now int64
 }
@@ -81,7 +81,7 @@ type longStep struct {
 	rows     *state.Ordered
 	root     *uint32
 	old, now boundaries
-	changed  []recount // in order
+	changed  []countChange // in order
 }
 
 // stepLong applies sorted changes to a group that has boundaries, and emits the change of its output.
@@ -102,7 +102,7 @@ func (t *TopK) stepLong(g uint32, changes []change) error {
 	}
 	t.storeBoundaries(g, s.now)
 	if *s.root == 0 {
-		freePlace(&t.bytes, &t.emitted[g])
+		freeSpan(&t.bytes, &t.emitted[g])
 	}
 	return nil
 }
@@ -115,7 +115,7 @@ func (s *longStep) apply(c change) {
 		return
 	}
 	count := s.rows.Count(*s.root, c.entry)
-	r := recount{c.entry, max(count, 0), max(count+c.weight, 0)}
+	r := countChange{c.entry, max(count, 0), max(count+c.weight, 0)}
 	s.changed = append(s.changed, r)
 	hadPeers := last.ranking == DenseRank && s.hasOrder(orderOf(c.entry))
 	*s.root = s.rows.Add(*s.root, c.entry, c.weight)
@@ -125,9 +125,9 @@ func (s *longStep) apply(c change) {
 		case order == 0:
 			b.rows += r.now - r.old
 		case order < 0 && b.ranking == DenseRank:
-			b.before += b2i(s.hasOrder(orderOf(c.entry))) - b2i(hadPeers)
+			b.ranksBefore += b2i(s.hasOrder(orderOf(c.entry))) - b2i(hadPeers)
 		case order < 0:
-			b.before += r.now - r.old
+			b.ranksBefore += r.now - r.old
 		}
 	}
 }
@@ -140,7 +140,7 @@ func (s *longStep) hasOrder(order []byte) bool {
 }
 
 func (s *longStep) findChange(entry []byte) (index int, found bool) {
-	return slices.BinarySearchFunc(s.changed, entry, func(r recount, entry []byte) int { return bytes.Compare(r.entry, entry) })
+	return slices.BinarySearchFunc(s.changed, entry, func(r countChange, entry []byte) int { return bytes.Compare(r.entry, entry) })
 }
 
 func (s *longStep) emit() error {
@@ -154,7 +154,7 @@ func (s *longStep) emit() error {
 		return s.emitRanks(s.top.newBoundaries()[1])
 	case old.ranking != RowNumber && bytes.Equal(old.unit, now.unit):
 		// Only the rows that tie for the last rank have changed. They may be many, so they are not all read.
-		return s.emitCounts(old.before + 1)
+		return s.emitCounts(old.ranksBefore + 1)
 	}
 	return s.emitRanks(*old)
 }
@@ -162,27 +162,27 @@ func (s *longStep) emit() error {
 // emitCounts emits the rows that enter or leave the output, either because they have changed or because a boundary has moved over them. All
 // get the given rank, so it serves only if the output has no rank column or those rows are tied.
 func (s *longStep) emitCounts(rank int64) error {
-	put := func(r recount) error {
-		return s.top.put(ranked{r.entry, s.now.shown(r.entry, r.now) - s.old.shown(r.entry, r.old), rank})
+	put := func(r countChange) error {
+		return s.top.put(rankedRow{r.entry, s.now.countInOutput(r.entry, r.now) - s.old.countInOutput(r.entry, r.old), rank})
 	}
 	for _, r := range s.changed {
 		if err := put(r); err != nil {
 			return err
 		}
 	}
-	for entry, count := range s.passed {
+	for entry, count := range s.entriesMovedOver {
 		if _, found := s.findChange(entry); found {
 			continue
 		}
-		if err := put(recount{entry, count, count}); err != nil {
+		if err := put(countChange{entry, count, count}); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// passed yields each entry between the old and the new place of a boundary once.
-func (s *longStep) passed(yield func(entry []byte, count int64) bool) {
+// entriesMovedOver yields each entry between the old and the new place of a boundary once.
+func (s *longStep) entriesMovedOver(yield func(entry []byte, count int64) bool) {
 	var done []byte
 	for i := range s.old {
 		low, high := &s.old[i], &s.now[i]
@@ -190,7 +190,7 @@ func (s *longStep) passed(yield func(entry []byte, count int64) bool) {
 		if order > 0 {
 			low, high = high, low
 		}
-		if order == 0 && (low.ranking != RowNumber || low.before == high.before) {
+		if order == 0 && (low.ranking != RowNumber || low.ranksBefore == high.ranksBefore) {
 			continue
 		}
 		from := low.unit
@@ -219,28 +219,28 @@ func (s *longStep) emitRanks(start rankBoundary) error {
 	old, now := start, start
 	old.unit, now.unit = slices.Clone(start.unit), slices.Clone(start.unit)
 	lastChange := s.changed[len(s.changed)-1].entry
-	for r := range s.recounts(start.unit) {
+	for r := range s.countChanges(start.unit) {
 		wasInside := old.advance(r.entry, r.old)
 		isInside := now.advance(r.entry, r.now)
 		if !wasInside && !isInside {
 			break
 		}
-		was := ranked{r.entry, old.inside(r.entry, r.old), old.before + 1}
-		is := ranked{r.entry, now.inside(r.entry, r.now), now.before + 1}
+		was := rankedRow{r.entry, old.countInside(r.entry, r.old), old.ranksBefore + 1}
+		is := rankedRow{r.entry, now.countInside(r.entry, r.now), now.ranksBefore + 1}
 		if err := s.top.replace(was, is); err != nil {
 			return err
 		}
-		if wasInside == isInside && old.before == now.before && old.rows == now.rows && bytes.Compare(r.entry, lastChange) >= 0 {
+		if wasInside == isInside && old.ranksBefore == now.ranksBefore && old.rows == now.rows && bytes.Compare(r.entry, lastChange) >= 0 {
 			break
 		}
 	}
 	return nil
 }
 
-// recounts yields the group's entries in order, each with its counts before and after the step. It includes the entries that the step has
+// countChanges yields the group's entries in order, each with its counts before and after the step. It includes the entries that the step has
 // deleted. It starts at the key from, which must not follow any changed entry.
-func (s *longStep) recounts(from []byte) iter.Seq[recount] {
-	return func(yield func(recount) bool) {
+func (s *longStep) countChanges(from []byte) iter.Seq[countChange] {
+	return func(yield func(countChange) bool) {
 		changed := s.changed
 		for entry, count := range s.rows.Scan(*s.root, from) {
 			isChanged := false
@@ -250,7 +250,7 @@ func (s *longStep) recounts(from []byte) iter.Seq[recount] {
 					return
 				}
 			}
-			if !isChanged && !yield(recount{entry, count, count}) {
+			if !isChanged && !yield(countChange{entry, count, count}) {
 				return
 			}
 		}
@@ -280,7 +280,7 @@ func (t *TopK) replayLong(g uint32) error {
 		if !s[1].advance(entry, count) {
 			break
 		}
-		if err := t.replace(ranked{}, ranked{entry, s.shown(entry, count), s[1].before + 1}); err != nil {
+		if err := t.replace(rankedRow{}, rankedRow{entry, s.countInOutput(entry, count), s[1].ranksBefore + 1}); err != nil {
 			return err
 		}
 	}
@@ -288,7 +288,7 @@ func (t *TopK) replayLong(g uint32) error {
 }
 
 // replace emits the change from the old output rows of an entry to its new ones. With RowNumber, rank is that of the first of those rows.
-func (t *TopK) replace(was, is ranked) error {
+func (t *TopK) replace(was, is rankedRow) error {
 	if t.spec.Numbered && t.spec.Ranking == RowNumber {
 		if err := t.putNumbers(was, is, -1); err != nil {
 			return err
@@ -296,21 +296,21 @@ func (t *TopK) replace(was, is ranked) error {
 		return t.putNumbers(is, was, 1)
 	}
 	if was.rank == is.rank {
-		return t.put(ranked{is.entry, is.count - was.count, is.rank})
+		return t.put(rankedRow{is.entry, is.count - was.count, is.rank})
 	}
-	if err := t.put(ranked{was.entry, -was.count, was.rank}); err != nil {
+	if err := t.put(rankedRow{was.entry, -was.count, was.rank}); err != nil {
 		return err
 	}
 	return t.put(is)
 }
 
 // putNumbers emits the numbered rows of r that are not among those of except.
-func (t *TopK) putNumbers(r, except ranked, weight int64) error {
+func (t *TopK) putNumbers(r, except rankedRow, weight int64) error {
 	for rank := r.rank; rank < r.rank+r.count; rank++ {
 		if rank >= except.rank && rank < except.rank+except.count {
 			continue
 		}
-		if err := t.put(ranked{r.entry, weight, rank}); err != nil {
+		if err := t.put(rankedRow{r.entry, weight, rank}); err != nil {
 			return err
 		}
 	}
@@ -318,15 +318,15 @@ func (t *TopK) putNumbers(r, except ranked, weight int64) error {
 }
 
 // put adds a copy of a row to the output, and passes the output on if it has become large.
-func (t *TopK) put(r ranked) error {
+func (t *TopK) put(r rankedRow) error {
 	if r.count == 0 {
 		return nil
 	}
 	r.entry = append(t.copies.take(len(r.entry)), r.entry...)
-	t.note(r)
-	t.copied += len(r.entry) + listedRowBytes
-	if t.overflow.Take == nil || t.copied < t.overflow.Bytes {
+	t.addOutput(r)
+	t.copiedBytes += len(r.entry) + listedRowBytes
+	if t.overflow.Take == nil || t.copiedBytes < t.overflow.Bytes {
 		return nil
 	}
-	return lend(t.takeOutput(), t.overflow.Take)
+	return yieldAndRelease(t.takeOutput(), t.overflow.Take)
 }

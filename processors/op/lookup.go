@@ -20,7 +20,7 @@ type Lookup struct{ *Join }
 func (l *Lookup) Step(ctx context.Context, to delta.Position, in []processors.Batch) (processors.Batch, error) {
 	overflow := processors.OverflowOf(ctx)
 	if overflow.Take == nil {
-		return l.stepWhole(ctx, to, in)
+		return l.stepBuffered(ctx, to, in)
 	}
 	ctx = processors.WithOverflow(ctx, processors.Overflow{}) // Output that a Join passes on early has no order.
 	none, err := l.Join.Step(ctx, to, []processors.Batch{{}, in[1]})
@@ -44,15 +44,15 @@ func (l *Lookup) Step(ctx context.Context, to delta.Position, in []processors.Ba
 		if err := CheckJoinRows(total); err != nil {
 			return processors.Batch{}, err
 		}
-		if err := lend(out, overflow.Take); err != nil {
+		if err := yieldAndRelease(out, overflow.Take); err != nil {
 			return processors.Batch{}, err
 		}
 	}
 }
 
-// stepWhole is Step for a caller that needs all output at once. The left rows are still joined in several batches, to preserve their order:
+// stepBuffered is Step for a caller that needs all output at once. The left rows are still joined in several batches, to preserve their order:
 // within one batch, the Join emits last the pairs of a key whose right rows stay on disk.
-func (l *Lookup) stepWhole(ctx context.Context, to delta.Position, in []processors.Batch) (processors.Batch, error) {
+func (l *Lookup) stepBuffered(ctx context.Context, to delta.Position, in []processors.Batch) (processors.Batch, error) {
 	var pieces []processors.Batch
 	defer func() { releaseAll(pieces) }()
 	keep := func(b processors.Batch) error {
@@ -96,7 +96,7 @@ func (l *Lookup) countFitting(b processors.Batch, bytes int) int {
 // joinInOrder looks up some left rows, and releases them.
 func (l *Lookup) joinInOrder(ctx context.Context, to delta.Position, b processors.Batch) (processors.Batch, error) {
 	defer b.Release()
-	l.left.transient = true
+	l.left.keepsNoRows = true
 	defer func() { l.origins = nil }()
 	if (l.spec.Kind == Left || l.spec.Kind == Anti) && b.Len() > 1 { // The Join emits the rows without a partner or a key apart from the others.
 		l.origins = &origins{}

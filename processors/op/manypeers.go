@@ -28,7 +28,7 @@ type DividedPeers struct {
 
 // hasManyPeers reports whether the next range of rows to recompute takes more than large bytes, mostly in rows with equal sort keys. Only
 // such a range must be streamed, because s.blocks already bounds the size of any other range.
-func (r *Running) hasManyPeers(s *sweep, large int) bool {
+func (r *Running) hasManyPeers(s *recomputation, large int) bool {
 	total, ofPeers := 0, 0
 	r.position = r.position[:0]
 	exceeds := func(entry []byte, count int64) bool {
@@ -40,7 +40,7 @@ func (r *Running) hasManyPeers(s *sweep, large int) bool {
 		ofPeers += collectedBytes(entry, count)
 		return total > large && ofPeers > total/2
 	}
-	for _, c := range s.covered {
+	for _, c := range s.roundChanges {
 		if exceeds(c.entry, c.weight) {
 			return true
 		}
@@ -67,7 +67,7 @@ type streamedRound struct {
 
 // streamRound recomputes a range of rows that is too large for memory, and passes the output to the step's Overflow. It reports whether
 // more of the group must be recomputed in this step.
-func (r *Running) streamRound(ctx context.Context, s *sweep) (more bool, _ error) {
+func (r *Running) streamRound(ctx context.Context, s *recomputation) (more bool, _ error) {
 	defer func() {
 		if r.open != s {
 			s.discardStreamed()
@@ -77,37 +77,37 @@ func (r *Running) streamRound(ctx context.Context, s *sweep) (more bool, _ error
 		r.open = nil
 	} else {
 		s.streamed = &streamedRound{results: newDifference(r.faults.Step.Spilling, r.outCodec)}
-		old, err := r.streamRange(ctx, s, s.before, -1)
+		old, err := r.streamRange(ctx, s, s.oldCarry, -1)
 		if err != nil {
 			return false, err
 		}
 		s.streamed.oldCarry = bytes.Clone(old[len(old)-1].Carry)
 	}
-	r.rows.apply(s.g, s.covered)
-	if s.mayPause && len(s.changes) == 0 && len(s.covered) > 0 {
+	r.rows.apply(s.g, s.roundChanges)
+	if s.mayPause && len(s.changes) == 0 && len(s.roundChanges) > 0 {
 		r.keepOpen(s)
 		return false, nil
 	}
-	now, err := r.streamRange(ctx, s, s.after, 1)
+	now, err := r.streamRange(ctx, s, s.newCarry, 1)
 	if err != nil {
 		return false, err
 	}
-	more = r.end(s, s.streamed.oldCarry, now, roundBytes)
+	more = r.endRound(s, s.streamed.oldCarry, now, roundBytes)
 	return more, s.streamed.results.emit(processors.OverflowOf(ctx), nil)
 }
 
 // keepOpen suspends the recomputation s until the next chunk of input. It copies the keys and the state that s refers to, because the end
 // of the step frees their memory.
-func (r *Running) keepOpen(s *sweep) {
+func (r *Running) keepOpen(s *recomputation) {
 	s.evictedKey = append([]byte{}, r.groups.Key(s.g)...)
-	s.from, s.to, s.after = bytes.Clone(s.from), bytes.Clone(s.to), bytes.Clone(s.after)
-	s.streamed.last = bytes.Clone(r.positionOf(s.covered[len(s.covered)-1].entry))
+	s.from, s.to, s.newCarry = bytes.Clone(s.from), bytes.Clone(s.to), bytes.Clone(s.newCarry)
+	s.streamed.last = bytes.Clone(r.positionOf(s.roundChanges[len(s.roundChanges)-1].entry))
 	r.open = s
 }
 
 // continueOpen puts r.open, the recomputation that the previous chunk has left unfinished, at the head of list. If list begins with the
 // same group, r.open takes over that entry's changes and replaces it.
-func (r *Running) continueOpen(list []*sweep) []*sweep {
+func (r *Running) continueOpen(list []*recomputation) []*recomputation {
 	s := r.open
 	s.g, s.evictedKey, s.mayPause = r.fetchGroup(s.evictedKey), nil, false
 	if len(list) > 0 && list[0].g == s.g {
@@ -121,12 +121,12 @@ func (r *Running) continueOpen(list []*sweep) []*sweep {
 		}
 		covered++
 	}
-	s.covered, s.changes = s.changes[:covered], s.changes[covered:]
-	return append([]*sweep{s}, list...)
+	s.roundChanges, s.changes = s.changes[:covered], s.changes[covered:]
+	return append([]*recomputation{s}, list...)
 }
 
 // discardStreamed frees the streamed round of a sweep, which may be nil.
-func (s *sweep) discardStreamed() {
+func (s *recomputation) discardStreamed() {
 	if s != nil {
 		s.streamed.results.close()
 		s.streamed = nil
@@ -136,7 +136,7 @@ func (s *sweep) discardStreamed() {
 // streamRange runs the function over the group's rows in [s.from, s.to), starting with the state carry. It adds the results to
 // s.streamed.results with the weight sign. It returns the blocks into which it has divided the rows, each with the state after it, and sets
 // s.starts to the sort keys at which they begin.
-func (r *Running) streamRange(ctx context.Context, s *sweep, carry []byte, sign int64) ([]Block, error) {
+func (r *Running) streamRange(ctx context.Context, s *recomputation, carry []byte, sign int64) ([]Block, error) {
 	blocks, first := []Block{{Carry: carry}}, 0
 	s.starts = nil
 	for position, ok := r.findPosition(s, s.from, false); ok; position, ok = r.findPosition(s, position, true) {
@@ -167,7 +167,7 @@ func (r *Running) streamRange(ctx context.Context, s *sweep, carry []byte, sign 
 
 // findPosition returns the group's first sort key at or after from, or strictly after from if skips is set. ok is false if there is none
 // before s.to.
-func (r *Running) findPosition(s *sweep, from []byte, skips bool) (_ []byte, ok bool) {
+func (r *Running) findPosition(s *recomputation, from []byte, skips bool) (_ []byte, ok bool) {
 	for entry := range r.rows.rows.Scan(r.rows.roots[s.g], from) {
 		if position := r.positionOf(entry); !skips || !bytes.Equal(position, from) {
 			return bytes.Clone(position), s.covers(entry)
@@ -190,7 +190,7 @@ func (r *Running) scanPosition(g uint32, position []byte) iter.Seq2[[]byte, int6
 func (r *Running) streamPeers(ctx context.Context, peers iter.Seq2[[]byte, int64], carry, final []byte,
 	take func(part *Runs, out arrow.Record, faults []RowFault) error) ([]byte, error) {
 	meter, divided := processors.MeterOf(ctx), &DividedPeers{Final: final}
-	for rows := range inBatches(peers, r.faults.Step.largeFrom(ctx)) {
+	for rows := range inBatches(peers, r.faults.Step.spillThreshold(ctx)) {
 		taken := meter.Taken()
 		part := &Runs{Rows: decodeRows(r.rows.rowCodec, rows), Peers: make([]bool, len(rows)), Blocks: []Block{{End: len(rows), Carry: carry}}, Divided: divided}
 		out, faults, err := r.spec.F(ctx, part)

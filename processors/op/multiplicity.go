@@ -48,33 +48,33 @@ type Multiplicity struct {
 	spec          MultiplicitySpec
 	input, schema *arrow.Schema
 	keyCodec      *state.Codec
-	showCodec     *state.Codec
+	outputCodec   *state.Codec
 
-	rows   state.Table
-	counts []int64 // by row: one per input, then the count that was put out
-	shown  []place
-	bytes  state.Arena
+	rows       state.Table
+	counts     []int64 // by row: one per input, then the count that was put out
+	outputRows []arenaSpan
+	bytes      state.Arena
 
 	spellings spellings
 	store     store
 
-	touchedIn []uint32
-	tick      uint32
-	touched   []uint32
+	lastTouched []uint32
+	tick        uint32
+	touched     []uint32
 
-	keys, shows state.Rows
-	ids         []uint32
+	keys, encodedOutput state.Rows
+	ids                 []uint32
 }
 
 // NewMultiplicity makes a Multiplicity over inputs of the given columns.
 func NewMultiplicity(schema *arrow.Schema, spec MultiplicitySpec) (*Multiplicity, error) {
 	m := &Multiplicity{spec: spec, input: schema, schema: pick(schema, spec.Show)}
-	m.store.of = m
+	m.store.operator = m
 	var err error
 	if m.keyCodec, err = state.NewKeyCodec(pick(schema, spec.Keys), 0); err != nil {
 		return nil, err
 	}
-	m.showCodec, err = state.NewCodec(m.schema, 0)
+	m.outputCodec, err = state.NewCodec(m.schema, 0)
 	return m, err
 }
 
@@ -101,21 +101,21 @@ func (m *Multiplicity) Load(in []processors.Batch) error {
 
 func (m *Multiplicity) add(input int, b processors.Batch, from, n int) {
 	m.keyCodec.Encode(columns(b.Rows, m.spec.Keys), from, from+n, &m.keys)
-	m.showCodec.Encode(columns(b.Rows, m.spec.Show), from, from+n, &m.shows)
+	m.outputCodec.Encode(columns(b.Rows, m.spec.Show), from, from+n, &m.encodedOutput)
 	m.ids = extend(m.ids[:0], n)
 	m.store.fetch(&m.keys, m.ids)
 	m.rows.Upsert(&m.keys, m.ids)
 	m.extendRows()
 	stride := m.spec.Inputs + 1
 	for i, id := range m.ids {
-		if row, p := m.shows.Row(i), m.shown[id]; p.ref == 0 {
-			m.shown[id] = place{m.bytes.Add(row), uint32(len(row))}
+		if row, p := m.encodedOutput.Row(i), m.outputRows[id]; p.ref == 0 {
+			m.outputRows[id] = arenaSpan{m.bytes.Add(row), uint32(len(row))}
 		} else if input < m.spec.Spelling && string(row) != string(m.bytes.At(p.ref, int(p.length))) {
 			m.spellings.add(id, string(row), b.Weight(from+i))
 		}
 		m.counts[int(id)*stride+input] += b.Weight(from + i)
-		if m.touchedIn[id] != m.tick {
-			m.touchedIn[id] = m.tick
+		if m.lastTouched[id] != m.tick {
+			m.lastTouched[id] = m.tick
 			m.touched = append(m.touched, id)
 		}
 	}
@@ -124,16 +124,16 @@ func (m *Multiplicity) add(input int, b processors.Batch, from, n int) {
 // extendRows makes room for the rows that were added to the table.
 func (m *Multiplicity) extendRows() {
 	n := m.rows.IDs()
-	m.counts, m.shown, m.touchedIn = extend(m.counts, n*(m.spec.Inputs+1)), extend(m.shown, n), extend(m.touchedIn, n)
+	m.counts, m.outputRows, m.lastTouched = extend(m.counts, n*(m.spec.Inputs+1)), extend(m.outputRows, n), extend(m.lastTouched, n)
 }
 
 // emit returns the change of the touched rows' multiplicities, retractions first, and removes the rows whose counts are all 0.
 func (m *Multiplicity) emit() processors.Batch {
 	stride := m.spec.Inputs + 1
 	m.rows.Touch(m.touched...)
-	var lost, won []uint32
-	var weights, plus []int64
-	respelled := m.spellings.choose(m.touched, m.shown, &m.bytes, func(id uint32) (rows int64) {
+	var retracted, inserted []uint32
+	var weights, insertedWeights []int64
+	oldSpellings := m.spellings.choose(m.touched, m.outputRows, &m.bytes, func(id uint32) (rows int64) {
 		for _, count := range m.counts[int(id)*stride:][:m.spec.Spelling] {
 			rows += count
 		}
@@ -142,27 +142,27 @@ func (m *Multiplicity) emit() processors.Batch {
 	for _, id := range m.touched {
 		counts := m.counts[int(id)*stride:][:stride]
 		now := m.spec.F(counts[:stride-1])
-		if respelled[id] != nil && counts[stride-1] > 0 {
-			lost, weights, counts[stride-1] = append(lost, id), append(weights, -counts[stride-1]), 0
+		if oldSpellings[id] != nil && counts[stride-1] > 0 {
+			retracted, weights, counts[stride-1] = append(retracted, id), append(weights, -counts[stride-1]), 0
 		}
 		if d := now - counts[stride-1]; d < 0 {
-			lost, weights = append(lost, id), append(weights, d)
+			retracted, weights = append(retracted, id), append(weights, d)
 		} else if d > 0 {
-			won, plus = append(won, id), append(plus, d)
+			inserted, insertedWeights = append(inserted, id), append(insertedWeights, d)
 		}
 		counts[stride-1] = now
 	}
-	ids := append(lost, won...)
+	ids := append(retracted, inserted...)
 	var out processors.Batch
 	if len(ids) > 0 {
-		cols := m.showCodec.Decode(len(ids), func(i int) []byte {
-			if before := respelled[ids[i]]; before != nil && i < len(lost) {
+		cols := m.outputCodec.Decode(len(ids), func(i int) []byte {
+			if before := oldSpellings[ids[i]]; before != nil && i < len(retracted) {
 				return before
 			}
-			p := m.shown[ids[i]]
+			p := m.outputRows[ids[i]]
 			return m.bytes.At(p.ref, int(p.length))
 		})
-		out = processors.Batch{Rows: newRecord(m.schema, cols, len(ids)), Weights: append(weights, plus...)}
+		out = processors.Batch{Rows: newRecord(m.schema, cols, len(ids)), Weights: append(weights, insertedWeights...)}
 	}
 	for _, id := range m.touched {
 		counts := m.counts[int(id)*stride:][:stride]
@@ -180,7 +180,7 @@ func (m *Multiplicity) emit() processors.Batch {
 
 // Size implements processors.Stateful.
 func (m *Multiplicity) Size() (int, limit.Bytes) {
-	return m.rows.Len(), limit.Bytes(m.rows.Memory() + m.bytes.Memory() + m.spellings.bytes + int64(cap(m.counts)+cap(m.shown))*8 + int64(cap(m.touchedIn))*4)
+	return m.rows.Len(), limit.Bytes(m.rows.Memory() + m.bytes.Memory() + m.spellings.bytes + int64(cap(m.counts)+cap(m.outputRows))*8 + int64(cap(m.lastTouched))*4)
 }
 
 // Checkpoint implements processors.Stateful.
@@ -188,7 +188,7 @@ func (m *Multiplicity) Checkpoint(out io.Writer) error {
 	w := state.NewWriter(out)
 	m.rows.Checkpoint(w)
 	state.WriteWords(w, m.counts)
-	m.spellings.checkpoint(w, m.shown)
+	m.spellings.checkpoint(w, m.outputRows)
 	m.bytes.Checkpoint(w)
 	return w.Close()
 }
@@ -198,17 +198,17 @@ func (m *Multiplicity) Restore(in io.Reader) error {
 	r := state.NewReader(in)
 	m.rows.Restore(r)
 	m.counts = state.ReadWords[int64](r, maxWords)
-	m.shown = m.spellings.restore(r)
+	m.outputRows = m.spellings.restore(r)
 	m.bytes.Restore(r)
 	n := m.rows.IDs()
-	if len(m.counts) != n*(m.spec.Inputs+1) || len(m.shown) != n {
+	if len(m.counts) != n*(m.spec.Inputs+1) || len(m.outputRows) != n {
 		r.Fail("a set operation's parts have different lengths")
 	}
-	for _, p := range m.shown {
+	for _, p := range m.outputRows {
 		if p.ref != 0 && !m.bytes.Valid(p.ref, int(p.length)) {
 			r.Fail("a set operation's row is outside its arena")
 		}
 	}
-	m.touchedIn, m.tick = make([]uint32, n), 0
+	m.lastTouched, m.tick = make([]uint32, n), 0
 	return r.Close()
 }

@@ -24,8 +24,8 @@ func partitionOf(hash uint64) int { return int(hash % Partitions) }
 // are also saved one at a time, between their steps: see saving.go.
 type Partitioned struct {
 	faults
-	whole  partitionable
-	inputs []keyedInput
+	original partitionable
+	inputs   []keyedInput
 	// watermarks are those that the partitions follow.
 	watermarks []*Watermark
 	partitions [Partitions]partition
@@ -61,13 +61,13 @@ type partition struct {
 // NewPartitioned returns a Partitioned that replaces the operator whole, and moves the state into it. None of that state may have been
 // evicted.
 func NewPartitioned(whole processors.Operator) (_ *Partitioned, err error) {
-	p := &Partitioned{whole: whole.(partitionable)}
+	p := &Partitioned{original: whole.(partitionable)}
 	if f, ok := whole.(Fallible); ok {
 		p.faults = *f.Faults()
 	}
 	for i := range p.partitions {
 		part := &p.partitions[i]
-		if part.operator, err = p.whole.newPartition(p); err != nil {
+		if part.operator, err = p.original.newPartition(p); err != nil {
 			return nil, err
 		}
 		if f, ok := part.operator.(Fallible); ok {
@@ -80,7 +80,7 @@ func NewPartitioned(whole processors.Operator) (_ *Partitioned, err error) {
 			return nil, err
 		}
 	}
-	p.whole.scatter(p)
+	p.original.scatter(p)
 	return p, p.each(func(*partition) error { return nil })
 }
 
@@ -89,13 +89,13 @@ func (p *Partitioned) operatorOf(key []byte) partitionable {
 }
 
 // Whole returns the operator that was partitioned. It has no state in memory.
-func (p *Partitioned) Whole() processors.Operator { return p.whole }
+func (p *Partitioned) Whole() processors.Operator { return p.original }
 
 // Step implements processors.Operator.
 func (p *Partitioned) Step(ctx context.Context, to delta.Position, in []processors.Batch) (processors.Batch, error) {
 	rows, total := make([][Partitions][]int32, len(in)), 0
 	for k, b := range in {
-		rows[k], total = p.exchange(&p.inputs[k], b), total+b.Len()
+		rows[k], total = p.partitionRows(&p.inputs[k], b), total+b.Len()
 	}
 	if total == 0 {
 		return processors.Batch{}, nil
@@ -120,8 +120,8 @@ func (p *Partitioned) Step(ctx context.Context, to delta.Position, in []processo
 	return Union{}.Step(ctx, to, outs)
 }
 
-// exchange returns the rows of a batch that belong to each partition.
-func (p *Partitioned) exchange(in *keyedInput, b processors.Batch) (rows [Partitions][]int32) {
+// partitionRows returns the rows of a batch that belong to each partition.
+func (p *Partitioned) partitionRows(in *keyedInput, b processors.Batch) (rows [Partitions][]int32) {
 	if b.Len() == 0 {
 		return rows
 	}
@@ -156,16 +156,16 @@ func (p *Partitioned) stepPartition(ctx context.Context, part *partition, to del
 			return o.Take(b)
 		}})
 	}
-	err = p.work(ctx, part, func(ctx context.Context, part *partition) error {
+	err = p.runOnPartition(ctx, part, func(ctx context.Context, part *partition) error {
 		out, err = part.operator.Step(ctx, to, in)
 		return err
 	})
 	return out, err
 }
 
-// work calls do to change a partition during a step. The partitions share the step's memory meter and fault sink, so work guards both with
+// runOnPartition calls do to change a partition during a step. The partitions share the step's memory meter and fault sink, so work guards both with
 // p.lock.
-func (p *Partitioned) work(ctx context.Context, part *partition, do func(context.Context, *partition) error) error {
+func (p *Partitioned) runOnPartition(ctx context.Context, part *partition, do func(context.Context, *partition) error) error {
 	ctx = processors.WithSharedMeter(ctx, &p.lock)
 	part.step = Reporting{Meter: processors.MeterOf(ctx)}
 	defer func() { part.step = Reporting{} }()
@@ -202,7 +202,7 @@ func (p *Partitioned) Size() (entries int, memory limit.Bytes) {
 
 // Replays implements processors.Replayer.
 func (p *Partitioned) Replays() bool {
-	r, ok := p.whole.(processors.Replayer)
+	r, ok := p.original.(processors.Replayer)
 	return ok && r.Replays()
 }
 

@@ -16,7 +16,7 @@ import (
 // partitionable is an operator in which rows with different keys do not affect each other.
 type partitionable interface {
 	Evictor
-	journaled
+	journaledOperator
 	// newPartition returns an empty copy of the operator, and describes its inputs in p.
 	newPartition(p *Partitioned) (partitionable, error)
 	// scatter moves the operator's state into the partitions of to, by key.
@@ -48,13 +48,13 @@ func CanPartition(o processors.Operator) bool {
 }
 
 // moveGroups moves each group of an operator into the partition of its key. It implements scatter for an operator that has no other state.
-func moveGroups(from grouped, to *Partitioned) {
-	copyGroups(from, from.table().Used(), func(key []byte) grouped { return to.operatorOf(key).(grouped) })
+func moveGroups(from groupedOperator, to *Partitioned) {
+	copyGroups(from, from.table().Used(), func(key []byte) groupedOperator { return to.operatorOf(key).(groupedOperator) })
 	from.clearGroups()
 }
 
-// guarded wraps a function of the plan in p.lock, so that the partitions may call it concurrently.
-func (p *Partitioned) guarded(f func(int64) int64) func(int64) int64 {
+// withLock wraps a function of the plan in p.lock, so that the partitions may call it concurrently.
+func (p *Partitioned) withLock(f func(int64) int64) func(int64) int64 {
 	return func(time int64) int64 {
 		p.lock.Lock()
 		defer p.lock.Unlock()
@@ -69,13 +69,13 @@ func (a *Aggregate) newPartition(p *Partitioned) (partitionable, error) {
 }
 
 func (a *Aggregate) scatter(to *Partitioned) {
-	a.moveTo(func(key []byte) grouped { return to.operatorOf(key).(*Aggregate) })
+	a.moveTo(func(key []byte) groupedOperator { return to.operatorOf(key).(*Aggregate) })
 }
 
-func (a *Aggregate) moveTo(targetOf func(key []byte) grouped) {
+func (a *Aggregate) moveTo(targetOf func(key []byte) groupedOperator) {
 	a.copyTo(a.groups.Used(), targetOf)
 	a.clearGroups()
-	a.store.restored()
+	a.store.afterRestore()
 	for _, d := range a.distinct {
 		if d != nil {
 			d.clear()
@@ -90,12 +90,12 @@ func (c *Closing) newPartition(p *Partitioned) (partitionable, error) {
 		return nil, err
 	}
 	p.watermarks = []*Watermark{w.Watermark}
-	own := &Window{Buckets: NewBuckets(a.(*Aggregate), w.time), Watermark: w.Watermark, Open: p.guarded(w.Open)}
+	own := &Window{Buckets: NewBuckets(a.(*Aggregate), w.time), Watermark: w.Watermark, Open: p.withLock(w.Open)}
 	return &Closing{Windows: []*Window{own}, KeepLate: c.KeepLate}, nil
 }
 
 func (c *Closing) scatter(to *Partitioned) {
-	c.Windows[0].moveTo(func(key []byte) grouped { return to.operatorOf(key).(*Closing).Windows[0].Aggregate })
+	c.Windows[0].moveTo(func(key []byte) groupedOperator { return to.operatorOf(key).(*Closing).Windows[0].Aggregate })
 	c.Windows[0].parts = to
 }
 
@@ -121,7 +121,7 @@ func (j *Join) moveTo(targetOf func(hash uint64) *Join) {
 		s := j.side(i)
 		s.rows.Scatter(func(hash uint64) *state.Arrangement { return &targetOf(hash).side(i).rows })
 		s.rows = state.Arrangement{}
-		s.touchedIn, s.touched, s.was = nil, nil, nil
+		s.lastTouched, s.touched, s.oldDegrees = nil, nil, nil
 	}
 }
 
@@ -134,7 +134,7 @@ func (j *ExpiringJoin) newPartition(p *Partitioned) (partitionable, error) {
 	p.watermarks = nil
 	for i, x := range j.Expiry {
 		if x != nil {
-			own.Expiry[i] = &Expiry{Own: x.Own, Other: x.Other, Slack: x.Slack, Watermark: x.Watermark, Open: p.guarded(x.Open)}
+			own.Expiry[i] = &Expiry{Own: x.Own, Other: x.Other, Slack: x.Slack, Watermark: x.Watermark, Open: p.withLock(x.Open)}
 			p.watermarks = append(p.watermarks, x.Watermark)
 		}
 	}
@@ -145,7 +145,7 @@ func (j *ExpiringJoin) scatter(to *Partitioned) {
 	j.moveTo(func(hash uint64) *Join { return to.partitions[partitionOf(hash)].operator.(*ExpiringJoin).Join })
 	j.parts = to
 	for x := range j.eachSide {
-		x.kept = 0
+		x.rowsAfterSweep = 0
 	}
 }
 
@@ -166,7 +166,7 @@ func (s *Sessions) newPartition(p *Partitioned) (partitionable, error) {
 
 func (s *Sessions) scatter(to *Partitioned) {
 	moveGroups(s, to)
-	s.store.restored()
+	s.store.afterRestore()
 	s.parts = to
 }
 

@@ -40,7 +40,7 @@ func (p *Partitioned) Release(ctx context.Context, size int) (_ processors.Batch
 		if due[i] == 0 {
 			return nil
 		}
-		return p.work(ctx, &p.partitions[i], func(ctx context.Context, part *partition) (err error) {
+		return p.runOnPartition(ctx, &p.partitions[i], func(ctx context.Context, part *partition) (err error) {
 			outs[i], left[i], err = part.operator.(timedPartition).releaseBefore(ctx, until, size)
 			return err
 		})
@@ -49,7 +49,7 @@ func (p *Partitioned) Release(ctx context.Context, size int) (_ processors.Batch
 		return processors.Batch{}, false, err
 	}
 	out, err := Union{}.Step(ctx, delta.Position{}, outs)
-	if c, ok := p.whole.(*Closing); ok && out.Len() > 0 {
+	if c, ok := p.original.(*Closing); ok && out.Len() > 0 {
 		defer out.Release()
 		out = c.sortByWindow(out)
 	}
@@ -83,7 +83,7 @@ func (part *partition) inspect(look func(partitionable)) {
 
 func (c *Closing) findDue(size int) (count int, until int64) {
 	w := c.Windows[0]
-	groups, until, more := w.timers.first(w.Open(w.Watermark.New), size)
+	groups, until, more := w.timers.earliestDue(w.Open(w.Watermark.New), size)
 	if !more {
 		until = Never
 	}
@@ -105,7 +105,7 @@ func (c *Closing) sortByWindow(b processors.Batch) processors.Batch {
 }
 
 func (s *Sessions) findDue(size int) (count int, until int64) {
-	groups, _, _ := s.ends.first(s.open(s.spec.Watermark.New), size)
+	groups, _, _ := s.ends.earliestDue(s.minOpenTime(s.spec.Watermark.New), size)
 	return len(groups), Never
 }
 
@@ -115,7 +115,7 @@ func (s *Sessions) releaseBefore(ctx context.Context, _ int64, size int) (proces
 
 func (j *ExpiringJoin) findDue(int) (count int, until int64) {
 	for x, s := range j.eachSide {
-		if x.isWorthSweeping(s, x.limit(x.Watermark.New)) {
+		if x.isWorthSweeping(s, x.minLiveTime(x.Watermark.New)) {
 			count += s.rows.Len()
 		}
 	}

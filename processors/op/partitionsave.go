@@ -55,7 +55,7 @@ func (p *Partitioned) RestoreTo(in *bufio.Reader, d *Disk) error {
 		if err := r.Close(); err != nil {
 			return err
 		}
-		if err := p.repeat(part, &record{steps}); err != nil || d == nil {
+		if err := p.replayLegacySteps(part, &recordReader{steps}); err != nil || d == nil {
 			return err
 		}
 		part.operator.Attach(*d)
@@ -64,9 +64,9 @@ func (p *Partitioned) RestoreTo(in *bufio.Reader, d *Disk) error {
 	})
 }
 
-// repeat replays the input batches that release 0.20261228 wrote after the image of a partition. Their outputs and faults were reported
+// replayLegacySteps replays the input batches that release 0.20261228 wrote after the image of a partition. Their outputs and faults were reported
 // when they first ran, and are discarded.
-func (p *Partitioned) repeat(part *partition, steps *record) error {
+func (p *Partitioned) replayLegacySteps(part *partition, steps *recordReader) error {
 	part.step = Reporting{Sink: func(processors.Fault) error { return nil }}
 	for len(steps.rest) > 0 {
 		in := make([]processors.Batch, len(p.inputs))

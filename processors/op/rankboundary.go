@@ -12,12 +12,12 @@ import (
 // all rows with the same sort key. After deletions the unit may be empty, but only if no row follows it.
 type rankBoundary struct {
 	ranking Ranking
-	// most is the greatest rank inside the boundary.
-	most int64
-	unit []byte
-	// before is the number of ranks that precede the unit, so the unit's rank is before+1.
+	// maxRank is the greatest rank inside the boundary.
+	maxRank int64
+	unit    []byte
+	// ranksBefore is the number of ranks that precede the unit, so the unit's rank is before+1.
 	// rows is the number of rows in the unit.
-	before, rows int64
+	ranksBefore, rows int64
 }
 
 func (b *rankBoundary) unitOf(entry []byte) []byte {
@@ -39,15 +39,15 @@ func (b *rankBoundary) ranks() int64 {
 }
 
 // isFull reports whether all later units are outside.
-func (b *rankBoundary) isFull() bool { return b.before+b.ranks() >= b.most }
+func (b *rankBoundary) isFull() bool { return b.ranksBefore+b.ranks() >= b.maxRank }
 
-// inside returns how many of the count rows of an entry are inside the boundary.
-func (b *rankBoundary) inside(entry []byte, count int64) int64 {
+// countInside returns how many of the count rows of an entry are inside the boundary.
+func (b *rankBoundary) countInside(entry []byte, count int64) int64 {
 	switch order := b.compare(entry); {
 	case order > 0:
 		return 0
 	case order == 0 && b.ranking == RowNumber:
-		return min(count, b.most-b.before)
+		return min(count, b.maxRank-b.ranksBefore)
 	}
 	return count
 }
@@ -66,7 +66,7 @@ func (b *rankBoundary) advance(entry []byte, count int64) (moved bool) {
 		if b.isFull() {
 			return false
 		}
-		b.before += b.ranks()
+		b.ranksBefore += b.ranks()
 		b.unit, b.rows = append(b.unit[:0], b.unitOf(entry)...), 0
 	}
 	b.rows += count
@@ -76,22 +76,22 @@ func (b *rankBoundary) advance(entry []byte, count int64) (moved bool) {
 // retreat moves the boundary back over the previous entry in order, unless it has reached a unit that is inside.
 func (b *rankBoundary) retreat(entry []byte, count int64) (moved bool) {
 	if b.compare(entry) != 0 {
-		if b.before < b.most {
+		if b.ranksBefore < b.maxRank {
 			return false
 		}
 		b.unit, b.rows = append(b.unit[:0], b.unitOf(entry)...), 0
 	}
-	after := b.before + b.ranks()
+	after := b.ranksBefore + b.ranks()
 	b.rows += count
-	b.before = after - b.ranks()
+	b.ranksBefore = after - b.ranks()
 	return true
 }
 
 // restoreRank moves the boundary forwards or backwards to the rank b.most, after insertions or deletions have shifted the ranks.
 func (b *rankBoundary) restoreRank(rows *state.Ordered, root uint32) {
 	switch {
-	case b.most == 0:
-	case b.before >= b.most:
+	case b.maxRank == 0:
+	case b.ranksBefore >= b.maxRank:
 		rows.ScanBelow(root, slices.Clone(b.unit))(b.retreat)
 	case len(b.unit) == 0 && b.rows == 0: // The boundary has not met a row yet.
 		rows.Scan(root, nil)(b.advance)

@@ -54,10 +54,10 @@ func (f *rankedFold) readCursors(root uint32) {
 	})
 }
 
-func (f *rankedFold) add(s *slab, groups []uint32, col arrow.Array, from int, weights []int64) error {
+func (f *rankedFold) add(s *accumulatorState, groups []uint32, col arrow.Array, from int, weights []int64) error {
 	read := -1
 	for i, g := range groups {
-		words, w := s.of(g), int64(1)
+		words, w := s.ofGroup(g), int64(1)
 		if weights != nil {
 			w = weights[i]
 		}
@@ -80,11 +80,11 @@ func (f *rankedFold) add(s *slab, groups []uint32, col arrow.Array, from int, we
 	return nil
 }
 
-func (f *rankedFold) result(s *slab, groups []uint32) (arrow.Array, error) {
+func (f *rankedFold) result(s *accumulatorState, groups []uint32) (arrow.Array, error) {
 	b := array.NewBuilder(memory.DefaultAllocator, f.typ)
 	defer b.Release()
 	for _, g := range groups {
-		words := s.of(g)
+		words := s.ofGroup(g)
 		f.readCursors(uint32(words[0]))
 		if err := f.Result(b, words[totalWord], func(cursor int, rank int64) []byte { return f.move(words, cursor, rank) }); err != nil {
 			return nil, err

@@ -35,8 +35,8 @@ type Recompute struct {
 	encoded state.Rows
 	ids     []uint32
 	cold    state.Cold
-	// large has the new result during a step in which the last result is on disk. It is nil otherwise.
-	large *difference
+	// spilled has the new result during a step in which the last result is on disk. It is nil otherwise.
+	spilled *difference
 }
 
 // NewRecompute makes a Recompute of a query with the given columns.
@@ -59,17 +59,17 @@ func (q *Recompute) Step(ctx context.Context, to delta.Position, in []processors
 	}
 	q.started = true
 	defer func() {
-		q.large.close()
-		q.large = nil
+		q.spilled.close()
+		q.spilled = nil
 	}()
 	if q.cold.Used() {
-		q.large = newDifference(q.faults.Step.Spilling, q.codec)
+		q.spilled = newDifference(q.faults.Step.Spilling, q.codec)
 	}
 	memory, before := &processors.Portion{Meter: processors.MeterOf(ctx)}, q.rows.Memory()
-	most := int64(cheapRowsFactor * q.faults.Step.largeFrom(ctx))
+	most := int64(slowSpillFactor * q.faults.Step.spillThreshold(ctx))
 	failure := q.query(ctx, to, func(rec arrow.Record) error {
-		if q.large != nil {
-			return q.large.addRecord(rec, 1)
+		if q.spilled != nil {
+			return q.spilled.addRecord(rec, 1)
 		}
 		q.addInMemory(rec)
 		if most > 0 && q.rows.Memory() > most {
@@ -82,10 +82,10 @@ func (q *Recompute) Step(ctx context.Context, to delta.Position, in []processors
 	if err := q.noteFailure(failure); err != nil {
 		return processors.Batch{}, err
 	}
-	if q.large == nil {
+	if q.spilled == nil {
 		return q.difference(), nil
 	}
-	q.large.endAttempt(failure)
+	q.spilled.endAttempt(failure)
 	return q.replaceOnDisk(processors.OverflowOf(ctx))
 }
 
@@ -104,9 +104,9 @@ func (q *Recompute) addInMemory(rec arrow.Record) {
 
 // moveToDisk moves the new result so far to q.large, and evicts the last result.
 func (q *Recompute) moveToDisk() error {
-	q.large = newDifference(q.faults.Step.Spilling, q.codec)
+	q.spilled = newDifference(q.faults.Step.Spilling, q.codec)
 	for _, id := range q.rows.Used() {
-		if err := q.large.add(q.rows.Key(id), q.counts[2*id+1]); err != nil {
+		if err := q.spilled.add(q.rows.Key(id), q.counts[2*id+1]); err != nil {
 			return err
 		}
 	}
@@ -117,10 +117,10 @@ func (q *Recompute) moveToDisk() error {
 func (q *Recompute) replaceOnDisk(overflow processors.Overflow) (_ processors.Batch, err error) {
 	var row []byte
 	q.cold.Peek(nil, nil, func(key, value []byte) bool {
-		head, tail := record{key}, record{value}
+		head, tail := recordReader{key}, recordReader{value}
 		length, count := head.int(), tail.int()
 		row = append(append(row[:0], head.next(min(length, keyedRowBytes))...), tail.rest...)
-		err = q.large.add(row, -count)
+		err = q.spilled.add(row, -count)
 		return err == nil
 	})
 	if err != nil {
@@ -134,7 +134,7 @@ func (q *Recompute) replaceOnDisk(overflow processors.Overflow) (_ processors.Ba
 			return nil
 		}}
 	}
-	if err := q.large.emit(overflow, q.storeCount); err != nil {
+	if err := q.spilled.emit(overflow, q.storeCount); err != nil {
 		return processors.Batch{}, err
 	}
 	q.cold.Commit()
@@ -199,28 +199,28 @@ func (q *Recompute) noteFailure(cause error) error {
 }
 
 func (q *Recompute) difference() processors.Batch {
-	var lost, won []uint32
-	var weights, plus []int64
+	var retracted, inserted []uint32
+	var weights, insertedWeights []int64
 	for id := range uint32(q.rows.IDs()) {
 		c := q.counts[2*id : 2*id+2]
 		if d := c[1] - c[0]; d < 0 {
-			lost, weights = append(lost, id), append(weights, d)
+			retracted, weights = append(retracted, id), append(weights, d)
 		} else if d > 0 {
-			won, plus = append(won, id), append(plus, d)
+			inserted, insertedWeights = append(inserted, id), append(insertedWeights, d)
 		}
 		c[0], c[1] = c[1], 0
 	}
-	ids := append(lost, won...)
+	ids := append(retracted, inserted...)
 	if len(ids) == 0 {
 		return processors.Batch{}
 	}
 	cols := q.codec.Decode(len(ids), func(i int) []byte { return q.rows.Key(ids[i]) })
-	for _, id := range lost {
+	for _, id := range retracted {
 		if q.counts[2*id] == 0 {
 			q.rows.Delete(id)
 		}
 	}
-	return processors.Batch{Rows: newRecord(q.schema, cols, len(ids)), Weights: append(weights, plus...)}
+	return processors.Batch{Rows: newRecord(q.schema, cols, len(ids)), Weights: append(weights, insertedWeights...)}
 }
 
 // Size implements processors.Stateful.

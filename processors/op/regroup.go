@@ -61,64 +61,64 @@ type Regroup struct {
 	sortedGroups
 	spec          RegroupSpec
 	outCodec      *state.Codec
-	before, after []cuts   // by input
-	cutGroups     []uint32 // the group of each run of rows in before and after
+	before, after []rowRanges // by input
+	rangeGroups   []uint32    // the group of each run of rows in before and after
 	out           []processors.Batch
-	// near is set while the function gets only the rows near a change, and not whole groups. applied counts the changes applied in that
-	// mode, so that stepSingle can undo them.
-	near    bool
-	applied int
-	// runRows is about how many rows the function gets at once.
-	runRows int
+	// onlyNearbyRows is set while the function gets only the rows near a change, and not whole groups. applied counts the changes applied in that
+	// mode, so that stepSingleInput can undo them.
+	onlyNearbyRows bool
+	applied        int
+	// rowsPerCall is about how many rows the function gets at once.
+	rowsPerCall int
 	// changed lists the groups that the step's input touches. A group's index in this list is its slot.
 	changed []uint32
 	// changes has one list of changes for each slot and input: see changesOf.
 	changes [][]change
-	// large is the size in bytes from which this step streams a group instead of computing it in memory, or 0 for never.
-	large int
+	// spillThreshold is the size in bytes from which this step streams a group instead of computing it in memory, or 0 for never.
+	spillThreshold int
 	// open is the group that is being streamed, or nil. It outlasts a step only while inChunks is set.
 	open *openGroup
 	// inChunks is set between BeginChunks and EndChunks.
 	inChunks bool
 }
 
-// cuts collects the input of one call of the function, as encoded rows. Each cut is a run of consecutive rows of one group, and cut i ends
+// rowRanges collects the input of one call of the function, as encoded rows. Each cut is a run of consecutive rows of one group, and cut i ends
 // at ends[i].
-type cuts struct {
+type rowRanges struct {
 	rows [][]byte
 	ends []int
 	// bytes is the size of the rows once they are decoded. When it exceeds most, add only counts further rows, and flush fails.
-	bytes, most int
+	bytes, maxBytes int
 	// rowBytes is the extra memory that the function needs for each row (RegroupSpec.RowBytes). It is counted in bytes, so that the
 	// limit covers it too.
 	rowBytes int
-	// ended is the part of bytes that belongs to the cuts in ends.
-	ended int
+	// endedBytes is the part of bytes that belongs to the cuts in ends.
+	endedBytes int
 }
 
-func (c *cuts) end() { c.ends, c.ended = append(c.ends, len(c.rows)), c.bytes }
+func (c *rowRanges) end() { c.ends, c.endedBytes = append(c.ends, len(c.rows)), c.bytes }
 
-// open returns the rows that were added since the last call of end, and their size.
-func (c *cuts) open() cuts {
+// current returns the rows that were added since the last call of end, and their size.
+func (c *rowRanges) current() rowRanges {
 	start := 0
 	if len(c.ends) > 0 {
 		start = c.ends[len(c.ends)-1]
 	}
-	return cuts{rows: c.rows[start:], bytes: c.bytes - c.ended}
+	return rowRanges{rows: c.rows[start:], bytes: c.bytes - c.endedBytes}
 }
 
-// poolPerRunRow is the number of bytes of the memory pool for each row that the function gets at once. The function needs about a kilobyte
+// poolBytesPerRow is the number of bytes of the memory pool for each row that the function gets at once. The function needs about a kilobyte
 // for a row, and runs for several views at once.
-const poolPerRunRow = 64 << 10
+const poolBytesPerRow = 64 << 10
 
-// cutRowBytes estimates the memory that a row collected for processing takes beside its values.
-const cutRowBytes = 48
+// rowOverheadBytes estimates the memory that a row collected for processing takes beside its values.
+const rowOverheadBytes = 48
 
-func (c *cuts) add(entry []byte, count int64) {
+func (c *rowRanges) add(entry []byte, count int64) {
 	if count <= 0 {
 		return
 	}
-	if c.bytes = min(c.bytes+collectedBytes(entry, count)+int(min(count, math.MaxInt32))*c.rowBytes, math.MaxInt/8); c.bytes > c.most {
+	if c.bytes = min(c.bytes+collectedBytes(entry, count)+int(min(count, math.MaxInt32))*c.rowBytes, math.MaxInt/8); c.bytes > c.maxBytes {
 		return
 	}
 	for range count {
@@ -145,7 +145,7 @@ func (r *Regroup) Step(ctx context.Context, _ delta.Position, in []processors.Ba
 			r.discardOpen()
 		}
 	}()
-	r.large = r.faults.Step.largeFrom(ctx)
+	r.spillThreshold = r.faults.Step.spillThreshold(ctx)
 	r.stage(in)
 	r.changed, r.changes = r.touched, make([][]change, 0, len(r.touched)*len(in))
 	for slot := range r.changed {
@@ -157,29 +157,29 @@ func (r *Regroup) Step(ctx context.Context, _ delta.Position, in []processors.Ba
 	switch {
 	case err != nil:
 	case len(in) == 1:
-		err = r.stepSingle(ctx)
+		err = r.stepSingleInput(ctx)
 	default:
-		err = r.stepSeveral(ctx)
+		err = r.stepSeveralInputs(ctx)
 	}
 	if err != nil {
 		return processors.Batch{}, err
 	}
-	r.settle(true)
+	r.endTick(true)
 	return concat(r.out)
 }
 
-// startCuts discards the collected rows and the output, and sizes the function's input to the memory pool.
-func (r *Regroup) startCuts(ctx context.Context) {
+// resetRanges discards the collected rows and the output, and sizes the function's input to the memory pool.
+func (r *Regroup) resetRanges(ctx context.Context) {
 	releaseAll(r.out)
-	r.before, r.after, r.cutGroups, r.out = make([]cuts, len(r.inputs)), make([]cuts, len(r.inputs)), r.cutGroups[:0], nil
+	r.before, r.after, r.rangeGroups, r.out = make([]rowRanges, len(r.inputs)), make([]rowRanges, len(r.inputs)), r.rangeGroups[:0], nil
 	most := math.MaxInt
 	if pool := processors.MeterOf(ctx).Pool(); pool != nil {
 		most = int(pool.Size)
 	}
-	r.runRows = min(max(most/poolPerRunRow, 1), chunkRows)
-	empty := cuts{most: most}
-	if r.near && r.large > 0 {
-		empty = cuts{most: cheapRowsFactor * r.large, rowBytes: r.spec.RowBytes}
+	r.rowsPerCall = min(max(most/poolBytesPerRow, 1), chunkRows)
+	empty := rowRanges{maxBytes: most}
+	if r.onlyNearbyRows && r.spillThreshold > 0 {
+		empty = rowRanges{maxBytes: slowSpillFactor * r.spillThreshold, rowBytes: r.spec.RowBytes}
 	}
 	for i := range r.inputs {
 		r.before[i], r.after[i] = empty, empty
@@ -193,12 +193,12 @@ func (r *Regroup) changesOf(slot int) [][]change {
 
 // eachChanged calls step for each changed group that can be computed in memory, and stepLarge for the others.
 func (r *Regroup) eachChanged(ctx context.Context, step func(g uint32, changes [][]change) error) error {
-	r.startCuts(ctx)
+	r.resetRanges(ctx)
 	for slot, g := range r.changed {
 		var err error
 		switch changes := r.changesOf(slot); {
 		case !hasChanges(changes):
-		case !r.near && r.mayHaveResult(g, changes) && r.isLarge(g, changes):
+		case !r.onlyNearbyRows && r.mayHaveResult(g, changes) && r.isLarge(g, changes):
 			err = r.stepLarge(ctx, g, changes)
 		default:
 			err = step(g, changes)
@@ -215,16 +215,16 @@ func (r *Regroup) mayHaveResult(g uint32, changes [][]change) bool {
 	return len(changes[0]) > 0 || r.inputs[0].roots[g] != 0
 }
 
-// errLargeCut says that the rows near a change, or their results, do not fit in memory.
-var errLargeCut = errors.New("the rows near a change are too many")
+// errRangeTooLarge says that the rows near a change, or their results, do not fit in memory.
+var errRangeTooLarge = errors.New("the rows near a change are too many")
 
-// stepSingle applies the changes if there is only one input. If possible, it computes only the rows near each change. It undoes that work
+// stepSingleInput applies the changes if there is only one input. If possible, it computes only the rows near each change. It undoes that work
 // and computes whole groups in two cases: if the function fails, because a part of a group does not show whether the whole group fails, and
 // if the nearby rows do not fit in memory, because only whole groups can be streamed.
-func (r *Regroup) stepSingle(ctx context.Context) error {
+func (r *Regroup) stepSingleInput(ctx context.Context) error {
 	in, changes := r.inputs[0], r.changes
 	run := func(margin int64) error {
-		r.near, r.applied = margin != WholeGroup, 0
+		r.onlyNearbyRows, r.applied = margin != WholeGroup, 0
 		return r.eachChanged(ctx, func(g uint32, changes [][]change) error { return r.stepGroup(ctx, g, changes[0], margin) })
 	}
 	if r.spec.Margin == WholeGroup || len(r.failing) > 0 && slices.ContainsFunc(r.changed, func(g uint32) bool { return r.failing[g] }) {
@@ -234,7 +234,7 @@ func (r *Regroup) stepSingle(ctx context.Context) error {
 	if r.spec.Near == nil {
 		margin = max(margin, 1)
 	}
-	if err := run(margin); err != errLargeCut && processors.DataError(err) == nil {
+	if err := run(margin); err != errRangeTooLarge && processors.DataError(err) == nil {
 		return err
 	}
 	for slot, g := range r.changed {
@@ -251,16 +251,16 @@ func (r *Regroup) stepSingle(ctx context.Context) error {
 // unchanged rows.
 func (r *Regroup) stepGroup(ctx context.Context, g uint32, changes []change, margin int64) error {
 	// The changes take at most a quarter of the function's memory limit, so that only their neighbours can exceed it.
-	fitting := 1 + r.before[0].most/4/(collectedBytes(changes[0].entry, 1)+r.before[0].rowBytes)
-	for size := int(max(margin, int64(min(r.runRows, fitting)))); len(changes) > 0; {
+	fitting := 1 + r.before[0].maxBytes/4/(collectedBytes(changes[0].entry, 1)+r.before[0].rowBytes)
+	for size := int(max(margin, int64(min(r.rowsPerCall, fitting)))); len(changes) > 0; {
 		piece, read := changes[:min(size, len(changes))], 0
 		changes = changes[len(piece):]
 		for rest := piece; len(rest) > 0; {
 			earlier := len(r.before[0].rows)
-			rest = r.cut(0, g, rest, margin)
+			rest = r.collectRange(0, g, rest, margin)
 			read += len(r.before[0].rows) - earlier
-			r.endCut(g)
-			if err := r.flush(ctx, r.runRows); err != nil {
+			r.endRange(g)
+			if err := r.flush(ctx, r.rowsPerCall); err != nil {
 				return err
 			}
 		}
@@ -273,27 +273,27 @@ func (r *Regroup) stepGroup(ctx context.Context, g uint32, changes []change, mar
 	return nil
 }
 
-// stepSeveral applies the changes if there are several inputs.
-func (r *Regroup) stepSeveral(ctx context.Context) error {
+// stepSeveralInputs applies the changes if there are several inputs.
+func (r *Regroup) stepSeveralInputs(ctx context.Context) error {
 	var current uint32
-	revised := newRevision(ctx, &r.inputs[0].rows, func() (processors.Batch, error) { return r.divideCut(ctx, current) })
+	emitter := newRangeEmitter(ctx, &r.inputs[0].rows, func() (processors.Batch, error) { return r.flushPartialGroup(ctx, current) })
 	return r.eachChanged(ctx, func(g uint32, changes [][]change) error {
 		current = g
-		return r.stepDependent(ctx, g, changes, revised)
+		return r.stepCorrelatedGroup(ctx, g, changes, emitter)
 	})
 }
 
-// stepDependent applies the changes of one group of a correlated subquery, whose first input has the outer rows. Unchanged outer rows are
+// stepCorrelatedGroup applies the changes of one group of a correlated subquery, whose first input has the outer rows. Unchanged outer rows are
 // computed again only if another input has changed.
-func (r *Regroup) stepDependent(ctx context.Context, g uint32, changes [][]change, revised *revision) error {
+func (r *Regroup) stepCorrelatedGroup(ctx context.Context, g uint32, changes [][]change, emitter *rangeEmitter) error {
 	first, wanted := changes[0], r.mayHaveResult(g, changes)
-	revised.least = 0 // The function gets the other inputs with each piece, which should therefore be no smaller than they are.
+	emitter.minPieceBytes = 0 // The function gets the other inputs with each piece, which should therefore be no smaller than they are.
 	for i := 1; i < len(r.inputs); i++ {
 		if wanted {
-			r.cut(i, g, changes[i], WholeGroup)
+			r.collectRange(i, g, changes[i], WholeGroup)
 		}
 		r.inputs[i].apply(g, changes[i])
-		revised.least += r.after[i].open().bytes
+		emitter.minPieceBytes += r.after[i].current().bytes
 	}
 	for _, c := range first {
 		r.before[0].add(c.entry, -c.weight)
@@ -301,34 +301,34 @@ func (r *Regroup) stepDependent(ctx context.Context, g uint32, changes [][]chang
 	}
 	r.inputs[0].apply(g, first)
 	if hasChanges(changes[1:]) {
-		err := revised.ascend(r.inputs[0].roots[g], nil, func(entry []byte, count int64) int {
+		err := emitter.ascend(r.inputs[0].roots[g], nil, func(entry []byte, count int64) int {
 			count = countUnchanged(entry, count, first)
 			r.before[0].add(entry, count)
 			r.after[0].add(entry, count)
-			return 2 * int(max(count, 1)) * (len(entry) + cutRowBytes)
+			return 2 * int(max(count, 1)) * (len(entry) + rowOverheadBytes)
 		})
 		if err != nil {
 			return err
 		}
 	}
-	r.endCut(g)
-	return r.flush(ctx, r.runRows)
+	r.endRange(g)
+	return r.flush(ctx, r.rowsPerCall)
 }
 
-// divideCut computes the rows collected so far in the middle of group g, and returns and clears the output. It keeps g's rows of all inputs
+// flushPartialGroup computes the rows collected so far in the middle of group g, and returns and clears the output. It keeps g's rows of all inputs
 // but the first, because the group's remaining outer rows need them too.
-func (r *Regroup) divideCut(ctx context.Context, g uint32) (processors.Batch, error) {
-	others := map[*cuts]cuts{}
+func (r *Regroup) flushPartialGroup(ctx context.Context, g uint32) (processors.Batch, error) {
+	others := map[*rowRanges]rowRanges{}
 	for i := 1; i < len(r.inputs); i++ {
-		for _, c := range []*cuts{&r.before[i], &r.after[i]} {
-			open := c.open()
+		for _, c := range []*rowRanges{&r.before[i], &r.after[i]} {
+			open := c.current()
 			open.rows = slices.Clone(open.rows)
 			others[c] = open
 		}
 	}
 	meter := processors.MeterOf(ctx)
 	defer meter.Reset(meter.Taken())
-	r.endCut(g)
+	r.endRange(g)
 	if err := r.flush(ctx, 1); err != nil {
 		return processors.Batch{}, err
 	}
@@ -341,12 +341,12 @@ func (r *Regroup) divideCut(ctx context.Context, g uint32) (processors.Batch, er
 	return concat(out)
 }
 
-// cut adds one run of consecutive rows of input i to r.before and r.after: the first change with the neighbours that it can affect (see
+// collectRange adds one run of consecutive rows of input i to r.before and r.after: the first change with the neighbours that it can affect (see
 // extent), and any further changes among those rows with their neighbours. It returns the changes that lie beyond the run.
-func (r *Regroup) cut(i int, g uint32, changes []change, margin int64) []change {
+func (r *Regroup) collectRange(i int, g uint32, changes []change, margin int64) []change {
 	in, before, after := r.inputs[i], &r.before[i], &r.after[i]
 	var start []byte
-	reach := extent{margin: margin, left: margin}
+	reach := extent{margin: margin, remaining: margin}
 	if margin != WholeGroup {
 		start, reach.near = changes[0].entry, r.spec.Near
 		reach.restart(start)
@@ -355,7 +355,7 @@ func (r *Regroup) cut(i int, g uint32, changes []change, margin int64) []change 
 			entry := in.entry(n)
 			count, more := reach.take(entry, count)
 			before.add(entry, count)
-			return more && before.bytes <= before.most
+			return more && before.bytes <= before.maxBytes
 		})
 		slices.Reverse(before.rows[at:])
 		after.rows, after.bytes = append(after.rows, before.rows[at:]...), after.bytes+before.bytes-bytes
@@ -376,7 +376,7 @@ func (r *Regroup) cut(i int, g uint32, changes []change, margin int64) []change 
 		}
 		before.add(entry, count)
 		after.add(entry, count+weight)
-		return more && before.bytes <= before.most
+		return more && before.bytes <= before.maxBytes
 	})
 	if !atEnd {
 		return changes
@@ -387,8 +387,8 @@ func (r *Regroup) cut(i int, g uint32, changes []change, margin int64) []change 
 	return nil
 }
 
-func (r *Regroup) endCut(g uint32) {
-	r.cutGroups = append(r.cutGroups, g)
+func (r *Regroup) endRange(g uint32) {
+	r.rangeGroups = append(r.rangeGroups, g)
 	for i := range r.inputs {
 		r.before[i].end()
 		r.after[i].end()
@@ -403,31 +403,31 @@ func (r *Regroup) flush(ctx context.Context, least int) error {
 		least -= len(r.before[i].rows) + len(r.after[i].rows)
 		size := max(r.before[i].bytes, r.after[i].bytes)
 		bytes += size
-		if size > r.before[i].most && r.near && r.large > 0 {
-			return errLargeCut
+		if size > r.before[i].maxBytes && r.onlyNearbyRows && r.spillThreshold > 0 {
+			return errRangeTooLarge
 		}
-		if size > r.before[i].most {
+		if size > r.before[i].maxBytes {
 			return meter.Pool().Exhausted("one group", limit.Bytes(size))
 		}
 	}
-	if least > 0 && bytes < min(chunkBytes, r.before[0].most/2) {
+	if least > 0 && bytes < min(chunkBytes, r.before[0].maxBytes/2) {
 		return nil
 	}
 	taken := meter.Taken()
 	if err := meter.Take(bytes); err != nil {
 		return err
 	}
-	results := &cutResults{of: r}
-	defer func() { results.large.close() }()
-	for side, inputs := range [][]cuts{r.before, r.after} {
+	results := &rangeResults{regroup: r}
+	defer func() { results.spilled.close() }()
+	for side, inputs := range [][]rowRanges{r.before, r.after} {
 		if err := r.run(ctx, inputs, int64(2*side-1), results); err != nil {
 			return err
 		}
 	}
-	r.cutGroups = r.cutGroups[:0]
+	r.rangeGroups = r.rangeGroups[:0]
 	meter.Reset(taken)
-	if results.large != nil {
-		return results.large.emit(processors.OverflowOf(ctx), nil)
+	if results.spilled != nil {
+		return results.spilled.emit(processors.OverflowOf(ctx), nil)
 	}
 	out := results.batch()
 	if out.Len() == 0 {
@@ -438,20 +438,20 @@ func (r *Regroup) flush(ctx context.Context, least int) error {
 }
 
 // run calls the function on the rows collected in inputs, and empties inputs. Its results and faults get the weight sign.
-func (r *Regroup) run(ctx context.Context, inputs []cuts, sign int64, results *cutResults) error {
+func (r *Regroup) run(ctx context.Context, inputs []rowRanges, sign int64, results *rangeResults) error {
 	all, first := make([]Groups, len(inputs)), inputs[0].rows
 	for i, c := range inputs {
 		all[i] = Groups{decodeRows(r.inputs[i].rowCodec, c.rows), c.ends}
 		defer all[i].Rows.Release()
-		inputs[i] = cuts{rows: c.rows[:0], ends: c.ends[:0], most: c.most, rowBytes: c.rowBytes}
+		inputs[i] = rowRanges{rows: c.rows[:0], ends: c.ends[:0], maxBytes: c.maxBytes, rowBytes: c.rowBytes}
 	}
 	compute := func(groups []Groups) error { return results.compute(ctx, groups, sign) }
 	err := compute(all)
-	if err == nil || r.near {
+	if err == nil || r.onlyNearbyRows {
 		return err
 	}
-	return r.isolate(0, len(r.cutGroups), err, func(from, to int) error { return compute(someGroups(all, from, to)) }, func(cut int, cause error) error {
-		g, one, start := r.cutGroups[cut], someGroups(all, cut, cut+1), all[0].start(cut)
+	return r.isolate(0, len(r.rangeGroups), err, func(from, to int) error { return compute(sliceGroups(all, from, to)) }, func(cut int, cause error) error {
+		g, one, start := r.rangeGroups[cut], sliceGroups(all, cut, cut+1), all[0].start(cut)
 		if len(all) == 1 {
 			return r.reportGroup(g, sign, one[0].Rows, cause)
 		}
@@ -495,8 +495,8 @@ func (g Groups) start(i int) int {
 	return g.Ends[i-1]
 }
 
-// someGroups returns groups [from, to) of each input.
-func someGroups(all []Groups, from, to int) []Groups {
+// sliceGroups returns groups [from, to) of each input.
+func sliceGroups(all []Groups, from, to int) []Groups {
 	some := make([]Groups, len(all))
 	for i, g := range all {
 		some[i].Rows = g.Rows.NewSlice(int64(g.start(from)), int64(g.start(to)))

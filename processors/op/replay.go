@@ -39,8 +39,8 @@ func inChunks(n int, has func(id uint32) bool, fn func(ids []uint32) error) erro
 	return nil
 }
 
-// lend yields a batch and releases it.
-func lend(b processors.Batch, yield func(processors.Batch) error) error {
+// yieldAndRelease yields a batch and releases it.
+func yieldAndRelease(b processors.Batch, yield func(processors.Batch) error) error {
 	defer b.Release()
 	return yield(b)
 }
@@ -53,19 +53,19 @@ func (a *Aggregate) Replay(yield func(processors.Batch) error) error {
 	fitting := func(groups []uint32) int { return a.countFitting(groups, replayBytes) }
 	return a.store.replay(fitting, func(groups []uint32, first bool) error {
 		for _, g := range groups {
-			if first && a.emitted[g] != faulted {
-				freePlace(&a.bytes, &a.emitted[g])
+			if first && a.emitted[g] != failedResult {
+				freeSpan(&a.bytes, &a.emitted[g])
 			}
 		}
-		for i := range a.slabs { // a restored operator has not set them yet
-			a.slabs[i].words, a.slabs[i].stride = a.words, a.stride
+		for i := range a.states { // a restored operator has not set them yet
+			a.states[i].words, a.states[i].stride = a.words, a.stride
 		}
 		a.touched = append(a.touched[:0], groups...)
 		out, err := a.emit()
 		if err != nil {
 			return err
 		}
-		return lend(out, yield)
+		return yieldAndRelease(out, yield)
 	})
 }
 
@@ -82,7 +82,7 @@ func (m *Multiplicity) Replay(yield func(processors.Batch) error) error {
 			}
 		}
 		m.touched = append(m.touched[:0], ids...)
-		return lend(m.emit(), yield)
+		return yieldAndRelease(m.emit(), yield)
 	})
 }
 
@@ -94,16 +94,16 @@ func (t *TopK) Replay(yield func(processors.Batch) error) error {
 	return inChunks(t.groups.IDs(), t.groups.Has, func(groups []uint32) error {
 		for _, g := range groups {
 			if !t.isLong(t.emitted[g]) {
-				t.load(g)
-				t.won = append(t.won, t.old.list...)
+				t.loadTopRows(g)
+				t.inserted = append(t.inserted, t.old.list...)
 			} else if err := t.replayLong(g); err != nil {
 				return err
 			}
 		}
 		out := t.takeOutput()
 		t.dropOutput()
-		t.settle(false)
-		return lend(out, yield)
+		t.endTick(false)
+		return yieldAndRelease(out, yield)
 	})
 }
 
@@ -129,27 +129,27 @@ func (j *Join) Replay(yield func(processors.Batch) error) error {
 	bytes := 0
 	flush := func() (err error) {
 		cols := l.rowCodec.Decode(len(left), func(i int) []byte { return l.rows.Row(left[i]) })
-		if !j.pairless() {
+		if !j.isSemiOrAnti() {
 			cols = append(cols, r.rowCodec.Decode(len(right), func(i int) []byte { return r.rows.Row(right[i]) })...)
 		}
 		out := processors.Batch{Rows: newRecord(j.outSchema, cols, len(left)), Weights: weights}
 		left, right, weights, bytes = left[:0], right[:0], nil, 0
-		if j.spec.Cond != nil && !j.pairless() {
+		if j.spec.Cond != nil && !j.isSemiOrAnti() {
 			defer out.Release()
 			if out, err = (&Filter{Keep: j.spec.Cond}).Step(context.Background(), delta.Position{}, []processors.Batch{out}); err != nil {
 				return err
 			}
 		}
-		return lend(out, yield)
+		return yieldAndRelease(out, yield)
 	}
-	shown := func(e uint32) bool { return l.rows.Weight(e) != 0 && (!j.pairless() || l.rows.Degree(e) > 0) }
+	shown := func(e uint32) bool { return l.rows.Weight(e) != 0 && (!j.isSemiOrAnti() || l.rows.Degree(e) > 0) }
 	return inChunks(l.rows.Entries(), shown, func(entries []uint32) error {
 		keys := l.keyCodec.Decode(len(entries), func(i int) []byte { return l.rows.Key(entries[i]) })
 		l.keyCodec.Encode(keys, 0, len(entries), &l.keyRows)
 		l.ids = extend(l.ids[:0], len(entries))
 		r.rows.Lookup(&l.keyRows, l.ids)
 		for i, e := range entries {
-			if j.pairless() {
+			if j.isSemiOrAnti() {
 				left, weights = append(left, e), append(weights, l.rows.Weight(e))
 			} else if l.ids[i] != state.None {
 				for p := r.rows.First(l.ids[i]); p != state.None; p = r.rows.Next(p) {

@@ -47,9 +47,9 @@ func (f *resumingFold) progress(root uint32) (last, folded []byte) {
 	return f.first[5:end], f.first[end:]
 }
 
-func (f *resumingFold) add(s *slab, groups []uint32, col arrow.Array, from int, weights []int64) error {
+func (f *resumingFold) add(s *accumulatorState, groups []uint32, col arrow.Array, from int, weights []int64) error {
 	for i, g := range groups {
-		root, w := uint32(s.of(g)[0]), int64(1)
+		root, w := uint32(s.ofGroup(g)[0]), int64(1)
 		if weights != nil {
 			w = weights[i]
 		}
@@ -60,12 +60,12 @@ func (f *resumingFold) add(s *slab, groups []uint32, col arrow.Array, from int, 
 		if last, _ := f.progress(root); bytes.Compare(f.key, last) <= 0 {
 			root = f.values.Add(root, f.first, -1)
 		}
-		s.of(g)[0] = int64(f.values.Add(root, f.key, w))
+		s.ofGroup(g)[0] = int64(f.values.Add(root, f.key, w))
 	}
 	return nil
 }
 
-func (f *resumingFold) result(s *slab, groups []uint32) (arrow.Array, error) {
+func (f *resumingFold) result(s *accumulatorState, groups []uint32) (arrow.Array, error) {
 	b := array.NewBuilder(memory.DefaultAllocator, f.typ)
 	defer b.Release()
 	clear(f.failing)
@@ -78,8 +78,8 @@ func (f *resumingFold) result(s *slab, groups []uint32) (arrow.Array, error) {
 }
 
 // advance folds the new values of a group, and appends its result to b unless that is nil.
-func (f *resumingFold) advance(s *slab, g uint32, b array.Builder) error {
-	root := uint32(s.of(g)[0])
+func (f *resumingFold) advance(s *accumulatorState, g uint32, b array.Builder) error {
+	root := uint32(s.ofGroup(g)[0])
 	last, folded := f.progress(root)
 	f.key = f.key[:0]
 	folded, err := f.resume(b, folded, func(yield func([]byte, int64) bool) {
@@ -97,13 +97,13 @@ func (f *resumingFold) advance(s *slab, g uint32, b array.Builder) error {
 		return nil
 	}
 	if f.inOrder {
-		f.drop(s.of(g))
+		f.drop(s.ofGroup(g))
 		root, f.key = 0, f.key[:1]
 	} else if last != nil {
 		root = f.values.Add(root, f.first, -1)
 	}
 	head := binary.BigEndian.AppendUint32([]byte{progressTag}, uint32(len(f.key)))
-	s.of(g)[0] = int64(f.values.Add(root, slices.Concat(head, f.key, folded), 1))
+	s.ofGroup(g)[0] = int64(f.values.Add(root, slices.Concat(head, f.key, folded), 1))
 	return nil
 }
 
@@ -119,7 +119,7 @@ func (a *Aggregate) foldAhead() error {
 			if f.failing[g] {
 				continue
 			}
-			err := f.advance(&a.slabs[i], g, nil)
+			err := f.advance(&a.states[i], g, nil)
 			if processors.DataError(err) != nil {
 				f.failing[g] = true
 			} else if err != nil {

@@ -23,7 +23,7 @@ func TestFoldResumesAfterValuesInOrder(t *testing.T) {
 		return to, nil
 	}
 	f := &resumingFold{fold: fold{typ: arrow.BinaryTypes.Binary}, resume: concat}
-	s, group := &slab{words: make([]int64, 1), stride: 1}, []uint32{0}
+	s, group := &accumulatorState{words: make([]int64, 1), stride: 1}, []uint32{0}
 	for _, step := range []struct {
 		value  string
 		weight int64

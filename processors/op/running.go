@@ -59,28 +59,28 @@ type Running struct {
 	faults
 	sortedGroups
 	spec RunningSpec
-	// marks has the saved states of the function. Each is encoded as the position (sort key) from which it applies, a zero, the carry, and
+	// savedCarries has the saved states of the function. Each is encoded as the position (sort key) from which it applies, a zero, the carry, and
 	// the length of the position in 4 bytes.
-	rows, marks *sortedRows
-	sums        *Consolidator
-	outCodec    *state.Codec
+	rows, savedCarries *sortedRows
+	consolidator       *Consolidator
+	outCodec           *state.Codec
 
-	old, now runs
-	sweeps   []*sweep
-	position []byte
+	old, now       encodedRuns
+	recomputations []*recomputation
+	position       []byte
 
 	// inChunks is set between BeginChunks and EndChunks. paused is the recomputation that the last chunk has left unfinished, or nil.
 	inChunks bool
-	paused   *pause
+	paused   *resumePoint
 	// open is set instead of paused if the last chunk has ended within a range of rows that is too large for memory (manypeers.go).
-	open *sweep
+	open *recomputation
 }
 
-// pause records where the recomputation of a group has stopped early. At position, the function's state has changed from before to after,
+// resumePoint records where the recomputation of a group has stopped early. At position, the function's state has changed from before to after,
 // and the results from there on have not been updated yet.
-type pause struct {
-	key, position []byte
-	before, after []byte
+type resumePoint struct {
+	key, position      []byte
+	oldCarry, newCarry []byte
 }
 
 const (
@@ -98,32 +98,32 @@ func NewRunning(spec RunningSpec) (r *Running, err error) {
 	if err := r.init(spec.Input, SortedInput{Schema: spec.Input.Schema}); err != nil {
 		return nil, err
 	}
-	r.rows, r.marks = r.inputs[0], r.inputs[1]
+	r.rows, r.savedCarries = r.inputs[0], r.inputs[1]
 	if r.outCodec, err = state.NewCodec(spec.Output, 0); err != nil {
 		return nil, err
 	}
-	r.sums, err = NewConsolidator(spec.Output)
+	r.consolidator, err = NewConsolidator(spec.Output)
 	return r, err
 }
 
-// sweep is the recomputation of one group in a step. It proceeds in rounds. Each round covers the rows from one mark, which is a saved
+// recomputation is the recomputation of one group in a step. It proceeds in rounds. Each round covers the rows from one mark, which is a saved
 // state (carry) of the function, to a later mark.
-type sweep struct {
+type recomputation struct {
 	// g is invalid while the group is evicted. It is then found by evictedKey.
 	g          uint32
 	evictedKey []byte
-	// covered has the changes within the current round's range of rows, and changes has the later changes.
-	covered, changes []change
+	// roundChanges has the changes within the current round's range of rows, and changes has the later changes.
+	roundChanges, changes []change
 	// from and to are the sort keys at which the round begins and ends. nil means the start or the end of the group.
 	from, to []byte
 	// blocks is how many blocks, the runs of rows between two marks, the next round covers. If it is 0, that round must first seek the next
 	// change.
 	blocks int
-	// before and after are the old and the new carry at from.
-	before, after []byte
-	// ahead is where the previous chunk has stopped recomputing this group, until this sweep reaches that point. mayPause says that the
+	// oldCarry and after are the old and the new carry at from.
+	oldCarry, newCarry []byte
+	// resumeAt is where the previous chunk has stopped recomputing this group, until this sweep reaches that point. mayPause says that the
 	// next chunk may have more of the group.
-	ahead    *pause
+	resumeAt *resumePoint
 	mayPause bool
 	// oldBlock is the index of this round's only block in Running.old, and firstBlock that of its first block in Running.now.
 	oldBlock, firstBlock int
@@ -133,8 +133,8 @@ type sweep struct {
 	streamed *streamedRound
 }
 
-// runs are Runs before they are decoded.
-type runs struct {
+// encodedRuns are Runs before they are decoded.
+type encodedRuns struct {
 	Runs
 	rows  [][]byte
 	bytes int
@@ -149,11 +149,11 @@ func (r *Running) EndChunks() {
 	r.inChunks, r.paused, r.open = false, nil, nil
 }
 
-// listSweeps returns the groups to recompute: each group that this step changes, and the group that the previous chunk has left unfinished.
-func (r *Running) listSweeps() (list []*sweep) {
+// listRecomputations returns the groups to recompute: each group that this step changes, and the group that the previous chunk has left unfinished.
+func (r *Running) listRecomputations() (list []*recomputation) {
 	for slot, g := range r.touched {
 		if changes := r.rows.changes(slot); len(changes) > 0 {
-			list = append(list, &sweep{g: g, changes: changes})
+			list = append(list, &recomputation{g: g, changes: changes})
 		}
 	}
 	if len(list) > 0 {
@@ -168,18 +168,18 @@ func (r *Running) listSweeps() (list []*sweep) {
 	}
 	r.paused = nil
 	g := r.fetchGroup(p.key)
-	if i := slices.IndexFunc(list, func(s *sweep) bool { return s.g == g }); i >= 0 {
-		list[i].ahead = p
+	if i := slices.IndexFunc(list, func(s *recomputation) bool { return s.g == g }); i >= 0 {
+		list[i].resumeAt = p
 		return list
 	}
-	return append(list, &sweep{g: g, ahead: p})
+	return append(list, &recomputation{g: g, resumeAt: p})
 }
 
 // Step implements processors.Operator.
 func (r *Running) Step(ctx context.Context, _ delta.Position, in []processors.Batch) (processors.Batch, error) {
 	r.stage(in)
-	defer r.settle(true)
-	waiting := r.listSweeps()
+	defer r.endTick(true)
+	waiting := r.listRecomputations()
 	var out []processors.Batch
 	defer func() { releaseAll(out) }()
 	overflow, meter, held := processors.OverflowOf(ctx), processors.MeterOf(ctx), 0
@@ -201,7 +201,7 @@ func (r *Running) Step(ctx context.Context, _ delta.Position, in []processors.Ba
 		}
 		// streamRound passes its output on at once, and may retract rows that are still in out, so out is passed on first.
 		for ; overflow.Take != nil && (held >= overflow.Bytes || large != nil) && len(out) > 0 && err == nil; out = out[1:] {
-			err = lend(out[0], overflow.Take)
+			err = yieldAndRelease(out[0], overflow.Take)
 		}
 		more := false
 		if large != nil && err == nil {
@@ -217,15 +217,15 @@ func (r *Running) Step(ctx context.Context, _ delta.Position, in []processors.Ba
 			held = 0
 		}
 	}
-	r.old, r.now = runs{}, runs{}
+	r.old, r.now = encodedRuns{}, encodedRuns{}
 	return concat(out)
 }
 
 // takeRounds recomputes the next range of rows (a round) for as many waiting groups as fit in one batch, and moves the unfinished groups to
 // the end of the queue. If a group's range is too large for memory, it stops and returns that group as large, for streamRound.
-func (r *Running) takeRounds(ctx context.Context, waiting *[]*sweep) (out processors.Batch, large *sweep, err error) {
-	r.old, r.now, r.sweeps = runs{}, runs{}, r.sweeps[:0]
-	largeFrom, meter := r.faults.Step.largeFrom(ctx), processors.MeterOf(ctx)
+func (r *Running) takeRounds(ctx context.Context, waiting *[]*recomputation) (out processors.Batch, large *recomputation, err error) {
+	r.old, r.now, r.recomputations = encodedRuns{}, encodedRuns{}, r.recomputations[:0]
+	largeFrom, meter := r.faults.Step.spillThreshold(ctx), processors.MeterOf(ctx)
 	for len(*waiting) > 0 && len(r.now.rows) < chunkRows && max(r.old.bytes, r.now.bytes) < roundBytes {
 		s := (*waiting)[0]
 		*waiting = (*waiting)[1:]
@@ -236,20 +236,20 @@ func (r *Running) takeRounds(ctx context.Context, waiting *[]*sweep) (out proces
 			large = s
 			break
 		}
-		if err := r.begin(s, meter); err != nil {
+		if err := r.beginRound(s, meter); err != nil {
 			return out, nil, err
 		}
-		r.sweeps = append(r.sweeps, s)
+		r.recomputations = append(r.recomputations, s)
 	}
-	if len(r.sweeps) == 0 {
+	if len(r.recomputations) == 0 {
 		return out, large, nil
 	}
 	if out, err = r.compute(ctx); err != nil {
 		return out, nil, err
 	}
 	blockBytes := max(r.now.bytes/len(r.now.Blocks), blockRows*r.now.bytes/max(len(r.now.rows), 1))
-	for _, s := range r.sweeps {
-		if r.end(s, r.old.Blocks[s.oldBlock].Carry, r.now.Blocks[s.firstBlock:], blockBytes) {
+	for _, s := range r.recomputations {
+		if r.endRound(s, r.old.Blocks[s.oldBlock].Carry, r.now.Blocks[s.firstBlock:], blockBytes) {
 			*waiting = append(*waiting, s)
 		}
 	}
@@ -264,68 +264,70 @@ func (r *Running) positionOf(entry []byte) []byte {
 	return entry
 }
 
-func carryOf(mark []byte) []byte { return rowOf(mark)[1:] }
+func carryOf(savedCarry []byte) []byte { return rowOf(savedCarry)[1:] }
 
 // findStart chooses where the recomputation of a group continues: at the last saved state (mark) before its next change, or where the
 // previous chunk has stopped if that comes first.
-func (r *Running) findStart(s *sweep) {
-	if p := s.ahead; p != nil && (len(s.changes) == 0 || bytes.Compare(s.changes[0].entry, p.position) >= 0) {
-		s.from, s.before, s.after = p.position, p.before, p.after
-		s.blocks, s.ahead = 1, nil
+func (r *Running) findStart(s *recomputation) {
+	if p := s.resumeAt; p != nil && (len(s.changes) == 0 || bytes.Compare(s.changes[0].entry, p.position) >= 0) {
+		s.from, s.oldCarry, s.newCarry = p.position, p.oldCarry, p.newCarry
+		s.blocks, s.resumeAt = 1, nil
 		return
 	}
-	s.from, s.before, s.blocks = nil, nil, 1
+	s.from, s.oldCarry, s.blocks = nil, nil, 1
 	behind := append(slices.Clip(r.positionOf(s.changes[0].entry)), 1)
-	r.marks.rows.DescendBelow(r.marks.roots[s.g], behind, func(n uint32, _ int64) bool {
-		mark := r.marks.entry(n)
-		s.from, s.before = orderOf(mark), carryOf(mark)
+	r.savedCarries.rows.DescendBelow(r.savedCarries.roots[s.g], behind, func(n uint32, _ int64) bool {
+		savedCarry := r.savedCarries.entry(n)
+		s.from, s.oldCarry = orderOf(savedCarry), carryOf(savedCarry)
 		return false
 	})
-	s.after = s.before
+	s.newCarry = s.oldCarry
 }
 
-// removeMarks deletes the saved states (marks) of the next s.blocks blocks of rows, which are about to be recomputed. It sets s.to to the
+// removeSavedCarries deletes the saved states (marks) of the next s.blocks blocks of rows, which are about to be recomputed. It sets s.to to the
 // end of those blocks.
-func (r *Running) removeMarks(s *sweep) {
+func (r *Running) removeSavedCarries(s *recomputation) {
 	var passed []change
 	count := s.blocks
 	if s.from == nil { // the first block has no mark
 		count--
 	}
 	s.to = nil
-	r.marks.rows.AscendFrom(r.marks.roots[s.g], s.from, func(n uint32, _ int64) bool {
-		mark := r.marks.entry(n)
-		if len(passed) == count || s.mustEndAt(orderOf(mark)) {
-			s.to = orderOf(mark)
+	r.savedCarries.rows.AscendFrom(r.savedCarries.roots[s.g], s.from, func(n uint32, _ int64) bool {
+		savedCarry := r.savedCarries.entry(n)
+		if len(passed) == count || s.mustEndAt(orderOf(savedCarry)) {
+			s.to = orderOf(savedCarry)
 			return false
 		}
-		passed = append(passed, change{entry: mark, weight: -1})
+		passed = append(passed, change{entry: savedCarry, weight: -1})
 		return true
 	})
-	r.marks.apply(s.g, passed)
+	r.savedCarries.apply(s.g, passed)
 }
 
-func (s *sweep) isPausedAt(position []byte) bool {
-	return s.ahead != nil && bytes.Equal(position, s.ahead.position)
+func (s *recomputation) isPausedAt(position []byte) bool {
+	return s.resumeAt != nil && bytes.Equal(position, s.resumeAt.position)
 }
 
 // mustEndAt reports whether the range to recompute must end at a position: because the previous chunk has stopped there, or because the
 // position follows the last change and the next chunk may continue from it.
-func (s *sweep) mustEndAt(position []byte) bool {
+func (s *recomputation) mustEndAt(position []byte) bool {
 	return s.isPausedAt(position) || s.mayPause && len(s.changes) > 0 && bytes.Compare(s.changes[len(s.changes)-1].entry, position) < 0
 }
 
-func (s *sweep) covers(entry []byte) bool { return s.to == nil || bytes.Compare(entry, s.to) < 0 }
+func (s *recomputation) covers(entry []byte) bool {
+	return s.to == nil || bytes.Compare(entry, s.to) < 0
+}
 
 // chooseRound chooses the next range of a group's rows to recompute, and the changes in that range.
-func (r *Running) chooseRound(s *sweep) {
+func (r *Running) chooseRound(s *recomputation) {
 	if s.evictedKey != nil {
 		s.g, s.evictedKey = r.fetchGroup(s.evictedKey), nil
 	}
 	if s.blocks == 0 {
 		r.findStart(s)
 	}
-	r.removeMarks(s)
+	r.removeSavedCarries(s)
 	covered, most := 0, len(s.changes)
 	if s.to == nil { // The remaining changes can start from the states that this range saves.
 		most = min(most, lastRoundChanges)
@@ -337,25 +339,25 @@ func (r *Running) chooseRound(s *sweep) {
 	for r.spec.ByPeers && covered > 0 && covered < len(s.changes) && bytes.Equal(orderOf(s.changes[covered].entry), orderOf(s.changes[covered-1].entry)) {
 		covered++
 	}
-	s.covered, s.changes = s.changes[:covered], s.changes[covered:]
+	s.roundChanges, s.changes = s.changes[:covered], s.changes[covered:]
 }
 
-// begin applies the changes of a round. It adds the round's rows to r.old as they were before the changes, and to r.now as they are
+// beginRound applies the changes of a round. It adds the round's rows to r.old as they were before the changes, and to r.now as they are
 // afterwards.
-func (r *Running) begin(s *sweep, meter processors.Meter) error {
+func (r *Running) beginRound(s *recomputation, meter processors.Meter) error {
 	s.oldBlock, s.firstBlock = len(r.old.Blocks), len(r.now.Blocks)
-	if _, err := r.collect(s, &r.old, s.before, math.MaxInt, meter); err != nil {
+	if _, err := r.collect(s, &r.old, s.oldCarry, math.MaxInt, meter); err != nil {
 		return err
 	}
-	r.rows.apply(s.g, s.covered)
+	r.rows.apply(s.g, s.roundChanges)
 	var err error
-	s.starts, err = r.collect(s, &r.now, s.after, blockRows, meter)
+	s.starts, err = r.collect(s, &r.now, s.newCarry, blockRows, meter)
 	return err
 }
 
 // collect appends the group's rows in [s.from, s.to) to the function's input. It begins a new block after size rows, but never among peers.
 // carry is the function's state before the first row. It returns the position at which each block with rows begins.
-func (r *Running) collect(s *sweep, to *runs, carry []byte, size int, meter processors.Meter) (starts [][]byte, err error) {
+func (r *Running) collect(s *recomputation, to *encodedRuns, carry []byte, size int, meter processors.Meter) (starts [][]byte, err error) {
 	to.Blocks = append(to.Blocks, Block{End: len(to.rows), Carry: carry})
 	first := len(to.rows)
 	var last []byte
@@ -389,11 +391,11 @@ func (r *Running) collect(s *sweep, to *runs, carry []byte, size int, meter proc
 func (r *Running) compute(ctx context.Context) (processors.Batch, error) {
 	var results [2]processors.Batch
 	defer releaseAll(results[:])
-	for i, side := range []*runs{&r.old, &r.now} {
+	for i, side := range []*encodedRuns{&r.old, &r.now} {
 		weight := int64(2*i - 1)
 		side.Rows = decodeRows(r.rows.rowCodec, side.rows)
 		defer side.Rows.Release()
-		rec, faults, err := r.spec.F.inShares(ctx, &side.Runs)
+		rec, faults, err := r.spec.F.callInParallel(ctx, &side.Runs)
 		if err != nil {
 			return processors.Batch{}, err
 		}
@@ -404,7 +406,7 @@ func (r *Running) compute(ctx context.Context) (processors.Batch, error) {
 	}
 	both, err := Union{}.Step(ctx, delta.Position{}, results[:])
 	defer both.Release()
-	return r.sums.Consolidate(both), err
+	return r.consolidator.Consolidate(both), err
 }
 
 func (r *Running) reportFaults(of *Runs, faults []RowFault, weight int64) error {
@@ -416,29 +418,29 @@ func (r *Running) reportFaults(of *Runs, faults []RowFault, weight int64) error 
 	return nil
 }
 
-// end saves the function's state (a mark) at the start of each block that was just recomputed. It reports whether more of the group must be
+// endRound saves the function's state (a mark) at the start of each block that was just recomputed. It reports whether more of the group must be
 // recomputed in this step. oldCarry is the carry after the round's old rows, and blockBytes estimates the size of a block.
-func (r *Running) end(s *sweep, oldCarry []byte, blocks []Block, blockBytes int) bool {
+func (r *Running) endRound(s *recomputation, oldCarry []byte, blocks []Block, blockBytes int) bool {
 	for i, position := range s.starts {
 		// A short last block is merged with the previous block. Otherwise a group that grows at its end would get a mark for each row.
 		isShort := i > 0 && i == len(s.starts)-1 && blocks[i].End-blocks[i-1].End < blockRows
 		if position != nil && !isShort {
-			mark := binary.BigEndian.AppendUint32(slices.Concat(position, []byte{0}, s.after), uint32(len(position)))
-			r.marks.apply(s.g, []change{{entry: mark, weight: 1}})
+			savedCarry := binary.BigEndian.AppendUint32(slices.Concat(position, []byte{0}, s.newCarry), uint32(len(position)))
+			r.savedCarries.apply(s.g, []change{{entry: savedCarry, weight: 1}})
 		}
-		s.after = blocks[i].Carry
+		s.newCarry = blocks[i].Carry
 	}
-	s.from, s.before = s.to, oldCarry
+	s.from, s.oldCarry = s.to, oldCarry
 	if s.isPausedAt(s.to) { // The later results are still those from before the previous chunk.
-		s.before, s.ahead = s.ahead.before, nil
+		s.oldCarry, s.resumeAt = s.resumeAt.oldCarry, nil
 	}
-	isDone := len(s.changes) == 0 && s.ahead == nil
-	if s.to == nil || bytes.Equal(s.before, s.after) {
+	isDone := len(s.changes) == 0 && s.resumeAt == nil
+	if s.to == nil || bytes.Equal(s.oldCarry, s.newCarry) {
 		s.blocks = 0
 		return !isDone
 	}
 	if isDone && s.mayPause {
-		r.paused = &pause{key: bytes.Clone(r.groups.Key(s.g)), position: bytes.Clone(s.to), before: bytes.Clone(s.before), after: bytes.Clone(s.after)}
+		r.paused = &resumePoint{key: bytes.Clone(r.groups.Key(s.g)), position: bytes.Clone(s.to), oldCarry: bytes.Clone(s.oldCarry), newCarry: bytes.Clone(s.newCarry)}
 		return false
 	}
 	s.blocks = min(2*s.blocks, chunkRows/blockRows, 1+roundBytes/(1+blockBytes))
@@ -446,13 +448,13 @@ func (r *Running) end(s *sweep, oldCarry []byte, blocks []Block, blockBytes int)
 }
 
 // evictBetweenRounds moves the state back to disk in the middle of a step, because one change can affect more rows than memory holds.
-func (r *Running) evictBetweenRounds(waiting []*sweep) {
+func (r *Running) evictBetweenRounds(waiting []*recomputation) {
 	for _, s := range waiting {
 		if s.evictedKey == nil {
 			s.evictedKey = append([]byte{}, r.groups.Key(s.g)...)
 		}
 	}
-	r.rows.scratch, r.marks.scratch = scratch{}, scratch{} // The waiting groups' changes still refer to the old bytes.
-	r.settle(true)
+	r.rows.scratch, r.savedCarries.scratch = scratch{}, scratch{} // The waiting groups' changes still refer to the old bytes.
+	r.endTick(true)
 	r.Evict()
 }

@@ -18,16 +18,16 @@ import (
 // journaledMagic begins an image with a journal. An image without a journal begins with a small number.
 const journaledMagic = "MIRACLEJ"
 
-// The journal of the changes since an operator's last full image may cost 1/journalShare of its operator's memory, or leastJournal bytes if
+// The journal of the changes since an operator's last full image may cost 1/journalShare of its operator's memory, or minJournalBytes bytes if
 // that is more.
 const (
-	journalShare = 4
-	leastJournal = 16 << 10
+	journalShare    = 4
+	minJournalBytes = 16 << 10
 )
 
-// journaled is an operator that can be checkpointed incrementally, because all its state belongs to the keys of state.Tables, which track
+// journaledOperator is an operator that can be checkpointed incrementally, because all its state belongs to the keys of state.Tables, which track
 // their changes.
-type journaled interface {
+type journaledOperator interface {
 	processors.Stateful
 	journals() state.Journals
 }
@@ -36,19 +36,19 @@ type journaled interface {
 type Saver struct {
 	// image is nil while the image is being stored.
 	image processors.Saved
-	// most is the cost of the journal, in bytes, beyond which a new image is written.
-	most int
+	// maxJournalBytes is the cost of the journal, in bytes, beyond which a new image is written.
+	maxJournalBytes int
 }
 
 // Checkpoint writes the state of an operator that has evicted nothing. If out is a processors.Splicer, it writes a reference to a stored
 // image of the operator and a journal of the changes since. Otherwise it writes the whole state.
 func (s *Saver) Checkpoint(operator processors.Stateful, out io.Writer) (err error) {
-	o, isJournaled := operator.(journaled)
+	o, isJournaled := operator.(journaledOperator)
 	to, isSplicer := out.(processors.Splicer)
 	if !isJournaled || !isSplicer {
 		return operator.Checkpoint(out)
 	}
-	if !s.reusesImage(o, to, s.most) {
+	if !s.reusesImage(o, to, s.maxJournalBytes) {
 		s.image, err = to.Store(func(w io.Writer) error { return s.writeImage(o, w) })
 		if err != nil {
 			return err
@@ -68,26 +68,26 @@ func (s *Saver) Checkpoint(operator processors.Stateful, out io.Writer) (err err
 
 // reusesImage updates the journal of the changes since the stored image. It reports whether that image still exists and the journal costs
 // at most most bytes, so that no new image is needed.
-func (s *Saver) reusesImage(o journaled, to processors.Splicer, most int) bool {
+func (s *Saver) reusesImage(o journaledOperator, to processors.Splicer, most int) bool {
 	return to.Has(s.image) && o.journals().Update(most)
 }
 
-func (s *Saver) writeImage(o journaled, w io.Writer) error {
+func (s *Saver) writeImage(o journaledOperator, w io.Writer) error {
 	o.journals().Begin()
-	*s = Saver{most: journalBound(o)}
+	*s = Saver{maxJournalBytes: journalBound(o)}
 	return o.Checkpoint(w)
 }
 
 // journalBound returns how large the journal may grow after an image of the operator's present state.
-func journalBound(o journaled) int {
+func journalBound(o journaledOperator) int {
 	_, memory := o.Size()
-	return max(int(memory)/journalShare, leastJournal)
+	return max(int(memory)/journalShare, minJournalBytes)
 }
 
 // Restore reads what Checkpoint has written into an operator that has not stepped. The next Checkpoint may use the same image.
 func (s *Saver) Restore(operator processors.Stateful, in *bufio.Reader) error {
 	*s = Saver{}
-	o, isJournaled := operator.(journaled)
+	o, isJournaled := operator.(journaledOperator)
 	if start, _ := in.Peek(len(journaledMagic)); !isJournaled || string(start) != journaledMagic {
 		return operator.Restore(in)
 	}
@@ -96,7 +96,7 @@ func (s *Saver) Restore(operator processors.Stateful, in *bufio.Reader) error {
 		return err
 	}
 	r := state.NewReader(in)
-	*s = Saver{image: r.Bytes(maxWords), most: journalBound(o)}
+	*s = Saver{image: r.Bytes(maxWords), maxJournalBytes: journalBound(o)}
 	return o.journals().Restore(r)
 }
 
@@ -138,7 +138,7 @@ func (p *Partitioned) SaveImages(ctx context.Context, to processors.Splicer) err
 func (part *partition) outdatedSize(to processors.Splicer) int {
 	part.Lock()
 	defer part.Unlock()
-	if part.isAttached || part.saver.reusesImage(part.operator, to, part.saver.most*3/4) {
+	if part.isAttached || part.saver.reusesImage(part.operator, to, part.saver.maxJournalBytes*3/4) {
 		return 0
 	}
 	return int(part.memory) + 1
@@ -152,20 +152,20 @@ func (part *partition) copyImage(to *bytes.Buffer) error {
 
 // records returns the groups in memory with their encoding.
 func (c *store) records() state.Records {
-	var r record
+	var r recordReader
 	return state.Records{
-		Table: c.of.table(),
+		Table: c.operator.table(),
 		Append: func(dst []byte, g uint32, room int) ([]byte, bool) {
 			// The record of a huge group would double its memory.
-			if o, ok := c.of.(groupedSets); ok && o.exceeds(g, room) {
+			if o, ok := c.operator.(groupedSets); ok && o.exceeds(g, room) {
 				return dst, false
 			}
-			return c.of.appendGroup(dst, g), true
+			return c.operator.appendGroup(dst, g), true
 		},
-		Free: func(g uint32, _ bool) { c.of.freeGroup(g) },
+		Free: func(g uint32, _ bool) { c.operator.freeGroup(g) },
 		Read: func(g uint32, b []byte) {
 			r.rest = b
-			c.of.readGroup(g, &r)
+			c.operator.readGroup(g, &r)
 		},
 	}
 }
@@ -178,7 +178,7 @@ type groupedSets interface {
 
 func (a *Aggregate) exceeds(g uint32, bytes int) bool {
 	for i, acc := range a.accs {
-		if h, ok := acc.(heavy); ok && h.set().Exceeds(uint32(a.slabs[i].of(g)[0]), bytes) {
+		if h, ok := acc.(multisetAccumulator); ok && h.set().Exceeds(uint32(a.states[i].ofGroup(g)[0]), bytes) {
 			return true
 		}
 	}

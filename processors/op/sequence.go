@@ -74,8 +74,8 @@ type RowFault struct {
 type Sequence struct {
 	faults
 	sortedGroups
-	spec        SequenceSpec
-	rows, notes *sortedRows
+	spec                SequenceSpec
+	rows, machineStates *sortedRows
 	// due has, for each partition, the time that the watermark must pass before the Machine is called for it again.
 	due      *timers
 	arrivals uint64
@@ -84,11 +84,11 @@ type Sequence struct {
 	span uint64
 }
 
-// note is what a Sequence stores about the Machine's last call for a partition. The Machine has seen the rows with a time before through.
+// machineState is what a Sequence stores about the Machine's last call for a partition. The Machine has seen the rows with a time before through.
 // wake and carry are Turn.Wake and Turn.Carry.
-type note struct {
-	through, wake int64
-	carry         []byte
+type machineState struct {
+	seenBefore, wake int64
+	carry            []byte
 }
 
 // NewSequence makes a Sequence.
@@ -97,7 +97,7 @@ func NewSequence(spec SequenceSpec) (*Sequence, error) {
 	if err := s.init(spec.Input, SortedInput{Schema: spec.Input.Schema}); err != nil {
 		return nil, err
 	}
-	s.rows, s.notes = s.inputs[0], s.inputs[1]
+	s.rows, s.machineStates = s.inputs[0], s.inputs[1]
 	s.due = s.store.addTimers(timers{ofGroup: s.nextTurn, byKey: true, followsWatermark: true})
 	return s, nil
 }
@@ -113,7 +113,7 @@ func (s *Sequence) Step(_ context.Context, _ delta.Position, in []processors.Bat
 			s.dropBeyondBound(g)
 		}
 	}
-	s.settle(true)
+	s.endTick(true)
 	return processors.Batch{}, nil
 }
 
@@ -152,18 +152,18 @@ type round struct {
 	// entries has the rows of all turns. Those of turn i end at ends[i].
 	entries [][]byte
 	ends    []int
-	// seen is the size of the rows that were kept from earlier turns, and fresh is the size of the newly released rows.
-	seen, fresh int
+	// keptBytes is the size of the rows that were kept from earlier turns, and fresh is the size of the newly released rows.
+	keptBytes, newBytes int
 }
 
 // Release implements Waiting. It divides a large advance of the watermark into several smaller advances.
 func (s *Sequence) Release(ctx context.Context, size int) (_ processors.Batch, more bool, _ error) {
-	due, until, more := s.due.first(s.spec.Watermark.New, size)
+	due, until, more := s.due.earliestDue(s.spec.Watermark.New, size)
 	if len(due) == 0 {
 		s.span = 0
 		return processors.Batch{}, more, nil
 	}
-	defer s.settle(true)
+	defer s.endTick(true)
 	earliest, watermark := s.due.index.times[due[0]], until
 	if s.span > 0 && uint64(until-earliest)/2 > s.span {
 		watermark = earliest + int64(2*s.span)
@@ -186,13 +186,13 @@ func (s *Sequence) Release(ctx context.Context, size int) (_ processors.Batch, m
 }
 
 // gather collects the rows of partitions that are below a watermark. If the new rows exceed size bytes, it gives up and reports false, so
-// that the caller lowers the watermark. With isLeast the watermark cannot be lowered, and gather leaves out the remaining partitions
+// that the caller lowers the watermark. With isMinWatermark the watermark cannot be lowered, and gather leaves out the remaining partitions
 // instead. The Machine reads the kept rows again in each call, so the new rows may also be as large as the kept rows.
-func (s *Sequence) gather(partitions []uint32, watermark int64, size int, isLeast bool) (r *round, whole bool) {
+func (s *Sequence) gather(partitions []uint32, watermark int64, size int, isMinWatermark bool) (r *round, whole bool) {
 	r = &round{watermark: watermark}
-	isFull := func() bool { return r.fresh > max(size, r.seen) }
+	isFull := func() bool { return r.newBytes > max(size, r.keptBytes) }
 	for i, g := range partitions {
-		last := s.noteOf(g)
+		last := s.machineStateOf(g)
 		turn := Turn{Carry: last.carry, Wake: Never}
 		s.rows.rows.Ascend(s.rows.roots[g], func(n uint32, count int64) bool {
 			entry := s.rows.entry(n)
@@ -203,16 +203,16 @@ func (s *Sequence) gather(partitions []uint32, watermark int64, size int, isLeas
 			for range count {
 				r.entries, turn.Times = append(r.entries, entry), append(turn.Times, t)
 			}
-			if rowBytes := int(count) * (len(entry) + cutRowBytes); t < last.through {
-				turn.Seen, r.seen = len(turn.Times), r.seen+rowBytes
+			if rowBytes := int(count) * (len(entry) + rowOverheadBytes); t < last.seenBefore {
+				turn.Seen, r.keptBytes = len(turn.Times), r.keptBytes+rowBytes
 			} else {
-				r.fresh += rowBytes
+				r.newBytes += rowBytes
 			}
-			return isLeast || !isFull()
+			return isMinWatermark || !isFull()
 		})
 		r.partitions, r.turns, r.ends = partitions[:i+1], append(r.turns, turn), append(r.ends, len(r.entries))
 		if isFull() {
-			return r, isLeast
+			return r, isMinWatermark
 		}
 	}
 	return r, true
@@ -234,12 +234,12 @@ func (s *Sequence) run(ctx context.Context, r *round) (processors.Batch, error) 
 	for i, entry := range r.entries {
 		encoded[i] = rowOf(entry)
 	}
-	if err := processors.MeterOf(ctx).Take(r.seen + r.fresh); err != nil {
+	if err := processors.MeterOf(ctx).Take(r.keptBytes + r.newBytes); err != nil {
 		return processors.Batch{}, err
 	}
 	rows := Groups{decodeRows(s.rows.rowCodec, encoded), r.ends}
 	defer rows.Rows.Release()
-	out, times, err := s.spec.Machine.inShares(ctx, rows, turns, r.watermark)
+	out, times, err := s.spec.Machine.callInParallel(ctx, rows, turns, r.watermark)
 	if err != nil {
 		return processors.Batch{}, err
 	}
@@ -284,20 +284,20 @@ func (s *Sequence) endTurn(g uint32, turn *Turn, released [][]byte, watermark in
 			kept--
 		}
 	}
-	s.notes.rows.Clear(s.notes.roots[g])
-	s.notes.roots[g] = 0
+	s.machineStates.rows.Clear(s.machineStates.roots[g])
+	s.machineStates.roots[g] = 0
 	if kept > 0 || turn.Carry != nil {
 		entry := append(AppendTime(AppendTime(nil, watermark), turn.Wake), turn.Carry...)
-		s.notes.roots[g] = s.notes.rows.Add(0, entry, 1)
+		s.machineStates.roots[g] = s.machineStates.rows.Add(0, entry, 1)
 	}
 	s.touch(g)
 }
 
-func (s *Sequence) noteOf(g uint32) note {
-	n := note{through: Before, wake: Never}
-	s.notes.rows.Ascend(s.notes.roots[g], func(node uint32, _ int64) bool {
-		entry := s.notes.entry(node)
-		n.through, n.wake = timeOf(entry), timeOf(entry[8:])
+func (s *Sequence) machineStateOf(g uint32) machineState {
+	n := machineState{seenBefore: Before, wake: Never}
+	s.machineStates.rows.Ascend(s.machineStates.roots[g], func(node uint32, _ int64) bool {
+		entry := s.machineStates.entry(node)
+		n.seenBefore, n.wake = timeOf(entry), timeOf(entry[8:])
 		if len(entry) > 16 {
 			n.carry = entry[16:]
 		}
@@ -309,10 +309,10 @@ func (s *Sequence) noteOf(g uint32) note {
 // nextTurn returns the time at which the Machine must next run for a partition: that of its first waiting row, or the time that its Machine
 // has asked for.
 func (s *Sequence) nextTurn(g uint32) int64 {
-	last := s.noteOf(g)
-	next := max(last.wake, last.through)
+	last := s.machineStateOf(g)
+	next := max(last.wake, last.seenBefore)
 	var from [8]byte
-	s.rows.rows.AscendFrom(s.rows.roots[g], AppendTime(from[:0], last.through), func(n uint32, _ int64) bool {
+	s.rows.rows.AscendFrom(s.rows.roots[g], AppendTime(from[:0], last.seenBefore), func(n uint32, _ int64) bool {
 		next = min(next, timeOf(s.rows.entry(n)))
 		return false
 	})
@@ -336,7 +336,7 @@ func inTimeOrder(rec arrow.Record, times []int64) processors.Batch {
 }
 
 // Due reports whether a watermark may make the Machine run for a partition.
-func (s *Sequence) Due(watermark int64) bool { return s.due.has(Before, watermark) }
+func (s *Sequence) Due(watermark int64) bool { return s.due.hasDue(Before, watermark) }
 
 // Monotone implements processors.Monotone.
 func (s *Sequence) Monotone(int) bool { return true }

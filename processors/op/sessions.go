@@ -77,15 +77,15 @@ func (s *Sessions) Step(ctx context.Context, _ delta.Position, in []processors.B
 	ordered := s.withOrder(in[0])
 	defer ordered.Release()
 	s.stage([]processors.Batch{ordered})
-	revised := newRevision(ctx, &s.rows.rows, func() (processors.Batch, error) { return s.batch(), nil })
+	emitter := newRangeEmitter(ctx, &s.rows.rows, func() (processors.Batch, error) { return s.batch(), nil })
 	for slot, g := range s.touched {
 		if s.spec.Watermark != nil {
 			s.hold(g, s.rows.changes(slot))
-		} else if err := s.update(g, s.rows.changes(slot), revised); err != nil {
+		} else if err := s.update(g, s.rows.changes(slot), emitter); err != nil {
 			return processors.Batch{}, err
 		}
 	}
-	defer s.settle(true)
+	defer s.endTick(true)
 	return s.batch(), nil
 }
 
@@ -104,16 +104,16 @@ func (s *Sessions) withOrder(b processors.Batch) processors.Batch {
 	return processors.Batch{Rows: array.NewRecord(s.rows.Schema, append(slices.Clone(b.Rows.Columns()), col), int64(b.Len())), Weights: b.Weights}
 }
 
-// from is the least time at or after t among a group's rows or starts, or Never.
-func (s *Sessions) from(set *sortedRows, g uint32, t int64) int64 {
+// timeAtOrAfter is the least time at or after t among a group's rows or starts, or Never.
+func (s *Sessions) timeAtOrAfter(set *sortedRows, g uint32, t int64) int64 {
 	var key [8]byte
 	found := Never
 	set.rows.AscendFrom(set.roots[g], AppendTime(key[:0], t), func(n uint32, _ int64) bool { found = s.timeAt(set, n); return false })
 	return found
 }
 
-// before is the greatest time before t, or Before.
-func (s *Sessions) before(set *sortedRows, g uint32, t int64) int64 {
+// timeBefore is the greatest time before t, or Before.
+func (s *Sessions) timeBefore(set *sortedRows, g uint32, t int64) int64 {
 	var key [8]byte
 	found := Before
 	set.rows.DescendBelow(set.roots[g], AppendTime(key[:0], t), func(n uint32, _ int64) bool { found = s.timeAt(set, n); return false })
@@ -125,35 +125,35 @@ func (s *Sessions) timeAt(set *sortedRows, n uint32) int64 {
 	return timeOf(s.key)
 }
 
-func (s *Sessions) startOf(g uint32, t int64) int64 { return s.before(s.starts, g, t+1) }
+func (s *Sessions) startOf(g uint32, t int64) int64 { return s.timeBefore(s.starts, g, t+1) }
 
-// boundary is a time that has become the start of a session, or has ceased to be a start. was is the start of the session to which that
+// startChange is a time that has become the start of a session, or has ceased to be a start. was is the start of the session to which that
 // time belonged before.
-type boundary struct{ at, was int64 }
+type startChange struct{ at, oldStart int64 }
 
 // apply changes a group's rows and session starts. It returns, in order, the times that have become a start or have ceased to be one. That
 // can happen only to the time of a changed row and to the next time after it.
-func (s *Sessions) apply(g uint32, changes []change) (moved []boundary) {
+func (s *Sessions) apply(g uint32, changes []change) (moved []startChange) {
 	s.rows.apply(g, changes)
 	var times []int64
 	for _, c := range changes {
 		t := timeOf(c.entry)
 		times = append(times, t)
-		if next := s.from(s.rows, g, t+1); next != Never {
+		if next := s.timeAtOrAfter(s.rows, g, t+1); next != Never {
 			times = append(times, next)
 		}
 	}
 	slices.Sort(times)
 	for _, t := range slices.Compact(times) {
-		previous := s.before(s.rows, g, t)
-		starts := (previous == Before || uint64(t-previous) >= uint64(s.spec.Gap)) && s.from(s.rows, g, t) == t
+		previous := s.timeBefore(s.rows, g, t)
+		starts := (previous == Before || uint64(t-previous) >= uint64(s.spec.Gap)) && s.timeAtOrAfter(s.rows, g, t) == t
 		if was := s.startOf(g, t); starts != (was == t) {
-			moved = append(moved, boundary{t, was})
+			moved = append(moved, startChange{t, was})
 		}
 	}
 	for _, b := range moved {
 		start := change{entry: AppendTime(nil, b.at), weight: 1}
-		if b.was == b.at {
+		if b.oldStart == b.at {
 			start.weight = -1
 		}
 		s.starts.apply(g, []change{start})
@@ -163,7 +163,7 @@ func (s *Sessions) apply(g uint32, changes []change) (moved []boundary) {
 
 // update applies a group's changes if there is no watermark. It emits the deleted rows, the rows whose session start changes, and the
 // inserted rows.
-func (s *Sessions) update(g uint32, changes []change, revised *revision) error {
+func (s *Sessions) update(g uint32, changes []change, emitter *rangeEmitter) error {
 	for _, c := range changes {
 		if c.weight < 0 {
 			s.put(c.entry, s.startOf(g, timeOf(c.entry)), c.weight)
@@ -171,18 +171,18 @@ func (s *Sessions) update(g uint32, changes []change, revised *revision) error {
 	}
 	moved := s.apply(g, changes)
 	for i, b := range moved {
-		start, end := s.startOf(g, b.at), s.from(s.starts, g, b.at+1)
+		start, end := s.startOf(g, b.at), s.timeAtOrAfter(s.starts, g, b.at+1)
 		if i+1 < len(moved) {
 			end = min(end, moved[i+1].at)
 		}
-		err := revised.ascend(s.rows.roots[g], AppendTime(nil, b.at), func(entry []byte, count int64) int {
+		err := emitter.ascend(s.rows.roots[g], AppendTime(nil, b.at), func(entry []byte, count int64) int {
 			if timeOf(entry) >= end {
 				return 0
 			}
 			count = countUnchanged(entry, count, changes)
-			s.put(entry, b.was, -count)
+			s.put(entry, b.oldStart, -count)
 			s.put(entry, start, count)
-			return 2 * (len(entry) + cutRowBytes)
+			return 2 * (len(entry) + rowOverheadBytes)
 		})
 		if err != nil {
 			return err
@@ -198,7 +198,7 @@ func (s *Sessions) update(g uint32, changes []change, revised *revision) error {
 
 // hold stores a group's changes until Release, without the rows that are behind the watermark and before the first open session.
 func (s *Sessions) hold(g uint32, changes []change) {
-	open := min(s.spec.Watermark.Old, s.from(s.starts, g, Before))
+	open := min(s.spec.Watermark.Old, s.timeAtOrAfter(s.starts, g, Before))
 	s.apply(g, slices.DeleteFunc(changes, func(c change) bool { return timeOf(c.entry) < open }))
 }
 
@@ -207,21 +207,21 @@ func (s *Sessions) Release(_ context.Context, size int) (_ processors.Batch, mor
 	if s.ends == nil {
 		return processors.Batch{}, false, nil
 	}
-	open := s.open(s.spec.Watermark.New)
-	groups, _, more := s.ends.first(open, size)
+	open := s.minOpenTime(s.spec.Watermark.New)
+	groups, _, more := s.ends.earliestDue(open, size)
 	for i := 0; i < len(groups) && size > 0; i++ {
 		g := groups[i]
 		s.touch(g)
 		for end := s.firstEnd(g); end < open && size > 0; end = s.firstEnd(g) {
-			size = s.close(g, end, size)
+			size = s.closeFirstSession(g, end, size)
 		}
 	}
-	defer s.settle(true)
+	defer s.endTick(true)
 	return s.batch(), more || size <= 0, nil
 }
 
-// close puts out and removes about size bytes of a group's first session, whose last time is end. It returns what is left of size.
-func (s *Sessions) close(g uint32, end int64, size int) int {
+// closeFirstSession puts out and removes about size bytes of a group's first session, whose last time is end. It returns what is left of size.
+func (s *Sessions) closeFirstSession(g uint32, end int64, size int) int {
 	var rows []change
 	whole := true
 	s.rows.rows.Ascend(s.rows.roots[g], func(n uint32, count int64) bool {
@@ -230,11 +230,11 @@ func (s *Sessions) close(g uint32, end int64, size int) int {
 			return false
 		}
 		if whole = size > 0; whole {
-			rows, size = append(rows, change{entry: entry, weight: -count}), size-len(entry)-cutRowBytes
+			rows, size = append(rows, change{entry: entry, weight: -count}), size-len(entry)-rowOverheadBytes
 		}
 		return whole
 	})
-	start := s.from(s.starts, g, Before)
+	start := s.timeAtOrAfter(s.starts, g, Before)
 	for _, r := range rows {
 		s.put(r.entry, start, -r.weight)
 		if s.spec.ShowsLast {
@@ -250,11 +250,11 @@ func (s *Sessions) close(g uint32, end int64, size int) int {
 
 // firstEnd returns the last time of a group's first session, or Never.
 func (s *Sessions) firstEnd(g uint32) int64 {
-	first := s.from(s.starts, g, Before)
+	first := s.timeAtOrAfter(s.starts, g, Before)
 	if first == Never {
 		return Never
 	}
-	return s.before(s.rows, g, s.from(s.starts, g, first+1))
+	return s.timeBefore(s.rows, g, s.timeAtOrAfter(s.starts, g, first+1))
 }
 
 func (s *Sessions) put(entry []byte, start, weight int64) {
@@ -280,8 +280,8 @@ func (s *Sessions) batch() processors.Batch {
 	return b
 }
 
-// open returns the least time that the last row of a session must have for the session to be still open at a watermark.
-func (s *Sessions) open(watermark int64) int64 {
+// minOpenTime returns the least time that the last row of a session must have for the session to be still open at a watermark.
+func (s *Sessions) minOpenTime(watermark int64) int64 {
 	return max(watermark, Before+s.spec.Gap) - s.spec.Gap + 1
 }
 
@@ -290,7 +290,7 @@ func (s *Sessions) Due(watermark int64) bool {
 	if s.parts != nil {
 		return anyPartition(s.parts, func(part *Sessions) bool { return part.Due(watermark) })
 	}
-	return s.ends.has(Before, s.open(watermark))
+	return s.ends.hasDue(Before, s.minOpenTime(watermark))
 }
 
 // Attach implements Evictor.

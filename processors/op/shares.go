@@ -15,24 +15,24 @@ import (
 // which treats each group independently. To run it in parallel, they divide the groups of one call into shares for the workers, and
 // concatenate the results in order. So their state need not be partitioned, and the output is that of a single call.
 
-// share is the groups [from, to) of one call of the function, which one worker computes.
-type share struct{ from, to int }
+// workerShare is the groups [from, to) of one call of the function, which one worker computes.
+type workerShare struct{ from, to int }
 
 // divideCall returns shares with about equal numbers of rows, given where each group ends. mayBegin, unless it is nil, says whether a group
 // may be the first of a share.
-func divideCall(ctx context.Context, ends []int, mayBegin func(group int) bool) (shares []share) {
-	const mostShares = 8
+func divideCall(ctx context.Context, ends []int, mayBegin func(group int) bool) (shares []workerShare) {
+	const maxShares = 8
 	from, taken := 0, 0
 	if len(ends) > 1 && processors.HasWorkers(ctx, ends[len(ends)-1]) {
-		least := ends[len(ends)-1]/mostShares + 1
+		least := ends[len(ends)-1]/maxShares + 1
 		for to := 1; to < len(ends); to++ {
 			if ends[to-1]-taken >= least && (mayBegin == nil || mayBegin(to)) {
-				shares = append(shares, share{from, to})
+				shares = append(shares, workerShare{from, to})
 				from, taken = to, ends[to-1]
 			}
 		}
 	}
-	return append(shares, share{from, len(ends)})
+	return append(shares, workerShare{from, len(ends)})
 }
 
 // computeShares calls compute for each share in parallel, and returns all results as one record. The size of rows decides whether workers
@@ -55,19 +55,19 @@ func computeShares(ctx context.Context, rows arrow.Record, shares int, compute f
 	return all.Rows, err
 }
 
-// inShares divides the groups among workers, and calls f for each worker's groups.
-func (f GroupFunc) inShares(ctx context.Context, in []Groups) (arrow.Record, error) {
+// callInParallel divides the groups among workers, and calls f for each worker's groups.
+func (f GroupFunc) callInParallel(ctx context.Context, in []Groups) (arrow.Record, error) {
 	shares := divideCall(ctx, in[0].Ends, nil)
 	if len(shares) == 1 {
 		return f(ctx, in)
 	}
 	return computeShares(ctx, in[0].Rows, len(shares), func(ctx context.Context, i int) (arrow.Record, error) {
-		return f(ctx, someGroups(in, shares[i].from, shares[i].to))
+		return f(ctx, sliceGroups(in, shares[i].from, shares[i].to))
 	})
 }
 
-// inShares divides the partitions among workers, and calls m for each worker's partitions.
-func (m Machine) inShares(ctx context.Context, rows Groups, turns []Turn, watermark int64) (arrow.Record, []int64, error) {
+// callInParallel divides the partitions among workers, and calls m for each worker's partitions.
+func (m Machine) callInParallel(ctx context.Context, rows Groups, turns []Turn, watermark int64) (arrow.Record, []int64, error) {
 	shares := divideCall(ctx, rows.Ends, nil)
 	if len(shares) == 1 {
 		return m(ctx, rows, turns, watermark)
@@ -75,15 +75,15 @@ func (m Machine) inShares(ctx context.Context, rows Groups, turns []Turn, waterm
 	times := make([][]int64, len(shares))
 	all, err := computeShares(ctx, rows.Rows, len(shares), func(ctx context.Context, i int) (out arrow.Record, err error) {
 		s := shares[i]
-		out, times[i], err = m(ctx, someGroups([]Groups{rows}, s.from, s.to)[0], turns[s.from:s.to], watermark)
+		out, times[i], err = m(ctx, sliceGroups([]Groups{rows}, s.from, s.to)[0], turns[s.from:s.to], watermark)
 		return out, err
 	})
 	return all, slices.Concat(times...), err
 }
 
-// inShares divides the blocks of rows among workers, and calls f for each worker's blocks. A block that needs the state after the previous
+// callInParallel divides the blocks of rows among workers, and calls f for each worker's blocks. A block that needs the state after the previous
 // block goes to the same worker.
-func (f RunningFunc) inShares(ctx context.Context, runs *Runs) (arrow.Record, []RowFault, error) {
+func (f RunningFunc) callInParallel(ctx context.Context, runs *Runs) (arrow.Record, []RowFault, error) {
 	var blocks Groups
 	for _, b := range runs.Blocks {
 		blocks.Ends = append(blocks.Ends, b.End)

@@ -70,7 +70,7 @@ func orderOf(entry []byte) []byte { return entry[:binary.BigEndian.Uint32(entry[
 func rowOf(entry []byte) []byte { return entry[len(orderOf(entry)) : len(entry)-4] }
 
 func (s *sortedGroups) init(inputs ...SortedInput) (err error) {
-	s.store.of = s
+	s.store.operator = s
 	for _, in := range inputs {
 		r := &sortedRows{SortedInput: in}
 		if r.keyCodec, err = state.NewKeyCodec(pick(in.Schema, in.Keys), 0); err != nil {
@@ -175,8 +175,8 @@ func (s *sortedGroups) fetchGroup(key []byte) uint32 {
 	return id[0]
 }
 
-// settle ends a tick, and updates the timers. With sweep it forgets the groups that have no rows.
-func (s *sortedGroups) settle(sweep bool) {
+// endTick ends a tick, and updates the timers. With sweep it forgets the groups that have no rows.
+func (s *sortedGroups) endTick(sweep bool) {
 	s.groups.Touch(s.touched...)
 	for _, g := range s.touched {
 		s.slots[g] = 0
@@ -184,7 +184,7 @@ func (s *sortedGroups) settle(sweep bool) {
 			s.groups.Delete(g)
 		}
 	}
-	s.store.schedule(s.touched)
+	s.store.updateTimers(s.touched)
 	s.touched = s.touched[:0]
 	for _, r := range s.inputs {
 		r.arrived = r.arrived[:0]
@@ -231,14 +231,14 @@ func (s *sortedGroups) Restore(in io.Reader) error {
 		}
 		first.roots = slices.Clone(first.roots[:n])
 	}
-	s.restored(r)
+	s.afterRestore(r)
 	return r.Close()
 }
 
-// restored checks what was read, and drops the changes that a failed tick has gathered.
-func (s *sortedGroups) restored(r *state.Reader) {
-	s.store.restored()
-	s.settle(false)
+// afterRestore checks what was read, and drops the changes that a failed tick has gathered.
+func (s *sortedGroups) afterRestore(r *state.Reader) {
+	s.store.afterRestore()
+	s.endTick(false)
 	for _, input := range s.inputs {
 		if len(input.roots) != s.groups.IDs() || slices.ContainsFunc(input.roots, func(root uint32) bool { return !input.rows.Valid(root) }) {
 			r.Fail("a group's rows are outside their set")
@@ -249,13 +249,13 @@ func (s *sortedGroups) restored(r *state.Reader) {
 // scratch gives out bytes that stay in place until reset.
 type scratch struct{ block []byte }
 
-// scratchKept is the size of the largest block that is kept for the next tick, so that the memory of a backfill is freed.
-const scratchKept = 32 << 20
+// maxKeptScratch is the size of the largest block that is kept for the next tick, so that the memory of a backfill is freed.
+const maxKeptScratch = 32 << 20
 
 // take returns an empty slice with room for n bytes.
 func (s *scratch) take(n int) []byte {
 	if cap(s.block)-len(s.block) < n {
-		s.block = state.GrowBuffer(nil, max(n, min(2*cap(s.block), 2*scratchKept), 1<<10))[:0]
+		s.block = state.GrowBuffer(nil, max(n, min(2*cap(s.block), 2*maxKeptScratch), 1<<10))[:0]
 	}
 	at := len(s.block)
 	s.block = s.block[:at+n]
@@ -264,7 +264,7 @@ func (s *scratch) take(n int) []byte {
 
 // reset frees all bytes, and reports whether their memory is kept.
 func (s *scratch) reset() bool {
-	if s.block = s.block[:0]; cap(s.block) > scratchKept {
+	if s.block = s.block[:0]; cap(s.block) > maxKeptScratch {
 		s.block = nil
 	}
 	return s.block != nil

@@ -43,7 +43,7 @@ func (s *spellings) forget(g uint32) {
 
 // choose updates the spelling (1.0 or 1.000) in which each touched group shows its key. rows returns the number of a group's rows. The
 // result has the previous spelling of each group whose spelling has changed.
-func (s *spellings) choose(touched []uint32, shown []place, arena *state.Arena, rows func(g uint32) int64) (replaced map[uint32][]byte) {
+func (s *spellings) choose(touched []uint32, shown []arenaSpan, arena *state.Arena, rows func(g uint32) int64) (replaced map[uint32][]byte) {
 	if len(s.others) == 0 {
 		return nil
 	}
@@ -64,22 +64,22 @@ func (s *spellings) choose(touched []uint32, shown []place, arena *state.Arena, 
 		s.add(g, string(current), own)
 		s.add(g, least, -s.others[g][least])
 		arena.Remove(shown[g].ref, int(shown[g].length))
-		shown[g] = place{arena.Add([]byte(least)), uint32(len(least))}
+		shown[g] = arenaSpan{arena.Add([]byte(least)), uint32(len(least))}
 	}
 	return replaced
 }
 
 // moreSpellings is a sentinel in a checkpoint. It ends the list of the keys as the output shows them, if the counts of their other forms
 // (such as 1.00 for 1.0) follow.
-var moreSpellings = place{math.MaxUint32, math.MaxUint32}
+var moreSpellings = arenaSpan{math.MaxUint32, math.MaxUint32}
 
 // checkpoint writes where each group's shown key is in the arena, and then the counts of the keys' other forms if there are any.
-func (s *spellings) checkpoint(w *state.Writer, shown []place) {
+func (s *spellings) checkpoint(w *state.Writer, shown []arenaSpan) {
 	if len(s.others) == 0 {
-		writePlaces(w, shown)
+		writeSpans(w, shown)
 		return
 	}
-	writePlaces(w, append(slices.Clip(shown), moreSpellings))
+	writeSpans(w, append(slices.Clip(shown), moreSpellings))
 	w.Uint(uint64(len(s.others)))
 	for _, g := range slices.Sorted(maps.Keys(s.others)) {
 		w.Uint(uint64(g))
@@ -91,8 +91,8 @@ func (s *spellings) checkpoint(w *state.Writer, shown []place) {
 	}
 }
 
-func (s *spellings) restore(r *state.Reader) (shown []place) {
-	*s, shown = spellings{}, readPlaces(r)
+func (s *spellings) restore(r *state.Reader) (shown []arenaSpan) {
+	*s, shown = spellings{}, readSpans(r)
 	if len(shown) == 0 || shown[len(shown)-1] != moreSpellings {
 		return shown
 	}

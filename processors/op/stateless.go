@@ -48,7 +48,7 @@ func (m *Map) Step(_ context.Context, _ delta.Position, in []processors.Batch) (
 			rec.Release()
 		}
 		return err
-	}, m.ofInput(in[0]))
+	}, m.inputRowReporter(in[0]))
 	if err != nil || len(m.kept) == 0 {
 		return processors.Batch{}, err
 	}
@@ -70,7 +70,7 @@ func (f *Filter) Step(_ context.Context, _ delta.Position, in []processors.Batch
 	if in[0].Len() == 0 {
 		return processors.Batch{}, nil
 	}
-	if f.kept, err = f.selection(in[0].Rows, f.Keep, f.ofInput(in[0])); err != nil {
+	if f.kept, err = f.filterRows(in[0].Rows, f.Keep, f.inputRowReporter(in[0])); err != nil {
 		return processors.Batch{}, err
 	}
 	return Select(in[0], f.kept), nil
@@ -110,7 +110,7 @@ func Columns(b processors.Batch, cols []int) processors.Batch {
 	return processors.Batch{Rows: array.NewRecord(pick(b.Rows.Schema(), cols), columns(b.Rows, cols), b.Rows.NumRows()), Weights: b.Weights}
 }
 
-func selected(mask *array.Boolean) []int32 {
+func trueRows(mask *array.Boolean) []int32 {
 	rows := make([]int32, 0, mask.Len())
 	nulls := mask.NullN() > 0
 	for i := range mask.Len() {

@@ -58,14 +58,14 @@ type Disk struct {
 // NewDisk opens the evicted state of an operator.
 func NewDisk(c state.Cold) Disk { return Disk{c, state.NewPages(c.Part(pagesPart))} }
 
-// grouped is an operator that can encode the state of each key (a group) as one record, for eviction and for incremental checkpoints.
+// groupedOperator is an operator that can encode the state of each key (a group) as one record, for eviction and for incremental checkpoints.
 // docs/internals/format/circuit.md specifies the records.
-type grouped interface {
+type groupedOperator interface {
 	table() *state.Table
 	// appendGroup appends the record of a group.
 	appendGroup(dst []byte, g uint32) []byte
 	// readGroup fills a group that was just added to the table.
-	readGroup(g uint32, r *record)
+	readGroup(g uint32, r *recordReader)
 	// freeGroup frees what a group has beside its key.
 	freeGroup(g uint32)
 	// clearGroups frees all groups.
@@ -75,14 +75,14 @@ type grouped interface {
 // store keeps the groups of an operator in memory or on disk, and finds those that are due.
 type store struct {
 	state.Cold
-	of     grouped
-	timers []*timers
+	operator groupedOperator
+	timers   []*timers
 	// directory finds a group on disk by its key. It is nil unless the groups are stored under a time that the key does not determine.
 	directory *directory
 	// evictions counts the evictions, each of which invalidates the ids of all groups.
 	evictions int
 
-	one state.Rows
+	keyBuffer state.Rows
 }
 
 // timeBytes is the length of what AppendTime appends.
@@ -113,8 +113,8 @@ func (c *store) attach(d Disk) {
 	}
 }
 
-// stored returns the keys under which groups are on disk.
-func (c *store) stored(keys [][]byte) [][]byte {
+// diskKeys returns the keys under which groups are on disk.
+func (c *store) diskKeys(keys [][]byte) [][]byte {
 	if !c.isByTime() {
 		return keys
 	}
@@ -135,20 +135,20 @@ func (c *store) keyOf(stored []byte) []byte {
 func (c *store) keysOf(groups []uint32) [][]byte {
 	keys := make([][]byte, len(groups))
 	for i, g := range groups {
-		keys[i] = c.of.table().Key(g)
+		keys[i] = c.operator.table().Key(g)
 	}
 	return keys
 }
 
-// schedule updates the timers of groups that may have come, changed or gone.
-func (c *store) schedule(groups []uint32) {
+// updateTimers updates the timers of groups that may have come, changed or gone.
+func (c *store) updateTimers(groups []uint32) {
 	for _, t := range c.timers {
 		t.update(groups)
 	}
 }
 
-// restored must be called after the groups were restored from a checkpoint. The timers then rebuild their indexes when they need them.
-func (c *store) restored() {
+// afterRestore must be called after the groups were restored from a checkpoint. The timers then rebuild their indexes when they need them.
+func (c *store) afterRestore() {
 	for _, t := range c.timers {
 		t.index = nil
 	}
@@ -167,7 +167,7 @@ func (c *store) fetch(keys *state.Rows, ids []uint32) {
 	if !c.Used() {
 		return
 	}
-	c.of.table().Lookup(keys, ids)
+	c.operator.table().Lookup(keys, ids)
 	var missing [][]byte
 	for i, id := range ids[:keys.Len()] {
 		if id == state.None {
@@ -181,7 +181,7 @@ func (c *store) fetch(keys *state.Rows, ids []uint32) {
 // has already removed from disk.
 func (c *store) take(keys [][]byte, taken *timers) (bytes int) {
 	var groups []uint32
-	c.Take(c.stored(keys), func(key, b []byte) {
+	c.Take(c.diskKeys(keys), func(key, b []byte) {
 		groups, bytes = append(groups, c.install(c.keyOf(key), b)), bytes+len(key)+len(b)
 	})
 	c.noteTaken(groups, taken)
@@ -196,27 +196,27 @@ func (c *store) noteTaken(groups []uint32, taken *timers) {
 		}
 	}
 	if c.directory != nil {
-		c.directory.credit += sweptPerGroup * len(groups)
+		c.directory.sweepBudget += sweptPerGroup * len(groups)
 	}
 	c.Commit()
-	c.schedule(groups)
+	c.updateTimers(groups)
 }
 
 func (c *store) install(key, b []byte) uint32 {
 	var id [1]uint32
-	c.of.table().Upsert(c.one.Set(key), id[:])
-	c.of.readGroup(id[0], &record{b})
+	c.operator.table().Upsert(c.keyBuffer.Set(key), id[:])
+	c.operator.readGroup(id[0], &recordReader{b})
 	return id[0]
 }
 
 // evict moves all groups to disk. It writes in the order of the keys, which the Backing takes with far less searching and merging.
 func (c *store) evict() {
-	table := c.of.table()
+	table := c.operator.table()
 	groups := table.Used()
 	table.SortIDs(groups)
 	var record []byte
 	put := func(g uint32, key []byte) {
-		record = c.of.appendGroup(record[:0], g)
+		record = c.operator.appendGroup(record[:0], g)
 		c.Put(key, record)
 	}
 	for _, t := range c.timers {
@@ -249,7 +249,7 @@ func (c *store) evict() {
 func (c *store) sweepDirectory() {
 	next := c.timers[0].next
 	switch {
-	case c.directory == nil || c.directory.credit == 0:
+	case c.directory == nil || c.directory.sweepBudget == 0:
 	case timeOf(next) == Never && !c.Any(next, nil):
 		c.directory.Clear()
 		*c.directory = directory{Cold: c.directory.Cold}
@@ -258,20 +258,20 @@ func (c *store) sweepDirectory() {
 	}
 }
 
-// shrink is the eviction of an operator with a single group. It moves most of the group's large sorted sets to disk (state.Pages), and keeps
+// evictSingleGroup is the eviction of an operator with a single group. It moves most of the group's large sorted sets to disk (state.Pages), and keeps
 // the rest in memory.
-func (c *store) shrink() {
-	if c.of.table().Len() == 0 {
+func (c *store) evictSingleGroup() {
+	if c.operator.table().Len() == 0 {
 		return
 	}
-	key, b := slices.Clone(c.of.table().Key(0)), c.of.appendGroup(nil, 0)
+	key, b := slices.Clone(c.operator.table().Key(0)), c.operator.appendGroup(nil, 0)
 	c.clear()
-	c.schedule([]uint32{c.install(key, b)})
+	c.updateTimers([]uint32{c.install(key, b)})
 }
 
 func (c *store) clear() {
 	c.Commit()
-	c.of.clearGroups()
+	c.operator.clearGroups()
 	c.evictions++
 	for _, t := range c.timers {
 		t.index = &timeIndex{}
@@ -282,7 +282,7 @@ func (c *store) clear() {
 // in one batch. emit may cause an eviction, which invalidates the ids, so some groups are then passed a second time. first is set only for
 // batches whose groups have certainly not been passed before.
 func (c *store) replay(fitting func(groups []uint32) int, emit func(groups []uint32, first bool) error) error {
-	t := c.of.table()
+	t := c.operator.table()
 	for from, first := 0, true; from < t.IDs(); {
 		var groups []uint32
 		for ; from < t.IDs() && len(groups) < chunkRows; from++ {
@@ -315,7 +315,7 @@ func (c *store) replayEvicted(fitting func(groups []uint32) int, emit func(group
 		groups := make([]uint32, keys.Len())
 		keys.Hash()
 		c.fetch(&keys, groups)
-		c.of.table().Lookup(&keys, groups)
+		c.operator.table().Lookup(&keys, groups)
 		groups = slices.DeleteFunc(groups, func(g uint32) bool { return g == state.None })
 		n := fitting(groups)
 		keys.Reset(0)
@@ -341,10 +341,10 @@ func (c *store) replayEvicted(fitting func(groups []uint32) int, emit func(group
 // replayGroups is how many evicted groups a replay reads at once.
 const replayGroups = 128
 
-// record reads what the append functions below have written. The Backing's checksums protect it.
-type record struct{ rest []byte }
+// recordReader reads what the append functions below have written. The Backing's checksums protect it.
+type recordReader struct{ rest []byte }
 
-func (r *record) int() int64 {
+func (r *recordReader) int() int64 {
 	v, n := binary.Varint(r.rest)
 	r.rest = r.rest[n:]
 	return v
@@ -352,39 +352,39 @@ func (r *record) int() int64 {
 
 func appendBytes(dst, b []byte) []byte { return append(binary.AppendVarint(dst, int64(len(b))), b...) }
 
-func (r *record) bytes() []byte { return r.next(r.int()) }
+func (r *recordReader) bytes() []byte { return r.next(r.int()) }
 
-func (r *record) next(n int64) []byte {
+func (r *recordReader) next(n int64) []byte {
 	b := r.rest[:n]
 	r.rest = r.rest[n:]
 	return b
 }
 
-// appendPlace appends the bytes that a place refers to in an arena. A place without bytes keeps its length, which its owner may use as a flag.
-func appendPlace(dst []byte, arena *state.Arena, p place) []byte {
+// appendSpan appends the bytes that a place refers to in an arena. A place without bytes keeps its length, which its owner may use as a flag.
+func appendSpan(dst []byte, arena *state.Arena, p arenaSpan) []byte {
 	if p.ref == 0 {
 		return binary.AppendVarint(dst, -1-int64(p.length))
 	}
 	return appendBytes(dst, arena.At(p.ref, int(p.length)))
 }
 
-// freePlace frees the bytes of a place, if it has any.
-func freePlace(arena *state.Arena, p *place) {
+// freeSpan frees the bytes of a place, if it has any.
+func freeSpan(arena *state.Arena, p *arenaSpan) {
 	if p.ref != 0 {
 		arena.Remove(p.ref, int(p.length))
 	}
-	*p = place{}
+	*p = arenaSpan{}
 }
 
-func (r *record) place(arena *state.Arena) place {
+func (r *recordReader) span(arena *state.Arena) arenaSpan {
 	n := r.int()
 	if n < 0 {
-		return place{length: uint32(-1 - n)}
+		return arenaSpan{length: uint32(-1 - n)}
 	}
-	return place{arena.Add(r.next(n)), uint32(n)}
+	return arenaSpan{arena.Add(r.next(n)), uint32(n)}
 }
 
-func (r *record) set(o *state.Ordered) (root uint32) {
+func (r *recordReader) set(o *state.Ordered) (root uint32) {
 	root, r.rest = o.ReadSet(r.rest)
 	return root
 }
@@ -397,7 +397,7 @@ func appendSpellings(dst []byte, s *spellings, g uint32) []byte {
 	return append(dst, 0)
 }
 
-func (r *record) spellings(s *spellings, g uint32) {
+func (r *recordReader) spellings(s *spellings, g uint32) {
 	for count := r.int(); count != 0; count = r.int() {
 		s.add(g, string(r.bytes()), count)
 	}

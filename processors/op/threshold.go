@@ -39,26 +39,26 @@ type ThresholdSpec struct {
 // cut. When the limit changes, a step costs only the rows that the cut moves over.
 type Threshold struct {
 	faults
-	spec  ThresholdSpec
-	codec *state.Codec
-	cut   []byte
-	rows  state.Ordered // entries as those of sortedRows
-	root  uint32
-	disk  Disk
+	spec     ThresholdSpec
+	codec    *state.Codec
+	limitKey []byte
+	rows     state.Ordered // entries as those of sortedRows
+	root     uint32
+	disk     Disk
 	// floor is the last result of ThresholdSpec.Floor. After a Restore it is nil until the clock moves, so all rows are kept until then.
 	floor []byte
-	// limits has the weight of each limit, as a sort key, that the second input has inserted or retracted since the cut last moved.
-	limits map[string]int64
-	// moving is the range of rows that the cut has moved over and that are not all emitted yet, or nil.
-	moving *crossing
+	// limitChanges has the weight of each limit, as a sort key, that the second input has inserted or retracted since the cut last moved.
+	limitChanges map[string]int64
+	// pendingMove is the range of rows that the cut has moved over and that are not all emitted yet, or nil.
+	pendingMove *limitMove
 
 	encoded state.Rows
 	entry   []byte
 }
 
-// crossing is the range of rows between the filter's old and new limit, which are emitted with the given sign. The rows before the entry
+// limitMove is the range of rows between the filter's old and new limit, which are emitted with the given sign. The rows before the entry
 // next have been emitted.
-type crossing struct {
+type limitMove struct {
 	from, to, next []byte
 	sign           int64
 }
@@ -66,7 +66,7 @@ type crossing struct {
 // NewThreshold makes a Threshold over input columns of schema.
 func NewThreshold(schema *arrow.Schema, spec ThresholdSpec) (*Threshold, error) {
 	codec, err := state.NewCodec(pick(schema, spec.Columns), 0)
-	return &Threshold{spec: spec, codec: codec, cut: spec.None, limits: map[string]int64{}}, err
+	return &Threshold{spec: spec, codec: codec, limitKey: spec.None, limitChanges: map[string]int64{}}, err
 }
 
 // Schema is the output's columns.
@@ -90,7 +90,7 @@ func (t *Threshold) Step(ctx context.Context, _ delta.Position, in []processors.
 		size = overflow.Bytes
 	}
 	for t.move(processors.MeterOf(ctx), &out, size) {
-		if err := lend(out.batch(t.codec), overflow.Take); err != nil {
+		if err := yieldAndRelease(out.batch(t.codec), overflow.Take); err != nil {
 			return processors.Batch{}, err
 		}
 		out = weightedRows{}
@@ -99,11 +99,11 @@ func (t *Threshold) Step(ctx context.Context, _ delta.Position, in []processors.
 		t.codec.Encode(columns(b.Rows, t.spec.Columns), 0, b.Len(), &t.encoded)
 		for i := range b.Len() {
 			order := stringAt(b.Rows.Column(t.spec.Order), i)
-			below := bytes.Compare(order, t.cut) < 0
+			below := bytes.Compare(order, t.limitKey) < 0
 			if below == t.spec.Below {
 				out.add(t.encoded.Row(i), b.Weight(i))
 			}
-			if t.keeps(order) {
+			if t.mustStore(order) {
 				t.entry = binary.BigEndian.AppendUint32(append(append(t.entry[:0], order...), t.encoded.Row(i)...), uint32(len(order)))
 				t.root = t.rows.Add(t.root, t.entry, b.Weight(i))
 			}
@@ -112,12 +112,12 @@ func (t *Threshold) Step(ctx context.Context, _ delta.Position, in []processors.
 	return out.batch(t.codec), nil
 }
 
-// keeps reports whether the filter's limit may yet move over a sort key, so that the rows with that key must be stored.
-func (t *Threshold) keeps(order []byte) bool {
+// mustStore reports whether the filter's limit may yet move over a sort key, so that the rows with that key must be stored.
+func (t *Threshold) mustStore(order []byte) bool {
 	if t.spec.Floor != nil {
 		return bytes.Compare(order, t.floor) >= 0
 	}
-	return !t.spec.Rising || bytes.Compare(order, t.cut) >= 0
+	return !t.spec.Rising || bytes.Compare(order, t.limitKey) >= 0
 }
 
 // Release implements Waiting. It applies a new limit that Step has put off, because only the subquery's result had changed.
@@ -131,7 +131,7 @@ func (t *Threshold) Release(ctx context.Context, size int) (_ processors.Batch, 
 func (t *Threshold) noteLimits(b processors.Batch) error {
 	for i := range b.Len() {
 		if t.spec.CutOf != nil {
-			t.limits[string(t.spec.CutOf(b.Rows, i))] += b.Weight(i)
+			t.limitChanges[string(t.spec.CutOf(b.Rows, i))] += b.Weight(i)
 			continue
 		}
 		now := TimeAt(b.Rows.Column(0), i)
@@ -139,7 +139,7 @@ func (t *Threshold) noteLimits(b processors.Batch) error {
 		if t.isFault(err) {
 			err = t.report(processors.Fault{Whole: true, Weight: b.Weight(i)}, nil, err)
 		} else if err == nil && b.Weight(i) > 0 {
-			t.limits[string(cut)]++
+			t.limitChanges[string(cut)]++
 			if t.spec.Floor != nil {
 				t.floor, _ = t.spec.Floor(now) // Without a floor, all rows are kept.
 			}
@@ -160,7 +160,7 @@ type weightedRows struct {
 
 func (w *weightedRows) add(row []byte, weight int64) {
 	w.rows, w.weights = append(w.rows, row), append(w.weights, weight)
-	w.bytes += len(row) + cutRowBytes
+	w.bytes += len(row) + rowOverheadBytes
 }
 
 func (w *weightedRows) batch(codec *state.Codec) processors.Batch {
@@ -170,18 +170,18 @@ func (w *weightedRows) batch(codec *state.Codec) processors.Batch {
 	return processors.Batch{Rows: decodeRows(codec, w.rows), Weights: w.weights}
 }
 
-// between returns the current limit (t.cut) and the given limit in ascending order.
-func (t *Threshold) between(cut []byte) (from, to []byte) {
-	if bytes.Compare(t.cut, cut) > 0 {
-		return cut, t.cut
+// rangeTo returns the current limit (t.cut) and the given limit in ascending order.
+func (t *Threshold) rangeTo(cut []byte) (from, to []byte) {
+	if bytes.Compare(t.limitKey, cut) > 0 {
+		return cut, t.limitKey
 	}
-	return t.cut, cut
+	return t.limitKey, cut
 }
 
 // beginMove sets the filter's limit (t.cut) to the net result of t.limits, and sets t.moving to the rows between the old and the new limit.
 func (t *Threshold) beginMove() {
-	cut := t.cut
-	for limit, weight := range t.limits {
+	cut := t.limitKey
+	for limit, weight := range t.limitChanges {
 		if weight > 0 {
 			cut = []byte(limit)
 			break
@@ -190,22 +190,22 @@ func (t *Threshold) beginMove() {
 			cut = t.spec.None
 		}
 	}
-	clear(t.limits)
-	t.moving = &crossing{sign: -1}
-	if up := bytes.Compare(cut, t.cut) > 0; up == t.spec.Below {
-		t.moving.sign = 1
+	clear(t.limitChanges)
+	t.pendingMove = &limitMove{sign: -1}
+	if up := bytes.Compare(cut, t.limitKey) > 0; up == t.spec.Below {
+		t.pendingMove.sign = 1
 	}
-	t.moving.from, t.moving.to = t.between(cut)
-	t.cut, t.moving.next = cut, t.moving.from
+	t.pendingMove.from, t.pendingMove.to = t.rangeTo(cut)
+	t.limitKey, t.pendingMove.next = cut, t.pendingMove.from
 }
 
 // move emits about size bytes of the rows that enter or leave the result because the limit has changed, and reports whether more may
 // follow.
 func (t *Threshold) move(meter processors.Meter, out *weightedRows, size int) (more bool) {
-	if len(t.limits) > 0 {
+	if len(t.limitChanges) > 0 {
 		t.beginMove()
 	}
-	m, taken := t.moving, meter.Taken()
+	m, taken := t.pendingMove, meter.Taken()
 	if m == nil {
 		return false
 	}
@@ -233,9 +233,9 @@ func (t *Threshold) move(meter processors.Meter, out *weightedRows, size int) (m
 	if more {
 		m.next = append(crossed[len(crossed)-1].entry, 0)
 	} else {
-		t.moving = nil
+		t.pendingMove = nil
 		t.dropBelowFloor(meter)
-		t.rows.OpenAround(t.root, t.cut) // Due can then answer without a step.
+		t.rows.OpenAround(t.root, t.limitKey) // Due can then answer without a step.
 	}
 	return more
 }
@@ -243,7 +243,7 @@ func (t *Threshold) move(meter processors.Meter, out *weightedRows, size int) (m
 // dropPassed removes each of the given stored rows if the filter's limit can never move over it again.
 func (t *Threshold) dropPassed(stored []change) {
 	for _, c := range stored {
-		if !t.keeps(orderOf(c.entry)) {
+		if !t.mustStore(orderOf(c.entry)) {
 			t.root = t.rows.Add(t.root, c.entry, -c.weight)
 		}
 	}
@@ -256,7 +256,7 @@ func (t *Threshold) dropBelowFloor(meter processors.Meter) {
 	for taken := meter.Taken(); t.floor != nil; meter.Reset(taken) {
 		var passed []change
 		for entry, count := range t.rows.Scan(t.root, nil) {
-			if t.keeps(orderOf(entry)) || len(passed) == rowsAtOnce {
+			if t.mustStore(orderOf(entry)) || len(passed) == rowsAtOnce {
 				break
 			}
 			passed = append(passed, change{entry: bytes.Clone(entry), weight: count})
@@ -271,10 +271,10 @@ func (t *Threshold) dropBelowFloor(meter processors.Meter) {
 // Due reports whether a Step with the clock at now may put something out, or fail.
 func (t *Threshold) Due(now int64) bool {
 	cut, err := t.spec.Cut(now)
-	if err != nil || bytes.Equal(cut, t.cut) {
+	if err != nil || bytes.Equal(cut, t.limitKey) {
 		return err != nil
 	}
-	from, to := t.between(cut)
+	from, to := t.rangeTo(cut)
 	first, known := t.rows.Peek(t.root, from)
 	return !known || first != nil && bytes.Compare(orderOf(first), to) < 0
 }
@@ -299,7 +299,7 @@ func (t *Threshold) Size() (int, limit.Bytes) { return t.rows.Len(), limit.Bytes
 // Checkpoint implements processors.Stateful.
 func (t *Threshold) Checkpoint(out io.Writer) error {
 	w := state.NewWriter(out)
-	w.Bytes(t.cut)
+	w.Bytes(t.limitKey)
 	w.Uint(uint64(t.root))
 	t.rows.Checkpoint(w)
 	return w.Close()
@@ -308,7 +308,7 @@ func (t *Threshold) Checkpoint(out io.Writer) error {
 // Restore implements processors.Stateful.
 func (t *Threshold) Restore(in io.Reader) error {
 	r := state.NewReader(in)
-	t.cut, t.root = r.Bytes(int(limit.GiB)), uint32(r.Uint(state.None))
+	t.limitKey, t.root = r.Bytes(int(limit.GiB)), uint32(r.Uint(state.None))
 	t.rows.Restore(r)
 	if !t.rows.Valid(t.root) {
 		r.Fail("a threshold's rows are outside their set")

@@ -92,7 +92,7 @@ func (t *timers) update(groups []uint32) {
 	}
 	var changed []uint32
 	for _, g := range groups {
-		if !t.store.of.table().Has(g) {
+		if !t.store.operator.table().Has(g) {
 			t.index.remove(g)
 		} else if t.ofKeys == nil || !t.index.has(g) {
 			changed = append(changed, g)
@@ -128,7 +128,7 @@ func (t *timers) eachInOrder(groups []uint32, fn func(g uint32, key []byte)) {
 	var key []byte
 	for _, e := range entries {
 		g := groups[e.place]
-		key = append(AppendTime(key[:0], e.time), t.store.of.table().Key(g)...)
+		key = append(AppendTime(key[:0], e.time), t.store.operator.table().Key(g)...)
 		if bytes.Compare(key, t.next) < 0 {
 			t.next = slices.Clone(key)
 		}
@@ -166,7 +166,7 @@ func (t *timers) load(from []byte, to int64, size int) []byte {
 func (t *timers) buildIndex() {
 	if t.index == nil {
 		t.index = &timeIndex{}
-		for groups := range slices.Chunk(t.store.of.table().Used(), chunkRows) {
+		for groups := range slices.Chunk(t.store.operator.table().Used(), chunkRows) {
 			t.update(groups)
 		}
 	}
@@ -178,8 +178,8 @@ func (t *timers) inMemory(from, to int64, most int) []uint32 {
 	return t.index.between(from, to, most)
 }
 
-// between returns the groups that are due in [from, to), and moves them into memory.
-func (t *timers) between(from, to int64) []uint32 {
+// dueBetween returns the groups that are due in [from, to), and moves them into memory.
+func (t *timers) dueBetween(from, to int64) []uint32 {
 	if from <= timeOf(t.next) {
 		t.next = t.load(t.next, to, math.MaxInt)
 	} else {
@@ -188,8 +188,8 @@ func (t *timers) between(from, to int64) []uint32 {
 	return t.inMemory(from, to, math.MaxInt)
 }
 
-// has reports whether a group may be due in [from, to). It moves nothing into memory, so it may be called between steps.
-func (t *timers) has(from, to int64) bool {
+// hasDue reports whether a group may be due in [from, to). It moves nothing into memory, so it may be called between steps.
+func (t *timers) hasDue(from, to int64) bool {
 	if t.index == nil && t.ofKeys == nil { // ofGroup may read pages
 		return true
 	}
@@ -205,10 +205,10 @@ func (t *timers) hasEvicted(from, to int64) bool {
 // dueGroupBytes is about the working memory that an operator needs for a due group, beside the group's state.
 const dueGroupBytes = 128
 
-// first returns the earliest groups that are due before a time, for about size bytes of work, and moves them into memory. Each of them is due
+// earliestDue returns the earliest groups that are due before a time, for about size bytes of work, and moves them into memory. Each of them is due
 // before until. No other group is due before until - 1, so only groups with the same time can be divided between two calls. more says that
 // further groups may be due before the given time.
-func (t *timers) first(before int64, size int) (groups []uint32, until int64, more bool) {
+func (t *timers) earliestDue(before int64, size int) (groups []uint32, until int64, more bool) {
 	most := max(size/dueGroupBytes, 1)
 	groups = t.inMemory(Before, min(before, timeOf(t.next)), most+1)
 	if len(groups) <= most && timeOf(t.next) < before {
@@ -226,7 +226,7 @@ func (t *timers) first(before int64, size int) (groups []uint32, until int64, mo
 	if len(groups) > 0 || until == before {
 		return groups, until, until < before
 	}
-	return t.firstAt(until, most), until + 1, true
+	return t.dueAt(until, most), until + 1, true
 }
 
 // keepBefore removes the groups that are not due before a time.
@@ -234,12 +234,12 @@ func (t *timers) keepBefore(groups []uint32, time int64) []uint32 {
 	return slices.DeleteFunc(groups, func(g uint32) bool { return t.index.times[g] >= time })
 }
 
-// firstAt returns up to most of the groups that are due at the earliest time, when there are too many for one call of first.
-func (t *timers) firstAt(time int64, most int) []uint32 {
+// dueAt returns up to most of the groups that are due at the earliest time, when there are too many for one call of first.
+func (t *timers) dueAt(time int64, most int) []uint32 {
 	if !t.byKey {
 		return t.inMemory(time, time+1, most)
 	}
-	table, groups := t.store.of.table(), t.inMemory(time, time+1, math.MaxInt)
+	table, groups := t.store.operator.table(), t.inMemory(time, time+1, math.MaxInt)
 	if timeOf(t.next) == time {
 		groups = slices.DeleteFunc(groups, func(g uint32) bool { return bytes.Compare(table.Key(g), t.next[timeBytes:]) >= 0 })
 	}

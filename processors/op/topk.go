@@ -54,41 +54,41 @@ type TopK struct {
 	spec    TopKSpec
 	input   SortedInput
 	schema  *arrow.Schema
-	emitted []place // by group: what was put out; for each entry its uvarint length, itself and its uvarint count
+	emitted []arenaSpan // by group: what was put out; for each entry its uvarint length, itself and its uvarint count
 	bytes   state.Arena
 
-	old, now  leaders
-	lost, won []ranked
-	list      []byte
+	old, now            leadingRows
+	retracted, inserted []rankedRow
+	list                []byte
 	// copies has the rows that put has added to lost and won, and copied is their size.
-	copies   scratch
-	copied   int
-	overflow processors.Overflow
+	copies      scratch
+	copiedBytes int
+	overflow    processors.Overflow
 }
 
 // listBytes bounds the list in which a group's output is stored, counting the rows that OFFSET skips. A longer output is stored as
 // described in longtop.go. listedRowBytes is the overhead that is counted for each row.
 const listBytes, listedRowBytes = 8 << 10, 64
 
-// ranked is a stored row (entry) that occurs count times in the output. rank is 0 unless the output has a rank column.
-type ranked struct {
+// rankedRow is a stored row (entry) that occurs count times in the output. rank is 0 unless the output has a rank column.
+type rankedRow struct {
 	entry       []byte
 	count, rank int64
 }
 
-// leaders collects the first rows of a group from its entries in order.
-type leaders struct {
-	list             []ranked
+// leadingRows collects the first rows of a group from its entries in order.
+type leadingRows struct {
+	list             []rankedRow
 	skip, rows, rank int64
-	// room is how many more bytes the rows may take. If it is negative, the list is incomplete.
-	room int64
+	// bytesLeft is how many more bytes the rows may take. If it is negative, the list is incomplete.
+	bytesLeft int64
 }
 
 // add takes the next entry in order, and reports whether a later entry can still be within the limit.
-func (l *leaders) add(spec *TopKSpec, entry []byte, count int64) bool {
+func (l *leadingRows) add(spec *TopKSpec, entry []byte, count int64) bool {
 	skipped := min(l.skip, count)
 	if l.skip, count = l.skip-skipped, count-skipped; count == 0 {
-		return l.fits(entry, 1)
+		return l.reserve(entry, 1)
 	}
 	switch {
 	case spec.Ranking == RowNumber:
@@ -102,28 +102,28 @@ func (l *leaders) add(spec *TopKSpec, entry []byte, count int64) bool {
 	switch {
 	case l.rank > spec.Limit:
 		return false
-	case l.rows > 0 && !l.fits(entry, 1):
+	case l.rows > 0 && !l.reserve(entry, 1):
 		// The first entry is exempt from the size limit, because the form in longtop.go would store a copy of it too.
 		return false
 	case !spec.Numbered:
-		l.list = append(l.list, ranked{entry, count, 0})
+		l.list = append(l.list, rankedRow{entry, count, 0})
 	case spec.Ranking != RowNumber:
-		l.list = append(l.list, ranked{entry, count, l.rank})
-	case !l.fits(entry, count-1):
+		l.list = append(l.list, rankedRow{entry, count, l.rank})
+	case !l.reserve(entry, count-1):
 		return false
 	default:
 		for i := range count {
-			l.list = append(l.list, ranked{entry, 1, l.rank + i})
+			l.list = append(l.list, rankedRow{entry, 1, l.rank + i})
 		}
 	}
 	l.rows += count
 	return spec.Ranking != RowNumber || l.rows < spec.Limit
 }
 
-// fits takes room for some copies of an entry, and reports whether there was enough.
-func (l *leaders) fits(entry []byte, copies int64) bool {
-	l.room -= min(copies, listBytes) * int64(len(entry)+listedRowBytes)
-	return l.room >= 0
+// reserve takes room for some copies of an entry, and reports whether there was enough.
+func (l *leadingRows) reserve(entry []byte, copies int64) bool {
+	l.bytesLeft -= min(copies, listBytes) * int64(len(entry)+listedRowBytes)
+	return l.bytesLeft >= 0
 }
 
 // NewTopK makes a TopK over input columns of schema.
@@ -135,7 +135,7 @@ func NewTopK(schema *arrow.Schema, spec TopKSpec) (*TopK, error) {
 	t := &TopK{spec: spec, schema: arrow.NewSchema(fields, nil)}
 	t.input = SortedInput{Schema: schema, Keys: spec.Keys, Order: spec.Order, Columns: spec.Show}
 	err := t.init(t.input)
-	t.store.of = t
+	t.store.operator = t
 	return t, err
 }
 
@@ -146,7 +146,7 @@ func (t *TopK) Schema() *arrow.Schema { return t.schema }
 func (t *TopK) Step(ctx context.Context, _ delta.Position, batches []processors.Batch) (processors.Batch, error) {
 	t.stage(batches)
 	t.emitted = extend(t.emitted, t.groups.IDs())
-	t.won, t.overflow = make([]ranked, 0, len(t.touched)), processors.OverflowOf(ctx)
+	t.inserted, t.overflow = make([]rankedRow, 0, len(t.touched)), processors.OverflowOf(ctx)
 	defer t.dropOutput()
 	for slot, g := range t.touched {
 		changes := t.candidates(slot)
@@ -161,7 +161,7 @@ func (t *TopK) Step(ctx context.Context, _ delta.Position, batches []processors.
 		}
 	}
 	out := t.takeOutput()
-	t.settle(!t.spec.AppendOnly)
+	t.endTick(!t.spec.AppendOnly)
 	return out, nil
 }
 
@@ -172,25 +172,25 @@ func (t *TopK) BeginChunks() {}
 func (t *TopK) EndChunks() {}
 
 func (t *TopK) dropOutput() {
-	t.lost, t.won = nil, nil
-	t.copies, t.copied = scratch{}, 0
+	t.retracted, t.inserted = nil, nil
+	t.copies, t.copiedBytes = scratch{}, 0
 	t.overflow = processors.Overflow{}
 }
 
 // stepList applies sorted changes to a group that has a list. If the new list would be too long, it changes nothing and returns false.
 func (t *TopK) stepList(g uint32, changes []change) bool {
 	in := t.inputs[0]
-	t.load(g)
-	t.now = leaders{list: t.now.list[:0], skip: t.spec.Offset, room: int64(min(listBytes, t.store.Large()))}
+	t.loadTopRows(g)
+	t.now = leadingRows{list: t.now.list[:0], skip: t.spec.Offset, bytesLeft: int64(min(listBytes, t.store.Large()))}
 	if t.spec.AppendOnly {
 		t.merge(changes)
 	} else {
 		in.apply(g, changes)
 		in.rows.Ascend(in.roots[g], func(n uint32, count int64) bool { return t.now.add(&t.spec, in.entry(n), count) })
 	}
-	fits := t.now.room >= 0
+	fits := t.now.bytesLeft >= 0
 	if fits && t.diff() {
-		t.remember(g)
+		t.storeTopRows(g)
 	}
 	if !fits && !t.spec.AppendOnly {
 		for _, c := range changes {
@@ -219,9 +219,9 @@ func (t *TopK) candidates(slot int) []change {
 	return list[least : least+1]
 }
 
-// load reads the rows last emitted for a group into t.old.
-func (t *TopK) load(g uint32) {
-	t.old = leaders{list: t.old.list[:0], room: math.MaxInt64}
+// loadTopRows reads the rows last emitted for a group into t.old.
+func (t *TopK) loadTopRows(g uint32) {
+	t.old = leadingRows{list: t.old.list[:0], bytesLeft: math.MaxInt64}
 	e := t.emitted[g]
 	if e.ref == 0 {
 		return
@@ -235,8 +235,8 @@ func (t *TopK) load(g uint32) {
 	}
 }
 
-// remember stores t.now as the rows last emitted for a group.
-func (t *TopK) remember(g uint32) {
+// storeTopRows stores t.now as the rows last emitted for a group.
+func (t *TopK) storeTopRows(g uint32) {
 	t.list = t.list[:0]
 	for _, r := range t.now.list {
 		t.list = append(binary.AppendUvarint(t.list, uint64(len(r.entry))), r.entry...)
@@ -247,16 +247,16 @@ func (t *TopK) remember(g uint32) {
 
 // storeList stores t.list as what was emitted for a group.
 func (t *TopK) storeList(g uint32) {
-	freePlace(&t.bytes, &t.emitted[g])
+	freeSpan(&t.bytes, &t.emitted[g])
 	if len(t.list) > 0 {
-		t.emitted[g] = place{t.bytes.Add(t.list), uint32(len(t.list))}
+		t.emitted[g] = arenaSpan{t.bytes.Add(t.list), uint32(len(t.list))}
 	}
 }
 
 // merge computes a group's new first rows (t.now) from its previous first rows (t.old) and the inserted rows.
 func (t *TopK) merge(inserted []change) {
 	for old, more := t.old.list, true; more && len(old)+len(inserted) > 0; {
-		var next ranked
+		var next rankedRow
 		if len(inserted) == 0 || len(old) > 0 && bytes.Compare(old[0].entry, inserted[0].entry) <= 0 {
 			next, old = old[0], old[1:]
 		} else {
@@ -277,44 +277,44 @@ func (t *TopK) diff() (changed bool) {
 		if len(old) > 0 && len(now) > 0 {
 			order = cmp.Or(bytes.Compare(old[0].entry, now[0].entry), cmp.Compare(old[0].rank, now[0].rank))
 		}
-		var r ranked
+		var r rankedRow
 		if order >= 0 {
 			r, now = now[0], now[1:]
 		}
 		if order <= 0 {
-			r, old = ranked{old[0].entry, r.count - old[0].count, old[0].rank}, old[1:]
+			r, old = rankedRow{old[0].entry, r.count - old[0].count, old[0].rank}, old[1:]
 		}
 		if r.count != 0 {
-			t.note(r)
+			t.addOutput(r)
 			changed = true
 		}
 	}
 	return changed
 }
 
-// note adds a retraction or an insertion to the output.
-func (t *TopK) note(r ranked) {
+// addOutput adds a retraction or an insertion to the output.
+func (t *TopK) addOutput(r rankedRow) {
 	if r.count < 0 {
-		t.lost = append(t.lost, r)
+		t.retracted = append(t.retracted, r)
 	} else {
-		t.won = append(t.won, r)
+		t.inserted = append(t.inserted, r)
 	}
 }
 
 // takeOutput removes the output so far, and returns it: retractions, then insertions.
 func (t *TopK) takeOutput() processors.Batch {
-	n := len(t.lost) + len(t.won)
+	n := len(t.retracted) + len(t.inserted)
 	if n == 0 {
 		return processors.Batch{}
 	}
 	rows, weights, ranks := make([][]byte, 0, n), make([]int64, 0, n), make([]int64, 0, n)
-	for _, list := range [][]ranked{t.lost, t.won} {
+	for _, list := range [][]rankedRow{t.retracted, t.inserted} {
 		for _, r := range list {
 			rows, weights, ranks = append(rows, rowOf(r.entry)), append(weights, r.count), append(ranks, r.rank)
 		}
 	}
 	cols := t.inputs[0].rowCodec.DecodeRows(rows)
-	t.lost, t.won, t.copied = t.lost[:0], t.won[:0], 0
+	t.retracted, t.inserted, t.copiedBytes = t.retracted[:0], t.inserted[:0], 0
 	t.copies.reset()
 	if t.spec.Numbered {
 		b := array.NewInt64Builder(memory.DefaultAllocator)
@@ -339,9 +339,9 @@ func (t *TopK) Checkpoint(out io.Writer) error {
 	emitted := t.emitted
 	if slices.ContainsFunc(emitted, t.isLong) {
 		// Earlier releases would misread the boundaries of longtop.go as a list of rows. An extra entry makes them refuse the checkpoint.
-		emitted = append(slices.Clip(emitted), place{})
+		emitted = append(slices.Clip(emitted), arenaSpan{})
 	}
-	writePlaces(w, emitted)
+	writeSpans(w, emitted)
 	t.inputs[0].rows.Checkpoint(w)
 	t.bytes.Checkpoint(w)
 	return w.Close()
@@ -352,13 +352,13 @@ func (t *TopK) Restore(in io.Reader) error {
 	r := state.NewReader(in)
 	t.groups.Restore(r)
 	t.inputs[0].roots = state.ReadWords[uint32](r, maxWords)
-	t.emitted = readPlaces(r)
+	t.emitted = readSpans(r)
 	if n := t.groups.IDs(); len(t.emitted) == n+1 {
 		t.emitted = t.emitted[:n]
 	}
 	t.inputs[0].rows.Restore(r)
 	t.bytes.Restore(r)
-	t.restored(r)
+	t.afterRestore(r)
 	if len(t.emitted) != t.groups.IDs() {
 		r.Fail("a top-k's parts have different lengths")
 	}

@@ -9,27 +9,27 @@ import "github.com/miracledb/miracledb/internal/delta"
 // Owe records that the changes of the tables in the newest tick are not available yet. Their readers take that tick only after Supply.
 func (s *Schedule[T]) Owe(tables []delta.RelationID) {
 	for _, id := range tables {
-		s.owed[id] = append(s.owed[id], s.newest)
+		s.pendingTicks[id] = append(s.pendingTicks[id], s.newest)
 	}
 }
 
 // Supply records that each of the tables has delivered the changes of the oldest tick that it owed.
 func (s *Schedule[T]) Supply(tables []delta.RelationID) {
 	for _, id := range tables {
-		s.owed[id] = s.owed[id][1:]
-		if len(s.owed[id]) == 0 {
-			delete(s.owed, id)
+		s.pendingTicks[id] = s.pendingTicks[id][1:]
+		if len(s.pendingTicks[id]) == 0 {
+			delete(s.pendingTicks, id)
 		}
 	}
 	s.unpark()
 }
 
 // Withhold delays every heavy (slow) step that would begin with the tick first or a later tick, until Release.
-func (s *Schedule[T]) Withhold(first Tick) { s.withheld = first }
+func (s *Schedule[T]) Withhold(first Tick) { s.withheldFrom = first }
 
 // Release ends Withhold.
 func (s *Schedule[T]) Release() {
-	s.withheld = never
+	s.withheldFrom = never
 	s.unpark()
 }
 
@@ -39,7 +39,7 @@ func (s *Schedule[T]) unpark() {
 }
 
 func (s *Schedule[T]) isWithheld(step Step[T]) bool {
-	return step.From+1 >= s.withheld && (step.Heavy || s.o.IsHeavy(step))
+	return step.From+1 >= s.withheldFrom && (step.Heavy || s.options.IsHeavy(step))
 }
 
 // FindOwing returns a table that has yet to supply changes which an awake task lacks, or 0 if there is none or the task is busy.
@@ -47,13 +47,13 @@ func (s *Schedule[T]) FindOwing(t *Task[T]) delta.RelationID {
 	if t.busy {
 		return 0
 	}
-	return s.findOwing(Step[T]{Task: t, From: t.at, To: s.newest})
+	return s.findPendingTable(Step[T]{Task: t, From: t.at, To: s.newest})
 }
 
-// findOwing returns a table that has yet to supply changes which a step needs, or 0.
-func (s *Schedule[T]) findOwing(step Step[T]) delta.RelationID {
+// findPendingTable returns a table that has yet to supply changes which a step needs, or 0.
+func (s *Schedule[T]) findPendingTable(step Step[T]) delta.RelationID {
 	for in := range s.InputsOf(step) {
-		if ticks := s.owed[in.Relation]; len(ticks) > 0 && ticks[0] <= step.To {
+		if ticks := s.pendingTicks[in.Relation]; len(ticks) > 0 && ticks[0] <= step.To {
 			return in.Relation
 		}
 	}

@@ -45,13 +45,13 @@ type Task[T any] struct {
 	busy, queued bool
 	// inputs are the relations that this task reads.
 	inputs []*edge[T]
-	// holders are the inputs of other tasks that inspect this task's state (Input.Held).
-	holders []*edge[T]
+	// stateReaders are the inputs of other tasks that inspect this task's state (Input.Held).
+	stateReaders []*edge[T]
 	// blocked are the tasks whose next step waits for this task.
 	blocked []*Task[T]
-	// merged has the tick ranges of the task's steps that have passed a preferred end, such as the end of a SQL commit, oldest first. Its
+	// mergedSpans has the tick ranges of the task's steps that have passed a preferred end, such as the end of a SQL commit, oldest first. Its
 	// readers cannot end a step inside such a range.
-	merged []span
+	mergedSpans []span
 }
 
 // span is the ticks in (from, to].
@@ -91,27 +91,27 @@ type Options[T any] struct {
 
 // Schedule is the state of all tasks. It is not safe for concurrent use.
 type Schedule[T any] struct {
-	o Options[T]
-	// passed is the last result of Complete.
-	newest, passed Tick
-	boundaries     []Tick
-	awake          map[*Task[T]]struct{}
-	timed          map[*Task[T]]struct{}
-	readers        map[delta.RelationID][]*edge[T]
+	options Options[T]
+	// completed is the last result of Complete.
+	newest, completed Tick
+	boundaries        []Tick
+	awake             map[*Task[T]]struct{}
+	timed             map[*Task[T]]struct{}
+	readers           map[delta.RelationID][]*edge[T]
 	// ready are the tasks whose next step has yet to be examined, and heavy those whose step was found heavy.
-	ready, heavy []*Task[T]
-	// owed has, for each table, the ticks whose changes are not available yet, oldest first. Owe adds a tick, and Supply removes it.
-	owed map[delta.RelationID][]Tick
-	// withheld is the first tick for which Withhold delays slow steps, or never if none are delayed.
-	withheld Tick
+	ready, slow []*Task[T]
+	// pendingTicks has, for each table, the ticks whose changes are not available yet, oldest first. Owe adds a tick, and Supply removes it.
+	pendingTicks map[delta.RelationID][]Tick
+	// withheldFrom is the first tick for which Withhold delays slow steps, or never if none are delayed.
+	withheldFrom Tick
 	// parked are the tasks whose next step is delayed for one of those two reasons. Supply and Release queue them again.
 	parked []*Task[T]
 }
 
 // New returns a Schedule without tasks.
 func New[T any](o Options[T]) *Schedule[T] {
-	return &Schedule[T]{o: o, awake: map[*Task[T]]struct{}{}, timed: map[*Task[T]]struct{}{}, readers: map[delta.RelationID][]*edge[T]{},
-		owed: map[delta.RelationID][]Tick{}, withheld: never}
+	return &Schedule[T]{options: o, awake: map[*Task[T]]struct{}{}, timed: map[*Task[T]]struct{}{}, readers: map[delta.RelationID][]*edge[T]{},
+		pendingTicks: map[delta.RelationID][]Tick{}, withheldFrom: never}
 }
 
 // NewTask returns an idle task without inputs.
@@ -157,7 +157,7 @@ func (s *Schedule[T]) SetInputs(t *Task[T], inputs []Input[T]) {
 		t.inputs = append(t.inputs, e)
 		s.readers[in.Relation] = append(s.readers[in.Relation], e)
 		if in.Held {
-			in.Producer.holders = append(in.Producer.holders, e)
+			in.Producer.stateReaders = append(in.Producer.stateReaders, e)
 		}
 	}
 }
@@ -174,7 +174,7 @@ func (s *Schedule[T]) dropEdges(t *Task[T], at Tick) {
 			delete(s.readers, e.Relation)
 		}
 		if e.Producer != nil {
-			e.Producer.holders = slices.DeleteFunc(e.Producer.holders, isEdge)
+			e.Producer.stateReaders = slices.DeleteFunc(e.Producer.stateReaders, isEdge)
 		}
 		return true
 	})
@@ -249,7 +249,7 @@ func (s *Schedule[T]) EndWith(t *Task[T], last Tick) {
 		e.through = min(e.through, last)
 	}
 	if !t.busy && s.At(t) >= last {
-		s.settle(t)
+		s.requeueOrIdle(t)
 	}
 }
 
@@ -272,17 +272,17 @@ func (s *Schedule[T]) enqueue(t *Task[T]) {
 }
 
 // Waiting reports whether Next may return a light step, and whether it may return a heavy step, which is one that is expected to be slow.
-func (s *Schedule[T]) Waiting() (light, heavy bool) { return len(s.ready) > 0, len(s.heavy) > 0 }
+func (s *Schedule[T]) Waiting() (quick, slow bool) { return len(s.ready) > 0, len(s.slow) > 0 }
 
 // Next begins a step, if one can run now. light and heavy say whether quick and slow steps are allowed, and quick steps come first. If the
 // step ends at a tick that Options.StopAfter has returned, that tick must remain a stop until the caller calls Finish.
-func (s *Schedule[T]) Next(light, heavy bool) (Step[T], bool) {
+func (s *Schedule[T]) Next(quick, slow bool) (Step[T], bool) {
 	for {
 		queue := &s.ready
-		if !light || len(s.ready) == 0 {
-			queue = &s.heavy
+		if !quick || len(s.ready) == 0 {
+			queue = &s.slow
 		}
-		if len(*queue) == 0 || queue == &s.heavy && !heavy {
+		if len(*queue) == 0 || queue == &s.slow && !slow {
 			return Step[T]{}, false
 		}
 		t := (*queue)[0]
@@ -291,13 +291,13 @@ func (s *Schedule[T]) Next(light, heavy bool) (Step[T], bool) {
 			t.queued = false
 			continue
 		}
-		step := Step[T]{Task: t, From: t.at, To: s.findEnd(t), Heavy: queue == &s.heavy}
-		if other := s.findObstacle(step); other != nil {
+		step := Step[T]{Task: t, From: t.at, To: s.findEnd(t), Heavy: queue == &s.slow}
+		if other := s.findBlocker(step); other != nil {
 			other.blocked = append(other.blocked, t)
-		} else if s.findOwing(step) != 0 || s.isWithheld(step) {
+		} else if s.findPendingTable(step) != 0 || s.isWithheld(step) {
 			s.parked = append(s.parked, t)
-		} else if !step.Heavy && s.o.IsHeavy(step) {
-			s.heavy = append(s.heavy, t)
+		} else if !step.Heavy && s.options.IsHeavy(step) {
+			s.slow = append(s.slow, t)
 		} else {
 			t.busy, t.queued = true, false
 			return step, true
@@ -308,19 +308,19 @@ func (s *Schedule[T]) Next(light, heavy bool) (Step[T], bool) {
 // findEnd returns the tick at which the task's next step ends, which is the first of these: a tick at which a query may read the view, a
 // boundary (see EndGroup), or a preferred end, such as that of a SQL commit, which no producer has passed within a step.
 func (s *Schedule[T]) findEnd(t *Task[T]) Tick {
-	end := s.o.StopAfter(t.Value, t.at)
+	end := s.options.StopAfter(t.Value, t.at)
 	for i, _ := slices.BinarySearch(s.boundaries, t.at+1); i < len(s.boundaries) && s.boundaries[i] < end; i++ {
-		if s.o.Passes == nil || !s.o.Passes(t.Value, s.boundaries[i]) {
+		if s.options.Passes == nil || !s.options.Passes(t.Value, s.boundaries[i]) {
 			end = s.boundaries[i]
 		}
 	}
 	// A task whose state a reader inspects ignores the preferred ends: that reader may be unable to end a step there, and the task would
 	// then wait for ever.
-	if s.o.Merges(t.Value) || len(t.holders) > 0 {
+	if s.options.Merges(t.Value) || len(t.stateReaders) > 0 {
 		return end
 	}
 	for after := t.at; ; {
-		preferred, ok := s.o.PreferredAfter(after)
+		preferred, ok := s.options.PreferredAfter(after)
 		if !ok || preferred >= end {
 			return end
 		}
@@ -338,7 +338,7 @@ func (t *Task[T]) findMerged(tick Tick) Tick {
 		if e.Producer == nil {
 			continue
 		}
-		merged := e.Producer.merged
+		merged := e.Producer.mergedSpans
 		i := sort.Search(len(merged), func(i int) bool { return merged[i].to > tick })
 		if i < len(merged) && merged[i].from < tick {
 			return merged[i].to
@@ -347,9 +347,9 @@ func (t *Task[T]) findMerged(tick Tick) Tick {
 	return 0
 }
 
-// findObstacle returns a task that must advance before the step can begin, or nil. That is a producer which has not reached the step's end,
+// findBlocker returns a task that must advance before the step can begin, or nil. That is a producer which has not reached the step's end,
 // a busy producer whose state this task inspects, or a reader that inspects this task's state and has not reached the step's start.
-func (s *Schedule[T]) findObstacle(step Step[T]) *Task[T] {
+func (s *Schedule[T]) findBlocker(step Step[T]) *Task[T] {
 	for _, e := range step.Task.inputs {
 		if e.Producer == nil || step.To <= e.after || step.To > e.through {
 			continue
@@ -358,7 +358,7 @@ func (s *Schedule[T]) findObstacle(step Step[T]) *Task[T] {
 			return e.Producer
 		}
 	}
-	for _, e := range step.Task.holders {
+	for _, e := range step.Task.stateReaders {
 		// The reader inspects this task's state in each of its own steps in (after, through], so it must reach step.From before this step
 		// changes the state. That holds even if the input begins only with this step, because the reader may rely on state that the step
 		// discards.
@@ -372,7 +372,7 @@ func (s *Schedule[T]) findObstacle(step Step[T]) *Task[T] {
 // FindCause returns the task that a task waits for, directly or not. That is the task itself if it waits for no other.
 func (s *Schedule[T]) FindCause(t *Task[T]) *Task[T] {
 	for t.awake && !t.busy {
-		other := s.findObstacle(Step[T]{Task: t, From: t.at, To: t.at + 1})
+		other := s.findBlocker(Step[T]{Task: t, From: t.at, To: t.at + 1})
 		if other == nil {
 			break
 		}
@@ -384,19 +384,19 @@ func (s *Schedule[T]) FindCause(t *Task[T]) *Task[T] {
 // Finish ends a step.
 func (s *Schedule[T]) Finish(step Step[T]) {
 	t := step.Task
-	for len(t.merged) > 0 && t.merged[0].to <= s.passed {
-		t.merged = t.merged[1:]
+	for len(t.mergedSpans) > 0 && t.mergedSpans[0].to <= s.completed {
+		t.mergedSpans = t.mergedSpans[1:]
 	}
-	if preferred, ok := s.o.PreferredAfter(step.From); ok && preferred < step.To {
-		t.merged = append(t.merged, span{step.From, step.To})
+	if preferred, ok := s.options.PreferredAfter(step.From); ok && preferred < step.To {
+		t.mergedSpans = append(t.mergedSpans, span{step.From, step.To})
 	}
 	t.at, t.busy = step.To, false
-	s.settle(t)
+	s.requeueOrIdle(t)
 }
 
-// settle follows a step or a claim. It queues the task if it has more ticks to take, and otherwise makes it idle. It also queues the tasks
+// requeueOrIdle follows a step or a claim. It queues the task if it has more ticks to take, and otherwise makes it idle. It also queues the tasks
 // that were blocked by it.
-func (s *Schedule[T]) settle(t *Task[T]) {
+func (s *Schedule[T]) requeueOrIdle(t *Task[T]) {
 	s.dropEdges(t, s.At(t))
 	if t.awake && t.at < min(s.newest, t.last) {
 		s.enqueue(t)
@@ -417,7 +417,7 @@ func (s *Schedule[T]) LetGo(t *Task[T]) {
 	for _, e := range t.inputs {
 		if e.Held {
 			e.Held = false
-			e.Producer.holders = slices.DeleteFunc(e.Producer.holders, func(other *edge[T]) bool { return other == e })
+			e.Producer.stateReaders = slices.DeleteFunc(e.Producer.stateReaders, func(other *edge[T]) bool { return other == e })
 		}
 	}
 	s.unblock(t)
@@ -425,7 +425,7 @@ func (s *Schedule[T]) LetGo(t *Task[T]) {
 
 // IsInUse reports whether the task is busy, or a reader that inspects its state is.
 func (t *Task[T]) IsInUse() bool {
-	return t.busy || slices.ContainsFunc(t.holders, func(e *edge[T]) bool { return e.reader.busy })
+	return t.busy || slices.ContainsFunc(t.stateReaders, func(e *edge[T]) bool { return e.reader.busy })
 }
 
 // Claim gives the caller exclusive use of a task between two of its steps, until Unclaim. It reports false if the task is in use.
@@ -440,7 +440,7 @@ func (s *Schedule[T]) Claim(t *Task[T]) bool {
 // Unclaim ends a claim.
 func (s *Schedule[T]) Unclaim(t *Task[T]) {
 	t.busy = false
-	s.settle(t)
+	s.requeueOrIdle(t)
 }
 
 // IsRead reports whether a task needs the changes that a relation has in a tick.
@@ -464,12 +464,12 @@ func (s *Schedule[T]) Complete() Tick {
 		floor = min(floor, t.at)
 	}
 	passed, _ := slices.BinarySearch(s.boundaries, floor+1)
-	s.boundaries, s.passed = s.boundaries[passed:], floor
+	s.boundaries, s.completed = s.boundaries[passed:], floor
 	return floor
 }
 
 // Passed returns the last result of Complete.
-func (s *Schedule[T]) Passed() Tick { return s.passed }
+func (s *Schedule[T]) Passed() Tick { return s.completed }
 
 // InputsOf yields the inputs that a task has in a step.
 func (s *Schedule[T]) InputsOf(step Step[T]) iter.Seq[Input[T]] {

@@ -20,17 +20,17 @@ type world struct {
 	running map[string]Step[string]
 	// holds counts the holders of each stop. heavy are the tasks whose steps are heavy.
 	holds map[Tick]int
-	heavy map[string]bool
+	slow  map[string]bool
 	// preferred are the preferred ends, and merging the tasks that pass them.
 	preferred []Tick
 	merging   map[string]bool
 }
 
 func newWorld() *world {
-	w := &world{tasks: map[string]*Task[string]{}, running: map[string]Step[string]{}, holds: map[Tick]int{}, heavy: map[string]bool{}, merging: map[string]bool{}}
+	w := &world{tasks: map[string]*Task[string]{}, running: map[string]Step[string]{}, holds: map[Tick]int{}, slow: map[string]bool{}, merging: map[string]bool{}}
 	w.Schedule = New(Options[string]{StopAfter: func(_ string, at Tick) Tick { return w.stopAfter(at) },
 		PreferredAfter: w.preferredAfter, Merges: func(name string) bool { return w.merging[name] },
-		IsHeavy: func(s Step[string]) bool { return w.heavy[s.Task.Value] }})
+		IsHeavy: func(s Step[string]) bool { return w.slow[s.Task.Value] }})
 	return w
 }
 
@@ -79,8 +79,8 @@ func (w *world) tick(changed []string, wanted ...*Task[string]) (woken []string)
 }
 
 // start begins all steps that may begin.
-func (w *world) start(heavy bool) (steps []Step[string]) {
-	for s, ok := w.Next(true, heavy); ok; s, ok = w.Next(true, heavy) {
+func (w *world) start(slow bool) (steps []Step[string]) {
+	for s, ok := w.Next(true, slow); ok; s, ok = w.Next(true, slow) {
 		w.running[s.Task.Value], steps = s, append(steps, s)
 	}
 	return steps
@@ -126,7 +126,7 @@ func (w *world) run(verb string, words []string) (out []string) {
 	case "release":
 		w.holds[number]--
 	case "heavy":
-		w.heavy[words[0]] = true
+		w.slow[words[0]] = true
 	case "timed":
 		w.SetTimed(w.tasks[words[0]], true)
 	case "start": // start [light]: prints the steps that begin
@@ -239,7 +239,7 @@ func TestRandomSchedules(t *testing.T) {
 					w.run("prefer", nil)
 				}
 				w.merging[names[r.IntN(len(names))]] = r.IntN(3) == 0
-				w.heavy[names[r.IntN(len(names))]] = r.IntN(2) == 0
+				w.slow[names[r.IntN(len(names))]] = r.IntN(2) == 0
 				w.run([]string{"withhold", "resume"}[r.IntN(2)], nil)
 				for _, name := range w.tick(names[r.IntN(2):][:1]) {
 					shown[name] = w.Newest() - 1

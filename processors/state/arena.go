@@ -18,8 +18,8 @@ const (
 	firstChunk = 4 << 10 // The first chunk starts at this size and doubles up to chunkSize, so a small state takes little memory.
 
 	// Sizes up to exactSizes units have a free list each, larger ones one per power of two.
-	exactSizes = 64
-	sizeLists  = exactSizes + 1 + 32
+	exactSizes  = 64
+	sizeClasses = exactSizes + 1 + 32
 )
 
 // Arena stores byte strings in large chunks, so that the garbage collector sees few objects. A string is addressed by a 4-byte Ref, and the
@@ -31,12 +31,12 @@ type Arena struct {
 	spare []byte
 	// current is the index of the chunk that is being filled, and used is the number of its bytes in use.
 	current, used int
-	free          [sizeLists]Ref
+	free          [sizeClasses]Ref
 	live          int64
 }
 
-// sizeList returns the free list and the reserved bytes of a string of n bytes.
-func sizeList(n int) (list, reserved int) {
+// sizeClass returns the free list and the reserved bytes of a string of n bytes.
+func sizeClass(n int) (list, reserved int) {
 	units := max((n+refUnit-1)/refUnit, 1)
 	if units <= exactSizes {
 		return units, units * refUnit
@@ -62,7 +62,7 @@ func (a *Arena) At(r Ref, n int) []byte {
 
 // Remove frees the n bytes at r.
 func (a *Arena) Remove(r Ref, n int) {
-	list, reserved := sizeList(n)
+	list, reserved := sizeClass(n)
 	binary.LittleEndian.PutUint32(a.At(r, 4), uint32(a.free[list]))
 	a.free[list] = r
 	a.live -= int64(reserved)
@@ -78,7 +78,7 @@ func (a *Arena) Memory() int64 {
 }
 
 func (a *Arena) alloc(n int) Ref {
-	list, reserved := sizeList(n)
+	list, reserved := sizeClass(n)
 	a.live += int64(reserved)
 	if r := a.free[list]; r != 0 {
 		a.free[list] = Ref(binary.LittleEndian.Uint32(a.At(r, 4)))
@@ -111,11 +111,11 @@ func (a *Arena) newChunk(size int) Ref {
 		a.current, a.used = 0, refUnit
 	}
 	if len(a.chunks) == maxChunks {
-		panic(full("bytes"))
+		panic(errFull("bytes"))
 	}
-	if size == chunkSize && len(a.chunks) >= hugeFrom/chunkSize {
+	if size == chunkSize && len(a.chunks) >= hugePageThreshold/chunkSize {
 		if len(a.spare) == 0 {
-			a.spare = allocate[byte](max(len(a.chunks)/4*chunkSize, hugeFrom))
+			a.spare = allocate[byte](max(len(a.chunks)/4*chunkSize, hugePageThreshold))
 		}
 		a.chunks, a.spare = append(a.chunks, a.spare[:size:size]), a.spare[size:]
 	} else {
@@ -124,7 +124,7 @@ func (a *Arena) newChunk(size int) Ref {
 	return Ref((len(a.chunks) - 1) << chunkBits)
 }
 
-func full(what string) error {
+func errFull(what string) error {
 	return errs.New(errs.Limit, "a materialized view's state is full: no more %s can be addressed in one operator", what).
 		WithHint("Split the view, or let it keep fewer groups or join keys.")
 }

@@ -20,15 +20,15 @@ type Arrangement struct {
 	degrees []int64
 	// next and prev link the entries of a key. A link is an entry's id plus linkOffset, or chainEnd. next is 0 for an entry that is in no
 	// chain.
-	next, prev []uint32
-	zero       []uint32 // entries that had weight zero since the last Sweep
+	next, prev        []uint32
+	zeroWeightEntries []uint32 // entries that had weight zero since the last Sweep
 
 	keyIDs []uint32
 
 	cold    Cold
 	fetched Table // the keys that were read back from disk; cold has no entry of them, unless they are in large
-	// large has the keys with too many evicted entries to read at once (see Probe).
-	large map[string]bool
+	// largeKeys has the keys with too many evicted entries to read at once (see Probe).
+	largeKeys map[string]bool
 }
 
 const (
@@ -61,7 +61,7 @@ func (a *Arrangement) Update(keys, rows *Rows, weights []int64, entries []uint32
 			w = weights[i]
 		}
 		if a.weights[e] += w; a.weights[e] == 0 {
-			a.zero = append(a.zero, e)
+			a.zeroWeightEntries = append(a.zeroWeightEntries, e)
 		}
 	}
 }
@@ -86,12 +86,12 @@ func (a *Arrangement) link(key, e uint32) {
 }
 
 // First returns the first entry of a key id, or None if the key has no entry.
-func (a *Arrangement) First(key uint32) uint32 { return unlink(a.heads[key]) }
+func (a *Arrangement) First(key uint32) uint32 { return entryOfLink(a.heads[key]) }
 
 // Next returns the next entry with the same key as e, or None.
-func (a *Arrangement) Next(e uint32) uint32 { return unlink(a.next[e]) }
+func (a *Arrangement) Next(e uint32) uint32 { return entryOfLink(a.next[e]) }
 
-func unlink(l uint32) uint32 {
+func entryOfLink(l uint32) uint32 {
 	if l < linkOffset {
 		return None
 	}
@@ -102,7 +102,9 @@ func unlink(l uint32) uint32 {
 func (a *Arrangement) Row(e uint32) []byte { return a.rows.Key(e) }
 
 // Drop gives entry e the weight zero, so that Sweep removes it.
-func (a *Arrangement) Drop(e uint32) { a.weights[e], a.zero = 0, append(a.zero, e) }
+func (a *Arrangement) Drop(e uint32) {
+	a.weights[e], a.zeroWeightEntries = 0, append(a.zeroWeightEntries, e)
+}
 
 // Weight is the weight of entry e.
 func (a *Arrangement) Weight(e uint32) int64 { return a.weights[e] }
@@ -118,7 +120,7 @@ func (a *Arrangement) SetDegree(e uint32, d int64) {
 
 // Sweep removes the entries that were left with weight zero.
 func (a *Arrangement) Sweep() {
-	for _, e := range a.zero {
+	for _, e := range a.zeroWeightEntries {
 		if !a.rows.Has(e) || a.weights[e] != 0 {
 			continue
 		}
@@ -127,7 +129,7 @@ func (a *Arrangement) Sweep() {
 		}
 		a.rows.Delete(e)
 	}
-	a.zero = a.zero[:0]
+	a.zeroWeightEntries = a.zeroWeightEntries[:0]
 }
 
 func (a *Arrangement) keyOf(e uint32) uint32 { return binary.LittleEndian.Uint32(a.rows.Key(e)) }

@@ -6,14 +6,14 @@ import "sync"
 // many idle views would hold more memory than their state. Large buffers are therefore shared, and the garbage collector takes those that
 // stay unused.
 
-// ownBuffer is the size up to which a buffer stays with its operator.
-const ownBuffer = 16 << 10
+// maxOwnedBuffer is the size up to which a buffer stays with its operator.
+const maxOwnedBuffer = 16 << 10
 
 var spareBuffers sync.Pool
 
 // GrowBuffer returns n bytes with undefined content. It reuses the memory of b if that is large enough.
 func GrowBuffer(b []byte, n int) []byte {
-	if n > max(cap(b), ownBuffer) {
+	if n > max(cap(b), maxOwnedBuffer) {
 		if spare, ok := spareBuffers.Get().(*[]byte); ok {
 			b = *spare
 		}
@@ -23,7 +23,7 @@ func GrowBuffer(b []byte, n int) []byte {
 
 // FreeBuffer gives up a buffer to which nothing refers any more. It returns the empty buffer that its owner may keep.
 func FreeBuffer(b []byte) []byte {
-	if cap(b) <= ownBuffer {
+	if cap(b) <= maxOwnedBuffer {
 		return b[:0]
 	}
 	spareBuffers.Put(new(b))

@@ -22,11 +22,11 @@ import (
 type Codec struct {
 	schema *arrow.Schema
 	fields []field
-	// keys makes floats equal as SQL does: -0 is 0, every NaN the same.
-	keys      bool
-	prefix    int
-	varying   []int // indexes of the fields without a fixed width
-	fixedSize int   // prefix, null bits and fixed columns
+	// normalizesFloats makes floats equal as SQL does: -0 is 0, every NaN the same.
+	normalizesFloats bool
+	prefix           int
+	varying          []int // indexes of the fields without a fixed width
+	fixedSize        int   // prefix, null bits and fixed columns
 }
 
 type field struct {
@@ -63,7 +63,7 @@ func NewCodec(schema *arrow.Schema, prefix int) (*Codec, error) {
 func NewKeyCodec(schema *arrow.Schema, prefix int) (*Codec, error) {
 	c, err := NewCodec(schema, prefix)
 	if err == nil {
-		c.keys = true
+		c.normalizesFloats = true
 	}
 	return c, err
 }
@@ -97,7 +97,7 @@ func (c *Codec) Encode(cols []arrow.Array, from, to int, dst *Rows) {
 	for i := range c.fields {
 		c.encodeNulls(i, cols[i], from, dst)
 		if f := &c.fields[i]; f.width > 0 {
-			f.encode(cols[i], from, n, dst, c.keys)
+			f.encode(cols[i], from, n, dst, c.normalizesFloats)
 		}
 	}
 	if c.prefix == 0 {
@@ -164,7 +164,7 @@ func (f *field) encode(a arrow.Array, from, n int, dst *Rows, keys bool) {
 		}
 	}
 	if keys && f.float > 0 {
-		f.normalFloats(data, offsets)
+		f.normalizeFloats(data, offsets)
 	}
 	if nulls {
 		from -= a.Data().Offset()
@@ -176,7 +176,7 @@ func (f *field) encode(a arrow.Array, from, n int, dst *Rows, keys bool) {
 	}
 }
 
-func (f *field) normalFloats(data []byte, offsets []uint32) {
+func (f *field) normalizeFloats(data []byte, offsets []uint32) {
 	for _, o := range offsets {
 		b := data[o+uint32(f.at):]
 		if f.float == 8 {
@@ -371,7 +371,7 @@ func decodeVarying(rows [][]byte, cursors []int) (ends, data *memory.Buffer) {
 		offsets[i+1] = int32(size)
 	}
 	if size > math.MaxInt32 {
-		panic(full("bytes of a column in one tick"))
+		panic(errFull("bytes of a column in one tick"))
 	}
 	bytes := make([]byte, size)
 	for i, r := range rows {

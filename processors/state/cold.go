@@ -42,17 +42,17 @@ type Backing interface {
 // The zero Cold has nothing and must not be written. A failure of the Backing is a panic with an errs.Limit error, which ends the tick.
 type Cold struct {
 	backing Backing
-	// take counts the bytes that come into memory, and fails when they do not fit.
-	take func(bytes int) error
-	// large is the size from which the state of one key is not read at once.
-	large  int
-	prefix []byte
+	// takeMemory counts the bytes that come into memory, and fails when they do not fit.
+	takeMemory func(bytes int) error
+	// largeKeyBytes is the size from which the state of one key is not read at once.
+	largeKeyBytes int
+	prefix        []byte
 	// used says that the part may have keys on disk.
 	used bool
-	// unreadable is the error, if any, with which Part has failed to check for keys on disk. used may then be wrong, and an operator may
+	// openErr is the error, if any, with which Part has failed to check for keys on disk. used may then be wrong, and an operator may
 	// have chosen where to store its state by it, so the next Commit fails with this error.
-	unreadable error
-	key        []byte
+	openErr error
+	key     []byte
 }
 
 // PartPrefix is the number of leading bytes that the Backing's keys of one Part share.
@@ -77,13 +77,13 @@ func GroupPrefix(full []byte) int {
 
 // NewCold returns the evicted state of the operator with an index in its circuit.
 func NewCold(b Backing, operator, large int, take func(bytes int) error) Cold {
-	return Cold{backing: b, take: take, large: large, prefix: binary.BigEndian.AppendUint32(nil, uint32(operator))}
+	return Cold{backing: b, takeMemory: take, largeKeyBytes: large, prefix: binary.BigEndian.AppendUint32(nil, uint32(operator))}
 }
 
 // Part returns the evicted state of the operator's structure with the number n.
 func (c Cold) Part(n int) Cold {
 	c.prefix, c.key = binary.BigEndian.AppendUint16(slices.Clip(c.prefix), uint16(n)), nil
-	c.used, c.unreadable = c.search(nil, nil)
+	c.used, c.openErr = c.search(nil, nil)
 	return c
 }
 
@@ -92,7 +92,7 @@ func (c *Cold) Large() int {
 	if c.backing == nil {
 		return math.MaxInt
 	}
-	return c.large
+	return c.largeKeyBytes
 }
 
 // Used reports whether anything may have been evicted.
@@ -114,8 +114,8 @@ func Unusable(err error) error {
 	return unusable
 }
 
-// endsTick gives an error the kind errs.Limit. A panic with such an error fails the step with that error, and is not reported as a bug.
-func endsTick(err error) error {
+// asLimitError gives an error the kind errs.Limit. A panic with such an error fails the step with that error, and is not reported as a bug.
+func asLimitError(err error) error {
 	limited := errs.Error{Err: err}
 	if e, ok := errors.AsType[*errs.Error](err); ok {
 		limited = *e
@@ -127,20 +127,20 @@ func endsTick(err error) error {
 // entryOverhead is about what a record or a counter takes in memory beside its bytes.
 const entryOverhead = 64
 
-func (c *Cold) count(bytes int) {
-	if err := c.take(bytes + entryOverhead); err != nil {
-		panic(endsTick(err))
+func (c *Cold) chargeMemory(bytes int) {
+	if err := c.takeMemory(bytes + entryOverhead); err != nil {
+		panic(asLimitError(err))
 	}
 }
 
-// full returns a key with the prefix of the part, as the Backing stores it. The result is valid until the next call.
-func (c *Cold) full(key []byte) []byte {
+// fullKey returns a key with the prefix of the part, as the Backing stores it. The result is valid until the next call.
+func (c *Cold) fullKey(key []byte) []byte {
 	c.key = append(append(c.key[:0], c.prefix...), key...)
 	return c.key
 }
 
-// counter returns the Backing's key of one of a key's counters. The length keeps the counters of a key together.
-func (c *Cold) counter(key, name []byte) []byte {
+// counterKey returns the Backing's key of one of a key's counters. The length keeps the counters of a key together.
+func (c *Cold) counterKey(key, name []byte) []byte {
 	c.key = append(append(binary.AppendUvarint(append(c.key[:0], c.prefix...), uint64(len(key))), key...), name...)
 	return c.key
 }
@@ -148,15 +148,15 @@ func (c *Cold) counter(key, name []byte) []byte {
 // Put evicts a record. Commit must follow.
 func (c *Cold) Put(key, record []byte) {
 	c.used = true
-	must(c.backing.Put(c.full(key), record))
+	must(c.backing.Put(c.fullKey(key), record))
 }
 
 // Delete removes a record. Commit must follow.
-func (c *Cold) Delete(key []byte) { must(c.backing.Delete(c.full(key))) }
+func (c *Cold) Delete(key []byte) { must(c.backing.Delete(c.fullKey(key))) }
 
 // Add evicts the change of a key's counter, which has two sums. Commit must follow before the same counter changes again.
 func (c *Cold) Add(key, name []byte, a, b int64) {
-	full := c.counter(key, name)
+	full := c.counterKey(key, name)
 	c.used = true
 	if a < 0 { // a counter that reaches zero must go
 		value, err := c.backing.Get(full)
@@ -177,7 +177,7 @@ func sumsOf(value []byte) (a, b int64) {
 
 // Commit ends an eviction.
 func (c *Cold) Commit() {
-	must(c.unreadable)
+	must(c.openErr)
 	must(c.backing.Commit())
 }
 
@@ -197,7 +197,7 @@ func (c *Cold) DeleteRange(from, to []byte) {
 // Take is Find that removes the records.
 func (c *Cold) Take(keys [][]byte, yield func(key, record []byte)) {
 	c.Find(keys, func(key, record []byte) {
-		c.count(len(key) + len(record))
+		c.chargeMemory(len(key) + len(record))
 		c.Delete(key)
 		yield(key, record)
 	})
@@ -214,8 +214,8 @@ func (c *Cold) Find(keys [][]byte, yield func(key, record []byte)) {
 	c.Commit()
 }
 
-// singleDeletes is how many adjacent keys are deleted one by one, because each deleted range makes later reads more expensive.
-const singleDeletes = 64
+// maxSingleDeletes is how many adjacent keys are deleted one by one, because each deleted range makes later reads more expensive.
+const maxSingleDeletes = 64
 
 // adjacentKeys deletes keys that follow each other in a Backing: the first ones singly, and as one range if there are many.
 type adjacentKeys struct {
@@ -230,7 +230,7 @@ func (a *adjacentKeys) delete(full []byte) {
 		a.first = append(a.first[:0], full...)
 	}
 	a.count++
-	if a.count <= singleDeletes {
+	if a.count <= maxSingleDeletes {
 		must(a.backing.Delete(full))
 	}
 	a.last = append(a.last[:0], full...)
@@ -238,7 +238,7 @@ func (a *adjacentKeys) delete(full []byte) {
 
 // end must be called at each key that stays, and after the last key.
 func (a *adjacentKeys) end() {
-	if a.count > singleDeletes {
+	if a.count > maxSingleDeletes {
 		must(a.backing.DeleteRange(a.first, append(a.last, 0)))
 	}
 	a.count = 0
@@ -254,7 +254,7 @@ func (c *Cold) TakeRange(from, to []byte, yield func(key, record []byte) bool) (
 			next = slices.Clone(key)
 			return false
 		}
-		c.count(len(full) + len(record))
+		c.chargeMemory(len(full) + len(record))
 		taken.delete(full)
 		more = yield(key, record)
 		return true
@@ -288,29 +288,29 @@ func (c *Cold) Filter(from []byte, most int, keep func(record []byte) bool) (nex
 
 // TakeCounter removes one counter and returns its first sum. Commit must follow.
 func (c *Cold) TakeCounter(key, name []byte) int64 {
-	value, err := c.backing.Get(c.counter(key, name))
+	value, err := c.backing.Get(c.counterKey(key, name))
 	must(err)
 	if value == nil {
 		return 0
 	}
-	c.count(len(c.key))
+	c.chargeMemory(len(c.key))
 	must(c.backing.Delete(c.key))
 	a, _ := sumsOf(value)
 	return a
 }
 
-// counterOf is one counter on disk, with its two sums a and b. Its slices are valid only during the callback of scanCounters.
-type counterOf struct {
-	// full is the Backing's key.
-	full, key, name []byte
-	a, b            int64
+// storedCounter is one counter on disk, with its two sums a and b. Its slices are valid only during the callback of scanCounters.
+type storedCounter struct {
+	// fullKey is the Backing's key.
+	fullKey, key, name []byte
+	a, b               int64
 }
 
 // rangesOf returns the ranges of the Backing that have the counters of different keys, in ascending order.
 func (c *Cold) rangesOf(keys ...[]byte) [][2][]byte {
 	ranges := make([][2][]byte, len(keys))
 	for i, key := range keys {
-		from := slices.Clone(c.counter(key, nil))
+		from := slices.Clone(c.counterKey(key, nil))
 		ranges[i] = [2][]byte{from, After(from)}
 	}
 	slices.SortFunc(ranges, func(a, b [2][]byte) int { return bytes.Compare(a[0], b[0]) })
@@ -318,19 +318,19 @@ func (c *Cold) rangesOf(keys ...[]byte) [][2][]byte {
 }
 
 // scanCounters yields the counters in some ranges, each with the index of its range, until yield returns false.
-func (c *Cold) scanCounters(ranges [][2][]byte, yield func(int, counterOf) bool) {
+func (c *Cold) scanCounters(ranges [][2][]byte, yield func(int, storedCounter) bool) {
 	must(c.backing.Scan(ranges, func(i int, full, value []byte) bool {
 		length, n := binary.Uvarint(full[len(c.prefix):])
 		rest := full[len(c.prefix)+n:]
 		a, b := sumsOf(value)
-		return yield(i, counterOf{full, rest[:length], rest[length:], a, b})
+		return yield(i, storedCounter{full, rest[:length], rest[length:], a, b})
 	}))
 }
 
 // DropCounters removes all counters of different keys.
 func (c *Cold) DropCounters(keys [][]byte) {
-	c.scanCounters(c.rangesOf(keys...), func(_ int, one counterOf) bool {
-		must(c.backing.Delete(one.full))
+	c.scanCounters(c.rangesOf(keys...), func(_ int, one storedCounter) bool {
+		must(c.backing.Delete(one.fullKey))
 		return true
 	})
 	c.Commit()

@@ -29,7 +29,7 @@ func (a *Arrangement) Evict() {
 // write adds the entries of a key id to those on disk. It takes and returns a buffer.
 func (a *Arrangement) write(key uint32, entries []uint32) []uint32 {
 	for e := a.First(key); e != None; {
-		for entries = entries[:0]; e != None && len(entries) < sortedEntries; e = a.Next(e) {
+		for entries = entries[:0]; e != None && len(entries) < sortBatchEntries; e = a.Next(e) {
 			if a.weights[e] != 0 {
 				entries = append(entries, e)
 			}
@@ -42,8 +42,8 @@ func (a *Arrangement) write(key uint32, entries []uint32) []uint32 {
 	return entries
 }
 
-// sortedEntries is the size of the batches in which a key's entries are sorted and written to disk. Sorted writes need far fewer searches.
-const sortedEntries = 1 << 16
+// sortBatchEntries is the size of the batches in which a key's entries are sorted and written to disk. Sorted writes need far fewer searches.
+const sortBatchEntries = 1 << 16
 
 // fetch moves the evicted entries of keys into memory. A key with too many of them is noted as large instead. It overwrites ids.
 func (a *Arrangement) fetch(keys *Rows, ids []uint32) {
@@ -58,18 +58,18 @@ func (a *Arrangement) fetch(keys *Rows, ids []uint32) {
 	in := loader{to: a}
 	for ranges := a.cold.rangesOf(missing...); len(ranges) > 0; {
 		current, size, done := -1, 0, len(ranges)
-		a.cold.scanCounters(ranges, func(i int, c counterOf) bool {
+		a.cold.scanCounters(ranges, func(i int, c storedCounter) bool {
 			if i != current {
 				current, size = i, 0
 			}
-			size += len(c.full) + entryOverhead
-			if size > a.cold.large {
+			size += len(c.fullKey) + entryOverhead
+			if size > a.cold.largeKeyBytes {
 				a.noteLarge(c.key)
 				done = i + 1
 				return false
 			}
-			a.cold.count(len(c.full))
-			must(a.cold.backing.Delete(c.full))
+			a.cold.chargeMemory(len(c.fullKey))
+			must(a.cold.backing.Delete(c.fullKey))
 			in.add(c)
 			return true
 		})
@@ -79,10 +79,10 @@ func (a *Arrangement) fetch(keys *Rows, ids []uint32) {
 }
 
 func (a *Arrangement) noteLarge(key []byte) {
-	if a.large == nil {
-		a.large = map[string]bool{}
+	if a.largeKeys == nil {
+		a.largeKeys = map[string]bool{}
 	}
-	a.large[string(key)] = true
+	a.largeKeys[string(key)] = true
 }
 
 // loader adds evicted entries to an Arrangement.
@@ -92,7 +92,7 @@ type loader struct {
 	buffer   []byte
 }
 
-func (l *loader) add(c counterOf) {
+func (l *loader) add(c storedCounter) {
 	if c.a == 0 {
 		return
 	}
@@ -113,13 +113,13 @@ func (a *Arrangement) Probe(keys *Rows, ids []uint32) (large [][]byte) {
 		a.fetch(keys, ids)
 	}
 	a.keys.Lookup(keys, ids)
-	if len(a.large) == 0 {
+	if len(a.largeKeys) == 0 {
 		return nil
 	}
 	seen := map[string]bool{}
 	for i, id := range ids[:keys.Len()] {
 		key := keys.Row(i)
-		if !a.large[string(key)] {
+		if !a.largeKeys[string(key)] {
 			continue
 		}
 		ids[i] = None
@@ -154,10 +154,10 @@ func (a *Arrangement) EachBlock(key []byte, fn func(block *Arrangement) error) (
 		}
 		in.to, size = &Arrangement{}, 0
 	}
-	a.cold.scanCounters(a.cold.rangesOf(key), func(_ int, c counterOf) bool {
+	a.cold.scanCounters(a.cold.rangesOf(key), func(_ int, c storedCounter) bool {
 		in.add(c)
-		size += len(c.full) + entryOverhead
-		if size >= a.cold.large {
+		size += len(c.fullKey) + entryOverhead
+		if size >= a.cold.largeKeyBytes {
 			flush()
 		}
 		return err == nil
@@ -177,14 +177,14 @@ func (a *Arrangement) HasEvicted() bool { return a.cold.Used() }
 func (a *Arrangement) FilterEvicted(cursor []byte, most int, keep func(keys, rows [][]byte) []bool) (next []byte) {
 	var stored, keys, rows [][]byte
 	size := 0
-	a.cold.scanCounters(a.cold.bounds(cursor, nil), func(_ int, c counterOf) bool {
-		if len(stored) == most || size > a.cold.large {
-			next = slices.Clone(c.full[len(a.cold.prefix):])
+	a.cold.scanCounters(a.cold.bounds(cursor, nil), func(_ int, c storedCounter) bool {
+		if len(stored) == most || size > a.cold.largeKeyBytes {
+			next = slices.Clone(c.fullKey[len(a.cold.prefix):])
 			return false
 		}
-		both := appendPrefixed(append(make([]byte, 0, len(c.full)+RowPrefix+len(c.name)), c.full...), c.name)
-		keyEnd := len(c.full) - len(c.name)
-		stored, keys, rows = append(stored, both[:len(c.full)]), append(keys, both[keyEnd-len(c.key):keyEnd]), append(rows, both[len(c.full):])
+		both := appendPrefixed(append(make([]byte, 0, len(c.fullKey)+RowPrefix+len(c.name)), c.fullKey...), c.name)
+		keyEnd := len(c.fullKey) - len(c.name)
+		stored, keys, rows = append(stored, both[:len(c.fullKey)]), append(keys, both[keyEnd-len(c.key):keyEnd]), append(rows, both[len(c.fullKey):])
 		size += len(both)
 		return true
 	})

@@ -153,8 +153,8 @@ type journalEntry struct {
 	key, record []byte
 }
 
-// cutJournalEntry decodes the first of some entries. rest is nil if it is malformed.
-func cutJournalEntry(entries []byte) (e journalEntry, rest []byte) {
+// decodeJournalEntry decodes the first of some entries. rest is nil if it is malformed.
+func decodeJournalEntry(entries []byte) (e journalEntry, rest []byte) {
 	rest = entries
 	number := func() uint64 {
 		v, n := binary.Uvarint(rest)
@@ -191,7 +191,7 @@ func (r Records) apply(entries []byte) error {
 	}
 	var last []int // by id: where its last entry begins, plus 1
 	for rest := entries; len(rest) > 0; {
-		e, next := cutJournalEntry(rest)
+		e, next := decodeJournalEntry(rest)
 		if next == nil || e.id >= uint64(min(r.IDs()+len(entries), maxIDs)) {
 			return errs.New(errs.Corrupt, "checkpoint: an entry of a journal is malformed")
 		}
@@ -203,7 +203,7 @@ func (r Records) apply(entries []byte) error {
 	each := func(do func(id uint32, e journalEntry)) {
 		for id, at := range last {
 			if at > 0 {
-				e, _ := cutJournalEntry(entries[at-1:])
+				e, _ := decodeJournalEntry(entries[at-1:])
 				do(uint32(id), e)
 			}
 		}
@@ -231,11 +231,11 @@ func (r Records) apply(entries []byte) error {
 		}
 		r.Read(id, e.record)
 	})
-	r.listFree()
+	r.rebuildFreeList()
 	return nil
 }
 
-// insertAt adds a new key under a free id. The caller calls reserve before, and listFree afterwards.
+// insertAt adds a new key under a free id. The caller calls reserve before, and rebuildFreeList afterwards.
 func (t *Table) insertAt(id uint32, key []byte) {
 	tag := uint32(HashBytes(key) >> 32)
 	_, slot := t.find(key, tag)
@@ -243,7 +243,7 @@ func (t *Table) insertAt(id uint32, key []byte) {
 	t.setKey(id, key, tag, slot)
 }
 
-func (t *Table) listFree() {
+func (t *Table) rebuildFreeList() {
 	t.free = t.free[:0]
 	for id := range uint32(t.IDs()) {
 		if !t.Has(id) {

@@ -57,7 +57,7 @@ func (o *Ordered) Add(root uint32, key []byte, w int64) uint32 {
 			n = o.nodes[n].right
 		default:
 			for o.isStub(n) {
-				o.open(n)
+				o.loadPage(n)
 			}
 			o.nodes[n].count += w
 			if o.nodes[n].count == 0 {
@@ -80,7 +80,7 @@ func (o *Ordered) Count(root uint32, key []byte) int64 {
 		return 0
 	}
 	for o.isStub(n) {
-		o.open(n)
+		o.loadPage(n)
 	}
 	return o.nodes[n].count
 }
@@ -113,7 +113,7 @@ func (o *Ordered) newNode(prefix uint64, key []byte, w int64) uint32 {
 		o.nodes = append(o.nodes, node{})
 	}
 	if len(o.nodes) >= maxIDs {
-		panic(full("entries"))
+		panic(errFull("entries"))
 	}
 	o.nodes = Extend(o.nodes, len(o.nodes)+1)
 	o.nodes[len(o.nodes)-1] = x
@@ -251,7 +251,7 @@ func (o *Ordered) Ascend(t uint32, f func(n uint32, count int64) bool) bool {
 // ascendAt visits a node and its right subtree.
 func (o *Ordered) ascendAt(t uint32, f func(n uint32, count int64) bool) bool {
 	for o.isStub(t) {
-		o.open(t)
+		o.loadPage(t)
 	}
 	if c := o.nodes[t].count; c > 0 && !f(t, c) {
 		return false
@@ -296,7 +296,7 @@ func (o *Ordered) descend(t uint32, f func(n uint32, count int64) bool) bool {
 // descendAt visits a node and its left subtree.
 func (o *Ordered) descendAt(t uint32, f func(n uint32, count int64) bool) bool {
 	for o.isStub(t) {
-		if !o.descend(o.open(t), f) {
+		if !o.descend(o.loadPage(t), f) {
 			return false
 		}
 	}

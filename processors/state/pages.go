@@ -2,14 +2,14 @@ package state
 
 import "unsafe"
 
-// hugeFrom is the size from which an allocation asks the kernel for huge pages. With small pages, each random access to a large state also
+// hugePageThreshold is the size from which an allocation asks the kernel for huge pages. With small pages, each random access to a large state also
 // misses the TLB.
-const hugeFrom = 4 << 20
+const hugePageThreshold = 4 << 20
 
 // allocate makes a slice of n elements, and asks for huge pages if it is large.
 func allocate[T any](n int) []T {
 	s := make([]T, n)
-	if size := n * int(unsafe.Sizeof(s[0])); size >= hugeFrom {
+	if size := n * int(unsafe.Sizeof(s[0])); size >= hugePageThreshold {
 		adviseHuge(unsafe.Slice((*byte)(unsafe.Pointer(&s[0])), size))
 	}
 	return s

@@ -38,7 +38,7 @@ type Pages struct {
 
 // NewPages returns the pages in a part of an operator's evicted state.
 func NewPages(c Cold) *Pages {
-	p := &Pages{cold: c, bytes: min(pageBytes, max(c.large/recordPages, 1))}
+	p := &Pages{cold: c, bytes: min(pageBytes, max(c.largeKeyBytes/recordPages, 1))}
 	c.Peek(nil, nil, func(key, _ []byte) bool {
 		p.serial = ^binary.BigEndian.Uint64(key) >> levelBits
 		return false
@@ -76,7 +76,7 @@ func levelOf(count int64) int {
 
 // read returns the page on disk that a stub entry stands for. stub is that entry's count.
 func (p *Pages) read(stub int64) []byte {
-	page, err := p.cold.backing.Get(p.cold.full(pageKey(stub)))
+	page, err := p.cold.backing.Get(p.cold.fullKey(pageKey(stub)))
 	if err == nil && page == nil {
 		err = errs.New(errs.Unavailable, "a page is missing")
 	}
@@ -95,7 +95,7 @@ func (p *Pages) take(stub int64) []byte {
 func (p *Pages) drop(stub int64) {
 	for page := p.take(stub); len(page) > 0; {
 		var count int64
-		count, _, page = cutEntry(page)
+		count, _, page = decodeEntry(page)
 		if count < stubsBelow {
 			p.drop(count)
 		}
@@ -106,8 +106,8 @@ func appendEntryHead(dst []byte, count int64, length int) []byte {
 	return binary.AppendVarint(binary.AppendVarint(dst, count), int64(length))
 }
 
-// cutEntry reads the first of some encoded entries.
-func cutEntry(entries []byte) (count int64, key, rest []byte) {
+// decodeEntry reads the first of some encoded entries.
+func decodeEntry(entries []byte) (count int64, key, rest []byte) {
 	count, n := binary.Varint(entries)
 	length, m := binary.Varint(entries[n:])
 	entries = entries[n+m:]
@@ -134,7 +134,7 @@ func (p *Pages) pack(entries []byte, level int) (packed []byte, left int) {
 	}
 	for rest := entries; len(rest) > 0; {
 		var count int64
-		count, _, rest = cutEntry(rest)
+		count, _, rest = decodeEntry(rest)
 		end := len(entries) - len(rest)
 		if levelOf(count) < level {
 			ends = append(ends, end)
@@ -156,7 +156,7 @@ func (p *Pages) appendPage(dst, entries []byte, n, level int) []byte {
 	}
 	stub := math.MinInt64 + int64(p.newSerial()<<levelBits) + int64(level)
 	p.cold.Put(pageKey(stub), entries)
-	_, first, _ := cutEntry(entries)
+	_, first, _ := decodeEntry(entries)
 	return append(appendEntryHead(dst, stub, len(first)), first...)
 }
 
@@ -231,7 +231,7 @@ func (o *Ordered) readEntries(entries []byte) (root uint32, rest []byte) {
 	for rest = entries; len(rest) > 0 && rest[0] != 0; {
 		var count int64
 		var key []byte
-		count, key, rest = cutEntry(rest)
+		count, key, rest = decodeEntry(rest)
 		root = o.merge(root, o.newNode(prefixOf(key), key, count))
 	}
 	return root, rest
@@ -239,12 +239,12 @@ func (o *Ordered) readEntries(entries []byte) (root uint32, rest []byte) {
 
 func (o *Ordered) isStub(n uint32) bool { return o.nodes[n].count < stubsBelow && o.pages != nil }
 
-// open reads into memory the page on disk that a stub node stands for. The stub's node becomes the page's first entry, which may be a stub
+// loadPage reads into memory the page on disk that a stub node stands for. The stub's node becomes the page's first entry, which may be a stub
 // again. The other entries form a subtree, which open attaches directly after that node in the order, and returns. No other node moves, so
 // the roots and the traversals in progress stay valid.
-func (o *Ordered) open(stub uint32) (others uint32) {
+func (o *Ordered) loadPage(stub uint32) (others uint32) {
 	page, before := o.pages.take(o.nodes[stub].count), o.live
-	count, _, rest := cutEntry(page)
+	count, _, rest := decodeEntry(page)
 	o.nodes[stub].count = count
 	others, _ = o.readEntries(rest)
 	link := &o.nodes[stub].right
@@ -252,7 +252,7 @@ func (o *Ordered) open(stub uint32) (others uint32) {
 		link = &o.nodes[*link].left
 	}
 	*link = others
-	o.pages.cold.count(len(page) + nodeBytes*(o.live-before))
+	o.pages.cold.chargeMemory(len(page) + nodeBytes*(o.live-before))
 	return others
 }
 
@@ -279,7 +279,7 @@ func (o *Ordered) OpenAround(root uint32, key []byte) {
 		if below == 0 || !o.isStub(below) {
 			return
 		}
-		o.open(below)
+		o.loadPage(below)
 	}
 }
 

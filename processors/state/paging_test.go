@@ -168,7 +168,7 @@ func TestKeysOfNewPagesAscend(t *testing.T) {
 		for range 2 {
 			last := ""
 			for range 3 {
-				stub, _, _ := cutEntry(pages.appendPage(nil, entries, 2, 1))
+				stub, _, _ := decodeEntry(pages.appendPage(nil, entries, 2, 1))
 				key := string(pageKey(stub))
 				if key <= last || seen[key] {
 					t.Fatalf("the key %x follows %x, and was used before: %t", key, last, seen[key])

@@ -73,14 +73,14 @@ func (s *scan) visit(key []byte, count int64) bool {
 		return count <= 0 || s.yield(key, count)
 	}
 	entries := make([][]byte, 0, 8*pageEntries)
-	for rest := s.pages.read(count); len(rest) > 0; _, _, rest = cutEntry(rest) {
+	for rest := s.pages.read(count); len(rest) > 0; _, _, rest = decodeEntry(rest) {
 		entries = append(entries, rest)
 	}
 	if s.isBackwards {
 		slices.Reverse(entries)
 	}
 	for _, entry := range entries {
-		count, key, _ := cutEntry(entry)
+		count, key, _ := decodeEntry(entry)
 		if !s.visit(key, count) {
 			return false
 		}

@@ -28,12 +28,12 @@ const (
 // where tag is the upper half of the key's hash. The tag's low bits select the slot at which probing starts, so growing the table reads no
 // key. The load factor is at most 3/4. Delete shifts later slots back, so there are no tombstones.
 type Table struct {
-	slots   []uint64
-	entries []byte // by id
-	free    []uint32
-	arena   Arena
-	fetched uint64 // the sum of what guess has prefetched; storing it keeps the compiler from removing those reads
-	journal *journal
+	slots        []uint64
+	entries      []byte // by id
+	free         []uint32
+	arena        Arena
+	prefetchSink uint64 // the sum of what guess has prefetched; storing it keeps the compiler from removing those reads
+	journal      *journal
 }
 
 // Len is the number of keys.
@@ -51,8 +51,8 @@ func (t *Table) Key(id uint32) []byte {
 	return t.arena.At(Ref(binary.LittleEndian.Uint32(e)), int(binary.LittleEndian.Uint32(e[4:])))
 }
 
-// holds reports whether id's key is key.
-func (t *Table) holds(id uint32, key []byte) bool {
+// keyEquals reports whether id's key is key.
+func (t *Table) keyEquals(id uint32, key []byte) bool {
 	e := t.entries[int(id)<<entryBits:][:entrySize:entrySize]
 	if len(key) < entrySize {
 		return int(e[entrySize-1]) == len(key)+1 && string(e[:len(key)]) == string(key)
@@ -135,9 +135,9 @@ func (t *Table) Upsert(keys *Rows, ids []uint32) {
 	t.reserve(n)
 	for i := range n {
 		if i%blockKeys == 0 {
-			t.guess(keys.Hashes[i:min(i+blockKeys, n)], ids[i:])
+			t.probeByTag(keys.Hashes[i:min(i+blockKeys, n)], ids[i:])
 		}
-		if key := keys.Row(i); ids[i] == None || !t.holds(ids[i], key) {
+		if key := keys.Row(i); ids[i] == None || !t.keyEquals(ids[i], key) {
 			ids[i] = t.upsert(key, keys.Hashes[i])
 		}
 	}
@@ -155,17 +155,17 @@ func (t *Table) Lookup(keys *Rows, ids []uint32) {
 	}
 	for i := range n {
 		if i%blockKeys == 0 {
-			t.guess(keys.Hashes[i:min(i+blockKeys, n)], ids[i:])
+			t.probeByTag(keys.Hashes[i:min(i+blockKeys, n)], ids[i:])
 		}
-		if ids[i] != None && !t.holds(ids[i], keys.Row(i)) { // A None from guess is final, because guess has probed up to an empty slot.
+		if ids[i] != None && !t.keyEquals(ids[i], keys.Row(i)) { // A None from guess is final, because guess has probed up to an empty slot.
 			ids[i], _ = t.find(keys.Row(i), uint32(keys.Hashes[i]>>32))
 		}
 	}
 }
 
-// guess sets ids[i] to the first id whose slot has the tag of hashes[i], or to None. The caller must still compare the keys. The first and
+// probeByTag sets ids[i] to the first id whose slot has the tag of hashes[i], or to None. The caller must still compare the keys. The first and
 // the last loop only prefetch slots and entries: no branch depends on what they read, so their cache misses overlap.
-func (t *Table) guess(hashes []uint64, ids []uint32) {
+func (t *Table) probeByTag(hashes []uint64, ids []uint32) {
 	slots, mask := t.slots, uint32(len(t.slots)-1)
 	var fetched uint64
 	for _, h := range hashes {
@@ -184,7 +184,7 @@ func (t *Table) guess(hashes []uint64, ids []uint32) {
 			fetched += uint64(t.entries[int(id)<<entryBits])
 		}
 	}
-	t.fetched = fetched
+	t.prefetchSink = fetched
 }
 
 // find returns the id of key, or None and the empty slot where it belongs.
@@ -198,7 +198,7 @@ func (t *Table) find(key []byte, tag uint32) (id uint32, slot uint32) {
 		if uint32(s>>32) != tag {
 			continue
 		}
-		if id := uint32(s) - 1; t.holds(id, key) {
+		if id := uint32(s) - 1; t.keyEquals(id, key) {
 			return id, at
 		}
 	}
@@ -215,7 +215,7 @@ func (t *Table) upsert(key []byte, hash uint64) uint32 {
 		t.free = t.free[:n-1]
 	} else {
 		if t.IDs() >= maxIDs {
-			panic(full("entries"))
+			panic(errFull("entries"))
 		}
 		id = uint32(t.IDs())
 		t.entries = Extend(t.entries, len(t.entries)+entrySize)

@@ -12,30 +12,30 @@ import (
 	"github.com/miracledb/miracledb/processors/state"
 )
 
-// cutResults computes the output of a Regroup, which runs a function over the rows that a change affects, once before and once after the
+// rangeResults computes the output of a Regroup, which runs a function over the rows that a change affects, once before and once after the
 // change. Each run of consecutive rows that the function gets is called a cut, and the output is the sum of the cuts' new results minus
 // their old results. The sum starts in memory. A few rows may have a very large result, as in gap filling. The sum then moves to a
 // difference, which can spill to disk, and the cuts are computed one at a time with RegroupSpec.Stream.
-type cutResults struct {
-	of *Regroup
+type rangeResults struct {
+	regroup *Regroup
 	// rows and weights hold the sum while it is in memory.
 	rows    state.Table
 	weights []int64
-	// large holds the sum once it has outgrown memory, and is nil until then.
-	large *difference
+	// spilled holds the sum once it has outgrown memory, and is nil until then.
+	spilled *difference
 }
 
 // compute adds the results of some cuts with the weight sign. After a failure of the function it has added none of them.
-func (c *cutResults) compute(ctx context.Context, groups []Groups, sign int64) error {
-	if c.large != nil {
+func (c *rangeResults) compute(ctx context.Context, groups []Groups, sign int64) error {
+	if c.spilled != nil {
 		return c.stream(ctx, groups, sign)
 	}
-	r, bounded, meter := c.of, ctx, processors.MeterOf(ctx)
-	if r.large > 0 {
-		bounded = context.WithValue(ctx, ceilingKey{}, ceilingFactor*r.large)
+	r, bounded, meter := c.regroup, ctx, processors.MeterOf(ctx)
+	if r.spillThreshold > 0 {
+		bounded = context.WithValue(ctx, ceilingKey{}, ceilingFactor*r.spillThreshold)
 	}
 	taken := meter.Taken()
-	rec, err := r.spec.F.inShares(bounded, groups)
+	rec, err := r.spec.F.callInParallel(bounded, groups)
 	switch {
 	case err == nil:
 		c.add(rec, sign)
@@ -43,9 +43,9 @@ func (c *cutResults) compute(ctx context.Context, groups []Groups, sign int64) e
 		return nil
 	case !errors.Is(err, errOversized):
 		return err
-	case r.near:
-		// stepSingle may undo a step that computes only the rows near a change, so such a step must not emit output early.
-		err = errLargeCut
+	case r.onlyNearbyRows:
+		// stepSingleInput may undo a step that computes only the rows near a change, so such a step must not emit output early.
+		err = errRangeTooLarge
 	default:
 		err = c.moveToDisk()
 	}
@@ -56,8 +56,8 @@ func (c *cutResults) compute(ctx context.Context, groups []Groups, sign int64) e
 	return c.stream(ctx, groups, sign)
 }
 
-func (c *cutResults) add(rec arrow.Record, sign int64) {
-	r := c.of
+func (c *rangeResults) add(rec arrow.Record, sign int64) {
+	r := c.regroup
 	for from, n := 0, int(rec.NumRows()); from < n; from += chunkRows {
 		r.outCodec.Encode(rec.Columns(), from, min(from+chunkRows, n), &r.encoded)
 		r.ids = extend(r.ids[:0], r.encoded.Len())
@@ -69,21 +69,21 @@ func (c *cutResults) add(rec arrow.Record, sign int64) {
 	}
 }
 
-func (c *cutResults) moveToDisk() error {
-	c.large = newDifference(c.of.faults.Step.Spilling, c.of.outCodec)
+func (c *rangeResults) moveToDisk() error {
+	c.spilled = newDifference(c.regroup.faults.Step.Spilling, c.regroup.outCodec)
 	for id, weight := range c.weights {
-		if err := c.large.add(c.rows.Key(uint32(id)), weight); err != nil {
+		if err := c.spilled.add(c.rows.Key(uint32(id)), weight); err != nil {
 			return err
 		}
 	}
-	c.large.endAttempt(nil)
+	c.spilled.endAttempt(nil)
 	c.rows, c.weights = state.Table{}, nil
 	return nil
 }
 
-func (c *cutResults) stream(ctx context.Context, groups []Groups, sign int64) (err error) {
+func (c *rangeResults) stream(ctx context.Context, groups []Groups, sign int64) (err error) {
 	for cut := 0; cut < len(groups[0].Ends) && err == nil; cut++ {
-		one := someGroups(groups, cut, cut+1)
+		one := sliceGroups(groups, cut, cut+1)
 		if one[0].Rows.NumRows() == 0 {
 			continue
 		}
@@ -91,19 +91,19 @@ func (c *cutResults) stream(ctx context.Context, groups []Groups, sign int64) (e
 		for _, input := range one {
 			in = append(in, slices.Values([]arrow.Record{input.Rows}))
 		}
-		err = c.of.spec.Stream(ctx, in, func(rec arrow.Record) error { return c.large.addRecord(rec, sign) })
+		err = c.regroup.spec.Stream(ctx, in, func(rec arrow.Record) error { return c.spilled.addRecord(rec, sign) })
 	}
-	c.large.endAttempt(err)
+	c.spilled.endAttempt(err)
 	return err
 }
 
 // batch returns the sum in memory.
-func (c *cutResults) batch() processors.Batch {
+func (c *rangeResults) batch() processors.Batch {
 	var changed weightedRows
 	for id, weight := range c.weights {
 		if weight != 0 {
 			changed.add(c.rows.Key(uint32(id)), weight)
 		}
 	}
-	return changed.batch(c.of.outCodec)
+	return changed.batch(c.regroup.outCodec)
 }
