@@ -47,7 +47,8 @@ func findEventKey(n *plan.Aggregate) (stream *catalog.Relation, group int) {
 
 // foldsInOrder reports whether a call is a user's aggregate whose rows arrive in its order.
 func (d *deriver) foldsInOrder(n *plan.Aggregate, c *plan.AggregateCall) bool {
-	if !d.hasOrderedOperators || d.final || c.Func.Routine == nil || c.Distinct || len(c.OrderBy) == 0 || c.OrderBy[0].Desc {
+	isAscending := len(c.OrderBy) > 0 && !c.OrderBy[0].Desc
+	if !d.hasOrderedOperators || d.final || c.Func.Routine == nil || c.Distinct || !isAscending {
 		return false
 	}
 	grouped, _ := findEventKey(n)

@@ -77,8 +77,10 @@ func (d *deriver) closingGroups(n *plan.Aggregate) []int {
 		time, ok := in.find(n.Input, g)
 		// Rows can fall behind a loose watermark although no event is late. Such a watermark therefore closes only the first window and
 		// other windows of the same event time, and never a plain (raw) event time.
-		switch loose := ok && in.bases[time.base].loose; {
-		case !ok, loose && (time.isUnbucketed || first >= 0 && time.base != first):
+		loose := ok && in.bases[time.base].loose
+		hasOtherBase := first >= 0 && time.base != first
+		switch {
+		case !ok, loose && (time.isUnbucketed || hasOtherBase):
 		case time.isUnbucketed:
 			instants = append(instants, i)
 		case first < 0:
@@ -105,7 +107,9 @@ func (c *compiler) newClosingOperator(n *plan.Aggregate, set []int, a *op.Aggreg
 	if !c.derived.streamSemantics {
 		return w.legacyClosing(n, a)
 	}
-	closing, in, seen := &op.Closing{KeepLate: n.Panes}, c.derived.propertiesOf(n.Input), map[string]bool{}
+	closing := &op.Closing{KeepLate: n.Panes}
+	in := c.derived.propertiesOf(n.Input)
+	seen := map[string]bool{}
 	for _, key := range c.derived.closingGroups(n) {
 		time, _ := in.find(n.Input, n.Groups[key])
 		bucket, shift := withoutShift(time.lowerBound)
@@ -118,7 +122,8 @@ func (c *compiler) newClosingOperator(n *plan.Aggregate, set []int, a *op.Aggreg
 			return nil, err
 		}
 		window := &op.Window{Buckets: op.NewBuckets(a, slices.Index(set, key)), Watermark: &g.Watermark, Open: identityTime}
-		closing.Windows, seen[name] = append(closing.Windows, window), true
+		closing.Windows = append(closing.Windows, window)
+		seen[name] = true
 		w.awaitSources(g, map[*frontierValue]bool{})
 		w.addDueCheck(g, window.Due)
 		if bucket.Type().OID == row.Date {
@@ -211,7 +216,8 @@ func (c *compiler) sessions(n *plan.Window, need map[int]bool) (*nodeOutput, err
 	}
 	out := &nodeOutput{columnIndex: map[int]int{width: len(kept)}, schema: sessions.Schema()}
 	out.appendColumns(s, sortedColumns(kept), 0)
-	out.types, out.wire = append(out.types, call.Typ), c.graph.Add(sessions, label, s.wire)
+	out.types = append(out.types, call.Typ)
+	out.wire = c.graph.Add(sessions, label, s.wire)
 	if spec.ShowsLast {
 		out.columnIndex[width+1], out.types = len(kept)+1, append(out.types, call.Typ)
 	}

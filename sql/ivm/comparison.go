@@ -25,7 +25,11 @@ func (d *deriver) comparisonOf(n *plan.Join, need map[int]bool) *threshold {
 	call, isCall := n.Cond.(*expr.Call)
 	_, shown := sidesOf(need, width)
 	isFilter := (n.Kind == plan.Inner || n.Kind == plan.Semi) && len(n.LeftKeys) == 0 && len(shown) == 0
-	if !d.hasOrderedOperators || d.final || !isFilter || !isCall || commutedOperator[call.Func.Name] == "" || call.Func.Routine != nil || !hasOneRow(n.Right) || isTemporalJoin(n) {
+	if !d.hasOrderedOperators || d.final || !isFilter {
+		return nil
+	}
+	isInequality := isCall && commutedOperator[call.Func.Name] != "" && call.Func.Routine == nil
+	if !isInequality || !hasOneRow(n.Right) || isTemporalJoin(n) {
 		return nil
 	}
 	t := &threshold{call.Args[0], call.Args[1], call.Func.Name}
@@ -74,8 +78,13 @@ func mayFail(e expr.Expr) bool {
 	case *expr.Cast:
 		return e.Context != expr.Implicit && !isWidening(e)
 	case *expr.Call:
-		isSafe := slices.Contains([]string{"+", "-", "*", "abs", "round", "trunc", "floor", "ceil", "ceiling"}, e.Func.Name)
-		return e.Func.Routine != nil || !isSafe && (e.Func.Name != "/" || !isNonzero(e.Args[1]))
+		if e.Func.Routine != nil {
+			return true
+		}
+		if e.Func.Name == "/" {
+			return !isNonzero(e.Args[1])
+		}
+		return !slices.Contains([]string{"+", "-", "*", "abs", "round", "trunc", "floor", "ceil", "ceiling"}, e.Func.Name)
 	}
 	return true
 }

@@ -67,7 +67,9 @@ func (p *Program) continuation() *continuation {
 	}
 	for _, i := range c.keys {
 		t := columnTimeline(p.node, i)
-		if t != nil && t.bucketed && !t.unordered && (c.timeline == nil || p.timed.tier != nil && i == p.timed.tier.column) {
+		isOrderedBucket := t != nil && t.bucketed && !t.unordered
+		isTierColumn := p.timed.tier != nil && i == p.timed.tier.column
+		if isOrderedBucket && (c.timeline == nil || isTierColumn) {
 			c.bucket, c.timeline = i, t
 		}
 	}
@@ -131,7 +133,8 @@ func (c *continuation) findGroups(n plan.Node) bool {
 				shown[col.Index] = true
 			}
 		}
-		c.columns, c.top, c.isMergeable, c.filtered = columns, n, !filtered && len(shown) == groups, filtered
+		c.columns, c.top, c.filtered = columns, n, filtered
+		c.isMergeable = !filtered && len(shown) == groups
 		return len(c.keys) > 0 || groups == 0
 	}
 	return false

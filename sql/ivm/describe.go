@@ -214,8 +214,10 @@ func checkFunctions(node plan.Node, semantics catalog.Semantics) (err error) {
 					return err == nil
 				}
 				f := c.Func
-				fixed := timeZoneFunctions[f.Name] || semantics >= catalog.StreamSemantics && slices.Contains(formattingFunctions, f.Name)
-				if f.Volat == expr.Volatile || f.Volat == expr.Stable && !fixed && !f.IsOperator() {
+				onlyFormats := semantics >= catalog.StreamSemantics && slices.Contains(formattingFunctions, f.Name)
+				isFixedInView := timeZoneFunctions[f.Name] || onlyFormats
+				readsSession := f.Volat == expr.Stable && !isFixedInView && !f.IsOperator()
+				if f.Volat == expr.Volatile || readsSession {
 					err = unsupported("function %s depends on more than its arguments", f.Name)
 				}
 				return err == nil

@@ -97,7 +97,8 @@ func checkOfMatch(n *plan.Match) (check earlyCheck) {
 		isLocal := true
 		cond = plan.Substitute(cond, func(c *expr.Column) expr.Expr {
 			r := n.Reads[c.Index-n.ReadColumn(0)]
-			if r.Aggregate != nil || r.First || r.Offset != 0 || r.Shift != 0 || !slices.Contains(n.Sets[r.Set], variable) {
+			readsOtherRow := r.Aggregate != nil || r.First || r.Offset != 0 || r.Shift != 0
+			if readsOtherRow || !slices.Contains(n.Sets[r.Set], variable) {
 				isLocal = false
 				return c
 			}

@@ -198,7 +198,8 @@ func (s *eventStream) isIdle(now int64) bool {
 
 // countsForAllPartitions reports whether the rows of a partition count for the whole stream.
 func (s *eventStream) countsForAllPartitions(partition int32) bool {
-	return partition == Everywhere || s.rules.partitions == 0 || s.rules.partitions == 1 && partition == 0
+	isOnlyPartition := s.rules.partitions == 1 && partition == 0
+	return partition == Everywhere || s.rules.partitions == 0 || isOnlyPartition
 }
 
 // partition returns the progress of a partition, which it adds if necessary.
@@ -239,7 +240,9 @@ func (s *eventStream) reachedAt(now int64) int64 {
 // advance lets the log's time pass until now, without new rows.
 func (s *eventStream) advance(now int64) {
 	settled, samples := s.silentTimeAt(now)
-	s.reached, s.silentTime, s.samples = s.reachedAt(now), settled, s.samples[samples:]
+	s.reached = s.reachedAt(now)
+	s.silentTime = settled
+	s.samples = s.samples[samples:]
 }
 
 // watermarkFor returns the watermark of a stream that has reached an event time: that time minus the stream's delay, but not beyond an
@@ -262,7 +265,9 @@ func (s *eventStream) inMicros(time int64) int64 {
 // observeAppend reads the event times of one part of an append, and returns how many are behind watermark. A row that is more than maxFuture ahead does
 // not end the silence of its partition, which could otherwise hold the watermark for years.
 func (s *eventStream) observeAppend(a Append, watermark int64) (late int64) {
-	times, plausible, newest := s.rows.Rows.Column(s.column), a.Time.UnixMicro()+s.rules.maxFuture, op.Before
+	times := s.rows.Rows.Column(s.column)
+	plausible := a.Time.UnixMicro() + s.rules.maxFuture
+	newest := op.Before
 	end := min(a.End, s.rows.Len())
 	for i := s.rowsObserved; i < end; i++ {
 		t := op.TimeAt(times, i)
@@ -293,7 +298,8 @@ func (s *eventStream) markObserved(a Append) {
 func (s *eventStream) commit(now int64) {
 	for _, t := range s.pendingTimes {
 		if s.countsForAllPartitions(t.partition) {
-			s.overall, s.silentTime = timeProgress{max(s.overall.newest, t.newest), now}, max(s.silentTime, t.newest)
+			s.overall = timeProgress{max(s.overall.newest, t.newest), now}
+			s.silentTime = max(s.silentTime, t.newest)
 			continue
 		}
 		s.forgetWrongClock(t, now)
@@ -367,6 +373,8 @@ func (s *eventStream) initProgress(streams Streams, now int64) {
 		s.floor = streams.floorOf(s.id)
 	}
 	known.overall.activeAt = now
-	s.streamState, s.futureTimes, s.reached = known, nil, max(s.reached, s.announced)
+	s.streamState = known
+	s.futureTimes = nil
+	s.reached = max(s.reached, s.announced)
 	s.recent = append(s.recent[:0], s.overall)
 }

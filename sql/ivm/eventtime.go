@@ -198,7 +198,8 @@ func (t *eventTimes) awaiting(n plan.Node, e expr.Expr, other *frontier) eventTi
 	}
 	for i, base := range t.bases {
 		if gap, near := base.gaps[awaited.base]; near || i == awaited.base {
-			out.bases[i].frontier, out.bases[i].loose = leastOf(base.frontier, other.withLag(ahead+gap)), base.loose
+			out.bases[i].frontier = leastOf(base.frontier, other.withLag(ahead+gap))
+			out.bases[i].loose = base.loose
 		}
 	}
 	return out
@@ -285,7 +286,10 @@ func (t *eventTimes) addGap(earlier, later int, gap int64) {
 	for i, base := range t.bases {
 		before, near := base.gaps[earlier]
 		for other, after := range beyond {
-			if old, known := base.gaps[other]; (near || i == earlier) && other != i && (!known || before+gap+after < old) {
+			precedes := near || i == earlier
+			old, known := base.gaps[other]
+			isTighter := !known || before+gap+after < old
+			if precedes && other != i && isTighter {
 				base.gaps[other] = before + gap + after
 			}
 		}

@@ -60,8 +60,8 @@ func (s *nodeOutput) withNaming(cols []plan.Column) *nodeOutput {
 }
 
 // namingOf returns the naming for records that have only the columns some of cols, in that order.
-func namingOf(cols []plan.Column, hasExpired []int) (n naming) {
-	for place, col := range hasExpired {
+func namingOf(cols []plan.Column, selected []int) (n naming) {
+	for place, col := range selected {
 		if cols[col].Name != rows.IDColumn && len(n) < maxNamed {
 			n = append(n, namedColumn{plan.Column{Name: nameOf(cols[col]), Type: cols[col].Type}, place})
 		}

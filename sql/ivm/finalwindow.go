@@ -69,7 +69,9 @@ func (d *deriver) finalWindow(n *plan.Window) *finalWindow {
 	}
 	time, _ := in.find(n.Input, w.time)
 	window, _ := in.find(n.Input, whole.time)
-	if w.following > 0 || w.followingRows > 0 || w.unboundedFunc != "" || window.base != time.base || columnOf(time.lowerBound) != 0 {
+	looksAhead := w.following > 0 || w.followingRows > 0
+	isWindowOfOrderTime := window.base == time.base && columnOf(time.lowerBound) == 0
+	if looksAhead || w.unboundedFunc != "" || !isWindowOfOrderTime {
 		return whole
 	}
 	w.partitionWindow = window.lowerBound
@@ -162,11 +164,14 @@ func (c *compiler) compileFinalWindow(n *plan.Window, w *finalWindow, need map[i
 	}
 	var names []string
 	for i, call := range n.Calls {
-		call.PartitionBy, names = nil, append(names, call.Func.Name)
+		call.PartitionBy = nil
+		names = append(names, call.Func.Name)
 		read = columnsOf(read, plan.Exprs(&plan.Window{Calls: []plan.WindowCall{call}})...)
 		r := runningOf(&call)
 		if r == nil || w.awaitsWholePartition {
-			part.Calls, part.Cols, m.framedColumns = append(part.Calls, call), append(part.Cols, n.Cols[width+i]), append(m.framedColumns, width+i)
+			part.Calls = append(part.Calls, call)
+			part.Cols = append(part.Cols, n.Cols[width+i])
+			m.framedColumns = append(m.framedColumns, width+i)
 			continue
 		}
 		if err := r.compile(width+i, q.carryWidth); err != nil {
@@ -177,9 +182,11 @@ func (c *compiler) compileFinalWindow(n *plan.Window, w *finalWindow, need map[i
 		if need[width+i] {
 			q.eventLifetime = op.Never
 		}
-		m.running, q.carryWidth = append(m.running, r), q.carryWidth+len(r.updates)
+		m.running = append(m.running, r)
+		q.carryWidth = q.carryWidth + len(r.updates)
 	}
-	part.Input, q.read = m.framed.addInput(n.Input.Columns(), read), read
+	part.Input = m.framed.addInput(n.Input.Columns(), read)
+	q.read = read
 	if len(part.Calls) > 0 {
 		if _, err := m.framed.prepare(part, nil); err != nil {
 			return nil, err
@@ -351,8 +358,11 @@ func (m *windowMachine) endOfPeers(env *expr.Ctx, rows []row.Row, start int) (in
 				return 0, err
 			}
 			b, err := k.value(env, rows[end])
-			if err != nil || a.IsNull() != b.IsNull() || !a.IsNull() && row.CompareTyped(k.typ, a, b) != 0 {
+			if err != nil || a.IsNull() != b.IsNull() {
 				return end, err
+			}
+			if !a.IsNull() && row.CompareTyped(k.typ, a, b) != 0 {
+				return end, nil
 			}
 		}
 	}

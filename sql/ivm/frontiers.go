@@ -54,7 +54,9 @@ func (c *watermarkTracker) trackFrontier(f *frontier) (_ *frontierValue, err err
 	if least != nil && err == nil {
 		g.lowerBound, err = compileMonotonic(least, c.zone)
 	}
-	g.index, c.frontiers, c.valuesByFrontier[f] = len(c.frontiers), append(c.frontiers, g), g
+	g.index = len(c.frontiers)
+	c.frontiers = append(c.frontiers, g)
+	c.valuesByFrontier[f] = g
 	return g, err
 }
 

@@ -21,17 +21,21 @@ func (r *resumer) noteGaps() error {
 		h.resumedAt, h.inexactChanges = r.stored.resumedAt, r.stored.inexactChanges
 	}
 	mayBeLate, err := r.mayHaveMissedLateRows()
-	if r.Lost || mayBeLate || r.Interrupted && r.hasMissed() && len(t.lookupStreams) > 0 {
+	missedLookups := r.Interrupted && r.hasMissed() && len(t.lookupStreams) > 0
+	if r.Lost || mayBeLate || missedLookups {
 		h.resumedAt = r.now
 	}
 	wasHeld := slices.ContainsFunc(r.stored.streams, func(s *eventStream) bool { return s.earliestFailure != op.Never })
-	lacksFailed := r.Failing && (len(r.pendingFailures) > 0 || len(r.Failed) == 0 && !wasHeld)
+	recordedNoFailure := len(r.Failed) == 0 && !wasHeld
+	lacksFailed := r.Failing && (len(r.pendingFailures) > 0 || recordedNoFailure)
 	looksUpAgain := len(t.lookupStreams) > 0 && (!t.isRowByRow || r.Failing)
 	// The view of an earlier release has not recorded which events were late.
 	dependsOnLate := t.finalWatermarks != nil && (t.eventLifetime > 0 || r.watermarks.hasSessions())
 	countsLate := dependsOnLate && r.stored.lateRows > 0 && r.stored.end.number == 0
-	isInexact := lacksFailed || looksUpAgain || countsLate || r.hasEmittedLate && r.IsAwaited || r.lacksOpenRows()
-	if r.IfInexact != nil && (isInexact || dependsOnLate && r.lacksLatePoints) {
+	isLateForReader := r.hasEmittedLate && r.IsAwaited
+	isInexact := lacksFailed || looksUpAgain || countsLate || isLateForReader || r.lacksOpenRows()
+	mayCountLate := dependsOnLate && r.lacksLatePoints
+	if r.IfInexact != nil && (isInexact || mayCountLate) {
 		return r.IfInexact
 	}
 	if isInexact {

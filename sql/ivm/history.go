@@ -74,7 +74,8 @@ func newHistory(p *Program) *history {
 	}
 	h.merger = newMerger(h.continuation, p)
 	if h.shape == finalRows {
-		h.floors, h.hasClosingWindows = slices.Repeat([]int64{op.Before}, len(h.keys)), len(p.timed.finalWatermarks.awaited) > 0
+		h.floors = slices.Repeat([]int64{op.Before}, len(h.keys))
+		h.hasClosingWindows = len(p.timed.finalWatermarks.awaited) > 0
 	}
 	return h
 }
@@ -144,7 +145,8 @@ func (p *Program) Lacks(expiry Expiry) bool {
 // row to Keep, and calls Kept and Fill. gap is the log's time if the view has missed ticks, and zero otherwise.
 func (p *Program) Continue(expiry Expiry, gap time.Time) error {
 	h := newHistory(p)
-	p.timed.history, h.lacksInput = h, func(row.Row) bool { return true }
+	p.timed.history = h
+	h.lacksInput = func(row.Row) bool { return true }
 	if !gap.IsZero() {
 		h.resumedAt = gap.UnixMicro()
 	}
@@ -334,7 +336,11 @@ func (t *timedCircuit) takeHeld(last processors.Batch) (processors.Batch, error)
 // It takes ownership of b.
 func (t *timedCircuit) mergeWithHistory(b processors.Batch, err error) (processors.Batch, error) {
 	h := t.history
-	if h == nil || err != nil || h.rows.isEmpty() && (!h.hasClosingWindows || len(h.keys) == 0) {
+	if h == nil || err != nil {
+		return b, err
+	}
+	hasWindowFloors := h.hasClosingWindows && len(h.keys) > 0
+	if h.rows.isEmpty() && !hasWindowFloors {
 		return b, err
 	}
 	if h.shape == finalRows {

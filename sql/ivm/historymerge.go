@@ -88,7 +88,10 @@ func (c *continuation) ruleOf(column int) mergeRule {
 	case "max", "bool_or":
 		return extremeRule(column, 1, []int{column}, []row.Type{t})
 	case "first", "last":
-		sign, bound := map[string]int{"first": -1, "last": 1}[name], map[string]string{"first": "min", "last": "max"}[name]
+		sign, bound := -1, "min"
+		if name == "last" {
+			sign, bound = 1, "max"
+		}
 		at := slices.IndexFunc(c.columns, func(e expr.Expr) bool {
 			time := c.plainCall(e)
 			return time != nil && time.Func.Name == bound && plan.Same(time.Args[0], call.Args[1]) && describe(time.Filter) == describe(call.Filter)
@@ -137,7 +140,8 @@ func extremeRule(column, sign int, by []int, types []row.Type) mergeRule {
 		if beats(now, stored) {
 			return now[column], nil
 		}
-		if !old[column].IsNull() && !beats(stored, old) && (now[column].IsNull() || beats(old, now)) {
+		mayHaveBeenExtreme := !old[column].IsNull() && !beats(stored, old)
+		if mayHaveBeenExtreme && (now[column].IsNull() || beats(old, now)) {
 			return stored[column], errRetracted
 		}
 		return stored[column], nil

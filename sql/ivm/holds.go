@@ -55,7 +55,8 @@ func (s *eventStream) noteTxn(a Append) {
 		if !s.countsForAllPartitions(a.Partition) {
 			newest = s.partition(a.Partition).newest
 		}
-		i, s.openTxns = len(s.openTxns), append(s.openTxns, openTxn{partition: int64(a.Partition), producer: a.Producer, timeProgress: timeProgress{newest: newest}})
+		i = len(s.openTxns)
+		s.openTxns = append(s.openTxns, openTxn{partition: int64(a.Partition), producer: a.Producer, timeProgress: timeProgress{newest: newest}})
 	}
 	s.openTxns[i].activeAt, s.openTxns[i].ends = now, a.Txn != TxnWrites
 	if a.Txn == TxnAborts && s.overall.newest != op.Before { // the producer is about to send the records again
@@ -103,7 +104,9 @@ func (s *eventStream) discountOutage(from, to int64) {
 // is not. The wrong time would otherwise become the watermark when the other partitions pause.
 func (s *eventStream) forgetWrongClock(t partitionTime, now int64) {
 	p, present := s.partition(t.partition), now+clockTolerance
-	if s.rules.isLegacy() || t.newest == op.Before || t.newest > present || p.newest <= present+s.delay {
+	isPlausible := t.newest != op.Before && t.newest <= present
+	wasInFuture := p.newest > present+s.delay
+	if s.rules.isLegacy() || !isPlausible || !wasInFuture {
 		return
 	}
 	p.newest, s.overall.newest = t.newest, op.Before

@@ -34,7 +34,12 @@ func (d *deriver) joinBounds(n *plan.Join) (bounds [2]*joinBound) {
 	p, inputs, width := partsOf(n), n.Inputs(), len(n.Left.Columns())
 	offer := func(side int, b joinBound) {
 		other := inputs[1-side]
-		covered := d.streamSemantics && d.propertiesOf(other).hasStrictFrontier(other, b.otherTime) || !d.streamSemantics && hasLegacyWatermark(other, b.otherTime)
+		var covered bool
+		if d.streamSemantics {
+			covered = d.propertiesOf(other).hasStrictFrontier(other, b.otherTime)
+		} else {
+			covered = hasLegacyWatermark(other, b.otherTime)
+		}
 		if covered && (bounds[side] == nil || b.slack < bounds[side].slack) {
 			bounds[side] = &b
 		}
@@ -47,7 +52,8 @@ func (d *deriver) joinBounds(n *plan.Join) (bounds [2]*joinBound) {
 	}
 	for _, cond := range expr.Conjuncts(p.cond) {
 		low, high, slack := timeComparison(cond)
-		if low == nil || low.Index < width == (high.Index < width) {
+		comparesSides := low != nil && (low.Index < width) != (high.Index < width)
+		if !comparesSides {
 			continue
 		}
 		if high.Index < width {
@@ -92,7 +98,8 @@ func timeComparison(cond expr.Expr) (low, high *expr.Column, slack int64) {
 			return ok
 		case *expr.Call:
 			plus := e.Func.Name == "+"
-			return len(e.Args) == 2 && (plus || e.Func.Name == "-") && add(e.Args[0], positive) && add(e.Args[1], positive == plus)
+			isSumOrDifference := len(e.Args) == 2 && (plus || e.Func.Name == "-")
+			return isSumOrDifference && add(e.Args[0], positive) && add(e.Args[1], positive == plus)
 		}
 		return false
 	}
@@ -129,7 +136,8 @@ func (c *compiler) wrapExpiringJoin(n *plan.Join, j *op.Join, sides [2]*nodeOutp
 		if err != nil {
 			return nil, err
 		}
-		x.Watermark, c.timed.eventLifetime = &g.Watermark, addSaturating(c.timed.eventLifetime, max(b.slack, 0))
+		x.Watermark = &g.Watermark
+		c.timed.eventLifetime = addSaturating(c.timed.eventLifetime, max(b.slack, 0))
 		w.addDueCheck(g, func(watermark int64) bool { return expiring.Due(side, watermark) })
 	}
 	return expiring, nil
@@ -191,7 +199,9 @@ func (c *compiler) waitingJoin(n *plan.Join, need map[int]bool) (*nodeOutput, er
 	columns := sortedColumns(need)
 	exprs, names, at := make([]expr.Expr, len(columns)), make([]string, len(columns)), map[int]int{}
 	for i, column := range columns {
-		exprs[i], names[i], at[column] = withType(rest.column(rest.columnIndex[column]), n.Cols[column].Type), n.Cols[column].Name, i
+		exprs[i] = withType(rest.column(rest.columnIndex[column]), n.Cols[column].Type)
+		names[i] = n.Cols[column].Name
+		at[column] = i
 	}
 	out, err := c.project(rest, exprs, names)
 	if err != nil {

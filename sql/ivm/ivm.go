@@ -218,7 +218,9 @@ func compileIncremental(ctx context.Context, node plan.Node, o Options) (*Progra
 	c := &compiler{ctx: ctx, derived: newDeriver(o), bindings: map[*plan.Binding]*nodeOutput{}, sessionChecks: map[plan.Node][]expr.Expr{},
 		timed: &timedCircuit{zone: o.Zone, watermarks: newWatermarkTracker(o.Zone), arrivals: o.Arrivals}}
 	c.timed.watermarks.view, c.timed.watermarks.isSharded = o.View, o.SharedTime
-	c.graph.Variant, c.legacy, c.stopsEarly = o.variant(), o.legacy, hasUnsortedLimit(node)
+	c.graph.Variant = o.variant()
+	c.legacy = o.legacy
+	c.stopsEarly = hasUnsortedLimit(node)
 	node = inOnePass(pushFunctions(node, o.corrections()))
 	if o.Final && c.derived.watermarkSemantics {
 		node = c.derived.inTimeOrder(plan.Rewrite(node, withLocalTimes))
@@ -255,7 +257,8 @@ func compileIncremental(ctx context.Context, node plan.Node, o Options) (*Progra
 	}
 	p.Selections = c.completeSelections()
 	p.Inputs = slices.DeleteFunc(c.inputs, func(in Input) bool { return in.Relation == clock.ID })
-	p.Restless, p.Unbounded = len(p.Inputs) < len(c.inputs), warningsOf(node, o, nil)
+	p.Restless = len(p.Inputs) < len(c.inputs)
+	p.Unbounded = warningsOf(node, o, nil)
 	if t := c.timed.tier; t != nil {
 		p.unboundedRetained = warningsOf(node, o, t.node)
 	}
@@ -270,7 +273,8 @@ func compileIncremental(ctx context.Context, node plan.Node, o Options) (*Progra
 // the view passes on to its readers.
 func (c *compiler) completeWatermarks(node plan.Node, top *properties) (columns []int, err error) {
 	w := c.timed.watermarks
-	if c.derived.final && len(w.frontiers) == 0 && (c.derived.streamSemantics || len(w.streams) == 0) {
+	hasLegacyWindows := !c.derived.streamSemantics && len(w.streams) > 0
+	if c.derived.final && len(w.frontiers) == 0 && !hasLegacyWindows {
 		return nil, errNothingFinal(node, top)
 	}
 	if c.derived.streamSemantics {

@@ -62,7 +62,8 @@ func keptInputs(node plan.Node, of *tier) (kept []*keptInput) {
 	}
 	for _, s := range scans {
 		if !done[s.Relation.ID] {
-			done[s.Relation.ID], kept = true, append(kept, &keptInput{relation: s.Relation, floor: op.Before})
+			done[s.Relation.ID] = true
+			kept = append(kept, &keptInput{relation: s.Relation, floor: op.Before})
 		}
 	}
 	return kept
@@ -219,15 +220,24 @@ func (t *timedCircuit) retractHidden(ctx context.Context, take func(processors.B
 func Preserves(view *catalog.Relation, snap *catalog.Snapshot, programOf func(*catalog.Relation) *Program) *catalog.Relation {
 	for _, id := range view.DependsOn {
 		in, ok := snap.ByID(id)
-		if ok && view.Temporal && (in.Kind != catalog.View && !in.OnlyAdds() || readsLateRows(programOf(view), id)) {
+		if !ok {
+			continue
+		}
+		hasMutableRows := in.Kind != catalog.View && !in.OnlyAdds()
+		if view.Temporal && (hasMutableRows || readsLateRows(programOf(view), id)) {
 			return in
 		}
-		if !ok || !in.Expires() {
+		if !in.Expires() {
 			continue
 		}
 		// Rows that expire from an input view arrive as deletes, unless this view Keeps them. A view of class Recompute reads only the
 		// remaining rows, so it preserves nothing either.
-		if p := programOf(view); p != nil && (p.Keeps(id) || in.OnlyAdds() && p.Class != Recompute && feedsWindows(view, snap, programOf)) {
+		p := programOf(view)
+		if p == nil {
+			continue
+		}
+		retainsEvents := in.OnlyAdds() && p.Class != Recompute
+		if p.Keeps(id) || (retainsEvents && feedsWindows(view, snap, programOf)) {
 			return in
 		}
 	}
@@ -238,7 +248,9 @@ func Preserves(view *catalog.Relation, snap *catalog.Snapshot, programOf func(*c
 func feedsWindows(view *catalog.Relation, snap *catalog.Snapshot, programOf func(*catalog.Relation) *Program) bool {
 	views := []*catalog.Relation{view}
 	for i := 0; i < len(views); i++ {
-		if p := programOf(views[i]); p != nil && p.Windowed() || slices.ContainsFunc(views[i].Columns, func(c catalog.Column) bool { return c.Partial != nil }) {
+		p := programOf(views[i])
+		hasWindows := p != nil && p.Windowed()
+		if hasWindows || slices.ContainsFunc(views[i].Columns, func(c catalog.Column) bool { return c.Partial != nil }) {
 			return true
 		}
 		for _, v := range snap.Dependents(views[i].ID) {

@@ -152,7 +152,8 @@ func (u *uniqueness) withRanks(groups []expr.Expr, b *rankBound) uniqueness {
 	if b != nil && b.spec.Limit > 1 {
 		key = append(key, len(b.window.Input.Columns()))
 	}
-	if len(key) == 0 || slices.Contains(key, -1) || b != nil && b.spec.Ranking != op.RowNumber {
+	allowsTies := b != nil && b.spec.Ranking != op.RowNumber
+	if len(key) == 0 || slices.Contains(key, -1) || allowsTies {
 		return *u
 	}
 	return uniqueness{keys: append([][]int{key}, u.keys...), shiftedFrom: u.shiftedFrom, notNull: u.notNull}

@@ -128,7 +128,8 @@ func (d *deriver) splitWindows(n *plan.Window) plan.Node {
 // withFinalRowsLeft exchanges the sides of a join of a changing relation, on the left, with rows that a watermark has made final. op.Lookup
 // needs the final rows on the left.
 func (d *deriver) withFinalRowsLeft(n *plan.Join) plan.Node {
-	if n.Lateral || n.Kind != plan.Inner && n.Kind != plan.Right || !d.joinsAsOfEmit(n.Right, n.Left) {
+	canSwap := !n.Lateral && (n.Kind == plan.Inner || n.Kind == plan.Right)
+	if !canSwap || !d.joinsAsOfEmit(n.Right, n.Left) {
 		return n
 	}
 	p, left, right := partsOf(n), len(n.Left.Columns()), len(n.Right.Columns())

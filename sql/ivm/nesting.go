@@ -65,7 +65,8 @@ func nests(fine *timeline, fineZone *time.Location, coarse *timeline, coarseZone
 	for i := range nestingSamples {
 		t := fine.inUnit(firstSample.Add(time.Duration(i) * nestingStride).UnixMicro())
 		first, next := f(t), f(nextChange(f, t))
-		if first.IsNull() || next.IsNull() || first.Kind() != row.KindTimestamp && first.Kind() != row.KindDate {
+		isTimeValue := first.Kind() == row.KindTimestamp || first.Kind() == row.KindDate
+		if first.IsNull() || next.IsNull() || !isTimeValue {
 			return true
 		}
 		merges = merges || row.Equal(g(first.Int()), g(next.Int()))
@@ -73,7 +74,8 @@ func nests(fine *timeline, fineZone *time.Location, coarse *timeline, coarseZone
 		reaching := t + leastStep(func(d int64) bool { v := f(t + d); return v.IsNull() || v.Int() >= bound })
 		if next = f(reaching); bound-first.Int() < longestBucket && !next.IsNull() {
 			early := next.Int() - bound
-			splits = splits || early != 0 && !(coarse.approximate && early == roundedSecond)
+			isAligned := early == 0 || (coarse.approximate && early == roundedSecond)
+			splits = splits || !isAligned
 		}
 	}
 	return !merges || !splits

@@ -31,7 +31,10 @@ const (
 // numericSum compiles sum or avg of numerics that may not fit into 128 bits, such as any product.
 func (g *aggregateCompiler) numericSum(call op.Call, arg row.Type, average bool) {
 	sum := call
-	sum.Kind, sum.Elements, sum.Fold, sum.Result = op.Fold, numericTerms(arg), addTerms, row.ArrowField(row.Column{Type: row.T(row.Numeric)})
+	sum.Kind = op.Fold
+	sum.Elements = numericTerms(arg)
+	sum.Fold = addTerms
+	sum.Result = row.ArrowField(row.Column{Type: row.T(row.Numeric)})
 	g.folds = append(g.folds, "; sum of numerics by limbs")
 	r := aggregateResult{[]int{g.addCall(sum)}, firstColumn}
 	call.Kind = op.Count
@@ -63,7 +66,9 @@ func numericTerms(t row.Type) func(arrow.Array, int, func([]byte, int64)) error 
 		power, limb := unitsPlace*limbDigits+len(whole), int64(0)
 		for _, part := range [][]byte{whole, fraction, []byte("00000")} { // the zeros complete the last limb
 			for _, digit := range part {
-				if power, limb = power-1, limb*10+int64(digit-'0'); power%limbDigits == 0 && limb != 0 {
+				power--
+				limb = limb*10 + int64(digit-'0')
+				if power%limbDigits == 0 && limb != 0 {
 					put(kind, power/limbDigits, limb)
 					limb = 0
 				}

@@ -63,7 +63,9 @@ func soleStream(n plan.Node) *plan.Scan {
 			return soleStream(n.Left)
 		}
 	case *plan.SetOperation:
-		if l, r := soleStream(n.Left), soleStream(n.Right); n.Kind == plan.Union && n.All && l != nil && r != nil && l.Relation.ID == r.Relation.ID {
+		l, r := soleStream(n.Left), soleStream(n.Right)
+		readsOneStream := l != nil && r != nil && l.Relation.ID == r.Relation.ID
+		if n.Kind == plan.Union && n.All && readsOneStream {
 			return l
 		}
 	}

@@ -40,7 +40,9 @@ func (c *compiler) compileWindow(n *plan.Window, need map[int]bool) (*nodeOutput
 			delete(shown, width+i)
 			places[width+i], shown[len(part.Cols)] = len(part.Cols), true
 			call.PartitionBy = nil // it gets one partition at a time
-			part.Calls, part.Cols, names = append(part.Calls, call), append(part.Cols, n.Cols[width+i]), append(names, call.Func.Name)
+			part.Calls = append(part.Calls, call)
+			part.Cols = append(part.Cols, n.Cols[width+i])
+			names = append(names, call.Func.Name)
 		}
 	}
 	read = columnsOf(read, plan.Exprs(part)...)

@@ -177,8 +177,14 @@ func (p *Progress) decode() (st storedTimes, list []latePoint, err error) {
 //   - The second stage of a sharded view deletes its input rows once it has read them.
 //   - A join of an earlier release has a single watermark, which says too little about its streams.
 func (p *Program) Resumable() bool {
-	c := p.timed.watermarks
-	return p.AppendOnly && p.timed.arrivals == nil && (p.options.Semantics >= catalog.StreamSemantics || p.timed.finalWatermarks != nil && len(c.streams) == 1)
+	t := p.timed
+	if !p.AppendOnly || t.arrivals != nil {
+		return false
+	}
+	if p.options.Semantics >= catalog.StreamSemantics {
+		return true
+	}
+	return t.finalWatermarks != nil && len(t.watermarks.streams) == 1
 }
 
 // TakeProgress returns the Progress after the last step. Its Crossings and Failed have only what is new since the last call.
@@ -202,7 +208,10 @@ func (p *Program) Times() []byte {
 		st.resumedAt, st.inexactChanges = t.history.resumedAt, t.history.inexactChanges
 	}
 	if c := t.watermarks; c != nil {
-		st.lateRows, st.firstLatePoint, st.end, st.streams = c.lateRows, c.firstLatePoint, c.currentPoint(), c.streams
+		st.lateRows = c.lateRows
+		st.firstLatePoint = c.firstLatePoint
+		st.end = c.currentPoint()
+		st.streams = c.streams
 	}
 	return encodeWords(st.fields)
 }

@@ -100,7 +100,8 @@ func (d *deriver) derive(n plan.Node) properties {
 		return d.filter(n)
 	case *plan.Project:
 		p := *d.propertiesOf(n.Input)
-		p.uniqueness, p.eventTimes = p.uniqueness.project(n.Exprs, d.streamSemantics), p.eventTimes.project(n.Input, n.Exprs)
+		p.uniqueness = p.uniqueness.project(n.Exprs, d.streamSemantics)
+		p.eventTimes = p.eventTimes.project(n.Input, n.Exprs)
 		return p
 	case *plan.ProjectSet:
 		p := *d.propertiesOf(n.Input)
@@ -148,7 +149,9 @@ func (d *deriver) scan(n *plan.Scan) properties {
 		p.retractReason = string(rel.Kind) + " " + rel.Name
 	}
 	if rel.OnlyAdds() {
-		p.growsWith, p.ordered, p.rowByRow = rel, !rel.Interleaved, !n.Late
+		p.growsWith = rel
+		p.ordered = !rel.Interleaved
+		p.rowByRow = !n.Late
 	}
 	if d.streamSemantics && !n.Late {
 		p.eventTimes = eventTimesOf(n)
@@ -173,7 +176,8 @@ func (d *deriver) topK(input plan.Node, groups []expr.Expr, order []plan.SortKey
 	}
 	// State for the latest or greatest row of each key is bounded by the number of keys, as for GROUP BY. A choice of the earliest row is a
 	// deduplication, whose keys grow with the stream.
-	if len(groups) > 0 && (len(order) == 0 || !order[0].Desc || risesWithTime(input, groups)) {
+	keepsLatest := len(order) > 0 && order[0].Desc
+	if len(groups) > 0 && (!keepsLatest || risesWithTime(input, groups)) {
 		p.growsWith = in.growsWith
 		d.warnOfRows("a choice of the first rows of each key", in.growsWith)
 	}
@@ -189,7 +193,8 @@ func (d *deriver) distinct(n *plan.Distinct) properties {
 		return d.topK(input, n.On, order, nil)
 	}
 	p := *d.propertiesOf(n.Input)
-	p.keys, p.rowByRow = uniqueBy(indexes(len(n.Columns()))).keys, false
+	p.keys = uniqueBy(indexes(len(n.Columns()))).keys
+	p.rowByRow = false
 	d.warnOfRows("DISTINCT", p.growsWith)
 	return p
 }
@@ -199,7 +204,9 @@ func (d *deriver) setOperation(n *plan.SetOperation) properties {
 	p := properties{retractReason: "a set operation", awaitedWatermark: l.awaitedWatermark || r.awaitedWatermark, growsWith: cmp.Or(l.growsWith, r.growsWith)}
 	if n.Kind == plan.Union && n.All {
 		p.delaysAllEvents = l.delaysAllEvents && r.delaysAllEvents
-		p.retractReason, p.rowByRow, p.eventTimes = cmp.Or(l.retractReason, r.retractReason), l.rowByRow && r.rowByRow, unionEventTimes(n, &l.eventTimes, &r.eventTimes)
+		p.retractReason = cmp.Or(l.retractReason, r.retractReason)
+		p.rowByRow = l.rowByRow && r.rowByRow
+		p.eventTimes = unionEventTimes(n, &l.eventTimes, &r.eventTimes)
 		return p
 	}
 	if !n.All {
@@ -254,7 +261,9 @@ func (d *deriver) window(n *plan.Window) properties {
 	}
 	w := d.finalWindow(n)
 	if w == nil {
-		p.retractReason, p.ordered, p.eventTimes = cmp.Or(p.retractReason, "a window function that is not ordered or partitioned by event time"), false, p.withLooseFrontiers()
+		p.retractReason = cmp.Or(p.retractReason, "a window function that is not ordered or partitioned by event time")
+		p.ordered = false
+		p.eventTimes = p.withLooseFrontiers()
 		d.warnOfWindow(n, p.growsWith)
 		return p
 	}
@@ -266,7 +275,8 @@ func (d *deriver) window(n *plan.Window) properties {
 		return p
 	}
 	p.delaysAllEvents = true
-	p.awaitedWatermark, p.ordered = true, w.followingRows == 0 && w.following == 0
+	p.awaitedWatermark = true
+	p.ordered = w.followingRows == 0 && w.following == 0
 	p.eventTimes = p.releasedAt(n.Input, w.time, w.following)
 	if w.followingRows > 0 {
 		p.eventTimes = eventTimes{} // a row may wait for the next row of its partition for any time
@@ -290,7 +300,9 @@ func (d *deriver) join(n *plan.Join) properties {
 	p := properties{retractReason: cmp.Or(l.retractReason, r.retractReason), awaitedWatermark: l.awaitedWatermark || r.awaitedWatermark, growsWith: cmp.Or(l.growsWith, r.growsWith),
 		uniqueness: joinedUniqueness(n, &l.uniqueness, &r.uniqueness, width)}
 	if isTemporalJoin(n) || d.isImplicitLookup(n) {
-		p.retractReason, p.ordered, p.eventTimes = "", l.ordered && r.isKeyCoveredBy(n.RightKeys), l.eventTimes
+		p.retractReason = ""
+		p.ordered = l.ordered && r.isKeyCoveredBy(n.RightKeys)
+		p.eventTimes = l.eventTimes
 		p.rowByRow, p.delaysAllEvents = l.rowByRow, l.delaysAllEvents
 		return p
 	}
@@ -340,7 +352,8 @@ func (d *deriver) asOfJoin(n *optimize.NearestJoin) properties {
 	l, r := d.propertiesOf(n.Left), d.propertiesOf(n.Right)
 	p := properties{awaitedWatermark: l.awaitedWatermark || r.awaitedWatermark, growsWith: cmp.Or(l.growsWith, r.growsWith), uniqueness: l.uniqueness}
 	if !d.joinsAtEventTime(n) {
-		p.retractReason, p.eventTimes = cmp.Or(l.retractReason, r.retractReason, "an as-of join that is not by event times"), l.withLooseFrontiers()
+		p.retractReason = cmp.Or(l.retractReason, r.retractReason, "an as-of join that is not by event times")
+		p.eventTimes = l.withLooseFrontiers()
 		d.warnOfRows("an as-of join", p.growsWith)
 		return p
 	}

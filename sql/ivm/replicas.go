@@ -95,7 +95,9 @@ func (p *Program) Triggers() (streams []delta.RelationID) {
 	if t.readsClock {
 		streams = slices.Clone(t.lookupStreams)
 	}
-	if c := t.finalWatermarks; c != nil && (t.readsClock || slices.ContainsFunc(t.inputs, func(id delta.RelationID) bool { return !c.follows(id &^ watermarksBit) })) {
+	c := t.finalWatermarks
+	lacksWatermark := func(id delta.RelationID) bool { return !c.follows(id &^ watermarksBit) }
+	if c != nil && (t.readsClock || slices.ContainsFunc(t.inputs, lacksWatermark)) {
 		for _, s := range c.streams {
 			streams = append(streams, s.id)
 		}

@@ -91,7 +91,9 @@ func (t *timedCircuit) resume(ctx context.Context, at delta.Position, read circu
 	}
 	r := &resumer{Resumption: *t.resumption, timed: t, watermarks: cmp.Or(t.watermarks, &watermarkTracker{}), at: at, now: t.moment.Now.UnixMicro(), read: t.withHiddenRows(read),
 		stored: stored, watermarkOf: stored.end.watermarksFor(t.streams()), wrongClocks: map[*eventStream]int64{}}
-	t.resumption, t.meter, t.now = nil, processors.MeterOf(ctx), r.now
+	t.resumption = nil
+	t.meter = processors.MeterOf(ctx)
+	t.now = r.now
 	if stored.clock != op.Before && !r.Replicated { // members have taken their last steps at different times
 		t.now = stored.clock
 	}
@@ -103,7 +105,9 @@ func (t *timedCircuit) resume(ctx context.Context, at delta.Position, read circu
 	if r.Failing {
 		r.pendingFailures = maps.Clone(r.Failed)
 	}
-	r.watermarks.lateRows, r.watermarks.nextLatePoint, r.watermarks.firstLatePoint = stored.lateRows, stored.end.number, stored.firstLatePoint
+	r.watermarks.lateRows = stored.lateRows
+	r.watermarks.nextLatePoint = stored.end.number
+	r.watermarks.firstLatePoint = stored.firstLatePoint
 	isEvents := func(id delta.RelationID) bool {
 		return slices.ContainsFunc(t.eventInputs, func(rel *catalog.Relation) bool { return rel.ID == id })
 	}
@@ -179,13 +183,17 @@ func (r *resumer) restore(s *eventStream) error {
 	if i >= 0 {
 		s.consumed = r.stored.end.inputs[i].rowsRead
 	}
-	if i < 0 || !r.Repeats && max(r.stored.streams[i].overall.newest, r.watermarkOf(s)) > s.maxPlausibleTime(r.now) {
+	isNew := i < 0
+	isImplausible := !isNew && !r.Repeats && max(r.stored.streams[i].overall.newest, r.watermarkOf(s)) > s.maxPlausibleTime(r.now)
+	if isNew || isImplausible {
 		s.initProgress(r.watermarks.initialProgress, r.now)
 		s.advance(r.now)
 		return r.findWrongClock(s)
 	}
 	was := r.stored.streams[i]
-	s.streamState, s.reached, s.futureTimes = was.streamState, max(was.reached, s.announced), nil
+	s.streamState = was.streamState
+	s.reached = max(was.reached, s.announced)
+	s.futureTimes = nil
 	known, incomplete := r.watermarks.initialProgress.decode(s.id)
 	switch {
 	case r.Repeats:

@@ -37,7 +37,11 @@ type peerReader struct {
 // runningFunctions returns the running functions for the calls. It returns nil if one call is not a running function, or if recomputing a few
 // rows around each change is enough for all calls.
 func (d *deriver) runningFunctions(calls []plan.WindowCall) (functions []*runningFunction) {
-	if !d.hasOrderedOperators || len(calls[0].OrderBy) == 0 && calls[0].Func.Name != "row_number" || rowMargin(calls) != op.WholeGroup {
+	if !d.hasOrderedOperators {
+		return nil
+	}
+	hasOrder := len(calls[0].OrderBy) > 0 || calls[0].Func.Name == "row_number"
+	if !hasOrder || rowMargin(calls) != op.WholeGroup {
 		return nil
 	}
 	for i := range calls {
@@ -141,7 +145,9 @@ func (c *compiler) addRunningOperator(out *nodeOutput, functions []*runningFunct
 			return err
 		}
 		name := r.call.Func.Name
-		w.in.types, w.carryWidth, names = append(slices.Clip(w.in.types), r.call.Typ), w.carryWidth+len(r.updates), append(names, name)
+		w.in.types = append(slices.Clip(w.in.types), r.call.Typ)
+		w.carryWidth = w.carryWidth + len(r.updates)
+		names = append(names, name)
 		spec.ByPeers = spec.ByPeers || r.byPeers || name == "rank" || name == "dense_rank"
 	}
 	operator, err := op.NewRunning(spec)
@@ -159,7 +165,9 @@ func (w *runningWindow) run(ctx context.Context, runs *op.Runs) (_ arrow.Record,
 	b := row.NewBuilder(nil, w.sub.output)
 	defer b.Release()
 	env := w.timed.exprContext()
-	carry, shown, next := make(row.Row, w.carryWidth), make(row.Row, len(w.sub.outputColumns)), runs.Start
+	carry := make(row.Row, w.carryWidth)
+	shown := make(row.Row, len(w.sub.outputColumns))
+	next := runs.Start
 	for i := range runs.Blocks {
 		block := &runs.Blocks[i]
 		if !block.Continues {

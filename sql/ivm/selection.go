@@ -93,7 +93,8 @@ func matchConstComparison(cond expr.Expr, operators ...string) (column int, valu
 	}
 	left, right := call.Args[0].Type().OID, call.Args[1].Type().OID
 	both := func(types ...row.OID) bool { return slices.Contains(types, left) && slices.Contains(types, right) }
-	if !both(row.Int2, row.Int4, row.Int8) && !both(row.Text) || call.Func != expr.Lookup(call.Func.Name, left, right) {
+	isIntegerOrText := both(row.Int2, row.Int4, row.Int8) || both(row.Text)
+	if !isIntegerOrText || call.Func != expr.Lookup(call.Func.Name, left, right) {
 		return 0, value, false
 	}
 	for i, arg := range call.Args {
@@ -112,6 +113,7 @@ func matchConstComparison(cond expr.Expr, operators ...string) (column int, valu
 func (c *compiler) completeSelections() []Selection {
 	return slices.DeleteFunc(c.selections, func(s Selection) bool {
 		kept := c.timed.keptInput(s.Relation)
-		return c.graph.Scans(s.Relation) > 1 || c.timed.watermarks != nil || kept != nil && kept.isView()
+		readsHiddenRows := kept != nil && kept.isView()
+		return c.graph.Scans(s.Relation) > 1 || c.timed.watermarks != nil || readsHiddenRows
 	})
 }

@@ -148,7 +148,8 @@ func (c *compiler) addSequence(s *nodeOutput, q machineSpec, spec op.SequenceSpe
 		return nil, err
 	}
 	c.timed.watermarks.addDueCheck(g, operator.Due)
-	c.timed.hasSequence, c.timed.eventLifetime = true, addSaturating(c.timed.eventLifetime, q.eventLifetime)
+	c.timed.hasSequence = true
+	c.timed.eventLifetime = addSaturating(c.timed.eventLifetime, q.eventLifetime)
 	w := watermarkWait{kind: "in order", frontier: g}
 	if q.waitsFor != "" {
 		w.kind = q.waitsFor + " by " + describeByName(q.input, q.partitionBy)
@@ -157,7 +158,8 @@ func (c *compiler) addSequence(s *nodeOutput, q machineSpec, spec op.SequenceSpe
 		c.timed.watermarks.waits = append(c.timed.watermarks.waits, w)
 	}
 	label := fmt.Sprintf("in time order of $%d by %v: %s; %s show %v arrival %v", spec.Time, spec.Input.Keys, q.label, describeInputs(spec.Input), m.outputColumns, spec.ByArrival)
-	out.schema, out.wire = row.ArrowSchema(m.schema), c.addFallible(operator, label, namingOf(q.input.Columns(), read), s.wire)
+	out.schema = row.ArrowSchema(m.schema)
+	out.wire = c.addFallible(operator, label, namingOf(q.input.Columns(), read), s.wire)
 	return out, nil
 }
 
@@ -194,7 +196,10 @@ func (m *machine) run(ctx context.Context, groups op.Groups, turns []op.Turn, wa
 	rows := m.in.rowsOf(groups.Rows)
 	for i := range turns {
 		count := len(turns[i].Times)
-		p.Turn, p.rows, p.originalIndexes, rows = &turns[i], rows[:count:count], nil, rows[count:]
+		p.Turn = &turns[i]
+		p.rows = rows[:count:count]
+		p.originalIndexes = nil
+		rows = rows[count:]
 		if p.Err = stopOnRunaway(m.takeTurn(ctx, p)); p.Err != nil && processors.DataError(p.Err) == nil {
 			return nil, nil, p.Err
 		}

@@ -41,7 +41,8 @@ func (p *Program) Partitioned() []*op.Partitioned { return p.graph.Partitioned()
 // HoldsFanOut reports whether the memory of a step grows with the rows that joins and table functions make.
 func (p *Program) HoldsFanOut() bool {
 	t := p.timed
-	return (t.holdsOutput() || t.tier != nil || t.history != nil && t.history.shape != finalRows) && p.graph.FansOut()
+	mergesHistory := t.history != nil && t.history.shape != finalRows
+	return (t.holdsOutput() || t.tier != nil || mergesHistory) && p.graph.FansOut()
 }
 
 // holdsOutput reports whether the graph's output for a step must be kept whole, because the view's change is computed from all of it.

@@ -98,7 +98,10 @@ func (t *timedCircuit) isTierUnchanged(m *Moment) bool {
 	if tier.horizonAt(t.timing, m.Now) != tier.horizon {
 		return false
 	}
-	return tier.horizon == op.Before || !t.moment.isLocalTick() && tier.forgettableBefore(t.keptInput(tier.timeline.relation.ID)) == tier.forgottenBefore
+	if tier.horizon == op.Before { // No bucket has expired.
+		return true
+	}
+	return !t.moment.isLocalTick() && tier.forgettableBefore(t.keptInput(tier.timeline.relation.ID)) == tier.forgottenBefore
 }
 
 // areThresholdsUnchanged reports whether the temporal filters pass the same rows at a time as in the last step, and could compute their limits at

@@ -89,7 +89,8 @@ func (p *subplan) stream(ctx context.Context, in []iter.Seq[arrow.Record], yield
 	if len(in) > 1 {
 		terms = exec.Spill{Limit: terms.Limit}
 	}
-	source, shown := &streamSource{plan: p, records: in, open: map[*streamedRows]bool{}}, make(row.Row, len(p.outputColumns))
+	source := &streamSource{plan: p, records: in, open: map[*streamedRows]bool{}}
+	shown := make(row.Row, len(p.outputColumns))
 	defer source.close()
 	return streamResult(p.output, terms, yield, func(add func(row.Row) error) error {
 		return p.each(ctx, source, terms, func(rows []row.Row) error {

@@ -166,7 +166,8 @@ func (p *Program) Exported() map[int]int64 {
 	if c == nil || len(c.exported) == 0 {
 		return nil
 	}
-	values, byColumn := c.computeFrontiers(func(in *eventStream) int64 { return in.watermark.New }), map[int]int64{}
+	values := c.computeFrontiers(func(in *eventStream) int64 { return in.watermark.New })
+	byColumn := map[int]int64{}
 	for _, e := range c.exported {
 		byColumn[e.column] = values[e.frontier.index]
 	}

@@ -291,7 +291,10 @@ func (c *compiler) project(s *nodeOutput, exprs []expr.Expr, names []string) (*n
 		return nil, err
 	}
 	out := *s
-	out.types, out.schema, out.columnIndex, out.naming = typesOf(exprs), program.Schema(), map[int]int{}, nil
+	out.types = typesOf(exprs)
+	out.schema = program.Schema()
+	out.columnIndex = map[int]int{}
+	out.naming = nil
 	for i := range exprs {
 		out.columnIndex[i] = i
 	}

@@ -124,7 +124,9 @@ func (t *StreamTracker) applyCatalog(snap *catalog.Snapshot, now int64) {
 		if s.rules.maxFuture != maxFuture {
 			s.forgetAfter(s.maxPlausibleTime(now))
 		}
-		t.streams[rel.ID], t.changed, s.isChanged = s, append(t.changed, s), true
+		t.streams[rel.ID] = s
+		t.changed = append(t.changed, s)
+		s.isChanged = true
 		t.last = append(t.last, &StreamProgress{Stream: rel.ID})
 	}
 	slices.SortFunc(t.last, func(a, b *StreamProgress) int { return cmp.Compare(a.Stream, b.Stream) })
@@ -238,7 +240,8 @@ func (t *StreamTracker) Streams() Streams {
 	}
 	for _, s := range t.changed {
 		i, _ := t.last.find(s.id)
-		t.last[i], s.isChanged = &StreamProgress{Stream: s.id, Incomplete: s.incomplete, State: encodeWords(s.streamState.fields)}, false
+		t.last[i] = &StreamProgress{Stream: s.id, Incomplete: s.incomplete, State: encodeWords(s.streamState.fields)}
+		s.isChanged = false
 		if floor := s.floor; floor != op.Before {
 			t.last[i].Floor = &floor
 		}

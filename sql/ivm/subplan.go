@@ -231,7 +231,9 @@ func (c *compiler) addSortKey(s *nodeOutput, keys []int, order []plan.SortKey, k
 
 func orderColumn(s *nodeOutput, order []plan.SortKey) (by keyColumn) {
 	for _, k := range order {
-		by.exprs, by.desc, by.nullsFirst = append(by.exprs, s.remap(k.Expr)), append(by.desc, k.Desc), append(by.nullsFirst, k.NullsFirst)
+		by.exprs = append(by.exprs, s.remap(k.Expr))
+		by.desc = append(by.desc, k.Desc)
+		by.nullsFirst = append(by.nullsFirst, k.NullsFirst)
 	}
 	return by
 }

@@ -127,7 +127,10 @@ func negateWeights(b processors.Batch) processors.Batch {
 
 // selectRows returns the rows of b whose buckets have expired, or, if hidden is false, the other rows.
 func (t *tier) selectRows(b processors.Batch, hidden bool) processors.Batch {
-	return op.Where(b, func(i int) bool { return op.TimeAt(b.Rows.Column(t.column), i) < t.horizon == hidden })
+	return op.Where(b, func(i int) bool {
+		isExpired := op.TimeAt(b.Rows.Column(t.column), i) < t.horizon
+		return isExpired == hidden
+	})
 }
 
 // ExpiresInParts reports whether groups on disk expire at the moment of At. They may not fit into memory together, so the tick must begin
@@ -246,7 +249,8 @@ func (p *Program) Tier() (of delta.RelationID, ok bool) {
 func (p *Program) Expired() (d delta.Delta) {
 	if t := p.timed.tier; t != nil {
 		t.expired = p.timed.filterOwned(t.expired)
-		d, t.expired = delta.Delta{Relation: ExpiredOf(p.graph.View()), Rows: t.expired.Rows, Weights: t.expired.Weights}, processors.Batch{}
+		d = delta.Delta{Relation: ExpiredOf(p.graph.View()), Rows: t.expired.Rows, Weights: t.expired.Weights}
+		t.expired = processors.Batch{}
 	}
 	return d
 }

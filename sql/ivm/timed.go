@@ -176,7 +176,13 @@ func (p *Program) At(m Moment, timing catalog.Timing) {
 // Due reports whether a tick without rows would change the view at a time. It ignores the uses of now() that make a view Restless.
 func (p *Program) Due(now time.Time, running Running) bool {
 	t := p.timed
-	return t.tier != nil && t.hasRowsToExpire(now) || t.finalWatermarks != nil && t.finalWatermarks.isDue(now.UnixMicro(), running) || t.thresholdsDue(now.UnixMicro())
+	if t.tier != nil && t.hasRowsToExpire(now) {
+		return true
+	}
+	if t.finalWatermarks != nil && t.finalWatermarks.isDue(now.UnixMicro(), running) {
+		return true
+	}
+	return t.thresholdsDue(now.UnixMicro())
 }
 
 // Inputs implements processors.Circuit.
@@ -218,7 +224,8 @@ func (t *timedCircuit) Step(ctx context.Context, deltas map[delta.RelationID]del
 		inputs[clock.ID], t.now = clockDelta(t.now, now), now
 		defer inputs[clock.ID].Release()
 	}
-	out, step := delta.Delta{Relation: t.View(), From: t.Position(), To: to}, t.stepper(ctx, to)
+	out := delta.Delta{Relation: t.View(), From: t.Position(), To: to}
+	step := t.stepper(ctx, to)
 	for _, k := range t.keptInputs {
 		all, err := k.withExpired(inputs)
 		if err != nil {
@@ -281,7 +288,8 @@ func (t *timedCircuit) fill(ctx context.Context, at delta.Position, read circuit
 	read = t.withHiddenRows(read)
 	defer t.dropHiddenRows()
 	if t.tier != nil {
-		t.tier.horizon, yield = min(t.tier.horizonAt(t.timing, t.moment.Now), t.history.oldest()), t.tier.withoutExpired(yield)
+		t.tier.horizon = min(t.tier.horizonAt(t.timing, t.moment.Now), t.history.oldest())
+		yield = t.tier.withoutExpired(yield)
 	}
 	if t.history != nil {
 		t.history.rows.commit()

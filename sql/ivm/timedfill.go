@@ -71,7 +71,9 @@ func (t *timedCircuit) openStored(id delta.RelationID, columns []int, read circu
 		if s.id != id {
 			continue
 		}
-		in.streams, in.columns, in.rows = append(in.streams, s), slices.Concat(in.columns, s.relation.Key, []int{s.column}), 0
+		in.streams = append(in.streams, s)
+		in.columns = slices.Concat(in.columns, s.relation.Key, []int{s.column})
+		in.rows = 0
 		err := read(id, []int{s.column}, func(b processors.Batch) error {
 			s.observeStored(b.Rows.Column(0), t.now)
 			s.noteStored(b.Rows.Column(0), in.rows)

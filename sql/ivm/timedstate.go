@@ -150,7 +150,8 @@ func (t *timedCircuit) version() byte {
 	if t.history != nil && t.history.rows.cold != nil {
 		return versionWithEvictedRows
 	}
-	if c := t.watermarks; c != nil && (c.keepsProgress || slices.ContainsFunc(c.streams, func(s *eventStream) bool { return !s.rules.isLegacy() })) {
+	tracksTxns := func(s *eventStream) bool { return !s.rules.isLegacy() }
+	if c := t.watermarks; c != nil && (c.keepsProgress || slices.ContainsFunc(c.streams, tracksTxns)) {
 		return timedVersion
 	}
 	return versionWithoutTxns

@@ -91,14 +91,16 @@ func timelineOf(n plan.Node, e expr.Expr) *timeline {
 	if call, ok := e.(*expr.Call); ok && call.Func == expr.HopStarts {
 		t := timelineOf(n, call.Args[0])
 		if t != nil {
-			t.lowerBound, t.bucketed = &expr.Call{Func: firstHop, Args: []expr.Expr{t.lowerBound, call.Args[1], call.Args[2]}, Typ: call.Typ}, true
+			t.lowerBound = &expr.Call{Func: firstHop, Args: []expr.Expr{t.lowerBound, call.Args[1], call.Args[2]}, Typ: call.Typ}
+			t.bucketed = true
 		}
 		return t
 	}
 	if call, ok := e.(*expr.Call); ok && call.Func == expr.CumulateEnds {
 		t := timelineOf(n, call.Args[0])
 		if t != nil {
-			t.lowerBound, t.bucketed = &expr.Call{Func: firstCumulateEnd, Args: []expr.Expr{t.lowerBound, call.Args[1], call.Args[2]}, Typ: call.Typ}, true
+			t.lowerBound = &expr.Call{Func: firstCumulateEnd, Args: []expr.Expr{t.lowerBound, call.Args[1], call.Args[2]}, Typ: call.Typ}
+			t.bucketed = true
 		}
 		return t
 	}

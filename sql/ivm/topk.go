@@ -77,7 +77,9 @@ func (c *compiler) topK(input plan.Node, need map[int]bool, groups []expr.Expr, 
 	if s, spec.Keys, err = c.addGroupKeys(s, groups); err != nil {
 		return nil, err
 	}
-	spec.Order, spec.Show, spec.AppendOnly = sorted.Order, sorted.Columns, in.appendOnly && spec.Offset == 0
+	spec.Order = sorted.Order
+	spec.Show = sorted.Columns
+	spec.AppendOnly = in.appendOnly && spec.Offset == 0
 	t, err := op.NewTopK(s.schema, spec)
 	if err != nil {
 		return nil, err

@@ -52,7 +52,8 @@ func (d *deriver) growthOfAggregate(n *plan.Aggregate, stream *catalog.Relation)
 	case risesWithTime(n.Input, n.Groups) && len(d.closingGroups(n)) > 0:
 		d.warn("a group for each time of stream %q is kept: the watermark bounds them in a view WITH (emit = 'on_window_close')", stream.Name)
 	default:
-		if slices.ContainsFunc(n.Calls, func(c plan.AggregateCall) bool { return c.Distinct || len(c.OrderBy) > 0 && !d.foldsInOrder(n, &c) }) {
+		storesValues := func(c plan.AggregateCall) bool { return c.Distinct || (len(c.OrderBy) > 0 && !d.foldsInOrder(n, &c)) }
+		if slices.ContainsFunc(n.Calls, storesValues) {
 			d.warnOfRows("an aggregate with DISTINCT or ORDER BY", stream)
 		}
 		return nil
@@ -128,7 +129,9 @@ func (d *deriver) warnOfRows(what string, stream *catalog.Relation) {
 
 func watermarkHint(t *timeline) string {
 	column := t.relation.Columns[t.column].Name
-	if _, ok := plan.Watermark(t.relation); ok && t.column == t.relation.EventTime() || slices.Contains(t.relation.EventTimes, t.column) {
+	_, hasWatermark := plan.Watermark(t.relation)
+	isStreamTime := hasWatermark && t.column == t.relation.EventTime()
+	if isStreamTime || slices.Contains(t.relation.EventTimes, t.column) {
 		return fmt.Sprintf("the watermark on %q bounds them in a view WITH (emit = 'on_window_close')", column)
 	}
 	return fmt.Sprintf("a stream WITH (event_time = '%s', watermark = '...') bounds them in a view WITH (emit = 'on_window_close')", column)

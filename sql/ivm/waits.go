@@ -65,7 +65,9 @@ func (c *watermarkTracker) awaitsTime(time int64, watermark func(*eventStream) i
 	return slices.ContainsFunc(c.waits, func(w watermarkWait) bool {
 		// The watermark of overlapping windows is the earliest open one, so it is compared with the event's time too.
 		then := c.computeFrontiers(func(*eventStream) int64 { return addSaturating(time, w.span) })[w.frontier.index]
-		return then >= now[w.frontier.index] || w.kind == byWindow && addSaturating(time, max(w.shift, 0)) >= now[w.frontier.index]
+		firstOpen := now[w.frontier.index]
+		mayOverlap := w.kind == byWindow && addSaturating(time, max(w.shift, 0)) >= firstOpen
+		return then >= firstOpen || mayOverlap
 	})
 }
 

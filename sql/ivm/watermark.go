@@ -93,12 +93,13 @@ func (c *watermarkTracker) addStream(rel *catalog.Relation, column int) *eventSt
 
 // complete is called after the last add, in a view with catalog.StreamSemantics.
 func (c *watermarkTracker) complete(final bool) {
-	staged := false
+	readsView := false
 	for _, s := range c.streams {
 		s.usesOwnWatermark, s.owner = true, c
-		staged, c.hasSeveralRelations = staged || s.isView, c.hasSeveralRelations || s.id != c.streams[0].id
+		readsView = readsView || s.isView
+		c.hasSeveralRelations = c.hasSeveralRelations || s.id != c.streams[0].id
 	}
-	c.dropsLate = final && staged && c.hasSeveralRelations
+	c.dropsLate = final && readsView && c.hasSeveralRelations
 }
 
 // await makes the view's windows wait until s is lag past them.
@@ -139,9 +140,16 @@ func (c *watermarkTracker) currentWatermark() int64 {
 
 // isDue reports whether a tick without rows would give up waiting for a partition, or close something.
 func (c *watermarkTracker) isDue(now int64, running Running) bool {
-	return slices.ContainsFunc(c.streams, func(s *eventStream) bool { return s.minPartitionTime(now) > s.reached }) ||
-		slices.ContainsFunc(c.streams, func(s *eventStream) bool { return s.predictReached(now, running) > s.reached }) &&
-			(slices.ContainsFunc(c.legacyDueChecks, func(has func(int64) bool) bool { return has(now) }) || c.isAnyFrontierDue(now, running))
+	partitionTimesOut := func(s *eventStream) bool { return s.minPartitionTime(now) > s.reached }
+	if slices.ContainsFunc(c.streams, partitionTimesOut) {
+		return true
+	}
+	wouldAdvance := func(s *eventStream) bool { return s.predictReached(now, running) > s.reached }
+	if !slices.ContainsFunc(c.streams, wouldAdvance) {
+		return false
+	}
+	hasLegacyWork := slices.ContainsFunc(c.legacyDueChecks, func(isDue func(int64) bool) bool { return isDue(now) })
+	return hasLegacyWork || c.isAnyFrontierDue(now, running)
 }
 
 // fill begins a backfill: it reads each stream's stored rows to find its newest event time.
@@ -193,7 +201,10 @@ func (c *watermarkTracker) step(m Moment, inputs map[delta.RelationID]delta.Delt
 			c.commit(a.Time.UnixMicro())
 		}
 	}
-	if now := m.Now.UnixMicro(); !m.Partial && !m.Ahead && (!m.isLocalTick() || c.filling || c.hasPendingProgress()) {
+	isCompleteTick := !m.Partial && !m.Ahead
+	mayAdvanceTime := !m.isLocalTick() || c.filling || c.hasPendingProgress()
+	if isCompleteTick && mayAdvanceTime {
+		now := m.Now.UnixMicro()
 		for _, s := range c.streams {
 			if c.filling {
 				s.initProgress(c.initialProgress, now)
