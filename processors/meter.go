@@ -116,7 +116,10 @@ func (m Meter) Reset(taken int) {
 	if s := m.worker; s != nil {
 		s.Lock()
 		defer s.Unlock()
-		taken, s.taken = max(int(m.account.Work())+s.uncharged+taken-s.taken, 0), taken
+		charged := s.taken - s.uncharged
+		ofOtherWorkers := int(m.account.Work()) - charged
+		s.taken = taken
+		taken = max(ofOtherWorkers+taken, 0)
 		s.uncharged = 0
 	}
 	if m.account != nil {

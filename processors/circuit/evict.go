@@ -114,7 +114,12 @@ func (c *Circuit) restore(i int, r *bufio.Reader) error {
 // evictableBytes estimates how much memory evicting a node would free. The state that stayed in memory after the last eviction would only be
 // encoded again, so the result is 0 until the node's state has grown by half.
 func (c *Circuit) evictableBytes(n *node) limit.Bytes {
-	if c.disk.Open == nil || n.evictor() == nil || n.stepping || n.inherited && c.filling || n.memory < n.memoryAfterEviction+n.memoryAfterEviction/2 {
+	if c.disk.Open == nil || n.evictor() == nil {
+		return 0
+	}
+	isInUse := n.stepping || (n.inherited && c.filling)
+	hasGrown := n.memory >= n.memoryAfterEviction+n.memoryAfterEviction/2
+	if isInUse || !hasGrown {
 		return 0
 	}
 	return n.memory - n.memoryAfterEviction

@@ -68,7 +68,9 @@ func (c *Circuit) connectFaults() {
 	for i, n := range c.nodes {
 		if o, ok := n.operator.(op.Fallible); ok {
 			f := o.Faults()
-			f.Step, f.Operator, f.Trace = &c.step, i, func(row int) (op.Origin, bool) { return c.trace(n.inputs[0], c.nodes[i].firstRow+row) }
+			f.Step = &c.step
+			f.Operator = i
+			f.Trace = func(row int) (op.Origin, bool) { return c.trace(n.inputs[0], c.nodes[i].firstRow+row) }
 			f.Locate = func(row int) processors.InputRow { return c.locate(i, row) }
 		}
 	}

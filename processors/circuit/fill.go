@@ -233,7 +233,8 @@ func (f *filler) feed(ctx context.Context, w Wire, in []processors.Batch) error 
 	s, stateful := operator.(processors.Stateful)
 	_, loads := operator.(processors.Loader)
 	monotone, _ := operator.(processors.Monotone)
-	if !stateful || loads || f.nodes[w].multipliesRows() || monotone != nil && monotone.Monotone(0) {
+	isMonotone := monotone != nil && monotone.Monotone(0)
+	if !stateful || loads || f.nodes[w].multipliesRows() || isMonotone {
 		return f.stepInSlices(ctx, w, in)
 	}
 	// A step of this operator may cost as much as its whole state. Its input is therefore collected until there are as many rows as the state
@@ -243,7 +244,9 @@ func (f *filler) feed(ctx context.Context, w Wire, in []processors.Batch) error 
 	}
 	p := f.collectedInput[w]
 	for k, b := range in {
-		p.batches[k], p.rows, p.bytes = append(p.batches[k], b.Retain()), p.rows+b.Len(), p.bytes+b.Bytes()
+		p.batches[k] = append(p.batches[k], b.Retain())
+		p.rows = p.rows + b.Len()
+		p.bytes = p.bytes + b.Bytes()
 	}
 	isFull := f.sizes.Piece > 0 && limit.Bytes(p.bytes) >= collectedPieces*f.sizes.Piece
 	if entries, _ := s.Size(); p.rows < entries && !isFull && !f.isOutputFinal(w) {
@@ -305,7 +308,8 @@ func (f *filler) step(ctx context.Context, w Wire, in []processors.Batch) (_ int
 
 // pushOrHold gives an operator's output to its readers, or holds it back while later input may still retract it.
 func (f *filler) pushOrHold(ctx context.Context, w Wire, out processors.Batch) error {
-	if out.Len() == 0 || f.heldOutput[w] == nil && f.isOutputFinal(w) && !f.takesSeveralSteps[w] {
+	mayBeRetracted := f.heldOutput[w] != nil || !f.isOutputFinal(w) || f.takesSeveralSteps[w]
+	if out.Len() == 0 || !mayBeRetracted {
 		return f.push(ctx, w, out)
 	}
 	if f.heldOutput[w] == nil {

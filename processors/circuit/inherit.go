@@ -64,7 +64,8 @@ func (c *Circuit) signatures() []xxh3.Uint128 {
 		for _, w := range n.inputs {
 			inputs = append(inputs, out[w])
 		}
-		if (!stateful || ok && r.Replays()) && n.loop == 0 && !slices.Contains(inputs, xxh3.Uint128{}) {
+		canReplay := !stateful || (ok && r.Replays())
+		if canReplay && n.loop == 0 && !slices.Contains(inputs, xxh3.Uint128{}) {
 			out[i] = xxh3.HashString128(fmt.Sprintf("%q %T %q %d %v %v", c.variant, n.baseOperator(), n.label, n.relation, n.columns, inputs))
 		}
 	}

@@ -83,12 +83,14 @@ func (c *Circuit) findWaiting(changeOf func(delta.RelationID) Change) []bool {
 		for k, w := range n.inputs {
 			if changes[w] != Unchanged {
 				sides++
-				changes[i], retractsOnInsert = max(changes[i], changes[w]), retractsOnInsert || n.retractsOnInsert(k)
+				changes[i] = max(changes[i], changes[w])
+				retractsOnInsert = retractsOnInsert || n.retractsOnInsert(k)
 			}
 		}
 		switch n.baseOperator().(type) {
 		case *op.Join, *op.Regroup:
-			waits[i] = len(n.inputs) > 1 && (changes[i] == Transient || changes[i] == Retracts && (sides > 1 || retractsOnInsert))
+			orderMatters := changes[i] == Retracts && (sides > 1 || retractsOnInsert)
+			waits[i] = len(n.inputs) > 1 && (changes[i] == Transient || orderMatters)
 		case *op.Expand:
 			// Rows that come straight from an input do not wait: a row that has waited cannot be traced back to its primary key, by which
 			// an error report names it.
@@ -196,7 +198,9 @@ func (s *stepper) sortsSmallChange(n *node, in []processors.Batch) bool {
 	isLarge := n.usesDisk || n.memory > s.sizes.Piece
 	for k, b := range in {
 		sorting, _ := op.SortingOf(n.operator, k)
-		if n.usesDisk && b.Len() > op.FirstSlice || sorting.ByGroup && sorting.Together && b.Len() > oneUpdate && isLarge {
+		wouldBeSliced := n.usesDisk && b.Len() > op.FirstSlice
+		recomputesGroups := sorting.ByGroup && sorting.Together && b.Len() > oneUpdate
+		if wouldBeSliced || (recomputesGroups && isLarge) {
 			return true
 		}
 	}

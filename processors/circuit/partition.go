@@ -47,7 +47,11 @@ func (c *Circuit) sortsInput(n *node) bool {
 func (c *Circuit) partitionLarge() error {
 	for i := range c.nodes {
 		n, pool := &c.nodes[i], c.step.Meter.Pool()
-		if c.sizes.Partition == 0 || n.memory < c.sizes.Partition || n.usesDisk || pool != nil && pool.Used()+n.memory > pool.Size {
+		isLarge := c.sizes.Partition != 0 && n.memory >= c.sizes.Partition
+		if !isLarge || n.usesDisk {
+			continue
+		}
+		if pool != nil && pool.Used()+n.memory > pool.Size {
 			continue
 		}
 		if c.sizes.KeepsOrder && !n.defersOutput() {

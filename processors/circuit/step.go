@@ -227,9 +227,13 @@ func (s *stepper) feed(ctx context.Context, i int, in []processors.Batch, isMain
 		rows, sides = rows+b.Len(), sides+min(b.Len(), 1)
 	}
 	divides := s.readsEvicted(n) && (rows > op.FirstSlice || sides > 1)
-	if s.mustAccumulate(i, isMainPass) || divides && sides > 1 && s.mustAccumulate(i, false) || s.sortsSmallChange(n, in) {
+	// Slices of several inputs pass through the same intermediate states as pieces do, so they wait wherever a piece would.
+	dividesSeveralInputs := divides && sides > 1
+	mustWait := s.mustAccumulate(i, isMainPass) || (dividesSeveralInputs && s.mustAccumulate(i, false))
+	if mustWait || s.sortsSmallChange(n, in) {
 		err := s.accumulate(i, in)
-		if err != nil || !isMainPass || s.accumulated.hasMoreParts && !n.stepsEarly {
+		awaitsMoreParts := s.accumulated.hasMoreParts && !n.stepsEarly
+		if err != nil || !isMainPass || awaitsMoreParts {
 			return processors.Batch{}, err
 		}
 		return processors.Batch{}, s.drain(ctx, i)
@@ -267,7 +271,8 @@ func (s *stepper) stepSide(ctx context.Context, i, side int, all processors.Batc
 		if err != nil {
 			return err
 		}
-		from, size = from+count, n.nextSliceRows(count, n.diskBytesRead-read, pushed+out.Footprint(), int(s.sizes.Piece))
+		from += count
+		size = n.nextSliceRows(count, n.diskBytesRead-read, pushed+out.Footprint(), int(s.sizes.Piece))
 		if err := s.chargeAndPush(ctx, i, out); err != nil {
 			return err
 		}

@@ -256,7 +256,9 @@ func (a *Aggregate) resolveGroups(rec arrow.Record, from, n int, weights []int64
 // extendGroups makes room for the groups that were added to the table.
 func (a *Aggregate) extendGroups() {
 	m := a.groups.IDs()
-	a.words, a.emitted, a.lastTouched = extend(a.words, m*a.stride), extend(a.emitted, m), extend(a.lastTouched, m)
+	a.words = extend(a.words, m*a.stride)
+	a.emitted = extend(a.emitted, m)
+	a.lastTouched = extend(a.lastTouched, m)
 	for i := range a.states {
 		a.states[i].words, a.states[i].stride = a.words, a.stride
 	}

@@ -77,7 +77,7 @@ func (a *AsOf) batch() processors.Batch {
 // changeLeft applies the left side's retractions among changes if retractions is set, and otherwise its insertions.
 func (a *AsOf) changeLeft(g uint32, changes []change, retractions bool) {
 	for i, c := range changes {
-		if c.weight < 0 == retractions {
+		if isRetraction := c.weight < 0; isRetraction == retractions {
 			a.put(c.entry, a.partner(g, c.entry), c.weight)
 			a.inputs[0].apply(g, changes[i:i+1])
 		}
@@ -134,6 +134,8 @@ func (a *AsOf) partner(g uint32, entry []byte) []byte {
 }
 
 func (a *AsOf) put(leftEntry, rightRow []byte, weight int64) {
-	a.lefts, a.rights, a.weights = append(a.lefts, rowOf(leftEntry)), append(a.rights, rightRow), append(a.weights, weight)
+	a.lefts = append(a.lefts, rowOf(leftEntry))
+	a.rights = append(a.rights, rightRow)
+	a.weights = append(a.weights, weight)
 	a.bytes += len(leftEntry) + len(rightRow)
 }

@@ -75,7 +75,10 @@ func (d *Derivations) take(input int, b processors.Batch) processors.Batch {
 			weight = b.Weight(i)
 			words[input] += weight
 		}
-		shown := b2i(words[0] > 0 || words[1] > 0 && weight >= 0)
+		// A retraction removes a derived row even if derivations remain, because they may depend on the row itself.
+		hasBaseRow := words[0] > 0
+		isDerived := words[1] > 0 && weight >= 0
+		shown := b2i(hasBaseRow || isDerived)
 		if shown != words[emittedWord] {
 			out.add(d.encoded.Row(i), shown-words[emittedWord])
 			words[emittedWord] = shown

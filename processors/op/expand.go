@@ -33,7 +33,9 @@ func (e *Expand) Step(ctx context.Context, _ delta.Position, in []processors.Bat
 	var out []processors.Batch
 	defer func() { releaseAll(out) }()
 	meter, overflow := processors.MeterOf(ctx), processors.OverflowOf(ctx)
-	weights, size, total, held := slices.Sorted(maps.Keys(byWeight)), chunkRows, 0, 0
+	weights := slices.Sorted(maps.Keys(byWeight))
+	size := chunkRows
+	total, held := 0, 0 // the rows and the bytes of the output so far
 	if overflow.Take != nil {
 		slices.Reverse(weights) // Insertions come first, so early output never retracts a row before inserting it.
 	}
@@ -56,7 +58,10 @@ func (e *Expand) Step(ctx context.Context, _ delta.Position, in []processors.Bat
 			if w != 1 {
 				b.Weights = slices.Repeat([]int64{w}, b.Len())
 			}
-			rows, out, total, held = rows[n:], append(out, b), total+b.Len(), held+b.Footprint()
+			rows = rows[n:]
+			out = append(out, b)
+			total += b.Len()
+			held += b.Footprint()
 			used := max(b.Footprint(), (meter.Taken()-taken)/2)
 			meter.Reset(taken)
 			if overflow.Take != nil {

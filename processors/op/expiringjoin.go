@@ -136,13 +136,16 @@ func (j *ExpiringJoin) Due(input int, watermark int64) bool {
 // expired rows means reading all rows, so it must not run in every step.
 func (x *Expiry) isWorthSweeping(s *side, limit int64) bool {
 	rows := s.rows.Len()
-	return limit != Before && (rows > x.rowsAfterSweep+x.rowsAfterSweep/2 || rows > 0 && limit > x.medianTime)
+	hasGrown := rows > x.rowsAfterSweep+x.rowsAfterSweep/2
+	isHalfExpired := rows > 0 && limit > x.medianTime
+	return limit != Before && (hasGrown || isHalfExpired)
 }
 
 // sweep removes the rows in memory before a time, and returns the times of the others in order.
 func (x *Expiry) sweep(s *side, limit int64) (left []int64) {
 	_ = inChunks(s.rows.Entries(), func(e uint32) bool { return s.rows.Weight(e) != 0 }, func(entries []uint32) error {
-		key, row := func(i int) []byte { return s.rows.Key(entries[i]) }, func(i int) []byte { return s.rows.Row(entries[i]) }
+		key := func(i int) []byte { return s.rows.Key(entries[i]) }
+		row := func(i int) []byte { return s.rows.Row(entries[i]) }
 		for i, t := range x.timesOf(s, len(entries), key, row) {
 			if t < limit {
 				s.rows.Drop(entries[i])

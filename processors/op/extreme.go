@@ -207,8 +207,11 @@ func (e *extreme) add(s *accumulatorState, groups []uint32, col arrow.Array, fro
 func (e *extreme) replace(root uint32, key []byte) uint32 {
 	old, ok := e.values.First(root, e.scratch[:0])
 	e.scratch = old
-	if ok && (string(key) > string(old)) != e.max || ok && string(key) == string(old) {
-		return root
+	if ok {
+		isGreater := string(key) > string(old)
+		if isGreater != e.max || string(key) == string(old) {
+			return root
+		}
 	}
 	e.values.Clear(root)
 	return e.values.Add(0, key, 1)

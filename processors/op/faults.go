@@ -90,7 +90,9 @@ func (f *Faults) report(fault processors.Fault, identity []byte, cause error) er
 	if f.Step == nil || f.Step.Sink == nil {
 		return cause
 	}
-	fault.Operator, fault.Identity, fault.Err = f.Operator, xxh3.Hash128(identity).Bytes(), processors.DataError(cause)
+	fault.Operator = f.Operator
+	fault.Identity = xxh3.Hash128(identity).Bytes()
+	fault.Err = processors.DataError(cause)
 	return f.Step.Sink(fault)
 }
 

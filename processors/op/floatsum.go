@@ -150,7 +150,9 @@ func storeSum(arena *state.Arena, words []int64, sum *big.Int) {
 		return
 	}
 	b := sum.Bytes()
-	words[0], words[1], words[2] = wideSum, int64(arenaSpan{arena.Add(b), uint32(len(b))}.word()), int64(sum.Sign())
+	words[0] = wideSum
+	words[1] = int64(arenaSpan{arena.Add(b), uint32(len(b))}.word())
+	words[2] = int64(sum.Sign())
 }
 
 func clearSum(arena *state.Arena, words []int64) {

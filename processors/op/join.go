@@ -129,7 +129,8 @@ func NewJoin(left, right *arrow.Schema, spec JoinSpec) (*Join, error) {
 	j.pairSchema = arrow.NewSchema(append([]arrow.Field(nil), fields...), nil)
 	n := len(spec.LeftColumns)
 	for i := range fields {
-		if i < n && j.right.preserved || i >= n && j.left.preserved {
+		isLeft := i < n
+		if (isLeft && j.right.preserved) || (!isLeft && j.left.preserved) {
 			fields[i].Nullable = true
 		}
 	}
@@ -334,8 +335,11 @@ func (j *Join) match(s, other *side, b processors.Batch) error {
 			if w == 0 {
 				continue
 			}
-			j.entries, j.probeRows, j.weights = append(j.entries, e), append(j.probeRows, int32(i)), append(j.weights, w)
-			if j.bytes += own + len(other.rows.Row(e)); len(j.entries) >= chunkRows || j.bytes >= chunkBytes || j.overflows(j.bytes) {
+			j.entries = append(j.entries, e)
+			j.probeRows = append(j.probeRows, int32(i))
+			j.weights = append(j.weights, w)
+			j.bytes += own + len(other.rows.Row(e))
+			if len(j.entries) >= chunkRows || j.bytes >= chunkBytes || j.overflows(j.bytes) {
 				if err := j.flush(s, other, b); err != nil {
 					return err
 				}
@@ -495,7 +499,9 @@ func (j *Join) put(rec arrow.Record, weights []int64) error {
 		weights = nil
 	}
 	b := processors.Batch{Rows: rec, Weights: weights}
-	j.out, j.rows, j.outBytes = append(j.out, b), j.rows+b.Len(), j.outBytes+b.Footprint()
+	j.out = append(j.out, b)
+	j.rows = j.rows + b.Len()
+	j.outBytes = j.outBytes + b.Footprint()
 	taken := j.meter.Taken()
 	err := CheckJoinRows(j.rows)
 	if err == nil {

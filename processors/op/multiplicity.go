@@ -124,7 +124,9 @@ func (m *Multiplicity) add(input int, b processors.Batch, from, n int) {
 // extendRows makes room for the rows that were added to the table.
 func (m *Multiplicity) extendRows() {
 	n := m.rows.IDs()
-	m.counts, m.outputRows, m.lastTouched = extend(m.counts, n*(m.spec.Inputs+1)), extend(m.outputRows, n), extend(m.lastTouched, n)
+	m.counts = extend(m.counts, n*(m.spec.Inputs+1))
+	m.outputRows = extend(m.outputRows, n)
+	m.lastTouched = extend(m.lastTouched, n)
 }
 
 // emit returns the change of the touched rows' multiplicities, retractions first, and removes the rows whose counts are all 0.
@@ -143,7 +145,9 @@ func (m *Multiplicity) emit() processors.Batch {
 		counts := m.counts[int(id)*stride:][:stride]
 		now := m.spec.F(counts[:stride-1])
 		if oldSpellings[id] != nil && counts[stride-1] > 0 {
-			retracted, weights, counts[stride-1] = append(retracted, id), append(weights, -counts[stride-1]), 0
+			retracted = append(retracted, id)
+			weights = append(weights, -counts[stride-1])
+			counts[stride-1] = 0
 		}
 		if d := now - counts[stride-1]; d < 0 {
 			retracted, weights = append(retracted, id), append(weights, d)

@@ -118,7 +118,9 @@ func (c *rowRanges) add(entry []byte, count int64) {
 	if count <= 0 {
 		return
 	}
-	if c.bytes = min(c.bytes+collectedBytes(entry, count)+int(min(count, math.MaxInt32))*c.rowBytes, math.MaxInt/8); c.bytes > c.maxBytes {
+	added := collectedBytes(entry, count) + int(min(count, math.MaxInt32))*c.rowBytes
+	c.bytes = min(c.bytes+added, math.MaxInt/8) // The cap keeps sums of these sizes from overflowing.
+	if c.bytes > c.maxBytes {
 		return
 	}
 	for range count {
@@ -171,7 +173,10 @@ func (r *Regroup) Step(ctx context.Context, _ delta.Position, in []processors.Ba
 // resetRanges discards the collected rows and the output, and sizes the function's input to the memory pool.
 func (r *Regroup) resetRanges(ctx context.Context) {
 	releaseAll(r.out)
-	r.before, r.after, r.rangeGroups, r.out = make([]rowRanges, len(r.inputs)), make([]rowRanges, len(r.inputs)), r.rangeGroups[:0], nil
+	r.before = make([]rowRanges, len(r.inputs))
+	r.after = make([]rowRanges, len(r.inputs))
+	r.rangeGroups = r.rangeGroups[:0]
+	r.out = nil
 	most := math.MaxInt
 	if pool := processors.MeterOf(ctx).Pool(); pool != nil {
 		most = int(pool.Size)
@@ -227,7 +232,8 @@ func (r *Regroup) stepSingleInput(ctx context.Context) error {
 		r.onlyNearbyRows, r.applied = margin != WholeGroup, 0
 		return r.eachChanged(ctx, func(g uint32, changes [][]change) error { return r.stepGroup(ctx, g, changes[0], margin) })
 	}
-	if r.spec.Margin == WholeGroup || len(r.failing) > 0 && slices.ContainsFunc(r.changed, func(g uint32) bool { return r.failing[g] }) {
+	isFailing := func(g uint32) bool { return r.failing[g] }
+	if r.spec.Margin == WholeGroup || (len(r.failing) > 0 && slices.ContainsFunc(r.changed, isFailing)) {
 		return run(WholeGroup)
 	}
 	margin := r.spec.Margin

@@ -153,7 +153,9 @@ func (j *Join) Replay(yield func(processors.Batch) error) error {
 				left, weights = append(left, e), append(weights, l.rows.Weight(e))
 			} else if l.ids[i] != state.None {
 				for p := r.rows.First(l.ids[i]); p != state.None; p = r.rows.Next(p) {
-					left, right, weights = append(left, e), append(right, p), append(weights, l.rows.Weight(e)*r.rows.Weight(p))
+					left = append(left, e)
+					right = append(right, p)
+					weights = append(weights, l.rows.Weight(e)*r.rows.Weight(p))
 					if bytes += len(l.rows.Row(e)) + len(r.rows.Row(p)); bytes >= chunkBytes {
 						if err := flush(); err != nil {
 							return err

@@ -200,7 +200,8 @@ func (r *Running) Step(ctx context.Context, _ delta.Position, in []processors.Ba
 			err = meterOutput(meter, b)
 		}
 		// streamRound passes its output on at once, and may retract rows that are still in out, so out is passed on first.
-		for ; overflow.Take != nil && (held >= overflow.Bytes || large != nil) && len(out) > 0 && err == nil; out = out[1:] {
+		emitsEarly := overflow.Take != nil && (held >= overflow.Bytes || large != nil)
+		for ; emitsEarly && len(out) > 0 && err == nil; out = out[1:] {
 			err = yieldAndRelease(out[0], overflow.Take)
 		}
 		more := false
@@ -312,7 +313,10 @@ func (s *recomputation) isPausedAt(position []byte) bool {
 // mustEndAt reports whether the range to recompute must end at a position: because the previous chunk has stopped there, or because the
 // position follows the last change and the next chunk may continue from it.
 func (s *recomputation) mustEndAt(position []byte) bool {
-	return s.isPausedAt(position) || s.mayPause && len(s.changes) > 0 && bytes.Compare(s.changes[len(s.changes)-1].entry, position) < 0
+	if s.isPausedAt(position) {
+		return true
+	}
+	return s.mayPause && len(s.changes) > 0 && bytes.Compare(s.changes[len(s.changes)-1].entry, position) < 0
 }
 
 func (s *recomputation) covers(entry []byte) bool {
@@ -375,12 +379,16 @@ func (r *Running) collect(s *recomputation, to *encodedRuns, carry []byte, size 
 		if last == nil {
 			starts = append(starts, s.from)
 		} else if !isPeer && len(to.rows)-first >= size {
-			starts, first, to.Blocks = append(starts, position), len(to.rows), append(to.Blocks, Block{Continues: true})
+			starts = append(starts, position)
+			first = len(to.rows)
+			to.Blocks = append(to.Blocks, Block{Continues: true})
 		}
 		for i := range count {
-			to.rows, to.Peers = append(to.rows, rowOf(entry)), append(to.Peers, isPeer || i > 0 && r.spec.ByPeers)
+			to.rows = append(to.rows, rowOf(entry))
+			to.Peers = append(to.Peers, isPeer || i > 0 && r.spec.ByPeers)
 		}
-		to.bytes, last = to.bytes+rowBytes, position
+		to.bytes = to.bytes + rowBytes
+		last = position
 		to.Blocks[len(to.Blocks)-1].End = len(to.rows)
 		return true
 	})

@@ -210,7 +210,9 @@ func (s *Sequence) gather(partitions []uint32, watermark int64, size int, isMinW
 			}
 			return isMinWatermark || !isFull()
 		})
-		r.partitions, r.turns, r.ends = partitions[:i+1], append(r.turns, turn), append(r.ends, len(r.entries))
+		r.partitions = partitions[:i+1]
+		r.turns = append(r.turns, turn)
+		r.ends = append(r.ends, len(r.entries))
 		if isFull() {
 			return r, isMinWatermark
 		}

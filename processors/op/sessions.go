@@ -146,7 +146,8 @@ func (s *Sessions) apply(g uint32, changes []change) (moved []startChange) {
 	slices.Sort(times)
 	for _, t := range slices.Compact(times) {
 		previous := s.timeBefore(s.rows, g, t)
-		starts := (previous == Before || uint64(t-previous) >= uint64(s.spec.Gap)) && s.timeAtOrAfter(s.rows, g, t) == t
+		followsGap := previous == Before || uint64(t-previous) >= uint64(s.spec.Gap)
+		starts := followsGap && s.timeAtOrAfter(s.rows, g, t) == t
 		if was := s.startOf(g, t); starts != (was == t) {
 			moved = append(moved, startChange{t, was})
 		}
@@ -259,7 +260,9 @@ func (s *Sessions) firstEnd(g uint32) int64 {
 
 func (s *Sessions) put(entry []byte, start, weight int64) {
 	if weight != 0 {
-		s.out, s.outStarts, s.outWeights = append(s.out, rowOf(entry)), append(s.outStarts, arrow.Timestamp(start)), append(s.outWeights, weight)
+		s.out = append(s.out, rowOf(entry))
+		s.outStarts = append(s.outStarts, arrow.Timestamp(start))
+		s.outWeights = append(s.outWeights, weight)
 	}
 }
 

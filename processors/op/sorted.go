@@ -308,8 +308,10 @@ func SortingOf(o processors.Operator, input int) (_ Sorting, ok bool) {
 	case *Running:
 		return Sorting{input: o.spec.Input, Together: o.spec.ByPeers, Causal: true, Defers: true}, true
 	case *Regroup:
-		byGroup, byItself := o.spec.Margin == WholeGroup, len(o.spec.Inputs) > 1 && input == 0
-		return Sorting{input: o.spec.Inputs[input], ByGroup: byGroup, Together: byGroup && !byItself || o.spec.Near != nil, Causal: byGroup,
+		byGroup := o.spec.Margin == WholeGroup
+		hasOuterRows := len(o.spec.Inputs) > 1 && input == 0 // A correlated subquery computes each outer row by itself.
+		together := (byGroup && !hasOuterRows) || o.spec.Near != nil
+		return Sorting{input: o.spec.Inputs[input], ByGroup: byGroup, Together: together, Causal: byGroup,
 			Defers: byGroup && !o.spec.NeedsOneBatch}, true
 	case *TopK: // Without groups, it has all rows of its input in one ordered set.
 		return Sorting{input: o.input, OnlyOnDisk: true}, len(o.spec.Keys) == 0 && !o.spec.AppendOnly

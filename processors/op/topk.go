@@ -87,7 +87,9 @@ type leadingRows struct {
 // add takes the next entry in order, and reports whether a later entry can still be within the limit.
 func (l *leadingRows) add(spec *TopKSpec, entry []byte, count int64) bool {
 	skipped := min(l.skip, count)
-	if l.skip, count = l.skip-skipped, count-skipped; count == 0 {
+	l.skip -= skipped
+	count -= skipped
+	if count == 0 {
 		return l.reserve(entry, 1)
 	}
 	switch {

@@ -184,7 +184,9 @@ func (a *Arrangement) FilterEvicted(cursor []byte, most int, keep func(keys, row
 		}
 		both := appendPrefixed(append(make([]byte, 0, len(c.fullKey)+RowPrefix+len(c.name)), c.fullKey...), c.name)
 		keyEnd := len(c.fullKey) - len(c.name)
-		stored, keys, rows = append(stored, both[:len(c.fullKey)]), append(keys, both[keyEnd-len(c.key):keyEnd]), append(rows, both[len(c.fullKey):])
+		stored = append(stored, both[:len(c.fullKey)])
+		keys = append(keys, both[keyEnd-len(c.key):keyEnd])
+		rows = append(rows, both[len(c.fullKey):])
 		size += len(both)
 		return true
 	})
