@@ -202,7 +202,7 @@ func (g *aggregateCompiler) addCall(c op.Call) int {
 	return len(g.calls) - 1
 }
 
-// addColumns adds expressions over the plan's input columns to the input stream, and returns their indexes among that stream's columns.
+// addColumns adds expressions over the plan's input columns to the input, and returns their indexes among its columns.
 func (g *aggregateCompiler) addColumns(es ...expr.Expr) ([]int, error) {
 	local := make([]expr.Expr, len(es))
 	for i, e := range es {
@@ -333,7 +333,7 @@ func fitsInt128Sum(t row.Type) bool {
 
 var extremes = map[string]op.CallKind{"min": op.Min, "max": op.Max}
 
-// castTo returns a result.build that casts the operator's result to the aggregate's type t.
+// castTo returns an aggregateResult.build that casts the operator's result to the aggregate's type t.
 func castTo(t row.Type) func([]expr.Expr) (expr.Expr, error) {
 	return func(cols []expr.Expr) (expr.Expr, error) {
 		if cols[0].Type() == t {
@@ -343,7 +343,7 @@ func castTo(t row.Type) func([]expr.Expr) (expr.Expr, error) {
 	}
 }
 
-// quotient returns a result.build that divides a sum by a count in the given type.
+// quotient returns an aggregateResult.build that divides a sum by a count in the given type.
 func quotient(oid row.OID) func([]expr.Expr) (expr.Expr, error) {
 	return func(cols []expr.Expr) (expr.Expr, error) {
 		div := expr.Lookup("/", oid, oid)

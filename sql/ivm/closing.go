@@ -31,7 +31,7 @@ func (d *deriver) closesGroups(n *plan.Aggregate) bool {
 		staysOpen := func(set []int) bool {
 			return !slices.ContainsFunc(set, func(g int) bool { return slices.Contains(closing, g) })
 		}
-		// Every grouping set needs a column that closes it. Only views with at least catalog.WatermarkSemantics (isolates) close sets.
+		// Every grouping set needs a column that closes it. Only views with at least catalog.WatermarkSemantics close sets.
 		return d.watermarkSemantics && !slices.ContainsFunc(n.Sets, staysOpen)
 	}
 	windowed := len(d.closingGroups(n)) > 0
@@ -76,7 +76,7 @@ func (d *deriver) closingGroups(n *plan.Aggregate) []int {
 	for i, g := range n.Groups {
 		time, ok := in.find(n.Input, g)
 		// Rows can fall behind a loose watermark although no event is late. Such a watermark therefore closes only the first window and
-		// other windows of the same event time, and never a plain (raw) event time.
+		// other windows of the same event time, and never a plain event time.
 		loose := ok && in.bases[time.base].loose
 		hasOtherBase := first >= 0 && time.base != first
 		switch {

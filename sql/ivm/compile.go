@@ -18,7 +18,7 @@ import (
 )
 
 // This file translates plan nodes into the operators of a circuit, from the top of the plan down. Each method compiles its inputs, adds its
-// own operators to the graph, and returns a stream, which describes the wire (the operator's output) that has the node's rows. The parameter
+// own operators to the graph, and returns a nodeOutput, which describes the wire (the operator's output) that has the node's rows. The parameter
 // need is the set of the node's columns that its parent reads; other columns are not computed. Operators get labels, which describe them and
 // make up the plan's hash, so a changed label invalidates existing checkpoints.
 
@@ -230,7 +230,7 @@ func (c *compiler) filter(n *plan.Filter, need map[int]bool) (*nodeOutput, error
 	return c.addFilter(in, in.remap(n.Cond))
 }
 
-// addFilter keeps the rows for which a condition over the stream's columns is true.
+// addFilter keeps the rows for which a condition over the input's columns is true.
 func (c *compiler) addFilter(in *nodeOutput, cond expr.Expr) (*nodeOutput, error) {
 	p, err := c.compileExprs([]expr.Expr{cond}, []string{"cond"}, in)
 	if err != nil {
@@ -284,7 +284,7 @@ func (c *compiler) cte(n *plan.CTEScan) (*nodeOutput, error) {
 	return s, err
 }
 
-// compileAllColumns compiles a node into a stream that has exactly the node's columns, in their order, for operators that compare whole rows.
+// compileAllColumns compiles a node into a nodeOutput that has exactly the node's columns, in their order, for operators that compare whole rows.
 func (c *compiler) compileAllColumns(n plan.Node) (*nodeOutput, error) {
 	s, err := c.compile(n, allColumns(n))
 	if err != nil {
@@ -333,7 +333,7 @@ func (c *compiler) distinct(n *plan.Distinct) (*nodeOutput, error) {
 	return c.multiplicity("distinct", op.Distinct, len(n.Columns()), s)
 }
 
-// multiplicity adds DISTINCT or a set operation over streams with the same cols columns. f computes how often a row is in the result from how
+// multiplicity adds DISTINCT or a set operation over inputs with the same cols columns. f computes how often a row is in the result from how
 // often it is in each input.
 func (c *compiler) multiplicity(name string, f func([]int64) int64, cols int, ins ...*nodeOutput) (*nodeOutput, error) {
 	var keys []int

@@ -34,7 +34,7 @@ type continuation struct {
 	// keys are columns of the view. With the shape groupedRows they identify a group, and with finalRows they are the times by which the
 	// rows are ordered.
 	keys []int
-	// bucket is the column among keys that is a time bucket, or -1 if there is none. line says from which input column that bucket is
+	// bucket is the column among keys that is a time bucket, or -1 if there is none. timeline says from which input column that bucket is
 	// computed.
 	bucket   int
 	timeline *timeline

@@ -8,7 +8,7 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// A stream falls behind the others while a large append is applied to it in the background. The StreamTracker then hands ("lends") that
+// A stream falls behind the others while a large append is applied to it in the background. The StreamTracker then hands that
 // stream to a separate tracker, which processes the stream's ticks in the background too. Meanwhile the stream's entry in Streams is a
 // placeholder, and reading it blocks until the background tracker has filled it in.
 
@@ -49,7 +49,7 @@ func (t *StreamTracker) Defer(snap *catalog.Snapshot, now time.Time, stream delt
 	return &DeferredTick{l, t.now}
 }
 
-// Reclaim takes a stream back if it is lent. All its deferred ticks must have ended.
+// Reclaim takes a stream back if it is deferred. All its deferred ticks must have ended.
 func (t *StreamTracker) Reclaim(stream delta.RelationID) {
 	if l, isDeferred := t.deferred[stream]; isDeferred {
 		t.streams[stream] = l.tracker.streams[stream]

@@ -24,9 +24,9 @@
 //   - The graph is the circuit's network of operators (circuit.Graph), and a wire is the output of one operator.
 //   - A label is the text that describes an operator. The labels make up the plan's hash, and a checkpoint loads only under the same hash.
 //   - A fill is the backfill of an empty circuit from the stored rows of its inputs (Program.Fill).
-//   - A frontier is the watermark of a value inside a plan (eventtime.go), and a gauge is a frontier of a running view (gauges.go).
-//   - A crossing records the watermarks at a point of the input where late rows follow (progress.go).
-//   - "Released" marks behavior of earlier releases, which the views that those releases created must keep (catalog.Semantics).
+//   - A frontier is the watermark of a value inside a plan (eventtime.go), and a frontierValue is its value in a running view (frontiers.go).
+//   - A late point records the watermarks at a point of the input where late rows follow (progress.go).
+//   - "Legacy" marks behavior of earlier releases, which the views that those releases created must keep (catalog.Semantics).
 //   - Times are Unix microseconds, or days for dates. op.Before precedes all times, and op.Never follows them.
 //
 // # View classes

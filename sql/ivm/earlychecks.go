@@ -20,7 +20,7 @@ import (
 // corrections, the event then holds the watermark back until the query is corrected (failedevents.go).
 
 // earlyCheck has expressions over the input of an operator that waits for the watermark. A row fails if an expression in computed fails on
-// it, unless one of the conditions in excuses is true for it.
+// it, unless one of the conditions in exemptions is true for it.
 type earlyCheck struct{ computed, exemptions []expr.Expr }
 
 // noteSessionChecks finds the expressions that an aggregate or window function computes for each event of the session windows below it. It
@@ -116,7 +116,7 @@ func checkOfMatch(n *plan.Match) (check earlyCheck) {
 	return check
 }
 
-// checkEarly adds a check to a stream whose column time waits for a watermark.
+// checkEarly adds a check to a node's output whose column time waits for a watermark.
 func (c *compiler) checkEarly(s *nodeOutput, check earlyCheck, time int, watermark *op.Watermark) (_ *nodeOutput, err error) {
 	if len(check.computed) == 0 || !s.appendOnly || !c.derived.watermarkSemantics {
 		return s, nil

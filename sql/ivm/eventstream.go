@@ -13,10 +13,10 @@ import (
 )
 
 // This file computes how far the event time of one input has advanced, from which its watermark follows. Two clocks are involved: event times
-// come from the rows, and the log's time (now, heard) is the commit time of appends. No wall clock is read, so a replay gives the same
-// watermarks. The patience is the stream's idle_timeout: a partition without rows for that long is silent, and stops holding the watermark
-// back. A view's closer (watermark.go) and the StreamTracker (streams.go) drive each eventStream: see reads the rows of an append, commit
-// applies the append, and advance lets time pass.
+// come from the rows, and the log's time (now, activeAt) is the commit time of appends. No wall clock is read, so a replay gives the same
+// watermarks. The partition timeout is the stream's idle_timeout: a partition without rows for that long is silent, and stops holding the watermark
+// back. A view's watermarkTracker (watermark.go) and the StreamTracker (streams.go) drive each eventStream: observeAppend reads the rows of
+// an append, commit applies the append, and advance lets time pass.
 
 const (
 	// defaultMaxFuture is how far an event's time may be ahead of its commit and still move the watermark. Without a bound one wrong
@@ -25,12 +25,12 @@ const (
 	// defaultPartitionTimeout is how long a silent partition holds the watermark back. It covers the batches that one producer sends to several
 	// partitions at once, and delays a window little.
 	defaultPartitionTimeout = 3 * time.Second
-	// samplesPerTimeout is how many samples of a stream's progress (streamState.marks) are kept per idle timeout. In return for that bound,
+	// samplesPerTimeout is how many samples of a stream's progress (streamState.samples) are kept per idle timeout. In return for that bound,
 	// a silent partition may be waited for longer, by this fraction of the timeout.
 	samplesPerTimeout = 16
 )
 
-// streamRules are a stream's options, with times in microseconds. maxFuture is max_future, and patience is idle_timeout or its default.
+// streamRules are a stream's options, with times in microseconds. maxFuture is max_future, and partitionTimeout is idle_timeout or its default.
 type streamRules struct {
 	// partitions is 0 where all partitions count as one.
 	partitions, maxFuture, partitionTimeout int64
@@ -57,18 +57,18 @@ func rulesOf(r *catalog.Relation) streamRules {
 // no row that is on time, even during an open transaction or an outage of the server (holds.go).
 func (r streamRules) isLegacy() bool { return r.semantics == 0 }
 
-// timeProgress has the newest event time seen, and the log's time (heard) at which it was reached or last confirmed.
+// timeProgress has the newest event time seen, and the log's time (activeAt) at which it was reached or last confirmed.
 type timeProgress struct{ newest, activeAt int64 }
 
 var noProgress = timeProgress{op.Before, op.Before}
 
-// streamState is what is known from the appends to a stream so far. whole is the progress of all partitions together.
+// streamState is what is known from the appends to a stream so far. overall is the progress of all partitions together.
 type streamState struct {
 	overall    timeProgress
 	partitions []timeProgress
 	// silentTime is the event time that silent partitions count as having reached.
 	silentTime int64
-	// samples are recent samples of whole, oldest first. A sample raises settled once it is older than the idle timeout.
+	// samples are recent values of overall, oldest first. A sample raises silentTime once it is older than the idle timeout.
 	samples []timeProgress
 	// openTxns are the open Kafka transactions, each of which keeps its partition's time from advancing.
 	openTxns []openTxn
@@ -101,12 +101,12 @@ type eventStream struct {
 	// sources are the streams from which this input's watermark is computed, directly or through views. The list is empty unless the view
 	// follows several relations: see silent.go.
 	sources []*eventStream
-	// recent has the stream's overall progress (whole) before the last step, and after each append of that step. An input that has never
-	// had a record borrows its event time from these values (silent.go).
+	// recent has the stream's overall progress before the last step, and after each append of that step. An input that has never
+	// had a record infers its event time from these values (silent.go).
 	recent []timeProgress
 	// lag is how far this stream must be past a window before the window closes, because its rows join with earlier rows.
 	lag int64
-	// isAwaited says that windows wait for this stream. joins says that its rows are judged late by its own watermark, and not by the view's.
+	// isAwaited says that windows wait for this stream. usesOwnWatermark says that its rows are judged late by its own watermark, and not by the view's.
 	isAwaited, usesOwnWatermark bool
 	watermark                   op.Watermark
 	// floor is a lower bound for the watermark (StreamProgress.Floor). A new view that reads late_rows() starts with it, so that it lists
@@ -118,7 +118,7 @@ type eventStream struct {
 	earliestFailure int64
 	// consumed has the number of rows that have been read, and the event time of the last row.
 	consumed rowsRead
-	// recordedWatermark is the watermark that closer.noteLate has last recorded, so that a replay can find the same rows late.
+	// recordedWatermark is the watermark that watermarkTracker.noteLate has last recorded, so that a replay can find the same rows late.
 	recordedWatermark int64
 
 	rules streamRules
@@ -133,7 +133,7 @@ type eventStream struct {
 	futureTimes []int64
 	// earliest has, during a backfill in time order (timedfill.go), the earliest stored time from each block of rows on.
 	earliest []int64
-	// rows is the tick's delta. The rows before index seen have been read, and those before index given have been passed to the graph.
+	// rows is the tick's delta. The rows before index rowsObserved have been read, and those before index rowsFed have been passed to the graph.
 	rows                  delta.Delta
 	rowsObserved, rowsFed int
 }
@@ -179,7 +179,7 @@ func (s *eventStream) updateRules(snap *catalog.Snapshot, now int64, filling boo
 }
 
 // silentTimeAt returns the event time that silent partitions count as having reached at a time of the log. It also returns how many of the
-// samples in s.marks are older than the idle timeout by then.
+// samples in s.samples are older than the idle timeout by then.
 func (s *eventStream) silentTimeAt(now int64) (settled int64, samples int) {
 	for settled = s.silentTime; samples < len(s.samples) && s.samples[samples].activeAt+s.rules.partitionTimeout <= now; samples++ {
 		settled = max(settled, s.samples[samples].newest)
@@ -262,8 +262,8 @@ func (s *eventStream) inMicros(time int64) int64 {
 	return min(time, op.Never/s.unit) * s.unit
 }
 
-// observeAppend reads the event times of one part of an append, and returns how many are behind watermark. A row that is more than maxFuture ahead does
-// not end the silence of its partition, which could otherwise hold the watermark for years.
+// observeAppend reads the event times of one part of an append, and returns how many are behind watermark. A row that is more than
+// maxFuture ahead does not end the silence of its partition, which could otherwise hold the watermark for years.
 func (s *eventStream) observeAppend(a Append, watermark int64) (late int64) {
 	times := s.rows.Rows.Column(s.column)
 	plausible := a.Time.UnixMicro() + s.rules.maxFuture
@@ -293,7 +293,7 @@ func (s *eventStream) markObserved(a Append) {
 	}
 }
 
-// commit advances the partitions to the event times that see has collected for an append. Rows that SQL has inserted advance all silent
+// commit advances the partitions to the event times that observeAppend has collected for an append. Rows that SQL has inserted advance all silent
 // partitions.
 func (s *eventStream) commit(now int64) {
 	for _, t := range s.pendingTimes {
@@ -323,7 +323,7 @@ func (s *eventStream) commit(now int64) {
 	s.lateness.noteProgress(s.reached, s.overall.newest, now)
 }
 
-// maxFutureTimes bounds early.
+// maxFutureTimes bounds futureTimes.
 const maxFutureTimes = 1 << 16
 
 // observeStored reads the times of rows that are older than the view. None of them is late.
@@ -342,7 +342,7 @@ func (s *eventStream) observeStored(times arrow.Array, now int64) {
 	}
 }
 
-// reachedAfterBackfill returns how far the stream will have advanced after begin, without changing it.
+// reachedAfterBackfill returns how far the stream will have advanced after initProgress, without changing it.
 func (s *eventStream) reachedAfterBackfill(streams Streams, now int64) int64 {
 	begun := *s
 	begun.isSharded, begun.recent = false, nil

@@ -21,7 +21,7 @@ type frontier struct {
 	// relation is set for the watermark of an input's column.
 	relation *catalog.Relation
 	column   int
-	// If relation is nil, the frontier is computed from other frontiers as least(min(of)) - lag. least is a non-decreasing expression of
+	// If relation is nil, the frontier is computed from other frontiers as lowerBound(min(inputs)) - lag. lowerBound is a non-decreasing expression of
 	// column 0, or nil for no function.
 	inputs     []*frontier
 	lowerBound expr.Expr

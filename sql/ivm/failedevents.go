@@ -111,7 +111,7 @@ func (t *timedCircuit) noteFault(f processors.Fault) {
 }
 
 // hasClosed reports whether the window of an event has been emitted already. It is for views in which each event belongs to one window
-// (timed.tumbles).
+// (timedCircuit.isTumblingAggregate).
 func (c *watermarkTracker) hasClosed(event processors.InputRow) bool {
 	s := c.streams[0]
 	time, watermark := op.TimeAt(event.Rows.Column(s.column), event.Index), s.watermark.Old
@@ -210,7 +210,7 @@ func (t *timedCircuit) noteEvents(node plan.Node, top *properties, o Options) {
 	}
 }
 
-// countScans sets t.scans. It follows a WITH query at most twice, which is enough to tell one scan from several.
+// countScans sets t.scanCounts. It follows a WITH query at most twice, which is enough to tell one scan from several.
 func (t *timedCircuit) countScans(n plan.Node, followed map[*plan.Binding]int) {
 	switch n := n.(type) {
 	case *plan.Scan:

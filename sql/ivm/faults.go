@@ -59,7 +59,7 @@ func (s *nodeOutput) withNaming(cols []plan.Column) *nodeOutput {
 	return &out
 }
 
-// namingOf returns the naming for records that have only the columns some of cols, in that order.
+// namingOf returns the naming for records that have only the selected columns of cols, in that order.
 func namingOf(cols []plan.Column, selected []int) (n naming) {
 	for place, col := range selected {
 		if cols[col].Name != rows.IDColumn && len(n) < maxNamed {

@@ -23,8 +23,8 @@ import (
 
 // finalWindow says how the window functions over one window are computed behind the watermark.
 type finalWindow struct {
-	// time is the expression whose watermark releases the rows, normally the first key of ORDER BY. If whole is set, it is a time window in
-	// PARTITION BY instead, and all functions are computed when that window closes.
+	// time is the expression whose watermark releases the rows, normally the first key of ORDER BY. If awaitsWholePartition is set, it is a
+	// time window in PARTITION BY instead, and all functions are computed when that window closes.
 	time                 expr.Expr
 	awaitsWholePartition bool
 	// sessions is the node that forms the sessions, if the window in PARTITION BY is a session.
@@ -210,7 +210,7 @@ type windowMachine struct {
 	order          []orderKey
 	// windowMu guards window and last, because partitions are computed in parallel.
 	windowMu sync.Mutex
-	// window is the compiled finalWindow.closes, or nil.
+	// window is the compiled finalWindow.partitionWindow, or nil.
 	window func(int64) int64
 	// last caches the latest result of lastOfWindow.
 	last  int64
@@ -422,7 +422,7 @@ func (m *windowMachine) lastOfWindow(time int64) int64 {
 	return m.last
 }
 
-// subSaturating and later move a time by some microseconds, and stay within the range of times.
+// subSaturating and addSaturating move a time by some microseconds, and stay within the range of times.
 func subSaturating(t, micros int64) int64 { return max(t, op.Before+micros) - micros }
 
 func addSaturating(t, micros int64) int64 { return min(t, op.Never-micros) + micros }

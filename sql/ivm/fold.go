@@ -18,7 +18,7 @@ import (
 
 // fold compiles an aggregate that has no incremental form. The operator stores the arguments of each row as an element, and in general
 // computes the aggregate again from all elements of each group that a tick changes. Percentiles (byRank) and user-defined aggregates
-// (resuming) can avoid reading all of them. An element consists of the sort key for the aggregate's ORDER BY, the encoded arguments, and
+// (newResumeFunc) can avoid reading all of them. An element consists of the sort key for the aggregate's ORDER BY, the encoded arguments, and
 // the length of the key in four bytes. Without ORDER BY the elements are in the order of their bytes.
 func (g *aggregateCompiler) fold(c *plan.AggregateCall, call op.Call) error {
 	direct := make([]row.Value, len(c.Direct))
@@ -74,7 +74,7 @@ func (g *aggregateCompiler) fold(c *plan.AggregateCall, call op.Call) error {
 	return nil
 }
 
-// addElementColumn appends the column of elements, each of which encodes a row's sort key and arguments, to the input stream.
+// addElementColumn appends the column of elements, each of which encodes a row's sort key and arguments, to the input.
 func (g *aggregateCompiler) addElementColumn(e *elementEncoder, label string) *nodeOutput {
 	out := *g.in
 	out.types = append(append([]row.Type(nil), g.in.types...), row.T(row.Bytea))

@@ -12,26 +12,26 @@ import (
 
 // Operators inside a plan wait for watermarks that are derived from those of the view's inputs. For example, a GROUP BY hour over the UNION
 // ALL of two streams waits for the lesser of their watermarks, truncated to the hour. A frontier is such a formula, and this file computes
-// its value while the view runs. The closer is the object that holds all watermarks of one view.
+// its value while the view runs. The watermarkTracker holds all watermarks of one view.
 
 // frontierValue has the current value of a frontier, which is the watermark of a value inside the plan. Operators read it through the embedded
-// op.Watermark. A gauge has no state of its own: it is computed from the watermarks of the inputs before each step of the graph.
+// op.Watermark. It has no state of its own: it is computed from the watermarks of the inputs before each step of the graph.
 type frontierValue struct {
 	op.Watermark
 	index int
-	// stream is set for the watermark of an input. Any other gauge follows earlier gauges, as frontier describes.
+	// stream is set for the watermark of an input. Any other value is computed from earlier ones, as frontier describes.
 	stream     *eventStream
 	inputs     []int
 	lowerBound func(int64) int64
 	lag        int64
-	// lowerBoundMu guards least, which the readers of the view call during their parallel steps.
+	// lowerBoundMu guards lowerBound, which the readers of the view call during their parallel steps.
 	lowerBoundMu sync.Mutex
-	// due has a function for each operator that waits for the gauge, which reports whether the operator has work at a value of it.
+	// due has a function for each operator that waits for the frontier, which reports whether the operator has work at a value of it.
 	due []func(watermark int64) bool
 }
 
-// trackFrontier returns the gauge that holds the current value of a watermark inside the plan, and makes the view follow the watermarks that it
-// depends on.
+// trackFrontier returns the frontierValue that holds the current value of a watermark inside the plan, and makes the view follow the
+// watermarks that it depends on.
 func (c *watermarkTracker) trackFrontier(f *frontier) (_ *frontierValue, err error) {
 	if g := c.valuesByFrontier[f]; g != nil {
 		return g, nil
@@ -80,7 +80,7 @@ func compileMonotonic(least expr.Expr, zone *time.Location) (func(int64) int64, 
 	}, err
 }
 
-// computeFrontiers computes all watermarks inside the plan, one for each gauge, given the watermark of each input.
+// computeFrontiers computes all watermarks inside the plan, one for each frontier, given the watermark of each input.
 func (c *watermarkTracker) computeFrontiers(watermark func(*eventStream) int64) []int64 {
 	values := make([]int64, len(c.frontiers))
 	for i, g := range c.frontiers {
@@ -124,7 +124,7 @@ func (c *watermarkTracker) isAnyFrontierDue(now int64, running Running) bool {
 	return c.isDueAt(c.predictFrontiers(now, running))
 }
 
-// isDueAt reports whether an operator would have work if the watermarks inside the plan had the given values, one for each gauge.
+// isDueAt reports whether an operator would have work if the watermarks inside the plan had the given values, one for each frontier.
 func (c *watermarkTracker) isDueAt(values []int64) bool {
 	for i, v := range values {
 		if slices.ContainsFunc(c.frontiers[i].due, func(due func(int64) bool) bool { return due(v) }) {

@@ -52,7 +52,7 @@ type history struct {
 	// applied to stored rows.
 	resumedAt, inexactChanges int64
 
-	// These fields are used until the backfill. incomplete reports whether a row's group lacks input, and first is the earliest stored
+	// These fields are used until the backfill. lacksInput reports whether a row's group lacks input, and firstBucket is the earliest stored
 	// bucket.
 	lacksInput  func(row.Row) bool
 	firstBucket int64
@@ -288,7 +288,7 @@ func (h *history) onlyNewRows(yield func(processors.Batch) error) func(processor
 	}
 }
 
-// mergePieceWithHistory is like continued, for a piece of output that the graph emits before its step ends. It holds the changes of stored groups
+// mergePieceWithHistory is like mergeWithHistory, for a piece of output that the graph emits before its step ends. It holds the changes of stored groups
 // back until that end, because a group's old and new row must be merged together. It takes ownership of b.
 func (t *timedCircuit) mergePieceWithHistory(b processors.Batch) (processors.Batch, error) {
 	h := t.history

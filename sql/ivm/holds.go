@@ -19,7 +19,7 @@ const (
 )
 
 // openTxn is an open Kafka transaction in one partition. Its records are invisible until it commits, and must not be late then. It
-// therefore holds the partition's event time at newest, the value when the transaction began. heard is the log's time of its last write.
+// therefore holds the partition's event time at newest, the value when the transaction began. activeAt is the log's time of its last write.
 type openTxn struct {
 	partition, producer int64
 	timeProgress

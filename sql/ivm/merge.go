@@ -37,7 +37,7 @@ func (g *aggregateCompiler) histogram(c *plan.AggregateCall, call op.Call, m exp
 	g.results = append(g.results, aggregateResult{[]int{g.addCall(call)}, firstColumn})
 }
 
-// firstLastKinds maps first and last to the minimum and the maximum of a byte string that encodes (time, value). See grouping.endpoint.
+// firstLastKinds maps first and last to the minimum and the maximum of a byte string that encodes (time, value). See compileFirstOrLast.
 var firstLastKinds = map[string]op.CallKind{"first": op.Min, "last": op.Max}
 
 // compileFirstOrLast compiles first(value, time) or last(value, time) as the extreme of the packed arguments, from which unpack takes the value.

@@ -133,7 +133,7 @@ func rewriteAgeCondition(cond expr.Expr, zoned bool) expr.Expr {
 	return &expr.Call{Func: expr.Lookup(test.Func.Name, row.TimestampTZ, row.TimestampTZ), Args: []expr.Expr{then, age.Args[1]}, Typ: test.Typ}
 }
 
-// threshold is the condition "value test limit", of a value of each row and a limit that all rows share.
+// threshold is the condition "value operator limit", of a value of each row and a limit that all rows share.
 type threshold struct {
 	value, limit expr.Expr
 	operator     string
@@ -179,7 +179,7 @@ func (t *threshold) isMonotonic() bool {
 	return false
 }
 
-// monotonicLimitArg returns the argument of which e is a non-decreasing function, or nil. Beyond what rising recognizes, it accepts a conversion
+// monotonicLimitArg returns the argument of which e is a non-decreasing function, or nil. Beyond what monotonicArg recognizes, it accepts a conversion
 // to UTC and arithmetic on the epoch.
 func monotonicLimitArg(e expr.Expr) expr.Expr {
 	switch e := e.(type) {
@@ -227,7 +227,7 @@ func (t *threshold) limitKeyFunc(zone *time.Location) (func(int64) ([]byte, erro
 	}, err
 }
 
-// floorKeyFunc is like cut for the least value that a rising limit has at the log's time or later. It returns nil if that is always the limit
+// floorKeyFunc is like limitKeyFunc for the least value that a rising limit has at the log's time or later. It returns nil if that is always the limit
 // itself.
 func (t *threshold) floorKeyFunc(zone *time.Location) (func(int64) ([]byte, error), error) {
 	if zone == nil || !anySubexpr(t.limit, func(e expr.Expr) bool { return shiftedArgument(e) != nil }) {

@@ -17,24 +17,24 @@ import (
 type Progress struct {
 	// Times has the state of the watermarks.
 	Times []byte
-	// Crossings has the encoded records of where late rows arrived (see crossing). The key is a record's number modulo maxLatePoints.
+	// Crossings has the encoded records of where late rows arrived (see latePoint). The key is a record's number modulo maxLatePoints.
 	Crossings map[uint16][]byte
 	// Failed counts the events that await a corrected query.
 	Failed map[EventID]int64
 }
 
-// maxLatePoints is the number of slots for crossings. A new crossing overwrites the oldest one.
+// maxLatePoints is the number of slots for late points. A new late point overwrites the oldest one.
 const maxLatePoints = 1 << 14
 
 // latePoint records a point in a view's input at which late rows follow, with the watermarks at that point. The stored events do not show
-// which of them were late, so a replay needs the crossings. It needs no other watermarks, because a row that is on time gives the same result
+// which of them were late, so a replay needs the late points. It needs no other watermarks, because a row that is on time gives the same result
 // under every watermark that it is not behind.
 type latePoint struct {
 	number int64
 	inputs []inputPosition
 }
 
-// inputPosition has, for one input of a crossing, the number of rows read and the watermark.
+// inputPosition has, for one input of a late point, the number of rows read and the watermark.
 type inputPosition struct {
 	relation, column int64
 	rowsRead
@@ -60,7 +60,7 @@ func (x *latePoint) fields(f fieldCodec) {
 	}
 }
 
-// find returns the index of a stream's place, or -1.
+// find returns the index of a stream in x.inputs, or -1.
 func (x *latePoint) find(s *eventStream) int {
 	return slices.IndexFunc(x.inputs, func(p inputPosition) bool { return p.isOf(s) })
 }
@@ -101,7 +101,7 @@ func (c *watermarkTracker) currentPoint() latePoint {
 	return x
 }
 
-// noteLate records the current watermarks (a crossing) before late rows of a relation, so that a replay finds the same rows late. It does
+// noteLate records the current watermarks (a late point) before late rows of a relation, so that a replay finds the same rows late. It does
 // nothing if the last record has the same watermarks.
 func (c *watermarkTracker) noteLate(id delta.RelationID) {
 	moved := false
@@ -134,7 +134,7 @@ type storedTimes struct {
 	// resumedAt and skipFailure are those of history: when the view resumed after missing rows, and how many changes it could not apply.
 	resumedAt, inexactChanges int64
 	end                       latePoint
-	// streams has the state of each input in end.places.
+	// streams has the state of each input in end.inputs.
 	streams []*eventStream
 }
 
@@ -151,7 +151,7 @@ func (st *storedTimes) fields(f fieldCodec) {
 	}
 }
 
-// decode returns the stored watermarks, and the records of where late rows arrived (crossings), oldest first.
+// decode returns the stored watermarks, and the records of where late rows arrived, oldest first.
 func (p *Progress) decode() (st storedTimes, list []latePoint, err error) {
 	if err := decodeWords(p.Times, st.fields); err != nil {
 		return st, nil, err

@@ -38,7 +38,7 @@ func (p *properties) appendOnly() bool { return p.retractReason == "" }
 // deriver derives the properties of the nodes of one plan, bottom up, and caches them. The compiler asks it which operator a node needs. It
 // also collects the warnings about unbounded state (unbounded.go).
 type deriver struct {
-	// final says that the view has emit = 'on_window_close'. streams says that the view has at least catalog.StreamSemantics, so that event
+	// final says that the view has emit = 'on_window_close'. streamSemantics says that the view has at least catalog.StreamSemantics, so that event
 	// times pass through its operators.
 	final, streamSemantics bool
 	// hasTimeZone says that a day may not have 24 hours.

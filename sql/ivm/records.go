@@ -10,7 +10,7 @@ import (
 
 // This file handles SQL values of a record type, such as ROW(1, 'a'); these are not Arrow records. Such a value passes between operators as
 // text, and can be parsed again only if its type lists its fields. As a key for grouping, joining or sorting it is normally compared field
-// by field. Earlier releases compared its text, and a view that must keep their circuit (compiler.released) still does.
+// by field. Earlier releases compared its text, and a view that must keep their circuit (compiler.legacy) still does.
 
 // checkRecords refuses an incremental plan for a node that uses a record type without known fields, whose text could not be parsed again.
 func checkRecords(n plan.Node, need map[int]bool) error {

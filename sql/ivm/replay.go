@@ -13,8 +13,8 @@ import (
 )
 
 // This file rebuilds the state of an append-only view that starts with an empty circuit, by feeding it the stored events again. That is the
-// first phase of resuming (resume.go). The events do not show which of them were late, so the view has saved crossings: the points of its
-// input at which late rows arrived, each with the watermarks in force there. The replay proceeds from one crossing to the next (a stretch)
+// first phase of resuming (resume.go). The events do not show which of them were late, so the view has saved late points: the points of its
+// input at which late rows arrived, each with the watermarks in force there. The replay proceeds from one late point to the next
 // and sets those watermarks, so the same rows are late as the first time, and the operators end with the state that they had.
 
 // replay rebuilds the state of the graph. Of the results it emits only those on which the old query failed. It withholds the events on which
@@ -57,7 +57,7 @@ func (r *resumer) withhold(rel *catalog.Relation, b processors.Batch, withheld *
 	return others
 }
 
-// takeFailedResults returns the rows of b on which the old query had failed, and removes them from r.unfound.
+// takeFailedResults returns the rows of b on which the old query had failed, and removes them from r.pendingFailures.
 func (r *resumer) takeFailedResults(b processors.Batch) processors.Batch {
 	var failed []int32
 	for i := 0; i < b.Len() && len(r.pendingFailures) > 0; i++ {
@@ -73,7 +73,7 @@ func (r *resumer) takeFailedResults(b processors.Batch) processors.Batch {
 	return processors.Batch{Rows: op.TakeRecord(b.Rows, failed)}
 }
 
-// replayLatePoints feeds the graph the stored events. At each point where late rows arrived (a crossing), it sets the watermarks that were
+// replayLatePoints feeds the graph the stored events. At each point where late rows arrived, it sets the watermarks that were
 // recorded there. It ends at the stored watermarks.
 func (r *resumer) replayLatePoints(ctx context.Context, latePoints []latePoint) error {
 	r.watermarks.replayEnd = func(s *eventStream) int64 {
@@ -126,7 +126,7 @@ func (r *resumer) indexAt(x *latePoint, in *storedRows) int {
 	return r.coveredRows(in) - int(max(s.consumed.rows-x.inputs[x.find(s)].rows, 0))
 }
 
-// keepValid returns the records of where late rows arrived (crossings) that still follow the same row as when they were recorded. An
+// keepValid returns the records of where late rows arrived that still follow the same row as when they were recorded. An
 // erasure or the division of a shard removes rows from the middle of a stream, which invalidates the counts.
 func (r *resumer) keepValid(latePoints []latePoint) ([]latePoint, error) {
 	for _, s := range r.watermarks.streams {
@@ -172,7 +172,7 @@ func (s *eventStream) maxPlausibleTime(now int64) int64 {
 	return max(s.announced, (now+clockTolerance)/s.unit)
 }
 
-// findWrongClock adds a stream to r.wrong if its stored watermark is one that its options do not allow.
+// findWrongClock adds a stream to r.wrongClocks if its stored watermark is one that its options do not allow.
 func (r *resumer) findWrongClock(s *eventStream) error {
 	plausible, earliest := s.maxPlausibleTime(r.now), r.watermarkOf(s)
 	if earliest <= plausible {

@@ -211,7 +211,7 @@ func (r *resumer) restore(s *eventStream) error {
 	return nil
 }
 
-// retryFailedEvents replaces the replay in a view that computes each event by itself. Such a view has no state to rebuild, so retry computes only the
+// retryFailedEvents replaces the replay in a view that computes each event by itself. Such a view has no state to rebuild, so it computes only the
 // events on which the old query had failed.
 func (r *resumer) retryFailedEvents(ctx context.Context, yield func(processors.Batch) error) error {
 	for _, s := range r.watermarks.streams {
@@ -240,7 +240,7 @@ func (r *resumer) retryFailedEvents(ctx context.Context, yield func(processors.B
 	return nil
 }
 
-// takeFailure reports whether the old query had failed on an event, and removes the event from r.unfound.
+// takeFailure reports whether the old query had failed on an event, and removes the event from r.pendingFailures.
 func (r *resumer) takeFailure(id EventID) bool {
 	count := r.pendingFailures[id]
 	if count > 1 {

@@ -23,7 +23,7 @@ type runningFunction struct {
 	// span is the time for which a deduplication remembers an id, counted from the time in its state. It is 0 for other functions.
 	span int64
 
-	// column is the index of the result in the output row. place is the index at which this function's state begins in the carry, which is the
+	// column is the index of the result in the output row. stateIndex is the index at which this function's state begins in the carry, which is the
 	// row of values that a partition keeps for all its running functions.
 	column, stateIndex int
 	arg, filter        expr.Evaluator
@@ -63,7 +63,7 @@ func readsAllEarlier(frame plan.Frame) bool {
 	return frame.Start.Kind == plan.UnboundedPreceding && frame.End.Kind == plan.CurrentRow && frame.Exclude == plan.ExcludeNoOthers
 }
 
-// defineAggregate sets the steps of an aggregate, and reports whether it has any.
+// defineAggregate sets the updates of an aggregate, and reports whether it has any.
 func (r *runningFunction) defineAggregate() bool {
 	call, present := &r.call, func(arg row.Value, _ bool) bool { return !arg.IsNull() }
 	switch name := call.Func.Name; {

@@ -43,11 +43,11 @@ type machineSpec struct {
 	bound *op.RankBound
 	// waitsFor describes what a row waits for once the watermark has passed it; "" for nothing.
 	waitsFor string
-	// eventLifetime is how long, in event time, a row may affect other rows after the watermark has passed it. It adds to timed.reach.
+	// eventLifetime is how long, in event time, a row may affect other rows after the watermark has passed it. It adds to timedCircuit.eventLifetime.
 	eventLifetime int64
 	// carryWidth is the length of partition.carry.
 	carryWidth int
-	// run processes the released rows of one partition. If partition.isolates says so, it reports a failing row as a fault and continues.
+	// run processes the released rows of one partition. If partition.canSkipRow says so, it reports a failing row as a fault and continues.
 	// Any other error that depends only on the rows makes the partition a fault.
 	run func(ctx context.Context, p *partition) error
 }
@@ -61,7 +61,7 @@ type partition struct {
 	watermark int64
 	// carry is kept between turns. It is NULL at first, and a partition whose rows are dropped and whose carry is NULL takes no memory.
 	carry row.Row
-	// emit puts out a row with the columns of sequencing.output and its event time. It does not keep the row.
+	// emit puts out a row with the columns of machineSpec.output and its event time. It does not keep the row.
 	emit func(time int64, r row.Row) error
 	// skipsFailingRows says that a failing row becomes a fault by itself, instead of failing its whole partition. It is set from
 	// catalog.WatermarkSemantics on.
@@ -163,13 +163,13 @@ func (c *compiler) addSequence(s *nodeOutput, q machineSpec, spec op.SequenceSpe
 	return out, nil
 }
 
-// machine is the op.Machine of a sequencing.
+// machine is the op.Machine of a machineSpec.
 type machine struct {
 	machineSpec
 	in            subplanInput
 	outputColumns []int
 	schema        *row.Schema
-	// skipsFailingRows says that a failing row does not fail its whole partition: see partition.isolating.
+	// skipsFailingRows says that a failing row does not fail its whole partition: see partition.skipsFailingRows.
 	skipsFailingRows bool
 }
 

@@ -16,7 +16,7 @@ import (
 // A view over a sharded stream runs in every shard, but a shard sees only its own partitions, and the watermark depends on all of them. So
 // each shard reports its event times (SeenTimes). The writer, which is the node that writes the log, merges the reports as if one node had
 // all partitions (Announce), and announces the result at a shared cut: a Position at which all nodes end a tick. Every shard applies the
-// announcement there (obey), so all close the same windows. The rest of this file is for splitting a shard into several.
+// announcement there (applyAnnouncements), so all close the same windows. The rest of this file is for splitting a shard into several.
 
 // Announcement says how far the event time of a stream has come for a view, in all shards.
 type Announcement struct {
@@ -97,7 +97,7 @@ func Announce(view delta.RelationID, seen []version.EventTime, snap *catalog.Sna
 	}
 	c.sources = c.streams
 	for _, s := range c.streams {
-		// A stream that has never had a record borrows the event time of the view's other streams (silent.go).
+		// A stream that has never had a record infers its event time from the view's other streams (silent.go).
 		reached := max(s.reachedAt(now), c.inferEventTime(s, now))
 		if reached > lowest[s] && (reached <= s.overall.newest || reached-clockStep >= lowest[s]) {
 			list = append(list, Announcement{view, s.id, reached})

@@ -6,10 +6,10 @@ import (
 	"github.com/miracledb/miracledb/processors/op"
 )
 
-// A stream with an idle_timeout that has never had a record has no event time from which its watermark could advance. It borrows the
+// A stream with an idle_timeout that has never had a record has no event time from which its watermark could advance. It infers one from the
 // event time of the other streams that the same view reads, directly or through other views. Those views have already processed the
-// whole tick, so each stream keeps its progress after each append of the last step: newest is its event time, and heard is the time
-// of the log at which that was reached or confirmed. The borrowed time thus depends only on the log, and not on where ticks end.
+// whole tick, so each stream keeps its progress after each append of the last step: newest is its event time, and activeAt is the time
+// of the log at which that was reached or confirmed. The inferred time thus depends only on the log, and not on where ticks end.
 
 // findSources finds the streams behind the inputs of a view, before a step. running is nil while the view is computed in the background.
 func (c *watermarkTracker) findSources(running Running) {
@@ -44,7 +44,7 @@ func (s *eventStream) hadNoRecords() bool {
 	return s.rules.streamTimeout > 0 && len(s.recent) > 0 && s.recent[0].newest == op.Before && s.recent[0].activeAt != op.Before
 }
 
-// inferredTimeAt returns the event time that an input has borrowed at the log time now, or op.Before if it borrows none. An input borrows
+// inferredTimeAt returns the event time that an input has inferred at the log time now, or op.Before if it infers none. An input does so
 // only while all its streams are silent, so now is capped at their first append.
 func (s *eventStream) inferredTimeAt(now int64) int64 {
 	if len(s.sources) == 0 || s.owner.isSharded || slices.ContainsFunc(s.sources, func(source *eventStream) bool { return !source.hadNoRecords() }) {
@@ -58,7 +58,7 @@ func (s *eventStream) inferredTimeAt(now int64) int64 {
 	return s.owner.inferEventTime(s, now)
 }
 
-// inferEventTime returns the event time that an input without any record may borrow at the log time now. Each stream behind that input takes the
+// inferEventTime returns the event time that an input without any record may assume at the log time now. Each stream behind that input takes the
 // latest event time among the view's streams.
 func (c *watermarkTracker) inferEventTime(s *eventStream, now int64) int64 {
 	if s.isView {
@@ -91,7 +91,7 @@ func (s *eventStream) extrapolate(from, until int64) int64 {
 	return reached
 }
 
-// applyInferredTimes lets the silent inputs borrow up to the last append of the view's streams, whose recent progress the next step forgets.
+// applyInferredTimes lets the silent inputs advance up to the last append of the view's streams, whose recent progress the next step forgets.
 func (c *watermarkTracker) applyInferredTimes() {
 	last := op.Before
 	for _, source := range c.sources {

@@ -19,8 +19,8 @@ import (
 
 // This file has the compiler's state, and its tools for adding computed columns and keys to the output of an operator.
 
-// nodeOutput describes the output of a compiled plan node: a wire of the graph, and the columns of the records on it. It is unrelated to a stream
-// of the catalog. The wire's columns differ from the node's: unneeded columns are left out, and computed ones may be added.
+// nodeOutput describes the output of a compiled plan node: a wire of the graph, and the columns of the records on it.
+// The wire's columns differ from the node's: unneeded columns are left out, and computed ones may be added.
 type nodeOutput struct {
 	wire   circuit.Wire
 	types  []row.Type
@@ -61,7 +61,7 @@ type compiler struct {
 	sessionChecks map[plan.Node][]expr.Expr
 }
 
-// remap rewrites a plan operator's expression to the stream's columns.
+// remap rewrites a plan operator's expression to the output's columns.
 func (s *nodeOutput) remap(e expr.Expr) expr.Expr {
 	return rewrite(e, func(x expr.Expr) expr.Expr {
 		c, ok := x.(*expr.Column)
@@ -82,9 +82,9 @@ func (s *nodeOutput) column(i int) *expr.Column { return &expr.Column{Index: i, 
 
 // keyColumn is a computed binary column whose bytes are those of row.AppendKey over expressions.
 type keyColumn struct {
-	exprs []expr.Expr // over the stream's columns
-	// With normal, the column encodes one expression so that equal values have equal bytes, and is NULL where the expression is. Otherwise
-	// the column is a sort key over all expressions, and desc and first give DESC and NULLS FIRST for each.
+	exprs []expr.Expr // over the output's columns
+	// With isEqualityKey, the column encodes one expression so that equal values have equal bytes, and is NULL where the expression is. Otherwise
+	// the column is a sort key over all expressions, and desc and nullsFirst give DESC and NULLS FIRST for each.
 	isEqualityKey    bool
 	desc, nullsFirst []bool
 	// checks are computed too, for their errors alone.
@@ -99,8 +99,8 @@ func (k *keyColumn) String() string {
 	return fmt.Sprintf("%s(%s) %v %v", s, describeAll(k.exprs), k.desc, k.nullsFirst)
 }
 
-// extend appends computed columns to a stream: first exprs, which are over the stream's columns, and then keys. An expression that is a plain
-// column is not copied. It returns the new stream, and the indexes of exprs and of keys among its columns.
+// extend appends computed columns to a node's output: first exprs, which are over the output's columns, and then keys. An expression that is a plain
+// column is not copied. It returns the new output, and the indexes of exprs and of keys among its columns.
 func (c *compiler) extend(s *nodeOutput, exprs []expr.Expr, keys []keyColumn) (*nodeOutput, []int, []int, error) {
 	out := *s
 	var list []expr.Expr
@@ -255,13 +255,13 @@ func (m *keyMaker) estimateBytes(rec arrow.Record) (n int) {
 	return n
 }
 
-// hasByteEquality reports whether equal values of t have equal bytes in Arrow, and so can be keys as they are. Floats count as exact, because the key
+// hasByteEquality reports whether equal values of t have equal bytes in Arrow, and so can be keys as they are. Floats qualify, because the key
 // codecs normalize them.
 func hasByteEquality(t row.Type) bool {
 	return t.Has(row.ArrowEquality) || row.ArrowType(t).ID() == arrow.DECIMAL128
 }
 
-// addNormalizedKeys adds the values of exprs to a stream, with their normal forms, in which equal values have equal bytes. It returns the column
+// addNormalizedKeys adds the values of exprs to a node's output, with their normal forms, in which equal values have equal bytes. It returns the column
 // indexes of the values (shown) and of their normal forms (keys).
 func (c *compiler) addNormalizedKeys(s *nodeOutput, exprs []expr.Expr) (out *nodeOutput, shown, keys []int, err error) {
 	var computed []keyColumn
@@ -284,7 +284,7 @@ func (c *compiler) addNormalizedKeys(s *nodeOutput, exprs []expr.Expr) (out *nod
 	return out, shown, keys, nil
 }
 
-// project computes exactly the given expressions over the stream's columns, under the given names.
+// project computes exactly the given expressions over the output's columns, under the given names.
 func (c *compiler) project(s *nodeOutput, exprs []expr.Expr, names []string) (*nodeOutput, error) {
 	program, err := c.compileExprs(exprs, names, s)
 	if err != nil {
@@ -306,7 +306,7 @@ func (c *compiler) project(s *nodeOutput, exprs []expr.Expr, names []string) (*n
 	return &out, nil
 }
 
-// finish projects a stream to exactly the view's columns, with their names and types.
+// finish projects a node's output to exactly the view's columns, with their names and types.
 func (c *compiler) finish(s *nodeOutput, cols []plan.Column) (*nodeOutput, error) {
 	exprs, names := make([]expr.Expr, len(cols)), make([]string, len(cols))
 	for i, col := range cols {

@@ -25,7 +25,7 @@ type StreamProgress struct {
 	// until the stream has caught up.
 	Floor *int64 `json:"floor,omitempty"`
 
-	// known, unless it is nil, is closed once the fields after Stream are set: see deferredticks.go.
+	// ready, unless it is nil, is closed once the fields after Stream are set: see deferredticks.go.
 	ready chan struct{}
 }
 

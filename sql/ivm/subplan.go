@@ -55,7 +55,7 @@ func (p *subplan) addInput(cols []plan.Column, read map[int]bool) plan.Node {
 	return scan
 }
 
-// prepare compiles the plan n, whose scans are results of input. It returns the description of the output, with the needed columns. The
+// prepare compiles the plan n, whose scans are results of addInput. It returns the description of the output, with the needed columns. The
 // caller adds the operator, and sets the result's wire.
 func (p *subplan) prepare(n plan.Node, need map[int]bool) (_ *nodeOutput, err error) {
 	if err := checkFunctions(n, catalog.StreamSemantics); err != nil {
@@ -214,8 +214,8 @@ func (g *groupRows) Next() (rows []row.Row, _ error) {
 
 func (*groupRows) Close() error { return nil }
 
-// addSortKey prepares a stream as the input of an operator that stores rows in order. The operator groups by the stream's columns keys, sorts
-// by order, and stores the plan columns kept. The returned stream has an added column with the sort key, and lacks the rows on which one of
+// addSortKey prepares a node's output as the input of an operator that stores rows in order. The operator groups by the columns keys, sorts
+// by order, and stores the plan columns kept. The returned output has an added column with the sort key, and lacks the rows on which one of
 // checks fails.
 func (c *compiler) addSortKey(s *nodeOutput, keys []int, order []plan.SortKey, kept []int, checks ...expr.Expr) (*nodeOutput, op.SortedInput, error) {
 	by := orderColumn(s, order)
@@ -247,7 +247,7 @@ func (s *nodeOutput) indexesOf(cols []int) []int {
 	return out
 }
 
-// addGroupKeys adds grouping keys to a stream, and returns their column indexes. Each key is an expression over the plan's columns, encoded so
+// addGroupKeys adds grouping keys to a node's output, and returns their column indexes. Each key is an expression over the plan's columns, encoded so
 // that equal values have equal bytes.
 func (c *compiler) addGroupKeys(s *nodeOutput, groups []expr.Expr) (*nodeOutput, []int, error) {
 	local := make([]expr.Expr, len(groups))

@@ -32,7 +32,7 @@ type tier struct {
 	// input never retracts a row. Otherwise the groups are removed only if the input is a tier that has forgotten those rows itself.
 	canForget, appendOnly bool
 
-	// The buckets before horizon are hidden, and the groups of those before forgotten are gone.
+	// The buckets before horizon are hidden, and the groups of those before forgottenBefore are gone.
 	horizon, forgottenBefore int64
 	retentionGraceStart      time.Time // see Moment
 	// expired is the last step's change of the hidden rows.
@@ -52,7 +52,7 @@ func tierOf(n plan.Node) *tier {
 			fits := func(group int, t *timeline) bool {
 				return slices.Contains(shown, group) && t.relation != clock && !t.unordered && isTime(n.Groups[group].Type())
 			}
-			// A bucket that never falls as time rises (not timeline.loose) is preferred, because existing checkpoints record the expiry of
+			// A bucket that never falls as time rises (not timeline.approximate) is preferred, because existing checkpoints record the expiry of
 			// the first such bucket.
 			key, line := windowKey(n, func(group int, t *timeline) bool { return fits(group, t) && !t.approximate })
 			if line == nil {

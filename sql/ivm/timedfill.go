@@ -59,7 +59,7 @@ type storedRows struct {
 	piece processors.Batch
 	// size is the number of rows in piece, and used is how many of them take has consumed.
 	used, size int
-	// rows is the number of stored rows in the input, and given is how many of them take has consumed.
+	// rows is the number of stored rows in the input, and consumed is how many of them take has consumed.
 	consumed, rows int
 	err            error
 }
@@ -190,7 +190,7 @@ func (t *timedCircuit) fillByTime(ctx context.Context, at delta.Position, read c
 	}, yield)
 }
 
-// replayRange is a range of the stored rows to feed to the graph. rows returns the index at which the range ends in an input, and limit returns
+// replayRange is a range of the stored rows to feed to the graph. endRow returns the index at which the range ends in an input, and maxWatermark returns
 // how far a stream's watermark may rise meanwhile.
 type replayRange struct {
 	endRow       func(*storedRows) int

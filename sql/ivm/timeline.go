@@ -16,7 +16,7 @@ import (
 // bucket, and when each bucket ends, which both retention and the closing of windows need.
 
 // timeline says that a column of a plan node is a rising function of a time column of a relation, as time_bucket('1 hour', ts) is of ts. A
-// window or bucket b of that column has ended at a time T exactly when b < least(T), whatever its width, origin or time zone.
+// window or bucket b of that column has ended at a time T exactly when b < lowerBound(T), whatever its width, origin or time zone.
 type timeline struct {
 	relation *catalog.Relation
 	column   int
@@ -27,7 +27,7 @@ type timeline struct {
 	// grouped says that an operator below has made one row of each bucket.
 	grouped bool
 	// approximate says that the value may fall a little, or is not of a time type (see approximateMonotonicArg). unordered says that it only names its bucket,
-	// and does not sort by time. mixed says that it comes from several scans.
+	// and does not sort by time. fromSeveralScans says that it comes from several scans.
 	approximate, unordered, fromSeveralScans bool
 	scans                                    []*plan.Scan
 	delay                                    rowDelay

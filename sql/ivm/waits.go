@@ -18,7 +18,7 @@ type watermarkWait struct {
 	// kind describes what else decides when the rows are emitted, such as the partitioning of sessions.
 	kind     string
 	frontier *frontierValue
-	// shift is the constant by which gauge exceeds the start of the window, as it does if the query groups by window_end.
+	// shift is the constant by which frontier exceeds the start of the window, as it does if the query groups by window_end.
 	// span is how long a row waits beyond its own time: the gap of a session window, and otherwise 0.
 	shift, span int64
 }
@@ -75,7 +75,7 @@ func (c *watermarkTracker) hasSessions() bool {
 	return slices.ContainsFunc(c.waits, func(w watermarkWait) bool { return w.span > 0 })
 }
 
-// These are the values of wait.kind for windows over timestamps and over dates. The watermark of a window over dates is in days.
+// These are the values of watermarkWait.kind for windows over timestamps and over dates. The watermark of a window over dates is in days.
 const (
 	byWindow = "window"
 	byDate   = "date"

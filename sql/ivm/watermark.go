@@ -13,10 +13,10 @@ import (
 )
 
 // watermarkTracker keeps the watermarks of a view that is final (emit = 'on_window_close'), passes event times on to its readers, or reads late rows.
-// It has an eventStream for each event-time column of the inputs, and computes from them the gauges, which are the watermarks by which
+// It has an eventStream for each event-time column of the inputs, and computes from them the frontiers, which are the watermarks by which
 // operators close their windows.
 //
-// For each tick, step reads the appends in the log's order. see counts an append's late rows, commit moves the streams' times, and advance
+// For each tick, step reads the appends in the log's order. observeAppend counts an append's late rows, commit moves the streams' times, and stepGraph
 // steps the graph with the rows seen so far and the new watermarks. A watermark moves only between appends, and each late row meets the exact
 // watermark of its append, so the result does not depend on how the log is divided into ticks.
 type watermarkTracker struct {
@@ -40,13 +40,13 @@ type watermarkTracker struct {
 	// filling is set until the backfill ends. Rows count as older than the view meanwhile, so none is late.
 	filling bool
 
-	// keepsProgress is set if the view records its failing events (timed.correctable).
-	// recordsLatePoints is set if such a view is final. It then also records crossings: the watermarks at which late rows arrived
+	// keepsProgress is set if the view records its failing events (timedCircuit.correctable).
+	// recordsLatePoints is set if such a view is final. It then also records late points: the watermarks at which late rows arrived
 	// (progress.go).
 	keepsProgress, recordsLatePoints bool
-	// The view's crossings have the numbers in [firstLatePoint, crossings).
+	// The view's late points have the numbers in [firstLatePoint, nextLatePoint).
 	firstLatePoint, nextLatePoint int64
-	// unsavedLatePoints has the encoded crossings that Program.TakeProgress has not returned yet.
+	// unsavedLatePoints has the encoded late points that Program.TakeProgress has not returned yet.
 	unsavedLatePoints map[uint16][]byte
 	// replayEnd is nil except while stored events are replayed (replay.go). It returns a watermark that the stream is certain to have
 	// reached at the end of the replay.
@@ -70,7 +70,7 @@ type watermarkTracker struct {
 	sources             []*eventStream
 	running             Running
 
-	// legacyDueChecks and holds are only for the views of earlier releases (releasedfinal.go). Each function in waiting reports whether an operator
+	// legacyDueChecks and joinLags are only for the views of earlier releases (releasedfinal.go). Each check reports whether an operator
 	// has work at a time of the log, without any more rows.
 	legacyDueChecks []func(now int64) bool
 	joinLags        []joinLag
@@ -91,7 +91,7 @@ func (c *watermarkTracker) addStream(rel *catalog.Relation, column int) *eventSt
 	return c.streams[i]
 }
 
-// complete is called after the last add, in a view with catalog.StreamSemantics.
+// complete is called after the last addStream, in a view with catalog.StreamSemantics.
 func (c *watermarkTracker) complete(final bool) {
 	readsView := false
 	for _, s := range c.streams {
@@ -115,7 +115,7 @@ func (c *watermarkTracker) follows(id delta.RelationID) bool {
 	return slices.ContainsFunc(c.streams, func(s *eventStream) bool { return s.id == id })
 }
 
-// inputs returns what the closer reads beside the inputs of the graph.
+// inputs returns what the tracker reads beside the inputs of the graph.
 func (c *watermarkTracker) inputs() (ids []delta.RelationID) {
 	for _, s := range c.streams {
 		ids = append(ids, s.id, watermarksOf(s.id))
