@@ -23,12 +23,12 @@ type Meter struct {
 type workerMeter struct {
 	sync.Locker
 	account *limit.Account
-	// taken is the worker's working memory, and owed is the part of it that has not been charged to the account yet. Charges are batched
+	// taken is the worker's working memory, and uncharged is the part of it that has not been charged to the account yet. Charges are batched
 	// because workers that count each row would otherwise contend for the lock.
 	taken, uncharged int
 }
 
-// maxUncharged is the number of bytes at which a worker charges share.owed to the account.
+// maxUncharged is the number of bytes at which a worker charges workerMeter.uncharged to the account.
 const maxUncharged = 16 << 10
 
 // WithSharedMeter returns the context for one of several parallel workers of a step. The context's Meter holds lock while it uses the step's

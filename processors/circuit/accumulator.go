@@ -28,7 +28,7 @@ const (
 )
 
 // accumulator adds up the weights of equal rows across batches, so that only their net change is left. It can spill to a Tally on disk, and
-// returns its rows in chunks. If an operator needs sorted input, each row also has a place, which is its sort key.
+// returns its rows in chunks. If an operator needs sorted input, each row also has a sort key.
 type accumulator struct {
 	schema *arrow.Schema
 	codec  *state.Codec
@@ -40,9 +40,9 @@ type accumulator struct {
 	// encodeSortKeys computes the sort keys of rows, and is nil unless the rows must come out in order. An entry then consists of the key, the row, and
 	// the key's length in 4 bytes.
 	encodeSortKeys func(rec arrow.Record, from, to int, into *state.Rows)
-	// sorting is the zero value unless place is set.
+	// sorting is the zero value unless encodeSortKeys is set.
 	sorting op.Sorting
-	// maxUnits bounds the number of units in the next chunk, and 0 means no bound. last is the number of units in the latest chunk.
+	// maxUnits bounds the number of units in the next chunk, and 0 means no bound. lastUnits is the number of units in the latest chunk.
 	// A unit is one row or, if sorting.Together is set, all rows with one sort key. Only a very large unit is divided between chunks.
 	maxUnits, lastUnits int
 	// unitFactor is how many times larger than usual a chunk may become before it divides a unit.

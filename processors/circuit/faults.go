@@ -18,7 +18,7 @@ import (
 type key struct {
 	columns  []int
 	describe op.Describer
-	// rows is the batch that the input has taken in the running step, and places has the indexes of the key's columns in that batch.
+	// rows is the batch that the input has taken in the running step, and indexes has the indexes of the key's columns in that batch.
 	rows    arrow.Record
 	indexes []int
 }

@@ -116,7 +116,7 @@ func (n *node) retractsOnInsert(input int) bool {
 	return stateful && (monotone == nil || !monotone.Monotone(input))
 }
 
-// mustAccumulate reports whether the rows that reach node i must wait in an accumulator. whole is false for a piece of a large change that is
+// mustAccumulate reports whether the rows that reach node i must wait in an accumulator. isMainPass is false for a piece of a large change that is
 // pushed through the circuit early, and true for the step's final pass over all nodes. A node that gets a whole change at once orders it by
 // itself, and need not wait.
 func (s *stepper) mustAccumulate(i int, isMainPass bool) bool {

@@ -30,7 +30,7 @@ type stepper struct {
 	// wires has each node's output in the main pass over the circuit. A piece that is pushed through the circuit early has a list of its
 	// own.
 	wires []processors.Batch
-	// outputs is the result so far, and held its footprint. compacted is the footprint that was left when it was last consolidated.
+	// outputs is the result so far, and outputBytes its footprint. compactedBytes is the footprint that was left when it was last consolidated.
 	outputs                     []processors.Batch
 	outputBytes, compactedBytes int
 }
@@ -80,7 +80,7 @@ func (c *Circuit) Step(ctx context.Context, inputs map[delta.RelationID]delta.De
 	return delta.Delta{Relation: c.view, From: from, To: to, Rows: result.Rows, Weights: result.Weights}, nil
 }
 
-// run steps the operators in order, adds the output to s.outputs, and releases the wires. If whole is set, it reads the tick's inputs and
+// run steps the operators in order, adds the output to s.outputs, and releases the wires. If isMainPass is set, it reads the tick's inputs and
 // steps every operator. Otherwise wires has one piece, and run steps only the operators that the piece reaches.
 func (s *stepper) run(ctx context.Context, wires []processors.Batch, isMainPass bool, timer *operatorTimer) (err error) {
 	defer release(wires)
@@ -176,7 +176,7 @@ func (s *stepper) readInput(ctx context.Context, i int, timer *operatorTimer) (p
 	}
 }
 
-// stepOperator gives node i its inputs from the wires, and returns the output that it has not yet passed to the node's readers. whole is as
+// stepOperator gives node i its inputs from the wires, and returns the output that it has not yet passed to the node's readers. isMainPass is as
 // in run.
 func (s *stepper) stepOperator(ctx context.Context, i int, wires []processors.Batch, isMainPass bool) (processors.Batch, error) {
 	n := &s.nodes[i]
@@ -358,7 +358,7 @@ func (n *node) step(ctx context.Context, to delta.Position, in []processors.Batc
 	return out, passed, err
 }
 
-// push passes a piece of a node's output through the rest of the circuit. It then frees the piece's working memory, apart from what s.kept
+// push passes a piece of a node's output through the rest of the circuit. It then frees the piece's working memory, apart from what s.retainedBytes
 // counts.
 func (s *stepper) push(ctx context.Context, i int, piece processors.Batch, timer *operatorTimer) error {
 	wires, taken := make([]processors.Batch, len(s.nodes)), s.meter.Taken()-s.retainedBytes()

@@ -15,7 +15,7 @@ import (
 )
 
 // This file computes count, integer sums, bool_and, bool_or and caller-defined sums for GROUP BY (see accumulator in call.go). Each
-// accumulator keeps a few int64 counters per group, called its words: slab.of(g) returns those of group g. It adds every value times its
+// accumulator keeps a few int64 counters per group, called its words: ofGroup(g) returns those of group g. It adds every value times its
 // weight (+1 for an insertion, -1 for a retraction), so a retraction undoes an insertion without the group's rows being stored.
 
 // counter is the accumulator of count. Its state for a group is one int64, the count.
@@ -48,7 +48,7 @@ func (counter) result(s *accumulatorState, groups []uint32) (arrow.Array, error)
 }
 
 // intSum is the accumulator of SumInt. Its state for a group is four int64s: the low and the high half of the 128-bit sum, the number of
-// values, and the number of NaNs. narrow is set if the result is an int64 rather than a decimal.
+// values, and the number of NaNs. returnsInt64 is set if the result is an int64 rather than a decimal.
 type intSum struct {
 	returnsInt64 bool
 	out          *arrow.Decimal128Type

@@ -47,7 +47,7 @@ type Aggregate struct {
 	groups     state.Table
 	words      []int64     // by group: the number of rows, then the state of each accumulator
 	outputKeys []arenaSpan // by group, in bytes
-	emitted    []arenaSpan // by group: the results last emitted, in the arena bytes; zero or faulted if there is no row
+	emitted    []arenaSpan // by group: the results last emitted, in the arena bytes; zero or failedResult if there is no row
 	distinct   []*distinctSet
 	bytes      state.Arena
 	started    bool

@@ -107,7 +107,7 @@ func (c *Call) String() string {
 	return s
 }
 
-// accumulator computes one aggregate call for all groups. Its state for a group is a fixed number of int64s, called words, which slab.of
+// accumulator computes one aggregate call for all groups. Its state for a group is a fixed number of int64s, called words, which ofGroup
 // finds.
 type accumulator interface {
 	// words returns the number of int64s of state per group.
@@ -119,15 +119,15 @@ type accumulator interface {
 	result(s *accumulatorState, groups []uint32) (arrow.Array, error)
 }
 
-// multisetAccumulator is an accumulator that keeps the values of each group in an ordered multiset. The first int64 of the group's state is the root node
-// of that multiset.
+// multisetAccumulator is an accumulator that keeps the values of each group in an ordered multiset. The first int64 of the group's state is
+// the root node of that multiset.
 type multisetAccumulator interface {
 	drop(words []int64)
 	set() *state.Ordered
 }
 
 // accumulatorState locates one accumulator's state in the array that holds the state of all groups and accumulators. Its state for group g begins at
-// words[g*stride+at].
+// words[g*stride+offset].
 type accumulatorState struct {
 	words          []int64
 	stride, offset int

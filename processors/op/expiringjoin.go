@@ -23,7 +23,7 @@ type Expiry struct {
 	Watermark *Watermark
 	Open      func(watermark int64) int64
 
-	// rowsAfterSweep is the number of rows that the last scan for expired rows has left in memory, and middle is their median time.
+	// rowsAfterSweep is the number of rows that the last scan for expired rows has left in memory, and medianTime is their median time.
 	rowsAfterSweep int
 	medianTime     int64
 	// evicted bounds the times of the rows on disk. A scan that is spread over many steps removes the expired rows there.

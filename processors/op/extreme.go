@@ -11,9 +11,9 @@ import (
 	"github.com/miracledb/miracledb/processors/state"
 )
 
-// This file has the accumulators of an Aggregate that compare values. peak is min or max of fixed-width values without retractions. extreme
-// is min or max in general: it keeps a group's values in order, so that the next value is known when the extreme is retracted. fold keeps
-// the values likewise for a call of kind Fold, whose result a function of the caller computes from them.
+// This file has the accumulators of an Aggregate that compare values. appendOnlyExtreme is min or max of fixed-width values without
+// retractions. extreme is min or max in general: it keeps a group's values in order, so that the next value is known when the extreme is
+// retracted. fold keeps the values likewise for a call of kind Fold, whose result a function of the caller computes from them.
 
 // orderedForm converts a column's values to and from uint64s or bytes that sort as the values do.
 type orderedForm struct {

@@ -67,7 +67,7 @@ type Join struct {
 	meter processors.Meter
 	out   []processors.Batch
 	rows  int
-	// overflow receives the batches in out early, once they are large. held is their footprint, and counted is how much the meter has
+	// overflow receives the batches in out early, once they are large. outBytes is their footprint, and chargedBytes is how much the meter has
 	// charged for them.
 	overflow               processors.Overflow
 	outBytes, chargedBytes int
@@ -76,7 +76,7 @@ type Join struct {
 	unpaired      []processors.Batch
 	holdsUnpaired bool
 	// The pending pairs are matches by key that flush has not emitted yet. Pair i is the stored entry entries[i], whose weight is
-	// weights[i], and row takes[i] of the changing side's chunk.
+	// weights[i], and row probeRows[i] of the changing side's chunk.
 	entries      []uint32
 	probeRows    []int32
 	weights      []int64

@@ -14,7 +14,7 @@ import (
 // total by day. Such rows are peers, and the result of each depends on all of them. They therefore stream through the function twice: once
 // to find the function's state (the carry) after the last peer, and once to compute their results.
 //
-// As in running.go, a sweep is the recomputation of one group, a round is the range of rows that it recomputes at once, and a position is a
+// As in running.go, a recomputation is the work on one group, a round is the range of rows that it recomputes at once, and a position is a
 // sort key. A large change arrives in sorted chunks, one for each step, and a round stays open while the next chunk may change it.
 
 // DividedPeers is shared by the calls of a RunningFunc when rows with equal sort keys (peers) are too many for one call.
@@ -125,7 +125,7 @@ func (r *Running) continueOpen(list []*recomputation) []*recomputation {
 	return append([]*recomputation{s}, list...)
 }
 
-// discardStreamed frees the streamed round of a sweep, which may be nil.
+// discardStreamed frees the streamed round of a recomputation, which may be nil.
 func (s *recomputation) discardStreamed() {
 	if s != nil {
 		s.streamed.results.close()

@@ -163,7 +163,7 @@ func (p *Partitioned) stepPartition(ctx context.Context, part *partition, to del
 	return out, err
 }
 
-// runOnPartition calls do to change a partition during a step. The partitions share the step's memory meter and fault sink, so work guards both with
+// runOnPartition calls do to change a partition during a step. The partitions share the step's memory meter and fault sink, so it guards both with
 // p.lock.
 func (p *Partitioned) runOnPartition(ctx context.Context, part *partition, do func(context.Context, *partition) error) error {
 	ctx = processors.WithSharedMeter(ctx, &p.lock)

@@ -13,9 +13,9 @@ import (
 )
 
 // rangeResults computes the output of a Regroup, which runs a function over the rows that a change affects, once before and once after the
-// change. Each run of consecutive rows that the function gets is called a cut, and the output is the sum of the cuts' new results minus
+// change. Each run of consecutive rows that the function gets is called a range, and the output is the sum of the ranges' new results minus
 // their old results. The sum starts in memory. A few rows may have a very large result, as in gap filling. The sum then moves to a
-// difference, which can spill to disk, and the cuts are computed one at a time with RegroupSpec.Stream.
+// difference, which can spill to disk, and the ranges are computed one at a time with RegroupSpec.Stream.
 type rangeResults struct {
 	regroup *Regroup
 	// rows and weights hold the sum while it is in memory.
@@ -25,7 +25,7 @@ type rangeResults struct {
 	spilled *difference
 }
 
-// compute adds the results of some cuts with the weight sign. After a failure of the function it has added none of them.
+// compute adds the results of some ranges with the weight sign. After a failure of the function it has added none of them.
 func (c *rangeResults) compute(ctx context.Context, groups []Groups, sign int64) error {
 	if c.spilled != nil {
 		return c.stream(ctx, groups, sign)

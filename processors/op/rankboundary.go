@@ -15,7 +15,7 @@ type rankBoundary struct {
 	// maxRank is the greatest rank inside the boundary.
 	maxRank int64
 	unit    []byte
-	// ranksBefore is the number of ranks that precede the unit, so the unit's rank is before+1.
+	// ranksBefore is the number of ranks that precede the unit, so the unit's rank is ranksBefore+1.
 	// rows is the number of rows in the unit.
 	ranksBefore, rows int64
 }
@@ -87,7 +87,7 @@ func (b *rankBoundary) retreat(entry []byte, count int64) (moved bool) {
 	return true
 }
 
-// restoreRank moves the boundary forwards or backwards to the rank b.most, after insertions or deletions have shifted the ranks.
+// restoreRank moves the boundary forwards or backwards to the rank b.maxRank, after insertions or deletions have shifted the ranks.
 func (b *rankBoundary) restoreRank(rows *state.Ordered, root uint32) {
 	switch {
 	case b.maxRank == 0:

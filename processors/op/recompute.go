@@ -102,7 +102,7 @@ func (q *Recompute) addInMemory(rec arrow.Record) {
 	}
 }
 
-// moveToDisk moves the new result so far to q.large, and evicts the last result.
+// moveToDisk moves the new result so far to q.spilled, and evicts the last result.
 func (q *Recompute) moveToDisk() error {
 	q.spilled = newDifference(q.faults.Step.Spilling, q.codec)
 	for _, id := range q.rows.Used() {
@@ -113,7 +113,7 @@ func (q *Recompute) moveToDisk() error {
 	return q.faults.Step.Spilling.EvictOperator(q.Operator)
 }
 
-// replaceOnDisk replaces the result on disk by that in q.large, and emits the difference.
+// replaceOnDisk replaces the result on disk by that in q.spilled, and emits the difference.
 func (q *Recompute) replaceOnDisk(overflow processors.Overflow) (_ processors.Batch, err error) {
 	var row []byte
 	q.cold.Peek(nil, nil, func(key, value []byte) bool {

@@ -50,8 +50,8 @@ type RegroupSpec struct {
 // Regroup maintains the result of any function of groups. It runs the function over the touched groups before and after the change, and
 // emits the difference, so it stores no result.
 //
-// The rows of a group that the function gets are called a cut. With a Margin, a cut has only the changed rows, Margin rows on each side,
-// and the rows that are Near (see extent). Rows at the edge of such a cut get a wrong result. But they see no changed row, so the result is
+// The rows of a group that the function gets are called a range. With a Margin, a range has only the changed rows, Margin rows on each side,
+// and the rows that are Near (see extent). Rows at the edge of such a range get a wrong result. But they see no changed row, so the result is
 // the same in both runs, and cancels.
 //
 // If the function fails on a group, the group becomes a fault and has no rows. With several inputs, only the failing row of the first input
@@ -82,17 +82,17 @@ type Regroup struct {
 	inChunks bool
 }
 
-// rowRanges collects the input of one call of the function, as encoded rows. Each cut is a run of consecutive rows of one group, and cut i ends
+// rowRanges collects the input of one call of the function, as encoded rows. Each range is a run of consecutive rows of one group, and range i ends
 // at ends[i].
 type rowRanges struct {
 	rows [][]byte
 	ends []int
-	// bytes is the size of the rows once they are decoded. When it exceeds most, add only counts further rows, and flush fails.
+	// bytes is the size of the rows once they are decoded. When it exceeds maxBytes, add only counts further rows, and flush fails.
 	bytes, maxBytes int
 	// rowBytes is the extra memory that the function needs for each row (RegroupSpec.RowBytes). It is counted in bytes, so that the
 	// limit covers it too.
 	rowBytes int
-	// endedBytes is the part of bytes that belongs to the cuts in ends.
+	// endedBytes is the part of bytes that belongs to the ranges in ends.
 	endedBytes int
 }
 

@@ -49,12 +49,12 @@ type Block struct {
 	Continues bool
 }
 
-// Running maintains a function of all earlier rows of a group, such as a running total or a rank. Every few rows it stores a mark, which
-// has the function's state at that row (the carry). A change is computed from the preceding mark, over both the old and the new rows, until
+// Running maintains a function of all earlier rows of a group, such as a running total or a rank. Every few rows it saves the carry, which
+// is the function's state at that row. A change is computed from the preceding saved carry, over both the old and the new rows, until
 // the two carries agree or the group ends.
 //
-// The work on one group in a step is a sweep, which proceeds in rounds from one mark to a later mark. A round has three parts: begin
-// applies the changes and collects the rows, compute runs the function for the rounds of many groups at once, and end stores the new marks.
+// The work on one group in a step is a recomputation, which proceeds in rounds between saved carries. In a round, beginRound
+// applies the changes and collects the rows, compute runs the function for the rounds of many groups at once, and endRound saves the new carries.
 type Running struct {
 	faults
 	sortedGroups
@@ -76,7 +76,7 @@ type Running struct {
 	open *recomputation
 }
 
-// resumePoint records where the recomputation of a group has stopped early. At position, the function's state has changed from before to after,
+// resumePoint records where the recomputation of a group has stopped early. At position, the function's state has changed from oldCarry to newCarry,
 // and the results from there on have not been updated yet.
 type resumePoint struct {
 	key, position      []byte
@@ -84,7 +84,7 @@ type resumePoint struct {
 }
 
 const (
-	// blockRows is the least number of rows between two saved states of the function (marks), at the time when they are saved.
+	// blockRows is the least number of rows between two saved states of the function, at the time when they are saved.
 	blockRows = 16
 	// lastRoundChanges bounds how many changes are applied at once after a group's last saved state, where no later one ends the range.
 	lastRoundChanges = 512
@@ -106,8 +106,8 @@ func NewRunning(spec RunningSpec) (r *Running, err error) {
 	return r, err
 }
 
-// recomputation is the recomputation of one group in a step. It proceeds in rounds. Each round covers the rows from one mark, which is a saved
-// state (carry) of the function, to a later mark.
+// recomputation is the work on one group in a step. It proceeds in rounds. Each round covers the rows from one saved
+// state (carry) of the function to a later one.
 type recomputation struct {
 	// g is invalid while the group is evicted. It is then found by evictedKey.
 	g          uint32
@@ -116,12 +116,12 @@ type recomputation struct {
 	roundChanges, changes []change
 	// from and to are the sort keys at which the round begins and ends. nil means the start or the end of the group.
 	from, to []byte
-	// blocks is how many blocks, the runs of rows between two marks, the next round covers. If it is 0, that round must first seek the next
+	// blocks is how many blocks, the runs of rows between two saved carries, the next round covers. If it is 0, that round must first seek the next
 	// change.
 	blocks int
-	// oldCarry and after are the old and the new carry at from.
+	// oldCarry and newCarry are the function's state at from, before and after the changes.
 	oldCarry, newCarry []byte
-	// resumeAt is where the previous chunk has stopped recomputing this group, until this sweep reaches that point. mayPause says that the
+	// resumeAt is where the previous chunk has stopped recomputing this group, until this recomputation reaches that point. mayPause says that the
 	// next chunk may have more of the group.
 	resumeAt *resumePoint
 	mayPause bool
@@ -267,7 +267,7 @@ func (r *Running) positionOf(entry []byte) []byte {
 
 func carryOf(savedCarry []byte) []byte { return rowOf(savedCarry)[1:] }
 
-// findStart chooses where the recomputation of a group continues: at the last saved state (mark) before its next change, or where the
+// findStart chooses where the recomputation of a group continues: at the last saved state before its next change, or where the
 // previous chunk has stopped if that comes first.
 func (r *Running) findStart(s *recomputation) {
 	if p := s.resumeAt; p != nil && (len(s.changes) == 0 || bytes.Compare(s.changes[0].entry, p.position) >= 0) {
@@ -285,12 +285,12 @@ func (r *Running) findStart(s *recomputation) {
 	s.newCarry = s.oldCarry
 }
 
-// removeSavedCarries deletes the saved states (marks) of the next s.blocks blocks of rows, which are about to be recomputed. It sets s.to to the
+// removeSavedCarries deletes the saved states of the next s.blocks blocks of rows, which are about to be recomputed. It sets s.to to the
 // end of those blocks.
 func (r *Running) removeSavedCarries(s *recomputation) {
 	var passed []change
 	count := s.blocks
-	if s.from == nil { // the first block has no mark
+	if s.from == nil { // the first block has no saved carry
 		count--
 	}
 	s.to = nil
@@ -426,11 +426,11 @@ func (r *Running) reportFaults(of *Runs, faults []RowFault, weight int64) error 
 	return nil
 }
 
-// endRound saves the function's state (a mark) at the start of each block that was just recomputed. It reports whether more of the group must be
+// endRound saves the function's state at the start of each block that was just recomputed. It reports whether more of the group must be
 // recomputed in this step. oldCarry is the carry after the round's old rows, and blockBytes estimates the size of a block.
 func (r *Running) endRound(s *recomputation, oldCarry []byte, blocks []Block, blockBytes int) bool {
 	for i, position := range s.starts {
-		// A short last block is merged with the previous block. Otherwise a group that grows at its end would get a mark for each row.
+		// A short last block is merged with the previous block. Otherwise a group that grows at its end would get a saved carry for each row.
 		isShort := i > 0 && i == len(s.starts)-1 && blocks[i].End-blocks[i-1].End < blockRows
 		if position != nil && !isShort {
 			savedCarry := binary.BigEndian.AppendUint32(slices.Concat(position, []byte{0}, s.newCarry), uint32(len(position)))

@@ -84,7 +84,7 @@ type Sequence struct {
 	span uint64
 }
 
-// machineState is what a Sequence stores about the Machine's last call for a partition. The Machine has seen the rows with a time before through.
+// machineState is what a Sequence stores about the Machine's last call for a partition. The Machine has seen the rows with a time before seenBefore.
 // wake and carry are Turn.Wake and Turn.Carry.
 type machineState struct {
 	seenBefore, wake int64
@@ -152,7 +152,7 @@ type round struct {
 	// entries has the rows of all turns. Those of turn i end at ends[i].
 	entries [][]byte
 	ends    []int
-	// keptBytes is the size of the rows that were kept from earlier turns, and fresh is the size of the newly released rows.
+	// keptBytes is the size of the rows that were kept from earlier turns, and newBytes is the size of the newly released rows.
 	keptBytes, newBytes int
 }
 

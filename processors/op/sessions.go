@@ -127,7 +127,7 @@ func (s *Sessions) timeAt(set *sortedRows, n uint32) int64 {
 
 func (s *Sessions) startOf(g uint32, t int64) int64 { return s.timeBefore(s.starts, g, t+1) }
 
-// startChange is a time that has become the start of a session, or has ceased to be a start. was is the start of the session to which that
+// startChange is a time that has become the start of a session, or has ceased to be a start. oldStart is the start of the session to which that
 // time belonged before.
 type startChange struct{ at, oldStart int64 }
 

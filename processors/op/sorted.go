@@ -29,7 +29,7 @@ type SortedInput struct {
 }
 
 // sortedGroups is the state of operators that need each group's rows in order, such as TopK, AsOf and Regroup. Several inputs may share the
-// groups. In a tick the operator calls stage, then changes and apply for each touched group, and finally settle. Between stage and apply it
+// groups. In a tick the operator calls stage, then changes and apply for each touched group, and finally endTick. Between stage and apply it
 // sees both the old rows and the changes. A group's index in touched is called its slot.
 type sortedGroups struct {
 	groups  state.Table
@@ -149,12 +149,12 @@ func (r *sortedRows) apply(g uint32, changes []change) {
 // scan returns all entries of a group with their counts: see state.Ordered.Scan.
 func (r *sortedRows) scan(g uint32) iter.Seq2[[]byte, int64] { return r.rows.Scan(r.roots[g], nil) }
 
-// entry copies the entry of a node; the copy is valid until settle.
+// entry copies the entry of a node; the copy is valid until endTick.
 func (r *sortedRows) entry(node uint32) []byte {
 	return r.rows.AppendKey(r.scratch.take(r.rows.KeyLen(node)), node)
 }
 
-// touch adds a group to those that this tick has changed, so that settle updates its timers, or deletes it if it is empty.
+// touch adds a group to those that this tick has changed, so that endTick updates its timers, or deletes it if it is empty.
 func (s *sortedGroups) touch(g uint32) {
 	s.slots = extend(s.slots, s.groups.IDs())
 	if s.slots[g] == 0 {

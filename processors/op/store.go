@@ -124,7 +124,7 @@ func (c *store) diskKeys(keys [][]byte) [][]byte {
 	return withTimes(c.timers[0].ofKeys(keys), keys)
 }
 
-// keyOf is the inverse of stored.
+// keyOf is the inverse of diskKeys.
 func (c *store) keyOf(stored []byte) []byte {
 	if !c.isByTime() {
 		return stored
@@ -360,7 +360,7 @@ func (r *recordReader) next(n int64) []byte {
 	return b
 }
 
-// appendSpan appends the bytes that a place refers to in an arena. A place without bytes keeps its length, which its owner may use as a flag.
+// appendSpan appends the bytes that a span refers to in an arena. A span without bytes keeps its length, which its owner may use as a flag.
 func appendSpan(dst []byte, arena *state.Arena, p arenaSpan) []byte {
 	if p.ref == 0 {
 		return binary.AppendVarint(dst, -1-int64(p.length))
@@ -368,7 +368,7 @@ func appendSpan(dst []byte, arena *state.Arena, p arenaSpan) []byte {
 	return appendBytes(dst, arena.At(p.ref, int(p.length)))
 }
 
-// freeSpan frees the bytes of a place, if it has any.
+// freeSpan frees the bytes of a span, if it has any.
 func freeSpan(arena *state.Arena, p *arenaSpan) {
 	if p.ref != 0 {
 		arena.Remove(p.ref, int(p.length))

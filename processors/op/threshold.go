@@ -20,23 +20,23 @@ type ThresholdSpec struct {
 	// Order is a binary column that orders the rows; Columns are put out.
 	Order   int
 	Columns []int
-	// Cut returns the sort key that divides the rows when the clock is at now. The rows at or above the cut pass the filter, or with Below
+	// Cut returns the sort key that divides the rows when the clock is at now. The rows at or above the limit key pass the filter, or with Below
 	// the rows below it.
 	Cut   func(now int64) ([]byte, error)
 	Below bool
-	// CutOf replaces Cut if the second input is a subquery rather than the clock. It returns the cut for that input's row. None is the cut
+	// CutOf replaces Cut if the second input is a subquery rather than the clock. It returns the limit key for that input's row. None is the limit key
 	// while that input has no row.
 	CutOf func(rec arrow.Record, i int) []byte
 	None  []byte
 	// Rising promises that the dividing sort key never moves down, so the rows below it are not kept.
 	Rising bool
-	// Floor, if set, weakens that promise: it returns the least cut of the time now and all later times. The rows from there on are kept.
+	// Floor, if set, weakens that promise: it returns the least limit key of the time now and all later times. The rows from there on are kept.
 	Floor func(now int64) ([]byte, error)
 }
 
 // Threshold is a filter that compares rows with a limit that changes, as in WHERE time > now() - interval '1 hour'. Its second input has at
 // most one row: the clock, or the result of a subquery. It stores the rows in order, and the limit is a point in that order, called the
-// cut. When the limit changes, a step costs only the rows that the cut moves over.
+// limit key. When the limit changes, a step costs only the rows that the limit key moves over.
 type Threshold struct {
 	faults
 	spec     ThresholdSpec
@@ -47,9 +47,9 @@ type Threshold struct {
 	disk     Disk
 	// floor is the last result of ThresholdSpec.Floor. After a Restore it is nil until the clock moves, so all rows are kept until then.
 	floor []byte
-	// limitChanges has the weight of each limit, as a sort key, that the second input has inserted or retracted since the cut last moved.
+	// limitChanges has the weight of each limit, as a sort key, that the second input has inserted or retracted since the limit key last moved.
 	limitChanges map[string]int64
-	// pendingMove is the range of rows that the cut has moved over and that are not all emitted yet, or nil.
+	// pendingMove is the range of rows that the limit key has moved over and that are not all emitted yet, or nil.
 	pendingMove *limitMove
 
 	encoded state.Rows
@@ -127,7 +127,7 @@ func (t *Threshold) Release(ctx context.Context, size int) (_ processors.Batch, 
 	return out.batch(t.codec), more, nil
 }
 
-// noteLimits records a change of the second input in t.limits. If Cut fails for a time, that is a fault, and the limit stays where it was.
+// noteLimits records a change of the second input in t.limitChanges. If Cut fails for a time, that is a fault, and the limit stays where it was.
 func (t *Threshold) noteLimits(b processors.Batch) error {
 	for i := range b.Len() {
 		if t.spec.CutOf != nil {
@@ -170,7 +170,7 @@ func (w *weightedRows) batch(codec *state.Codec) processors.Batch {
 	return processors.Batch{Rows: decodeRows(codec, w.rows), Weights: w.weights}
 }
 
-// rangeTo returns the current limit (t.cut) and the given limit in ascending order.
+// rangeTo returns the current limit (t.limitKey) and the given limit in ascending order.
 func (t *Threshold) rangeTo(cut []byte) (from, to []byte) {
 	if bytes.Compare(t.limitKey, cut) > 0 {
 		return cut, t.limitKey
@@ -178,7 +178,8 @@ func (t *Threshold) rangeTo(cut []byte) (from, to []byte) {
 	return t.limitKey, cut
 }
 
-// beginMove sets the filter's limit (t.cut) to the net result of t.limits, and sets t.moving to the rows between the old and the new limit.
+// beginMove sets the filter's limit (t.limitKey) to the net result of t.limitChanges, and sets t.pendingMove to the rows between the old
+// and the new limit.
 func (t *Threshold) beginMove() {
 	cut := t.limitKey
 	for limit, weight := range t.limitChanges {

@@ -48,7 +48,7 @@ type timers struct {
 	ofGroup func(g uint32) int64
 	// byKey says that groups with the same time must come in the order of their keys.
 	byKey bool
-	// followsWatermark says that the method first is called with ever later times. The groups can then be stored on disk in the order in which
+	// followsWatermark says that the method earliestDue is called with ever later times. The groups can then be stored on disk in the order in which
 	// they are due (see directory).
 	followsWatermark bool
 	// index has the groups in memory. It is nil until it is needed.
@@ -196,7 +196,7 @@ func (t *timers) hasDue(from, to int64) bool {
 	return len(t.inMemory(from, to, 1)) > 0 || t.hasEvicted(from, to)
 }
 
-// hasEvicted is has for the groups on disk.
+// hasEvicted is hasDue for the groups on disk.
 func (t *timers) hasEvicted(from, to int64) bool {
 	from = max(from, timeOf(t.next))
 	return from < to && t.cold.Any(AppendTime(nil, from), AppendTime(nil, to))
@@ -234,7 +234,7 @@ func (t *timers) keepBefore(groups []uint32, time int64) []uint32 {
 	return slices.DeleteFunc(groups, func(g uint32) bool { return t.index.times[g] >= time })
 }
 
-// dueAt returns up to most of the groups that are due at the earliest time, when there are too many for one call of first.
+// dueAt returns up to most of the groups that are due at the earliest time, when there are too many for one call of earliestDue.
 func (t *timers) dueAt(time int64, most int) []uint32 {
 	if !t.byKey {
 		return t.inMemory(time, time+1, most)

@@ -60,7 +60,7 @@ type TopK struct {
 	old, now            leadingRows
 	retracted, inserted []rankedRow
 	list                []byte
-	// copies has the rows that put has added to lost and won, and copied is their size.
+	// copies has the rows that put has added to retracted and inserted, and copiedBytes is their size.
 	copies      scratch
 	copiedBytes int
 	overflow    processors.Overflow
@@ -271,7 +271,7 @@ func (t *TopK) merge(inserted []change) {
 	}
 }
 
-// diff compares a group's previous and new first rows, adds the retractions to t.lost and the insertions to t.won, and reports whether
+// diff compares a group's previous and new first rows, adds the retractions to t.retracted and the insertions to t.inserted, and reports whether
 // there are any.
 func (t *TopK) diff() (changed bool) {
 	for old, now := t.old.list, t.now.list; len(old)+len(now) > 0; {

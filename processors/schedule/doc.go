@@ -20,7 +20,7 @@
 // A task waits for the tables and tasks whose changes it reads, but normally not for its readers. The exception is a reader that inspects a
 // producer's state during its own steps. Such a reader holds the producer, which then waits after each step until the reader has caught up.
 //
-// A step is heavy if the driver expects it to be slow, and light otherwise. The two kinds have separate queues, so that the driver can limit
+// The driver classifies each step in advance as slow or quick. The two kinds have separate queues, so that the driver can limit
 // each by itself. Between two steps the driver may claim a task, which gives it exclusive use of the task's state.
 //
 // The package deliberately has no goroutine, clock or file, and does not know what a step does.

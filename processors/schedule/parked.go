@@ -3,7 +3,7 @@ package schedule
 import "github.com/miracledb/miracledb/internal/delta"
 
 // A task, which computes one view, is parked when its next step waits for the schedule's caller (the driver) and not for another task.
-// There are two causes: a table has yet to supply its changes (Owe), or the driver delays the slow (heavy) steps so that they take more
+// There are two causes: a table has yet to supply its changes (Owe), or the driver delays the slow steps so that they take more
 // ticks at once (Withhold). Supply and Release put all parked tasks back into the queue, where Next examines them again.
 
 // Owe records that the changes of the tables in the newest tick are not available yet. Their readers take that tick only after Supply.
@@ -13,7 +13,7 @@ func (s *Schedule[T]) Owe(tables []delta.RelationID) {
 	}
 }
 
-// Supply records that each of the tables has delivered the changes of the oldest tick that it owed.
+// Supply records that each of the tables has delivered the changes of its oldest pending tick.
 func (s *Schedule[T]) Supply(tables []delta.RelationID) {
 	for _, id := range tables {
 		s.pendingTicks[id] = s.pendingTicks[id][1:]
@@ -24,7 +24,7 @@ func (s *Schedule[T]) Supply(tables []delta.RelationID) {
 	s.unpark()
 }
 
-// Withhold delays every heavy (slow) step that would begin with the tick first or a later tick, until Release.
+// Withhold delays every slow step that would begin with the tick first or a later tick, until Release.
 func (s *Schedule[T]) Withhold(first Tick) { s.withheldFrom = first }
 
 // Release ends Withhold.

@@ -98,7 +98,7 @@ type Schedule[T any] struct {
 	awake             map[*Task[T]]struct{}
 	timed             map[*Task[T]]struct{}
 	readers           map[delta.RelationID][]*edge[T]
-	// ready are the tasks whose next step has yet to be examined, and heavy those whose step was found heavy.
+	// ready are the tasks whose next step has yet to be examined, and slow those whose step is expected to be slow.
 	ready, slow []*Task[T]
 	// pendingTicks has, for each table, the ticks whose changes are not available yet, oldest first. Owe adds a tick, and Supply removes it.
 	pendingTicks map[delta.RelationID][]Tick
@@ -271,10 +271,10 @@ func (s *Schedule[T]) enqueue(t *Task[T]) {
 	}
 }
 
-// Waiting reports whether Next may return a light step, and whether it may return a heavy step, which is one that is expected to be slow.
+// Waiting reports whether Next may return a quick step, and whether it may return a step that is expected to be slow.
 func (s *Schedule[T]) Waiting() (quick, slow bool) { return len(s.ready) > 0, len(s.slow) > 0 }
 
-// Next begins a step, if one can run now. light and heavy say whether quick and slow steps are allowed, and quick steps come first. If the
+// Next begins a step, if one can run now. quick and slow say which kinds of steps are allowed, and quick steps come first. If the
 // step ends at a tick that Options.StopAfter has returned, that tick must remain a stop until the caller calls Finish.
 func (s *Schedule[T]) Next(quick, slow bool) (Step[T], bool) {
 	for {

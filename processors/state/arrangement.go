@@ -26,7 +26,7 @@ type Arrangement struct {
 	keyIDs []uint32
 
 	cold    Cold
-	fetched Table // the keys that were read back from disk; cold has no entry of them, unless they are in large
+	fetched Table // the keys that were read back from disk; cold has no entry of them, unless they are in largeKeys
 	// largeKeys has the keys with too many evicted entries to read at once (see Probe).
 	largeKeys map[string]bool
 }

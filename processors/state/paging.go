@@ -240,7 +240,7 @@ func (o *Ordered) readEntries(entries []byte) (root uint32, rest []byte) {
 func (o *Ordered) isStub(n uint32) bool { return o.nodes[n].count < stubsBelow && o.pages != nil }
 
 // loadPage reads into memory the page on disk that a stub node stands for. The stub's node becomes the page's first entry, which may be a stub
-// again. The other entries form a subtree, which open attaches directly after that node in the order, and returns. No other node moves, so
+// again. The other entries form a subtree, which loadPage attaches directly after that node in the order, and returns. No other node moves, so
 // the roots and the traversals in progress stay valid.
 func (o *Ordered) loadPage(stub uint32) (others uint32) {
 	page, before := o.pages.take(o.nodes[stub].count), o.live

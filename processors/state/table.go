@@ -32,7 +32,7 @@ type Table struct {
 	entries      []byte // by id
 	free         []uint32
 	arena        Arena
-	prefetchSink uint64 // the sum of what guess has prefetched; storing it keeps the compiler from removing those reads
+	prefetchSink uint64 // the sum of what probeByTag has prefetched; storing it keeps the compiler from removing those reads
 	journal      *journal
 }
 
@@ -157,7 +157,7 @@ func (t *Table) Lookup(keys *Rows, ids []uint32) {
 		if i%blockKeys == 0 {
 			t.probeByTag(keys.Hashes[i:min(i+blockKeys, n)], ids[i:])
 		}
-		if ids[i] != None && !t.keyEquals(ids[i], keys.Row(i)) { // A None from guess is final, because guess has probed up to an empty slot.
+		if ids[i] != None && !t.keyEquals(ids[i], keys.Row(i)) { // A None from probeByTag is final, because probeByTag has probed up to an empty slot.
 			ids[i], _ = t.find(keys.Row(i), uint32(keys.Hashes[i]>>32))
 		}
 	}
