@@ -288,8 +288,8 @@ func (h *history) onlyNewRows(yield func(processors.Batch) error) func(processor
 	}
 }
 
-// mergePieceWithHistory is like mergeWithHistory, for a piece of output that the graph emits before its step ends. It holds the changes of stored groups
-// back until that end, because a group's old and new row must be merged together. It takes ownership of b.
+// mergePieceWithHistory is like mergeWithHistory, for a piece of output that the graph emits before its step ends. It holds the changes of
+// stored groups back until that end, because a group's old and new row must be merged together. It takes ownership of b.
 func (t *timedCircuit) mergePieceWithHistory(b processors.Batch) (processors.Batch, error) {
 	h := t.history
 	if h == nil || h.shape == finalRows || h.rows.isEmpty() {

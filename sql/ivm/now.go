@@ -115,7 +115,8 @@ func readClock(in plan.Node, e expr.Expr) expr.Expr {
 // commutedOperator maps a comparison to the one that holds with its sides exchanged.
 var commutedOperator = map[string]string{"<": ">", "<=": ">=", ">": "<", ">=": "<="}
 
-// rewriteAgeCondition writes a condition on age, now() - ts < interval, as one on time: now() - interval < ts. zoned says that a day may not have 24 hours.
+// rewriteAgeCondition writes a condition on age, now() - ts < interval, as one on time: now() - interval < ts. zoned says that a day may
+// not have 24 hours.
 func rewriteAgeCondition(cond expr.Expr, zoned bool) expr.Expr {
 	test, ok := cond.(*expr.Call)
 	if !ok || commutedOperator[test.Func.Name] == "" {

@@ -14,8 +14,8 @@ import (
 // as ts::date, to_char(ts, 'YYYY-MM') or floor(extract(epoch FROM ts) / 60). This file recognizes the ways that monotonicArg (timeline.go) does
 // not.
 
-// approximateMonotonicArg is like monotonicArg, but recognizes the other ways to write a bucket: through local times, numbers and text. Such a value may fall
-// a little, as a local time does by an hour. That is close enough for a retention, but not for a watermark.
+// approximateMonotonicArg is like monotonicArg, but recognizes the other ways to write a bucket: through local times, numbers and text.
+// Such a value may fall a little, as a local time does by an hour. That is close enough for a retention, but not for a watermark.
 func approximateMonotonicArg(e expr.Expr) (arg expr.Expr, buckets bool) {
 	switch e := e.(type) {
 	case *expr.Cast:

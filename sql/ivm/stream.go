@@ -261,8 +261,8 @@ func hasByteEquality(t row.Type) bool {
 	return t.Has(row.ArrowEquality) || row.ArrowType(t).ID() == arrow.DECIMAL128
 }
 
-// addNormalizedKeys adds the values of exprs to a node's output, with their normal forms, in which equal values have equal bytes. It returns the column
-// indexes of the values (shown) and of their normal forms (keys).
+// addNormalizedKeys adds the values of exprs to a node's output, with their normal forms, in which equal values have equal bytes. It
+// returns the column indexes of the values (shown) and of their normal forms (keys).
 func (c *compiler) addNormalizedKeys(s *nodeOutput, exprs []expr.Expr) (out *nodeOutput, shown, keys []int, err error) {
 	var computed []keyColumn
 	for _, e := range exprs {

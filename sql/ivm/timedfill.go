@@ -190,8 +190,8 @@ func (t *timedCircuit) fillByTime(ctx context.Context, at delta.Position, read c
 	}, yield)
 }
 
-// replayRange is a range of the stored rows to feed to the graph. endRow returns the index at which the range ends in an input, and maxWatermark returns
-// how far a stream's watermark may rise meanwhile.
+// replayRange is a range of the stored rows to feed to the graph. endRow returns the index at which the range ends in an input, and
+// maxWatermark returns how far a stream's watermark may rise meanwhile.
 type replayRange struct {
 	endRow       func(*storedRows) int
 	maxWatermark func(*eventStream) int64

@@ -26,8 +26,8 @@ type timeline struct {
 	bucketed, direct bool
 	// grouped says that an operator below has made one row of each bucket.
 	grouped bool
-	// approximate says that the value may fall a little, or is not of a time type (see approximateMonotonicArg). unordered says that it only names its bucket,
-	// and does not sort by time. fromSeveralScans says that it comes from several scans.
+	// approximate says that the value may fall a little, or is not of a time type (see approximateMonotonicArg). unordered says that it only
+	// names its bucket, and does not sort by time. fromSeveralScans says that it comes from several scans.
 	approximate, unordered, fromSeveralScans bool
 	scans                                    []*plan.Scan
 	delay                                    rowDelay
