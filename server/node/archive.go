@@ -221,7 +221,9 @@ func (n *Node) collectArchive(to chan<- prometheus.Metric) {
 	if a := n.archiver(); a != nil {
 		s = a.Status()
 	}
-	if cmp.Or(s.Err, s.SnapshotErr, s.PruneErr, s.Damage) != nil || s.Retired || s.SupersededBy != "" || s.Rival != "" || raftmember.ArchiveStopped(n.parts.RaftStatus()) {
+	hasError := cmp.Or(s.Err, s.SnapshotErr, s.PruneErr, s.Damage) != nil
+	hasTimelineConflict := s.Retired || s.SupersededBy != "" || s.Rival != ""
+	if hasError || hasTimelineConflict || raftmember.ArchiveStopped(n.parts.RaftStatus()) {
 		failing = 1
 	}
 	to <- prometheus.MustNewConstMetric(archiveLagMetric, prometheus.GaugeValue, s.Lag.Seconds())

@@ -48,7 +48,9 @@ func (n *Node) digests(ctx context.Context, from log.Position) (_ log.Position, 
 	unchanged, ends := map[delta.RelationID]inspect.Digest{}, map[delta.RelationID]int64{}
 	for _, rel := range v.Catalog.Relations() {
 		same := rel.Kind == catalog.MaterializedView && !c.at.Less(v.View(rel.ID).Changed)
-		if (rel.Kind == catalog.Table || rel.Kind == catalog.Stream) && len(rel.ForeignKeys) == 0 && !rel.Expires() { // only records of its own topic change such a relation
+		hasTopic := rel.Kind == catalog.Table || rel.Kind == catalog.Stream
+		changesOnlyByOwnTopic := hasTopic && len(rel.ForeignKeys) == 0 && !rel.Expires()
+		if changesOnlyByOwnTopic {
 			if ends[rel.ID], err = n.endOf(rel.Topic, v.At); err != nil {
 				return from, nil, err
 			}

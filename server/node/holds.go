@@ -63,7 +63,10 @@ func (n *Node) backupAlarms(raise func(severity, message, hint string)) {
 		if path, ok := strings.CutPrefix(h.Repo, "file://"); ok {
 			_, gone = n.dir.FS.Stat(path)
 		}
-		if h.Bytes > int64(largeHold) || h.Bytes > 0 && (gone != nil || clock.OrSystem(n.config.Log.Clock).Now().Sub(h.Since) > staleHold) {
+		isAbandoned := func() bool {
+			return gone != nil || clock.OrSystem(n.config.Log.Clock).Now().Sub(h.Since) > staleHold
+		}
+		if h.Bytes > int64(largeHold) || h.Bytes > 0 && isAbandoned() {
 			raise("warning", fmt.Sprintf("the log keeps %v of expired records for the next backup, since %s", limit.Bytes(h.Bytes), h.Since.Format(time.RFC3339)),
 				"Make a backup, or release the hold: `miracledb backup holds`, `miracledb backup forget --repo URL`.")
 		}

@@ -23,14 +23,17 @@ func (c Config) validateMembership() error {
 		invalid("--advertise %q is not a host name or an address that clients can reach", c.Advertise)
 	}
 	files := c.ClusterTLS
-	anyTLS, wholeTLS := files.Enabled() || files.ClientCA != "", files.Cert != "" && files.Key != "" && files.ClientCA != ""
-	if !c.Shard.IsZero() && (!c.sharded() || c.restoredSet() && !c.Follow) {
+	anyTLS := files.Enabled() || files.ClientCA != ""
+	wholeTLS := files.Cert != "" && files.Key != "" && files.ClientCA != ""
+	mayHaveShard := c.kafkaMember() || c.restoredSet() && c.Follow
+	if !c.Shard.IsZero() && !mayHaveShard {
 		invalid("--shard needs --brokers and --cluster: only a database in a Kafka cluster is sharded, and its restored backups are read with --cluster and --follow")
 	}
 	if c.Cluster.Resume && !c.kafkaMember() {
 		invalid("--brokers-resume needs --brokers and --cluster: it continues the restored backups of a sharded cluster")
 	}
-	if c.PGLeader.HostPort != "" && (c.Follow && !c.clustered() || c.restoredSet()) {
+	isUnclusteredReplica := c.Follow && !c.clustered()
+	if c.PGLeader.HostPort != "" && (isUnclusteredReplica || c.restoredSet()) {
 		invalid("--pg-leader needs a connection to a leader, which this read replica does not have")
 	}
 	if !c.clustered() {
@@ -58,8 +61,10 @@ func (c Config) validateMembership() error {
 		}
 		host, port, err := net.SplitHostPort(address)
 		number, _ := strconv.ParseUint(port, 10, 32)
+		isOwnWildcard := i == 0 && wildcard(host)
+		isHostAllowed := validHost(host) || isOwnWildcard
 		switch {
-		case err != nil || number == 0 || number > 65535 || !validHost(host) && (i > 0 || !wildcard(host)):
+		case err != nil || number == 0 || number > 65535 || !isHostAllowed:
 			invalid("%s %q is not HOST:PORT with a port from 1 to 65535", flag, address)
 		case wildcard(host) && c.Advertise == "":
 			invalid("--cluster %s does not say where the other members reach this one: add --advertise HOST", address)
@@ -117,7 +122,8 @@ func (n *Node) addresses() log.Addresses {
 		}
 		return reached(ln)
 	}
-	a.Kafka, a.KafkaTLS, a.PG, a.HTTP = reachedByKafka(n.listeners.kafka), reachedByKafka(n.listeners.kafkaTLS), reached(n.listeners.pg), reached(n.listeners.http)
+	a.Kafka, a.KafkaTLS = reachedByKafka(n.listeners.kafka), reachedByKafka(n.listeners.kafkaTLS)
+	a.PG, a.HTTP = reached(n.listeners.pg), reached(n.listeners.http)
 	return a
 }
 

@@ -158,7 +158,7 @@ func (n *Node) runTrial(ctx context.Context, fn func(context.Context) error) err
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	base := context.WithoutCancel(ctx)
-	ground, follow := tasks.NewGroup(base, cancel0(cancel)), tasks.NewGroup(base, cancel0(cancel))
+	ground, follow := tasks.NewGroup(base, cancel), tasks.NewGroup(base, cancel)
 	ground.Run("log", n.Log.Run)
 	follow.Run("column store", n.Columnar.Run)
 	follow.Run("views", n.Runner.Run)

@@ -448,7 +448,7 @@ func (n *Node) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	base := context.WithoutCancel(ctx)
-	ground, stores, records := tasks.NewGroup(base, cancel0(cancel)), tasks.NewGroup(base, cancel0(cancel)), tasks.NewGroup(base, cancel0(cancel))
+	ground, stores, records := tasks.NewGroup(base, cancel), tasks.NewGroup(base, cancel), tasks.NewGroup(base, cancel)
 	ground.Run("memory", memory.Release)
 	stores.Run("block cache", func(ctx context.Context) error { return n.budget.Lend(ctx, n.Tables) })
 	ground.Run("log", n.Log.Run)
@@ -479,7 +479,7 @@ func (n *Node) Run(ctx context.Context) error {
 	records.Run("erasures", n.purger.Run)
 	n.metrics.observe(n)
 	context.AfterFunc(ctx, n.Runner.BeginStop)
-	n.serveTerms(ctx, cancel0(cancel))
+	n.serveTerms(ctx, cancel)
 	records.Stop()
 	n.finishArchive(ctx)
 	stores.Stop()
@@ -503,8 +503,6 @@ func (n *Node) awaitFatal(ctx context.Context) error {
 		return nil
 	}
 }
-
-func cancel0(cancel context.CancelCauseFunc) func(error) { return func(err error) { cancel(err) } }
 
 // announce closes Ready and logs where clients connect. Only its first call does anything.
 func (n *Node) announce() {

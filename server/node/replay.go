@@ -46,7 +46,7 @@ func (n *Node) Replay(ctx context.Context, to log.Position, dir string) (_ map[d
 	defer r.Discard()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	parts := tasks.NewGroup(ctx, cancel0(cancel))
+	parts := tasks.NewGroup(ctx, cancel)
 	defer parts.Stop()
 	parts.Run("column store", o.Columnar.Run)
 	parts.Run("replay", r.Run)

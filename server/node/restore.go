@@ -111,7 +111,7 @@ func (n *Node) runSandbox(ctx context.Context, fn func(context.Context) error) (
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	ground, follow := tasks.NewGroup(context.WithoutCancel(ctx), cancel0(cancel)), tasks.NewGroup(ctx, cancel0(cancel))
+	ground, follow := tasks.NewGroup(context.WithoutCancel(ctx), cancel), tasks.NewGroup(ctx, cancel)
 	defer ground.Stop()
 	defer follow.Stop()
 	ground.Run("log", n.Log.Run)

@@ -145,7 +145,8 @@ func (n *Node) openTerm() *term {
 		o.Settings["log_min_duration_statement"] = strconv.FormatInt(least.Milliseconds(), 10)
 	}
 	if n.traits.FailsOver {
-		o.Replication, o.Settings["miracledb.max_age"] = n.replication(), strconv.FormatInt(n.parts.Replica.MaxAge.Milliseconds(), 10)
+		o.Replication = n.replication()
+		o.Settings["miracledb.max_age"] = strconv.FormatInt(n.parts.Replica.MaxAge.Milliseconds(), 10)
 	}
 	t.Database = session.New(o)
 	t.hub = n.newHub(t.Database)

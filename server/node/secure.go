@@ -96,7 +96,9 @@ func (n *Node) openings() (open []httpapi.Alarm, shared bool) {
 			"clients of %s can log in without a password as %s", from, strings.Join(free, ", "))
 	}
 	auth := n.config.KafkaAuth
-	if (l.kafka != nil || l.kafkaTLS != nil && n.config.TLS.ClientCA == "") && (auth == kafka.AuthenticateNever || auth != kafka.AuthenticateAlways && !users.HasUsers()) {
+	needsNoCertificate := l.kafka != nil || l.kafkaTLS != nil && n.config.TLS.ClientCA == ""
+	needsNoPassword := auth == kafka.AuthenticateNever || auth != kafka.AuthenticateAlways && !users.HasUsers()
+	if needsNoCertificate && needsNoPassword {
 		warn("Create a user and leave --kafka-auth at auto, or start with --secure.", "Kafka clients need no credentials")
 	}
 	for name, ln := range []net.Listener{l.kafka, l.pg, l.pgLeader, l.http} {

@@ -23,9 +23,10 @@ func Serve(ctx context.Context, c Config, l *slog.Logger, run func(*Node) error)
 			return err
 		}
 		err = n.mode.AfterFailure(run(n))
-		// A damaged store may also fail to close.
-		if closing := n.Close(); closing != nil && !c.replacement.IsDue() || !errors.Is(err, mode.ErrReopen) {
-			return errors.Join(err, closing)
+		closeErr := n.Close()
+		isCloseFatal := closeErr != nil && !c.replacement.IsDue() // A damaged store that will be replaced may also fail to close.
+		if isCloseFatal || !errors.Is(err, mode.ErrReopen) {
+			return errors.Join(err, closeErr)
 		}
 	}
 }

@@ -37,7 +37,8 @@ func (n *Node) storage() (all []pgcatalog.Stored) {
 			byTopic[rel.Topic] = len(all)
 		}
 		_, size := n.term().Database.Size(rel)
-		all, rest = append(all, pgcatalog.Stored{Relation: rel, Store: size}), rest-size
+		all = append(all, pgcatalog.Stored{Relation: rel, Store: size})
+		rest -= size
 	}
 	for _, u := range topics {
 		i, ok := byTopic[u.Topic.ID]

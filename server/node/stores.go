@@ -79,11 +79,15 @@ func (n *Node) noteRebuildFromKafka(includesTables bool) error {
 }
 
 func (n *Node) openHeapsAndColumns() (err error) {
-	if n.Tables, err = heap.Open(n.budget.Tables(heap.Options{FS: n.dir.FS, Dir: n.dir.Join("tables"), VerifyOld: n.config.VerifyReplacedRows, SingleUndo: n.hasOlderMembers, Batch: n.config.Spill.Batch, UndoBatch: n.config.Spill.Undo, Spill: n.spill, Fatal: n.fatal})); err != nil {
+	tableOptions := heap.Options{FS: n.dir.FS, Dir: n.dir.Join("tables"), VerifyOld: n.config.VerifyReplacedRows,
+		SingleUndo: n.hasOlderMembers, Batch: n.config.Spill.Batch, UndoBatch: n.config.Spill.Undo, Spill: n.spill, Fatal: n.fatal}
+	if n.Tables, err = heap.Open(n.budget.Tables(tableOptions)); err != nil {
 		return n.explainOpenFailure("tables", err)
 	}
 	n.onClose(n.Tables.Close)
-	if n.Views, err = heap.Open(n.budget.ViewRows(heap.Options{FS: n.dir.FS, Dir: n.dir.Join("views"), WriteHeavy: true, UndoInFiles: true, SingleUndo: n.hasOlderMembers, Batch: n.config.Spill.Batch, UndoBatch: n.config.Spill.Undo, Spill: n.spill, Fatal: n.fatal})); err != nil {
+	viewOptions := heap.Options{FS: n.dir.FS, Dir: n.dir.Join("views"), WriteHeavy: true, UndoInFiles: true,
+		SingleUndo: n.hasOlderMembers, Batch: n.config.Spill.Batch, UndoBatch: n.config.Spill.Undo, Spill: n.spill, Fatal: n.fatal}
+	if n.Views, err = heap.Open(n.budget.ViewRows(viewOptions)); err != nil {
 		return n.explainOpenFailure("views", err)
 	}
 	n.onClose(n.Views.Close)
@@ -99,7 +103,9 @@ func (n *Node) openHeapsAndColumns() (err error) {
 
 // explainOpenFailure adds the remedy to the error of opening a store that is damaged or lacks a file.
 func (n *Node) explainOpenFailure(folder string, err error) error {
-	if _, denied := errors.AsType[*fs.PathError](err); denied && !errors.Is(err, fs.ErrNotExist) || vfs.Scarce(err) {
+	_, isPathError := errors.AsType[*fs.PathError](err)
+	isInaccessible := isPathError && !errors.Is(err, fs.ErrNotExist)
+	if isInaccessible || vfs.Scarce(err) {
 		return err
 	}
 	kind := errs.KindOf(err)
@@ -155,7 +161,8 @@ func (n *Node) checkStores() (together bool, err error) {
 		}
 	}
 	together, err = runner.CheckStores(context.Background(), o)
-	if n.traits.Solitary && (together && err == nil || errors.Is(err, runner.ErrIncompleteLog)) {
+	needsFullReplay := together && err == nil
+	if n.traits.Solitary && (needsFullReplay || errors.Is(err, runner.ErrIncompleteLog)) {
 		var failed error
 		var obstacle string
 		if n.rebuild, obstacle, failed = runner.RebuildFromTables(context.Background(), o); failed != nil {

@@ -44,7 +44,8 @@ func (n *Node) beginWait(ctx context.Context) (end func()) {
 // markWait appends one event that records the wait of all producers, if any stream has a watermark.
 func (n *Node) markWait(ctx context.Context) {
 	last, now := n.waitMarked.Load(), time.Now()
-	if last != nil && now.Sub(*last) < waitMarkEvery/2 || !n.waitMarked.CompareAndSwap(last, &now) {
+	isRecent := last != nil && now.Sub(*last) < waitMarkEvery/2
+	if isRecent || !n.waitMarked.CompareAndSwap(last, &now) {
 		return
 	}
 	if n.hasWatermarks() {

@@ -60,7 +60,7 @@ func (f *fairness) isAhead(id delta.RelationID, applied log.Position) bool {
 	s := &f.mu
 	s.Lock()
 	defer s.Unlock()
-	for len(s.unapplied) > 0 && (!applied.Less(s.unapplied[0].ticket.Position) || log.Failed(s.unapplied[0].ticket) != nil) {
+	for len(s.unapplied) > 0 && isReachedOrFailed(s.unapplied[0].ticket, applied) {
 		done := s.unapplied[0]
 		s.unapplied = s.unapplied[1:]
 		s.records[done.relation] -= done.records
@@ -76,7 +76,7 @@ func (f *fairness) noteWrites(snap *catalog.Snapshot, entries []log.Entry) {
 	now := time.Now()
 	for i := range entries {
 		for _, b := range entries[i].Batches {
-			if rel, ok := snap.ByTopic(b.Partition.Topic); ok && (rel.Kind == catalog.Table || rel.Kind == catalog.Stream) {
+			if rel, ok := snap.ByTopic(b.Partition.Topic); ok && isTableOrStream(rel) {
 				f.noteWrite(rel.ID, now)
 			}
 		}

@@ -50,7 +50,7 @@ func streamsInLog(ctx context.Context, o Options) (bool, error) {
 		return false, err
 	}
 	for _, rel := range c.alive {
-		if of := c.alive[rel.Of]; rel.Repaired != nil && of != nil && of.Kind == catalog.Stream && of.Options[catalog.ShardKeyOption] == "" {
+		if c.hasRepairedStreamRecords(rel) {
 			return false, nil
 		}
 		if rel.Kind != catalog.Stream {

@@ -64,21 +64,31 @@ func countRecords(a log.Append) (n int64) {
 	return n
 }
 
+// isReachedOrFailed reports whether an append is at or before the Position reached, or will never be in the log.
+func isReachedOrFailed(t *log.Ticket, reached log.Position) bool {
+	return !reached.Less(t.Position) || log.Failed(t) != nil
+}
+
 // reserve counts records as waiting if there is room for more.
 func (t *Throttle) reserve(records int64, now time.Time) bool {
 	published, s := t.published(), &t.mu
 	s.Lock()
 	defer s.Unlock()
-	for len(s.waiting) > 0 && (!published.Less(s.waiting[0].ticket.Position) || log.Failed(s.waiting[0].ticket) != nil) {
+	for len(s.waiting) > 0 && isReachedOrFailed(s.waiting[0].ticket, published) {
 		// After a pause of the producers it is unknown when the views processed the append. Assume that they took no longer than the lag.
 		done := admitted{records: s.waiting[0].records, at: slices.MinFunc([]time.Time{now, s.waiting[0].at.Add(t.lag)}, time.Time.Compare)}
-		s.waiting, s.taken = s.waiting[1:], append(s.taken, done)
-		s.waitingRecords, s.takenRecords = s.waitingRecords-done.records, s.takenRecords+done.records
+		s.waiting = s.waiting[1:]
+		s.waitingRecords -= done.records
+		s.taken = append(s.taken, done)
+		s.takenRecords += done.records
 	}
 	for len(s.taken) > 0 && now.Sub(s.taken[0].at) > t.lag/2 {
-		s.taken, s.takenRecords = s.taken[1:], s.takenRecords-s.taken[0].records
+		s.takenRecords -= s.taken[0].records
+		s.taken = s.taken[1:]
 	}
-	if s.waitingRecords >= max(s.takenRecords, 1) || len(s.waiting) > 0 && now.Sub(s.waiting[0].at) > t.lag {
+	isFull := s.waitingRecords >= max(s.takenRecords, 1)
+	isOverdue := len(s.waiting) > 0 && now.Sub(s.waiting[0].at) > t.lag
+	if isFull || isOverdue {
 		return false
 	}
 	s.waitingRecords += records

@@ -46,9 +46,13 @@ func CheckStores(ctx context.Context, o Options) (together bool, err error) {
 		return false, err
 	}
 	together = !o.Tables.UndoFloor().IsZero() // a replay takes the changes of tables from their undo records
+	hasAnyStore := len(empty) < stores
 	for id, rel := range c.alive {
-		together = together || len(empty) < stores && rel.Expires() && (empty["columnar"] || c.viewed[id] || rel.Kind == catalog.MaterializedView)
-		together = together || len(empty) < stores && (rel.KeepsRows || rel.AppendOnly && empty["columnar"])
+		needsExpiredRows := rel.Expires() && (empty["columnar"] || c.viewed[id] || rel.Kind == catalog.MaterializedView)
+		hasLostAppendedRows := rel.AppendOnly && empty["columnar"]
+		if hasAnyStore && (needsExpiredRows || hasLostAppendedRows || rel.KeepsRows) {
+			together = true
+		}
 	}
 	err = c.check(ctx, o.Clock.Now(), together || empty["tables"] || empty["columnar"])
 	if errors.Is(err, ErrIncompleteLog) {
@@ -74,7 +78,8 @@ func CheckAges(ctx context.Context, o Options) error {
 		return nil
 	}
 	var thinned log.Position
-	_, err = (&lineage{log: o.Log}).scan(ctx, slices.MinFunc(slices.Collect(maps.Values(old)), log.Position.Compare), o.Log.End(), func(e *log.Entry) bool {
+	oldest := slices.MinFunc(slices.Collect(maps.Values(old)), log.Position.Compare)
+	_, err = (&lineage{log: o.Log}).scan(ctx, oldest, o.Log.End(), func(e *log.Entry) bool {
 		if e.Thinned {
 			thinned = e.Position
 		}
@@ -144,10 +149,11 @@ func (c *lineage) check(ctx context.Context, now time.Time, all bool) error {
 	}
 	for _, id := range slices.Sorted(maps.Keys(c.alive)) {
 		rel := c.alive[id]
-		if of := c.alive[rel.Of]; all && rel.Repaired != nil && of != nil && of.Kind == catalog.Stream && of.Options[catalog.ShardKeyOption] == "" {
-			lost = append(lost, fmt.Sprintf("stream %q would get the rows twice that retry_rejected has repaired", of.Name))
+		if all && c.hasRepairedStreamRecords(rel) {
+			lost = append(lost, fmt.Sprintf("stream %q would get the rows twice that retry_rejected has repaired", c.alive[rel.Of].Name))
 		}
-		if rel.Kind != catalog.Table && rel.Kind != catalog.Stream || !all && !c.viewed[id] {
+		isRebuilt := all || c.viewed[id]
+		if !isTableOrStream(rel) || !isRebuilt {
 			continue
 		}
 		why, err := c.missing(ctx, rel.Topic, rel.AsTable().Kind) // only erasures rewrite the segments of a keyed stream
@@ -175,6 +181,16 @@ func (c *lineage) check(ctx context.Context, now time.Time, all bool) error {
 		return err
 	}
 	return errs.New(errs.NotFound, "%w: %s", ErrIncompleteLog, strings.Join(lost[:min(len(lost), 10)], "; "))
+}
+
+// hasRepairedStreamRecords reports whether rel has the rejected records of an unsharded stream, and retry_rejected has repaired some.
+func (c *lineage) hasRepairedStreamRecords(rel *catalog.Relation) bool {
+	stream := c.alive[rel.Of]
+	return rel.Repaired != nil && stream != nil && stream.Kind == catalog.Stream && stream.Options[catalog.ShardKeyOption] == ""
+}
+
+func isTableOrStream(rel *catalog.Relation) bool {
+	return rel.Kind == catalog.Table || rel.Kind == catalog.Stream
 }
 
 // lineage is the history of the definitions in the catalog's topic, as far as it says which topics the rows of each relation depend on.
@@ -230,7 +246,8 @@ func (c *lineage) define(r *catalog.Record) bool {
 		if r.Topic != nil {
 			rel.Topic, _ = catalog.ParseTopicID(r.Topic.ID) // the log has checked it
 		}
-		if (rel.Kind == catalog.Table || rel.Kind == catalog.Stream) && (c.topics[rel.Topic] == nil || old == nil && rel.Replaces == 0) {
+		isNew := old == nil && rel.Replaces == 0
+		if isTableOrStream(rel) && (c.topics[rel.Topic] == nil || isNew) {
 			c.topics[rel.Topic] = &origin{starts: rel.Starts, partitions: 1}
 		}
 		if o := c.topics[rel.Topic]; o != nil {
@@ -261,7 +278,8 @@ func (c *lineage) relink(at log.Position) {
 				c.links[pair] = &link{from: at}
 			}
 			k := c.links[pair]
-			k.to, k.acts = log.Position{}, k.acts || acts(fk.OnDelete) || acts(fk.OnUpdate)
+			k.to = log.Position{}
+			k.acts = k.acts || acts(fk.OnDelete) || acts(fk.OnUpdate)
 		}
 	}
 }
@@ -327,8 +345,9 @@ func (c *lineage) decidedByDropped(ctx context.Context) (map[log.TopicID]string,
 	for pair, k := range c.links {
 		for side, id := range pair {
 			other := pair[1-side]
-			_, here := c.log.TopicByID(id)
-			if _, there := c.log.TopicByID(other); !here || there || c.topics[id] == nil || c.topics[other] == nil {
+			_, exists := c.log.TopicByID(id)
+			_, otherExists := c.log.TopicByID(other)
+			if !exists || otherExists || c.topics[id] == nil || c.topics[other] == nil {
 				continue
 			}
 			if why, err := c.missing(ctx, other, catalog.Table); err != nil {
@@ -339,7 +358,10 @@ func (c *lineage) decidedByDropped(ctx context.Context) (map[log.TopicID]string,
 			produced, err := c.scan(ctx, k.from, k.to, func(e *log.Entry) bool {
 				writes := slices.ContainsFunc(e.Batches, func(b log.PartitionBatch) bool { return b.Partition.Topic == id && !transactional(b) }) ||
 					slices.ContainsFunc(e.Commits, func(r log.TxnRange) bool { return r.Partition.Topic == id })
-				return e.Txn == 0 && (writes || side == 0 && k.acts && (e.Thinned || e.Purged))
+				isChild := side == 0
+				lacksRecords := e.Thinned || e.Purged
+				mayHaveCascaded := isChild && k.acts && lacksRecords
+				return e.Txn == 0 && (writes || mayHaveCascaded)
 			})
 			if err != nil {
 				return nil, err

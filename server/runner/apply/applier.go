@@ -151,13 +151,18 @@ func (a *Applier) Cut(entries []log.Entry, records int64) int {
 	var awaited *workers.Job
 	a.temporal.follow(a.o.Catalog.Current())
 	a.common.follow(a.o)
-	events, room := false, int64(a.o.Memory.Limit()/tickShare)
+	hasTemporalEvents := false
+	room := int64(a.o.Memory.Limit() / tickShare)
 	for i := range entries {
 		records -= sumRecords(&entries[i], func(log.TopicID) int64 { return 1 })
-		if room -= sumRecords(&entries[i], a.widths.of); min(room, records) < 0 && i > 0 {
+		room -= sumRecords(&entries[i], a.widths.of)
+		if isFull := min(room, records) < 0; isFull && i > 0 {
 			return i
 		}
-		if !until.IsZero() && entries[i].Time.After(until) || events && writes(&entries[i], a.temporal.tables) {
+		if !until.IsZero() && entries[i].Time.After(until) {
+			return i
+		}
+		if hasTemporalEvents && writes(&entries[i], a.temporal.tables) { // An event must not see a later change of a joined table.
 			return i
 		}
 		// A tick has one background job, which would make two tables that are behind wait for each other.
@@ -167,7 +172,7 @@ func (a *Applier) Cut(entries []log.Entry, records int64) int {
 			}
 			awaited = job
 		}
-		events = events || writes(&entries[i], a.temporal.events)
+		hasTemporalEvents = hasTemporalEvents || writes(&entries[i], a.temporal.events)
 		until = a.arrivesBy(&entries[i], until)
 		if a.standsAlone(&entries[i]) || isUnbounded(&entries[i]) || a.isSlow(&entries[i]) {
 			return max(i, 1)
@@ -306,7 +311,8 @@ func (a *Applier) takeChanges(t *tick.Tick) {
 		}
 	}
 	clear(a.active)
-	t.Catalog, a.active = a.o.Catalog.Current(), a.active[:0]
+	a.active = a.active[:0]
+	t.Catalog = a.o.Catalog.Current()
 }
 
 // changes returns the builder that gathers a stream's rows for the tick.

@@ -40,7 +40,9 @@ type background struct {
 // owns reports whether this Applier writes a relation in the current tick. The first Applier writes the relations that are not behind, and
 // the Applier of a background job writes only the relations of that job.
 func (a *Applier) owns(id delta.RelationID) bool {
-	return (a.behind[id] != nil) == (a.background == nil)
+	isBehind := a.behind[id] != nil
+	runsInBackground := a.background == nil
+	return isBehind == runsInBackground
 }
 
 // Wait waits until no table is behind. The caller of Apply must call it last.
@@ -91,7 +93,9 @@ func (a *Applier) findJob(e *log.Entry) *workers.Job {
 // it creates or rewrites falls behind like any other.
 func (a *Applier) chooseBehind(t *tick.Tick, entries []log.Entry) error {
 	left, indexed := a.findSlow(a.derived)
-	if len(a.behind) == 0 && (!a.size.isSlow && len(left)+len(indexed) == 0 || !a.mayFallBehind(entries[0].Position)) {
+	hasSlowWork := a.size.isSlow || len(left)+len(indexed) > 0
+	usesBackground := len(a.behind) > 0 || hasSlowWork && a.mayFallBehind(entries[0].Position)
+	if !usesBackground {
 		return nil
 	}
 	declared := maps.Clone(left)
@@ -149,7 +153,12 @@ func (a *Applier) findUsedRelations(entries []log.Entry) (list []relationSet) {
 		}
 	}
 	for topic, produced := range isProduced {
-		if rel, ok := snap.ByTopic(topic); ok && (rel.AsTable().Kind == catalog.Table || a.size.isLarge && produced && rel.Kind == catalog.Stream) {
+		rel, ok := snap.ByTopic(topic)
+		if !ok {
+			continue
+		}
+		isLargeProducedStream := a.size.isLarge && produced && rel.Kind == catalog.Stream
+		if rel.AsTable().Kind == catalog.Table || isLargeProducedStream {
 			use(rel, produced && rel.Kind == catalog.Table)
 		}
 	}
@@ -237,7 +246,8 @@ func (a *Applier) commitLeaving(ctx context.Context, t *tick.Tick, entries []log
 	rest.Declared = len(a.derived.declared) > 0
 	for i := range entries {
 		entries[i].Attachment = a.keepAttachment(entries[i].Attachment)
-		if !a.size.isSlow && !a.size.isLargeAppend() || len(entries[i].Commits) == 0 { // Otherwise the rows are on disk.
+		hasRowsOnDisk := (a.size.isSlow || a.size.isLargeAppend()) && len(entries[i].Commits) > 0
+		if !hasRowsOnDisk {
 			rest.Bytes += sumRecords(&entries[i], a.widths.of)
 		}
 	}

@@ -67,7 +67,8 @@ func (d *decoders) decodeAhead(o *tick.Options, snap *catalog.Snapshot, entries 
 			if rel, ok := d.of.ByTopic(b.Partition.Topic); ok && rel.Kind == catalog.Stream && rel.Events == nil && b.Records >= leastPooledBatch {
 				one := &decodedBatch{rel: rel, batch: b.Batch, place: ingest.Place{Topic: rel.Topic, Partition: b.Partition.Index, Position: e.Position}}
 				d.decoded[batchID{b.Partition, b.BaseOffset}] = one
-				batches, records = append(batches, one), records+int(b.Records)
+				batches = append(batches, one)
+				records += int(b.Records)
 			}
 		}
 	}
@@ -91,7 +92,8 @@ func (b *decodedBatch) decode(o *tick.Options, own map[delta.RelationID]*streamD
 	}
 	delete(own, b.rel.ID) // after a failure its builder has a part of the batch
 	if b.faults, err = d.codec.DecodeColumns(d.rows, b.batch, b.place); err == nil {
-		b.rows, b.retried, own[b.rel.ID] = d.rows.Lend(), d.codec.Retried(), d
+		b.rows, b.retried = d.rows.Lend(), d.codec.Retried()
+		own[b.rel.ID] = d
 	}
 	return err
 }

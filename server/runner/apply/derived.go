@@ -116,7 +116,8 @@ func (a *Applier) appendNewIndexes(list []newIndex, d tick.Definition) (_ []newI
 		return list, nil
 	}
 	for x := range d.After.IndexesWithEntries() {
-		if d.Before != nil && hasIndexEntries(d.Before, x) || !hasIndexEntries(last, x) {
+		existed := d.Before != nil && hasIndexEntries(d.Before, x)
+		if existed || !hasIndexEntries(last, x) {
 			continue
 		}
 		added := newIndex{rel: d.After, index: x}
@@ -141,7 +142,8 @@ func (a *Applier) appendDeclared(list []*catalog.Relation, t *tick.Tick, created
 		return list, nil
 	}
 	rel, ok := a.o.Catalog.Current().ByID(created.ID) // This is the definition at the end of the append.
-	if !ok || rel.Replaces != 0 || rel.Events != nil || rel.Kind != catalog.Table && rel.Kind != catalog.Stream {
+	isTableOrStream := ok && (rel.Kind == catalog.Table || rel.Kind == catalog.Stream)
+	if !isTableOrStream || rel.Replaces != 0 || rel.Events != nil {
 		return list, nil
 	}
 	if a.batch == nil && rel.Kind == catalog.Table { // The heap may have rows of records that the log has lost since.

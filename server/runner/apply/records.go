@@ -33,7 +33,9 @@ func (a *Applier) prepare(ctx context.Context, t *tick.Tick, entries []log.Entry
 		return err
 	}
 	a.derived = derived
-	t.IsLong = a.size.isLarge || a.size.isSlow && len(e.Commits) > 0 || len(derived.indexes)+len(derived.declared) > 0
+	isSlowTransaction := a.size.isSlow && len(e.Commits) > 0
+	readsEarlierData := len(derived.indexes)+len(derived.declared) > 0
+	t.IsLong = a.size.isLarge || isSlowTransaction || readsEarlierData
 	if a.batch == nil {
 		err = a.replayOmitted(ctx, entries)
 	} else {
@@ -91,7 +93,9 @@ func (a *Applier) applyRecords(ctx context.Context, e *log.Entry) error {
 		if ok && rel.Kind == catalog.Stream {
 			return a.beginStream(rel, e)
 		}
-		return ok && topic != log.CatalogTopicID && a.owns(rel.ID) && rel.Kind == catalog.Table && !tablesDone && !(a.skipsTables() && a.batch == nil)
+		isOwnTable := ok && topic != log.CatalogTopicID && a.owns(rel.ID) && rel.Kind == catalog.Table
+		isSkippedInReplay := a.skipsTables() && a.batch == nil
+		return isOwnTable && !tablesDone && !isSkippedInReplay
 	}
 	if a.inHeap(snap, e) {
 		return nil
@@ -128,7 +132,9 @@ func (a *Applier) beginStream(rel *catalog.Relation, e *log.Entry) (decodes bool
 	if a.background == nil {
 		return (mayReject || rel.Events != nil) && a.owns(rel.ID)
 	}
-	inParts := a.fromSQL && a.size.isSlow || a.size.isLargeAppend() && len(e.Commits) > 0
+	isSlowSQL := a.fromSQL && a.size.isSlow
+	isLargeTransaction := a.size.isLargeAppend() && len(e.Commits) > 0
+	inParts := isSlowSQL || isLargeTransaction
 	if !inParts || mayReject && a.owns(rel.ID) {
 		return true
 	}
@@ -237,7 +243,8 @@ func (a *Applier) rows(cs []ingest.RecordChange, b log.PartitionBatch) (err erro
 			a.touch(c.Relation)
 			continue
 		}
-		o, err := a.change(c, produced && (passes == nil || !passes[i]))
+		isUnchecked := produced && (passes == nil || !passes[i])
+		o, err := a.change(c, isUnchecked)
 		if err != nil {
 			return err
 		}

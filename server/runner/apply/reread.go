@@ -40,7 +40,10 @@ func (a *Applier) limitStreams() error {
 	if s.yield == nil && int64(bytes) > a.o.TickBytes() {
 		s.areDropped = true
 	}
-	if s.yield == nil && !s.areDropped || rows < a.o.PieceRows() && bytes < a.o.PieceBytes() {
+	if staysInTick := s.yield == nil && !s.areDropped; staysInTick {
+		return nil
+	}
+	if rows < a.o.PieceRows() && bytes < a.o.PieceBytes() {
 		return nil
 	}
 	return a.emitParts()

@@ -23,7 +23,8 @@ const editOverhead = 128
 // gather adds a change to those of its table that writeRuns will sort and write together.
 func (a *Applier) gather(c *ingest.RecordChange) error {
 	r := a.runs[c.Relation.ID]
-	if r != nil && r.rel.Version != c.Relation.Version || a.gathered > a.o.PieceBytes() {
+	isRedefined := r != nil && r.rel.Version != c.Relation.Version
+	if isRedefined || a.gathered > a.o.PieceBytes() {
 		if err := a.writeRuns(); err != nil {
 			return err
 		}

@@ -42,7 +42,8 @@ func (c *commonEnds) follow(o *tick.Options) {
 		if partials, ok := snap.Partials(); ok && view.Staged() && view.Stage.Streams { // a later delete must not cancel a row that has arrived
 			c.topics[partials.Topic] = true
 		}
-		if !view.Final && !view.Temporal || o.WithoutViews || !o.Replicated {
+		dependsOnOrder := view.Final || view.Temporal
+		if !dependsOnOrder || o.WithoutViews || !o.Replicated {
 			continue
 		}
 		streams, ok := known[view]
@@ -81,7 +82,8 @@ func (a *Applier) noteCut(t *tick.Tick, last *log.Entry) (err error) {
 	if !a.o.Replicated {
 		return a.noteAnnouncements(t, last)
 	}
-	t.Moment.Shared = a.o.Frozen && last.Position == a.o.Log.End() || a.hasPublishedView(last.Position)
+	endsFrozenLog := a.o.Frozen && last.Position == a.o.Log.End()
+	t.Moment.Shared = endsFrozenLog || a.hasPublishedView(last.Position)
 	for _, b := range last.Batches {
 		switch b.Partition.Topic {
 		case log.CatalogTopicID:

@@ -27,12 +27,17 @@ func (a *Applier) endsTick(e *log.Entry) bool {
 
 // spanOf returns the tick.Span of a tick, which lets the views merge ticks by the same rules as Cut.
 func (a *Applier) spanOf(t *tick.Tick, entries []log.Entry) (s tick.Span) {
-	inParts := a.size.isLarge || t.Parts != nil || a.size.isUnbounded && t.Rest != nil
-	s.Open, s.Closes, s.Commits = !inParts, t.Moment.Shared, len(t.Edits)+len(t.Large) > 0 || t.Rest != nil
+	isUnboundedInBackground := a.size.isUnbounded && t.Rest != nil
+	inParts := a.size.isLarge || t.Parts != nil || isUnboundedInBackground
+	s.Open = !inParts
+	s.Closes = t.Moment.Shared
+	s.Commits = len(t.Edits)+len(t.Large) > 0 || t.Rest != nil
 	for i := range entries {
 		e := &entries[i]
-		s.Open, s.Closes = s.Open && !a.standsAlone(e), s.Closes || a.endsTick(e)
-		s.Events, s.Tables = s.Events || writes(e, a.temporal.events), s.Tables || writes(e, a.temporal.tables)
+		s.Open = s.Open && !a.standsAlone(e)
+		s.Closes = s.Closes || a.endsTick(e)
+		s.Events = s.Events || writes(e, a.temporal.events)
+		s.Tables = s.Tables || writes(e, a.temporal.tables)
 		s.Commits = s.Commits || e.Txn != 0
 		s.Until = a.arrivesBy(e, s.Until)
 	}

@@ -55,13 +55,16 @@ func (w *widths) learnEdits(snap *catalog.Snapshot, all map[delta.RelationID][]h
 // learn updates the widths from the rows of a tick.
 func (w *widths) learn(t *tick.Tick) {
 	w.learnEdits(t.Catalog, t.Edits)
-	sizes := map[delta.RelationID][2]int64{}
+	sizes := map[delta.RelationID]struct{ bytes, rows int64 }{}
 	for id, rec := range t.EachRecord {
-		sizes[id] = [2]int64{sizes[id][0] + int64(processors.Batch{Rows: rec}.Bytes()), sizes[id][1] + rec.NumRows()}
+		size := sizes[id]
+		size.bytes += int64(processors.Batch{Rows: rec}.Bytes())
+		size.rows += rec.NumRows()
+		sizes[id] = size
 	}
 	for id, size := range sizes {
 		if rel, ok := t.Catalog.ByID(id); ok {
-			w.byTopic.Store(rel.Topic, size[0]/size[1])
+			w.byTopic.Store(rel.Topic, size.bytes/size.rows)
 		}
 	}
 }

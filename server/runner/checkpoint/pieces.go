@@ -80,7 +80,9 @@ type pieceWriter struct {
 
 func (w *pieceWriter) Write(b []byte) (int, error) {
 	for rest := b; len(rest) > 0; {
-		n, room, cut := min(max(leastPiece-len(w.open), 0), len(rest)), min(mostPiece-len(w.open), len(rest)), false
+		n := min(max(leastPiece-len(w.open), 0), len(rest)) // No piece ends before its minimum size, so these bytes are not hashed.
+		room := min(mostPiece-len(w.open), len(rest))
+		cut := false
 		hash := w.hash
 		for ; n < room && !cut; n++ {
 			hash = hash<<1 + gear[rest[n]]
@@ -204,12 +206,17 @@ func (p *pieces) findReusable(fs vfs.FS) map[[2]uint64]piece {
 	sizes := map[string]int64{}
 	for name, bytes := range live {
 		if info, err := fs.Stat(fs.PathJoin(p.dir, name)); err == nil {
-			sizes[name], most, used, total = info.Size(), max(most, bytes), used+bytes, total+info.Size()
+			sizes[name] = info.Size()
+			most = max(most, bytes)
+			used += bytes
+			total += info.Size()
 		}
 	}
 	kept := map[string]bool{}
 	for name, size := range sizes {
-		kept[name] = (2*live[name] >= size || 2*used >= total) && (len(live) < maxPacks || live[name] == most)
+		isHalfUsed := 2*live[name] >= size || 2*used >= total
+		isWithinMaxPacks := len(live) < maxPacks || live[name] == most
+		kept[name] = isHalfUsed && isWithinMaxPacks
 	}
 	for _, one := range p.list {
 		if kept[one.Pack] {

@@ -87,7 +87,9 @@ func (c *Writer) addRest(t *tick.Tick) *Rest {
 // would otherwise never catch up.
 func (c *Writer) catchUp(ctx context.Context, t *tick.Tick) error {
 	for id := range c.behind {
-		if job := c.queue.Last(id); job != nil && (c.quick[id] == job && job.HasBegun() || c.needsAtOnce(t, id)) {
+		job := c.queue.Last(id)
+		endsSoon := job != nil && c.quick[id] == job && job.HasBegun()
+		if endsSoon || job != nil && c.needsAtOnce(t, id) {
 			if err := job.Wait(ctx); err != nil {
 				return err
 			}
@@ -104,8 +106,13 @@ func (c *Writer) catchUp(ctx context.Context, t *tick.Tick) error {
 // needsAtOnce reports whether a tick changes a relation in a way that cannot be left to a job.
 func (c *Writer) needsAtOnce(t *tick.Tick, id delta.RelationID) bool {
 	is := func(rel *catalog.Relation) bool { return rel != nil && rel.ID == id }
-	return slices.ContainsFunc(t.Large, is) || slices.ContainsFunc(listSlowStreams(t), is) && !c.mayDeferStreams(t) ||
-		slices.ContainsFunc(t.Changed, func(d tick.Definition) bool { return is(d.Before) })
+	if slices.ContainsFunc(t.Large, is) {
+		return true
+	}
+	if slices.ContainsFunc(listSlowStreams(t), is) && !c.mayDeferStreams(t) {
+		return true
+	}
+	return slices.ContainsFunc(t.Changed, func(d tick.Definition) bool { return is(d.Before) })
 }
 
 // divideSlow moves the slow changes of streams and the applier's background job from a tick to new Rests, whose relations fall behind. It returns

@@ -67,7 +67,8 @@ func (c *Writer) applyTableParts(ctx context.Context, t *tick.Tick, tables *heap
 // reads the next part meanwhile. fn may keep only the last part.
 func (c *Writer) eachPart(tables *heap.Snapshot, rel *catalog.Relation, t *tick.Tick, fn func(edits []heap.Edit, last bool) error) error {
 	var edits, spare []heap.Edit
-	parts, stop, rows, size := make(chan []heap.Edit), make(chan struct{}), 0, 0
+	parts, stop := make(chan []heap.Edit), make(chan struct{})
+	rows, size := 0, 0
 	padding := tick.PaddingBytes(rel)
 	add := func(ch heap.Difference) error {
 		if rows >= tick.PartRows || size > c.o.PieceBytes()/2 { // Two parts are in memory at once.
@@ -77,10 +78,15 @@ func (c *Writer) eachPart(tables *heap.Snapshot, rel *catalog.Relation, t *tick.
 				return context.Canceled
 			}
 			clear(spare)
-			edits, spare, rows, size = spare[:0], edits, 0, 0
+			edits, spare = spare[:0], edits
+			rows, size = 0, 0
 		}
 		edits = append(edits, heap.Edit{Key: ch.Key, Row: ch.New, Old: ch.Old})
-		rows, size = rows+max(1, min(len(ch.New), 1)+min(len(ch.Old), 1)), size+len(ch.New)+len(ch.Old)+padding
+		rows++
+		if len(ch.New) > 0 && len(ch.Old) > 0 { // An update becomes two rows of a delta.
+			rows++
+		}
+		size += len(ch.New) + len(ch.Old) + padding
 		return nil
 	}
 	var reading sync.WaitGroup

@@ -27,7 +27,10 @@ func asksForRebuild(d tick.Definition) bool {
 // heap.
 func (c *Writer) rebuildColumns(ctx context.Context, t *tick.Tick) error {
 	all := c.o.Rebuild == tick.ColumnsFromTables && !c.replay.TablesAt.Less(t.To)
-	if all && t.To != c.replay.TablesAt || !all && !slices.ContainsFunc(t.Changed, asksForRebuild) {
+	if all && t.To != c.replay.TablesAt {
+		return nil
+	}
+	if !all && !slices.ContainsFunc(t.Changed, asksForRebuild) {
 		return nil
 	}
 	for _, rel := range t.Catalog.Relations() {
@@ -60,7 +63,8 @@ func (c *Writer) rebuildColumnsOf(ctx context.Context, rel *catalog.Relation, at
 	var edits []heap.Edit
 	bytes := 0
 	err = viewstore.ScanStored(ctx, rel, tables, func(key, encoded []byte, _ int64) (err error) {
-		edits, bytes = append(edits, heap.Edit{Key: slices.Clone(key), Row: slices.Clone(encoded)}), bytes+len(encoded)
+		edits = append(edits, heap.Edit{Key: slices.Clone(key), Row: slices.Clone(encoded)})
+		bytes += len(encoded)
 		if len(edits) >= c.o.PieceRows() || bytes >= c.o.PieceBytes() {
 			err = apply(c.columnEdits(rel, edits, false))
 			edits, bytes = edits[:0], 0

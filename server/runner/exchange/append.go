@@ -19,9 +19,11 @@ func (c *copier) appendPart(ctx context.Context, part *catalog.Relation, before 
 	if v.At.Less(before.Copied) {
 		return errs.New(errs.Unavailable, "the views of this node are behind the last exchange")
 	}
-	prefix, count := binary.BigEndian.AppendUint64(timeKey(v.Time.UnixMicro()), v.At.Sequence), uint64(0)
+	prefix := binary.BigEndian.AppendUint64(timeKey(v.Time.UnixMicro()), v.At.Sequence)
+	count := uint64(0)
 	err := c.readPart(ctx, part, before.Copied, func(_ []byte, change feed.ShardChange) error {
-		count, now.Copied = count+1, v.At
+		count++
+		now.Copied = v.At
 		return c.put(partial{table: c.partials, part: id, key: binary.BigEndian.AppendUint64(prefix, count), row: change.After})
 	})
 	if errs.Is(err, errs.NotFound) { // no later attempt could read the rows either, so the view must not hold up the others

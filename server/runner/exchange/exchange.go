@@ -95,13 +95,16 @@ func Run(ctx context.Context, o Options) error {
 	var snap *catalog.Snapshot
 	for needed := false; ctx.Err() == nil; {
 		if now := o.Catalog.Current(); now != snap {
-			snap, needed = now, slices.ContainsFunc(now.Relations(), func(r *catalog.Relation) bool {
-				return r.Staged() || r.SharedTime || r.Spread != nil && r.Final && o.Shards != nil
+			snap = now
+			needed = slices.ContainsFunc(now.Relations(), func(r *catalog.Relation) bool {
+				isShardedFinalView := r.Spread != nil && r.Final && o.Shards != nil
+				return r.Staged() || r.SharedTime || isShardedFinalView
 			})
 		}
 		var err error
-		_, sweeps := snap.Partials()
-		active := needed || sweeps && e.swept != snap
+		_, hasPartials := snap.Partials()
+		mayHaveDroppedRows := hasPartials && e.swept != snap
+		active := needed || mayHaveDroppedRows
 		if active {
 			err = errs.Guard(func() error { return e.round(ctx) })
 		} else {
@@ -136,7 +139,8 @@ func (e *exchange) awaitNews(ctx context.Context) {
 			e.quietSince = time.Now()
 			return
 		}
-		if e.waits && time.Since(e.quietSince) >= clockEvery || !timedOut {
+		mustAdvanceTime := e.waits && time.Since(e.quietSince) >= clockEvery
+		if mustAdvanceTime || !timedOut {
 			if at, err := e.appendCut(ctx, nil); err == nil { // the next round reports a failing log
 				e.at, e.quietSince = at, time.Now()
 			}

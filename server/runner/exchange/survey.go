@@ -138,7 +138,8 @@ func (e *exchange) announcements(s *survey, ready []group) (all []ivm.Announceme
 	for _, id := range findInShards(s.Version.Catalog, ready...) {
 		if status := s.status[id]; status.Trouble.Stopped == "" { // a stopped view has not seen its shard's partitions
 			list, waits := ivm.Announce(id, status.Times, s.Version.Catalog, s.Version.Time, s.awaited.has)
-			all, e.waits = append(all, list...), e.waits || waits
+			all = append(all, list...)
+			e.waits = e.waits || waits
 		}
 	}
 	return all

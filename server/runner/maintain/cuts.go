@@ -98,7 +98,11 @@ func (c *cutting) noteTick(t *tick.Tick) {
 // how long to wait.
 func (c *source) cut(ctx context.Context) (wait time.Duration) {
 	cuts, in := &c.cuts, c.o.term.Load()
-	if in == nil || !cuts.wanted || cuts.pending != nil && cuts.of == in && c.pos.Less(cuts.pending.Position) && log.Failed(cuts.pending) == nil {
+	if in == nil || !cuts.wanted {
+		return 0
+	}
+	isLastCutUnapplied := cuts.pending != nil && cuts.of == in && c.pos.Less(cuts.pending.Position)
+	if isLastCutUnapplied && log.Failed(cuts.pending) == nil {
 		return 0
 	}
 	interval := cutEvery
@@ -136,7 +140,11 @@ func (c *source) expirable(now time.Time) map[delta.RelationID]int64 {
 		if c.pos != c.o.Log.End() { // The column store has not seen the later rows, so it cannot tell whether a reader still needs them.
 			until = min(until, c.moment.Now.UnixMicro()-1)
 		}
-		if until, due := c.expirableInShards(rel, until, now); due && !c.o.scheduler.isFilling(rel.ID) && !rel.Reprieved(c.o.Log.History().Reprieve(), now) {
+		until, due := c.expirableInShards(rel, until, now)
+		if !due || c.o.scheduler.isFilling(rel.ID) {
+			continue
+		}
+		if !c.o.isExpirySuspended(rel.Timing, now) {
 			orders[rel.ID] = until
 		}
 	}

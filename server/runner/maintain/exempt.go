@@ -92,7 +92,13 @@ func (s *scheduler) addWithReaders(set map[delta.RelationID]bool, k *task) bool 
 	}
 	set[k.id] = true
 	rel, ok := s.mu.newest.Catalog.ByID(k.id)
-	if !ok || rel.Final || rel.Temporal || rel.AppendOnly || rel.KeepsRows || rel.Expires() || rel.Staged() || rel.PartOf != 0 || k.place.Holds() {
+	if !ok {
+		return false
+	}
+	dependsOnOrder := rel.Final || rel.Temporal || rel.AppendOnly
+	dependsOnPast := rel.KeepsRows || rel.Expires()
+	usesPartialResults := rel.Staged() || rel.PartOf != 0
+	if dependsOnOrder || dependsOnPast || usesPartialResults || k.place.Holds() {
 		return false
 	}
 	if rel.Spread != nil && s.o.Versions.Keep > 0 { // Package exchange may read this view's state at any cut.

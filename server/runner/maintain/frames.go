@@ -145,10 +145,11 @@ func (s *scheduler) endGroup() {
 func (s *scheduler) pinForQueries(isCut bool, passing []*task) {
 	f := s.mu.newest
 	for k := range s.eachAwake {
+		mayRunWholeQuery := k.isRecomputed || k.uncompiled > 0
 		switch {
 		case slices.Contains(passing, k):
 			k.hasPassed = true
-		case isCut && k.hasPassed, (k.isRecomputed || k.uncompiled > 0) && (isCut || f.Ordered[k.id]):
+		case isCut && k.hasPassed, mayRunWholeQuery && (isCut || f.Ordered[k.id]):
 			k.pin(f, s.mu.last)
 			k.hasPassed = false
 		}
@@ -204,7 +205,8 @@ func (s *scheduler) addVersion(v *version.Version, past bool) (previous held, er
 		_ = rows.Close() // err says more
 		return nil, err
 	}
-	v.Stores, v.States, s.mu.statesShared = version.StoresOf(rows, columns), s.mu.states, true
+	v.Stores = version.StoresOf(rows, columns)
+	v.States, s.mu.statesShared = s.mu.states, true
 	s.o.Store.AddIdleMirrors(v)
 	previous, s.mu.last = s.mu.last, s.o.Versions.Prepare(v, maps.Clone(v.Missing))
 	s.mu.newest.version = s.mu.last
@@ -287,7 +289,8 @@ func (s *scheduler) complete(t *step) (unused []held) {
 	if t.IsSaved && k.unsaved == t.Ticks.To {
 		s.noteSaved(k)
 	}
-	k.from, k.behindSince, k.wasSlow = t.end, t.Frame.Moment.Now, time.Since(t.began) > 2*lightPatience
+	k.from, k.behindSince = t.end, t.Frame.Moment.Now
+	k.wasSlow = time.Since(t.began) > 2*lightPatience
 	if t.Wrote {
 		k.rested = time.Now().Add(restlessPause * time.Since(t.began))
 	}
@@ -300,7 +303,8 @@ func (s *scheduler) complete(t *step) (unused []held) {
 	s.mu.plan.Finish(t.planned)
 	if t.Version != nil {
 		t.Announce()
-		unused, k.shown = append(unused, k.shown), t.Version
+		unused = append(unused, k.shown)
+		k.shown = t.Version
 	}
 	if !k.place.Awake() {
 		unused = append(unused, k.dropVersions()...)

@@ -54,7 +54,8 @@ func (s *scheduler) redefine(t *tick.Tick, earlier *catalog.Snapshot) (wanted, d
 			d.Fill = d.filler.Fill
 		}
 		k.definitions = append(k.definitions, d)
-		k.id, s.mu.byID[id], defined = id, k, append(defined, k)
+		k.id, s.mu.byID[id] = id, k
+		defined = append(defined, k)
 		k.uncompiled++
 		k.unsaved, s.mu.unsaved[k] = next, struct{}{}
 	}
@@ -137,8 +138,12 @@ func (s *scheduler) inputsOf(rel *catalog.Relation, snap *catalog.Snapshot, read
 	}
 	// A stream without new events borrows the event time of the view's other streams. That time is found in the circuits of the append-only
 	// views between those streams and this view, so they must wait for this view's steps.
-	for i := 0; i < len(events) && len(events) > 1 && (rel.Final || len(rel.EventTimes) > 0); i++ {
-		for _, in := range snap.WithSources(events[i]) {
+	usesEventTime := rel.Final || len(rel.EventTimes) > 0
+	if len(events) < 2 || !usesEventTime {
+		return inputs
+	}
+	for _, input := range events {
+		for _, in := range snap.WithSources(input) {
 			if in.AppendOnly && len(in.EventTimes) > 0 {
 				add(in.ID, true)
 			}

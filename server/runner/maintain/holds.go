@@ -35,7 +35,7 @@ type past struct {
 func (r *Views) HistoryStart() time.Time {
 	o := &r.o
 	now := o.Clock.Now()
-	if o.Frozen || (catalog.Timing{Retention: o.Window}).Reprieved(o.Log.History().Reprieve(), now) {
+	if o.Frozen || o.isExpirySuspended(catalog.Timing{Retention: o.Window}, now) {
 		return time.Time{}
 	}
 	return now.Add(-o.Window)

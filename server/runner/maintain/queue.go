@@ -91,10 +91,16 @@ func (r *Views) hasRoom(t *tick.Tick, size int64) bool {
 	q := &r.queue
 	length, bytes := len(q.ticks), q.bytes.Load()+size
 	isMergedReplay := !r.o.ReplayEnd.Less(t.To) && t.Merged // The size of the next such tick depends on the memory that the latest steps used.
-	if length == 0 || !isMergedReplay && length < queuedTicks && bytes <= r.o.QueueBytes() {
+	fitsUsualLimits := length < queuedTicks && bytes <= r.o.QueueBytes()
+	if length == 0 || fitsUsualLimits && !isMergedReplay {
 		return true
 	}
-	return length < maxTicks && (length < queuedTicks || bytes <= 2*r.o.QueueBytes()) && time.Since(*q.moved.Load()) > writerPatience && r.isAwaited()
+	mayGrow := length < maxTicks && (length < queuedTicks || bytes <= 2*r.o.QueueBytes())
+	if !mayGrow {
+		return false
+	}
+	isSourceBlocked := time.Since(*q.moved.Load()) > writerPatience
+	return isSourceBlocked && r.isAwaited()
 }
 
 // isAwaited reports whether a client is waiting for the applier. During the replay, it reports instead whether the start has waited for the

@@ -28,9 +28,16 @@ const smallShare = 64
 // (not isHeavy) does that only if it has the most evictable state itself.
 func (k *task) FitState(isHeavy bool) {
 	pool, s := k.s.o.Memory, k.s
-	for pool != nil && s.isHalfFull() && (isHeavy || s.hasMostEvictable(k)) && s.NeedsRoom() && s.evictLargest(k) {
+	if pool == nil {
+		return
 	}
-	for pool != nil && pool.Used() > pool.MaxState() {
+	for s.isHalfFull() {
+		mayEvictInAdvance := isHeavy || s.hasMostEvictable(k)
+		if !mayEvictInAdvance || !s.NeedsRoom() || !s.evictLargest(k) {
+			break
+		}
+	}
+	for pool.Used() > pool.MaxState() {
 		all := s.o.SharedMemory() // backfills are not counted, because they check their own memory
 		for _, other := range *s.tasks.Load() {
 			all += limit.Bytes(other.Memory.State.Load())
@@ -147,7 +154,10 @@ func (s *scheduler) evictLargest(self *task) bool {
 
 // EvictIdle implements view.Neighbours.
 func (s *scheduler) EvictIdle() bool {
-	return s.evictLargest(nil) || s.o.Memory != nil && s.suspendFirst(s.findSuspendable(s.o.Memory.Excess()), nil)
+	if s.evictLargest(nil) {
+		return true
+	}
+	return s.o.Memory != nil && s.suspendFirst(s.findSuspendable(s.o.Memory.Excess()), nil)
 }
 
 // NeedsRoom reports whether the next steps may need more memory than the pool has free. That is assumed whenever a view
@@ -169,18 +179,23 @@ func (s *scheduler) NeedsRoom() bool {
 // A view that is marked as Spared may be impossible to compute again, so it may use the whole pool. It is never stopped for the state that it
 // was loaded with: starting the server with too small a budget must not destroy it.
 func (s *scheduler) chooseVictim(all limit.Bytes) *task {
-	pool, largest, sizes := s.o.Memory, slices.Clone(*s.tasks.Load()), map[*task]limit.Bytes{}
+	pool := s.o.Memory
+	largest := slices.Clone(*s.tasks.Load())
+	sizes := map[*task]limit.Bytes{}
 	for _, k := range largest {
 		sizes[k] = limit.Bytes(k.Memory.State.Load())
 	}
 	slices.SortStableFunc(largest, func(a, b *task) int { return cmp.Compare(sizes[b], sizes[a]) })
 	var last *task
 	for _, k := range largest {
-		switch state, loaded := sizes[k], limit.Bytes(k.Memory.Loaded.Load()); {
+		state, loaded := sizes[k], limit.Bytes(k.Memory.Loaded.Load())
+		isLarge := state > pool.Size/smallShare
+		hasGrownSinceLoad := state > loaded+loaded/4
+		switch {
 		case state == 0:
-		case !k.Memory.Spared.Load() && (k == largest[0] || state > pool.Size/smallShare):
+		case !k.Memory.Spared.Load() && (k == largest[0] || isLarge):
 			return k
-		case last == nil && all > pool.Size && state > pool.Size/smallShare && state > loaded+loaded/4:
+		case last == nil && all > pool.Size && isLarge && hasGrownSinceLoad:
 			last = k
 		}
 	}

@@ -154,7 +154,10 @@ func (c *source) isCheckpointDue() bool {
 	}
 	steps := time.Duration(c.o.unsavedSteps.Load())
 	isLong := c.o.UnsavedRecords.Load() >= c.o.CheckpointRecords || steps >= longSteps
-	return k.isWanted || len(k.requests) > 0 || isLong && k.isAffordable(time.Now(), steps)
+	if k.isWanted || len(k.requests) > 0 {
+		return true
+	}
+	return isLong && k.isAffordable(time.Now(), steps)
 }
 
 // isAffordable reports whether a checkpoint is worth its cost at the time now. steps is how long a restart would need to repeat the views'
@@ -386,7 +389,8 @@ func (c *source) endCheckpoint() error {
 		s.cancel()
 		<-s.done
 	}
-	k.saving, k.ended, k.worked = nil, time.Now(), s.mu.worked
+	k.saving = nil
+	k.ended, k.worked = time.Now(), s.mu.worked
 	c.o.scheduler.noteSavedThrough(s.cutTick) // even after a failure, or a full disk would keep rows from expiring
 	if s.writer != nil {
 		s.writer.Close()

@@ -82,7 +82,10 @@ func newScheduler(o *options) *scheduler {
 // isHeavy reports whether a step is expected to be slow. It implements schedule.Options.IsHeavy.
 func (s *scheduler) isHeavy(next schedule.Step[*task]) bool {
 	k := next.Task.Value
-	if k.wasSlow || len(k.definitions) > 0 || !k.Latest().Running && k.Latest().Broken == nil {
+	if k.wasSlow || len(k.definitions) > 0 {
+		return true
+	}
+	if needsFill := !k.Latest().Running && k.Latest().Broken == nil; needsFill {
 		return true
 	}
 	// When memory is short, any step of a view with much state counts as slow. A few rows can read or release much of that state, and steps
@@ -102,20 +105,21 @@ func (s *scheduler) next() *step {
 	if light, heavy := s.mu.plan.Waiting(); !light && !heavy || !s.mu.started {
 		return nil
 	}
-	now, patience, places := time.Now(), heavyPatience, workers.Cores()
+	now := time.Now()
+	patience, freeSlots := heavyPatience, workers.Cores()
 	if s.isCrowded() {
-		patience, places = crowdedPatience, 1
+		patience, freeSlots = crowdedPatience, 1
 	}
-	light := true
+	mayBeginLight := true
 	for _, t := range s.mu.running {
 		if age := now.Sub(t.began); t.IsHeavy && age < patience {
-			places--
+			freeSlots--
 		} else if !t.IsHeavy && age < lightPatience {
-			light = false
+			mayBeginLight = false
 		}
 	}
 	defer s.releaseCandidate()
-	ticks, ok := s.mu.plan.Next(light, places > 0)
+	ticks, ok := s.mu.plan.Next(mayBeginLight, freeSlots > 0)
 	if !ok {
 		return nil
 	}

@@ -182,7 +182,9 @@ func (c *source) take(ctx context.Context, t *tick.Tick) error {
 	}
 	size := tickBytes(t)
 	c.noteLeftovers(t)
-	c.checkpoints.isWanted = c.checkpoints.isWanted || t.Declared || t.Rest != nil && t.Rest.Declared
+	if readsExistingTopic := t.Declared || t.Rest != nil && t.Rest.Declared; readsExistingTopic {
+		c.checkpoints.isWanted = true
+	}
 	rests, err := c.columns.Divide(ctx, t)
 	if err != nil {
 		return err
@@ -226,7 +228,9 @@ func (c *source) advance(ctx context.Context, t *tick.Tick, size int64, owed []d
 	}
 	var wanted, defined []*task
 	s.mu.Lock()
-	if next := (group{t.Span, t.Records, size}); !c.o.ReplayEnd.Less(t.To) || !c.group.extend(c.o, next, t.Moment.Now) {
+	next := group{t.Span, t.Records, size}
+	isReplayed := !c.o.ReplayEnd.Less(t.To)
+	if isReplayed || !c.group.extend(c.o, next, t.Moment.Now) {
 		c.group = next
 		if !s.endsGroup() {
 			s.endGroup()
@@ -256,8 +260,8 @@ func (c *source) advance(ctx context.Context, t *tick.Tick, size int64, owed []d
 // list of relations whose rows expire.
 func (c *source) noteDefinitions(t *tick.Tick) {
 	for _, d := range t.Changed {
-		if d.Before != nil {
-			c.checkpoints.isWanted = c.checkpoints.isWanted || d.After != nil && d.Before.Timing != d.After.Timing
+		if d.Before != nil && d.After != nil && d.Before.Timing != d.After.Timing {
+			c.checkpoints.isWanted = true
 		}
 	}
 	c.listExpiring()
@@ -351,7 +355,8 @@ func (c *source) addFrame(t *tick.Tick, wanted, defined []*task) (made held, err
 		if err != nil {
 			return nil, errors.Join(err, v.Discard())
 		}
-		unused, made = append(unused, previous), s.mu.last.Retain()
+		unused = append(unused, previous)
+		made = s.mu.last.Retain()
 	}
 	// Keep open, for all tasks that are behind, the versions of the first two ticks at which all relations can be read. A view that has lost
 	// its state must be computed as early as possible, because it may assume that the results of all earlier events are stored. One tick is
@@ -411,7 +416,9 @@ func (c *source) conclude(t *tick.Tick, made held) error {
 	}
 	isReadable := made != nil && !t.To.Less(o.Together) && !t.To.Less(o.TablesAt)
 	// Without a checkpoint, a restart would have to copy the parent shard again.
-	c.checkpoints.isOwed = c.checkpoints.isOwed || t.From == o.Split.At && !t.From.IsZero()
+	if isFirstAfterSplit := t.From == o.Split.At && !t.From.IsZero(); isFirstAfterSplit {
+		c.checkpoints.isOwed = true
+	}
 	if t.Declared {
 		if err := c.o.UnlessScarce(errors.Join(o.Tables.Flush(), o.Columnar.Flush())); err != nil {
 			return err

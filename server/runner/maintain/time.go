@@ -96,7 +96,10 @@ func (c *source) beat(ctx context.Context) {
 	if isLeader := c.o.term.Load() != nil; isLeader {
 		c.cuts.areAwaited = c.o.AreCutsAwaited != nil && c.o.AreCutsAwaited()
 		isOverdue := time.Since(c.cuts.applied) >= idleCutEvery
-		c.cuts.wanted = c.cuts.wanted || isOverdue || isIdle && (s.needsEmptyTick(now) || len(c.expirable(now)) > 0)
+		c.cuts.wanted = c.cuts.wanted || isOverdue
+		if isIdle && !c.cuts.wanted {
+			c.cuts.wanted = s.needsEmptyTick(now) || len(c.expirable(now)) > 0
+		}
 		return
 	}
 	if c.o.MayFollow() || c.o.WithoutViews || c.pos != c.o.Log.End() {
@@ -200,13 +203,18 @@ func (s *scheduler) holdsExpiry() bool {
 	return len(s.mu.unsaved) > 0
 }
 
+// isExpirySuspended reports whether less than one retention period has passed since a restore to the past or a jump of the clock.
+func (o *options) isExpirySuspended(t catalog.Timing, now time.Time) bool {
+	return t.Reprieved(o.Log.History().Reprieve(), now)
+}
+
 // expirations are the changes that remove the rows of streams which have outlived their retention at a time.
 func (c *source) expirations(now time.Time) (changes []columnar.RelationChange) {
 	for _, rel := range c.time.expiring {
 		if c.columns.IsBehind(rel.ID) {
 			continue
 		}
-		if until := rel.Horizon(now); !rel.Reprieved(c.o.Log.History().Reprieve(), now) && c.o.Columnar.Expiring(rel.ID, until) {
+		if until := rel.Horizon(now); !c.o.isExpirySuspended(rel.Timing, now) && c.o.Columnar.Expiring(rel.ID, until) {
 			changes = append(changes, columnar.RelationChange{Relation: rel.ID, Time: now.UnixMicro(), Expire: until})
 		}
 	}

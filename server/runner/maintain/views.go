@@ -300,7 +300,8 @@ func (s *scheduler) addStored(snap *catalog.Snapshot, at log.Position) []*task {
 		if rel.Kind == catalog.MaterializedView {
 			k := s.newTask()
 			k.id, k.from = rel.ID, s.mu.newest
-			s.mu.byID[k.id], tasks = k, append(tasks, k)
+			s.mu.byID[k.id] = k
+			tasks = append(tasks, k)
 			s.mu.plan.SetTimed(k.place, true)
 		}
 	}
@@ -318,7 +319,8 @@ func (c *source) publishStored() error {
 	if err != nil {
 		return err
 	}
-	c.moment.Shared = found && !m.Local || o.Frozen && c.pos == o.Log.End()
+	isMarkedShared := found && !m.Local
+	c.moment.Shared = isMarkedShared || o.Frozen && c.pos == o.Log.End()
 	c.moment.Now, _ = o.Log.TimeOf(c.pos) // an empty log has no time
 	s.mu.newest.Moment.Now = c.moment.Now
 	for _, k := range s.sortTasks() {

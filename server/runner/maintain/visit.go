@@ -36,7 +36,8 @@ func (s *scheduler) beginVisit(do func(*task)) *visit {
 	var idle []*task
 	for _, k := range s.mu.byID {
 		if !k.place.Awake() {
-			k.visitDue, idle = v, append(idle, k)
+			k.visitDue = v
+			idle = append(idle, k)
 			v.left++
 		}
 	}

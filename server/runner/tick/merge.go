@@ -30,11 +30,19 @@ type Span struct {
 
 // Extend adds the next tick, which ends at the time now, to s. It reports false if the ticks may not be merged.
 func (s *Span) Extend(next Span, now time.Time) bool {
-	if !s.Open || s.Closes || !next.Open || s.Events && next.Tables || !s.Until.IsZero() && now.After(s.Until) {
+	if !s.Open || s.Closes || !next.Open {
 		return false
 	}
-	s.Closes, s.Events, s.Tables = next.Closes, s.Events || next.Events, s.Tables || next.Tables
-	if s.Until.IsZero() || !next.Until.IsZero() && next.Until.Before(s.Until) {
+	changesTableAfterEvents := s.Events && next.Tables
+	isTooLate := !s.Until.IsZero() && now.After(s.Until)
+	if changesTableAfterEvents || isTooLate {
+		return false
+	}
+	s.Closes = next.Closes
+	s.Events = s.Events || next.Events
+	s.Tables = s.Tables || next.Tables
+	hasEarlierLimit := !next.Until.IsZero() && next.Until.Before(s.Until)
+	if s.Until.IsZero() || hasEarlierLimit {
 		s.Until = next.Until
 	}
 	return true

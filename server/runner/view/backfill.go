@@ -108,8 +108,12 @@ func (b *Backfill) end() {
 // backfill has exactly the rows that computing the definition now would produce.
 func (k *Task) adopt(ctx context.Context, t *Step, b *viewstore.Batch) (*view, error) {
 	fill, rel := t.Definition.Fill, t.Definition.After
-	if fill == nil || fill.err != nil || fill.steps == 0 || fill.outdated || b == nil ||
-		!fill.view.computes(rel) || fill.Rel.AppendOnly != rel.AppendOnly || fill.Rel.KeepsRows != rel.KeepsRows {
+	isComplete := fill != nil && fill.err == nil && fill.steps > 0 && !fill.outdated
+	if !isComplete || b == nil {
+		return nil, fill.Discard()
+	}
+	hasSameRows := fill.view.computes(rel) && fill.Rel.AppendOnly == rel.AppendOnly && fill.Rel.KeepsRows == rel.KeepsRows
+	if !hasSameRows {
 		return nil, fill.Discard()
 	}
 	fill.end()
@@ -180,7 +184,13 @@ func (b *Backfill) inheritState() error {
 		return nil
 	}
 	old, o := b.donor.v, b.task.o
-	if !old.isRunning() || o.hasFaults(old.rel.ID) || o.Replicated && old.hasPast(b.donor.catalog) || !b.view.account.SetState(old.account.State()) {
+	if !old.isRunning() || o.hasFaults(old.rel.ID) {
+		return nil
+	}
+	if mayDiverge := o.Replicated && old.hasPast(b.donor.catalog); mayDiverge {
+		return nil
+	}
+	if fits := b.view.account.SetState(old.account.State()); !fits {
 		return nil
 	}
 	return b.view.program.Inherit(old.program)
@@ -195,7 +205,8 @@ func (b *Backfill) step(t *Step) error {
 			b.outdated = true
 		}
 	}
-	if b.outdated = b.outdated || t.expiresInputs(v); b.outdated {
+	b.outdated = b.outdated || t.expiresInputs(v)
+	if b.outdated {
 		return nil
 	}
 	if len(t.findChanged(v)) > 0 {
@@ -280,7 +291,11 @@ func (b *Backfill) keep(d delta.Delta) error {
 //   - The coarser tiers that read old may have to be computed again in the same tick: see followFill.
 func (b *Backfill) MustComputeInStep(snap *catalog.Snapshot, same, old *Task) bool {
 	v, o := b.view, b.view.o
-	if v.rel.KeepsRows || same != nil && (v.rel.AppendOnly || v.rel.Final || len(same.Latest().Rel.Columns) != len(v.rel.Columns)) {
+	if v.rel.KeepsRows {
+		return true
+	}
+	hasOrderedRows := v.rel.AppendOnly || v.rel.Final
+	if same != nil && (hasOrderedRows || len(same.Latest().Rel.Columns) != len(v.rel.Columns)) {
 		return true
 	}
 	if v.rel.Temporal || v.program.FillsByTime() || o.Replicated && v.readsExpiringTier(snap) {
@@ -293,6 +308,10 @@ func (b *Backfill) MustComputeInStep(snap *catalog.Snapshot, same, old *Task) bo
 	if was.Rel.Final && v.rel.Final && v.rel.AppendOnly {
 		return true
 	}
-	keepsOld := func(k *Task) bool { return k.Latest().Program != nil && k.Latest().Program.Keeps(was.Rel.ID) }
-	return o.preservesHistory(was.Rel, was.compiled, snap) || (was.Rel.Expires() || was.Rel.Growing()) && slices.ContainsFunc(o.Neighbours.List(), keepsOld)
+	if o.preservesHistory(was.Rel, was.compiled, snap) {
+		return true
+	}
+	mayBeTier := was.Rel.Expires() || was.Rel.Growing()
+	isCoarserTier := func(k *Task) bool { return k.Latest().Program != nil && k.Latest().Program.Keeps(was.Rel.ID) }
+	return mayBeTier && slices.ContainsFunc(o.Neighbours.List(), isCoarserTier)
 }

@@ -176,7 +176,10 @@ func (k *Task) compute(ctx context.Context, t *Step, b *viewstore.Batch) (err er
 func (k *Task) makeRoom() {
 	k.Describe()
 	k.fitState(true)
-	for k.v.origin == stateLost && k.o.Memory != nil && k.o.Neighbours.NeedsRoom() && k.o.Neighbours.EvictIdle() {
+	for k.v.origin == stateLost && k.o.Memory != nil && k.o.Neighbours.NeedsRoom() {
+		if !k.o.Neighbours.EvictIdle() {
+			return
+		}
 	}
 }
 

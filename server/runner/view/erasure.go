@@ -16,12 +16,18 @@ import (
 // keys from the view old, which may be nil. This is only an optimization, so it is skipped if anything besides the erasure has happened.
 func (k *Task) inheritUnerased(old *view, t *Step, b *viewstore.Batch) {
 	v := k.v
-	if len(t.Frame.Erasures) == 0 || b == nil || !t.isReadable() || old == nil || !old.isDue(t.To) || v.phase != empty {
+	if len(t.Frame.Erasures) == 0 || b == nil || !t.isReadable() {
+		return
+	}
+	if old == nil || !old.isDue(t.To) || v.phase != empty {
 		return
 	}
 	sameGeneration := *v.rel
 	sameGeneration.Generation = old.rel.Generation
-	if !old.computes(&sameGeneration) || old.isIrreplaceable() || t.hasRows(v) || k.o.hasFaults(v.rel.ID) || !v.account.SetState(old.program.Memory()) {
+	if !old.computes(&sameGeneration) || old.isIrreplaceable() || t.hasRows(v) || k.o.hasFaults(v.rel.ID) {
+		return
+	}
+	if fits := v.account.SetState(old.program.Memory()); !fits {
 		return
 	}
 	erased := map[log.KeyDigest]bool{}

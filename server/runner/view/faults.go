@@ -105,11 +105,15 @@ func (k *Task) expireFaults(t *Step, b *viewstore.Batch) error {
 	isSetAside := func(key []byte) bool { return key[0] == byte(version.RowFault) }
 	return viewstore.VisitFaults(b, id, isSetAside, func(key []byte, f version.Fault) error {
 		isResult := ofResults[int(version.FaultSource(key))]
-		if f.Seen > until || f.Seen != 0 && isResult && !program.HasOutlived(k.v.rel, f.Seen, now) {
+		if f.Seen > until {
+			return nil
+		}
+		isDated := f.Seen != 0
+		if isDated && isResult && !program.HasOutlived(k.v.rel, f.Seen, now) {
 			return nil
 		}
 		_, _, err := b.AddWeight(version.FaultsOf(id), key, nil, -f.Count)
-		if err != nil || f.Seen != 0 {
+		if err != nil || isDated {
 			return err
 		}
 		f.Seen = now.UnixMicro()

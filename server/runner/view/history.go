@@ -65,8 +65,9 @@ func (k *Task) recompute(ctx context.Context, t *Step, from *viewstore.Reading) 
 	if v.origin == stateLost { // No definition is being replayed, so the rules of the current release apply.
 		keepsClosed = !v.program.MayRetract(catalog.CurrentMapping)
 	}
-	closed := v.rel.Final && !v.rel.Staged() && v.program.Continuable() && (v.rel.KeepsRows || keepsClosed && hasRows)
-	if !closed && (v.origin == created || v.discardsRows || !k.preservesHistory(v) || !v.program.Lacks(from.Expiry)) {
+	mayContinueWindows := v.rel.Final && !v.rel.Staged() && v.program.Continuable()
+	hasClosedWindows := mayContinueWindows && (v.rel.KeepsRows || keepsClosed && hasRows)
+	if !hasClosedWindows && !k.hasResultsOfExpiredInput(from) {
 		v.lacksExpired = v.origin == stateLost && hasRows && v.hasPast(k.catalog) && !v.rel.DefinedByPast() && v.program.Lacks(from.Expiry)
 		return v.compare(ctx, from)
 	}
@@ -106,10 +107,20 @@ func (k *Task) recompute(ctx context.Context, t *Step, from *viewstore.Reading) 
 	return v.computeRest(ctx, from, v.pending.AddResult)
 }
 
+// hasResultsOfExpiredInput reports whether the view must keep stored rows that its remaining input cannot produce.
+func (k *Task) hasResultsOfExpiredInput(from *viewstore.Reading) bool {
+	v := k.v
+	if v.origin == created || v.discardsRows {
+		return false
+	}
+	return k.preservesHistory(v) && v.program.Lacks(from.Expiry)
+}
+
 // beginContinuing prepares the view's empty circuit to go on from stored rows. The caller passes them to Program.Keep, and calls computeRest.
 func (v *view) beginContinuing(t *Step, from *viewstore.Reading) error {
 	var gap time.Time
-	if v.missed = v.missed || v.mayMissInput(t); v.missed {
+	v.missed = v.missed || v.mayMissInput(t)
+	if v.missed {
 		gap = from.Now
 	}
 	v.continued = true

@@ -31,7 +31,11 @@ func (v *view) hasPast(snap *catalog.Snapshot) bool {
 	if v.rel.Staged() { // Only the internal views in the shards depend on the past, not the view that merges their results.
 		return false
 	}
-	return v.rel.DefinedByPast() || v.program != nil && !v.isRecomputed() && slices.ContainsFunc(v.inputs, func(id delta.RelationID) bool {
+	if v.rel.DefinedByPast() {
+		return true
+	}
+	isIncremental := v.program != nil && !v.isRecomputed()
+	return isIncremental && slices.ContainsFunc(v.inputs, func(id delta.RelationID) bool {
 		in, ok := snap.ByID(id)
 		return ok && v.keepsExpired(in)
 	})
@@ -59,7 +63,14 @@ func (k *Task) mayDiverge(t *Step, from *viewstore.Reading) bool {
 		// In a replay the column store may be ahead of this tick, and may already have removed rows that the other members read in it.
 		return from.Ahead && v.program.Lacks(from.Expiry) && slices.ContainsFunc(v.inputs, from.HasExpiredSince)
 	}
-	return v.rel.Final || v.rel.KeepsRows || v.rel.AppendOnly && v.rel.Expires() || v.program.Lacks(from.Expiry) || v.readsExpiringTier(k.catalog)
+	return v.hasFixedRows() || v.program.Lacks(from.Expiry) || v.readsExpiringTier(k.catalog)
+}
+
+// hasFixedRows reports whether the view's stored rows cannot be computed again even from complete inputs: they are closed windows, come from
+// an earlier query, or expire by the time at which they were appended.
+func (v *view) hasFixedRows() bool {
+	expiresByArrival := v.rel.AppendOnly && v.rel.Expires()
+	return v.rel.Final || v.rel.KeepsRows || expiresByArrival
 }
 
 func (v *view) readsExpiringTier(snap *catalog.Snapshot) bool {

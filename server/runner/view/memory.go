@@ -81,7 +81,10 @@ func (v *view) relieve(ctx context.Context) (again bool) {
 		v.unrelieved = !isLast
 		return false
 	}
-	return v.overdraw(isLast) || !isLast && ctx.Err() == nil
+	if v.overdraw(isLast) {
+		return true
+	}
+	return !isLast && ctx.Err() == nil
 }
 
 // overdraw lets a step exceed the pool if the step would fit when it ran alone, and reports whether it has done so. It refuses if the step
@@ -90,7 +93,10 @@ func (v *view) relieve(ctx context.Context) (again bool) {
 func (v *view) overdraw(isLast bool) bool {
 	a := &v.account
 	room := a.Pool.Size - a.Pool.MaxState() - min(a.Pool.Excess(), 0)
-	if a.Spared || a.Work() >= room || !isLast && a.Pool.Used() > a.Pool.Size+a.Pool.Size/4 {
+	if a.Spared || a.Work() >= room {
+		return false
+	}
+	if !isLast && a.Pool.Used() > a.Pool.Size+a.Pool.Size/4 {
 		return false
 	}
 	a.Spared = true // until runGuarded returns

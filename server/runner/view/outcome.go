@@ -71,8 +71,10 @@ func (k *Task) conclude(t *Step) error {
 		t.Outcome = o
 	}
 	k.unreported = false
-	t.Timed, t.State = k.IsTimed() || !k.o.ReplayEnd.Less(t.To), k.describeState(o, t.Frame.Moment.Now)
-	if v := k.v; v.isRunning() && !v.rel.Staged() && !v.showsSeenTimes() && k.o.ReplayEnd.Less(t.To) {
+	isReplayed := !k.o.ReplayEnd.Less(t.To)
+	t.Timed = k.IsTimed() || isReplayed
+	t.State = k.describeState(o, t.Frame.Moment.Now)
+	if v := k.v; v.isRunning() && !v.rel.Staged() && !v.showsSeenTimes() && !isReplayed {
 		t.Quiet = v.program.Quiet(t.Frame.Moment.Now)
 	}
 	if t.Version == nil {
@@ -98,7 +100,8 @@ func (k *Task) describeOutcome(t *Step) (*Outcome, error) {
 	if v.broken == nil {
 		o.Program = v.program
 	}
-	o.unrecorded = !o.Running && (v.rel.Expires() && !v.rel.AppendOnly || t.readsUnrecorded(v))
+	isExpiringTier := v.rel.Expires() && !v.rel.AppendOnly
+	o.unrecorded = !o.Running && (isExpiringTier || t.readsUnrecorded(v))
 	uncomputed, err := k.isUncomputed(t.To)
 	if uncomputed {
 		o.Broken = errNotComputed
@@ -113,8 +116,9 @@ func (k *Task) describeOutcome(t *Step) (*Outcome, error) {
 		}
 	}
 	if o.Broken != nil && o.Broken != errNotComputed && v.broken != ErrWithoutViews {
-		// The rows of a view that preserves history may exist nowhere else.
-		o.readable = k.preservesHistory(v) || v.rel.KeepsRows || v.broken == nil && !hidden
+		mayBeOnlyCopy := k.preservesHistory(v) || v.rel.KeepsRows
+		isOnlyStale := v.broken == nil && !hidden
+		o.readable = mayBeOnlyCopy || isOnlyStale
 	}
 	return o, err
 }
@@ -134,12 +138,16 @@ func (k *Task) describeState(o *Outcome, now time.Time) *version.State {
 			state.Closing = v.program.SeenTimes(now)
 		}
 	}
-	last := v.state
-	if last == nil || timed || last.Changed != state.Changed || last.Broken != state.Broken || last.Readable != state.Readable || last.HasPast != state.HasPast ||
-		!slices.Equal(last.Watermarks, state.Watermarks) || !maps.Equal(last.Exported, state.Exported) {
+	if v.state == nil || timed || !isSameState(v.state, &state) {
 		v.state = new(state)
 	}
 	return v.state
+}
+
+// isSameState compares the fields that describeState sets, except for Closing.
+func isSameState(a, b *version.State) bool {
+	return a.Changed == b.Changed && a.Broken == b.Broken && a.Readable == b.Readable && a.HasPast == b.HasPast &&
+		slices.Equal(a.Watermarks, b.Watermarks) && maps.Equal(a.Exported, b.Exported)
 }
 
 // arrive adds the view to the version at the end of a step.

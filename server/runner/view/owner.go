@@ -76,7 +76,14 @@ func (k *Task) NeedsTick(now time.Time, isRested bool, others ivm.Running) bool 
 	}
 	v.mustNotWait = true
 	defer func() { v.mustNotWait = false }()
-	return v.broken == nil && (v.isEmpty() && !v.rel.Staged() || v.program.Restless && isRested || v.program.Due(now, others))
+	if v.broken != nil {
+		return false
+	}
+	if needsFill := v.isEmpty() && !v.rel.Staged(); needsFill {
+		return true
+	}
+	isRecomputeDue := v.program.Restless && isRested
+	return isRecomputeDue || v.program.Due(now, others)
 }
 
 // Release frees the task's memory after its last step. It reports whether the task has a view, which can still be saved until Close.

@@ -88,11 +88,14 @@ func (k *Task) handOver(t *Step, old *view, b *viewstore.Batch) error {
 		p = &viewstore.Progress{Progress: ivm.Progress{Times: old.program.Times()}}
 	}
 	wasExact := v.broken == nil && v.program.Stateless && len(v.rel.EventTimes) == 0 && old.isRunning() && !v.hadFaults
-	if p == nil || v.rel.Semantics < catalog.WatermarkSemantics && !old.computes(v.rel) && !wasExact {
+	isLegacy := v.rel.Semantics < catalog.WatermarkSemantics
+	keepsProgress := p != nil && (!isLegacy || old.computes(v.rel) || wasExact)
+	if !keepsProgress {
 		return viewstore.ResetProgress(b, v.rel.ID)
 	}
 	k.stopAt(p, t, old.rel)
-	p.Interrupted, p.Redefined = !old.isRunning(), p.Redefined || !old.computes(v.rel)
+	p.Interrupted = !old.isRunning()
+	p.Redefined = p.Redefined || !old.computes(v.rel)
 	if old.rel.ID != v.rel.ID {
 		if err := p.ReadEvents(k.o.Views, old.rel.ID); err != nil {
 			return err
@@ -107,7 +110,11 @@ func (k *Task) handOver(t *Step, old *view, b *viewstore.Batch) error {
 // findProgress returns the stored progress from which the view's empty circuit can resume in a step, or nil.
 func (k *Task) findProgress(ctx context.Context, t *Step, from *viewstore.Reading) (*resumption, error) {
 	v := k.v
-	if !v.program.Resumable() || v.rel.Staged() || v.origin != stateLost && t.Definition == nil && v.rel.Semantics < catalog.WatermarkSemantics {
+	if !v.program.Resumable() || v.rel.Staged() {
+		return nil, nil
+	}
+	isLegacy := v.rel.Semantics < catalog.WatermarkSemantics
+	if isLegacy && v.origin != stateLost && t.Definition == nil {
 		return nil, nil
 	}
 	source, at := from.RowsOf(v.rel.ID), newest
@@ -128,7 +135,8 @@ func (k *Task) findProgress(ctx context.Context, t *Step, from *viewstore.Readin
 		if err != nil {
 			return nil, err
 		}
-		r.missed[in.ID], r.lost = count, r.lost || lost
+		r.missed[in.ID] = count
+		r.lost = r.lost || lost
 	}
 	return r, p.ReadEvents(source, v.rel.ID)
 }

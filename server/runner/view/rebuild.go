@@ -28,8 +28,13 @@ type savedProgress struct {
 func (k *Task) isRebuildable() bool {
 	v := k.v
 	isUnsplitShard := k.o.Shard != log.Shard{} && k.o.Split.At.IsZero()
-	return (!k.o.Replicated || isUnsplitShard) && v.program.Resumable() && !v.rel.Staged() && !v.readsExpiringTier(k.catalog) &&
-		(len(v.rel.EventTimes) > 0 || v.hasPast(k.catalog))
+	if k.o.Replicated && !isUnsplitShard {
+		return false
+	}
+	if !v.program.Resumable() || v.rel.Staged() || v.readsExpiringTier(k.catalog) {
+		return false
+	}
+	return len(v.rel.EventTimes) > 0 || v.hasPast(k.catalog)
 }
 
 // rebuild computes the circuit's state as of the checkpoint if the view's file was lost and t is the first step after that checkpoint.

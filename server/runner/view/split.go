@@ -56,16 +56,14 @@ func (o *Env) planSplit(from *viewstore.Reading) (map[delta.RelationID]inheritan
 		if k.Fill != nil {
 			continue
 		}
-		running := v.isRunning()
-		if v.rel.Spread == nil || !v.hasPast(from.Catalog) ||
-			running && !v.rel.Final && !v.rel.KeepsRows && !(v.rel.AppendOnly && v.rel.Expires()) && !lacksEvents(v, from) && !v.readsExpiringTier(from.Catalog) {
+		if v.rel.Spread == nil || followsFromStoredInputs(v, from) {
 			ways[v.rel.ID] = computeAgain
 			continue
 		}
 		why := ""
 		ways[v.rel.ID] = byKey
 		switch {
-		case !running:
+		case !v.isRunning():
 			why = "it is not running"
 		case slices.ContainsFunc(from.Catalog.WithSources(v.rel), func(in *catalog.Relation) bool { return in.Kind == catalog.Rejected }):
 			why = "it reads rejected records"
@@ -83,6 +81,14 @@ func (o *Env) planSplit(from *viewstore.Reading) (map[delta.RelationID]inheritan
 		return nil, errs.SQL(codes.FeatureNotSupported, "some state can be neither computed again nor divided: %s", strings.Join(slices.Compact(obstacles), "; "))
 	}
 	return ways, nil
+}
+
+// followsFromStoredInputs reports whether computing a view again would give the rows that it has.
+func followsFromStoredInputs(v *view, from *viewstore.Reading) bool {
+	if !v.hasPast(from.Catalog) {
+		return true
+	}
+	return v.isRunning() && !v.hasFixedRows() && !lacksEvents(v, from) && !v.readsExpiringTier(from.Catalog)
 }
 
 // lacksEvents reports whether rows that a running view has read have expired from its inputs. ivm.Program.Lacks alone is not enough, because
@@ -325,8 +331,14 @@ var errKeysMoved = errs.New(errs.Unavailable, "its state is inherited from a lar
 // restrictInherited keeps a view that may have inherited the state of a larger shard from emitting the rows of other shards' keys.
 func (k *Task) restrictInherited() {
 	v := k.v
-	if k.o.Split.At.IsZero() || v.broken != nil || v.rel.Spread == nil || v.rel.Spread.Partitions == 0 || v.program.Stateless ||
-		!v.hasPast(k.catalog) || k.o.Split.At.Less(k.o.Catalog.Created(v.rel)) {
+	if k.o.Split.At.IsZero() || v.broken != nil {
+		return
+	}
+	hasShardKeyColumn := v.rel.Spread != nil && v.rel.Spread.Partitions != 0
+	if !hasShardKeyColumn || v.program.Stateless || !v.hasPast(k.catalog) {
+		return
+	}
+	if isNewerThanSplit := k.o.Split.At.Less(k.o.Catalog.Created(v.rel)); isNewerThanSplit {
 		return
 	}
 	if !k.catalog.PlacedByKey(v.rel.ID) {

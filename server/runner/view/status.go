@@ -94,7 +94,8 @@ func (k *Task) Describe() {
 	d := &described{flow: v.flow, program: v.program.Under(v.rel.Timing)}
 	d.Relation, d.Backfilling = v.rel, true
 	if k.Fill == nil {
-		d.Backfilling, d.Broken, d.marks, d.now = v.isEmpty(), v.broken, v.flow.marks, v.mark(k.o.Clock.Now())
+		d.Backfilling, d.Broken = v.isEmpty(), v.broken
+		d.marks, d.now = v.flow.marks, v.mark(k.o.Clock.Now())
 	}
 	if d.now.nodes != nil {
 		d.Watermark, d.Late, d.Closing = v.program.Watermark()
@@ -127,7 +128,8 @@ func (d *described) measure(now time.Time) []ivm.Activity {
 	if marks := trimMarks(d.marks, now); len(marks) > 0 {
 		first = marks[0]
 	}
-	seconds, steps := max(now.Sub(first.at), time.Second).Seconds(), time.Duration(max(d.now.steps-first.steps, 1))
+	seconds := max(now.Sub(first.at), time.Second).Seconds()
+	steps := time.Duration(max(d.now.steps-first.steps, 1))
 	usage := func(total, before circuit.Usage) version.Usage {
 		recent := total.Sub(before)
 		return version.Usage{CPU: total.CPU, Load: recent.CPU.Seconds() / seconds, OwnLag: recent.Elapsed / steps}

@@ -62,14 +62,21 @@ func (k *Task) computeStream(ctx context.Context, t *Step, from *viewstore.Readi
 		return false, err
 	}
 	incomplete := k.rows.IsIncomplete()
-	lacks := v.program.Lacks(from.Expiry)
-	hasFixedRows := h.Next > 0 && (v.rel.KeepsRows || v.rel.Final || h.First > 0 && v.rel.Expires())
-	keeps := v.origin != created && (hasFixedRows || lacks && k.preservesHistory(v))
-	keeps = keeps || v.rel.KeepsRows && v.rel.Spread != nil // The rows may be in other shards.
+	lacksInput := v.program.Lacks(from.Expiry)
+	hasExpiredRows := h.First > 0 && v.rel.Expires()
+	hasIrreplaceableRows := h.Next > 0 && (v.rel.KeepsRows || v.rel.Final || hasExpiredRows)
+	keeps := false
+	if v.origin != created {
+		keeps = hasIrreplaceableRows || lacksInput && k.preservesHistory(v)
+	}
+	if v.rel.KeepsRows && v.rel.Spread != nil { // The rows may be in other shards.
+		keeps = true
+	}
 	progress, err := k.findProgress(ctx, t, from)
 	if err != nil {
 		return false, err
 	}
+	isFinalWithoutRows := h.Next == 0 && v.keepsClosed && v.rel.Final
 	switch {
 	case k.mayDiverge(t, from):
 		return false, errDiverges
@@ -82,7 +89,7 @@ func (k *Task) computeStream(ctx context.Context, t *Step, from *viewstore.Readi
 		}
 		_, err := result.Match(ctx, from, h.Next-h.First-progress.Beyond)
 		return false, err
-	case progress != nil && !progress.lost && h.Next == 0 && v.keepsClosed && v.rel.Final && v.program.IsCoveredBy(progress.Progress.Progress):
+	case progress != nil && !progress.lost && isFinalWithoutRows && v.program.IsCoveredBy(progress.Progress.Progress):
 		progress.empty = true
 		return false, k.resume(ctx, t, from, progress, result.Add)
 	case keeps:
@@ -96,7 +103,7 @@ func (k *Task) computeStream(ctx context.Context, t *Step, from *viewstore.Readi
 	}
 	others, err := result.Match(ctx, from, 0)
 	if v.origin == stateLost {
-		return others && !lacks, err // the rows of expired input stay
+		return others && !lacksInput, err // the rows of expired input stay
 	}
 	return others || result.IsInterleaved(), err // new rows among the stored rows must keep their place
 }

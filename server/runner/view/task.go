@@ -180,7 +180,9 @@ func (k *Task) apply(ctx context.Context, t *Step, b *viewstore.Batch) error {
 	if err := k.stepCircuit(ctx, t, b); err != nil {
 		return err
 	}
-	if b == nil && t.IsRead && !k.o.WithoutViews && !(wasRunning && k.v.isRunning()) {
+	isAlreadyStored := b == nil && !k.o.WithoutViews
+	hasCircuitOutput := wasRunning && k.v.isRunning()
+	if isAlreadyStored && t.IsRead && !hasCircuitOutput {
 		if err := k.emitStoredChanges(t); err != nil {
 			return err
 		}
@@ -243,7 +245,8 @@ func (k *Task) noteGap(t *Step, b *viewstore.Batch) error {
 	if k.findGap(t) == heap.Stale && k.o.Replicated && k.v.rel.Final && k.v.isRunning() {
 		k.stopView(errDiverges) // the other members have read other rows
 	}
-	id, gap, u := k.v.rel.ID, k.findGap(t), heap.Unknown{After: t.From}
+	id, gap := k.v.rel.ID, k.findGap(t)
+	u := heap.Unknown{After: t.From}
 	if k.unknown != nil {
 		u = *k.unknown
 	} else if t.Ticks.To > t.Ticks.From+1 {

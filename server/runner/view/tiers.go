@@ -59,7 +59,10 @@ type filled struct {
 // should only grow may have shrunk.
 func (t *Step) noteFilled(v *view, restarted bool) {
 	f := &filled{at: t.To, restarted: restarted, origin: v.origin, continued: v.continued, missed: v.missed, agreed: v.agreed, defined: v.defined}
-	if restarted || !v.rel.AppendOnly && (v.rel.Expires() && !v.continued || f.isRedefined() && v.rel.Growing()) {
+	mayChangeExpiredBuckets := v.rel.Expires() && !v.continued
+	mayShrinkPartialStates := f.isRedefined() && v.rel.Growing()
+	affectsCoarserTiers := !v.rel.AppendOnly && (mayChangeExpiredBuckets || mayShrinkPartialStates)
+	if restarted || affectsCoarserTiers {
 		t.filled = f
 	}
 }
@@ -81,18 +84,24 @@ func (k *Task) followFill(in *catalog.Relation, f *filled) {
 	v := k.v
 	if f.restarted {
 		k.open(v.rel)
-		v.origin, v.agreed, v.defined, v.keepsClosed = replaced, f.agreed, f.defined, true
+		v.origin, v.keepsClosed = replaced, true
+		v.agreed, v.defined = f.agreed, f.defined
 		return
 	}
 	otherExpires := func(id delta.RelationID) bool {
 		other, ok := k.catalog.ByID(id)
 		return ok && id != in.ID && other.Expires()
 	}
-	if !v.program.Keeps(in.ID) || !v.program.Continuable() && (f.continued || slices.ContainsFunc(v.inputs, otherExpires)) {
+	if !v.program.Keeps(in.ID) {
+		return
+	}
+	wouldLoseHistory := !v.program.Continuable() && (f.continued || slices.ContainsFunc(v.inputs, otherExpires))
+	if wouldLoseHistory {
 		return
 	}
 	k.open(v.rel)
-	v.origin, v.missed, v.agreed, v.keepsClosed = rebased, f.missed, f.agreed, true
+	v.origin, v.keepsClosed = rebased, true
+	v.missed, v.agreed = f.missed, f.agreed
 	if f.isRedefined() {
 		v.origin = replaced
 	}

@@ -35,7 +35,9 @@ func (v *view) startTiming(ctx context.Context) (_ context.Context, stop func())
 	}
 	return circuit.WithStopwatch(ctx, read), func() {
 		used := read()
-		f.usage, f.steps, f.last = f.usage.Add(used), f.steps+1, used.Elapsed
+		f.usage = f.usage.Add(used)
+		f.steps++
+		f.last = used.Elapsed
 		f.workingSince.Store(nil)
 		runtime.UnlockOSThread()
 	}

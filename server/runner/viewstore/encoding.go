@@ -95,7 +95,9 @@ func (enc *encoder) encode(d delta.Delta) error {
 		switch e, last := &enc.unsorted[p.Index], len(enc.edits)-1; {
 		case d.Weight(p.Index) == 0:
 		case last < 0 || !p.SameKey(previous, enc.unsorted) || !bytes.Equal(enc.edits[last].Key, e.Key):
-			enc.edits, enc.origins, previous = append(enc.edits, *e), append(enc.origins, p.Index), p
+			enc.edits = append(enc.edits, *e)
+			enc.origins = append(enc.origins, p.Index)
+			previous = p
 		case e.Old != nil:
 			enc.edits[last].Old = e.Old
 		case keyed:
@@ -115,14 +117,18 @@ const encodedChunk = 2 << 20
 
 // encodeRun encodes one slice of encodedRun rows of d into enc.unsorted. run is the slice's number.
 func (enc *encoder) encodeRun(d delta.Delta, run int) {
-	buf, keyed, reader := enc.encoded[run][:0], enc.rel.Keyed(), newRowReader(d.Rows, enc.schema)
+	buf := enc.encoded[run][:0]
+	keyed := enc.rel.Keyed()
+	reader := newRowReader(d.Rows, enc.schema)
 	width := 0
 	for i, end := run*encodedRun, min((run+1)*encodedRun, d.Len()); i < end; i++ {
 		if cap(buf)-len(buf) < width {
 			wanted := cap(buf) + (end-i)*(width+width/8) // The next change of this size then needs only that buffer.
 			buf = make([]byte, 0, max(min(wanted, encodedChunk), width))
 		}
-		r, w, start, e := reader.peek(i), d.Weight(i), len(buf), &enc.unsorted[i]
+		r, w := reader.peek(i), d.Weight(i)
+		e := &enc.unsorted[i]
+		start := len(buf)
 		buf = rows.Key(buf, enc.rel, r)
 		middle := len(buf)
 		buf = row.EncodeRow(buf, r)
@@ -159,7 +165,8 @@ func newRowReader(rec arrow.Record, schema *row.Schema) rowReader {
 	r := rowReader{columns: make([]columnReader, len(schema.Columns)), row: make(row.Row, len(schema.Columns))}
 	for i := range r.columns {
 		c := &r.columns[i]
-		if c.other, c.typ = rec.Column(i), &schema.Columns[i].Type; len(c.other.NullBitmapBytes()) > 0 && c.other.Data().NullN() != 0 {
+		c.other, c.typ = rec.Column(i), &schema.Columns[i].Type
+		if mayHaveNulls := len(c.other.NullBitmapBytes()) > 0 && c.other.Data().NullN() != 0; mayHaveNulls {
 			continue
 		}
 		switch a := c.other.(type) {

@@ -176,7 +176,9 @@ func (w *indexWriter) describe(places []int, r row.Row) string {
 	var types []row.Type
 	var values row.Row
 	for _, place := range places {
-		names, types, values = append(names, w.rel.NameOf(place)), append(types, w.rel.TypeOf(place)), append(values, w.rel.Value(place, r))
+		names = append(names, w.rel.NameOf(place))
+		types = append(types, w.rel.TypeOf(place))
+		values = append(values, w.rel.Value(place, r))
 	}
 	return rows.Describe(names, types, values)
 }

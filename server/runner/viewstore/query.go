@@ -27,7 +27,9 @@ const queryRows = 4096
 
 // Scan implements exec.Source.
 func (r *Reading) Scan(ctx context.Context, q *exec.ScanRequest) (exec.Iterator, error) {
-	if kind := q.Relation.Kind; kind == catalog.Table || kind == catalog.Rejected || kind == catalog.MaterializedView && (q.Index != nil || !q.Relation.AppendOnly) {
+	kind := q.Relation.Kind
+	isViewInHeap := kind == catalog.MaterializedView && (q.Index != nil || !q.Relation.AppendOnly)
+	if kind == catalog.Table || kind == catalog.Rejected || isViewInHeap {
 		return (&exec.HeapSource{Reader: r.Heap(q.Relation)}).Scan(ctx, q)
 	}
 	it, schema := &pulled{}, q.Relation.RowSchema()

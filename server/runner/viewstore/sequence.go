@@ -115,7 +115,9 @@ func (s *Sequence) Match(ctx context.Context, from *Reading, skip int64) (others
 	unmatched := int64(0)
 	err = s.hashes.Each(func(entry []byte, weight int64) error {
 		if !bytes.Equal(entry[:16], current) {
-			others, unmatched, current = others || unmatched > 0, 0, append(current[:0], entry[:16]...)
+			others = others || unmatched > 0
+			unmatched = 0
+			current = append(current[:0], entry[:16]...)
 		}
 		if len(entry) == 16 {
 			unmatched = weight

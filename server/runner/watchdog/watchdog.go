@@ -148,7 +148,9 @@ func (w *Watchdog) readCatalog() error {
 	reader := catalog.FollowTopic(context.Background(), w.log, w.mu.read)
 	for reader.Next(context.Background()) {
 		for _, r := range reader.Records {
-			if r.Dropped && r.Type == nil || r.Relation != nil && r.Relation.Kind == catalog.MaterializedView {
+			dropsRelation := r.Dropped && r.Type == nil
+			definesView := r.Relation != nil && r.Relation.Kind == catalog.MaterializedView
+			if dropsRelation || definesView {
 				w.mu.newest[r.ID] = laterRecord{r, isConsequence(r, reader.Records), isGone(r, reader.Records)}
 			}
 			if r.Prune != nil {
@@ -171,7 +173,12 @@ func (w *Watchdog) pruneLocked(ids []delta.RelationID) {
 // isConsequence computes laterRecord.isConsequence for r. all are the records of the same commit.
 func isConsequence(r *catalog.Record, all []*catalog.Record) bool {
 	changesInputs := slices.ContainsFunc(all, func(other *catalog.Record) bool {
-		return other.Erasure != nil || !other.Dropped && (other.Type != nil || other.Relation != nil && other.Relation.Kind != catalog.MaterializedView && other.Relation.Kind != catalog.Rejected)
+		if other.Erasure != nil {
+			return true
+		}
+		rel := other.Relation
+		mayBeInput := rel != nil && rel.Kind != catalog.MaterializedView && rel.Kind != catalog.Rejected
+		return !other.Dropped && (other.Type != nil || mayBeInput)
 	})
 	return changesInputs && !isGone(r, all)
 }
