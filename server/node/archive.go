@@ -23,17 +23,17 @@ import (
 
 // The continuous archive uploads the log, and a snapshot of the stores from time to time, to a backup repository. Package backup does that
 // work. This file runs the archiver while the node leads, and reports its alarms and metrics. It also decides which old records the topics
-// of tables may lose (cutOf), because that must wait for an archived snapshot.
+// of tables may lose (findTruncationPoint), because that must wait for an archived snapshot.
 
 const (
 	defaultArchiveEvery  = 5 * time.Second
 	defaultSnapshotEvery = 6 * time.Hour
-	// lateArchive is how far the archive may lag, beyond one interval, before an alarm is raised.
-	lateArchive = 30 * time.Second
-	// lastUpload is how long a stopping server waits for its last upload.
-	lastUpload = 5 * time.Second
-	// cutSteps is the least number of segments into which a table's topic is divided over TableLogRetention.
-	cutSteps = 4
+	// maxArchiveLag is how far the archive may lag, beyond one interval, before an alarm is raised.
+	maxArchiveLag = 30 * time.Second
+	// lastUploadTimeout is how long a stopping server waits for its last upload.
+	lastUploadTimeout = 5 * time.Second
+	// segmentsPerRetention is the least number of segments into which a table's topic is divided over TableLogRetention.
+	segmentsPerRetention = 4
 )
 
 // Archive configures the continuous archive: see backup.ArchiveOptions.
@@ -139,7 +139,7 @@ func (n *Node) finishArchive(ctx context.Context) {
 	if role, _ := n.role(); !role.Leads {
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastUpload)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastUploadTimeout)
 	defer cancel()
 	if err := a.Upload(ctx); err != nil {
 		n.slog.Warn("the last commits are not archived until the next start", "error", err)
@@ -171,7 +171,7 @@ func (n *Node) healthOfArchive(v httpapi.Viewer, raise func(severity, message, h
 	switch lag := s.Lag.Round(time.Second); {
 	case s.Err != nil:
 		failure("error", fmt.Sprintf("the archive fails, and is %v behind", lag), s.Err)
-	case s.Lag <= lateArchive+cmp.Or(n.config.Archive.Every, defaultArchiveEvery):
+	case s.Lag <= maxArchiveLag+cmp.Or(n.config.Archive.Every, defaultArchiveEvery):
 	case s.From.IsZero():
 		raise("warning", fmt.Sprintf("the archive has no snapshot yet after %v", lag), "Nothing can be restored from it until the first one is uploaded.")
 	default:
@@ -184,19 +184,19 @@ func (n *Node) healthOfArchive(v httpapi.Viewer, raise func(severity, message, h
 		failure("error", "the archive has damage that this server cannot repair, so some earlier times may not be restorable",
 			errs.New(errs.Corrupt, "%w", s.Damage).WithHint("`miracledb backup verify` lists it. The alarm ends when those backups are pruned."))
 	}
-	raiseStanding(s.Standing, raise)
-	if !s.Gap.IsZero() && clock.OrSystem(n.config.Log.Clock).Now().Sub(s.Gap) < releaseAlarm {
+	raiseTimelineAlarm(s.Standing, raise)
+	if !s.Gap.IsZero() && clock.OrSystem(n.config.Log.Clock).Now().Sub(s.Gap) < backupAlarmDuration {
 		raise("warning", "the archive has a gap: records left the log before their upload", "Times in the gap cannot be restored. The archive continues with a new snapshot.")
 	}
-	if !s.Restarted.IsZero() && clock.OrSystem(n.config.Log.Clock).Now().Sub(s.Restarted) < releaseAlarm {
+	if !s.Restarted.IsZero() && clock.OrSystem(n.config.Log.Clock).Now().Sub(s.Restarted) < backupAlarmDuration {
 		raise("error", "the archive was found emptied or damaged, and has begun again",
 			"Run `miracledb backup verify`: earlier times may be lost. A new repository has the key that this server started with.")
 	}
 	return h
 }
 
-// raiseStanding raises an alarm unless this server's timeline is the only one in use in its repository.
-func raiseStanding(s backup.Standing, raise func(severity, message, hint string)) {
+// raiseTimelineAlarm raises an alarm unless this server's timeline is the only one in use in its repository.
+func raiseTimelineAlarm(s backup.Standing, raise func(severity, message, hint string)) {
 	const retire = "`miracledb backup retire --timeline %s`"
 	switch {
 	case s.Retired:
@@ -230,35 +230,35 @@ func (n *Node) collectArchive(to chan<- prometheus.Metric) {
 	to <- prometheus.MustNewConstMetric(archiveFailingMetric, prometheus.GaugeValue, failing)
 }
 
-// cutOf is broker.Options.Cut. It returns the Position up to which a topic may give up records:
+// findTruncationPoint is broker.Options.Cut. It returns the Position up to which a topic may give up records:
 //   - A table's topic gives up the records that are older than TableLogRetention and, with an archive, are in the stores of an archived
 //     snapshot.
 //   - The catalog's topic gives up its pruned definitions and outdated values of sequences.
 //   - The time topic follows the tables, because only a replay reads its events.
 //
 // The log itself keeps what the running stores, publications and backups need.
-func (n *Node) cutOf(topic log.TopicID) (cut log.Position) {
+func (n *Node) findTruncationPoint(topic log.TopicID) (upTo log.Position) {
 	if log.Recovering(n.recovered) != nil {
-		return cut
+		return upTo
 	}
 	rel, ok := n.Catalog.Current().ByTopic(topic)
 	t, _ := n.Log.TopicByID(topic)
 	isTable := ok && rel.Kind == catalog.Table && !t.Internal
 	if !isTable && topic != log.CatalogTopicID && t.Name != log.TimeTopic {
-		return cut
+		return upTo
 	}
 	before := clock.OrSystem(n.config.Log.Clock).Now().Add(-n.config.TableLogRetention)
 	old, err := n.Log.PositionAt(before)
 	if err != nil || n.Log.History().Reprieve().After(before) {
-		return cut
+		return upTo
 	}
 	if n.archive.store == nil || topic == log.CatalogTopicID && !n.term().Leads { // each member compacts its own copy
 		return old
 	}
 	if a := n.archiver(); a != nil {
-		if cut = a.Status().Snapshot.From.Position; old.Less(cut) {
+		if upTo = a.Status().Snapshot.From.Position; old.Less(upTo) {
 			return old
 		}
 	}
-	return cut
+	return upTo
 }

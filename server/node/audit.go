@@ -16,21 +16,21 @@ import (
 const (
 	// AuditTopic holds access.Event as JSON, each under its role's name.
 	AuditTopic = "__audit"
-	// auditKept is the retention.ms of AuditTopic.
-	auditKept = 365 * 24 * time.Hour
-	// auditPending bounds the events that wait for the disk; auditBatch is how many are written at once.
-	auditPending = 10_000
-	auditBatch   = 1000
-	// auditPatience is how long a batch waits for the disk or for a leader. auditParting is how long it waits once the node is stopping.
-	auditPatience = 30 * time.Second
-	auditParting  = 3 * time.Second
+	// auditRetention is the retention.ms of AuditTopic.
+	auditRetention = 365 * 24 * time.Hour
+	// maxPendingAudits bounds the events that wait for the disk; auditBatch is how many are written at once.
+	maxPendingAudits = 10_000
+	auditBatch       = 1000
+	// auditTimeout is how long a batch waits for the disk or for a leader. auditShutdownTimeout is how long it waits once the node is stopping.
+	auditTimeout         = 30 * time.Second
+	auditShutdownTimeout = 3 * time.Second
 )
 
 // audit queues an event for writeAudit, and never blocks. If the queue is full because the disk cannot keep up, the event goes only to the
 // server's log.
 func (n *Node) audit(e access.Event) {
 	select {
-	case n.audited <- e:
+	case n.auditQueue <- e:
 	default:
 		n.logEvent(e)
 	}
@@ -49,21 +49,21 @@ func (n *Node) writeAudit(ctx context.Context) error {
 	// A node without a leader must not take long to stop.
 	grace, giveUp := context.WithCancel(context.WithoutCancel(ctx))
 	defer giveUp()
-	defer context.AfterFunc(ctx, func() { time.AfterFunc(auditParting, giveUp) })()
+	defer context.AfterFunc(ctx, func() { time.AfterFunc(auditShutdownTimeout, giveUp) })()
 	for {
 		var list []access.Event
 		select {
-		case e := <-n.audited:
+		case e := <-n.auditQueue:
 			list = append(list, e)
 		case <-ctx.Done():
 		}
-		for len(list) < auditBatch && len(n.audited) > 0 {
-			list = append(list, <-n.audited)
+		for len(list) < auditBatch && len(n.auditQueue) > 0 {
+			list = append(list, <-n.auditQueue)
 		}
 		if len(list) == 0 {
 			return ctx.Err()
 		}
-		writing, cancel := context.WithTimeout(grace, auditPatience)
+		writing, cancel := context.WithTimeout(grace, auditTimeout)
 		err := log.Recovering(n.recovered)
 		if err == nil {
 			err = n.appendAudit(writing, list)

@@ -35,7 +35,7 @@ func (n *Node) Backup(ctx context.Context, o backup.CreateOptions) (*backup.Mani
 
 // backupOptions returns o with the fields that describe the running node.
 func (n *Node) backupOptions(o backup.CreateOptions) backup.CreateOptions {
-	o.Log, o.ClusterID, o.Tool, o.Paused, o.Digest = n.Log, n.parts.DatabaseID(), n.tool(), n.dir.Paused, n.digests
+	o.Log, o.ClusterID, o.Tool, o.Paused, o.Digest = n.Log, n.parts.DatabaseID(), n.toolVersion(), n.dir.Paused, n.computeDigests
 	o.Shard, o.Join = n.config.Shard, n.parts.JoinBackupSet
 	if o.Clock == nil {
 		o.Clock = n.config.Log.Clock
@@ -50,16 +50,16 @@ func (n *Node) backupOptions(o backup.CreateOptions) backup.CreateOptions {
 	return o
 }
 
-// tool returns the program's name and the release that --version prints, if the node was given it.
-func (n *Node) tool() string {
+// toolVersion returns the program's name and the release that --version prints, if the node was given it.
+func (n *Node) toolVersion() string {
 	if n.config.Version == "" {
-		return tool()
+		return buildVersion()
 	}
 	return "miracledb " + n.config.Version
 }
 
-// tool returns the program's name and version, for a backup's manifest.
-func tool() string {
+// buildVersion returns the program's name and version, for a backup's manifest.
+func buildVersion() string {
 	if b, ok := debug.ReadBuildInfo(); ok && b.Main.Version != "" {
 		return "miracledb " + b.Main.Version
 	}
@@ -70,7 +70,7 @@ func tool() string {
 // Unavailable (a server uses it), and those of backup.Create.
 func BackupStopped(ctx context.Context, data string, o backup.CreateOptions) (m *backup.Manifest, err error) {
 	err = withStopped(ctx, data, func(l *broker.Broker, d *datadir.Dir) error {
-		o.Log, o.ClusterID, o.Tool, o.Paused, o.Digest = l, d.Meta.ClusterID, tool(), d.Paused, storedDigests(d, l)
+		o.Log, o.ClusterID, o.Tool, o.Paused, o.Digest = l, d.Meta.ClusterID, buildVersion(), d.Paused, storedDigests(d, l)
 		o.Shard = d.Meta.Shard
 		o.Snapshot = func(ctx context.Context) (*backup.Image, error) {
 			s, err := d.Snapshot(ctx, l, o.Clock, d.LinkStores)

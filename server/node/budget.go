@@ -10,8 +10,8 @@ import (
 // LeastMemory is the smallest memory budget.
 const LeastMemory = memory.LeastTotal
 
-// tickRecord is how many bytes of the memory budget are needed for each record of a tick that is held in memory.
-const tickRecord = 10_000
+// budgetPerTickRecord is how many bytes of the memory budget are needed for each record of a tick that is held in memory.
+const budgetPerTickRecord = 10_000
 
 // divideMemory sets the sizes that the configuration leaves open.
 func (n *Node) divideMemory() {
@@ -20,7 +20,7 @@ func (n *Node) divideMemory() {
 	c.EngineMemory = cmp.Or(c.EngineMemory, b.Engine()-b.Fraction(12, 128*limit.MiB)) // the process takes more than DuckDB counts
 	c.MaxTransaction = cmp.Or(c.MaxTransaction, b.Total/8)
 	c.Spill.Transaction = cmp.Or(c.Spill.Transaction, b.Fraction(48, 64*limit.MiB))
-	c.Spill.Tick = cmp.Or(c.Spill.Tick, int64(b.Fraction(tickRecord, 100_000)))
+	c.Spill.Tick = cmp.Or(c.Spill.Tick, int64(b.Fraction(budgetPerTickRecord, 100_000)))
 	c.Log.TailBytes = cmp.Or(c.Log.TailBytes, b.Fraction(24, 128*limit.MiB))
 }
 

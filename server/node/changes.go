@@ -17,7 +17,7 @@ import (
 // openChanges opens the change feed, and the two components that use it: the bus, which serves the SQL function changes(), and the
 // publisher, which runs the publications. It must precede the runner, which asks the publisher what history it needs.
 func (n *Node) openChanges() (err error) {
-	changes := feed.New(feed.Options{Log: n.Log, Catalog: n.Catalog, Tables: n.Tables, Views: n.Views, Versions: n.Versions, Codec: n.codec, Query: n.live,
+	changes := feed.New(feed.Options{Log: n.Log, Catalog: n.Catalog, Tables: n.Tables, Views: n.Views, Versions: n.Versions, Codec: n.codec, Query: n.planLiveQuery,
 		Shards: n.shards, Frozen: n.traits.Frozen, Split: n.dir.Meta.Split,
 		Tally: n.spill.NewTally, Spill: n.spill, Memory: n.budget.Subscribers(),
 		Caller: func(user string) (sql.Caller, error) { return n.term().Database.Caller(user) }})
@@ -38,7 +38,7 @@ func (n *Node) openChanges() (err error) {
 	return err
 }
 
-// changes implements the SQL function changes().
-func (n *Node) changes(ctx context.Context, rel *catalog.Relation, since string, snapshot bool, columns []row.Type) (session.Changes, error) {
+// readChanges implements the SQL function changes().
+func (n *Node) readChanges(ctx context.Context, rel *catalog.Relation, since string, snapshot bool, columns []row.Type) (session.Changes, error) {
 	return n.Bus.Rows(ctx, rel, since, snapshot, columns)
 }

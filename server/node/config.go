@@ -317,7 +317,7 @@ func (c Config) validateCluster() error {
 		}
 		return nil
 	}
-	var idle []string
+	var conflicting []string
 	for _, f := range []struct {
 		name string
 		set  bool
@@ -325,13 +325,13 @@ func (c Config) validateCluster() error {
 		{"--kafka-session", c.KafkaSession != 0}, {"--offsets-retention-minutes", c.OffsetsRetention != 0}, {"--super-users", c.SuperUsers != nil}, {"--allow-everyone-without-acl", c.EveryoneWithoutACL != nil},
 		{"--bootstrap-user", c.BootstrapUser != "" && !c.Secure}, {"--tls-client-ca", c.TLS.ClientCA != ""}} {
 		if f.set {
-			idle = append(idle, f.name)
+			conflicting = append(conflicting, f.name)
 		}
 	}
 	var faults []error
-	if len(idle) > 0 {
+	if len(conflicting) > 0 {
 		faults = append(faults, errs.New(errs.Invalid, "--brokers closes this server's Kafka port, so it cannot be used with %s: Kafka clients connect to the cluster, which has its own users and ACLs",
-			strings.Join(idle, ", ")))
+			strings.Join(conflicting, ", ")))
 	}
 	if c.Cluster.Name != "" {
 		faults = append(faults, external.CheckName(c.Cluster.Name))

@@ -23,15 +23,15 @@ type coverage struct {
 	catalog  *catalog.Snapshot // as of at
 }
 
-// catchUp is how long a snapshot waits for the stores to reach the log's end. It waits because a restore needs a whole log segment if the
+// snapshotCatchUpTimeout is how long a snapshot waits for the stores to reach the log's end. It waits because a restore needs a whole log segment if the
 // stores lack even one of its records.
-const catchUp = 5 * time.Second
+const snapshotCatchUpTimeout = 5 * time.Second
 
-// coverage returns the current coverage. It must be called before the snapshot that it describes is taken.
-func (n *Node) coverage(ctx context.Context) (coverage, error) {
-	patience, cancel := context.WithTimeout(ctx, catchUp)
+// findCoverage returns the current coverage. It must be called before the snapshot that it describes is taken.
+func (n *Node) findCoverage(ctx context.Context) (coverage, error) {
+	waitCtx, cancel := context.WithTimeout(ctx, snapshotCatchUpTimeout)
 	defer cancel()
-	held, err := n.Versions.Acquire(patience, n.Log.End())
+	held, err := n.Versions.Acquire(waitCtx, n.Log.End())
 	if err != nil && ctx.Err() == nil {
 		held, err = n.Versions.Acquire(ctx, log.Position{})
 	}

@@ -34,8 +34,8 @@ type digestCache struct {
 	ends    map[delta.RelationID]int64 // the sum of the end offsets of a relation's topic
 }
 
-// digests is backup.CreateOptions.Digest for a running node.
-func (n *Node) digests(ctx context.Context, from log.Position) (_ log.Position, _ []backup.Digest, err error) {
+// computeDigests is backup.CreateOptions.Digest for a running node.
+func (n *Node) computeDigests(ctx context.Context, from log.Position) (_ log.Position, _ []backup.Digest, err error) {
 	c := &n.backups.digests
 	c.Lock()
 	defer c.Unlock()
@@ -51,7 +51,7 @@ func (n *Node) digests(ctx context.Context, from log.Position) (_ log.Position, 
 		hasTopic := rel.Kind == catalog.Table || rel.Kind == catalog.Stream
 		changesOnlyByOwnTopic := hasTopic && len(rel.ForeignKeys) == 0 && !rel.Expires()
 		if changesOnlyByOwnTopic {
-			if ends[rel.ID], err = n.endOf(rel.Topic, v.At); err != nil {
+			if ends[rel.ID], err = n.sumEndOffsets(rel.Topic, v.At); err != nil {
 				return from, nil, err
 			}
 			same = ends[rel.ID] >= 0 && ends[rel.ID] == c.ends[rel.ID]
@@ -68,8 +68,8 @@ func (n *Node) digests(ctx context.Context, from log.Position) (_ log.Position, 
 	return v.At, describeDigests(v, all), nil
 }
 
-// endOf returns the sum of the end offsets of a topic at a Position, or -1 if the topic has been dropped since.
-func (n *Node) endOf(id log.TopicID, at log.Position) (sum int64, _ error) {
+// sumEndOffsets returns the sum of the end offsets of a topic at a Position, or -1 if the topic has been dropped since.
+func (n *Node) sumEndOffsets(id log.TopicID, at log.Position) (sum int64, _ error) {
 	topic, ok := n.Log.TopicByID(id)
 	if !ok {
 		return -1, nil

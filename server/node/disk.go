@@ -39,23 +39,23 @@ const (
 	resumeWithin = 500 * time.Millisecond
 	// fatalGrace is how long the server has to shut down cleanly after a fatal error.
 	fatalGrace = 5 * time.Second
-	// stallPatience is how long a statement waits for a store that has no space.
-	stallPatience = 5 * time.Second
-	// stopPatience is how long a stop waits for a store that has no space.
-	stopPatience = 20 * time.Second
+	// stallTimeout is how long a statement waits for a store that has no space.
+	stallTimeout = 5 * time.Second
+	// stopTimeout is how long a stop waits for a store that has no space.
+	stopTimeout = 20 * time.Second
 )
 
 // disk watches the data directory's volume and the stores on it. It implements session.Disk and raftmember.Disk.
 type disk struct {
 	n *Node
-	// circuits is the first damage that was found in a checkpoint, or nil.
-	circuits atomic.Pointer[error]
-	ballast  sync.Mutex
+	// checkpointDamage is the first damage that was found in a checkpoint, or nil.
+	checkpointDamage atomic.Pointer[error]
+	ballast          sync.Mutex
 }
 
-// findStartSpace removes the ballast file, which only reserves space, if space is short, and refuses to start if the log and the stores
+// ensureStartSpace removes the ballast file, which only reserves space, if space is short, and refuses to start if the log and the stores
 // still have too little space to open.
-func (n *Node) findStartSpace() error {
+func (n *Node) ensureStartSpace() error {
 	n.disk.removeBallast()
 	if u, err := n.dir.FS.GetDiskUsage(n.dir.Path); err == nil && limit.Bytes(u.AvailBytes) < startSpace {
 		return fmt.Errorf("startup needs %v, and %v are free: %w", startSpace, limit.Bytes(u.AvailBytes), syscall.ENOSPC)
@@ -110,12 +110,12 @@ func (d *disk) roomOfFiles() limit.Bytes {
 	return limit.Bytes(u.AvailBytes) - 2*ballastSize
 }
 
-// AwaitStores implements session.Disk. It calls wait, and cancels it once stallPatience has passed and a store cannot write for lack of
+// AwaitStores implements session.Disk. It calls wait, and cancels it once stallTimeout has passed and a store cannot write for lack of
 // space.
 func (d *disk) AwaitStores(ctx context.Context, wait func(context.Context) error) error {
 	bounded, cancel := context.WithCancel(ctx)
 	defer cancel()
-	timer := time.AfterFunc(stallPatience, func() {
+	timer := time.AfterFunc(stallTimeout, func() {
 		for bounded.Err() == nil && !d.isStalled() {
 			clock.Sleep(bounded, watchEvery)
 		}
@@ -136,7 +136,7 @@ func (d *disk) boundStop(serving, running context.Context) {
 	case <-serving.Done():
 	case <-running.Done():
 	}
-	for clock.Sleep(running, stopPatience) {
+	for clock.Sleep(running, stopTimeout) {
 		if err := errors.Join(d.n.Tables.Err(), d.n.Views.Err()); err != nil && d.isExhausted() {
 			d.n.fatal(err)
 		}
@@ -165,9 +165,9 @@ func (d *disk) createBallast() {
 	}
 }
 
-// tendBallast removes the ballast, the file that reserves space, if the log could free space after a checkpoint, but the stores have no
+// adjustBallast removes the ballast, the file that reserves space, if the log could free space after a checkpoint, but the stores have no
 // space for that checkpoint. Otherwise it puts the ballast back.
-func (d *disk) tendBallast() {
+func (d *disk) adjustBallast() {
 	isHeld := func(u broker.Usage) bool { return u.Held > 0 }
 	if d.isStalled() && slices.ContainsFunc(d.n.parts.Files.Usage(), isHeld) {
 		d.removeBallast()
@@ -182,21 +182,21 @@ type damage struct {
 	err    error
 }
 
-// noteCircuits records damage in a checkpoint, unless err is nil.
-func (d *disk) noteCircuits(err error) {
+// noteCheckpointDamage records damage in a checkpoint, unless err is nil.
+func (d *disk) noteCheckpointDamage(err error) {
 	if err != nil {
-		d.circuits.CompareAndSwap(nil, &err)
+		d.checkpointDamage.CompareAndSwap(nil, &err)
 	}
 }
 
-func (d *disk) damages() (found []damage) {
+func (d *disk) listDamage() (found []damage) {
 	n := d.n
 	for _, one := range []damage{{"tables", n.Tables.Damage()}, {"views", n.Views.Damage()}, {"columnar", n.Columnar.Damage()}} {
 		if one.err != nil {
 			found = append(found, one)
 		}
 	}
-	if err := d.circuits.Load(); err != nil {
+	if err := d.checkpointDamage.Load(); err != nil {
 		found = append(found, damage{"circuits", *err})
 	}
 	return found
@@ -204,7 +204,7 @@ func (d *disk) damages() (found []damage) {
 
 // FindDamagedStore implements raftmember.Disk.
 func (d *disk) FindDamagedStore() string {
-	if found := d.damages(); len(found) > 0 {
+	if found := d.listDamage(); len(found) > 0 {
 		return found[0].folder
 	}
 	return ""
@@ -239,7 +239,7 @@ func (d *disk) watch(ctx context.Context) error {
 			d.n.slog.Error("the disk is full: writes fail or wait until there is space", "data", d.n.dir.Path)
 		}
 		wasFull = full
-		for _, one := range d.damages() {
+		for _, one := range d.listDamage() {
 			if !logged[one.folder] {
 				logged[one.folder] = true
 				d.n.slog.Error("a store is damaged", "store", one.folder, "error", one.err, "remedy", d.Remedy(one.remedy(d.n.dir.Join(one.folder))))
@@ -255,14 +255,14 @@ func (d *disk) watch(ctx context.Context) error {
 			return ctx.Err()
 		}
 		if clock.Sleep(ctx, watchEvery) {
-			d.tendBallast()
+			d.adjustBallast()
 		}
 	}
 }
 
-// alarms reports damage and a full disk. The errors contain paths, so only roles that may monitor the server see them.
-func (d *disk) alarms(v httpapi.Viewer, raise func(severity, message, hint string)) {
-	for _, one := range d.damages() {
+// raiseAlarms reports damage and a full disk. The errors contain paths, so only roles that may monitor the server see them.
+func (d *disk) raiseAlarms(v httpapi.Viewer, raise func(severity, message, hint string)) {
+	for _, one := range d.listDamage() {
 		message, path := "the store "+one.folder+" is damaged", one.folder
 		if v.Monitors() {
 			message, path = message+": "+one.err.Error(), d.n.dir.Join(one.folder)

@@ -11,9 +11,9 @@ import (
 	"github.com/miracledb/miracledb/server/runner/exchange"
 )
 
-// exchangeAlarm is how long the exchange, which commits the shards' partial results of views to the log, may fail before an alarm is
+// exchangeAlarmDelay is how long the exchange, which commits the shards' partial results of views to the log, may fail before an alarm is
 // raised.
-const exchangeAlarm = 5 * time.Second
+const exchangeAlarmDelay = 5 * time.Second
 
 // exchangeFault has the error of the last attempt to commit the shards' partial results, and the time since which the attempts have been
 // failing.
@@ -42,7 +42,7 @@ func (n *Node) raiseExchangeFault(raise mode.RaiseAlarm) {
 	n.exchange.Lock()
 	err, since := n.exchange.err, n.exchange.since
 	n.exchange.Unlock()
-	if err != nil && time.Since(since) > exchangeAlarm {
+	if err != nil && time.Since(since) > exchangeAlarmDelay {
 		raise("error", "views that merge the results of shards, and their watermarks, stand still: "+err.Error(), errs.HintOf(err))
 	}
 }

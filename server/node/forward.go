@@ -19,7 +19,7 @@ import (
 // Only the leader writes the log, but followers also have records to write, such as audit events. They forward those records to the leader.
 
 // ownTopics are the topics in which every node records what its clients do, with their retention.
-var ownTopics = map[string]time.Duration{AuditTopic: auditKept, httpapi.HistoryTopic: httpapi.HistoryKept}
+var ownTopics = map[string]time.Duration{AuditTopic: auditRetention, httpapi.HistoryTopic: httpapi.HistoryKept}
 
 // appendOwn appends a batch to one of ownTopics, through the leader. While there is no leader to take the batch, it retries until ctx ends.
 // A change of leader may therefore duplicate a batch.
@@ -29,7 +29,7 @@ func (n *Node) appendOwn(ctx context.Context, topic string, batch []byte) error 
 		role, _ := n.role()
 		if t := n.term(); t.Leads && t.Continues(role) {
 			err = n.appendOwnAsLeader(ctx, t, topic, batch)
-			if !n.lostLead(err) {
+			if !n.isLeadershipLost(err) {
 				return err
 			}
 		} else if err = n.parts.Forward(ctx, topic, batch); err == nil || errors.Is(err, mode.ErrNoPeers) {

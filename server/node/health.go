@@ -26,14 +26,14 @@ import (
 // that asks, and decides which relations, paths and error texts the answer may show.
 
 const (
-	// littleSpace is the share of the volume below which free space raises an alarm.
-	littleSpace = 0.1
-	// lateViews is how far views may be behind before an alarm is raised.
-	lateViews = time.Minute
+	// minFreeShare is the share of the volume below which free space raises an alarm.
+	minFreeShare = 0.1
+	// viewLagAlarmAfter is how far views may be behind before an alarm is raised.
+	viewLagAlarmAfter = time.Minute
 )
 
-// flow returns the class, throughput and resource use of a materialized view.
-func (n *Node) flow(id delta.RelationID) (httpapi.Flow, bool) {
+// describeFlow returns the class, throughput and resource use of a materialized view.
+func (n *Node) describeFlow(id delta.RelationID) (httpapi.Flow, bool) {
 	for _, f := range n.Runner.Status() {
 		if f.Relation.ID == id {
 			return httpapi.Flow{Class: f.Class, Rate: f.Rate, Entries: f.Entries, State: int64(f.Memory),
@@ -72,7 +72,7 @@ func (n *Node) rememberBackup(repo string, m *backup.Manifest) {
 // health returns the server's status and alarms, as far as the viewer's role may see them.
 func (n *Node) health(ctx context.Context, v httpapi.Viewer) httpapi.Health {
 	t := n.term()
-	h := httpapi.Health{Alarms: []httpapi.Alarm{}, Role: t.role(), Version: n.tool(), Started: n.started, Groups: []httpapi.Group{}}
+	h := httpapi.Health{Alarms: []httpapi.Alarm{}, Role: t.role(), Version: n.toolVersion(), Started: n.started, Groups: []httpapi.Group{}}
 	select {
 	case <-t.Ready:
 		h.Ready = t.Leads || log.Recovering(n.ready) == nil
@@ -89,17 +89,17 @@ func (n *Node) health(ctx context.Context, v httpapi.Viewer) httpapi.Health {
 		n.Publisher.Alarms(raise)
 	}
 	if h.Ready {
-		n.backupAlarms(raise)
+		n.raiseBackupAlarms(raise)
 		h.Archive = n.healthOfArchive(v, raise)
 	}
 	if !t.Leads {
 		n.parts.Replica.Alarms(raise)
 	}
 	n.mode.Alarms(ctx, v, raise)
-	n.shardAlarms(v, raise)
+	n.raiseShardAlarms(v, raise)
 	n.reportStreams().Raise(n.Catalog.Current(), v, "this node", raise)
 	n.healthOfDisk(&h)
-	n.disk.alarms(v, raise)
+	n.disk.raiseAlarms(v, raise)
 	n.provider.Alarms(v.Monitors(), raise)
 	n.healthOfViews(ctx, &h, v)
 	n.healthOfAccess(&h, v)
@@ -123,10 +123,10 @@ func (n *Node) healthOfListeners(h *httpapi.Health, v httpapi.Viewer) {
 	if k := n.kafka.Load(); k != nil {
 		m := k.Metrics()
 		if kafkaAt != "" {
-			h.Doors = append(h.Doors, httpapi.Door{Name: "Kafka", Address: kafkaAt, Connections: count(m.Listeners[0].Open)})
+			h.Doors = append(h.Doors, httpapi.Door{Name: "Kafka", Address: kafkaAt, Connections: intPointer(m.Listeners[0].Open)})
 		}
 		if tls := n.KafkaTLSAddress(); tls != "" {
-			h.Doors = append(h.Doors, httpapi.Door{Name: "Kafka with TLS", Address: tls, Connections: count(m.Listeners[1].Open)})
+			h.Doors = append(h.Doors, httpapi.Door{Name: "Kafka with TLS", Address: tls, Connections: intPointer(m.Listeners[1].Open)})
 		}
 		for _, g := range m.Groups {
 			if group := groupOf(&g, v); len(group.Topics) > 0 || v.Monitors() {
@@ -134,10 +134,10 @@ func (n *Node) healthOfListeners(h *httpapi.Health, v httpapi.Viewer) {
 			}
 		}
 	}
-	h.Doors = append(h.Doors, httpapi.Door{Name: "PostgreSQL", Address: pg, Connections: count(int64(len(n.term().Database.Activities())))}, httpapi.Door{Name: "HTTP", Address: http})
+	h.Doors = append(h.Doors, httpapi.Door{Name: "PostgreSQL", Address: pg, Connections: intPointer(int64(len(n.term().Database.Activities())))}, httpapi.Door{Name: "HTTP", Address: http})
 }
 
-func count(n int64) *int {
+func intPointer(n int64) *int {
 	c := int(n)
 	return &c
 }
@@ -166,7 +166,7 @@ func (n *Node) healthOfDisk(h *httpapi.Health) {
 	} else if u, err := n.dir.FS.GetDiskUsage(n.dir.Path); err == nil {
 		h.Disk.Total, h.Disk.Free = int64(u.TotalBytes), int64(u.AvailBytes)
 	}
-	if d := h.Disk; d.Total > 0 && float64(d.Free) < littleSpace*float64(d.Total) {
+	if d := h.Disk; d.Total > 0 && float64(d.Free) < minFreeShare*float64(d.Total) {
 		h.Alarms = append(h.Alarms, httpapi.Alarm{Severity: "warning", Message: fmt.Sprintf("%d %% of the data directory's volume is free", 100*d.Free/d.Total),
 			Hint: "Writes are refused when it is full: free some space, or shorten the retention of topics."})
 	}
@@ -181,7 +181,7 @@ func (n *Node) healthOfViews(ctx context.Context, h *httpapi.Health, v httpapi.V
 			Hint: "Producers, consumers and tables are served. Each stream and view can be read once it has caught up with the log."})
 	} else {
 		h.FreshAt = new(httpapi.FreshnessOf(ctx, n.Log, n.Runner.Complete()).FreshAt)
-		if late := time.Since(httpapi.FreshnessOf(ctx, n.Log, n.Runner.Published()).FreshAt); late > lateViews {
+		if late := time.Since(httpapi.FreshnessOf(ctx, n.Log, n.Runner.Published()).FreshAt); late > viewLagAlarmAfter {
 			h.Alarms = append(h.Alarms, httpapi.Alarm{Severity: "warning", Message: "tables and views are " + late.Round(time.Second).String() + " behind the log"})
 		}
 	}
@@ -211,7 +211,7 @@ func viewAlarms(at *version.Version, s *version.Status, v httpapi.Viewer) (alarm
 
 // lagAlarms returns an alarm if a view is far behind.
 func lagAlarms(s *version.Status, v httpapi.Viewer) []httpapi.Alarm {
-	if s.Lag <= lateViews {
+	if s.Lag <= viewLagAlarmAfter {
 		return nil
 	}
 	late := httpapi.Alarm{Severity: "warning", Message: fmt.Sprintf("view %q is %v behind the log", s.Relation.Name, s.Lag.Round(time.Second)),
@@ -225,8 +225,8 @@ func lagAlarms(s *version.Status, v httpapi.Viewer) []httpapi.Alarm {
 	return []httpapi.Alarm{late}
 }
 
-// shardAlarms raises an alarm for each sharded stream to whose topic partitions have been added.
-func (n *Node) shardAlarms(v httpapi.Viewer, raise func(severity, message, hint string)) {
+// raiseShardAlarms raises an alarm for each sharded stream to whose topic partitions have been added.
+func (n *Node) raiseShardAlarms(v httpapi.Viewer, raise func(severity, message, hint string)) {
 	for _, rel := range n.Catalog.Current().Relations() {
 		if _, sharded := rel.ShardKey(); sharded && !rel.PlacedByKey() && v.Sees(rel) {
 			raise("warning", fmt.Sprintf("sharded stream %q was declared with %d partitions, and its topic has %d: rows with one key may be in several shards", rel.Name, rel.ShardPartitions(), rel.Partitions),

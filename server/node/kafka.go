@@ -21,8 +21,8 @@ func (n *Node) serveKafka(t *term, parts *tasks.Group) error {
 	plainHost, plainPort := n.advertisedKafka(n.listeners.kafka)
 	tlsHost, tlsPort := n.advertisedKafka(n.listeners.kafkaTLS)
 	ks, err := kafka.Open(parts.Context(), kafka.Options{Log: l, Catalog: t.Database, ClusterID: n.dir.Meta.ClusterID, NodeID: int32(role.Self), Cluster: n.parts.KafkaCluster,
-		AdvertisedHost: plainHost, AdvertisedPort: int32(plainPort), AdvertisedTLSHost: tlsHost, AdvertisedTLSPort: int32(tlsPort), Report: n.report, Gate: n.gate,
-		MaxConnections: connections(maxKafka), InflightBytes: n.budget.KafkaRequests(),
+		AdvertisedHost: plainHost, AdvertisedPort: int32(plainPort), AdvertisedTLSHost: tlsHost, AdvertisedTLSPort: int32(tlsPort), Report: n.logConnectionError, Gate: n.gate,
+		MaxConnections: connectionLimit(maxKafka), InflightBytes: n.budget.KafkaRequests(),
 		Authentication: n.config.kafkaAuthentication(), SessionLifetime: n.config.KafkaSession, OffsetsRetention: n.config.OffsetsRetention,
 		SuperUsers: n.config.SuperUsers, EveryoneWithoutACL: n.config.EveryoneWithoutACL, Judge: t.Database.Guard().Topic})
 	if err != nil {
@@ -30,10 +30,10 @@ func (n *Node) serveKafka(t *term, parts *tasks.Group) error {
 	}
 	var listeners []net.Listener
 	if n.listeners.kafka != nil {
-		listeners = append(listeners, lend(n.listeners.kafka))
+		listeners = append(listeners, newTermListener(n.listeners.kafka))
 	}
 	if n.listeners.kafkaTLS != nil {
-		listeners = append(listeners, tls.NewListener(lend(n.listeners.kafkaTLS), n.tls.kafka.Config()))
+		listeners = append(listeners, tls.NewListener(newTermListener(n.listeners.kafkaTLS), n.tls.kafka.Config()))
 	}
 	n.kafka.Store(ks)
 	n.metrics.registry.MustRegister(kafkametrics.Collector{Server: ks})
@@ -51,7 +51,7 @@ func (n *Node) advertisedKafka(ln net.Listener) (host string, port uint16) {
 	switch encrypted := n.listeners.kafkaTLS; {
 	case encrypted == nil || ln == encrypted:
 		return n.config.Advertise, n.config.AdvertisePort
-	case public(encrypted) && !public(ln):
+	case isPublic(encrypted) && !isPublic(ln):
 		return "", 0
 	}
 	return n.config.Advertise, 0

@@ -31,8 +31,8 @@ func (n *Node) recoveryPatience() time.Duration {
 	return cmp.Or(n.config.RecoveryPatience, 3*time.Second)
 }
 
-// crowdedPoll is how often a producer that waits for its relation checks again.
-const crowdedPoll = 10 * time.Millisecond
+// backlogPollInterval is how often a producer that waits for its relation checks again.
+const backlogPollInterval = 10 * time.Millisecond
 
 // awaitBehind implements txn.Options.AwaitBehind. It waits for the background jobs of the relations that a commit redefines or writes. It
 // does not wait on a full disk, where those jobs cannot end.
@@ -42,7 +42,7 @@ func (n *Node) awaitBehind(ctx context.Context, records []*catalog.Record, writt
 		select {
 		case <-ends[0]:
 			ends = ends[1:]
-		case <-time.After(crowdedPoll):
+		case <-time.After(backlogPollInterval):
 		case <-ctx.Done():
 			return ctx.Err()
 		}
@@ -69,7 +69,7 @@ func (n *Node) newThrottle() log.AdmissionHook {
 		ids := n.findWritten(a)
 		// On a full disk the relation cannot catch up, and the log refuses the batch.
 		for slices.ContainsFunc(ids, n.Runner.IsCrowded) && !n.disk.isFull() {
-			if !clock.Sleep(ctx, crowdedPoll) {
+			if !clock.Sleep(ctx, backlogPollInterval) {
 				return nil, context.Cause(ctx)
 			}
 		}

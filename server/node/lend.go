@@ -8,23 +8,23 @@ import (
 	"time"
 )
 
-// lentListener is a listener for the server of one term, a period in which the node keeps its role as leader or follower. Closing it leaves
+// termListener is a listener for the server of one term, a period in which the node keeps its role as leader or follower. Closing it leaves
 // the socket open, so clients that connect between two terms wait in the backlog.
-type lentListener struct {
+type termListener struct {
 	Listener
 	closed atomic.Bool
 	once   sync.Once
 }
 
-// lend wraps ln in a listener whose Close leaves the socket open. The previous wrapper of ln must be closed, and its Accept must have
+// newTermListener wraps ln in a listener whose Close leaves the socket open. The previous wrapper of ln must be closed, and its Accept must have
 // returned.
-func lend(ln net.Listener) net.Listener {
-	l := &lentListener{Listener: ln.(Listener)}
+func newTermListener(ln net.Listener) net.Listener {
+	l := &termListener{Listener: ln.(Listener)}
 	_ = l.SetDeadline(time.Time{}) // Accept reports a closed socket
 	return l
 }
 
-func (l *lentListener) Accept() (net.Conn, error) {
+func (l *termListener) Accept() (net.Conn, error) {
 	c, err := l.Listener.Accept()
 	if err != nil && l.closed.Load() {
 		return nil, net.ErrClosed
@@ -32,7 +32,7 @@ func (l *lentListener) Accept() (net.Conn, error) {
 	return c, err
 }
 
-func (l *lentListener) Close() error {
+func (l *termListener) Close() error {
 	l.once.Do(func() {
 		l.closed.Store(true)
 		_ = l.SetDeadline(time.Unix(1, 0))

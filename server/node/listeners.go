@@ -38,33 +38,33 @@ const (
 	maxKafka = 10_000
 	maxHTTP  = 10_000
 	maxPG    = 2_000
-	// For every sparePG sessions, one extra connection is allowed, for clients that log in, cancel a query or are being refused.
-	sparePG = 10
+	// For every sessionsPerSpareConnection sessions, one extra connection is allowed, for clients that log in, cancel a query or are being refused.
+	sessionsPerSpareConnection = 10
 )
 
-// connections returns a listener's connection limit: at most most, and at most a fifth of the process's file descriptors, so that the three
+// connectionLimit returns a listener's connection limit: at most most, and at most a fifth of the process's file descriptors, so that the three
 // listeners together leave two fifths for files.
-func connections(most int) int { return min(most, max(1, vfs.Descriptors()/5)) }
+func connectionLimit(most int) int { return min(most, max(1, vfs.Descriptors()/5)) }
 
 // clientLimits returns the limits of the HTTP listener. parting is how long clients get to receive their last responses when the listener
 // stops.
-func clientLimits(parting time.Duration) httpserver.Limits {
-	return httpserver.Limits{Connections: connections(maxHTTP), Header: 10 * time.Second, Idle: 2 * time.Minute, Stall: time.Minute, Parting: parting}
+func clientLimits(drainTimeout time.Duration) httpserver.Limits {
+	return httpserver.Limits{Connections: connectionLimit(maxHTTP), Header: 10 * time.Second, Idle: 2 * time.Minute, Stall: time.Minute, Parting: drainTimeout}
 }
 
 // maxSessions bounds the SQL sessions of all protocols.
-func maxSessions() int { return max(connections(maxPG), 2*session.ReservedSessions) }
+func maxSessions() int { return max(connectionLimit(maxPG), 2*session.ReservedSessions) }
 
-// handler serves HTTP for one term.
-func (n *Node) handler(t *term) http.Handler {
+// newHandler serves HTTP for one term.
+func (n *Node) newHandler(t *term) http.Handler {
 	name, _, _ := net.SplitHostPort(n.addresses().HTTP)
 	o := identity.Options{Gate: n.gate, Sessions: n.sessions, Provider: n.provider,
-		Hosts: n.config.HTTPHosts, Names: []string{name}, Proxies: n.config.TrustedProxies, Connections: connections(maxHTTP)}
+		Hosts: n.config.HTTPHosts, Names: []string{name}, Proxies: n.config.TrustedProxies, Connections: connectionLimit(maxHTTP)}
 	o.Admit = tunnel.RequireSameRole
 	if !t.Leads {
 		o.Admit = func(next http.Handler) http.Handler { return httpapi.OnFollower(n.replication(), next) }
 	}
-	h := studio.Handler(httpapi.CrossOrigin(n.config.HTTPHosts, websocket.Reconnecting(httpapi.AfterRecovery(t.Ready, identity.New(o, n.routes(t))))))
+	h := studio.Handler(httpapi.CrossOrigin(n.config.HTTPHosts, websocket.Reconnecting(httpapi.AfterRecovery(t.Ready, identity.New(o, n.newRoutes(t))))))
 	if !t.Leads {
 		h = httpapi.KeepHeader(h)
 	}
@@ -74,10 +74,10 @@ func (n *Node) handler(t *term) http.Handler {
 	return h
 }
 
-func (n *Node) routes(t *term) http.Handler {
+func (n *Node) newRoutes(t *term) http.Handler {
 	d := t.Database
-	return httpapi.New(httpapi.Options{Database: d, Catalog: n.Catalog, Metrics: n.metrics.registry, Ready: t.Ready, Unready: n.unready,
-		Backup: n.backupFor, Branch: n.Branch, Flow: n.flow, Health: n.health, Log: t.Log, Versions: n.Versions, Size: d.Size, Visible: n.visible,
+	return httpapi.New(httpapi.Options{Database: d, Catalog: n.Catalog, Metrics: n.metrics.registry, Ready: t.Ready, Unready: n.checkReady,
+		Backup: n.backupFor, Branch: n.Branch, Flow: n.describeFlow, Health: n.health, Log: t.Log, Versions: n.Versions, Size: d.Size, Visible: n.awaitVisible,
 		Guard: d.Guard(), Caller: d.Caller, May: d.May, Cluster: n.parts.Operator,
 		AppendHistory: func(ctx context.Context, batch []byte) error { return n.appendOwn(ctx, httpapi.HistoryTopic, batch) },
 		Registry:      registry.Authorize(registry.New(n.Schemas, n.dir.Meta.ClusterID), d, n.Log),
@@ -86,8 +86,8 @@ func (n *Node) routes(t *term) http.Handler {
 		Subscribe: websocket.Handler(n.Bus.Feed, t.hub)})
 }
 
-// unready returns the reason why the node should get no requests now, or nil. With leader, being a follower is such a reason.
-func (n *Node) unready(leader bool) error {
+// checkReady returns the reason why the node should get no requests now, or nil. With leader, being a follower is such a reason.
+func (n *Node) checkReady(leader bool) error {
 	role, _ := n.role()
 	switch t := n.term(); {
 	case !t.Continues(role):
@@ -105,8 +105,8 @@ func (n *Node) unready(leader bool) error {
 	return nil
 }
 
-// live plans a live query for its subscribers.
-func (n *Node) live(ctx context.Context, q feed.Request) (feed.Query, error) {
+// planLiveQuery plans a live query for its subscribers.
+func (n *Node) planLiveQuery(ctx context.Context, q feed.Request) (feed.Query, error) {
 	r := session.StandingRequest{User: q.User, Claims: q.Claims, Text: q.Query, Follows: q.Follow}
 	if len(q.Params) > 0 || q.Follow {
 		r.Params = func(f row.Format, types []row.Type) ([]row.Value, error) {
@@ -116,8 +116,8 @@ func (n *Node) live(ctx context.Context, q feed.Request) (feed.Query, error) {
 	return n.term().Database.LiveWith(ctx, r)
 }
 
-// visible waits until queries can see the append at p: until a version, a readable state of all stores, exists at or after p.
-func (n *Node) visible(ctx context.Context, p log.Position) (log.Position, error) {
+// awaitVisible waits until queries can see the append at p: until a version, a readable state of all stores, exists at or after p.
+func (n *Node) awaitVisible(ctx context.Context, p log.Position) (log.Position, error) {
 	return n.AwaitVersion(ctx, n.Log, p)
 }
 
@@ -140,7 +140,7 @@ func newMetrics() *metrics {
 	return m
 }
 
-func (m *metrics) rejected(rel *catalog.Relation, records int) {
+func (m *metrics) countRejected(rel *catalog.Relation, records int) {
 	m.rejectedRecords.WithLabelValues(relationLabel(rel)).Add(float64(records))
 }
 
@@ -154,7 +154,7 @@ func (m *metrics) observe(n *Node) {
 		func() float64 { return float64(n.Log.End().Sequence) })
 	m.addGauge("miracledb_views_sequence", "Sequence up to which the published version of the views has followed.",
 		func() float64 { return float64(n.Runner.Complete().Sequence) })
-	m.registry.MustRegister(viewFaults{n}, viewUsage{n}, changeMetrics{n}, resources{n})
+	m.registry.MustRegister(viewFaults{n}, viewUsage{n}, changeMetrics{n}, resourceCollector{n})
 	m.observeLiveQueries(n)
 	m.addGauge("miracledb_sessions", "Open SQL sessions.", func() float64 { return float64(len(n.term().Database.Activities())) })
 }
@@ -193,10 +193,10 @@ func (n *Node) answerWhileOpening(ctx context.Context, reason error) (stop func(
 	}
 	var serving sync.WaitGroup
 	serving.Go(func() {
-		ln := lend(n.listeners.http)
+		ln := newTermListener(n.listeners.http)
 		defer func() { _ = ln.Close() }()
-		if err := httpserver.Serve(ctx, n.acceptTLSToo(ln), http.HandlerFunc(answer), clientLimits(aloneParting)); ctx.Err() == nil && err != nil {
-			n.report(err)
+		if err := httpserver.Serve(ctx, n.acceptTLSToo(ln), http.HandlerFunc(answer), clientLimits(singleNodeDrainTimeout)); ctx.Err() == nil && err != nil {
+			n.logConnectionError(err)
 		}
 	})
 	return func() {

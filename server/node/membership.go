@@ -19,12 +19,12 @@ func (c Config) clustered() bool { return c.ClusterAddress != "" }
 func (c Config) validateMembership() error {
 	var faults []error
 	invalid := func(format string, args ...any) { faults = append(faults, errs.New(errs.Invalid, format, args...)) }
-	if c.Advertise != "" && !validHost(c.Advertise) {
+	if c.Advertise != "" && !isValidHost(c.Advertise) {
 		invalid("--advertise %q is not a host name or an address that clients can reach", c.Advertise)
 	}
 	files := c.ClusterTLS
-	anyTLS := files.Enabled() || files.ClientCA != ""
-	wholeTLS := files.Cert != "" && files.Key != "" && files.ClientCA != ""
+	hasAnyTLSFile := files.Enabled() || files.ClientCA != ""
+	hasAllTLSFiles := files.Cert != "" && files.Key != "" && files.ClientCA != ""
 	mayHaveShard := c.kafkaMember() || c.restoredSet() && c.Follow
 	if !c.Shard.IsZero() && !mayHaveShard {
 		invalid("--shard needs --brokers and --cluster: only a database in a Kafka cluster is sharded, and its restored backups are read with --cluster and --follow")
@@ -40,7 +40,7 @@ func (c Config) validateMembership() error {
 		if len(c.Join) > 0 {
 			invalid("--join needs --cluster HOST:PORT, where the other members reach this one")
 		}
-		if anyTLS {
+		if hasAnyTLSFile {
 			invalid("--cluster-tls-cert, --cluster-tls-key and --cluster-tls-ca need --cluster")
 		}
 		if c.Follow && len(c.Brokers) == 0 {
@@ -51,7 +51,7 @@ func (c Config) validateMembership() error {
 	if c.kafkaMember() && len(c.Join) > 0 {
 		invalid("--join cannot be used with --brokers, where the members find each other through Kafka")
 	}
-	if anyTLS && !wholeTLS {
+	if hasAnyTLSFile && !hasAllTLSFiles {
 		invalid("--cluster-tls-cert, --cluster-tls-key and --cluster-tls-ca must be given together")
 	}
 	for i, address := range append([]string{c.ClusterAddress}, c.Join...) {
@@ -61,22 +61,22 @@ func (c Config) validateMembership() error {
 		}
 		host, port, err := net.SplitHostPort(address)
 		number, _ := strconv.ParseUint(port, 10, 32)
-		isOwnWildcard := i == 0 && wildcard(host)
-		isHostAllowed := validHost(host) || isOwnWildcard
+		isOwnWildcard := i == 0 && isWildcard(host)
+		isHostAllowed := isValidHost(host) || isOwnWildcard
 		switch {
 		case err != nil || number == 0 || number > 65535 || !isHostAllowed:
 			invalid("%s %q is not HOST:PORT with a port from 1 to 65535", flag, address)
-		case wildcard(host) && c.Advertise == "":
+		case isWildcard(host) && c.Advertise == "":
 			invalid("--cluster %s does not say where the other members reach this one: add --advertise HOST", address)
-		case !loopback(host) && !anyTLS:
+		case !isLoopback(host) && !hasAnyTLSFile:
 			invalid("%s %s is beyond loopback, where members must authenticate each other: add --cluster-tls-cert, --cluster-tls-key and --cluster-tls-ca", flag, address)
 		}
 	}
 	return errors.Join(faults...)
 }
 
-// validHost reports whether host is an IP address other than a wildcard, or a well-formed host name.
-func validHost(host string) bool {
+// isValidHost reports whether host is an IP address other than a wildcard, or a well-formed host name.
+func isValidHost(host string) bool {
 	if a, err := netip.ParseAddr(host); err == nil {
 		return !a.IsUnspecified()
 	}
@@ -85,12 +85,12 @@ func validHost(host string) bool {
 	})
 }
 
-func wildcard(host string) bool {
+func isWildcard(host string) bool {
 	a, err := netip.ParseAddr(host)
 	return host == "" || err == nil && a.IsUnspecified()
 }
 
-func loopback(host string) bool {
+func isLoopback(host string) bool {
 	a, err := netip.ParseAddr(host)
 	return host == "localhost" || err == nil && a.IsLoopback()
 }
@@ -100,7 +100,7 @@ func (n *Node) addresses() log.Addresses {
 	c := n.config
 	a := log.Addresses{Cluster: c.ClusterAddress, HTTPS: n.tls.http != nil}
 	clusterHost, clusterPort, _ := net.SplitHostPort(c.ClusterAddress)
-	if c.clustered() && wildcard(clusterHost) {
+	if c.clustered() && isWildcard(clusterHost) {
 		a.Cluster = net.JoinHostPort(c.Advertise, clusterPort)
 	}
 	reached := func(ln net.Listener) string {
@@ -109,7 +109,7 @@ func (n *Node) addresses() log.Addresses {
 		}
 		// A listener that is bound to one address can be reached only there, whatever the host of --cluster is.
 		host, port, _ := net.SplitHostPort(ln.Addr().String())
-		if wildcard(host) {
+		if isWildcard(host) {
 			host = cmp.Or(clusterHost, host)
 		}
 		return net.JoinHostPort(cmp.Or(c.Advertise, host), port)

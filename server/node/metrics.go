@@ -43,8 +43,8 @@ func (m *sqlMeter) Ran(d time.Duration)       { m.statements.Observe(d.Seconds()
 func (m *sqlMeter) Committed(d time.Duration) { m.commits.Observe(d.Seconds()) }
 func (m *sqlMeter) Failed(err error)          { m.errors.WithLabelValues((fault.Of(err).Code + "XX")[:2]).Inc() }
 
-// resources is the prometheus.Collector of disk, memory, backups, certificates and the views' lag.
-type resources struct{ n *Node }
+// resourceCollector is the prometheus.Collector of disk, memory, backups, certificates and the views' lag.
+type resourceCollector struct{ n *Node }
 
 var (
 	diskSizeMetric     = prometheus.NewDesc("miracledb_disk_size_bytes", "Size of the data directory's volume.", nil, nil)
@@ -62,9 +62,9 @@ var (
 )
 
 // Describe sends no descriptors, so Prometheus treats the collector as unchecked, and accepts whichever metrics Collect sends.
-func (resources) Describe(chan<- *prometheus.Desc) {}
+func (resourceCollector) Describe(chan<- *prometheus.Desc) {}
 
-func (r resources) Collect(to chan<- prometheus.Metric) {
+func (r resourceCollector) Collect(to chan<- prometheus.Metric) {
 	n := r.n
 	gauge := func(d *prometheus.Desc, value int64, labels ...string) {
 		to <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, float64(value), labels...)
@@ -80,7 +80,7 @@ func (r resources) Collect(to chan<- prometheus.Metric) {
 		full = 1
 	}
 	gauge(diskFullMetric, full)
-	gauge(damagedMetric, int64(len(n.disk.damages())+len(n.parts.Files.Damages())))
+	gauge(damagedMetric, int64(len(n.disk.listDamage())+len(n.parts.Files.Damages())))
 	gauge(budgetMetric, int64(n.budget.Total))
 	if n.Engine != nil {
 		gauge(engineMemoryMetric, residentMemory(n.Engine.PID()))

@@ -87,14 +87,14 @@ func (n *Node) newSingle() *single.Mode {
 	options.Rows = func(ctx context.Context, t log.Topic) (log.Rows, bool) { return n.compaction.Rows(ctx, t) } // called only once the log runs, when n.compaction is set
 	options.HistoryStart = n.findHistoryStart
 	options.AfterPause = n.markPause
-	options.Keeps, options.Released = n.keeps, n.holdReleased
+	options.Keeps, options.Released = n.isExemptFromRetention, n.onHoldReleased
 	options.BeforeRemoval = func(ctx context.Context, p log.Partition, below int64) error {
-		return n.trees().BeforeRemoval(ctx, p, below)
+		return n.merkleTrees().BeforeRemoval(ctx, p, below)
 	}
 	if retention := n.config.TableLogRetention; retention > 0 {
-		options.Cut, options.CutRoll = n.cutOf, retention/cutSteps
+		options.Cut, options.CutRoll = n.findTruncationPoint, retention/segmentsPerRetention
 	}
-	return single.New(single.Options{Env: n.env(), Log: options, Throttle: n.markingWaits(n.newThrottle()), Replicate: n.config.Replicate})
+	return single.New(single.Options{Env: n.env(), Log: options, Throttle: n.withWaitMarks(n.newThrottle()), Replicate: n.config.Replicate})
 }
 
 // findHistoryStart tells the log the oldest moment that --history covers. It is zero until recovery has ended.
@@ -158,18 +158,18 @@ func (n *Node) runTrial(ctx context.Context, fn func(context.Context) error) err
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	base := context.WithoutCancel(ctx)
-	ground, follow := tasks.NewGroup(base, cancel), tasks.NewGroup(base, cancel)
-	ground.Run("log", n.Log.Run)
-	follow.Run("column store", n.Columnar.Run)
-	follow.Run("views", n.Runner.Run)
-	follow.Run("stores", n.awaitFatal)
+	logTasks, storeTasks := tasks.NewGroup(base, cancel), tasks.NewGroup(base, cancel)
+	logTasks.Run("log", n.Log.Run)
+	storeTasks.Run("column store", n.Columnar.Run)
+	storeTasks.Run("views", n.Runner.Run)
+	storeTasks.Run("stores", n.awaitFatal)
 	err := fn(ctx)
 	if ctx.Err() != nil {
 		err = context.Cause(ctx)
 	}
-	follow.Stop()
+	storeTasks.Stop()
 	err = errors.Join(err, n.Runner.Close())
-	ground.Stop()
+	logTasks.Stop()
 	return err
 }
 
@@ -180,6 +180,6 @@ func (n *Node) replayRestored(ctx context.Context, fn func(context.Context, over
 	replay.useMode(shardset.NewReplaying(replay.env(), replay.newSingle()))
 	return replay.runSandbox(ctx, func(ctx context.Context) error {
 		replay.onClose(replay.Runner.Close)
-		return fn(ctx, overkafka.Replay{Stores: &replay.Stores, Log: replay.Log, Trees: replay.trees()})
+		return fn(ctx, overkafka.Replay{Stores: &replay.Stores, Log: replay.Log, Trees: replay.merkleTrees()})
 	})
 }

@@ -79,8 +79,8 @@ type Node struct {
 	backups    backupState
 	archive    archiveState
 
-	// present has everything that writes or serves clients in the node's current role: see roles.go.
-	present atomic.Pointer[term]
+	// currentTerm has everything that writes or serves clients in the node's current role: see roles.go.
+	currentTerm atomic.Pointer[term]
 	// formerLeader is the member that this node has last followed, or nil.
 	formerLeader atomic.Pointer[log.Member]
 	// waitMarked is when markWait last appended an event.
@@ -89,12 +89,12 @@ type Node struct {
 	spill       *spill.Space
 
 	gate         *access.Gate
-	audited      chan access.Event
+	auditQueue   chan access.Event
 	metrics      *metrics
 	streams      losses.Streams
 	exchange     exchangeFault
 	started      time.Time
-	running      time.Time // when Run was called
+	runningSince time.Time // when Run was called
 	announced    sync.Once
 	kafka        atomic.Pointer[kafka.Server]                               // nil while no Kafka server runs
 	listeners    struct{ kafka, kafkaTLS, pg, pgLeader, http net.Listener } // kafkaTLS and pgLeader may be nil
@@ -140,7 +140,7 @@ func open(ctx context.Context, c Config, l *slog.Logger) (_ *Node, err error) {
 	if err := n.listen(); err != nil {
 		return nil, err
 	}
-	if err := n.findStartSpace(); err != nil {
+	if err := n.ensureStartSpace(); err != nil {
 		return nil, err
 	}
 	if err := n.mode.Enter(ctx); err != nil {
@@ -157,7 +157,7 @@ func open(ctx context.Context, c Config, l *slog.Logger) (_ *Node, err error) {
 
 // newNode returns a node that has opened nothing. It neither opens nor closes dir.
 func newNode(c Config, l *slog.Logger, dir *datadir.Dir) *Node {
-	n := &Node{config: c, slog: l, dir: dir, recovered: make(chan struct{}), ready: make(chan struct{}), failed: make(chan error, 8), audited: make(chan access.Event, auditPending), metrics: newMetrics(), started: time.Now()}
+	n := &Node{config: c, slog: l, dir: dir, recovered: make(chan struct{}), ready: make(chan struct{}), failed: make(chan error, 8), auditQueue: make(chan access.Event, maxPendingAudits), metrics: newMetrics(), started: time.Now()}
 	n.divideMemory()
 	n.disk, n.parts = &disk{n: n}, mode.NewParts(nil, dir)
 	n.useMode(n.chooseMode())
@@ -214,7 +214,7 @@ func (n *Node) openTLS() (err error) {
 	if !o.Enabled() {
 		return nil
 	}
-	o.Report = n.report
+	o.Report = n.logConnectionError
 	if n.tls.kafka, err = certs.Open(o); err != nil {
 		return err
 	}
@@ -243,10 +243,10 @@ func (n *Node) openStores(ctx context.Context) (err error) {
 	if err := n.openSpill(); err != nil {
 		return err
 	}
-	if err := n.findStartSpace(); err != nil { // a clone or a restore may have taken the space
+	if err := n.ensureStartSpace(); err != nil { // a clone or a restore may have taken the space
 		return err
 	}
-	n.disk.noteCircuits(checkpoint.FindDamagedManifest(n.dir.FS, n.dir.Join("circuits")))
+	n.disk.noteCheckpointDamage(checkpoint.FindDamagedManifest(n.dir.FS, n.dir.Join("circuits")))
 	if err := n.dir.FS.RemoveAll(n.dir.Join(datadir.LinksFolder)); err != nil {
 		return err
 	}
@@ -260,7 +260,7 @@ func (n *Node) openStores(ctx context.Context) (err error) {
 	n.gate = access.NewGate(access.NewStore(termWriter{n.Log, n}), n.config.Trust)
 	n.gate.SetLimits(n.config.Limits)
 	n.gate.Audit, n.gate.Secure = n.audit, n.config.Secure
-	n.metrics.registry.MustRegister(refusals{n.gate})
+	n.metrics.registry.MustRegister(refusalCollector{n.gate})
 	if err := n.openRowStores(); err != nil {
 		return err
 	}
@@ -279,7 +279,7 @@ func (n *Node) openEngine() (err error) {
 	if n.dir.FS != vfs.Default {
 		return nil
 	}
-	n.Engine, err = duck.Open(duck.Options{Command: n.config.EngineCommand, MemoryLimit: n.config.EngineMemory, Report: n.engineFailed,
+	n.Engine, err = duck.Open(duck.Options{Command: n.config.EngineCommand, MemoryLimit: n.config.EngineMemory, Report: n.logEngineFailure,
 		Lazy: !n.config.WarmEngine, TempDir: n.dir.Join("engine"), Directories: []string{n.dir.Join("columnar")}})
 	if err != nil {
 		return err
@@ -315,13 +315,13 @@ func (n *Node) openSQL() (err error) {
 	n.Runner, err = runner.Open(runner.Options{Replicated: n.traits.SharedTicks,
 		ChangeMemory: n.config.Spill.Changes, BeforeStep: n.config.BeforeStep, EvictAlways: n.config.Spill.State, Frozen: n.traits.Frozen, LargeTick: n.config.Spill.Tick, FS: n.dir.FS, Dir: n.dir.Join("circuits"), Log: n.Log, Catalog: n.Catalog,
 		Tables: n.Tables, Views: n.Views, Columnar: n.Columnar, Mirrors: n.Mirrors, Versions: n.Versions, Clock: n.config.Log.Clock, Window: n.config.History, MarkTime: markTime,
-		Codec: n.codec, Compile: n.compile, Applied: func(p log.Position) { n.term().Sequencer.Applied(p) }, Defined: n.defined,
+		Codec: n.codec, Compile: n.compile, Applied: func(p log.Position) { n.term().Sequencer.Applied(p) }, Defined: n.onDefinitionChanged,
 		Cuts: n.Publisher.Cuts(), Holders: &n.holders, Memory: n.budget.Views, Spill: n.spill, WithoutViews: n.config.WithoutViews,
-		Rejected: n.noteRejected, Broken: n.broken, Delayed: n.delayed, Pace: n.config.Pace, Rebuild: n.rebuild, Shard: n.dir.Meta.Shard, Split: n.dir.Meta.Split,
+		Rejected: n.noteRejected, Broken: n.onViewStopped, Delayed: n.logDelay, Pace: n.config.Pace, Rebuild: n.rebuild, Shard: n.dir.Meta.Shard, Split: n.dir.Meta.Split,
 		OlderMembers:      func() bool { return log.LevelOf(n.Log) < log.LevelOwnSettings },
 		AreCutsAwaited:    n.parts.AreCutsAwaited,
 		CheckpointRecords: n.config.Spill.Checkpoint, CheckpointInterval: n.config.Spill.CheckpointInterval,
-		Sizes: n.config.Spill.Circuit, SlowRows: n.config.Spill.Commit, Damaged: n.disk.noteCircuits, RecoveryPatience: n.recoveryPatience()})
+		Sizes: n.config.Spill.Circuit, SlowRows: n.config.Spill.Commit, Damaged: n.disk.noteCheckpointDamage, RecoveryPatience: n.recoveryPatience()})
 	if err != nil {
 		return err
 	}
@@ -369,10 +369,10 @@ func (n *Node) compile(rel *catalog.Relation, snap *catalog.Snapshot, query ivm.
 	return schemachange.CompileStored(rel, snap, query)
 }
 
-// defined is runner.Options.Defined. It keeps the admission hook of a relation's topic in line with the definition: batches for a table, a
+// onDefinitionChanged is runner.Options.Defined. It keeps the admission hook of a relation's topic in line with the definition: batches for a table, a
 // keyed stream or a relation with on_fault = 'refuse' pass the sequencer, which orders them among SQL's commits, and batches for a topic
 // that validates schemas pass the schema registry.
-func (n *Node) defined(before, after *catalog.Relation) {
+func (n *Node) onDefinitionChanged(before, after *catalog.Relation) {
 	if after == nil {
 		n.disk.removeBallast() // The session of a DROP does this only on the node that writes.
 		if _, owned := n.Catalog.Current().ByTopic(before.Topic); !owned && !before.Topic.IsZero() {
@@ -388,11 +388,11 @@ func (n *Node) defined(before, after *catalog.Relation) {
 // definition: see txn.Options.OrderStream.
 func (n *Node) orderStream(ctx context.Context, stream *catalog.Relation) error {
 	n.setHook(stream, true)
-	behindEarlier, err := n.term().Database.MarkTime(ctx, "tick")
+	barrier, err := n.term().Database.MarkTime(ctx, "tick")
 	if err != nil {
 		return err
 	}
-	return behindEarlier.Wait(ctx)
+	return barrier.Wait(ctx)
 }
 
 // setHook sets the admission hook of a relation's topic. With ordered, produced batches pass the sequencer.
@@ -416,7 +416,7 @@ func (n *Node) setHook(rel *catalog.Relation, ordered bool) {
 	}
 }
 
-func (n *Node) delayed(err error) {
+func (n *Node) logDelay(err error) {
 	n.slog.Warn("the views are waiting for system resources, and will retry", "error", err)
 }
 
@@ -444,17 +444,17 @@ func (n *Node) Ready() <-chan struct{} { return n.ready }
 // The goroutines run in groups, which stop from the top down: first the listeners, clients and background writers of the node's current
 // role, then the writers of audit records and erasures (records), then the stores and views (stores), and last the log (ground).
 func (n *Node) Run(ctx context.Context) error {
-	n.running = time.Now()
+	n.runningSince = time.Now()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	base := context.WithoutCancel(ctx)
-	ground, stores, records := tasks.NewGroup(base, cancel), tasks.NewGroup(base, cancel), tasks.NewGroup(base, cancel)
-	ground.Run("memory", memory.Release)
+	logTasks, stores, records := tasks.NewGroup(base, cancel), tasks.NewGroup(base, cancel), tasks.NewGroup(base, cancel)
+	logTasks.Run("memory", memory.Release)
 	stores.Run("block cache", func(ctx context.Context) error { return n.budget.Lend(ctx, n.Tables) })
-	ground.Run("log", n.Log.Run)
-	ground.Run("disk", n.disk.watch)
-	ground.Run("identity provider", n.provider.Run)
-	ground.Run("stop", func(running context.Context) error { n.disk.boundStop(ctx, running); return nil })
+	logTasks.Run("log", n.Log.Run)
+	logTasks.Run("disk", n.disk.watch)
+	logTasks.Run("identity provider", n.provider.Run)
+	logTasks.Run("stop", func(running context.Context) error { n.disk.boundStop(ctx, running); return nil })
 	if n.Engine != nil {
 		stores.Run("analytical engine", n.Engine.Run)
 	}
@@ -467,14 +467,14 @@ func (n *Node) Run(ctx context.Context) error {
 			return nil
 		})
 	} else {
-		stores.Run("Merkle trees", func(ctx context.Context) error { n.trees().Follow(ctx); return nil })
+		stores.Run("Merkle trees", func(ctx context.Context) error { n.merkleTrees().Follow(ctx); return nil })
 	}
 	stores.Run("stores", n.awaitFatal)
 	if n.traits.FailsOver {
 		stores.Run("age", n.watchAge)
 		n.metrics.observeRole(n)
 	}
-	n.mode.Run(ground, stores)
+	n.mode.Run(logTasks, stores)
 	records.Run("audit", n.writeAudit)
 	records.Run("erasures", n.purger.Run)
 	n.metrics.observe(n)
@@ -484,7 +484,7 @@ func (n *Node) Run(ctx context.Context) error {
 	n.finishArchive(ctx)
 	stores.Stop()
 	err := n.Runner.Close()
-	ground.Stop()
+	logTasks.Stop()
 	if failed := n.mode.Finish(); failed != nil {
 		return errors.Join(failed, err)
 	}
@@ -504,8 +504,8 @@ func (n *Node) awaitFatal(ctx context.Context) error {
 	}
 }
 
-// announce closes Ready and logs where clients connect. Only its first call does anything.
-func (n *Node) announce() {
+// announceReady closes Ready and logs where clients connect. Only its first call does anything.
+func (n *Node) announceReady() {
 	n.announced.Do(func() {
 		close(n.ready)
 		k, p, h := n.Addresses()
@@ -514,16 +514,16 @@ func (n *Node) announce() {
 		if n.config.Secure {
 			scheme, k, h = "https://", cmp.Or(k, n.KafkaTLSAddress()), n.advertised(h)
 		}
-		told := []any{"kafka", k, "postgresql", p, "http", scheme + h, "data", n.dir.Path, "after", time.Since(n.running).Round(time.Millisecond).String()}
+		attributes := []any{"kafka", k, "postgresql", p, "http", scheme + h, "data", n.dir.Path, "after", time.Since(n.runningSince).Round(time.Millisecond).String()}
 		if a := n.KafkaTLSAddress(); a != "" {
-			told = append(told, "kafka-tls", a)
+			attributes = append(attributes, "kafka-tls", a)
 		}
-		n.slog.Info("ready", told...)
+		n.slog.Info("ready", attributes...)
 		n.logAccessWarnings()
 	})
 }
 
-func (n *Node) report(err error) { n.slog.Error("a connection failed", "error", err) }
+func (n *Node) logConnectionError(err error) { n.slog.Error("a connection failed", "error", err) }
 
 // Close releases everything, in the reverse order of opening. Run must have returned.
 func (n *Node) Close() error { return n.closeFrom(0) }
@@ -537,7 +537,7 @@ func (n *Node) closeFrom(first int) (err error) {
 	return err
 }
 
-// trees returns the store of the log's Merkle trees. No tree exists until a client asks for a root.
-func (n *Node) trees() *merkle.Store {
+// merkleTrees returns the store of the log's Merkle trees. No tree exists until a client asks for a root.
+func (n *Node) merkleTrees() *merkle.Store {
 	return &merkle.Store{Log: n.Log, Dir: filepath.Dir(n.dir.Join(datadir.SigningKey)), Shared: n.Runner.Replicated(), External: n.dir.Meta.Log != ""}
 }

@@ -87,5 +87,5 @@ func (l logPrefix) ReadFrom(ctx context.Context, after log.Position, maxBytes in
 // member of a cluster in the same process.
 func (n *Node) MemberOptions() (runner.Options, feed.Options) {
 	return runner.Options{Replicated: true, Catalog: mode.NewCatalog(), Codec: n.codec, Compile: n.compile, LargeTick: n.config.Spill.Tick, Clock: n.config.Log.Clock, Spill: n.spill},
-		feed.Options{Codec: n.codec, Query: n.live}
+		feed.Options{Codec: n.codec, Query: n.planLiveQuery}
 }

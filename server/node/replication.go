@@ -34,7 +34,7 @@ func (r replication) MayQuery(user string) error {
 		return nil
 	}
 	s, role := r.n.parts.RaftStatus(), r.n.gate.Store.Current().Role(user)
-	if s.Self != 0 && s.Leader == 0 && time.Since(r.n.running) > r.MaxAge && role != nil && role.Superuser {
+	if s.Self != 0 && s.Leader == 0 && time.Since(r.n.runningSince) > r.MaxAge && role != nil && role.Superuser {
 		return nil
 	}
 	return err
@@ -70,7 +70,7 @@ func (r replication) DialLeader(request *http.Request) (net.Conn, error) {
 	return r.n.parts.DialLeader(request.Context(), client)
 }
 
-// catchUp waits until the tables have every record that was acknowledged anywhere before the call.
+// snapshotCatchUpTimeout waits until the tables have every record that was acknowledged anywhere before the call.
 func (n *Node) catchUp(ctx context.Context) error {
 	if n.traits.FailsOver {
 		return n.parts.Replica.Confirm(ctx)
@@ -82,7 +82,7 @@ func (n *Node) catchUp(ctx context.Context) error {
 func (n *Node) watchAge(ctx context.Context) error {
 	return n.parts.Replica.Watch(ctx, func() {
 		if t := n.term(); !t.Leads && log.Recovering(t.Ready) == nil {
-			n.announce()
+			n.announceReady()
 		}
 	})
 }

@@ -54,7 +54,7 @@ func Verify(ctx context.Context, s backup.Store, level backup.Level, progress fu
 // sandboxDigests returns the digests of the relations in a restored directory.
 func sandboxDigests(ctx context.Context, data string, now time.Time) (digests []backup.Digest, err error) {
 	err = inSandbox(ctx, data, now, func(ctx context.Context, n *Node) (err error) {
-		_, digests, err = n.digests(ctx, n.Log.End())
+		_, digests, err = n.computeDigests(ctx, n.Log.End())
 		return err
 	})
 	return digests, err
@@ -64,14 +64,14 @@ func sandboxDigests(ctx context.Context, data string, now time.Time) (digests []
 // the restore's target are erased again first.
 func Query(ctx context.Context, data string, now time.Time, database string, fn func(context.Context, sql.Session) error) error {
 	return inSandbox(ctx, data, now, func(ctx context.Context, n *Node) error {
-		if _, err := n.visible(ctx, n.Log.End()); err != nil {
+		if _, err := n.awaitVisible(ctx, n.Log.End()); err != nil {
 			return err
 		}
 		close(n.recovered) // this admits sessions
 		if err := n.repeatErasures(ctx); err != nil {
 			return err
 		}
-		if _, err := n.visible(ctx, n.Log.End()); err != nil {
+		if _, err := n.awaitVisible(ctx, n.Log.End()); err != nil {
 			return err
 		}
 		s, err := n.Database().Open(ctx, sql.Options{Database: database})
@@ -111,14 +111,14 @@ func (n *Node) runSandbox(ctx context.Context, fn func(context.Context) error) (
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	ground, follow := tasks.NewGroup(context.WithoutCancel(ctx), cancel), tasks.NewGroup(ctx, cancel)
-	defer ground.Stop()
-	defer follow.Stop()
-	ground.Run("log", n.Log.Run)
-	follow.Run("column store", n.Columnar.Run)
-	follow.Run("mirrors of views", n.Mirrors.Run)
-	follow.Run("views", n.Runner.Run)
-	follow.Run("disk", n.awaitFatal)
+	logTasks, storeTasks := tasks.NewGroup(context.WithoutCancel(ctx), cancel), tasks.NewGroup(ctx, cancel)
+	defer logTasks.Stop()
+	defer storeTasks.Stop()
+	logTasks.Run("log", n.Log.Run)
+	storeTasks.Run("column store", n.Columnar.Run)
+	storeTasks.Run("mirrors of views", n.Mirrors.Run)
+	storeTasks.Run("views", n.Runner.Run)
+	storeTasks.Run("disk", n.awaitFatal)
 	if err = fn(ctx); err != nil && ctx.Err() != nil {
 		err = context.Cause(ctx)
 	}

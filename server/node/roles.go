@@ -37,11 +37,11 @@ import (
 
 // These are how long clients get to receive their last responses when a term ends.
 const (
-	// followerParting is short because it delays a promotion, and because a follower has no commits to acknowledge.
-	followerParting = 200 * time.Millisecond
-	aloneParting    = 2 * time.Second
-	// leaderParting outlasts the log's wait for the outcome of a write.
-	leaderParting = 7 * time.Second
+	// followerDrainTimeout is short because it delays a promotion, and because a follower has no commits to acknowledge.
+	followerDrainTimeout   = 200 * time.Millisecond
+	singleNodeDrainTimeout = 2 * time.Second
+	// leaderDrainTimeout outlasts the log's wait for the outcome of a write.
+	leaderDrainTimeout = 7 * time.Second
 )
 
 // resignAfter is how long a leader waits for its clients at a clean shutdown. It then has mode.ResignWithin to save the counters of
@@ -70,7 +70,7 @@ type term struct {
 // role returns the log's present role, and a channel that is closed when it changes.
 func (n *Node) role() (log.Role, <-chan struct{}) { return n.roles.Role() }
 
-func (n *Node) term() *term { return n.present.Load() }
+func (n *Node) term() *term { return n.currentTerm.Load() }
 
 // Database returns the database of the present term.
 func (n *Node) Database() *session.Database { return n.term().Database }
@@ -78,8 +78,8 @@ func (n *Node) Database() *session.Database { return n.term().Database }
 // Sequencer returns the sequencer of the present term.
 func (n *Node) Sequencer() *txn.Sequencer { return n.term().Sequencer }
 
-// lostLead reports whether a write has failed only because the node's leadership has ended.
-func (n *Node) lostLead(err error) bool {
+// isLeadershipLost reports whether a write has failed only because the node's leadership has ended.
+func (n *Node) isLeadershipLost(err error) bool {
 	return n.traits.FailsOver && (errors.Is(err, log.ErrNotLeader) || errors.Is(err, log.ErrUndecided))
 }
 
@@ -115,7 +115,7 @@ func (n *Node) confirmTerm(t *term) func(context.Context) error {
 func (n *Node) openTerm() *term {
 	role, _ := n.role()
 	t := &term{Term: mode.Term{Log: role.Log.(Log), Number: role.Term, Leads: role.Leads, Ready: make(chan struct{})}}
-	t.handler = sync.OnceValue(func() http.Handler { return n.handler(t) })
+	t.handler = sync.OnceValue(func() http.Handler { return n.newHandler(t) })
 	tables := &temporary.Tables{Store: n.Tables, Temporary: n.temporaries}
 	hurry := n.Runner.Hurry
 	if n.traits.ExternalLog {
@@ -130,7 +130,7 @@ func (n *Node) openTerm() *term {
 		StageIndex: func(rel *catalog.Relation, x *catalog.Index) schemachange.StagedIndex {
 			return n.Runner.StageIndex(rel, x)
 		},
-		Publisher: n.Publisher, Purges: n.purger, Storage: n.storage, Changes: n.changes, Disk: n.disk, Recovered: n.recovered, Standby: !t.Leads, Shard: n.config.Shard, Shards: n.shards, Frozen: n.traits.Frozen || n.sandbox,
+		Publisher: n.Publisher, Purges: n.purger, Storage: n.listStorage, Changes: n.readChanges, Disk: n.disk, Recovered: n.recovered, Standby: !t.Leads, Shard: n.config.Shard, Shards: n.shards, Frozen: n.traits.Frozen || n.sandbox,
 		QueryMemory: n.config.Spill.Query, Memory: n.budget.Statements, Spill: n.spill,
 		Features: n.dir.Join("features"), Audit: n.auditStatement, Slow: n.logSlow, Settings: n.config.TextModels.addTo(n.config.LLM.settings()), MaxSessions: maxSessions(), Meter: n.metrics.sql}
 	o.Settings["max_connections"] = strconv.Itoa(o.MaxSessions)
@@ -155,7 +155,7 @@ func (n *Node) openTerm() *term {
 			Confirm: n.confirmTerm(t)})
 		t.Database.SetSubscriber(t.subscriber)
 	}
-	n.present.Store(t)
+	n.currentTerm.Store(t)
 	return t
 }
 
@@ -171,7 +171,7 @@ func (n *Node) serveTerms(ctx context.Context, fail func(error)) {
 
 // serveTerm serves one term. It returns when the term or ctx has ended, and all the term's connections and goroutines have ended too.
 func (n *Node) serveTerm(ctx context.Context, t *term, fail func(error)) {
-	lasts, end := context.WithCancelCause(context.WithoutCancel(ctx))
+	termCtx, end := context.WithCancelCause(context.WithoutCancel(ctx))
 	var watching sync.WaitGroup
 	defer watching.Wait()
 	watching.Go(func() {
@@ -190,20 +190,20 @@ func (n *Node) serveTerm(ctx context.Context, t *term, fail func(error)) {
 	})
 	failed := func(err error) {
 		if t.Leads {
-			clock.Sleep(lasts, n.traits.FenceDelay)
+			clock.Sleep(termCtx, n.traits.FenceDelay)
 		}
 		// The log may refuse a write before it announces the next role.
-		if lasts.Err() == nil && !(t.Leads && n.lostLead(err)) {
+		if termCtx.Err() == nil && !(t.Leads && n.isLeadershipLost(err)) {
 			fail(err)
 		}
 	}
-	parts := tasks.NewGroup(lasts, failed)
+	parts := tasks.NewGroup(termCtx, failed)
 	parts.Run("HTTP", func(ctx context.Context) error { // first, so that health checks are answered during recovery
-		ln := lend(n.listeners.http)
+		ln := newTermListener(n.listeners.http)
 		defer func() { _ = ln.Close() }()
-		return httpserver.Serve(ctx, n.acceptTLSToo(ln), t.handler(), clientLimits(n.parting(t)))
+		return httpserver.Serve(ctx, n.acceptTLSToo(ln), t.handler(), clientLimits(n.drainTimeout(t)))
 	})
-	err := n.startTerm(lasts, t)
+	err := n.startTerm(termCtx, t)
 	if err == nil {
 		err = n.serveClients(t, parts)
 	}
@@ -227,14 +227,14 @@ func (n *Node) serveTerm(ctx context.Context, t *term, fail func(error)) {
 	n.Runner.Lead(nil)
 }
 
-func (n *Node) parting(t *term) time.Duration {
+func (n *Node) drainTimeout(t *term) time.Duration {
 	switch {
 	case !n.traits.FailsOver:
-		return aloneParting
+		return singleNodeDrainTimeout
 	case t.Leads:
-		return leaderParting
+		return leaderDrainTimeout
 	}
-	return followerParting
+	return followerDrainTimeout
 }
 
 // startTerm waits until the tables have applied the whole log. On a leader it then runs the steps that must precede the first client.
@@ -302,7 +302,7 @@ func (n *Node) serveClients(t *term, parts *tasks.Group) error {
 	n.mode.RunTerm(&t.Term, parts)
 	close(t.Ready)
 	if t.Leads {
-		n.announce()
+		n.announceReady()
 	}
 	if n.traits.FailsOver {
 		n.slog.Info("serving as "+t.role(), "term", t.Number)
@@ -314,12 +314,12 @@ func (n *Node) serveClients(t *term, parts *tasks.Group) error {
 func (n *Node) servePostgreSQL(t *term, parts *tasks.Group) {
 	serve := func(listener net.Listener, o pgwire.Options) {
 		parts.Run("PostgreSQL", func(ctx context.Context) error {
-			ln := lend(listener)
+			ln := newTermListener(listener)
 			defer func() { _ = ln.Close() }()
 			return pgwire.New(o).Serve(ctx, ln)
 		})
 	}
-	o := pgwire.Options{Database: t.Database, Gate: n.gate, Report: n.report, MaxConnections: maxSessions() + max(1, maxSessions()/sparePG), Parting: n.parting(t)}
+	o := pgwire.Options{Database: t.Database, Gate: n.gate, Report: n.logConnectionError, MaxConnections: maxSessions() + max(1, maxSessions()/sessionsPerSpareConnection), Parting: n.drainTimeout(t)}
 	if n.tls.pg != nil {
 		o.TLS = n.tls.pg.Config()
 	}

@@ -57,18 +57,18 @@ func (c Config) kafkaAuthentication() kafka.Authentication {
 	return c.KafkaAuth
 }
 
-// public reports whether other machines reach a listener, which may be nil.
-func public(ln net.Listener) bool {
+// isPublic reports whether other machines reach a listener, which may be nil.
+func isPublic(ln net.Listener) bool {
 	if ln == nil {
 		return false
 	}
 	host, _, _ := net.SplitHostPort(ln.Addr().String())
-	return !loopback(host)
+	return !isLoopback(host)
 }
 
-// openings lists what a client can do without credentials or TLS. shared reports that the server evidently has more than one user: a
+// findInsecureAccess lists what a client can do without credentials or TLS. shared reports that the server evidently has more than one user: a
 // password is set, a listener is public, or --trust is given.
-func (n *Node) openings() (open []httpapi.Alarm, shared bool) {
+func (n *Node) findInsecureAccess() (open []httpapi.Alarm, shared bool) {
 	open = []httpapi.Alarm{}
 	if n.config.Secure {
 		return open, false
@@ -77,23 +77,23 @@ func (n *Node) openings() (open []httpapi.Alarm, shared bool) {
 		open = append(open, httpapi.Alarm{Severity: "warning", Message: fmt.Sprintf(format, args...), Hint: hint})
 	}
 	users, l := n.gate.Store.Current(), n.listeners
-	var free, inClear []string
+	var passwordless, unencrypted []string
 	for _, r := range users.Roles() {
 		if r.Login && r.Password == nil {
-			free = append(free, fmt.Sprintf("%q", r.Name))
+			passwordless = append(passwordless, fmt.Sprintf("%q", r.Name))
 		}
 	}
-	if len(free) > 0 {
+	if len(passwordless) > 0 {
 		const named = 10
-		if len(free) > named {
-			free = append(free[:named], "others")
+		if len(passwordless) > named {
+			passwordless = append(passwordless[:named], "others")
 		}
 		from := "this machine"
 		if len(n.config.Trust) > 0 {
 			from += fmt.Sprint(" and ", n.config.Trust)
 		}
 		warn("Give these roles a password or NOLOGIN, or start with --secure. Clients of a proxy or pooler at those addresses need no password either, unless it adds a forwarding header.",
-			"clients of %s can log in without a password as %s", from, strings.Join(free, ", "))
+			"clients of %s can log in without a password as %s", from, strings.Join(passwordless, ", "))
 	}
 	auth := n.config.KafkaAuth
 	needsNoCertificate := l.kafka != nil || l.kafkaTLS != nil && n.config.TLS.ClientCA == ""
@@ -102,14 +102,14 @@ func (n *Node) openings() (open []httpapi.Alarm, shared bool) {
 		warn("Create a user and leave --kafka-auth at auto, or start with --secure.", "Kafka clients need no credentials")
 	}
 	for name, ln := range []net.Listener{l.kafka, l.pg, l.pgLeader, l.http} {
-		if public(ln) {
-			inClear = append(inClear, []string{"Kafka", "PostgreSQL", "--pg-leader", "HTTP"}[name])
+		if isPublic(ln) {
+			unencrypted = append(unencrypted, []string{"Kafka", "PostgreSQL", "--pg-leader", "HTTP"}[name])
 		}
 	}
-	if len(inClear) > 0 {
-		warn("Their traffic can be read in transit. Start with --secure, --tls-cert and --tls-key.", "other machines can connect to %s without TLS", strings.Join(inClear, ", "))
+	if len(unencrypted) > 0 {
+		warn("Their traffic can be read in transit. Start with --secure, --tls-cert and --tls-key.", "other machines can connect to %s without TLS", strings.Join(unencrypted, ", "))
 	}
-	return open, users.AnyPassword() || len(inClear) > 0 || public(l.kafkaTLS) || len(n.config.Trust) > 0
+	return open, users.AnyPassword() || len(unencrypted) > 0 || isPublic(l.kafkaTLS) || len(n.config.Trust) > 0
 }
 
 // healthOfAccess adds the alarms about certificates for every viewer. For a role that may monitor the server it also adds what a client can
@@ -119,15 +119,15 @@ func (n *Node) healthOfAccess(h *httpapi.Health, v httpapi.Viewer) {
 	if !v.Monitors() {
 		return
 	}
-	open, shared := n.openings()
+	open, shared := n.findInsecureAccess()
 	h.Open = open
 	if shared {
 		h.Alarms = append(h.Alarms, open...)
 	}
 }
 
-// expiring is how long before its expiry a certificate raises an alarm.
-const expiring = 14 * 24 * time.Hour
+// certificateWarningPeriod is how long before its expiry a certificate raises an alarm.
+const certificateWarningPeriod = 14 * 24 * time.Hour
 
 // certificate is a certificate that the node presents, with the flag that names its file.
 type certificate struct {
@@ -143,7 +143,7 @@ func (n *Node) certificateAlarms() (alarms []httpapi.Alarm) {
 		switch left, begins := time.Until(at), c.files.Begins(); {
 		case time.Until(begins) > 0:
 			a.Severity, a.Message = "error", fmt.Sprintf("the certificate of --%s is not valid before %s", c.flag, begins.UTC().Format(time.RFC3339))
-		case left > expiring:
+		case left > certificateWarningPeriod:
 			continue
 		case left < 0:
 			a.Severity, a.Message = "error", strings.Replace(a.Message, "expires", "has expired", 1)

@@ -12,7 +12,7 @@ import (
 
 // Snapshot takes a snapshot of the running node. The caller closes it.
 func (n *Node) Snapshot(ctx context.Context) (*datadir.Snapshot, error) {
-	c, err := n.coverage(ctx)
+	c, err := n.findCoverage(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -24,8 +24,8 @@ var otherFiles = []struct {
 	{"features", []string{datadir.FeaturesFolder}},
 }
 
-// storage returns the disk usage of each relation, topic and folder, for the system catalogs.
-func (n *Node) storage() (all []pgcatalog.Stored) {
+// listStorage returns the disk usage of each relation, topic and folder, for the system catalogs.
+func (n *Node) listStorage() (all []pgcatalog.Stored) {
 	topics := n.parts.Files.Usage()
 	snap, byTopic := n.Catalog.Current(), map[log.TopicID]int{}
 	rest := n.dir.Size("tables", "views", "columnar")

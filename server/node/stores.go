@@ -115,12 +115,12 @@ func (n *Node) explainOpenFailure(folder string, err error) error {
 	return errs.New(kind, "opening %s: %w", folder, err).WithHint("%s", views.Remedy(n.dir.Join(folder)))
 }
 
-// fillingColumns is a marker file. It says that the column store is being rebuilt from the tables, and is incomplete until the next
+// columnRebuildMarker is a marker file. It says that the column store is being rebuilt from the tables, and is incomplete until the next
 // checkpoint.
-const fillingColumns = "circuits/filling-columns"
+const columnRebuildMarker = "circuits/filling-columns"
 
 // beginRebuild removes a checkpoint that does not match the stores, because after a crash it would be combined with views that lack rows.
-// It also creates fillingColumns if the column store is to be rebuilt from the tables.
+// It also creates columnRebuildMarker if the column store is to be rebuilt from the tables.
 func (n *Node) beginRebuild() error {
 	if saved, _ := checkpoint.Exists(n.dir.FS, n.dir.Join("circuits")); saved && (n.rebuild != tick.FromLog || n.Views.Position().IsZero()) {
 		if err := n.dir.RemoveStores("circuits"); err != nil {
@@ -133,12 +133,12 @@ func (n *Node) beginRebuild() error {
 	if err := vfs.MakeDir(n.dir.FS, n.dir.Join("circuits")); err != nil {
 		return err
 	}
-	return vfs.Replace(n.dir.FS, n.dir.Join(fillingColumns), nil)
+	return vfs.Replace(n.dir.FS, n.dir.Join(columnRebuildMarker), nil)
 }
 
 // dropUnfinishedColumns removes a column store whose rebuild was interrupted.
 func (n *Node) dropUnfinishedColumns() error {
-	if !n.dir.Has(fillingColumns) {
+	if !n.dir.Has(columnRebuildMarker) {
 		return nil
 	}
 	if saved, err := checkpoint.Exists(n.dir.FS, n.dir.Join("circuits")); saved || err != nil {
@@ -149,7 +149,7 @@ func (n *Node) dropUnfinishedColumns() error {
 
 // checkStores decides how missing stores are rebuilt, and refuses a start that would lose rows. together says that the stores which exist
 // must be emptied and rebuilt too.
-func (n *Node) checkStores() (together bool, err error) {
+func (n *Node) checkStores() (rebuildsAll bool, err error) {
 	o := runner.Options{FS: n.dir.FS, Dir: n.dir.Join("circuits"), Log: n.Log, Clock: clock.OrSystem(n.config.Log.Clock), Catalog: mode.NewCatalog(),
 		Tables: n.Tables, Views: n.Views, Columnar: n.Columnar}
 	if !n.traits.ExternalLog && !n.dir.Has(datadir.RebuildSignal) {
@@ -160,8 +160,8 @@ func (n *Node) checkStores() (together bool, err error) {
 			return false, err
 		}
 	}
-	together, err = runner.CheckStores(context.Background(), o)
-	needsFullReplay := together && err == nil
+	rebuildsAll, err = runner.CheckStores(context.Background(), o)
+	needsFullReplay := rebuildsAll && err == nil
 	if n.traits.Solitary && (needsFullReplay || errors.Is(err, runner.ErrIncompleteLog)) {
 		var failed error
 		var obstacle string
@@ -178,7 +178,7 @@ func (n *Node) checkStores() (together bool, err error) {
 	}
 	switch {
 	case !errors.Is(err, runner.ErrIncompleteLog):
-		return together, err
+		return rebuildsAll, err
 	case n.acceptsLoss():
 		n.slog.Warn("rebuilding from an incomplete log, as "+datadir.RebuildSignal+" allows", "error", err)
 		return false, nil

@@ -18,7 +18,7 @@ func (n *Node) announceLosses() {
 
 // noteRejected counts the records that could not enter a relation, for the metrics and the alarms.
 func (n *Node) noteRejected(rel *catalog.Relation, records int) {
-	n.metrics.rejected(rel, records)
+	n.metrics.countRejected(rel, records)
 	n.streams.NoteRejected(rel, records)
 }
 

@@ -54,6 +54,6 @@ func (n *Node) serveTunnels(t *term, parts *tasks.Group, o pgwire.Options) {
 	t.tunnels, o.TLS = map[string]*tunnel.Listener{pgwire.Door: sessions, identity.Door: requests}, nil
 	parts.Run("PostgreSQL through followers", func(ctx context.Context) error { return pgwire.New(o).Serve(ctx, sessions) })
 	parts.Run("HTTP through followers", func(ctx context.Context) error {
-		return httpserver.Serve(ctx, requests, t.handler(), clientLimits(n.parting(t)))
+		return httpserver.Serve(ctx, requests, t.handler(), clientLimits(n.drainTimeout(t)))
 	})
 }

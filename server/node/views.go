@@ -5,8 +5,8 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// broken logs why a view has stopped, with the stack if it was a panic.
-func (n *Node) broken(rel *catalog.Relation, hasPast bool, err error) {
+// onViewStopped logs why a view has stopped, with the stack if it was a panic.
+func (n *Node) onViewStopped(rel *catalog.Relation, hasPast bool, err error) {
 	args := []any{"view", rel.Name, "error", err}
 	if stack := errs.StackOf(err); stack != "" {
 		args = append(args, "stack", stack)
@@ -15,6 +15,6 @@ func (n *Node) broken(rel *catalog.Relation, hasPast bool, err error) {
 	n.parts.ViewStopped(hasPast)
 }
 
-func (n *Node) engineFailed(err error) {
+func (n *Node) logEngineFailure(err error) {
 	n.slog.Error("the analytical engine has failed; the row executor answers until it runs again", "error", err)
 }

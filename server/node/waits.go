@@ -53,9 +53,9 @@ func (n *Node) markWait(ctx context.Context) {
 	}
 }
 
-// markingWaits returns the first hook of every produced append, which records a wait in the log for as long as the append is held back.
+// withWaitMarks returns the first hook of every produced append, which records a wait in the log for as long as the append is held back.
 // throttle follows it.
-func (n *Node) markingWaits(throttle log.AdmissionHook) log.AdmissionHook {
+func (n *Node) withWaitMarks(throttle log.AdmissionHook) log.AdmissionHook {
 	return func(ctx context.Context, a log.Append, submit func(log.Append) (*log.Ticket, error)) (*log.Ticket, error) {
 		defer n.beginWait(ctx)()
 		return throttle(ctx, a, submit)

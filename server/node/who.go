@@ -14,7 +14,7 @@ import (
 // logAccessWarnings logs, at the start, who can connect without credentials or TLS, and which certificates are about to expire.
 func (n *Node) logAccessWarnings() {
 	warnings := n.certificateAlarms()
-	if open, shared := n.openings(); shared {
+	if open, shared := n.findInsecureAccess(); shared {
 		warnings = append(warnings, open...)
 	}
 	for _, w := range warnings {
@@ -25,7 +25,7 @@ func (n *Node) logAccessWarnings() {
 	}
 	if n.config.Secure {
 		n.slog.Warn("no user has a password, so nobody can log in", "hint", "Start with --bootstrap-user "+access.Bootstrap+" --bootstrap-password-file FILE.")
-	} else if public(n.listeners.pg) || public(n.listeners.http) {
+	} else if isPublic(n.listeners.pg) || isPublic(n.listeners.http) {
 		n.slog.Info("other machines cannot log in to PostgreSQL and HTTP yet", "hint", "`miracledb user create "+access.Bootstrap+"` sets the first password.")
 	}
 }
@@ -36,8 +36,8 @@ func (n *Node) Limit(l access.Limits) {
 	n.gate.Note(access.Event{Kind: "setting", Detail: fmt.Sprintf("user-rate %g, address-rate %g, only counted: %t", l.User, l.Address, l.CountOnly)})
 }
 
-// refusals is the prometheus.Collector of failed logins and of the requests over a rate limit.
-type refusals struct{ gate *access.Gate }
+// refusalCollector is the prometheus.Collector of failed logins and of the requests over a rate limit.
+type refusalCollector struct{ gate *access.Gate }
 
 var refusalsDesc = prometheus.NewDesc("miracledb_limited_total", "Requests over a rate limit. counted: they were served anyway (--rate-limits count).",
 	[]string{"door", "by", "counted"}, nil)
@@ -45,10 +45,13 @@ var refusalsDesc = prometheus.NewDesc("miracledb_limited_total", "Requests over 
 var failedLoginsDesc = prometheus.NewDesc("miracledb_failed_logins_total", "Logins and tokens that were refused.", []string{"door"}, nil)
 
 // Describe implements prometheus.Collector.
-func (r refusals) Describe(c chan<- *prometheus.Desc) { c <- refusalsDesc; c <- failedLoginsDesc }
+func (r refusalCollector) Describe(c chan<- *prometheus.Desc) {
+	c <- refusalsDesc
+	c <- failedLoginsDesc
+}
 
 // Collect implements prometheus.Collector.
-func (r refusals) Collect(c chan<- prometheus.Metric) {
+func (r refusalCollector) Collect(c chan<- prometheus.Metric) {
 	failed := r.gate.FailedLogins()
 	for _, door := range []string{kafka.Door, pgwire.Door, identity.Door} {
 		c <- prometheus.MustNewConstMetric(failedLoginsDesc, prometheus.CounterValue, float64(failed[door]), door)

@@ -37,9 +37,9 @@ type Compaction struct {
 
 // compactedTable is a table and its definitions, the oldest first.
 type compactedTable struct {
-	rel         *catalog.Relation
-	definitions []definitionAt
-	referred    map[delta.RelationID]bool // the tables whose foreign keys refer to this table
+	rel          *catalog.Relation
+	definitions  []definitionAt
+	referencedBy map[delta.RelationID]bool // the tables whose foreign keys refer to this table
 }
 
 // definitionAt is the definition with which the records are decoded that take effect at or after the Position from.
@@ -110,16 +110,16 @@ func (c *Compaction) applyLocked(r *catalog.Record, at log.Position) error {
 		c.mu.types, err = c.mu.types.With(r)
 		return err
 	case r.Type != nil:
-		return c.retypeLocked(r, at)
+		return c.applyTypeLocked(r, at)
 	case table != nil && r.Dropped:
-		c.referLocked(table.rel, nil, at)
+		c.updateReferencesLocked(table.rel, nil, at)
 		delete(c.mu.tables, r.ID)
 		if c.mu.topics[table.rel.Topic] == table {
 			delete(c.mu.topics, table.rel.Topic)
 		}
 	case !r.Dropped && r.Relation != nil && r.Relation.Kind == catalog.Table && r.Topic != nil:
 		if table == nil {
-			table = &compactedTable{referred: map[delta.RelationID]bool{}}
+			table = &compactedTable{referencedBy: map[delta.RelationID]bool{}}
 		} else if r.Version <= table.rel.Version {
 			return nil
 		}
@@ -132,15 +132,15 @@ func (c *Compaction) applyLocked(r *catalog.Record, at log.Position) error {
 		c.mu.types.Enums().BindRelation(table.rel)
 		table.rel.Topic, table.rel.Version, table.rel.Since = id, r.Version, at
 		c.mu.tables[r.ID], c.mu.topics[id] = table, table
-		c.referLocked(before, table.rel, at)
+		c.updateReferencesLocked(before, table.rel, at)
 		table.define(at)
 	}
 	return nil
 }
 
-// retypeLocked starts a new definition of each table that uses a changed enum, because a label in a record has the meaning that it had at
+// applyTypeLocked starts a new definition of each table that uses a changed enum, because a label in a record has the meaning that it had at
 // the record's time.
-func (c *Compaction) retypeLocked(r *catalog.Record, at log.Position) error {
+func (c *Compaction) applyTypeLocked(r *catalog.Record, at log.Position) error {
 	types, err := c.mu.types.With(r)
 	if err != nil || types == c.mu.types {
 		return err
@@ -155,12 +155,12 @@ func (c *Compaction) retypeLocked(r *catalog.Record, at log.Position) error {
 	return nil
 }
 
-// referLocked updates the referenced tables when a table's definition changes from before to after. Either may be nil.
-func (c *Compaction) referLocked(before, after *catalog.Relation, at log.Position) {
+// updateReferencesLocked updates the referenced tables when a table's definition changes from before to after. Either may be nil.
+func (c *Compaction) updateReferencesLocked(before, after *catalog.Relation, at log.Position) {
 	if before != nil {
 		for _, k := range before.ForeignKeys {
 			if to := c.mu.tables[k.Table]; to != nil {
-				delete(to.referred, before.ID)
+				delete(to.referencedBy, before.ID)
 				to.define(at)
 			}
 		}
@@ -168,7 +168,7 @@ func (c *Compaction) referLocked(before, after *catalog.Relation, at log.Positio
 	if after != nil {
 		for _, k := range after.ForeignKeys {
 			if to := c.mu.tables[k.Table]; to != nil {
-				to.referred[after.ID] = true
+				to.referencedBy[after.ID] = true
 				to.define(at)
 			}
 		}
@@ -177,7 +177,7 @@ func (c *Compaction) referLocked(before, after *catalog.Relation, at log.Positio
 
 // define starts a new definition at a Position, unless records are decoded and compacted as before.
 func (t *compactedTable) define(at log.Position) {
-	d := definitionAt{from: at, rel: t.rel, constrained: len(t.referred) > 0 || t.rel.Constrained()}
+	d := definitionAt{from: at, rel: t.rel, constrained: len(t.referencedBy) > 0 || t.rel.Constrained()}
 	if n := len(t.definitions); n > 0 {
 		last := &t.definitions[n-1]
 		d.era = last.era
@@ -217,9 +217,9 @@ type readerKey struct {
 	bySQL      bool
 }
 
-// at returns the index of the definition for a record that took effect at p. Records from before the table's declaration took effect with
+// findDefinition returns the index of the definition for a record that took effect at p. Records from before the table's declaration took effect with
 // the declaration.
-func (r *tableRows) at(p log.Position) int {
+func (r *tableRows) findDefinition(p log.Position) int {
 	i := len(r.definitions) - 1
 	for i > 0 && p.Less(r.definitions[i].from) {
 		i--
@@ -227,9 +227,9 @@ func (r *tableRows) at(p log.Position) int {
 	return i
 }
 
-// history reports whether a record is from before the table was declared over its topic. The table's rules decide what such a
+// isBeforeDeclaration reports whether a record is from before the table was declared over its topic. The table's rules decide what such a
 // record means, whoever wrote it.
-func (r *tableRows) history(at log.Position) bool {
+func (r *tableRows) isBeforeDeclaration(at log.Position) bool {
 	first := &r.definitions[0]
 	return first.rel.Starts != nil && first.rel.Replaces == 0 && at.Less(first.from)
 }
@@ -257,12 +257,12 @@ func (r *tableRows) Names(p log.Partition, batch []byte, at log.Position, bySQL 
 		return nil, err
 	}
 	names := make([][]byte, header.Count)
-	i := r.at(at)
+	i := r.findDefinition(at)
 	d := &r.definitions[i]
 	if d.constrained {
 		return names, nil
 	}
-	reader, err := r.reader(i, bySQL && !r.history(at))
+	reader, err := r.reader(i, bySQL && !r.isBeforeDeclaration(at))
 	if err != nil {
 		return nil, err
 	}
@@ -279,7 +279,7 @@ func (r *tableRows) Names(p log.Partition, batch []byte, at log.Position, bySQL 
 
 // Alike implements log.Rows.
 func (r *tableRows) Alike(a, b log.Position) bool {
-	return r.at(a) == r.at(b) && r.history(a) == r.history(b) && (a == b || !r.registry)
+	return r.findDefinition(a) == r.findDefinition(b) && r.isBeforeDeclaration(a) == r.isBeforeDeclaration(b) && (a == b || !r.registry)
 }
 
 // Forgets implements log.Rows: it reports whether the cleaner may remove a deletion that took effect at a Position. That requires a single

@@ -16,12 +16,12 @@ import (
 // producer that has many unapplied records waits for the applier. Otherwise the log absorbs the burst, and the applier takes it in fewer,
 // larger ticks.
 const (
-	// fairRecords is how many unapplied records a relation may have without its producers waiting.
-	fairRecords = 4096
-	// fairPatience bounds the wait of one append, because the applier may be waiting itself, for disk space or at the start.
-	fairPatience = 200 * time.Millisecond
-	// fairMemory is how recent both a read and a write of another relation must be for a producer to be slowed down.
-	fairMemory = 10 * time.Second
+	// maxUnappliedRecords is how many unapplied records a relation may have without its producers waiting.
+	maxUnappliedRecords = 4096
+	// maxFairnessWait bounds the wait of one append, because the applier may be waiting itself, for disk space or at the start.
+	maxFairnessWait = 200 * time.Millisecond
+	// fairnessWindow is how recent both a read and a write of another relation must be for a producer to be slowed down.
+	fairnessWindow = 10 * time.Second
 )
 
 type fairness struct {
@@ -46,7 +46,7 @@ type producedAppend struct {
 	ticket   *log.Ticket
 }
 
-// NoteReader says that a client reads the stores, or waits for them. Fast producers may then be slowed down for fairMemory. NoteReader also
+// NoteReader says that a client reads the stores, or waits for them. Fast producers may then be slowed down for fairnessWindow. NoteReader also
 // calls Hurry.
 func (r *Runner) NoteReader() {
 	if f := &r.fairness; !f.wasRead.Load() { // A store by every reader would move the flag between the cores' caches.
@@ -55,7 +55,7 @@ func (r *Runner) NoteReader() {
 	r.Hurry()
 }
 
-// isAhead reports whether a relation has more than fairRecords after the Position applied.
+// isAhead reports whether a relation has more than maxUnappliedRecords after the Position applied.
 func (f *fairness) isAhead(id delta.RelationID, applied log.Position) bool {
 	s := &f.mu
 	s.Lock()
@@ -68,7 +68,7 @@ func (f *fairness) isAhead(id delta.RelationID, applied log.Position) bool {
 			delete(s.records, done.relation)
 		}
 	}
-	return s.records[id] > fairRecords
+	return s.records[id] > maxUnappliedRecords
 }
 
 // noteWrites is called by the applier with the appends that it has read.
@@ -92,7 +92,7 @@ func (f *fairness) noteWrite(id delta.RelationID, now time.Time) {
 	f.mu.newestAt = now
 }
 
-// mayDelayOthers reports whether a backlog of a relation could delay other clients: within fairMemory, another relation was written and the
+// mayDelayOthers reports whether a backlog of a relation could delay other clients: within fairnessWindow, another relation was written and the
 // stores were read.
 func (f *fairness) mayDelayOthers(id delta.RelationID) bool {
 	f.mu.Lock()
@@ -104,10 +104,10 @@ func (f *fairness) mayDelayOthers(id delta.RelationID) bool {
 	if id == f.mu.newest {
 		written = f.mu.othersAt
 	}
-	return max(time.Since(f.mu.lastRead), time.Since(written)) < fairMemory
+	return max(time.Since(f.mu.lastRead), time.Since(written)) < fairnessWindow
 }
 
-func (f *fairness) note(a producedAppend) {
+func (f *fairness) noteProduced(a producedAppend) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.mu.records == nil {
@@ -127,14 +127,14 @@ func (r *Runner) AdmitFairly(ctx context.Context, id delta.RelationID, a log.App
 	records := countRecords(a)
 	t, err := submit(a)
 	if err == nil {
-		f.note(producedAppend{id, records, t})
+		f.noteProduced(producedAppend{id, records, t})
 	}
 	return t, err
 }
 
-// awaitTurn waits while a relation is far ahead of the applier, for at most fairPatience.
+// awaitTurn waits while a relation is far ahead of the applier, for at most maxFairnessWait.
 func (r *Runner) awaitTurn(ctx context.Context, id delta.RelationID) {
-	deadline := time.Now().Add(fairPatience)
+	deadline := time.Now().Add(maxFairnessWait)
 	for {
 		r.mu.Lock()
 		applied, changed := r.mu.applied, r.mu.changed

@@ -12,7 +12,7 @@ import (
 
 func TestFastProducerWaitsForTheApplier(t *testing.T) {
 	var b record.Builder
-	for range fairRecords + 1 {
+	for range maxUnappliedRecords + 1 {
 		b.Add(0, nil, nil)
 	}
 	batch, err := b.Build()
@@ -40,10 +40,10 @@ func TestFastProducerWaitsForTheApplier(t *testing.T) {
 		r.fairness.noteWrite(2, time.Now())
 		produce("at first", 1, 0)
 		produce("another relation", 2, 0)
-		produce("while the applier is stuck", 1, fairPatience)
+		produce("while the applier is stuck", 1, maxFairnessWait)
 		time.AfterFunc(time.Millisecond, func() { r.setApplied(end) })
 		produce("until the applier has caught up", 1, time.Millisecond)
-		time.Sleep(fairMemory)
+		time.Sleep(fairnessWindow)
 		r.fairness.noteWrite(2, time.Now())
 		produce("without readers", 1, 0)
 	})

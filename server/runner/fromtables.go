@@ -37,26 +37,26 @@ func RebuildFromTables(ctx context.Context, o Options) (_ tick.Rebuild, obstacle
 	if !o.Columnar.DurablePosition().IsZero() {
 		return tick.ViewsFromTables, "", nil
 	}
-	if whole, err := streamsInLog(ctx, o); !whole || err != nil {
+	if isComplete, err := areStreamsInLog(ctx, o); !isComplete || err != nil {
 		return tick.FromLog, "", err
 	}
 	return tick.ColumnsFromTables, "", nil
 }
 
-// streamsInLog reports whether a replay gives every stream the rows that it had.
-func streamsInLog(ctx context.Context, o Options) (bool, error) {
+// areStreamsInLog reports whether a replay gives every stream the rows that it had.
+func areStreamsInLog(ctx context.Context, o Options) (bool, error) {
 	c, err := readLineage(ctx, o.Log)
 	if err != nil {
 		return false, err
 	}
-	for _, rel := range c.alive {
+	for _, rel := range c.relations {
 		if c.hasRepairedStreamRecords(rel) {
 			return false, nil
 		}
 		if rel.Kind != catalog.Stream {
 			continue
 		}
-		if why, err := c.missing(ctx, rel.Topic, rel.Kind); why != "" || err != nil || rel.Expires() {
+		if why, err := c.describeMissing(ctx, rel.Topic, rel.Kind); why != "" || err != nil || rel.Expires() {
 			return false, err
 		}
 	}

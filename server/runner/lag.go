@@ -26,12 +26,12 @@ type Throttle struct {
 		sync.Mutex
 		// waiting are the admitted appends that the views have not processed, and taken are the appends that they processed recently. The
 		// two counters sum their records.
-		waiting, taken               []admitted
+		waiting, taken               []admittedAppend
 		waitingRecords, takenRecords int64
 	}
 }
 
-type admitted struct {
+type admittedAppend struct {
 	ticket  *log.Ticket
 	records int64
 	// at is when the append was admitted or, in taken, when the views were seen to have processed it.
@@ -51,7 +51,7 @@ func (t *Throttle) Admit(ctx context.Context, a log.Append, submit func(log.Appe
 			return nil, ctx.Err()
 		}
 	}
-	defer func() { t.note(ticket, records, time.Now()) }()
+	defer func() { t.noteSubmitted(ticket, records, time.Now()) }()
 	return submit(a)
 }
 
@@ -76,7 +76,7 @@ func (t *Throttle) reserve(records int64, now time.Time) bool {
 	defer s.Unlock()
 	for len(s.waiting) > 0 && isReachedOrFailed(s.waiting[0].ticket, published) {
 		// After a pause of the producers it is unknown when the views processed the append. Assume that they took no longer than the lag.
-		done := admitted{records: s.waiting[0].records, at: slices.MinFunc([]time.Time{now, s.waiting[0].at.Add(t.lag)}, time.Time.Compare)}
+		done := admittedAppend{records: s.waiting[0].records, at: slices.MinFunc([]time.Time{now, s.waiting[0].at.Add(t.lag)}, time.Time.Compare)}
 		s.waiting = s.waiting[1:]
 		s.waitingRecords -= done.records
 		s.taken = append(s.taken, done)
@@ -95,13 +95,13 @@ func (t *Throttle) reserve(records int64, now time.Time) bool {
 	return true
 }
 
-// note records the outcome of an append for which reserve has succeeded. ticket is nil if the append was refused.
-func (t *Throttle) note(ticket *log.Ticket, records int64, now time.Time) {
+// noteSubmitted records the outcome of an append for which reserve has succeeded. ticket is nil if the append was refused.
+func (t *Throttle) noteSubmitted(ticket *log.Ticket, records int64, now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if ticket == nil {
 		t.mu.waitingRecords -= records
 	} else {
-		t.mu.waiting = append(t.mu.waiting, admitted{ticket, records, now})
+		t.mu.waiting = append(t.mu.waiting, admittedAppend{ticket, records, now})
 	}
 }

@@ -17,7 +17,7 @@ func TestThrottleBoundsLagAndKeepsViewsBusy(t *testing.T) {
 			admittedAt = append(admittedAt, now)
 			ticket := &log.Ticket{}
 			ticket.Position.Sequence = uint64(len(admittedAt))
-			throttle.note(ticket, 2, now)
+			throttle.noteSubmitted(ticket, 2, now)
 		}
 		if now = now.Add(10 * time.Millisecond); int(views.Sequence) < len(admittedAt) {
 			worst = max(worst, now.Sub(admittedAt[views.Sequence]))

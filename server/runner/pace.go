@@ -13,8 +13,8 @@ import (
 // small transaction, so fewer ticks save work.
 const defaultPace = 20 * time.Millisecond
 
-// gatheredEntries is the number of appends in one read of the log above which a follower counts as behind.
-const gatheredEntries = 1024
+// maxCaughtUpEntries is the number of appends in one read of the log above which a follower counts as behind.
+const maxCaughtUpEntries = 1024
 
 // Hurry ends the applier's current pause, or else its next one.
 func (r *Runner) Hurry() {
@@ -37,7 +37,7 @@ func (r *Runner) pause(ctx context.Context, applied []log.Entry) {
 			size += len(b.Batch)
 		}
 	}
-	if size > apply.ReadBytes/4 || follows && len(applied) > gatheredEntries {
+	if size > apply.ReadBytes/4 || follows && len(applied) > maxCaughtUpEntries {
 		return // more may be waiting
 	}
 	select {

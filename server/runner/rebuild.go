@@ -29,7 +29,7 @@ var ErrIncompleteLog = errors.New("the log no longer has all records that the ro
 // CheckStores refuses to rebuild a missing store from a log that lacks some of its records. together reports that the other stores must be
 // rebuilt too: if they have already dropped expired rows, a replay would neither see those rows nor expire them. CheckStores uses the
 // fields FS, Dir, Log, Clock, Tables, Views and Columnar of o. Errors: ErrIncompleteLog.
-func CheckStores(ctx context.Context, o Options) (together bool, err error) {
+func CheckStores(ctx context.Context, o Options) (rebuildsAll bool, err error) {
 	saved, err := checkpoint.Exists(o.FS, o.Dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return false, err
@@ -45,20 +45,20 @@ func CheckStores(ctx context.Context, o Options) (together bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	together = !o.Tables.UndoFloor().IsZero() // a replay takes the changes of tables from their undo records
+	rebuildsAll = !o.Tables.UndoFloor().IsZero() // a replay takes the changes of tables from their undo records
 	hasAnyStore := len(empty) < stores
-	for id, rel := range c.alive {
-		needsExpiredRows := rel.Expires() && (empty["columnar"] || c.viewed[id] || rel.Kind == catalog.MaterializedView)
+	for id, rel := range c.relations {
+		needsExpiredRows := rel.Expires() && (empty["columnar"] || c.isViewInput[id] || rel.Kind == catalog.MaterializedView)
 		hasLostAppendedRows := rel.AppendOnly && empty["columnar"]
 		if hasAnyStore && (needsExpiredRows || hasLostAppendedRows || rel.KeepsRows) {
-			together = true
+			rebuildsAll = true
 		}
 	}
-	err = c.check(ctx, o.Clock.Now(), together || empty["tables"] || empty["columnar"])
+	err = c.check(ctx, o.Clock.Now(), rebuildsAll || empty["tables"] || empty["columnar"])
 	if errors.Is(err, ErrIncompleteLog) {
 		return false, errs.New(errs.Corrupt, "cannot rebuild the missing %s: %w", strings.Join(slices.Sorted(maps.Keys(empty)), ", "), err)
 	}
-	return together, err
+	return rebuildsAll, err
 }
 
 // CheckAges refuses a store that has been replaced by an older copy, if the log cannot bring it up to date. Every store was durable at the
@@ -77,20 +77,20 @@ func CheckAges(ctx context.Context, o Options) error {
 	if len(old) == 0 {
 		return nil
 	}
-	var thinned log.Position
+	var lastIncomplete log.Position
 	oldest := slices.MinFunc(slices.Collect(maps.Values(old)), log.Position.Compare)
 	_, err = (&lineage{log: o.Log}).scan(ctx, oldest, o.Log.End(), func(e *log.Entry) bool {
 		if e.Thinned {
-			thinned = e.Position
+			lastIncomplete = e.Position
 		}
 		return false
 	})
 	if errors.Is(err, log.ErrHistoryThinned) {
-		thinned = saved
+		lastIncomplete = saved
 	} else if err != nil && !errs.Is(err, errs.Corrupt) { // the replay reports damage, with its remedy
 		return err
 	}
-	keepBefore(thinned)
+	keepBefore(lastIncomplete)
 	if len(old) == 0 {
 		return nil
 	}
@@ -114,14 +114,14 @@ func CheckRebuild(ctx context.Context, l log.Log, now time.Time) error {
 }
 
 func readLineage(ctx context.Context, l log.Log) (*lineage, error) {
-	c := &lineage{log: l, alive: map[delta.RelationID]*catalog.Relation{}, viewed: map[delta.RelationID]bool{},
-		topics: map[log.TopicID]*origin{}, links: map[[2]log.TopicID]*link{}}
+	c := &lineage{log: l, relations: map[delta.RelationID]*catalog.Relation{}, isViewInput: map[delta.RelationID]bool{},
+		topics: map[log.TopicID]*topicInfo{}, foreignKeys: map[[2]log.TopicID]*foreignKeyPeriod{}}
 	if err := c.read(ctx); err != nil {
 		return nil, err
 	}
-	for _, rel := range c.alive {
+	for _, rel := range c.relations {
 		if rel.Kind == catalog.MaterializedView {
-			c.markInputs(rel, c.viewed)
+			c.markInputs(rel, c.isViewInput)
 		}
 	}
 	return c, nil
@@ -130,7 +130,7 @@ func readLineage(ctx context.Context, l log.Log) (*lineage, error) {
 // markInputs marks the relations that a view reads, also through other views.
 func (c *lineage) markInputs(view *catalog.Relation, marked map[delta.RelationID]bool) {
 	for _, id := range view.DependsOn {
-		if in := c.alive[id]; in != nil && !marked[id] {
+		if in := c.relations[id]; in != nil && !marked[id] {
 			marked[id] = true
 			c.markInputs(in, marked)
 		}
@@ -145,22 +145,22 @@ func (c *lineage) check(ctx context.Context, now time.Time, all bool) error {
 	}
 	var lost []string
 	for _, id := range untimed {
-		lost = append(lost, fmt.Sprintf("stream %q %s", c.alive[id].Name, LacksTime))
+		lost = append(lost, fmt.Sprintf("stream %q %s", c.relations[id].Name, LacksTime))
 	}
-	for _, id := range slices.Sorted(maps.Keys(c.alive)) {
-		rel := c.alive[id]
+	for _, id := range slices.Sorted(maps.Keys(c.relations)) {
+		rel := c.relations[id]
 		if all && c.hasRepairedStreamRecords(rel) {
-			lost = append(lost, fmt.Sprintf("stream %q would get the rows twice that retry_rejected has repaired", c.alive[rel.Of].Name))
+			lost = append(lost, fmt.Sprintf("stream %q would get the rows twice that retry_rejected has repaired", c.relations[rel.Of].Name))
 		}
-		isRebuilt := all || c.viewed[id]
+		isRebuilt := all || c.isViewInput[id]
 		if !isTableOrStream(rel) || !isRebuilt {
 			continue
 		}
-		why, err := c.missing(ctx, rel.Topic, rel.AsTable().Kind) // only erasures rewrite the segments of a keyed stream
+		why, err := c.describeMissing(ctx, rel.Topic, rel.AsTable().Kind) // only erasures rewrite the segments of a keyed stream
 		if err == nil && why != "" && rel.Expires() {
-			if c.viewed[id] {
+			if c.isViewInput[id] {
 				why += ", and a materialized view keeps its expired rows"
-			} else if recent, rerr := c.thinnedSince(ctx, rel.Topic, time.UnixMicro(rel.Horizon(now))); !recent {
+			} else if recent, rerr := c.mayLackRecordsSince(ctx, rel.Topic, time.UnixMicro(rel.Horizon(now))); !recent {
 				why, err = "", rerr // the rows have expired too
 			}
 		}
@@ -171,7 +171,7 @@ func (c *lineage) check(ctx context.Context, now time.Time, all bool) error {
 			lost = append(lost, fmt.Sprintf("%s %q lacks %s", rel.Kind, rel.Name, why))
 		}
 	}
-	decided, err := c.decidedByDropped(ctx)
+	decided, err := c.findDependentOnDropped(ctx)
 	others := len(lost)
 	for id, dropped := range decided {
 		lost = append(lost, fmt.Sprintf("rows of table %q were decided by a foreign key with the dropped table %q", c.topics[id].name, dropped))
@@ -185,7 +185,7 @@ func (c *lineage) check(ctx context.Context, now time.Time, all bool) error {
 
 // hasRepairedStreamRecords reports whether rel has the rejected records of an unsharded stream, and retry_rejected has repaired some.
 func (c *lineage) hasRepairedStreamRecords(rel *catalog.Relation) bool {
-	stream := c.alive[rel.Of]
+	stream := c.relations[rel.Of]
 	return rel.Repaired != nil && stream != nil && stream.Kind == catalog.Stream && stream.Options[catalog.ShardKeyOption] == ""
 }
 
@@ -195,24 +195,24 @@ func isTableOrStream(rel *catalog.Relation) bool {
 
 // lineage is the history of the definitions in the catalog's topic, as far as it says which topics the rows of each relation depend on.
 type lineage struct {
-	log    log.Log
-	alive  map[delta.RelationID]*catalog.Relation
-	viewed map[delta.RelationID]bool // read by a materialized view, also through other views
-	topics map[log.TopicID]*origin
-	links  map[[2]log.TopicID]*link // by the topics of the child and the parent
+	log         log.Log
+	relations   map[delta.RelationID]*catalog.Relation
+	isViewInput map[delta.RelationID]bool // read by a materialized view, also through other views
+	topics      map[log.TopicID]*topicInfo
+	foreignKeys map[[2]log.TopicID]*foreignKeyPeriod // by the topics of the child and the parent
 }
 
-// origin is the topic of a table or stream.
-type origin struct {
+// topicInfo is the topic of a table or stream.
+type topicInfo struct {
 	name       string
 	starts     []int64 // see catalog.Relation
 	partitions int32
 }
 
-// link is a foreign key between two tables, and the range of appends during which it existed. to is zero if it still exists.
-type link struct {
+// foreignKeyPeriod is a foreign key between two tables, and the range of appends during which it existed. to is zero if it still exists.
+type foreignKeyPeriod struct {
 	from, to log.Position
-	acts     bool // deleting or updating the parent changes the child
+	cascades bool // deleting or updating the parent changes the child
 }
 
 func (c *lineage) read(ctx context.Context) error {
@@ -227,7 +227,7 @@ func (c *lineage) read(ctx context.Context) error {
 			if err != nil {
 				return err
 			}
-			c.relink(at)
+			c.updateForeignKeys(at)
 		}
 	}
 	return reader.Err()
@@ -235,20 +235,20 @@ func (c *lineage) read(ctx context.Context) error {
 
 // define takes in one record, and reports whether foreign keys may have changed.
 func (c *lineage) define(r *catalog.Record) bool {
-	old, rel := c.alive[r.ID], r.Relation
+	old, rel := c.relations[r.ID], r.Relation
 	switch {
 	case r.Dropped:
-		delete(c.alive, r.ID)
+		delete(c.relations, r.ID)
 	case rel == nil:
 		return false
 	default:
-		c.alive[r.ID] = rel
+		c.relations[r.ID] = rel
 		if r.Topic != nil {
 			rel.Topic, _ = catalog.ParseTopicID(r.Topic.ID) // the log has checked it
 		}
 		isNew := old == nil && rel.Replaces == 0
 		if isTableOrStream(rel) && (c.topics[rel.Topic] == nil || isNew) {
-			c.topics[rel.Topic] = &origin{starts: rel.Starts, partitions: 1}
+			c.topics[rel.Topic] = &topicInfo{starts: rel.Starts, partitions: 1}
 		}
 		if o := c.topics[rel.Topic]; o != nil {
 			o.name = rel.Name
@@ -260,38 +260,38 @@ func (c *lineage) define(r *catalog.Record) bool {
 	return old != nil && len(old.ForeignKeys) > 0 || rel != nil && len(rel.ForeignKeys) > 0
 }
 
-// relink notes which foreign keys exist after the append at.
-func (c *lineage) relink(at log.Position) {
-	for _, k := range c.links {
+// updateForeignKeys notes which foreign keys exist after the append at.
+func (c *lineage) updateForeignKeys(at log.Position) {
+	for _, k := range c.foreignKeys {
 		if k.to.IsZero() {
 			k.to = at
 		}
 	}
-	for _, child := range c.alive {
+	for _, child := range c.relations {
 		for _, fk := range child.ForeignKeys {
-			parent := c.alive[fk.Table]
+			parent := c.relations[fk.Table]
 			if parent == nil {
 				continue
 			}
 			pair := [2]log.TopicID{child.Topic, parent.Topic}
-			if c.links[pair] == nil {
-				c.links[pair] = &link{from: at}
+			if c.foreignKeys[pair] == nil {
+				c.foreignKeys[pair] = &foreignKeyPeriod{from: at}
 			}
-			k := c.links[pair]
+			k := c.foreignKeys[pair]
 			k.to = log.Position{}
-			k.acts = k.acts || acts(fk.OnDelete) || acts(fk.OnUpdate)
+			k.cascades = k.cascades || changesChild(fk.OnDelete) || changesChild(fk.OnUpdate)
 		}
 	}
 }
 
-func acts(a catalog.Action) bool { return a != catalog.NoAction && a != catalog.Restrict }
+func changesChild(a catalog.Action) bool { return a != catalog.NoAction && a != catalog.Restrict }
 
-// missing describes the records of a relation's topic that the log has lost, or returns "" if it has lost none. The compaction of a table's
+// describeMissing describes the records of a relation's topic that the log has lost, or returns "" if it has lost none. The compaction of a table's
 // topic does not count as a loss.
-func (c *lineage) missing(ctx context.Context, id log.TopicID, kind catalog.Kind) (string, error) {
+func (c *lineage) describeMissing(ctx context.Context, id log.TopicID, kind catalog.Kind) (string, error) {
 	o := c.topics[id]
-	topic, there := c.log.TopicByID(id)
-	if there {
+	topic, exists := c.log.TopicByID(id)
+	if exists {
 		o.partitions = topic.Partitions
 	}
 	for i := range o.partitions {
@@ -330,19 +330,19 @@ func DecidedByDropped(ctx context.Context, l log.Log, after log.Position) (map[l
 	if err != nil {
 		return nil, err
 	}
-	for _, k := range c.links {
+	for _, k := range c.foreignKeys {
 		if k.from.Less(after) {
 			k.from = after
 		}
 	}
-	return c.decidedByDropped(ctx)
+	return c.findDependentOnDropped(ctx)
 }
 
-// decidedByDropped finds the tables whose rows depended, through a foreign key, on a dropped table whose records the log has lost. SQL
+// findDependentOnDropped finds the tables whose rows depended, through a foreign key, on a dropped table whose records the log has lost. SQL
 // writes the outcome of foreign keys into the log, so only records from Kafka producers count.
-func (c *lineage) decidedByDropped(ctx context.Context) (map[log.TopicID]string, error) {
+func (c *lineage) findDependentOnDropped(ctx context.Context) (map[log.TopicID]string, error) {
 	lost := map[log.TopicID]string{}
-	for pair, k := range c.links {
+	for pair, k := range c.foreignKeys {
 		for side, id := range pair {
 			other := pair[1-side]
 			_, exists := c.log.TopicByID(id)
@@ -350,17 +350,17 @@ func (c *lineage) decidedByDropped(ctx context.Context) (map[log.TopicID]string,
 			if !exists || otherExists || c.topics[id] == nil || c.topics[other] == nil {
 				continue
 			}
-			if why, err := c.missing(ctx, other, catalog.Table); err != nil {
+			if why, err := c.describeMissing(ctx, other, catalog.Table); err != nil {
 				return nil, err
 			} else if why == "" {
 				continue
 			}
 			produced, err := c.scan(ctx, k.from, k.to, func(e *log.Entry) bool {
-				writes := slices.ContainsFunc(e.Batches, func(b log.PartitionBatch) bool { return b.Partition.Topic == id && !transactional(b) }) ||
+				writes := slices.ContainsFunc(e.Batches, func(b log.PartitionBatch) bool { return b.Partition.Topic == id && !isTransactional(b) }) ||
 					slices.ContainsFunc(e.Commits, func(r log.TxnRange) bool { return r.Partition.Topic == id })
 				isChild := side == 0
 				lacksRecords := e.Thinned || e.Purged
-				mayHaveCascaded := isChild && k.acts && lacksRecords
+				mayHaveCascaded := isChild && k.cascades && lacksRecords
 				return e.Txn == 0 && (writes || mayHaveCascaded)
 			})
 			if err != nil {
@@ -374,14 +374,14 @@ func (c *lineage) decidedByDropped(ctx context.Context) (map[log.TopicID]string,
 	return lost, nil
 }
 
-// transactional reports whether a batch is part of a transaction. Only the append that commits it tells whether SQL or a producer wrote it.
-func transactional(b log.PartitionBatch) bool {
+// isTransactional reports whether a batch is part of a transaction. Only the append that commits it tells whether SQL or a producer wrote it.
+func isTransactional(b log.PartitionBatch) bool {
 	h, err := record.ParseHeader(b.Batch)
 	return err == nil && h.Transactional()
 }
 
-// thinnedSince reports whether an append after a time may lack records of a topic.
-func (c *lineage) thinnedSince(ctx context.Context, topic log.TopicID, t time.Time) (bool, error) {
+// mayLackRecordsSince reports whether an append after a time may lack records of a topic.
+func (c *lineage) mayLackRecordsSince(ctx context.Context, topic log.TopicID, t time.Time) (bool, error) {
 	from, err := c.log.PositionAt(t)
 	if err != nil {
 		return true, err

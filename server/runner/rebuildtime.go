@@ -27,7 +27,7 @@ func FindUntimed(ctx context.Context, l log.Log) ([]delta.RelationID, error) {
 
 func (c *lineage) findUntimed(ctx context.Context) (lost []delta.RelationID, _ error) {
 	inputs := map[delta.RelationID]bool{}
-	for _, rel := range c.alive {
+	for _, rel := range c.relations {
 		if rel.Final || rel.Temporal {
 			c.markInputs(rel, inputs)
 		}
@@ -40,7 +40,7 @@ func (c *lineage) findUntimed(ctx context.Context) (lost []delta.RelationID, _ e
 		return nil, err
 	}
 	for _, id := range slices.Sorted(maps.Keys(inputs)) {
-		rel := c.alive[id]
+		rel := c.relations[id]
 		if rel.Kind == catalog.Stream && rel.Options["watermark"] != "" && c.mayHaveRecordsAt(rel.Topic, since) {
 			lost = append(lost, id)
 		}

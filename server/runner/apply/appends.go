@@ -14,11 +14,11 @@ import (
 // A tick merges the rows of many appends. This file records, for each stream, which append and partition brought which rows. Views need
 // that to advance their watermarks, and the column store needs it to read a stream's changes between two Positions.
 
-// notePart records that the rows which a stream with a watermark has received since the last call came from the given partition.
-func (a *Applier) notePart(id delta.RelationID, partition int32) {
-	if c := a.open[id]; c != nil && c.Len() > a.noted[id] {
-		a.noted[id] = c.Len()
-		a.parts = append(a.parts, ivm.Append{Relation: id, Partition: partition, End: a.noted[id]})
+// noteArrival records that the rows which a stream with a watermark has received since the last call came from the given partition.
+func (a *Applier) noteArrival(id delta.RelationID, partition int32) {
+	if c := a.streamChanges[id]; c != nil && c.Len() > a.attributedRows[id] {
+		a.attributedRows[id] = c.Len()
+		a.arrivals = append(a.arrivals, ivm.Append{Relation: id, Partition: partition, End: a.attributedRows[id]})
 	}
 }
 
@@ -29,23 +29,23 @@ func (a *Applier) noteAppend(t *tick.Tick, e *log.Entry) {
 		t.Moment.Previous = a.findPreviousTime()
 	}
 	a.lastTime = e.Time
-	for _, c := range a.grown {
+	for _, c := range a.streamsInAppend {
 		if a.watermarked[c.Rel.ID] {
-			a.notePart(c.Rel.ID, ivm.Everywhere)
+			a.noteArrival(c.Rel.ID, ivm.Everywhere)
 		}
 	}
-	a.parts = appendTxnEvents(a.appendAbandoned(a.parts, e), a.o.Catalog.Current(), e)
-	for i, part := range a.parts {
-		part.Time, part.More = e.Time, i < len(a.parts)-1
+	a.arrivals = appendTxnEvents(a.appendAbandoned(a.arrivals, e), a.o.Catalog.Current(), e)
+	for i, part := range a.arrivals {
+		part.Time, part.More = e.Time, i < len(a.arrivals)-1
 		t.Moment.Appends = append(t.Moment.Appends, part)
 	}
-	a.parts = a.parts[:0]
+	a.arrivals = a.arrivals[:0]
 }
 
-// arrivesBy returns the latest time at which a tick that contains e may end. until is the limit so far, and zero means none. The limit
+// findTickDeadline returns the latest time at which a tick that contains e may end. until is the limit so far, and zero means none. The limit
 // exists because a stream's rows count as having arrived at the end of their tick. In a replay a tick could span days, and its rows would
 // outlive their retention by as much.
-func (a *Applier) arrivesBy(e *log.Entry, until time.Time) time.Time {
+func (a *Applier) findTickDeadline(e *log.Entry, until time.Time) time.Time {
 	for i := range e.Batches {
 		if rel, ok := a.o.Catalog.Current().ByTopic(e.Batches[i].Partition.Topic); ok && rel.Retention > 0 {
 			if by := e.Time.Add(max(time.Second, rel.Retention/100)); until.IsZero() || by.Before(until) {
@@ -56,21 +56,21 @@ func (a *Applier) arrivesBy(e *log.Entry, until time.Time) time.Time {
 	return until
 }
 
-// growing notes that the current append may add rows to c.
-func (a *Applier) growing(c *tick.Changes) {
+// addStreamToAppend notes that the current append may add rows to c.
+func (a *Applier) addStreamToAppend(c *tick.Changes) {
 	if c.Rel.Kind == catalog.Stream && !c.Growing {
-		c.Growing, a.grown = true, append(a.grown, c)
+		c.Growing, a.streamsInAppend = true, append(a.streamsInAppend, c)
 	}
 }
 
 // endAppend attributes the streams' new rows to the append e.
 func (a *Applier) endAppend(e *log.Entry) {
-	for _, c := range a.grown {
+	for _, c := range a.streamsInAppend {
 		if n := len(c.Appends); c.Len() > 0 && (n == 0 || c.Appends[n-1].End < c.Len()) {
 			c.Appends = append(c.Appends, columnar.Append{At: e.Position, End: c.Len(), Time: e.Time.UnixMicro()})
 		}
 		c.Growing = false
 	}
-	clear(a.grown)
-	a.grown = a.grown[:0]
+	clear(a.streamsInAppend)
+	a.streamsInAppend = a.streamsInAppend[:0]
 }

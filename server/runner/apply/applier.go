@@ -40,55 +40,55 @@ type Applier struct {
 	at log.Position
 	// fromSQL says that SQL wrote the current append. SQL has validated its rows as a whole, so they are applied unchecked, in any order.
 	fromSQL bool
-	// cuts are the Positions above pos at which a tick must end, in ascending order.
-	cuts   []log.Position
-	codecs map[delta.RelationID]*ingest.Codec
-	// committed are the readers of the records that SQL wrote; codecs read all other records.
-	committed map[delta.RelationID]*ingest.Committed
-	// open gathers the rows of each stream for the tick.
-	open map[delta.RelationID]*tick.Changes
+	// tickEnds are the Positions above pos at which a tick must end, in ascending order.
+	tickEnds []log.Position
+	codecs   map[delta.RelationID]*ingest.Codec
+	// sqlReaders are the readers of the records that SQL wrote; codecs read all other records.
+	sqlReaders map[delta.RelationID]*ingest.Committed
+	// streamChanges gathers the rows of each stream for the tick.
+	streamChanges map[delta.RelationID]*tick.Changes
 	// touched are the keyed tables whose changes are not in edits and must be read from the heap, because the tick is large or replayed.
 	touched map[delta.RelationID]*catalog.Relation
 	// batch is nil in a replay of appends that the heap already has.
 	batch *heap.Batch
 	// runs hold each table's changes that wait to be sorted and written to the batch, and gathered is their approximate size in bytes. edits
 	// are the tick's Edits.
-	runs     map[delta.RelationID]*tableRun
-	gathered int
-	edits    map[delta.RelationID][]heap.Edit
-	decoder  tick.EditDecoder
+	runs          map[delta.RelationID]*tableRun
+	gatheredBytes int
+	edits         map[delta.RelationID][]heap.Edit
+	decoder       tick.EditDecoder
 	// watermarked are the streams among open that have a watermark.
 	watermarked map[delta.RelationID]bool
-	// noted is the number of rows of each watermarked stream that are attributed to an append already. parts are the entries of
+	// attributedRows is the number of rows of each watermarked stream that are attributed to an append already. parts are the entries of
 	// Moment.Appends for the current append.
-	noted    map[delta.RelationID]int
-	parts    []ivm.Append
-	temporal temporalTopics
-	common   commonEnds
+	attributedRows map[delta.RelationID]int
+	arrivals       []ivm.Append
+	temporal       temporalTopics
+	common         commonEnds
 	// timeTopic is the id of catalog.TimeTopic, once the log has it.
 	timeTopic log.TopicID
 	// lastTime is the time of the last append, or zero before the first.
 	lastTime time.Time
 	// forks are the restores in the log's history. They are loaded on first use.
 	forks []log.Fork
-	// active are the entries of open that may have received rows in this tick.
-	active []*tick.Changes
-	// grown are the entries of open that may have received rows in the current append.
-	grown []*tick.Changes
-	// referring is the net number of referencing rows that the batch has added, by foreign key and referenced key. waiting has the append's
+	// streamsInTick are the entries of open that may have received rows in this tick.
+	streamsInTick []*tick.Changes
+	// streamsInAppend are the entries of open that may have received rows in the current append.
+	streamsInAppend []*tick.Changes
+	// referenceCounts is the net number of referencing rows that the batch has added, by foreign key and referenced key. waiting has the append's
 	// changes that a constraint has blocked so far. Each is nil while it is empty.
-	referring *spill.Index
-	waiting   *waitList
+	referenceCounts *spill.Index
+	waiting         *waitList
 	// size says whether the changes of the tick's tables fit in memory (large.go), and streams whether the rows of its streams do (reread.go).
 	size    tickSize
 	streams streamParts
-	// loading are the topics that were created for tables whose definitions are not committed yet.
-	loading map[string]bool
-	it      record.Iterator
+	// loadingTopics are the topics that were created for tables whose definitions are not committed yet.
+	loadingTopics map[string]bool
+	it            record.Iterator
 	// derived is what the definitions of the current tick derive from earlier data.
 	derived derivations
-	// filling has the index that is being filled, or nil. The Appliers of the background share it.
-	filling *atomic.Pointer[filling]
+	// indexInProgress has the index that is being filled, or nil. The Appliers of the background share it.
+	indexInProgress *atomic.Pointer[indexProgress]
 	// staged has the indexes that sessions are building ahead of their definitions. It may be used from any goroutine.
 	staged stagedIndexes
 	// newUnique are the unique indexes that the append has filled from stored rows.
@@ -100,33 +100,33 @@ type Applier struct {
 	// behind are the tables that a second Applier writes in the background: see background.go. In that second Applier, background is nil.
 	// left is the subset of behind for which the current tick queues a job.
 	behind     relationSet
-	left       relationSet
+	deferred   relationSet
 	background *background
 }
 
 // New returns an applier that continues after start, and ends a tick at each of the Positions in cuts.
 func New(o *tick.Options, start log.Position, cuts []log.Position) *Applier {
 	a := newApplier(o, o.Log.End())
-	a.pos, a.cuts = start, cuts
+	a.pos, a.tickEnds = start, cuts
 	a.background = &background{queue: workers.NewQueue[delta.RelationID](o.QueueBytes()), omitted: o.Tables.Omissions()}
 	return a
 }
 
 func newApplier(o *tick.Options, replayEnd log.Position) *Applier {
 	return &Applier{
-		replayEnd:   replayEnd,
-		o:           o,
-		codecs:      map[delta.RelationID]*ingest.Codec{},
-		committed:   map[delta.RelationID]*ingest.Committed{},
-		open:        map[delta.RelationID]*tick.Changes{},
-		touched:     map[delta.RelationID]*catalog.Relation{},
-		runs:        map[delta.RelationID]*tableRun{},
-		watermarked: map[delta.RelationID]bool{},
-		noted:       map[delta.RelationID]int{},
-		loading:     map[string]bool{},
-		behind:      relationSet{},
-		left:        relationSet{},
-		filling:     new(atomic.Pointer[filling]),
+		replayEnd:       replayEnd,
+		o:               o,
+		codecs:          map[delta.RelationID]*ingest.Codec{},
+		sqlReaders:      map[delta.RelationID]*ingest.Committed{},
+		streamChanges:   map[delta.RelationID]*tick.Changes{},
+		touched:         map[delta.RelationID]*catalog.Relation{},
+		runs:            map[delta.RelationID]*tableRun{},
+		watermarked:     map[delta.RelationID]bool{},
+		attributedRows:  map[delta.RelationID]int{},
+		loadingTopics:   map[string]bool{},
+		behind:          relationSet{},
+		deferred:        relationSet{},
+		indexInProgress: new(atomic.Pointer[indexProgress]),
 	}
 }
 
@@ -144,13 +144,13 @@ func (a *Applier) read(ctx context.Context, bytes int) (entries []log.Entry, err
 // Cut returns how many of entries form the next tick. A tick ends at each Position in a.cuts. A change of the catalog is a tick of its own,
 // so that all rows of a relation in a tick have one schema. A tick of several appends has at most the given number of records.
 func (a *Applier) Cut(entries []log.Entry, records int64) int {
-	for len(a.cuts) > 0 && !a.pos.Less(a.cuts[0]) {
-		a.cuts = a.cuts[1:]
+	for len(a.tickEnds) > 0 && !a.pos.Less(a.tickEnds[0]) {
+		a.tickEnds = a.tickEnds[1:]
 	}
 	var until time.Time
 	var awaited *workers.Job
-	a.temporal.follow(a.o.Catalog.Current())
-	a.common.follow(a.o)
+	a.temporal.refresh(a.o.Catalog.Current())
+	a.common.refresh(a.o)
 	hasTemporalEvents := false
 	room := int64(a.o.Memory.Limit() / tickShare)
 	for i := range entries {
@@ -162,7 +162,7 @@ func (a *Applier) Cut(entries []log.Entry, records int64) int {
 		if !until.IsZero() && entries[i].Time.After(until) {
 			return i
 		}
-		if hasTemporalEvents && writes(&entries[i], a.temporal.tables) { // An event must not see a later change of a joined table.
+		if hasTemporalEvents && writesAnyOf(&entries[i], a.temporal.tables) { // An event must not see a later change of a joined table.
 			return i
 		}
 		// A tick has one background job, which would make two tables that are behind wait for each other.
@@ -172,8 +172,8 @@ func (a *Applier) Cut(entries []log.Entry, records int64) int {
 			}
 			awaited = job
 		}
-		hasTemporalEvents = hasTemporalEvents || writes(&entries[i], a.temporal.events)
-		until = a.arrivesBy(&entries[i], until)
+		hasTemporalEvents = hasTemporalEvents || writesAnyOf(&entries[i], a.temporal.events)
+		until = a.findTickDeadline(&entries[i], until)
 		if a.standsAlone(&entries[i]) || isUnbounded(&entries[i]) || a.isSlow(&entries[i]) {
 			return max(i, 1)
 		}
@@ -196,19 +196,19 @@ func (a *Applier) Apply(ctx context.Context, entries []log.Entry) (*tick.Tick, e
 	if a.size.isLarge {
 		defer a.o.Tables.Frugal()()
 	}
-	if err := a.complete(ctx, t, entries, replaying); err != nil {
+	if err := a.buildTick(ctx, t, entries, replaying); err != nil {
 		t.Release()
 		return nil, err
 	}
 	a.takeChanges(t)
 	a.widths.learn(t)
-	t.Merged, t.Span = severalWrite(t.Catalog, entries), a.spanOf(t, entries)
+	t.Merged, t.Span = hasSeveralWrites(t.Catalog, entries), a.spanOf(t, entries)
 	a.pos = to
 	return t, nil
 }
 
-// complete applies the appends of a tick, and gives the tick its snapshot and the changes of its tables.
-func (a *Applier) complete(ctx context.Context, t *tick.Tick, entries []log.Entry, replaying bool) error {
+// buildTick applies the appends of a tick, and gives the tick its snapshot and the changes of its tables.
+func (a *Applier) buildTick(ctx context.Context, t *tick.Tick, entries []log.Entry, replaying bool) error {
 	defer clear(a.touched)
 	err := a.noteCut(t, &entries[len(entries)-1])
 	if err != nil {
@@ -239,7 +239,7 @@ func (a *Applier) complete(ctx context.Context, t *tick.Tick, entries []log.Entr
 
 // write applies the appends of a tick. In a replay the heap has them already, and there is no batch.
 func (a *Applier) write(ctx context.Context, t *tick.Tick, entries []log.Entry, replaying bool) error {
-	clear(a.left)
+	clear(a.deferred)
 	err := a.catchUpFor(&entries[0])
 	if err == nil && !replaying {
 		a.batch, err = a.o.Tables.Begin(entries[0].Position)
@@ -248,11 +248,11 @@ func (a *Applier) write(ctx context.Context, t *tick.Tick, entries []log.Entry, 
 		return err
 	}
 	defer a.discard()
-	a.noted, a.edits = map[delta.RelationID]int{}, t.Edits
+	a.attributedRows, a.edits = map[delta.RelationID]int{}, t.Edits
 	a.limitDecoders(entries)
 	a.decoders.decodeAhead(a.o, a.o.Catalog.Current(), entries)
 	err = a.writeEach(entries, func(e *log.Entry) error {
-		if err := a.endFills(a.entry(ctx, t, entries, e)); err != nil {
+		if err := a.endFills(a.applyAppend(ctx, t, entries, e)); err != nil {
 			return err
 		}
 		a.noteAppend(t, e)
@@ -262,8 +262,8 @@ func (a *Applier) write(ctx context.Context, t *tick.Tick, entries []log.Entry, 
 	switch {
 	case err != nil || replaying:
 		return err
-	case len(a.left) > 0:
-		return a.commitLeaving(ctx, t, entries)
+	case len(a.deferred) > 0:
+		return a.commitAndDefer(ctx, t, entries)
 	}
 	return a.commit()
 }
@@ -291,10 +291,10 @@ func (a *Applier) commit() error {
 
 // discard ends the batch, if there is one, and removes the temporary data of its checks.
 func (a *Applier) discard() {
-	a.endWaits()
-	if a.referring != nil {
-		a.referring.Close()
-		a.referring = nil
+	a.closeWaitList()
+	if a.referenceCounts != nil {
+		a.referenceCounts.Close()
+		a.referenceCounts = nil
 	}
 	if a.batch != nil {
 		a.batch.Discard()
@@ -304,35 +304,35 @@ func (a *Applier) discard() {
 
 // takeChanges moves the gathered rows of streams to the tick.
 func (a *Applier) takeChanges(t *tick.Tick) {
-	for _, c := range a.active {
+	for _, c := range a.streamsInTick {
 		c.Active = false
-		if a.open[c.Rel.ID] == c && c.Len() > 0 {
+		if a.streamChanges[c.Rel.ID] == c && c.Len() > 0 {
 			t.TakeStream(c)
 		}
 	}
-	clear(a.active)
-	a.active = a.active[:0]
+	clear(a.streamsInTick)
+	a.streamsInTick = a.streamsInTick[:0]
 	t.Catalog = a.o.Catalog.Current()
 }
 
-// changes returns the builder that gathers a stream's rows for the tick.
-func (a *Applier) changes(rel *catalog.Relation) *tick.Changes {
-	c := a.open[rel.ID]
+// changesOf returns the builder that gathers a stream's rows for the tick.
+func (a *Applier) changesOf(rel *catalog.Relation) *tick.Changes {
+	c := a.streamChanges[rel.ID]
 	if c == nil || c.Rel.Version != rel.Version { // by version, because rows that SQL attaches carry their own copy of the definition
 		c = tick.NewChanges(rel)
-		a.open[rel.ID] = c
+		a.streamChanges[rel.ID] = c
 		if rel.Options["watermark"] != "" {
 			a.watermarked[rel.ID] = true
 		}
 	}
 	if !c.Active {
-		c.Active, a.active = true, append(a.active, c)
+		c.Active, a.streamsInTick = true, append(a.streamsInTick, c)
 	}
-	a.growing(c)
+	a.addStreamToAppend(c)
 	return c
 }
 
-func (a *Applier) codec(rel *catalog.Relation) (*ingest.Codec, error) {
+func (a *Applier) codecOf(rel *catalog.Relation) (*ingest.Codec, error) {
 	c := a.codecs[rel.ID]
 	if c == nil || c.Relation != rel {
 		var err error
@@ -344,18 +344,18 @@ func (a *Applier) codec(rel *catalog.Relation) (*ingest.Codec, error) {
 	return c, nil
 }
 
-// reader returns the decoder of a relation's records in the current append. A definition that does not compile must not stop the applier
+// readerOf returns the decoder of a relation's records in the current append. A definition that does not compile must not stop the applier
 // for all relations, so its records are rejected instead.
-func (a *Applier) reader(rel *catalog.Relation) ingest.Reader {
+func (a *Applier) readerOf(rel *catalog.Relation) ingest.Reader {
 	if a.fromSQL {
-		c := a.committed[rel.ID]
+		c := a.sqlReaders[rel.ID]
 		if c == nil || c.Relation != rel {
 			c = ingest.NewCommitted(rel)
-			a.committed[rel.ID] = c
+			a.sqlReaders[rel.ID] = c
 		}
 		return c
 	}
-	c, err := a.codec(rel)
+	c, err := a.codecOf(rel)
 	if err != nil {
 		return ingest.Rejecting(err.Error())
 	}

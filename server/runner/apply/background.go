@@ -112,13 +112,13 @@ func (a *Applier) chooseBehind(t *tick.Tick, entries []log.Entry) error {
 		}
 	}
 	maps.Copy(a.behind, left)
-	a.left, a.derived.unchanged = left, indexed
+	a.deferred, a.derived.unchanged = left, indexed
 	return nil
 }
 
-// leaveRejected leaves the tick's rejected records of a stream that is behind to the background.
-func (a *Applier) leaveRejected(stream *catalog.Relation) {
-	a.left.add(a.o.Catalog.Current(), stream, false)
+// deferRejected leaves the tick's rejected records of a stream that is behind to the background.
+func (a *Applier) deferRejected(stream *catalog.Relation) {
+	a.deferred.add(a.o.Catalog.Current(), stream, false)
 }
 
 // mayFallBehind reports whether an append may begin to leave work to the background. It may not in a cluster with a member of an earlier
@@ -226,9 +226,9 @@ func (s relationSet) listWithIndexes() (ids []delta.RelationID) {
 	return ids
 }
 
-// commitLeaving commits the tick's batch without the tables that are behind, and queues a job in which a second Applier writes their changes.
-func (a *Applier) commitLeaving(ctx context.Context, t *tick.Tick, entries []log.Entry) error {
-	changed := maps.Clone(a.left)
+// commitAndDefer commits the tick's batch without the tables that are behind, and queues a job in which a second Applier writes their changes.
+func (a *Applier) commitAndDefer(ctx context.Context, t *tick.Tick, entries []log.Entry) error {
+	changed := maps.Clone(a.deferred)
 	maps.DeleteFunc(changed, func(id delta.RelationID, _ *catalog.Relation) bool { return a.derived.unchanged[id] != nil })
 	ids := changed.listWithIndexes()
 	for _, x := range a.derived.indexes {
@@ -251,8 +251,8 @@ func (a *Applier) commitLeaving(ctx context.Context, t *tick.Tick, entries []log
 			rest.Bytes += sumRecords(&entries[i], a.widths.of)
 		}
 	}
-	second := a.newSecond()
-	rest.Keys = slices.Collect(maps.Keys(a.left))
+	second := a.newBackgroundApplier()
+	rest.Keys = slices.Collect(maps.Keys(a.deferred))
 	rest.Job = a.background.queue.Add(rest.Keys, rest.Bytes, t.IsLong, func() error {
 		if a.o.BeforeStep != nil {
 			a.o.BeforeStep(ctx, slices.Min(left.IDs))
@@ -272,10 +272,10 @@ func (a *Applier) commitLeaving(ctx context.Context, t *tick.Tick, entries []log
 	return nil
 }
 
-// newSecond returns the Applier that writes the current tick in the background.
-func (a *Applier) newSecond() *Applier {
+// newBackgroundApplier returns the Applier that writes the current tick in the background.
+func (a *Applier) newBackgroundApplier() *Applier {
 	second := newApplier(a.o, a.replayEnd)
-	second.derived, second.filling = a.derived, a.filling
+	second.derived, second.indexInProgress = a.derived, a.indexInProgress
 	return second
 }
 
@@ -285,7 +285,7 @@ func (a *Applier) keepAttachment(attachment any) any {
 	case *ingest.Decoded:
 		return new(*attached) // The sequencer clears the original.
 	case *txn.Committed: // Its transaction keeps it open only for as long as one of its own relations is behind.
-		if slices.ContainsFunc(attached.Relations(), func(id delta.RelationID) bool { return a.left[id] != nil }) {
+		if slices.ContainsFunc(attached.Relations(), func(id delta.RelationID) bool { return a.deferred[id] != nil }) {
 			return attached
 		}
 	}
@@ -332,7 +332,7 @@ func (a *Applier) replayOmitted(ctx context.Context, entries []log.Entry) error 
 	if len(g.omitted) == 0 || a.pos.Less(g.omitted[0].From) {
 		return nil
 	}
-	err := a.newSecond().writeOmitted(ctx, g.omitted[0], entries)
+	err := a.newBackgroundApplier().writeOmitted(ctx, g.omitted[0], entries)
 	if g.omitted[0].To == entries[len(entries)-1].Position {
 		g.omitted = g.omitted[1:]
 	}

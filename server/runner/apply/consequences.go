@@ -28,16 +28,16 @@ type effects struct {
 	knowsUnique bool
 }
 
-// stopped is the error with which the search for effects ends at the violation of a constraint.
-type stopped struct{ *obstacle }
+// violationError is the error with which the search for effects ends at the violation of a constraint.
+type violationError struct{ *violation }
 
-func (s stopped) Error() string { return s.reason }
+func (s violationError) Error() string { return s.reason }
 
-func stop(at, reason string) error { return stopped{&obstacle{at, reason}} }
+func newViolationError(at, reason string) error { return violationError{&violation{at, reason}} }
 
-// applyConsequences applies the changes that a producer's change of a row causes in referencing rows. If a constraint forbids the change, it
+// applyReferentialActions applies the changes that a producer's change of a row causes in referencing rows. If a constraint forbids the change, it
 // applies none and returns the violation.
-func (a *Applier) applyConsequences(c *ingest.RecordChange) (*obstacle, error) {
+func (a *Applier) applyReferentialActions(c *ingest.RecordChange) (*violation, error) {
 	referred := false
 	for _, fk := range rows.Referring(a.o.Catalog.Current(), c.Relation) {
 		referred = referred || c.Row == nil || fk.Index != 0
@@ -56,18 +56,18 @@ func (a *Applier) applyConsequences(c *ingest.RecordChange) (*obstacle, error) {
 	e := &effects{effectList: newEffectList(a.o, effect{RecordChange: *c, old: old, now: c.Row}), a: a}
 	defer e.close()
 	err = e.find()
-	if s, ok := errors.AsType[stopped](err); ok {
-		return s.obstacle, nil
+	if s, ok := errors.AsType[violationError](err); ok {
+		return s.violation, nil
 	}
 	if err != nil {
 		return nil, err
 	}
-	return nil, e.eachCaused(func(f *effect) error { return a.row(&f.RecordChange) })
+	return nil, e.eachCaused(func(f *effect) error { return a.writeRow(&f.RecordChange) })
 }
 
 // find lists all effects, and checks the rows that they leave behind. Errors: stopped for the first violation of a constraint.
 func (e *effects) find() error {
-	if err := e.eachRemoval(e.spread); err != nil {
+	if err := e.eachRemoval(e.cascade); err != nil {
 		return err
 	}
 	if e.isRestricted {
@@ -101,7 +101,7 @@ func (e *effects) claimUnique(f *effect) error {
 			return err
 		}
 		if claims > 0 {
-			return stop(place(x.ID, entry), fmt.Sprintf("duplicate key value violates unique constraint %q", x.Name))
+			return newViolationError(dependencyKey(x.ID, entry), fmt.Sprintf("duplicate key value violates unique constraint %q", x.Name))
 		}
 	}
 	return e.setUnique(uniqueClaimed, f.Relation, f.Row, 1)
@@ -161,23 +161,23 @@ func (e *effects) eachRemoval(fn func(removal) error) error {
 	})
 }
 
-// spread applies the ON DELETE or ON UPDATE action of a foreign key to the rows that reference a removed key.
-func (e *effects) spread(r removal) error {
+// cascade applies the ON DELETE or ON UPDATE action of a foreign key to the rows that reference a removed key.
+func (e *effects) cascade(r removal) error {
 	if r.isRestricted() {
 		e.isRestricted = true
 		return nil
 	}
-	some, err := e.a.isReferenced(r.child, r.fk, r.key, &r.by.RecordChange, r.by.old)
-	if err != nil || !some {
+	isReferenced, err := e.a.isReferenced(r.child, r.fk, r.key, &r.by.RecordChange, r.by.old)
+	if err != nil || !isReferenced {
 		return err
 	}
-	return e.children(r, func(at []byte, child row.Row) error {
-		return e.follow(r.child, r.by.Relation, r.fk, at, child, r.by.now)
+	return e.eachChild(r, func(at []byte, child row.Row) error {
+		return e.applyAction(r.child, r.by.Relation, r.fk, at, child, r.by.now)
 	})
 }
 
-// children calls fn with each row that references a removed key, as the effects so far have left that row. at is valid during the call.
-func (e *effects) children(r removal, fn func(at []byte, child row.Row) error) (err error) {
+// eachChild calls fn with each row that references a removed key, as the effects so far have left that row. at is valid during the call.
+func (e *effects) eachChild(r removal, fn func(at []byte, child row.Row) error) (err error) {
 	it := e.a.batch.IndexScan(r.fk.ID, r.key, row.After(r.key), false)
 	for err == nil && it.Next() {
 		var child row.Row
@@ -214,9 +214,9 @@ func (e *effects) childAt(r removal, at []byte) (row.Row, error) {
 	return rows.Decode(r.child, encoded)
 }
 
-// follow applies the ON DELETE or ON UPDATE action of fk to the child row r, whose key is at. now is the new parent row, or nil if the
+// applyAction applies the ON DELETE or ON UPDATE action of fk to the child row r, whose key is at. now is the new parent row, or nil if the
 // parent was deleted.
-func (e *effects) follow(child, parent *catalog.Relation, fk *catalog.ForeignKey, at []byte, r, now row.Row) error {
+func (e *effects) applyAction(child, parent *catalog.Relation, fk *catalog.ForeignKey, at []byte, r, now row.Row) error {
 	next, err := write.Consequence(child, parent, fk, r, now, func(column int) (row.Value, error) {
 		c := &child.Columns[column]
 		if c.Default != "" && c.Const == nil {
@@ -228,18 +228,18 @@ func (e *effects) follow(child, parent *catalog.Relation, fk *catalog.ForeignKey
 		return row.ParseStored(c.Type, *c.Const)
 	})
 	if err != nil {
-		return stop(place(fk.ID, at), err.Error())
+		return newViolationError(dependencyKey(fk.ID, at), err.Error())
 	}
 	deletion := effect{RecordChange: ingest.RecordChange{Relation: child, Key: at}, old: r, now: next}
 	if next == nil {
 		return e.add(deletion)
 	}
-	codec, err := e.a.codec(child)
+	codec, err := e.a.codecOf(child)
 	if err == nil {
 		err = codec.Generate(next)
 	}
 	if err != nil { // such as a division by zero in a generated column
-		return stop(place(fk.ID, at), fmt.Sprintf("%v in table %q", err, child.Name))
+		return newViolationError(dependencyKey(fk.ID, at), fmt.Sprintf("%v in table %q", err, child.Name))
 	}
 	change := ingest.RecordChange{Relation: child, Key: rows.Key(nil, child, next), Row: next}
 	if string(change.Key) == string(at) {
@@ -253,7 +253,7 @@ func (e *effects) follow(child, parent *catalog.Relation, fk *catalog.ForeignKey
 		return err
 	}
 	if taken {
-		return stop(place(child.ID, change.Key), fmt.Sprintf("duplicate key value violates unique constraint %q", child.KeyName))
+		return newViolationError(dependencyKey(child.ID, change.Key), fmt.Sprintf("duplicate key value violates unique constraint %q", child.KeyName))
 	}
 	if err := e.add(deletion); err != nil {
 		return err
@@ -266,15 +266,15 @@ func (e *effects) checkRestricted(r removal) error {
 	if !r.isRestricted() {
 		return nil
 	}
-	some, err := e.a.isReferenced(r.child, r.fk, r.key, &r.by.RecordChange, r.by.old)
-	if err != nil || !some {
+	isReferenced, err := e.a.isReferenced(r.child, r.fk, r.key, &r.by.RecordChange, r.by.old)
+	if err != nil || !isReferenced {
 		return err
 	}
-	refused := stop(place(r.fk.ID, r.key), fmt.Sprintf("deletion violates foreign key constraint %q on table %q", r.fk.Name, r.child.Name))
+	refused := newViolationError(dependencyKey(r.fk.ID, r.key), fmt.Sprintf("deletion violates foreign key constraint %q on table %q", r.fk.Name, r.child.Name))
 	if e.count == 1 {
 		return refused
 	}
-	return e.children(r, func([]byte, row.Row) error { return refused }) // Other effects may have removed the referencing rows.
+	return e.eachChild(r, func([]byte, row.Row) error { return refused }) // Other effects may have removed the referencing rows.
 }
 
 // checkRow checks a row that an ON DELETE or ON UPDATE action has written against the constraints of its table.
@@ -282,12 +282,12 @@ func (e *effects) checkRow(f *effect) error {
 	if f.Row == nil {
 		return nil
 	}
-	codec, err := e.a.codec(f.Relation)
+	codec, err := e.a.codecOf(f.Relation)
 	if err != nil {
-		return stop(place(f.Relation.ID, f.Key), fmt.Sprintf("%v in table %q", err, f.Relation.Name))
+		return newViolationError(dependencyKey(f.Relation.ID, f.Key), fmt.Sprintf("%v in table %q", err, f.Relation.Name))
 	}
 	if reason := codec.Invalid(f.Row); reason != "" {
-		return stop(place(f.Relation.ID, f.Key), fmt.Sprintf("%s in table %q", reason, f.Relation.Name))
+		return newViolationError(dependencyKey(f.Relation.ID, f.Key), fmt.Sprintf("%s in table %q", reason, f.Relation.Name))
 	}
 	for fk, to := range rows.References(e.a.o.Catalog.Current(), f.Relation, f.Row) {
 		isRemoved, err := e.removes(to)
@@ -295,14 +295,14 @@ func (e *effects) checkRow(f *effect) error {
 			return err
 		}
 		if isRemoved {
-			return stop(placeOf(fk, to), fmt.Sprintf("violates foreign key constraint %q", fk.Name))
+			return newViolationError(dependencyKeyOf(fk, to), fmt.Sprintf("violates foreign key constraint %q", fk.Name))
 		}
 	}
-	o, err := e.a.conflict(&f.RecordChange, e.supplies)
+	o, err := e.a.findViolation(&f.RecordChange, e.supplies)
 	if err != nil || o == nil {
 		return err
 	}
-	return stopped{o}
+	return violationError{o}
 }
 
 // supplies reports whether the effects write a referenced row or unique value.

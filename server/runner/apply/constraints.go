@@ -20,17 +20,17 @@ import (
 // records of a Kafka transaction take effect with the append that commits it. So a change that violates a constraint is not rejected at
 // once. It waits until the end of the append, where settle tries it again, and rejects it only if the violation remains.
 
-// settle applies the waiting changes that are now valid, and rejects the others.
-func (a *Applier) settle() error {
+// resolveBlocked applies the waiting changes that are now valid, and rejects the others.
+func (a *Applier) resolveBlocked() error {
 	l := a.waiting
 	if l == nil {
 		return nil
 	}
-	defer a.endWaits()
+	defer a.closeWaitList()
 	if err := a.retry(l); err != nil {
 		return err
 	}
-	if err := a.admitCycles(l); err != nil {
+	if err := a.applyCycles(l); err != nil {
 		return err
 	}
 	for i := range l.entries {
@@ -48,7 +48,7 @@ func (a *Applier) settle() error {
 	return nil
 }
 
-func (a *Applier) endWaits() {
+func (a *Applier) closeWaitList() {
 	if a.waiting != nil {
 		a.waiting.close()
 		a.waiting = nil
@@ -57,8 +57,8 @@ func (a *Applier) endWaits() {
 
 // retry tries each waiting change once, and again whenever the row, unique value or reference that has blocked it changes.
 func (a *Applier) retry(l *waitList) (err error) {
-	l.isSettling = true
-	defer func() { l.isSettling = false }()
+	l.isRetrying = true
+	defer func() { l.isRetrying = false }()
 	next := make([]int, len(l.entries))
 	for i := range next {
 		next[i] = i
@@ -84,7 +84,7 @@ func (a *Applier) retryChange(l *waitList, i int) error {
 	if err != nil {
 		return err
 	}
-	o, err := a.admit(w.change)
+	o, err := a.applyChecked(w.change)
 	if err != nil {
 		return err
 	}
@@ -97,30 +97,30 @@ func (a *Applier) retryChange(l *waitList, i int) error {
 }
 
 // tryProduced applies a producer's change of a row, or returns the violation of a constraint that blocks it.
-func (a *Applier) tryProduced(c *ingest.RecordChange) (_ *obstacle, err error) {
+func (a *Applier) tryProduced(c *ingest.RecordChange) (_ *violation, err error) {
 	if c.Row != nil && len(c.Row) == 0 {
 		c = new(*c) // a copy, because the sequencer shares the original
 		if c.Row, err = rows.Decode(c.Relation, c.Encoded); err != nil {
 			return nil, err
 		}
 	}
-	return a.admit(c)
+	return a.applyChecked(c)
 }
 
-// obstacle is what blocks a change: a referenced row that is missing, or a unique entry or a reference that exists. at identifies that row,
+// violation is what blocks a change: a referenced row that is missing, or a unique entry or a reference that exists. at identifies that row,
 // entry or reference (see place).
-type obstacle struct{ at, reason string }
+type violation struct{ at, reason string }
 
-// place returns a map key for a row of a relation, an entry of a unique index, or the references to one key through a foreign key.
-func place(id delta.RelationID, key []byte) string {
+// dependencyKey returns a map key for a row of a relation, an entry of a unique index, or the references to one key through a foreign key.
+func dependencyKey(id delta.RelationID, key []byte) string {
 	return string(append(binary.BigEndian.AppendUint32(nil, uint32(id)), key...))
 }
 
-// free records that a row was added, or that an index entry or a reference changed. settle retries the changes that were blocked by that
+// unblock records that a row was added, or that an index entry or a reference changed. settle retries the changes that were blocked by that
 // row, entry or reference.
-func (a *Applier) free(id delta.RelationID, key []byte) {
-	if l := a.waiting; l != nil && l.isSettling {
-		l.freed.Add([]byte(place(id, key)))
+func (a *Applier) unblock(id delta.RelationID, key []byte) {
+	if l := a.waiting; l != nil && l.isRetrying {
+		l.freed.Add([]byte(dependencyKey(id, key)))
 	}
 }
 
@@ -152,25 +152,25 @@ func (a *Applier) storeBlocked(ws []blockedChange, b log.PartitionBatch) error {
 	return nil
 }
 
-// admit applies a change with the ON DELETE and ON UPDATE actions that it causes, or returns the violation of a constraint that blocks it.
-func (a *Applier) admit(c *ingest.RecordChange) (*obstacle, error) {
+// applyChecked applies a change with the ON DELETE and ON UPDATE actions that it causes, or returns the violation of a constraint that blocks it.
+func (a *Applier) applyChecked(c *ingest.RecordChange) (*violation, error) {
 	if err := a.writeRuns(); err != nil {
 		return nil, err
 	}
-	o, err := a.conflict(c, nil)
+	o, err := a.findViolation(c, nil)
 	if err != nil || o != nil {
 		return o, err
 	}
-	o, err = a.applyConsequences(c)
+	o, err = a.applyReferentialActions(c)
 	if err != nil || o != nil {
 		return o, err
 	}
-	return nil, a.row(c)
+	return nil, a.writeRow(c)
 }
 
-// conflict returns the obstacle if a change's row violates a unique index or lacks a referenced row, and otherwise nil. coming, which may
+// findViolation returns the obstacle if a change's row violates a unique index or lacks a referenced row, and otherwise nil. coming, which may
 // be nil, reports whether a referenced row is being added together with the change.
-func (a *Applier) conflict(c *ingest.RecordChange, coming func(to rows.Reference) (bool, error)) (*obstacle, error) {
+func (a *Applier) findViolation(c *ingest.RecordChange, isBeingAdded func(to rows.Reference) (bool, error)) (*violation, error) {
 	rel := c.Relation
 	if c.Row == nil {
 		return nil, nil
@@ -181,38 +181,38 @@ func (a *Applier) conflict(c *ingest.RecordChange, coming func(to rows.Reference
 			return nil, err
 		}
 		if found && string(key) != string(c.Key) {
-			return &obstacle{place(x.ID, entry), fmt.Sprintf("duplicate key value violates unique constraint %q", x.Name)}, nil
+			return &violation{dependencyKey(x.ID, entry), fmt.Sprintf("duplicate key value violates unique constraint %q", x.Name)}, nil
 		}
 	}
 	for fk, to := range rows.References(a.o.Catalog.Current(), rel, c.Row) {
-		there := to.Parent != nil
-		if there {
+		exists := to.Parent != nil
+		if exists {
 			var err error
-			there, err = a.isThere(to, c)
-			if err == nil && !there && coming != nil {
-				there, err = coming(to)
+			exists, err = a.parentExists(to, c)
+			if err == nil && !exists && isBeingAdded != nil {
+				exists, err = isBeingAdded(to)
 			}
 			if err != nil {
 				return nil, err
 			}
 		}
-		if !there {
-			return &obstacle{placeOf(fk, to), fmt.Sprintf("violates foreign key constraint %q", fk.Name)}, nil
+		if !exists {
+			return &violation{dependencyKeyOf(fk, to), fmt.Sprintf("violates foreign key constraint %q", fk.Name)}, nil
 		}
 	}
 	return nil, nil
 }
 
-// placeOf returns the map key (see place) of the row or unique entry that a foreign key references.
-func placeOf(fk *catalog.ForeignKey, to rows.Reference) string {
+// dependencyKeyOf returns the map key (see place) of the row or unique entry that a foreign key references.
+func dependencyKeyOf(fk *catalog.ForeignKey, to rows.Reference) string {
 	if to.Index != 0 {
-		return place(to.Index, to.Key)
+		return dependencyKey(to.Index, to.Key)
 	}
-	return place(fk.Table, to.Key)
+	return dependencyKey(fk.Table, to.Key)
 }
 
-// isThere reports whether the row that a change refers to exists once that change is applied.
-func (a *Applier) isThere(to rows.Reference, c *ingest.RecordChange) (bool, error) {
+// parentExists reports whether the row that a change refers to exists once that change is applied.
+func (a *Applier) parentExists(to rows.Reference, c *ingest.RecordChange) (bool, error) {
 	own := to.Parent.ID == c.Relation.ID
 	if to.Index == 0 && own && string(to.Key) == string(c.Key) {
 		return true, nil
@@ -225,7 +225,7 @@ func (a *Applier) isThere(to rows.Reference, c *ingest.RecordChange) (bool, erro
 	case !own:
 		return found, err
 	case c.Relation.Mapping < catalog.ReferenceSemantics:
-		return isThereAsReleased(to, c, found), err
+		return parentExistsLegacy(to, c, found), err
 	}
 	return hasEntry(to, c.Row) || found && string(holder) != string(c.Key), err
 }
@@ -251,33 +251,33 @@ func (a *Applier) isReferenced(child *catalog.Relation, fk *catalog.ForeignKey, 
 
 // countNewReferences returns the net number of rows that the batch has made reference a key through a foreign key.
 func (a *Applier) countNewReferences(fk delta.RelationID, key []byte) (int64, error) {
-	if a.referring == nil {
+	if a.referenceCounts == nil {
 		return 0, nil
 	}
-	n, err := a.referring.Get(uint32(fk), key)
+	n, err := a.referenceCounts.Get(uint32(fk), key)
 	return int64(n), err
 }
 
-// refer counts an entry of a foreign key's index that the batch has added (change is 1) or removed (change is -1). The entry ends with key,
+// countReference counts an entry of a foreign key's index that the batch has added (change is 1) or removed (change is -1). The entry ends with key,
 // the key of the referencing row.
-func (a *Applier) refer(x *catalog.Index, entry, key []byte, change int64) error {
+func (a *Applier) countReference(x *catalog.Index, entry, key []byte, change int64) error {
 	if !x.Foreign || a.size.isLargeAppend() && a.fromSQL { // a large SQL transaction has many entries, and needs no checks
 		return nil
 	}
 	to := entry[:len(entry)-len(key)]
 	if change < 0 {
-		a.free(x.ID, to)
+		a.unblock(x.ID, to)
 	}
 	n, err := a.countNewReferences(x.ID, to)
 	if err != nil {
 		return err
 	}
-	if a.referring == nil {
-		a.referring = a.o.PatientSpill().NewIndex(limit.Bytes(a.o.TickBytes() / waitShare))
+	if a.referenceCounts == nil {
+		a.referenceCounts = a.o.PatientSpill().NewIndex(limit.Bytes(a.o.TickBytes() / waitShare))
 	}
-	a.referring.Set(uint32(x.ID), to, uint64(n+change))
+	a.referenceCounts.Set(uint32(x.ID), to, uint64(n+change))
 	if !a.size.isUnbounded && !a.size.isLarge { // The size of the tick bounds the counts.
 		return nil
 	}
-	return a.referring.MakeRoom()
+	return a.referenceCounts.MakeRoom()
 }

@@ -28,7 +28,7 @@ func TestTicksOfDefinitions(t *testing.T) {
 		{[]log.Position{at(3)}, []int{2, 1, 2, 1, 1}},
 		{[]log.Position{at(1), at(4), at(6)}, []int{1, 1, 1, 1, 1, 1, 1}},
 	} {
-		a := &Applier{o: &tick.Options{LargeTick: 1000, Catalog: catalog.New()}, cuts: slices.Clone(c.cuts), timeTopic: log.TopicID{2}}
+		a := &Applier{o: &tick.Options{LargeTick: 1000, Catalog: catalog.New()}, tickEnds: slices.Clone(c.cuts), timeTopic: log.TopicID{2}}
 		var ticks []int
 		for left := entries; len(left) > 0; {
 			n := a.Cut(left, 1<<40)

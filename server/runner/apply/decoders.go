@@ -15,10 +15,10 @@ import (
 // The rows of a stream's produced batch depend only on its records, its place in the log and the stream's definition. The batches of a tick
 // are therefore decoded in parallel before the tick is applied, and the applier takes the results in the log's order.
 const (
-	// leastPooledBatch is the number of records from which a batch is worth an Arrow record of its own.
-	leastPooledBatch = 32
-	// leastPooledTick is the number of records in such batches from which workers are started.
-	leastPooledTick = 2048
+	// minPooledBatch is the number of records from which a batch is worth an Arrow record of its own.
+	minPooledBatch = 32
+	// minPooledTick is the number of records in such batches from which workers are started.
+	minPooledTick = 2048
 )
 
 // decodedBatch is a batch of a stream, and the result of decoding it.
@@ -41,7 +41,7 @@ type batchID struct {
 type decoders struct {
 	// byWorker has each worker's decoders. They are valid for the catalog snapshot in the field of.
 	byWorker []map[delta.RelationID]*streamDecoder
-	of       *catalog.Snapshot
+	snap     *catalog.Snapshot
 	decoded  map[batchID]*decodedBatch
 }
 
@@ -52,8 +52,8 @@ type streamDecoder struct {
 
 // decodeAhead decodes the large produced batches of streams among the appends of a tick.
 func (d *decoders) decodeAhead(o *tick.Options, snap *catalog.Snapshot, entries []log.Entry) {
-	if d.of != snap {
-		*d = decoders{of: snap, decoded: map[batchID]*decodedBatch{}}
+	if d.snap != snap {
+		*d = decoders{snap: snap, decoded: map[batchID]*decodedBatch{}}
 	}
 	clear(d.decoded)
 	var batches []*decodedBatch
@@ -64,7 +64,7 @@ func (d *decoders) decodeAhead(o *tick.Options, snap *catalog.Snapshot, entries 
 			continue
 		}
 		for _, b := range e.Effective() {
-			if rel, ok := d.of.ByTopic(b.Partition.Topic); ok && rel.Kind == catalog.Stream && rel.Events == nil && b.Records >= leastPooledBatch {
+			if rel, ok := d.snap.ByTopic(b.Partition.Topic); ok && rel.Kind == catalog.Stream && rel.Events == nil && b.Records >= minPooledBatch {
 				one := &decodedBatch{rel: rel, batch: b.Batch, place: ingest.Place{Topic: rel.Topic, Partition: b.Partition.Index, Position: e.Position}}
 				d.decoded[batchID{b.Partition, b.BaseOffset}] = one
 				batches = append(batches, one)
@@ -73,7 +73,7 @@ func (d *decoders) decodeAhead(o *tick.Options, snap *catalog.Snapshot, entries 
 		}
 	}
 	n := workers.Count(len(batches))
-	if n < 2 || records < leastPooledTick {
+	if n < 2 || records < minPooledTick {
 		return
 	}
 	for len(d.byWorker) < n {
@@ -104,11 +104,11 @@ func (a *Applier) decodeStream(rel *catalog.Relation, b log.PartitionBatch) (fau
 	ahead := a.decoders.decoded[id]
 	delete(a.decoders.decoded, id)
 	if ahead != nil && ahead.rows != nil {
-		a.changes(rel).AddPiece(ahead.rows)
+		a.changesOf(rel).AddPiece(ahead.rows)
 		return ahead.faults, ahead.retried, nil
 	}
-	reader := a.reader(rel)
-	faults, err = reader.DecodeColumns(a.changes(rel).Rows, b.Batch, a.place(b))
+	reader := a.readerOf(rel)
+	faults, err = reader.DecodeColumns(a.changesOf(rel).Rows, b.Batch, a.placeOfBatch(b))
 	if c, ok := reader.(*ingest.Codec); ok {
 		retried = c.Retried()
 	}
@@ -123,7 +123,7 @@ const decodedShare = 8
 func (a *Applier) limitDecoders(entries []log.Entry) {
 	if a.decodedBytes > int64(a.o.Memory.Limit()/decodedShare) {
 		clear(a.codecs)
-		clear(a.committed)
+		clear(a.sqlReaders)
 		a.decoders, a.decodedBytes = decoders{}, 0
 	}
 	for i := range entries {

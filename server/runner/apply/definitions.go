@@ -20,15 +20,15 @@ func decodeDefinitions(e *log.Entry) (records []*catalog.Record, err error) {
 	return records, nil
 }
 
-// define applies the catalog records of an append.
-func (a *Applier) define(t *tick.Tick, e *log.Entry) error {
+// applyDefinitions applies the catalog records of an append.
+func (a *Applier) applyDefinitions(t *tick.Tick, e *log.Entry) error {
 	records, err := decodeDefinitions(e)
 	if len(records) == 0 {
 		return err
 	}
 	for _, r := range records {
 		if r.Topic != nil && r.Relation == nil { // the topic may be for a table that is defined later
-			a.loading[r.Topic.ID] = !r.Topic.Dropped
+			a.loadingTopics[r.Topic.ID] = !r.Topic.Dropped
 		}
 	}
 	changes, err := a.o.Catalog.ApplyAll(e.Position, records...)
@@ -52,7 +52,7 @@ func (a *Applier) redefine(before, after *catalog.Relation) error {
 	}
 	if after == nil {
 		delete(a.codecs, before.ID)
-		delete(a.committed, before.ID)
+		delete(a.sqlReaders, before.ID)
 	}
 	if a.batch == nil || before == nil {
 		return nil
@@ -69,7 +69,7 @@ func (a *Applier) redefine(before, after *catalog.Relation) error {
 		}
 	}
 	if after == nil && before.Kind == catalog.Table {
-		delete(a.open, before.ID)
+		delete(a.streamChanges, before.ID)
 		return a.batch.Drop(before.ID)
 	}
 	return nil

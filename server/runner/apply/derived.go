@@ -79,7 +79,7 @@ func (a *Applier) derive(ctx context.Context, d derivations, pos log.Position) (
 		if a.batch == nil || !a.owns(x.rel.ID) {
 			continue
 		}
-		if err := a.fill(x); err != nil {
+		if err := a.fillIndex(x); err != nil {
 			return false, err
 		}
 	}
@@ -101,7 +101,7 @@ func (a *Applier) derive(ctx context.Context, d derivations, pos log.Position) (
 			continue
 		}
 		hasRead = true
-		if err := a.history(ctx, rel, pos); err != nil {
+		if err := a.applyHistory(ctx, rel, pos); err != nil {
 			return false, fmt.Errorf("reading the past of %q: %w", rel.Name, err)
 		}
 	}
@@ -137,8 +137,8 @@ func hasIndexEntries(rel *catalog.Relation, x *catalog.Index) bool {
 
 // appendDeclared appends a relation that the append e creates, if its topic has earlier records. It counts them in the tick.
 func (a *Applier) appendDeclared(list []*catalog.Relation, t *tick.Tick, created *catalog.Relation, e *log.Entry) ([]*catalog.Relation, error) {
-	if topic := created.Topic.String(); a.loading[topic] { // All records of the topic take effect with this same append.
-		delete(a.loading, topic)
+	if topic := created.Topic.String(); a.loadingTopics[topic] { // All records of the topic take effect with this same append.
+		delete(a.loadingTopics, topic)
 		return list, nil
 	}
 	rel, ok := a.o.Catalog.Current().ByID(created.ID) // This is the definition at the end of the append.
@@ -149,7 +149,7 @@ func (a *Applier) appendDeclared(list []*catalog.Relation, t *tick.Tick, created
 	if a.batch == nil && rel.Kind == catalog.Table { // The heap may have rows of records that the log has lost since.
 		a.touch(rel)
 	}
-	ranges, err := a.findPast(rel, e.Position)
+	ranges, err := a.findHistoryRanges(rel, e.Position)
 	if errors.Is(err, log.ErrUnknownPartition) { // The topic has been dropped, and the drop follows in the log.
 		return list, nil
 	}

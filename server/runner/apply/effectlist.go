@@ -34,8 +34,8 @@ type effectList struct {
 	// records has the encoded effects, which name their relations by an index in relations.
 	records   spill.Log
 	relations []*catalog.Relation
-	// places maps a row or a unique value (see place) to a number. The constants below name its key spaces, and say what the number means.
-	places *spill.Index
+	// index maps a row or a unique value (see place) to a number. The constants below name its key spaces, and say what the number means.
+	index *spill.Index
 	// count is the number of effects, and written is the number of those after the first that have a Row.
 	count, written int
 	// memory is what each of records and places may hold in memory.
@@ -59,17 +59,17 @@ func newEffectList(o *tick.Options, first effect) *effectList {
 }
 
 func (l *effectList) close() {
-	if l.places != nil {
+	if l.index != nil {
 		l.records.Close()
-		l.places.Close()
+		l.index.Close()
 	}
 }
 
 // add appends an effect. It ignores Encoded.
 func (l *effectList) add(f effect) error {
-	if l.places == nil {
+	if l.index == nil {
 		space := l.o.PatientSpill()
-		l.records, l.places = space.NewLog("effects"), space.NewIndex(limit.Bytes(l.memory))
+		l.records, l.index = space.NewLog("effects"), space.NewIndex(limit.Bytes(l.memory))
 		if err := l.store(l.first); err != nil {
 			return err
 		}
@@ -189,13 +189,13 @@ func (l *effectList) last(rel delta.RelationID, key []byte) (*effect, error) {
 }
 
 func (l *effectList) get(group uint32, id delta.RelationID, key []byte) (uint64, error) {
-	return l.places.Get(group, []byte(place(id, key)))
+	return l.index.Get(group, []byte(dependencyKey(id, key)))
 }
 
 // set stores n for a row or a unique value in one key space of places, and moves to disk what has outgrown its memory. A short list never
 // touches the disk, which may be full.
 func (l *effectList) set(group uint32, id delta.RelationID, key []byte, n uint64) error {
-	l.places.Set(group, []byte(place(id, key)), n)
+	l.index.Set(group, []byte(dependencyKey(id, key)), n)
 	if l.records.End() <= l.memory {
 		return nil
 	}
@@ -204,5 +204,5 @@ func (l *effectList) set(group uint32, id delta.RelationID, key []byte, n uint64
 			return err
 		}
 	}
-	return l.places.MakeRoom()
+	return l.index.MakeRoom()
 }

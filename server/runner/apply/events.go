@@ -11,9 +11,9 @@ import (
 // A keyed stream numbers the events of each key, and an event's number is its revision. Its events go to the column store like those of any
 // stream. This file also stores them in the heap of tables, by key and revision, so that transactions and index scans can read them.
 
-// events applies a batch of a keyed stream: to the tick as the rows of a stream, and to the heap as those of a table.
-func (a *Applier) events(rel *catalog.Relation, b log.PartitionBatch) error {
-	d, err := a.reader(rel).Decode(b.Batch, a.place(b))
+// applyKeyedStreamBatch applies a batch of a keyed stream: to the tick as the rows of a stream, and to the heap as those of a table.
+func (a *Applier) applyKeyedStreamBatch(rel *catalog.Relation, b log.PartitionBatch) error {
+	d, err := a.readerOf(rel).Decode(b.Batch, a.placeOfBatch(b))
 	if err != nil {
 		return err
 	}
@@ -22,7 +22,7 @@ func (a *Applier) events(rel *catalog.Relation, b log.PartitionBatch) error {
 		c := &d.Changes[i]
 		c.Relation = rel.AsTable()
 		if c.Row != nil {
-			a.changes(rel).Add(c.Row, 1)
+			a.changesOf(rel).Add(c.Row, 1)
 		}
 		if a.batch != nil && isOwned {
 			if err := a.storeEvent(c); err != nil {
@@ -31,12 +31,12 @@ func (a *Applier) events(rel *catalog.Relation, b log.PartitionBatch) error {
 		}
 	}
 	if a.watermarked[rel.ID] && !a.fromSQL {
-		a.notePart(rel.ID, b.Partition.Index)
+		a.noteArrival(rel.ID, b.Partition.Index)
 	}
 	if !isOwned {
 		return nil
 	}
-	if err := a.unreject(rel, d.Retried); err != nil {
+	if err := a.removeRetried(rel, d.Retried); err != nil {
 		return err
 	}
 	return a.reject(a.o.Catalog.Current(), rel, b.Partition.Index, d.Faults)

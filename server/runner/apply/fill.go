@@ -15,25 +15,25 @@ import (
 // This file builds a new index from its table's stored rows, when the applier reaches the definition and no session has built the entries
 // ahead of it (staged.go). The index is filled before the row changes of the same append are applied.
 
-// filling is the progress of building a new index.
-type filling struct {
+// indexProgress is the progress of building a new index.
+type indexProgress struct {
 	relation, index delta.RelationID
 	rows            int64 // the number of the table's rows
 	done            atomic.Int64
 }
 
-// fill gives a new index its entries.
-func (a *Applier) fill(added newIndex) error {
+// fillIndex gives a new index its entries.
+func (a *Applier) fillIndex(added newIndex) error {
 	rel, x := added.rel, added.index
-	p := &filling{relation: rel.ID, index: x.ID, rows: a.o.Tables.Stats(rel.ID).Rows}
+	p := &indexProgress{relation: rel.ID, index: x.ID, rows: a.o.Tables.Stats(rel.ID).Rows}
 	if x.Unique && p.rows > 0 {
 		a.newUnique = append(a.newUnique, newUnique{rel: rel, index: x})
 	}
 	if added.isStaged {
 		return nil
 	}
-	a.filling.CompareAndSwap(nil, p)
-	defer a.filling.CompareAndSwap(p, nil)
+	a.indexInProgress.CompareAndSwap(nil, p)
+	defer a.indexInProgress.CompareAndSwap(p, nil)
 	return a.batch.Fill(x.ID, rel.ID, func(key, encoded []byte) ([][]byte, error) {
 		p.done.Add(1)
 		r, err := rows.Decode(rel, encoded)
@@ -123,7 +123,7 @@ func (a *Applier) restoreEntry(u newUnique, key, encoded []byte) error {
 // Filling reports which index is being built, the number of its table's rows, and how many of them are done. ok is false if no index is
 // being built.
 func (a *Applier) Filling() (relation, index delta.RelationID, rows, done int64, ok bool) {
-	f := cmp.Or(a.filling.Load(), a.staged.findFilling())
+	f := cmp.Or(a.indexInProgress.Load(), a.staged.findFilling())
 	if f == nil {
 		return 0, 0, 0, 0, false
 	}

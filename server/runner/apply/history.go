@@ -18,8 +18,8 @@ type offsetRange struct{ start, end int64 }
 
 func (r offsetRange) has(offset int64) bool { return r.start <= offset && offset < r.end }
 
-// findPast returns, for each partition, the records that a topic had when the append at pos declared a relation over it.
-func (a *Applier) findPast(rel *catalog.Relation, pos log.Position) ([]offsetRange, error) {
+// findHistoryRanges returns, for each partition, the records that a topic had when the append at pos declared a relation over it.
+func (a *Applier) findHistoryRanges(rel *catalog.Relation, pos log.Position) ([]offsetRange, error) {
 	topic, _ := a.o.Log.TopicByID(rel.Topic)
 	ranges := make([]offsetRange, topic.Partitions)
 	for i := range ranges {
@@ -39,28 +39,28 @@ func (a *Applier) findPast(rel *catalog.Relation, pos log.Position) ([]offsetRan
 	return ranges, nil
 }
 
-// history applies the records that a topic already had when the append at pos declared a relation over it. The relation gets the same rows
+// applyHistory applies the records that a topic already had when the append at pos declared a relation over it. The relation gets the same rows
 // as if it had existed since the oldest remaining record.
-func (a *Applier) history(ctx context.Context, rel *catalog.Relation, pos log.Position) error {
+func (a *Applier) applyHistory(ctx context.Context, rel *catalog.Relation, pos log.Position) error {
 	if a.batch == nil && rel.Kind == catalog.Table { // A replay takes the rows from the heap.
 		return nil
 	}
-	err := a.past(ctx, rel, pos)
+	err := a.mergeHistory(ctx, rel, pos)
 	if errors.Is(err, log.ErrUnknownPartition) {
 		return nil // the topic has been dropped, and the drop follows in the log
 	}
 	return err
 }
 
-// past does the work of history. It merges the partitions in the order of their appends.
-func (a *Applier) past(ctx context.Context, rel *catalog.Relation, pos log.Position) error {
-	ranges, err := a.findPast(rel, pos)
+// mergeHistory does the work of history. It merges the partitions in the order of their appends.
+func (a *Applier) mergeHistory(ctx context.Context, rel *catalog.Relation, pos log.Position) error {
+	ranges, err := a.findHistoryRanges(rel, pos)
 	if err != nil {
 		return err
 	}
-	var parts []*pastRecords
+	var parts []*historyReader
 	for i, r := range ranges {
-		p := &pastRecords{log: a.o.Log, partition: log.Partition{Topic: rel.Topic, Index: int32(i)}, until: pos, start: r.start}
+		p := &historyReader{log: a.o.Log, partition: log.Partition{Topic: rel.Topic, Index: int32(i)}, until: pos, start: r.start}
 		p.reader = record.NewReader(p.log, p.partition, r.start, r.end).GivenUp()
 		p.reader.LimitReads(a.o.PieceBytes() / len(ranges))
 		if err := p.advance(ctx); err != nil {
@@ -75,29 +75,29 @@ func (a *Applier) past(ctx context.Context, rel *catalog.Relation, pos log.Posit
 			return err
 		}
 		// The log's order decides between partitions.
-		var first *pastRecords
+		var first *historyReader
 		for _, p := range parts {
 			if p.current != nil && (first == nil || p.at.Less(first.at)) {
 				first = p
 			}
 		}
 		if first == nil {
-			return a.settle()
+			return a.resolveBlocked()
 		}
 		if a.at != first.at {
-			if err := a.settle(); err != nil {
+			if err := a.resolveBlocked(); err != nil {
 				return err
 			}
 		}
-		b, err := first.without(ctx, erased)
+		b, err := first.currentWithout(ctx, erased)
 		if err != nil {
 			return err
 		}
 		a.at = first.at
 		if rel.Kind == catalog.Table {
-			err = a.table(rel, b, nil)
+			err = a.applyTableBatch(rel, b, nil)
 		} else {
-			err = a.stream(snap, rel, b)
+			err = a.applyStreamBatch(snap, rel, b)
 		}
 		if err == nil {
 			err = first.advance(ctx)
@@ -108,8 +108,8 @@ func (a *Applier) past(ctx context.Context, rel *catalog.Relation, pos log.Posit
 	}
 }
 
-// pastRecords reads the batches of one partition that were appended before a Position, one by one.
-type pastRecords struct {
+// historyReader reads the batches of one partition that were appended before a Position, one by one.
+type historyReader struct {
 	log       log.Log
 	partition log.Partition
 	until     log.Position
@@ -122,9 +122,9 @@ type pastRecords struct {
 	effect  log.Effect // describes the last batch that may have had erased records
 }
 
-// without returns the current batch without its erased records, as the log will have it once it has removed their bytes. The log may still
+// currentWithout returns the current batch without its erased records, as the log will have it once it has removed their bytes. The log may still
 // have them, because each member removes them at its own time, and a backup has the records from before the erasure.
-func (p *pastRecords) without(ctx context.Context, erased *ingest.ErasedRecords) (log.PartitionBatch, error) {
+func (p *historyReader) currentWithout(ctx context.Context, erased *ingest.ErasedRecords) (log.PartitionBatch, error) {
 	left := *p.current
 	if erased.Last.IsZero() || erased.Last.Less(p.at) {
 		return left, nil
@@ -148,7 +148,7 @@ func (p *pastRecords) without(ctx context.Context, erased *ingest.ErasedRecords)
 	return left, err
 }
 
-func (p *pastRecords) advance(ctx context.Context) error {
+func (p *historyReader) advance(ctx context.Context) error {
 	p.current = nil
 	for {
 		if p.committed != nil {

@@ -85,9 +85,9 @@ func (a *Applier) beginMeasuring(entries []log.Entry) {
 	a.streams = streamParts{}
 }
 
-// mostEditBytes is the size up to which a tick holds its edits. A slow tick holds little more than one piece of a scan
+// maxEditBytes is the size up to which a tick holds its edits. A slow tick holds little more than one piece of a scan
 // (tick.MaxPieceBytes), because copying a huge column cannot be preempted, and so makes all goroutines wait for the garbage collector.
-func (a *Applier) mostEditBytes() int64 {
+func (a *Applier) maxEditBytes() int64 {
 	most := max(a.o.TickBytes(), tick.Overhead)
 	if a.size.isSlow {
 		return min(most, 2*tick.MaxPieceBytes)
@@ -107,7 +107,7 @@ func (a *Applier) keepEdits(rel *catalog.Relation, edits []heap.Edit) {
 		a.edits[rel.ID] = edits
 	}
 	a.size.editBytes += tick.EditBytes(edits...) + int64(len(edits)*tick.PaddingBytes(rel))
-	if a.size.editBytes > a.mostEditBytes() {
+	if a.size.editBytes > a.maxEditBytes() {
 		a.dropEdits()
 	}
 }

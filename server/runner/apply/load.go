@@ -12,24 +12,24 @@ import (
 
 // SQL has its rows in typed form when it commits, and attaches them to its append (log.Entry.Attachment), which saves the applier from
 // decoding the records again. This file applies the three forms of attachment: a large transaction's write buffer (load), a list of row
-// changes (attachedRows), and a stream's columns from COPY (attachedColumns). Attachments exist only in memory, so a replay and a follower
+// changes (applyAttachedRows), and a stream's columns from COPY (applyAttachedColumns). Attachments exist only in memory, so a replay and a follower
 // decode the records instead. An Applier skips the relations that it does not own, which are those that another Applier writes
 // (background.go).
 
-// attachedTables applies the changes of tables from the typed rows that SQL has attached to an append, and reports whether it could. It
+// applyAttachedTables applies the changes of tables from the typed rows that SQL has attached to an append, and reports whether it could. It
 // leaves out the rows of streams, because the attachment lacks their partitions and offsets. attached may be nil.
-func (a *Applier) attachedTables(e *log.Entry, attached *ingest.Decoded) (done bool, err error) {
+func (a *Applier) applyAttachedTables(e *log.Entry, attached *ingest.Decoded) (done bool, err error) {
 	if tx, ok := e.Attachment.(*txn.Committed); ok && a.batch != nil && !slices.Contains(tx.Relations(), ingest.Rejections.ID) {
-		return true, a.load(tx)
+		return true, a.loadWriteBuffer(tx)
 	}
 	if attached != nil && attached.Placed {
-		return true, a.attachedRows(attached.Changes)
+		return true, a.applyAttachedRows(attached.Changes)
 	}
 	return false, nil
 }
 
-// load applies the table changes of a large SQL transaction from the transaction's write buffer. A replay decodes its records instead.
-func (a *Applier) load(tx *txn.Committed) (err error) {
+// loadWriteBuffer applies the table changes of a large SQL transaction from the transaction's write buffer. A replay decodes its records instead.
+func (a *Applier) loadWriteBuffer(tx *txn.Committed) (err error) {
 	if err := a.writeRuns(); err != nil {
 		return err
 	}
@@ -67,8 +67,8 @@ func (a *Applier) loadSorted(tx *txn.Committed, rel *catalog.Relation) error {
 	})
 }
 
-// attachedRows applies the changes that SQL attached to its append, table by table as they come.
-func (a *Applier) attachedRows(cs []ingest.RecordChange) error {
+// applyAttachedRows applies the changes that SQL attached to its append, table by table as they come.
+func (a *Applier) applyAttachedRows(cs []ingest.RecordChange) error {
 	for len(cs) > 0 {
 		n := 1
 		for n < len(cs) && cs[n].Relation == cs[0].Relation {
@@ -84,7 +84,7 @@ func (a *Applier) attachedRows(cs []ingest.RecordChange) error {
 				cs[i].Relation = now
 			}
 		}
-		if err := a.rows(cs[:n], log.PartitionBatch{}); err != nil {
+		if err := a.applyRowChanges(cs[:n], log.PartitionBatch{}); err != nil {
 			return err
 		}
 		cs = cs[n:]
@@ -92,18 +92,18 @@ func (a *Applier) attachedRows(cs []ingest.RecordChange) error {
 	return nil
 }
 
-// attachedColumns applies the rows of a stream that COPY has attached as columns. It leaves them to be decoded if they are spread over
+// applyAttachedColumns applies the rows of a stream that COPY has attached as columns. It leaves them to be decoded if they are spread over
 // partitions, or if a comment, a privilege or an enum has changed meanwhile. d may be nil.
-func (a *Applier) attachedColumns(e *log.Entry, d *ingest.Decoded) (done bool, err error) {
+func (a *Applier) applyAttachedColumns(e *log.Entry, d *ingest.Decoded) (done bool, err error) {
 	if d == nil || len(d.Columns) == 0 || len(e.Batches) != 1 || a.background == nil {
 		return false, nil
 	}
 	if now, _ := a.o.Catalog.Current().ByID(d.Stream.ID); now != d.Stream {
 		return false, nil
 	}
-	blocks, err := ingest.WithPlaces(d.Stream, d.Columns, e.Batches[0].Batch, a.place(e.Batches[0]))
+	blocks, err := ingest.WithPlaces(d.Stream, d.Columns, e.Batches[0].Batch, a.placeOfBatch(e.Batches[0]))
 	for i := 0; i < len(blocks) && err == nil; i++ {
-		a.changes(d.Stream).AddPiece(blocks[i])
+		a.changesOf(d.Stream).AddPiece(blocks[i])
 	}
 	return true, err
 }

@@ -16,8 +16,8 @@ import (
 // because a tick holds them in memory. The node that writes the log repeats its order for the rest. Both numbers decide what a replay
 // stores, so they must never change.
 const (
-	mostExpired      = 20_000
-	mostExpiredBytes = 8 << 20
+	maxExpiredRecords = 20_000
+	maxExpiredBytes   = 8 << 20
 )
 
 // expireRejected removes the rejected records of streams that lie below the given offset in each partition (tick.Orders.Rejected).
@@ -38,7 +38,7 @@ func (a *Applier) expireRejected(streams map[delta.RelationID]map[int32]int64) e
 			}
 		}
 		for _, key := range found.Keys {
-			if err := a.row(&ingest.RecordChange{Relation: rejected, Key: key}); err != nil {
+			if err := a.writeRow(&ingest.RecordChange{Relation: rejected, Key: key}); err != nil {
 				return err
 			}
 		}
@@ -53,7 +53,9 @@ type Expiring struct {
 }
 
 // IsFull reports whether the expiration removes no further record.
-func (x *Expiring) IsFull() bool { return len(x.Keys) >= mostExpired || x.bytes >= mostExpiredBytes }
+func (x *Expiring) IsFull() bool {
+	return len(x.Keys) >= maxExpiredRecords || x.bytes >= maxExpiredBytes
+}
 
 // Add adds the records of a partition below an offset.
 func (x *Expiring) Add(from heap.Reader, rejected *catalog.Relation, partition int32, end int64) error {

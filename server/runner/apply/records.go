@@ -18,14 +18,14 @@ import (
 // stored in the relation's table of rejected records. When a.batch is nil, the tick is a replay of appends that the heap already has, so
 // the changed tables are only noted (touch).
 
-// prepare begins a tick by applying the catalog records of its first append, which may create what its other batches fill, and
+// beginTick begins a tick by applying the catalog records of its first append, which may create what its other batches fill, and
 // decides which relations are left to the background. An append that has catalog records is alone in its tick.
-func (a *Applier) prepare(ctx context.Context, t *tick.Tick, entries []log.Entry) error {
+func (a *Applier) beginTick(ctx context.Context, t *tick.Tick, entries []log.Entry) error {
 	e := &entries[0]
 	if err := a.splitHeap(e.Position); err != nil {
 		return err
 	}
-	if err := a.define(t, e); err != nil {
+	if err := a.applyDefinitions(t, e); err != nil {
 		return err
 	}
 	derived, err := a.findDerivations(t, e)
@@ -48,13 +48,13 @@ func (a *Applier) prepare(ctx context.Context, t *tick.Tick, entries []log.Entry
 	return err
 }
 
-// entry applies e, one of the appends of a tick.
-func (a *Applier) entry(ctx context.Context, t *tick.Tick, entries []log.Entry, e *log.Entry) (err error) {
+// applyAppend applies e, one of the appends of a tick.
+func (a *Applier) applyAppend(ctx context.Context, t *tick.Tick, entries []log.Entry, e *log.Entry) (err error) {
 	for _, b := range e.Batches {
 		t.Records += int64(b.Records)
 	}
 	if e == &entries[0] {
-		err = a.prepare(ctx, t, entries)
+		err = a.beginTick(ctx, t, entries)
 	} else {
 		err = a.splitHeap(e.Position)
 	}
@@ -67,7 +67,7 @@ func (a *Applier) entry(ctx context.Context, t *tick.Tick, entries []log.Entry, 
 	if err := a.applyRecords(ctx, e); err != nil {
 		return err
 	}
-	return a.leaveStreams(t, e)
+	return a.deferStreams(t, e)
 }
 
 // applyRecords applies the records of an append to the relations that the Applier owns.
@@ -80,15 +80,15 @@ func (a *Applier) applyRecords(ctx context.Context, e *log.Entry) error {
 	if attached != nil && attached.Incomplete {
 		attached = nil
 	}
-	if done, err := a.attachedColumns(e, attached); done || err != nil {
+	if done, err := a.applyAttachedColumns(e, attached); done || err != nil {
 		return err
 	}
-	tablesDone, err := a.attachedTables(e, attached)
+	tablesDone, err := a.applyAttachedTables(e, attached)
 	if err != nil {
 		return err
 	}
 	snap := a.o.Catalog.Current()
-	related := func(topic log.TopicID) bool {
+	mustDecode := func(topic log.TopicID) bool {
 		rel, ok := snap.ByTopic(topic)
 		if ok && rel.Kind == catalog.Stream {
 			return a.beginStream(rel, e)
@@ -97,23 +97,23 @@ func (a *Applier) applyRecords(ctx context.Context, e *log.Entry) error {
 		isSkippedInReplay := a.skipsTables() && a.batch == nil
 		return isOwnTable && !tablesDone && !isSkippedInReplay
 	}
-	if a.inHeap(snap, e) {
+	if a.skipReplayedTransaction(snap, e) {
 		return nil
 	}
-	err = a.readEffects(ctx, e, related, func(b log.PartitionBatch) error {
+	err = a.readEffects(ctx, e, mustDecode, func(b log.PartitionBatch) error {
 		rel, _ := snap.ByTopic(b.Partition.Topic)
 		switch rel.Kind {
 		case catalog.Table:
-			return a.table(rel, b, attached)
+			return a.applyTableBatch(rel, b, attached)
 		case catalog.Stream:
-			return a.stream(snap, rel, b)
+			return a.applyStreamBatch(snap, rel, b)
 		}
 		return nil
 	})
 	if err != nil || tablesDone {
 		return err
 	}
-	return a.settle()
+	return a.resolveBlocked()
 }
 
 // readEffects visits the batches of wanted topics that take effect with an append, which include those of the transactions that it commits.
@@ -140,14 +140,14 @@ func (a *Applier) beginStream(rel *catalog.Relation, e *log.Entry) (decodes bool
 	}
 	a.streams.areDropped = true
 	if mayReject { // The tick may have become large only after chooseBehind.
-		a.leaveRejected(rel)
+		a.deferRejected(rel)
 	}
 	return rel.Events != nil && a.owns(rel.ID)
 }
 
-// inHeap handles a large SQL transaction in a replay, when the heap has its rows already. It only notes the changed tables, which saves
+// skipReplayedTransaction handles a large SQL transaction in a replay, when the heap has its rows already. It only notes the changed tables, which saves
 // reading the many records. It reports whether the transaction has changed nothing but tables.
-func (a *Applier) inHeap(snap *catalog.Snapshot, e *log.Entry) bool {
+func (a *Applier) skipReplayedTransaction(snap *catalog.Snapshot, e *log.Entry) bool {
 	if a.batch != nil || !a.fromSQL || len(e.Commits) == 0 {
 		return false
 	}
@@ -162,34 +162,34 @@ func (a *Applier) inHeap(snap *catalog.Snapshot, e *log.Entry) bool {
 	return all
 }
 
-// stream applies a batch of a stream's topic.
-func (a *Applier) stream(snap *catalog.Snapshot, rel *catalog.Relation, b log.PartitionBatch) error {
+// applyStreamBatch applies a batch of a stream's topic.
+func (a *Applier) applyStreamBatch(snap *catalog.Snapshot, rel *catalog.Relation, b log.PartitionBatch) error {
 	if err := a.limitStreams(); err != nil {
 		return err
 	}
 	if rel.Events != nil {
-		return a.events(rel, b)
+		return a.applyKeyedStreamBatch(rel, b)
 	}
 	faults, retried, err := a.decodeStream(rel, b)
 	if a.watermarked[rel.ID] && !a.fromSQL {
-		a.notePart(rel.ID, b.Partition.Index)
+		a.noteArrival(rel.ID, b.Partition.Index)
 	}
 	if err != nil {
 		return err
 	}
 	if !a.owns(rel.ID) {
 		if len(faults)+len(retried) > 0 {
-			a.leaveRejected(rel)
+			a.deferRejected(rel)
 		}
 		return nil
 	}
-	if err := a.unreject(rel, retried); err != nil {
+	if err := a.removeRetried(rel, retried); err != nil {
 		return err
 	}
 	return a.reject(snap, rel, b.Partition.Index, faults)
 }
 
-func (a *Applier) place(b log.PartitionBatch) ingest.Place {
+func (a *Applier) placeOfBatch(b log.PartitionBatch) ingest.Place {
 	return ingest.Place{Topic: b.Partition.Topic, Partition: b.Partition.Index, Position: a.at}
 }
 
@@ -201,14 +201,14 @@ func (a *Applier) touch(rel *catalog.Relation) {
 	}
 }
 
-// table applies a batch of a table's topic. d is its decoded form, or nil.
-func (a *Applier) table(rel *catalog.Relation, b log.PartitionBatch, d *ingest.Decoded) (err error) {
+// applyTableBatch applies a batch of a table's topic. d is its decoded form, or nil.
+func (a *Applier) applyTableBatch(rel *catalog.Relation, b log.PartitionBatch, d *ingest.Decoded) (err error) {
 	if a.batch == nil {
 		a.touch(rel)
 		return nil
 	}
 	if d == nil {
-		if d, err = a.reader(rel).Decode(b.Batch, a.place(b)); err != nil {
+		if d, err = a.readerOf(rel).Decode(b.Batch, a.placeOfBatch(b)); err != nil {
 			return err
 		}
 	} else {
@@ -217,18 +217,18 @@ func (a *Applier) table(rel *catalog.Relation, b log.PartitionBatch, d *ingest.D
 		}
 	}
 	snap := a.o.Catalog.Current()
-	if err := a.unreject(rel, d.Retried); err != nil {
+	if err := a.removeRetried(rel, d.Retried); err != nil {
 		return err
 	}
 	if err := a.reject(snap, rel, b.Partition.Index, d.Faults); err != nil {
 		return err
 	}
-	return a.rows(d.Changes, b)
+	return a.applyRowChanges(d.Changes, b)
 }
 
-// rows applies row changes. b is the batch that they come from, which is needed to reject a record that violates a constraint. It is empty
+// applyRowChanges applies row changes. b is the batch that they come from, which is needed to reject a record that violates a constraint. It is empty
 // for the rows that SQL attached, which were validated before they were appended.
-func (a *Applier) rows(cs []ingest.RecordChange, b log.PartitionBatch) (err error) {
+func (a *Applier) applyRowChanges(cs []ingest.RecordChange, b log.PartitionBatch) (err error) {
 	produced := b.Batch != nil && !a.fromSQL
 	var passes []bool
 	if produced {
@@ -244,7 +244,7 @@ func (a *Applier) rows(cs []ingest.RecordChange, b log.PartitionBatch) (err erro
 			continue
 		}
 		isUnchecked := produced && (passes == nil || !passes[i])
-		o, err := a.change(c, isUnchecked)
+		o, err := a.applyChange(c, isUnchecked)
 		if err != nil {
 			return err
 		}
@@ -258,9 +258,9 @@ func (a *Applier) rows(cs []ingest.RecordChange, b log.PartitionBatch) (err erro
 	return nil
 }
 
-// change applies the change of a row. If isUnchecked is set and the change violates a constraint, it adds the change to the waitList
+// applyChange applies the change of a row. If isUnchecked is set and the change violates a constraint, it adds the change to the waitList
 // instead, and returns the violation.
-func (a *Applier) change(c *ingest.RecordChange, isUnchecked bool) (*obstacle, error) {
+func (a *Applier) applyChange(c *ingest.RecordChange, isUnchecked bool) (*violation, error) {
 	if a.waiting != nil {
 		if err := a.waiting.supersede(c); err != nil {
 			return nil, err
@@ -280,22 +280,22 @@ func (a *Applier) change(c *ingest.RecordChange, isUnchecked bool) (*obstacle, e
 	return o, nil
 }
 
-// index updates one index for a change. set writes a new entry.
-func (a *Applier) index(x *catalog.Index, c *ingest.RecordChange, before row.Row, set func(index delta.RelationID, entry, key []byte) error) error {
-	gone, come := rows.ChangedEntries(c.Relation, x, before, c.Row, c.Key)
-	for _, entry := range gone {
-		if err := a.unindex(x, entry, c.Key); err != nil {
+// updateIndex updates one index for a change. set writes a new entry.
+func (a *Applier) updateIndex(x *catalog.Index, c *ingest.RecordChange, before row.Row, set func(index delta.RelationID, entry, key []byte) error) error {
+	removed, added := rows.ChangedEntries(c.Relation, x, before, c.Row, c.Key)
+	for _, entry := range removed {
+		if err := a.removeIndexEntry(x, entry, c.Key); err != nil {
 			return err
 		}
-		if err := a.refer(x, entry, c.Key, -1); err != nil {
+		if err := a.countReference(x, entry, c.Key, -1); err != nil {
 			return err
 		}
 	}
-	for _, entry := range come {
+	for _, entry := range added {
 		if x.Unique {
-			a.free(x.ID, entry) // a waiting change may reference this value
+			a.unblock(x.ID, entry) // a waiting change may reference this value
 		}
-		if err := a.refer(x, entry, c.Key, 1); err != nil {
+		if err := a.countReference(x, entry, c.Key, 1); err != nil {
 			return err
 		}
 		if err := set(x.ID, entry, c.Key); err != nil {
@@ -305,9 +305,9 @@ func (a *Applier) index(x *catalog.Index, c *ingest.RecordChange, before row.Row
 	return nil
 }
 
-// unindex removes a row's index entry. In a unique index the entry may already belong to another row, whose change came earlier in the same
+// removeIndexEntry removes a row's index entry. In a unique index the entry may already belong to another row, whose change came earlier in the same
 // transaction. The entry then stays.
-func (a *Applier) unindex(x *catalog.Index, entry, key []byte) error {
+func (a *Applier) removeIndexEntry(x *catalog.Index, entry, key []byte) error {
 	if x.Unique {
 		if err := a.noteVacated(x.ID, key); err != nil {
 			return err
@@ -316,7 +316,7 @@ func (a *Applier) unindex(x *catalog.Index, entry, key []byte) error {
 		if err != nil || !found || string(has) != string(key) {
 			return err
 		}
-		a.free(x.ID, entry)
+		a.unblock(x.ID, entry)
 	}
 	return a.batch.DeleteIndex(x.ID, entry)
 }
@@ -338,7 +338,7 @@ func (a *Applier) reject(snap *catalog.Snapshot, rel *catalog.Relation, partitio
 		r := row.Row{row.NewText(f.Reason), ingest.Readable(f.Key), ingest.Readable(f.Value), row.NewInt(int64(partition)),
 			row.NewInt(f.Offset), row.NewTimestamp(f.Timestamp * 1000)}
 		c := ingest.RecordChange{Relation: rejected, Key: rows.Key(nil, rejected, r), Row: r, Encoded: row.EncodeRow(nil, r)}
-		if err := a.row(&c); err != nil {
+		if err := a.writeRow(&c); err != nil {
 			return err
 		}
 	}

@@ -32,7 +32,7 @@ func (a *Applier) limitStreams() error {
 		return nil
 	}
 	rows, bytes := 0, 0
-	for _, c := range a.grown {
+	for _, c := range a.streamsInAppend {
 		rows += c.Len()
 		bytes += c.Rows.Bytes()
 	}
@@ -51,7 +51,7 @@ func (a *Applier) limitStreams() error {
 
 // emitParts removes the rows that each stream has gathered, and yields them unless they are dropped.
 func (a *Applier) emitParts() error {
-	for _, c := range a.grown {
+	for _, c := range a.streamsInAppend {
 		if c.Len() == 0 {
 			continue
 		}
@@ -60,24 +60,24 @@ func (a *Applier) emitParts() error {
 			continue
 		}
 		if a.watermarked[c.Rel.ID] {
-			a.notePart(c.Rel.ID, ivm.Everywhere)
+			a.noteArrival(c.Rel.ID, ivm.Everywhere)
 		}
 		part, err := c.TakePart()
 		if err != nil {
 			return err
 		}
-		if err := a.streams.yield(c.Rel.ID, ivm.PartDeltas(part, a.parts)); err != nil {
+		if err := a.streams.yield(c.Rel.ID, ivm.PartDeltas(part, a.arrivals)); err != nil {
 			return err
 		}
 	}
-	a.parts = a.parts[:0]
-	clear(a.noted)
+	a.arrivals = a.arrivals[:0]
+	clear(a.attributedRows)
 	return nil
 }
 
-// leaveStreams is called at the end of an append. If some rows of streams did not fit in memory, it discards the remaining rows too, and
+// deferStreams is called at the end of an append. If some rows of streams did not fit in memory, it discards the remaining rows too, and
 // sets t.Parts, with which the tick's readers decode all of them from the log.
-func (a *Applier) leaveStreams(t *tick.Tick, e *log.Entry) error {
+func (a *Applier) deferStreams(t *tick.Tick, e *log.Entry) error {
 	if !a.streams.areDropped {
 		return nil
 	}
@@ -104,7 +104,7 @@ func (a *Applier) leaveStreams(t *tick.Tick, e *log.Entry) error {
 // nothing, because the Applier has no batch.
 func (a *Applier) reread(ctx context.Context, snap *catalog.Snapshot, declared []*catalog.Relation, e *log.Entry) error {
 	for _, rel := range declared {
-		if err := a.history(ctx, rel, e.Position); err != nil {
+		if err := a.applyHistory(ctx, rel, e.Position); err != nil {
 			return err
 		}
 	}
@@ -115,7 +115,7 @@ func (a *Applier) reread(ctx context.Context, snap *catalog.Snapshot, declared [
 	}
 	err := a.readEffects(ctx, e, isStream, func(b log.PartitionBatch) error {
 		rel, _ := snap.ByTopic(b.Partition.Topic)
-		return a.stream(snap, rel, b)
+		return a.applyStreamBatch(snap, rel, b)
 	})
 	if err != nil {
 		return err

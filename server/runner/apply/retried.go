@@ -13,9 +13,9 @@ import (
 // A record that cannot enter its table or stream is stored in a companion relation of rejected records. This file removes it from there
 // when a client has produced it again (retried), when SQL has committed its row again (repaired), or when its key is erased.
 
-// unreject removes the rejected records that have been retried: a copy of each has arrived, with a header that names the original. Any
+// removeRetried removes the rejected records that have been retried: a copy of each has arrived, with a header that names the original. Any
 // client can write that header, so the copy's key and value must also equal the original's.
-func (a *Applier) unreject(rel *catalog.Relation, copies []ingest.Retried) error {
+func (a *Applier) removeRetried(rel *catalog.Relation, copies []ingest.Retried) error {
 	if len(copies) == 0 {
 		return nil
 	}
@@ -38,7 +38,7 @@ func (a *Applier) unreject(rel *catalog.Relation, copies []ingest.Retried) error
 		}
 		r, err := rows.Decode(rejected, encoded)
 		if err == nil && r[1] == ingest.Readable(c.Key) && r[2] == ingest.Readable(c.Value) {
-			err = a.row(&ingest.RecordChange{Relation: rejected, Key: key})
+			err = a.writeRow(&ingest.RecordChange{Relation: rejected, Key: key})
 		}
 		if err != nil {
 			return err
@@ -92,7 +92,7 @@ func (a *Applier) removeRejected(rejected *catalog.Relation, records catalog.Off
 	}
 	for _, r := range records {
 		for offset := r.From; offset < r.To; offset++ {
-			if err := a.row(&ingest.RecordChange{Relation: rejected, Key: rejectedKey(rejected, r.Partition, offset)}); err != nil {
+			if err := a.writeRow(&ingest.RecordChange{Relation: rejected, Key: rejectedKey(rejected, r.Partition, offset)}); err != nil {
 				return err
 			}
 		}

@@ -24,7 +24,7 @@ const editOverhead = 128
 func (a *Applier) gather(c *ingest.RecordChange) error {
 	r := a.runs[c.Relation.ID]
 	isRedefined := r != nil && r.rel.Version != c.Relation.Version
-	if isRedefined || a.gathered > a.o.PieceBytes() {
+	if isRedefined || a.gatheredBytes > a.o.PieceBytes() {
 		if err := a.writeRuns(); err != nil {
 			return err
 		}
@@ -35,9 +35,9 @@ func (a *Applier) gather(c *ingest.RecordChange) error {
 		a.runs[r.rel.ID] = r
 	}
 	r.Add(a.batch.Position(), heap.Edit{Key: c.Key, Row: c.Encoded, Old: c.Old}, c.OldKnown)
-	a.gathered += len(c.Key) + len(c.Encoded)
+	a.gatheredBytes += len(c.Key) + len(c.Encoded)
 	if a.size.isUnbounded {
-		a.gathered += len(c.Old) + editOverhead
+		a.gatheredBytes += len(c.Old) + editOverhead
 	}
 	return nil
 }
@@ -50,38 +50,38 @@ func (a *Applier) mayReject(c *ingest.RecordChange) bool {
 // writeRuns writes all gathered changes to the batch.
 func (a *Applier) writeRuns() error {
 	for id, r := range a.runs {
-		err := a.batch.Write(id, &r.Run, int(a.mostEditBytes()), func(edits []heap.Edit) error {
+		err := a.batch.Write(id, &r.Run, int(a.maxEditBytes()), func(edits []heap.Edit) error {
 			if r.rel.Events != nil { // storeEvent has done the rest
 				return nil
 			}
-			return a.wrote(r.rel, edits)
+			return a.noteWritten(r.rel, edits)
 		})
 		if err != nil {
 			return err
 		}
 	}
 	clear(a.runs)
-	a.gathered = 0
+	a.gatheredBytes = 0
 	return nil
 }
 
-// row writes one change to the batch at once. Its relation must have no gathered changes that are still unwritten.
-func (a *Applier) row(c *ingest.RecordChange) (err error) {
+// writeRow writes one change to the batch at once. Its relation must have no gathered changes that are still unwritten.
+func (a *Applier) writeRow(c *ingest.RecordChange) (err error) {
 	e := heap.Edit{Key: c.Key, Row: c.Encoded}
 	if e.Row == nil {
 		e.Old, _, err = a.batch.Delete(c.Relation.ID, e.Key)
 	} else {
 		e.Old, _, err = a.batch.Set(c.Relation.ID, e.Key, e.Row)
-		a.free(c.Relation.ID, e.Key)
+		a.unblock(c.Relation.ID, e.Key)
 	}
 	if err != nil {
 		return err
 	}
-	return a.wrote(c.Relation, []heap.Edit{e})
+	return a.noteWritten(c.Relation, []heap.Edit{e})
 }
 
-// wrote passes edits that are in the batch on to the tick, and writes their index entries. It keeps the slice.
-func (a *Applier) wrote(rel *catalog.Relation, edits []heap.Edit) error {
+// noteWritten passes edits that are in the batch on to the tick, and writes their index entries. It keeps the slice.
+func (a *Applier) noteWritten(rel *catalog.Relation, edits []heap.Edit) error {
 	edits = slices.DeleteFunc(edits, func(e heap.Edit) bool { return e.Old == nil && e.Row == nil })
 	a.keepEdits(rel, edits)
 	indexes := indexesOf(rel)
@@ -105,7 +105,7 @@ func (a *Applier) indexEdit(rel *catalog.Relation, indexes []catalog.Index, e *h
 	before, now, err := a.decoder.Decode(rel, e)
 	c := ingest.RecordChange{Relation: rel, Key: e.Key, Row: now}
 	for i := 0; i < len(indexes) && err == nil; i++ {
-		err = a.index(&indexes[i], &c, before, set)
+		err = a.updateIndex(&indexes[i], &c, before, set)
 	}
 	return err
 }

@@ -14,8 +14,8 @@ import (
 // write. A batch is therefore screened first, with reads in key order. A change that passes whatever happens to the batch's other changes
 // is written with its table's other changes, in key order. Only the remaining changes are checked one by one.
 
-// leastScreened is the number of changes from which screening is cheaper than checking each change by itself.
-const leastScreened = 8
+// minScreenedChanges is the number of changes from which screening is cheaper than checking each change by itself.
+const minScreenedChanges = 8
 
 // lookups are the keys that one constraint looks up for a batch.
 type lookups struct {
@@ -30,7 +30,7 @@ type lookups struct {
 // screen reports for each change of one producer's batch whether it is certain to pass its table's constraints, and to change no other row.
 // It returns nil if the batch cannot be screened, or is too small for that to pay.
 func (a *Applier) screen(cs []ingest.RecordChange) (passes []bool, err error) {
-	if len(cs) < leastScreened || !cs[0].Relation.Constrained() || !a.screenable(cs) {
+	if len(cs) < minScreenedChanges || !cs[0].Relation.Constrained() || !a.canScreen(cs) {
 		return nil, nil
 	}
 	rel, snap, all := cs[0].Relation, a.o.Catalog.Current(), map[delta.RelationID]*lookups{}
@@ -65,8 +65,8 @@ func (a *Applier) screen(cs []ingest.RecordChange) (passes []bool, err error) {
 	return passes, nil
 }
 
-// screenable reports whether changes have their decoded rows, and none can remove a value that a foreign key refers to.
-func (a *Applier) screenable(cs []ingest.RecordChange) bool {
+// canScreen reports whether changes have their decoded rows, and none can remove a value that a foreign key refers to.
+func (a *Applier) canScreen(cs []ingest.RecordChange) bool {
 	referred := false
 	for _, fk := range rows.Referring(a.o.Catalog.Current(), cs[0].Relation) {
 		referred = true
@@ -90,13 +90,13 @@ func (a *Applier) lookUp(l *lookups, cs []ingest.RecordChange, passes []bool) er
 		}
 	}
 	return a.batch.LookUp(l.table, l.index, l.keys, func(same []heap.SortKey, value []byte) {
-		sure := value != nil
+		isCertain := value != nil
 		if l.unique { // all these changes must be to the same row, which may have the entry already
 			row := cs[l.changes[same[0].Index]].Key
-			sure = (value == nil || bytes.Equal(value, row)) &&
+			isCertain = (value == nil || bytes.Equal(value, row)) &&
 				!slices.ContainsFunc(same[1:], func(k heap.SortKey) bool { return !bytes.Equal(cs[l.changes[k.Index]].Key, row) })
 		}
-		for i := 0; i < len(same) && !sure; i++ {
+		for i := 0; i < len(same) && !isCertain; i++ {
 			passes[l.changes[same[i].Index]] = false
 		}
 	})

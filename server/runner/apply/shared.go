@@ -20,23 +20,23 @@ import (
 // shared cuts, which the leader appends to catalog.TimeTopic for that purpose, and the appends to a stream that is among the
 // ivm.Program.Triggers of a view. Appends to the table of the shards' partial results count too, if a view takes its rows as events.
 type commonEnds struct {
-	of     *catalog.Snapshot
-	time   log.TopicID
-	topics map[log.TopicID]bool
+	snap      *catalog.Snapshot
+	timeTopic log.TopicID
+	topics    map[log.TopicID]bool
 	// triggers caches the result of triggersOf, which compiles the view.
 	triggers map[*catalog.Relation][]delta.RelationID
 }
 
-// follow recomputes the topics if the catalog has changed.
-func (c *commonEnds) follow(o *tick.Options) {
+// refresh recomputes the topics if the catalog has changed.
+func (c *commonEnds) refresh(o *tick.Options) {
 	snap := o.Catalog.Current()
-	if c.of == snap || !o.Replicated && !hasPartials(snap) {
+	if c.snap == snap || !o.Replicated && !hasPartials(snap) {
 		return
 	}
 	known := c.triggers
-	*c = commonEnds{of: snap, topics: map[log.TopicID]bool{}, triggers: map[*catalog.Relation][]delta.RelationID{}}
+	*c = commonEnds{snap: snap, topics: map[log.TopicID]bool{}, triggers: map[*catalog.Relation][]delta.RelationID{}}
 	if t, ok := o.Log.Topic(catalog.TimeTopic); ok {
-		c.time, c.topics[t.ID] = t.ID, true
+		c.timeTopic, c.topics[t.ID] = t.ID, true
 	}
 	for _, view := range snap.WithInternal() {
 		if partials, ok := snap.Partials(); ok && view.Staged() && view.Stage.Streams { // a later delete must not cancel a row that has arrived
@@ -88,7 +88,7 @@ func (a *Applier) noteCut(t *tick.Tick, last *log.Entry) (err error) {
 		switch b.Partition.Topic {
 		case log.CatalogTopicID:
 			t.Moment.Shared = true
-		case a.common.time:
+		case a.common.timeTopic:
 			t.Moment.Shared = true
 			t.Orders, err = tick.ReadOrders(b.Batch)
 			t.Moment.Announcements = t.Orders.Announcements
@@ -132,7 +132,7 @@ func hasPartials(snap *catalog.Snapshot) bool {
 // cluster, whose views may have been defined for shards.
 func (a *Applier) noteAnnouncements(t *tick.Tick, last *log.Entry) error {
 	for _, b := range last.Batches {
-		if b.Partition.Topic == a.common.time {
+		if b.Partition.Topic == a.common.timeTopic {
 			orders, err := tick.ReadOrders(b.Batch)
 			t.Moment.Announcements = orders.Announcements
 			return err

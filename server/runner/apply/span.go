@@ -17,12 +17,12 @@ func definesRelations(e *log.Entry) bool {
 // standsAlone reports whether an append must be a tick of its own.
 func (a *Applier) standsAlone(e *log.Entry) bool {
 	orders := a.ordersOf(e)
-	return definesRelations(e) || a.isLarge(e) || writes(e, a.temporal.merged) || orders.Waited || orders.ExpiresFailures()
+	return definesRelations(e) || a.isLarge(e) || writesAnyOf(e, a.temporal.merged) || orders.Waited || orders.ExpiresFailures()
 }
 
 // endsTick reports whether no later append may share the tick of an append.
 func (a *Applier) endsTick(e *log.Entry) bool {
-	return writes(e, a.common.topics) || len(a.cuts) > 0 && !e.Position.Less(a.cuts[0])
+	return writesAnyOf(e, a.common.topics) || len(a.tickEnds) > 0 && !e.Position.Less(a.tickEnds[0])
 }
 
 // spanOf returns the tick.Span of a tick, which lets the views merge ticks by the same rules as Cut.
@@ -36,10 +36,10 @@ func (a *Applier) spanOf(t *tick.Tick, entries []log.Entry) (s tick.Span) {
 		e := &entries[i]
 		s.Open = s.Open && !a.standsAlone(e)
 		s.Closes = s.Closes || a.endsTick(e)
-		s.Events = s.Events || writes(e, a.temporal.events)
-		s.Tables = s.Tables || writes(e, a.temporal.tables)
+		s.Events = s.Events || writesAnyOf(e, a.temporal.events)
+		s.Tables = s.Tables || writesAnyOf(e, a.temporal.tables)
 		s.Commits = s.Commits || e.Txn != 0
-		s.Until = a.arrivesBy(e, s.Until)
+		s.Until = a.findTickDeadline(e, s.Until)
 	}
 	return s
 }

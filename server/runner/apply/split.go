@@ -48,7 +48,7 @@ func (a *Applier) removeOtherShards(rel *catalog.Relation) (err error) {
 		var r row.Row
 		r, err = rows.Decode(rel, it.Value())
 		if err == nil && !a.o.Shard.Holds(int32(r[partition].Int())) {
-			err = a.row(&ingest.RecordChange{Relation: rel, Key: bytes.Clone(it.Key())})
+			err = a.writeRow(&ingest.RecordChange{Relation: rel, Key: bytes.Clone(it.Key())})
 		}
 	}
 	return errors.Join(err, it.Err(), it.Close())

@@ -32,7 +32,7 @@ type StagedIndex struct {
 	applier  *Applier
 	rel      *catalog.Relation
 	index    *catalog.Index
-	progress filling
+	progress indexProgress
 	// ended is set once the applier or Release has taken the index.
 	ended atomic.Bool
 
@@ -264,7 +264,7 @@ func describeEntries(rel *catalog.Relation, x *catalog.Index) []byte {
 }
 
 // findFilling returns the progress of one index that is being built, or nil.
-func (l *stagedIndexes) findFilling() (first *filling) {
+func (l *stagedIndexes) findFilling() (first *indexProgress) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, s := range l.byID {

@@ -13,18 +13,18 @@ import (
 // temporalTopics are the topics of the streams and tables that temporal joins and views with emit = 'on_window_close' read, also through
 // other views. Their rows depend on whether an event came before or after a change of a table.
 type temporalTopics struct {
-	of             *catalog.Snapshot
+	snap           *catalog.Snapshot
 	events, tables map[log.TopicID]bool
 	// merged are the streams behind a view that merges watermarks. Each append to them is a tick of its own.
 	merged map[log.TopicID]bool
 }
 
-// follow recomputes the topics if the catalog has changed.
-func (t *temporalTopics) follow(snap *catalog.Snapshot) {
-	if t.of == snap {
+// refresh recomputes the topics if the catalog has changed.
+func (t *temporalTopics) refresh(snap *catalog.Snapshot) {
+	if t.snap == snap {
 		return
 	}
-	*t = temporalTopics{of: snap, events: map[log.TopicID]bool{}, tables: map[log.TopicID]bool{}, merged: map[log.TopicID]bool{}}
+	*t = temporalTopics{snap: snap, events: map[log.TopicID]bool{}, tables: map[log.TopicID]bool{}, merged: map[log.TopicID]bool{}}
 	for _, view := range snap.Timed() {
 		if (view.Temporal || view.Final) && !view.Internal() {
 			for _, in := range t.inputsOf(view) {
@@ -37,7 +37,7 @@ func (t *temporalTopics) follow(snap *catalog.Snapshot) {
 // inputsOf returns the stored relations that a view reads, directly or through plain views.
 func (t *temporalTopics) inputsOf(view *catalog.Relation) (inputs []*catalog.Relation) {
 	for _, id := range view.DependsOn {
-		if in, ok := t.of.ByID(id); ok && in.Kind == catalog.View {
+		if in, ok := t.snap.ByID(id); ok && in.Kind == catalog.View {
 			inputs = append(inputs, t.inputsOf(in)...)
 		} else if ok {
 			inputs = append(inputs, in)
@@ -58,12 +58,12 @@ func (t *temporalTopics) mergesWatermarks(view *catalog.Relation) bool {
 
 // add adds the topics behind an input of a temporal join. events says that the input's rows are events.
 func (t *temporalTopics) add(rel *catalog.Relation, events bool) {
-	for _, in := range t.of.WithSources(rel) {
-		for _, partials := range t.of.PartialsOf(in) {
+	for _, in := range t.snap.WithSources(rel) {
+		for _, partials := range t.snap.PartialsOf(in) {
 			t.addTable(partials)
 		}
 		if t.mergesWatermarks(in) {
-			for _, source := range t.of.WithSources(in) {
+			for _, source := range t.snap.WithSources(in) {
 				if source.Kind == catalog.Stream {
 					t.merged[source.Topic] = true
 				}
@@ -85,14 +85,14 @@ func (t *temporalTopics) addTable(rel *catalog.Relation) {
 	}
 	t.tables[rel.Topic] = true
 	for _, fk := range rel.ForeignKeys { // a record of the referenced table may cascade to this table
-		if parent, ok := t.of.ByID(fk.Table); ok {
+		if parent, ok := t.snap.ByID(fk.Table); ok {
 			t.addTable(parent)
 		}
 	}
 }
 
-// writes reports whether records of one of the topics may take effect with an append.
-func writes(e *log.Entry, topics map[log.TopicID]bool) bool {
+// writesAnyOf reports whether records of one of the topics may take effect with an append.
+func writesAnyOf(e *log.Entry, topics map[log.TopicID]bool) bool {
 	if len(topics) == 0 {
 		return false
 	}

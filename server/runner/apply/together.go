@@ -10,9 +10,9 @@ import (
 // Rows that a producer writes in one append may reference each other, as two employees who are each other's deputy. Neither row passes its
 // foreign key alone, so both wait in the waitList (constraints.go). This file applies such rows together.
 
-// admitCycles applies the waiting changes of one append that are blocked only by each other, because their references form a cycle. It assumes
+// applyCycles applies the waiting changes of one append that are blocked only by each other, because their references form a cycle. It assumes
 // at first that all waiting rows exist, then repeatedly excludes the rows that would still violate a constraint, and applies the rest.
-func (a *Applier) admitCycles(l *waitList) error {
+func (a *Applier) applyCycles(l *waitList) error {
 	in := make([]bool, len(l.entries))
 	var queue []int
 	for i := range in {
@@ -51,7 +51,7 @@ func (a *Applier) admitCycles(l *waitList) error {
 			return err
 		}
 		l.entries[i].state = admitted
-		if err := a.row(w.change); err != nil {
+		if err := a.writeRow(w.change); err != nil {
 			return err
 		}
 	}
@@ -68,15 +68,15 @@ func (a *Applier) assumeAdded(l *waitList, i int) (bool, error) {
 		return false, err
 	}
 	c := w.change
-	if takes, err := a.takesReferredValue(c); takes || err != nil {
+	if takes, err := a.replacesReferencedValue(c); takes || err != nil {
 		return false, err
 	}
 	if err := l.makeRoom(); err != nil {
 		return false, err
 	}
-	l.set(bySupplied, place(c.Relation.ID, c.Key), i)
+	l.set(bySupplied, dependencyKey(c.Relation.ID, c.Key), i)
 	for x, entry := range rows.Unique(c.Relation, c.Row) {
-		at := place(x.ID, entry)
+		at := dependencyKey(x.ID, entry)
 		if _, taken, err := l.find(bySupplied, at); taken || err != nil {
 			return false, err // Of two rows with the same unique value, only the first can be applied.
 		}
@@ -87,13 +87,13 @@ func (a *Applier) assumeAdded(l *waitList, i int) (bool, error) {
 
 // checkInCycle returns the violation that would still block waiting change i if all changes marked in assumed were applied with it, or nil.
 // suppliers are the assumed changes that add a row which change i references.
-func (a *Applier) checkInCycle(l *waitList, i int, assumed []bool) (suppliers []int, _ *obstacle, _ error) {
+func (a *Applier) checkInCycle(l *waitList, i int, assumed []bool) (suppliers []int, _ *violation, _ error) {
 	w, err := l.load(i)
 	if err != nil {
 		return nil, nil, err
 	}
-	o, err := a.conflict(w.change, func(to rows.Reference) (bool, error) {
-		j, found, err := l.find(bySupplied, place(cmp.Or(to.Index, to.Parent.ID), to.Key))
+	o, err := a.findViolation(w.change, func(to rows.Reference) (bool, error) {
+		j, found, err := l.find(bySupplied, dependencyKey(cmp.Or(to.Index, to.Parent.ID), to.Key))
 		if !found || !assumed[j] {
 			return false, err
 		}
@@ -103,10 +103,10 @@ func (a *Applier) checkInCycle(l *waitList, i int, assumed []bool) (suppliers []
 	return suppliers, o, err
 }
 
-// takesReferredValue reports whether a change replaces a unique value that a foreign key may reference. Only admit checks the referencing
+// replacesReferencedValue reports whether a change replaces a unique value that a foreign key may reference. Only admit checks the referencing
 // rows and applies their ON UPDATE actions, so such a change must not be applied as part of a cycle. Releases with Mapping 0 allowed that,
 // and so must their replay.
-func (a *Applier) takesReferredValue(c *ingest.RecordChange) (bool, error) {
+func (a *Applier) replacesReferencedValue(c *ingest.RecordChange) (bool, error) {
 	if c.Relation.Mapping == 0 {
 		return false, nil
 	}

@@ -24,9 +24,9 @@ type waitList struct {
 	relations []*catalog.Relation
 	// numbers maps a row, a unique value or a reference (see place) to a change's number plus one. The constants below name its key spaces.
 	numbers *spill.Index
-	// freed has the places that have changed since the last call of takeUnblocked. They are noted only while isSettling is set.
+	// freed has the places that have changed since the last call of takeUnblocked. They are noted only while isRetrying is set.
 	freed      spill.Log
-	isSettling bool
+	isRetrying bool
 	// memory is what each of changes, numbers and freed may hold in memory.
 	memory int64
 	buffer []byte
@@ -34,9 +34,9 @@ type waitList struct {
 
 // The groups of waitList.numbers.
 const (
-	byRow      = iota // the last change of a row
-	byObstacle        // the last change that an obstacle has blocked
-	bySupplied        // the change that would add a row or a unique value
+	byRow       = iota // the last change of a row
+	byViolation        // the last change that an obstacle has blocked
+	bySupplied         // the change that would add a row or a unique value
 )
 
 type waitEntry struct {
@@ -104,13 +104,13 @@ func (l *waitList) set(group uint32, at string, i int) { l.numbers.Set(group, []
 
 // add gives a blocked change the next number. The caller must then store the changes in the order of their numbers.
 func (l *waitList) add(c *ingest.RecordChange) {
-	l.set(byRow, place(c.Relation.ID, c.Key), len(l.entries))
+	l.set(byRow, dependencyKey(c.Relation.ID, c.Key), len(l.entries))
 	l.entries = append(l.entries, waitEntry{})
 }
 
 // supersede ends the wait of an earlier change of the same row.
 func (l *waitList) supersede(c *ingest.RecordChange) error {
-	i, found, err := l.find(byRow, place(c.Relation.ID, c.Key))
+	i, found, err := l.find(byRow, dependencyKey(c.Relation.ID, c.Key))
 	if found {
 		l.entries[i].state = superseded
 	}
@@ -180,9 +180,9 @@ func readNullable(d *varint.Decoder) []byte {
 
 // block notes that a change must be tried again once the place of its obstacle has changed.
 func (l *waitList) block(i int, at string) error {
-	earlier, _, err := l.find(byObstacle, at)
+	earlier, _, err := l.find(byViolation, at)
 	l.entries[i].earlier = uint32(earlier + 1)
-	l.set(byObstacle, at, i)
+	l.set(byViolation, at, i)
 	return err
 }
 
@@ -197,7 +197,7 @@ func (l *waitList) takeUnblocked() (unblocked []int, _ error) {
 		} else if err != nil {
 			return nil, err
 		}
-		last, found, err := l.find(byObstacle, string(at))
+		last, found, err := l.find(byViolation, string(at))
 		if err != nil {
 			return nil, err
 		} else if !found {
@@ -206,7 +206,7 @@ func (l *waitList) takeUnblocked() (unblocked []int, _ error) {
 		for i := last; i >= 0; i = int(l.entries[i].earlier) - 1 {
 			unblocked = append(unblocked, i)
 		}
-		l.set(byObstacle, string(at), -1)
+		l.set(byViolation, string(at), -1)
 		if err := l.numbers.MakeRoom(); err != nil {
 			return nil, err
 		}

@@ -69,8 +69,8 @@ func (w *widths) learn(t *tick.Tick) {
 	}
 }
 
-// severalWrite reports whether more than one of the appends has records for some relation.
-func severalWrite(snap *catalog.Snapshot, entries []log.Entry) bool {
+// hasSeveralWrites reports whether more than one of the appends has records for some relation.
+func hasSeveralWrites(snap *catalog.Snapshot, entries []log.Entry) bool {
 	ofRelation := func(topic log.TopicID) int64 {
 		if rel, ok := snap.ByTopic(topic); ok && (rel.Kind == catalog.Table || rel.Kind == catalog.Stream) {
 			return 1

@@ -53,8 +53,8 @@ type Buffer struct {
 // queue has the chunks of one relation, in their order.
 type queue struct {
 	chunks []*Chunk
-	// joined caches the results of the last calls of Join, which the relation's other readers usually need too.
-	joined []*joined
+	// cachedJoins caches the results of the last calls of Join, which the relation's other readers usually need too.
+	cachedJoins []*cachedJoin
 }
 
 // Chunk is the change of a relation in one tick, or a part of it.
@@ -148,7 +148,7 @@ func (b *Buffer) Range(relation delta.RelationID, from, to schedule.Tick) []*Chu
 	if q == nil {
 		return nil
 	}
-	return slices.Clone(q.chunks[q.after(from):q.after(to)])
+	return slices.Clone(q.chunks[q.indexAfter(from):q.indexAfter(to)])
 }
 
 // CountRows returns the sum of Chunk.Rows over a Range.
@@ -156,15 +156,15 @@ func (b *Buffer) CountRows(relation delta.RelationID, from, to schedule.Tick) (r
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if q := b.mu.queues[relation]; q != nil {
-		for _, c := range q.chunks[q.after(from):q.after(to)] {
+		for _, c := range q.chunks[q.indexAfter(from):q.indexAfter(to)] {
 			rows += c.Rows
 		}
 	}
 	return rows
 }
 
-// after returns the index of the first chunk after a tick.
-func (q *queue) after(t schedule.Tick) int {
+// indexAfter returns the index of the first chunk after a tick.
+func (q *queue) indexAfter(t schedule.Tick) int {
 	i, _ := slices.BinarySearchFunc(q.chunks, t, func(c *Chunk, t schedule.Tick) int {
 		if c.Tick <= t {
 			return -1
@@ -179,7 +179,7 @@ func (b *Buffer) Revoke(relation delta.RelationID, t schedule.Tick) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if q := b.mu.queues[relation]; q != nil {
-		first := q.after(t - 1)
+		first := q.indexAfter(t - 1)
 		b.free(q.chunks[first:])
 		q.chunks = q.chunks[:first]
 	}
@@ -190,8 +190,8 @@ func (b *Buffer) Trim(consumed func(delta.RelationID) schedule.Tick) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for id, q := range b.mu.queues {
-		n := q.after(consumed(id))
-		q.joined = slices.DeleteFunc(q.joined, func(j *joined) bool { return n > 0 && j.first.Tick <= q.chunks[n-1].Tick })
+		n := q.indexAfter(consumed(id))
+		q.cachedJoins = slices.DeleteFunc(q.cachedJoins, func(j *cachedJoin) bool { return n > 0 && j.first.Tick <= q.chunks[n-1].Tick })
 		b.free(q.chunks[:n])
 		if q.chunks = q.chunks[n:]; len(q.chunks) == 0 {
 			delete(b.mu.queues, id)

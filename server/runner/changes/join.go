@@ -36,7 +36,7 @@ func Derive[T any](j *Joined, key any, compute func() T) T {
 	return once.(func() T)()
 }
 
-type joined struct {
+type cachedJoin struct {
 	first, last *Chunk
 	result      func() (*Joined, error)
 }
@@ -54,19 +54,19 @@ func (b *Buffer) Join(chunks []*Chunk) (*Joined, error) {
 	first, last := chunks[0], chunks[len(chunks)-1]
 	b.mu.Lock()
 	q := b.mu.queues[first.relation]
-	i := slices.IndexFunc(q.joined, func(j *joined) bool { return j.first == first && j.last == last })
+	i := slices.IndexFunc(q.cachedJoins, func(j *cachedJoin) bool { return j.first == first && j.last == last })
 	if i < 0 {
 		kept := keptJoins
 		if SizeOf(chunks) > b.o.Memory {
 			kept = 1
 		}
-		if excess := len(q.joined) + 1 - kept; excess > 0 {
-			q.joined = slices.Delete(q.joined, 0, excess)
+		if excess := len(q.cachedJoins) + 1 - kept; excess > 0 {
+			q.cachedJoins = slices.Delete(q.cachedJoins, 0, excess)
 		}
-		i = len(q.joined)
-		q.joined = append(q.joined, &joined{first, last, sync.OnceValues(func() (*Joined, error) { return b.join(chunks) })})
+		i = len(q.cachedJoins)
+		q.cachedJoins = append(q.cachedJoins, &cachedJoin{first, last, sync.OnceValues(func() (*Joined, error) { return b.join(chunks) })})
 	}
-	j := q.joined[i]
+	j := q.cachedJoins[i]
 	b.mu.Unlock()
 	return j.result()
 }

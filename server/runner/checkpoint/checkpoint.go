@@ -113,7 +113,7 @@ func (c *Checkpoint) Read(id delta.RelationID, into *ivm.Program, load func(Stat
 	if err == nil {
 		c.files.Store(into, f)
 	}
-	if c.manifest.excuses(err) {
+	if c.manifest.isLegacyRemoval(err) {
 		return errs.New(errs.Conflict, "the view has stopped since the checkpoint")
 	}
 	return err
@@ -176,7 +176,7 @@ func FindDamage(fs vfs.FS, dir string) error {
 	}
 	return inspectManifests(fs, dir, func(folder string, m *manifest) error {
 		for name, sum := range m.Files {
-			if err := readSaved(fs, fs.PathJoin(folder, name), sum, discard); errs.Is(err, errs.Corrupt) && !m.excuses(err) {
+			if err := readSaved(fs, fs.PathJoin(folder, name), sum, discard); errs.Is(err, errs.Corrupt) && !m.isLegacyRemoval(err) {
 				return err
 			}
 		}

@@ -28,8 +28,8 @@ import (
 const (
 	indexMagic               = "MIRACLEP\x01"
 	packsSuffix, storeSuffix = ".packs", ".store"
-	// indexFrom is the size of state from which a checkpoint writes only what has changed.
-	indexFrom = 4 * limit.MiB
+	// minIndexedBytes is the size of state from which a checkpoint writes only what has changed.
+	minIndexedBytes = 4 * limit.MiB
 )
 
 // stateIndex is the index of a large state. It is stored as JSON after indexMagic.
@@ -66,7 +66,7 @@ type circuitFile struct {
 // serialize copies all that the file needs from the view, which must be between two steps.
 func (f *circuitFile) serialize(fs vfs.FS, c Circuit) error {
 	f.evicted = c.Store != nil
-	if f.packs == nil && !f.evicted && c.Program.Memory() < cmp.Or(c.LargeFrom, indexFrom) {
+	if f.packs == nil && !f.evicted && c.Program.Memory() < cmp.Or(c.LargeFrom, minIndexedBytes) {
 		return errs.Guard(func() error { return c.Program.Circuit.Checkpoint(&f.state) })
 	}
 	if f.packs == nil {

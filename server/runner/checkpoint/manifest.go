@@ -38,14 +38,16 @@ type manifest struct {
 	// Progress maps the name of a circuit's file to Circuit.Progress.
 	Progress map[string][]byte `json:"progress,omitempty"`
 
-	// isReleased says that a release up to 0.20261228 has written the checkpoint. Those releases remove the file of a view that stops, so a
+	// isLegacy says that a release up to 0.20261228 has written the checkpoint. Those releases remove the file of a view that stops, so a
 	// missing file is no damage.
-	isReleased bool
+	isLegacy bool
 }
 
-// excuses reports whether err only says that a circuit's file is missing from the checkpoint of an earlier release, which removes such
+// isLegacyRemoval reports whether err only says that a circuit's file is missing from the checkpoint of an earlier release, which removes such
 // files on purpose.
-func (m *manifest) excuses(err error) bool { return m.isReleased && errors.Is(err, os.ErrNotExist) }
+func (m *manifest) isLegacyRemoval(err error) bool {
+	return m.isLegacy && errors.Is(err, os.ErrNotExist)
+}
 
 func (m *manifest) position() log.Position { return log.Position{Epoch: m.Epoch, Sequence: m.Sequence} }
 
@@ -88,8 +90,8 @@ func readManifest(fs vfs.FS, dir string) (*manifest, error) {
 		return nil, err
 	}
 	text, sum, _ := bytes.Cut(all, []byte("\n"))
-	m := &manifest{isReleased: len(sum) == 0} // Those releases wrote no checksum.
-	if !m.isReleased && string(sum) != sumLine(text) {
+	m := &manifest{isLegacy: len(sum) == 0} // Those releases wrote no checksum.
+	if !m.isLegacy && string(sum) != sumLine(text) {
 		return nil, errs.New(errs.Corrupt, "checkpoint %s: its checksum does not match", path)
 	}
 	if err := json.Unmarshal(text, m); err != nil {

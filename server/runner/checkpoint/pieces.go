@@ -19,9 +19,9 @@ import (
 // files called packs. A piece that the previous checkpoint also has is not written again: its pack is linked into the
 // new checkpoint.
 const (
-	leastPiece, mostPiece = 64 << 10, 1 << 20
-	// cutMask selects 16 bits of the rolling hash, so a piece ends on average 64 KiB after it has reached leastPiece.
-	cutMask = 0xffff << 48
+	minPieceBytes, maxPieceBytes = 64 << 10, 1 << 20
+	// boundaryMask selects 16 bits of the rolling hash, so a piece ends on average 64 KiB after it has reached minPieceBytes.
+	boundaryMask = 0xffff << 48
 	// maxPacks bounds the number of packs of one circuit. When it is reached, only the pack with the most live bytes is
 	// reused.
 	maxPacks = 64
@@ -65,13 +65,13 @@ type pieceWriter struct {
 	fs vfs.FS
 	// pieces is the new checkpoint so far, and previous is the folder with the packs that it may reuse.
 	pieces
-	previous string
-	known    map[[2]uint64]piece
-	pack     vfs.File // nil before the first new piece, and after finish
-	name     string
-	size     int64
-	open     []byte // the bytes of the unfinished piece
-	hash     uint64
+	previous   string
+	known      map[[2]uint64]piece
+	pack       vfs.File // nil before the first new piece, and after finish
+	name       string
+	size       int64
+	unfinished []byte // the bytes of the unfinished piece
+	hash       uint64
 	// syncsEarly makes the writer sync its pack as it goes, because each sync of the log also waits for all that is in the disk's write cache.
 	// It is set only while no view waits for the writer. synced is the pack's size at the last such sync.
 	syncsEarly bool
@@ -80,19 +80,19 @@ type pieceWriter struct {
 
 func (w *pieceWriter) Write(b []byte) (int, error) {
 	for rest := b; len(rest) > 0; {
-		n := min(max(leastPiece-len(w.open), 0), len(rest)) // No piece ends before its minimum size, so these bytes are not hashed.
-		room := min(mostPiece-len(w.open), len(rest))
-		cut := false
+		n := min(max(minPieceBytes-len(w.unfinished), 0), len(rest)) // No piece ends before its minimum size, so these bytes are not hashed.
+		room := min(maxPieceBytes-len(w.unfinished), len(rest))
+		isBoundary := false
 		hash := w.hash
-		for ; n < room && !cut; n++ {
+		for ; n < room && !isBoundary; n++ {
 			hash = hash<<1 + gear[rest[n]]
-			cut = hash&cutMask == 0
+			isBoundary = hash&boundaryMask == 0
 		}
-		w.open = append(w.open, rest[:n]...)
+		w.unfinished = append(w.unfinished, rest[:n]...)
 		w.hash = hash
 		rest = rest[n:]
-		if cut || len(w.open) == mostPiece {
-			if err := w.cut(); err != nil {
+		if isBoundary || len(w.unfinished) == maxPieceBytes {
+			if err := w.endPiece(); err != nil {
 				return 0, err
 			}
 		}
@@ -100,21 +100,21 @@ func (w *pieceWriter) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// cut ends the unfinished piece, and writes it unless a piece with the same checksum is known.
-func (w *pieceWriter) cut() (err error) {
-	if len(w.open) == 0 {
+// endPiece ends the unfinished piece, and writes it unless a piece with the same checksum is known.
+func (w *pieceWriter) endPiece() (err error) {
+	if len(w.unfinished) == 0 {
 		return nil
 	}
-	sum := sumOf(w.open)
+	sum := sumOf(w.unfinished)
 	p, ok := w.known[sum]
 	if !ok {
-		p = piece{Pack: w.name, Offset: w.size, Length: len(w.open), Sum: sum}
+		p = piece{Pack: w.name, Offset: w.size, Length: len(w.unfinished), Sum: sum}
 		w.known[sum] = p
 		w.size = w.size + int64(p.Length)
-		err = w.writeToPack(w.open)
+		err = w.writeToPack(w.unfinished)
 	}
 	w.list = append(w.list, p)
-	w.open = w.open[:0]
+	w.unfinished = w.unfinished[:0]
 	w.hash = 0
 	return err
 }
@@ -142,7 +142,7 @@ func (w *pieceWriter) writeToPack(b []byte) (err error) {
 
 // Store implements processors.Splicer.
 func (w *pieceWriter) Store(write func(io.Writer) error) (processors.Saved, error) {
-	if err := w.cut(); err != nil {
+	if err := w.endPiece(); err != nil {
 		return nil, err
 	}
 	written := w.list
@@ -151,7 +151,7 @@ func (w *pieceWriter) Store(write func(io.Writer) error) (processors.Saved, erro
 	if err := write(w); err != nil {
 		return nil, err
 	}
-	if err := w.cut(); err != nil {
+	if err := w.endPiece(); err != nil {
 		return nil, err
 	}
 	var name processors.Saved
@@ -180,7 +180,7 @@ func (w *pieceWriter) Has(s processors.Saved) bool { return w.find(s) != nil }
 
 // Splice implements processors.Splicer.
 func (w *pieceWriter) Splice(s processors.Saved) error {
-	err := w.cut()
+	err := w.endPiece()
 	w.list = append(w.list, w.find(s)...)
 	return err
 }
@@ -202,12 +202,12 @@ func (p *pieces) countLiveBytes() map[string]int64 {
 // partition must be stored again as a whole if it loses one piece.
 func (p *pieces) findReusable(fs vfs.FS) map[[2]uint64]piece {
 	known, live := map[[2]uint64]piece{}, p.countLiveBytes()
-	var most, used, total int64
+	var maxLive, used, total int64
 	sizes := map[string]int64{}
 	for name, bytes := range live {
 		if info, err := fs.Stat(fs.PathJoin(p.dir, name)); err == nil {
 			sizes[name] = info.Size()
-			most = max(most, bytes)
+			maxLive = max(maxLive, bytes)
 			used += bytes
 			total += info.Size()
 		}
@@ -215,7 +215,7 @@ func (p *pieces) findReusable(fs vfs.FS) map[[2]uint64]piece {
 	kept := map[string]bool{}
 	for name, size := range sizes {
 		isHalfUsed := 2*live[name] >= size || 2*used >= total
-		isWithinMaxPacks := len(live) < maxPacks || live[name] == most
+		isWithinMaxPacks := len(live) < maxPacks || live[name] == maxLive
 		kept[name] = isHalfUsed && isWithinMaxPacks
 	}
 	for _, one := range p.list {
@@ -236,7 +236,7 @@ func (p pieces) beginNext(fs vfs.FS, dir string) *pieceWriter {
 
 // finish makes the new pack durable, and links the reused packs.
 func (w *pieceWriter) finish() error {
-	err := w.cut()
+	err := w.endPiece()
 	if err == nil {
 		err = w.fs.MkdirAll(w.dir, 0o700)
 	}
@@ -312,9 +312,9 @@ func (r *pieceReader) load(p piece) error {
 	}
 	defer func() { _ = f.Close() }() // it was only read
 	if r.buffer == nil {
-		r.buffer = make([]byte, mostPiece)
+		r.buffer = make([]byte, maxPieceBytes)
 	}
-	b := r.buffer[:min(p.Length, mostPiece)]
+	b := r.buffer[:min(p.Length, maxPieceBytes)]
 	if _, err := io.ReadFull(io.NewSectionReader(f, p.Offset, int64(len(b))), b); err != nil {
 		return fmt.Errorf("it is cut short or unreadable: %v", err)
 	}

@@ -32,7 +32,7 @@ type Circuit struct {
 	// IsForOlderMembers asks for the plain serialized state, without the features of a processors.Splicer, because a cluster member that runs
 	// an earlier release may copy the checkpoint.
 	IsForOlderMembers bool
-	// LargeFrom lets tests lower the size (indexFrom) from which only the changed pieces of a state are written.
+	// LargeFrom lets tests lower the size (minIndexedBytes) from which only the changed pieces of a state are written.
 	LargeFrom limit.Bytes
 }
 

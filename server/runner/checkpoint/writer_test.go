@@ -18,7 +18,7 @@ func TestImagesOfAReplacedCircuitAreNotCommitted(t *testing.T) {
 	defer w.Close()
 	packs := pieces{}.beginNext(fs, fs.PathJoin(w.dir, circuitName(1)+packsSuffix))
 	w.mu.images[&ivm.Program{}] = packs
-	if _, err := packs.Write(make([]byte, mostPiece)); err != nil {
+	if _, err := packs.Write(make([]byte, maxPieceBytes)); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := w.Commit("circuits", log.Position{Epoch: 1, Sequence: 1}); err != nil {

@@ -63,12 +63,12 @@ func (c *Writer) Divide(ctx context.Context, t *tick.Tick) ([]*Rest, error) {
 	for id, rel := range c.behind {
 		if r := rests[id]; r != nil {
 			c.move(t, rel, r)
-		} else if c.concerns(t, rel) {
+		} else if c.isAffected(t, rel) {
 			c.move(t, rel, c.addRest(t))
 		}
 	}
 	for _, r := range c.unstarted {
-		c.leaveColumns(r)
+		c.blockColumnReaders(r)
 	}
 	return c.unstarted, nil
 }
@@ -88,7 +88,7 @@ func (c *Writer) addRest(t *tick.Tick) *Rest {
 func (c *Writer) catchUp(ctx context.Context, t *tick.Tick) error {
 	for id := range c.behind {
 		job := c.queue.Last(id)
-		endsSoon := job != nil && c.quick[id] == job && job.HasBegun()
+		endsSoon := job != nil && c.lastSmallJob[id] == job && job.HasBegun()
 		if endsSoon || job != nil && c.needsAtOnce(t, id) {
 			if err := job.Wait(ctx); err != nil {
 				return err
@@ -96,7 +96,7 @@ func (c *Writer) catchUp(ctx context.Context, t *tick.Tick) error {
 		}
 		if c.queue.Last(id) == nil {
 			delete(c.behind, id)
-			delete(c.quick, id)
+			delete(c.lastSmallJob, id)
 			c.tracker().Reclaim(id)
 		}
 	}
@@ -105,14 +105,14 @@ func (c *Writer) catchUp(ctx context.Context, t *tick.Tick) error {
 
 // needsAtOnce reports whether a tick changes a relation in a way that cannot be left to a job.
 func (c *Writer) needsAtOnce(t *tick.Tick, id delta.RelationID) bool {
-	is := func(rel *catalog.Relation) bool { return rel != nil && rel.ID == id }
-	if slices.ContainsFunc(t.Large, is) {
+	isThisRelation := func(rel *catalog.Relation) bool { return rel != nil && rel.ID == id }
+	if slices.ContainsFunc(t.Large, isThisRelation) {
 		return true
 	}
-	if slices.ContainsFunc(listSlowStreams(t), is) && !c.mayDeferStreams(t) {
+	if slices.ContainsFunc(listSlowStreams(t), isThisRelation) && !c.mayDeferStreams(t) {
 		return true
 	}
-	return slices.ContainsFunc(t.Changed, func(d tick.Definition) bool { return is(d.Before) })
+	return slices.ContainsFunc(t.Changed, func(d tick.Definition) bool { return isThisRelation(d.Before) })
 }
 
 // divideSlow moves the slow changes of streams and the applier's background job from a tick to new Rests, whose relations fall behind. It returns
@@ -146,8 +146,8 @@ func (c *Writer) divideSlow(t *tick.Tick) map[delta.RelationID]*Rest {
 	return rests
 }
 
-// concerns reports whether a tick changes the rows of a relation, or may change a stream's watermark.
-func (c *Writer) concerns(t *tick.Tick, rel *catalog.Relation) bool {
+// isAffected reports whether a tick changes the rows of a relation, or may change a stream's watermark.
+func (c *Writer) isAffected(t *tick.Tick, rel *catalog.Relation) bool {
 	if rel.Kind != catalog.Stream {
 		return t.Edits[rel.ID] != nil
 	}
@@ -178,8 +178,8 @@ func (c *Writer) move(t *tick.Tick, rel *catalog.Relation, r *Rest) {
 	}
 }
 
-// leaveColumns makes the column store's readers of the relations in r wait for it.
-func (c *Writer) leaveColumns(r *Rest) {
+// blockColumnReaders makes the column store's readers of the relations in r wait for it.
+func (c *Writer) blockColumnReaders(r *Rest) {
 	tables, streams := map[delta.RelationID]*arrow.Schema{}, map[delta.RelationID]*arrow.Schema{}
 	for _, id := range r.relations {
 		if rel, _ := r.tick.Catalog.ByID(id); rel.Kind == catalog.Table {
@@ -207,34 +207,34 @@ func (r *Rest) End(failure error) {
 
 // Start applies a Rest in the background, and then calls end.
 func (c *Writer) Start(ctx context.Context, r *Rest, readers Readers, end func(error)) {
-	second := &Writer{o: c.o, replay: c.replay, readers: readers, decoders: map[delta.RelationID]*tableDecoder{}, background: r.columns}
+	jobWriter := &Writer{o: c.o, replay: c.replay, readers: readers, decoders: map[delta.RelationID]*tableDecoder{}, background: r.columns}
 	c.unstarted = nil
-	isQuick := r.tick.Rest == nil && !r.hasSlowStreams && len(r.streams) > 0
+	isSmall := r.tick.Rest == nil && !r.hasSlowStreams && len(r.streams) > 0
 	keys := r.relations
 	if r.tick.Rest != nil { // A checkpoint waits only for this queue, so this job stands in for the applier's job.
 		keys = slices.Concat(keys, r.tick.Rest.Keys)
 	}
-	isLong := r.tick.IsLong && !isQuick || len(r.tick.Erasures) > 0
-	job := c.queue.Add(keys, r.bytes, isLong, func() error { return second.applyRest(ctx, r) }, func(err error) {
+	isLong := r.tick.IsLong && !isSmall || len(r.tick.Erasures) > 0
+	job := c.queue.Add(keys, r.bytes, isLong, func() error { return jobWriter.applyRest(ctx, r) }, func(err error) {
 		r.End(err)
 		end(err)
 	})
-	if isQuick {
-		c.quick[keys[0]] = job
+	if isSmall {
+		c.lastSmallJob[keys[0]] = job
 	}
 }
 
-// Producers wait once 1/crowdedShare of the queue is full. The remainder is for the appends that have been admitted already, and for SQL.
-const crowdedShare = 4
+// Producers wait once 1/backpressureShare of the queue is full. The remainder is for the appends that have been admitted already, and for SQL.
+const backpressureShare = 4
 
 // IsCrowded reports whether a relation is behind, and so many changes wait in the background that more would soon hold up all relations. A
 // job of the applier's background is part of a job here, so this covers both queues. Any goroutine may call it.
 func (c *Writer) IsCrowded(id delta.RelationID) bool {
-	return c.queue.Waiting() > c.o.QueueBytes()/crowdedShare && c.queue.Last(id) != nil
+	return c.queue.Waiting() > c.o.QueueBytes()/backpressureShare && c.queue.Last(id) != nil
 }
 
 func (c *Writer) applyRest(ctx context.Context, r *Rest) error {
-	if err := c.applyStreamsBehind(ctx, r); err != nil {
+	if err := c.applyStreamsInBackground(ctx, r); err != nil {
 		return err
 	}
 	t := &r.tick
@@ -264,17 +264,17 @@ const (
 	bytesPerTurn = 2 << 20
 )
 
-// applyBehind does the work of applyPartOf in a background job: it applies the edits of tables a few at a time, and passes them to the
+// applyEditsInBackground does the work of applyPartOf in a background job: it applies the edits of tables a few at a time, and passes them to the
 // views.
-func (c *Writer) applyBehind(ctx context.Context, part *tick.Tick) error {
+func (c *Writer) applyEditsInBackground(ctx context.Context, part *tick.Tick) error {
 	for id, edits := range part.Edits {
 		rel, _ := part.Catalog.ByID(id)
 		if rel.Kind != catalog.Table {
 			continue
 		}
 		turns := int(tick.EditBytes(edits...)/bytesPerTurn) + 1
-		for some := range slices.Chunk(edits, min(editsPerTurn, len(edits)/turns+1)) {
-			if err := c.o.RetryColumnWrite(ctx, func() error { return c.background.Apply(c.columnEdits(rel, some, true)) }); err != nil {
+		for chunk := range slices.Chunk(edits, min(editsPerTurn, len(edits)/turns+1)) {
+			if err := c.o.RetryColumnWrite(ctx, func() error { return c.background.Apply(c.columnEdits(rel, chunk, true)) }); err != nil {
 				return err
 			}
 		}

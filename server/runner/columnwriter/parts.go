@@ -147,7 +147,7 @@ func (c *Writer) applyPartOf(ctx context.Context, t, part *tick.Tick) error {
 		return err
 	}
 	if c.background != nil {
-		return c.applyBehind(ctx, part)
+		return c.applyEditsInBackground(ctx, part)
 	}
 	columns := c.collectColumnChanges(part)
 	if err := c.o.RetryColumnWrite(ctx, func() error { return c.o.Columnar.ApplyPart(t.To, columns...) }); err != nil {

@@ -49,9 +49,9 @@ func (c *Writer) deferExpirations(all []columnar.RelationChange) (others []colum
 	return others
 }
 
-// applyStreamsBehind applies the rows, erasures and expirations of a Rest's streams to the column store. Rows that come in parts are passed
+// applyStreamsInBackground applies the rows, erasures and expirations of a Rest's streams to the column store. Rows that come in parts are passed
 // on to the views here. The other rows stay in r.tick.Deltas, and the caller passes them on.
-func (c *Writer) applyStreamsBehind(ctx context.Context, r *Rest) error {
+func (c *Writer) applyStreamsInBackground(ctx context.Context, r *Rest) error {
 	t := &r.tick
 	if c.o.BeforeStep != nil && r.hasSlowStreams {
 		c.o.BeforeStep(ctx, slices.Min(slices.Collect(maps.Keys(r.streams))))

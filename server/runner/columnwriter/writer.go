@@ -35,14 +35,14 @@ type Writer struct {
 	background *columnar.Background
 	// unstarted are the Rests that Divide has returned and Start has not queued yet.
 	unstarted []*Rest
-	// quick has, for a stream, its latest job without a large change, which takes about as long as a tick.
-	quick map[delta.RelationID]*workers.Job
+	// lastSmallJob has, for a stream, its latest job without a large change, which takes about as long as a tick.
+	lastSmallJob map[delta.RelationID]*workers.Job
 }
 
 // New returns a writer of o.Columnar. It gives tracker the rows of streams that come in parts or are applied in the background.
 func New(o *tick.Options, replay tick.Replay, readers Readers, tracker func() *ivm.StreamTracker) *Writer {
 	return &Writer{o: o, replay: replay, readers: readers, decoders: map[delta.RelationID]*tableDecoder{}, tracker: tracker,
-		quick: map[delta.RelationID]*workers.Job{}, behind: map[delta.RelationID]*catalog.Relation{}, queue: workers.NewQueue[delta.RelationID](o.QueueBytes())}
+		lastSmallJob: map[delta.RelationID]*workers.Job{}, behind: map[delta.RelationID]*catalog.Relation{}, queue: workers.NewQueue[delta.RelationID](o.QueueBytes())}
 }
 
 // Apply applies the changes of a tick's tables and streams to the column store, and passes them on. The expirations come last, because

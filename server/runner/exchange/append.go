@@ -24,20 +24,20 @@ func (c *copier) appendPart(ctx context.Context, part *catalog.Relation, before 
 	err := c.readPart(ctx, part, before.Copied, func(_ []byte, change feed.ShardChange) error {
 		count++
 		now.Copied = v.At
-		return c.put(partial{table: c.partials, part: id, key: binary.BigEndian.AppendUint64(prefix, count), row: change.After})
+		return c.put(partialRow{table: c.partials, part: id, key: binary.BigEndian.AppendUint64(prefix, count), row: change.After})
 	})
 	if errs.Is(err, errs.NotFound) { // no later attempt could read the rows either, so the view must not hold up the others
 		return errs.New(errs.Corrupt, "a shard does not know its rows since position %v: %v", before.Copied, err)
 	}
 	if err == nil && part.Expires() {
 		from, to := firstKey(c.partials, id, nil), firstKey(c.partials, id, timeKey(part.Horizon(v.Time)))
-		err = scanHeap(c.Tables, c.partials, from, to, func(expired partial, _ []byte) error { return c.remove(expired) })
+		err = scanHeap(c.Tables, c.partials, from, to, func(expired partialRow, _ []byte) error { return c.remove(expired) })
 	}
 	if err != nil {
 		return err
 	}
 	watermarks, _ := json.Marshal(c.survey.status[part.ID].Watermarks) // cannot fail for numbers
-	return c.putIfChanged(partial{table: c.partials, part: id, key: []byte(catalog.WatermarksKey), row: watermarks})
+	return c.putIfChanged(partialRow{table: c.partials, part: id, key: []byte(catalog.WatermarksKey), row: watermarks})
 }
 
 // timeKey returns the key prefix of the rows that were copied at a time, in Unix microseconds.

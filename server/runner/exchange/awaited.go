@@ -17,10 +17,10 @@ type awaitingLog interface {
 	UpdateAwaited(ctx context.Context, topics []log.TopicID, awaited map[log.Partition]int64, committed bool) (arrived bool, _ error)
 }
 
-// awaited has the partitions that must not count as idle, because some of their records have not reached the log yet.
-type awaited struct {
+// awaitedPartitions has the partitions that must not count as idle, because some of their records have not reached the log yet.
+type awaitedPartitions struct {
 	offsets map[log.Partition]int64
-	asked   time.Time
+	askedAt time.Time
 	// hasArrived says that awaited records have arrived, so the shards must next be asked at a new Position (a shared cut) that includes
 	// them.
 	hasArrived bool
@@ -31,7 +31,7 @@ type awaited struct {
 // updateAwaited refreshes e.awaited before the exchange asks the shards for their state.
 func (e *exchange) updateAwaited(ctx context.Context) error {
 	a := &e.awaited
-	if l, ok := e.Log.(awaitingLog); ok && time.Since(a.asked) >= clockEvery {
+	if l, ok := e.Log.(awaitingLog); ok && time.Since(a.askedAt) >= timeAdvanceInterval {
 		a.ask(ctx, l, findWatermarked(e.Catalog.Current()))
 	}
 	if !a.hasArrived {
@@ -45,7 +45,7 @@ func (e *exchange) updateAwaited(ctx context.Context) error {
 }
 
 // ask updates the offsets from the cluster. It returns no error, because an unresponsive broker must not stop all windows.
-func (a *awaited) ask(ctx context.Context, l awaitingLog, topics []log.TopicID) {
+func (a *awaitedPartitions) ask(ctx context.Context, l awaitingLog, topics []log.TopicID) {
 	var arrived bool
 	var err error
 	if len(topics) > 0 {
@@ -53,7 +53,7 @@ func (a *awaited) ask(ctx context.Context, l awaitingLog, topics []log.TopicID) 
 	}
 	a.hasArrived = a.hasArrived || arrived
 	a.hasEarlier = a.hasEarlier || err == nil
-	a.asked = time.Now()
+	a.askedAt = time.Now()
 }
 
 func findWatermarked(snap *catalog.Snapshot) (topics []log.TopicID) {
@@ -66,7 +66,7 @@ func findWatermarked(snap *catalog.Snapshot) (topics []log.TopicID) {
 }
 
 // has reports whether a partition of a stream is awaited.
-func (a *awaited) has(stream *catalog.Relation, partition int32) bool {
+func (a *awaitedPartitions) has(stream *catalog.Relation, partition int32) bool {
 	_, ok := a.offsets[log.Partition{Topic: stream.Topic, Index: partition}]
 	return ok
 }

@@ -20,7 +20,7 @@ func (l *slowToStart) UpdateAwaited(_ context.Context, _ []log.TopicID, _ map[lo
 }
 
 func TestWriterAsksForEarlierRecordsUntilItHasAnAnswer(t *testing.T) {
-	var a awaited
+	var a awaitedPartitions
 	var cluster slowToStart
 	for range 3 {
 		a.ask(t.Context(), &cluster, []log.TopicID{{1}})

@@ -103,9 +103,9 @@ func (c *copier) commit(ctx context.Context, views []*catalog.Relation) error {
 	_, err = c.tx.Commit(ctx, c.Clock.Now())
 	for _, id := range c.parts {
 		if err == nil {
-			c.copied[id] = c.survey.Version.At
+			c.copiedAt[id] = c.survey.Version.At
 		} else if !errors.Is(err, log.ErrTooLarge) { // the commit may have taken effect
-			delete(c.copied, id)
+			delete(c.copiedAt, id)
 		}
 	}
 	return err
@@ -146,5 +146,5 @@ func (c *copier) copyView(ctx context.Context, view *catalog.Relation) error {
 
 func (c *copier) putProgress(id int64, p version.Progress) error {
 	encoded, _ := json.Marshal(p) // cannot fail for numbers and texts
-	return c.putIfChanged(partial{table: c.partials, part: id, row: encoded})
+	return c.putIfChanged(partialRow{table: c.partials, part: id, row: encoded})
 }

@@ -27,10 +27,10 @@ import (
 // from its own partitions.
 
 const (
-	// lookEvery is how often an idle exchange checks whether a view needs it, and how long it pauses after a failed round.
-	lookEvery = 200 * time.Millisecond
-	// clockEvery is how often a cut is appended to advance the log's time while a watermark waits for an idle partition.
-	clockEvery = 500 * time.Millisecond
+	// pollInterval is how often an idle exchange checks whether a view needs it, and how long it pauses after a failed round.
+	pollInterval = 200 * time.Millisecond
+	// timeAdvanceInterval is how often a cut is appended to advance the log's time while a watermark waits for an idle partition.
+	timeAdvanceInterval = 500 * time.Millisecond
 	// The pause after a round grows by rowPause for each row written, up to maxPause. Every node must apply each exchanged row, so an
 	// aggregate group that changes all the time is sent less often.
 	minPause, rowPause, maxPause = 20 * time.Millisecond, 200 * time.Microsecond, 3 * time.Second
@@ -63,35 +63,35 @@ type Options struct {
 
 type exchange struct {
 	Options
-	// copied has, for each internal view that the shards compute, the Position at which its rows were last copied to the table of partial
+	// copiedAt has, for each internal view that the shards compute, the Position at which its rows were last copied to the table of partial
 	// results. shards is the number of shards at that time.
-	copied map[delta.RelationID]log.Position
-	shards int
+	copiedAt map[delta.RelationID]log.Position
+	shards   int
 	// refused has the views whose rows the log has recently refused, by version.ProgressPart.
 	refused map[int64]refusal
-	// swept is the last catalog for which removeDropped found nothing to delete. It does not search again until the catalog changes.
-	swept *catalog.Snapshot
+	// cleanedCatalog is the last catalog for which removeDropped found nothing to delete. It does not search again until the catalog changes.
+	cleanedCatalog *catalog.Snapshot
 	// at is the Position at which the shards were last asked.
 	// written counts the rows that the last round has written, which determine the pause before the next round.
 	// waits says that the passing of time alone may move a watermark.
-	at      log.Position
-	written int
-	waits   bool
-	awaited awaited
-	// quietSince is when awaitNews has last found or appended a cut.
+	at           log.Position
+	rowsWritten  int
+	waitsForTime bool
+	awaited      awaitedPartitions
+	// quietSince is when awaitNextCut has last found or appended a cut.
 	quietSince time.Time
 	// groups is the result of findGroups for the catalog snapshot grouped.
-	groups  []group
-	grouped *catalog.Snapshot
-	// behind are the earlier shared cuts that the shards keep open because a slow view has yet to be exchanged there.
-	behind []*survey
+	groups         []group
+	groupedCatalog *catalog.Snapshot
+	// pendingSurveys are the earlier shared cuts that the shards keep open because a slow view has yet to be exchanged there.
+	pendingSurveys []*survey
 }
 
 // Run exchanges until ctx ends.
 func Run(ctx context.Context, o Options) error {
-	e := &exchange{Options: o, copied: map[delta.RelationID]log.Position{}, refused: map[int64]refusal{}}
+	e := &exchange{Options: o, copiedAt: map[delta.RelationID]log.Position{}, refused: map[int64]refusal{}}
 	e.awaited.offsets = map[log.Partition]int64{}
-	defer e.forgetBehind()
+	defer e.releasePendingSurveys()
 	var snap *catalog.Snapshot
 	for needed := false; ctx.Err() == nil; {
 		if now := o.Catalog.Current(); now != snap {
@@ -103,50 +103,50 @@ func Run(ctx context.Context, o Options) error {
 		}
 		var err error
 		_, hasPartials := snap.Partials()
-		mayHaveDroppedRows := hasPartials && e.swept != snap
+		mayHaveDroppedRows := hasPartials && e.cleanedCatalog != snap
 		active := needed || mayHaveDroppedRows
 		if active {
-			err = errs.Guard(func() error { return e.round(ctx) })
+			err = errs.Guard(func() error { return e.runRound(ctx) })
 		} else {
-			e.forgetBehind()
+			e.releasePendingSurveys()
 		}
 		o.Failed(err)
 		if err != nil || !active {
-			clock.Sleep(ctx, lookEvery)
+			clock.Sleep(ctx, pollInterval)
 			continue
 		}
-		clock.Sleep(ctx, min(minPause+time.Duration(e.written)*rowPause, maxPause))
-		e.awaitNews(ctx)
+		clock.Sleep(ctx, min(minPause+time.Duration(e.rowsWritten)*rowPause, maxPause))
+		e.awaitNextCut(ctx)
 	}
 	o.Failed(nil)
 	return nil
 }
 
-// awaitNews returns when there is a shared cut (a Position at which all nodes have a version) after e.at, or when it is time to check the
+// awaitNextCut returns when there is a shared cut (a Position at which all nodes have a version) after e.at, or when it is time to check the
 // slow views. It appends a cut itself if a watermark waits for time to pass.
-func (e *exchange) awaitNews(ctx context.Context) {
-	patience := clockEvery
-	if len(e.behind) > 0 {
-		patience = slowAfter
+func (e *exchange) awaitNextCut(ctx context.Context) {
+	timeout := timeAdvanceInterval
+	if len(e.pendingSurveys) > 0 {
+		timeout = slowAfter
 	}
 	for ctx.Err() == nil {
-		patient, cancel := context.WithTimeout(ctx, patience)
-		held, err := e.Versions.AcquireFor(patient, views.Need{At: log.Position{Epoch: e.at.Epoch, Sequence: e.at.Sequence + 1}, Shared: true})
-		timedOut := patient.Err() != nil
+		waitCtx, cancel := context.WithTimeout(ctx, timeout)
+		held, err := e.Versions.AcquireFor(waitCtx, views.Need{At: log.Position{Epoch: e.at.Epoch, Sequence: e.at.Sequence + 1}, Shared: true})
+		timedOut := waitCtx.Err() != nil
 		cancel()
 		if err == nil {
 			_ = held.Release() // nothing is written through it
 			e.quietSince = time.Now()
 			return
 		}
-		mustAdvanceTime := e.waits && time.Since(e.quietSince) >= clockEvery
+		mustAdvanceTime := e.waitsForTime && time.Since(e.quietSince) >= timeAdvanceInterval
 		if mustAdvanceTime || !timedOut {
 			if at, err := e.appendCut(ctx, nil); err == nil { // the next round reports a failing log
 				e.at, e.quietSince = at, time.Now()
 			}
 			return
 		}
-		if len(e.behind) > 0 {
+		if len(e.pendingSurveys) > 0 {
 			return
 		}
 	}
@@ -171,33 +171,33 @@ func AppendCut(ctx context.Context, l log.Log, now time.Time, orders tick.Orders
 	return ticket.Position, err
 }
 
-// round commits the shards' partial results once: first of the slow views that have reached the earlier shared cuts kept for them, and then
+// runRound commits the shards' partial results once: first of the slow views that have reached the earlier shared cuts kept for them, and then
 // of all other views at the newest cut.
-func (e *exchange) round(ctx context.Context) error {
-	e.written, e.waits = 0, false
+func (e *exchange) runRound(ctx context.Context) error {
+	e.rowsWritten, e.waitsForTime = 0, false
 	if err := e.updateAwaited(ctx); err != nil {
 		return err
 	}
 	if err := e.resume(ctx); err != nil {
 		return err
 	}
-	s, err := e.convene(ctx)
+	s, err := e.beginSurvey(ctx)
 	if err != nil {
 		return err
 	}
-	if snap := s.Version.Catalog; snap != e.grouped {
-		e.grouped, e.groups = snap, findGroups(snap)
+	if snap := s.Version.Catalog; snap != e.groupedCatalog {
+		e.groupedCatalog, e.groups = snap, findGroups(snap)
 	}
 	s.groups = slices.DeleteFunc(slices.Clone(e.groups), e.isBehind)
 	return e.advance(ctx, s, slowAfter)
 }
 
-// forgetBehind releases the surveys that wait for slow views.
-func (e *exchange) forgetBehind() {
-	for _, s := range e.behind {
+// releasePendingSurveys releases the surveys that wait for slow views.
+func (e *exchange) releasePendingSurveys() {
+	for _, s := range e.pendingSurveys {
 		s.Release()
 	}
-	e.behind = nil
+	e.pendingSurveys = nil
 }
 
 // findThrough returns, for each view that is merged from the shards' partial results, the Position up to which those results reflect the

@@ -25,13 +25,13 @@ import (
 func (c *copier) copyPart(ctx context.Context, part *catalog.Relation, defined catalog.ViewPart, committed version.Progress) error {
 	c.parts = append(c.parts, part.ID)
 	to := destination{table: c.survey.Version.Catalog.TableOf(defined), part: defined}
-	from, known := c.copied[part.ID]
+	from, known := c.copiedAt[part.ID]
 	if !known {
 		return c.comparePart(ctx, part, &to, committed)
 	}
 	err := c.readPart(ctx, part, from, func(key []byte, change feed.ShardChange) error { return c.putChange(&to, key, change) })
 	if errs.Is(err, errs.NotFound) {
-		delete(c.copied, part.ID)
+		delete(c.copiedAt, part.ID)
 	}
 	return err
 }
@@ -56,9 +56,9 @@ type destination struct {
 	scratch row.Row
 }
 
-// place returns the table's row for an encoded row of the part.
-func (d *destination) place(key, encoded []byte) (p partial, err error) {
-	p = partial{table: d.table, part: int64(d.part.ID), key: key, row: encoded}
+// makeRow returns the table's row for an encoded row of the part.
+func (d *destination) makeRow(key, encoded []byte) (p partialRow, err error) {
+	p = partialRow{table: d.table, part: int64(d.part.ID), key: key, row: encoded}
 	if d.part.ShardKey == nil {
 		return p, nil
 	}
@@ -73,9 +73,9 @@ func (d *destination) place(key, encoded []byte) (p partial, err error) {
 // putChange writes the change of one row. If the row's shard key has changed, that may be a delete in one partition and an insert in
 // another.
 func (c *copier) putChange(to *destination, key []byte, change feed.ShardChange) (err error) {
-	var before, after partial
+	var before, after partialRow
 	if len(change.After) > 0 {
-		if after, err = to.place(key, change.After); err != nil {
+		if after, err = to.makeRow(key, change.After); err != nil {
 			return err
 		}
 		if err := c.put(after); err != nil {
@@ -85,7 +85,7 @@ func (c *copier) putChange(to *destination, key []byte, change feed.ShardChange)
 	if len(change.Before) == 0 {
 		return nil
 	}
-	if before, err = to.place(key, change.Before); err != nil {
+	if before, err = to.makeRow(key, change.Before); err != nil {
 		return err
 	}
 	if len(change.After) > 0 && before.partition == after.partition {
@@ -104,12 +104,12 @@ func (c *copier) comparePart(ctx context.Context, part *catalog.Relation, to *de
 	difference := c.Tally()
 	defer difference.Close()
 	var entry []byte
-	count := func(p partial, weight int64) error {
+	count := func(p partialRow, weight int64) error {
 		entry = appendEntry(entry[:0], p)
 		return difference.Add(entry, weight)
 	}
 	err := c.readPart(ctx, part, log.Position{}, func(key []byte, change feed.ShardChange) error {
-		p, err := to.place(key, change.After)
+		p, err := to.makeRow(key, change.After)
 		if err != nil {
 			return err
 		}
@@ -119,10 +119,10 @@ func (c *copier) comparePart(ctx context.Context, part *catalog.Relation, to *de
 		return err
 	}
 	id := int64(part.ID)
-	if err := c.scanParts(ctx, to.table, []partRange{{id, id + 1}}, func(p partial) error { return count(p, -1) }); err != nil {
+	if err := c.scanParts(ctx, to.table, []partRange{{id, id + 1}}, func(p partialRow) error { return count(p, -1) }); err != nil {
 		return err
 	}
-	return c.putDifference(partial{table: to.table, part: id}, difference.Each)
+	return c.putDifference(partialRow{table: to.table, part: id}, difference.Each)
 }
 
 // checkCutHas fails if the last commit of a part's rows is newer than the shared cut at which the shards are read. comparePart would then
@@ -137,7 +137,7 @@ func (c *copier) checkCutHas(part *catalog.Relation, committed version.Progress)
 }
 
 // appendEntry encodes a row of one part so that the rows with one primary key are adjacent in sorted order.
-func appendEntry(entry []byte, p partial) []byte {
+func appendEntry(entry []byte, p partialRow) []byte {
 	entry = binary.AppendUvarint(entry, uint64(len(p.key)))
 	entry = append(entry, p.key...)
 	entry = binary.AppendUvarint(entry, uint64(p.partition))
@@ -146,9 +146,9 @@ func appendEntry(entry []byte, p partial) []byte {
 }
 
 // putDifference writes the new rows among the sorted entries of a part, and deletes the old rows that none of them replaces.
-func (c *copier) putDifference(of partial, each func(func(entry []byte, sum int64) error) error) error {
+func (c *copier) putDifference(of partialRow, each func(func(entry []byte, sum int64) error) error) error {
 	// pending is the row for the current key. It is written after the last entry of that key.
-	var pending *partial
+	var pending *partialRow
 	err := each(func(entry []byte, sum int64) error {
 		d := varint.NewDecoder(entry)
 		next := of

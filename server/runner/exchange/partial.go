@@ -15,9 +15,9 @@ import (
 // Each shard computes its share of a view in internal views, called parts. Their rows are committed to the log as rows of a table of
 // partial results: (the part's id, a key, the encoded row). This file encodes and writes those rows.
 
-// partial is a row of a table of partial results, which holds the rows that the shards have computed for views: see
+// partialRow is a row of a table of partial results, which holds the rows that the shards have computed for views: see
 // docs/internals/format/external.md.
-type partial struct {
+type partialRow struct {
 	table *catalog.Relation
 	part  int64
 	key   []byte
@@ -43,12 +43,12 @@ func appendKey(key []byte, shard int, change feed.ShardChange) []byte {
 }
 
 // decodePartial returns a stored row of a table.
-func decodePartial(table *catalog.Relation, stored []byte) (partial, error) {
+func decodePartial(table *catalog.Relation, stored []byte) (partialRow, error) {
 	r, err := rows.Decode(table, stored)
 	if err != nil {
-		return partial{}, err
+		return partialRow{}, err
 	}
-	p := partial{table: table, part: r[0].Int(), key: []byte(r[1].Str()), row: []byte(r[2].Str())}
+	p := partialRow{table: table, part: r[0].Int(), key: []byte(r[1].Str()), row: []byte(r[2].Str())}
 	if column, sharded := table.ShardKey(); sharded {
 		p.partition = int32(r[column].Int())
 	}
@@ -56,7 +56,7 @@ func decodePartial(table *catalog.Relation, stored []byte) (partial, error) {
 }
 
 // appendValues appends the columns of the table.
-func (p partial) appendValues(r row.Row) row.Row {
+func (p partialRow) appendValues(r row.Row) row.Row {
 	r = append(r, row.NewInt(p.part), row.NewBytes(p.key), row.NewBytes(p.row))
 	if len(r) < len(p.table.Columns) {
 		r = append(r, row.NewInt(int64(p.partition)))
@@ -65,7 +65,7 @@ func (p partial) appendValues(r row.Row) row.Row {
 }
 
 // put writes or deletes a row without reading it, because another shard may have it. A transaction puts each key once.
-func (c *copier) put(p partial) error {
+func (c *copier) put(p partialRow) error {
 	c.values = p.appendValues(c.values[:0])
 	c.key = rows.Key(c.key[:0], p.table, c.values)
 	change := txn.Change{Relation: p.table, Key: c.key}
@@ -74,13 +74,13 @@ func (c *copier) put(p partial) error {
 	} else {
 		change.Old = c.values
 	}
-	c.written += 1 + len(p.row)/rowBytes
+	c.rowsWritten += 1 + len(p.row)/rowBytes
 	return c.tx.Write(change)
 }
 
 // putIfChanged is put for a row of the unsharded table, which this node can read. It skips an unchanged row, so that an idle exchange
 // writes nothing.
-func (c *copier) putIfChanged(p partial) error {
+func (c *copier) putIfChanged(p partialRow) error {
 	stored, found, err := c.Tables.Get(p.table.ID, rows.Key(nil, p.table, p.appendValues(nil)))
 	if err != nil {
 		return err
@@ -94,7 +94,7 @@ func (c *copier) putIfChanged(p partial) error {
 	return c.put(p)
 }
 
-func (c *copier) remove(p partial) error {
+func (c *copier) remove(p partialRow) error {
 	p.row = nil
 	return c.put(p)
 }

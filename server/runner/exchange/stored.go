@@ -37,10 +37,10 @@ func firstKey(table *catalog.Relation, part int64, key []byte) []byte {
 }
 
 // scanHeap calls fn with the rows of a table in [from, to), which are results of firstKey. stored is valid only during the call.
-func scanHeap(tables heap.Reader, table *catalog.Relation, from, to []byte, fn func(p partial, stored []byte) error) (err error) {
+func scanHeap(tables heap.Reader, table *catalog.Relation, from, to []byte, fn func(p partialRow, stored []byte) error) (err error) {
 	it := tables.Scan(table.ID, from, to, false)
 	for err == nil && it.Next() {
-		var p partial
+		var p partialRow
 		if p, err = decodePartial(table, it.Value()); err == nil {
 			err = fn(p, it.Value())
 		}
@@ -49,7 +49,7 @@ func scanHeap(tables heap.Reader, table *catalog.Relation, from, to []byte, fn f
 }
 
 // scanRanges is scanHeap for all rows of some parts.
-func scanRanges(tables heap.Reader, table *catalog.Relation, parts []partRange, fn func(p partial, stored []byte) error) error {
+func scanRanges(tables heap.Reader, table *catalog.Relation, parts []partRange, fn func(p partialRow, stored []byte) error) error {
 	for _, r := range parts {
 		if err := scanHeap(tables, table, firstKey(table, r.From, nil), firstKey(table, r.To, nil), fn); err != nil {
 			return err
@@ -60,14 +60,14 @@ func scanRanges(tables heap.Reader, table *catalog.Relation, parts []partRange, 
 
 // scanParts calls fn with a table's rows for some parts. The rows of the sharded table come from the shards, as of the Position at which
 // this exchange reads them.
-func (c *copier) scanParts(ctx context.Context, table *catalog.Relation, parts []partRange, fn func(partial) error) error {
+func (c *copier) scanParts(ctx context.Context, table *catalog.Relation, parts []partRange, fn func(partialRow) error) error {
 	if _, sharded := table.ShardKey(); sharded {
 		return c.askShards(ctx, table, parts, fn)
 	}
-	return scanRanges(c.Tables, table, parts, func(p partial, _ []byte) error { return fn(p) })
+	return scanRanges(c.Tables, table, parts, func(p partialRow, _ []byte) error { return fn(p) })
 }
 
-func (c *copier) askShards(ctx context.Context, table *catalog.Relation, parts []partRange, fn func(partial) error) error {
+func (c *copier) askShards(ctx context.Context, table *catalog.Relation, parts []partRange, fn func(partialRow) error) error {
 	request, _ := json.Marshal(parts) // cannot fail for numbers
 	for shard := range c.survey.Size() {
 		err := c.survey.Ask(ctx, shard, StoredRows(c.Shards.Shard()), request, func(message []byte) error {
@@ -113,7 +113,7 @@ func sendStored(ctx context.Context, v *version.Version, shard log.Shard, parts 
 		return err
 	}
 	var message []byte
-	add := func(p partial, stored []byte) error {
+	add := func(p partialRow, stored []byte) error {
 		if !shard.Holds(p.partition) { // Right after a split, a shard still stores rows that now belong to other shards.
 			return nil
 		}
@@ -139,10 +139,10 @@ func sendStored(ctx context.Context, v *version.Version, shard log.Shard, parts 
 func (c *copier) removeDropped(ctx context.Context) error {
 	v := c.survey.Version
 	snap := v.Catalog
-	if c.swept == snap || v.At != c.at { // An older catalog lacks the newest views, whose rows would be deleted.
+	if c.cleanedCatalog == snap || v.At != c.at { // An older catalog lacks the newest views, whose rows would be deleted.
 		return nil
 	}
-	maps.DeleteFunc(c.copied, func(id delta.RelationID, _ log.Position) bool {
+	maps.DeleteFunc(c.copiedAt, func(id delta.RelationID, _ log.Position) bool {
 		_, exists := snap.ByID(id)
 		return !exists
 	})
@@ -159,24 +159,24 @@ func (c *copier) removeDropped(ctx context.Context) error {
 		}
 	}
 	if !c.tx.Dirty() {
-		c.swept = snap
+		c.cleanedCatalog = snap
 	}
 	return nil
 }
 
 // findDropped returns the ranges of values of the column "part" that belong to no part or view in a catalog.
 func findDropped(snap *catalog.Snapshot) (dropped []partRange) {
-	living := []int64{math.MinInt64, math.MaxInt64}
+	liveIDs := []int64{math.MinInt64, math.MaxInt64}
 	for _, rel := range snap.WithInternal() {
 		if rel.PartOf != 0 {
-			living = append(living, int64(rel.ID))
+			liveIDs = append(liveIDs, int64(rel.ID))
 		} else if rel.Exchanged() {
-			living = append(living, version.ProgressPart(rel))
+			liveIDs = append(liveIDs, version.ProgressPart(rel))
 		}
 	}
-	slices.Sort(living)
-	for i := 1; i < len(living); i++ {
-		dropped = append(dropped, partRange{living[i-1] + 1, living[i]})
+	slices.Sort(liveIDs)
+	for i := 1; i < len(liveIDs); i++ {
+		dropped = append(dropped, partRange{liveIDs[i-1] + 1, liveIDs[i]})
 	}
 	return dropped
 }

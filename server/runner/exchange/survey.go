@@ -27,14 +27,14 @@ type survey struct {
 	status map[delta.RelationID]dist.ViewStatus
 	// awaited has the partitions that, at the cut, had records on their way to the log. Records that have arrived since then are not in the
 	// status.
-	awaited awaited
+	awaited awaitedPartitions
 	// through is nil unless the survey was started in order to copy rows after an announcement of watermarks. It is then the result of
 	// findThrough for the earlier survey from which the watermarks came, because the input has taken effect only that far.
 	through map[int64]log.Position
 }
 
-// convene has the shards keep their version at the newest shared cut open, and returns a survey of it that has no views yet.
-func (e *exchange) convene(ctx context.Context) (*survey, error) {
+// beginSurvey has the shards keep their version at the newest shared cut open, and returns a survey of it that has no views yet.
+func (e *exchange) beginSurvey(ctx context.Context) (*survey, error) {
 	team, err := e.Shards.Convene(ctx, e.Versions, e.at)
 	if err != nil {
 		return nil, err
@@ -42,16 +42,16 @@ func (e *exchange) convene(ctx context.Context) (*survey, error) {
 	e.at = team.Version.At
 	if team.Size() != e.shards {
 		e.shards = team.Size()
-		clear(e.copied)
+		clear(e.copiedAt)
 	}
-	return &survey{Team: team, awaited: awaited{offsets: maps.Clone(e.awaited.offsets)}}, nil
+	return &survey{Team: team, awaited: awaitedPartitions{offsets: maps.Clone(e.awaited.offsets)}}, nil
 }
 
 // resume continues the surveys that wait for slow views. A view starts over if its definition or the number of shards has changed.
 func (e *exchange) resume(ctx context.Context) error {
-	for range len(e.behind) {
-		s, now := e.behind[0], e.Catalog.Current()
-		e.behind = e.behind[1:]
+	for range len(e.pendingSurveys) {
+		s, now := e.pendingSurveys[0], e.Catalog.Current()
+		e.pendingSurveys = e.pendingSurveys[1:]
 		s.groups = slices.DeleteFunc(s.groups, func(g group) bool {
 			return s.Size() != e.shards || slices.ContainsFunc(g, func(id delta.RelationID) bool { return s.Version.Catalog.Version(id) != now.Version(id) })
 		})
@@ -68,17 +68,17 @@ func (e *exchange) resume(ctx context.Context) error {
 
 // isBehind reports whether a view of g is in a survey that waits for slow views.
 func (e *exchange) isBehind(g group) bool {
-	return slices.ContainsFunc(e.behind, func(s *survey) bool { return slices.ContainsFunc(s.groups, g.overlaps) })
+	return slices.ContainsFunc(e.pendingSurveys, func(s *survey) bool { return slices.ContainsFunc(s.groups, g.overlaps) })
 }
 
 // advance exchanges the views of a survey that have reached its cut in all shards. It keeps the survey for the others, or releases it.
-func (e *exchange) advance(ctx context.Context, s *survey, patience time.Duration) error {
-	ready, err := s.takeReady(ctx, e.Catalog, patience)
+func (e *exchange) advance(ctx context.Context, s *survey, timeout time.Duration) error {
+	ready, err := s.takeReady(ctx, e.Catalog, timeout)
 	if err == nil {
 		err = e.exchangeReady(ctx, s, ready)
 	}
 	if err == nil && len(s.groups) > 0 {
-		e.behind = append(e.behind, s)
+		e.pendingSurveys = append(e.pendingSurveys, s)
 	} else {
 		s.Release()
 	}
@@ -86,9 +86,9 @@ func (e *exchange) advance(ctx context.Context, s *survey, patience time.Duratio
 }
 
 // takeReady asks the shards for the status of the survey's views. It removes and returns the groups in which no view is behind.
-func (s *survey) takeReady(ctx context.Context, c *catalog.Catalog, patience time.Duration) (ready []group, err error) {
+func (s *survey) takeReady(ctx context.Context, c *catalog.Catalog, timeout time.Duration) (ready []group, err error) {
 	snap := s.Version.Catalog
-	request := dist.StatusRequest{Only: findInShards(snap, s.groups...), Patience: patience}
+	request := dist.StatusRequest{Only: findInShards(snap, s.groups...), Patience: timeout}
 	if len(request.Only) > 0 {
 		if s.status, err = s.Status(ctx, c, request); err != nil {
 			return nil, err
@@ -116,7 +116,7 @@ func (e *exchange) exchangeReady(ctx context.Context, s *survey, ready []group) 
 	if err != nil {
 		return err
 	}
-	list := e.announcements(s, ready)
+	list := e.findAnnouncements(s, ready)
 	if list == nil || log.HasOlderMembers(e.Log) { // members of an earlier release would ignore announcements
 		return e.copyViews(ctx, s, ready, through)
 	}
@@ -125,7 +125,7 @@ func (e *exchange) exchangeReady(ctx context.Context, s *survey, ready []group) 
 		return err
 	}
 	e.at = at
-	next, err := e.convene(ctx)
+	next, err := e.beginSurvey(ctx)
 	if err != nil {
 		return err
 	}
@@ -133,13 +133,13 @@ func (e *exchange) exchangeReady(ctx context.Context, s *survey, ready []group) 
 	return e.advance(ctx, next, slowAfter)
 }
 
-// announcements returns the watermarks to announce for some groups, and sets e.waits if one of them waits for time to pass.
-func (e *exchange) announcements(s *survey, ready []group) (all []ivm.Announcement) {
+// findAnnouncements returns the watermarks to announce for some groups, and sets e.waits if one of them waits for time to pass.
+func (e *exchange) findAnnouncements(s *survey, ready []group) (all []ivm.Announcement) {
 	for _, id := range findInShards(s.Version.Catalog, ready...) {
 		if status := s.status[id]; status.Trouble.Stopped == "" { // a stopped view has not seen its shard's partitions
 			list, waits := ivm.Announce(id, status.Times, s.Version.Catalog, s.Version.Time, s.awaited.has)
 			all = append(all, list...)
-			e.waits = e.waits || waits
+			e.waitsForTime = e.waitsForTime || waits
 		}
 	}
 	return all

@@ -21,10 +21,10 @@ import (
 // result to the view's own task (takeBackfill). If the transaction fails instead, the backfill is abandoned.
 
 const (
-	// releasePatience is how long a statement waits for the goroutine that applies the ticks to clean up after its backfill.
-	releasePatience = time.Second
-	// replacePatience is how long the backfill of a replacement waits behind a step of the view that it replaces.
-	replacePatience = 5 * time.Second
+	// releaseTimeout is how long a statement waits for the goroutine that applies the ticks to clean up after its backfill.
+	releaseTimeout = time.Second
+	// replaceTimeout is how long the backfill of a replacement waits behind a step of the view that it replaces.
+	replaceTimeout = 5 * time.Second
 )
 
 // Backfill computes the materialized view rel in the background, for a transaction that holds the catalog's lock and is
@@ -45,7 +45,7 @@ func (r *Views) Backfill(ctx context.Context, rel *catalog.Relation, snap *catal
 		if err != nil {
 			return err
 		}
-		err = errors.Join(current.Release(), r.do(ctx, func(context.Context) (err error) {
+		err = errors.Join(current.Release(), r.runInSource(ctx, func(context.Context) (err error) {
 			k, err = r.source.startBackfill(fill, old)
 			return err
 		}))
@@ -77,7 +77,7 @@ func (r *Views) tryFill(ctx context.Context, fill *view.Backfill) error {
 }
 
 // release abandons a backfill unless its definition has been committed. If the goroutine that applies the ticks is busy for longer than
-// releasePatience, release returns and the cleanup happens later.
+// releaseTimeout, release returns and the cleanup happens later.
 func (r *Views) release(k *task) {
 	if k == nil {
 		return
@@ -86,11 +86,11 @@ func (r *Views) release(k *task) {
 	go func() {
 		defer close(done)
 		// Errors are ignored: the next start removes any staged rows that remain.
-		_ = r.do(context.Background(), func(context.Context) error { return r.o.scheduler.abandon(k) })
+		_ = r.runInSource(context.Background(), func(context.Context) error { return r.o.scheduler.abandon(k) })
 	}()
 	select {
 	case <-done:
-	case <-time.After(releasePatience):
+	case <-time.After(releaseTimeout):
 	}
 }
 
@@ -108,25 +108,25 @@ func (c *source) startBackfill(fill *view.Backfill, old delta.RelationID) (*task
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.mu.last == nil || s.mu.last.Value.At != c.pos {
+	if s.mu.newestVersion == nil || s.mu.newestVersion.Value.At != c.pos {
 		return nil, nil
 	}
 	k := s.newTask()
 	var inherited *view.Task
 	inputs := s.inputsOf(fill.Rel, c.catalog, fill.Definitions())
 	// An append-only view inherits no state, because that state would yield its rows in another order than the input has.
-	if donor != nil && !fill.Rel.AppendOnly && (donor == current || !donor.place.Awake()) {
+	if donor != nil && !fill.Rel.AppendOnly && (donor == current || !donor.scheduled.Awake()) {
 		inherited = donor.Task
-		inputs = append(inputs, schedule.Input[*task]{Relation: old, Producer: donor.place, Held: true})
+		inputs = append(inputs, schedule.Input[*task]{Relation: old, Producer: donor.scheduled, Held: true})
 	}
 	if current != nil && current.Task != inherited {
-		inputs = append(inputs, schedule.Input[*task]{Relation: fill.Rel.ID, Producer: current.place})
+		inputs = append(inputs, schedule.Input[*task]{Relation: fill.Rel.ID, Producer: current.scheduled})
 	}
-	fill.Begin(s.ctx, k.Task, inherited, s.mu.last.Retain(), current != nil)
+	fill.Begin(s.ctx, k.Task, inherited, s.mu.newestVersion.Retain(), current != nil)
 	s.endGroup()
-	s.mu.plan.SetInputs(k.place, inputs)
+	s.mu.plan.SetInputs(k.scheduled, inputs)
 	s.mu.backfills = append(s.mu.backfills, k)
-	s.enlist(k)
+	s.addTask(k)
 	s.repeatFrame(&visit{}, []*task{k})
 	c.group = group{}
 	s.dispatch()
@@ -154,8 +154,8 @@ func (s *scheduler) takeBackfill(rel *catalog.Relation) *task {
 		k.Fill.Cancel()
 	}
 	s.mu.backfills = slices.Delete(s.mu.backfills, i, i+1)
-	s.delist(k)
-	s.mu.plan.EndWith(k.place, s.mu.plan.Newest())
+	s.removeTask(k)
+	s.mu.plan.EndWith(k.scheduled, s.mu.plan.Newest())
 	return k
 }
 
@@ -171,8 +171,8 @@ func (s *scheduler) abandon(k *task) error {
 	err := k.Fill.Discard()
 	s.mu.Lock()
 	s.mu.backfills = slices.DeleteFunc(s.mu.backfills, func(other *task) bool { return other == k })
-	s.mu.plan.Abandon(k.place)
-	s.delist(k)
+	s.mu.plan.Abandon(k.scheduled)
+	s.removeTask(k)
 	unused := k.dropVersions()
 	s.mu.Unlock()
 	release(unused...)
@@ -190,7 +190,7 @@ func (r *Views) Try(ctx context.Context, old delta.RelationID, wait func(context
 	if r.o.WithoutViews {
 		return nil
 	}
-	err := r.o.Watch.WaitUnlessStalled(ctx, replacePatience, func(rel *catalog.Relation) bool { return rel.ID == old }, wait)
+	err := r.o.Watch.WaitUnlessStalled(ctx, replaceTimeout, func(rel *catalog.Relation) bool { return rel.ID == old }, wait)
 	if _, stalled := err.(watchdog.StallError); stalled {
 		return nil
 	}

@@ -20,8 +20,8 @@ const (
 	maxCommits = 1 << 16
 )
 
-// catchingUp measures how fast a task that is behind gains on the log.
-type catchingUp struct {
+// catchUpMeter measures how fast a task that is behind gains on the log.
+type catchUpMeter struct {
 	since time.Time
 	// backlog is how many ticks the task was behind at the time since, and steps counts its steps from then on.
 	backlog schedule.Tick
@@ -31,9 +31,9 @@ type catchingUp struct {
 }
 
 // noteStep records a step after which the task is still backlog ticks behind.
-func (c *catchingUp) noteStep(now time.Time, backlog schedule.Tick) {
+func (c *catchUpMeter) noteStep(now time.Time, backlog schedule.Tick) {
 	if backlog == 0 {
-		*c = catchingUp{}
+		*c = catchUpMeter{}
 		return
 	}
 	if !c.since.IsZero() {
@@ -71,6 +71,6 @@ func (s *scheduler) findCommit(after schedule.Tick) (schedule.Tick, bool) {
 	return s.mu.commits[i].number, true
 }
 
-// merges reports whether the task's steps ignore the ends of commits. It implements schedule.Options.Merges. A view without an incremental
+// mergesCommits reports whether the task's steps ignore the ends of commits. It implements schedule.Options.Merges. A view without an incremental
 // form ignores them because its query needs an open version, which the frame of a commit may no longer have.
-func (k *task) merges() bool { return k.catchingUp.isTooSlow || k.isRecomputed || k.Fill != nil }
+func (k *task) mergesCommits() bool { return k.catchUp.isTooSlow || k.isRecomputed || k.Fill != nil }

@@ -20,16 +20,16 @@ import (
 // version. Each member keeps its version at that cut, and DigestsAt summarizes the kept version so that the caller can compare the
 // summaries.
 
-// A member keeps the versions of the last maxChecks checks, each for the time checkKept. Both are bounded because a
+// A member keeps the versions of the last maxChecks checks, each for the time checkRetention. Both are bounded because a
 // kept version prevents compaction from removing files.
 const (
-	checkKept = time.Minute
-	maxChecks = 8
+	checkRetention = time.Minute
+	maxChecks      = 8
 )
 
 // check is the version at a cut that Check has appended, and the time until which it is kept.
 type check struct {
-	held  held
+	held  versionRef
 	until time.Time
 }
 
@@ -46,7 +46,7 @@ type Checked struct {
 
 // Check appends a marker to the log, and every member keeps its version at the marker's Position for DigestsAt. Errors: log.ErrNotLeader.
 func (r *Views) Check(ctx context.Context) (log.Position, error) {
-	ticket, err := r.o.submit(ctx, r.o.term.Load(), tick.Orders{Check: true})
+	ticket, err := r.o.submitCut(ctx, r.o.term.Load(), tick.Orders{Check: true})
 	if err != nil {
 		return log.Position{}, err
 	}
@@ -61,8 +61,8 @@ func (r *Views) DigestsAt(ctx context.Context, at log.Position) (list []Checked,
 		return nil, err
 	}
 	release(reached)
-	var kept held
-	err = r.do(ctx, func(context.Context) error {
+	var kept versionRef
+	err = r.runInSource(ctx, func(context.Context) error {
 		i := slices.IndexFunc(r.source.checks, func(c check) bool { return c.held.Value.At == at })
 		if i < 0 {
 			return errs.New(errs.NotFound, "this member has not kept its relations at position %v", at).WithHint("Run the check again.")
@@ -74,7 +74,7 @@ func (r *Views) DigestsAt(ctx context.Context, at log.Position) (list []Checked,
 		return nil, err
 	}
 	defer release(kept)
-	if err := r.unlessStalled(ctx, kept.AwaitAll); err != nil {
+	if err := r.waitUnlessStalled(ctx, kept.AwaitAll); err != nil {
 		return nil, err
 	}
 	return digestRelations(ctx, kept.Value)

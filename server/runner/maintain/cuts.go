@@ -22,11 +22,11 @@ const (
 	// as often as awaitedCutEvery only while appends arrive and some reader waits for them.
 	cutEvery        = 100 * time.Millisecond
 	awaitedCutEvery = 20 * time.Millisecond
-	// cutPause spaces out the cuts at which a slow view must end a step: they are cutPause times the duration of its step apart, so that
+	// cutSpacingFactor spaces out the cuts at which a slow view must end a step: they are cutSpacingFactor times the duration of its step apart, so that
 	// the view catches up on every member. The leader exempts the view from the cuts in between (exempt.go).
-	cutPause = 2
-	// expiryPatience is how long rows that are due to expire wait for a cut that exempts no view. They can expire only at such a cut.
-	expiryPatience = time.Minute
+	cutSpacingFactor = 2
+	// maxExpiryDelay is how long rows that are due to expire wait for a cut that exempts no view. They can expire only at such a cut.
+	maxExpiryDelay = time.Minute
 	// idleCutEvery is how often an idle leader appends a cut: a member computes a view that it has lost only in a tick.
 	idleCutEvery = 10 * time.Second
 )
@@ -34,22 +34,22 @@ const (
 // term holds the handle through which this node appends to the log during one term as leader.
 type term struct{ log log.Log }
 
-// cutting is what a leader needs to append cuts.
-type cutting struct {
-	// wanted is set when the last tick did not end at a cut for all views, or when the passing of time alone changes a view.
-	wanted bool
+// sharedCutState is what a leader needs to append cuts.
+type sharedCutState struct {
+	// isWanted is set when the last tick did not end at a cut for all views, or when the passing of time alone changes a view.
+	isWanted bool
 	// pending is the last cut that was submitted, and of is the term in which it was submitted.
-	pending *log.Ticket
-	of      *term
-	// submitted and applied are the times at which a cut was last submitted and last applied. whole is when the last cut was submitted that
+	pending     *log.Ticket
+	pendingTerm *term
+	// submittedAt and applied are the times at which a cut was last submitted and last applied. whole is when the last cut was submitted that
 	// all views must compute, even the slow ones.
-	submitted, applied, whole time.Time
+	submittedAt, appliedAt, lastFullCutAt time.Time
 	// exemptSince has, for each slow view that the last cut has exempted, the time of its own last cut.
 	exemptSince map[delta.RelationID]time.Time
 	// areAwaited is the last result of Options.AreCutsAwaited.
 	areAwaited bool
-	// expired has the last tick.Orders.Expire of each relation.
-	expired map[delta.RelationID]int64
+	// expiredUntil has the last tick.Orders.Expire of each relation.
+	expiredUntil map[delta.RelationID]int64
 }
 
 // Lead tells the views of a replicated database that this node leads, and gives them the log's handle for that term. A nil handle means that
@@ -68,8 +68,8 @@ func (r *Views) Follows() bool { return r.o.MayFollow() && r.o.term.Load() == ni
 // Replicated reports whether other members compute the same relations.
 func (r *Views) Replicated() bool { return r.o.Replicated }
 
-// submit appends a shared cut (a Position at which all members end a tick) with the leader's decisions, and does not wait for it.
-func (o *options) submit(ctx context.Context, in *term, orders tick.Orders) (*log.Ticket, error) {
+// submitCut appends a shared cut (a Position at which all members end a tick) with the leader's decisions, and does not wait for it.
+func (o *options) submitCut(ctx context.Context, in *term, orders tick.Orders) (*log.Ticket, error) {
 	topic, ok := o.Log.Topic(catalog.TimeTopic)
 	if in == nil || !ok {
 		return nil, errs.New(errs.Unavailable, "appending a shared cut: %w", log.ErrNotLeader)
@@ -83,25 +83,25 @@ func (o *options) submit(ctx context.Context, in *term, orders tick.Orders) (*lo
 }
 
 // noteTick records a finished tick.
-func (c *cutting) noteTick(t *tick.Tick) {
-	if c.expired == nil {
-		c.expired = map[delta.RelationID]int64{}
+func (c *sharedCutState) noteTick(t *tick.Tick) {
+	if c.expiredUntil == nil {
+		c.expiredUntil = map[delta.RelationID]int64{}
 	}
-	maps.Copy(c.expired, t.Orders.Expire)
-	c.wanted = !t.Moment.Shared || len(t.Orders.Exempt) > 0
+	maps.Copy(c.expiredUntil, t.Orders.Expire)
+	c.isWanted = !t.Moment.Shared || len(t.Orders.Exempt) > 0
 	if t.Moment.Shared {
-		c.applied = time.Now()
+		c.appliedAt = time.Now()
 	}
 }
 
-// cut appends a shared cut, at which all members end a tick, if this node leads and one is wanted. If it is too early for that, it returns
+// appendCutIfDue appends a shared cut, at which all members end a tick, if this node leads and one is wanted. If it is too early for that, it returns
 // how long to wait.
-func (c *source) cut(ctx context.Context) (wait time.Duration) {
+func (c *source) appendCutIfDue(ctx context.Context) (wait time.Duration) {
 	cuts, in := &c.cuts, c.o.term.Load()
-	if in == nil || !cuts.wanted {
+	if in == nil || !cuts.isWanted {
 		return 0
 	}
-	isLastCutUnapplied := cuts.pending != nil && cuts.of == in && c.pos.Less(cuts.pending.Position)
+	isLastCutUnapplied := cuts.pending != nil && cuts.pendingTerm == in && c.pos.Less(cuts.pending.Position)
 	if isLastCutUnapplied && log.Failed(cuts.pending) == nil {
 		return 0
 	}
@@ -109,28 +109,28 @@ func (c *source) cut(ctx context.Context) (wait time.Duration) {
 	if cuts.areAwaited && !c.moment.Shared {
 		interval = awaitedCutEvery
 	}
-	if since := time.Since(cuts.submitted); since < interval {
+	if since := time.Since(cuts.submittedAt); since < interval {
 		return interval - since
 	}
 	slow, blocking := c.o.scheduler.findSlowViews(interval)
-	if wait = cutPause*blocking - time.Since(cuts.submitted); wait > 0 {
+	if wait = cutSpacingFactor*blocking - time.Since(cuts.submittedAt); wait > 0 {
 		return min(wait, interval)
 	}
-	orders := tick.Orders{Expire: c.expirable(c.o.Clock.Now())}
-	if len(orders.Expire) > 0 && time.Since(cuts.whole) >= expiryPatience {
+	orders := tick.Orders{Expire: c.findExpirable(c.o.Clock.Now())}
+	if len(orders.Expire) > 0 && time.Since(cuts.lastFullCutAt) >= maxExpiryDelay {
 		slow = nil
 	}
 	if exempt := cuts.exemptFromNext(slow, time.Now()); len(exempt) > 0 {
 		orders = tick.Orders{Exempt: exempt}
 	}
-	cuts.of = in
-	cuts.pending, _ = c.o.submit(ctx, in, orders) // the log has reported why, and a later call tries again
+	cuts.pendingTerm = in
+	cuts.pending, _ = c.o.submitCut(ctx, in, orders) // the log has reported why, and a later call tries again
 	return 0
 }
 
-// expirable is the leader's decision on which rows expire at the time now. It returns, for each relation with such rows, the instant in Unix
+// findExpirable is the leader's decision on which rows expire at the time now. It returns, for each relation with such rows, the instant in Unix
 // microseconds up to which they expire. The leader decides because only it knows what publications have yet to read.
-func (c *source) expirable(now time.Time) map[delta.RelationID]int64 {
+func (c *source) findExpirable(now time.Time) map[delta.RelationID]int64 {
 	orders := map[delta.RelationID]int64{}
 	for _, rel := range c.time.expiring {
 		if c.columns.IsBehind(rel.ID) {
@@ -140,8 +140,8 @@ func (c *source) expirable(now time.Time) map[delta.RelationID]int64 {
 		if c.pos != c.o.Log.End() { // The column store has not seen the later rows, so it cannot tell whether a reader still needs them.
 			until = min(until, c.moment.Now.UnixMicro()-1)
 		}
-		until, due := c.expirableInShards(rel, until, now)
-		if !due || c.o.scheduler.isFilling(rel.ID) {
+		until, due := c.findExpirableInShards(rel, until, now)
+		if !due || c.o.scheduler.isNeededForFill(rel.ID) {
 			continue
 		}
 		if !c.o.isExpirySuspended(rel.Timing, now) {
@@ -162,13 +162,13 @@ func orderedExpirations(t *tick.Tick) (changes []columnar.RelationChange) {
 	return changes
 }
 
-// isFilling reports whether a relation is read by a backfill, or by a view whose definition is in no checkpoint yet. The relation's rows must
+// isNeededForFill reports whether a relation is read by a backfill, or by a view whose definition is in no checkpoint yet. The relation's rows must
 // not expire meanwhile, because the view is computed from them, now or in a replay.
-func (s *scheduler) isFilling(id delta.RelationID) bool {
+func (s *scheduler) isNeededForFill(id delta.RelationID) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for reader := range s.mu.plan.Readers(id) {
-		if k := reader.Value; k.Fill != nil || k.unsaved != 0 {
+		if k := reader.Value; k.Fill != nil || k.unsavedDefinition != 0 {
 			return true
 		}
 	}

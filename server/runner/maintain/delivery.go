@@ -35,9 +35,9 @@ func (d *delivery) PassOn(id delta.RelationID, deltas changes.Deltas, appends in
 	return d.o.Changes.Add(id, changes.Chunk{Tick: d.number, Appends: appends}, deltas)
 }
 
-// startRest applies, in the background, the changes that the newest tick has put off, and then lets the readers of those relations
+// startDeferred applies, in the background, the changes that the newest tick has put off, and then lets the readers of those relations
 // take the tick.
-func (c *source) startRest(ctx context.Context, rest *columnwriter.Rest) {
+func (c *source) startDeferred(ctx context.Context, rest *columnwriter.Rest) {
 	s := c.o.scheduler
 	c.columns.Start(ctx, rest, &delivery{o: c.o, number: c.pending.number}, func(err error) {
 		s.mu.Lock()

@@ -47,19 +47,19 @@ func (s *scheduler) findSlowViews(interval time.Duration) (slow []slowView, bloc
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for k := range s.eachAwake {
-		step := k.took[1]
+		step := k.lastStepTimes[1]
 		if slices.Contains(s.mu.running, &k.step) {
 			step = max(step, time.Since(k.step.began))
 		}
 		// An append-only view costs the same for each event however its steps end, so it would gain nothing from fewer cuts.
-		if rel, ok := s.mu.newest.Catalog.ByID(k.id); !ok || rel.AppendOnly || cutPause*step < interval {
+		if rel, ok := s.mu.newest.Catalog.ByID(k.id); !ok || rel.AppendOnly || cutSpacingFactor*step < interval {
 			continue
 		}
 		found := map[delta.RelationID]bool{}
 		if mayExempt && s.addWithReaders(found, k) {
 			slow = append(slow, slowView{k.id, step, found})
 		} else {
-			blocking = max(blocking, min(k.took[0], k.took[1]))
+			blocking = max(blocking, min(k.lastStepTimes[0], k.lastStepTimes[1]))
 		}
 	}
 	slices.SortStableFunc(slow, func(a, b slowView) int { return cmp.Compare(a.step, b.step) })
@@ -68,18 +68,18 @@ func (s *scheduler) findSlowViews(interval time.Duration) (slow []slowView, bloc
 
 // exemptFromNext chooses the views that the cut at the time now exempts, and records that cut. Each slow view gets cuts at its own pace. A cut
 // that it gets counts for all quicker views too, or a reader of two slow views might never find a cut that both have.
-func (c *cutting) exemptFromNext(slow []slowView, now time.Time) []delta.RelationID {
-	lastCutOf := func(v slowView) time.Time { return cmp.Or(c.exemptSince[v.id], c.submitted) }
-	for len(slow) > 0 && now.Sub(lastCutOf(slow[0])) >= cutPause*slow[0].step {
+func (c *sharedCutState) exemptFromNext(slow []slowView, now time.Time) []delta.RelationID {
+	lastCutOf := func(v slowView) time.Time { return cmp.Or(c.exemptSince[v.id], c.submittedAt) }
+	for len(slow) > 0 && now.Sub(lastCutOf(slow[0])) >= cutSpacingFactor*slow[0].step {
 		slow = slow[1:]
 	}
 	since := map[delta.RelationID]time.Time{}
 	for _, v := range slow {
 		since[v.id] = lastCutOf(v)
 	}
-	c.exemptSince, c.submitted = since, now
+	c.exemptSince, c.submittedAt = since, now
 	if len(slow) == 0 {
-		c.whole = now
+		c.lastFullCutAt = now
 	}
 	return listWithReaders(slow)
 }
@@ -98,7 +98,7 @@ func (s *scheduler) addWithReaders(set map[delta.RelationID]bool, k *task) bool 
 	dependsOnOrder := rel.Final || rel.Temporal || rel.AppendOnly
 	dependsOnPast := rel.KeepsRows || rel.Expires()
 	usesPartialResults := rel.Staged() || rel.PartOf != 0
-	if dependsOnOrder || dependsOnPast || usesPartialResults || k.place.Holds() {
+	if dependsOnOrder || dependsOnPast || usesPartialResults || k.scheduled.Holds() {
 		return false
 	}
 	if rel.Spread != nil && s.o.Versions.Keep > 0 { // Package exchange may read this view's state at any cut.
@@ -112,27 +112,27 @@ func (s *scheduler) addWithReaders(set map[delta.RelationID]bool, k *task) bool 
 	return true
 }
 
-// findPassing returns the tasks that need not end a step at the newest tick, a shared cut from which the leader has exempted the given
+// findExemptTasks returns the tasks that need not end a step at the newest tick, a shared cut from which the leader has exempted the given
 // views. It checks the list again, because definitions may have changed since the leader decided, and returns nil if the list is no longer
 // valid as a whole.
-func (s *scheduler) findPassing(exempt []delta.RelationID) (passing []*task) {
+func (s *scheduler) findExemptTasks(exempt []delta.RelationID) (exemptTasks []*task) {
 	found := map[delta.RelationID]bool{}
 	for _, id := range exempt {
 		k := s.mu.byID[id]
 		if k == nil || !s.addWithReaders(found, k) {
 			return nil
 		}
-		passing = append(passing, k)
+		exemptTasks = append(exemptTasks, k)
 	}
 	if len(found) != len(exempt) {
 		return nil
 	}
-	return passing
+	return exemptTasks
 }
 
-// passes reports whether a task is exempt from ending a step at a tick at which other tasks must end theirs. It implements
+// isExemptAt reports whether a task is exempt from ending a step at a tick at which other tasks must end theirs. It implements
 // schedule.Options.Passes.
-func (s *scheduler) passes(k *task, boundary schedule.Tick) bool {
+func (s *scheduler) isExemptAt(k *task, boundary schedule.Tick) bool {
 	i, found := findFrame(s.mu.boundaries, boundary)
-	return found && slices.Contains(s.mu.boundaries[i].passing, k)
+	return found && slices.Contains(s.mu.boundaries[i].exemptTasks, k)
 }

@@ -30,10 +30,10 @@ import (
 // A reader that waits for several views therefore always gets a version with all of them: the slowest view holds a version at which the
 // others stop too.
 
-// held is a counted reference that keeps a version open. It may be nil.
-type held = *views.Held[*version.Version]
+// versionRef is a counted reference that keeps a version open. It may be nil.
+type versionRef = *views.Held[*version.Version]
 
-func release(list ...held) {
+func release(list ...versionRef) {
 	for _, h := range list {
 		if h != nil {
 			_ = h.Release() // The error is ignored, because Release only closes snapshots.
@@ -47,16 +47,16 @@ type frame struct {
 	view.Frame
 	// records is the number of log records in this tick and all earlier ticks.
 	records int64
-	// commits says that the tick has more than events from producers, such as a SQL commit.
-	commits bool
+	// hasCommits says that the tick has more than events from producers, such as a SQL commit.
+	hasCommits bool
 	// group describes the ticks up to this one that a view may merge into one step. isProvisional says that steps must end at this frame only
 	// because the next tick did not fit into that group, so widenGroup may lift the requirement later.
 	group         group
 	isProvisional bool
-	// passing are the tasks of slow views that need not end a step here, although the frame is a shared cut of the cluster: see exempt.go.
-	passing []*task
+	// exemptTasks are the tasks of slow views that need not end a step here, although the frame is a shared cut of the cluster: see exempt.go.
+	exemptTasks []*task
 	// version is nil if the relations cannot be read at the tick, or if the version has closed. The field does not keep the version open.
-	version held
+	version versionRef
 	// visit is set for a frame that repeatFrame has added, which has no changes and the same Position as the frame before it.
 	visit *visit
 	// saved is set for the first frame after a start, which repeatFrame has added too, if the views load this checkpoint in their steps to it.
@@ -75,7 +75,7 @@ func (f *frame) forgetClosed() bool {
 // pin is a reference that keeps a version open. It is released once the tick until has been taken.
 type pin struct {
 	until schedule.Tick
-	held  held
+	held  versionRef
 }
 
 // frames has the frames at which a step can end.
@@ -84,8 +84,8 @@ type frames struct {
 	// stops are the frames whose versions were open when last checked, boundaries those whose ticks must not be merged with the next tick,
 	// and commits those that border on a SQL commit (see catchup.go). All three lists are sorted by tick.
 	stops, boundaries, commits []*frame
-	// last keeps the newest version open, and candidate the version of the tick that findStop has last returned.
-	last, candidate held
+	// newestVersion keeps the newest version open, and candidate the version of the tick that findStop has last returned.
+	newestVersion, candidateVersion versionRef
 	// pins keep versions open on behalf of all tasks. Each is released when every task has passed its tick.
 	pins []pin
 }
@@ -101,11 +101,11 @@ func (s *scheduler) findStop(k *task, after schedule.Tick) schedule.Tick {
 	s.widenGroup(after)
 	i, _ := findFrame(s.mu.stops, after+1)
 	for _, f := range s.mu.stops[i:] {
-		if slices.Contains(f.passing, k) && f.version.TryPass() {
+		if slices.Contains(f.exemptTasks, k) && f.version.TryPass() {
 			continue
 		}
 		if f.version.TryRetain() {
-			s.mu.candidate = f.version
+			s.mu.candidateVersion = f.version
 			return f.number
 		}
 	}
@@ -113,8 +113,8 @@ func (s *scheduler) findStop(k *task, after schedule.Tick) schedule.Tick {
 }
 
 func (s *scheduler) releaseCandidate() {
-	release(s.mu.candidate)
-	s.mu.candidate = nil
+	release(s.mu.candidateVersion)
+	s.mu.candidateVersion = nil
 }
 
 // endsGroup reports whether the newest frame is a boundary, so that no step merges its tick with the next. The caller holds the mutex, as
@@ -127,7 +127,7 @@ func (s *scheduler) endsGroup() bool {
 // endGroup makes the newest frame a boundary, so that no step merges its tick with the next.
 func (s *scheduler) endGroup() {
 	f := s.mu.newest
-	f.passing = nil
+	f.exemptTasks = nil
 	s.endLinger()
 	if s.endsGroup() {
 		return
@@ -142,22 +142,22 @@ func (s *scheduler) endGroup() {
 // A view without an incremental form needs a version to run its whole query. It normally skips to the next open version, but must not skip
 // this one if a tick has to end here (isCut), or if a view that reads it depends on the order of changes. If isCut is set, a view that was
 // exempt from the previous cut keeps the version too, for its subscribers. The tasks in passing are exempt from this cut, and keep nothing.
-func (s *scheduler) pinForQueries(isCut bool, passing []*task) {
+func (s *scheduler) pinForQueries(isCut bool, exemptTasks []*task) {
 	f := s.mu.newest
 	for k := range s.eachAwake {
-		mayRunWholeQuery := k.isRecomputed || k.uncompiled > 0
+		mayRunWholeQuery := k.isRecomputed || k.uncompiledDefinitions > 0
 		switch {
-		case slices.Contains(passing, k):
-			k.hasPassed = true
-		case isCut && k.hasPassed, mayRunWholeQuery && (isCut || f.Ordered[k.id]):
-			k.pin(f, s.mu.last)
-			k.hasPassed = false
+		case slices.Contains(exemptTasks, k):
+			k.wasExempt = true
+		case isCut && k.wasExempt, mayRunWholeQuery && (isCut || f.Ordered[k.id]):
+			k.pin(f, s.mu.newestVersion)
+			k.wasExempt = false
 		}
 	}
 }
 
 // pin keeps the version of a frame open until the task has passed it. newest is a hold on that version, if the frame has one.
-func (k *task) pin(f *frame, newest held) {
+func (k *task) pin(f *frame, newest versionRef) {
 	if n := len(k.pins); f.version != nil && (n == 0 || k.pins[n-1].until != f.number) {
 		k.pins = append(k.pins, pin{f.number, newest.Retain()})
 	}
@@ -165,18 +165,18 @@ func (k *task) pin(f *frame, newest held) {
 
 // advance adds a frame, and wakes the readers of the changed relations and the tasks in wanted.
 func (s *scheduler) advance(f *frame, changed []delta.RelationID, wanted []*task) {
-	if s.mu.newest.commits || f.commits {
+	if s.mu.newest.hasCommits || f.hasCommits {
 		s.addPreferredEnd(s.mu.newest)
 	}
 	places := make([]*schedule.Task[*task], len(wanted))
 	for i, k := range wanted {
-		places[i] = k.place
+		places[i] = k.scheduled
 	}
 	for _, place := range s.mu.plan.Advance(changed, places, func(k *task) delta.RelationID { return k.id }) {
 		k := place.Value
 		k.from, k.behindSince = s.mu.newest, f.Moment.Now
-		if s.mu.last != nil && k.Fill == nil {
-			k.shown = s.mu.last.Retain()
+		if s.mu.newestVersion != nil && k.Fill == nil {
+			k.servedVersion = s.mu.newestVersion.Retain()
 		}
 	}
 	f.number, s.mu.newest = s.mu.plan.Newest(), f
@@ -185,7 +185,7 @@ func (s *scheduler) advance(f *frame, changed []delta.RelationID, wanted []*task
 // addVersion completes v with snapshots of the stores, marks the views that have yet to take the tick as missing, and makes v the version
 // of the newest frame. past says that some store is ahead of the tick, as happens in a replay. It returns the reference to the previous
 // version, which the caller must release.
-func (s *scheduler) addVersion(v *version.Version, past bool) (previous held, err error) {
+func (s *scheduler) addVersion(v *version.Version, past bool) (previous versionRef, err error) {
 	v.Missing = map[delta.RelationID]struct{}{}
 	for k := range s.eachAwake {
 		if s.mu.byID[k.id] == k {
@@ -208,8 +208,8 @@ func (s *scheduler) addVersion(v *version.Version, past bool) (previous held, er
 	v.Stores = version.StoresOf(rows, columns)
 	v.States, s.mu.statesShared = s.mu.states, true
 	s.o.Store.AddIdleMirrors(v)
-	previous, s.mu.last = s.mu.last, s.o.Versions.Prepare(v, maps.Clone(v.Missing))
-	s.mu.newest.version = s.mu.last
+	previous, s.mu.newestVersion = s.mu.newestVersion, s.o.Versions.Prepare(v, maps.Clone(v.Missing))
+	s.mu.newest.version = s.mu.newestVersion
 	s.mu.stops = append(slices.DeleteFunc(s.mu.stops, (*frame).forgetClosed), s.mu.newest)
 	return previous, nil
 }
@@ -247,8 +247,8 @@ func (s *scheduler) prepare(ticks schedule.Step[*task]) *step {
 	t.visitDue, k.visitDue = k.visitDue, nil
 	t.Step = view.Step{Ticks: view.Ticks{From: ticks.From, To: ticks.To}, Frame: &end.Frame, From: k.from.At, To: end.At, Inputs: t.Inputs[:0],
 		Records: end.records - k.from.records, IsHeavy: ticks.Heavy, HasWritten: k.wroteAt >= ticks.To}
-	if end.version == s.mu.candidate {
-		t.Version, s.mu.candidate = s.mu.candidate, nil
+	if end.version == s.mu.candidateVersion {
+		t.Version, s.mu.candidateVersion = s.mu.candidateVersion, nil
 	}
 	for in := range s.mu.plan.InputsOf(ticks) {
 		one := view.Input{Relation: in.Relation, Held: in.Held}
@@ -268,7 +268,7 @@ func (s *scheduler) prepare(ticks schedule.Step[*task]) *step {
 
 // complete records the results of a successful step, and wakes the readers that wait for the view. It returns the references to versions
 // that are no longer needed, which the caller releases after unlocking.
-func (s *scheduler) complete(t *step) (unused []held) {
+func (s *scheduler) complete(t *step) (unused []versionRef) {
 	k := t.planned.Task.Value
 	if t.Outcome != nil {
 		k.addOutcome(t.Outcome, s.mu.plan.Passed())
@@ -286,27 +286,27 @@ func (s *scheduler) complete(t *step) (unused []held) {
 	if t.State != nil {
 		s.setState(k.RelationAfter(&t.Step), t.State)
 	}
-	if t.IsSaved && k.unsaved == t.Ticks.To {
+	if t.IsSaved && k.unsavedDefinition == t.Ticks.To {
 		s.noteSaved(k)
 	}
 	k.from, k.behindSince = t.end, t.Frame.Moment.Now
-	k.wasSlow = time.Since(t.began) > 2*lightPatience
+	k.wasSlow = time.Since(t.began) > 2*lightTimeSlice
 	if t.Wrote {
-		k.rested = time.Now().Add(restlessPause * time.Since(t.began))
+		k.nextRecomputeAt = time.Now().Add(recomputePauseFactor * time.Since(t.began))
 	}
 	if t.Frame.Moment.Shared && t.Wrote {
-		k.took = [2]time.Duration{k.took[1], time.Since(t.began)}
+		k.lastStepTimes = [2]time.Duration{k.lastStepTimes[1], time.Since(t.began)}
 	}
-	k.catchingUp.noteStep(time.Now(), s.mu.plan.Newest()-t.Ticks.To)
-	s.mu.plan.SetTimed(k.place, t.Timed && t.Quiet == 0)
+	k.catchUp.noteStep(time.Now(), s.mu.plan.Newest()-t.Ticks.To)
+	s.mu.plan.SetTimed(k.scheduled, t.Timed && t.Quiet == 0)
 	s.mu.alarms.set(k, t.Frame.Moment.Now, t.Quiet)
 	s.mu.plan.Finish(t.planned)
 	if t.Version != nil {
 		t.Announce()
-		unused = append(unused, k.shown)
-		k.shown = t.Version
+		unused = append(unused, k.servedVersion)
+		k.servedVersion = t.Version
 	}
-	if !k.place.Awake() {
+	if !k.scheduled.Awake() {
 		unused = append(unused, k.dropVersions()...)
 	}
 	for ; len(k.pins) > 0 && k.pins[0].until <= t.Ticks.To; k.pins = k.pins[1:] {
@@ -318,7 +318,7 @@ func (s *scheduler) complete(t *step) (unused []held) {
 
 // forgetPassed frees the frames, pins and buffered changes that no task needs any more. It returns the references to versions that the
 // caller must release.
-func (s *scheduler) forgetPassed() (unused []held) {
+func (s *scheduler) forgetPassed() (unused []versionRef) {
 	before := s.mu.plan.Passed()
 	complete := s.mu.plan.Complete()
 	if complete > before {
@@ -341,26 +341,26 @@ func (s *scheduler) forgetPassed() (unused []held) {
 }
 
 // dropVersions gives up all of the scheduler's references to versions after its last step, and returns them for the caller to release.
-func (s *scheduler) dropVersions() []held {
-	unused := []held{s.mu.last}
+func (s *scheduler) dropVersions() []versionRef {
+	unused := []versionRef{s.mu.newestVersion}
 	for k := range s.eachAwake {
 		unused = append(unused, k.dropVersions()...)
 	}
 	for _, p := range s.mu.pins {
 		unused = append(unused, p.held)
 	}
-	s.mu.last, s.mu.pins = nil, nil
+	s.mu.newestVersion, s.mu.pins = nil, nil
 	return unused
 }
 
 // dropVersions gives up the references to versions of a task that has caught up or was abandoned, and returns them for the caller to
 // release.
-func (k *task) dropVersions() []held {
-	unused := []held{k.shown}
+func (k *task) dropVersions() []versionRef {
+	unused := []versionRef{k.servedVersion}
 	for _, p := range k.pins {
 		unused = append(unused, p.held)
 	}
-	k.shown, k.pins = nil, nil
+	k.servedVersion, k.pins = nil, nil
 	return unused
 }
 

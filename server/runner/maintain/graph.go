@@ -27,7 +27,7 @@ func (s *scheduler) redefine(t *tick.Tick, earlier *catalog.Snapshot) (wanted, d
 		}
 		if rel.Kind == catalog.MaterializedView && !slices.Contains(ids, rel.ID) {
 			ids = append(ids, rel.ID)
-			wanted = append(wanted, s.findOutlived(t.Catalog, d.After)...)
+			wanted = append(wanted, s.findReadersOfExpiring(t.Catalog, d.After)...)
 		}
 	}
 	dropped := map[delta.RelationID]*task{}
@@ -46,25 +46,25 @@ func (s *scheduler) redefine(t *tick.Tick, earlier *catalog.Snapshot) (wanted, d
 		k := cmp.Or(s.mu.byID[id], dropped[rel.Replaces])
 		if k == nil {
 			k = s.newTask()
-			s.enlist(k)
+			s.addTask(k)
 		}
 		delete(dropped, k.id)
-		d := pendingDefinition{Definition: &view.Definition{Before: k.id, After: rel, Earlier: earlier}, tick: next, filler: s.takeBackfill(rel)}
-		if d.filler != nil {
-			d.Fill = d.filler.Fill
+		d := pendingDefinition{Definition: &view.Definition{Before: k.id, After: rel, Earlier: earlier}, tick: next, backfillTask: s.takeBackfill(rel)}
+		if d.backfillTask != nil {
+			d.Fill = d.backfillTask.Fill
 		}
 		k.definitions = append(k.definitions, d)
 		k.id, s.mu.byID[id] = id, k
 		defined = append(defined, k)
-		k.uncompiled++
-		k.unsaved, s.mu.unsaved[k] = next, struct{}{}
+		k.uncompiledDefinitions++
+		k.unsavedDefinition, s.mu.unsaved[k] = next, struct{}{}
 	}
 	for id, k := range dropped {
 		k.definitions = append(k.definitions, pendingDefinition{Definition: &view.Definition{Before: id}, tick: next})
 		defined = append(defined, k)
-		s.mu.plan.EndWith(k.place, next)
+		s.mu.plan.EndWith(k.scheduled, next)
 		s.noteSaved(k)
-		s.delist(k)
+		s.removeTask(k)
 	}
 	wanted = append(wanted, defined...)
 	s.connect(wanted, t.Catalog, next)
@@ -82,15 +82,15 @@ func (s *scheduler) connect(tasks []*task, snap *catalog.Snapshot, from schedule
 		rel, _ := snap.ByID(k.id)
 		inputs := s.inputsOf(rel, snap, view.AppendDefinitionsRead(nil, rel, snap))
 		if n := len(k.definitions); n > 0 && k.definitions[n-1].tick == from && k.definitions[n-1].Fill != nil {
-			inputs = append(inputs, schedule.Input[*task]{Producer: k.definitions[n-1].filler.place, Held: true})
+			inputs = append(inputs, schedule.Input[*task]{Producer: k.definitions[n-1].backfillTask.scheduled, Held: true})
 		}
-		s.mu.plan.SetInputs(k.place, inputs)
+		s.mu.plan.SetInputs(k.scheduled, inputs)
 	}
 }
 
-// findOutlived returns the tasks of those views among rel and its direct and indirect inputs that read a relation with a retention. Whether
+// findReadersOfExpiring returns the tasks of those views among rel and its direct and indirect inputs that read a relation with a retention. Whether
 // such a view keeps a history depends on the views that read it, so it must take a step to notice that rel has changed. rel may be nil.
-func (s *scheduler) findOutlived(snap *catalog.Snapshot, rel *catalog.Relation) (list []*task) {
+func (s *scheduler) findReadersOfExpiring(snap *catalog.Snapshot, rel *catalog.Relation) (list []*task) {
 	if rel == nil {
 		return nil
 	}
@@ -108,7 +108,7 @@ func (s *scheduler) inputsOf(rel *catalog.Relation, snap *catalog.Snapshot, read
 	add := func(id delta.RelationID, held bool) {
 		in := schedule.Input[*task]{Relation: id}
 		if k := s.mu.byID[id]; k != nil {
-			in.Producer, in.Held = k.place, held
+			in.Producer, in.Held = k.scheduled, held
 		}
 		if i := slices.IndexFunc(inputs, func(other schedule.Input[*task]) bool { return other.Relation == id }); i >= 0 {
 			inputs[i].Held = inputs[i].Held || in.Held
@@ -152,10 +152,10 @@ func (s *scheduler) inputsOf(rel *catalog.Relation, snap *catalog.Snapshot, read
 	return inputs
 }
 
-// enlist adds a task to s.tasks, and delist removes it.
-func (s *scheduler) enlist(k *task) { s.tasks.Store(new(append(slices.Clip(*s.tasks.Load()), k))) }
+// addTask adds a task to s.tasks, and delist removes it.
+func (s *scheduler) addTask(k *task) { s.tasks.Store(new(append(slices.Clip(*s.tasks.Load()), k))) }
 
-func (s *scheduler) delist(k *task) {
+func (s *scheduler) removeTask(k *task) {
 	s.tasks.Store(new(slices.DeleteFunc(slices.Clone(*s.tasks.Load()), func(other *task) bool { return other == k })))
 }
 
@@ -168,7 +168,7 @@ func (s *scheduler) withProducers(tasks []*task) (list []*task) {
 			return
 		}
 		seen[k] = true
-		for producer := range s.mu.plan.Producers(k.place) {
+		for producer := range s.mu.plan.Producers(k.scheduled) {
 			if in := producer.Value; s.mu.byID[in.id] == in {
 				add(in)
 			}
@@ -192,7 +192,7 @@ func (s *scheduler) findOrdered(snap *catalog.Snapshot) map[delta.RelationID]boo
 	}
 	ordered := map[delta.RelationID]bool{}
 	for _, k := range s.withProducers(readers) {
-		for producer := range s.mu.plan.Producers(k.place) {
+		for producer := range s.mu.plan.Producers(k.scheduled) {
 			ordered[producer.Value.id] = true
 		}
 	}
@@ -201,6 +201,6 @@ func (s *scheduler) findOrdered(snap *catalog.Snapshot) map[delta.RelationID]boo
 
 // noteSaved records that a replay no longer needs the stores as they were at the task's definition, so rows may expire again.
 func (s *scheduler) noteSaved(k *task) {
-	k.unsaved = 0
+	k.unsavedDefinition = 0
 	delete(s.mu.unsaved, k)
 }

@@ -22,8 +22,8 @@ const (
 	windowHolder = "--history"
 )
 
-// past has the Positions from which a replay and queries of the past need history.
-type past struct {
+// historyStarts has the Positions from which a replay and queries of the past need history.
+type historyStarts struct {
 	mu struct {
 		sync.Mutex
 		// replay is the Position from which the next start replays the log. window is the Position at the start of the --history window.
@@ -51,7 +51,7 @@ func (c *source) moveWindow(start time.Time) {
 	if err != nil {
 		return // the floor stays until the next try
 	}
-	p := &c.checkpoints.past
+	p := &c.checkpoints.history
 	p.mu.Lock()
 	p.mu.window = window
 	p.mu.Unlock()
@@ -64,20 +64,20 @@ func (c *source) raiseUndoFloor() {
 	c.o.Views.SetUndoFloor(floor)
 }
 
-func (p *past) listReplay(delta.RelationID) []views.HistoryHold {
+func (p *historyStarts) listReplay(delta.RelationID) []views.HistoryHold {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return []views.HistoryHold{{After: p.mu.replay}}
 }
 
-func (p *past) listWindow(delta.RelationID) []views.HistoryHold {
+func (p *historyStarts) listWindow(delta.RelationID) []views.HistoryHold {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return []views.HistoryHold{{After: p.mu.window}}
 }
 
 func (c *source) registerHolds() {
-	holders, p := c.o.Holders, &c.checkpoints.past
+	holders, p := c.o.Holders, &c.checkpoints.history
 	holders.Register(viewsHolder, views.LogRecords, p.listReplay)
 	holders.Register(viewsHolder, views.UndoRecords, p.listReplay)
 	holders.Register(windowHolder, views.UndoRecords, p.listWindow)
@@ -100,7 +100,7 @@ func (s *scheduler) listBehind(id delta.RelationID) (holds []views.HistoryHold) 
 // retainFrom records that the next start replays the log from p. It then lets the log and the heaps discard the log records and undo
 // records that no holder needs any more.
 func (c *source) retainFrom(p log.Position) error {
-	o, past := c.o, &c.checkpoints.past
+	o, past := c.o, &c.checkpoints.history
 	past.mu.Lock()
 	past.mu.replay = p
 	past.mu.Unlock()
@@ -121,8 +121,8 @@ func (c *source) retainFrom(p log.Position) error {
 	return failed
 }
 
-// leftovers tracks disk space that nobody needs any more, but that only another tick frees. An idle server appends a tick for it: see beat.
-type leftovers struct {
+// reclaimableSpace tracks disk space that nobody needs any more, but that only another tick frees. An idle server appends a tick for it: see beat.
+type reclaimableSpace struct {
 	// retired is the result of columnar.Store.Retired just before the newest version was created. Files that were retired later stay on disk
 	// while that version is open.
 	retired uint64
@@ -131,21 +131,21 @@ type leftovers struct {
 	undo log.Position
 }
 
-// noteLeftovers updates c.leftovers. It must be called before the tick gets its version.
-func (c *source) noteLeftovers(t *tick.Tick) {
-	c.leftovers.retired = c.o.Columnar.Retired()
+// noteReclaimable updates c.leftovers. It must be called before the tick gets its version.
+func (c *source) noteReclaimable(t *tick.Tick) {
+	c.reclaimable.retired = c.o.Columnar.Retired()
 	if len(t.Edits)+len(t.Large)+len(t.Streams) > 0 || t.Parts != nil || t.Rest != nil {
-		c.leftovers.undo = t.To
-	} else if c.isUndoLeft() {
-		c.leftovers.undo = log.Position{}
+		c.reclaimable.undo = t.To
+	} else if c.hasObsoleteUndo() {
+		c.reclaimable.undo = log.Position{}
 	}
 }
 
-func (c *source) isUndoLeft() bool {
-	return !c.leftovers.undo.IsZero() && !c.o.Tables.UndoFloor().Less(c.leftovers.undo)
+func (c *source) hasObsoleteUndo() bool {
+	return !c.reclaimable.undo.IsZero() && !c.o.Tables.UndoFloor().Less(c.reclaimable.undo)
 }
 
-// hasLeftovers reports whether a tick without rows would free disk space.
-func (c *source) hasLeftovers() bool {
-	return c.leftovers.retired != c.o.Columnar.Retired() || c.isUndoLeft()
+// hasReclaimableSpace reports whether a tick without rows would free disk space.
+func (c *source) hasReclaimableSpace() bool {
+	return c.reclaimable.retired != c.o.Columnar.Retired() || c.hasObsoleteUndo()
 }

@@ -10,8 +10,8 @@ import "time"
 // maxLinger bounds the wait. A longer time without ticks ends a load.
 const maxLinger = 200 * time.Millisecond
 
-// load describes the ticks that have followed each other without a break.
-type load struct {
+// burst describes the ticks that have followed each other without a break.
+type burst struct {
 	records  int64
 	lastTick time.Time
 	// ended exists while the steps linger, and is closed at the end of that wait.
@@ -21,14 +21,14 @@ type load struct {
 // linger is called after a tick with the given number of records has been added. It delays the slow steps, so that they merge more ticks,
 // once enough records have arrived without a break. The caller holds the mutex.
 func (s *scheduler) linger(records int64) {
-	l, now := &s.mu.load, time.Now()
+	l, now := &s.mu.burst, time.Now()
 	if now.Sub(l.lastTick) > maxLinger {
 		l.records = 0
 	}
 	l.records += records
 	l.lastTick = now
 	// Lingering is pointless for SQL commits, which get steps of their own, and would delay the statement that waits for a backfill.
-	if s.mu.newest.commits || len(s.mu.backfills) > 0 {
+	if s.mu.newest.hasCommits || len(s.mu.backfills) > 0 {
 		s.endLinger()
 		return
 	}
@@ -52,12 +52,12 @@ func (s *scheduler) timeLinger(ended, missed <-chan struct{}) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.hurry()
+	s.startLingeringSteps()
 }
 
-// hurry ends the lingering and starts the withheld steps at once. The caller holds the mutex.
-func (s *scheduler) hurry() {
-	if s.mu.load.ended != nil {
+// startLingeringSteps ends the lingering and starts the withheld steps at once. The caller holds the mutex.
+func (s *scheduler) startLingeringSteps() {
+	if s.mu.burst.ended != nil {
 		s.endLinger()
 		s.dispatch()
 	}
@@ -65,7 +65,7 @@ func (s *scheduler) hurry() {
 
 // endLinger lets the next dispatch begin the steps that linger. The caller holds the mutex.
 func (s *scheduler) endLinger() {
-	if l := &s.mu.load; l.ended != nil {
+	if l := &s.mu.burst; l.ended != nil {
 		close(l.ended)
 		l.ended = nil
 		s.mu.plan.Release()

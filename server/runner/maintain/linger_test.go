@@ -34,7 +34,7 @@ func (l *loaded) tick(pause time.Duration, records int64, commits bool) bool {
 	l.catchUp(pause)
 	l.mu.Lock()
 	l.mu.plan.Advance([]delta.RelationID{loadedStream}, nil, func(*task) delta.RelationID { return loadedView })
-	l.mu.newest = &frame{number: l.mu.plan.Newest(), commits: commits}
+	l.mu.newest = &frame{number: l.mu.plan.Newest(), hasCommits: commits}
 	l.linger(records)
 	l.mu.Unlock()
 	return l.catchUp(0)

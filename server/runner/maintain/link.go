@@ -26,7 +26,7 @@ type Folders struct{ Tables, Views, Columnar, Circuits string }
 
 // Checkpoint makes every store durable at the newest Position.
 func (r *Views) Checkpoint(ctx context.Context) error {
-	return r.unlessStalled(ctx, func(ctx context.Context) error { return r.requestCheckpoint(ctx, nil) })
+	return r.waitUnlessStalled(ctx, func(ctx context.Context) error { return r.requestCheckpoint(ctx, nil) })
 }
 
 // Link writes a checkpoint and links the files of all stores into new folders. It returns the Position from which a
@@ -36,7 +36,7 @@ func (r *Views) Link(ctx context.Context, to Folders) (from log.Position, err er
 	if err := r.Checkpoint(ctx); err != nil {
 		return from, err
 	}
-	err = r.doLevelUnlessStalled(ctx, func() error {
+	err = r.runWhenCaughtUpUnlessStalled(ctx, func() error {
 		if err := r.source.checkpoint(); err != nil {
 			return err
 		}
@@ -91,9 +91,9 @@ const (
 	restoredSeconds = 600
 )
 
-// findRestoredCuts returns the Positions after from at which the first start after a restore ends a tick, newest first.
+// findRestoredTickEnds returns the Positions after from at which the first start after a restore ends a tick, newest first.
 // It returns nil for any other start.
-func (o *options) findRestoredCuts(from log.Position) (cuts []log.Position) {
+func (o *options) findRestoredTickEnds(from log.Position) (cuts []log.Position) {
 	forks := o.Log.History().Forks
 	if len(forks) == 0 || !forks[len(forks)-1].Resumed.IsZero() {
 		return nil

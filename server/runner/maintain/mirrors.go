@@ -11,10 +11,10 @@ import (
 )
 
 // A mirror is a copy of a view's rows by column, for the analytical engine (see package viewstore). A query fills it in turns, between the
-// view's steps. The query waits for each turn about as long as it would run without the mirror: leastTurnWait, plus turnWaitPerRow for each
+// view's steps. The query waits for each turn about as long as it would run without the mirror: minTurnWait, plus turnWaitPerRow for each
 // row of the view.
 const (
-	leastTurnWait  = time.Second
+	minTurnWait    = time.Second
 	turnWaitPerRow = time.Microsecond
 )
 
@@ -32,7 +32,7 @@ func (r *Views) Mirror(ctx context.Context, id delta.RelationID) error {
 	s := r.o.scheduler
 	var fill viewstore.MirrorFill
 	for k := s.find(id); k != nil && !done; {
-		waiting, cancel := context.WithTimeoutCause(ctx, leastTurnWait+time.Duration(r.o.Views.Stats(id).Rows)*turnWaitPerRow, errBusy)
+		waiting, cancel := context.WithTimeoutCause(ctx, minTurnWait+time.Duration(r.o.Views.Stats(id).Rows)*turnWaitPerRow, errBusy)
 		err := s.claim(waiting, k)
 		cancel()
 		if err == errBusy {
@@ -55,15 +55,15 @@ func (r *Views) Mirror(ctx context.Context, id delta.RelationID) error {
 
 // holdCurrent returns a reference to the newest version that shows the view's rows as they are stored at present, or nil if there is none.
 // The caller has claimed the task, so no step changes the rows meanwhile.
-func (k *task) holdCurrent() held {
+func (k *task) holdCurrent() versionRef {
 	s := k.s
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
-	case !k.place.Awake() && s.mu.last != nil:
-		return s.mu.last.Retain()
-	case k.shown != nil && k.shown.Value.At == k.from.At:
-		return k.shown.Retain()
+	case !k.scheduled.Awake() && s.mu.newestVersion != nil:
+		return s.mu.newestVersion.Retain()
+	case k.servedVersion != nil && k.servedVersion.Value.At == k.from.At:
+		return k.servedVersion.Retain()
 	}
 	return nil
 }

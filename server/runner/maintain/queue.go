@@ -25,13 +25,13 @@ const (
 	maxTicks    = 1 << 16
 	// maxBacklog bounds the changes that wait for views on disk.
 	maxBacklog = 4 * limit.GiB
-	// writerPatience is how long a blocked source keeps a statement waiting, and roomPatience how long the source waits for the views.
-	writerPatience = 250 * time.Millisecond
-	roomPatience   = time.Second
-	// blockedPatience is how long the source waits on a full backlog before it stops a view whose step has run for StepPatience.
-	blockedPatience = 10 * time.Second
-	// stopPatience is how long the queue and the views may each delay a stop.
-	stopPatience = time.Second
+	// maxWriterWait is how long a blocked source keeps a statement waiting, and maxRoomWait how long the source waits for the views.
+	maxWriterWait = 250 * time.Millisecond
+	maxRoomWait   = time.Second
+	// fullBacklogTimeout is how long the source waits on a full backlog before it stops a view whose step has run for StepPatience.
+	fullBacklogTimeout = 10 * time.Second
+	// stopTimeout is how long the queue and the views may each delay a stop.
+	stopTimeout = time.Second
 	// queuePoll is how often the applier or the source, while it waits for room, checks whether a client is waiting for it.
 	queuePoll = 2 * time.Millisecond
 )
@@ -47,13 +47,13 @@ type queue struct {
 	ticks chan *tick.Tick
 	bytes atomic.Int64
 	// taken is signaled when the source takes a tick. moved is when that last happened, or when a tick last entered the empty queue.
-	taken chan struct{}
-	moved atomic.Pointer[time.Time]
+	taken        chan struct{}
+	lastProgress atomic.Pointer[time.Time]
 	// awaited is the function that was last passed to Send.
 	awaited atomic.Pointer[func() bool]
-	// stopping is the time of BeginStop, or nil. leftBehind is set once Send has discarded a tick.
-	stopping   atomic.Pointer[time.Time]
-	leftBehind bool
+	// stopping is the time of BeginStop, or nil. isDiscarding is set once Send has discarded a tick.
+	stopping     atomic.Pointer[time.Time]
+	isDiscarding bool
 }
 
 func newQueue() queue {
@@ -65,18 +65,18 @@ func (r *Views) Send(ctx context.Context, t *tick.Tick, awaited func() bool) err
 	q, size := &r.queue, tickBytes(t)
 	q.awaited.Store(&awaited)
 	if len(q.ticks) == 0 {
-		q.moved.Store(new(time.Now()))
+		q.lastProgress.Store(new(time.Now()))
 	}
-	for ctx.Err() == nil && !q.leftBehind && !r.hasRoom(t, size) {
+	for ctx.Err() == nil && !q.isDiscarding && !r.hasRoom(t, size) {
 		since := q.stopping.Load()
-		q.leftBehind = since != nil && time.Since(*since) > stopPatience && awaited()
+		q.isDiscarding = since != nil && time.Since(*since) > stopTimeout && awaited()
 		select {
 		case <-q.taken:
 		case <-time.After(queuePoll):
 		case <-ctx.Done():
 		}
 	}
-	if ctx.Err() != nil || q.leftBehind {
+	if ctx.Err() != nil || q.isDiscarding {
 		t.Release()
 		return context.Cause(ctx)
 	}
@@ -99,7 +99,7 @@ func (r *Views) hasRoom(t *tick.Tick, size int64) bool {
 	if !mayGrow {
 		return false
 	}
-	isSourceBlocked := time.Since(*q.moved.Load()) > writerPatience
+	isSourceBlocked := time.Since(*q.lastProgress.Load()) > maxWriterWait
 	return isSourceBlocked && r.isAwaited()
 }
 
@@ -116,7 +116,7 @@ func (r *Views) isAwaited() bool {
 // noteTaken records that the source has received a tick from the queue, and wakes Send.
 func (q *queue) noteTaken(t *tick.Tick) {
 	q.bytes.Add(-tickBytes(t))
-	q.moved.Store(new(time.Now()))
+	q.lastProgress.Store(new(time.Now()))
 	select {
 	case q.taken <- struct{}{}:
 	default:
@@ -131,18 +131,18 @@ func (r *Views) awaitsRoom() <-chan struct{} {
 	memory, disk, freed := r.o.Changes.Usage()
 	full := disk > int64(maxBacklog) || memory > 4*max(budget, int64(tick.MaxQueued))
 	if memory <= budget && !full {
-		c.roomlessSince = time.Time{}
+		c.bufferFullSince = time.Time{}
 		return nil
 	}
-	if c.roomlessSince.IsZero() {
-		c.roomlessSince = time.Now()
+	if c.bufferFullSince.IsZero() {
+		c.bufferFullSince = time.Now()
 	}
-	waited := time.Since(c.roomlessSince)
-	if full && waited > blockedPatience && !c.isReplaying.Load() { // a replay stops no view
+	waited := time.Since(c.bufferFullSince)
+	if full && waited > fullBacklogTimeout && !c.isReplaying.Load() { // a replay stops no view
 		r.o.Watch.Interrupt(watchdog.StepPatience, watchdog.ErrBlocking)
 	}
 	expected := r.o.Versions.IsExpected() && !c.isReplaying.Load()
-	if !full && (waited > roomPatience || expected || r.isAwaited()) {
+	if !full && (waited > maxRoomWait || expected || r.isAwaited()) {
 		return nil
 	}
 	return freed

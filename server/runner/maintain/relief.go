@@ -17,8 +17,8 @@ import (
 //  2. It suspends views, which also moves small states to disk and closes their stores of evicted state.
 //  3. If suspending cannot free enough, it stops one view (chooseVictim).
 
-// reliefPatience is how long a step that lacks memory waits for other steps before it considers overdrawing the pool.
-const reliefPatience = 3 * time.Second
+// memoryWaitTimeout is how long a step that lacks memory waits for other steps before it considers overdrawing the pool.
+const memoryWaitTimeout = 3 * time.Second
 
 // A view whose state is at most 1/smallShare of the pool is not stopped while a larger view keeps running.
 const smallShare = 64
@@ -68,8 +68,8 @@ func (s *scheduler) isHalfFull() bool {
 	return s.o.Memory.Used() > (s.o.Memory.Size+s.o.SharedMemory())/2
 }
 
-// isCrowded reports whether the running steps have taken much of the memory. The caller holds the mutex, as for estimateBuffers.
-func (s *scheduler) isCrowded() bool {
+// isMemoryShort reports whether the running steps have taken much of the memory. The caller holds the mutex, as for estimateBuffers.
+func (s *scheduler) isMemoryShort() bool {
 	var buffers limit.Bytes
 	for _, t := range s.mu.running {
 		buffers += t.buffers
@@ -209,21 +209,21 @@ func (s *scheduler) AwaitOtherStep(ctx context.Context, inStep bool) (ended, isL
 		own = 1
 	}
 	s.mu.Lock()
-	if len(s.mu.running)+s.mu.claims <= s.mu.starved+own {
+	if len(s.mu.running)+s.mu.claims <= s.mu.stepsAwaitingMemory+own {
 		s.mu.Unlock()
 		return false, true
 	}
-	s.mu.starved += own
+	s.mu.stepsAwaitingMemory += own
 	next := s.nextEnd()
 	s.mu.Unlock()
 	select {
 	case <-next:
 		ended = true
-	case <-time.After(reliefPatience):
+	case <-time.After(memoryWaitTimeout):
 	case <-ctx.Done():
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.mu.starved -= own
+	s.mu.stepsAwaitingMemory -= own
 	return ended, false
 }

@@ -13,9 +13,9 @@ import (
 // One goroutine, Views.Follow, applies the ticks (batches of appends) and owns the state of the source. This file lets other goroutines run
 // a function in that goroutine between two ticks, either at once or when all views have caught up, as a backup needs.
 
-// do runs a request in the goroutine that applies the ticks (Follow), between two ticks. The request receives the context of Follow; ctx
+// runInSource runs a request in the goroutine that applies the ticks (Follow), between two ticks. The request receives the context of Follow; ctx
 // only bounds the wait for it to start.
-func (r *Views) do(ctx context.Context, request func(running context.Context) error) error {
+func (r *Views) runInSource(ctx context.Context, request func(running context.Context) error) error {
 	done := make(chan error, 1)
 	select {
 	case r.requests <- func(running context.Context) { done <- request(running) }:
@@ -27,24 +27,24 @@ func (r *Views) do(ctx context.Context, request func(running context.Context) er
 	}
 }
 
-// levelPatience is how long doLevel first keeps the ticks waiting.
-const levelPatience = 100 * time.Millisecond
+// firstCatchUpTimeout is how long runWhenCaughtUp first keeps the ticks waiting.
+const firstCatchUpTimeout = 100 * time.Millisecond
 
-// doLevel runs a request as do does, but only when the views are level: all have taken the newest tick. Ticks must wait for that, so
-// doLevel first lets slow views catch up without holding the ticks back. If they have fallen behind again, it retries with twice the
+// runWhenCaughtUp runs a request as do does, but only when the views are level: all have taken the newest tick. Ticks must wait for that, so
+// runWhenCaughtUp first lets slow views catch up without holding the ticks back. If they have fallen behind again, it retries with twice the
 // patience.
-func (r *Views) doLevel(ctx context.Context, request func() error) error {
+func (r *Views) runWhenCaughtUp(ctx context.Context, request func() error) error {
 	s := r.o.scheduler
-	for patience, ran := levelPatience, false; ; patience *= 2 {
+	for timeLimit, ran := firstCatchUpTimeout, false; ; timeLimit *= 2 {
 		complete, err := r.o.Versions.Acquire(ctx, r.Published())
 		if err != nil {
 			return err
 		}
 		release(complete)
-		err = r.do(ctx, func(context.Context) error {
-			patient, cancel := context.WithTimeout(ctx, patience)
+		err = r.runInSource(ctx, func(context.Context) error {
+			waitCtx, cancel := context.WithTimeout(ctx, timeLimit)
 			defer cancel()
-			if ran = s.await(patient, s.isLevel) == nil; !ran {
+			if ran = s.await(waitCtx, s.areViewsCaughtUp) == nil; !ran {
 				return nil
 			}
 			return request()
@@ -55,14 +55,14 @@ func (r *Views) doLevel(ctx context.Context, request func() error) error {
 	}
 }
 
-// doLevelUnlessStalled is doLevel with the limits of unlessStalled.
-func (r *Views) doLevelUnlessStalled(ctx context.Context, request func() error) error {
-	return r.unlessStalled(ctx, func(ctx context.Context) error { return r.doLevel(ctx, request) })
+// runWhenCaughtUpUnlessStalled is runWhenCaughtUp with the limits of waitUnlessStalled.
+func (r *Views) runWhenCaughtUpUnlessStalled(ctx context.Context, request func() error) error {
+	return r.waitUnlessStalled(ctx, func(ctx context.Context) error { return r.runWhenCaughtUp(ctx, request) })
 }
 
-// unlessStalled calls wait, which needs all views at one Position, as a backup does. It fails when one view's step has run for
+// waitUnlessStalled calls wait, which needs all views at one Position, as a backup does. It fails when one view's step has run for
 // StepPatience, and when the server runs without views.
-func (r *Views) unlessStalled(ctx context.Context, wait func(context.Context) error) error {
+func (r *Views) waitUnlessStalled(ctx context.Context, wait func(context.Context) error) error {
 	if r.o.WithoutViews {
 		return errs.New(errs.Unavailable, "the server runs with --without-views, so its views are behind its tables").WithHint("Start it without that flag first.")
 	}

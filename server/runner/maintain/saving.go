@@ -28,12 +28,12 @@ import (
 // A view whose state has not changed gets a link to its last file. The stores may be past the cut when they are flushed. A replay allows for
 // that, because each store also flushes when it is full.
 
-// checkpointPause limits the cost of checkpoints. After one ends, this multiple of its working time must pass before the length of the replay
+// checkpointPauseFactor limits the cost of checkpoints. After one ends, this multiple of its working time must pass before the length of the replay
 // can trigger the next. Time spent waiting for a view that is behind does not count as work.
-const checkpointPause = 10
+const checkpointPauseFactor = 10
 
-// longSteps triggers a checkpoint when a restart would need this long for the steps since the last one, however few records they had.
-const longSteps = 2 * time.Second
+// maxUnsavedStepTime triggers a checkpoint when a restart would need this long for the steps since the last one, however few records they had.
+const maxUnsavedStepTime = 2 * time.Second
 
 // estimateReplay returns how long a restart would need to repeat a step. State on disk is several times as slow then, because the cache
 // and the filter of keys begin empty.
@@ -45,30 +45,30 @@ func estimateReplay(step time.Duration, hasStateOnDisk bool) time.Duration {
 	return step
 }
 
-// quietPause is how long no record must have arrived for a checkpoint to cut short the checkpointPause. Otherwise a crash long after a load
+// quietPause is how long no record must have arrived for a checkpoint to cut short the checkpointPauseFactor. Otherwise a crash long after a load
 // would repeat much of that load. Such a checkpoint is expected to cost less than the steps that it saves.
 const quietPause = 500 * time.Millisecond
 
-// farBehind is the lag, in records, beyond which it is not worth copying a view's state ahead of a checkpoint: see gainsFromImages.
-const farBehind = 200_000
+// maxImageLag is the lag, in records, beyond which it is not worth copying a view's state ahead of a checkpoint: see gainsFromImages.
+const maxImageLag = 200_000
 
 // checkpoints is what the source knows of the checkpoints.
 type checkpoints struct {
 	// at is the Position of the newest checkpoint, or that of the start. newest may be nil.
-	at     log.Position
-	newest *checkpoint.Checkpoint
-	past   past
-	// saving is the checkpoint that is being written, or nil.
-	saving *saving
-	// worked is the working time of the last checkpoint, and ended is when that ended.
-	worked time.Duration
-	ended  time.Time
+	at      log.Position
+	newest  *checkpoint.Checkpoint
+	history historyStarts
+	// inProgress is the checkpoint that is being written, or nil.
+	inProgress *checkpointRun
+	// workTime is the working time of the last checkpoint, and ended is when that ended.
+	workTime time.Duration
+	ended    time.Time
 	// lastRecord is when the source last took a tick with records, or waited for room to take one.
 	lastRecord time.Time
-	// isWanted asks for a checkpoint to begin, and requests wait for the next checkpoint that begins. isOwed says that a checkpoint must be
+	// isWanted asks for a checkpoint to begin, and requests wait for the next checkpoint that begins. isRequired says that a checkpoint must be
 	// written before the next version is published.
-	isWanted, isOwed bool
-	requests         []checkpointRequest
+	isWanted, isRequired bool
+	requests             []checkpointRequest
 }
 
 // checkpointRequest waits for a checkpoint. inspect, unless it is nil, is called with each task at the checkpoint's Position.
@@ -88,26 +88,26 @@ func (k *checkpoints) answer(err error) {
 type phase uint8
 
 const (
-	naming phase = iota
-	imaging
+	listingOperators phase = iota
+	savingImages
 	serializing
 	committing
 )
 
-// saving is a checkpoint that is being written.
-type saving struct {
+// checkpointRun is a checkpoint that is being written.
+type checkpointRun struct {
 	o        *options
 	requests []checkpointRequest
 	// writer is nil if the newest checkpoint already has this Position. Overwriting that checkpoint could leave none after a crash.
 	// reached is that existing checkpoint if a replay has just arrived at its Position. The stores must then still be flushed.
 	writer  *checkpoint.Writer
 	reached *checkpoint.Checkpoint
-	// at is the Position at which the checkpoint saves all views, its cut. catalog and cutTick are the catalog and the tick there.
+	// at is the Position at which the checkpoint saves all views, its cut. catalog and atTick are the catalog and the tick there.
 	catalog *catalog.Snapshot
 	at      log.Position
-	cutTick schedule.Tick
-	// tables is the background work that brings the column store's tables and streams up to the cut.
-	tables []*workers.Job
+	atTick  schedule.Tick
+	// columnJobs is the background work that brings the column store's tables and streams up to the cut.
+	columnJobs []*workers.Job
 
 	phase phase
 	// done is closed when the phase has ended. cancel ends the goroutine of a phase, if it has one.
@@ -120,8 +120,8 @@ type saving struct {
 	mu struct {
 		sync.Mutex
 		err error
-		// worked is the total time that they have spent on the checkpoint.
-		worked time.Duration
+		// workTime is the total time that they have spent on the checkpoint.
+		workTime time.Duration
 		// cleanups are called once the checkpoint is durable.
 		cleanups []func() error
 	}
@@ -129,14 +129,14 @@ type saving struct {
 
 // phaseEnded returns a channel that is closed when continueCheckpoint has work. It is nil without a checkpoint.
 func (k *checkpoints) phaseEnded() <-chan struct{} {
-	if k.saving == nil {
+	if k.inProgress == nil {
 		return nil
 	}
-	return k.saving.done
+	return k.inProgress.done
 }
 
-// noteDefined asks for a checkpoint if one is needed. It may be called from any goroutine.
-func (o *options) noteDefined(needsCheckpoint bool) {
+// requestCheckpointIf asks for a checkpoint if one is needed. It may be called from any goroutine.
+func (o *options) requestCheckpointIf(needsCheckpoint bool) {
 	if !needsCheckpoint {
 		return
 	}
@@ -149,11 +149,11 @@ func (o *options) noteDefined(needsCheckpoint bool) {
 // isCheckpointDue reports whether a checkpoint should begin: somebody wants one, or the replay of a restart would be long enough to justify its cost.
 func (c *source) isCheckpointDue() bool {
 	k := &c.checkpoints
-	if k.saving != nil || c.pos.Less(c.o.ReplayEnd) {
+	if k.inProgress != nil || c.pos.Less(c.o.ReplayEnd) {
 		return false
 	}
 	steps := time.Duration(c.o.unsavedSteps.Load())
-	isLong := c.o.UnsavedRecords.Load() >= c.o.CheckpointRecords || steps >= longSteps
+	isLong := c.o.UnsavedRecords.Load() >= c.o.CheckpointRecords || steps >= maxUnsavedStepTime
 	if k.isWanted || len(k.requests) > 0 {
 		return true
 	}
@@ -164,10 +164,10 @@ func (c *source) isCheckpointDue() bool {
 // work. Either the pause after the last checkpoint must be over, or the log must be quiet and steps must exceed what the last checkpoint
 // cost.
 func (k *checkpoints) isAffordable(now time.Time, steps time.Duration) bool {
-	if now.Sub(k.ended) > checkpointPause*k.worked {
+	if now.Sub(k.ended) > checkpointPauseFactor*k.workTime {
 		return true
 	}
-	return now.Sub(k.lastRecord) > quietPause && steps > k.worked
+	return now.Sub(k.lastRecord) > quietPause && steps > k.workTime
 }
 
 // resetUnsaved restarts the measures of how much a restart would replay. It is called when a checkpoint's Position has been chosen.
@@ -191,9 +191,9 @@ func (c *source) checkpoint() error {
 // completeCheckpoint runs the checkpoint in progress, if any, to its end. The source takes no ticks meanwhile.
 func (c *source) completeCheckpoint() (err error) {
 	s := c.o.scheduler
-	for err == nil && c.checkpoints.saving != nil {
+	for err == nil && c.checkpoints.inProgress != nil {
 		var interrupted, stopping <-chan struct{}
-		if c.checkpoints.saving.cancel == nil && !c.isClosed { // the phase waits for the views
+		if c.checkpoints.inProgress.cancel == nil && !c.isClosed { // the phase waits for the views
 			interrupted, stopping = s.ctx.Done(), c.o.Stopping.Done()
 		}
 		select {
@@ -223,7 +223,7 @@ func (s *scheduler) readsUnsaved(relations map[delta.RelationID]int64) bool {
 	defer s.mu.Unlock()
 	for id := range relations {
 		for reader := range s.mu.plan.Readers(id) {
-			if reader.Value.unsaved != 0 {
+			if reader.Value.unsavedDefinition != 0 {
 				return true
 			}
 		}
@@ -240,8 +240,8 @@ func (c *source) beginCheckpoint() error {
 		k.answer(err)
 		return err
 	}
-	s := &saving{o: c.o, requests: k.requests}
-	k.saving, k.requests = s, nil
+	s := &checkpointRun{o: c.o, requests: k.requests}
+	k.inProgress, k.requests = s, nil
 	switch c.pos {
 	case k.at:
 	case k.newest.Position():
@@ -251,12 +251,12 @@ func (c *source) beginCheckpoint() error {
 	}
 	switch {
 	case s.mu.err != nil:
-		s.cutTick = ^schedule.Tick(0)
+		s.atTick = ^schedule.Tick(0)
 		return c.endCheckpoint()
 	case s.writer != nil && c.o.scheduler.gainsFromImages():
 		s.done, _ = c.visit(func(k *task) { k.NameOperators(s.writer) })
 	default:
-		c.cutCheckpoint(s)
+		c.beginSerializing(s)
 	}
 	return nil
 }
@@ -268,7 +268,7 @@ func (s *scheduler) gainsFromImages() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.ContainsFunc(*s.tasks.Load(), func(k *task) bool {
-		return k.Memory.Partitioned.Load() && (!k.place.Awake() || s.mu.newest.records-k.from.records <= farBehind)
+		return k.Memory.Partitioned.Load() && (!k.scheduled.Awake() || s.mu.newest.records-k.from.records <= maxImageLag)
 	})
 }
 
@@ -290,7 +290,7 @@ func (c *source) visit(do func(*task)) (<-chan struct{}, schedule.Tick) {
 }
 
 // start runs a phase in a goroutine.
-func (s *saving) start(p phase, work func(context.Context) error) {
+func (s *checkpointRun) start(p phase, work func(context.Context) error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
 	s.phase, s.done, s.cancel = p, done, cancel
@@ -303,10 +303,10 @@ func (s *saving) start(p phase, work func(context.Context) error) {
 }
 
 // noteWork records a piece of the checkpoint's work that has ended now.
-func (s *saving) noteWork(began time.Time, err error) {
+func (s *checkpointRun) noteWork(began time.Time, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.mu.worked += time.Since(began)
+	s.mu.workTime += time.Since(began)
 	if s.mu.err == nil {
 		s.mu.err = err
 	}
@@ -314,33 +314,33 @@ func (s *saving) noteWork(began time.Time, err error) {
 
 // continueCheckpoint is called when a phase has ended. It starts the next phase, or ends the checkpoint.
 func (c *source) continueCheckpoint() error {
-	s := c.checkpoints.saving
+	s := c.checkpoints.inProgress
 	switch {
 	case s.mu.err != nil || s.phase == committing:
 		return c.endCheckpoint()
-	case s.phase == naming:
-		s.start(imaging, s.writer.SaveImages)
-	case s.phase == imaging:
-		c.cutCheckpoint(s)
+	case s.phase == listingOperators:
+		s.start(savingImages, s.writer.SaveImages)
+	case s.phase == savingImages:
+		c.beginSerializing(s)
 	default:
 		s.start(committing, s.commit)
 	}
 	return nil
 }
 
-// cutCheckpoint starts the third phase: it fixes the checkpoint's Position, and has each view save its state there.
-func (c *source) cutCheckpoint(s *saving) {
+// beginSerializing starts the third phase: it fixes the checkpoint's Position, and has each view save its state there.
+func (c *source) beginSerializing(s *checkpointRun) {
 	s.phase, s.cancel = serializing, nil
-	s.at, s.catalog, s.tables = c.pos, c.catalog, c.columns.Background()
+	s.at, s.catalog, s.columnJobs = c.pos, c.catalog, c.columns.Background()
 	if s.writer != nil {
 		s.writer.SetStreams(c.moment.Now, c.time.streams.Streams())
 	}
 	c.o.resetUnsaved()
-	s.done, s.cutTick = c.visit(s.cut)
+	s.done, s.atTick = c.visit(s.saveView)
 }
 
-// cut saves one view's state at the checkpoint's Position, in the third phase.
-func (s *saving) cut(k *task) {
+// saveView saves one view's state at the checkpoint's Position, in the third phase.
+func (s *checkpointRun) saveView(k *task) {
 	for _, r := range s.requests {
 		if r.inspect != nil {
 			r.inspect(k)
@@ -355,12 +355,12 @@ func (s *saving) cut(k *task) {
 }
 
 // commit is the last phase, which makes the stores and then the checkpoint durable.
-func (s *saving) commit(ctx context.Context) (err error) {
+func (s *checkpointRun) commit(ctx context.Context) (err error) {
 	s.o.Store.FlushMirrors() // first, because the next change of a mirror removes its mark
 	if s.writer == nil && s.reached == nil {
 		return nil
 	}
-	if err := workers.WaitAll(ctx, s.tables); err != nil {
+	if err := workers.WaitAll(ctx, s.columnJobs); err != nil {
 		return err
 	}
 	if err := s.o.Views.SetComplete(s.at); err != nil {
@@ -384,14 +384,14 @@ func (s *saving) commit(ctx context.Context) (err error) {
 // unfinished checkpoint. No task may still be working for the checkpoint.
 func (c *source) endCheckpoint() error {
 	k := &c.checkpoints
-	s := k.saving
+	s := k.inProgress
 	if s.cancel != nil {
 		s.cancel()
 		<-s.done
 	}
-	k.saving = nil
-	k.ended, k.worked = time.Now(), s.mu.worked
-	c.o.scheduler.noteSavedThrough(s.cutTick) // even after a failure, or a full disk would keep rows from expiring
+	k.inProgress = nil
+	k.ended, k.workTime = time.Now(), s.mu.workTime
+	c.o.scheduler.noteSavedThrough(s.atTick) // even after a failure, or a full disk would keep rows from expiring
 	if s.writer != nil {
 		s.writer.Close()
 	}
@@ -424,7 +424,7 @@ func (s *scheduler) noteSavedThrough(tick schedule.Tick) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for k := range s.mu.unsaved {
-		if k.unsaved <= tick {
+		if k.unsavedDefinition <= tick {
 			s.noteSaved(k)
 		}
 	}
@@ -433,7 +433,7 @@ func (s *scheduler) noteSavedThrough(tick schedule.Tick) {
 // requestCheckpoint waits for a checkpoint that begins after the call. Ticks go on meanwhile.
 func (r *Views) requestCheckpoint(ctx context.Context, inspect func(*task)) error {
 	done := make(chan error, 1)
-	err := r.do(ctx, func(context.Context) error {
+	err := r.runInSource(ctx, func(context.Context) error {
 		k := &r.source.checkpoints
 		k.requests = append(k.requests, checkpointRequest{inspect, done})
 		return nil

@@ -18,7 +18,7 @@ func TestPauseBetweenCheckpoints(t *testing.T) {
 		{"the load has ended", 20 * time.Second, time.Second, 15 * time.Second, true},
 		{"a replay is cheaper than the checkpoint", 20 * time.Second, time.Second, 2 * time.Second, false},
 	} {
-		k := checkpoints{worked: 3 * time.Second, ended: now.Add(-c.sinceEnd), lastRecord: now.Add(-c.sinceRecord)}
+		k := checkpoints{workTime: 3 * time.Second, ended: now.Add(-c.sinceEnd), lastRecord: now.Add(-c.sinceRecord)}
 		if got := k.isAffordable(now, c.steps); got != c.want {
 			t.Errorf("%s: %t", c.name, got)
 		}

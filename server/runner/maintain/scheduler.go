@@ -20,10 +20,10 @@ import (
 // each core, or one at a time while memory is short. A step cannot be preempted, so once it has run for longer than the patience of its
 // kind, it no longer counts against these limits, and the next step begins beside it.
 const (
-	lightPatience = 5 * time.Millisecond
-	heavyPatience = 100 * time.Millisecond
-	// crowdedPatience replaces heavyPatience while the running steps have taken much of the memory.
-	crowdedPatience = 2 * time.Second
+	lightTimeSlice = 5 * time.Millisecond
+	heavyTimeSlice = 100 * time.Millisecond
+	// lowMemoryTimeSlice replaces heavyTimeSlice while the running steps have taken much of the memory.
+	lowMemoryTimeSlice = 2 * time.Second
 	// parallelRows is the number of rows from which a step is heavy.
 	parallelRows = 512
 )
@@ -38,15 +38,15 @@ type scheduler struct {
 	cancel  context.CancelCauseFunc
 	workers sync.WaitGroup
 	// handoff passes a step to an idle worker. parked counts the idle workers.
-	handoff chan *step
-	parked  atomic.Int32
+	handoff     chan *step
+	idleWorkers atomic.Int32
 
 	mu struct {
 		sync.Mutex
 		plan *schedule.Schedule[*task]
 		frames
 		alarms alarms
-		load   load
+		burst  burst
 		// byID has the task of each view in the newest catalog.
 		byID map[delta.RelationID]*task
 		// states has the State of each view after its last step. A version shares the map while statesShared is set.
@@ -58,21 +58,21 @@ type scheduler struct {
 		unsaved map[*task]struct{}
 		// claims counts the tasks that some goroutine is using between two steps (tryClaim), and starved the running steps that wait for
 		// memory.
-		claims, starved int
+		claims, stepsAwaitingMemory int
 		// ended is closed when a step or a claim next ends. It exists only while somebody waits for it.
 		ended chan struct{}
 		timer *time.Timer
 		// due is when the timer next calls dispatch, or zero if the timer is not set.
 		due time.Time
 		// started is set while steps may begin. torn is set once a step was interrupted, after which no checkpoint may be written.
-		started, torn bool
+		started, wasInterrupted bool
 	}
 }
 
 func newScheduler(o *options) *scheduler {
 	s := &scheduler{o: o, handoff: make(chan *step)}
 	s.ctx, s.cancel = context.WithCancelCause(context.Background())
-	s.mu.plan = schedule.New(schedule.Options[*task]{StopAfter: s.findStop, PreferredAfter: s.findCommit, Merges: (*task).merges, Passes: s.passes, IsHeavy: s.isHeavy})
+	s.mu.plan = schedule.New(schedule.Options[*task]{StopAfter: s.findStop, PreferredAfter: s.findCommit, Merges: (*task).mergesCommits, Passes: s.isExemptAt, IsHeavy: s.isHeavy})
 	s.mu.byID, s.mu.states = map[delta.RelationID]*task{}, map[delta.RelationID]*version.State{}
 	s.mu.unsaved = map[*task]struct{}{}
 	s.tasks.Store(new([]*task))
@@ -100,21 +100,21 @@ func (s *scheduler) isHeavy(next schedule.Step[*task]) bool {
 	return int64(rows) >= min(parallelRows, s.o.LargeTick)
 }
 
-// next begins a step, or returns nil if none may begin now. The caller holds the mutex.
-func (s *scheduler) next() *step {
+// beginNextStep begins a step, or returns nil if none may begin now. The caller holds the mutex.
+func (s *scheduler) beginNextStep() *step {
 	if light, heavy := s.mu.plan.Waiting(); !light && !heavy || !s.mu.started {
 		return nil
 	}
 	now := time.Now()
-	patience, freeSlots := heavyPatience, workers.Cores()
-	if s.isCrowded() {
-		patience, freeSlots = crowdedPatience, 1
+	timeLimit, freeSlots := heavyTimeSlice, workers.Cores()
+	if s.isMemoryShort() {
+		timeLimit, freeSlots = lowMemoryTimeSlice, 1
 	}
 	mayBeginLight := true
 	for _, t := range s.mu.running {
-		if age := now.Sub(t.began); t.IsHeavy && age < patience {
+		if age := now.Sub(t.began); t.IsHeavy && age < timeLimit {
 			freeSlots--
-		} else if !t.IsHeavy && age < lightPatience {
+		} else if !t.IsHeavy && age < lightTimeSlice {
 			mayBeginLight = false
 		}
 	}
@@ -131,7 +131,7 @@ func (s *scheduler) next() *step {
 
 // dispatch gives each step that may begin to a worker, and sets the timer if others have to wait. The caller holds the mutex.
 func (s *scheduler) dispatch() {
-	for t := s.next(); t != nil; t = s.next() {
+	for t := s.beginNextStep(); t != nil; t = s.beginNextStep() {
 		select {
 		case s.handoff <- t:
 		default:
@@ -142,9 +142,9 @@ func (s *scheduler) dispatch() {
 	if !light && !heavy || !s.mu.started {
 		return
 	}
-	wait := heavyPatience / 2
+	wait := heavyTimeSlice / 2
 	if light {
-		wait = lightPatience
+		wait = lightTimeSlice
 	}
 	if due := time.Now().Add(wait); s.mu.due.IsZero() || due.Before(s.mu.due) {
 		s.mu.due = due
@@ -168,16 +168,16 @@ func (s *scheduler) setTimer(wait time.Duration) {
 // work takes steps until none is left. A few workers then wait for more, because a new goroutine would first have to grow its stack.
 func (s *scheduler) work(t *step) {
 	for t != nil {
-		if t = s.finish(t, t.take(s.ctx)); t != nil {
+		if t = s.finish(t, t.run(s.ctx)); t != nil {
 			continue
 		}
-		if int(s.parked.Add(1)) <= workers.Cores() {
+		if int(s.idleWorkers.Add(1)) <= workers.Cores() {
 			select {
 			case t = <-s.handoff:
 			case <-s.ctx.Done():
 			}
 		}
-		s.parked.Add(-1)
+		s.idleWorkers.Add(-1)
 	}
 }
 
@@ -185,7 +185,7 @@ func (s *scheduler) work(t *step) {
 func (s *scheduler) finish(t *step, err error) *step {
 	s.mu.Lock()
 	s.mu.running = slices.DeleteFunc(s.mu.running, func(other *step) bool { return other == t })
-	var unused []held
+	var unused []versionRef
 	if err != nil {
 		s.fail(err)
 		unused = append(unused, t.Version)
@@ -195,7 +195,7 @@ func (s *scheduler) finish(t *step, err error) *step {
 	t.Version = nil // Even a closed version references the unflushed rows of all relations, and an idle task keeps its step.
 	s.noteEnded(t.planned.Task.Value)
 	wasHeavy := t.IsHeavy
-	next := s.next()
+	next := s.beginNextStep()
 	if next == nil || wasHeavy {
 		unused = append(unused, s.forgetPassed()...)
 	}
@@ -208,7 +208,7 @@ func (s *scheduler) finish(t *step, err error) *step {
 
 // fail stops all steps after an error that concerns all views. The caller holds the mutex.
 func (s *scheduler) fail(err error) {
-	s.mu.started, s.mu.torn = false, true
+	s.mu.started, s.mu.wasInterrupted = false, true
 	s.cancel(err)
 }
 
@@ -242,7 +242,7 @@ func (s *scheduler) await(ctx context.Context, holds func() bool) error {
 			return nil
 		}
 		ended := s.nextEnd()
-		s.hurry()
+		s.startLingeringSteps()
 		s.mu.Unlock()
 		select {
 		case <-ended:
@@ -254,8 +254,8 @@ func (s *scheduler) await(ctx context.Context, holds func() bool) error {
 	}
 }
 
-// isLevel reports whether all views are at the newest tick. The caller holds the mutex.
-func (s *scheduler) isLevel() bool {
+// areViewsCaughtUp reports whether all views are at the newest tick. The caller holds the mutex.
+func (s *scheduler) areViewsCaughtUp() bool {
 	for k := range s.eachAwake {
 		if k.Fill == nil {
 			return false
@@ -272,7 +272,7 @@ func (s *scheduler) tryClaim(k *task) bool {
 }
 
 func (s *scheduler) claimLocked(k *task) bool {
-	if s.ctx.Err() != nil || !s.mu.plan.Claim(k.place) {
+	if s.ctx.Err() != nil || !s.mu.plan.Claim(k.scheduled) {
 		return false
 	}
 	s.mu.claims++
@@ -313,8 +313,8 @@ func (s *scheduler) unclaim(k *task) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mu.claims--
-	s.mu.plan.SetTimed(k.place, timed)
-	s.mu.plan.Unclaim(k.place)
+	s.mu.plan.SetTimed(k.scheduled, timed)
+	s.mu.plan.Unclaim(k.scheduled)
 	s.noteEnded(k)
 	s.dispatch()
 }
@@ -328,7 +328,7 @@ func (s *scheduler) start() {
 }
 
 // stop interrupts the steps and waits for them. It reports whether all views have reached the newest tick undisturbed.
-func (s *scheduler) stop() (level bool) {
+func (s *scheduler) stop() (isCaughtUp bool) {
 	s.mu.Lock()
 	s.mu.started = false
 	s.cancel(context.Canceled)
@@ -345,12 +345,12 @@ func (s *scheduler) stop() (level bool) {
 		<-ended
 		s.mu.Lock()
 	}
-	level = !s.mu.torn && s.isLevel()
+	isCaughtUp = !s.mu.wasInterrupted && s.areViewsCaughtUp()
 	unused := s.dropVersions()
 	s.mu.Unlock()
 	release(unused...)
 	s.o.Changes.Close()
-	return level
+	return isCaughtUp
 }
 
 // find returns the task of a view in the newest catalog, or nil.

@@ -15,10 +15,10 @@ import (
 // rows to expire.
 const expirySteps = 32
 
-// expirableInShards reports up to which instant the rows of rel may expire, and whether an expiration is due. It extends
+// findExpirableInShards reports up to which instant the rows of rel may expire, and whether an expiration is due. It extends
 // columnar.Store.Expirable to all shards. The leader does not have the rows of other shards, so it estimates their age from the times of the
 // log's appends.
-func (c *source) expirableInShards(rel *catalog.Relation, until int64, now time.Time) (_ int64, due bool) {
+func (c *source) findExpirableInShards(rel *catalog.Relation, until int64, now time.Time) (_ int64, due bool) {
 	if c.o.Shard.Whole() || !c.catalog.Sharded(rel) {
 		return c.o.Columnar.Expirable(rel.ID, until, now.UnixMicro())
 	}
@@ -31,7 +31,7 @@ func (c *source) expirableInShards(rel *catalog.Relation, until int64, now time.
 		until = min(until, read.UnixMicro()-1)
 	}
 	until, due = c.o.Columnar.Expirable(rel.ID, until, now.UnixMicro())
-	step, ordered := max(time.Second, rel.Retention/expirySteps).Microseconds(), c.cuts.expired[rel.ID]
+	step, ordered := max(time.Second, rel.Retention/expirySteps).Microseconds(), c.cuts.expiredUntil[rel.ID]
 	if due || until < ordered+step {
 		return until, due
 	}

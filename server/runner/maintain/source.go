@@ -40,20 +40,20 @@ type source struct {
 	// ended at Open.
 	failed      error
 	isReplaying atomic.Bool
-	// readable counts, up to 2, the ticks since the start at which all relations can be read. addFrame keeps the versions of these ticks
+	// readableTicks counts, up to 2, the ticks since the start at which all relations can be read. addFrame keeps the versions of these ticks
 	// open for views that have lost their state.
-	readable int
+	readableTicks int
 	// pending is what the tick in progress gives the tasks.
 	pending pendingFrame
 	group   group
 	columns *columnwriter.Writer
-	// roomlessSince is when the changes.Buffer became full or last freed something. It is zero while the Buffer has room.
-	roomlessSince time.Time
+	// bufferFullSince is when the changes.Buffer became full or last freed something. It is zero while the Buffer has room.
+	bufferFullSince time.Time
 
 	time        timekeeping
-	cuts        cutting
+	cuts        sharedCutState
 	checkpoints checkpoints
-	leftovers   leftovers
+	reclaimable reclaimableSpace
 	// checks are the versions that are kept for DigestsAt, oldest first.
 	checks []check
 	// isClosed is set by close, after the last step. closed are the tasks that still had a view then, which the last checkpoint saves.
@@ -64,15 +64,15 @@ type source struct {
 // pendingFrame collects what the tick in progress gives the views, until addFrame passes it to the scheduler.
 type pendingFrame struct {
 	delivery
-	// owed are the tables and streams whose changes are delivered in the background.
-	owed        []delta.RelationID
+	// deferred are the tables and streams whose changes are delivered in the background.
+	deferred    []delta.RelationID
 	expirations []columnar.RelationChange
 }
 
 func newSource(o *options, start log.Position) *source {
 	c := &source{o: o, pos: start, catalog: o.Catalog.Current()}
 	c.columns = columnwriter.New(&o.Options, o.Replay, &c.pending, func() *ivm.StreamTracker { return c.time.streams })
-	c.checkpoints = checkpoints{at: start, isOwed: o.Rebuild != tick.FromLog}
+	c.checkpoints = checkpoints{at: start, isRequired: o.Rebuild != tick.FromLog}
 	c.isReplaying.Store(start.Less(o.ReplayEnd))
 	c.listExpiring()
 	return c
@@ -113,7 +113,7 @@ func (r *Views) awaitRecovery(ctx context.Context) {
 	}
 	release(complete)
 	close(r.recovered)
-	r.o.noteDefined(replays && r.o.Clock.Now().Sub(began) > longReplay)
+	r.o.requestCheckpointIf(replays && r.o.Clock.Now().Sub(began) > longReplay)
 }
 
 // follow is the source's event loop. It takes no tick while the views' backlog is too large: see awaitsRoom.
@@ -121,8 +121,8 @@ func (r *Views) follow(ctx context.Context) error {
 	c := r.source
 	timer := time.NewTicker(r.o.CheckpointInterval)
 	defer timer.Stop()
-	beats := time.NewTicker(beatEvery)
-	defer beats.Stop()
+	heartbeats := time.NewTicker(heartbeatInterval)
+	defer heartbeats.Stop()
 	cut := time.NewTimer(cutEvery)
 	defer cut.Stop()
 	for {
@@ -139,9 +139,9 @@ func (r *Views) follow(ctx context.Context) error {
 				return nil
 			}
 			r.queue.noteTaken(t)
-			err = c.take(ctx, t)
+			err = c.applyTick(ctx, t)
 		case <-freed:
-			c.roomlessSince = time.Time{}
+			c.bufferFullSince = time.Time{}
 		case <-poll:
 		case <-c.checkpoints.phaseEnded():
 			err = c.o.UnlessScarce(c.continueCheckpoint())
@@ -149,8 +149,8 @@ func (r *Views) follow(ctx context.Context) error {
 			request(ctx)
 		case <-r.o.wantsCheckpoint:
 			c.checkpoints.isWanted = true
-		case <-beats.C:
-			c.beat(ctx)
+		case <-heartbeats.C:
+			c.sendHeartbeat(ctx)
 			c.endChecks(maxChecks)
 		case <-cut.C:
 		case <-timer.C:
@@ -159,7 +159,7 @@ func (r *Views) follow(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		}
-		if wait := c.cut(ctx); wait > 0 {
+		if wait := c.appendCutIfDue(ctx); wait > 0 {
 			cut.Reset(wait)
 		}
 		if err == nil && c.isCheckpointDue() {
@@ -171,8 +171,8 @@ func (r *Views) follow(ctx context.Context) error {
 	}
 }
 
-// take applies a tick, unless the source has already passed it.
-func (c *source) take(ctx context.Context, t *tick.Tick) error {
+// applyTick applies a tick, unless the source has already passed it.
+func (c *source) applyTick(ctx context.Context, t *tick.Tick) error {
 	defer t.Release()
 	if !c.pos.Less(t.To) {
 		return nil
@@ -181,7 +181,7 @@ func (c *source) take(ctx context.Context, t *tick.Tick) error {
 		return err
 	}
 	size := tickBytes(t)
-	c.noteLeftovers(t)
+	c.noteReclaimable(t)
 	if readsExistingTopic := t.Declared || t.Rest != nil && t.Rest.Declared; readsExistingTopic {
 		c.checkpoints.isWanted = true
 	}
@@ -189,20 +189,20 @@ func (c *source) take(ctx context.Context, t *tick.Tick) error {
 	if err != nil {
 		return err
 	}
-	var owed []delta.RelationID
+	var deferred []delta.RelationID
 	for _, rest := range rests {
-		owed = append(owed, rest.Relations()...)
+		deferred = append(deferred, rest.Relations()...)
 	}
-	made, err := c.advance(ctx, t, size, owed)
+	tickVersion, err := c.advance(ctx, t, size, deferred)
 	if err != nil {
 		for _, rest := range rests {
 			rest.End(err)
 		}
 		return err
 	}
-	defer release(made)
+	defer release(tickVersion)
 	for _, rest := range rests {
-		c.startRest(ctx, rest)
+		c.startDeferred(ctx, rest)
 	}
 	c.o.Changes.RemoveFiles()
 	c.pos = t.To
@@ -212,18 +212,18 @@ func (c *source) take(ctx context.Context, t *tick.Tick) error {
 		c.checkpoints.lastRecord = time.Now()
 	}
 	c.cuts.noteTick(t)
-	return c.conclude(t, made)
+	return c.publishTick(t, tickVersion)
 }
 
 // advance brings the stores and the schedule to the end of a tick, apart from the relations in owed, which follow in the background. It
 // returns a counted reference to the tick's version, or nil if the tick has none.
-func (c *source) advance(ctx context.Context, t *tick.Tick, size int64, owed []delta.RelationID) (held, error) {
+func (c *source) advance(ctx context.Context, t *tick.Tick, size int64, deferred []delta.RelationID) (versionRef, error) {
 	s := c.o.scheduler
 	c.noteArrival(ctx, t)
 	if err := c.advanceHeap(t); err != nil {
 		return nil, err
 	}
-	if err := c.split(ctx, t); err != nil {
+	if err := c.splitShard(ctx, t); err != nil {
 		return nil, err
 	}
 	var wanted, defined []*task
@@ -240,7 +240,7 @@ func (c *source) advance(ctx context.Context, t *tick.Tick, size int64, owed []d
 	if !t.Span.Open {
 		s.endGroup() // No view may merge this tick with the last, not even a slow one that is exempt from shared cuts.
 	}
-	c.pending = pendingFrame{delivery: delivery{o: c.o, number: s.mu.plan.Newest() + 1}, owed: owed}
+	c.pending = pendingFrame{delivery: delivery{o: c.o, number: s.mu.plan.Newest() + 1}, deferred: deferred}
 	if len(t.Changed) > 0 {
 		wanted, defined = s.redefine(t, c.catalog)
 	}
@@ -306,9 +306,9 @@ func (c *source) applyChanges(ctx context.Context, t *tick.Tick) error {
 
 // addFrame adds a tick and its version to the schedule, and starts the steps that it allows. wanted are tasks that must take the tick, and
 // defined those whose definitions it changes. It returns a counted reference to the tick's version, or nil if the tick has none.
-func (c *source) addFrame(t *tick.Tick, wanted, defined []*task) (made held, err error) {
+func (c *source) addFrame(t *tick.Tick, wanted, defined []*task) (tickVersion versionRef, err error) {
 	o, s := c.o, c.o.scheduler
-	f := &frame{commits: t.Span.Commits, group: c.group}
+	f := &frame{hasCommits: t.Span.Commits, group: c.group}
 	f.Frame = view.Frame{At: t.To, Catalog: t.Catalog, Moment: t.Moment, Orders: t.Orders, Expirations: c.pending.expirations, Merged: t.Merged,
 		Past: !c.isReadable(t), Arrival: c.time.arrival}
 	f.Moment.Appends = nil
@@ -319,7 +319,7 @@ func (c *source) addFrame(t *tick.Tick, wanted, defined []*task) (made held, err
 	if err != nil {
 		return nil, err
 	}
-	changed := append(c.pending.changed, c.pending.owed...)
+	changed := append(c.pending.changed, c.pending.deferred...)
 	for id := range t.Orders.Expire { // a view without an incremental form sees the expiration
 		changed = append(changed, id)
 	}
@@ -328,7 +328,7 @@ func (c *source) addFrame(t *tick.Tick, wanted, defined []*task) (made held, err
 			changed = append(changed, a.Relation)
 		}
 	}
-	var unused []held
+	var unused []versionRef
 	defer func() { release(unused...) }()
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -348,7 +348,7 @@ func (c *source) addFrame(t *tick.Tick, wanted, defined []*task) (made held, err
 	}
 	wanted = s.mu.alarms.appendDue(wanted, &t.Moment)
 	s.advance(f, changed, wanted)
-	s.mu.plan.Owe(c.pending.owed)
+	s.mu.plan.Owe(c.pending.deferred)
 	s.linger(t.Records)
 	if v != nil {
 		previous, err := s.addVersion(v, f.Past)
@@ -356,31 +356,31 @@ func (c *source) addFrame(t *tick.Tick, wanted, defined []*task) (made held, err
 			return nil, errors.Join(err, v.Discard())
 		}
 		unused = append(unused, previous)
-		made = s.mu.last.Retain()
+		tickVersion = s.mu.newestVersion.Retain()
 	}
 	// Keep open, for all tasks that are behind, the versions of the first two ticks at which all relations can be read. A view that has lost
 	// its state must be computed as early as possible, because it may assume that the results of all earlier events are stored. One tick is
 	// not enough, because at the first the view may have nothing to write.
-	if !f.Past && c.readable < 2 {
-		c.readable++
+	if !f.Past && c.readableTicks < 2 {
+		c.readableTicks++
 		defined = append(defined, slices.Collect(s.eachAwake)...)
 	}
 	for _, k := range defined {
-		k.pin(f, s.mu.last)
+		k.pin(f, s.mu.newestVersion)
 	}
 	if t.Span.Closes || !t.Span.Open || len(f.Expirations) > 0 || !o.ReplayEnd.Less(t.From) {
-		var passing []*task
+		var exemptTasks []*task
 		if o.ReplayEnd.Less(t.To) { // In a replay the view may have its stored rows at the cut.
-			passing = s.findPassing(t.Orders.Exempt)
+			exemptTasks = s.findExemptTasks(t.Orders.Exempt)
 		}
-		s.pinForQueries(t.Span.Closes || t.Moment.Shared, passing)
+		s.pinForQueries(t.Span.Closes || t.Moment.Shared, exemptTasks)
 		s.endGroup()
-		f.passing = passing
+		f.exemptTasks = exemptTasks
 		c.group = group{}
 	}
 	unused = append(unused, s.forgetPassed()...)
 	s.dispatch()
-	return made, nil
+	return tickVersion, nil
 }
 
 // newVersion returns the version of a tick without its Stores, or nil, and takes over the tick's Tables. In a replay, a tick that some store
@@ -408,24 +408,24 @@ func (c *source) newVersion(t *tick.Tick, defines bool) (*version.Version, error
 	return v, nil
 }
 
-// conclude publishes the version of a tick. It first makes durable whatever a replay could not repeat.
-func (c *source) conclude(t *tick.Tick, made held) error {
+// publishTick publishes the version of a tick. It first makes durable whatever a replay could not repeat.
+func (c *source) publishTick(t *tick.Tick, tickVersion versionRef) error {
 	o := c.o
 	for _, e := range t.Erasures {
 		o.Versions.Withdraw(e.Views...)
 	}
-	isReadable := made != nil && !t.To.Less(o.Together) && !t.To.Less(o.TablesAt)
+	isReadable := tickVersion != nil && !t.To.Less(o.Together) && !t.To.Less(o.TablesAt)
 	// Without a checkpoint, a restart would have to copy the parent shard again.
 	if isFirstAfterSplit := t.From == o.Split.At && !t.From.IsZero(); isFirstAfterSplit {
-		c.checkpoints.isOwed = true
+		c.checkpoints.isRequired = true
 	}
 	if t.Declared {
 		if err := c.o.UnlessScarce(errors.Join(o.Tables.Flush(), o.Columnar.Flush())); err != nil {
 			return err
 		}
 	}
-	if isReadable && c.checkpoints.isOwed && o.Split.Until.Less(t.To) {
-		c.checkpoints.isOwed = false
+	if isReadable && c.checkpoints.isRequired && o.Split.Until.Less(t.To) {
+		c.checkpoints.isRequired = false
 		if err := c.o.UnlessScarce(c.checkpoint()); err != nil {
 			return err
 		}
@@ -434,22 +434,22 @@ func (c *source) conclude(t *tick.Tick, made held) error {
 		return nil
 	}
 	if t.Orders.Check {
-		c.checks = append(c.checks, check{made.Retain(), time.Now().Add(checkKept)})
+		c.checks = append(c.checks, check{tickVersion.Retain(), time.Now().Add(checkRetention)})
 		c.endChecks(maxChecks)
 	}
-	return c.publish(made, t.Orders.Exempt)
+	return c.publish(tickVersion, t.Orders.Exempt)
 }
 
-func (c *source) publish(made held, exempt []delta.RelationID) error {
+func (c *source) publish(tickVersion versionRef, exempt []delta.RelationID) error {
 	if c.o.Versions.Empty() && !c.o.WithoutViews {
 		c.o.Store.DropOrphanedMirrors(c.catalog)
 	}
-	return c.o.Versions.Publish(made, !c.o.Replicated || c.moment.Shared, exempt...)
+	return c.o.Versions.Publish(tickVersion, !c.o.Replicated || c.moment.Shared, exempt...)
 }
 
 // close is called after the last step. It releases the kept versions, abandons the backfills, and frees the memory of the views.
 func (c *source) close() {
-	if c.checkpoints.saving != nil {
+	if c.checkpoints.inProgress != nil {
 		_ = c.endCheckpoint() // If the error persists, the checkpoint in Views.Close reports it.
 	}
 	c.checkpoints.answer(errStopped)

@@ -15,17 +15,17 @@ import (
 // CheckSplit fails if the stores could not be divided among smaller shards now. uneven reports that one new shard would inherit the whole
 // state of some view: see log.Split. Errors: 0A000.
 func (r *Views) CheckSplit(ctx context.Context) (uneven bool, err error) {
-	err = r.doLevelUnlessStalled(ctx, func() error {
+	err = r.runWhenCaughtUpUnlessStalled(ctx, func() error {
 		uneven, err = r.o.CheckSplit(r.source.catalog, r.source.moment.Now)
 		return err
 	})
 	return uneven, err
 }
 
-// split runs before the first tick t of a new shard that began with a copy of a larger shard, its parent. It removes the rows that belong to
+// splitShard runs before the first tick t of a new shard that began with a copy of a larger shard, its parent. It removes the rows that belong to
 // the other new shards. It acts only if the stores are still at the Position of the parent's checkpoint, when no task has taken a step. The
 // changes to each sharded view go into the heap batch of that view's first step.
-func (c *source) split(ctx context.Context, t *tick.Tick) (err error) {
+func (c *source) splitShard(ctx context.Context, t *tick.Tick) (err error) {
 	o := c.o
 	if c.pos != o.Split.At || c.pos.IsZero() {
 		return nil
@@ -60,7 +60,7 @@ func (c *source) split(ctx context.Context, t *tick.Tick) (err error) {
 		if err := division.Divide(ctx, k.Task, k.stepInPlace()); err != nil {
 			return err
 		}
-		if err := k.settle(); err != nil {
+		if err := k.publishInitialState(); err != nil {
 			return err
 		}
 	}

@@ -15,12 +15,12 @@ import (
 // This file reports the state, lag and resource use of each materialized view. A view's task can be inspected only between two of its
 // steps, so a view that is in a long step is reported with its previous status.
 
-// statusPatience is how long a reader of the status waits for the steps that are running before it settles for the previous status.
-const statusPatience = 250 * time.Millisecond
+// statusTimeout is how long a reader of the status waits for the steps that are running before it settles for the previous status.
+const statusTimeout = 250 * time.Millisecond
 
-// refreshStatus updates the stale statuses of the tasks, each between two of its steps. It waits at most statusPatience in total.
+// refreshStatus updates the stale statuses of the tasks, each between two of its steps. It waits at most statusTimeout in total.
 func (s *scheduler) refreshStatus(tasks ...*task) {
-	ctx, cancel := context.WithTimeout(context.Background(), statusPatience)
+	ctx, cancel := context.WithTimeout(context.Background(), statusTimeout)
 	defer cancel()
 	for _, k := range tasks {
 		if k.IsStale() && !s.isInLongStep(k) && s.claim(ctx, k) == nil {
@@ -30,24 +30,24 @@ func (s *scheduler) refreshStatus(tasks ...*task) {
 	}
 }
 
-// isInLongStep reports whether a task's step has outlasted statusPatience already, so that no further reader should wait for it.
+// isInLongStep reports whether a task's step has outlasted statusTimeout already, so that no further reader should wait for it.
 func (s *scheduler) isInLongStep(k *task) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return slices.Contains(s.mu.running, &k.step) && time.Since(k.step.began) > statusPatience
+	return slices.Contains(s.mu.running, &k.step) && time.Since(k.step.began) > statusTimeout
 }
 
 // findLag returns the age of the oldest change that a view lacks, and the relation that it waits for, or nil.
 func (s *scheduler) findLag(k *task) (lag time.Duration, waitsFor *catalog.Relation) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !k.place.Awake() || k.Fill != nil || k.behindSince.IsZero() {
+	if !k.scheduled.Awake() || k.Fill != nil || k.behindSince.IsZero() {
 		return 0, nil
 	}
-	cause := s.mu.plan.FindCause(k.place)
-	if owing := s.mu.plan.FindOwing(cause); owing != 0 {
-		waitsFor, _ = s.mu.newest.Catalog.ByID(owing)
-	} else if cause != k.place {
+	cause := s.mu.plan.FindCause(k.scheduled)
+	if deferredInput := s.mu.plan.FindOwing(cause); deferredInput != 0 {
+		waitsFor, _ = s.mu.newest.Catalog.ByID(deferredInput)
+	} else if cause != k.scheduled {
 		waitsFor = cause.Value.Latest().Rel
 	}
 	return max(0, s.o.Clock.Now().Sub(k.behindSince)), waitsFor

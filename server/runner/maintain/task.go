@@ -22,8 +22,8 @@ type task struct {
 	*view.Task
 	s *scheduler
 	// step is reused for each step.
-	step  step
-	place *schedule.Task[*task]
+	step      step
+	scheduled *schedule.Task[*task]
 	// id is the view's id in the newest catalog, and 0 for a backfill.
 	id delta.RelationID
 	// from is the frame at which the next step begins, and behindSince the time of the oldest change that the view lacks.
@@ -31,39 +31,39 @@ type task struct {
 	behindSince time.Time
 	// definitions are the view's definitions in ticks that the task has yet to reach. uncompiled counts them, plus the definition that is being
 	// compiled. isRecomputed says that the last compiled definition has no incremental form.
-	definitions  []pendingDefinition
-	uncompiled   int
-	isRecomputed bool
+	definitions           []pendingDefinition
+	uncompiledDefinitions int
+	isRecomputed          bool
 	// outcomes describes the view as it was after its past steps, for as long as a view that reads it and is behind may ask, oldest first.
 	outcomes []*view.Outcome
 	// While the task is behind, shown keeps open the last version that has the view, so that queries always have one. pins keep open the
 	// versions that the task will have to read.
-	shown held
-	pins  []pin
+	servedVersion versionRef
+	pins          []pin
 	// visitAhead and visitDue are work that a checkpoint asks of the view (visit.go). The task has yet to reach the tick of visitAhead, and
 	// must do visitDue before its next step.
 	visitAhead, visitDue *visit
 	// claimants has a channel for each caller of claim that waits for the task. Closing the channel grants the claim.
 	claimants []chan struct{}
-	// unsaved is the tick of a definition that no checkpoint has yet, or 0.
-	unsaved schedule.Tick
+	// unsavedDefinition is the tick of a definition that no checkpoint has yet, or 0.
+	unsavedDefinition schedule.Tick
 	// wroteAt is the tick that was newest when the task last finished a write. Later versions have that write in their own snapshots.
 	wroteAt schedule.Tick
 	// wasSlow says that the last step took too long for a step that counts as quick. took has the durations of the last two steps that wrote
 	// and ended where all members of a cluster end a tick, the later one last.
-	wasSlow    bool
-	took       [2]time.Duration
-	catchingUp catchingUp
-	// hasPassed says that the view, being slow, was exempt from the cluster's last shared cut (exempt.go). It keeps the version of its next
+	wasSlow       bool
+	lastStepTimes [2]time.Duration
+	catchUp       catchUpMeter
+	// wasExempt says that the view, being slow, was exempt from the cluster's last shared cut (exempt.go). It keeps the version of its next
 	// cut open for its subscribers.
-	hasPassed bool
-	// rested is the earliest time at which the passing of time alone may cause another step of a view without an incremental form.
-	rested time.Time
+	wasExempt bool
+	// nextRecomputeAt is the earliest time at which the passing of time alone may cause another step of a view without an incremental form.
+	nextRecomputeAt time.Time
 }
 
 func (s *scheduler) newTask() *task {
 	k := &task{s: s}
-	k.Task, k.place = s.o.NewTask(k), schedule.NewTask(k)
+	k.Task, k.scheduled = s.o.NewTask(k), schedule.NewTask(k)
 	k.addOutcome(k.Latest(), 0)
 	return k
 }
@@ -90,8 +90,8 @@ func (k *task) addOutcome(o *view.Outcome, passed schedule.Tick) {
 // pendingDefinition is a definition that a task has yet to reach. filler is the task of its backfill, or nil.
 type pendingDefinition struct {
 	*view.Definition
-	tick   schedule.Tick
-	filler *task
+	tick         schedule.Tick
+	backfillTask *task
 }
 
 // step is a view.Step that is running.
@@ -105,8 +105,8 @@ type step struct {
 	buffers limit.Bytes
 }
 
-// take runs the step in a worker, after any work for a checkpoint that is due. An error stops all views.
-func (t *step) take(ctx context.Context) error {
+// run runs the step in a worker, after any work for a checkpoint that is due. An error stops all views.
+func (t *step) run(ctx context.Context) error {
 	k := t.planned.Task.Value
 	if t.Definition != nil || k.Fill != nil {
 		defer workers.BeginRare()()
@@ -132,7 +132,7 @@ func (t *step) take(ctx context.Context) error {
 		return err
 	}
 	k.s.o.unsavedSteps.Add(int64(estimateReplay(time.Since(began), k.Memory.Evicted.Load())))
-	k.s.o.noteDefined(t.Definition != nil && !t.IsSaved)
+	k.s.o.requestCheckpointIf(t.Definition != nil && !t.IsSaved)
 	return nil
 }
 
@@ -148,14 +148,14 @@ func (t *step) restore(k *task) error {
 func (k *task) NoteCompiled(isRecomputed bool) {
 	k.s.mu.Lock()
 	defer k.s.mu.Unlock()
-	k.uncompiled--
+	k.uncompiledDefinitions--
 	k.isRecomputed = isRecomputed
 }
 
 func (k *task) LetGo() {
 	k.s.mu.Lock()
 	defer k.s.mu.Unlock()
-	k.s.mu.plan.LetGo(k.place)
+	k.s.mu.plan.LetGo(k.scheduled)
 	k.s.dispatch()
 }
 
@@ -173,14 +173,14 @@ func (k *task) stepInPlace() *view.Step {
 	defer s.mu.Unlock()
 	f := s.mu.newest
 	t := &view.Step{Ticks: view.Ticks{From: f.number, To: f.number}, Frame: &f.Frame, From: f.At, To: f.At}
-	for producer := range s.mu.plan.Producers(k.place) {
+	for producer := range s.mu.plan.Producers(k.scheduled) {
 		t.Inputs = append(t.Inputs, view.Input{Relation: producer.Value.id, Outcome: producer.Value.Latest(), Held: true})
 	}
 	return t
 }
 
-// settle publishes the view's Outcome and State before its first step. It must be called for the view's inputs first.
-func (k *task) settle() error {
+// publishInitialState publishes the view's Outcome and State before its first step. It must be called for the view's inputs first.
+func (k *task) publishInitialState() error {
 	t := k.stepInPlace()
 	if err := k.SettleStart(t); err != nil {
 		return err

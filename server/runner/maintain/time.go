@@ -17,20 +17,20 @@ import (
 // ticks therefore checks regularly (beat) whether the passing of time would change a view, expire rows or free their files. If so, it
 // appends an event that carries the current time.
 const (
-	// beatEvery is how often the source checks whether such an event is needed.
-	beatEvery = 200 * time.Millisecond
-	// restlessPause limits the cost of a view that is recomputed whole whenever the time advances: its task first idles for this multiple
+	// heartbeatInterval is how often the source checks whether such an event is needed.
+	heartbeatInterval = 200 * time.Millisecond
+	// recomputePauseFactor limits the cost of a view that is recomputed whole whenever the time advances: its task first idles for this multiple
 	// of its last step's duration.
-	restlessPause = 4
+	recomputePauseFactor = 4
 )
 
 // timekeeping is the state with which the source advances the time.
 type timekeeping struct {
 	// expiring are the streams and append-only views with a retention, and expired is the log's time when their rows were last looked at.
-	expiring []*catalog.Relation
-	expired  time.Time
-	// wasHeld says that the last expiration was put off because a view still needed the rows: see holdsExpiry.
-	wasHeld bool
+	expiring        []*catalog.Relation
+	lastExpiryCheck time.Time
+	// wasExpiryPostponed says that the last expiration was put off because a view still needed the rows: see mustPostponeExpiry.
+	wasExpiryPostponed bool
 	// arrival is the time, in Unix microseconds, from which retention is measured for the rows that views append in the latest tick.
 	arrival int64
 	streams *ivm.StreamTracker
@@ -88,38 +88,38 @@ func (c *source) findFirstAfterCut(ctx context.Context) time.Time {
 	return entries[0].Time
 }
 
-// beat appends an event with the current time, if advancing the log's time would change something. In a cluster the leader asks for a
+// sendHeartbeat appends an event with the current time, if advancing the log's time would change something. In a cluster the leader asks for a
 // shared cut (cuts.go) instead.
-func (c *source) beat(ctx context.Context) {
+func (c *source) sendHeartbeat(ctx context.Context) {
 	now, s := c.o.Clock.Now(), c.o.scheduler
-	isIdle := c.idle(now)
+	isIdle := c.isLogIdle(now)
 	if isLeader := c.o.term.Load() != nil; isLeader {
 		c.cuts.areAwaited = c.o.AreCutsAwaited != nil && c.o.AreCutsAwaited()
-		isOverdue := time.Since(c.cuts.applied) >= idleCutEvery
-		c.cuts.wanted = c.cuts.wanted || isOverdue
-		if isIdle && !c.cuts.wanted {
-			c.cuts.wanted = s.needsEmptyTick(now) || len(c.expirable(now)) > 0
+		isOverdue := time.Since(c.cuts.appliedAt) >= idleCutEvery
+		c.cuts.isWanted = c.cuts.isWanted || isOverdue
+		if isIdle && !c.cuts.isWanted {
+			c.cuts.isWanted = s.needsEmptyTick(now) || len(c.findExpirable(now)) > 0
 		}
 		return
 	}
 	if c.o.MayFollow() || c.o.WithoutViews || c.pos != c.o.Log.End() {
 		return // A follower cannot append, and appends that wait will advance the time anyway.
 	}
-	expiresRows := (isIdle || c.time.wasHeld) && !s.holdsExpiry() && len(c.expirations(now)) > 0
-	freesSpace := expiresRows || isIdle && c.hasLeftovers()
+	expiresRows := (isIdle || c.time.wasExpiryPostponed) && !s.mustPostponeExpiry() && len(c.findExpirations(now)) > 0
+	freesSpace := expiresRows || isIdle && c.hasReclaimableSpace()
 	if freesSpace || isIdle && s.needsEmptyTick(now) {
 		c.markTime(ctx, freesSpace)
 	}
 }
 
 func (c *source) markTime(ctx context.Context, freesSpace bool) {
-	c.time.expired = time.Time{}
+	c.time.lastExpiryCheck = time.Time{}
 	_ = c.o.MarkTime(ctx, freesSpace) // a log that refuses appends has reported why, and the next beat tries again
 }
 
-// idle reports whether the log's time has stood still for beatEvery.
-func (c *source) idle(now time.Time) bool {
-	return now.Sub(c.moment.Now) >= beatEvery && c.pos == c.o.Log.End()
+// isLogIdle reports whether the log's time has stood still for heartbeatInterval.
+func (c *source) isLogIdle(now time.Time) bool {
+	return now.Sub(c.moment.Now) >= heartbeatInterval && c.pos == c.o.Log.End()
 }
 
 // needsEmptyTick reports whether a tick without rows would change an idle view. It may inspect the circuits of idle tasks, because only the
@@ -127,7 +127,7 @@ func (c *source) idle(now time.Time) bool {
 func (s *scheduler) needsEmptyTick(now time.Time) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	isIdle := func(k *task) bool { return k != nil && !k.place.Awake() && !k.place.IsInUse() }
+	isIdle := func(k *task) bool { return k != nil && !k.scheduled.Awake() && !k.scheduled.IsInUse() }
 	running := func(id delta.RelationID) *ivm.Program {
 		if k := s.mu.byID[id]; isIdle(k) {
 			return k.RunningProgram()
@@ -135,7 +135,7 @@ func (s *scheduler) needsEmptyTick(now time.Time) bool {
 		return nil
 	}
 	isDue := func(k *task) bool {
-		return isIdle(k) && k.NeedsTick(now, !time.Now().Before(k.rested), running)
+		return isIdle(k) && k.NeedsTick(now, !time.Now().Before(k.nextRecomputeAt), running)
 	}
 	for place := range s.mu.plan.Timed() {
 		if isDue(place.Value) {
@@ -191,8 +191,8 @@ func (a *alarms) appendDue(due []*task, m *ivm.Moment) []*task {
 	return due
 }
 
-// holdsExpiry reports whether expiration must wait, because a view has yet to be computed from the rows of streams, now or in a replay.
-func (s *scheduler) holdsExpiry() bool {
+// mustPostponeExpiry reports whether expiration must wait, because a view has yet to be computed from the rows of streams, now or in a replay.
+func (s *scheduler) mustPostponeExpiry() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for place := range s.mu.plan.Timed() {
@@ -208,8 +208,8 @@ func (o *options) isExpirySuspended(t catalog.Timing, now time.Time) bool {
 	return t.Reprieved(o.Log.History().Reprieve(), now)
 }
 
-// expirations are the changes that remove the rows of streams which have outlived their retention at a time.
-func (c *source) expirations(now time.Time) (changes []columnar.RelationChange) {
+// findExpirations are the changes that remove the rows of streams which have outlived their retention at a time.
+func (c *source) findExpirations(now time.Time) (changes []columnar.RelationChange) {
 	for _, rel := range c.time.expiring {
 		if c.columns.IsBehind(rel.ID) {
 			continue
@@ -224,15 +224,15 @@ func (c *source) expirations(now time.Time) (changes []columnar.RelationChange) 
 // dueExpirations are the expirations of the current tick.
 func (c *source) dueExpirations() []columnar.RelationChange {
 	now := c.moment.Now
-	if c.o.Replicated || now.Sub(c.time.expired) < beatEvery || c.o.WithoutViews {
+	if c.o.Replicated || now.Sub(c.time.lastExpiryCheck) < heartbeatInterval || c.o.WithoutViews {
 		return nil
 	}
-	c.time.wasHeld = c.o.scheduler.holdsExpiry()
-	if c.time.wasHeld {
+	c.time.wasExpiryPostponed = c.o.scheduler.mustPostponeExpiry()
+	if c.time.wasExpiryPostponed {
 		return nil
 	}
-	c.time.expired = now
-	return c.expirations(now)
+	c.time.lastExpiryCheck = now
+	return c.findExpirations(now)
 }
 
 // passViewExpirations hands the expirations of append-only views to their tasks, and returns the other changes.

@@ -41,18 +41,18 @@ type Views struct {
 	o      options
 	source *source
 	// saved is the newest checkpoint at Open, or nil.
-	saved *checkpoint.Checkpoint
-	start log.Position
-	cuts  []log.Position
-	queue queue
+	saved    *checkpoint.Checkpoint
+	start    log.Position
+	tickEnds []log.Position
+	queue    queue
 	// opened is when Open began, and recovered is closed once a version at the log's end has all views.
 	opened    time.Time
 	recovered chan struct{}
 	// requests run in the source's goroutine between two ticks, until stopped is closed.
 	requests chan func(context.Context)
 	stopped  chan struct{}
-	// level is set by Stop if all views are at the source's Position.
-	level bool
+	// isCaughtUp is set by Stop if all views are at the source's Position.
+	isCaughtUp bool
 }
 
 var errStopped = errs.New(errs.Unavailable, "the views have stopped")
@@ -100,7 +100,7 @@ func Open(with tick.Options) (r *Views, err error) {
 			return nil, err
 		}
 	}
-	r.cuts, err = o.findCuts(append(stores, o.TablesAt), stops)
+	r.tickEnds, err = o.findTickEnds(append(stores, o.TablesAt), stops)
 	return r, err
 }
 
@@ -116,15 +116,15 @@ func (r *Views) emptyViewsAt() log.Position {
 func (r *Views) Start() log.Position { return r.start }
 
 // Cuts returns the Positions at which the replay must end a tick, in ascending order.
-func (r *Views) Cuts() []log.Position { return r.cuts }
+func (r *Views) Cuts() []log.Position { return r.tickEnds }
 
-// findCuts returns Views.Cuts, given the Positions of all stores and those at which views have stopped.
-func (o *options) findCuts(stores, stops []log.Position) ([]log.Position, error) {
+// findTickEnds returns Views.Cuts, given the Positions of all stores and those at which views have stopped.
+func (o *options) findTickEnds(stores, stops []log.Position) ([]log.Position, error) {
 	// A subscriber may have a resume token for any Position that the heap of views has marked as readable. A view that has yet to pass such a
 	// Position must end a step there, or record that it has not.
 	marks, err := o.Views.MarksAfter(o.Views.Complete())
 	last := slices.MaxFunc(stores, log.Position.Compare)
-	cuts := slices.Concat(stores, stops, marks, o.findRestoredCuts(last))
+	cuts := slices.Concat(stores, stops, marks, o.findRestoredTickEnds(last))
 	for _, places := range o.Cuts {
 		cuts = append(cuts, places...)
 	}
@@ -166,7 +166,7 @@ func (r *Views) Restore() error {
 		return err
 	}
 	for _, k := range tasks {
-		if err := k.settle(); err != nil {
+		if err := k.publishInitialState(); err != nil {
 			return err
 		}
 	}
@@ -203,11 +203,11 @@ func (r *Views) Stop() {
 	s := r.o.scheduler
 	if r.source.failed == nil && !r.source.pos.Less(r.o.ReplayEnd) {
 		// The last checkpoint needs all views at one Position, and saves the next start a replay.
-		patient, cancel := context.WithTimeout(context.Background(), stopPatience)
-		_ = s.await(patient, s.isLevel)
+		waitCtx, cancel := context.WithTimeout(context.Background(), stopTimeout)
+		_ = s.await(waitCtx, s.areViewsCaughtUp)
 		cancel()
 	}
-	r.level = s.stop() && r.source.failed == nil
+	r.isCaughtUp = s.stop() && r.source.failed == nil
 	r.source.close()
 	close(r.stopped)
 	for t := range r.queue.ticks {
@@ -225,7 +225,7 @@ func (r *Views) Discard() {
 // Close writes a last checkpoint after Stop, unless a view is behind or was interrupted, or recovery did not finish.
 func (r *Views) Close() error {
 	defer r.Discard()
-	if !r.level || r.source.pos.Less(r.o.ReplayEnd) {
+	if !r.isCaughtUp || r.source.pos.Less(r.o.ReplayEnd) {
 		return nil
 	}
 	if err := r.source.checkpoint(); !errors.Is(err, context.Canceled) {
@@ -259,7 +259,7 @@ func (r *Views) Taken(id delta.RelationID) log.Position {
 	s := r.o.scheduler
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.hurry() // A producer may be waiting for the answer to change.
+	s.startLingeringSteps() // A producer may be waiting for the answer to change.
 	at, seen := s.mu.newest.At, map[*task]bool{}
 	var visit func(delta.RelationID)
 	visit = func(id delta.RelationID) {
@@ -302,7 +302,7 @@ func (s *scheduler) addStored(snap *catalog.Snapshot, at log.Position) []*task {
 			k.id, k.from = rel.ID, s.mu.newest
 			s.mu.byID[k.id] = k
 			tasks = append(tasks, k)
-			s.mu.plan.SetTimed(k.place, true)
+			s.mu.plan.SetTimed(k.scheduled, true)
 		}
 	}
 	s.connect(tasks, snap, 1)
@@ -324,7 +324,7 @@ func (c *source) publishStored() error {
 	c.moment.Now, _ = o.Log.TimeOf(c.pos) // an empty log has no time
 	s.mu.newest.Moment.Now = c.moment.Now
 	for _, k := range s.sortTasks() {
-		if err := k.settle(); err != nil {
+		if err := k.publishInitialState(); err != nil {
 			return err
 		}
 	}
@@ -336,5 +336,5 @@ func (c *source) publishStored() error {
 	if _, err := s.addVersion(v, false); err != nil {
 		return errors.Join(err, tables.Close())
 	}
-	return c.publish(s.mu.last, m.Exempt)
+	return c.publish(s.mu.newestVersion, m.Exempt)
 }

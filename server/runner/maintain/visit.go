@@ -9,36 +9,36 @@ import "github.com/miracledb/miracledb/processors/schedule"
 type visit struct {
 	tick schedule.Tick
 	do   func(*task)
-	// left counts the tasks that have yet to do the work. done is closed when none is left. The scheduler's mutex guards left.
-	left int
-	done chan struct{}
+	// remaining counts the tasks that have yet to do the work. done is closed when none is left. The scheduler's mutex guards left.
+	remaining int
+	done      chan struct{}
 }
 
 func (v *visit) countDown() {
-	v.left--
-	if v.left == 0 {
+	v.remaining--
+	if v.remaining == 0 {
 		close(v.done)
 	}
 }
 
 // beginVisit adds a frame at which the task of each view calls do. The previous visit must have ended. The caller holds the mutex.
 func (s *scheduler) beginVisit(do func(*task)) *visit {
-	v := &visit{do: do, left: 1, done: make(chan struct{})}
+	v := &visit{do: do, remaining: 1, done: make(chan struct{})}
 	defer v.countDown()
 	s.repeatFrame(v, nil)
 	v.tick = s.mu.plan.Newest()
 	for k := range s.eachAwake { // A view that is dropped must have finished too.
 		if k.Fill == nil {
 			k.visitAhead = v
-			v.left++
+			v.remaining++
 		}
 	}
 	var idle []*task
 	for _, k := range s.mu.byID {
-		if !k.place.Awake() {
+		if !k.scheduled.Awake() {
 			k.visitDue = v
 			idle = append(idle, k)
-			v.left++
+			v.remaining++
 		}
 	}
 	if s.mu.started {
@@ -80,7 +80,7 @@ func (k *task) doVisit(v *visit) {
 // passVisit counts the task as done with its pending visit if its step, which has ended at the tick at, has reached the visit's tick, or if
 // the task has become idle. The caller holds the mutex.
 func (k *task) passVisit(at schedule.Tick) {
-	if v := k.visitAhead; v != nil && (v.tick <= at || !k.place.Awake()) {
+	if v := k.visitAhead; v != nil && (v.tick <= at || !k.scheduled.Awake()) {
 		k.visitAhead = nil
 		v.countDown()
 	}

@@ -91,19 +91,19 @@ func (t *Tick) EachRecord(yield func(delta.RelationID, arrow.Record) bool) {
 }
 
 // Len returns the number of rows so far.
-func (c *Changes) Len() int { return c.inPieces + c.Rows.Len() }
+func (c *Changes) Len() int { return c.rowsInPieces + c.Rows.Len() }
 
 // AddPiece adds rows of a stream that were decoded elsewhere, and takes the record over.
 func (c *Changes) AddPiece(rec arrow.Record) {
 	c.endPiece()
 	if rec.NumRows() > 0 {
-		c.pieces, c.inPieces = append(c.pieces, rec), c.inPieces+int(rec.NumRows())
+		c.pieces, c.rowsInPieces = append(c.pieces, rec), c.rowsInPieces+int(rec.NumRows())
 	}
 }
 
 func (c *Changes) endPiece() {
 	if c.Rows.Len() > 0 {
-		c.inPieces += c.Rows.Len()
+		c.rowsInPieces += c.Rows.Len()
 		c.pieces = append(c.pieces, c.Rows.NewRecord())
 	}
 }
@@ -115,19 +115,19 @@ func (t *Tick) TakeStream(c *Changes) {
 	}
 	c.endPiece()
 	t.Streams[c.Rel.ID], t.Appends[c.Rel.ID] = c.pieces, c.Appends
-	c.pieces, c.inPieces, c.Appends = nil, 0, nil
+	c.pieces, c.rowsInPieces, c.Appends = nil, 0, nil
 }
 
 // TakePart removes the rows that a stream has received so far from one append. The delta has no Positions.
 func (c *Changes) TakePart() (delta.Delta, error) {
 	c.endPiece()
 	rec, err := concatenate(c.pieces)
-	c.pieces, c.inPieces = nil, 0
+	c.pieces, c.rowsInPieces = nil, 0
 	return delta.Delta{Relation: c.Rel.ID, Rows: rec}, err
 }
 
 // Discard removes the rows that a stream has received so far from one append.
 func (c *Changes) Discard() {
 	c.endPiece()
-	c.pieces, c.inPieces = nil, 0
+	c.pieces, c.rowsInPieces = nil, 0
 }

@@ -134,13 +134,13 @@ func (o *Options) MayFollow() bool { return o.Replicated || o.MarkTime == nil }
 
 // Patient calls do until it succeeds, or fails with an error for which again returns false. It is for temporary shortages, such as of file
 // descriptors or disk space. It reports the first failure to Delayed.
-func (o *Options) Patient(ctx context.Context, again func(error) bool, do func() error) error {
-	for told := false; ; told = true {
+func (o *Options) Patient(ctx context.Context, isRetryable func(error) bool, do func() error) error {
+	for isReported := false; ; isReported = true {
 		err := do()
-		if err == nil || !again(err) {
+		if err == nil || !isRetryable(err) {
 			return err
 		}
-		if !told {
+		if !isReported {
 			o.ReportDelay(err)
 		}
 		if !clock.Sleep(ctx, retryAfter) {
@@ -156,8 +156,8 @@ func (o *Options) RetryScarce(write func() error) error {
 
 // RetryColumnWrite calls write again for as long as the column store lacks file descriptors or disk space.
 func (o *Options) RetryColumnWrite(ctx context.Context, write func() error) error {
-	again := func(err error) bool { return errs.Is(err, errs.Unavailable) && o.Columnar.Stopped() == nil }
-	return o.Patient(ctx, again, write)
+	isRetryable := func(err error) bool { return errs.Is(err, errs.Unavailable) && o.Columnar.Stopped() == nil }
+	return o.Patient(ctx, isRetryable, write)
 }
 
 // ReportDelay reports the failure of an operation that will be retried.

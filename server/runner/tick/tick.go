@@ -129,16 +129,16 @@ type Changes struct {
 	Rel     *catalog.Relation
 	Rows    *row.Builder
 	weights []int64
-	// retracts is set once a row has a weight other than +1. Until then weights stays empty.
-	retracts bool
-	decoder  EditDecoder
+	// hasWeights is set once a row has a weight other than +1. Until then weights stays empty.
+	hasWeights bool
+	decoder    EditDecoder
 	// Appends divides a stream's rows among their appends. Growing says that the current append may add rows: see apply/appends.go.
 	Appends []columnar.Append
 	Growing bool
-	// pieces are finished records that precede Rows. inPieces is their number of rows.
-	pieces   []arrow.Record
-	inPieces int
-	Active   bool // the applier has used these Changes in the current tick
+	// pieces are finished records that precede Rows. rowsInPieces is their number of rows.
+	pieces       []arrow.Record
+	rowsInPieces int
+	Active       bool // the applier has used these Changes in the current tick
 }
 
 func NewChanges(rel *catalog.Relation) *Changes {
@@ -147,14 +147,14 @@ func NewChanges(rel *catalog.Relation) *Changes {
 
 // Add notes one row.
 func (c *Changes) Add(r row.Row, weight int64) {
-	if weight != 1 && !c.retracts {
-		c.retracts = true
+	if weight != 1 && !c.hasWeights {
+		c.hasWeights = true
 		for range c.Rows.Len() {
 			c.weights = append(c.weights, 1)
 		}
 	}
 	c.Rows.AppendRow(r)
-	if c.retracts {
+	if c.hasWeights {
 		c.weights = append(c.weights, weight)
 	}
 }
@@ -162,6 +162,6 @@ func (c *Changes) Add(r row.Row, weight int64) {
 // Delta returns the rows gathered so far as a delta, and empties c.
 func (c *Changes) Delta(from, to log.Position) delta.Delta {
 	d := delta.Delta{Relation: c.Rel.ID, From: from, To: to, Rows: c.Rows.NewRecord(), Weights: c.weights}
-	c.weights, c.retracts = nil, false
+	c.weights, c.hasWeights = nil, false
 	return d
 }

@@ -57,10 +57,10 @@ func (o *Env) NewBackfill(rel *catalog.Relation, snap *catalog.Snapshot) (*Backf
 		return nil, nil
 	}
 	v := new(view).open(o, rel, snap)
-	if v.broken != nil || v.isRecomputed() { // Without an incremental form, each step runs the whole query anyway.
-		return nil, v.broken
+	if v.stopCause != nil || v.isRecomputed() { // Without an incremental form, each step runs the whole query anyway.
+		return nil, v.stopCause
 	}
-	if committed, ok := o.Catalog.Current().ByID(rel.ID); ok && v.computes(committed) { // A REVOKE must not wait for a slow view.
+	if committed, ok := o.Catalog.Current().ByID(rel.ID); ok && v.hasSameRowsAs(committed) { // A REVOKE must not wait for a slow view.
 		return nil, nil
 	}
 	v.role = backfilling
@@ -112,7 +112,7 @@ func (k *Task) adopt(ctx context.Context, t *Step, b *viewstore.Batch) (*view, e
 	if !isComplete || b == nil {
 		return nil, fill.Discard()
 	}
-	hasSameRows := fill.view.computes(rel) && fill.Rel.AppendOnly == rel.AppendOnly && fill.Rel.KeepsRows == rel.KeepsRows
+	hasSameRows := fill.view.hasSameRowsAs(rel) && fill.Rel.AppendOnly == rel.AppendOnly && fill.Rel.KeepsRows == rel.KeepsRows
 	if !hasSameRows {
 		return nil, fill.Discard()
 	}
@@ -125,8 +125,8 @@ func (k *Task) adopt(ctx context.Context, t *Step, b *viewstore.Batch) (*view, e
 	return fill.view, k.rows.Adopt(ctx, b)
 }
 
-// take runs one step of the backfill. An error ends only the backfill, and is sent to b.Ready.
-func (b *Backfill) take(t *Step) {
+// takeStep runs one step of the backfill. An error ends only the backfill, and is sent to b.Ready.
+func (b *Backfill) takeStep(t *Step) {
 	if b.err != nil || b.ended {
 		return
 	}
@@ -139,13 +139,13 @@ func (b *Backfill) take(t *Step) {
 		}
 		return b.step(t)
 	})
-	b.task.place.LetGo()
+	b.task.scheduler.LetGo()
 	b.steps++
 	if b.err != nil {
 		b.view.program.Discard(b.err)
 		b.view.account.Close()
 	}
-	if b.err != nil || b.task.place.IsNewest(t.Ticks.To) || b.steps > catchUpSteps {
+	if b.err != nil || b.task.scheduler.IsNewest(t.Ticks.To) || b.steps > catchUpSteps {
 		select {
 		case b.Ready <- b.err:
 		default:
@@ -158,19 +158,19 @@ func (b *Backfill) fill(t *Step) error {
 	from, v := b.from, b.view
 	b.from = nil
 	defer func() { _ = from.Release() }()
-	if err := t.prepare(b.ctx, v, from.Value); err != nil {
+	if err := t.prepareFill(b.ctx, v, from.Value); err != nil {
 		return err
 	}
 	if err := b.inheritState(); err != nil {
 		return err
 	}
 	v.program.StandAlone()
-	b.task.place.LetGo()
-	v.settle()
-	v.strict = !b.Rel.SkipsFaults() // a failing row makes the statement that creates the view fail
-	defer func() { v.strict = false }()
+	b.task.scheduler.LetGo()
+	v.updateAccount()
+	v.failsOnFault = !b.Rel.SkipsFaults() // a failing row makes the statement that creates the view fail
+	defer func() { v.failsOnFault = false }()
 	if !b.replaces {
-		return v.compute(b.ctx, viewstore.ReadingOf(from.Value), b.keep)
+		return v.compute(b.ctx, viewstore.ReadingOf(from.Value), b.storeDelta)
 	}
 	if err := v.compare(b.ctx, viewstore.ReadingOf(from.Value)); err != nil {
 		return err
@@ -187,7 +187,7 @@ func (b *Backfill) inheritState() error {
 	if !old.isRunning() || o.hasFaults(old.rel.ID) {
 		return nil
 	}
-	if mayDiverge := o.Replicated && old.hasPast(b.donor.catalog); mayDiverge {
+	if mayDiverge := o.Replicated && old.dependsOnPast(b.donor.catalog); mayDiverge {
 		return nil
 	}
 	if fits := b.view.account.SetState(old.account.State()); !fits {
@@ -210,7 +210,7 @@ func (b *Backfill) step(t *Step) error {
 		return nil
 	}
 	if len(t.findChanged(v)) > 0 {
-		if err := t.feed(b.ctx, v, func(bool) error { return b.keepResult() }); err != nil {
+		if err := t.feed(b.ctx, v, func(bool) error { return b.storeResult() }); err != nil {
 			return err
 		}
 	}
@@ -230,34 +230,34 @@ func (b *Backfill) step(t *Step) error {
 	return nil
 }
 
-// keepResult stores the output of the circuit's last step, and evicts the state if it does not fit into memory.
-func (b *Backfill) keepResult() error {
+// storeResult stores the output of the circuit's last step, and evicts the state if it does not fit into memory.
+func (b *Backfill) storeResult() error {
 	v := b.view
-	if v.failed != nil {
-		return v.failed
+	if v.stepErr != nil {
+		return v.stepErr
 	}
 	d := v.out
 	v.out = delta.Delta{}
 	defer d.Release()
-	if err := b.keepChange(d); err != nil {
+	if err := b.storeOutput(d); err != nil {
 		return err
 	}
-	if !v.settle() && v.program.Evictable() > 0 {
+	if !v.updateAccount() && v.program.Evictable() > 0 {
 		if err := v.program.Evict(); err != nil {
 			return err
 		}
 	}
-	if !v.settle() && !v.program.MayExceed() {
+	if !v.updateAccount() && !v.program.MayExceed() {
 		return v.o.Memory.Exhausted("the view's state", v.account.State())
 	}
 	return nil
 }
 
-// keepChange passes the output d of a step to keep, together with the output that has overflowed into view.pending during that step.
-func (b *Backfill) keepChange(d delta.Delta) error {
+// storeOutput passes the output d of a step to keep, together with the output that has overflowed into view.pending during that step.
+func (b *Backfill) storeOutput(d delta.Delta) error {
 	v := b.view
 	if b.replaces || v.pending == nil {
-		return b.keep(d)
+		return b.storeDelta(d)
 	}
 	overflowed := v.pending
 	v.pending = nil
@@ -267,13 +267,13 @@ func (b *Backfill) keepChange(d delta.Delta) error {
 	}
 	return overflowed.EmitPieces(func(piece delta.Delta, _ bool) error {
 		defer piece.Release()
-		return b.keep(piece)
+		return b.storeDelta(piece)
 	})
 }
 
-// keep stores a change of the view's result: in view.pending for a replacement, and otherwise as staged rows in the
+// storeDelta stores a change of the view's result: in view.pending for a replacement, and otherwise as staged rows in the
 // heap or the column store.
-func (b *Backfill) keep(d delta.Delta) error {
+func (b *Backfill) storeDelta(d delta.Delta) error {
 	if b.replaces {
 		return b.view.pending.Add(d, 1)
 	}
@@ -288,7 +288,7 @@ func (b *Backfill) keep(d delta.Delta) error {
 //     how much input old has taken.
 //   - Stored rows that are kept, or that are in an order or have fewer columns, cannot be compared in the background.
 //   - A state machine behind the watermark would keep all stored rows, since the rows that come meanwhile may not be late.
-//   - The coarser tiers that read old may have to be computed again in the same tick: see followFill.
+//   - The coarser tiers that read old may have to be computed again in the same tick: see resetAfterInputFill.
 func (b *Backfill) MustComputeInStep(snap *catalog.Snapshot, same, old *Task) bool {
 	v, o := b.view, b.view.o
 	if v.rel.KeepsRows {

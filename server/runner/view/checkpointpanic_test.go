@@ -78,7 +78,7 @@ func TestPanicInCheckpointStopsOneView(t *testing.T) {
 	if !tasks[0].v.isRunning() {
 		t.Fatal("the sound view is not restored")
 	}
-	if len(stopped) != 4 || errs.StackOf(tasks[1].v.broken) == "" || errs.StackOf(tasks[2].v.broken) == "" {
+	if len(stopped) != 4 || errs.StackOf(tasks[1].v.stopCause) == "" || errs.StackOf(tasks[2].v.stopCause) == "" {
 		t.Errorf("views stopped with %v", stopped)
 	}
 }
@@ -113,10 +113,10 @@ func TestDamagedSuspendedStoreStopsOneView(t *testing.T) {
 	must(err)
 	saved, err := w.Commit("", at)
 	must(err)
-	if saved.Has(1) || k.v.broken == nil {
-		t.Errorf("the view is saved: %t; it has stopped with %v", saved.Has(1), k.v.broken)
+	if saved.Has(1) || k.v.stopCause == nil {
+		t.Errorf("the view is saved: %t; it has stopped with %v", saved.Has(1), k.v.stopCause)
 	}
-	if !k.v.retries {
+	if !k.v.isRetryScheduled {
 		t.Error("the view is not tried again")
 	}
 }

@@ -19,7 +19,7 @@ import (
 // stepCircuit steps a running circuit with the changes of a step, and emits its output. b is nil when the heap already contains the step.
 func (k *Task) stepCircuit(ctx context.Context, t *Step, b *viewstore.Batch) error {
 	v := k.v
-	if !v.isDue(t.To) {
+	if !v.needsStepTo(t.To) {
 		return nil
 	}
 	if v.isRecomputed() {
@@ -54,7 +54,7 @@ func (k *Task) runQuery(ctx context.Context, t *Step, b *viewstore.Batch) error 
 		}
 	}
 	err := k.read(t, b, func(r *viewstore.Reading) {
-		v.reading, v.stepping = r, stepping{}
+		v.reading, v.stepState = r, stepState{}
 		v.step(ctx, deltas, t.To, t.moment(t.To))
 		v.reading = nil
 	})
@@ -69,25 +69,25 @@ func (k *Task) takeResult(ctx context.Context, t *Step, b *viewstore.Batch) erro
 	v := k.v
 	d := v.out
 	v.out = delta.Delta{}
-	if v.failed != nil {
-		t.runs = nil
+	if v.stepErr != nil {
+		t.watermarkRuns = nil
 		if k.recoverFromMerge(t) {
 			d.Release()
 			return nil
 		}
-		return k.fail(ctx, v.failed)
+		return k.fail(ctx, v.stepErr)
 	}
 	if !v.isRecomputed() {
-		k.o.Merging.note(k.o.Memory, v.peak, t.Records)
+		k.o.Merging.noteStep(k.o.Memory, v.peak, t.Records)
 	}
-	v.settle()
-	t.runs = append(t.runs, v.program.TakeRuns()...)
+	v.updateAccount()
+	t.watermarkRuns = append(t.watermarkRuns, v.program.TakeRuns()...)
 	t.addOutput(v.program.Expired()) // Expired rows never cancel a delete in v.pending, so they bypass it: see ivm.Program.ExpiresFirst.
 	if v.pending != nil {
 		defer d.Release()
 		return k.fail(ctx, errs.Guard(func() error { return v.pending.Add(d, 1) }))
 	}
-	t.addOutput(t.runs.Cut(v.rel.ID, 0, true))
+	t.addOutput(t.watermarkRuns.Cut(v.rel.ID, 0, true))
 	return k.emit(ctx, d, t, b)
 }
 
@@ -134,9 +134,9 @@ func (k *Task) emit(ctx context.Context, d delta.Delta, t *Step, b *viewstore.Ba
 	}
 	d.Relation, d.From, d.To = v.rel.ID, t.From, t.To
 	t.addOutput(d)
-	k.changed = t.To
-	t.emitted += int64(d.Len())
-	v.flow.changes += int64(d.Len())
+	k.changedAt = t.To
+	t.emittedRows += int64(d.Len())
+	v.stats.changes += int64(d.Len())
 	if b == nil {
 		return nil
 	}
@@ -176,7 +176,7 @@ func (k *Task) compute(ctx context.Context, t *Step, b *viewstore.Batch) (err er
 func (k *Task) makeRoom() {
 	k.Describe()
 	k.fitState(true)
-	for k.v.origin == stateLost && k.o.Memory != nil && k.o.Neighbours.NeedsRoom() {
+	for k.v.fillReason == stateLost && k.o.Memory != nil && k.o.Neighbours.NeedsRoom() {
 		if !k.o.Neighbours.EvictIdle() {
 			return
 		}
@@ -187,21 +187,21 @@ func (k *Task) makeRoom() {
 func (k *Task) fillCircuit(ctx context.Context, t *Step, b *viewstore.Batch) error {
 	v := k.v
 	k.makeRoom()
-	if err := t.prepare(ctx, v, t.Version.Value); err != nil {
+	if err := t.prepareFill(ctx, v, t.Version.Value); err != nil {
 		return k.fail(ctx, err)
 	}
 	if v.rel.AppendOnly {
 		return k.fillStream(ctx, t, b)
 	}
 	err := k.read(t, b, func(r *viewstore.Reading) {
-		v.failed = errs.Guard(func() error { return k.recompute(ctx, t, r) })
+		v.stepErr = errs.Guard(func() error { return k.recompute(ctx, t, r) })
 	})
 	if err != nil {
 		return err
 	}
 	k.noteComputed(t)
-	if v.failed != nil {
-		return k.failFill(ctx, v.failed)
+	if v.stepErr != nil {
+		return k.failFill(ctx, v.stepErr)
 	}
 	t.noteFilled(v, false)
 	return nil
@@ -214,7 +214,7 @@ func (k *Task) emitPiece(ctx context.Context, piece delta.Delta, last bool, t *S
 	for i := range piece.Len() {
 		count += piece.Weight(i)
 	}
-	runs := t.runs.Cut(k.v.rel.ID, count, last)
+	runs := t.watermarkRuns.Cut(k.v.rel.ID, count, last)
 	if last {
 		t.addOutput(runs)
 		return k.emit(ctx, piece, t, b)
@@ -237,6 +237,6 @@ func (k *Task) emitPiece(ctx context.Context, piece delta.Delta, last bool, t *S
 // noteComputed records that the view was computed from its inputs. The rows that it read count towards the next checkpoint, because a
 // restart before that checkpoint would read them again.
 func (k *Task) noteComputed(t *Step) {
-	k.changed, k.v.computed = t.To, t.To
-	k.o.UnsavedRecords.Add(k.v.flow.read.Load())
+	k.changedAt, k.v.computedAt = t.To, t.To
+	k.o.UnsavedRecords.Add(k.v.stats.read.Load())
 }

@@ -53,15 +53,15 @@ func (k *Task) read(t *Step, own heap.Reader, fn func(*viewstore.Reading)) error
 // verification all use it.
 func (v *view) compute(ctx context.Context, from *viewstore.Reading, yield func(delta.Delta) error) error {
 	for _, id := range v.program.Unread() {
-		v.flow.total.Add(v.o.count(from, id))
+		v.stats.total.Add(v.o.estimateRows(from, id))
 	}
 	v.faults.close()
 	v.reading = from
-	v.faults.all = true
+	v.faults.replacesStored = true
 	defer func() { v.reading = nil }()
 	read := func(id delta.RelationID, columns []int, yield func(processors.Batch) error) error {
 		return from.ScanInput(ctx, id, columns, v.o.PieceRows(), v.o.PieceBytes(), func(b processors.Batch) error {
-			defer v.flow.read.Add(int64(b.Len()))
+			defer v.stats.read.Add(int64(b.Len()))
 			return yield(b)
 		})
 	}
@@ -71,11 +71,11 @@ func (v *view) compute(ctx context.Context, from *viewstore.Reading, yield func(
 			return viewstore.SplitIntoPieces(ctx, &v.o.Options, delta.Delta{Relation: v.rel.ID, To: from.At, Rows: b.Rows, Weights: b.Weights}, yield)
 		})
 	})
-	v.settle()
+	v.updateAccount()
 	if err == nil {
 		v.start()
 	}
-	v.edition++
+	v.stateVersion++
 	return err
 }
 
@@ -88,8 +88,8 @@ func (v *view) compare(ctx context.Context, from *viewstore.Reading) error {
 	return v.pending.Subtract(ctx, from)
 }
 
-// count estimates the number of rows of a relation.
-func (o *Env) count(in *viewstore.Reading, id delta.RelationID) int64 {
+// estimateRows estimates the number of rows of a relation.
+func (o *Env) estimateRows(in *viewstore.Reading, id delta.RelationID) int64 {
 	if r, ok := in.ColumnsOf(id); ok {
 		return r.Rows
 	}

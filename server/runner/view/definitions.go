@@ -30,8 +30,8 @@ func AppendDefinitionsRead(list []*catalog.Relation, view *catalog.Relation, sna
 // The view's own definition is among them if its text has changed.
 func (v *view) findOutdated(snap *catalog.Snapshot) []*catalog.Relation {
 	list := slices.DeleteFunc(slices.Clone(v.definitions), func(r *catalog.Relation) bool { return r.Version == snap.Version(r.ID) })
-	if v.compiled.Query != v.rel.Query {
-		list = append(list, v.compiled)
+	if v.compiledFrom.Query != v.rel.Query {
+		list = append(list, v.compiledFrom)
 	}
 	return list
 }
@@ -82,12 +82,12 @@ func (k *Task) openWith(earlier []*catalog.Relation) (err error) {
 		r.Version = version // keep the old version number, so that the next checkpoint saves this definition too
 	}
 	v.open(k.o, &source, snap).rel = current
-	return v.broken
+	return v.stopCause
 }
 
-// openReleased replaces the view's circuit with the empty circuit that earlier releases compiled from its query, so
+// openLegacy replaces the view's circuit with the empty circuit that earlier releases compiled from its query, so
 // that their checkpoint can be loaded.
-func (v *view) openReleased() error {
+func (v *view) openLegacy() error {
 	return errs.Guard(func() error {
 		p, err := v.program.Released(context.Background())
 		if err == nil {

@@ -18,15 +18,15 @@ import (
 const (
 	// A circuit takes a large change in pieces of 1/pieceShare of the views' memory.
 	pieceShare = 64
-	// A step keeps its result in memory up to 1/heldShare of the free memory, because consolidating and writing the result take several copies.
-	heldShare = 16
-	// partitionFrom is the size of state at which an operator is split into partitions by key. A smaller state is quick to save, and
+	// A step keeps its result in memory up to 1/outputShare of the free memory, because consolidating and writing the result take several copies.
+	outputShare = 16
+	// minPartitionedBytes is the size of state at which an operator is split into partitions by key. A smaller state is quick to save, and
 	// parallel steps would gain less than distributing the rows costs. Each partition allocates spare capacity, so operators are split only
-	// if the views' memory is at least partitionShare times partitionFrom.
-	partitionFrom  = 16 * limit.MiB
-	partitionShare = 16
-	// workersFrom is the number of rows from which the partitions of an operator are stepped side by side.
-	workersFrom = 2048
+	// if the views' memory is at least partitionShare times minPartitionedBytes.
+	minPartitionedBytes = 16 * limit.MiB
+	partitionShare      = 16
+	// minParallelRows is the number of rows from which the partitions of an operator are stepped side by side.
+	minParallelRows = 2048
 )
 
 func (o *Env) circuitPiece() limit.Bytes {
@@ -35,8 +35,8 @@ func (o *Env) circuitPiece() limit.Bytes {
 
 func (o *Env) circuitSizes() circuit.Sizes {
 	s := circuit.Sizes{Piece: o.circuitPiece()}
-	if o.Memory.Limit() >= partitionShare*partitionFrom && !o.hasOlderMembers() {
-		s.Partition = partitionFrom
+	if o.Memory.Limit() >= partitionShare*minPartitionedBytes && !o.hasOlderMembers() {
+		s.Partition = minPartitionedBytes
 	}
 	return cmp.Or(o.Sizes, s)
 }
@@ -46,12 +46,12 @@ func (o *Env) circuitSizes() circuit.Sizes {
 func (v *view) withOverflow(ctx context.Context) context.Context {
 	size, held := limit.Bytes(0), 2*v.o.circuitPiece()
 	if pool := v.o.Memory; pool != nil && v.o.Sizes.Piece == 0 {
-		held = max(held, (pool.Size-pool.Used())/heldShare)
+		held = max(held, (pool.Size-pool.Used())/outputShare)
 	}
 	measureInputs := sync.OnceValue(v.measureInputs)
 	return processors.WithOverflow(ctx, processors.Overflow{Bytes: int(held), Take: func(b processors.Batch) error {
 		size += limit.Bytes(b.Footprint())
-		ordinary := v.ordinaryChange()
+		ordinary := v.plausibleChangeSize()
 		if v.program.Class != ivm.Incremental { // Its whole result may come in one step, however the input was divided.
 			ordinary += inputFactor * measureInputs()
 		}
@@ -66,10 +66,10 @@ func (v *view) withOverflow(ctx context.Context) context.Context {
 	}})
 }
 
-// ordinaryChange returns the size up to which one change is plausible for this view: a multiple of its stored rows and its state. That
+// plausibleChangeSize returns the size up to which one change is plausible for this view: a multiple of its stored rows and its state. That
 // covers replacing all its rows, or one more match for each row in a join's state. The limits that stop a runaway query start from this
 // size.
-func (v *view) ordinaryChange() limit.Bytes {
+func (v *view) plausibleChangeSize() limit.Bytes {
 	const proportion, rowBytes = 4, 64
 	stored := v.o.Views.Stats(v.rel.ID)
 	size := limit.Bytes(stored.Bytes+rowBytes*stored.Rows) + v.program.Memory()

@@ -25,7 +25,7 @@ type Env struct {
 	Changes    *changes.Buffer
 	Store      *viewstore.Store
 	Watch      *watchdog.Watchdog
-	Merging    merging
+	Merging    mergeLimiter
 	// UnsavedRecords counts the records that a restart would read again.
 	UnsavedRecords atomic.Int64
 

@@ -19,12 +19,12 @@ func (k *Task) inheritUnerased(old *view, t *Step, b *viewstore.Batch) {
 	if len(t.Frame.Erasures) == 0 || b == nil || !t.isReadable() {
 		return
 	}
-	if old == nil || !old.isDue(t.To) || v.phase != empty {
+	if old == nil || !old.needsStepTo(t.To) || v.phase != empty {
 		return
 	}
 	sameGeneration := *v.rel
 	sameGeneration.Generation = old.rel.Generation
-	if !old.computes(&sameGeneration) || old.isIrreplaceable() || t.hasRows(v) || k.o.hasFaults(v.rel.ID) {
+	if !old.hasSameRowsAs(&sameGeneration) || old.isIrreplaceable() || t.hasRows(v) || k.o.hasFaults(v.rel.ID) {
 		return
 	}
 	if fits := v.account.SetState(old.program.Memory()); !fits {

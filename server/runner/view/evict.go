@@ -17,10 +17,10 @@ import (
 
 // The sizes that govern eviction. A share of N stands for 1/N of the views' memory pool.
 const (
-	// leastShare is the smallest state that is worth evicting. It exceeds storeShare, the memory that the view's store
+	// minEvictionShare is the smallest state that is worth evicting. It exceeds storeShare, the memory that the view's store
 	// on disk needs, so that an eviction frees memory. A smaller state moves only when its store is suspended too.
-	leastShare = 16
-	storeShare = 32
+	minEvictionShare = 16
+	storeShare       = 32
 	// largeShare is the size from which the state of one key is read in parts.
 	largeShare = 256
 	// cacheShare and filterShare are the sizes of the cache and of the filter of keys that the stores share.
@@ -30,8 +30,8 @@ const (
 	maxStoreMemory = 128 * limit.MiB
 	maxStoreCache  = 4 * limit.GiB
 	maxStoreFilter = limit.GiB
-	// leastReleased is the smallest state that is worth the files of a store, even if that store is then suspended and takes no memory.
-	leastReleased = 64 * limit.KiB
+	// minSuspendBytes is the smallest state that is worth the files of a store, even if that store is then suspended and takes no memory.
+	minSuspendBytes = 64 * limit.KiB
 )
 
 func (o *Env) storeMemory() limit.Bytes { return min(o.Memory.Limit()/storeShare, maxStoreMemory) }
@@ -60,12 +60,12 @@ func (o *Env) openStore(files []string) (*lsm.Map, error) {
 	c.mu.Unlock()
 	store, err := cache.OpenMap(o.FS, o.ScratchDir(), o.storeMemory(), files...)
 	if err != nil {
-		c.leave()
+		c.release()
 	}
 	return store, err
 }
 
-func (c *storeCache) leave() {
+func (c *storeCache) release() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.users--
@@ -93,7 +93,7 @@ func (v *view) useDisk() error {
 // newDisk returns the place of the view's evicted state, which begins with the files of a checkpoint.
 func (v *view) newDisk(files []string) circuit.Disk {
 	o, pool := v.o, v.o.Memory.Limit()
-	d := circuit.Disk{Least: pool / leastShare, Large: pool / largeShare, Evicting: func() func() { return v.watched.Pause() }}
+	d := circuit.Disk{Least: pool / minEvictionShare, Large: pool / largeShare, Evicting: func() func() { return v.watchedStep.Pause() }}
 	d.NewTally = func() circuit.Tally { return v.temporarySpace().NewTally() }
 	d.LargeGroup = o.circuitPiece()
 	if o.EvictAlways {
@@ -106,20 +106,20 @@ func (v *view) newDisk(files []string) circuit.Disk {
 			}
 			return err
 		})
-		return patientStore{v.store, v}, err
+		return retryingStore{v.store, v}, err
 	}
 	return d
 }
 
 // awaitSpace repeats a write while the disk is full. A backfill fails its statement instead, and a view that is being dropped gives up.
 func (v *view) awaitSpace(write func() error) error {
-	defer v.watched.Pause()()
+	defer v.watchedStep.Pause()()
 	again := func(err error) bool { return vfs.Scarce(err) && v.role == serving && !v.o.Watch.IsSuperseded(v.rel) }
 	return v.o.Patient(v.o.Stopping, again, write)
 }
 
-// patientStore is the state.Backing of a view. It resumes a suspended store, and waits while the disk is full.
-type patientStore struct {
+// retryingStore is the state.Backing of a view. It resumes a suspended store, and waits while the disk is full.
+type retryingStore struct {
 	store *lsm.Map
 	v     *view
 }
@@ -128,7 +128,7 @@ type patientStore struct {
 // then assumes that it has, and the step that follows reopens the store.
 var errSuspended = errors.New("the store is suspended")
 
-func (s patientStore) resume() error {
+func (s retryingStore) resume() error {
 	switch {
 	case !s.store.IsSuspended():
 		return nil
@@ -139,7 +139,7 @@ func (s patientStore) resume() error {
 }
 
 // write calls do. A write that meets a full disk stays in the Map's batch, so only the commit is repeated.
-func (s patientStore) write(do func() error) error {
+func (s retryingStore) write(do func() error) error {
 	if err := s.resume(); err != nil {
 		return err
 	}
@@ -149,39 +149,39 @@ func (s patientStore) write(do func() error) error {
 	return s.v.awaitSpace(s.store.Commit)
 }
 
-func (s patientStore) Put(key, value []byte) error {
+func (s retryingStore) Put(key, value []byte) error {
 	return s.write(func() error { return s.store.Put(key, value) })
 }
 
-func (s patientStore) Delete(key []byte) error {
+func (s retryingStore) Delete(key []byte) error {
 	return s.write(func() error { return s.store.Delete(key) })
 }
 
-func (s patientStore) DeleteRange(from, to []byte) error {
+func (s retryingStore) DeleteRange(from, to []byte) error {
 	return s.write(func() error { return s.store.DeleteRange(from, to) })
 }
 
-func (s patientStore) Add(key []byte, a, b int64) error {
+func (s retryingStore) Add(key []byte, a, b int64) error {
 	return s.write(func() error { return s.store.Add(key, a, b) })
 }
 
-func (s patientStore) Commit() error { return s.write(s.store.Commit) }
+func (s retryingStore) Commit() error { return s.write(s.store.Commit) }
 
-func (s patientStore) Get(key []byte) ([]byte, error) {
+func (s retryingStore) Get(key []byte) ([]byte, error) {
 	if err := s.resume(); err != nil {
 		return nil, err
 	}
 	return s.store.Get(key)
 }
 
-func (s patientStore) Find(prefix []byte, suffixes [][]byte, yield func(int, []byte)) error {
+func (s retryingStore) Find(prefix []byte, suffixes [][]byte, yield func(int, []byte)) error {
 	if err := s.resume(); err != nil {
 		return err
 	}
 	return s.store.Find(prefix, suffixes, yield)
 }
 
-func (s patientStore) Scan(ranges [][2][]byte, yield func(int, []byte, []byte) bool) error {
+func (s retryingStore) Scan(ranges [][2][]byte, yield func(int, []byte, []byte) bool) error {
 	if err := s.resume(); err != nil {
 		return err
 	}
@@ -193,7 +193,7 @@ func (v *view) closeStore() {
 	if v.store != nil {
 		_ = v.store.Close() // the next start removes any files that remain
 		v.store = nil
-		v.o.storeCache.leave()
+		v.o.storeCache.release()
 	}
 }
 
@@ -207,13 +207,13 @@ func (v *view) storeMemory() limit.Bytes {
 	return v.o.storeMemory() + v.store.Deferred()
 }
 
-// evictable is the memory that evict frees, or 0 if that is not worth an eviction.
-func (v *view) evictable() limit.Bytes {
+// evictableBytes is the memory that evict frees, or 0 if that is not worth an eviction.
+func (v *view) evictableBytes() limit.Bytes {
 	if !v.isRunning() || v.role != serving {
 		return 0
 	}
 	if v.store != nil {
-		if sum := v.program.Movable() + v.store.Deferred(); sum >= v.o.Memory.Limit()/leastShare {
+		if sum := v.program.Movable() + v.store.Deferred(); sum >= v.o.Memory.Limit()/minEvictionShare {
 			return sum
 		}
 	}
@@ -221,7 +221,7 @@ func (v *view) evictable() limit.Bytes {
 }
 
 func (v *view) evict() error {
-	v.edition++
+	v.stateVersion++
 	err := v.program.Evict()
 	if err == nil && v.store != nil && !v.store.IsSuspended() {
 		err = v.awaitSpace(v.store.CommitDeferred)
@@ -232,12 +232,12 @@ func (v *view) evict() error {
 	return err
 }
 
-// releasable is the memory that suspend frees.
-func (v *view) releasable() limit.Bytes {
+// releasableBytes is the memory that suspend frees.
+func (v *view) releasableBytes() limit.Bytes {
 	if !v.isRunning() || v.role != serving {
 		return 0
 	}
-	if size := v.program.Movable() + v.storeMemory(); size >= leastReleased {
+	if size := v.program.Movable() + v.storeMemory(); size >= minSuspendBytes {
 		return size
 	}
 	return 0

@@ -18,23 +18,23 @@ import (
 // in the heap with the view's rows. A view that skips faults stays readable as long as it has only faults of the class version.RowFault.
 // Any other fault makes queries of the view, and of the views that read it, fail. The relation version.Failures records that.
 
-// newFaults holds the changes to a view's faults that are not in the heap yet. settleFaults writes them at the end of
+// pendingFaults holds the changes to a view's faults that are not in the heap yet. flushFaults writes them at the end of
 // the step.
-type newFaults struct {
+type pendingFaults struct {
 	// changes has one entry for each changed fault: its key, the length of its details, and the details. It is nil
 	// until the first change.
 	changes *spill.Tally
-	// all is set when the circuit was computed from its inputs. changes then lists all faults of the circuit, and
+	// replacesStored is set when the circuit was computed from its inputs. changes then lists all faults of the circuit, and
 	// replaces the stored faults.
-	all bool
+	replacesStored bool
 }
 
 // close frees the changes. Any files that it fails to remove are removed at the next start.
-func (n *newFaults) close() {
+func (n *pendingFaults) close() {
 	if n.changes != nil {
 		n.changes.Close()
 	}
-	*n = newFaults{}
+	*n = pendingFaults{}
 }
 
 // noteFault is the processors.FaultSink of the view's circuit.
@@ -57,7 +57,7 @@ func (v *view) noteFault(f processors.Fault) error {
 // writeFaults applies v.faults to the heap. unknown reports that the circuit has retracted a fault that the heap never
 // had.
 func (v *view) writeFaults(b *viewstore.Batch) (unknown bool, err error) {
-	if v.faults.all {
+	if v.faults.replacesStored {
 		err = viewstore.RemoveFaults(b, v.rel.ID, func(key []byte) bool { return key[0] != byte(version.IndexFault) })
 	}
 	negative := 0
@@ -100,10 +100,10 @@ func (k *Task) expireFaults(t *Step, b *viewstore.Batch) error {
 		return nil
 	}
 	program, now := k.v.program, t.Frame.Moment.Now
-	ofResults, date := program.FindResultOperators(k.hasResults), program.DateResults(now)
+	ofResults, date := program.FindResultOperators(k.hasMutableRows), program.DateResults(now)
 	b.ChangesFaults = true
-	isSetAside := func(key []byte) bool { return key[0] == byte(version.RowFault) }
-	return viewstore.VisitFaults(b, id, isSetAside, func(key []byte, f version.Fault) error {
+	isSkipped := func(key []byte) bool { return key[0] == byte(version.RowFault) }
+	return viewstore.VisitFaults(b, id, isSkipped, func(key []byte, f version.Fault) error {
 		isResult := ofResults[int(version.FaultSource(key))]
 		if f.Seen > until {
 			return nil
@@ -125,8 +125,8 @@ func (k *Task) expireFaults(t *Step, b *viewstore.Batch) error {
 	})
 }
 
-// hasResults reports whether an input has rows that can change, as opposed to events that are only appended.
-func (k *Task) hasResults(id delta.RelationID) bool {
+// hasMutableRows reports whether an input has rows that can change, as opposed to events that are only appended.
+func (k *Task) hasMutableRows(id delta.RelationID) bool {
 	in, ok := k.catalog.ByID(id)
 	return ok && !in.OnlyAdds()
 }
@@ -136,16 +136,16 @@ func (o *Env) hasFaults(id delta.RelationID) bool {
 	return o.Views.Stats(version.FaultsOf(id)).Rows != 0
 }
 
-// settleFaults writes the changes to the view's faults (the rows on which its query fails), and reports whether the view must be computed
+// flushFaults writes the changes to the view's faults (the rows on which its query fails), and reports whether the view must be computed
 // again. b is nil when the heap already contains the step.
-func (k *Task) settleFaults(t *Step, b *viewstore.Batch) (again bool, err error) {
+func (k *Task) flushFaults(t *Step, b *viewstore.Batch) (again bool, err error) {
 	v := k.v
 	defer v.faults.close()
-	if b == nil || v.faults == (newFaults{}) {
+	if b == nil || v.faults == (pendingFaults{}) {
 		return false, nil
 	}
 	b.ChangesFaults = true
-	wasComputed := v.faults.all
+	wasComputed := v.faults.replacesStored
 	unknown, err := v.writeFaults(b)
 	if errors.Is(err, watchdog.ErrSuperseded) {
 		k.stopView(watchdog.ErrSuperseded)

@@ -23,12 +23,12 @@ func (v *view) runGuarded(ctx context.Context, work func(context.Context) error)
 	if v.role == serving {
 		defer func(spared bool) { v.account.Spared = spared }(v.account.Spared)
 	}
-	ctx = processors.WithRelief(ctx, func() bool { return v.relieve(ctx) })
-	if !v.strict {
+	ctx = processors.WithRelief(ctx, func() bool { return v.tryFreeMemory(ctx) })
+	if !v.failsOnFault {
 		ctx = processors.WithFaults(ctx, v.noteFault)
 	}
-	v.watched = v.o.Watch.Begin(v.rel, v.role == serving, cancel)
-	defer v.watched.End()
+	v.watchedStep = v.o.Watch.Begin(v.rel, v.role == serving, cancel)
+	defer v.watchedStep.End()
 	err := errs.Guard(func() error { return work(ctx) })
 	if err == nil {
 		return nil
@@ -74,13 +74,13 @@ func (k *Task) stopView(err error) {
 		k.interruption = k.o.Stopping.Err()
 		return
 	}
-	k.unreported = true
+	k.hasUnreportedStop = true
 	if errors.Is(err, lsm.ErrUnusable) {
 		k.o.ReportDamage(err)
 	}
 	k.retryLater(err)
 	k.status.stale.Store(true)
 	if k.o.Broken != nil && err != watchdog.ErrSuperseded {
-		k.o.Broken(v.rel, v.hasPast(k.catalog), err)
+		k.o.Broken(v.rel, v.dependsOnPast(k.catalog), err)
 	}
 }

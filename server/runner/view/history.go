@@ -18,24 +18,24 @@ import (
 // computing it from the remaining input would lose rows. This file decides, when a circuit is empty, which stored rows must be kept, and
 // computes the circuit's state so that it continues from them.
 
-// origin is the reason why a view has no state.
-type origin uint8
+// fillReason is the reason why a view has no state.
+type fillReason uint8
 
 const (
 	// stateLost means that the view has stopped, or that the server has started without a checkpoint of it. It may have missed ticks.
-	stateLost origin = iota
+	stateLost fillReason = iota
 	// created means that the view is new and has no rows yet.
 	created
 	// replaced means that the view's query, or that of a downsampling view (a finer tier) that it reads, changed while the view was running.
 	replaced
 	// replacedStopped means that the view's query changed while the view was stopped.
 	replacedStopped
-	// rebased means that the downsampling view (the finer tier) which the view reads was just computed again.
-	rebased
+	// finerTierRefilled means that the downsampling view (the finer tier) which the view reads was just computed again.
+	finerTierRefilled
 )
 
-// originOf returns the reason why the definition rel needs a new circuit. old is the view that it replaces, or nil.
-func (k *Task) originOf(rel *catalog.Relation, old *view, t *Step) origin {
+// findFillReason returns the reason why the definition rel needs a new circuit. old is the view that it replaces, or nil.
+func (k *Task) findFillReason(rel *catalog.Relation, old *view, t *Step) fillReason {
 	switch {
 	case t.Version == nil && t.To.Less(k.o.Views.PositionOf(rel.ID)): // the heap has rows from after the definition
 		return stateLost
@@ -43,7 +43,7 @@ func (k *Task) originOf(rel *catalog.Relation, old *view, t *Step) origin {
 		return created
 	case old.isRunning():
 		return replaced
-	case old.computes(rel):
+	case old.hasSameRowsAs(rel):
 		return stateLost
 	}
 	return replacedStopped
@@ -61,14 +61,14 @@ func (k *Task) recompute(ctx context.Context, t *Step, from *viewstore.Reading) 
 		return err
 	}
 	// Closed windows cannot be computed again, because the inputs do not record which rows arrived too late for them.
-	keepsClosed := v.keepsClosed && !v.program.MayRetract(v.rel.Semantics)
-	if v.origin == stateLost { // No definition is being replayed, so the rules of the current release apply.
-		keepsClosed = !v.program.MayRetract(catalog.CurrentMapping)
+	keepsClosedWindows := v.keepsClosedWindows && !v.program.MayRetract(v.rel.Semantics)
+	if v.fillReason == stateLost { // No definition is being replayed, so the rules of the current release apply.
+		keepsClosedWindows = !v.program.MayRetract(catalog.CurrentMapping)
 	}
 	mayContinueWindows := v.rel.Final && !v.rel.Staged() && v.program.Continuable()
-	hasClosedWindows := mayContinueWindows && (v.rel.KeepsRows || keepsClosed && hasRows)
+	hasClosedWindows := mayContinueWindows && (v.rel.KeepsRows || keepsClosedWindows && hasRows)
 	if !hasClosedWindows && !k.hasResultsOfExpiredInput(from) {
-		v.lacksExpired = v.origin == stateLost && hasRows && v.hasPast(k.catalog) && !v.rel.DefinedByPast() && v.program.Lacks(from.Expiry)
+		v.lacksExpired = v.fillReason == stateLost && hasRows && v.dependsOnPast(k.catalog) && !v.rel.DefinedByPast() && v.program.Lacks(from.Expiry)
 		return v.compare(ctx, from)
 	}
 	if !v.program.Continuable() {
@@ -88,7 +88,7 @@ func (k *Task) recompute(ctx context.Context, t *Step, from *viewstore.Reading) 
 	if err := v.beginContinuing(t, from); err != nil {
 		return err
 	}
-	if err := k.takeMissed(ctx, t, from); err != nil {
+	if err := k.countMissedEvents(ctx, t, from); err != nil {
 		return err
 	}
 	err = viewstore.ScanStored(ctx, v.rel, from.Heap(v.rel), func(key, encoded []byte, weight int64) error {
@@ -110,7 +110,7 @@ func (k *Task) recompute(ctx context.Context, t *Step, from *viewstore.Reading) 
 // hasResultsOfExpiredInput reports whether the view must keep stored rows that its remaining input cannot produce.
 func (k *Task) hasResultsOfExpiredInput(from *viewstore.Reading) bool {
 	v := k.v
-	if v.origin == created || v.discardsRows {
+	if v.fillReason == created || v.discardsRows {
 		return false
 	}
 	return k.preservesHistory(v) && v.program.Lacks(from.Expiry)
@@ -119,11 +119,11 @@ func (k *Task) hasResultsOfExpiredInput(from *viewstore.Reading) bool {
 // beginContinuing prepares the view's empty circuit to go on from stored rows. The caller passes them to Program.Keep, and calls computeRest.
 func (v *view) beginContinuing(t *Step, from *viewstore.Reading) error {
 	var gap time.Time
-	v.missed = v.missed || v.mayMissInput(t)
-	if v.missed {
+	v.mayLackInput = v.mayLackInput || v.mayMissInput(t)
+	if v.mayLackInput {
 		gap = from.Now
 	}
-	v.continued = true
+	v.keptStoredRows = true
 	return v.program.Continue(from.Expiry, gap)
 }
 
@@ -132,8 +132,8 @@ func (v *view) computeRest(ctx context.Context, from *viewstore.Reading, yield f
 	v.program.Kept(from.Expiry, v.hadFaults)
 	// A fault would make the stored rows unreadable, although they can be read now. So a failing row is an error here,
 	// and the view stays stopped until its owner intervenes.
-	v.strict = v.origin == stateLost && !v.rel.SkipsFaults()
-	defer func() { v.strict = false }()
+	v.failsOnFault = v.fillReason == stateLost && !v.rel.SkipsFaults()
+	defer func() { v.failsOnFault = false }()
 	return v.compute(ctx, from, yield)
 }
 
@@ -141,10 +141,10 @@ func (v *view) computeRest(ctx context.Context, from *viewstore.Reading, yield f
 // already arrived. That is so after the view was stopped. It is also so after a replacement: the old query does not
 // receive the rows of the transaction that replaces it, and a replay may compute the new query in a later step.
 func (v *view) mayMissInput(t *Step) bool {
-	if v.origin == stateLost || v.origin == replacedStopped {
+	if v.fillReason == stateLost || v.fillReason == replacedStopped {
 		return true
 	}
-	return v.defined != log.Position{} && (v.defined != t.To || t.hasRows(v))
+	return v.definedAt != log.Position{} && (v.definedAt != t.To || t.hasRows(v))
 }
 
 // preservesHistory reports whether a view keeps results of input rows that have since expired or changed, so that it
@@ -157,7 +157,7 @@ func (k *Task) preservesHistory(v *view) bool {
 // old.history, because the answer also depends on downsampling views (tiers) that may have been created since old's last step.
 func (k *Task) inheritsRows(d *Definition, old *view) bool {
 	program := old.program
-	if program == nil && !k.o.WithoutViews { // The view may never have been compiled: see checkWithheld.
+	if program == nil && !k.o.WithoutViews { // The view may never have been compiled: see checkMayRun.
 		program = new(view).open(k.o, old.rel, d.Earlier).program
 	}
 	return d.After.KeepsRows || k.o.preservesHistory(old.rel, program, d.Earlier)
@@ -188,9 +188,9 @@ func (o *Env) findProgram(rel *catalog.Relation, snap *catalog.Snapshot) *ivm.Pr
 	return new(view).open(o, rel, snap).program
 }
 
-// inherit copies the stored rows of the view old to its successor, as they were before the step. New columns
+// inheritRows copies the stored rows of the view old to its successor, as they were before the step. New columns
 // are NULL.
-func (k *Task) inherit(ctx context.Context, t *Step, old *catalog.Relation, b *viewstore.Batch) (err error) {
+func (k *Task) inheritRows(ctx context.Context, t *Step, old *catalog.Relation, b *viewstore.Batch) (err error) {
 	v := k.v
 	snap, err := k.o.Views.Snapshot()
 	if err != nil {

@@ -78,10 +78,10 @@ func (t *Step) moment(to delta.Position) ivm.Moment {
 	} else if slices.ContainsFunc(t.Inputs, func(in Input) bool { return in.Relation == Arrivals }) {
 		m.Appends = changes.JoinArrivals(t.task.o.Changes.Range(Arrivals, t.Ticks.From, t.Ticks.To))
 	}
-	if !t.hasReprieve {
-		t.reprieve, t.hasReprieve = t.task.o.Log.History().Reprieve(), true
+	if !t.knowsExpiryPause {
+		t.expiryPausedAt, t.knowsExpiryPause = t.task.o.Log.History().Reprieve(), true
 	}
-	m.Reprieve, m.Catalog = t.reprieve, t.Frame.Catalog
+	m.Reprieve, m.Catalog = t.expiryPausedAt, t.Frame.Catalog
 	if slices.ContainsFunc(t.Inputs, func(in Input) bool { return in.Held }) {
 		m.Running = t.heldProgram
 	}
@@ -104,7 +104,7 @@ var errNotRunning = errors.New("the view is no longer running")
 
 // feed steps a view's circuit with the changes of its inputs, in several parts if they are large. After each part it calls took, which finds
 // the result in v.stepping.
-func (t *Step) feed(ctx context.Context, v *view, took func(last bool) error) error {
+func (t *Step) feed(ctx context.Context, v *view, afterPart func(last bool) error) error {
 	inputs := t.findChanged(v)
 	appends := 0
 	for _, in := range inputs {
@@ -113,15 +113,15 @@ func (t *Step) feed(ctx context.Context, v *view, took func(last bool) error) er
 		}
 	}
 	run := func(deltas changes.Deltas, to delta.Position, m ivm.Moment) error {
-		v.stepping = stepping{appends: appends}
+		v.stepState = stepState{appends: appends}
 		v.step(ctx, deltas, to, m)
-		if err := took(to == t.To); err != nil || v.isRunning() {
+		if err := afterPart(to == t.To); err != nil || v.isRunning() {
 			return err
 		}
 		return errNotRunning
 	}
 	err := t.feedExpiry(v, len(inputs) > 0, run)
-	t.expired = t.emitted
+	t.expiredRows = t.emittedRows
 	if err != nil {
 		return unlessStopped(err)
 	}

@@ -41,7 +41,7 @@ const (
 func (v *view) start() { v.phase = running }
 
 // stop ends the maintenance of the view.
-func (v *view) stop(cause error) { v.phase, v.broken = stopped, cause }
+func (v *view) stop(cause error) { v.phase, v.stopCause = stopped, cause }
 
 // awaitParts moves an empty view into or out of the phase awaitingParts. A view that has yet to receive the shards' partial results is not
 // computed and keeps its stored rows, because computing it from no input would give a result that its query never had.
@@ -62,7 +62,7 @@ func (v *view) isRunning() bool { return v.phase == running }
 // open compiles a definition into v. The circuit is empty. A query that does not compile leaves the view broken.
 func (v *view) open(o *Env, rel *catalog.Relation, snap *catalog.Snapshot) *view {
 	v.reset(o, rel)
-	v.definitions, v.compiled = AppendDefinitionsRead(nil, rel, snap), rel
+	v.definitions, v.compiledFrom = AppendDefinitionsRead(nil, rel, snap), rel
 	err := errs.Guard(func() (err error) {
 		if v.program, err = o.Compile(rel, snap, v.query); err != nil {
 			return err
@@ -82,6 +82,6 @@ func (v *view) open(o *Env, rel *catalog.Relation, snap *catalog.Snapshot) *view
 // reset frees the view's state and makes v a view of the definition rel that has no circuit yet.
 func (v *view) reset(o *Env, rel *catalog.Relation) {
 	v.release()
-	*v = view{task: v.task, o: o, rel: rel, schema: rel.RowSchema(), flow: &flow{}, history: v.history, hasOrderedReader: v.hasOrderedReader,
-		account: limit.Account{Pool: o.Memory, Spared: v.history}}
+	*v = view{task: v.task, o: o, rel: rel, schema: rel.RowSchema(), stats: &stepStats{}, keepsHistory: v.keepsHistory, hasOrderedReader: v.hasOrderedReader,
+		account: limit.Account{Pool: o.Memory, Spared: v.keepsHistory}}
 }

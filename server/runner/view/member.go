@@ -25,9 +25,9 @@ var errDiverges = errs.New(errs.Unavailable, "its state is lost on this member, 
 	"a member of a Raft cluster copies the data of one on which the view runs; if it runs on none, replace the view with another query; "+
 	"restore a shard, or start it on an empty directory if a replica or Kafka has all its records")
 
-// hasPast reports whether a view's rows may depend on when it was computed, and not only on the current rows of its
+// dependsOnPast reports whether a view's rows may depend on when it was computed, and not only on the current rows of its
 // inputs.
-func (v *view) hasPast(snap *catalog.Snapshot) bool {
+func (v *view) dependsOnPast(snap *catalog.Snapshot) bool {
 	if v.rel.Staged() { // Only the internal views in the shards depend on the past, not the view that merges their results.
 		return false
 	}
@@ -46,20 +46,20 @@ func (v *view) keepsExpired(in *catalog.Relation) bool {
 	return in.Expires() && (in.OnlyAdds() || v.program.Keeps(in.ID))
 }
 
-// isSpared reports whether a view should be the last to be stopped for lack of memory, because it might never get its
+// mustStopLast reports whether a view should be the last to be stopped for lack of memory, because it might never get its
 // rows back.
-func (k *Task) isSpared(v *view) bool {
-	return k.preservesHistory(v) || v.rel.KeepsRows || k.o.Replicated && v.hasPast(k.catalog)
+func (k *Task) mustStopLast(v *view) bool {
+	return k.preservesHistory(v) || v.rel.KeepsRows || k.o.Replicated && v.dependsOnPast(k.catalog)
 }
 
 // mayDiverge reports whether computing a view at the end of a tick may produce other rows than the other members have.
 // A stream with a retention causes no divergence as long as none of its rows has expired.
 func (k *Task) mayDiverge(t *Step, from *viewstore.Reading) bool {
 	v := k.v
-	if !k.o.Replicated || !v.hasPast(k.catalog) {
+	if !k.o.Replicated || !v.dependsOnPast(k.catalog) {
 		return false
 	}
-	if v.agreed == t.To {
+	if v.sharedFillAt == t.To {
 		// In a replay the column store may be ahead of this tick, and may already have removed rows that the other members read in it.
 		return from.Ahead && v.program.Lacks(from.Expiry) && slices.ContainsFunc(v.inputs, from.HasExpiredSince)
 	}
@@ -100,8 +100,8 @@ type retry struct {
 func (k *Task) retryLater(cause error) {
 	v := k.v
 	isLocal := k.o.Replicated && (exec.OutOfMemory(cause) || errors.Is(cause, watchdog.ErrBlocking))
-	mayPass := (isLocal || ivm.IsRunaway(cause)) && !v.rel.Final && !v.rel.Temporal
-	if !mayPass && !errors.Is(cause, lsm.ErrUnusable) {
+	mayBeTemporary := (isLocal || ivm.IsRunaway(cause)) && !v.rel.Final && !v.rel.Temporal
+	if !mayBeTemporary && !errors.Is(cause, lsm.ErrUnusable) {
 		return
 	}
 	now := k.o.Clock.Now()
@@ -110,17 +110,17 @@ func (k *Task) retryLater(cause error) {
 	}
 	pause := k.retry.backoff.Next()
 	if isLocal {
-		pause = max(pause, retryShare*v.flow.last)
+		pause = max(pause, retryShare*v.stats.lastStepTime)
 	}
-	v.retries, k.retry.at = true, now.Add(pause)
+	v.isRetryScheduled, k.retry.at = true, now.Add(pause)
 }
 
-func (k *Task) isRetryDue(now time.Time) bool { return k.v.retries && !now.Before(k.retry.at) }
+func (k *Task) isRetryDue(now time.Time) bool { return k.v.isRetryScheduled && !now.Before(k.retry.at) }
 
 // losesInputRows reports whether a step expires rows that a view without an incremental form has read, in a cluster. Its result is then out
 // of date. If it waited for its next input, the members could see the expiration at different Positions.
 func (k *Task) losesInputRows(t *Step) bool {
-	return k.o.Replicated && k.v.isDue(t.To) && k.v.isRecomputed() && t.expiresInputs(k.v)
+	return k.o.Replicated && k.v.needsStepTo(t.To) && k.v.isRecomputed() && t.expiresInputs(k.v)
 }
 
 // expiresInputs reports whether a step may expire rows of a view's inputs.

@@ -10,10 +10,10 @@ import (
 // step. This file keeps the account up to date, publishes its sizes for the scheduler, and decides what a step does when the pool is empty
 // (relieve). The scheduler calls Evict, Suspend and StopForMemory to free memory.
 
-// settle ends a step: it frees the working memory in the view's account, and records the size of the view's state. It
+// updateAccount ends a step: it frees the working memory in the view's account, and records the size of the view's state. It
 // reports whether the state of all views fits into the pool.
-func (v *view) settle() (fits bool) {
-	v.worked = max(v.account.Work(), v.worked/2)
+func (v *view) updateAccount() (fits bool) {
+	v.recentWorkMemory = max(v.account.Work(), v.recentWorkMemory/2)
 	v.account.SetWork(0)
 	return v.account.SetState(v.memory())
 }
@@ -48,10 +48,10 @@ type memoryUse struct {
 func (k *Task) noteMemory() {
 	m, v := &k.Memory, cmp.Or(k.v, &view{phase: stopped})
 	m.State.Store(int64(v.account.State()))
-	m.Evictable.Store(int64(v.evictable()))
-	m.Releasable.Store(int64(v.releasable()))
-	m.Worked.Store(int64(v.worked))
-	m.Loaded.Store(int64(v.loaded))
+	m.Evictable.Store(int64(v.evictableBytes()))
+	m.Releasable.Store(int64(v.releasableBytes()))
+	m.Worked.Store(int64(v.recentWorkMemory))
+	m.Loaded.Store(int64(v.loadedSize))
 	m.Evicted.Store(v.store != nil)
 	m.Spared.Store(v.account.Spared)
 	m.Partitioned.Store(v.isRunning() && len(v.program.Partitioned()) > 0)
@@ -61,16 +61,16 @@ func (k *Task) noteMemory() {
 	}
 }
 
-// relieve tries to free memory for a step that has run out of it, and reports whether the step should ask the pool again. It first moves
+// tryFreeMemory tries to free memory for a step that has run out of it, and reports whether the step should ask the pool again. It first moves
 // idle state to disk, and then waits for another step to end. If neither helps, a backfill or a verification gives up. A view that serves
 // queries exceeds the pool if it may, or else tries again for as long as some other step is not waiting for memory.
-func (v *view) relieve(ctx context.Context) (again bool) {
-	defer v.watched.Pause()()
+func (v *view) tryFreeMemory(ctx context.Context) (again bool) {
+	defer v.watchedStep.Pause()()
 	s := v.o.Neighbours
 	if s.EvictIdle() {
 		return true
 	}
-	if v.unrelieved {
+	if v.gaveUpOnMemory {
 		return false
 	}
 	ended, isLast := s.AwaitOtherStep(ctx, v.task != nil)
@@ -78,19 +78,19 @@ func (v *view) relieve(ctx context.Context) (again bool) {
 	case ended:
 		return true
 	case v.role != serving:
-		v.unrelieved = !isLast
+		v.gaveUpOnMemory = !isLast
 		return false
 	}
-	if v.overdraw(isLast) {
+	if v.tryExceedPool(isLast) {
 		return true
 	}
 	return !isLast && ctx.Err() == nil
 }
 
-// overdraw lets a step exceed the pool if the step would fit when it ran alone, and reports whether it has done so. It refuses if the step
+// tryExceedPool lets a step exceed the pool if the step would fit when it ran alone, and reports whether it has done so. It refuses if the step
 // may exceed the pool already. Once the pool is exceeded by a quarter, it allows only the last step that could still run (isLast), because
 // the other steps would otherwise get their memory only when that step fails.
-func (v *view) overdraw(isLast bool) bool {
+func (v *view) tryExceedPool(isLast bool) bool {
 	a := &v.account
 	room := a.Pool.Size - a.Pool.MaxState() - min(a.Pool.Excess(), 0)
 	if a.Spared || a.Work() >= room {
@@ -106,13 +106,13 @@ func (v *view) overdraw(isLast bool) bool {
 // fitState publishes the task's memory use, and then evicts state until that of all views fits.
 func (k *Task) fitState(isHeavy bool) {
 	k.noteMemory()
-	k.place.FitState(isHeavy)
+	k.scheduler.FitState(isHeavy)
 }
 
 // Evict moves the view's state to disk. If that fails, the view stops.
 func (k *Task) Evict() {
 	defer k.noteMemory()
-	if k.v == nil || k.v.evictable() == 0 {
+	if k.v == nil || k.v.evictableBytes() == 0 {
 		return
 	}
 	if err := k.v.evict(); err != nil {
@@ -123,7 +123,7 @@ func (k *Task) Evict() {
 // Suspend frees all memory of the view that can move to disk, even if its next step must read that back. If that fails, the view stops.
 func (k *Task) Suspend() {
 	defer k.noteMemory()
-	if k.v == nil || k.v.releasable() == 0 {
+	if k.v == nil || k.v.releasableBytes() == 0 {
 		return
 	}
 	if err := k.v.suspend(); err != nil {

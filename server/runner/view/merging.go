@@ -13,58 +13,58 @@ import (
 const (
 	// One view's merged step should use at most 1/mergedShare of the views' memory.
 	mergedShare = 8
-	// leastMerged is the number of records that may always be merged, because some steps need as much memory for one
+	// minMergedRecords is the number of records that may always be merged, because some steps need as much memory for one
 	// record as for many.
-	leastMerged = 256
-	// unknownRecord is the memory that is allowed for each record until a step has been measured.
-	unknownRecord = 256 * limit.KiB
+	minMergedRecords = 256
+	// assumedRecordBytes is the memory that is allowed for each record until a step has been measured.
+	assumedRecordBytes = 256 * limit.KiB
 )
 
-// merging limits the number of records that are merged, based on the memory that recent steps used. The limit starts low and grows as the
+// mergeLimiter limits the number of records that are merged, based on the memory that recent steps used. The limit starts low and grows as the
 // views take ticks. Its methods may be called from any goroutine.
-type merging struct {
+type mergeLimiter struct {
 	records atomic.Int64
 	initial int64
-	// small counts the views that need small steps (view.needsSmallTicks). While there are any, the limit does not grow beyond initial.
-	small atomic.Int32
+	// smallStepViews counts the views that need small steps (view.needsSmallTicks). While there are any, the limit does not grow beyond initial.
+	smallStepViews atomic.Int32
 }
 
-func (m *merging) start(pool *limit.Pool) {
+func (m *mergeLimiter) start(pool *limit.Pool) {
 	m.initial = math.MaxInt32
 	if pool != nil {
-		m.initial = int64(pool.Size / unknownRecord)
+		m.initial = int64(pool.Size / assumedRecordBytes)
 		m.records.Store(m.initial)
 	}
 }
 
-func (m *merging) Limit() int64 {
+func (m *mergeLimiter) Limit() int64 {
 	records := m.records.Load()
-	if m.small.Load() > 0 {
+	if m.smallStepViews.Load() > 0 {
 		records = min(records, m.initial)
 	}
-	return max(records, leastMerged)
+	return max(records, minMergedRecords)
 }
 
-func (m *merging) Grow() { m.records.Store(min(m.Limit()+m.Limit()/8, math.MaxInt32)) }
+func (m *mergeLimiter) Grow() { m.records.Store(min(m.Limit()+m.Limit()/8, math.MaxInt32)) }
 
 // countSmall counts one more view that needs small steps, or one fewer.
-func (m *merging) countSmall(more bool) {
+func (m *mergeLimiter) countSmall(more bool) {
 	if more {
-		m.small.Add(1)
+		m.smallStepViews.Add(1)
 	} else {
-		m.small.Add(-1)
+		m.smallStepViews.Add(-1)
 	}
 }
 
-// note lowers the limit if necessary, given the peak working memory of a step and the number of records in its ticks.
-func (m *merging) note(pool *limit.Pool, work limit.Bytes, records int64) {
+// noteStep lowers the limit if necessary, given the peak working memory of a step and the number of records in its ticks.
+func (m *mergeLimiter) noteStep(pool *limit.Pool, work limit.Bytes, records int64) {
 	if pool != nil && work > 0 && records > 0 {
 		m.records.Store(min(m.Limit(), int64(pool.Size/mergedShare)/max(int64(work)/records, 1)))
 	}
 }
 
 // noteBatch lowers the limit if necessary, given the heap.Batch.Fullness of a step. A batch that overflows is written twice.
-func (m *merging) noteBatch(fullness float64, records int64) {
+func (m *mergeLimiter) noteBatch(fullness float64, records int64) {
 	const bestFullness = 0.8
 	if fullness > bestFullness/2 {
 		m.records.Store(min(m.Limit(), int64(float64(records)*bestFullness/fullness)))
@@ -76,14 +76,14 @@ func (m *merging) noteBatch(fullness float64, records int64) {
 // replicated database, which uses retryLater instead.
 func (k *Task) recoverFromMerge(t *Step) bool {
 	v := k.v
-	if !t.isMerged() || !exec.OutOfMemory(v.failed) || v.isRecomputed() || k.o.Replicated {
+	if !t.isMerged() || !exec.OutOfMemory(v.stepErr) || v.isRecomputed() || k.o.Replicated {
 		return false
 	}
 	k.o.Merging.records.Store(0)
 	if v.isIrreplaceable() || v.hasOrderedReader && !t.isReadable() {
 		return false
 	}
-	v.program.Discard(v.failed)
+	v.program.Discard(v.stepErr)
 	t.lostState = true
 	k.open(v.rel)
 	return true
@@ -91,5 +91,5 @@ func (k *Task) recoverFromMerge(t *Step) bool {
 
 // isIrreplaceable reports whether computing the view again from its inputs may give other rows.
 func (v *view) isIrreplaceable() bool {
-	return v.history || v.rel.Final || v.rel.Temporal || v.rel.KeepsRows || v.rel.Expires()
+	return v.keepsHistory || v.rel.Final || v.rel.Temporal || v.rel.KeepsRows || v.rel.Expires()
 }

@@ -21,14 +21,14 @@ func (v *view) mergesMissedEvents() bool {
 // holdOutput makes a view that preserves history buffer its output in v.pending until the step ends. It is called when a large input is fed
 // in several calls. If a later call fails, the stored aggregates then include none of the step's events, instead of an unknown share.
 func (v *view) holdOutput() {
-	if v.pending == nil && v.history && v.mergesMissedEvents() {
+	if v.pending == nil && v.keepsHistory && v.mergesMissedEvents() {
 		v.pending = v.newDifference()
 	}
 }
 
-// saveLacking stores the Position after which the view's stored aggregates lack input. It keeps a Position that is already stored, because
+// saveGapStart stores the Position after which the view's stored aggregates lack input. It keeps a Position that is already stored, because
 // the gap begins in the first step that the view has not completed.
-func (k *Task) saveLacking(t *Step, b *viewstore.Batch) error {
+func (k *Task) saveGapStart(t *Step, b *viewstore.Batch) error {
 	if !k.v.mergesMissedEvents() {
 		return nil
 	}
@@ -36,14 +36,14 @@ func (k *Task) saveLacking(t *Step, b *viewstore.Batch) error {
 		return err
 	}
 	after := t.From
-	if t.emitted > t.expired { // Some groups have the step's events. Skip them all: a gap is reported, but double counting would be silent.
+	if t.emittedRows > t.expiredRows { // Some groups have the step's events. Skip them all: a gap is reported, but double counting would be silent.
 		after = t.To
 	}
 	return viewstore.WriteLacking(b, k.v.rel.ID, after)
 }
 
-// handOverLacking copies the Position that saveLacking has stored for the replaced view old to the task's new view.
-func (k *Task) handOverLacking(old *view, b *viewstore.Batch) error {
+// handOverGapStart copies the Position that saveGapStart has stored for the replaced view old to the task's new view.
+func (k *Task) handOverGapStart(old *view, b *viewstore.Batch) error {
 	after, found, err := viewstore.ReadLacking(k.o.Views, old.rel.ID)
 	if !found || err != nil {
 		return err
@@ -51,9 +51,9 @@ func (k *Task) handOverLacking(old *view, b *viewstore.Batch) error {
 	return viewstore.WriteLacking(b, k.v.rel.ID, after)
 }
 
-// findLacking returns the Position after which the view's stored aggregates lack input. found is false if the view has missed no events, or
+// findGapStart returns the Position after which the view's stored aggregates lack input. found is false if the view has missed no events, or
 // cannot add them.
-func (k *Task) findLacking(t *Step, from *viewstore.Reading) (after log.Position, found bool, err error) {
+func (k *Task) findGapStart(t *Step, from *viewstore.Reading) (after log.Position, found bool, err error) {
 	v := k.v
 	if !v.mergesMissedEvents() || !k.o.Views.PositionOf(v.rel.ID).Less(t.To) { // A replay may find the step in the heap already.
 		return after, false, nil
@@ -62,12 +62,12 @@ func (k *Task) findLacking(t *Step, from *viewstore.Reading) (after log.Position
 	if found || err != nil {
 		return after, found, err
 	}
-	return t.From, v.origin == stateLost, nil
+	return t.From, v.fillReason == stateLost, nil
 }
 
-// takeMissed tells a circuit that continues the stored groups how many events they lack.
-func (k *Task) takeMissed(ctx context.Context, t *Step, from *viewstore.Reading) error {
-	after, found, err := k.findLacking(t, from)
+// countMissedEvents tells a circuit that continues the stored groups how many events they lack.
+func (k *Task) countMissedEvents(ctx context.Context, t *Step, from *viewstore.Reading) error {
+	after, found, err := k.findGapStart(t, from)
 	if !found || err != nil {
 		return err
 	}

@@ -30,14 +30,14 @@ type Outcome struct {
 	Running bool
 	// gap says why the stored rows are out of date, and is 0 if they are up to date.
 	gap heap.Cause
-	// unrecorded says that a replay cannot get this view's changes: the circuit is not running, and the heap does not have the changes
+	// hasUnrecordedChanges says that a replay cannot get this view's changes: the circuit is not running, and the heap does not have the changes
 	// either. The views that read it must then be computed again: see readsUnrecorded.
-	unrecorded bool
+	hasUnrecordedChanges bool
 	// Broken is the reason why the view is not maintained, or nil. readable says that queries may read its stored rows all the same.
 	Broken   error
 	readable bool
-	// filled is set if the step has computed the view from all its input rows, and the views that read it may have to be computed again too.
-	filled *filled
+	// fill is set if the step has computed the view from all its input rows, and the views that read it may have to be computed again too.
+	fill *fillReport
 }
 
 // Latest returns the outcome of the task's last step. Any goroutine may call it.
@@ -50,10 +50,10 @@ func (k *Task) SetLatest(o *Outcome) { k.newest.Store(o) }
 func (o *Outcome) isStopped() bool { return o.Broken != nil && o.Program == nil }
 
 // ConcernsReaders reports whether the views that read this view may have to be computed again at the end of the step.
-func (o *Outcome) ConcernsReaders() bool { return o.filled != nil }
+func (o *Outcome) ConcernsReaders() bool { return o.fill != nil }
 
-// conclude sets the step's Result, and adds the view to the step's version. An Outcome that equals the previous one is left out.
-func (k *Task) conclude(t *Step) error {
+// reportResult sets the step's Result, and adds the view to the step's version. An Outcome that equals the previous one is left out.
+func (k *Task) reportResult(t *Step) error {
 	o, err := k.describeOutcome(t)
 	if err != nil {
 		return err
@@ -70,17 +70,17 @@ func (k *Task) conclude(t *Step) error {
 	if o != k.Latest() {
 		t.Outcome = o
 	}
-	k.unreported = false
+	k.hasUnreportedStop = false
 	isReplayed := !k.o.ReplayEnd.Less(t.To)
 	t.Timed = k.IsTimed() || isReplayed
 	t.State = k.describeState(o, t.Frame.Moment.Now)
-	if v := k.v; v.isRunning() && !v.rel.Staged() && !v.showsSeenTimes() && !isReplayed {
+	if v := k.v; v.isRunning() && !v.rel.Staged() && !v.exportsEventTime() && !isReplayed {
 		t.Quiet = v.program.Quiet(t.Frame.Moment.Now)
 	}
 	if t.Version == nil {
 		return nil
 	}
-	return k.arrive(t)
+	return k.addToVersion(t)
 }
 
 // IsTimed reports whether the view needs the ticks that change none of its inputs.
@@ -88,20 +88,20 @@ func (k *Task) IsTimed() bool {
 	switch v := k.v; {
 	case v == nil || k.Fill != nil:
 		return false
-	case v.broken != nil:
-		return k.unreported || v.retries
+	case v.stopCause != nil:
+		return k.hasUnreportedStop || v.isRetryScheduled
 	}
 	return k.v.isEmpty() || k.v.rel.Staged() || k.v.program.Timed()
 }
 
 func (k *Task) describeOutcome(t *Step) (*Outcome, error) {
 	v := k.v
-	o := &Outcome{Tick: t.Ticks.To, Rel: v.rel, compiled: v.program, Running: v.isRunning(), gap: k.findGap(t), Broken: v.broken, filled: t.filled}
-	if v.broken == nil {
+	o := &Outcome{Tick: t.Ticks.To, Rel: v.rel, compiled: v.program, Running: v.isRunning(), gap: k.findGap(t), Broken: v.stopCause, fill: t.fill}
+	if v.stopCause == nil {
 		o.Program = v.program
 	}
 	isExpiringTier := v.rel.Expires() && !v.rel.AppendOnly
-	o.unrecorded = !o.Running && (isExpiringTier || t.readsUnrecorded(v))
+	o.hasUnrecordedChanges = !o.Running && (isExpiringTier || t.readsUnrecorded(v))
 	uncomputed, err := k.isUncomputed(t.To)
 	if uncomputed {
 		o.Broken = errNotComputed
@@ -115,25 +115,25 @@ func (k *Task) describeOutcome(t *Step) (*Outcome, error) {
 			}
 		}
 	}
-	if o.Broken != nil && o.Broken != errNotComputed && v.broken != ErrWithoutViews {
+	if o.Broken != nil && o.Broken != errNotComputed && v.stopCause != ErrWithoutViews {
 		mayBeOnlyCopy := k.preservesHistory(v) || v.rel.KeepsRows
-		isOnlyStale := v.broken == nil && !hidden
+		isOnlyStale := v.stopCause == nil && !hidden
 		o.readable = mayBeOnlyCopy || isOnlyStale
 	}
 	return o, err
 }
 
-// showsSeenTimes reports whether other shards read how far the view's event time has advanced.
-func (v *view) showsSeenTimes() bool { return v.rel.SharedTime || v.rel.Final && v.rel.Spread != nil }
+// exportsEventTime reports whether other shards read how far the view's event time has advanced.
+func (v *view) exportsEventTime() bool { return v.rel.SharedTime || v.rel.Final && v.rel.Spread != nil }
 
 // describeState returns the view's State, which is the same object for as long as it does not change.
 func (k *Task) describeState(o *Outcome, now time.Time) *version.State {
-	v, state := k.v, version.State{Changed: k.changed, Broken: o.Broken, Readable: o.readable}
-	state.HasPast = o.Broken != nil && v.hasPast(k.catalog)
+	v, state := k.v, version.State{Changed: k.changedAt, Broken: o.Broken, Readable: o.readable}
+	state.HasPast = o.Broken != nil && v.dependsOnPast(k.catalog)
 	timed := false
 	if v.isRunning() {
 		state.Watermarks, state.Exported = v.program.InputWatermarks(), v.program.Exported()
-		timed = v.showsSeenTimes()
+		timed = v.exportsEventTime()
 		if timed {
 			state.Closing = v.program.SeenTimes(now)
 		}
@@ -150,8 +150,8 @@ func isSameState(a, b *version.State) bool {
 		slices.Equal(a.Watermarks, b.Watermarks) && maps.Equal(a.Exported, b.Exported)
 }
 
-// arrive adds the view to the version at the end of a step.
-func (k *Task) arrive(t *Step) error {
+// addToVersion adds the view to the version at the end of a step.
+func (k *Task) addToVersion(t *Step) error {
 	to, rel := t.Version.Value, k.v.rel
 	if _, missing := to.Missing[rel.ID]; !missing {
 		return nil

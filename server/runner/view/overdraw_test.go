@@ -15,7 +15,7 @@ func TestResultsOfOtherViewsStopNoSmallStep(t *testing.T) {
 			(&limit.Account{Pool: pool}).SetWork(10 * limit.MiB)
 		}
 		v := &view{account: limit.Account{Pool: pool}}
-		ctx := processors.WithRelief(processors.WithAccount(context.Background(), &v.account), func() bool { return v.overdraw(false) })
+		ctx := processors.WithRelief(processors.WithAccount(context.Background(), &v.account), func() bool { return v.tryExceedPool(false) })
 		if err := processors.MeterOf(ctx).Take(int(size)); (err == nil) != passes {
 			t.Errorf("a step of %v: %v", size, err)
 		}
@@ -30,7 +30,7 @@ func TestOnlyTheLastStepOverdrawsFar(t *testing.T) {
 			(&limit.Account{Pool: pool}).SetWork(25 * limit.MiB)
 		}
 		v := &view{account: limit.Account{Pool: pool}}
-		ctx := processors.WithRelief(processors.WithAccount(t.Context(), &v.account), func() bool { return v.overdraw(isLast) })
+		ctx := processors.WithRelief(processors.WithAccount(t.Context(), &v.account), func() bool { return v.tryExceedPool(isLast) })
 		if err := processors.MeterOf(ctx).Take(int(40 * limit.MiB)); (err == nil) != isLast {
 			t.Errorf("as the last step: %v: %v", isLast, err)
 		}

@@ -15,7 +15,7 @@ import (
 
 // NewTask returns a task without a view. It gets one from Open, from a Definition, or from Backfill.Begin.
 func (o *Env) NewTask(place Place) *Task {
-	k := &Task{o: o, place: place}
+	k := &Task{o: o, scheduler: place}
 	k.SetLatest(&Outcome{})
 	return k
 }
@@ -23,7 +23,7 @@ func (o *Env) NewTask(place Place) *Task {
 // Open compiles a view that exists when the server starts. The view is empty until Restore. SettleStart must follow each of the two.
 func (k *Task) Open(rel *catalog.Relation, snap *catalog.Snapshot) error {
 	k.v, k.catalog = &view{task: k}, snap
-	if err := k.takeStored(rel); err != nil {
+	if err := k.openStoredRows(rel); err != nil {
 		return err
 	}
 	k.open(rel)
@@ -43,7 +43,7 @@ func (k *Task) SettleStart(t *Step) (err error) {
 	t.State = k.describeState(t.Outcome, t.Frame.Moment.Now)
 	k.noteMemory()
 	k.Describe()
-	if k.batch != nil {
+	if k.splitBatch != nil {
 		return nil
 	}
 	if t.To == k.o.ReplayEnd && k.o.MayFollow() {
@@ -61,36 +61,36 @@ func (k *Task) RunningProgram() *ivm.Program {
 }
 
 // Computed returns the Position at which the view was last computed from its inputs since the start.
-func (k *Task) Computed() log.Position { return k.v.computed }
+func (k *Task) Computed() log.Position { return k.v.computedAt }
 
 // NeedsTick reports whether the view needs a tick at the time now although no rows have arrived. A view that has stopped between steps
-// does, because only a step publishes the stop. isRested limits the rate for a view that is recomputed whenever time advances: it says that
+// does, because only a step publishes the stop. isPauseOver limits the rate for a view that is recomputed whenever time advances: it says that
 // the pause since the last such tick is long enough.
-func (k *Task) NeedsTick(now time.Time, isRested bool, others ivm.Running) bool {
+func (k *Task) NeedsTick(now time.Time, isPauseOver bool, others ivm.Running) bool {
 	v := k.v
 	switch {
 	case v == nil:
 		return false
-	case k.unreported || k.isRetryDue(now):
+	case k.hasUnreportedStop || k.isRetryDue(now):
 		return true
 	}
 	v.mustNotWait = true
 	defer func() { v.mustNotWait = false }()
-	if v.broken != nil {
+	if v.stopCause != nil {
 		return false
 	}
 	if needsFill := v.isEmpty() && !v.rel.Staged(); needsFill {
 		return true
 	}
-	isRecomputeDue := v.program.Restless && isRested
+	isRecomputeDue := v.program.Restless && isPauseOver
 	return isRecomputeDue || v.program.Due(now, others)
 }
 
 // Release frees the task's memory after its last step. It reports whether the task has a view, which can still be saved until Close.
 func (k *Task) Release() bool {
-	if k.batch != nil {
-		k.batch.Discard()
-		k.batch = nil
+	if k.splitBatch != nil {
+		k.splitBatch.Discard()
+		k.splitBatch = nil
 	}
 	_ = k.Fill.Discard() // The next start removes any staged rows that remain.
 	if k.v != nil {
@@ -103,14 +103,14 @@ func (k *Task) Release() bool {
 func (k *Task) Close() { k.v.closeStore() }
 
 // A mirror is a copy of a view by column, for the analytical engine. A query fills it in turns, between which the view takes its steps. A
-// turn lasts as long as the last step did, between leastFillTurn and mostFillTurn, so that a busy view gives steps and filling about equal
+// turn lasts as long as the last step did, between minFillTurn and maxFillTurn, so that a busy view gives steps and filling about equal
 // time.
 const (
-	leastFillTurn = 5 * time.Millisecond
-	mostFillTurn  = 100 * time.Millisecond
+	minFillTurn = 5 * time.Millisecond
+	maxFillTurn = 100 * time.Millisecond
 )
 
 // FillMirror copies more of the rows of the view id to its columnar copy, for a bounded time, and reports whether rows remain.
 func (k *Task) FillMirror(id delta.RelationID, fill *viewstore.MirrorFill) bool {
-	return k.v != nil && k.v.rel.ID == id && fill.Continue(k.rows, min(max(k.v.flow.last, leastFillTurn), mostFillTurn))
+	return k.v != nil && k.v.rel.ID == id && fill.Continue(k.rows, min(max(k.v.stats.lastStepTime, minFillTurn), maxFillTurn))
 }

@@ -15,9 +15,9 @@ import (
 // progress with its rows: its watermarks, and the events on which it has failed. An empty circuit resumes from that progress. See "Going on
 // from stored progress" in sql/ivm/DESIGN.md.
 
-// newest is the zero Position. Passed to ReadTimes or WriteTimes, it selects the view's current progress instead of a copy kept for a
+// currentProgress is the zero Position. Passed to ReadTimes or WriteTimes, it selects the view's current progress instead of a copy kept for a
 // replay.
-var newest log.Position
+var currentProgress log.Position
 
 // saveProgress stores the view's watermarks and failing events at the end of a step. b is nil when the heap already contains the step.
 func (k *Task) saveProgress(t *Step, b *viewstore.Batch) error {
@@ -32,7 +32,7 @@ func (k *Task) saveProgress(t *Step, b *viewstore.Batch) error {
 	if b == nil {
 		return nil
 	}
-	if v.computed == t.To {
+	if v.computedAt == t.To {
 		if err := viewstore.ResetProgress(b, id); err != nil {
 			return err
 		}
@@ -40,8 +40,8 @@ func (k *Task) saveProgress(t *Step, b *viewstore.Batch) error {
 			return err
 		}
 	}
-	if t.resumed != nil && v.agreed == t.To {
-		if err := t.resumed.WriteTimes(b, id, t.To); err != nil {
+	if t.resumedFrom != nil && v.sharedFillAt == t.To {
+		if err := t.resumedFrom.WriteTimes(b, id, t.To); err != nil {
 			return err
 		}
 	}
@@ -49,7 +49,7 @@ func (k *Task) saveProgress(t *Step, b *viewstore.Batch) error {
 		return err
 	}
 	v.savedTimes = p.Times
-	return p.WriteTimes(b, id, newest)
+	return p.WriteTimes(b, id, currentProgress)
 }
 
 // saveStop marks the stored progress as interrupted, in the first step that the view has not completed.
@@ -57,16 +57,16 @@ func (k *Task) saveStop(t *Step, b *viewstore.Batch) error {
 	if b == nil {
 		return nil
 	}
-	if err := k.saveLacking(t, b); err != nil {
+	if err := k.saveGapStart(t, b); err != nil {
 		return err
 	}
-	p, err := viewstore.ReadTimes(b, k.v.rel.ID, newest)
+	p, err := viewstore.ReadTimes(b, k.v.rel.ID, currentProgress)
 	if p == nil || p.Interrupted {
 		return err
 	}
 	k.stopAt(p, t, k.v.rel)
-	p.Interrupted, p.Beyond = true, t.emitted
-	return p.WriteTimes(b, k.v.rel.ID, newest)
+	p.Interrupted, p.Beyond = true, t.emittedRows
+	return p.WriteTimes(b, k.v.rel.ID, currentProgress)
 }
 
 // stopAt records in p that the view rel has taken its input only up to the start of a step, unless p has an earlier end already.
@@ -76,26 +76,26 @@ func (k *Task) stopAt(p *viewstore.Progress, t *Step, rel *catalog.Relation) {
 	}
 }
 
-// handOver gives the task's new view the stored progress of old, the view that it replaces. If an earlier release wrote the new definition,
+// handOverProgress gives the task's new view the stored progress of old, the view that it replaces. If an earlier release wrote the new definition,
 // the progress is passed on only where that release also continued without losing events, so that a replay repeats its result.
-func (k *Task) handOver(t *Step, old *view, b *viewstore.Batch) error {
+func (k *Task) handOverProgress(t *Step, old *view, b *viewstore.Batch) error {
 	v := k.v
-	p, err := viewstore.ReadTimes(k.o.Views, old.rel.ID, newest)
+	p, err := viewstore.ReadTimes(k.o.Views, old.rel.ID, currentProgress)
 	if err != nil {
 		return err
 	}
 	if old.isRunning() && old.program.Resumable() {
 		p = &viewstore.Progress{Progress: ivm.Progress{Times: old.program.Times()}}
 	}
-	wasExact := v.broken == nil && v.program.Stateless && len(v.rel.EventTimes) == 0 && old.isRunning() && !v.hadFaults
+	wasExact := v.stopCause == nil && v.program.Stateless && len(v.rel.EventTimes) == 0 && old.isRunning() && !v.hadFaults
 	isLegacy := v.rel.Semantics < catalog.WatermarkSemantics
-	keepsProgress := p != nil && (!isLegacy || old.computes(v.rel) || wasExact)
+	keepsProgress := p != nil && (!isLegacy || old.hasSameRowsAs(v.rel) || wasExact)
 	if !keepsProgress {
 		return viewstore.ResetProgress(b, v.rel.ID)
 	}
 	k.stopAt(p, t, old.rel)
 	p.Interrupted = !old.isRunning()
-	p.Redefined = p.Redefined || !old.computes(v.rel)
+	p.Redefined = p.Redefined || !old.hasSameRowsAs(v.rel)
 	if old.rel.ID != v.rel.ID {
 		if err := p.ReadEvents(k.o.Views, old.rel.ID); err != nil {
 			return err
@@ -104,7 +104,7 @@ func (k *Task) handOver(t *Step, old *view, b *viewstore.Batch) error {
 	if err := p.AddEvents(b, v.rel.ID); err != nil {
 		return err
 	}
-	return p.WriteTimes(b, v.rel.ID, newest)
+	return p.WriteTimes(b, v.rel.ID, currentProgress)
 }
 
 // findProgress returns the stored progress from which the view's empty circuit can resume in a step, or nil.
@@ -114,10 +114,10 @@ func (k *Task) findProgress(ctx context.Context, t *Step, from *viewstore.Readin
 		return nil, nil
 	}
 	isLegacy := v.rel.Semantics < catalog.WatermarkSemantics
-	if isLegacy && v.origin != stateLost && t.Definition == nil {
+	if isLegacy && v.fillReason != stateLost && t.Definition == nil {
 		return nil, nil
 	}
-	source, at := from.RowsOf(v.rel.ID), newest
+	source, at := from.RowsOf(v.rel.ID), currentProgress
 	if !k.o.Views.PositionOf(v.rel.ID).Less(t.To) {
 		source, at = k.o.Views, t.To
 	}
@@ -126,7 +126,7 @@ func (k *Task) findProgress(ctx context.Context, t *Step, from *viewstore.Readin
 		return nil, err
 	}
 	if p.At.IsZero() {
-		p.Interrupted, p.Beyond = true, t.emitted
+		p.Interrupted, p.Beyond = true, t.emittedRows
 		k.stopAt(p, t, v.rel)
 	}
 	r := &resumption{Progress: p, missed: map[delta.RelationID]int{}}
@@ -170,7 +170,7 @@ type resumption struct {
 // watermarks. It does not resume if that would make it forget a row on which its query has failed.
 func (k *Task) prefersResuming(t *Step, r *resumption) bool {
 	v := k.v
-	if v.origin != stateLost || r.Redefined || r.lost || t.lostState {
+	if v.fillReason != stateLost || r.Redefined || r.lost || t.lostState {
 		return false
 	}
 	knowsFaults := !r.Failing || len(r.Failed) > 0 && r.Failed[ivm.EventID{}] == 0
@@ -182,17 +182,17 @@ func (k *Task) resume(ctx context.Context, t *Step, from *viewstore.Reading, r *
 	v := k.v
 	v.program.Resume(ivm.Resumption{Progress: r.Progress.Progress, Missed: r.missed, Lost: r.lost, Interrupted: r.Interrupted, Failing: r.Failing,
 		Empty: r.empty, IsAwaited: v.hasOrderedReader && len(v.rel.EventTimes) > 0, Replicated: k.o.Replicated, Expiry: from.Expiry})
-	v.continued, t.resumed = true, r.Progress
+	v.keptStoredRows, t.resumedFrom = true, r.Progress
 	err := v.compute(ctx, from, yield)
 	if v.program.Stateless && v.rel.SkipsFaults() && !r.Failing { // The skipped events were not read again, so their faults stay.
-		v.faults.all = false
+		v.faults.replacesStored = false
 	}
 	return err
 }
 
-// passResumed passes the view's watermarks to the views that read it, if it has resumed from its stored progress in this step.
-func (k *Task) passResumed(t *Step) error {
-	if t.resumed == nil || !k.v.isRunning() {
+// emitResumedWatermarks passes the view's watermarks to the views that read it, if it has resumed from its stored progress in this step.
+func (k *Task) emitResumedWatermarks(t *Step) error {
+	if t.resumedFrom == nil || !k.v.isRunning() {
 		return nil
 	}
 	t.addOutput(k.v.program.ResumedWatermarks(int(k.o.Changes.CountRows(k.v.rel.ID, t.Ticks.From, t.Ticks.To))))

@@ -34,7 +34,7 @@ func (k *Task) isRebuildable() bool {
 	if !v.program.Resumable() || v.rel.Staged() || v.readsExpiringTier(k.catalog) {
 		return false
 	}
-	return len(v.rel.EventTimes) > 0 || v.hasPast(k.catalog)
+	return len(v.rel.EventTimes) > 0 || v.dependsOnPast(k.catalog)
 }
 
 // rebuild computes the circuit's state as of the checkpoint if the view's file was lost and t is the first step after that checkpoint.
@@ -64,6 +64,6 @@ func (k *Task) rebuild(ctx context.Context, t *Step) error {
 	// The heap has the faults and the failing events already.
 	v.faults.close()
 	v.program.TakeProgress()
-	k.o.UnsavedRecords.Add(v.flow.read.Load())
+	k.o.UnsavedRecords.Add(v.stats.read.Load())
 	return nil
 }

@@ -21,7 +21,7 @@ func (k *Task) redefine(ctx context.Context, t *Step, b *viewstore.Batch) error 
 	if old == nil {
 		return k.start(ctx, t, nil, b)
 	}
-	if before := old.rel; d.After != nil && old.broken == nil && old.computes(d.After) {
+	if before := old.rel; d.After != nil && old.stopCause == nil && old.hasSameRowsAs(d.After) {
 		old.rel = d.After
 		k.noteCompiled()
 		if err := d.Fill.Discard(); err != nil {
@@ -51,7 +51,7 @@ func (k *Task) start(ctx context.Context, t *Step, old *view, b *viewstore.Batch
 	var before *catalog.Relation
 	if old != nil && old.rel.ID == rel.ID {
 		before = old.rel
-	} else if err := k.takeStored(rel); err != nil {
+	} else if err := k.openStoredRows(rel); err != nil {
 		return err
 	}
 	v, err := k.adopt(ctx, t, b)
@@ -73,69 +73,69 @@ func (k *Task) start(ctx context.Context, t *Step, old *view, b *viewstore.Batch
 		return err
 	}
 	if !adopted {
-		v.origin, v.defined = k.originOf(rel, old, t), t.To
-		v.keepsClosed = old != nil && old.rel.Final && rel.Semantics >= catalog.StreamSemantics
+		v.fillReason, v.definedAt = k.findFillReason(rel, old, t), t.To
+		v.keepsClosedWindows = old != nil && old.rel.Final && rel.Semantics >= catalog.StreamSemantics
 		v.hadFaults = old != nil && !old.rel.SkipsFaults() && k.o.hasFaults(old.rel.ID)
 		inherits := old != nil && k.inheritsRows(t.Definition, old)
-		v.discardsRows = old != nil && !inherits && v.origin != stateLost && !rel.Temporal && !rel.Final
+		v.discardsRows = old != nil && !inherits && v.fillReason != stateLost && !rel.Temporal && !rel.Final
 		if inherits && old.rel.ID != rel.ID && b != nil {
-			if err := k.inherit(ctx, t, old.rel, b); err != nil {
+			if err := k.inheritRows(ctx, t, old.rel, b); err != nil {
 				return err
 			}
 		}
 	}
-	if old == nil || !old.computes(rel) {
-		v.agreed = t.To
+	if old == nil || !old.hasSameRowsAs(rel) {
+		v.sharedFillAt = t.To
 	}
 	k.inheritUnerased(old, t, b)
 	k.noteComputed(t)
 	if adopted || old == nil || b == nil {
 		return nil
 	}
-	if err := k.handOverLacking(old, b); err != nil {
+	if err := k.handOverGapStart(old, b); err != nil {
 		return err
 	}
-	return k.handOver(t, old, b)
+	return k.handOverProgress(t, old, b)
 }
 
-// takeStored opens the stored rows of a view whose id is new to the task, and reads the interval in which they are out of date, if any.
-func (k *Task) takeStored(rel *catalog.Relation) (err error) {
+// openStoredRows opens the stored rows of a view whose id is new to the task, and reads the interval in which they are out of date, if any.
+func (k *Task) openStoredRows(rel *catalog.Relation) (err error) {
 	k.rows = k.o.Store.Rows(rel)
-	k.unknown, err = k.o.Views.LastingUnknown(rel.ID)
+	k.gapInterval, err = k.o.Views.LastingUnknown(rel.ID)
 	return err
 }
 
 // noteCompiled tells the scheduler that a definition has been compiled. It must be called once for each definition.
-func (k *Task) noteCompiled() { k.place.NoteCompiled(k.v.broken == nil && k.v.isRecomputed()) }
+func (k *Task) noteCompiled() { k.scheduler.NoteCompiled(k.v.stopCause == nil && k.v.isRecomputed()) }
 
 // open gives the view an empty circuit for the definition rel, or stops it if the query cannot be compiled. compute fills the circuit in
 // the step of its definition, or else in the next step at whose end all relations can be read.
 func (k *Task) open(rel *catalog.Relation) {
 	v := k.v
 	k.o.routes.remove(v.program)
-	if err := k.checkWithheld(rel); err != nil {
+	if err := k.checkMayRun(rel); err != nil {
 		v.reset(k.o, rel)
 		k.stopView(err)
-	} else if v.open(k.o, rel, k.catalog).broken != nil {
-		k.stopView(v.broken)
+	} else if v.open(k.o, rel, k.catalog).stopCause != nil {
+		k.stopView(v.stopCause)
 	} else {
 		k.o.routes.add(v.program)
 	}
 }
 
-// adapt prepares the view for a step. It empties the circuit if a retry is due, or if the changes of an input are not enough to update it,
+// adaptToInputs prepares the view for a step. It empties the circuit if a retry is due, or if the changes of an input are not enough to update it,
 // and it updates what depends on other relations.
-func (k *Task) adapt(t *Step, b *viewstore.Batch) {
+func (k *Task) adaptToInputs(t *Step, b *viewstore.Batch) {
 	v := k.v
 	readable := b != nil && t.isReadable()
 	retries := readable && k.isRetryDue(k.o.Clock.Now())
-	lacksChanges := !readable && v.isDue(t.To) && t.readsUnrecorded(v)
+	lacksChanges := !readable && v.needsStepTo(t.To) && t.readsUnrecorded(v)
 	if retries || lacksChanges || k.losesInputRows(t) {
 		k.open(v.rel)
 	}
 	for _, in := range t.Inputs {
 		if f := in.filledAt(t); f != nil && v.isRunning() && slices.Contains(v.inputs, in.Relation) {
-			k.followFill(in.Outcome.Rel, f)
+			k.resetAfterInputFill(in.Outcome.Rel, f)
 		}
 	}
 	k.classify(t.Frame.Catalog, t.Frame.Ordered)
@@ -154,18 +154,18 @@ func (k *Task) isReopenedBy(t *Step) bool {
 // classify updates the view's properties that depend on other relations, whenever the catalog has changed.
 func (k *Task) classify(snap *catalog.Snapshot, ordered map[delta.RelationID]bool) {
 	v := k.v
-	if v.classified == snap {
+	if v.classifiedCatalog == snap {
 		return
 	}
-	v.classified, v.hasOrderedReader = snap, ordered[v.rel.ID]
-	v.history = k.preservesHistory(v)
-	v.account.Spared = k.isSpared(v)
+	v.classifiedCatalog, v.hasOrderedReader = snap, ordered[v.rel.ID]
+	v.keepsHistory = k.preservesHistory(v)
+	v.account.Spared = k.mustStopLast(v)
 	k.restrictInherited()
 }
 
 // checkInputs fails if the circuit reads a relation whose changes the step does not have.
 func (t *Step) checkInputs(v *view) error {
-	if v.broken != nil || v.checked == v.program {
+	if v.stopCause != nil || v.checkedProgram == v.program {
 		return nil
 	}
 	for _, id := range v.inputs {
@@ -173,6 +173,6 @@ func (t *Step) checkInputs(v *view) error {
 			return errs.New(errs.Internal, "the view reads %q, and its definition does not depend on that", rel.Name)
 		}
 	}
-	v.checked = v.program
+	v.checkedProgram = v.program
 	return nil
 }

@@ -31,8 +31,8 @@ func (o *Env) noteRepair() error {
 	return vfs.Replace(o.FS, path, nil)
 }
 
-// checkWithheld returns the reason why a view must not even be compiled, or nil if the view may run.
-func (k *Task) checkWithheld(rel *catalog.Relation) error {
+// checkMayRun returns the reason why a view must not even be compiled, or nil if the view may run.
+func (k *Task) checkMayRun(rel *catalog.Relation) error {
 	switch {
 	case k.o.WithoutViews:
 		return ErrWithoutViews

@@ -18,7 +18,7 @@ import (
 // reads one.
 func (t *Step) readsUnrecorded(v *view) bool {
 	return slices.ContainsFunc(t.Inputs, func(in Input) bool {
-		return in.Outcome != nil && in.Outcome.unrecorded && slices.Contains(v.inputs, in.Relation)
+		return in.Outcome != nil && in.Outcome.hasUnrecordedChanges && slices.Contains(v.inputs, in.Relation)
 	})
 }
 
@@ -55,7 +55,7 @@ func (k *Task) emitStoredChanges(t *Step) error {
 // store is already ahead of the step.
 func (k *Task) isDefinedIn(t *Step) bool {
 	v := k.v
-	return v.isEmpty() && !v.isRecomputed() && v.agreed == t.To && t.Version != nil
+	return v.isEmpty() && !v.isRecomputed() && v.sharedFillAt == t.To && t.Version != nil
 }
 
 // refill fills the circuit of a view whose rows the heap already has for the step. The circuit is emptied again, so that the view has lost
@@ -78,12 +78,12 @@ func (k *Task) refill(ctx context.Context, t *Step) error {
 	if columns != nil {
 		_ = columns.Close() // read takes its own snapshot.
 	}
-	if err := t.prepare(ctx, v, t.Version.Value); err != nil {
+	if err := t.prepareFill(ctx, v, t.Version.Value); err != nil {
 		return k.fail(ctx, err)
 	}
 	var agrees bool
 	err = k.read(t, rows, func(from *viewstore.Reading) {
-		v.failed = errs.Guard(func() (err error) {
+		v.stepErr = errs.Guard(func() (err error) {
 			agrees, err = k.agreesWithStored(ctx, t, from)
 			return err
 		})
@@ -91,8 +91,8 @@ func (k *Task) refill(ctx context.Context, t *Step) error {
 	switch {
 	case err != nil:
 		return err
-	case v.failed != nil:
-		return k.failFill(ctx, v.failed)
+	case v.stepErr != nil:
+		return k.failFill(ctx, v.stepErr)
 	case agrees:
 		t.noteFilled(v, false)
 	default:
@@ -118,13 +118,13 @@ func (k *Task) agreesWithStored(ctx context.Context, t *Step, from *viewstore.Re
 		result := viewstore.NewSequence(&k.o.Options, v.rel, v.temporarySpace())
 		defer result.Close()
 		replace, err := k.computeStream(ctx, t, from, result)
-		return t.resumed != nil || !replace && result.IsStored(), err
+		return t.resumedFrom != nil || !replace && result.IsStored(), err
 	}
 	defer func() {
 		v.pending.Close()
 		v.pending = nil
 	}()
-	if err := k.recompute(ctx, t, from); err != nil || t.resumed != nil {
+	if err := k.recompute(ctx, t, from); err != nil || t.resumedFrom != nil {
 		return true, err
 	}
 	return v.pending.IsEmpty()

@@ -22,7 +22,7 @@ import (
 // plan stays empty, and is computed from its inputs later.
 func (k *Task) Restore(saved *checkpoint.Checkpoint) error {
 	v := k.v
-	if !saved.Has(v.rel.ID) || v.broken != nil || k.rows.IsIncomplete() {
+	if !saved.Has(v.rel.ID) || v.stopCause != nil || k.rows.IsIncomplete() {
 		return nil
 	}
 	// Ignore the checkpoint if the view has stopped or lost its state since. A replay would otherwise give the circuit changes that never
@@ -44,7 +44,7 @@ func (k *Task) Restore(saved *checkpoint.Checkpoint) error {
 			err = read()
 		}
 	}
-	if errs.Is(err, errs.Conflict) && (v.rel.Final || k.catalog.Outlived(v.rel) != nil) && v.openReleased() == nil {
+	if errs.Is(err, errs.Conflict) && (v.rel.Final || k.catalog.Outlived(v.rel) != nil) && v.openLegacy() == nil {
 		err = read()
 	}
 	switch {
@@ -68,7 +68,7 @@ func (k *Task) Restore(saved *checkpoint.Checkpoint) error {
 	default:
 		return err
 	}
-	if v.broken == nil {
+	if v.stopCause == nil {
 		k.o.routes.add(v.program)
 	}
 	return nil
@@ -90,10 +90,10 @@ func (v *view) load(s checkpoint.State, fits bool) error {
 		return v.program.UseDisk(d, len(s.Store) > 0)
 	})
 	if d.EvictsRestored {
-		v.edition++
+		v.stateVersion++
 	}
-	v.settle()
-	v.loaded = v.account.State()
+	v.updateAccount()
+	v.loadedSize = v.account.State()
 	return err
 }
 
@@ -103,7 +103,7 @@ func (k *Task) reserve(size limit.Bytes) (fits bool) {
 		if !k.o.Neighbours.EvictIdle() {
 			// The state will move to disk while it is read, so reserve only a small share. Reserving its whole size would leave the other
 			// views no memory meanwhile.
-			k.v.account.SetState(k.o.Memory.Limit() / leastShare)
+			k.v.account.SetState(k.o.Memory.Limit() / minEvictionShare)
 			return false
 		}
 	}
@@ -113,7 +113,7 @@ func (k *Task) reserve(size limit.Bytes) (fits bool) {
 func (o *Env) hasOlderMembers() bool { return o.OlderMembers != nil && o.OlderMembers() }
 
 func (v *view) describeCircuit() checkpoint.Circuit {
-	return checkpoint.Circuit{View: v.rel.ID, Program: v.program, Edition: v.edition, Store: v.store,
+	return checkpoint.Circuit{View: v.rel.ID, Program: v.program, Edition: v.stateVersion, Store: v.store,
 		IsForOlderMembers: v.o.hasOlderMembers(), LargeFrom: v.o.Sizes.Partition}
 }
 
@@ -141,7 +141,7 @@ func (k *Task) Save(w *checkpoint.Writer, at log.Position, snap *catalog.Snapsho
 	}
 	if v.store != nil && v.store.Reclaims() != v.savedReclaims { // Reusing the last checkpoint's files would keep deleted keys on disk.
 		v.savedReclaims = v.store.Reclaims()
-		v.edition++
+		v.stateVersion++
 	}
 	c := v.describeCircuit()
 	c.Definitions = v.findOutdated(snap)

@@ -45,7 +45,7 @@ const (
 
 // planSplit decides the inheritance of each sharded view. Errors: 0A000 for a view that cannot be divided.
 func (o *Env) planSplit(from *viewstore.Reading) (map[delta.RelationID]inheritance, error) {
-	ways, obstacles := map[delta.RelationID]inheritance{}, []string(nil)
+	inheritances, obstacles := map[delta.RelationID]inheritance{}, []string(nil)
 	for _, rel := range from.Catalog.Relations() {
 		if _, sharded := rel.ShardKey(); sharded && !rel.PlacedByKey() {
 			return nil, errs.SQL(codes.FeatureNotSupported, "the rows of stream %q cannot be divided, because its topic has got more partitions", rel.Name)
@@ -57,11 +57,11 @@ func (o *Env) planSplit(from *viewstore.Reading) (map[delta.RelationID]inheritan
 			continue
 		}
 		if v.rel.Spread == nil || followsFromStoredInputs(v, from) {
-			ways[v.rel.ID] = computeAgain
+			inheritances[v.rel.ID] = computeAgain
 			continue
 		}
 		why := ""
-		ways[v.rel.ID] = byKey
+		inheritances[v.rel.ID] = byKey
 		switch {
 		case !v.isRunning():
 			why = "it is not running"
@@ -71,7 +71,7 @@ func (o *Env) planSplit(from *viewstore.Reading) (map[delta.RelationID]inheritan
 		case v.rel.Spread.ByKey:
 			why = "it groups or joins by the shard key, and its rows do not show that key"
 		default:
-			ways[v.rel.ID], why = toHeir, o.findHeirObstacle(v, ways)
+			inheritances[v.rel.ID], why = toHeir, o.findHeirObstacle(v, inheritances)
 		}
 		if why != "" {
 			obstacles = append(obstacles, fmt.Sprintf("materialized view %q, because %s", v.rel.Name, why))
@@ -80,12 +80,12 @@ func (o *Env) planSplit(from *viewstore.Reading) (map[delta.RelationID]inheritan
 	if obstacles != nil {
 		return nil, errs.SQL(codes.FeatureNotSupported, "some state can be neither computed again nor divided: %s", strings.Join(slices.Compact(obstacles), "; "))
 	}
-	return ways, nil
+	return inheritances, nil
 }
 
 // followsFromStoredInputs reports whether computing a view again would give the rows that it has.
 func followsFromStoredInputs(v *view, from *viewstore.Reading) bool {
-	if !v.hasPast(from.Catalog) {
+	if !v.dependsOnPast(from.Catalog) {
 		return true
 	}
 	return v.isRunning() && !v.hasFixedRows() && !lacksEvents(v, from) && !v.readsExpiringTier(from.Catalog)
@@ -94,27 +94,27 @@ func followsFromStoredInputs(v *view, from *viewstore.Reading) bool {
 // lacksEvents reports whether rows that a running view has read have expired from its inputs. ivm.Program.Lacks alone is not enough, because
 // the view's plan may be older than the retention of its inputs.
 func lacksEvents(v *view, from *viewstore.Reading) bool {
-	return v.program.Lacks(from.Expiry) || slices.ContainsFunc(v.inputs, func(id delta.RelationID) (some bool) {
+	return v.program.Lacks(from.Expiry) || slices.ContainsFunc(v.inputs, func(id delta.RelationID) (hasExpired bool) {
 		if in, ok := from.Catalog.ByID(id); ok && in.Expires() && in.OnlyAdds() {
-			_, some = from.Expiry(in, -1)
+			_, hasExpired = from.Expiry(in, -1)
 		}
-		return some
+		return hasExpired
 	})
 }
 
 // findHeirObstacle returns the reason why the heir, the one new shard that inherits undivided state, cannot keep a view's state, or "". The
 // heir must be able to retract the input rows that move to the other new shards, because those shards may retract the rows later.
-func (o *Env) findHeirObstacle(v *view, ways map[delta.RelationID]inheritance) string {
+func (o *Env) findHeirObstacle(v *view, inheritances map[delta.RelationID]inheritance) string {
 	for _, id := range v.inputs {
 		k := o.Neighbours.Find(id)
 		if k == nil {
 			continue
 		}
 		in := k.v
-		if in.rel.Spread == nil || in.rel.AppendOnly || ways[id] == toHeir {
+		if in.rel.Spread == nil || in.rel.AppendOnly || inheritances[id] == toHeir {
 			continue
 		}
-		if v.rel.Final || v.rel.Temporal || in.broken != nil || in.program.HoldsHidden() || in.rel.Growing() {
+		if v.rel.Final || v.rel.Temporal || in.stopCause != nil || in.program.HoldsHidden() || in.rel.Growing() {
 			return fmt.Sprintf("it has merged rows of %q that move to other shards", in.rel.Name)
 		}
 	}
@@ -135,8 +135,8 @@ func (o *Env) withColumns(from viewstore.Reading, fn func(viewstore.Reading) err
 // inherit the whole state of some view. Errors: 0A000.
 func (o *Env) CheckSplit(snap *catalog.Snapshot, now time.Time) (uneven bool, err error) {
 	err = o.withColumns(viewstore.Reading{Catalog: snap, Now: now}, func(from viewstore.Reading) error {
-		ways, err := o.planSplit(&from)
-		uneven = slices.Contains(slices.Collect(maps.Values(ways)), toHeir)
+		inheritances, err := o.planSplit(&from)
+		uneven = slices.Contains(slices.Collect(maps.Values(inheritances)), toHeir)
 		return err
 	})
 	return uneven, err
@@ -145,9 +145,9 @@ func (o *Env) CheckSplit(snap *catalog.Snapshot, now time.Time) (uneven bool, er
 // Division reduces the views that a new shard has copied from a larger shard, its parent, to the new shard's share. Its caller owns all
 // tasks.
 type Division struct {
-	o    *Env
-	ways map[delta.RelationID]inheritance
-	from viewstore.Reading
+	o            *Env
+	inheritances map[delta.RelationID]inheritance
+	from         viewstore.Reading
 	// to is the end of the first step, in whose batches the rows change.
 	to log.Position
 }
@@ -155,8 +155,8 @@ type Division struct {
 // BeginDivision divides the streams. from has the parent's catalog, time and tables.
 func (o *Env) BeginDivision(ctx context.Context, from viewstore.Reading, to log.Position) (*Division, error) {
 	from.RowsOf = func(id delta.RelationID) heap.Reader {
-		if k := o.Neighbours.Find(id); k != nil && k.batch != nil {
-			return k.batch
+		if k := o.Neighbours.Find(id); k != nil && k.splitBatch != nil {
+			return k.splitBatch
 		}
 		return o.Views
 	}
@@ -170,7 +170,7 @@ func (o *Env) BeginDivision(ctx context.Context, from viewstore.Reading, to log.
 	}
 	d := &Division{o: o, from: from, to: to}
 	return d, o.withColumns(from, func(from viewstore.Reading) (err error) {
-		d.ways, err = o.planSplit(&from)
+		d.inheritances, err = o.planSplit(&from)
 		return err
 	})
 }
@@ -183,8 +183,8 @@ func (d *Division) Divide(ctx context.Context, k *Task, t *Step) error {
 	if err != nil {
 		return err
 	}
-	k.batch = &viewstore.Batch{Batch: b, At: d.from.At, Arrival: d.from.Now.UnixMicro()}
-	if v.broken == nil && !d.o.Split.Heir(d.o.Shard) {
+	k.splitBatch = &viewstore.Batch{Batch: b, At: d.from.At, Arrival: d.from.Now.UnixMicro()}
+	if v.stopCause == nil && !d.o.Split.Heir(d.o.Shard) {
 		v.program.ForgetLate()
 	}
 	if err := d.divideRows(ctx, k, t); err != nil {
@@ -193,20 +193,20 @@ func (d *Division) Divide(ctx context.Context, k *Task, t *Step) error {
 	if err := d.writePending(ctx, k); err != nil {
 		return err
 	}
-	k.changed, v.classified = d.to, nil
-	v.edition++
+	k.changedAt, v.classifiedCatalog = d.to, nil
+	v.stateVersion++
 	k.fitState(true)
 	return nil
 }
 
 func (d *Division) keepsAll(v *view) bool {
-	return d.ways[v.rel.ID] == toHeir && d.o.Split.Heir(d.o.Shard)
+	return d.inheritances[v.rel.ID] == toHeir && d.o.Split.Heir(d.o.Shard)
 }
 
 // divideRows reduces the view to this shard's rows. It may leave a change of the stored rows in view.pending.
 func (d *Division) divideRows(ctx context.Context, k *Task, t *Step) error {
 	v := k.v
-	how := d.ways[v.rel.ID]
+	how := d.inheritances[v.rel.ID]
 	switch {
 	case d.keepsAll(v):
 		return nil
@@ -215,12 +215,12 @@ func (d *Division) divideRows(ctx context.Context, k *Task, t *Step) error {
 	}
 	// If the rows have the shard key as a column, each stays in the shard of its key. Any other append-only view is computed again.
 	var keep func(arrow.Record, int) bool
-	store := func(change delta.Delta) error { return k.rows.Write(ctx, k.batch, change) }
+	store := func(change delta.Delta) error { return k.rows.Write(ctx, k.splitBatch, change) }
 	if v.rel.Spread.Partitions > 0 && v.isRunning() {
 		keep = d.o.ownsRow(v.rel)
 		store = func(delta.Delta) error { return nil }
 	}
-	err := k.rows.Filter(ctx, k.batch, keep, func(removed delta.Delta) error { return d.passToReaders(ctx, removed) })
+	err := k.rows.Filter(ctx, k.splitBatch, keep, func(removed delta.Delta) error { return d.passToReaders(ctx, removed) })
 	if err != nil || how == byKey || keep != nil && v.program.Stateless {
 		return err
 	}
@@ -232,10 +232,10 @@ func (d *Division) compute(ctx context.Context, k *Task, t *Step, fill func(*vie
 	v, from := k.v, d.from
 	inherited, wasRunning := v.program, v.isRunning()
 	k.open(v.rel)
-	if v.broken != nil {
+	if v.stopCause != nil {
 		return nil
 	}
-	from.WithoutEvents = d.ways[v.rel.ID] == toHeir
+	from.WithoutEvents = d.inheritances[v.rel.ID] == toHeir
 	if from.WithoutEvents || wasRunning && v.rel.SharedTime {
 		v.program.TakeWatermarks(inherited)
 	}
@@ -245,7 +245,7 @@ func (d *Division) compute(ctx context.Context, k *Task, t *Step, fill func(*vie
 			states[other.v.rel.ID] = other.v.state
 		}
 	}
-	if err := t.prepare(ctx, v, &version.Version{States: states}); err != nil {
+	if err := t.prepareFill(ctx, v, &version.Version{States: states}); err != nil {
 		return err
 	}
 	return d.o.withColumns(from, func(from viewstore.Reading) error {
@@ -266,7 +266,7 @@ func (d *Division) writePending(ctx context.Context, k *Task) error {
 		if err := d.passToReaders(ctx, piece); err != nil {
 			return err
 		}
-		return k.rows.Write(ctx, k.batch, piece)
+		return k.rows.Write(ctx, k.splitBatch, piece)
 	})
 }
 
@@ -282,8 +282,8 @@ func (d *Division) passToReaders(ctx context.Context, change delta.Delta) error 
 			reader.pending = reader.newDifference()
 		}
 		reader.step(ctx, changes.Deltas{change.Relation: change}, d.from.At, ivm.Moment{Now: d.from.Now, Partial: true, Replicated: true})
-		if reader.failed != nil {
-			return reader.failed
+		if reader.stepErr != nil {
+			return reader.stepErr
 		}
 		err := reader.pending.Add(reader.out, 1)
 		reader.out.Release()
@@ -331,11 +331,11 @@ var errKeysMoved = errs.New(errs.Unavailable, "its state is inherited from a lar
 // restrictInherited keeps a view that may have inherited the state of a larger shard from emitting the rows of other shards' keys.
 func (k *Task) restrictInherited() {
 	v := k.v
-	if k.o.Split.At.IsZero() || v.broken != nil {
+	if k.o.Split.At.IsZero() || v.stopCause != nil {
 		return
 	}
 	hasShardKeyColumn := v.rel.Spread != nil && v.rel.Spread.Partitions != 0
-	if !hasShardKeyColumn || v.program.Stateless || !v.hasPast(k.catalog) {
+	if !hasShardKeyColumn || v.program.Stateless || !v.dependsOnPast(k.catalog) {
 		return
 	}
 	if isNewerThanSplit := k.o.Split.At.Less(k.o.Catalog.Created(v.rel)); isNewerThanSplit {

@@ -15,13 +15,13 @@ import (
 // counters.
 
 const (
-	// flowWindow is the period over which rates are averaged, and markEvery is how often the counts are sampled.
-	flowWindow = 10 * time.Second
-	markEvery  = time.Second
+	// rateWindow is the period over which rates are averaged, and sampleInterval is how often the counts are sampled.
+	rateWindow     = 10 * time.Second
+	sampleInterval = time.Second
 )
 
-// flow counts what a view reads and emits.
-type flow struct {
+// stepStats counts what a view reads and emits.
+type stepStats struct {
 	// read and total are the rows read so far and the rows expected while the view is computed from its inputs. Any
 	// goroutine may load them.
 	read, total atomic.Int64
@@ -30,13 +30,13 @@ type flow struct {
 	// goroutine may load workingSince.
 	usage        circuit.Usage
 	steps        int64
-	last         time.Duration
+	lastStepTime time.Duration
 	workingSince atomic.Pointer[time.Time]
-	// marks are samples of the counts, taken before a tick and at most once a second.
-	marks []flowMark
+	// samples are samples of the counts, taken before a tick and at most once a second.
+	samples []statsSample
 }
 
-type flowMark struct {
+type statsSample struct {
 	at             time.Time
 	changes, steps int64
 	usage          circuit.Usage
@@ -45,40 +45,40 @@ type flowMark struct {
 
 // status is the description of a view that its task publishes for other goroutines, which must not touch the circuit.
 type status struct {
-	described atomic.Pointer[described]
-	stale     atomic.Bool // the view has changed since it was described
+	snapshot atomic.Pointer[statusSnapshot]
+	stale    atomic.Bool // the view has changed since it was described
 }
 
-// described is the status of one view at one moment.
-type described struct {
+// statusSnapshot is the status of one view at one moment.
+type statusSnapshot struct {
 	version.Status
 	program *ivm.Program
-	flow    *flow
-	marks   []flowMark
-	now     flowMark
+	stats   *stepStats
+	samples []statsSample
+	now     statsSample
 }
 
-func (v *view) mark(now time.Time) flowMark {
-	m := flowMark{at: now, changes: v.flow.changes, steps: v.flow.steps, usage: v.flow.usage}
+func (v *view) takeSample(now time.Time) statsSample {
+	m := statsSample{at: now, changes: v.stats.changes, steps: v.stats.steps, usage: v.stats.usage}
 	if v.isRunning() {
 		m.nodes = v.program.Nodes()
 	}
 	return m
 }
 
-// trimMarks returns the marks that are no older than flowWindow.
-func trimMarks(marks []flowMark, now time.Time) []flowMark {
-	for len(marks) > 0 && now.Sub(marks[0].at) > flowWindow {
-		marks = marks[1:]
+// trimSamples returns the marks that are no older than rateWindow.
+func trimSamples(samples []statsSample, now time.Time) []statsSample {
+	for len(samples) > 0 && now.Sub(samples[0].at) > rateWindow {
+		samples = samples[1:]
 	}
-	return marks
+	return samples
 }
 
-// sampleFlow samples the counts of the view before a step, at most once a second.
-func (k *Task) sampleFlow() {
-	f, now := k.v.flow, k.o.Clock.Now()
-	if n := len(f.marks); n == 0 || now.Sub(f.marks[n-1].at) >= markEvery {
-		f.marks = append(trimMarks(f.marks, now), k.v.mark(now))
+// sampleStats samples the counts of the view before a step, at most once a second.
+func (k *Task) sampleStats() {
+	f, now := k.v.stats, k.o.Clock.Now()
+	if n := len(f.samples); n == 0 || now.Sub(f.samples[n-1].at) >= sampleInterval {
+		f.samples = append(trimSamples(f.samples, now), k.v.takeSample(now))
 		k.Describe()
 	}
 }
@@ -88,14 +88,14 @@ func (k *Task) Describe() {
 	v := k.v
 	defer k.status.stale.Store(false)
 	if v == nil {
-		k.status.described.Store(nil)
+		k.status.snapshot.Store(nil)
 		return
 	}
-	d := &described{flow: v.flow, program: v.program.Under(v.rel.Timing)}
+	d := &statusSnapshot{stats: v.stats, program: v.program.Under(v.rel.Timing)}
 	d.Relation, d.Backfilling = v.rel, true
 	if k.Fill == nil {
-		d.Backfilling, d.Broken = v.isEmpty(), v.broken
-		d.marks, d.now = v.flow.marks, v.mark(k.o.Clock.Now())
+		d.Backfilling, d.Broken = v.isEmpty(), v.stopCause
+		d.samples, d.now = v.stats.samples, v.takeSample(k.o.Clock.Now())
 	}
 	if d.now.nodes != nil {
 		d.Watermark, d.Late, d.Closing = v.program.Watermark()
@@ -113,20 +113,20 @@ func (k *Task) Describe() {
 	for _, n := range d.now.nodes {
 		d.Entries, d.Memory = d.Entries+n.Entries, d.Memory+n.Memory
 	}
-	k.status.described.Store(d)
+	k.status.snapshot.Store(d)
 }
 
 // hasNewState reports whether the view has been computed, emptied or stopped since Describe.
 func (k *Task) hasNewState() bool {
-	last, v := k.status.described.Load(), k.v
-	return last != nil && v != nil && (last.Backfilling != v.isEmpty() || (last.Broken == nil) != (v.broken == nil))
+	last, v := k.status.snapshot.Load(), k.v
+	return last != nil && v != nil && (last.Backfilling != v.isEmpty() || (last.Broken == nil) != (v.stopCause == nil))
 }
 
 // measure sets the rate and the usage of the view, and returns those of each node of its circuit.
-func (d *described) measure(now time.Time) []ivm.Activity {
+func (d *statusSnapshot) measure(now time.Time) []ivm.Activity {
 	first := d.now
-	if marks := trimMarks(d.marks, now); len(marks) > 0 {
-		first = marks[0]
+	if samples := trimSamples(d.samples, now); len(samples) > 0 {
+		first = samples[0]
 	}
 	seconds := max(now.Sub(first.at), time.Second).Seconds()
 	steps := time.Duration(max(d.now.steps-first.steps, 1))
@@ -135,7 +135,7 @@ func (d *described) measure(now time.Time) []ivm.Activity {
 		return version.Usage{CPU: total.CPU, Load: recent.CPU.Seconds() / seconds, OwnLag: recent.Elapsed / steps}
 	}
 	d.Rate, d.Usage = float64(d.now.changes-first.changes)/seconds, usage(d.now.usage, first.usage)
-	if since := d.flow.workingSince.Load(); since != nil {
+	if since := d.stats.workingSince.Load(); since != nil {
 		d.OwnLag = max(d.OwnLag, now.Sub(*since))
 	}
 	nodes := make([]ivm.Activity, len(d.now.nodes))
@@ -158,19 +158,19 @@ func (k *Task) IsStale() bool { return k.status.stale.Load() }
 
 // Status returns the view's status as of the last Describe. ok is false if the task had no view then.
 func (k *Task) Status() (_ version.Status, ok bool) {
-	last := k.status.described.Load()
+	last := k.status.snapshot.Load()
 	if last == nil {
 		return version.Status{}, false
 	}
 	d := *last
 	d.measure(k.o.Clock.Now())
-	d.Read, d.Total = d.flow.read.Load(), d.flow.total.Load()
+	d.Read, d.Total = d.stats.read.Load(), d.stats.total.Load()
 	return d.Status, true
 }
 
 // Explain returns the text of EXPLAIN for the view as of the last Describe. ok is false if the task had no view then.
 func (k *Task) Explain() (text string, ok bool) {
-	last := k.status.described.Load()
+	last := k.status.snapshot.Load()
 	switch {
 	case last == nil:
 		return "", false

@@ -71,22 +71,22 @@ type Step struct {
 	Result
 
 	task *Task
-	// reprieve is the time at which the log was resumed after a restore to the past, or at which its clock jumped. Nothing expires for one
-	// retention period after that. The value is cached (hasReprieve), because a large step calls the circuit several times, and the time
+	// expiryPausedAt is the time at which the log was resumed after a restore to the past, or at which its clock jumped. Nothing expires for one
+	// retention period after that. The value is cached (knowsExpiryPause), because a large step calls the circuit several times, and the time
 	// buckets of a downsampling view must all expire in the first call.
-	reprieve    time.Time
-	hasReprieve bool
+	expiryPausedAt   time.Time
+	knowsExpiryPause bool
 	// output is the part of the view's change that is not in the changes.Buffer yet.
 	output changes.Deltas
-	// runs has the watermarks that go with the view's new rows, for the views that read it, until they are moved to output.
-	runs ivm.Runs
-	// filled is set if the step has computed the view from all its input rows, and the views that read it may have to be computed again too.
-	filled *filled
-	// emitted counts the rows that the step has output so far. expired counts the first of these rows, with which a downsampling view has
+	// watermarkRuns has the watermarks that go with the view's new rows, for the views that read it, until they are moved to output.
+	watermarkRuns ivm.Runs
+	// fill is set if the step has computed the view from all its input rows, and the views that read it may have to be computed again too.
+	fill *fillReport
+	// emittedRows counts the rows that the step has output so far. expired counts the first of these rows, with which a downsampling view has
 	// retracted its expired time buckets before it took any input.
-	emitted, expired int64
-	// resumed is set if the step has rebuilt the circuit from the watermarks that were stored with the view's rows.
-	resumed *viewstore.Progress
+	emittedRows, expiredRows int64
+	// resumedFrom is set if the step has rebuilt the circuit from the watermarks that were stored with the view's rows.
+	resumedFrom *viewstore.Progress
 	// lostState says that the circuit was emptied although the view has not stopped, so that an older checkpoint of it must not be used.
 	lostState bool
 }

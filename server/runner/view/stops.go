@@ -41,7 +41,7 @@ func (o *Env) FindStop(id delta.RelationID) (log.Position, error) {
 	if after, found, err := viewstore.ReadLacking(snap, id); found && k.Latest().readable || err != nil {
 		return after, err
 	}
-	p, err := viewstore.ReadTimes(snap, id, newest)
+	p, err := viewstore.ReadTimes(snap, id, currentProgress)
 	if p == nil || !p.Interrupted {
 		return log.Position{}, err
 	}
@@ -75,7 +75,7 @@ func (o *Env) ReadStops() (ends []log.Position, _ error) {
 // repeatStop stops the view before a replayed step that it did not take originally.
 func (k *Task) repeatStop(t *Step) {
 	v := k.v
-	if v == nil || v.broken != nil {
+	if v == nil || v.stopCause != nil {
 		return
 	}
 	isPassed := func(s recordedStop) bool { return s.after.Less(t.To) && v.rel.Version < s.belowVersion }

@@ -24,7 +24,7 @@ func (k *Task) fillStream(ctx context.Context, t *Step, b *viewstore.Batch) erro
 	defer result.Close()
 	var replace bool
 	err := k.read(t, b, func(from *viewstore.Reading) {
-		v.failed = errs.Guard(func() (err error) {
+		v.stepErr = errs.Guard(func() (err error) {
 			replace, err = k.computeStream(ctx, t, from, result)
 			return err
 		})
@@ -33,15 +33,15 @@ func (k *Task) fillStream(ctx context.Context, t *Step, b *viewstore.Batch) erro
 		return err
 	}
 	k.noteComputed(t)
-	if v.failed != nil {
-		return k.failFill(ctx, v.failed)
+	if v.stepErr != nil {
+		return k.failFill(ctx, v.stepErr)
 	}
 	if !replace {
 		return result.EmitPieces(func(piece delta.Delta, last bool) error { return k.emitPiece(ctx, piece, last, t, b) })
 	}
 	// The views that read this view are computed again when they reach the step's end.
 	t.noteFilled(v, true)
-	isLost := v.defined != t.To || t.hasRows(v) // A publication could not tell the new events from those that it has sent.
+	isLost := v.definedAt != t.To || t.hasRows(v) // A publication could not tell the new events from those that it has sent.
 	if err := k.rows.Restart(ctx, b, isLost); err != nil {
 		return err
 	}
@@ -65,24 +65,24 @@ func (k *Task) computeStream(ctx context.Context, t *Step, from *viewstore.Readi
 	lacksInput := v.program.Lacks(from.Expiry)
 	hasExpiredRows := h.First > 0 && v.rel.Expires()
 	hasIrreplaceableRows := h.Next > 0 && (v.rel.KeepsRows || v.rel.Final || hasExpiredRows)
-	keeps := false
-	if v.origin != created {
-		keeps = hasIrreplaceableRows || lacksInput && k.preservesHistory(v)
+	keepsStored := false
+	if v.fillReason != created {
+		keepsStored = hasIrreplaceableRows || lacksInput && k.preservesHistory(v)
 	}
 	if v.rel.KeepsRows && v.rel.Spread != nil { // The rows may be in other shards.
-		keeps = true
+		keepsStored = true
 	}
 	progress, err := k.findProgress(ctx, t, from)
 	if err != nil {
 		return false, err
 	}
-	isFinalWithoutRows := h.Next == 0 && v.keepsClosed && v.rel.Final
+	isFinalWithoutRows := h.Next == 0 && v.keepsClosedWindows && v.rel.Final
 	switch {
 	case k.mayDiverge(t, from):
 		return false, errDiverges
-	case keeps && incomplete:
+	case keepsStored && incomplete:
 		return false, errRowsLost
-	case progress != nil && (keeps || !incomplete && k.prefersResuming(t, progress)):
+	case progress != nil && (keepsStored || !incomplete && k.prefersResuming(t, progress)):
 		result.PrepareMatch()
 		if err := k.resume(ctx, t, from, progress, result.Add); err != nil || progress.Beyond == 0 {
 			return false, err
@@ -92,7 +92,7 @@ func (k *Task) computeStream(ctx context.Context, t *Step, from *viewstore.Readi
 	case progress != nil && !progress.lost && isFinalWithoutRows && v.program.IsCoveredBy(progress.Progress.Progress):
 		progress.empty = true
 		return false, k.resume(ctx, t, from, progress, result.Add)
-	case keeps:
+	case keepsStored:
 		return false, k.continueStream(ctx, t, from, result)
 	case h.First >= h.Next || incomplete:
 		return incomplete, v.compute(ctx, from, result.Add)
@@ -102,7 +102,7 @@ func (k *Task) computeStream(ctx context.Context, t *Step, from *viewstore.Readi
 		return false, err
 	}
 	others, err := result.Match(ctx, from, 0)
-	if v.origin == stateLost {
+	if v.fillReason == stateLost {
 		return others && !lacksInput, err // the rows of expired input stay
 	}
 	return others || result.IsInterleaved(), err // new rows among the stored rows must keep their place

@@ -21,8 +21,8 @@ import (
 // Task maintains one materialized view, or runs one backfill. It has one owner at a time: the worker that takes its step, or whoever has
 // claimed it from the scheduler between two steps. Only the owner may call a method, unless the method says otherwise.
 type Task struct {
-	o     *Env
-	place Place
+	o         *Env
+	scheduler Place
 	// Fill is set in the task of a backfill.
 	Fill *Backfill
 
@@ -34,18 +34,18 @@ type Task struct {
 	// from and catalog are the start Position and the catalog of the last step that has begun.
 	from    log.Position
 	catalog *catalog.Snapshot
-	// changed is the Position of the view's last change. unknown is the open interval in which the heap marks the view's rows as out of date,
+	// changedAt is the Position of the view's last change. unknown is the open interval in which the heap marks the view's rows as out of date,
 	// or nil: see noteGap.
-	changed log.Position
-	unknown *heap.Unknown
-	// batch has the changes that remove other shards' rows after a shard was split, until the first step commits them. It is nil otherwise.
-	batch *viewstore.Batch
-	retry retry
+	changedAt   log.Position
+	gapInterval *heap.Unknown
+	// splitBatch has the changes that remove other shards' rows after a shard was split, until the first step commits them. It is nil otherwise.
+	splitBatch *viewstore.Batch
+	retry      retry
 	// saved has the view's watermarks from the checkpoint, from which rebuild computes a state whose file is lost. It is set only between
 	// Restore and the first step.
 	saved savedProgress
-	// unreported says that the view has stopped since its last step.
-	unreported bool
+	// hasUnreportedStop says that the view has stopped since its last step.
+	hasUnreportedStop bool
 	// interruption is set if the view has stopped while the runner was stopping, which ends every wait for disk space. No step and no
 	// checkpoint may record that as the view's failure, because its last checkpoint may have the only copy of its state.
 	interruption error
@@ -61,7 +61,7 @@ type Task struct {
 func (k *Task) Take(ctx context.Context, t *Step) error {
 	t.task = k
 	if k.Fill != nil {
-		k.Fill.take(t)
+		k.Fill.takeStep(t)
 		return nil
 	}
 	if err := k.rebuild(ctx, t); err != nil {
@@ -76,7 +76,7 @@ func (k *Task) Take(ctx context.Context, t *Step) error {
 	}
 	k.repeatStop(t)
 	if k.v != nil {
-		k.sampleFlow()
+		k.sampleStats()
 	}
 	if err := k.advance(ctx, t); err != nil {
 		return err
@@ -92,7 +92,7 @@ func (k *Task) Take(ctx context.Context, t *Step) error {
 	if k.v == nil {
 		return nil
 	}
-	if err := k.conclude(t); err != nil {
+	if err := k.reportResult(t); err != nil {
 		return err
 	}
 	// Publish the status of a new definition or state now. A reader of the status may be unable to get at a busy task for a long time, and
@@ -116,7 +116,7 @@ func (k *Task) advance(ctx context.Context, t *Step) (err error) {
 		return err
 	}
 	var b *viewstore.Batch
-	if writes || k.batch != nil {
+	if writes || k.splitBatch != nil {
 		if b, err = k.beginBatch(t); err != nil {
 			return err
 		}
@@ -143,19 +143,19 @@ func (k *Task) advance(ctx context.Context, t *Step) (err error) {
 // step's end. writes says that the heap does not contain the step yet.
 func (k *Task) trySkip(t *Step, writes bool) (bool, error) {
 	v := k.v
-	if t.Definition != nil || k.batch != nil || t.expires(v) || k.isReopenedBy(t) || k.mayChangeFailure(t) {
+	if t.Definition != nil || k.splitBatch != nil || t.expires(v) || k.isReopenedBy(t) || k.mayChangeFailure(t) {
 		return false, nil
 	}
 	if writes && k.findGap(t) != k.openGap() {
 		return false, nil
 	}
-	if v.broken != nil {
+	if v.stopCause != nil {
 		return writes || k.o.WithoutViews, nil // in a replay the views that read it may need its stored changes
 	}
 	if v.isEmpty() || v.isRecomputed() {
 		return false, nil
 	}
-	if !v.isDue(t.To) {
+	if !v.needsStepTo(t.To) {
 		return true, nil
 	}
 	if idle, err := k.hasNoInput(t, v); !idle || err != nil {
@@ -175,7 +175,7 @@ func (k *Task) apply(ctx context.Context, t *Step, b *viewstore.Batch) error {
 		}
 		k.repeatStop(t) // The new definition may have stopped in its first step.
 	}
-	k.adapt(t, b)
+	k.adaptToInputs(t, b)
 	wasRunning := k.v.isRunning()
 	if err := k.stepCircuit(ctx, t, b); err != nil {
 		return err
@@ -192,14 +192,14 @@ func (k *Task) apply(ctx context.Context, t *Step, b *viewstore.Batch) error {
 			return err
 		}
 		var err error
-		if again, err = k.settleFaults(t, b); err != nil {
+		if again, err = k.flushFaults(t, b); err != nil {
 			return err
 		}
 	}
 	if err := k.flushOutput(t); err != nil {
 		return err
 	}
-	if err := k.passResumed(t); err != nil {
+	if err := k.emitResumedWatermarks(t); err != nil {
 		return err
 	}
 	if err := k.saveProgress(t, b); err != nil || b == nil {
@@ -217,7 +217,7 @@ func (k *Task) apply(ctx context.Context, t *Step, b *viewstore.Batch) error {
 // findGap returns why the view's stored rows are out of date at the end of a step, or 0 if they are up to date.
 func (k *Task) findGap(t *Step) (gap heap.Cause) {
 	switch v := k.v; {
-	case v.broken != nil:
+	case v.stopCause != nil:
 		return heap.Lost
 	case v.isEmpty() && v.isRecomputed():
 		gap = heap.Passed
@@ -233,10 +233,10 @@ func (k *Task) findGap(t *Step) (gap heap.Cause) {
 }
 
 func (k *Task) openGap() heap.Cause {
-	if k.unknown == nil {
+	if k.gapInterval == nil {
 		return 0
 	}
-	return k.unknown.Cause
+	return k.gapInterval.Cause
 }
 
 // noteGap records in the batch the intervals in which the heap has no valid rows of the view, so that nobody reads the view as of a Position
@@ -247,8 +247,8 @@ func (k *Task) noteGap(t *Step, b *viewstore.Batch) error {
 	}
 	id, gap := k.v.rel.ID, k.findGap(t)
 	u := heap.Unknown{After: t.From}
-	if k.unknown != nil {
-		u = *k.unknown
+	if k.gapInterval != nil {
+		u = *k.gapInterval
 	} else if t.Ticks.To > t.Ticks.From+1 {
 		u.Cause = heap.Passed
 	}
@@ -257,11 +257,11 @@ func (k *Task) noteGap(t *Step, b *viewstore.Batch) error {
 		u.Cause = heap.Lost
 	}
 	switch {
-	case gap != 0 && (k.unknown == nil || u != *k.unknown):
-		k.unknown = &u
+	case gap != 0 && (k.gapInterval == nil || u != *k.gapInterval):
+		k.gapInterval = &u
 		return b.BeginUnknown(id, u)
-	case gap == 0 && k.unknown != nil:
-		k.unknown = nil
+	case gap == 0 && k.gapInterval != nil:
+		k.gapInterval = nil
 		return b.EndUnknown(id, u)
 	case gap == 0 && u.Cause != 0:
 		return b.NoteUnknown(id, u)
@@ -270,8 +270,8 @@ func (k *Task) noteGap(t *Step, b *viewstore.Batch) error {
 }
 
 func (k *Task) beginBatch(t *Step) (_ *viewstore.Batch, err error) {
-	b := k.batch
-	k.batch = nil
+	b := k.splitBatch
+	k.splitBatch = nil
 	if b == nil {
 		owners := []delta.RelationID{k.RelationAfter(t)}
 		if d := t.Definition; d != nil && d.Before != 0 && d.Before != owners[0] {
@@ -299,7 +299,7 @@ func (k *Task) expire(ctx context.Context, t *Step, b *viewstore.Batch) error {
 			return err
 		}
 		if expired {
-			k.changed = t.To
+			k.changedAt = t.To
 		}
 	}
 	return nil

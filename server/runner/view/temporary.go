@@ -39,7 +39,7 @@ func (v *view) spillTerms() exec.Spill {
 	terms := exec.Spill{Space: v.o.Spill, Retry: v.retryUntilDropped}
 	if pool := v.o.Memory; pool != nil {
 		terms.From = pool.Size / executorShare
-		terms.Limit = pool.Size + v.ordinaryChange() + inputFactor*v.measureInputs()
+		terms.Limit = pool.Size + v.plausibleChangeSize() + inputFactor*v.measureInputs()
 	}
 	return terms
 }

@@ -24,7 +24,7 @@ var ErrStateLost = errs.New(errs.Unavailable, "its state is lost, rows that it w
 // as nil.
 func (k *Task) linkFinerTiers(t *Step, v *view) {
 	for _, id := range v.inputs {
-		if v.broken != nil || !v.program.Keeps(id) {
+		if v.stopCause != nil || !v.program.Keeps(id) {
 			continue
 		}
 		var finer *ivm.Program
@@ -35,57 +35,59 @@ func (k *Task) linkFinerTiers(t *Step, v *view) {
 	}
 }
 
-// prepare readies a view for being computed from its inputs at a version.
-func (t *Step) prepare(ctx context.Context, v *view, at *version.Version) error {
+// prepareFill readies a view for being computed from its inputs at a version.
+func (t *Step) prepareFill(ctx context.Context, v *view, at *version.Version) error {
 	t.task.linkFinerTiers(t, v)
 	v.program.StartAt(t.Frame.Moment.Streams, func(id delta.RelationID) map[int]int64 { return at.View(id).Exported })
 	return v.program.TakeHidden(ctx)
 }
 
-// filled describes how a view was computed from its inputs. It is for the views that read it, where the change of its stored rows is not
+// fillReport describes how a view was computed from its inputs. It is for the views that read it, where the change of its stored rows is not
 // enough to update them.
-type filled struct {
+type fillReport struct {
 	at log.Position
 	// restarted says that all rows of an append-only view were replaced.
 	restarted bool
 	// These are copies of the view's fields with the same names.
-	origin            origin
-	continued, missed bool
-	agreed, defined   log.Position
+	fillReason                   fillReason
+	keptStoredRows, mayLackInput bool
+	sharedFillAt, definedAt      log.Position
 }
 
 // noteFilled tells the views that read v that the step has computed v from its inputs, unless the resulting change is all that they need.
 // For a tier (a downsampling view) it is not enough: the change does not show what happened to expired buckets, and partial states that
 // should only grow may have shrunk.
 func (t *Step) noteFilled(v *view, restarted bool) {
-	f := &filled{at: t.To, restarted: restarted, origin: v.origin, continued: v.continued, missed: v.missed, agreed: v.agreed, defined: v.defined}
-	mayChangeExpiredBuckets := v.rel.Expires() && !v.continued
+	f := &fillReport{at: t.To, restarted: restarted, fillReason: v.fillReason, keptStoredRows: v.keptStoredRows, mayLackInput: v.mayLackInput, sharedFillAt: v.sharedFillAt, definedAt: v.definedAt}
+	mayChangeExpiredBuckets := v.rel.Expires() && !v.keptStoredRows
 	mayShrinkPartialStates := f.isRedefined() && v.rel.Growing()
 	affectsCoarserTiers := !v.rel.AppendOnly && (mayChangeExpiredBuckets || mayShrinkPartialStates)
 	if restarted || affectsCoarserTiers {
-		t.filled = f
+		t.fill = f
 	}
 }
 
-func (f *filled) isRedefined() bool { return f.origin == replaced || f.origin == replacedStopped }
+func (f *fillReport) isRedefined() bool {
+	return f.fillReason == replaced || f.fillReason == replacedStopped
+}
 
 // filledAt returns how an input was computed at the end of a step, or nil.
-func (in Input) filledAt(t *Step) *filled {
-	if in.Outcome == nil || in.Outcome.filled == nil || in.Outcome.filled.at != t.To || t.From == t.To {
+func (in Input) filledAt(t *Step) *fillReport {
+	if in.Outcome == nil || in.Outcome.fill == nil || in.Outcome.fill.at != t.To || t.From == t.To {
 		return nil
 	}
-	return in.Outcome.filled
+	return in.Outcome.fill
 }
 
-// followFill empties the circuit, if necessary, after its input in was computed as f describes, so that the view is computed again in the
+// resetAfterInputFill empties the circuit, if necessary, after its input in was computed as f describes, so that the view is computed again in the
 // same step. That is always necessary after all rows of an append-only input were replaced, because a circuit over an append-only view
 // cannot take retractions.
-func (k *Task) followFill(in *catalog.Relation, f *filled) {
+func (k *Task) resetAfterInputFill(in *catalog.Relation, f *fillReport) {
 	v := k.v
 	if f.restarted {
 		k.open(v.rel)
-		v.origin, v.keepsClosed = replaced, true
-		v.agreed, v.defined = f.agreed, f.defined
+		v.fillReason, v.keepsClosedWindows = replaced, true
+		v.sharedFillAt, v.definedAt = f.sharedFillAt, f.definedAt
 		return
 	}
 	otherExpires := func(id delta.RelationID) bool {
@@ -95,20 +97,20 @@ func (k *Task) followFill(in *catalog.Relation, f *filled) {
 	if !v.program.Keeps(in.ID) {
 		return
 	}
-	wouldLoseHistory := !v.program.Continuable() && (f.continued || slices.ContainsFunc(v.inputs, otherExpires))
+	wouldLoseHistory := !v.program.Continuable() && (f.keptStoredRows || slices.ContainsFunc(v.inputs, otherExpires))
 	if wouldLoseHistory {
 		return
 	}
 	k.open(v.rel)
-	v.origin, v.keepsClosed = rebased, true
-	v.missed, v.agreed = f.missed, f.agreed
+	v.fillReason, v.keepsClosedWindows = finerTierRefilled, true
+	v.mayLackInput, v.sharedFillAt = f.mayLackInput, f.sharedFillAt
 	if f.isRedefined() {
-		v.origin = replaced
+		v.fillReason = replaced
 	}
 }
 
 // needsCheckpoint reports whether the view might get other rows if a later start computed it from its inputs.
 func (k *Task) needsCheckpoint() bool {
 	v := k.v
-	return v != nil && v.broken == nil && (v.program.Windowed() || v.rel.DefinedByPast() || k.catalog.Outlived(v.rel) != nil)
+	return v != nil && v.stopCause == nil && (v.program.Windowed() || v.rel.DefinedByPast() || k.catalog.Outlived(v.rel) != nil)
 }

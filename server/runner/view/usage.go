@@ -24,9 +24,9 @@ func threadTime() time.Duration {
 // system accounts CPU time by thread, so the goroutine keeps its thread meanwhile.
 func (v *view) startTiming(ctx context.Context) (_ context.Context, stop func()) {
 	runtime.LockOSThread()
-	f, began, cpu := v.flow, v.o.Clock.Now(), threadTime()
+	f, began, cpu := v.stats, v.o.Clock.Now(), threadTime()
 	var ofWorkers atomic.Int64
-	ctx = processors.WithWorkers(ctx, timedWorkers(&ofWorkers), workersFrom)
+	ctx = processors.WithWorkers(ctx, timedWorkers(&ofWorkers), minParallelRows)
 	read := func() circuit.Usage {
 		return circuit.Usage{CPU: threadTime() - cpu + time.Duration(ofWorkers.Load()), Elapsed: v.o.Clock.Now().Sub(began)}
 	}
@@ -37,7 +37,7 @@ func (v *view) startTiming(ctx context.Context) (_ context.Context, stop func())
 		used := read()
 		f.usage = f.usage.Add(used)
 		f.steps++
-		f.last = used.Elapsed
+		f.lastStepTime = used.Elapsed
 		f.workingSince.Store(nil)
 		runtime.UnlockOSThread()
 	}

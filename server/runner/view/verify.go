@@ -18,8 +18,8 @@ import (
 // were not computed.
 func (o *Env) Verify(ctx context.Context, at *version.Version, rel *catalog.Relation) (missing, extra int64, err error) {
 	v := new(view).open(o, rel, at.Catalog)
-	if v.broken != nil {
-		return 0, 0, v.broken
+	if v.stopCause != nil {
+		return 0, 0, v.stopCause
 	}
 	v.role = verifying
 	defer v.release()

@@ -24,45 +24,45 @@ type view struct {
 	schema  *row.Schema
 	program *ivm.Program
 	inputs  []delta.RelationID
-	flow    *flow
+	stats   *stepStats
 	// definitions are the versions of the relations that the program was compiled with.
 	definitions []*catalog.Relation
-	// compiled is the definition that the program was compiled from. A rename may have given rel another text since.
-	compiled *catalog.Relation
-	phase    lifePhase
-	role     role
-	// origin is the reason why the circuit was empty. continued is set when filling the circuit kept stored rows
+	// compiledFrom is the definition that the program was compiled from. A rename may have given rel another text since.
+	compiledFrom *catalog.Relation
+	phase        lifePhase
+	role         role
+	// fillReason is the reason why the circuit was empty. continued is set when filling the circuit kept stored rows
 	// instead of computing them.
-	origin    origin
-	continued bool
-	// keepsClosed is set when the stored rows, if the view has emit = 'on_window_close', are closed windows that filling the circuit must
+	fillReason     fillReason
+	keptStoredRows bool
+	// keepsClosedWindows is set when the stored rows, if the view has emit = 'on_window_close', are closed windows that filling the circuit must
 	// keep.
-	keepsClosed bool
+	keepsClosedWindows bool
 	// discardsRows is set when the stored rows come from a replaced query that preserved no history. Nothing has checked that such rows are
 	// valid for the new query, so filling the circuit does not keep them, just as a backfill does not.
 	discardsRows bool
-	// defined is the Position of the tick in which a new definition emptied the circuit. missed is set when the stored
+	// definedAt is the Position of the tick in which a new definition emptied the circuit. missed is set when the stored
 	// rows that were kept may lack some input: see mayMissInput.
-	defined log.Position
-	missed  bool
-	// agreed is the Position of the tick in which a new definition, of this view or of an input, has the view computed from its inputs. All
+	definedAt    log.Position
+	mayLackInput bool
+	// sharedFillAt is the Position of the tick in which a new definition, of this view or of an input, has the view computed from its inputs. All
 	// members of a cluster compute it in that tick, whereas a lost state is computed again by one member alone.
-	agreed log.Position
-	// computed is the Position of the tick in which the view was last computed since the start.
-	computed log.Position
-	// history caches preservesHistory: the view has rows that may not be computable from its inputs again.
-	history bool
+	sharedFillAt log.Position
+	// computedAt is the Position of the tick in which the view was last computed since the start.
+	computedAt log.Position
+	// keepsHistory caches preservesHistory: the view has rows that may not be computable from its inputs again.
+	keepsHistory bool
 	// hasOrderedReader is set when a temporal join or a view with emit = 'on_window_close' reads the view, directly or not.
 	hasOrderedReader bool
 	// pending is the circuit's result minus the stored rows. It is nil when the two agree, as they do between ticks.
 	pending *viewstore.Difference
-	// broken is the reason why the view has stopped, and nil in all other phases.
-	broken  error
-	retries bool // another attempt to compute the stopped view is scheduled: see retryLater
+	// stopCause is the reason why the view has stopped, and nil in all other phases.
+	stopCause        error
+	isRetryScheduled bool // another attempt to compute the stopped view is scheduled: see retryLater
 	// faults holds the changes to the view's faults (rows on which its query fails) that are not in the heap yet. When strict is set, the
 	// first fault makes the circuit fail instead.
-	faults newFaults
-	strict bool
+	faults       pendingFaults
+	failsOnFault bool
 	// hadFaults is set when the view that this view replaces had rows on which its query failed, and did not skip them.
 	hadFaults bool
 	// savedTimes is the encoding of the watermarks (ivm.Progress.Times) that was last stored with the view's rows.
@@ -70,10 +70,10 @@ type view struct {
 	// reading is what the query of a view without an incremental form reads while its circuit runs.
 	reading *viewstore.Reading
 
-	// worked estimates the working memory of recent steps.
-	worked limit.Bytes
-	// unrelieved is set once a backfill or a verification has waited in vain for other steps to free memory. It does not ask again.
-	unrelieved bool
+	// recentWorkMemory estimates the working memory of recent steps.
+	recentWorkMemory limit.Bytes
+	// gaveUpOnMemory is set once a backfill or a verification has waited in vain for other steps to free memory. It does not ask again.
+	gaveUpOnMemory bool
 	// lacksExpired is set when the view has lost its state, and was computed again from inputs that have lost rows.
 	lacksExpired bool
 	// mustNotWait is set while the scheduler calls NeedsTick with its mutex held. A read of suspended state then fails with errSuspended
@@ -81,45 +81,45 @@ type view struct {
 	mustNotWait bool
 	// account tracks the memory of the circuit's state and of the running step. loaded is the size of the state when it
 	// was loaded from a checkpoint.
-	account limit.Account
-	loaded  limit.Bytes
-	// watched is the running step, or else the last one.
-	watched *watchdog.Step
+	account    limit.Account
+	loadedSize limit.Bytes
+	// watchedStep is the running step, or else the last one.
+	watchedStep *watchdog.Step
 	// store has the state that the circuit has evicted. It is nil until the circuit first needs the disk.
 	store *lsm.Map
-	// edition grows whenever the circuit's state may have changed, so that a checkpoint can reuse the file of an unchanged view.
-	edition int64
+	// stateVersion grows whenever the circuit's state may have changed, so that a checkpoint can reuse the file of an unchanged view.
+	stateVersion int64
 	// savedReclaims is the value of store.Reclaims at the last checkpoint. If it has changed, the store has freed disk space, and Save must
 	// not reuse the old files.
 	savedReclaims int64
 	// state is the last result of describeState.
 	state *version.State
-	// classified is the last catalog that classify has seen, and checked is the last program that checkInputs has accepted.
-	classified *catalog.Snapshot
-	checked    *ivm.Program
+	// classifiedCatalog is the last catalog that classify has seen, and checked is the last program that checkInputs has accepted.
+	classifiedCatalog *catalog.Snapshot
+	checkedProgram    *ivm.Program
 
-	stepping
+	stepState
 }
 
-// stepping has the arguments of a view's next step, and the result of its last.
-type stepping struct {
+// stepState has the arguments of a view's next step, and the result of its last.
+type stepState struct {
 	// appends counts the appends that have brought rows of streams. The bound on the size of a change holds for each append.
 	appends int
 
-	out    delta.Delta
-	failed error
+	out     delta.Delta
+	stepErr error
 	// peak is the most working memory that the step has used.
 	peak limit.Bytes
 }
 
-// computes reports whether the definition rel is of this view and yields the same rows as the view's current
+// hasSameRowsAs reports whether the definition rel is of this view and yields the same rows as the view's current
 // definition.
-func (v *view) computes(rel *catalog.Relation) bool {
+func (v *view) hasSameRowsAs(rel *catalog.Relation) bool {
 	return v.rel.ID == rel.ID && v.rel.SameRows(rel)
 }
 
-// isDue reports whether the view is running and its circuit has yet to apply the tick that ends at the Position to.
-func (v *view) isDue(to log.Position) bool {
+// needsStepTo reports whether the view is running and its circuit has yet to apply the tick that ends at the Position to.
+func (v *view) needsStepTo(to log.Position) bool {
 	return v.isRunning() && v.program.Circuit.Position().Less(to)
 }
 
@@ -132,9 +132,9 @@ func (v *view) skip(m *ivm.Moment, to log.Position) bool {
 	if !v.program.Skip(m, to) {
 		return false
 	}
-	v.worked /= 2 // as settle does
+	v.recentWorkMemory /= 2 // as settle does
 	if v.program.Clocked() {
-		v.edition++
+		v.stateVersion++
 	}
 	return true
 }
@@ -142,21 +142,21 @@ func (v *view) skip(m *ivm.Moment, to log.Position) bool {
 // step runs the circuit on the deltas, and sets v.out and v.failed.
 func (v *view) step(ctx context.Context, deltas map[delta.RelationID]delta.Delta, to log.Position, m ivm.Moment) {
 	v.account.ResetPeak()
-	v.failed = v.runGuarded(ctx, func(ctx context.Context) (err error) {
+	v.stepErr = v.runGuarded(ctx, func(ctx context.Context) (err error) {
 		m.Ahead = v.role == backfilling
 		// Shared marks a step that all members of a cluster take. The steps of a backfill and the step of the view's definition do not
 		// qualify, because a member that has run no backfill does not take them.
-		m.Shared = m.Shared && !m.Ahead && v.agreed != to
-		m.AwaitsCorrection = v.awaitsCorrection() && !m.Ahead && v.agreed != to
+		m.Shared = m.Shared && !m.Ahead && v.sharedFillAt != to
+		m.AwaitsCorrection = v.awaitsCorrection() && !m.Ahead && v.sharedFillAt != to
 		v.program.At(m, v.rel.Timing)
 		v.out, err = v.program.Circuit.Step(v.withOverflow(ctx), deltas, to)
 		return err
 	})
 	v.peak = v.account.Peak()
-	if v.failed == nil && !v.rel.AppendOnly {
+	if v.stepErr == nil && !v.rel.AppendOnly {
 		v.peak = max(v.peak, v.account.Work()+viewstore.EncodingBytes(v.out))
 	}
-	if v.failed == nil && (len(deltas) > 0 || v.out.Len() > 0 || v.program.Timed()) {
-		v.edition++
+	if v.stepErr == nil && (len(deltas) > 0 || v.out.Len() > 0 || v.program.Timed()) {
+		v.stateVersion++
 	}
 }

@@ -30,8 +30,8 @@ import (
 // checkpoint removes them from the journal. The column store flushes the heap first, so the Position of the heap alone decides which rows
 // survive a crash, as it does for all other views.
 type appendedRows struct {
-	// indexed keeps a copy of the rows in the heap while the view has indexes, because their entries refer to rows in the heap.
-	indexed
+	// indexedRows keeps a copy of the rows in the heap while the view has indexes, because their entries refer to rows in the heap.
+	indexedRows
 	// head is the range of ordinals (row numbers) that the view has, and includes the changes of the open batch. exists is false before the
 	// first batch, and after Drop.
 	head   head
@@ -39,14 +39,14 @@ type appendedRows struct {
 	// isIncomplete is set when the column store has lost rows that are not in the journal.
 	isIncomplete bool
 	columns      columnCopy
-	// recalled is the ordinal (row number) up to which Changes has read the journal.
-	// trimmed is the ordinal up to which rows have been removed from the journal. Only the cleanup functions of Checkpoint use it.
-	recalled, trimmed int64
+	// replayedUntil is the ordinal (row number) up to which Changes has read the journal.
+	// trimmedUntil is the ordinal up to which rows have been removed from the journal. Only the cleanup functions of Checkpoint use it.
+	replayedUntil, trimmedUntil int64
 }
 
-// change must be called before each change of a.head, the range of rows that the view has. It creates the head if necessary, and notes that
+// beginChange must be called before each change of a.head, the range of rows that the view has. It creates the head if necessary, and notes that
 // the column store is behind.
-func (a *appendedRows) change(at log.Position) {
+func (a *appendedRows) beginChange(at log.Position) {
 	if !a.exists {
 		a.o.Columnar.Discard(a.rel.ID)
 		a.head, a.exists = head{Birth: at}, true
@@ -55,13 +55,13 @@ func (a *appendedRows) change(at log.Position) {
 }
 
 func (a *appendedRows) Define(ctx context.Context, b *Batch, before, after *catalog.Relation) error {
-	old := a.indexed
+	old := a.indexedRows
 	a.rel, a.schema = after, after.RowSchema()
 	a.columns.schema = nil
 	if b == nil {
 		return nil
 	}
-	a.change(b.Position())
+	a.beginChange(b.Position())
 	a.columns.useJournal()
 	err := a.head.write(b, after.ID)
 	hadCopy := before != nil && before.InHeap()
@@ -87,14 +87,14 @@ func (a *appendedRows) Define(ctx context.Context, b *Batch, before, after *cata
 }
 
 // copyOldest adds the oldest n rows of an append-only view to its copy in the heap, if it has one. The weight -1 removes them.
-func (r *indexed) copyOldest(ctx context.Context, b *Batch, n, weight int64) error {
+func (r *indexedRows) copyOldest(ctx context.Context, b *Batch, n, weight int64) error {
 	if !r.rel.InHeap() {
 		return nil
 	}
 	err := ReadViews(r.o, b, func(from *Reading) error {
 		return from.scanAppended(ctx, r.rel, nil, r.o.PieceRows(), func(piece processors.Batch) error {
 			if n <= 0 {
-				return errEnough
+				return errStopScan
 			}
 			piece = piece.Slice(0, int(min(n, int64(piece.Len()))))
 			defer piece.Release()
@@ -102,7 +102,7 @@ func (r *indexed) copyOldest(ctx context.Context, b *Batch, n, weight int64) err
 			return r.write(ctx, b, delta.Delta{Rows: piece.Rows, Weights: slices.Repeat([]int64{weight}, piece.Len())}, nil)
 		})
 	})
-	if errors.Is(err, errEnough) {
+	if errors.Is(err, errStopScan) {
 		return nil
 	}
 	return err
@@ -117,8 +117,8 @@ func (a *appendedRows) Write(ctx context.Context, b *Batch, d delta.Delta) error
 		return err
 	}
 	defer d.Release()
-	a.change(b.Position())
-	a.keepFresh(columnar.Extension{Rows: d.Rows, First: a.head.Next, At: b.At, Time: b.Arrival})
+	a.beginChange(b.Position())
+	a.bufferRows(columnar.Extension{Rows: d.Rows, First: a.head.Next, At: b.At, Time: b.Arrival})
 	if err := a.writeJournal(b, d.Rows); err != nil || !a.rel.InHeap() {
 		return err
 	}
@@ -144,7 +144,7 @@ func (a *appendedRows) writeJournal(b *Batch, rec arrow.Record) (err error) {
 }
 
 func (a *appendedRows) Expire(ctx context.Context, b *Batch, expiration columnar.RelationChange) (bool, error) {
-	a.change(b.Position())
+	a.beginChange(b.Position())
 	before, err := a.findExpiredBefore(expiration, b)
 	before = min(before, a.head.Next)
 	if err != nil || before <= a.head.First {
@@ -161,7 +161,7 @@ func (a *appendedRows) Expire(ctx context.Context, b *Batch, expiration columnar
 // store depends on a member's ticks, so in a replicated database the rows that only the journal has expire too.
 func (a *appendedRows) findExpiredBefore(c columnar.RelationChange, b *Batch) (int64, error) {
 	before := a.o.Columnar.ExpiredBefore(c.Relation, c.Expire, c.Time)
-	if !a.o.Replicated || max(before, a.head.First) < a.columns.copied {
+	if !a.o.Replicated || max(before, a.head.First) < a.columns.copiedUntil {
 		return before, nil
 	}
 	firstKept := a.head.Next
@@ -170,7 +170,7 @@ func (a *appendedRows) findExpiredBefore(c columnar.RelationChange, b *Batch) (i
 			return nil
 		}
 		firstKept = e.First
-		return errEnough
+		return errStopScan
 	})
 	return max(before, firstKept), err
 }
@@ -186,14 +186,14 @@ func (a *appendedRows) Filter(ctx context.Context, b *Batch, keep func(arrow.Rec
 			return op.Where(processors.Batch{Rows: rec}, func(i int) bool { return keep(rec, i) }).Rows
 		}
 	}
-	a.change(b.Position())
+	a.beginChange(b.Position())
 	kept, err := a.o.Columnar.Sift(ctx, a.rel.ID, sift)
 	if err != nil {
 		return err
 	}
 	a.head.First = a.head.Next
 	a.head.Next += kept
-	a.columns.copied = a.head.Next
+	a.columns.copiedUntil = a.head.Next
 	if err := a.head.write(b, a.rel.ID); err != nil {
 		return err
 	}
@@ -201,7 +201,7 @@ func (a *appendedRows) Filter(ctx context.Context, b *Batch, keep func(arrow.Rec
 }
 
 func (a *appendedRows) Restart(ctx context.Context, b *Batch, isLost bool) (err error) {
-	a.change(b.Position())
+	a.beginChange(b.Position())
 	if a.isIncomplete && a.rel.InHeap() { // Only the copy in the heap knows which rows it has.
 		err = a.retract(ctx, nil, func(d delta.Delta) error { return a.write(ctx, b, d, nil) })
 	} else {
@@ -232,10 +232,10 @@ func (a *appendedRows) Stage(ctx context.Context, since log.Position, d delta.De
 		return err
 	}
 	defer d.Release()
-	a.change(since)
+	a.beginChange(since)
 	e := columnar.Extension{Rows: a.asColumns(d.Rows), First: a.head.Next, At: since, Time: a.o.Clock.Now().UnixMicro()}
 	a.head.Next += int64(d.Len())
-	a.columns.copied = a.head.Next
+	a.columns.copiedUntil = a.head.Next
 	return a.extend(ctx, e)
 }
 
@@ -271,13 +271,13 @@ func (a *appendedRows) Snapshot(at log.Position, _ *version.Version) (*heap.Snap
 
 func (a *appendedRows) Changes(from, to log.Position, yield func(delta.Delta) error) error {
 	c := tick.NewChanges(a.rel)
-	err := scanJournal(a.o.Views, a.rel.ID, a.recalled, func(h entryHeader, chunk []byte) error {
+	err := scanJournal(a.o.Views, a.rel.ID, a.replayedUntil, func(h entryHeader, chunk []byte) error {
 		if to.Less(h.At) {
-			return errEnough
+			return errStopScan
 		}
-		a.recalled = h.First
+		a.replayedUntil = h.First
 		err := eachInChunk(a.rel, chunk, func(r row.Row) error {
-			a.recalled++
+			a.replayedUntil++
 			if from.Less(h.At) {
 				c.Add(r, 1)
 			}
@@ -295,14 +295,14 @@ func (a *appendedRows) Changes(from, to log.Position, yield func(delta.Delta) er
 }
 
 func (a *appendedRows) Checkpoint(log.Position) func() error {
-	id, copied := a.rel.ID, a.columns.copied
+	id, copied := a.rel.ID, a.columns.copiedUntil
 	return func() error {
-		if copied <= a.trimmed {
+		if copied <= a.trimmedUntil {
 			return nil
 		}
 		err := a.o.Views.TrimIndex(id, entryKey(copied+1))
 		if err == nil {
-			a.trimmed = copied
+			a.trimmedUntil = copied
 		}
 		return err
 	}

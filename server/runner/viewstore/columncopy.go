@@ -21,28 +21,28 @@ import (
 // columnCopy says what the column store has of an append-only view.
 type columnCopy struct {
 	// isBehind says that the column store lacks a change. copied is the ordinal up to which it has the rows.
-	isBehind bool
-	copied   int64
-	// fresh are the rows after copied. If inJournal is set, those rows must be read from the journal instead.
-	fresh      []columnar.Extension
-	freshBytes int
-	inJournal  bool
+	isBehind    bool
+	copiedUntil int64
+	// buffered are the rows after copied. If inJournal is set, those rows must be read from the journal instead.
+	buffered      []columnar.Extension
+	bufferedBytes int
+	inJournal     bool
 	// schema is that of the rows in the column store. It is nil until it is needed.
 	schema *arrow.Schema
 }
 
-func (c *columnCopy) useJournal() { c.fresh, c.inJournal = nil, true }
+func (c *columnCopy) useJournal() { c.buffered, c.inJournal = nil, true }
 
-// keepFresh keeps new rows in memory while they are few, so that Publish need not decode them from the journal.
-func (a *appendedRows) keepFresh(e columnar.Extension) {
+// bufferRows keeps new rows in memory while they are few, so that Publish need not decode them from the journal.
+func (a *appendedRows) bufferRows(e columnar.Extension) {
 	c := &a.columns
-	c.freshBytes += processors.Batch{Rows: e.Rows}.Bytes()
-	if c.inJournal || c.freshBytes > 4*a.o.PieceBytes() {
+	c.bufferedBytes += processors.Batch{Rows: e.Rows}.Bytes()
+	if c.inJournal || c.bufferedBytes > 4*a.o.PieceBytes() {
 		c.useJournal()
 		return
 	}
 	e.Rows = a.asColumns(e.Rows)
-	c.fresh = append(c.fresh, e)
+	c.buffered = append(c.buffered, e)
 }
 
 func (a *appendedRows) Publish(ctx context.Context) (bool, error) {
@@ -55,7 +55,7 @@ func (a *appendedRows) Publish(ctx context.Context) (bool, error) {
 	}
 	trim := func() { a.o.Columnar.Trim(a.rel.ID, a.head.First, a.head.Restarted, a.head.Lost) }
 	trim() // Trim first, or new rows could join the removed rows in one range of rows that expire together.
-	for _, e := range c.fresh {
+	for _, e := range c.buffered {
 		if err := a.extend(ctx, e); err != nil {
 			return false, err
 		}
@@ -66,7 +66,7 @@ func (a *appendedRows) Publish(ctx context.Context) (bool, error) {
 		}
 	}
 	trim()
-	*c = columnCopy{copied: a.head.Next, schema: c.schema}
+	*c = columnCopy{copiedUntil: a.head.Next, schema: c.schema}
 	return true, nil
 }
 
@@ -77,7 +77,7 @@ func (a *appendedRows) copyJournal(ctx context.Context) error {
 	if err := a.extend(ctx, columnar.Extension{Rows: a.asColumns(b.NewRecord())}); err != nil {
 		return err
 	}
-	return scanJournal(a.o.Views, a.rel.ID, a.columns.copied, func(h entryHeader, chunk []byte) error {
+	return scanJournal(a.o.Views, a.rel.ID, a.columns.copiedUntil, func(h entryHeader, chunk []byte) error {
 		err := eachInChunk(a.rel, chunk, func(r row.Row) error {
 			b.AppendRow(r)
 			return nil
@@ -150,13 +150,13 @@ func (s *Store) findAppended() error {
 		oldest := h.Next
 		err := scanJournal(o.Views, id, copied[id], func(e entryHeader, _ []byte) error {
 			oldest = e.First
-			return errEnough
+			return errStopScan
 		})
 		if err != nil {
 			return err
 		}
 		s.found.Store(id, &appendedRows{head: h, exists: true, isIncomplete: oldest > max(copied[id], h.First),
-			columns: columnCopy{isBehind: true, copied: copied[id], inJournal: true}})
+			columns: columnCopy{isBehind: true, copiedUntil: copied[id], inJournal: true}})
 	}
 	return nil
 }

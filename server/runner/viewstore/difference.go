@@ -146,8 +146,8 @@ func (d *Difference) EmitPieces(fn func(piece delta.Delta, last bool) error) err
 
 // IsEmpty reports whether all weights have canceled out.
 func (d *Difference) IsEmpty() (bool, error) {
-	err := d.tally.Each(func([]byte, int64) error { return errEnough })
-	if err == errEnough {
+	err := d.tally.Each(func([]byte, int64) error { return errStopScan })
+	if err == errStopScan {
 		return false, nil
 	}
 	return err == nil, err

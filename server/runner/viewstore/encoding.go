@@ -49,13 +49,13 @@ func EncodingBytes(d delta.Delta) limit.Bytes {
 	return limit.Bytes(3*processors.Batch{Rows: d.Rows}.Bytes() + editBytes*d.Len())
 }
 
-// encodedAtOnce is the largest EncodingBytes of a change that is written in one piece.
-func encodedAtOnce(o *tick.Options) limit.Bytes { return o.Memory.Limit() / 8 }
+// maxPieceEncodingBytes is the largest EncodingBytes of a change that is written in one piece.
+func maxPieceEncodingBytes(o *tick.Options) limit.Bytes { return o.Memory.Limit() / 8 }
 
 // SplitIntoPieces passes a change of a view to yield in pieces that are small enough to encode. A piece is valid only
 // during the call.
 func SplitIntoPieces(ctx context.Context, o *tick.Options, d delta.Delta, yield func(delta.Delta) error) error {
-	pieces := 1 + int(EncodingBytes(d)/encodedAtOnce(o))
+	pieces := 1 + int(EncodingBytes(d)/maxPieceEncodingBytes(o))
 	if pieces == 1 && d.Len() > 0 {
 		return yield(d)
 	}
@@ -72,13 +72,13 @@ func SplitIntoPieces(ctx context.Context, o *tick.Options, d delta.Delta, yield 
 	return nil
 }
 
-// encodedRun is the number of rows that one worker encodes into one buffer.
-const encodedRun = 8192
+// rowsPerRun is the number of rows that one worker encodes into one buffer.
+const rowsPerRun = 8192
 
 // encode converts a change of the view into enc.edits, with one edit for each key. The edits are sorted by key, which is
 // the order that the heap writes fastest.
 func (enc *encoder) encode(d delta.Delta) error {
-	runs, keyed := (d.Len()+encodedRun-1)/encodedRun, enc.rel.Keyed()
+	runs, keyed := (d.Len()+rowsPerRun-1)/rowsPerRun, enc.rel.Keyed()
 	enc.unsorted = slices.Grow(enc.unsorted[:0], d.Len())[:d.Len()]
 	for len(enc.encoded) < runs {
 		enc.encoded = append(enc.encoded, nil)
@@ -111,20 +111,20 @@ func (enc *encoder) encode(d delta.Delta) error {
 	return nil
 }
 
-// encodedChunk bounds the size of a worker's buffers. It starts a new one when the next row may not fit. Growing one buffer instead would
+// maxBufferBytes bounds the size of a worker's buffers. It starts a new one when the next row may not fit. Growing one buffer instead would
 // keep every outgrown copy alive, because earlier edits point into it.
-const encodedChunk = 2 << 20
+const maxBufferBytes = 2 << 20
 
-// encodeRun encodes one slice of encodedRun rows of d into enc.unsorted. run is the slice's number.
+// encodeRun encodes one slice of rowsPerRun rows of d into enc.unsorted. run is the slice's number.
 func (enc *encoder) encodeRun(d delta.Delta, run int) {
 	buf := enc.encoded[run][:0]
 	keyed := enc.rel.Keyed()
 	reader := newRowReader(d.Rows, enc.schema)
 	width := 0
-	for i, end := run*encodedRun, min((run+1)*encodedRun, d.Len()); i < end; i++ {
+	for i, end := run*rowsPerRun, min((run+1)*rowsPerRun, d.Len()); i < end; i++ {
 		if cap(buf)-len(buf) < width {
 			wanted := cap(buf) + (end-i)*(width+width/8) // The next change of this size then needs only that buffer.
-			buf = make([]byte, 0, max(min(wanted, encodedChunk), width))
+			buf = make([]byte, 0, max(min(wanted, maxBufferBytes), width))
 		}
 		r, w := reader.peek(i), d.Weight(i)
 		e := &enc.unsorted[i]

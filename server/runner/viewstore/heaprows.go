@@ -18,7 +18,7 @@ import (
 // heapRows are the Rows of a view whose rows can change. They are in the heap of views, and may have a mirror, which is a copy by column
 // for the analytical engine.
 type heapRows struct {
-	indexed
+	indexedRows
 	mirrors   *mirrors
 	isResumed bool
 }

@@ -19,15 +19,15 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// indexed stores rows of a view in the heap of views, with their index entries. Both implementations of Rows embed it.
-type indexed struct {
+// indexedRows stores rows of a view in the heap of views, with their index entries. Both implementations of Rows embed it.
+type indexedRows struct {
 	o      *tick.Options
 	rel    *catalog.Relation
 	schema *row.Schema
 }
 
 // write applies a change, and passes each piece with its edits to written, unless that is nil.
-func (r *indexed) write(ctx context.Context, b *Batch, d delta.Delta, written func(delta.Delta, *encoder)) error {
+func (r *indexedRows) write(ctx context.Context, b *Batch, d delta.Delta, written func(delta.Delta, *encoder)) error {
 	w := indexWriter{b: b, rel: r.rel, indexes: slices.Collect(r.rel.IndexesWithEntries())}
 	return r.encode(ctx, d, func(piece delta.Delta, e *encoder) error {
 		err := b.Rewrite(r.rel.ID, e.edits)
@@ -42,7 +42,7 @@ func (r *indexed) write(ctx context.Context, b *Batch, d delta.Delta, written fu
 }
 
 // encode passes a change to yield in pieces, each with its edits. A panic of the encoder is returned as an error.
-func (r *indexed) encode(ctx context.Context, d delta.Delta, yield func(delta.Delta, *encoder) error) error {
+func (r *indexedRows) encode(ctx context.Context, d delta.Delta, yield func(delta.Delta, *encoder) error) error {
 	e := encoders.Get().(*encoder)
 	defer encoders.Put(e)
 	e.rel, e.schema = r.rel, r.schema
@@ -55,24 +55,24 @@ func (r *indexed) encode(ctx context.Context, d delta.Delta, yield func(delta.De
 }
 
 // retract passes to yield the retractions of the committed rows that keep does not accept. keep may be nil.
-func (r *indexed) retract(ctx context.Context, keep func(arrow.Record, int) bool, yield func(delta.Delta) error) error {
+func (r *indexedRows) retract(ctx context.Context, keep func(arrow.Record, int) bool, yield func(delta.Delta) error) error {
 	committed := &Reading{RowsOf: func(delta.RelationID) heap.Reader { return r.o.Views }}
 	return committed.scanRows(ctx, r.rel, nil, r.o.PieceRows(), r.o.PieceBytes(), func(piece processors.Batch) error {
-		gone := op.Where(piece, func(i int) bool { return keep == nil || !keep(piece.Rows, i) })
-		defer gone.Release()
-		if gone.Len() == 0 {
+		removed := op.Where(piece, func(i int) bool { return keep == nil || !keep(piece.Rows, i) })
+		defer removed.Release()
+		if removed.Len() == 0 {
 			return nil
 		}
-		d := delta.Delta{Relation: r.rel.ID, Rows: gone.Rows}
-		for i := range gone.Len() {
-			d.Weights = append(d.Weights, -gone.Weight(i))
+		d := delta.Delta{Relation: r.rel.ID, Rows: removed.Rows}
+		for i := range removed.Len() {
+			d.Weights = append(d.Weights, -removed.Weight(i))
 		}
 		return yield(d)
 	})
 }
 
 // buildIndexes adds the entries of all committed rows to the indexes that the previous definition, before, lacks.
-func (r *indexed) buildIndexes(ctx context.Context, b *Batch, before *catalog.Relation) error {
+func (r *indexedRows) buildIndexes(ctx context.Context, b *Batch, before *catalog.Relation) error {
 	w := &indexWriter{b: b, rel: r.rel, indexes: subtractIndexes(r.rel, before)}
 	if len(w.indexes) == 0 {
 		return nil
@@ -87,7 +87,7 @@ func (r *indexed) buildIndexes(ctx context.Context, b *Batch, before *catalog.Re
 
 // dropIndexes removes the indexes that only the previous definition, before, has. It also removes the view's faults that they caused, such
 // as duplicates in a unique index.
-func (r *indexed) dropIndexes(b *Batch, before *catalog.Relation) error {
+func (r *indexedRows) dropIndexes(b *Batch, before *catalog.Relation) error {
 	for _, x := range subtractIndexes(before, r.rel) {
 		if err := dropEntries(b, x); err != nil {
 			return err
@@ -105,7 +105,7 @@ func dropEntries(b *Batch, x *catalog.Index) error {
 }
 
 // drop removes the rows, their indexes, and what the heap records about the view.
-func (r *indexed) drop(b *Batch) error {
+func (r *indexedRows) drop(b *Batch) error {
 	id := r.rel.ID
 	for x := range r.rel.IndexesWithEntries() {
 		if err := dropEntries(b, x); err != nil {

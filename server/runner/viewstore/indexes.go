@@ -84,8 +84,8 @@ func (w *indexWriter) update(x *catalog.Index, key []byte, old, now row.Row) err
 	if CheckExpressions(w.rel, x, old) != nil || CheckExpressions(w.rel, x, now) != nil {
 		return errors.Join(w.put(x, key, old, -1, false), w.put(x, key, now, 1, true))
 	}
-	gone, come := rows.ChangedEntries(w.rel, x, old, now, key)
-	return errors.Join(w.write(x, key, old, gone, -1, false), w.write(x, key, now, come, 1, true))
+	removed, added := rows.ChangedEntries(w.rel, x, old, now, key)
+	return errors.Join(w.write(x, key, old, removed, -1, false), w.write(x, key, now, added, 1, true))
 }
 
 // CheckExpressions evaluates an index's predicate and expressions on a row of a view, and returns the first error.

@@ -109,8 +109,8 @@ type entryHeader struct {
 // entryKey returns the key of the journal entry whose last row has the ordinal end-1.
 func entryKey(end int64) []byte { return binary.BigEndian.AppendUint64(nil, uint64(end)) }
 
-// errEnough ends a scan of a journal early.
-var errEnough = errors.New("the scan has read enough")
+// errStopScan ends a scan of a journal early.
+var errStopScan = errors.New("the scan has read enough")
 
 // scanJournal calls fn with each entry of a view's journal that has a row at or after an ordinal. The chunk is valid only during the call.
 func scanJournal(from heap.Reader, view delta.RelationID, ordinal int64, fn func(h entryHeader, chunk []byte) error) (err error) {
@@ -123,7 +123,7 @@ func scanJournal(from heap.Reader, view delta.RelationID, ordinal int64, fn func
 			err = fn(h, it.Value()[n:])
 		}
 	}
-	if err == errEnough {
+	if err == errStopScan {
 		err = nil
 	}
 	return errors.Join(err, it.Err(), it.Close())

@@ -44,11 +44,11 @@ type mirror struct {
 	nextKey     []byte
 	nextOrdinal int64
 	complete    atomic.Bool
-	saved       log.Position
-	// read is set by each query that reads the mirror. That renews allowance, the number of changes that may still be
+	savedAt     log.Position
+	// wasRead is set by each query that reads the mirror. That renews allowance, the number of changes that may still be
 	// applied before the mirror is dropped as unread.
-	read      atomic.Bool
-	allowance int64
+	wasRead      atomic.Bool
+	changeBudget int64
 
 	// The remaining fields collect the next write to the store.
 	rows          *row.Builder
@@ -61,7 +61,7 @@ type mirror struct {
 
 func newMirror(all *mirrors, rel *catalog.Relation) *mirror {
 	m := &mirror{o: all.o, all: all, rel: rel, rows: row.NewBuilder(nil, columnSchema(rel)), keys: [][]byte{}}
-	m.read.Store(true)
+	m.wasRead.Store(true)
 	return m
 }
 
@@ -79,18 +79,18 @@ func (m *mirror) publish(v *version.Version) error {
 			return errors.Join(columns.Damage(), snapshot.Close())
 		}
 	}
-	v.AddMirror(m.rel.ID, snapshot, &m.read)
+	v.AddMirror(m.rel.ID, snapshot, &m.wasRead)
 	return nil
 }
 
 // apply applies the circuit's output d to the mirror. enc.edits must hold the encoding of d, and must already be written
 // to b.
 func (m *mirror) apply(enc *encoder, d delta.Delta, b *Batch) error {
-	if m.read.Swap(false) {
-		m.allowance = unreadFactor*m.o.Views.Stats(m.rel.ID).Rows + unreadPieces*int64(m.o.PieceRows())
+	if m.wasRead.Swap(false) {
+		m.changeBudget = unreadFactor*m.o.Views.Stats(m.rel.ID).Rows + unreadPieces*int64(m.o.PieceRows())
 	}
 	for i := range d.Len() {
-		if m.allowance -= max(d.Weight(i), -d.Weight(i)); m.allowance < 0 {
+		if m.changeBudget -= max(d.Weight(i), -d.Weight(i)); m.changeBudget < 0 {
 			return errUnread
 		}
 	}
@@ -108,7 +108,7 @@ func (m *mirror) apply(enc *encoder, d delta.Delta, b *Batch) error {
 		}
 		now, encoded, err := m.split(value)
 		if err == nil {
-			err = m.change(e.Key, min(now-e.Weight, filled), min(now, filled), len(encoded), func() { m.rows.AppendRow(Peek(d.Rows, enc.origins[i], enc.schema, values)) })
+			err = m.setRowCount(e.Key, min(now-e.Weight, filled), min(now, filled), len(encoded), func() { m.rows.AppendRow(Peek(d.Rows, enc.origins[i], enc.schema, values)) })
 		}
 		if err != nil {
 			return err
@@ -147,7 +147,7 @@ func (m *mirror) fill(from heap.Reader) error {
 			continue
 		}
 		end := min(count, first+room)
-		if err := m.change(it.Key(), first, end, len(it.Value()), m.appendDecoded); err != nil {
+		if err := m.setRowCount(it.Key(), first, end, len(it.Value()), m.appendDecoded); err != nil {
 			return err
 		}
 		if room -= end - first; room == 0 {
@@ -174,7 +174,7 @@ func (m *mirror) catchUp(at log.Position) error {
 	if err != nil {
 		return err
 	}
-	m.saved = at
+	m.savedAt = at
 	err = m.o.Views.History(snap, m.rel.ID, at, func(p log.Position, d heap.Difference) error {
 		if p != at { // one write to the store may change a key only once
 			if err := m.write(); err != nil {
@@ -187,7 +187,7 @@ func (m *mirror) catchUp(at log.Position) error {
 		if err := errors.Join(err1, err2); err != nil {
 			return err
 		}
-		return m.change(d.Key, before, now, len(d.New), m.appendDecoded)
+		return m.setRowCount(d.Key, before, now, len(d.New), m.appendDecoded)
 	})
 	err = errors.Join(err, m.write(), snap.Close())
 	m.complete.Store(err == nil)
@@ -217,10 +217,10 @@ func (m *mirror) decode(value []byte) (count int64, err error) {
 
 func (m *mirror) appendDecoded() { m.rows.AppendRow(m.decoded) }
 
-// change changes the number of rows with a key from before to now. appendRow must add one copy of the row, which has
+// setRowCount changes the number of rows with a key from before to now. appendRow must add one copy of the row, which has
 // about size bytes. If the view has a key, before is ignored: the row is replaced when now is 1, and deleted when now
 // is 0.
-func (m *mirror) change(key []byte, before, now int64, size int, appendRow func()) error {
+func (m *mirror) setRowCount(key []byte, before, now int64, size int, appendRow func()) error {
 	if m.rel.Keyed() {
 		before = 1 - now
 	}

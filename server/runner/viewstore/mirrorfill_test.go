@@ -51,7 +51,7 @@ func TestMirrorFillsBetweenTicks(t *testing.T) {
 			d := c.Delta(at, at)
 			b, err := o.Views.Begin(at)
 			must(err)
-			m.read.Store(true)
+			m.wasRead.Store(true)
 			must(stored.Write(t.Context(), &Batch{Batch: b}, d))
 			must(b.Commit())
 			if at.Sequence > 5 {

@@ -108,7 +108,7 @@ func (f *MirrorFill) Continue(of Rows, turn time.Duration) bool {
 		if time.Since(began) >= turn {
 			return true
 		}
-		m.read.Store(true)
+		m.wasRead.Store(true)
 		h.mirrors.dropOnError(m, errs.Guard(func() error { return m.fill(h.o.Views) }))
 	}
 	return false
@@ -127,8 +127,8 @@ func (s *Store) AddIdleMirrors(to *version.Version) {
 // mark marks a view's complete mirror with a Position up to which the heap is about to be durable. Any later change of a mirror removes its
 // mark, so resume never keeps a mirror with rows that the heap has lost in a crash.
 func (ms *mirrors) mark(id delta.RelationID, at log.Position) {
-	if m := ms.find(id); m != nil && m.complete.Load() && m.saved != at {
-		m.saved = at
+	if m := ms.find(id); m != nil && m.complete.Load() && m.savedAt != at {
+		m.savedAt = at
 		ms.dropOnError(m, ms.write(columnar.RelationChange{Relation: id, Mark: at}))
 	}
 }

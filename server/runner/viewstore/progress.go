@@ -42,7 +42,7 @@ const (
 	crossingEntry = 'c'
 	definedEntry  = 'd'
 	failedEntry   = 'f'
-	lackingEntry  = 'l'
+	gapStartEntry = 'l'
 	newestEntry   = 'n'
 )
 
@@ -138,7 +138,7 @@ func ResetProgress(b *Batch, view delta.RelationID) error {
 // ReadLacking returns the Position up to which a view's stored aggregates include their input. It is stored only while the view has no
 // state, so that the view can add the later events when it resumes.
 func ReadLacking(from heap.Reader, view delta.RelationID) (after log.Position, found bool, _ error) {
-	value, found, err := from.GetIndex(progressIndex(view), []byte{lackingEntry})
+	value, found, err := from.GetIndex(progressIndex(view), []byte{gapStartEntry})
 	if err != nil || !found {
 		return after, false, err
 	}
@@ -148,12 +148,12 @@ func ReadLacking(from heap.Reader, view delta.RelationID) (after log.Position, f
 
 // WriteLacking records that a view's stored aggregates lack the input after a Position.
 func WriteLacking(b *Batch, view delta.RelationID, after log.Position) error {
-	return b.SetIndex(progressIndex(view), []byte{lackingEntry}, after.AppendBinary(nil))
+	return b.SetIndex(progressIndex(view), []byte{gapStartEntry}, after.AppendBinary(nil))
 }
 
 // DeleteLacking removes the record of WriteLacking. It is called when the view has its state again.
 func DeleteLacking(b *Batch, view delta.RelationID) error {
-	return b.DeleteIndex(progressIndex(view), []byte{lackingEntry})
+	return b.DeleteIndex(progressIndex(view), []byte{gapStartEntry})
 }
 
 // CountAfter returns the number of rows that a stream or an append-only view has received after a Position, and whether it has lost some of
@@ -184,7 +184,7 @@ func (r *Reading) CountAfter(ctx context.Context, rel *catalog.Relation, after l
 			return nil
 		}
 		first = min(first, e.First)
-		return errEnough
+		return errStopScan
 	})
 	return int(max(h.Next-max(first, h.First), 0)), lost, err
 }

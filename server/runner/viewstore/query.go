@@ -32,7 +32,7 @@ func (r *Reading) Scan(ctx context.Context, q *exec.ScanRequest) (exec.Iterator,
 	if kind == catalog.Table || kind == catalog.Rejected || isViewInHeap {
 		return (&exec.HeapSource{Reader: r.Heap(q.Relation)}).Scan(ctx, q)
 	}
-	it, schema := &pulled{}, q.Relation.RowSchema()
+	it, schema := &pullIterator{}, q.Relation.RowSchema()
 	it.next, it.stop = iter.Pull(func(yield func([]row.Row) bool) {
 		it.err = r.ScanInput(ctx, q.Relation.ID, nil, queryRows, tick.MaxPieceBytes, func(b processors.Batch) error {
 			if !yield(row.AppendRecord(nil, b.Rows, schema)) {
@@ -44,19 +44,19 @@ func (r *Reading) Scan(ctx context.Context, q *exec.ScanRequest) (exec.Iterator,
 	return it, nil
 }
 
-// pulled adapts a scan that pushes its rows to a callback into an exec.Iterator.
-type pulled struct {
+// pullIterator adapts a scan that pushes its rows to a callback into an exec.Iterator.
+type pullIterator struct {
 	next func() ([]row.Row, bool)
 	stop func()
 	err  error
 }
 
-func (p *pulled) Next() ([]row.Row, error) {
+func (p *pullIterator) Next() ([]row.Row, error) {
 	rows, _ := p.next()
 	return rows, p.err
 }
 
-func (p *pulled) Close() error {
+func (p *pullIterator) Close() error {
 	p.stop()
 	return nil
 }
@@ -73,13 +73,13 @@ func RemoveDroppedIndexes(node plan.Node, in *Reading) plan.Node {
 		if !ok || now == s.Relation && !in.Undone {
 			return n
 		}
-		living := map[delta.RelationID]bool{}
+		isUsable := map[delta.RelationID]bool{}
 		for x := range now.IndexesWithEntries() {
-			living[x.ID] = !in.Undone
+			isUsable[x.ID] = !in.Undone
 		}
 		scan, rel := *s, *s.Relation
-		rel.Indexes = slices.DeleteFunc(slices.Clone(rel.Indexes), func(x catalog.Index) bool { return !living[x.ID] })
-		rel.ForeignKeys = slices.DeleteFunc(slices.Clone(rel.ForeignKeys), func(fk catalog.ForeignKey) bool { return !living[fk.ID] })
+		rel.Indexes = slices.DeleteFunc(slices.Clone(rel.Indexes), func(x catalog.Index) bool { return !isUsable[x.ID] })
+		rel.ForeignKeys = slices.DeleteFunc(slices.Clone(rel.ForeignKeys), func(fk catalog.ForeignKey) bool { return !isUsable[fk.ID] })
 		scan.Relation = &rel
 		return &scan
 	})

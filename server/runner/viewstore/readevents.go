@@ -40,7 +40,7 @@ func (r *Reading) HeadOf(id delta.RelationID) (head, error) {
 			return nil
 		}
 		h.Next = e.First
-		return errEnough
+		return errStopScan
 	})
 	return h, err
 }
@@ -60,7 +60,7 @@ func (r *Reading) scanAppended(ctx context.Context, rel *catalog.Relation, colum
 	}
 	schema = &row.Schema{Columns: pick(nil, schema.Columns, columns)}
 	next := h.First
-	give := func(rec arrow.Record, first int64) (err error) {
+	yieldRange := func(rec arrow.Record, first int64) (err error) {
 		for end := min(first+rec.NumRows(), h.Next); max(next, first) < end && err == nil; {
 			from := max(next, first)
 			next = min(from+int64(size), end)
@@ -81,7 +81,7 @@ func (r *Reading) scanAppended(ctx context.Context, rel *catalog.Relation, colum
 				}
 			}
 			first += rec.NumRows()
-			return give(array.NewRecord(named, arrays, rec.NumRows()), first-rec.NumRows())
+			return yieldRange(array.NewRecord(named, arrays, rec.NumRows()), first-rec.NumRows())
 		})
 		if err != nil {
 			return err
@@ -101,7 +101,7 @@ func (r *Reading) scanAppended(ctx context.Context, rel *catalog.Relation, colum
 		}
 		rec := b.NewRecord()
 		defer rec.Release()
-		return give(rec, e.First)
+		return yieldRange(rec, e.First)
 	})
 }
 
@@ -112,7 +112,7 @@ func (r *Reading) scanEarlierEvents(ctx context.Context, rel *catalog.Relation, 
 		return nil
 	}
 	schema := rel.RowSchema()
-	whole, picked := make(row.Row, len(schema.Columns)), schema
+	fullRow, picked := make(row.Row, len(schema.Columns)), schema
 	if columns != nil {
 		picked = &row.Schema{Columns: pick(nil, schema.Columns, columns)}
 	}
@@ -124,7 +124,7 @@ func (r *Reading) scanEarlierEvents(ctx context.Context, rel *catalog.Relation, 
 		return yield(piece)
 	}
 	err := of.RowsAt(ctx, r.At, func(_ columnar.Origin, rec arrow.Record, i int) error {
-		event := Peek(rec, i, schema, whole)
+		event := Peek(rec, i, schema, fullRow)
 		if columns != nil {
 			event = pick(nil, event, columns)
 		}
@@ -143,24 +143,24 @@ func (r *Reading) scanEarlierEvents(ctx context.Context, rel *catalog.Relation, 
 // Expiry is the ivm.Expiry of the reading. It returns the greatest time in a column among the expired rows of a stream,
 // and whether any row may have expired. Where the column store does not know that time, the result is an estimate that
 // errs on the late side.
-func (r *Reading) Expiry(stream *catalog.Relation, column int) (newest int64, some bool) {
+func (r *Reading) Expiry(stream *catalog.Relation, column int) (newest int64, hasExpired bool) {
 	of, ok := r.ColumnsOf(stream.ID)
 	if !ok {
 		return op.Never, true
 	}
-	newest, some, complete := of.History.NewestExpired(column)
+	newest, hasExpired, complete := of.History.NewestExpired(column)
 	if complete {
-		return newest, some
+		return newest, hasExpired
 	}
 	if column < 0 || stream.Columns[column].Type.OID == row.Date {
 		return op.Never, true
 	}
-	return max(newest, stream.Horizon(r.Now)+unknownAhead.Microseconds()), true
+	return max(newest, stream.Horizon(r.Now)+assumedClockSkew.Microseconds()), true
 }
 
-// unknownAhead is how far a row's timestamp is assumed to have been ahead of its arrival, for expired rows whose
+// assumedClockSkew is how far a row's timestamp is assumed to have been ahead of its arrival, for expired rows whose
 // timestamps an earlier release did not record.
-const unknownAhead = 24 * time.Hour
+const assumedClockSkew = 24 * time.Hour
 
 // HasExpiredSince reports whether the column store may have lost rows that a relation had at the reading's Position. The heaps are read
 // through their undo records, and so lose none. A stream enters the column store with its first row.

@@ -89,15 +89,15 @@ func Open(o *tick.Options) (*Store, error) {
 
 // Rows returns the rows of a view, which may be new. It is called once for each view, whose kind of storage never changes.
 func (s *Store) Rows(rel *catalog.Relation) Rows {
-	inHeap := indexed{o: s.o, rel: rel, schema: rel.RowSchema()}
+	inHeap := indexedRows{o: s.o, rel: rel, schema: rel.RowSchema()}
 	if !rel.AppendOnly {
-		return &heapRows{indexed: inHeap, mirrors: &s.mirrors}
+		return &heapRows{indexedRows: inHeap, mirrors: &s.mirrors}
 	}
 	a := &appendedRows{}
 	if found, ok := s.found.LoadAndDelete(rel.ID); ok {
 		a = found.(*appendedRows)
 	}
-	a.indexed = inHeap
+	a.indexedRows = inHeap
 	return a
 }
 

@@ -23,9 +23,9 @@ type Sequence struct {
 	schema *row.Schema
 	space  *spill.Space
 	// chunks has the rows in chunks. Each chunk is prefixed with the number of the first row after it, so the chunks sort in order.
-	chunks *spill.Tally
-	open   []byte
-	rows   uint64
+	chunks    *spill.Tally
+	openChunk []byte
+	rows      uint64
 	// hashes is nil unless the result is compared with stored rows. It has the hash of each computed row followed by the row's number,
 	// and the bare hash of each stored row, which sorts before them.
 	hashes *spill.Tally
@@ -35,7 +35,7 @@ type Sequence struct {
 
 // NewSequence returns an empty Sequence of a view.
 func NewSequence(o *tick.Options, rel *catalog.Relation, space *spill.Space) *Sequence {
-	return &Sequence{o: o, rel: rel, schema: rel.RowSchema(), space: space, chunks: space.NewTally(), open: make([]byte, 8)}
+	return &Sequence{o: o, rel: rel, schema: rel.RowSchema(), space: space, chunks: space.NewTally(), openChunk: make([]byte, 8)}
 }
 
 // PrepareMatch must precede the first row of a sequence that Match will compare.
@@ -74,13 +74,13 @@ func (s *Sequence) Add(d delta.Delta) error {
 	defer d.Release()
 	r := make(row.Row, len(s.schema.Columns))
 	for i := 0; i < d.Len() && err == nil; i++ {
-		start := len(s.open)
-		s.open = appendRow(s.open, Peek(d.Rows, i, s.schema, r))
+		start := len(s.openChunk)
+		s.openChunk = appendRow(s.openChunk, Peek(d.Rows, i, s.schema, r))
 		if s.hashes != nil {
-			err = s.hashes.Add(binary.BigEndian.AppendUint64(hashRow(s.open[start+4:]), s.rows), 1)
+			err = s.hashes.Add(binary.BigEndian.AppendUint64(hashRow(s.openChunk[start+4:]), s.rows), 1)
 		}
 		s.rows++
-		if err == nil && len(s.open) >= chunkBytes {
+		if err == nil && len(s.openChunk) >= chunkBytes {
 			err = s.endChunk()
 		}
 	}
@@ -88,18 +88,18 @@ func (s *Sequence) Add(d delta.Delta) error {
 }
 
 func (s *Sequence) endChunk() error {
-	if len(s.open) == 8 {
+	if len(s.openChunk) == 8 {
 		return nil
 	}
-	binary.BigEndian.PutUint64(s.open, s.rows)
-	err := s.chunks.Add(s.open, 1)
-	s.open = s.open[:8]
+	binary.BigEndian.PutUint64(s.openChunk, s.rows)
+	err := s.chunks.Add(s.openChunk, 1)
+	s.openChunk = s.openChunk[:8]
 	return err
 }
 
 // Match marks the computed rows that the view has already stored, ignoring its first skip stored rows. others reports that the view also
 // has stored rows that were not computed.
-func (s *Sequence) Match(ctx context.Context, from *Reading, skip int64) (others bool, err error) {
+func (s *Sequence) Match(ctx context.Context, from *Reading, skip int64) (hasExtraRows bool, err error) {
 	var encoded, current []byte
 	err = from.EachStored(ctx, s.rel, func(r row.Row, weight int64) error {
 		skip--
@@ -115,7 +115,7 @@ func (s *Sequence) Match(ctx context.Context, from *Reading, skip int64) (others
 	unmatched := int64(0)
 	err = s.hashes.Each(func(entry []byte, weight int64) error {
 		if !bytes.Equal(entry[:16], current) {
-			others = others || unmatched > 0
+			hasExtraRows = hasExtraRows || unmatched > 0
 			unmatched = 0
 			current = append(current[:0], entry[:16]...)
 		}
@@ -127,7 +127,7 @@ func (s *Sequence) Match(ctx context.Context, from *Reading, skip int64) (others
 		}
 		return nil
 	})
-	return others || unmatched > 0, err
+	return hasExtraRows || unmatched > 0, err
 }
 
 // EmitPieces passes the rows that are not stored to fn, as a series of deltas that fn must release.

@@ -49,20 +49,20 @@ type Watchdog struct {
 type laterRecord struct {
 	*catalog.Record
 	isConsequence bool
-	// isGone says that the relation is dropped, and has no successor.
-	isGone bool
+	// isDroppedForGood says that the relation is dropped, and has no successor.
+	isDroppedForGood bool
 }
 
 // Step is one running piece of a view's work.
 type Step struct {
 	w   *Watchdog
 	rel *catalog.Relation
-	// blocks is set while readers of the view wait for the step.
-	blocks bool
-	began  time.Time
-	cancel context.CancelCauseFunc
-	timer  *time.Timer
-	ended  bool // guarded by w.mu, as is timer
+	// blocksReaders is set while readers of the view wait for the step.
+	blocksReaders bool
+	began         time.Time
+	cancel        context.CancelCauseFunc
+	timer         *time.Timer
+	ended         bool // guarded by w.mu, as is timer
 }
 
 func New(l log.Log) *Watchdog {
@@ -73,8 +73,8 @@ func New(l log.Log) *Watchdog {
 }
 
 // Begin watches a step of a view until its End. blocks says that readers wait for the step.
-func (w *Watchdog) Begin(rel *catalog.Relation, blocks bool, cancel context.CancelCauseFunc) *Step {
-	s := &Step{w: w, rel: rel, blocks: blocks, began: time.Now(), cancel: cancel}
+func (w *Watchdog) Begin(rel *catalog.Relation, blocksReaders bool, cancel context.CancelCauseFunc) *Step {
+	s := &Step{w: w, rel: rel, blocksReaders: blocksReaders, began: time.Now(), cancel: cancel}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	s.timer = time.AfterFunc(slowStep, s.check)
@@ -97,12 +97,12 @@ func (s *Step) Pause() (resume func()) {
 	}
 	s.w.mu.Lock()
 	defer s.w.mu.Unlock()
-	blocks, since := s.blocks, time.Now()
-	s.blocks = false
+	blocksReaders, since := s.blocksReaders, time.Now()
+	s.blocksReaders = false
 	return func() {
 		s.w.mu.Lock()
 		defer s.w.mu.Unlock()
-		s.blocks, s.began = blocks, s.began.Add(time.Since(since))
+		s.blocksReaders, s.began = blocksReaders, s.began.Add(time.Since(since))
 	}
 }
 
@@ -131,7 +131,7 @@ func (w *Watchdog) IsSuperseded(rel *catalog.Relation) bool {
 func (w *Watchdog) IsDropped(rel *catalog.Relation) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.isSupersededLocked(rel) && w.mu.newest[rel.ID].isGone
+	return w.isSupersededLocked(rel) && w.mu.newest[rel.ID].isDroppedForGood
 }
 
 func (w *Watchdog) isSupersededLocked(rel *catalog.Relation) bool {
@@ -151,7 +151,7 @@ func (w *Watchdog) readCatalog() error {
 			dropsRelation := r.Dropped && r.Type == nil
 			definesView := r.Relation != nil && r.Relation.Kind == catalog.MaterializedView
 			if dropsRelation || definesView {
-				w.mu.newest[r.ID] = laterRecord{r, isConsequence(r, reader.Records), isGone(r, reader.Records)}
+				w.mu.newest[r.ID] = laterRecord{r, isConsequence(r, reader.Records), isDroppedForGood(r, reader.Records)}
 			}
 			if r.Prune != nil {
 				w.pruneLocked(r.Prune.IDs)
@@ -180,20 +180,20 @@ func isConsequence(r *catalog.Record, all []*catalog.Record) bool {
 		mayBeInput := rel != nil && rel.Kind != catalog.MaterializedView && rel.Kind != catalog.Rejected
 		return !other.Dropped && (other.Type != nil || mayBeInput)
 	})
-	return changesInputs && !isGone(r, all)
+	return changesInputs && !isDroppedForGood(r, all)
 }
 
-func isGone(r *catalog.Record, all []*catalog.Record) bool {
+func isDroppedForGood(r *catalog.Record, all []*catalog.Record) bool {
 	return r.Dropped && !slices.ContainsFunc(all, func(other *catalog.Record) bool { return other.Relation != nil && other.Relation.Replaces == r.ID })
 }
 
 // findStalled returns a view whose current step has kept readers waiting for at least patience, and for which counts returns true. It
 // returns nil if there is none.
-func (w *Watchdog) findStalled(patience time.Duration, counts func(*catalog.Relation) bool) *catalog.Relation {
+func (w *Watchdog) findStalled(timeout time.Duration, isRelevant func(*catalog.Relation) bool) *catalog.Relation {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for s := range w.mu.slow {
-		if s.blocks && time.Since(s.began) >= patience && counts(s.rel) {
+		if s.blocksReaders && time.Since(s.began) >= timeout && isRelevant(s.rel) {
 			return s.rel
 		}
 	}
@@ -201,11 +201,11 @@ func (w *Watchdog) findStalled(patience time.Duration, counts func(*catalog.Rela
 }
 
 // Interrupt cancels the steps that have kept readers waiting for at least patience.
-func (w *Watchdog) Interrupt(patience time.Duration, cause error) {
+func (w *Watchdog) Interrupt(timeout time.Duration, cause error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for s := range w.mu.slow {
-		if s.blocks && time.Since(s.began) >= patience {
+		if s.blocksReaders && time.Since(s.began) >= timeout {
 			s.cancel(cause)
 		}
 	}
@@ -218,21 +218,21 @@ func (e StallError) Error() string { return e.err.Error() }
 func (e StallError) Unwrap() error { return e.err }
 
 // WaitUnlessStalled calls wait, and cancels its context with a StallError as soon as findStalled finds a view.
-func (w *Watchdog) WaitUnlessStalled(ctx context.Context, patience time.Duration, counts func(*catalog.Relation) bool, wait func(context.Context) error) error {
+func (w *Watchdog) WaitUnlessStalled(ctx context.Context, timeout time.Duration, isRelevant func(*catalog.Relation) bool, wait func(context.Context) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	var watching sync.WaitGroup
 	defer watching.Wait()
 	defer cancel(nil)
 	watching.Go(func() {
-		look := time.NewTicker(watchEvery)
-		defer look.Stop()
+		ticker := time.NewTicker(watchEvery)
+		defer ticker.Stop()
 		for ctx.Err() == nil {
 			select {
-			case <-look.C:
+			case <-ticker.C:
 			case <-ctx.Done():
 			}
-			if rel := w.findStalled(patience, counts); rel != nil {
-				cancel(StallError{errs.New(errs.Unavailable, "materialized view %q has been computing one change for more than %v", rel.Name, patience).
+			if rel := w.findStalled(timeout, isRelevant); rel != nil {
+				cancel(StallError{errs.New(errs.Unavailable, "materialized view %q has been computing one change for more than %v", rel.Name, timeout).
 					WithHint("Try again when it has finished, or drop or replace the view.")})
 			}
 		}
