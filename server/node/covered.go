@@ -23,8 +23,8 @@ type coverage struct {
 	catalog  *catalog.Snapshot // as of at
 }
 
-// snapshotCatchUpTimeout is how long a snapshot waits for the stores to reach the log's end. It waits because a restore needs a whole log segment if the
-// stores lack even one of its records.
+// snapshotCatchUpTimeout is how long a snapshot waits for the stores to reach the log's end. It waits because a restore needs a whole log
+// segment if the stores lack even one of its records.
 const snapshotCatchUpTimeout = 5 * time.Second
 
 // findCoverage returns the current coverage. It must be called before the snapshot that it describes is taken.

@@ -30,8 +30,8 @@ type backupState struct {
 	running  atomic.Int32
 }
 
-// isExemptFromRetention reports whether a topic is exempt from the log's default retention, as that of a stream without a retention is. Until recovery
-// ends, any topic may belong to such a stream.
+// isExemptFromRetention reports whether a topic is exempt from the log's default retention, as that of a stream without a retention is.
+// Until recovery ends, any topic may belong to such a stream.
 func (n *Node) isExemptFromRetention(topic log.TopicID) bool {
 	if log.Recovering(n.recovered) != nil {
 		return true

@@ -46,7 +46,7 @@ const (
 // listeners together leave two fifths for files.
 func connectionLimit(most int) int { return min(most, max(1, vfs.Descriptors()/5)) }
 
-// clientLimits returns the limits of the HTTP listener. parting is how long clients get to receive their last responses when the listener
+// clientLimits returns the limits of the HTTP listener. drainTimeout is how long clients get to receive their last responses when the listener
 // stops.
 func clientLimits(drainTimeout time.Duration) httpserver.Limits {
 	return httpserver.Limits{Connections: connectionLimit(maxHTTP), Header: 10 * time.Second, Idle: 2 * time.Minute, Stall: time.Minute, Parting: drainTimeout}

@@ -369,9 +369,9 @@ func (n *Node) compile(rel *catalog.Relation, snap *catalog.Snapshot, query ivm.
 	return schemachange.CompileStored(rel, snap, query)
 }
 
-// onDefinitionChanged is runner.Options.Defined. It keeps the admission hook of a relation's topic in line with the definition: batches for a table, a
-// keyed stream or a relation with on_fault = 'refuse' pass the sequencer, which orders them among SQL's commits, and batches for a topic
-// that validates schemas pass the schema registry.
+// onDefinitionChanged is runner.Options.Defined. It keeps the admission hook of a relation's topic in line with the definition: batches
+// for a table, a keyed stream or a relation with on_fault = 'refuse' pass the sequencer, which orders them among SQL's commits, and
+// batches for a topic that validates schemas pass the schema registry.
 func (n *Node) onDefinitionChanged(before, after *catalog.Relation) {
 	if after == nil {
 		n.disk.removeBallast() // The session of a DROP does this only on the node that writes.
@@ -442,7 +442,7 @@ func (n *Node) Ready() <-chan struct{} { return n.ready }
 // Run serves until ctx ends or a component fails, and returns that failure.
 //
 // The goroutines run in groups, which stop from the top down: first the listeners, clients and background writers of the node's current
-// role, then the writers of audit records and erasures (records), then the stores and views (stores), and last the log (ground).
+// role, then the writers of audit records and erasures (records), then the stores and views (stores), and last the log (logTasks).
 func (n *Node) Run(ctx context.Context) error {
 	n.runningSince = time.Now()
 	ctx, cancel := context.WithCancelCause(ctx)

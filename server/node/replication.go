@@ -70,7 +70,7 @@ func (r replication) DialLeader(request *http.Request) (net.Conn, error) {
 	return r.n.parts.DialLeader(request.Context(), client)
 }
 
-// snapshotCatchUpTimeout waits until the tables have every record that was acknowledged anywhere before the call.
+// catchUp waits until the tables have every record that was acknowledged anywhere before the call.
 func (n *Node) catchUp(ctx context.Context) error {
 	if n.traits.FailsOver {
 		return n.parts.Replica.Confirm(ctx)

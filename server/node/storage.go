@@ -10,7 +10,7 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// otherFiles are the folders that belong to no single relation. storage adds one more entry, for the bytes of the stores that their
+// otherFiles are the folders that belong to no single relation. listStorage adds one more entry, for the bytes of the stores that their
 // relations do not account for.
 var otherFiles = []struct {
 	name    string

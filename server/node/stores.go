@@ -147,7 +147,7 @@ func (n *Node) dropUnfinishedColumns() error {
 	return n.dir.RemoveStores("columnar")
 }
 
-// checkStores decides how missing stores are rebuilt, and refuses a start that would lose rows. together says that the stores which exist
+// checkStores decides how missing stores are rebuilt, and refuses a start that would lose rows. rebuildsAll says that the stores which exist
 // must be emptied and rebuilt too.
 func (n *Node) checkStores() (rebuildsAll bool, err error) {
 	o := runner.Options{FS: n.dir.FS, Dir: n.dir.Join("circuits"), Log: n.Log, Clock: clock.OrSystem(n.config.Log.Clock), Catalog: mode.NewCatalog(),

@@ -26,7 +26,7 @@ import (
 // ErrIncompleteLog is wrapped in the error of a rebuild that would lose rows.
 var ErrIncompleteLog = errors.New("the log no longer has all records that the rows came from")
 
-// CheckStores refuses to rebuild a missing store from a log that lacks some of its records. together reports that the other stores must be
+// CheckStores refuses to rebuild a missing store from a log that lacks some of its records. rebuildsAll reports that the other stores must be
 // rebuilt too: if they have already dropped expired rows, a replay would neither see those rows nor expire them. CheckStores uses the
 // fields FS, Dir, Log, Clock, Tables, Views and Columnar of o. Errors: ErrIncompleteLog.
 func CheckStores(ctx context.Context, o Options) (rebuildsAll bool, err error) {

@@ -51,15 +51,15 @@ type Applier struct {
 	touched map[delta.RelationID]*catalog.Relation
 	// batch is nil in a replay of appends that the heap already has.
 	batch *heap.Batch
-	// runs hold each table's changes that wait to be sorted and written to the batch, and gathered is their approximate size in bytes. edits
+	// runs hold each table's changes that wait to be sorted and written to the batch, and gatheredBytes is their approximate size in bytes. edits
 	// are the tick's Edits.
 	runs          map[delta.RelationID]*tableRun
 	gatheredBytes int
 	edits         map[delta.RelationID][]heap.Edit
 	decoder       tick.EditDecoder
-	// watermarked are the streams among open that have a watermark.
+	// watermarked are the streams among streamChanges that have a watermark.
 	watermarked map[delta.RelationID]bool
-	// attributedRows is the number of rows of each watermarked stream that are attributed to an append already. parts are the entries of
+	// attributedRows is the number of rows of each watermarked stream that are attributed to an append already. arrivals are the entries of
 	// Moment.Appends for the current append.
 	attributedRows map[delta.RelationID]int
 	arrivals       []ivm.Append
@@ -71,9 +71,9 @@ type Applier struct {
 	lastTime time.Time
 	// forks are the restores in the log's history. They are loaded on first use.
 	forks []log.Fork
-	// streamsInTick are the entries of open that may have received rows in this tick.
+	// streamsInTick are the entries of streamChanges that may have received rows in this tick.
 	streamsInTick []*tick.Changes
-	// streamsInAppend are the entries of open that may have received rows in the current append.
+	// streamsInAppend are the entries of streamChanges that may have received rows in the current append.
 	streamsInAppend []*tick.Changes
 	// referenceCounts is the net number of referencing rows that the batch has added, by foreign key and referenced key. waiting has the append's
 	// changes that a constraint has blocked so far. Each is nil while it is empty.
@@ -95,10 +95,10 @@ type Applier struct {
 	newUnique []newUnique
 	widths    widths
 	decoders  decoders
-	// decodedBytes estimates what codecs, committed and decoders have read since limitDecoders last dropped them.
+	// decodedBytes estimates what codecs, sqlReaders and decoders have read since limitDecoders last dropped them.
 	decodedBytes int64
 	// behind are the tables that a second Applier writes in the background: see background.go. In that second Applier, background is nil.
-	// left is the subset of behind for which the current tick queues a job.
+	// deferred is the subset of behind for which the current tick queues a job.
 	behind     relationSet
 	deferred   relationSet
 	background *background
@@ -141,7 +141,7 @@ func (a *Applier) read(ctx context.Context, bytes int) (entries []log.Entry, err
 	return entries, err
 }
 
-// Cut returns how many of entries form the next tick. A tick ends at each Position in a.cuts. A change of the catalog is a tick of its own,
+// Cut returns how many of entries form the next tick. A tick ends at each Position in a.tickEnds. A change of the catalog is a tick of its own,
 // so that all rows of a relation in a tick have one schema. A tick of several appends has at most the given number of records.
 func (a *Applier) Cut(entries []log.Entry, records int64) int {
 	for len(a.tickEnds) > 0 && !a.pos.Less(a.tickEnds[0]) {

@@ -65,7 +65,7 @@ func (a *Applier) applyReferentialActions(c *ingest.RecordChange) (*violation, e
 	return nil, e.eachCaused(func(f *effect) error { return a.writeRow(&f.RecordChange) })
 }
 
-// find lists all effects, and checks the rows that they leave behind. Errors: stopped for the first violation of a constraint.
+// find lists all effects, and checks the rows that they leave behind. Errors: violationError for the first violation of a constraint.
 func (e *effects) find() error {
 	if err := e.eachRemoval(e.cascade); err != nil {
 		return err
@@ -328,7 +328,7 @@ func (e *effects) removes(to rows.Reference) (bool, error) {
 	return e.hasUnique(uniqueVacated, to)
 }
 
-// hasUnique reports whether a referenced unique value is in a group of effectList.places. All effects must be known.
+// hasUnique reports whether a referenced unique value is in a group of effectList.index. All effects must be known.
 func (e *effects) hasUnique(group uint32, to rows.Reference) (bool, error) {
 	if !e.knowsUnique {
 		e.knowsUnique = true

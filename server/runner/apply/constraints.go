@@ -18,7 +18,7 @@ import (
 // This file checks produced records, which come from Kafka producers and the like and not from SQL, against UNIQUE and FOREIGN KEY
 // constraints. The outcome depends only on the log's prefix. The records of one append may depend on each other in any order, and all
 // records of a Kafka transaction take effect with the append that commits it. So a change that violates a constraint is not rejected at
-// once. It waits until the end of the append, where settle tries it again, and rejects it only if the violation remains.
+// once. It waits until the end of the append, where resolveBlocked tries it again, and rejects it only if the violation remains.
 
 // resolveBlocked applies the waiting changes that are now valid, and rejects the others.
 func (a *Applier) resolveBlocked() error {
@@ -108,7 +108,7 @@ func (a *Applier) tryProduced(c *ingest.RecordChange) (_ *violation, err error) 
 }
 
 // violation is what blocks a change: a referenced row that is missing, or a unique entry or a reference that exists. at identifies that row,
-// entry or reference (see place).
+// entry or reference (see dependencyKey).
 type violation struct{ at, reason string }
 
 // dependencyKey returns a map key for a row of a relation, an entry of a unique index, or the references to one key through a foreign key.
@@ -116,7 +116,7 @@ func dependencyKey(id delta.RelationID, key []byte) string {
 	return string(append(binary.BigEndian.AppendUint32(nil, uint32(id)), key...))
 }
 
-// unblock records that a row was added, or that an index entry or a reference changed. settle retries the changes that were blocked by that
+// unblock records that a row was added, or that an index entry or a reference changed. resolveBlocked retries the changes that were blocked by that
 // row, entry or reference.
 func (a *Applier) unblock(id delta.RelationID, key []byte) {
 	if l := a.waiting; l != nil && l.isRetrying {
@@ -168,7 +168,7 @@ func (a *Applier) applyChecked(c *ingest.RecordChange) (*violation, error) {
 	return nil, a.writeRow(c)
 }
 
-// findViolation returns the obstacle if a change's row violates a unique index or lacks a referenced row, and otherwise nil. coming, which may
+// findViolation returns the violation if a change's row violates a unique index or lacks a referenced row, and otherwise nil. isBeingAdded, which may
 // be nil, reports whether a referenced row is being added together with the change.
 func (a *Applier) findViolation(c *ingest.RecordChange, isBeingAdded func(to rows.Reference) (bool, error)) (*violation, error) {
 	rel := c.Relation
@@ -203,7 +203,7 @@ func (a *Applier) findViolation(c *ingest.RecordChange, isBeingAdded func(to row
 	return nil, nil
 }
 
-// dependencyKeyOf returns the map key (see place) of the row or unique entry that a foreign key references.
+// dependencyKeyOf returns the map key (see dependencyKey) of the row or unique entry that a foreign key references.
 func dependencyKeyOf(fk *catalog.ForeignKey, to rows.Reference) string {
 	if to.Index != 0 {
 		return dependencyKey(to.Index, to.Key)
@@ -231,7 +231,7 @@ func (a *Applier) parentExists(to rows.Reference, c *ingest.RecordChange) (bool,
 }
 
 // isReferenced reports whether any row references key, a key of the row old that c replaces or deletes. old itself does not count. The result
-// combines the stored index, which lacks the batch's changes, with a.referring.
+// combines the stored index, which lacks the batch's changes, with a.referenceCounts.
 func (a *Applier) isReferenced(child *catalog.Relation, fk *catalog.ForeignKey, key []byte, c *ingest.RecordChange, old row.Row) (bool, error) {
 	n, err := a.countNewReferences(fk.ID, key)
 	if err != nil {

@@ -39,7 +39,7 @@ type batchID struct {
 
 // decoders is the pool that decodes streams.
 type decoders struct {
-	// byWorker has each worker's decoders. They are valid for the catalog snapshot in the field of.
+	// byWorker has each worker's decoders. They are valid for the catalog snap.
 	byWorker []map[delta.RelationID]*streamDecoder
 	snap     *catalog.Snapshot
 	decoded  map[batchID]*decodedBatch

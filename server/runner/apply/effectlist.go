@@ -29,21 +29,21 @@ type effect struct {
 // effectList holds the effects of one record (consequences.go) in their order. They may change all rows of a table, so they move to disk.
 type effectList struct {
 	o *tick.Options
-	// first is the record's own change. Most records have no other effect, so records and places exist only from the second on.
+	// first is the record's own change. Most records have no other effect, so records and index exist only from the second on.
 	first effect
 	// records has the encoded effects, which name their relations by an index in relations.
 	records   spill.Log
 	relations []*catalog.Relation
-	// index maps a row or a unique value (see place) to a number. The constants below name its key spaces, and say what the number means.
+	// index maps a row or a unique value (see dependencyKey) to a number. The constants below name its key spaces, and say what the number means.
 	index *spill.Index
 	// count is the number of effects, and written is the number of those after the first that have a Row.
 	count, written int
-	// memory is what each of records and places may hold in memory.
+	// memory is what each of records and index may hold in memory.
 	memory int64
 	buffer []byte
 }
 
-// The groups of effectList.places.
+// The groups of effectList.index.
 const (
 	lastOfRow      = iota // the offset plus one of the last effect on a row
 	uniqueVacated         // 1 for a unique value that a replaced row had, and that no row has after all effects
@@ -192,7 +192,7 @@ func (l *effectList) get(group uint32, id delta.RelationID, key []byte) (uint64,
 	return l.index.Get(group, []byte(dependencyKey(id, key)))
 }
 
-// set stores n for a row or a unique value in one key space of places, and moves to disk what has outgrown its memory. A short list never
+// set stores n for a row or a unique value in one key space of index, and moves to disk what has outgrown its memory. A short list never
 // touches the disk, which may be full.
 func (l *effectList) set(group uint32, id delta.RelationID, key []byte, n uint64) error {
 	l.index.Set(group, []byte(dependencyKey(id, key)), n)

@@ -52,7 +52,7 @@ func (a *Applier) applyHistory(ctx context.Context, rel *catalog.Relation, pos l
 	return err
 }
 
-// mergeHistory does the work of history. It merges the partitions in the order of their appends.
+// mergeHistory does the work of applyHistory. It merges the partitions in the order of their appends.
 func (a *Applier) mergeHistory(ctx context.Context, rel *catalog.Relation, pos log.Position) error {
 	ranges, err := a.findHistoryRanges(rel, pos)
 	if err != nil {

@@ -11,7 +11,7 @@ import (
 )
 
 // SQL has its rows in typed form when it commits, and attaches them to its append (log.Entry.Attachment), which saves the applier from
-// decoding the records again. This file applies the three forms of attachment: a large transaction's write buffer (load), a list of row
+// decoding the records again. This file applies the three forms of attachment: a large transaction's write buffer (loadWriteBuffer), a list of row
 // changes (applyAttachedRows), and a stream's columns from COPY (applyAttachedColumns). Attachments exist only in memory, so a replay and a follower
 // decode the records instead. An Applier skips the relations that it does not own, which are those that another Applier writes
 // (background.go).

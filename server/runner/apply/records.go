@@ -145,8 +145,8 @@ func (a *Applier) beginStream(rel *catalog.Relation, e *log.Entry) (decodes bool
 	return rel.Events != nil && a.owns(rel.ID)
 }
 
-// skipReplayedTransaction handles a large SQL transaction in a replay, when the heap has its rows already. It only notes the changed tables, which saves
-// reading the many records. It reports whether the transaction has changed nothing but tables.
+// skipReplayedTransaction handles a large SQL transaction in a replay, when the heap has its rows already. It only notes the changed
+// tables, which saves reading the many records. It reports whether the transaction has changed nothing but tables.
 func (a *Applier) skipReplayedTransaction(snap *catalog.Snapshot, e *log.Entry) bool {
 	if a.batch != nil || !a.fromSQL || len(e.Commits) == 0 {
 		return false

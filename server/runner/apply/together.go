@@ -103,7 +103,7 @@ func (a *Applier) checkInCycle(l *waitList, i int, assumed []bool) (suppliers []
 	return suppliers, o, err
 }
 
-// replacesReferencedValue reports whether a change replaces a unique value that a foreign key may reference. Only admit checks the referencing
+// replacesReferencedValue reports whether a change replaces a unique value that a foreign key may reference. Only applyChecked checks the referencing
 // rows and applies their ON UPDATE actions, so such a change must not be applied as part of a cycle. Releases with Mapping 0 allowed that,
 // and so must their replay.
 func (a *Applier) replacesReferencedValue(c *ingest.RecordChange) (bool, error) {

@@ -22,9 +22,9 @@ type waitList struct {
 	// changes has the encoded changes, which name their relations by an index in relations.
 	changes   spill.Log
 	relations []*catalog.Relation
-	// numbers maps a row, a unique value or a reference (see place) to a change's number plus one. The constants below name its key spaces.
+	// numbers maps a row, a unique value or a reference (see dependencyKey) to a change's number plus one. The constants below name its key spaces.
 	numbers *spill.Index
-	// freed has the places that have changed since the last call of takeUnblocked. They are noted only while isRetrying is set.
+	// freed has the dependency keys of what has changed since the last call of takeUnblocked. They are noted only while isRetrying is set.
 	freed      spill.Log
 	isRetrying bool
 	// memory is what each of changes, numbers and freed may hold in memory.
@@ -35,14 +35,14 @@ type waitList struct {
 // The groups of waitList.numbers.
 const (
 	byRow       = iota // the last change of a row
-	byViolation        // the last change that an obstacle has blocked
+	byViolation        // the last change that a violation has blocked
 	bySupplied         // the change that would add a row or a unique value
 )
 
 type waitEntry struct {
 	// end is the offset in waitList.changes that follows the change.
 	end int64
-	// earlier is the number plus one of the previous change that the same obstacle has blocked, or 0.
+	// earlier is the number plus one of the previous change that the same violation has blocked, or 0.
 	earlier uint32
 	state   waitState
 }
@@ -94,7 +94,7 @@ func (l *waitList) makeRoom() error {
 	return l.numbers.MakeRoom()
 }
 
-// find returns the number of the change that a group has for a place.
+// find returns the number of the change that a group has for a dependency key.
 func (l *waitList) find(group uint32, at string) (i int, found bool, err error) {
 	n, err := l.numbers.Get(group, []byte(at))
 	return int(n) - 1, n > 0, err
@@ -178,7 +178,7 @@ func readNullable(d *varint.Decoder) []byte {
 	return d.Take(int(n - 1))
 }
 
-// block notes that a change must be tried again once the place of its obstacle has changed.
+// block notes that a change must be tried again once the row, unique value or reference behind its violation has changed.
 func (l *waitList) block(i int, at string) error {
 	earlier, _, err := l.find(byViolation, at)
 	l.entries[i].earlier = uint32(earlier + 1)
@@ -186,7 +186,7 @@ func (l *waitList) block(i int, at string) error {
 	return err
 }
 
-// takeUnblocked returns, in ascending order, the changes whose obstacles have changed since the last call.
+// takeUnblocked returns, in ascending order, the changes whose blocking rows, unique values or references have changed since the last call.
 func (l *waitList) takeUnblocked() (unblocked []int, _ error) {
 	defer l.freed.Truncate(0)
 	for reader := l.freed.Read(0, 0); ; {

@@ -83,7 +83,7 @@ func (c *Writer) addRest(t *tick.Tick) *Rest {
 }
 
 // catchUp waits for the relations that a tick cannot leave to the background, and then ends the state "behind" of each relation that has no
-// job left. It also waits for a stream whose last job is a small one (Writer.quick) and has begun, because under a steady load that stream
+// job left. It also waits for a stream whose last job is a small one (Writer.lastSmallJob) and has begun, because under a steady load that stream
 // would otherwise never catch up.
 func (c *Writer) catchUp(ctx context.Context, t *tick.Tick) error {
 	for id := range c.behind {

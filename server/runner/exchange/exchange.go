@@ -72,15 +72,15 @@ type exchange struct {
 	// cleanedCatalog is the last catalog for which removeDropped found nothing to delete. It does not search again until the catalog changes.
 	cleanedCatalog *catalog.Snapshot
 	// at is the Position at which the shards were last asked.
-	// written counts the rows that the last round has written, which determine the pause before the next round.
-	// waits says that the passing of time alone may move a watermark.
+	// rowsWritten counts the rows that the last round has written, which determine the pause before the next round.
+	// waitsForTime says that the passing of time alone may move a watermark.
 	at           log.Position
 	rowsWritten  int
 	waitsForTime bool
 	awaited      awaitedPartitions
 	// quietSince is when awaitNextCut has last found or appended a cut.
 	quietSince time.Time
-	// groups is the result of findGroups for the catalog snapshot grouped.
+	// groups is the result of findGroups for groupedCatalog.
 	groups         []group
 	groupedCatalog *catalog.Snapshot
 	// pendingSurveys are the earlier shared cuts that the shards keep open because a slow view has yet to be exchanged there.

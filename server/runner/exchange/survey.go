@@ -133,7 +133,7 @@ func (e *exchange) exchangeReady(ctx context.Context, s *survey, ready []group) 
 	return e.advance(ctx, next, slowAfter)
 }
 
-// findAnnouncements returns the watermarks to announce for some groups, and sets e.waits if one of them waits for time to pass.
+// findAnnouncements returns the watermarks to announce for some groups, and sets e.waitsForTime if one of them waits for time to pass.
 func (e *exchange) findAnnouncements(s *survey, ready []group) (all []ivm.Announcement) {
 	for _, id := range findInShards(s.Version.Catalog, ready...) {
 		if status := s.status[id]; status.Trouble.Stopped == "" { // a stopped view has not seen its shard's partitions

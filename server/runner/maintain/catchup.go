@@ -49,7 +49,7 @@ func (c *catchUpMeter) noteStep(now time.Time, backlog schedule.Tick) {
 }
 
 // addPreferredEnd records f, the end of a tick just before or just after a SQL commit. Views that are behind end a step there, so that each
-// commit gets a step of its own, unless they merge commits (see merges). The caller holds the mutex.
+// commit gets a step of its own, unless they merge commits (see mergesCommits). The caller holds the mutex.
 func (s *scheduler) addPreferredEnd(f *frame) {
 	if s.mu.plan.IsIdle() {
 		return

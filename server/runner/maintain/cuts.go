@@ -38,10 +38,10 @@ type term struct{ log log.Log }
 type sharedCutState struct {
 	// isWanted is set when the last tick did not end at a cut for all views, or when the passing of time alone changes a view.
 	isWanted bool
-	// pending is the last cut that was submitted, and of is the term in which it was submitted.
+	// pending is the last cut that was submitted, and pendingTerm is the term in which it was submitted.
 	pending     *log.Ticket
 	pendingTerm *term
-	// submittedAt and applied are the times at which a cut was last submitted and last applied. whole is when the last cut was submitted that
+	// submittedAt and appliedAt are the times at which a cut was last submitted and last applied. lastFullCutAt is when the last cut was submitted that
 	// all views must compute, even the slow ones.
 	submittedAt, appliedAt, lastFullCutAt time.Time
 	// exemptSince has, for each slow view that the last cut has exempted, the time of its own last cut.

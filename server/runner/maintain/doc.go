@@ -17,7 +17,7 @@
 //   - A shared cut is an append at which every member of a cluster ends a tick (cuts.go). A slow view is exempt from most (exempt.go).
 //   - A visit is a function that every task runs when it is at one frame, as for a checkpoint (visit.go).
 //   - A backfill computes a new view in the background, before its definition commits (backfill.go).
-//   - The views are level when all of them are at the newest tick.
+//   - The views are caught up when all of them are at the newest tick.
 //   - A replay applies the log again after a start, up to the end that the log had then.
 //
 // Decisions that concern several views are made here too: when a checkpoint is written (saving.go), whose state is evicted from memory

@@ -84,7 +84,7 @@ type frames struct {
 	// stops are the frames whose versions were open when last checked, boundaries those whose ticks must not be merged with the next tick,
 	// and commits those that border on a SQL commit (see catchup.go). All three lists are sorted by tick.
 	stops, boundaries, commits []*frame
-	// newestVersion keeps the newest version open, and candidate the version of the tick that findStop has last returned.
+	// newestVersion keeps the newest version open, and candidateVersion the version of the tick that findStop has last returned.
 	newestVersion, candidateVersion versionRef
 	// pins keep versions open on behalf of all tasks. Each is released when every task has passed its tick.
 	pins []pin
@@ -95,7 +95,7 @@ func findFrame(list []*frame, number schedule.Tick) (int, bool) {
 }
 
 // findStop returns the first tick after the given one whose version is open, and implements schedule.Options.StopAfter. It holds that version
-// in s.mu.candidate, because the version could otherwise close before the step begins.
+// in s.mu.candidateVersion, because the version could otherwise close before the step begins.
 func (s *scheduler) findStop(k *task, after schedule.Tick) schedule.Tick {
 	s.releaseCandidate()
 	s.widenGroup(after)
@@ -141,7 +141,7 @@ func (s *scheduler) endGroup() {
 //
 // A view without an incremental form needs a version to run its whole query. It normally skips to the next open version, but must not skip
 // this one if a tick has to end here (isCut), or if a view that reads it depends on the order of changes. If isCut is set, a view that was
-// exempt from the previous cut keeps the version too, for its subscribers. The tasks in passing are exempt from this cut, and keep nothing.
+// exempt from the previous cut keeps the version too, for its subscribers. exemptTasks are exempt from this cut, and keep nothing.
 func (s *scheduler) pinForQueries(isCut bool, exemptTasks []*task) {
 	f := s.mu.newest
 	for k := range s.eachAwake {

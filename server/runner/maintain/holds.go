@@ -121,7 +121,8 @@ func (c *source) retainFrom(p log.Position) error {
 	return failed
 }
 
-// reclaimableSpace tracks disk space that nobody needs any more, but that only another tick frees. An idle server appends a tick for it: see beat.
+// reclaimableSpace tracks disk space that nobody needs any more, but that only another tick frees. An idle server appends a tick for it:
+// see sendHeartbeat.
 type reclaimableSpace struct {
 	// retired is the result of columnar.Store.Retired just before the newest version was created. Files that were retired later stay on disk
 	// while that version is open.
@@ -131,7 +132,7 @@ type reclaimableSpace struct {
 	undo log.Position
 }
 
-// noteReclaimable updates c.leftovers. It must be called before the tick gets its version.
+// noteReclaimable updates c.reclaimable. It must be called before the tick gets its version.
 func (c *source) noteReclaimable(t *tick.Tick) {
 	c.reclaimable.retired = c.o.Columnar.Retired()
 	if len(t.Edits)+len(t.Large)+len(t.Streams) > 0 || t.Parts != nil || t.Rest != nil {

@@ -46,7 +46,7 @@ const (
 type queue struct {
 	ticks chan *tick.Tick
 	bytes atomic.Int64
-	// taken is signaled when the source takes a tick. moved is when that last happened, or when a tick last entered the empty queue.
+	// taken is signaled when the source takes a tick. lastProgress is when that last happened, or when a tick last entered the empty queue.
 	taken        chan struct{}
 	lastProgress atomic.Pointer[time.Time]
 	// awaited is the function that was last passed to Send.

@@ -30,9 +30,9 @@ func (r *Views) runInSource(ctx context.Context, request func(running context.Co
 // firstCatchUpTimeout is how long runWhenCaughtUp first keeps the ticks waiting.
 const firstCatchUpTimeout = 100 * time.Millisecond
 
-// runWhenCaughtUp runs a request as do does, but only when the views are level: all have taken the newest tick. Ticks must wait for that, so
+// runWhenCaughtUp runs a request as runInSource does, but only when all views have taken the newest tick. Ticks must wait for that, so
 // runWhenCaughtUp first lets slow views catch up without holding the ticks back. If they have fallen behind again, it retries with twice the
-// patience.
+// time limit.
 func (r *Views) runWhenCaughtUp(ctx context.Context, request func() error) error {
 	s := r.o.scheduler
 	for timeLimit, ran := firstCatchUpTimeout, false; ; timeLimit *= 2 {

@@ -16,16 +16,16 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// A checkpoint saves the state of every circuit at one Position, its cut, so that a restart replays the log only from there. It is written
+// A checkpoint saves the state of every circuit at one Position, so that a restart replays the log only from there. It is written
 // in up to four phases, of which the first two are only for large states. Ticks go on meanwhile, unless the source, the goroutine that
 // applies them, has to wait for the checkpoint itself (completeCheckpoint).
 //
 //  1. Each view lists its partitioned operators, which hold most of any large state.
 //  2. A goroutine stores an image, which is a serialized copy, of the partitions of these operators.
-//  3. The source chooses the cut. When a view reaches the cut, it serializes the state that the images lack, and waits for no sync.
+//  3. The source chooses the checkpoint's Position. When a view reaches it, it serializes the state that the images lack, and waits for no sync.
 //  4. A goroutine flushes the stores, syncs the files, and writes the manifest.
 //
-// A view whose state has not changed gets a link to its last file. The stores may be past the cut when they are flushed. A replay allows for
+// A view whose state has not changed gets a link to its last file. The stores may be past that Position when they are flushed. A replay allows for
 // that, because each store also flushes when it is full.
 
 // checkpointPauseFactor limits the cost of checkpoints. After one ends, this multiple of its working time must pass before the length of the replay
@@ -102,11 +102,11 @@ type checkpointRun struct {
 	// reached is that existing checkpoint if a replay has just arrived at its Position. The stores must then still be flushed.
 	writer  *checkpoint.Writer
 	reached *checkpoint.Checkpoint
-	// at is the Position at which the checkpoint saves all views, its cut. catalog and atTick are the catalog and the tick there.
+	// at is the Position at which the checkpoint saves all views. catalog and atTick are the catalog and the tick there.
 	catalog *catalog.Snapshot
 	at      log.Position
 	atTick  schedule.Tick
-	// columnJobs is the background work that brings the column store's tables and streams up to the cut.
+	// columnJobs is the background work that brings the column store's tables and streams up to that Position.
 	columnJobs []*workers.Job
 
 	phase phase

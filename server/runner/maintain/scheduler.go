@@ -17,7 +17,7 @@ import (
 
 // The scheduler runs steps on worker goroutines. A step is heavy if it is expected to be slow, and light otherwise. Light steps run one
 // after the other in one goroutine, because most take less time than waking another goroutine would. Heavy steps run in parallel, one on
-// each core, or one at a time while memory is short. A step cannot be preempted, so once it has run for longer than the patience of its
+// each core, or one at a time while memory is short. A step cannot be preempted, so once it has run for longer than the time slice of its
 // kind, it no longer counts against these limits, and the next step begins beside it.
 const (
 	lightTimeSlice = 5 * time.Millisecond
@@ -37,7 +37,7 @@ type scheduler struct {
 	ctx     context.Context
 	cancel  context.CancelCauseFunc
 	workers sync.WaitGroup
-	// handoff passes a step to an idle worker. parked counts the idle workers.
+	// handoff passes a step to an idle worker. idleWorkers counts the idle workers.
 	handoff     chan *step
 	idleWorkers atomic.Int32
 
@@ -56,7 +56,7 @@ type scheduler struct {
 		backfills    []*task
 		// unsaved are the tasks whose newest definition is in no checkpoint yet.
 		unsaved map[*task]struct{}
-		// claims counts the tasks that some goroutine is using between two steps (tryClaim), and starved the running steps that wait for
+		// claims counts the tasks that some goroutine is using between two steps (tryClaim), and stepsAwaitingMemory the running steps that wait for
 		// memory.
 		claims, stepsAwaitingMemory int
 		// ended is closed when a step or a claim next ends. It exists only while somebody waits for it.
@@ -64,7 +64,7 @@ type scheduler struct {
 		timer *time.Timer
 		// due is when the timer next calls dispatch, or zero if the timer is not set.
 		due time.Time
-		// started is set while steps may begin. torn is set once a step was interrupted, after which no checkpoint may be written.
+		// started is set while steps may begin. wasInterrupted is set once a step was interrupted, after which no checkpoint may be written.
 		started, wasInterrupted bool
 	}
 }

@@ -215,7 +215,7 @@ func (c *source) applyTick(ctx context.Context, t *tick.Tick) error {
 	return c.publishTick(t, tickVersion)
 }
 
-// advance brings the stores and the schedule to the end of a tick, apart from the relations in owed, which follow in the background. It
+// advance brings the stores and the schedule to the end of a tick, apart from the relations in deferred, which follow in the background. It
 // returns a counted reference to the tick's version, or nil if the tick has none.
 func (c *source) advance(ctx context.Context, t *tick.Tick, size int64, deferred []delta.RelationID) (versionRef, error) {
 	s := c.o.scheduler

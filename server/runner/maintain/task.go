@@ -29,14 +29,14 @@ type task struct {
 	// from is the frame at which the next step begins, and behindSince the time of the oldest change that the view lacks.
 	from        *frame
 	behindSince time.Time
-	// definitions are the view's definitions in ticks that the task has yet to reach. uncompiled counts them, plus the definition that is being
-	// compiled. isRecomputed says that the last compiled definition has no incremental form.
+	// definitions are the view's definitions in ticks that the task has yet to reach. uncompiledDefinitions counts them, plus the definition
+	// that is being compiled. isRecomputed says that the last compiled definition has no incremental form.
 	definitions           []pendingDefinition
 	uncompiledDefinitions int
 	isRecomputed          bool
 	// outcomes describes the view as it was after its past steps, for as long as a view that reads it and is behind may ask, oldest first.
 	outcomes []*view.Outcome
-	// While the task is behind, shown keeps open the last version that has the view, so that queries always have one. pins keep open the
+	// While the task is behind, servedVersion keeps open the last version that has the view, so that queries always have one. pins keep open the
 	// versions that the task will have to read.
 	servedVersion versionRef
 	pins          []pin
@@ -49,7 +49,7 @@ type task struct {
 	unsavedDefinition schedule.Tick
 	// wroteAt is the tick that was newest when the task last finished a write. Later versions have that write in their own snapshots.
 	wroteAt schedule.Tick
-	// wasSlow says that the last step took too long for a step that counts as quick. took has the durations of the last two steps that wrote
+	// wasSlow says that the last step took too long for a step that counts as quick. lastStepTimes has the durations of the last two steps that wrote
 	// and ended where all members of a cluster end a tick, the later one last.
 	wasSlow       bool
 	lastStepTimes [2]time.Duration
@@ -87,7 +87,7 @@ func (k *task) addOutcome(o *view.Outcome, passed schedule.Tick) {
 	k.SetLatest(o)
 }
 
-// pendingDefinition is a definition that a task has yet to reach. filler is the task of its backfill, or nil.
+// pendingDefinition is a definition that a task has yet to reach. backfillTask is the task of its backfill, or nil.
 type pendingDefinition struct {
 	*view.Definition
 	tick         schedule.Tick

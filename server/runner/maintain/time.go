@@ -14,7 +14,7 @@ import (
 )
 
 // The time of a view is the commit time of the last append, so time stands still while nothing is appended. The goroutine that applies the
-// ticks therefore checks regularly (beat) whether the passing of time would change a view, expire rows or free their files. If so, it
+// ticks therefore checks regularly (sendHeartbeat) whether the passing of time would change a view, expire rows or free their files. If so, it
 // appends an event that carries the current time.
 const (
 	// heartbeatInterval is how often the source checks whether such an event is needed.
@@ -26,7 +26,7 @@ const (
 
 // timekeeping is the state with which the source advances the time.
 type timekeeping struct {
-	// expiring are the streams and append-only views with a retention, and expired is the log's time when their rows were last looked at.
+	// expiring are the streams and append-only views with a retention, and lastExpiryCheck is the log's time when their rows were last looked at.
 	expiring        []*catalog.Relation
 	lastExpiryCheck time.Time
 	// wasExpiryPostponed says that the last expiration was put off because a view still needed the rows: see mustPostponeExpiry.
@@ -114,7 +114,7 @@ func (c *source) sendHeartbeat(ctx context.Context) {
 
 func (c *source) markTime(ctx context.Context, freesSpace bool) {
 	c.time.lastExpiryCheck = time.Time{}
-	_ = c.o.MarkTime(ctx, freesSpace) // a log that refuses appends has reported why, and the next beat tries again
+	_ = c.o.MarkTime(ctx, freesSpace) // a log that refuses appends has reported why, and the next heartbeat tries again
 }
 
 // isLogIdle reports whether the log's time has stood still for heartbeatInterval.

@@ -9,7 +9,7 @@ import "github.com/miracledb/miracledb/processors/schedule"
 type visit struct {
 	tick schedule.Tick
 	do   func(*task)
-	// remaining counts the tasks that have yet to do the work. done is closed when none is left. The scheduler's mutex guards left.
+	// remaining counts the tasks that have yet to do the work. done is closed when none is left. The scheduler's mutex guards remaining.
 	remaining int
 	done      chan struct{}
 }

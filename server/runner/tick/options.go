@@ -132,7 +132,7 @@ const (
 // needs.
 func (o *Options) MayFollow() bool { return o.Replicated || o.MarkTime == nil }
 
-// Patient calls do until it succeeds, or fails with an error for which again returns false. It is for temporary shortages, such as of file
+// Patient calls do until it succeeds, or fails with an error for which isRetryable returns false. It is for temporary shortages, such as of file
 // descriptors or disk space. It reports the first failure to Delayed.
 func (o *Options) Patient(ctx context.Context, isRetryable func(error) bool, do func() error) error {
 	for isReported := false; ; isReported = true {

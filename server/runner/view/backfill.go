@@ -253,7 +253,7 @@ func (b *Backfill) storeResult() error {
 	return nil
 }
 
-// storeOutput passes the output d of a step to keep, together with the output that has overflowed into view.pending during that step.
+// storeOutput passes the output d of a step to storeDelta, together with the output that has overflowed into view.pending during that step.
 func (b *Backfill) storeOutput(d delta.Delta) error {
 	v := b.view
 	if b.replaces || v.pending == nil {

@@ -154,7 +154,7 @@ func (k *Task) preservesHistory(v *view) bool {
 }
 
 // inheritsRows reports whether the view that replaces old takes over old's stored rows. It consults the catalog instead of the cached
-// old.history, because the answer also depends on downsampling views (tiers) that may have been created since old's last step.
+// old.keepsHistory, because the answer also depends on downsampling views (tiers) that may have been created since old's last step.
 func (k *Task) inheritsRows(d *Definition, old *view) bool {
 	program := old.program
 	if program == nil && !k.o.WithoutViews { // The view may never have been compiled: see checkMayRun.

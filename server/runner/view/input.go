@@ -102,8 +102,8 @@ func (t *Step) heldProgram(id delta.RelationID) *ivm.Program {
 // errNotRunning ends the feeding of a step's input early, when the view has stopped or lost its state.
 var errNotRunning = errors.New("the view is no longer running")
 
-// feed steps a view's circuit with the changes of its inputs, in several parts if they are large. After each part it calls took, which finds
-// the result in v.stepping.
+// feed steps a view's circuit with the changes of its inputs, in several parts if they are large. After each part it calls afterPart, which finds
+// the result in v.stepState.
 func (t *Step) feed(ctx context.Context, v *view, afterPart func(last bool) error) error {
 	inputs := t.findChanged(v)
 	appends := 0

@@ -8,7 +8,7 @@ import (
 
 // The circuits of all views share one pool of memory, and each view has an account in it for its state and for the working memory of its
 // step. This file keeps the account up to date, publishes its sizes for the scheduler, and decides what a step does when the pool is empty
-// (relieve). The scheduler calls Evict, Suspend and StopForMemory to free memory.
+// (tryFreeMemory). The scheduler calls Evict, Suspend and StopForMemory to free memory.
 
 // updateAccount ends a step: it frees the working memory in the view's account, and records the size of the view's state. It
 // reports whether the state of all views fits into the pool.
@@ -40,7 +40,7 @@ type memoryUse struct {
 	// Evicted says that some state is on disk. Spared says that the view is the last to be stopped for lack of memory. Partitioned says that
 	// the circuit has partitioned operators.
 	Evicted, Spared, Partitioned atomic.Bool
-	// needsSmallTicks says that the view is counted in merging.small. Only the goroutine that owns the task uses this field.
+	// needsSmallTicks says that the view is counted in mergeLimiter.smallStepViews. Only the goroutine that owns the task uses this field.
 	needsSmallTicks bool
 }
 

@@ -15,7 +15,7 @@ import (
 )
 
 // At the end of a step a task reports on its view twice. The Outcome is for the tasks of the views that read this view, which are called
-// its readers. The version.State, together with snapshots of the stored rows, is for queries: arrive adds them to the step's version, which
+// its readers. The version.State, together with snapshots of the stored rows, is for queries: addToVersion adds them to the step's version, which
 // is the snapshot of the database that queries read at the step's end Position.
 
 // Outcome describes a view to the tasks that read it. It is valid from the end of the step to Tick until the view's next Outcome, so a reader

@@ -11,7 +11,7 @@ import (
 )
 
 // This file brings a task's view in line with the catalog at the start of a step. redefine handles a step that creates, alters, replaces or
-// drops the view. adapt runs in every step that is not skipped, and handles what has happened to the view's inputs. Either may leave the
+// drops the view. adaptToInputs runs in every step that is not skipped, and handles what has happened to the view's inputs. Either may leave the
 // circuit empty (open), and Task.compute then computes its state from all input rows.
 
 // redefine gives the task the definition of a step. A view that is new or has a new query takes over the circuit of its backfill, or starts
@@ -145,7 +145,7 @@ func (k *Task) adaptToInputs(t *Step, b *viewstore.Batch) {
 	k.linkFinerTiers(t, v)
 }
 
-// isReopenedBy reports whether adapt may empty the circuit.
+// isReopenedBy reports whether adaptToInputs may empty the circuit.
 func (k *Task) isReopenedBy(t *Step) bool {
 	return k.losesInputRows(t) || k.isRetryDue(k.o.Clock.Now()) || t.readsUnrecorded(k.v) ||
 		slices.ContainsFunc(t.Inputs, func(in Input) bool { return in.filledAt(t) != nil })

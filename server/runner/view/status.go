@@ -11,7 +11,7 @@ import (
 )
 
 // This file reports a view's rates, usage and size, for the view's status and for EXPLAIN. Only the task's owner may touch the circuit, so
-// the owner copies the numbers in Describe, and other goroutines read that copy. Rates are computed from marks, which are samples of the
+// the owner copies the numbers in Describe, and other goroutines read that copy. Rates are computed from samples of the
 // counters.
 
 const (
@@ -26,13 +26,13 @@ type stepStats struct {
 	// goroutine may load them.
 	read, total atomic.Int64
 	changes     int64
-	// usage is the time taken by all steps, and last the duration of the last step. workingSince is the start of the running step, or nil. Any
+	// usage is the time taken by all steps, and lastStepTime the duration of the last step. workingSince is the start of the running step, or nil. Any
 	// goroutine may load workingSince.
 	usage        circuit.Usage
 	steps        int64
 	lastStepTime time.Duration
 	workingSince atomic.Pointer[time.Time]
-	// samples are samples of the counts, taken before a tick and at most once a second.
+	// samples are copies of the counts, taken before a tick and at most once a second.
 	samples []statsSample
 }
 
@@ -66,7 +66,7 @@ func (v *view) takeSample(now time.Time) statsSample {
 	return m
 }
 
-// trimSamples returns the marks that are no older than rateWindow.
+// trimSamples returns the samples that are no older than rateWindow.
 func trimSamples(samples []statsSample, now time.Time) []statsSample {
 	for len(samples) > 0 && now.Sub(samples[0].at) > rateWindow {
 		samples = samples[1:]

@@ -82,7 +82,7 @@ type Step struct {
 	watermarkRuns ivm.Runs
 	// fill is set if the step has computed the view from all its input rows, and the views that read it may have to be computed again too.
 	fill *fillReport
-	// emittedRows counts the rows that the step has output so far. expired counts the first of these rows, with which a downsampling view has
+	// emittedRows counts the rows that the step has output so far. expiredRows counts the first of these rows, with which a downsampling view has
 	// retracted its expired time buckets before it took any input.
 	emittedRows, expiredRows int64
 	// resumedFrom is set if the step has rebuilt the circuit from the watermarks that were stored with the view's rows.

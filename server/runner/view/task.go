@@ -34,7 +34,7 @@ type Task struct {
 	// from and catalog are the start Position and the catalog of the last step that has begun.
 	from    log.Position
 	catalog *catalog.Snapshot
-	// changedAt is the Position of the view's last change. unknown is the open interval in which the heap marks the view's rows as out of date,
+	// changedAt is the Position of the view's last change. gapInterval is the open interval in which the heap marks the view's rows as out of date,
 	// or nil: see noteGap.
 	changedAt   log.Position
 	gapInterval *heap.Unknown

@@ -31,7 +31,7 @@ type view struct {
 	compiledFrom *catalog.Relation
 	phase        lifePhase
 	role         role
-	// fillReason is the reason why the circuit was empty. continued is set when filling the circuit kept stored rows
+	// fillReason is the reason why the circuit was empty. keptStoredRows is set when filling the circuit kept stored rows
 	// instead of computing them.
 	fillReason     fillReason
 	keptStoredRows bool
@@ -41,7 +41,7 @@ type view struct {
 	// discardsRows is set when the stored rows come from a replaced query that preserved no history. Nothing has checked that such rows are
 	// valid for the new query, so filling the circuit does not keep them, just as a backfill does not.
 	discardsRows bool
-	// definedAt is the Position of the tick in which a new definition emptied the circuit. missed is set when the stored
+	// definedAt is the Position of the tick in which a new definition emptied the circuit. mayLackInput is set when the stored
 	// rows that were kept may lack some input: see mayMissInput.
 	definedAt    log.Position
 	mayLackInput bool
@@ -59,7 +59,7 @@ type view struct {
 	// stopCause is the reason why the view has stopped, and nil in all other phases.
 	stopCause        error
 	isRetryScheduled bool // another attempt to compute the stopped view is scheduled: see retryLater
-	// faults holds the changes to the view's faults (rows on which its query fails) that are not in the heap yet. When strict is set, the
+	// faults holds the changes to the view's faults (rows on which its query fails) that are not in the heap yet. When failsOnFault is set, the
 	// first fault makes the circuit fail instead.
 	faults       pendingFaults
 	failsOnFault bool
@@ -79,7 +79,7 @@ type view struct {
 	// mustNotWait is set while the scheduler calls NeedsTick with its mutex held. A read of suspended state then fails with errSuspended
 	// instead of waiting for the disk.
 	mustNotWait bool
-	// account tracks the memory of the circuit's state and of the running step. loaded is the size of the state when it
+	// account tracks the memory of the circuit's state and of the running step. loadedSize is the size of the state when it
 	// was loaded from a checkpoint.
 	account    limit.Account
 	loadedSize limit.Bytes
@@ -94,7 +94,7 @@ type view struct {
 	savedReclaims int64
 	// state is the last result of describeState.
 	state *version.State
-	// classifiedCatalog is the last catalog that classify has seen, and checked is the last program that checkInputs has accepted.
+	// classifiedCatalog is the last catalog that classify has seen, and checkedProgram is the last program that checkInputs has accepted.
 	classifiedCatalog *catalog.Snapshot
 	checkedProgram    *ivm.Program
 
@@ -132,14 +132,14 @@ func (v *view) skip(m *ivm.Moment, to log.Position) bool {
 	if !v.program.Skip(m, to) {
 		return false
 	}
-	v.recentWorkMemory /= 2 // as settle does
+	v.recentWorkMemory /= 2 // as updateAccount does
 	if v.program.Clocked() {
 		v.stateVersion++
 	}
 	return true
 }
 
-// step runs the circuit on the deltas, and sets v.out and v.failed.
+// step runs the circuit on the deltas, and sets v.out and v.stepErr.
 func (v *view) step(ctx context.Context, deltas map[delta.RelationID]delta.Delta, to log.Position, m ivm.Moment) {
 	v.account.ResetPeak()
 	v.stepErr = v.runGuarded(ctx, func(ctx context.Context) (err error) {

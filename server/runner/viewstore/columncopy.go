@@ -20,10 +20,10 @@ import (
 
 // columnCopy says what the column store has of an append-only view.
 type columnCopy struct {
-	// isBehind says that the column store lacks a change. copied is the ordinal up to which it has the rows.
+	// isBehind says that the column store lacks a change. copiedUntil is the ordinal up to which it has the rows.
 	isBehind    bool
 	copiedUntil int64
-	// buffered are the rows after copied. If inJournal is set, those rows must be read from the journal instead.
+	// buffered are the rows after copiedUntil. If inJournal is set, those rows must be read from the journal instead.
 	buffered      []columnar.Extension
 	bufferedBytes int
 	inJournal     bool

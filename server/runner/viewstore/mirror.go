@@ -45,7 +45,7 @@ type mirror struct {
 	nextOrdinal int64
 	complete    atomic.Bool
 	savedAt     log.Position
-	// wasRead is set by each query that reads the mirror. That renews allowance, the number of changes that may still be
+	// wasRead is set by each query that reads the mirror. That renews changeBudget, the number of changes that may still be
 	// applied before the mirror is dropped as unread.
 	wasRead      atomic.Bool
 	changeBudget int64

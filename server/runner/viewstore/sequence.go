@@ -97,7 +97,7 @@ func (s *Sequence) endChunk() error {
 	return err
 }
 
-// Match marks the computed rows that the view has already stored, ignoring its first skip stored rows. others reports that the view also
+// Match marks the computed rows that the view has already stored, ignoring its first skip stored rows. hasExtraRows reports that the view also
 // has stored rows that were not computed.
 func (s *Sequence) Match(ctx context.Context, from *Reading, skip int64) (hasExtraRows bool, err error) {
 	var encoded, current []byte

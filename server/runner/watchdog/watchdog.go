@@ -72,7 +72,7 @@ func New(l log.Log) *Watchdog {
 	return w
 }
 
-// Begin watches a step of a view until its End. blocks says that readers wait for the step.
+// Begin watches a step of a view until its End. blocksReaders says that readers wait for the step.
 func (w *Watchdog) Begin(rel *catalog.Relation, blocksReaders bool, cancel context.CancelCauseFunc) *Step {
 	s := &Step{w: w, rel: rel, blocksReaders: blocksReaders, began: time.Now(), cancel: cancel}
 	w.mu.Lock()
@@ -187,7 +187,7 @@ func isDroppedForGood(r *catalog.Record, all []*catalog.Record) bool {
 	return r.Dropped && !slices.ContainsFunc(all, func(other *catalog.Record) bool { return other.Relation != nil && other.Relation.Replaces == r.ID })
 }
 
-// findStalled returns a view whose current step has kept readers waiting for at least patience, and for which counts returns true. It
+// findStalled returns a view whose current step has kept readers waiting for at least timeout, and for which isRelevant returns true. It
 // returns nil if there is none.
 func (w *Watchdog) findStalled(timeout time.Duration, isRelevant func(*catalog.Relation) bool) *catalog.Relation {
 	w.mu.Lock()
@@ -200,7 +200,7 @@ func (w *Watchdog) findStalled(timeout time.Duration, isRelevant func(*catalog.R
 	return nil
 }
 
-// Interrupt cancels the steps that have kept readers waiting for at least patience.
+// Interrupt cancels the steps that have kept readers waiting for at least timeout.
 func (w *Watchdog) Interrupt(timeout time.Duration, cause error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
