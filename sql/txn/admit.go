@@ -26,41 +26,41 @@ import (
 // of them orders all its batches.
 func (s *Sequencer) Admit(rel func() *catalog.Relation) log.AdmissionHook {
 	return func(ctx context.Context, a log.Append, submit func(log.Append) (*log.Ticket, error)) (*log.Ticket, error) {
-		if _, ordered := a.Attachment.(admitted); ordered {
+		if _, ordered := a.Attachment.(admittedMarker); ordered {
 			return submit(a)
 		}
-		in := admission{seq: s, sent: a, submit: submit}
+		in := admission{seq: s, request: a, submit: submit}
 		return s.admitInTurn(ctx, func() []*catalog.Relation { return in.resolve(rel()) }, func() (*log.Ticket, error) { return in.admit(ctx) })
 	}
 }
 
-// admitted is the log.Append.Attachment that tells the hooks of an append's other topics that the first hook has handled it.
-type admitted struct{}
+// admittedMarker is the log.Append.Attachment that tells the hooks of an append's other topics that the first hook has handled it.
+type admittedMarker struct{}
 
 // admission is the state of one produced append while the hook decodes and orders it.
 type admission struct {
-	seq    *Sequencer
-	sent   log.Append
-	submit func(log.Append) (*log.Ticket, error)
+	seq     *Sequencer
+	request log.Append
+	submit  func(log.Append) (*log.Ticket, error)
 	// applied is the Position that the applier had reached when resolve looked up the relations. The catalog had every definition up to it.
 	applied log.Position
-	parts   []part
+	batches []relationBatch
 	// relations are those whose rows the append changes.
 	relations []*catalog.Relation
 	// codecs caches the codec of each keyed stream, because an append may have a separate batch for each event.
 	// decoded is the total size of the events decoded so far, so that one memory limit covers all those batches.
-	codecs  map[*catalog.Relation]*ingest.Codec
-	decoded limit.Bytes
+	codecs       map[*catalog.Relation]*ingest.Codec
+	decodedBytes limit.Bytes
 }
 
-// part is one batch of the append that belongs to a table or stream.
-type part struct {
-	batch int // its index in the append
+// relationBatch is one batch of the append that belongs to a table or stream.
+type relationBatch struct {
+	index int // its index in the append
 	rel   *catalog.Relation
 	// rows is nil for a batch that need not be decoded. final says that the applier can use these rows instead of decoding the batch again.
-	rows   *ingest.Decoded
-	final  bool
-	events []ingest.Event
+	rows         *ingest.Decoded
+	rowsAreFinal bool
+	events       []ingest.Event
 }
 
 // resolve looks up the current definitions of the append's topics, and returns the relations whose rows it changes. hooked is the relation
@@ -70,8 +70,8 @@ func (in *admission) resolve(hooked *catalog.Relation) []*catalog.Relation {
 	s.mu.Lock()
 	in.applied = s.mu.applied
 	s.mu.Unlock()
-	in.parts, in.relations = in.parts[:0], in.relations[:0]
-	for i, b := range in.sent.Batches {
+	in.batches, in.relations = in.batches[:0], in.relations[:0]
+	for i, b := range in.request.Batches {
 		r, ok := s.o.Catalog.Current().ByTopic(b.Partition.Topic)
 		if !ok && hooked != nil && hooked.Topic == b.Partition.Topic {
 			r = hooked
@@ -79,8 +79,8 @@ func (in *admission) resolve(hooked *catalog.Relation) []*catalog.Relation {
 		if r == nil || r.Kind == catalog.Raw {
 			continue
 		}
-		in.parts = append(in.parts, part{batch: i, rel: r})
-		if (r.Kind == catalog.Stream || !ofTransaction(in.sent)) && !slices.Contains(in.relations, r) {
+		in.batches = append(in.batches, relationBatch{index: i, rel: r})
+		if (r.Kind == catalog.Stream || !isTransactional(in.request)) && !slices.Contains(in.relations, r) {
 			in.relations = append(in.relations, r)
 		}
 	}
@@ -89,35 +89,35 @@ func (in *admission) resolve(hooked *catalog.Relation) []*catalog.Relation {
 
 // admit decodes the batches and submits them.
 func (in *admission) admit(ctx context.Context) (*log.Ticket, error) {
-	in.codecs, in.decoded = nil, 0
+	in.codecs, in.decodedBytes = nil, 0
 	in.seq.awaitBacklog(ctx, in.relations)
-	for i := range in.parts {
-		if err := in.decode(&in.parts[i]); err != nil {
+	for i := range in.batches {
+		if err := in.decode(&in.batches[i]); err != nil {
 			return nil, err
 		}
 	}
 	switch {
 	case len(in.relations) == 0:
-		return in.submit(in.sent)
+		return in.submit(in.request)
 	case slices.ContainsFunc(in.relations, func(r *catalog.Relation) bool { return r.Events != nil }):
 		return in.admitEvents(ctx)
 	}
 	in.seq.mu.Lock()
 	defer in.seq.mu.Unlock()
-	return in.order(in.sent)
+	return in.order(in.request)
 }
 
 func isTable(r *catalog.Relation) bool { return r.Kind == catalog.Table }
 
 // decode decodes a batch if it changes rows of a table now, or if an invalid record must fail the append.
-func (in *admission) decode(p *part) error {
-	r, b := p.rel, &in.sent.Batches[p.batch]
+func (in *admission) decode(p *relationBatch) error {
+	r, b := p.rel, &in.request.Batches[p.index]
 	kind, refuses := errs.Constraint, r.Options["on_fault"] == "refuse"
 	if r.Events != nil {
 		kind, refuses = errs.Invalid, true // a client retries a conflict, so an invalid record must not look like one
 	}
 	refuse := func(cause error) error { return errs.New(kind, "%q refuses the record: %w", r.Name, cause) }
-	switch transactional := ofTransaction(in.sent); {
+	switch transactional := isTransactional(in.request); {
 	case transactional && r.Events != nil: // an abort would leave a gap in the revisions
 		return refuse(&log.RecordError{Message: "a keyed stream does not support Kafka transactions"})
 	case !refuses && (transactional || r.Kind != catalog.Table):
@@ -129,7 +129,7 @@ func (in *admission) decode(p *part) error {
 		if r.Kind == catalog.Table && !r.Constrained() {
 			decode = codec.DecodeEncoded
 		}
-		p.rows, err = decode(b.Batch, ingest.Place{Topic: r.Topic, Partition: b.Partition.Index}, max(in.seq.o.Memory.Limit(), leastBatchRows)-in.decoded)
+		p.rows, err = decode(b.Batch, ingest.Place{Topic: r.Topic, Partition: b.Partition.Index}, max(in.seq.o.Memory.Limit(), minBatchMemory)-in.decodedBytes)
 	}
 	if err != nil {
 		return err
@@ -137,13 +137,13 @@ func (in *admission) decode(p *part) error {
 	if f := p.rows.FirstFault(); f != nil && refuses {
 		return refuse(&log.RecordError{Index: int(f.Index), Message: f.Reason})
 	}
-	p.final = r.Kind == catalog.Table && codec.Final(p.rows)
+	p.rowsAreFinal = r.Kind == catalog.Table && codec.Final(p.rows)
 	if r.Events != nil {
 		if p.events, err = codec.Events(b.Batch, p.rows); err != nil {
 			return refuse(err)
 		}
 		for _, e := range p.events {
-			in.decoded += limit.Bytes(e.Row.Bytes())
+			in.decodedBytes += limit.Bytes(e.Row.Bytes())
 		}
 	}
 	return nil
@@ -154,7 +154,7 @@ func (in *admission) codec(r *catalog.Relation) (*ingest.Codec, error) {
 		return codec, nil
 	}
 	codec, err := in.seq.o.Codec(r)
-	if err == nil && r.Events != nil && len(in.parts) > 1 {
+	if err == nil && r.Events != nil && len(in.batches) > 1 {
 		if in.codecs == nil {
 			in.codecs = map[*catalog.Relation]*ingest.Codec{}
 		}
@@ -173,42 +173,42 @@ func (in *admission) order(a log.Append) (*log.Ticket, error) {
 	// what Kafka clients send, and only if no newer definition may have changed the table or its types.
 	a.Attachment = nil
 	if len(a.Batches) > 1 {
-		a.Attachment = admitted{}
-	} else if in.parts[0].final && !in.applied.Less(s.mu.written[0]) && s.keepsProduced() {
-		a.Attachment = in.parts[0].rows
+		a.Attachment = admittedMarker{}
+	} else if in.batches[0].rowsAreFinal && !in.applied.Less(s.mu.lastWrite[0]) && s.cachesProduced() {
+		a.Attachment = in.batches[0].rows
 	}
 	t, err := in.submit(a)
 	if err != nil || t.Duplicate {
 		return t, err
 	}
-	s.mu.last = t
+	s.mu.lastAppend = t
 	if rows, ok := a.Attachment.(*ingest.Decoded); ok {
 		s.mu.attached = append(s.mu.attached, attachment{rows, t})
 	}
-	for _, p := range in.parts {
+	for _, p := range in.batches {
 		if p.rel.Kind == catalog.Stream {
-			s.producedTo(p.rel, t)
-		} else if !ofTransaction(a) {
-			s.produced(p.rel, p.rows, t)
+			s.noteProducedAppend(p.rel, t)
+		} else if !isTransactional(a) {
+			s.noteProducedRows(p.rel, p.rows, t)
 		}
 	}
 	return t, nil
 }
 
-// producedTo records an append that a client has produced to a relation. The caller holds mu.
-func (s *Sequencer) producedTo(r *catalog.Relation, t *log.Ticket) {
+// noteProducedAppend records an append that a client has produced to a relation. The caller holds mu.
+func (s *Sequencer) noteProducedAppend(r *catalog.Relation, t *log.Ticket) {
 	for _, h := range s.mu.locks.holders(Resource{ID: r.ID}) {
-		if h.modes&steady.set() != 0 {
+		if h.modes&blockProducers.set() != 0 {
 			// This transaction needs the relation to stay unchanged, so it is aborted. The records could not be held back, because an
 			// external Kafka cluster has acknowledged them already.
-			h.tx.overtake(r)
+			h.tx.abortForProduced(r)
 		}
 	}
-	s.mu.written[r.ID] = t.Position
+	s.mu.lastWrite[r.ID] = t.Position
 }
 
-// ofTransaction reports whether an append has a batch of a Kafka transaction, in which case all its batches are transactional.
-func ofTransaction(a log.Append) bool {
+// isTransactional reports whether an append has a batch of a Kafka transaction, in which case all its batches are transactional.
+func isTransactional(a log.Append) bool {
 	for i := range a.Batches {
 		if b, err := record.ParseHeader(a.Batches[i].Batch); err == nil && b.Transactional() {
 			return true
@@ -217,68 +217,68 @@ func ofTransaction(a log.Append) bool {
 	return false
 }
 
-// produced keeps the changes of a produced batch in memory until they are applied, if there is room (backlog.go), and aborts the
+// noteProducedRows keeps the changes of a produced batch in memory until they are applied, if there is room (backlog.go), and aborts the
 // transactions whose locks they violate. The caller holds mu.
-func (s *Sequencer) produced(r *catalog.Relation, decoded *ingest.Decoded, t *log.Ticket) {
+func (s *Sequencer) noteProducedRows(r *catalog.Relation, decoded *ingest.Decoded, t *log.Ticket) {
 	changes := decoded.Changes
-	keeps, note := s.keepsProduced(), s.setUnkept
+	keeps, note := s.cachesProduced(), s.setUncached
 	if keeps {
 		note = s.setPending
 		s.mu.backlog.add(t, decoded.Bytes)
 	}
-	s.producedTo(r, t)
+	s.noteProducedAppend(r, t)
 	defer s.setBarrier(t.Position)
 	s.mu.producedAt = t.Position
-	if s.concernsNobody(r, changes) {
+	if s.canDeferIndexing(r, changes) {
 		if keeps {
-			s.mu.unlisted[r.ID] = append(s.mu.unlisted[r.ID], producedRows{changes, t})
+			s.mu.unindexed[r.ID] = append(s.mu.unindexed[r.ID], unindexedRows{changes, t})
 		} else {
-			s.mu.backlog.unkept[r.ID] = t.Position
+			s.mu.backlog.uncached[r.ID] = t.Position
 		}
 		return
 	}
-	removable, referred := false, false // removable: a foreign key refers to r; referred: it refers to a unique index, whose value an upsert may change
+	isReferenced, isIndexReferenced := false, false // removable: a foreign key refers to r; referred: it refers to a unique index, whose value an upsert may change
 	for _, fk := range rows.Referring(s.o.Catalog.Current(), r) {
-		removable, referred = true, referred || fk.Index != 0
+		isReferenced, isIndexReferenced = true, isIndexReferenced || fk.Index != 0
 	}
 	cascades := false
 	for i := range changes {
 		c := &changes[i]
-		undecided := removable
+		undecided := isReferenced
 		if c.Row != nil {
-			if undecided = r.Constrained() || referred; undecided {
+			if undecided = r.Constrained() || isIndexReferenced; undecided {
 				s.abortConflicting(r, c, t, note)
 			}
 		}
-		cascades = cascades || removable && c.Row == nil || referred
+		cascades = cascades || isReferenced && c.Row == nil || isIndexReferenced
 		if c.Generated {
 			s.mu.history.addUntracked(r.ID, t.Position)
 			continue // its key is known only when it is applied, so no transaction can have locked it
 		}
 		res := Resource{r.ID, string(c.Key)}
 		for _, h := range s.mu.locks.holders(res) {
-			if h.modes&^Mode(plan.ForKeyShare).set() != 0 || c.Row == nil || referred { // FOR KEY SHARE survives an upsert that keeps the referenced key
-				h.tx.overtake(r)
+			if h.modes&^Mode(plan.ForKeyShare).set() != 0 || c.Row == nil || isIndexReferenced { // FOR KEY SHARE survives an upsert that keeps the referenced key
+				h.tx.abortForProduced(r)
 			}
 		}
-		note(&pendingRow{res: res, row: c.Encoded, ticket: t, undecided: undecided})
+		note(&pendingRow{res: res, row: c.Encoded, ticket: t, valueUnknown: undecided})
 		s.mu.history.add(res, c.Encoded, t.Position)
 	}
 	if cascades {
-		s.mayCascade(r, t.Position)
+		s.notePossibleCascade(r, t.Position)
 	}
 }
 
-// mayCascade notes that ON DELETE and ON UPDATE actions, such as CASCADE, may change the tables that refer to r, directly or not. The
+// notePossibleCascade notes that ON DELETE and ON UPDATE actions, such as CASCADE, may change the tables that refer to r, directly or not. The
 // caller holds mu.
-func (s *Sequencer) mayCascade(r *catalog.Relation, at log.Position) {
+func (s *Sequencer) notePossibleCascade(r *catalog.Relation, at log.Position) {
 	acts := func(a catalog.Action) bool { return a != catalog.NoAction && a != catalog.Restrict }
 	for parents, i := []*catalog.Relation{r}, 0; i < len(parents); i++ {
 		for child, fk := range rows.Referring(s.o.Catalog.Current(), parents[i]) {
 			if !acts(fk.OnDelete) && !acts(fk.OnUpdate) {
 				continue
 			}
-			s.wroteUntracked(child.ID, at)
+			s.noteUntrackedWrite(child.ID, at)
 			if !slices.Contains(parents, child) {
 				parents = append(parents, child)
 			}
@@ -293,9 +293,9 @@ func (s *Sequencer) abortConflicting(r *catalog.Relation, c *ingest.RecordChange
 	for x, entry := range rows.Unique(r, c.Row) {
 		res := Resource{x.ID, string(entry)}
 		for _, h := range s.mu.locks.holders(res) {
-			h.tx.overtake(r)
+			h.tx.abortForProduced(r)
 		}
-		note(&pendingRow{res: res, row: c.Key, ticket: t, undecided: true})
+		note(&pendingRow{res: res, row: c.Key, ticket: t, valueUnknown: true})
 	}
 	for _, to := range rows.References(s.o.Catalog.Current(), r, c.Row) {
 		if to.Parent == nil {
@@ -306,10 +306,10 @@ func (s *Sequencer) abortConflicting(r *catalog.Relation, c *ingest.RecordChange
 			id = to.Parent.KeyID
 		}
 		for _, h := range s.mu.locks.holders(Resource{id, string(to.Key)}) {
-			h.tx.overtake(r)
+			h.tx.abortForProduced(r)
 		}
 	}
 }
 
-// leastBatchRows is the memory that the rows of one produced batch may always take: 10,000 records, librdkafka's default, for the widest table.
-const leastBatchRows = 768 * limit.MiB
+// minBatchMemory is the memory that the rows of one produced batch may always take: 10,000 records, librdkafka's default, for the widest table.
+const minBatchMemory = 768 * limit.MiB

@@ -30,7 +30,7 @@ import (
 func (in *admission) admitEvents(ctx context.Context) (*log.Ticket, error) {
 	tx := in.seq.Begin(ReadCommitted)
 	defer tx.Rollback()
-	tx.yields = true
+	tx.yieldsOnDeadlock = true
 	t, err := in.appendEvents(ctx, tx)
 	if err == errYield {
 		return nil, errAdmitAgain
@@ -46,7 +46,7 @@ func (in *admission) admitEvents(ctx context.Context) (*log.Ticket, error) {
 	case codes.LockNotAvailable, codes.DeadlockDetected, codes.SerializationFailure:
 		return nil, errs.New(errs.Unavailable, "an open transaction is in the way of the events: %v", err)
 	case codes.UniqueViolation:
-		if t, err := in.repeated(); t != nil || err != nil {
+		if t, err := in.answerProducerRetry(); t != nil || err != nil {
 			return t, err
 		}
 	}
@@ -57,18 +57,18 @@ func (in *admission) appendEvents(ctx context.Context, tx *Tx) (*log.Ticket, err
 	if err := in.lockKeys(ctx, tx); err != nil {
 		return nil, err
 	}
-	s, a := in.seq, in.sent
+	s, a := in.seq, in.request
 	a.Batches = slices.Clone(a.Batches)
 	var added ingest.Decoded
-	tx.admitted, tx.command.conditional = map[Resource]row.Row{}, len(a.Expect) > 0
+	tx.producedEvents, tx.command.conditional = map[Resource]row.Row{}, len(a.Expect) > 0
 	stored := ingest.Receipts{}
-	for _, p := range in.parts {
+	for _, p := range in.batches {
 		if p.rel.Events == nil {
 			continue
 		}
-		b := &a.Batches[p.batch]
-		_, together := a.Attachment.(ingest.Receipts)
-		receipts, err := tx.assignRevisions(ctx, p, together, &added)
+		b := &a.Batches[p.index]
+		_, isOneCommand := a.Attachment.(ingest.Receipts)
+		receipts, err := tx.assignRevisions(ctx, p, isOneCommand, &added)
 		if err == nil {
 			b.Batch, err = ingest.Stamp(b.Batch, p.events)
 		}
@@ -81,21 +81,21 @@ func (in *admission) appendEvents(ctx context.Context, tx *Tx) (*log.Ticket, err
 	if wanted, ok := a.Attachment.(ingest.Receipts); ok {
 		maps.Copy(wanted, stored)
 	}
-	others := len(in.parts) < len(a.Batches) || slices.ContainsFunc(in.parts, func(p part) bool { return p.rel.Events == nil })
+	others := len(in.batches) < len(a.Batches) || slices.ContainsFunc(in.batches, func(p relationBatch) bool { return p.rel.Events == nil })
 	if len(added.Changes) == 0 && others { // a retry would repeat the records that have no id
 		e := errs.New(errs.Exists, "the events are stored already, so the other records were not appended again")
 		e.State = codes.UniqueViolation
 		return nil, cmp.Or(tx.AwaitSeen(ctx), error(e))
 	}
-	a.After = slices.Concat(a.After, tx.bases)
+	a.After = slices.Concat(a.After, tx.dependencies)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	// The events are decoded again after a new definition, because the applier must accept every event that has a revision.
-	if defining := s.mu.defining; defining != nil && in.applied.Less(defining.Position) && log.Failed(defining) == nil {
+	if defining := s.mu.lastDefinition; defining != nil && in.applied.Less(defining.Position) && log.Failed(defining) == nil {
 		return nil, errAdmitAgain
 	}
 	if err := tx.validate(); err != nil {
-		return nil, refusal(0, err)
+		return nil, asRecordError(0, err)
 	}
 	t, err := in.order(a)
 	if err != nil || t.Duplicate {
@@ -105,17 +105,17 @@ func (in *admission) appendEvents(ctx context.Context, tx *Tx) (*log.Ticket, err
 		s.mu.history.add(Resource{c.Relation.ID, string(c.Key)}, c.Encoded, t.Position)
 	}
 	tx.setEntriesPending(&added, t)
-	s.mu.early = t.Position // readers of the heap wait for acknowledged events
-	s.behind.Store(true)
+	s.mu.lastEarlyAck = t.Position // readers of the heap wait for acknowledged events
+	s.heapIsBehind.Store(true)
 	return t, nil
 }
 
 // lockKeys locks the streams and the keys of all events in one order, so that producers do not deadlock with each other.
 func (in *admission) lockKeys(ctx context.Context, tx *Tx) error {
 	s := in.seq
-	_, together := in.sent.Attachment.(ingest.Receipts)
+	_, isOneCommand := in.request.Attachment.(ingest.Receipts)
 	partitionOf := map[Resource]log.Partition{}
-	for _, p := range in.parts {
+	for _, p := range in.batches {
 		if p.rel.Events == nil {
 			continue
 		}
@@ -124,8 +124,8 @@ func (in *admission) lockKeys(ctx context.Context, tx *Tx) error {
 		}
 		for _, e := range p.events {
 			key := Resource{p.rel.Events.Heads, string(rows.HeadEntry(p.rel, e.Row))}
-			partition := in.sent.Batches[p.batch].Partition
-			if other, seen := partitionOf[key]; seen && other != partition && together { // Kafka consumers would get them in any order
+			partition := in.request.Batches[p.index].Partition
+			if other, seen := partitionOf[key]; seen && other != partition && isOneCommand { // Kafka consumers would get them in any order
 				return errs.New(errs.Invalid, "the append puts the events of one key of %q into several partitions", p.rel.Name).
 					WithHint("Give the events of a key the same partition, or none.")
 			}
@@ -138,7 +138,7 @@ func (in *admission) lockKeys(ctx context.Context, tx *Tx) error {
 			return err
 		}
 	}
-	if end := s.o.Log.End(); end.Sequence > in.applied.Sequence+earlyAppends { // bounds the entries that wait in memory for the applier
+	if end := s.o.Log.End(); end.Sequence > in.applied.Sequence+maxEarlyAckLag { // bounds the entries that wait in memory for the applier
 		return s.o.WaitApplied(ctx, end)
 	}
 	return nil
@@ -149,17 +149,17 @@ func (in *admission) lockKeys(ctx context.Context, tx *Tx) error {
 // a Kafka producer, whose batch may hold independent commands and does not show where one ends. A condition (no newer event with some tags)
 // then also counts the earlier events of the batch. Such a batch counts as partly a duplicate only if a new event without a condition may
 // rely on the condition of a duplicate.
-func (tx *Tx) assignRevisions(ctx context.Context, p part, together bool, added *ingest.Decoded) (receipts []ingest.Receipt, err error) {
+func (tx *Tx) assignRevisions(ctx context.Context, p relationBatch, isOneCommand bool, added *ingest.Decoded) (receipts []ingest.Receipt, err error) {
 	table, earlier := p.rel.AsTable(), map[string][][]byte{}
 	for i := range p.events {
 		e := &p.events[i]
 		conditional := !e.Row[table.Events.Revision].IsNull() || len(e.Boundaries) > 0
 		e.Receipt, err = tx.assignRevision(ctx, table, e.Row, tx.seq.o.Patience)
-		if err == nil && (together || conditional == e.Duplicate) {
+		if err == nil && (isOneCommand || conditional == e.Duplicate) {
 			err = tx.noteEvent(ctx, table, e.Row, e.Receipt, conditional)
 		}
 		if err != nil {
-			return nil, refusal(i, err)
+			return nil, asRecordError(i, err)
 		}
 		receipts = append(receipts, e.Receipt)
 		if e.Duplicate {
@@ -167,11 +167,11 @@ func (tx *Tx) assignRevisions(ctx context.Context, p part, together bool, added 
 		}
 		for _, b := range e.Boundaries {
 			err := tx.addBoundary(ctx, p.rel, b)
-			for n := 0; err == nil && !together && n < len(earlier[b.Tags[0]]); n++ {
+			for n := 0; err == nil && !isOneCommand && n < len(earlier[b.Tags[0]]); n++ {
 				err = (&boundary{stream: p.rel, Boundary: b}).check(earlier[b.Tags[0]][n])
 			}
 			if err != nil {
-				return nil, refusal(i, err)
+				return nil, asRecordError(i, err)
 			}
 		}
 		encoded := rows.Encode(e.Row)
@@ -179,14 +179,14 @@ func (tx *Tx) assignRevisions(ctx context.Context, p part, together bool, added 
 			earlier[tag] = append(earlier[tag], encoded)
 		}
 		key := rows.Key(nil, table, e.Row)
-		tx.admitted[Resource{table.ID, string(key)}] = e.Row
+		tx.producedEvents[Resource{table.ID, string(key)}] = e.Row
 		added.Changes = append(added.Changes, ingest.RecordChange{Relation: table, Key: key, Row: e.Row, Encoded: encoded})
 	}
 	return receipts, nil
 }
 
-// refusal wraps an SQL error in a log.RecordError for the record at index, so that a Kafka producer does not retry it.
-func refusal(index int, err error) error {
+// asRecordError wraps an SQL error in a log.RecordError for the record at index, so that a Kafka producer does not retry it.
+func asRecordError(index int, err error) error {
 	e, ok := errors.AsType[*errs.Error](err)
 	if !ok || e.State == "" {
 		return err
@@ -197,15 +197,15 @@ func refusal(index int, err error) error {
 	return refused
 }
 
-// repeated handles a batch that has failed with a conflict. A retry of an idempotent producer conflicts with its own first copy, and must get
+// answerProducerRetry handles a batch that has failed with a conflict. A retry of an idempotent producer conflicts with its own first copy, and must get
 // the log's answer instead. repeated returns that answer if the batch is a duplicate or out of order, and otherwise nil. It submits the batch
 // with an expectation that never holds: the log checks producer sequences first, and writes nothing.
-func (in *admission) repeated() (*log.Ticket, error) {
-	a := in.sent
+func (in *admission) answerProducerRetry() (*log.Ticket, error) {
+	a := in.request
 	if b, err := record.ParseHeader(a.Batches[0].Batch); err != nil || b.ProducerID < 0 {
 		return nil, err
 	}
-	a.Attachment, a.Expect = admitted{}, []log.Expect{{Partition: a.Batches[0].Partition, NextOffset: math.MaxInt64}}
+	a.Attachment, a.Expect = admittedMarker{}, []log.Expect{{Partition: a.Batches[0].Partition, NextOffset: math.MaxInt64}}
 	t, err := in.submit(a)
 	if errors.Is(err, log.ErrExpectation) {
 		return nil, nil

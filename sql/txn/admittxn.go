@@ -44,7 +44,7 @@ func (s *Sequencer) admitTxn(ctx context.Context, relations []*catalog.Relation,
 	if !fits {
 		return s.admitLargeTxn(relations, submit)
 	}
-	return s.orderTxn(relations, submit, func(r *catalog.Relation, t *log.Ticket) { s.produced(r, changes[r], t) })
+	return s.orderTxn(relations, submit, func(r *catalog.Relation, t *log.Ticket) { s.noteProducedRows(r, changes[r], t) })
 }
 
 // decodeTxn returns the changes of the tables among relations, unless they take more than Options.Spill.
@@ -94,12 +94,12 @@ func (s *Sequencer) orderTxn(relations []*catalog.Relation, submit func() (*log.
 	if err != nil || t.Position.IsZero() { // a zero Position means a retry: the transaction had already ended
 		return t, err
 	}
-	s.mu.last = t
+	s.mu.lastAppend = t
 	for _, r := range relations {
 		if r.Kind == catalog.Table {
 			wrote(r, t)
 		} else {
-			s.producedTo(r, t)
+			s.noteProducedAppend(r, t)
 		}
 	}
 	return t, nil
@@ -112,11 +112,11 @@ func (s *Sequencer) admitLargeTxn(relations []*catalog.Relation, submit func() (
 	t, err := s.orderTxn(relations, submit, func(r *catalog.Relation, t *log.Ticket) {
 		// A record may break a foreign key that a writer of another table has checked already.
 		for _, table := range rows.Connected(s.o.Catalog.Current(), r) {
-			owner.seize(table.ID, r)
+			owner.forceExclusiveLock(table.ID, r)
 		}
-		s.produced(r, &ingest.Decoded{}, t)
-		s.wroteUntracked(r.ID, t.Position)
-		s.mayCascade(r, t.Position)
+		s.noteProducedRows(r, &ingest.Decoded{}, t)
+		s.noteUntrackedWrite(r.ID, t.Position)
+		s.notePossibleCascade(r, t.Position)
 	})
 	if err != nil {
 		owner.Rollback()
@@ -131,14 +131,14 @@ func (s *Sequencer) admitLargeTxn(relations []*catalog.Relation, submit func() (
 	return t, nil
 }
 
-// seize gives tx an EXCLUSIVE lock of a table without waiting. The transactions that write the table or lock its rows fail with 40001.
+// forceExclusiveLock gives tx an EXCLUSIVE lock of a table without waiting. The transactions that write the table or lock its rows fail with 40001.
 // Their error names produced, the table that has received the records. The caller holds the sequencer's mutex.
-func (tx *Tx) seize(table delta.RelationID, produced *catalog.Relation) {
+func (tx *Tx) forceExclusiveLock(table delta.RelationID, produced *catalog.Relation) {
 	s, res := tx.seq, Resource{ID: table}
 	tx.disableFastPathLocked(table)
 	for _, h := range s.mu.locks.holders(res) {
 		if h.modes&(RowShare.set()|RowExclusive.set()) != 0 {
-			h.tx.overtake(produced)
+			h.tx.abortForProduced(produced)
 		}
 	}
 	s.mu.locks.lockOf(res).grant(holder{tx, Exclusive.set()}, res)

@@ -18,13 +18,13 @@ type lastLocked struct {
 
 // noteLocked remembers the stored version of a row that was just locked, for the Write of that row that is likely to follow.
 func (tx *Tx) noteLocked(res Resource, intent Intent, v *Version) {
-	tx.locked = lastLocked{res, buffer.Stored{Known: !v.Own && modes(intent)&writing.set() != 0 && !tx.Truncated(res.ID), Row: v.encoded}}
+	tx.lastLocked = lastLocked{res, buffer.Stored{Known: !v.Own && modes(intent)&writeIntent.set() != 0 && !tx.Truncated(res.ID), Row: v.encoded}}
 }
 
-// checkReplaced discards the old row versions that a commit passes to the applier if a write that takes no row lock may have changed them:
+// discardStaleOldRows discards the old row versions that a commit passes to the applier if a write that takes no row lock may have changed them:
 // a new definition, or a produced record, whose exact effect only the applier knows. The caller holds the sequencer's mutex.
-func (tx *Tx) checkReplaced(d *ingest.Decoded) {
-	if s := tx.seq; s.o.Hurry == nil || len(tx.records) > 0 || tx.began.Less(s.mu.written[0]) || tx.began.Less(s.mu.producedAt) {
+func (tx *Tx) discardStaleOldRows(d *ingest.Decoded) {
+	if s := tx.seq; s.o.Hurry == nil || len(tx.catalogRecords) > 0 || tx.began.Less(s.mu.lastWrite[0]) || tx.began.Less(s.mu.producedAt) {
 		for i := range d.Changes {
 			d.Changes[i].OldKnown = false
 		}
@@ -37,15 +37,15 @@ type attachment struct {
 	ticket *log.Ticket
 }
 
-// isOver reports whether an append has been applied or has failed. The caller holds mu.
-func (s *Sequencer) isOver(t *log.Ticket) bool {
+// isAppliedOrFailed reports whether an append has been applied or has failed. The caller holds mu.
+func (s *Sequencer) isAppliedOrFailed(t *log.Ticket) bool {
 	return !s.mu.applied.Less(t.Position) || log.Failed(t) != nil
 }
 
 // releaseAttached frees the rows of applied appends. The log keeps its latest entries, and their typed rows take several times as much memory
 // as their records. The caller holds mu.
 func (s *Sequencer) releaseAttached() {
-	for len(s.mu.attached) > 0 && s.isOver(s.mu.attached[0].ticket) {
+	for len(s.mu.attached) > 0 && s.isAppliedOrFailed(s.mu.attached[0].ticket) {
 		if a := s.mu.attached[0]; log.Failed(a.ticket) == nil { // an append of unknown outcome may yet reach the applier
 			*a.rows = ingest.Decoded{Incomplete: true}
 		}

@@ -20,30 +20,30 @@ import (
 // backlog measures the produced rows of tables that wait for the applier.
 type backlog struct {
 	// appends are in the order of their Positions, and bytes is the sum of their sizes.
-	appends []unapplied
+	appends []unappliedAppend
 	bytes   limit.Bytes
 	// shrunk is closed when an append is removed. It is nil while no batch waits.
 	shrunk chan struct{}
-	// unkept lists the tables and unique indexes with unapplied changes that were not kept in memory, because the backlog was full or a
+	// uncached lists the tables and unique indexes with unapplied changes that were not kept in memory, because the backlog was full or a
 	// commit had many. The value is the Position of the last such append.
-	unkept map[delta.RelationID]log.Position
+	uncached map[delta.RelationID]log.Position
 }
 
-type unapplied struct {
+type unappliedAppend struct {
 	ticket *log.Ticket
 	bytes  limit.Bytes
 }
 
 func (b *backlog) add(t *log.Ticket, bytes limit.Bytes) {
-	b.appends = append(b.appends, unapplied{t, bytes})
+	b.appends = append(b.appends, unappliedAppend{t, bytes})
 	b.bytes += bytes
 }
 
-// dropOver removes the first appends for as long as isOver is true of them, and wakes the waiting batches.
-func (b *backlog) dropOver(isOver func(*log.Ticket) bool) {
+// dropFinished removes the first appends for as long as isAppliedOrFailed is true of them, and wakes the waiting batches.
+func (b *backlog) dropFinished(isOver func(*log.Ticket) bool) {
 	for len(b.appends) > 0 && isOver(b.appends[0].ticket) {
 		b.bytes -= b.appends[0].bytes
-		b.appends[0] = unapplied{}
+		b.appends[0] = unappliedAppend{}
 		b.appends = b.appends[1:]
 		if b.shrunk != nil {
 			close(b.shrunk)
@@ -52,19 +52,19 @@ func (b *backlog) dropOver(isOver func(*log.Ticket) bool) {
 	}
 }
 
-// keepsProduced reports whether the rows of the next produced batch stay in memory until they are applied. The caller holds mu.
-func (s *Sequencer) keepsProduced() bool {
+// cachesProduced reports whether the rows of the next produced batch stay in memory until they are applied. The caller holds mu.
+func (s *Sequencer) cachesProduced() bool {
 	return s.mu.backlog.bytes <= s.o.Spill || s.o.Log.Shared() == nil
 }
 
-// setUnkept is called instead of setPending when the backlog has no room for a row. It records only that the row's table or index has an
+// setUncached is called instead of setPending when the backlog has no room for a row. It records only that the row's table or index has an
 // unapplied change. The caller holds mu.
-func (s *Sequencer) setUnkept(p *pendingRow) { s.mu.backlog.unkept[p.res.ID] = p.ticket.Position }
+func (s *Sequencer) setUncached(p *pendingRow) { s.mu.backlog.uncached[p.res.ID] = p.ticket.Position }
 
-// hasUnkept reports whether a table or an index has changes that are neither in the heap nor in mu.pending, so that the newest version of
+// hasUncached reports whether a table or an index has changes that are neither in the heap nor in mu.pending, so that the newest version of
 // any of its keys is unknown. The caller holds mu.
-func (s *Sequencer) hasUnkept(id delta.RelationID) bool {
-	_, found := s.mu.backlog.unkept[id]
+func (s *Sequencer) hasUncached(id delta.RelationID) bool {
+	_, found := s.mu.backlog.uncached[id]
 	return found
 }
 
@@ -73,7 +73,7 @@ func (s *Sequencer) watchBacklog() <-chan struct{} {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	b := &s.mu.backlog
-	b.dropOver(s.isOver) // Nothing announces the failure of an append.
+	b.dropFinished(s.isAppliedOrFailed) // Nothing announces the failure of an append.
 	if b.bytes <= s.o.Spill {
 		return nil
 	}

@@ -71,11 +71,11 @@ func TestBacklogOfSharedLogIsBounded(t *testing.T) {
 					return ticket, nil
 				}))
 			}
-			if kept := len(s.mu.queue) + len(s.mu.unlisted[table.ID]) + len(s.mu.attached) + len(s.mu.backlog.appends); kept > batches/5 {
+			if kept := len(s.mu.pendingQueue) + len(s.mu.unindexed[table.ID]) + len(s.mu.attached) + len(s.mu.backlog.appends); kept > batches/5 {
 				t.Errorf("%d entries are kept for %d batches", kept, batches)
 			}
-			if overtaken.doomed == nil || spared.doomed != nil {
-				t.Errorf("the holder of a produced row gets %v, and that of another row %v", overtaken.doomed, spared.doomed)
+			if overtaken.abortErr == nil || spared.abortErr != nil {
+				t.Errorf("the holder of a produced row gets %v, and that of another row %v", overtaken.abortErr, spared.abortErr)
 			}
 			last := keyOf(batches - 1)
 			if spared.lockAll([]keySet{{id: table.ID, sorted: [][]byte{last}}}) {
@@ -90,7 +90,7 @@ func TestBacklogOfSharedLogIsBounded(t *testing.T) {
 				t.Errorf("a writer misses a produced row: %v", err)
 			}
 			s.Applied(l.End())
-			if s.pending(Resource{table.ID, string(last)}) != nil {
+			if s.findPending(Resource{table.ID, string(last)}) != nil {
 				t.Error("an applied row is pending")
 			}
 		})
@@ -108,7 +108,7 @@ func TestWriterWaitsForTheUniqueValuesOfAManyRowCommit(t *testing.T) {
 	if err := first.Write(Change{Relation: table, Key: []byte("k")}); err != nil {
 		t.Fatal(err)
 	}
-	first.setEntriesUnkept(log.NewTicket(log.Appended{Position: log.Position{Sequence: 1}}))
+	first.setEntriesUncached(log.NewTicket(log.Appended{Position: log.Position{Sequence: 1}}))
 	if _, found, err := s.Begin(ReadCommitted).Entry(t.Context(), table.Indexes[0].ID, []byte("v")); !found || err != nil {
 		t.Errorf("the second writer misses a unique value: %v", err)
 	}

@@ -97,11 +97,13 @@ func (b *boundary) check(encoded []byte) error {
 // lacksEvents reports whether a large commit has events for an index of tags that are neither in mu.pending nor in the heap. The caller holds
 // mu.
 func (s *Sequencer) lacksEvents(arrivals delta.RelationID) bool {
-	return s.mu.applied.Less(s.mu.written[arrivals]) && !s.isSettled() || s.o.Heap.IsBehind(arrivals)
+	return s.mu.applied.Less(s.mu.lastWrite[arrivals]) && !s.isAllApplied() || s.o.Heap.IsBehind(arrivals)
 }
 
-// isSettled reports whether every append that was submitted so far is applied or has failed. The caller holds mu.
-func (s *Sequencer) isSettled() bool { return s.isOver(s.mu.last) && !s.mu.applied.Less(s.o.Log.End()) }
+// isAllApplied reports whether every append that was submitted so far is applied or has failed. The caller holds mu.
+func (s *Sequencer) isAllApplied() bool {
+	return s.isAppliedOrFailed(s.mu.lastAppend) && !s.mu.applied.Less(s.o.Log.End())
+}
 
 // awaitCheckable waits for the large commits whose events checkBoundaries could not check yet.
 func (tx *Tx) awaitCheckable(ctx context.Context) error {
@@ -134,7 +136,7 @@ func (tx *Tx) checkBoundaries() error {
 		if s.lacksEvents(arrivals) {
 			return errs.SQL(codes.SerializationFailure, "could not serialize access: a large transaction is appending to %q", b.stream.Name).WithHint("Retry the transaction.")
 		}
-		for p := s.mu.pending.at(Resource{arrivals, b.Tags[0]}).valid(); p != nil && p.ticket.Position.Sequence > b.checked; p = p.older.valid() {
+		for p := s.mu.pending.at(Resource{arrivals, b.Tags[0]}).newestValid(); p != nil && p.ticket.Position.Sequence > b.checked; p = p.older.newestValid() {
 			if err := b.check(p.row); err != nil {
 				return err
 			}

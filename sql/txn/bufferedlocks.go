@@ -125,7 +125,7 @@ func (tx *Tx) noteLoaded(sets []keySet) {
 	var list []takenLock
 	for i := 0; i < len(sets) && tx.taken.open > 0; i++ {
 		for _, key := range sets[i].sorted {
-			list = append(list, takenLock{heldLock{Resource{sets[i].id, string(key)}, sets[i].lock()}, tx.taken.last})
+			list = append(list, takenLock{heldLock{Resource{sets[i].id, string(key)}, sets[i].lockModes()}, tx.taken.last})
 		}
 	}
 	tx.buffered.note(list)
@@ -133,21 +133,21 @@ func (tx *Tx) noteLoaded(sets []keySet) {
 
 // releaseBuffered releases the locks in the write buffer that were taken after since, such as a savepoint. It returns those of them that
 // the lock table may have too, because another transaction has asked for them.
-func (tx *Tx) releaseBuffered(since LockMark) (surfaced []heldLock, err error) {
+func (tx *Tx) releaseBuffered(since LockMark) (inLockTable []heldLock, err error) {
 	for {
 		list, err := tx.buffered.takeSince(since)
 		if err != nil || len(list) == 0 {
-			return surfaced, err
+			return inLockTable, err
 		}
 		for _, l := range list {
 			if err := tx.changes.Unlock(l.ID, []byte(l.Key), buffer.Locks(l.modes)); err != nil {
-				return surfaced, err
+				return inLockTable, err
 			}
 		}
 		tx.seq.mu.Lock()
 		for _, l := range list {
 			if tx.seq.mu.locks.locks.at(l.Resource) != nil {
-				surfaced = append(surfaced, l)
+				inLockTable = append(inLockTable, l)
 			}
 		}
 		tx.seq.mu.Unlock()

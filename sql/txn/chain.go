@@ -14,15 +14,15 @@ type Chain struct{ last *log.Ticket }
 // Commit submits tx to the log. wait, which any goroutine may call once, returns as Tx.Commit does.
 func (c *Chain) Commit(ctx context.Context, tx *Tx, now time.Time) (wait func() error, err error) {
 	if c.last != nil {
-		tx.buildsOn(c.last)
+		tx.addDependency(c.last)
 	}
 	// These commits do wait for the disk. A Kafka cluster may fail one append and accept the next that is already in flight, and the next
 	// transaction must see new definitions.
-	if tx.seq.o.Log.Shared() != nil || tx.Large() || len(tx.records) > 0 || tx.keepsLocks() || tx.Truncates() {
+	if tx.seq.o.Log.Shared() != nil || tx.Large() || len(tx.catalogRecords) > 0 || tx.keepsLocks() || tx.Truncates() {
 		_, err := tx.Commit(ctx, now)
 		return func() error { return nil }, err
 	}
-	if err := tx.awaitBehind(ctx); err != nil {
+	if err := tx.awaitBackgroundJobs(ctx); err != nil {
 		tx.Rollback()
 		return nil, err
 	}

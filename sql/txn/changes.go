@@ -29,17 +29,17 @@ func (tx *Tx) Write(c Change) error {
 	}
 	delete(tx.rewritten, c.Relation.ID)
 	var stored buffer.Stored
-	if l := &tx.locked; l.res.ID == c.Relation.ID && l.res.Key == string(c.Key) {
+	if l := &tx.lastLocked; l.res.ID == c.Relation.ID && l.res.Key == string(c.Key) {
 		stored = l.stored
 	}
 	if err := tx.changes.Write(&c, stored); err != nil {
 		return err
 	}
-	if c.Moved != nil && !slices.Contains(tx.moved, c.Relation.ID) {
-		tx.moved = append(tx.moved, c.Relation.ID)
+	if c.Moved != nil && !slices.Contains(tx.tablesWithKeyChanges, c.Relation.ID) {
+		tx.tablesWithKeyChanges = append(tx.tablesWithKeyChanges, c.Relation.ID)
 	}
-	tx.removes = tx.removes || c.New == nil
-	tx.temporary = tx.temporary || c.Relation.Temporary()
+	tx.removesRows = tx.removesRows || c.New == nil
+	tx.writesTemporary = tx.writesTemporary || c.Relation.Temporary()
 	if err := tx.limitLocks(); err != nil {
 		return err
 	}

@@ -61,7 +61,7 @@ func (tx *Tx) checkCommand(ctx context.Context) error {
 func (tx *Tx) isRepeated(ctx context.Context, table *catalog.Relation, key []byte, event row.Row) (bool, error) {
 	earlier, own := tx.Own(table.ID, key)
 	if !own {
-		earlier, own = tx.admitted[Resource{table.ID, string(key)}]
+		earlier, own = tx.producedEvents[Resource{table.ID, string(key)}]
 	}
 	if !own {
 		var err error

@@ -24,7 +24,7 @@ func (tx *Tx) Define(rs ...*catalog.Record) error {
 			tx.changes.Redefine(r.ID, r.Relation.AsTable())
 		}
 	}
-	tx.records = append(tx.records, rs...)
+	tx.catalogRecords = append(tx.catalogRecords, rs...)
 	return nil
 }
 
@@ -45,7 +45,7 @@ func stampOf(name string) uint64 { return maphash.String(stampSeed, name) % stam
 func (tx *Tx) LockDefinition(ctx context.Context, name string, exclusive bool, timeout time.Duration) (changed log.Position, err error) {
 	s, want := tx.seq, Share.set()
 	stamp := &s.mu.stamps.exclusive[stampOf(name)]
-	tx.defines = true
+	tx.locksDefinitions = true
 	if exclusive {
 		want, stamp = want|Exclusive.set(), &s.mu.stamps.any[stampOf(name)]
 	}
@@ -72,22 +72,22 @@ func (tx *Tx) stampDefinitions(at log.Position) {
 }
 
 // UseReserve notes that the transaction frees space. Unless it also writes rows or needs space, it can commit on a full disk.
-func (tx *Tx) UseReserve() { tx.reserve = true }
+func (tx *Tx) UseReserve() { tx.freesSpace = true }
 
 // NeedSpace notes that applying the transaction's definitions writes much data. On a full disk its commit would block all later ones.
 func (tx *Tx) NeedSpace() { tx.needsSpace = true }
 
 // UsesReserve reports whether the commit is let through on a full disk.
 func (tx *Tx) UsesReserve() bool {
-	return tx.reserve && !tx.needsSpace && tx.changes.Empty() && len(tx.records) > 0
+	return tx.freesSpace && !tx.needsSpace && tx.changes.Empty() && len(tx.catalogRecords) > 0
 }
 
 // Records are the catalog records noted so far.
-func (tx *Tx) Records() []*catalog.Record { return tx.records }
+func (tx *Tx) Records() []*catalog.Record { return tx.catalogRecords }
 
 // Topic returns this transaction's last definition of a topic, or nil if it has none.
 func (tx *Tx) Topic(id log.TopicID) *log.TopicRecord {
-	for _, r := range slices.Backward(tx.records) {
+	for _, r := range slices.Backward(tx.catalogRecords) {
 		if r.Topic != nil && r.Topic.ID == id.String() {
 			return r.Topic
 		}

@@ -20,22 +20,22 @@ type departure struct {
 	// to is the row's key after the commit, or nil if the row was deleted.
 	to     []byte
 	ticket *log.Ticket
-	// earlier is the previous departure from the same key, or nil.
-	earlier *departure
+	// previous is the previous departure from the same key, or nil.
+	previous *departure
 }
 
 // departures holds the deletions and key changes of rows that an open transaction may not have seen. The sequencer's mutex guards it.
 type departures struct {
 	newest map[Resource]*departure
 	queue  []*departure // in the order of the log
-	// unlisted has, by table, the last commit whose departures are missing here, because it was too large for memory or maxDepartures has
+	// untracked has, by table, the last commit whose departures are missing here, because it was too large for memory or maxDepartures has
 	// pushed them out.
-	unlisted map[delta.RelationID]log.Position
+	untracked map[delta.RelationID]log.Position
 }
 
-// departures lists the committed rows that the transaction has deleted or given another primary key.
-func (tx *Tx) departures() (list []*departure, err error) {
-	if !tx.removes {
+// listDepartures lists the committed rows that the transaction has deleted or given another primary key.
+func (tx *Tx) listDepartures() (list []*departure, err error) {
+	if !tx.removesRows {
 		return nil, nil
 	}
 	// occupants has the committed row that each touched key holds so far. It is nil for a key that is free or holds a new row.
@@ -81,11 +81,11 @@ func (ds *departures) add(list []*departure, t *log.Ticket) {
 		if d.to != nil && string(d.to) == d.from.Key {
 			continue
 		}
-		d.ticket, d.earlier = t, ds.newest[d.from]
+		d.ticket, d.previous = t, ds.newest[d.from]
 		ds.newest[d.from], ds.queue = d, append(ds.queue, d)
 		if len(ds.queue) > maxDepartures {
-			if first := ds.dropFirst(); ds.unlisted[first.from.ID].Less(first.ticket.Position) {
-				ds.unlisted[first.from.ID] = first.ticket.Position
+			if first := ds.dropFirst(); ds.untracked[first.from.ID].Less(first.ticket.Position) {
+				ds.untracked[first.from.ID] = first.ticket.Position
 			}
 		}
 	}
@@ -96,7 +96,7 @@ func (ds *departures) dropFirst() *departure {
 	if ds.newest[d.from] == d {
 		delete(ds.newest, d.from)
 	}
-	d.earlier, ds.queue[0], ds.queue = nil, nil, ds.queue[1:]
+	d.previous, ds.queue[0], ds.queue = nil, nil, ds.queue[1:]
 	return d
 }
 
@@ -106,8 +106,8 @@ func (s *Sequencer) pruneDepartures() {
 	if len(ds.queue) == 0 {
 		return
 	}
-	for tx := s.mu.active; tx != nil; tx = tx.after {
-		seen = earlier(seen, tx.began)
+	for tx := s.mu.active; tx != nil; tx = tx.nextActive {
+		seen = minPosition(seen, tx.began)
 	}
 	for len(ds.queue) > 0 && !seen.Less(ds.queue[0].ticket.Position) {
 		ds.dropFirst()
@@ -120,7 +120,7 @@ func (s *Sequencer) pruneDepartures() {
 func (s *Sequencer) departureAfter(res Resource, at log.Position, vacant bool) (first *departure, unlisted bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for d := s.mu.departures.newest[res]; d != nil; d = d.earlier {
+	for d := s.mu.departures.newest[res]; d != nil; d = d.previous {
 		if log.Failed(d.ticket) != nil {
 			continue
 		}
@@ -132,5 +132,5 @@ func (s *Sequencer) departureAfter(res Resource, at log.Position, vacant bool) (
 			break
 		}
 	}
-	return first, at.Less(s.mu.departures.unlisted[res.ID])
+	return first, at.Less(s.mu.departures.untracked[res.ID])
 }

@@ -175,10 +175,10 @@ func (tx *Tx) encode(now time.Time) (a log.Append, decoded *ingest.Decoded, err 
 		return a, nil, err
 	}
 	decoded = joinDecoded(e.decoded)
-	a = log.Append{Txn: tx.ID, After: tx.bases, Reserve: tx.UsesReserve(), Attachment: decoded, Batches: tx.joinBatches(e.rounds)}
-	if len(tx.records) > 0 {
+	a = log.Append{Txn: tx.ID, After: tx.dependencies, Reserve: tx.UsesReserve(), Attachment: decoded, Batches: tx.joinBatches(e.rounds)}
+	if len(tx.catalogRecords) > 0 {
 		var definitions []log.PartitionBatch
-		definitions, err = encodeDefinitions(tx.records, now)
+		definitions, err = encodeDefinitions(tx.catalogRecords, now)
 		a.Batches = append(definitions, a.Batches...)
 	}
 	return a, decoded, err

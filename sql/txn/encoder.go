@@ -18,8 +18,8 @@ import (
 const (
 	// maxPieces bounds how many runs of consecutive changes one transaction encodes at a time.
 	maxPieces = 8
-	// aheadRound is about how many bytes of records go into one log.Bulk.Write when a bulk insert is encoded before its commit.
-	aheadRound = 512 << 10
+	// loadRoundBytes is about how many bytes of records go into one log.Bulk.Write when a bulk insert is encoded before its commit.
+	loadRoundBytes = 512 << 10
 )
 
 // encoder turns the write buffer into record batches. It encodes several runs of changes (pieces) concurrently, and delivers them in order,
@@ -31,8 +31,8 @@ type encoder struct {
 	tx         *Tx
 	now        time.Time
 	partitions func(log.TopicID) int32
-	// loads says that the encoder works during a bulk insert, before the commit. partitions then caches its first answer for each topic.
-	loads bool
+	// duringLoad says that the encoder works during a bulk insert, before the commit. partitions then caches its first answer for each topic.
+	duringLoad bool
 	// roundBytes is about the size of each log.Bulk.Write of a commit that has spilled to disk, and 0 for a commit in memory.
 	roundBytes int
 	next       int      // the number of the first change that no piece has
@@ -49,51 +49,51 @@ type encoder struct {
 // encodeAhead starts to encode the rows that a bulk insert has added, before the commit. After an error it gives up, and the commit encodes
 // them and reports the error.
 func (tx *Tx) encodeAhead() {
-	if tx.CommitTime.IsZero() || tx.temporary || len(tx.rewritten) > 0 || tx.changes.Revised() {
-		tx.dropAhead()
+	if tx.CommitTime.IsZero() || tx.writesTemporary || len(tx.rewritten) > 0 || tx.changes.Revised() {
+		tx.dropLoadEncoder()
 		return
 	}
-	if tx.ahead == nil || tx.Large() && tx.ahead.file == nil {
-		tx.dropAhead()
-		tx.ahead = tx.newAhead()
+	if tx.loadEncoder == nil || tx.Large() && tx.loadEncoder.file == nil {
+		tx.dropLoadEncoder()
+		tx.loadEncoder = tx.newLoadEncoder()
 	}
-	for e := tx.ahead; tx.Count()-e.next >= buffer.BatchChanges; tx.changes.Watch() {
+	for e := tx.loadEncoder; tx.Count()-e.next >= buffer.BatchChanges; tx.changes.Watch() {
 		if e.start(false) != nil {
-			tx.dropAhead()
+			tx.dropLoadEncoder()
 			tx.CommitTime = time.Time{}
 			return
 		}
 	}
 }
 
-func (tx *Tx) newAhead() *encoder {
-	e, partitions := &encoder{tx: tx, now: tx.CommitTime, loads: true}, tx.partitions()
-	var widths sync.Map
+func (tx *Tx) newLoadEncoder() *encoder {
+	e, partitions := &encoder{tx: tx, now: tx.CommitTime, duringLoad: true}, tx.partitions()
+	var partitionCounts sync.Map
 	e.partitions = func(topic log.TopicID) int32 {
-		n, _ := widths.LoadOrStore(topic, partitions(topic))
+		n, _ := partitionCounts.LoadOrStore(topic, partitions(topic))
 		return n.(int32)
 	}
 	if tx.Large() {
-		e.roundBytes, e.file = aheadRound, tx.seq.space().NewFile("records")
+		e.roundBytes, e.file = loadRoundBytes, tx.seq.space().NewFile("records")
 	}
 	return e
 }
 
-func (tx *Tx) dropAhead() {
-	if tx.ahead != nil {
-		tx.ahead.close()
-		tx.ahead = nil
+func (tx *Tx) dropLoadEncoder() {
+	if tx.loadEncoder != nil {
+		tx.loadEncoder.close()
+		tx.loadEncoder = nil
 	}
 }
 
 // takeEncoder returns the encoder of the commit, which is the one that encodeAhead has started if its batches are still right. The caller
 // closes it.
 func (tx *Tx) takeEncoder(now time.Time, roundBytes int) *encoder {
-	if e := tx.ahead; e != nil && e.now.Equal(now) && e.roundBytes <= roundBytes && e.isCurrent() {
-		tx.ahead = nil
+	if e := tx.loadEncoder; e != nil && e.now.Equal(now) && e.roundBytes <= roundBytes && e.isCurrent() {
+		tx.loadEncoder = nil
 		return e
 	}
-	tx.dropAhead()
+	tx.dropLoadEncoder()
 	return &encoder{tx: tx, now: now, partitions: tx.partitions(), roundBytes: roundBytes}
 }
 
@@ -145,7 +145,7 @@ func (e *encoder) encode(p *piece) error {
 	if e.roundBytes > 0 {
 		return p.encodeRounds(e.roundBytes)
 	}
-	if e.loads && p.isOfOneStream() {
+	if e.duringLoad && p.isOfOneStream() {
 		return p.encodeColumns()
 	}
 	return p.encodeTyped()

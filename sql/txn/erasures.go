@@ -16,8 +16,8 @@ import (
 
 // Erasures returns the erasures that the transaction has defined.
 func (tx *Tx) Erasures() (list []log.Erased) {
-	for i := 0; tx.erases && i < len(tx.records); i++ {
-		if e := tx.records[i].Erasure; e != nil {
+	for i := 0; tx.erases && i < len(tx.catalogRecords); i++ {
+		if e := tx.catalogRecords[i].Erasure; e != nil {
 			list = append(list, e.Listed()...)
 		}
 	}

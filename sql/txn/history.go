@@ -59,7 +59,7 @@ type snapshot struct {
 func (tx *Tx) WatchWrites(ctx context.Context) error {
 	s := tx.seq
 	s.mu.Lock()
-	began := tx.watch()
+	began := tx.joinHistory()
 	s.mu.Unlock()
 	if began != nil && began.Wait(ctx) != nil { // an append that failed has changed nothing
 		return context.Cause(ctx)
@@ -67,12 +67,12 @@ func (tx *Tx) WatchWrites(ctx context.Context) error {
 	return nil
 }
 
-// watch makes tx a reader of the history, and returns the append after which the history begins. The caller holds the sequencer's mutex.
-func (tx *Tx) watch() *log.Ticket {
+// joinHistory makes tx a reader of the history, and returns the append after which the history begins. The caller holds the sequencer's mutex.
+func (tx *Tx) joinHistory() *log.Ticket {
 	s, h := tx.seq, &tx.seq.mu.history
 	if len(h.readers) == 0 {
 		h.latest, h.untracked = map[Resource]log.Position{}, map[delta.RelationID]log.Position{}
-		if h.began = s.mu.last; h.began != nil {
+		if h.began = s.mu.lastAppend; h.began != nil {
 			h.from = h.began.Position
 		}
 	}
@@ -87,15 +87,15 @@ func (tx *Tx) watch() *log.Ticket {
 func (tx *Tx) SetSnapshot(at log.Position, tables heap.Reader) {
 	tx.seq.mu.Lock()
 	defer tx.seq.mu.Unlock()
-	tx.watch()
+	tx.joinHistory()
 	tx.snapshot.at, tx.snapshot.rows = at, tables
 }
 
 // HasSnapshot reports whether all statements of the transaction read one state.
 func (tx *Tx) HasSnapshot() bool { return tx.snapshot.rows != nil }
 
-// leave takes an ended transaction out of the readers.
-func (h *history) leave(tx *Tx) {
+// removeReader takes an ended transaction out of the readers.
+func (h *history) removeReader(tx *Tx) {
 	tx.snapshot.watching = false
 	if h.readers = slices.DeleteFunc(h.readers, func(other *Tx) bool { return other == tx }); len(h.readers) == 0 {
 		*h = history{readers: h.readers}
@@ -138,17 +138,17 @@ func (h *history) prune(applied log.Position) {
 		return
 	}
 	for _, tx := range h.readers {
-		applied = earlier(applied, tx.snapshot.at)
+		applied = minPosition(applied, tx.snapshot.at)
 	}
 	for len(h.versions) > 0 && !applied.Less(h.versions[0].at) {
 		h.dropFirst()
 	}
 }
 
-// knows reports whether the history has every change of a relation after a Position. The caller holds mu.
-func (s *Sequencer) knows(rel delta.RelationID, after log.Position) bool {
+// hasHistorySince reports whether the history has every change of a relation after a Position. The caller holds mu.
+func (s *Sequencer) hasHistorySince(rel delta.RelationID, after log.Position) bool {
 	h := &s.mu.history
-	return !after.Less(h.untracked[rel]) && (!after.Less(h.from) || !after.Less(s.mu.written[rel]))
+	return !after.Less(h.untracked[rel]) && (!after.Less(h.from) || !after.Less(s.mu.lastWrite[rel]))
 }
 
 // changedSinceSnapshot reports whether the history has a version of a row that is newer than the snapshot. If known is false, the history is
@@ -157,18 +157,18 @@ func (tx *Tx) changedSinceSnapshot(res Resource) (changed, known bool) {
 	s := tx.seq
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return tx.snapshot.at.Less(s.mu.history.latest[res]), s.knows(res.ID, tx.snapshot.at)
+	return tx.snapshot.at.Less(s.mu.history.latest[res]), s.hasHistorySince(res.ID, tx.snapshot.at)
 }
 
-// wroteRow records the newest version of a row, for writers that need it before it is applied, and for the checks of snapshots. The caller
+// noteRowVersion records the newest version of a row, for writers that need it before it is applied, and for the checks of snapshots. The caller
 // holds mu.
-func (s *Sequencer) wroteRow(p *pendingRow) {
+func (s *Sequencer) noteRowVersion(p *pendingRow) {
 	s.setPending(p)
 	s.mu.history.add(p.res, p.row, p.ticket.Position)
 }
 
-// wroteUntracked notes a change of rows of a relation that are not known one by one. The caller holds mu.
-func (s *Sequencer) wroteUntracked(rel delta.RelationID, at log.Position) {
-	s.mu.written[rel] = at
+// noteUntrackedWrite notes a change of rows of a relation that are not known one by one. The caller holds mu.
+func (s *Sequencer) noteUntrackedWrite(rel delta.RelationID, at log.Position) {
+	s.mu.lastWrite[rel] = at
 	s.mu.history.addUntracked(rel, at)
 }

@@ -14,7 +14,7 @@ func TestHistoryBounds(t *testing.T) {
 	at := func(n uint64) log.Position { return log.Position{Epoch: 1, Sequence: n} }
 	write := func(n uint64, key string, encoded []byte) {
 		s.mu.history.add(Resource{table.ID, key}, encoded, at(n))
-		s.mu.written[table.ID] = at(n)
+		s.mu.lastWrite[table.ID] = at(n)
 		s.Applied(at(n))
 	}
 	begin := func(n uint64) *Tx {

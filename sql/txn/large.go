@@ -31,7 +31,7 @@ func (tx *Tx) Large() bool { return tx.changes.Large() }
 // the rows in memory for the next writer.
 func (tx *Tx) commitLarge(ctx context.Context, now time.Time) (log.Position, error) {
 	defer tx.Rollback() // releases the locks and the files
-	if err := tx.awaitEarlier(ctx); err != nil {
+	if err := tx.awaitDependencies(ctx); err != nil {
 		return log.Position{}, err
 	}
 	rows := tx.changes.NewSorted()
@@ -63,24 +63,24 @@ func (tx *Tx) appendLarge(ctx context.Context, rows *Committed, now time.Time) (
 	if err := cmp.Or(err, sortErr); err != nil {
 		return nil, err
 	}
-	return tx.end(ctx, k, rows, now)
+	return tx.commitBulk(ctx, k, rows, now)
 }
 
-// end validates the transaction, and submits the last append, with which the records written to k take effect.
-func (tx *Tx) end(ctx context.Context, k log.Bulk, rows *Committed, now time.Time) (*log.Ticket, error) {
-	batches, err := encodeDefinitions(tx.records, now)
+// commitBulk validates the transaction, and submits the last append, with which the records written to k take effect.
+func (tx *Tx) commitBulk(ctx context.Context, k log.Bulk, rows *Committed, now time.Time) (*log.Ticket, error) {
+	batches, err := encodeDefinitions(tx.catalogRecords, now)
 	if err != nil {
 		return nil, err
 	}
 	return tx.order(ctx, log.Append{Txn: tx.ID, Batches: batches, Attachment: rows}, k.Commit, func(t *log.Ticket) {
 		for r := range tx.Relations() {
-			tx.seq.wroteUntracked(r.ID, t.Position)
+			tx.seq.noteUntrackedWrite(r.ID, t.Position)
 			if r.Events != nil {
-				tx.seq.mu.written[r.Events.Arrivals] = t.Position
+				tx.seq.mu.lastWrite[r.Events.Arrivals] = t.Position
 			}
 		}
-		for _, id := range tx.moved {
-			tx.seq.mu.departures.unlisted[id] = t.Position
+		for _, id := range tx.tablesWithKeyChanges {
+			tx.seq.mu.departures.untracked[id] = t.Position
 		}
 	})
 }
@@ -91,7 +91,7 @@ const loadingPrefix = "__loading-"
 // makeTopics creates the topics of the transaction's new tables under temporary names, so that their records can be written before the
 // commit. The commit gives them their real names. Version 0 of a catalog object is such a topic without a definition.
 func (tx *Tx) makeTopics(ctx context.Context) (made []*catalog.Record, err error) {
-	for _, r := range tx.records {
+	for _, r := range tx.catalogRecords {
 		if r.Topic == nil || r.Topic.Dropped || slices.ContainsFunc(made, func(m *catalog.Record) bool { return m.Topic.ID == r.Topic.ID }) {
 			continue
 		}

@@ -18,10 +18,10 @@ import (
 
 // keySet is the keys of a batch of new rows in a table's primary key, or in one of its unique indexes.
 type keySet struct {
-	id     delta.RelationID
-	index  bool
-	keys   [][]byte // by row; nil if the row has no entry
-	sorted [][]byte // not empty
+	id      delta.RelationID
+	isIndex bool
+	keys    [][]byte // by row; nil if the row has no entry
+	sorted  [][]byte // not empty
 }
 
 // newKeys returns the rows' primary keys, followed by their entries in each unique index among indexes. A stream has none. distinct is false
@@ -43,7 +43,7 @@ func newKeys(rel *catalog.Relation, indexes []catalog.Index, rs []row.Row) (sets
 		if !x.Unique {
 			continue
 		}
-		set := keySet{id: x.ID, index: true, keys: make([][]byte, len(rs)), sorted: make([][]byte, 0, len(rs))}
+		set := keySet{id: x.ID, isIndex: true, keys: make([][]byte, len(rs)), sorted: make([][]byte, 0, len(rs))}
 		for j, r := range rs {
 			if entry, ok := rows.Entry(rel, x, r); ok {
 				set.keys[j], set.sorted = entry, append(set.sorted, entry)
@@ -83,9 +83,9 @@ var (
 	newEntryLock = Mode(plan.ForUpdate).set()
 )
 
-// lock returns how the keys of the set are locked.
-func (set *keySet) lock() modes {
-	if set.index {
+// lockModes returns how the keys of the set are locked.
+func (set *keySet) lockModes() modes {
+	if set.isIndex {
 		return newEntryLock
 	}
 	return newRowLock
@@ -106,19 +106,19 @@ func (tx *Tx) anyUsed(sets []keySet) (bool, error) {
 // lockAll locks keys that are new to the write buffer, unless one of them is already locked or has a change that is not applied yet.
 func (tx *Tx) lockAll(sets []keySet) bool {
 	s := tx.seq
-	s.lockListed(sets[0].id)
+	s.lockAndIndex(sets[0].id)
 	defer s.mu.Unlock()
-	if tx.doomed != nil || tx.broken != nil {
+	if tx.abortErr != nil || tx.diskErr != nil {
 		return false
 	}
 	others := slices.ContainsFunc(s.mu.locks.buffering, func(other *Tx) bool { return other != tx })
 	for _, set := range sets {
-		if s.hasUnkept(set.id) {
+		if s.hasUncached(set.id) {
 			return false
 		}
 		for _, key := range set.sorted {
 			if others {
-				s.mu.locks.surface(Resource{set.id, string(key)}, tx)
+				s.mu.locks.importBufferedLocks(Resource{set.id, string(key)}, tx)
 			}
 			if s.mu.locks.locks.at(Resource{set.id, string(key)}) != nil || s.mu.pending.at(Resource{set.id, string(key)}) != nil {
 				return false
@@ -127,7 +127,7 @@ func (tx *Tx) lockAll(sets []keySet) bool {
 	}
 	for _, set := range sets {
 		for _, key := range set.sorted {
-			tx.changes.LockUnused(set.id, key, buffer.Locks(set.lock()))
+			tx.changes.LockUnused(set.id, key, buffer.Locks(set.lockModes()))
 		}
 	}
 	tx.announceBuffered()
@@ -142,7 +142,7 @@ func (tx *Tx) anyStored(sets []keySet) (found bool, err error) {
 			continue
 		}
 		probe := s.o.Rows.AnyRow
-		if set.index {
+		if set.isIndex {
 			probe = s.o.Rows.AnyEntry
 		}
 		if found, err = probe(set.id, set.sorted); found || err != nil {
@@ -152,9 +152,9 @@ func (tx *Tx) anyStored(sets []keySet) (found bool, err error) {
 	return found, err
 }
 
-// A bulk insert moves to disk at 1/loadShare of Options.Spill, because more rows are likely to follow, and a large commit handles them
+// A bulk insert moves to disk at 1/loadSpillDivisor of Options.Spill, because more rows are likely to follow, and a large commit handles them
 // faster.
-const loadShare = 4
+const loadSpillDivisor = 4
 
 // InsertAll is Load with all indexes of the relation.
 func (tx *Tx) InsertAll(rel *catalog.Relation, rs []row.Row) (ok bool, err error) {
@@ -180,7 +180,7 @@ func (tx *Tx) Load(rel *catalog.Relation, indexes []catalog.Index, rs []row.Row)
 	for i, r := range rs {
 		c := Change{Relation: rel, New: r}
 		for _, set := range sets {
-			if !set.index {
+			if !set.isIndex {
 				c.Key = set.keys[i]
 			} else if set.keys[i] != nil && err == nil {
 				err = tx.changes.Claim(set.id, set.keys[i], c.Key)
@@ -194,7 +194,7 @@ func (tx *Tx) Load(rel *catalog.Relation, indexes []catalog.Index, rs []row.Row)
 		}
 	}
 	tx.encodeAhead()
-	return true, tx.limitMemory(tx.seq.o.Spill / loadShare)
+	return true, tx.limitMemory(tx.seq.o.Spill / loadSpillDivisor)
 }
 
 // lockNewKeys locks the keys and unique values of a table's new rows, and reports whether all are free.

@@ -62,12 +62,12 @@ func (r Resource) kind() LockKind {
 func (s *Sequencer) Locks(parties []*Party) (list []ReportedLock) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for tx := s.mu.active; tx != nil; tx = tx.after {
+	for tx := s.mu.active; tx != nil; tx = tx.nextActive {
 		list = s.mu.locks.reportHeld(list, tx)
 	}
 	for _, p := range parties {
-		if p.waits != nil {
-			list = append(list, s.mu.locks.reportWait(p.waits))
+		if p.waiter != nil {
+			list = append(list, s.mu.locks.reportWait(p.waiter))
 		}
 	}
 	return list
@@ -77,20 +77,20 @@ func (s *Sequencer) Locks(parties []*Party) (list []ReportedLock) {
 func (s *Sequencer) Waiting(p *Party) (_ ReportedLock, waits bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if p.waits == nil {
+	if p.waiter == nil {
 		return ReportedLock{}, false
 	}
-	return s.mu.locks.reportWait(p.waits), true
+	return s.mu.locks.reportWait(p.waiter), true
 }
 
 // reportHeld appends the locks that tx holds. It reads tx.party only if there are any, because Tx.Of sets that field without the mutex.
 func (t *lockTable) reportHeld(list []ReportedLock, tx *Tx) []ReportedLock {
 	held, rows := map[Resource]modes{}, slices.Contains(t.buffering, tx)
-	tx.tables.Lock()
-	for _, have := range tx.tables.list {
+	tx.fastPath.Lock()
+	for _, have := range tx.fastPath.list {
 		held[Resource{ID: have.id}] |= have.mode.set()
 	}
-	tx.tables.Unlock()
+	tx.fastPath.Unlock()
 	for _, res := range tx.held {
 		if res.kind() == TransactionLock {
 			rows = true

@@ -29,9 +29,9 @@ type lockTable struct {
 }
 
 type lock struct {
-	holders []holder
-	queue   []*waiter
-	one     [1]holder // the initial backing array of holders, since most locks have one
+	holders       []holder
+	queue         []*waiter
+	inlineHolders [1]holder // the initial backing array of holders, since most locks have one
 }
 
 type holder struct {
@@ -52,8 +52,8 @@ func (h holder) conflictsWith(other holder) bool {
 	return false
 }
 
-// free reports whether no holder of the lock conflicts with h.
-func (l *lock) free(h holder) bool {
+// isGrantable reports whether no holder of the lock conflicts with h.
+func (l *lock) isGrantable(h holder) bool {
 	for _, have := range l.holders {
 		if have.conflictsWith(h) {
 			return false
@@ -78,7 +78,7 @@ func (t *lockTable) lockOf(res Resource) *lock {
 	l := t.locks.at(res)
 	if l == nil {
 		l = &lock{}
-		l.holders = l.one[:0]
+		l.holders = l.inlineHolders[:0]
 		t.locks.set(res, l)
 	}
 	return l
@@ -86,7 +86,7 @@ func (t *lockTable) lockOf(res Resource) *lock {
 
 // tryAcquire grants a lock unless h has to wait for it. added are the modes that h does not hold yet.
 func (t *lockTable) tryAcquire(h holder, res Resource) (added modes, granted bool) {
-	t.surface(res, h.tx)
+	t.importBufferedLocks(res, h.tx)
 	l := t.lockOf(res)
 	added = h.modes
 	for _, have := range l.holders {
@@ -97,7 +97,7 @@ func (t *lockTable) tryAcquire(h holder, res Resource) (added modes, granted boo
 	if added == 0 {
 		return 0, true
 	}
-	if !l.free(h) || !res.isRow() && slices.ContainsFunc(l.queue, func(w *waiter) bool { return l.queuesBehind(h, w) }) {
+	if !l.isGrantable(h) || !res.isRow() && slices.ContainsFunc(l.queue, func(w *waiter) bool { return l.queuesBehind(h, w) }) {
 		return added, false
 	}
 	l.grant(h, res)
@@ -112,13 +112,13 @@ func (t *lockTable) release(tx *Tx) {
 	for _, res := range tx.held {
 		l := t.locks.at(res)
 		l.holders = slices.DeleteFunc(l.holders, func(h holder) bool { return h.tx == tx })
-		t.settle(l, res)
+		t.wakeWaiters(l, res)
 	}
 	tx.held = nil
 }
 
-// drop releases some modes of one lock.
-func (t *lockTable) drop(tx *Tx, res Resource, some modes) {
+// releaseModes releases some modes of one lock.
+func (t *lockTable) releaseModes(tx *Tx, res Resource, released modes) {
 	l := t.locks.at(res)
 	if l == nil {
 		return
@@ -127,7 +127,7 @@ func (t *lockTable) drop(tx *Tx, res Resource, some modes) {
 	if i < 0 {
 		return
 	}
-	if l.holders[i].modes &^= some; l.holders[i].modes == 0 {
+	if l.holders[i].modes &^= released; l.holders[i].modes == 0 {
 		l.holders = slices.Delete(l.holders, i, i+1)
 		at := len(tx.held) - 1 // it is mostly the newest lock
 		for tx.held[at] != res {
@@ -135,28 +135,28 @@ func (t *lockTable) drop(tx *Tx, res Resource, some modes) {
 		}
 		tx.held = slices.Delete(tx.held, at, at+1)
 	}
-	t.settle(l, res)
+	t.wakeWaiters(l, res)
 }
 
 // holders are the transactions that hold res.
 func (t *lockTable) holders(res Resource) []holder {
-	t.surface(res, nil)
+	t.importBufferedLocks(res, nil)
 	if l := t.locks.at(res); l != nil {
 		return l.holders
 	}
 	return nil
 }
 
-// surface copies the locks on a row that transactions keep in their write buffers into the lock table, so that a request sees them. It skips
+// importBufferedLocks copies the locks on a row that transactions keep in their write buffers into the lock table, so that a request sees them. It skips
 // those of the requesting transaction, asks.
-func (t *lockTable) surface(res Resource, asks *Tx) {
+func (t *lockTable) importBufferedLocks(res Resource, requester *Tx) {
 	for _, tx := range t.buffering {
-		if tx == asks || !res.isRow() {
+		if tx == requester || !res.isRow() {
 			continue
 		}
 		held, err := tx.bufferedModes(res)
 		if err != nil {
-			tx.broken = err // its locks are unknown now, so it must not commit
+			tx.diskErr = err // its locks are unknown now, so it must not commit
 		}
 		if held != 0 {
 			t.lockOf(res).grant(holder{tx, held}, res)

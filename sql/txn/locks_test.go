@@ -47,7 +47,7 @@ func TestLocks(t *testing.T) {
 			locks.release(txs[name])
 			var granted []string
 			for _, name := range []string{"a", "b", "c", "d", "e", "f", "g"} {
-				if w := waiting[name]; w != nil && txs[name].party.waits == nil {
+				if w := waiting[name]; w != nil && txs[name].party.waiter == nil {
 					<-w.done
 					delete(waiting, name)
 					granted = append(granted, name)
@@ -69,10 +69,10 @@ func TestLocks(t *testing.T) {
 func TestLockSurfacedDuringASpillIsReleased(t *testing.T) {
 	s := New(Options{})
 	tx, locks := s.Begin(ReadCommitted), &s.mu.locks
-	spilling, surfaced := Resource{Key: "spilling"}, Resource{Key: "surfaced"}
+	spilling, inLockTable := Resource{Key: "spilling"}, Resource{Key: "surfaced"}
 	locks.lockOf(spilling).grant(holder{tx, newEntryLock}, spilling)
 	list := tx.locksInMemory()
-	locks.lockOf(surfaced).grant(holder{tx, newEntryLock}, surfaced)
+	locks.lockOf(inLockTable).grant(holder{tx, newEntryLock}, inLockTable)
 	tx.dropFromMemory(list)
 	if locks.release(tx); locks.locks.len() > 0 {
 		t.Errorf("locks stay: %v", locks.locks)
@@ -85,7 +85,7 @@ func ask(locks *lockTable, tx *Tx, mode Mode, res Resource) *waiter {
 	if _, granted := locks.tryAcquire(w.holder, res); granted {
 		return nil
 	}
-	if locks.enqueue(w); tx.party.waits == nil && w.err == nil {
+	if locks.enqueue(w); tx.party.waiter == nil && w.err == nil {
 		return nil
 	}
 	return w

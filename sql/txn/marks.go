@@ -50,10 +50,10 @@ func (tx *Tx) noteTaken(res Resource, added modes) {
 
 // ReleaseLocks releases what was locked after MarkLocks returned since. The transaction must have no change left that needs those locks.
 func (tx *Tx) ReleaseLocks(since LockMark) {
-	var surfaced []heldLock
+	var inLockTable []heldLock
 	if tx.buffered != nil {
 		var err error
-		if surfaced, err = tx.releaseBuffered(since); tx.fail(err) != nil {
+		if inLockTable, err = tx.releaseBuffered(since); tx.fail(err) != nil {
 			return
 		}
 	}
@@ -62,14 +62,14 @@ func (tx *Tx) ReleaseLocks(since LockMark) {
 		tx.unlock(list[len(list)-1].heldLock)
 	}
 	tx.taken.list = list
-	for _, l := range surfaced {
+	for _, l := range inLockTable {
 		tx.unlock(l)
 	}
 }
 
 // unlock releases some modes of a lock. The modes that were moved to the write buffer were taken earlier, and stay.
 func (tx *Tx) unlock(l heldLock) {
-	tx.locked = lastLocked{}
+	tx.lastLocked = lastLocked{}
 	if l.isRow() && tx.buffered != nil {
 		older, err := tx.bufferedModes(l.Resource)
 		if tx.fail(err) != nil {
@@ -78,12 +78,12 @@ func (tx *Tx) unlock(l heldLock) {
 		l.modes &^= older
 	}
 	if l.Key == "" {
-		tx.tables.forget(l.ID, l.modes)
-		if have, ok := tx.strong[l.ID]; ok {
-			tx.strong[l.ID] = have &^ l.modes
+		tx.fastPath.forget(l.ID, l.modes)
+		if have, ok := tx.strongLocks[l.ID]; ok {
+			tx.strongLocks[l.ID] = have &^ l.modes
 		}
 	}
 	tx.seq.mu.Lock()
 	defer tx.seq.mu.Unlock()
-	tx.seq.mu.locks.drop(tx, l.Resource, l.modes)
+	tx.seq.mu.locks.releaseModes(tx, l.Resource, l.modes)
 }

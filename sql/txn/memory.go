@@ -13,9 +13,9 @@ import (
 // This file bounds the memory of a transaction. When its row locks become many, they move from the lock table, which all transactions
 // share, into its own write buffer. When the write buffer grows too large, it spills to disk.
 
-// A transaction below 1/leastSpill of Options.Spill stays in memory even when the pool is short, because on disk it would need about as much
+// A transaction below 1/minSpillDivisor of Options.Spill stays in memory even when the pool is short, because on disk it would need about as much
 // memory for buffers.
-const leastSpill = 8
+const minSpillDivisor = 8
 
 // A commit of more than SlowRows rows or SlowBytes takes tens of milliseconds to apply, so it is applied in the background.
 const (
@@ -33,12 +33,12 @@ func (tx *Tx) limitLocks() error {
 
 // limitMemory moves the changes to disk when their memory reaches most, or when the pool that transactions share with queries is short. A
 // transaction that cannot spill fails with 53200 when the pool is short.
-func (tx *Tx) limitMemory(most limit.Bytes) error {
+func (tx *Tx) limitMemory(maxBytes limit.Bytes) error {
 	size := tx.changes.Memory()
-	short := tx.memory.SetWork(size) && size >= tx.seq.o.Spill/leastSpill
+	short := tx.memory.SetWork(size) && size >= tx.seq.o.Spill/minSpillDivisor
 	switch {
-	case size < most && !short:
-	case tx.spills():
+	case size < maxBytes && !short:
+	case tx.maySpill():
 		defer tx.memory.Close()
 		return tx.spill()
 	case short:
@@ -47,8 +47,8 @@ func (tx *Tx) limitMemory(most limit.Bytes) error {
 	return nil
 }
 
-// spills reports whether the transaction's changes may go to disk.
-func (tx *Tx) spills() bool { return tx.seq.o.Space != nil && !tx.temporary }
+// maySpill reports whether the transaction's changes may go to disk.
+func (tx *Tx) maySpill() bool { return tx.seq.o.Space != nil && !tx.writesTemporary }
 
 // spill moves the write buffer and the row locks to disk. A full disk loses nothing, so a rollback to a savepoint may follow.
 func (tx *Tx) spill() error {

@@ -20,14 +20,14 @@ const (
 
 // These modes do not exist in PostgreSQL. They use the remaining bits of modes.
 const (
-	// writing is added to a row lock whose holder changes the row. It conflicts only with afterWriters, which Tx.Peek requests in order to
+	// writeIntent is added to a row lock whose holder changes the row. It conflicts only with awaitWriters, which Tx.Peek requests in order to
 	// wait for writers but not for locking reads.
-	writing      = AccessExclusive + 1
-	afterWriters = Mode(0)
-	// steady is the lock on a relation that holds its Kafka producers back (producers.go). It conflicts only with producing, which a
+	writeIntent  = AccessExclusive + 1
+	awaitWriters = Mode(0)
+	// blockProducers is the lock on a relation that holds its Kafka producers back (producers.go). It conflicts only with producing, which a
 	// produced batch requests in order to wait for the holder.
-	steady    = AccessExclusive + 2
-	producing = AccessExclusive + 3
+	blockProducers = AccessExclusive + 2
+	awaitProduce   = AccessExclusive + 3
 )
 
 // modes is a set of Modes, with one bit for each.
@@ -36,7 +36,7 @@ type modes uint16
 func (m Mode) set() modes { return 1 << m }
 
 // conflicts has, for each mode, the modes that conflict with it.
-var conflicts = func() (out [producing + 1]modes) {
+var conflicts = func() (out [awaitProduce + 1]modes) {
 	// The four strengths of row locks are numbered so that two conflict when their sum exceeds FOR UPDATE (PostgreSQL 13.3.2).
 	for a := Mode(plan.ForKeyShare); a <= Mode(plan.ForUpdate); a++ {
 		for b := Mode(plan.ForKeyShare); b <= Mode(plan.ForUpdate); b++ {
@@ -46,10 +46,10 @@ var conflicts = func() (out [producing + 1]modes) {
 		}
 	}
 	for mode, with := range map[Mode][]Mode{
-		writing:              {afterWriters},
-		afterWriters:         {writing},
-		steady:               {producing},
-		producing:            {steady},
+		writeIntent:          {awaitWriters},
+		awaitWriters:         {writeIntent},
+		blockProducers:       {awaitProduce},
+		awaitProduce:         {blockProducers},
 		AccessShare:          {AccessExclusive},
 		RowShare:             {Exclusive, AccessExclusive},
 		RowExclusive:         {Share, ShareRowExclusive, Exclusive, AccessExclusive},

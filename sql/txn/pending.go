@@ -15,15 +15,15 @@ import (
 // A row is pending from the moment when its commit is ordered in the log until the applier has written it to the heap, which stores the
 // tables. The sequencer keeps pending rows in memory for two kinds of readers:
 //   - A writer that has locked a row builds on its newest version, even one that is not durable yet (Tx.Newest). It must then fail if that
-//     append fails (Tx.buildsOn).
+//     append fails (Tx.addDependency).
 //   - A query must see every acknowledged commit, and a small commit is acknowledged before it is applied. So a query reads the pending
 //     version (Acknowledged), or waits (AwaitAcknowledged).
 
 // A commit is acknowledged early, before the heap has it, only within these limits. They bound the memory of the rows that wait to be
 // applied, and the time that a scan waits for the heap.
 const (
-	earlyBytes   = 64 << 10 // of one transaction, by Tx.Size
-	earlyAppends = 2048     // by which the commit may be ahead of the heap
+	maxEarlyAckBytes = 64 << 10 // of one transaction, by Tx.Size
+	maxEarlyAckLag   = 2048     // by which the commit may be ahead of the heap
 )
 
 // pendingRow is one version of a row, or of a unique index's entry, that is ordered and not yet in the heap.
@@ -32,20 +32,20 @@ type pendingRow struct {
 	row    []byte // nil for a deleted row
 	ticket *log.Ticket
 	older  *pendingRow
-	// undecided says that the row's value is unknown until the append is applied, because a constraint may reject the produced record, or
+	// valueUnknown says that the row's value is unknown until the append is applied, because a constraint may reject the produced record, or
 	// because the row was not kept in memory (backlog.go).
-	undecided bool
+	valueUnknown bool
 	// dropped says that this version and all older ones are no longer pending, so readers must use the heap.
 	dropped bool
 }
 
-// refused reports whether the append has failed. The log gives its Position to a later append.
-func (p *pendingRow) refused() bool { return log.Failed(p.ticket) != nil }
+// hasFailed reports whether the append has failed. The log gives its Position to a later append.
+func (p *pendingRow) hasFailed() bool { return log.Failed(p.ticket) != nil }
 
-// valid returns the newest version, from p back, that is still pending and whose append has not failed, or nil.
-func (p *pendingRow) valid() *pendingRow {
+// newestValid returns the newest version, from p back, that is still pending and whose append has not failed, or nil.
+func (p *pendingRow) newestValid() *pendingRow {
 	for ; p != nil && !p.dropped; p = p.older {
-		if !p.refused() {
+		if !p.hasFailed() {
 			return p
 		}
 	}
@@ -54,14 +54,14 @@ func (p *pendingRow) valid() *pendingRow {
 
 // setPending notes the newest version of a row. The caller holds mu.
 func (s *Sequencer) setPending(p *pendingRow) {
-	s.listAll(p.res.ID)
+	s.indexAllBatches(p.res.ID)
 	s.addPending(p)
 }
 
 func (s *Sequencer) addPending(p *pendingRow) {
 	p.older = s.mu.pending.at(p.res)
 	s.mu.pending.set(p.res, p)
-	s.mu.queue = append(s.mu.queue, p)
+	s.mu.pendingQueue = append(s.mu.pendingQueue, p)
 }
 
 // Applied tells the sequencer that the heap has every append up to at. The sequencer drops the rows that it has kept in memory for those
@@ -70,36 +70,36 @@ func (s *Sequencer) Applied(at log.Position) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mu.applied = at
-	s.behind.Store(at.Less(s.mu.early))
+	s.heapIsBehind.Store(at.Less(s.mu.lastEarlyAck))
 	s.mu.history.prune(at)
 	s.pruneDepartures()
 	s.forgetPruned()
-	s.dropUnlisted()
+	s.pruneUnindexed()
 	s.releaseAttached()
-	s.mu.backlog.dropOver(s.isOver)
-	maps.DeleteFunc(s.mu.backlog.unkept, func(_ delta.RelationID, last log.Position) bool { return !at.Less(last) })
-	for len(s.mu.queue) > 0 {
-		p := s.mu.queue[0]
-		if at.Less(p.ticket.Position) && !p.refused() {
+	s.mu.backlog.dropFinished(s.isAppliedOrFailed)
+	maps.DeleteFunc(s.mu.backlog.uncached, func(_ delta.RelationID, last log.Position) bool { return !at.Less(last) })
+	for len(s.mu.pendingQueue) > 0 {
+		p := s.mu.pendingQueue[0]
+		if at.Less(p.ticket.Position) && !p.hasFailed() {
 			break
 		}
 		if s.mu.pending.at(p.res) == p {
 			s.mu.pending.delete(p.res)
 		}
 		p.dropped, p.older = true, nil
-		s.mu.queue[0], s.mu.queue = nil, s.mu.queue[1:]
+		s.mu.pendingQueue[0], s.mu.pendingQueue = nil, s.mu.pendingQueue[1:]
 	}
 }
 
-// pending returns the newest version of res that is not applied, or nil. If the table or index has unapplied changes that were not kept in
+// findPending returns the newest version of res that is not applied, or nil. If the table or index has unapplied changes that were not kept in
 // memory, that version is unknown. The result then has undecided set, and no ticket.
-func (s *Sequencer) pending(res Resource) *pendingRow {
-	s.lockListed(res.ID)
+func (s *Sequencer) findPending(res Resource) *pendingRow {
+	s.lockAndIndex(res.ID)
 	defer s.mu.Unlock()
-	if s.hasUnkept(res.ID) {
-		return &pendingRow{res: res, undecided: true}
+	if s.hasUncached(res.ID) {
+		return &pendingRow{res: res, valueUnknown: true}
 	}
-	return s.mu.pending.at(res).valid()
+	return s.mu.pending.at(res).newestValid()
 }
 
 // Newest returns the newest version of a row, even one that is not durable or applied yet, without locking it.
@@ -115,15 +115,15 @@ func (tx *Tx) newest(ctx context.Context, res Resource, applied func(delta.Relat
 		return nil, false, nil
 	}
 	s := tx.seq
-	p := s.pending(res)
-	if p != nil && p.undecided {
+	p := s.findPending(res)
+	if p != nil && p.valueUnknown {
 		if _, err := s.Settle(ctx); err != nil {
 			return nil, false, err
 		}
-		p = s.pending(res)
+		p = s.findPending(res)
 	}
-	if p != nil && !p.undecided {
-		tx.buildsOn(p.ticket)
+	if p != nil && !p.valueUnknown {
+		tx.addDependency(p.ticket)
 		return p.row, p.row != nil, nil
 	}
 	if err := s.o.AwaitTable(ctx, res.ID); err != nil {
@@ -132,8 +132,8 @@ func (tx *Tx) newest(ctx context.Context, res Resource, applied func(delta.Relat
 	return applied(res.ID, []byte(res.Key))
 }
 
-// buildsOn notes an append without which tx must not commit. A full disk may still refuse that append and accept a later one.
-func (tx *Tx) buildsOn(t *log.Ticket) {
+// addDependency notes an append without which tx must not commit. A full disk may still refuse that append and accept a later one.
+func (tx *Tx) addDependency(t *log.Ticket) {
 	select {
 	case <-t.Done():
 		if t.Err() == nil {
@@ -141,14 +141,14 @@ func (tx *Tx) buildsOn(t *log.Ticket) {
 		}
 	default:
 	}
-	if n := len(tx.bases); n == 0 || tx.bases[n-1] != t {
-		tx.bases = append(tx.bases, t)
+	if n := len(tx.dependencies); n == 0 || tx.dependencies[n-1] != t {
+		tx.dependencies = append(tx.dependencies, t)
 	}
 }
 
-// awaitEarlier waits until the appends that tx builds on are durable.
-func (tx *Tx) awaitEarlier(ctx context.Context) error {
-	for _, t := range tx.bases {
+// awaitDependencies waits until the appends that tx builds on are durable.
+func (tx *Tx) awaitDependencies(ctx context.Context) error {
+	for _, t := range tx.dependencies {
 		if err := t.Wait(ctx); err != nil {
 			return err
 		}
@@ -160,10 +160,10 @@ func (tx *Tx) awaitEarlier(ctx context.Context) error {
 // and may still fail; AwaitSeen then fails with 40001. It must be called before a client gets a result that depends on such a row, as when
 // a row is skipped, unless the transaction's own append confirms that result.
 func (tx *Tx) AwaitSeen(ctx context.Context) error {
-	err := tx.awaitEarlier(ctx)
+	err := tx.awaitDependencies(ctx)
 	switch {
 	case err == nil:
-		tx.bases = nil
+		tx.dependencies = nil
 	case ctx.Err() == nil:
 		return errs.SQL(codes.SerializationFailure, "could not serialize access because a concurrent commit may have failed").
 			WithDetail("%v", err).WithHint("Retry the transaction.")
@@ -171,17 +171,17 @@ func (tx *Tx) AwaitSeen(ctx context.Context) error {
 	return err
 }
 
-// acknowledgesEarly decides whether tx, just submitted at pos, is acknowledged as soon as it is durable, without waiting for the applier.
+// tryEarlyAck decides whether tx, just submitted at pos, is acknowledged as soon as it is durable, without waiting for the applier.
 // The caller holds mu.
-func (s *Sequencer) acknowledgesEarly(tx *Tx, pos log.Position) bool {
-	if s.o.Hurry == nil || s.mu.applied.Less(s.mu.barrier) || pos.Sequence-s.mu.applied.Sequence > earlyAppends {
+func (s *Sequencer) tryEarlyAck(tx *Tx, pos log.Position) bool {
+	if s.o.Hurry == nil || s.mu.applied.Less(s.mu.barrier) || pos.Sequence-s.mu.applied.Sequence > maxEarlyAckLag {
 		return false
 	}
-	s.mu.early = pos
-	s.behind.Store(true)
+	s.mu.lastEarlyAck = pos
+	s.heapIsBehind.Store(true)
 	for r := range tx.Relations() {
 		if s.o.Catalog.Current().IsReadByView(r.ID) {
-			tx.party.viewed = pos
+			tx.party.lastViewInputCommit = pos
 			// Other sessions read a materialized view without waiting for this commit, so it is applied at once to keep the view fresh.
 			s.o.Hurry()
 		}
@@ -199,30 +199,30 @@ func (s *Sequencer) setBarrier(pos log.Position) {
 }
 
 // Behind reports whether the heap may lack an acknowledged commit.
-func (s *Sequencer) Behind() bool { return s.behind.Load() }
+func (s *Sequencer) Behind() bool { return s.heapIsBehind.Load() }
 
 // AwaitAcknowledged waits until the heap has every acknowledged commit that changed one of the tables, or any table if none is given. Callers
 // use it before they read the heap.
 func (s *Sequencer) AwaitAcknowledged(ctx context.Context, tables ...*catalog.Relation) error {
-	if !s.behind.Load() {
+	if !s.heapIsBehind.Load() {
 		return nil
 	}
 	s.mu.Lock()
-	at := s.mu.early
+	at := s.mu.lastEarlyAck
 	if len(tables) > 0 {
 		var written log.Position
 		for _, r := range tables {
-			if p := s.mu.written[r.ID]; written.Less(p) {
+			if p := s.mu.lastWrite[r.ID]; written.Less(p) {
 				written = p
 			}
 		}
-		at = earlier(at, written)
+		at = minPosition(at, written)
 	}
 	s.mu.Unlock()
-	return s.o.WaitApplied(ctx, earlier(at, s.o.Log.End()))
+	return s.o.WaitApplied(ctx, minPosition(at, s.o.Log.End()))
 }
 
-func earlier(a, b log.Position) log.Position {
+func minPosition(a, b log.Position) log.Position {
 	if b.Less(a) {
 		return b
 	}
@@ -235,11 +235,11 @@ func (s *Sequencer) Acknowledged(ctx context.Context, table *catalog.Relation, k
 	if table.Events != nil { // a pending event lacks its offset and position
 		return nil, false, s.AwaitAcknowledged(ctx, table)
 	}
-	if !s.behind.Load() {
+	if !s.heapIsBehind.Load() {
 		return nil, false, nil
 	}
 	s.mu.Lock()
-	if s.mu.last.Position != s.mu.early || s.mu.applied.Less(s.mu.barrier) { // the heap may get rows that are newer than the pending ones
+	if s.mu.lastAppend.Position != s.mu.lastEarlyAck || s.mu.applied.Less(s.mu.barrier) { // the heap may get rows that are newer than the pending ones
 		s.mu.Unlock()
 		return nil, false, s.AwaitAcknowledged(ctx, table)
 	}
@@ -249,7 +249,7 @@ func (s *Sequencer) Acknowledged(ctx context.Context, table *catalog.Relation, k
 		return nil, false, nil
 	}
 	end := s.o.Log.End() // read first: an append is marked as refused before the end passes its Position
-	for p = p.valid(); p != nil; p = p.older.valid() {
+	for p = p.newestValid(); p != nil; p = p.older.newestValid() {
 		if !end.Less(p.ticket.Position) {
 			return p.row, true, nil
 		}

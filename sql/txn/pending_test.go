@@ -26,16 +26,16 @@ func TestPendingVersions(t *testing.T) {
 	l, table := &durableTo{}, &catalog.Relation{ID: 7}
 	s := New(Options{Log: l, Hurry: func() {}})
 	order := func(sequence uint64, key, value string) *log.Ticket {
-		s.mu.last = log.NewTicket(log.Appended{Position: log.Position{Sequence: sequence}})
-		s.setPending(&pendingRow{res: Resource{table.ID, key}, row: []byte(value), ticket: s.mu.last})
-		s.acknowledgesEarly(s.Begin(ReadCommitted), s.mu.last.Position)
-		return s.mu.last
+		s.mu.lastAppend = log.NewTicket(log.Appended{Position: log.Position{Sequence: sequence}})
+		s.setPending(&pendingRow{res: Resource{table.ID, key}, row: []byte(value), ticket: s.mu.lastAppend})
+		s.tryEarlyAck(s.Begin(ReadCommitted), s.mu.lastAppend.Position)
+		return s.mu.lastAppend
 	}
 	check := func(reader, writer string) {
 		t.Helper()
 		read, _, err := s.Acknowledged(t.Context(), table, []byte("k"))
 		var newest []byte
-		if p := s.pending(Resource{table.ID, "k"}); p != nil {
+		if p := s.findPending(Resource{table.ID, "k"}); p != nil {
 			newest = p.row
 		}
 		if err != nil || string(read) != reader || string(newest) != writer {
@@ -53,7 +53,7 @@ func TestPendingVersions(t *testing.T) {
 	check("first", "first")
 	s.Applied(first.Position)
 	check("", "")
-	if s.Applied(l.End()); s.mu.pending.len()+len(s.mu.queue) > 0 {
+	if s.Applied(l.End()); s.mu.pending.len()+len(s.mu.pendingQueue) > 0 {
 		t.Errorf("still pending: %v", s.mu.pending)
 	}
 }

@@ -13,10 +13,10 @@ import (
 
 // Beyond these limits a commit stops searching, and fails as if a record had conflicted with its reads.
 const (
-	// maxScanned bounds the bytes of the log that a commit searches for produced records.
-	maxScanned = 256 * limit.MiB
-	// maxEnding bounds the offsets of a Kafka transaction that checkLast reads while all other appends wait.
-	maxEnding = 10_000
+	// maxScannedBytes bounds the bytes of the log that a commit searches for produced records.
+	maxScannedBytes = 256 * limit.MiB
+	// maxKafkaCommitOffsets bounds the offsets of a Kafka transaction that checkLast reads while all other appends wait.
+	maxKafkaCommitOffsets = 10_000
 )
 
 // producedCheck compares the reads of a SERIALIZABLE transaction with the records that clients have produced since its snapshot into
@@ -94,7 +94,7 @@ func (c *producedCheck) wasRead(topic log.TopicID) bool { return c.reads[topic] 
 func (c *producedCheck) checkDurable(ctx context.Context) error {
 	for end := c.seq.o.Log.End(); c.checked.Less(end); {
 		entries, err := c.seq.o.Log.ReadFrom(ctx, c.checked, 0)
-		if errors.Is(err, log.ErrHistoryThinned) || c.scanned > maxScanned {
+		if errors.Is(err, log.ErrHistoryThinned) || c.scanned > maxScannedBytes {
 			return errReadChanged
 		}
 		for i := 0; err == nil && i < len(entries); i++ {
@@ -114,11 +114,11 @@ func (c *producedCheck) checkLast(ctx context.Context, pending []log.Entry) erro
 	err := c.checkDurable(ctx)
 	for i := 0; err == nil && i < len(pending); i++ {
 		if e := pending[i]; e.Txn == 0 && c.checked.Less(e.Position) {
-			e.Commits = nil // checkEnding reads their records, which may not be durable either
+			e.Commits = nil // checkKafkaCommit reads their records, which may not be durable either
 			err = c.checkAppend(ctx, &e)
 			for _, b := range e.Batches {
 				if err == nil {
-					err = c.checkEnding(ctx, b, pending[:i])
+					err = c.checkKafkaCommit(ctx, b, pending[:i])
 				}
 			}
 		}
@@ -126,15 +126,15 @@ func (c *producedCheck) checkLast(ctx context.Context, pending []log.Entry) erro
 	return err
 }
 
-// checkEnding checks the records of the Kafka transaction that a pending batch commits, if any. earlier are the pending appends before the batch.
-func (c *producedCheck) checkEnding(ctx context.Context, b log.PartitionBatch, earlier []log.Entry) error {
+// checkKafkaCommit checks the records of the Kafka transaction that a pending batch commits, if any. earlier are the pending appends before the batch.
+func (c *producedCheck) checkKafkaCommit(ctx context.Context, b log.PartitionBatch, earlier []log.Entry) error {
 	header, _ := record.ParseHeader(b.Batch) // the log has parsed it
 	txn, commits, _ := record.Marker(header, b.Partition)
 	if !commits || !c.wasRead(b.Partition.Topic) {
 		return nil
 	}
 	bounds, err := c.seq.o.Log.Bounds(b.Partition)
-	if err != nil || txn.Marker-txn.First > maxEnding {
+	if err != nil || txn.Marker-txn.First > maxKafkaCommitOffsets {
 		return errReadChanged
 	}
 	if txn.Marker = min(txn.Marker, bounds.End); txn.First < txn.Marker {
@@ -176,7 +176,7 @@ func (c *producedCheck) checkBatch(b log.PartitionBatch) (err error) {
 			return err
 		}
 	}
-	decoded, err := c.codecs[topic].DecodeWithin(b.Batch, ingest.Place{Topic: topic, Partition: b.Partition.Index}, leastBatchRows)
+	decoded, err := c.codecs[topic].DecodeWithin(b.Batch, ingest.Place{Topic: topic, Partition: b.Partition.Index}, minBatchMemory)
 	// After a concurrent definition, the applier may read the records differently.
 	redefined := set.rel.Version < c.seq.o.Catalog.Current().Version(set.rel.ID)
 	if err != nil || redefined || slices.ContainsFunc(decoded.Changes, func(change ingest.RecordChange) bool { return set.covers(change.Row) }) {

@@ -20,13 +20,13 @@ import (
 // applied. The transaction has a table lock that excludes writers. An external Kafka cluster (log.SharedLog) acknowledges batches by
 // itself, so they cannot be held back, and such a batch makes the transaction fail instead.
 func (tx *Tx) HoldProducers(ctx context.Context, rel delta.RelationID) error {
-	if tx.strong[rel]&steady.set() != 0 {
+	if tx.strongLocks[rel]&blockProducers.set() != 0 {
 		return nil
 	}
-	if _, err := tx.lock(ctx, Resource{ID: rel}, steady.set(), 0); err != nil {
+	if _, err := tx.lock(ctx, Resource{ID: rel}, blockProducers.set(), 0); err != nil {
 		return err
 	}
-	tx.strong[rel] |= steady.set()
+	tx.strongLocks[rel] |= blockProducers.set()
 	if r, ok := tx.seq.o.Catalog.Current().ByID(rel); ok && r.Kind == catalog.Stream && !tx.seq.o.Catalog.Current().Sharded(r) {
 		return tx.holdStream(ctx, r)
 	}
@@ -71,8 +71,8 @@ func (s *Sequencer) endOf(stream *catalog.Relation) (offsets int64) {
 // checkStreams fails if a stream has grown although the transaction holds its producers back.
 func (tx *Tx) checkStreams() error {
 	for id, held := range tx.streamEnds {
-		if tx.strong[id]&steady.set() != 0 && tx.seq.endOf(held.stream) != held.offsets {
-			return overtaken(held.stream)
+		if tx.strongLocks[id]&blockProducers.set() != 0 && tx.seq.endOf(held.stream) != held.offsets {
+			return producedConflictError(held.stream)
 		}
 	}
 	return nil
@@ -80,8 +80,8 @@ func (tx *Tx) checkStreams() error {
 
 // holdsProducers reports whether the transaction has called HoldProducers.
 func (tx *Tx) holdsProducers() bool {
-	for _, have := range tx.strong {
-		if have&steady.set() != 0 {
+	for _, have := range tx.strongLocks {
+		if have&blockProducers.set() != 0 {
 			return true
 		}
 	}
@@ -95,12 +95,12 @@ func (p *Party) SetWorking(on bool) {
 	}
 }
 
-// holdsBack reports whether a batch for a relation has to wait. The caller holds mu.
-func (s *Sequencer) holdsBack(rel delta.RelationID) bool {
+// areProducersBlocked reports whether a batch for a relation has to wait. The caller holds mu.
+func (s *Sequencer) areProducersBlocked(rel delta.RelationID) bool {
 	if s.o.Log.Shared() != nil || !s.Barred(rel) {
 		return false
 	}
-	return slices.ContainsFunc(s.mu.locks.holders(Resource{ID: rel}), func(h holder) bool { return h.modes&steady.set() != 0 && h.tx.doomed == nil })
+	return slices.ContainsFunc(s.mu.locks.holders(Resource{ID: rel}), func(h holder) bool { return h.modes&blockProducers.set() != 0 && h.tx.abortErr == nil })
 }
 
 // awaitTurn waits in the queue of a relation's lock until no transaction holds its producers back. turn is a transaction that only owns this
@@ -108,7 +108,7 @@ func (s *Sequencer) holdsBack(rel delta.RelationID) bool {
 // idle, or wait for a lock, for Options.Patience.
 func (s *Sequencer) awaitTurn(ctx context.Context, turn *Tx, rel *catalog.Relation) error {
 	res := Resource{ID: rel.ID}
-	w := &waiter{holder: holder{turn, producing.set()}, res: res}
+	w := &waiter{holder: holder{turn, awaitProduce.set()}, res: res}
 	s.mu.Lock()
 	if _, granted := s.mu.locks.tryAcquire(w.holder, res); granted {
 		s.mu.Unlock()
@@ -130,24 +130,24 @@ func (s *Sequencer) awaitTurn(ctx context.Context, turn *Tx, rel *catalog.Relati
 			return w.err
 		case <-ctx.Done():
 			s.mu.Lock()
-			s.mu.locks.abandon(w)
+			s.mu.locks.removeWaiter(w)
 			s.mu.Unlock()
 			return context.Cause(ctx)
 		case <-ticker.C:
 		}
 		s.mu.Lock()
 		for _, h := range slices.Clone(s.mu.locks.holders(res)) {
-			if h.modes&steady.set() == 0 {
+			if h.modes&blockProducers.set() == 0 {
 				continue
 			}
 			now := stall{activity: h.tx.party.activity.Load()}
-			if before := stalls[h.tx]; before.activity == now.activity && (now.activity&1 == 0 || h.tx.party.waits != nil) {
+			if before := stalls[h.tx]; before.activity == now.activity && (now.activity&1 == 0 || h.tx.party.waiter != nil) {
 				now.checks = before.checks + 1
 			}
 			stalls[h.tx] = now
-			if now.checks >= checks && !h.tx.committed || h.tx.doomed != nil {
-				h.tx.overtake(rel)
-				s.mu.locks.drop(h.tx, res, steady.set()) // it keeps the lock that excludes writers
+			if now.checks >= checks && !h.tx.committed || h.tx.abortErr != nil {
+				h.tx.abortForProduced(rel)
+				s.mu.locks.releaseModes(h.tx, res, blockProducers.set()) // it keeps the lock that excludes writers
 			}
 		}
 		s.mu.Unlock()
@@ -170,7 +170,7 @@ func (s *Sequencer) admitInTurn(ctx context.Context, resolve func() []*catalog.R
 	for err == errAdmitAgain {
 		held := slices.Clone(resolve())
 		s.mu.Lock()
-		held = slices.DeleteFunc(held, func(r *catalog.Relation) bool { return r == nil || !s.holdsBack(r.ID) })
+		held = slices.DeleteFunc(held, func(r *catalog.Relation) bool { return r == nil || !s.areProducersBlocked(r.ID) })
 		if len(held) > 0 { // never wait for one relation while holding another's lock, which the blocker may need
 			s.mu.locks.release(turn)
 		}
@@ -190,6 +190,6 @@ func (s *Sequencer) admitInTurn(ctx context.Context, resolve func() []*catalog.R
 func (s *Sequencer) mayAdmit(relations ...*catalog.Relation) bool {
 	snap := s.o.Catalog.Current()
 	return !slices.ContainsFunc(relations, func(r *catalog.Relation) bool {
-		return r.Version < snap.Version(r.ID) || s.holdsBack(r.ID)
+		return r.Version < snap.Version(r.ID) || s.areProducersBlocked(r.ID)
 	})
 }

@@ -19,11 +19,11 @@ func TestProducerPatience(t *testing.T) {
 	migration.party.SetWorking(true)
 	short, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
-	if err := s.awaitTurn(short, s.Begin(ReadCommitted), table); !errors.Is(err, context.DeadlineExceeded) || migration.doomed != nil {
-		t.Fatalf("beside a working transaction: %v, and it has the error %v", err, migration.doomed)
+	if err := s.awaitTurn(short, s.Begin(ReadCommitted), table); !errors.Is(err, context.DeadlineExceeded) || migration.abortErr != nil {
+		t.Fatalf("beside a working transaction: %v, and it has the error %v", err, migration.abortErr)
 	}
 	migration.party.SetWorking(false)
-	if err := s.awaitTurn(t.Context(), s.Begin(ReadCommitted), table); err != nil || migration.doomed == nil {
-		t.Fatalf("beside an idle transaction: %v, and it has the error %v", err, migration.doomed)
+	if err := s.awaitTurn(t.Context(), s.Begin(ReadCommitted), table); err != nil || migration.abortErr == nil {
+		t.Fatalf("beside an idle transaction: %v, and it has the error %v", err, migration.abortErr)
 	}
 }

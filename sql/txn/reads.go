@@ -100,7 +100,7 @@ func (tx *Tx) CheckReads() error {
 func (tx *Tx) versionsSince(n int) (_ []pastVersion, end int, err error) {
 	s, h := tx.seq, &tx.seq.mu.history
 	for id := range tx.reads {
-		if !s.knows(id, tx.snapshot.at) {
+		if !s.hasHistorySince(id, tx.snapshot.at) {
 			return nil, 0, errReadChanged
 		}
 	}

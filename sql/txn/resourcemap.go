@@ -14,11 +14,11 @@ const smallMap = 512
 // would miss the processor's cache for each. So once the table is large, ascending keys are appended to a sorted run of their relation.
 type resourceMap[V any] struct {
 	hashed map[Resource]V
-	runs   map[delta.RelationID]*risingRun[V] // a key of hashed is never in a run, not even as a deleted entry
+	runs   map[delta.RelationID]*sortedRun[V] // a key of hashed is never in a run, not even as a deleted entry
 	inRuns int
 }
 
-type risingRun[V any] struct {
+type sortedRun[V any] struct {
 	entries []runEntry[V] // not empty
 	live    int
 	next    int // the index after the entry that was deleted last, which find tries first
@@ -31,8 +31,8 @@ type runEntry[V any] struct {
 }
 
 // find returns the index of a key's entry, or -1. r may be nil.
-func (r *risingRun[V]) find(key string) int {
-	if r == nil || r.isBelow(key) {
+func (r *sortedRun[V]) find(key string) int {
+	if r == nil || r.endsBefore(key) {
 		return -1
 	}
 	if r.next < len(r.entries) && r.entries[r.next].key == key {
@@ -44,7 +44,7 @@ func (r *risingRun[V]) find(key string) int {
 	return -1
 }
 
-func (r *risingRun[V]) isBelow(key string) bool { return r.entries[len(r.entries)-1].key < key }
+func (r *sortedRun[V]) endsBefore(key string) bool { return r.entries[len(r.entries)-1].key < key }
 
 func (m *resourceMap[V]) len() int { return len(m.hashed) + m.inRuns }
 
@@ -81,14 +81,14 @@ func (m *resourceMap[V]) setInRun(res Resource, v V) bool {
 	r := m.runs[res.ID]
 	i := r.find(res.Key)
 	if i < 0 {
-		if r != nil && !r.isBelow(res.Key) {
+		if r != nil && !r.endsBefore(res.Key) {
 			return false
 		}
 		if m.runs == nil {
-			m.runs = map[delta.RelationID]*risingRun[V]{}
+			m.runs = map[delta.RelationID]*sortedRun[V]{}
 		}
 		if r == nil {
-			r = &risingRun[V]{}
+			r = &sortedRun[V]{}
 			m.runs[res.ID] = r
 		}
 		if i = len(r.entries); i == cap(r.entries) { // append would grow a long run by a quarter at a time

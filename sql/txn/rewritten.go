@@ -2,9 +2,9 @@ package txn
 
 import "github.com/miracledb/miracledb/internal/delta"
 
-// rewritten has the tables whose changes in a transaction are all copies of their predecessors' rows. An ALTER TABLE that rewrites a table
+// rewrittenTables has the tables whose changes in a transaction are all copies of their predecessors' rows. An ALTER TABLE that rewrites a table
 // creates a successor with a new id, and copies the rows of the predecessor into it.
-type rewritten map[delta.RelationID]bool
+type rewrittenTables map[delta.RelationID]bool
 
 // Rewrite calls move, which copies the rows of a table into its successor. Their records say that they are copies, unless the
 // transaction changes either table in another way.
@@ -14,7 +14,7 @@ func (tx *Tx) Rewrite(old, next delta.RelationID, move func() error) error {
 		return err
 	}
 	if tx.rewritten == nil {
-		tx.rewritten = rewritten{}
+		tx.rewritten = rewrittenTables{}
 	}
 	tx.rewritten[next] = true
 	return nil

@@ -33,7 +33,7 @@ type Intent modes
 func ToRead(strength plan.LockStrength) Intent { return Intent(Mode(strength).set()) }
 
 // ToWrite is the intent to insert, update or delete the row.
-func ToWrite(strength plan.LockStrength) Intent { return ToRead(strength) | Intent(writing.set()) }
+func ToWrite(strength plan.LockStrength) Intent { return ToRead(strength) | Intent(writeIntent.set()) }
 
 // Version is the newest version of a row: the transaction's own, or else a committed one.
 type Version struct {
@@ -98,7 +98,7 @@ func (tx *Tx) TryLock(ctx context.Context, rel *catalog.Relation, key []byte, in
 // Peek returns the newest version of a row once no other transaction is changing it, and takes no lock.
 func (tx *Tx) Peek(ctx context.Context, rel delta.RelationID, key []byte, timeout time.Duration) (Version, error) {
 	res := Resource{rel, string(key)}
-	if err := tx.awaitFree(ctx, res, afterWriters.set(), false, timeout); err != nil {
+	if err := tx.awaitFree(ctx, res, awaitWriters.set(), false, timeout); err != nil {
 		return Version{}, err
 	}
 	return tx.version(ctx, res)
@@ -212,7 +212,7 @@ func (tx *Tx) LockSeen(ctx context.Context, rel *catalog.Relation, key []byte, s
 			}
 			return l, err
 		}
-		tx.buildsOn(d.ticket)
+		tx.addDependency(d.ticket)
 		tx.unlock(heldLock{res, added})
 		if d.to == nil {
 			return Locked{Changed: true}, nil
@@ -252,11 +252,11 @@ func sameKeys(rel *catalog.Relation, a, b row.Row) bool {
 
 // AwaitReadable waits until queries see the newest version of a row. A commit releases its locks before it is durable.
 func (s *Sequencer) AwaitReadable(ctx context.Context, rel delta.RelationID, key []byte) error {
-	p := s.pending(Resource{rel, string(key)})
+	p := s.findPending(Resource{rel, string(key)})
 	if p == nil {
 		return nil
 	}
-	if p.undecided {
+	if p.valueUnknown {
 		_, err := s.Settle(ctx)
 		return err
 	}

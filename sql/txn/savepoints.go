@@ -31,7 +31,7 @@ func (tx *Tx) Savepoint(name string) {
 
 // SavepointKeepingLocks is Savepoint for a statement that may start again: the locks stay, so that the next attempt need not wait for them.
 func (tx *Tx) SavepointKeepingLocks(name string) {
-	sp := savepoint{name: name, changes: tx.changes.Mark(), records: len(tx.records), truncated: len(tx.truncated), boundaries: len(tx.boundaries)}
+	sp := savepoint{name: name, changes: tx.changes.Mark(), records: len(tx.catalogRecords), truncated: len(tx.truncated), boundaries: len(tx.boundaries)}
 	sp.command = tx.command
 	tx.savepoints = append(tx.savepoints, sp)
 }
@@ -44,7 +44,7 @@ func (tx *Tx) HasSavepoint() bool { return len(tx.savepoints) > 0 }
 
 // RollbackTo undoes what came after the savepoint, which stays.
 func (tx *Tx) RollbackTo(name string) error {
-	i, err := tx.find(name)
+	i, err := tx.findSavepoint(name)
 	if err != nil {
 		return err
 	}
@@ -82,10 +82,10 @@ func (tx *Tx) keepSavepoints(n int) {
 // undo forgets the changes and definitions after a savepoint.
 func (tx *Tx) undo(sp savepoint) error {
 	tx.truncated = slices.Clip(tx.truncated[:sp.truncated])
-	if sp.records < len(tx.records) {
+	if sp.records < len(tx.catalogRecords) {
 		tx.changes.ForgetOrders()
 	}
-	tx.records = tx.records[:sp.records]
+	tx.catalogRecords = tx.catalogRecords[:sp.records]
 	return tx.fail(tx.changes.Rollback(sp.changes))
 }
 
@@ -93,19 +93,19 @@ func (tx *Tx) undo(sp savepoint) error {
 func (tx *Tx) failure() error {
 	tx.seq.mu.Lock()
 	defer tx.seq.mu.Unlock()
-	return tx.broken
+	return tx.diskErr
 }
 
 // Release forgets a savepoint and those after it.
 func (tx *Tx) Release(name string) error {
-	i, err := tx.find(name)
+	i, err := tx.findSavepoint(name)
 	if err == nil {
 		tx.keepSavepoints(i)
 	}
 	return err
 }
 
-func (tx *Tx) find(name string) (int, error) {
+func (tx *Tx) findSavepoint(name string) (int, error) {
 	for i := len(tx.savepoints) - 1; i >= 0; i-- {
 		if tx.savepoints[i].name == name {
 			return i, nil

@@ -68,33 +68,33 @@ type Options struct {
 // applier has not yet written to the heap, which stores the tables. The applier reports its progress through Applied.
 type Sequencer struct {
 	o Options
-	// strong counts the transactions that hold, or have asked for, a lock of a relation above ROW EXCLUSIVE: see Tx.LockTable.
-	strong [strongBuckets]atomic.Int32
-	// behind is set while the heap may lack an acknowledged commit, which is until it reaches mu.early. Readers check it without the mutex.
-	behind atomic.Bool
-	mu     struct {
+	// strongLockCounts counts the transactions that hold, or have asked for, a lock of a relation above ROW EXCLUSIVE: see Tx.LockTable.
+	strongLockCounts [strongBuckets]atomic.Int32
+	// heapIsBehind is set while the heap may lack an acknowledged commit, which is until it reaches mu.early. Readers check it without the mutex.
+	heapIsBehind atomic.Bool
+	mu           struct {
 		sync.Mutex
-		locks      lockTable
-		pending    resourceMap[*pendingRow]            // rows appended and not yet applied
-		queue      []*pendingRow                       // the rows of pending, in log order within each table
-		unlisted   map[delta.RelationID][]producedRows // unapplied rows that are not in pending and queue yet
-		attached   []attachment                        // in order of position
-		backlog    backlog                             // the size of the unapplied rows that clients have produced
-		producedAt log.Position                        // of the last record that a client has produced into a table
-		written    map[delta.RelationID]log.Position   // last change of each relation since the start; key 0 is the catalog
-		applied    log.Position                        // what the heap has
-		defined    map[delta.RelationID]uint64         // the last version of each relation defined since the start
-		reshaped   map[delta.RelationID]uint64         // the last of those versions that writers had to wait for
-		prunes     int                                 // how often the catalog had forgotten dropped objects, at the last forgetPruned
-		stamps     stamps
-		history    history
-		departures departures
-		last       *log.Ticket  // of the newest append that was ordered here
-		defining   *log.Ticket  // of the newest append with definitions
-		early      log.Position // of the newest commit that does not wait for the heap
-		barrier    log.Position // until it is applied, every new commit waits for the applier
-		nextTx     uint64
-		active     *Tx // the first of the transactions that may hold locks
+		locks            lockTable
+		pending          resourceMap[*pendingRow]             // rows appended and not yet applied
+		pendingQueue     []*pendingRow                        // the rows of pending, in log order within each table
+		unindexed        map[delta.RelationID][]unindexedRows // unapplied rows that are not in pending and queue yet
+		attached         []attachment                         // in order of position
+		backlog          backlog                              // the size of the unapplied rows that clients have produced
+		producedAt       log.Position                         // of the last record that a client has produced into a table
+		lastWrite        map[delta.RelationID]log.Position    // last change of each relation since the start; key 0 is the catalog
+		applied          log.Position                         // what the heap has
+		definedVersions  map[delta.RelationID]uint64          // the last version of each relation defined since the start
+		minWriteVersions map[delta.RelationID]uint64          // the last of those versions that writers had to wait for
+		prunes           int                                  // how often the catalog had forgotten dropped objects, at the last forgetPruned
+		stamps           stamps
+		history          history
+		departures       departures
+		lastAppend       *log.Ticket  // of the newest append that was ordered here
+		lastDefinition   *log.Ticket  // of the newest append with definitions
+		lastEarlyAck     log.Position // of the newest commit that does not wait for the heap
+		barrier          log.Position // until it is applied, every new commit waits for the applier
+		nextTx           uint64
+		active           *Tx // the first of the transactions that may hold locks
 	}
 }
 
@@ -113,12 +113,12 @@ func New(o Options) *Sequencer {
 		o.AwaitTable = func(context.Context, delta.RelationID) error { return nil }
 	}
 	s := &Sequencer{o: o}
-	s.mu.unlisted = map[delta.RelationID][]producedRows{}
-	s.mu.backlog.unkept = map[delta.RelationID]log.Position{}
-	s.mu.written = map[delta.RelationID]log.Position{}
-	s.mu.defined = map[delta.RelationID]uint64{}
-	s.mu.reshaped = map[delta.RelationID]uint64{}
-	s.mu.departures = departures{newest: map[Resource]*departure{}, unlisted: map[delta.RelationID]log.Position{}}
+	s.mu.unindexed = map[delta.RelationID][]unindexedRows{}
+	s.mu.backlog.uncached = map[delta.RelationID]log.Position{}
+	s.mu.lastWrite = map[delta.RelationID]log.Position{}
+	s.mu.definedVersions = map[delta.RelationID]uint64{}
+	s.mu.minWriteVersions = map[delta.RelationID]uint64{}
+	s.mu.departures = departures{newest: map[Resource]*departure{}, untracked: map[delta.RelationID]log.Position{}}
 	return s
 }
 
@@ -126,7 +126,7 @@ func New(o Options) *Sequencer {
 // or in the catalog, so the next holder needs Settle to see its effects. Appends that are ordered later have a higher Position than p.
 func (s *Sequencer) Settle(ctx context.Context) (p log.Position, err error) {
 	s.mu.Lock()
-	t := s.mu.last
+	t := s.mu.lastAppend
 	s.mu.Unlock()
 	if t != nil {
 		p = t.Position
@@ -145,7 +145,7 @@ func (s *Sequencer) Settle(ctx context.Context) (p log.Position, err error) {
 // every change of the catalog.
 func (s *Sequencer) Current(ctx context.Context, rel delta.RelationID) error {
 	s.mu.Lock()
-	behind := s.mu.applied.Less(s.mu.written[rel]) || s.o.Catalog.Current().Version(rel) < s.mu.defined[rel]
+	behind := s.mu.applied.Less(s.mu.lastWrite[rel]) || s.o.Catalog.Current().Version(rel) < s.mu.definedVersions[rel]
 	s.mu.Unlock()
 	if !behind {
 		return nil
@@ -157,7 +157,7 @@ func (s *Sequencer) Current(ctx context.Context, rel delta.RelationID) error {
 // forgetPruned forgets the dropped objects whose definitions the catalog has removed for good (pruned) since the last call. It does nothing
 // until the catalog has every ordered definition, and keeps the objects that a snapshot may still ask about. The caller holds mu.
 func (s *Sequencer) forgetPruned() {
-	if len(s.mu.defined) == 0 || s.mu.applied.Less(s.mu.written[0]) {
+	if len(s.mu.definedVersions) == 0 || s.mu.applied.Less(s.mu.lastWrite[0]) {
 		return
 	}
 	snap := s.o.Catalog.Current()
@@ -167,26 +167,26 @@ func (s *Sequencer) forgetPruned() {
 	s.mu.prunes = snap.CountPrunes()
 	oldest := s.mu.applied
 	for _, tx := range s.mu.history.readers {
-		oldest = earlier(oldest, tx.snapshot.at)
+		oldest = minPosition(oldest, tx.snapshot.at)
 	}
-	for id := range s.mu.defined {
-		if snap.Version(id) != 0 || oldest.Less(s.mu.written[id]) {
+	for id := range s.mu.definedVersions {
+		if snap.Version(id) != 0 || oldest.Less(s.mu.lastWrite[id]) {
 			continue
 		}
-		delete(s.mu.defined, id)
-		delete(s.mu.reshaped, id)
-		delete(s.mu.written, id)
+		delete(s.mu.definedVersions, id)
+		delete(s.mu.minWriteVersions, id)
+		delete(s.mu.lastWrite, id)
 		delete(s.mu.history.untracked, id)
-		delete(s.mu.departures.unlisted, id)
+		delete(s.mu.departures.untracked, id)
 	}
 }
 
-// refused forgets the definitions of an append that has failed.
-func (s *Sequencer) refused(records []*catalog.Record) {
+// forgetDefinitions forgets the definitions of an append that has failed.
+func (s *Sequencer) forgetDefinitions(records []*catalog.Record) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, r := range records {
-		s.mu.defined[r.ID] = min(s.mu.defined[r.ID], r.Version-1)
-		s.mu.reshaped[r.ID] = min(s.mu.reshaped[r.ID], r.Version-1)
+		s.mu.definedVersions[r.ID] = min(s.mu.definedVersions[r.ID], r.Version-1)
+		s.mu.minWriteVersions[r.ID] = min(s.mu.minWriteVersions[r.ID], r.Version-1)
 	}
 }

@@ -31,14 +31,14 @@ func (tx *Tx) order(ctx context.Context, a log.Append, submit func(log.Append) (
 		}
 		rows, attached := a.Attachment.(*ingest.Decoded)
 		if attached {
-			tx.checkReplaced(rows)
+			tx.discardStaleOldRows(rows)
 		}
 		t, err := submit(a)
 		if err == nil && attached {
 			s.mu.attached = append(s.mu.attached, attachment{rows, t})
 		}
 		if err == nil {
-			tx.ordered(t)
+			tx.noteOrdered(t)
 			ordered(t)
 		}
 		return t, err
@@ -98,8 +98,8 @@ func (s *Sequencer) exists(to rows.Reference) bool {
 	if to.Index != 0 {
 		res.ID, get = to.Index, s.o.Rows.GetIndex
 	}
-	if p := s.pending(res); p != nil {
-		return p.row != nil && !p.undecided
+	if p := s.findPending(res); p != nil {
+		return p.row != nil && !p.valueUnknown
 	}
 	if s.o.Heap.IsBehind(res.ID) { // The read would wait, and every append with it.
 		return false

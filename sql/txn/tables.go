@@ -19,18 +19,18 @@ import (
 // values.
 type Party struct {
 	// PID identifies it in reports of locks. It is set before the first lock.
-	PID   int32
-	waits *waiter // guarded by the sequencer
-	// viewed is the Position of the session's last commit that changes a view's input and was acknowledged before it was applied. The
+	PID    int32
+	waiter *waiter // guarded by the sequencer
+	// lastViewInputCommit is the Position of the session's last commit that changes a view's input and was acknowledged before it was applied. The
 	// session's next commit waits until that Position is applied, so that the two are in separate ticks (batches of changes). A view's past
 	// can be read only at the ends of ticks.
-	viewed log.Position
+	lastViewInputCommit log.Position
 	// activity counts the calls of SetWorking that changed something: it is odd during a statement or a commit.
 	activity atomic.Uint64
 }
 
-// tables lists the weak locks that a transaction holds on relations. They are not in the lock table until somebody asks for a strong lock.
-type tables struct {
+// fastPathLocks lists the weak locks that a transaction holds on relations. They are not in the lock table until somebody asks for a strong lock.
+type fastPathLocks struct {
 	sync.Mutex
 	list []tableLock
 }
@@ -42,7 +42,7 @@ type tableLock struct {
 
 // note reports whether the lock is held. If it is not in the list, note adds it, provided that a stronger lock covers it, or that free
 // reports that no strong lock can conflict. Of the covered locks only ROW SHARE is added, because LocksRows looks for it.
-func (t *tables) note(id delta.RelationID, mode Mode, free func() bool) (held, added bool) {
+func (t *fastPathLocks) note(id delta.RelationID, mode Mode, free func() bool) (held, added bool) {
 	t.Lock()
 	defer t.Unlock()
 	isCovered := slices.ContainsFunc(t.list, func(l tableLock) bool { return l.id == id && l.mode >= mode })
@@ -56,10 +56,10 @@ func (t *tables) note(id delta.RelationID, mode Mode, free func() bool) (held, a
 	return true, true
 }
 
-func (t *tables) forget(id delta.RelationID, some modes) {
+func (t *fastPathLocks) forget(id delta.RelationID, released modes) {
 	t.Lock()
 	defer t.Unlock()
-	t.list = slices.DeleteFunc(t.list, func(l tableLock) bool { return l.id == id && l.mode.set()&some != 0 })
+	t.list = slices.DeleteFunc(t.list, func(l tableLock) bool { return l.id == id && l.mode.set()&released != 0 })
 }
 
 // LockTable locks a whole relation until the transaction ends. timeout is that of Lock. A lock above ROW EXCLUSIVE is released only once
@@ -69,14 +69,14 @@ func (tx *Tx) LockTable(ctx context.Context, rel delta.RelationID, mode Mode, ti
 		return tx.lockStrongly(ctx, TableLock{rel, mode}, timeout, false)
 	}
 	res := Resource{ID: rel}
-	held, added := tx.tables.note(rel, mode, func() bool { return !tx.seq.Barred(rel) })
+	held, added := tx.fastPath.note(rel, mode, func() bool { return !tx.seq.Barred(rel) })
 	if added {
 		tx.noteTaken(res, mode.set())
 	} else if !held {
 		if _, err := tx.lock(ctx, res, mode.set(), timeout); err != nil {
 			return err
 		}
-		tx.tables.note(rel, mode, func() bool { return true })
+		tx.fastPath.note(rel, mode, func() bool { return true })
 	}
 	if tx.ExcludesWriters(rel) { // it relies on seeing all rows, so producers must wait too
 		return tx.HoldProducers(ctx, rel)
@@ -112,22 +112,22 @@ func (tx *Tx) LockTables(ctx context.Context, locks []TableLock, timeout time.Du
 // maxYields bounds how often LockTables starts over. After that, a deadlock may fail it like any other request.
 const maxYields = 1000
 
-func (tx *Tx) lockStrongly(ctx context.Context, l TableLock, timeout time.Duration, yields bool) error {
-	if tx.strong[l.Relation]&l.Mode.set() != 0 {
+func (tx *Tx) lockStrongly(ctx context.Context, l TableLock, timeout time.Duration, yieldsOnDeadlock bool) error {
+	if tx.strongLocks[l.Relation]&l.Mode.set() != 0 {
 		return nil
 	}
 	tx.disableFastPath(l.Relation)
-	if _, err := tx.request(ctx, Resource{ID: l.Relation}, l.Mode.set(), timeout, yields); err != nil {
+	if _, err := tx.requestLock(ctx, Resource{ID: l.Relation}, l.Mode.set(), timeout, yieldsOnDeadlock); err != nil {
 		return err
 	}
-	tx.strong[l.Relation] |= l.Mode.set()
+	tx.strongLocks[l.Relation] |= l.Mode.set()
 	// A writer releases its lock before its changes are applied. What is read under this lock must have them.
 	return tx.seq.Current(ctx, l.Relation)
 }
 
 // disableFastPath makes every lock of a relation go through the lock table, until tx ends.
 func (tx *Tx) disableFastPath(rel delta.RelationID) {
-	if _, ok := tx.strong[rel]; ok {
+	if _, ok := tx.strongLocks[rel]; ok {
 		return
 	}
 	tx.seq.mu.Lock()
@@ -136,17 +136,17 @@ func (tx *Tx) disableFastPath(rel delta.RelationID) {
 }
 
 func (tx *Tx) disableFastPathLocked(rel delta.RelationID) {
-	if _, ok := tx.strong[rel]; ok {
+	if _, ok := tx.strongLocks[rel]; ok {
 		return
 	}
 	s := tx.seq
-	if tx.strong == nil {
-		tx.strong = map[delta.RelationID]modes{}
+	if tx.strongLocks == nil {
+		tx.strongLocks = map[delta.RelationID]modes{}
 	}
-	tx.strong[rel] = 0
-	s.strong[rel%strongBuckets].Add(1)
-	for other := s.mu.active; other != nil; other = other.after {
-		s.mu.locks.publish(other, rel)
+	tx.strongLocks[rel] = 0
+	s.strongLockCounts[rel%strongBuckets].Add(1)
+	for other := s.mu.active; other != nil; other = other.nextActive {
+		s.mu.locks.transferFastPathLocks(other, rel)
 	}
 }
 
@@ -158,21 +158,21 @@ func (tx *Tx) AwaitWriters(ctx context.Context, rel delta.RelationID, timeout ti
 
 // ExcludesWriters reports whether the transaction holds a lock of a relation under which no other transaction writes to it.
 func (tx *Tx) ExcludesWriters(rel delta.RelationID) bool {
-	return tx.strong[rel]&conflicts[RowExclusive] != 0
+	return tx.strongLocks[rel]&conflicts[RowExclusive] != 0
 }
 
 // LocksRows reports whether the transaction has locked rows or a whole table, so as to act on their newest state.
 func (tx *Tx) LocksRows() bool {
-	tx.tables.Lock()
-	defer tx.tables.Unlock()
-	return len(tx.strong) > 0 || slices.ContainsFunc(tx.tables.list, func(l tableLock) bool { return l.mode == RowShare })
+	tx.fastPath.Lock()
+	defer tx.fastPath.Unlock()
+	return len(tx.strongLocks) > 0 || slices.ContainsFunc(tx.fastPath.list, func(l tableLock) bool { return l.mode == RowShare })
 }
 
-// publish copies the weak locks of tx on a relation from its own list into the lock table.
-func (t *lockTable) publish(tx *Tx, rel delta.RelationID) {
-	tx.tables.Lock()
-	defer tx.tables.Unlock()
-	for _, have := range tx.tables.list {
+// transferFastPathLocks copies the weak locks of tx on a relation from its own list into the lock table.
+func (t *lockTable) transferFastPathLocks(tx *Tx, rel delta.RelationID) {
+	tx.fastPath.Lock()
+	defer tx.fastPath.Unlock()
+	for _, have := range tx.fastPath.list {
 		if have.id == rel {
 			t.lockOf(Resource{ID: rel}).grant(holder{tx, have.mode.set()}, Resource{ID: rel})
 		}
@@ -184,36 +184,38 @@ const strongBuckets = 1024
 
 // Barred reports whether a transaction may hold or be waiting for a lock above ROW EXCLUSIVE on a relation. Relations share counters, so
 // there are false positives.
-func (s *Sequencer) Barred(rel delta.RelationID) bool { return s.strong[rel%strongBuckets].Load() > 0 }
-
-// enter and leave maintain the list of the transactions that may hold locks. The caller holds mu.
-func (s *Sequencer) enter(tx *Tx) {
-	if tx.after = s.mu.active; tx.after != nil {
-		tx.after.before = tx
-	}
-	s.mu.active, tx.entered = tx, true
+func (s *Sequencer) Barred(rel delta.RelationID) bool {
+	return s.strongLockCounts[rel%strongBuckets].Load() > 0
 }
 
-func (s *Sequencer) leave(tx *Tx) {
+// addActive and leave maintain the list of the transactions that may hold locks. The caller holds mu.
+func (s *Sequencer) addActive(tx *Tx) {
+	if tx.nextActive = s.mu.active; tx.nextActive != nil {
+		tx.nextActive.prevActive = tx
+	}
+	s.mu.active, tx.isActive = tx, true
+}
+
+func (s *Sequencer) removeActive(tx *Tx) {
 	tx.memory.Close()
-	if !tx.entered {
+	if !tx.isActive {
 		return
 	}
-	if tx.after != nil {
-		tx.after.before = tx.before
+	if tx.nextActive != nil {
+		tx.nextActive.prevActive = tx.prevActive
 	}
-	if tx.before != nil {
-		tx.before.after = tx.after
+	if tx.prevActive != nil {
+		tx.prevActive.nextActive = tx.nextActive
 	} else {
-		s.mu.active = tx.after
+		s.mu.active = tx.nextActive
 	}
-	tx.after, tx.before, tx.entered = nil, nil, false
-	for rel := range tx.strong {
-		s.strong[rel%strongBuckets].Add(-1)
+	tx.nextActive, tx.prevActive, tx.isActive = nil, nil, false
+	for rel := range tx.strongLocks {
+		s.strongLockCounts[rel%strongBuckets].Add(-1)
 	}
-	tx.strong = nil
+	tx.strongLocks = nil
 	if tx.snapshot.watching {
-		s.mu.history.leave(tx)
+		s.mu.history.removeReader(tx)
 	}
 }
 
@@ -221,7 +223,7 @@ func (s *Sequencer) leave(tx *Tx) {
 func (tx *Tx) Unlock(res Resource, mode Mode) {
 	tx.seq.mu.Lock()
 	defer tx.seq.mu.Unlock()
-	tx.seq.mu.locks.drop(tx, res, mode.set())
+	tx.seq.mu.locks.releaseModes(tx, res, mode.set())
 }
 
 // LockKey locks a resource that is neither a row nor a relation, such as an advisory lock's.

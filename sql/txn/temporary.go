@@ -19,13 +19,13 @@ func (tx *Tx) TakeTemporary() (defined []*catalog.Record, changed []Change) {
 		tx.changes.Redefine(rel.ID, nil)
 	}
 	var rest []*catalog.Record
-	for _, r := range tx.records {
+	for _, r := range tx.catalogRecords {
 		if catalog.IsTemporary(r.ID) {
 			defined = append(defined, r)
 		} else {
 			rest = append(rest, r)
 		}
 	}
-	tx.records = rest
+	tx.catalogRecords = rest
 	return defined, changed
 }

@@ -47,52 +47,52 @@ type Tx struct {
 	// commit.
 	CommitTime time.Time
 
-	changes    *buffer.Buffer
-	buffered   *bufferedLocks // nil if all its locks are in the lock table
-	newLocks   int            // how many locks it has taken since bufferLocks
-	ahead      *encoder       // nil if no record is encoded before the commit
-	temporary  bool           // it has changed a temporary table, so it must not spill
-	reserve    bool           // it frees space, so it may commit on a full disk
-	needsSpace bool           // applying its definitions writes much data
-	early      bool           // the commit does not wait for the heap
-	bases      []*log.Ticket  // appends, perhaps not durable yet, whose rows it has seen
-	broken     error          // a disk error that has ended it
-	memory     limit.Account  // its share of Options.Memory
-	locked     lastLocked
-	records    []*catalog.Record
-	names      nameClaim
-	savepoints []savepoint
-	truncated  truncations
-	removes    bool               // a change has taken a row away from its key
-	moved      []delta.RelationID // the tables in which a change has given a row another key
-	rewritten  rewritten          // the tables that ALTER TABLE has only copied rows into
+	changes              *buffer.Buffer
+	buffered             *bufferedLocks // nil if all its locks are in the lock table
+	newLocks             int            // how many locks it has taken since bufferLocks
+	loadEncoder          *encoder       // nil if no record is encoded before the commit
+	writesTemporary      bool           // it has changed a temporary table, so it must not spill
+	freesSpace           bool           // it frees space, so it may commit on a full disk
+	needsSpace           bool           // applying its definitions writes much data
+	acksEarly            bool           // the commit does not wait for the heap
+	dependencies         []*log.Ticket  // appends, perhaps not durable yet, whose rows it has seen
+	diskErr              error          // a disk error that has ended it
+	memory               limit.Account  // its share of Options.Memory
+	lastLocked           lastLocked
+	catalogRecords       []*catalog.Record
+	names                nameClaim
+	savepoints           []savepoint
+	truncated            truncations
+	removesRows          bool               // a change has taken a row away from its key
+	tablesWithKeyChanges []delta.RelationID // the tables in which a change has given a row another key
+	rewritten            rewrittenTables    // the tables that ALTER TABLE has only copied rows into
 
 	reads        map[delta.RelationID]*readSet
 	readsChecked int // how many versions of the history CheckReads has seen
 
-	tables tables
-	// strong has the relations of which it has asked for a lock above ROW EXCLUSIVE, with the modes that it holds.
-	strong     map[delta.RelationID]modes
-	defines    bool // it has called LockDefinition
-	taken      takenLocks
-	streamEnds map[delta.RelationID]streamEnd
-	boundaries []boundary
-	command    command
-	// yields says that its lock requests end with errYield in a deadlock, which spares the other transactions.
-	yields bool
-	// admitted are the new events of a produced append. They are not in changes, because the append already has their records.
-	admitted  map[Resource]row.Row
-	forbidden map[delta.RelationID]error
-	erases    bool   // it has defined an erasure
-	party     *Party // the owner of its locks: its session, or a Party of its own
-	// decided is nil unless Commit has given up waiting. It is closed when the outcome is known.
-	decided chan struct{}
+	fastPath fastPathLocks
+	// strongLocks has the relations of which it has asked for a lock above ROW EXCLUSIVE, with the modes that it holds.
+	strongLocks      map[delta.RelationID]modes
+	locksDefinitions bool // it has called LockDefinition
+	taken            takenLocks
+	streamEnds       map[delta.RelationID]streamEnd
+	boundaries       []boundary
+	command          command
+	// yieldsOnDeadlock says that its lock requests end with errYield in a deadlock, which spares the other transactions.
+	yieldsOnDeadlock bool
+	// producedEvents are the new events of a produced append. They are not in changes, because the append already has their records.
+	producedEvents map[Resource]row.Row
+	forbidden      map[delta.RelationID]error
+	erases         bool   // it has defined an erasure
+	party          *Party // the owner of its locks: its session, or a Party of its own
+	// outcomeKnown is nil unless Commit has given up waiting. It is closed when the outcome is known.
+	outcomeKnown chan struct{}
 
-	held          []Resource // guarded by the sequencer
-	doomed        error      // guarded by the sequencer
-	before, after *Tx        // the list of active ones; guarded by the sequencer
-	entered       bool       // guarded by the sequencer
-	committed     bool       // its append is ordered; guarded by the sequencer
+	held                   []Resource // guarded by the sequencer
+	abortErr               error      // guarded by the sequencer
+	prevActive, nextActive *Tx        // the list of active ones; guarded by the sequencer
+	isActive               bool       // guarded by the sequencer
+	committed              bool       // its append is ordered; guarded by the sequencer
 }
 
 // Begin starts a transaction.
@@ -102,7 +102,7 @@ func (s *Sequencer) Begin(iso Isolation) *Tx {
 	s.mu.nextTx++
 	tx := &Tx{ID: s.mu.nextTx, seq: s, Isolation: iso, began: s.mu.applied, party: &Party{}, memory: limit.Account{Pool: s.o.Memory}}
 	tx.changes = s.newBuffer()
-	s.enter(tx)
+	s.addActive(tx)
 	return tx
 }
 
@@ -112,19 +112,19 @@ func (tx *Tx) Of(p *Party) *Tx {
 	return tx
 }
 
-// doom makes the next step of tx fail with err. The caller holds the sequencer's mutex.
-func (tx *Tx) doom(err error) {
-	if tx.doomed == nil {
-		tx.doomed = err
+// markAborted makes the next step of tx fail with err. The caller holds the sequencer's mutex.
+func (tx *Tx) markAborted(err error) {
+	if tx.abortErr == nil {
+		tx.abortErr = err
 	}
 }
 
-// overtake makes tx fail with 40001, because a record was produced into r before tx could commit. The caller holds the sequencer's mutex.
-func (tx *Tx) overtake(r *catalog.Relation) {
-	tx.doom(overtaken(r))
+// abortForProduced makes tx fail with 40001, because a record was produced into r before tx could commit. The caller holds the sequencer's mutex.
+func (tx *Tx) abortForProduced(r *catalog.Relation) {
+	tx.markAborted(producedConflictError(r))
 }
 
-func overtaken(r *catalog.Relation) error {
+func producedConflictError(r *catalog.Relation) error {
 	return errs.SQL(codes.SerializationFailure, "could not serialize access: a record was produced into %q that the transaction has not seen", r.Name).
 		WithHint("Retry the transaction.")
 }
@@ -133,7 +133,7 @@ func overtaken(r *catalog.Relation) error {
 func (tx *Tx) fail(err error) error {
 	if err != nil {
 		tx.seq.mu.Lock()
-		tx.broken = err
+		tx.diskErr = err
 		tx.seq.mu.Unlock()
 	}
 	return err
@@ -141,12 +141,12 @@ func (tx *Tx) fail(err error) error {
 
 // Dirty reports whether there is something to commit.
 func (tx *Tx) Dirty() bool {
-	return !tx.changes.Empty() || len(tx.records)+len(tx.truncated) > 0
+	return !tx.changes.Empty() || len(tx.catalogRecords)+len(tx.truncated) > 0
 }
 
 // Rollback discards the changes and releases the locks. It may be called again. It does nothing to a commit whose outcome is not known yet.
 func (tx *Tx) Rollback() {
-	if tx.decided == nil {
+	if tx.outcomeKnown == nil {
 		tx.release()
 	}
 }
@@ -154,15 +154,15 @@ func (tx *Tx) Rollback() {
 func (tx *Tx) release() {
 	tx.seq.mu.Lock()
 	tx.seq.mu.locks.release(tx)
-	tx.seq.leave(tx)
+	tx.seq.removeActive(tx)
 	changes, buffered := tx.changes, tx.buffered
-	tx.records, tx.truncated, tx.buffered = nil, nil, nil
+	tx.catalogRecords, tx.truncated, tx.buffered = nil, nil, nil
 	if changes.Count() > 0 || changes.Large() {
 		tx.changes = tx.seq.newBuffer()
 	}
 	tx.seq.mu.Unlock()
 	// The files are removed outside the mutex, because that may take long.
-	tx.dropAhead()
+	tx.dropLoadEncoder()
 	changes.Close()
 	if buffered != nil {
 		buffered.taken.Close()
@@ -182,11 +182,11 @@ func (tx *Tx) Commit(ctx context.Context, now time.Time) (log.Position, error) {
 		tx.Rollback()
 		return log.Position{}, err
 	}
-	if err := tx.awaitBehind(ctx); err != nil {
+	if err := tx.awaitBackgroundJobs(ctx); err != nil {
 		tx.Rollback()
 		return log.Position{}, err
 	}
-	if len(tx.records) > 0 {
+	if len(tx.catalogRecords) > 0 {
 		defer tx.AfterOutcome(tx.names.release)
 	}
 	if tx.Large() {
@@ -196,8 +196,8 @@ func (tx *Tx) Commit(ctx context.Context, now time.Time) (log.Position, error) {
 		defer tx.Rollback()
 	}
 	a, decoded, err := tx.encode(now)
-	if viewed := tx.party.viewed; err == nil && !viewed.IsZero() {
-		tx.party.viewed, err = log.Position{}, tx.seq.o.WaitApplied(ctx, earlier(viewed, tx.seq.o.Log.End()))
+	if viewed := tx.party.lastViewInputCommit; err == nil && !viewed.IsZero() {
+		tx.party.lastViewInputCommit, err = log.Position{}, tx.seq.o.WaitApplied(ctx, minPosition(viewed, tx.seq.o.Log.End()))
 	}
 	if err != nil {
 		tx.Rollback()
@@ -227,17 +227,17 @@ func (tx *Tx) checkBeforeCommit() error {
 // isBulky reports whether the commit is so large that it is applied in the background, where only a few commits of this size can be queued.
 func (tx *Tx) isBulky() bool { return tx.Large() || tx.Size() > SlowBytes }
 
-// awaitBehind waits until the background jobs on the relations that the commit defines or bulk-writes have ended. If the commit were
+// awaitBackgroundJobs waits until the background jobs on the relations that the commit defines or bulk-writes have ended. If the commit were
 // appended first, the applier would have to wait for these jobs, and would hold up all later appends.
-func (tx *Tx) awaitBehind(ctx context.Context) error {
+func (tx *Tx) awaitBackgroundJobs(ctx context.Context) error {
 	var written []delta.RelationID
 	if tx.isBulky() {
 		for rel := range tx.Relations() {
 			written = append(written, rel.ID)
 		}
 	}
-	if await := tx.seq.o.AwaitBehind; await != nil && len(tx.records)+len(written) > 0 {
-		if err := await(ctx, tx.records, written); err != nil {
+	if await := tx.seq.o.AwaitBehind; await != nil && len(tx.catalogRecords)+len(written) > 0 {
+		if err := await(ctx, tx.catalogRecords, written); err != nil {
 			return err
 		}
 	}
@@ -245,23 +245,23 @@ func (tx *Tx) awaitBehind(ctx context.Context) error {
 }
 
 // keepsLocks reports whether the locks stay until the commit is applied. Otherwise they end as soon as it is ordered.
-func (tx *Tx) keepsLocks() bool { return len(tx.strong) > 0 || tx.defines }
+func (tx *Tx) keepsLocks() bool { return len(tx.strongLocks) > 0 || tx.locksDefinitions }
 
 // awaitCommit waits until the append is durable, and then until it is applied, unless tx.early is set.
 func (tx *Tx) awaitCommit(ctx context.Context, t *log.Ticket) (log.Position, error) {
-	if tx.gaveUp(ctx, t) {
+	if tx.awaitOrDetach(ctx, t) {
 		return log.Position{}, Undecided(tx.seq.o.Log)
 	}
 	wait := context.WithoutCancel(ctx)
 	if err := t.Wait(wait); err != nil {
-		tx.seq.refused(tx.records)
+		tx.seq.forgetDefinitions(tx.catalogRecords)
 		if errs.Is(err, errs.Unavailable) || errs.Is(err, errs.Conflict) || errs.Is(err, errs.Limit) { // nothing was written
 			return log.Position{}, err
 		}
 		return log.Position{}, &errs.Error{Kind: errs.Unknown, State: codes.TransactionResolutionUnknown, Message: "the outcome of the commit is not known", Err: err}
 	}
 	_ = log.RecordErasures(wait, tx.seq.o.Log, tx.Erasures(), t.Time) // the next leadership term records any that are missing
-	if tx.early {
+	if tx.acksEarly {
 		return t.Position, nil
 	}
 	return t.Position, tx.awaitApplied(ctx, t)
@@ -270,7 +270,7 @@ func (tx *Tx) awaitCommit(ctx context.Context, t *log.Ticket) (log.Position, err
 // partitions returns a function that gives a topic's number of partitions as it will be after the commit.
 func (tx *Tx) partitions() func(log.TopicID) int32 {
 	made := map[string]int32{}
-	for _, r := range tx.records {
+	for _, r := range tx.catalogRecords {
 		if r.Topic != nil {
 			made[r.Topic.ID] = r.Topic.Partitions
 		}
@@ -288,7 +288,7 @@ func (tx *Tx) partitions() func(log.TopicID) int32 {
 
 func (tx *Tx) submit(ctx context.Context, a log.Append, decoded *ingest.Decoded) (*log.Ticket, error) {
 	s := tx.seq
-	departures, err := tx.departures()
+	departures, err := tx.listDepartures()
 	if err != nil {
 		tx.Rollback()
 		return nil, err
@@ -303,32 +303,32 @@ func (tx *Tx) submit(ctx context.Context, a log.Append, decoded *ingest.Decoded)
 			rest = rest[n:]
 		}
 		if len(decoded.Changes) > s.o.SlowRows {
-			tx.setEntriesUnkept(t)
+			tx.setEntriesUncached(t)
 		} else {
 			tx.setEntriesPending(decoded, t)
 		}
 		s.mu.departures.add(departures, t)
-		tx.early = s.acknowledgesEarly(tx, t.Position)
+		tx.acksEarly = s.tryEarlyAck(tx, t.Position)
 		if !tx.keepsLocks() {
 			s.mu.locks.release(tx)
-			s.leave(tx)
+			s.removeActive(tx)
 		}
 	})
 	if err != nil {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		s.mu.locks.release(tx)
-		s.leave(tx)
+		s.removeActive(tx)
 	}
 	return t, err
 }
 
 // validate fails if tx conflicts with an append that was ordered before it. The caller holds the sequencer's mutex.
 func (tx *Tx) validate() error {
-	if err := tx.doomed; err != nil {
+	if err := tx.abortErr; err != nil {
 		return err
 	}
-	if err := tx.broken; err != nil {
+	if err := tx.diskErr; err != nil {
 		return err
 	}
 	if err := tx.checkBoundaries(); err != nil {
@@ -346,31 +346,31 @@ func (tx *Tx) validate() error {
 	// Fail if a relation was altered after the transaction wrote its rows. Table locks normally prevent that, unless the altering
 	// transaction gave up waiting for the outcome of its commit.
 	for r := range tx.Relations() {
-		if r.Version < tx.seq.mu.reshaped[r.ID] {
+		if r.Version < tx.seq.mu.minWriteVersions[r.ID] {
 			return errs.SQL(codes.SerializationFailure, "relation %q was changed concurrently", r.Name).WithHint("Retry the transaction.")
 		}
 	}
 	return nil
 }
 
-// ordered records that the append of tx, t, is the newest one. The caller holds the sequencer's mutex.
-func (tx *Tx) ordered(t *log.Ticket) {
+// noteOrdered records that the append of tx, t, is the newest one. The caller holds the sequencer's mutex.
+func (tx *Tx) noteOrdered(t *log.Ticket) {
 	s := tx.seq
-	s.mu.last, tx.committed = t, true
-	if len(tx.records) > 0 || tx.Large() || tx.Size() > earlyBytes {
+	s.mu.lastAppend, tx.committed = t, true
+	if len(tx.catalogRecords) > 0 || tx.Large() || tx.Size() > maxEarlyAckBytes {
 		s.setBarrier(t.Position)
 	}
-	for _, r := range tx.records {
-		s.mu.defined[r.ID] = r.Version
-		s.mu.written[0], s.mu.defining = t.Position, t
+	for _, r := range tx.catalogRecords {
+		s.mu.definedVersions[r.ID] = r.Version
+		s.mu.lastWrite[0], s.mu.lastDefinition = t.Position, t
 		if tx.ExcludesWriters(r.ID) {
-			s.mu.reshaped[r.ID] = r.Version
+			s.mu.minWriteVersions[r.ID] = r.Version
 		}
 		if r.Dropped {
-			s.wroteUntracked(r.ID, t.Position)
+			s.noteUntrackedWrite(r.ID, t.Position)
 		}
 	}
-	if len(tx.records) > 0 {
+	if len(tx.catalogRecords) > 0 {
 		tx.stampDefinitions(t.Position)
 	}
 }
@@ -379,20 +379,20 @@ func (tx *Tx) ordered(t *log.Ticket) {
 // sequencer's mutex.
 func (tx *Tx) setRowsPending(changes []ingest.RecordChange, t *log.Ticket) {
 	s, rel := tx.seq, changes[0].Relation
-	s.mu.written[rel.ID] = t.Position
+	s.mu.lastWrite[rel.ID] = t.Position
 	switch {
 	case rel.Keyed() && len(changes) >= buffer.BatchChanges && s.mu.barrier == t.Position && len(s.mu.history.readers) == 0:
-		s.mu.unlisted[rel.ID] = append(s.mu.unlisted[rel.ID], producedRows{changes, t}) // Queries wait until this is applied.
+		s.mu.unindexed[rel.ID] = append(s.mu.unindexed[rel.ID], unindexedRows{changes, t}) // Queries wait until this is applied.
 	case rel.Keyed():
 		for i := range changes {
-			s.wroteRow(&pendingRow{res: Resource{rel.ID, string(changes[i].Key)}, row: changes[i].Encoded, ticket: t})
+			s.noteRowVersion(&pendingRow{res: Resource{rel.ID, string(changes[i].Key)}, row: changes[i].Encoded, ticket: t})
 		}
 	case rel.Kind == catalog.Stream:
 		for i := range changes {
 			s.mu.history.add(Resource{ID: rel.ID}, changes[i].Encoded, t.Position)
 		}
 	default:
-		s.wroteUntracked(rel.ID, t.Position)
+		s.noteUntrackedWrite(rel.ID, t.Position)
 		s.mu.producedAt = t.Position // Raw records may be for any topic.
 	}
 }
@@ -414,17 +414,17 @@ func (tx *Tx) setEntriesPending(decoded *ingest.Decoded, t *log.Ticket) {
 	}
 }
 
-// setEntriesUnkept replaces setEntriesPending for a commit with too many rows to note each index entry. It marks the whole indexes as
+// setEntriesUncached replaces setEntriesPending for a commit with too many rows to note each index entry. It marks the whole indexes as
 // changed, so a writer that looks up an entry waits until the commit is applied. The caller holds the sequencer's mutex.
-func (tx *Tx) setEntriesUnkept(t *log.Ticket) {
+func (tx *Tx) setEntriesUncached(t *log.Ticket) {
 	s := tx.seq
 	for r := range tx.Relations() {
 		for _, x := range r.Indexes {
-			s.mu.backlog.unkept[x.ID] = t.Position
+			s.mu.backlog.uncached[x.ID] = t.Position
 		}
 		if r.Events != nil {
-			s.mu.backlog.unkept[r.Events.Heads] = t.Position
-			s.mu.written[r.Events.Arrivals] = t.Position
+			s.mu.backlog.uncached[r.Events.Heads] = t.Position
+			s.mu.lastWrite[r.Events.Arrivals] = t.Position
 		}
 	}
 }

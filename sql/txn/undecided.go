@@ -25,7 +25,7 @@ const (
 // WithGrace returns the context in which to wait for a write that cannot be taken back. It ends some time after ctx, so that a cancellation
 // leaves the outcome unknown only if the log hangs.
 func WithGrace(ctx context.Context) (context.Context, context.CancelFunc) {
-	graced, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	graceCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, func() {
 		grace := outcomeGrace
 		if e, ok := errors.AsType[*errs.Error](context.Cause(ctx)); ok && e.State == codes.AdminShutdown {
@@ -33,7 +33,7 @@ func WithGrace(ctx context.Context) (context.Context, context.CancelFunc) {
 		}
 		time.AfterFunc(grace, cancel)
 	})
-	return graced, func() {
+	return graceCtx, func() {
 		stop()
 		cancel()
 	}
@@ -50,19 +50,19 @@ func Undecided(l log.Log) *errs.Error {
 }
 
 // MayWait reports whether Commit may wait for the log.
-func (tx *Tx) MayWait() bool { return tx.Dirty() || len(tx.bases) > 0 }
+func (tx *Tx) MayWait() bool { return tx.Dirty() || len(tx.dependencies) > 0 }
 
-// gaveUp waits for an append. If ctx and its grace period end first, it detaches the transaction and returns true.
-func (tx *Tx) gaveUp(ctx context.Context, t *log.Ticket) bool {
+// awaitOrDetach waits for an append. If ctx and its grace period end first, it detaches the transaction and returns true.
+func (tx *Tx) awaitOrDetach(ctx context.Context, t *log.Ticket) bool {
 	if t.Wait(ctx) == nil {
 		return false
 	}
-	graced, cancel := WithGrace(ctx)
+	graceCtx, cancel := WithGrace(ctx)
 	defer cancel()
 	select {
 	case <-t.Done():
 		return false
-	case <-graced.Done():
+	case <-graceCtx.Done():
 	}
 	tx.detach(ctx, t)
 	return true
@@ -74,9 +74,9 @@ func (tx *Tx) awaitApplied(ctx context.Context, t *log.Ticket) error {
 	o := &tx.seq.o
 	err := tx.awaitHeap(ctx, t)
 	for canceled := ctx.Err() != nil; err != nil && canceled; {
-		graced, cancel := WithGrace(ctx)
-		err = tx.awaitHeap(graced, t)
-		canceled = graced.Err() != nil
+		graceCtx, cancel := WithGrace(ctx)
+		err = tx.awaitHeap(graceCtx, t)
+		canceled = graceCtx.Err() != nil
 		cancel()
 		if err != nil && canceled && o.DiskFull != nil && o.DiskFull() {
 			tx.detach(ctx, t)
@@ -101,7 +101,7 @@ func (tx *Tx) awaitHeap(ctx context.Context, t *log.Ticket) error {
 			return err
 		}
 	}
-	for _, r := range tx.records {
+	for _, r := range tx.catalogRecords {
 		if r.Relation == nil || r.Version <= 1 {
 			continue
 		}
@@ -120,12 +120,12 @@ func (tx *Tx) detach(ctx context.Context, t *log.Ticket) {
 	s.mu.Lock()
 	tx.party = &Party{PID: tx.party.PID} // the session's next transaction must wait for these locks too
 	s.mu.Unlock()
-	tx.decided = make(chan struct{})
+	tx.outcomeKnown = make(chan struct{})
 	go func() { // the log completes every ticket, at the latest when it stops
-		defer close(tx.decided)
+		defer close(tx.outcomeKnown)
 		<-t.Done()
 		if t.Err() != nil {
-			s.refused(tx.records)
+			s.forgetDefinitions(tx.catalogRecords)
 		} else {
 			_ = tx.awaitHeap(context.WithoutCancel(ctx), t) // it fails only when the node stops
 		}
@@ -135,12 +135,12 @@ func (tx *Tx) detach(ctx context.Context, t *log.Ticket) {
 
 // AfterOutcome calls f at once or, if Commit has returned without knowing the outcome, as soon as that is known.
 func (tx *Tx) AfterOutcome(f func()) {
-	if tx.decided == nil {
+	if tx.outcomeKnown == nil {
 		f()
 		return
 	}
 	go func() {
-		<-tx.decided
+		<-tx.outcomeKnown
 		f()
 	}()
 }

@@ -9,17 +9,17 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// producedRows are the unapplied changes of one table in one append that are not yet indexed by key in Sequencer.mu.pending. Indexing them
+// unindexedRows are the unapplied changes of one table in one append that are not yet indexed by key in Sequencer.mu.pending. Indexing them
 // is called listing. Most tables that clients produce into have no other writer, so their rows are listed only when a transaction asks for
 // a row of the table.
-type producedRows struct {
+type unindexedRows struct {
 	changes []ingest.RecordChange
 	ticket  *log.Ticket
 }
 
-// concernsNobody reports whether produced changes affect no constraint, snapshot or lock, and so need not be entered by key into
+// canDeferIndexing reports whether produced changes affect no constraint, snapshot or lock, and so need not be entered by key into
 // mu.pending. The caller holds mu.
-func (s *Sequencer) concernsNobody(r *catalog.Relation, changes []ingest.RecordChange) bool {
+func (s *Sequencer) canDeferIndexing(r *catalog.Relation, changes []ingest.RecordChange) bool {
 	if r.Constrained() || s.o.Catalog.Current().IsReferredTo(r.ID) || len(s.mu.history.readers)+len(s.mu.locks.buffering) > 0 {
 		return false
 	}
@@ -31,9 +31,9 @@ func (s *Sequencer) concernsNobody(r *catalog.Relation, changes []ingest.RecordC
 	return true
 }
 
-// listBatch moves a table's oldest batch of rows from mu.unlisted into mu.pending, and reports whether there was one. The caller holds mu.
-func (s *Sequencer) listBatch(table delta.RelationID) bool {
-	batches := s.mu.unlisted[table]
+// indexOldestBatch moves a table's oldest batch of rows from mu.unlisted into mu.pending, and reports whether there was one. The caller holds mu.
+func (s *Sequencer) indexOldestBatch(table delta.RelationID) bool {
+	batches := s.mu.unindexed[table]
 	if len(batches) == 0 {
 		return false
 	}
@@ -42,37 +42,37 @@ func (s *Sequencer) listBatch(table delta.RelationID) bool {
 			s.addPending(&pendingRow{res: Resource{table, string(c.Key)}, row: c.Encoded, ticket: batches[0].ticket})
 		}
 	}
-	batches[0], s.mu.unlisted[table] = producedRows{}, batches[1:]
+	batches[0], s.mu.unindexed[table] = unindexedRows{}, batches[1:]
 	return true
 }
 
-// listAll moves all rows of a table from mu.unlisted into mu.pending. The caller holds mu.
-func (s *Sequencer) listAll(table delta.RelationID) {
-	for s.listBatch(table) {
+// indexAllBatches moves all rows of a table from mu.unlisted into mu.pending. The caller holds mu.
+func (s *Sequencer) indexAllBatches(table delta.RelationID) {
+	for s.indexOldestBatch(table) {
 	}
 }
 
-// lockListed locks mu, and returns once all unapplied rows of a table have moved from mu.unlisted to mu.pending. It releases mu between
+// lockAndIndex locks mu, and returns once all unapplied rows of a table have moved from mu.unlisted to mu.pending. It releases mu between
 // batches, so that a long backlog does not block other commits.
-func (s *Sequencer) lockListed(table delta.RelationID) {
+func (s *Sequencer) lockAndIndex(table delta.RelationID) {
 	s.mu.Lock()
-	for n := len(s.mu.unlisted[table]); n > 1 && s.listBatch(table); n-- {
+	for n := len(s.mu.unindexed[table]); n > 1 && s.indexOldestBatch(table); n-- {
 		s.mu.Unlock()
 		runtime.Gosched()
 		s.mu.Lock()
 	}
-	s.listAll(table)
+	s.indexAllBatches(table)
 }
 
-// dropUnlisted removes from mu.unlisted the appends that are applied or have failed. The caller holds mu.
-func (s *Sequencer) dropUnlisted() {
-	for table, batches := range s.mu.unlisted {
-		for len(batches) > 0 && s.isOver(batches[0].ticket) {
-			batches[0], batches = producedRows{}, batches[1:]
+// pruneUnindexed removes from mu.unlisted the appends that are applied or have failed. The caller holds mu.
+func (s *Sequencer) pruneUnindexed() {
+	for table, batches := range s.mu.unindexed {
+		for len(batches) > 0 && s.isAppliedOrFailed(batches[0].ticket) {
+			batches[0], batches = unindexedRows{}, batches[1:]
 		}
-		s.mu.unlisted[table] = batches
+		s.mu.unindexed[table] = batches
 		if len(batches) == 0 {
-			delete(s.mu.unlisted, table)
+			delete(s.mu.unindexed, table)
 		}
 	}
 }

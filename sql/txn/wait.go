@@ -27,11 +27,11 @@ type waiter struct {
 	// passive says that it only waits until the lock could be granted. It takes nothing, and nobody queues behind it.
 	passive bool
 	// only, if it is not nil, limits the holders that a passive waiter waits for.
-	only []*Tx
-	// passes lets the waiter jump the queue and wait only for the lock's holders, because waiting in order would cause a deadlock.
-	passes bool
-	// yields says that a deadlock ends this wait with errYield instead of failing another transaction: see LockTables.
-	yields bool
+	onlyHolders []*Tx
+	// skipsQueue lets the waiter jump the queue and wait only for the lock's holders, because waiting in order would cause a deadlock.
+	skipsQueue bool
+	// yieldsOnDeadlock says that a deadlock ends this wait with errYield instead of failing another transaction: see LockTables.
+	yieldsOnDeadlock bool
 }
 
 var (
@@ -44,11 +44,11 @@ var (
 func (l *lock) blockers(w *waiter) iter.Seq2[*Tx, bool] {
 	return func(yield func(tx *Tx, queued bool) bool) {
 		for _, h := range l.holders {
-			if h.conflictsWith(w.holder) && (w.only == nil || slices.Contains(w.only, h.tx)) && !yield(h.tx, false) {
+			if h.conflictsWith(w.holder) && (w.onlyHolders == nil || slices.Contains(w.onlyHolders, h.tx)) && !yield(h.tx, false) {
 				return
 			}
 		}
-		if w.passive || w.passes || w.res.isRow() {
+		if w.passive || w.skipsQueue || w.res.isRow() {
 			return
 		}
 		for _, ahead := range l.queue {
@@ -66,8 +66,8 @@ func (l *lock) queuesBehind(h holder, ahead *waiter) bool {
 		!slices.ContainsFunc(l.holders, func(have holder) bool { return have.tx.party == h.tx.party && have.conflictsWith(ahead.holder) })
 }
 
-// blocked reports whether w has to wait.
-func (l *lock) blocked(w *waiter) bool {
+// isBlocked reports whether w has to wait.
+func (l *lock) isBlocked(w *waiter) bool {
 	for range l.blockers(w) {
 		return true
 	}
@@ -80,24 +80,24 @@ func (l *lock) blocked(w *waiter) bool {
 func (t *lockTable) enqueue(w *waiter) {
 	w.done, w.since = make(chan struct{}), time.Now()
 	l, p := t.locks.at(w.res), w.tx.party
-	l.queue, p.waits = append(l.queue, w), w
-	for p.waits == w {
-		cycle, passer := t.findCycle(w, true)
+	l.queue, p.waiter = append(l.queue, w), w
+	for p.waiter == w {
+		cycle, queuedWaiter := t.findCycle(w, true)
 		if cycle == nil {
 			return
 		}
-		if passer != nil {
+		if queuedWaiter != nil {
 			if cycle, _ = t.findCycle(w, false); cycle == nil {
-				passer.passes = true
-				t.settle(t.locks.at(passer.res), passer.res)
+				queuedWaiter.skipsQueue = true
+				t.wakeWaiters(t.locks.at(queuedWaiter.res), queuedWaiter.res)
 				continue
 			}
 		}
 		victim, err := w, error(errDeadlock)
-		if i := slices.IndexFunc(cycle, func(x *waiter) bool { return x.yields }); i >= 0 {
+		if i := slices.IndexFunc(cycle, func(x *waiter) bool { return x.yieldsOnDeadlock }); i >= 0 {
 			victim, err = cycle[i], errYield
 		}
-		t.abandon(victim)
+		t.removeWaiter(victim)
 		victim.err = err
 		close(victim.done)
 	}
@@ -105,7 +105,7 @@ func (t *lockTable) enqueue(w *waiter) {
 
 // findCycle returns the waiters through which start waits for its own session, or nil. If queues is set, it also follows waits behind an
 // earlier request, and passer is a waiter of the cycle that has such a wait.
-func (t *lockTable) findCycle(start *waiter, queues bool) (cycle []*waiter, passer *waiter) {
+func (t *lockTable) findCycle(start *waiter, queues bool) (cycle []*waiter, queuedWaiter *waiter) {
 	seen := map[*Party]bool{}
 	var follow func(w *waiter) bool
 	follow = func(w *waiter) bool {
@@ -114,10 +114,10 @@ func (t *lockTable) findCycle(start *waiter, queues bool) (cycle []*waiter, pass
 				continue
 			}
 			seen[tx.party] = true
-			if tx.party == start.tx.party || tx.party.waits != nil && follow(tx.party.waits) {
+			if tx.party == start.tx.party || tx.party.waiter != nil && follow(tx.party.waiter) {
 				cycle = append(cycle, w)
 				if queued {
-					passer = w
+					queuedWaiter = w
 				}
 				return true
 			}
@@ -125,26 +125,26 @@ func (t *lockTable) findCycle(start *waiter, queues bool) (cycle []*waiter, pass
 		return false
 	}
 	follow(start)
-	return cycle, passer
+	return cycle, queuedWaiter
 }
 
-// abandon takes a waiter out of its queue. It reports false if the wait is over already.
-func (t *lockTable) abandon(w *waiter) bool {
-	if w.tx.party.waits != w {
+// removeWaiter takes a waiter out of its queue. It reports false if the wait is over already.
+func (t *lockTable) removeWaiter(w *waiter) bool {
+	if w.tx.party.waiter != w {
 		return false
 	}
-	w.tx.party.waits = nil
+	w.tx.party.waiter = nil
 	l := t.locks.at(w.res)
 	l.queue = slices.DeleteFunc(l.queue, func(x *waiter) bool { return x == w })
-	t.settle(l, w.res)
+	t.wakeWaiters(l, w.res)
 	return true
 }
 
-// settle ends, in queue order, the waits for a lock that nothing blocks any more. It deletes a lock without holders.
-func (t *lockTable) settle(l *lock, res Resource) {
+// wakeWaiters ends, in queue order, the waits for a lock that nothing blocks any more. It deletes a lock without holders.
+func (t *lockTable) wakeWaiters(l *lock, res Resource) {
 	for i := 0; i < len(l.queue); {
 		w := l.queue[i]
-		if l.blocked(w) {
+		if l.isBlocked(w) {
 			i++
 			continue
 		}
@@ -152,7 +152,7 @@ func (t *lockTable) settle(l *lock, res Resource) {
 		if !w.passive {
 			l.grant(w.holder, res)
 		}
-		w.tx.party.waits = nil
+		w.tx.party.waiter = nil
 		close(w.done)
 	}
 	if len(l.holders) == 0 {
@@ -165,14 +165,14 @@ var ErrLocked = errs.SQL(codes.LockNotAvailable, "could not obtain lock")
 
 // lock takes a lock and returns the modes that tx did not hold before. A timeout of 0 waits as long as ctx, and a negative one not at all.
 func (tx *Tx) lock(ctx context.Context, res Resource, want modes, timeout time.Duration) (added modes, err error) {
-	return tx.request(ctx, res, want, timeout, tx.yields)
+	return tx.requestLock(ctx, res, want, timeout, tx.yieldsOnDeadlock)
 }
 
-// request is lock. If yields is set, a deadlock ends its wait with errYield, so that the caller can start over.
-func (tx *Tx) request(ctx context.Context, res Resource, want modes, timeout time.Duration, yields bool) (added modes, err error) {
+// requestLock is lock. If yields is set, a deadlock ends its wait with errYield, so that the caller can start over.
+func (tx *Tx) requestLock(ctx context.Context, res Resource, want modes, timeout time.Duration, yieldsOnDeadlock bool) (added modes, err error) {
 	s, h := tx.seq, holder{tx, want}
 	s.mu.Lock()
-	if err := cmp.Or(tx.doomed, tx.broken); err != nil {
+	if err := cmp.Or(tx.abortErr, tx.diskErr); err != nil {
 		s.mu.Unlock()
 		return 0, err
 	}
@@ -184,7 +184,7 @@ func (tx *Tx) request(ctx context.Context, res Resource, want modes, timeout tim
 		s.mu.Unlock()
 		return 0, ErrLocked
 	default:
-		if err := tx.wait(ctx, &waiter{holder: h, res: res, yields: yields}, timeout); err != nil {
+		if err := tx.wait(ctx, &waiter{holder: h, res: res, yieldsOnDeadlock: yieldsOnDeadlock}, timeout); err != nil {
 			return 0, err
 		}
 	}
@@ -193,7 +193,7 @@ func (tx *Tx) request(ctx context.Context, res Resource, want modes, timeout tim
 }
 
 // awaitFree waits until a lock could be granted, and does not take it. If present is set, it waits only for the current holders.
-func (tx *Tx) awaitFree(ctx context.Context, res Resource, want modes, present bool, timeout time.Duration) error {
+func (tx *Tx) awaitFree(ctx context.Context, res Resource, want modes, currentHoldersOnly bool, timeout time.Duration) error {
 	s, w := tx.seq, &waiter{holder: holder{tx, want}, res: res, passive: true}
 	s.mu.Lock()
 	holders := s.mu.locks.holders(res)
@@ -201,8 +201,8 @@ func (tx *Tx) awaitFree(ctx context.Context, res Resource, want modes, present b
 		s.mu.Unlock()
 		return nil
 	}
-	for i := 0; present && i < len(holders); i++ {
-		w.only = append(w.only, holders[i].tx)
+	for i := 0; currentHoldersOnly && i < len(holders); i++ {
+		w.onlyHolders = append(w.onlyHolders, holders[i].tx)
 	}
 	return tx.wait(ctx, w, timeout)
 }
@@ -227,8 +227,8 @@ func (tx *Tx) wait(ctx context.Context, w *waiter, timeout time.Duration) (err e
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.mu.locks.abandon(w) {
+	if s.mu.locks.removeWaiter(w) {
 		return err
 	}
-	return cmp.Or(w.err, tx.doomed)
+	return cmp.Or(w.err, tx.abortErr)
 }
