@@ -16,7 +16,7 @@ const readBytes = 1 << 20
 // Appended calls fn with the rows that the appends in (from, to] have added to an append-only relation. A stream needs its codec. For a topic
 // without a schema, codec is nil and the rows come from RawRow. Errors: NotFound when the records are no longer kept, and fn's.
 func Appended(ctx context.Context, l log.Log, rel *catalog.Relation, codec *Codec, from, to log.Position, fn func(log.Position, row.Row) error) error {
-	a := appended{log: l, rel: rel, codec: codec, fn: fn}
+	a := appendedReader{log: l, rel: rel, codec: codec, fn: fn}
 	if codec != nil {
 		a.committed = NewCommitted(rel)
 	}
@@ -31,12 +31,12 @@ func Appended(ctx context.Context, l log.Log, rel *catalog.Relation, codec *Code
 			}
 			at = e.Position
 			if e.Thinned {
-				if err := a.thinned(at); err != nil {
+				if err := a.checkRecordsRetained(at); err != nil {
 					return err
 				}
 			}
 			err := record.Effects(ctx, l, &e, func(topic log.TopicID) bool { return topic == rel.Topic }, func(b log.PartitionBatch) error {
-				return a.records(&e, b)
+				return a.emitBatch(&e, b)
 			})
 			if err != nil {
 				return err
@@ -46,7 +46,7 @@ func Appended(ctx context.Context, l log.Log, rel *catalog.Relation, codec *Code
 	return nil
 }
 
-type appended struct {
+type appendedReader struct {
 	log       log.Log
 	rel       *catalog.Relation
 	codec     *Codec
@@ -55,9 +55,9 @@ type appended struct {
 	fn        func(log.Position, row.Row) error
 }
 
-// thinned is called for an append of which retention or compaction has removed records. It fails if they may include records of this
+// checkRecordsRetained is called for an append of which retention or compaction has removed records. It fails if they may include records of this
 // relation.
-func (a *appended) thinned(at log.Position) error {
+func (a *appendedReader) checkRecordsRetained(at log.Position) error {
 	topic, ok := a.log.TopicByID(a.rel.Topic)
 	for i := range topic.Partitions {
 		p := log.Partition{Topic: topic.ID, Index: i}
@@ -77,7 +77,7 @@ func (a *appended) thinned(at log.Position) error {
 	return nil
 }
 
-func (a *appended) records(e *log.Entry, b log.PartitionBatch) error {
+func (a *appendedReader) emitBatch(e *log.Entry, b log.PartitionBatch) error {
 	at := e.Position
 	if a.codec != nil {
 		reader := Reader(a.codec)

@@ -19,19 +19,19 @@ func isNow(def string) bool {
 	return false
 }
 
-// arrivalColumn is a column whose default is now().
-type arrivalColumn struct {
+// nowDefault is a column whose default is now().
+type nowDefault struct {
 	index int
 	// at returns the default for a timestamp in Unix milliseconds.
 	at func(ms int64) row.Value
 }
 
-// addArrival compiles the default of a column, for which isNow is true.
-func (c *Codec) addArrival(index int) error {
+// addNowDefault compiles the default of a column, for which isNow is true.
+func (c *Codec) addNowDefault(index int) error {
 	to, from := c.schema.Columns[index].Type, row.T(row.TimestampTZ)
 	isExact := to.OID == row.Date || (to.OID == row.Timestamp || to.OID == row.TimestampTZ) && to.TypMod() < 0
 	if isExact || c.Relation.Mapping < catalog.WatermarkSemantics { // Earlier releases stored a timestamp in a column of any type.
-		c.arrival = append(c.arrival, arrivalColumn{index, func(ms int64) row.Value { return arrivalTime(to, ms) }})
+		c.nowDefaults = append(c.nowDefaults, nowDefault{index, func(ms int64) row.Value { return recordTimeAs(to, ms) }})
 		return nil
 	}
 	if c.Relation.Columns[index].Default == "LOCALTIMESTAMP" {
@@ -42,19 +42,19 @@ func (c *Codec) addArrival(index int) error {
 		return err
 	}
 	utc := expr.InZone(time.UTC)
-	c.volatile = append(c.volatile, index) // A record is rejected if it needs a default that the column cannot hold.
-	c.arrival = append(c.arrival, arrivalColumn{index, func(ms int64) row.Value {
-		v, err := cast(utc, row.Row{arrivalTime(from, ms)})
+	c.volatileDefaults = append(c.volatileDefaults, index) // A record is rejected if it needs a default that the column cannot hold.
+	c.nowDefaults = append(c.nowDefaults, nowDefault{index, func(ms int64) row.Value {
+		v, err := cast(utc, row.Row{recordTimeAs(from, ms)})
 		if err != nil {
-			return missing
+			return missingValue
 		}
 		return v
 	}})
 	return nil
 }
 
-// arrivalTime returns a record's timestamp as a date for that type, and otherwise as a timestamp.
-func arrivalTime(t row.Type, ms int64) row.Value {
+// recordTimeAs returns a record's timestamp as a date for that type, and otherwise as a timestamp.
+func recordTimeAs(t row.Type, ms int64) row.Value {
 	if t.OID == row.Date {
 		day := ms / 86_400_000
 		if ms%86_400_000 < 0 {

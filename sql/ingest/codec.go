@@ -129,27 +129,27 @@ type Place struct {
 type Codec struct {
 	Relation *catalog.Relation
 	schema   *row.Schema
-	// mapped decodes by the current rules, and released by those of Mapping 0. Exactly one is set.
-	mapped   *mapped
-	released *released
+	// decoder decodes by the current rules, and released by those of Mapping 0. Exactly one is set.
+	decoder *mappingDecoder
+	legacy  *legacyDecoder
 	// format is the type of schema that values are written with, "" for JSON.
 	format schema.Type
 	rules  *Rules
-	// arrival are the columns whose default is now(). They get the record's timestamp.
-	arrival []arrivalColumn
-	// volatile are the columns with any other default that is not constant. A replay could not repeat it, so a record without them is
+	// nowDefaults are the columns whose default is now(). They get the record's timestamp.
+	nowDefaults []nowDefault
+	// volatileDefaults are the columns with any other default that is not constant. A replay could not repeat it, so a record without them is
 	// rejected.
-	volatile []int
-	rowID    int // the index of the hidden column _rowid, or -1
-	// generated says that the row decoded last got its _rowid from the record's partition and offset.
-	generated bool
-	// borrowed is the memory of every decoded row during DecodeEncoded, and otherwise nil.
-	borrowed  row.Row
-	retried   []Retried
-	placement placement
-	system    *systemColumns
-	canonical []byte // scratch
-	it        record.Iterator
+	volatileDefaults []int
+	rowID            int // the index of the hidden column _rowid, or -1
+	// generatedRowID says that the row decoded last got its _rowid from the record's partition and offset.
+	generatedRowID bool
+	// scratchRow is the memory of every decoded row during DecodeEncoded, and otherwise nil.
+	scratchRow row.Row
+	retried    []Retried
+	placement  placement
+	system     *systemColumns
+	scratchKey []byte // scratch
+	it         record.Iterator
 }
 
 // New compiles the codec of a relation. rules may be nil. If w is nil, records that need a registered schema are rejected.
@@ -159,7 +159,7 @@ func New(rel *catalog.Relation, rules *Rules, w Writers) (*Codec, error) {
 	}
 	c := &Codec{Relation: rel, schema: rel.RowSchema(), rules: rules, rowID: rows.HasID(rel), placement: placementOf(rel), format: formatOf(rel.Options["format"])}
 	c.system = systemColumnsOf(rel)
-	opts := jsonrow.Options{Defaults: make([]row.Value, len(rel.Columns)), HasDefault: make([]bool, len(rel.Columns)), Format: releasedText}
+	opts := jsonrow.Options{Defaults: make([]row.Value, len(rel.Columns)), HasDefault: make([]bool, len(rel.Columns)), Format: legacyText}
 	for i, col := range rel.Columns {
 		switch {
 		case i == c.rowID:
@@ -170,20 +170,20 @@ func New(rel *catalog.Relation, rules *Rules, w Writers) (*Codec, error) {
 			}
 			opts.Defaults[i], opts.HasDefault[i] = v, true
 		case isNow(col.Default):
-			if err := c.addArrival(i); err != nil {
+			if err := c.addNowDefault(i); err != nil {
 				return nil, err
 			}
 			opts.HasDefault[i] = true
 		case col.Default != "":
-			c.volatile = append(c.volatile, i)
-			opts.Defaults[i], opts.HasDefault[i] = missing, true
+			c.volatileDefaults = append(c.volatileDefaults, i)
+			opts.Defaults[i], opts.HasDefault[i] = missingValue, true
 		}
 	}
 	switch rel.Mapping {
 	case 0:
-		c.released = newReleased(c, opts, w)
+		c.legacy = newLegacyDecoder(c, opts, w)
 	case catalog.RecordSemantics, catalog.TextSemantics, catalog.LocaleSemantics, catalog.ReferenceSemantics, catalog.WatermarkSemantics:
-		c.mapped = newMapped(c, opts.Defaults, w)
+		c.decoder = newMappingDecoder(c, opts.Defaults, w)
 	default:
 		return nil, errs.New(errs.Corrupt, "%s was defined by a newer release: its mapping has version %d", rel.Name, rel.Mapping)
 	}
@@ -194,31 +194,31 @@ func New(rel *catalog.Relation, rules *Rules, w Writers) (*Codec, error) {
 type outcome uint8
 
 const (
-	writes outcome = iota
-	deletes
-	skipped
+	writesRow outcome = iota
+	deletesRow
+	skipsRecord
 )
 
 // decode reads one record. It returns its row, with only the key columns for a delete, or the reason why it is rejected.
 func (c *Codec) decode(r record.Record, at Place) (row.Row, outcome, string) {
-	if c.mapped != nil {
-		return c.mapped.decode(r, at)
+	if c.decoder != nil {
+		return c.decoder.decode(r, at)
 	}
-	into, reason := c.released.decode(r, at)
+	into, reason := c.legacy.decode(r, at)
 	if r.Value == nil {
-		return into, deletes, reason
+		return into, deletesRow, reason
 	}
-	return into, writes, reason
+	return into, writesRow, reason
 }
 
-// missing is the placeholder for a column with a volatile default that a record has no field for. NULL cannot serve, because it is an
+// missingValue is the placeholder for a column with a volatile default that a record has no field for. NULL cannot serve, because it is an
 // ordinary value that SQL may have written. No column has a value of this kind.
-var missing = row.NewRecord(nil)
+var missingValue = row.NewRecord(nil)
 
 // Placed reports whether a record's row depends on the offset or the timestamp that the log assigns. Decoding before the append is then not
 // final.
 func (c *Codec) Placed() bool {
-	return c.rowID >= 0 || c.system != nil || len(c.arrival) > 0 || c.mapped != nil && c.mapped.metadata != nil
+	return c.rowID >= 0 || c.system != nil || len(c.nowDefaults) > 0 || c.decoder != nil && c.decoder.metadata != nil
 }
 
 // Final reports whether d, which was decoded before the append, equals the result of decoding after it. It does not if rows depend on their
@@ -234,36 +234,36 @@ func (c *Codec) Decode(batches []byte, at Place) (*Decoded, error) {
 }
 
 // DecodeWithin is Decode for batches that can still be refused. Errors: also errs.Limit, when the result takes more than most bytes.
-func (c *Codec) DecodeWithin(batches []byte, at Place, most limit.Bytes) (*Decoded, error) {
+func (c *Codec) DecodeWithin(batches []byte, at Place, maxBytes limit.Bytes) (*Decoded, error) {
 	d, size := &Decoded{}, limit.Bytes(0)
 	if first, err := record.ParseHeader(batches); err == nil { // the client supplies the count, so it is also bounded by the bytes
 		d.Changes = make([]RecordChange, 0, max(0, min(int(first.Count), len(batches)/32)))
 	}
 	err := c.each(batches, at, func(index int32, r *record.Record) error {
-		if size > most {
-			return errs.New(errs.Limit, "the rows of this batch for %q take more than %v of memory", c.Relation.Name, most).
+		if size > maxBytes {
+			return errs.New(errs.Limit, "the rows of this batch for %q take more than %v of memory", c.Relation.Name, maxBytes).
 				WithHint("Send smaller batches, or start the server with a larger --memory.")
 		}
-		row, does, reason := c.decode(*r, at)
-		if does == skipped {
+		row, effect, reason := c.decode(*r, at)
+		if effect == skipsRecord {
 			return nil
 		}
 		if reason == "" {
-			reason = cmp.Or(c.misplaced(row, r.Key, at), c.placement.fault(row, at.Partition), c.system.fill(row, r, at))
+			reason = cmp.Or(c.canonicalKeyFault(row, r.Key, at), c.placement.fault(row, at.Partition), c.system.fill(row, r, at))
 		}
 		if reason != "" {
 			d.Faults = append(d.Faults, NewFault(index, *r, reason))
 			size += changeBytes + limit.Bytes(len(r.Key)+len(r.Value)+len(reason))
 			return nil
 		}
-		ch := RecordChange{Relation: c.Relation, Index: index, Generated: c.generated}
+		ch := RecordChange{Relation: c.Relation, Index: index, Generated: c.generatedRowID}
 		if table := c.Relation.AsTable(); table.Keyed() {
 			ch.Key = rows.Key(nil, table, row)
 		}
-		if does == writes {
+		if effect == writesRow {
 			ch.Row, ch.Encoded = row, rows.Encode(row)
-			if c.borrowed != nil {
-				ch.Row = c.borrowed[:0:0]
+			if c.scratchRow != nil {
+				ch.Row = c.scratchRow[:0:0]
 			}
 			size += valueBytes(row) // a replay decodes it
 		}
@@ -272,15 +272,15 @@ func (c *Codec) DecodeWithin(batches []byte, at Place, most limit.Bytes) (*Decod
 		return nil
 	})
 	d.Bytes = size
-	d.Retried, d.provisional = c.retried, c.mapped != nil && c.mapped.provisional
+	d.Retried, d.provisional = c.retried, c.decoder != nil && c.decoder.provisional
 	return d, err
 }
 
 // DecodeEncoded is DecodeWithin for a caller that needs only the Encoded form of rows, which takes a fraction of their memory.
-func (c *Codec) DecodeEncoded(batches []byte, at Place, most limit.Bytes) (*Decoded, error) {
-	c.borrowed = make(row.Row, len(c.schema.Columns))
-	defer func() { c.borrowed = nil }()
-	return c.DecodeWithin(batches, at, most)
+func (c *Codec) DecodeEncoded(batches []byte, at Place, maxBytes limit.Bytes) (*Decoded, error) {
+	c.scratchRow = make(row.Row, len(c.schema.Columns))
+	defer func() { c.scratchRow = nil }()
+	return c.DecodeWithin(batches, at, maxBytes)
 }
 
 // changeBytes is about what a RecordChange or Fault takes beside its contents.
@@ -299,17 +299,17 @@ func valueBytes(values []row.Value) limit.Bytes {
 
 // DecodeColumns reads the batches of one partition of an append-only relation straight into b's columns.
 func (c *Codec) DecodeColumns(b *row.Builder, batches []byte, at Place) (faults []Fault, err error) {
-	direct := len(c.rules.Checks)+len(c.rules.Generated)+len(c.arrival)+len(c.volatile) == 0
+	direct := len(c.rules.Checks)+len(c.rules.Generated)+len(c.nowDefaults)+len(c.volatileDefaults) == 0
 	err = c.each(batches, at, func(index int32, r *record.Record) error {
 		var row row.Row
 		var reason string
 		switch {
 		case !direct || r.Value == nil || len(r.Headers) > 0:
 			row, _, reason = c.decode(*r, at)
-		case c.mapped != nil:
-			row, reason = c.mapped.direct(r, at)
+		case c.decoder != nil:
+			row, reason = c.decoder.decodeFast(r, at)
 		default:
-			row, reason = c.released.direct(r, at)
+			row, reason = c.legacy.decodeFast(r, at)
 		}
 		if reason == "" && row != nil {
 			if reason = c.placement.fault(row, at.Partition); reason == "" {
@@ -329,15 +329,15 @@ func (c *Codec) DecodeColumns(b *row.Builder, batches []byte, at Place) (faults 
 // begin prepares for the records of one append.
 func (c *Codec) begin(at Place) {
 	c.retried = nil
-	if c.mapped != nil {
-		c.mapped.begin(at)
+	if c.decoder != nil {
+		c.decoder.begin(at)
 	}
 }
 
 func (c *Codec) each(batches []byte, at Place, fn func(index int32, r *record.Record) error) error {
 	c.begin(at)
 	return c.it.EachInPlace(batches, func(index int32, r *record.Record) error {
-		err, broken := fn(index, r), c.broken()
+		err, broken := fn(index, r), c.takeRegistryErr()
 		if err != nil {
 			return err
 		}
@@ -345,18 +345,18 @@ func (c *Codec) each(batches []byte, at Place, fn func(index int32, r *record.Re
 	})
 }
 
-// broken returns and clears the error of reading the schema registry, if that has kept a record from being decoded.
-func (c *Codec) broken() (err error) {
-	if m := c.mapped; m != nil {
-		if m.valueSchemas.broken != nil || m.keySchemas.broken != nil { // cmp.Or is slow for each record
-			err = cmp.Or(m.valueSchemas.broken, m.keySchemas.broken)
-			m.valueSchemas.broken, m.keySchemas.broken = nil, nil
+// takeRegistryErr returns and clears the error of reading the schema registry, if that has kept a record from being decoded.
+func (c *Codec) takeRegistryErr() (err error) {
+	if m := c.decoder; m != nil {
+		if m.valueSchemas.registryErr != nil || m.keySchemas.registryErr != nil { // cmp.Or is slow for each record
+			err = cmp.Or(m.valueSchemas.registryErr, m.keySchemas.registryErr)
+			m.valueSchemas.registryErr, m.keySchemas.registryErr = nil, nil
 		}
 		return err
 	}
-	for _, f := range []*framed{c.released.framed, c.released.framedKey} {
-		if f != nil && f.broken != nil {
-			err, f.broken = f.broken, nil
+	for _, f := range []*legacySchemaReaders{c.legacy.valueSchemas, c.legacy.keySchemas} {
+		if f != nil && f.registryErr != nil {
+			err, f.registryErr = f.registryErr, nil
 		}
 	}
 	return err
@@ -372,10 +372,10 @@ func (c *Codec) Invalid(r row.Row) string {
 			return "null value in column \"" + col.Name + "\" violates not-null constraint"
 		}
 	}
-	return c.violated(r)
+	return c.checkViolation(r)
 }
 
-func (c *Codec) violated(r row.Row) string {
+func (c *Codec) checkViolation(r row.Row) string {
 	for _, check := range c.rules.Checks {
 		ok, err := check.Holds(r)
 		if err != nil {
@@ -388,7 +388,7 @@ func (c *Codec) violated(r row.Row) string {
 	return ""
 }
 
-func (c *Codec) nullKey(r row.Row) bool {
+func (c *Codec) hasNullKey(r row.Row) bool {
 	for _, i := range c.Relation.Key {
 		if r[i].IsNull() {
 			return true
@@ -397,9 +397,9 @@ func (c *Codec) nullKey(r row.Row) bool {
 	return false
 }
 
-// placeID returns the row id for a record of a table without a primary key, built from its topic, partition and offset, which never change.
+// rowIDFromOffset returns the row id for a record of a table without a primary key, built from its topic, partition and offset, which never change.
 // It is a UUID of version 8 (RFC 9562), so it cannot collide with one that SQL has generated.
-func placeID(at Place, offset int64) row.Value {
+func rowIDFromOffset(at Place, offset int64) row.Value {
 	var id [16]byte
 	copy(id[:4], at.Topic[:4])
 	binary.BigEndian.PutUint16(id[4:], uint16(at.Partition))

@@ -29,12 +29,12 @@ type Reader interface {
 // One goroutine uses it at a time.
 type Committed struct {
 	Relation *catalog.Relation
-	// text reads every column from the JSON. beside leaves out the carried columns, such as enums, whose exact values are in valuesHeader.
-	text, beside *jsonrow.Decoder
-	key          *jsonrow.KeyDecoder
-	carried      []int
-	header       row.Row // scratch
-	it           record.Iterator
+	// fullDecoder reads every column from the JSON. beside leaves out the carried columns, such as enums, whose exact values are in valuesHeader.
+	fullDecoder, partialDecoder *jsonrow.Decoder
+	key                         *jsonrow.KeyDecoder
+	headerColumns               []int
+	header                      row.Row // scratch
+	it                          record.Iterator
 	// placement checks the partition of the raw records that a transaction may write to a sharded stream beside its rows.
 	placement placement
 	metadata  *Metadata
@@ -45,24 +45,24 @@ type Committed struct {
 func NewCommitted(rel *catalog.Relation) *Committed {
 	text := rel.RowSchema()
 	// A record lacks columns only when a later definition reads it, as in a repair.
-	opts := jsonrow.Options{Defaults: make([]row.Value, len(rel.Columns)), HasDefault: make([]bool, len(rel.Columns)), Format: releasedText}
+	opts := jsonrow.Options{Defaults: make([]row.Value, len(rel.Columns)), HasDefault: make([]bool, len(rel.Columns)), Format: legacyText}
 	for i := range text.Columns {
 		text.Columns[i].NotNull, text.Columns[i].Type = false, text.Columns[i].Type.WithoutMod()
 		if v, err := rel.Columns[i].Missing(); err == nil && !rel.Columns[i].Dropped {
 			opts.Defaults[i], opts.HasDefault[i] = v, true
 		}
 	}
-	c := &Committed{Relation: rel, text: jsonrow.NewVerbatimDecoder(text, opts), carried: carriedColumns(text), placement: placementOf(rel),
+	c := &Committed{Relation: rel, fullDecoder: jsonrow.NewVerbatimDecoder(text, opts), headerColumns: headerColumnsOf(text), placement: placementOf(rel),
 		metadata: MetadataOf(rel), system: systemColumnsOf(rel)}
-	if len(c.carried) > 0 {
+	if len(c.headerColumns) > 0 {
 		beside := &row.Schema{Columns: slices.Clone(text.Columns)}
-		for _, i := range c.carried {
+		for _, i := range c.headerColumns {
 			beside.Columns[i].Type = row.T(row.JSON)
 		}
-		c.beside = jsonrow.NewVerbatimDecoder(beside, opts)
+		c.partialDecoder = jsonrow.NewVerbatimDecoder(beside, opts)
 	}
 	if rel.Keyed() {
-		c.key = jsonrow.NewKeyDecoder(text, releasedText)
+		c.key = jsonrow.NewKeyDecoder(text, legacyText)
 	}
 	return c
 }
@@ -71,7 +71,7 @@ func NewCommitted(rel *catalog.Relation) *Committed {
 func (c *Committed) Decode(batches []byte, at Place) (*Decoded, error) {
 	d := &Decoded{}
 	return d, c.it.Each(batches, func(index int32, r record.Record) error {
-		ch, reason := c.change(r, at)
+		ch, reason := c.decodeChange(r, at)
 		ch.Index = index
 		if reason != "" {
 			d.Faults = append(d.Faults, NewFault(index, r, reason))
@@ -84,11 +84,11 @@ func (c *Committed) Decode(batches []byte, at Place) (*Decoded, error) {
 
 // Change returns what one record of a table does, or the reason why it is rejected.
 func (c *Committed) Change(r record.Record) (_ RecordChange, reason string) {
-	return c.change(r, Place{})
+	return c.decodeChange(r, Place{})
 }
 
-func (c *Committed) change(r record.Record, at Place) (_ RecordChange, reason string) {
-	borrowed, reason := c.row(r, at)
+func (c *Committed) decodeChange(r record.Record, at Place) (_ RecordChange, reason string) {
+	borrowed, reason := c.decodeRow(r, at)
 	if reason != "" {
 		return RecordChange{}, reason
 	}
@@ -108,7 +108,7 @@ func (c *Committed) change(r record.Record, at Place) (_ RecordChange, reason st
 // DecodeColumns implements Reader.
 func (c *Committed) DecodeColumns(b *row.Builder, batches []byte, at Place) (faults []Fault, err error) {
 	err = c.it.Each(batches, func(index int32, r record.Record) error {
-		borrowed, reason := c.row(r, at)
+		borrowed, reason := c.decodeRow(r, at)
 		if reason == "" {
 			reason = c.placement.fault(borrowed, at.Partition)
 		}
@@ -122,24 +122,24 @@ func (c *Committed) DecodeColumns(b *row.Builder, batches []byte, at Place) (fau
 	return faults, err
 }
 
-// row reads a record's row, or a tombstone's key columns, into memory that the next call reuses. A record is rejected if its writer has
+// decodeRow reads a record's row, or a tombstone's key columns, into memory that the next call reuses. A record is rejected if its writer has
 // marked it so, or if it cannot be read, as may happen to one from a release without valuesHeader.
-func (c *Committed) row(r record.Record, at Place) (into row.Row, reason string) {
+func (c *Committed) decodeRow(r record.Record, at Place) (into row.Row, reason string) {
 	if reason := rejectedByWriter(r); reason != "" {
 		return nil, reason
 	}
-	values, err := c.carriedValues(r)
+	values, err := c.decodeValuesHeader(r)
 	switch {
 	case err != nil:
 	case r.Value != nil:
-		if into, err = c.value(r, values); err == nil {
+		if into, err = c.decodeValue(r, values); err == nil {
 			c.metadata.fillPlace(into, at.Partition, r.Offset)
 			return into, c.system.fill(into, &r, at)
 		}
 	case values != nil:
 		into = values
 	default:
-		into, err = c.tombstone(r.Key)
+		into, err = c.decodeTombstone(r.Key)
 	}
 	if err != nil {
 		return nil, err.Error()
@@ -147,8 +147,8 @@ func (c *Committed) row(r record.Record, at Place) (into row.Row, reason string)
 	return into, ""
 }
 
-// carriedValues decodes a record's valuesHeader, or returns nil if it has none.
-func (c *Committed) carriedValues(r record.Record) (_ row.Row, err error) {
+// decodeValuesHeader decodes a record's valuesHeader, or returns nil if it has none.
+func (c *Committed) decodeValuesHeader(r record.Record) (_ row.Row, err error) {
 	for _, h := range r.Headers {
 		if string(h.Key) == valuesHeader {
 			c.header, err = rows.DecodeBorrowed(c.Relation, h.Value, c.header)
@@ -158,13 +158,13 @@ func (c *Committed) carriedValues(r record.Record) (_ row.Row, err error) {
 	return nil, nil
 }
 
-func (c *Committed) value(r record.Record, carried row.Row) (row.Row, error) {
-	if c.beside == nil {
+func (c *Committed) decodeValue(r record.Record, carried row.Row) (row.Row, error) {
+	if c.partialDecoder == nil {
 		carried = nil
 	}
-	decoder := c.text
+	decoder := c.fullDecoder
 	if carried != nil {
-		decoder = c.beside
+		decoder = c.partialDecoder
 	}
 	into, err := decoder.Decode(r.Value)
 	if err != nil {
@@ -174,12 +174,12 @@ func (c *Committed) value(r record.Record, carried row.Row) (row.Row, error) {
 		return nil, err
 	}
 	for _, h := range r.Headers {
-		if string(h.Key) == jsonNull {
-			setJSONNull(c.text.Schema(), into, string(h.Value))
+		if string(h.Key) == jsonNullHeader {
+			setJSONNull(c.fullDecoder.Schema(), into, string(h.Value))
 		}
 	}
 	if carried != nil {
-		for _, i := range c.carried {
+		for _, i := range c.headerColumns {
 			into[i] = carried[i]
 		}
 	}
@@ -198,7 +198,7 @@ func quoteTIDs(value []byte) []byte {
 	})
 }
 
-func (c *Committed) tombstone(key []byte) (row.Row, error) {
+func (c *Committed) decodeTombstone(key []byte) (row.Row, error) {
 	if c.key == nil {
 		return nil, errs.New(errs.Invalid, "null value in an append-only relation")
 	}

@@ -32,21 +32,21 @@ type Encoder struct {
 	// Finish, not with Take.
 	EventsInOrder bool
 
-	now        int64
-	partitions func(log.TopicID) int32
-	streams    map[log.Partition]*stream // the last of each partition
-	order      []*stream
-	lastEvent  map[log.TopicID]*stream
-	shape      *shape // of the last row
-	width      int32  // partitions of its topic
-	decoded    Decoded
-	buf, key   []byte
-	size       int
-	dealt      int64 // counts the rows without a key, which go to the partitions round-robin
+	now            int64
+	partitions     func(log.TopicID) int32
+	writers        map[log.Partition]*partitionWriter // the last of each partition
+	order          []*partitionWriter
+	lastEvent      map[log.TopicID]*partitionWriter
+	layout         *recordLayout // of the last row
+	partitionCount int32         // partitions of its topic
+	decoded        Decoded
+	buf, key       []byte
+	size           int
+	roundRobin     int64 // counts the rows without a key, which go to the partitions round-robin
 }
 
-// shape has everything that is derived once from a relation's definition in order to write its rows as records.
-type shape struct {
+// recordLayout has everything that is derived once from a relation's definition in order to write its rows as records.
+type recordLayout struct {
 	rel    *catalog.Relation
 	schema *row.Schema
 	json   *jsonrow.Encoder
@@ -55,45 +55,45 @@ type shape struct {
 	shardPartitions int32
 	// keyFormat and partitioner are a table's options, or "" for the defaults.
 	keyFormat, partitioner string
-	// carried and carriedKey are the columns that go into valuesHeader, for a row and for a tombstone.
-	carried, carriedKey []int
-	metadata            *Metadata
+	// headerColumns and headerKeyColumns are the columns that go into valuesHeader, for a row and for a tombstone.
+	headerColumns, headerKeyColumns []int
+	metadata                        *Metadata
 }
 
-// shapes caches shapes by relation id, because building one costs more than encoding a small transaction.
-var shapes [1021]atomic.Pointer[shape]
+// layoutCache caches shapes by relation id, because building one costs more than encoding a small transaction.
+var layoutCache [1021]atomic.Pointer[recordLayout]
 
-func shapeOf(rel *catalog.Relation) *shape {
-	slot := &shapes[uint32(rel.ID)%uint32(len(shapes))]
+func recordLayoutOf(rel *catalog.Relation) *recordLayout {
+	slot := &layoutCache[uint32(rel.ID)%uint32(len(layoutCache))]
 	s := slot.Load()
 	if s == nil || s.rel != rel {
 		schema := systemColumnsOf(rel).hide(rel.RowSchema())
 		shardKey := hashedColumn(rel)
-		s = &shape{rel, schema, jsonrow.NewEncoder(schema), shardKey, rel.ShardPartitions(), writtenFormat(rel), rel.Options[mapping.Partitioner], carriedColumns(schema), carriedKey(schema), MetadataOf(rel)}
+		s = &recordLayout{rel, schema, jsonrow.NewEncoder(schema), shardKey, rel.ShardPartitions(), writtenFormat(rel), rel.Options[mapping.Partitioner], headerColumnsOf(schema), headerKeyColumnsOf(schema), MetadataOf(rel)}
 		if s.keyFormat != "" { // A replay parses only the default (canonical) key format, so a tombstone must have its key in a header too.
-			s.carriedKey = schema.Key
+			s.headerKeyColumns = schema.Key
 		}
 		slot.Store(s)
 	}
 	return s
 }
 
-// stream collects the record batches for one partition. It is unrelated to a SQL stream.
-type stream struct {
+// partitionWriter collects the record batches for one partition. It is unrelated to a SQL stream.
+type partitionWriter struct {
 	partition log.Partition
 	builder   record.Builder
 	batches   [][]byte
 	records   int32
 }
 
-// idleStreams pools the per-partition batch builders. A builder keeps its buffer, which would otherwise grow step by step for each commit.
-var idleStreams = sync.Pool{New: func() any { return new(stream) }}
+// writerPool pools the per-partition batch builders. A builder keeps its buffer, which would otherwise grow step by step for each commit.
+var writerPool = sync.Pool{New: func() any { return new(partitionWriter) }}
 
 // NewEncoder returns an encoder whose records have the timestamp now. partitions returns a topic's partition count, and rows estimates the
 // number of rows.
 func NewEncoder(now time.Time, partitions func(log.TopicID) int32, rows int) *Encoder {
 	return &Encoder{decoded: Decoded{Placed: true, Changes: make([]RecordChange, 0, rows)}, now: now.UnixMilli(), partitions: partitions,
-		key: make([]byte, 0, 64), buf: make([]byte, 0, 256), streams: map[log.Partition]*stream{}}
+		key: make([]byte, 0, 64), buf: make([]byte, 0, 256), writers: map[log.Partition]*partitionWriter{}}
 }
 
 func (e *Encoder) add(p log.Partition, key, value []byte, headers ...record.Header) (index int32, err error) {
@@ -101,12 +101,12 @@ func (e *Encoder) add(p log.Partition, key, value []byte, headers ...record.Head
 }
 
 func (e *Encoder) addAt(timestamp int64, p log.Partition, key, value []byte, headers ...record.Header) (index int32, err error) {
-	s := e.streams[p]
+	s := e.writers[p]
 	if s == nil {
-		s = e.open(p)
+		s = e.openWriter(p)
 	}
 	if s.builder.Size()+len(key)+len(value) > batchBytes && s.builder.Count() > 0 {
-		if err := s.cut(); err != nil {
+		if err := s.finishBatch(); err != nil {
 			return 0, err
 		}
 	}
@@ -116,23 +116,23 @@ func (e *Encoder) addAt(timestamp int64, p log.Partition, key, value []byte, hea
 	return s.records - 1, nil
 }
 
-// open begins a new sequence of batches for a partition.
-func (e *Encoder) open(p log.Partition) *stream {
-	s := idleStreams.Get().(*stream)
+// openWriter begins a new sequence of batches for a partition.
+func (e *Encoder) openWriter(p log.Partition) *partitionWriter {
+	s := writerPool.Get().(*partitionWriter)
 	s.partition, s.builder.Codec = p, e.Codec
-	e.streams[p] = s
+	e.writers[p] = s
 	e.order = append(e.order, s)
 	return s
 }
 
 // addRow is addAt for a record of the last row's relation.
 func (e *Encoder) addRow(timestamp int64, p log.Partition, key, value []byte, headers []record.Header) (index int32, err error) {
-	if e.EventsInOrder && e.width > 1 && e.shape.rel.Events != nil {
+	if e.EventsInOrder && e.partitionCount > 1 && e.layout.rel.Events != nil {
 		if last := e.lastEvent[p.Topic]; last == nil || last.partition != p {
 			if e.lastEvent == nil {
-				e.lastEvent = map[log.TopicID]*stream{}
+				e.lastEvent = map[log.TopicID]*partitionWriter{}
 			}
-			e.lastEvent[p.Topic] = e.open(p)
+			e.lastEvent[p.Topic] = e.openWriter(p)
 		}
 	}
 	return e.addAt(timestamp, p, key, value, headers...)
@@ -141,7 +141,7 @@ func (e *Encoder) addRow(timestamp int64, p log.Partition, key, value []byte, he
 // hugeBatch is the size from which a batch is always compressed. The log takes batches below 32 MiB, and JSON doubles a bytea.
 const hugeBatch = 31 << 20
 
-func (s *stream) cut() error {
+func (s *partitionWriter) finishBatch() error {
 	if codec := s.builder.Codec; codec == record.None && s.builder.Size() > hugeBatch {
 		s.builder.Codec = record.Gzip // the other codecs do not shrink random hexadecimal digits
 		defer func() { s.builder.Codec = codec }()
@@ -182,14 +182,14 @@ func (e *Encoder) Replaces(old []byte) {
 // Record is Row without keeping the typed row, or any reference to old and r. It returns the record's index in its partition's batches.
 func (e *Encoder) Record(rel *catalog.Relation, old, r row.Row) (index int32, err error) {
 	if rel == Rejections {
-		return e.rejection(r)
+		return e.addRejection(r)
 	} else if rel == RawRecords {
-		return e.raw(r)
+		return e.addRaw(r)
 	}
-	if rel = cmp.Or(rel.Stream, rel); e.shape == nil || e.shape.rel != rel {
-		e.shape, e.width = shapeOf(rel), e.partitions(rel.Topic)
+	if rel = cmp.Or(rel.Stream, rel); e.layout == nil || e.layout.rel != rel {
+		e.layout, e.partitionCount = recordLayoutOf(rel), e.partitions(rel.Topic)
 	}
-	s := e.shape
+	s := e.layout
 	if rel.Events != nil && r == nil {
 		return e.eraseEvent(old)
 	}
@@ -206,7 +206,7 @@ func (e *Encoder) Record(rel *catalog.Relation, old, r row.Row) (index int32, er
 		e.key = recordKey
 	}
 	p := log.Partition{Topic: rel.Topic}
-	p.Index = PartitionBy(s.partitioner, recordKey, e.width)
+	p.Index = PartitionBy(s.partitioner, recordKey, e.partitionCount)
 	if s.shardKey >= 0 && r != nil {
 		e.key = AppendShardKey(e.key[:0], s.schema.Columns[s.shardKey].Type, r[s.shardKey])
 		recordKey, p.Index = e.key, PartitionBy(rel.Partitioner, e.key, s.shardPartitions)
@@ -214,21 +214,21 @@ func (e *Encoder) Record(rel *catalog.Relation, old, r row.Row) (index int32, er
 		column, _ := rel.ShardKey()
 		p.Index = int32(src[column].Int())
 	} else if rel.Partitioner == catalog.ByPartition {
-		e.dealt++
-		p.Index = int32((e.now + e.dealt) % int64(max(e.width, 1)))
+		e.roundRobin++
+		p.Index = int32((e.now + e.roundRobin) % int64(max(e.partitionCount, 1)))
 	}
 	if r != nil {
 		e.buf = s.json.AppendJSON(e.buf[:0], r)
 		value = e.buf
-		headers = withValues(jsonNulls(s.schema, r), s.carried, r)
+		headers = withValues(jsonNullHeaders(s.schema, r), s.headerColumns, r)
 		if rel.Events != nil {
 			headers = withRevision(headers, r[rel.Events.Revision].Int())
 		}
 		if e.Rewritten[rel.ID] {
-			headers = append(headers, mark(rewrittenHeader))
+			headers = append(headers, flagHeader(rewrittenHeader))
 		}
 	} else {
-		headers = withTextKey(withValues(nil, s.carriedKey, old), recordKey)
+		headers = withTextKey(withValues(nil, s.headerKeyColumns, old), recordKey)
 	}
 	if s.metadata != nil {
 		return e.addWithMetadata(r, p, recordKey, value, headers)
@@ -241,14 +241,14 @@ func (e *Encoder) Finish() ([]log.PartitionBatch, *Decoded, error) {
 	batches := make([]log.PartitionBatch, 0, len(e.order))
 	for _, s := range e.order {
 		p := s.partition
-		if err := s.cut(); err != nil {
+		if err := s.finishBatch(); err != nil {
 			return nil, nil, err
 		}
 		batches = append(batches, log.PartitionBatch{Partition: p, Batch: join(s.batches)})
-		delete(e.streams, p)
+		delete(e.writers, p)
 		if e.size <= batchBytes {
 			s.batches, s.records = nil, 0
-			idleStreams.Put(s)
+			writerPool.Put(s)
 		}
 	}
 	return batches, new(e.decoded), nil // a copy, so that the log does not keep the whole encoder alive
@@ -261,12 +261,12 @@ func (e *Encoder) Size() int { return e.size }
 // partition, as the log requires of an idempotent producer. They must be written in order.
 func (e *Encoder) Take() (rounds [][]log.PartitionBatch, err error) {
 	// Only the partitions that are still being written keep their buffers, or a transaction would hold one for each of its relations.
-	maps.DeleteFunc(e.streams, func(_ log.Partition, s *stream) bool { return s.records == 0 })
-	e.order = slices.DeleteFunc(e.order, func(s *stream) bool { return s.records == 0 })
+	maps.DeleteFunc(e.writers, func(_ log.Partition, s *partitionWriter) bool { return s.records == 0 })
+	e.order = slices.DeleteFunc(e.order, func(s *partitionWriter) bool { return s.records == 0 })
 	for _, s := range e.order {
 		p := s.partition
 		if s.builder.Count() > 0 {
-			err = s.cut()
+			err = s.finishBatch()
 		}
 		if err != nil {
 			return nil, err

@@ -53,7 +53,7 @@ type Receipt struct {
 	Rejected bool
 }
 
-func reusedID(r Receipt) string {
+func reusedIDReason(r Receipt) string {
 	return fmt.Sprintf("the event with revision %d has the same id and other content", r.Revision)
 }
 
@@ -141,7 +141,7 @@ func Stamp(batches []byte, events []Event) (stamped []byte, _ error) {
 			e := &events[0]
 			events, r.Headers = events[1:], withRevision(slices.DeleteFunc(r.Headers, isEventHeader), e.Revision)
 			if e.Rejected {
-				r.Headers = withRejection(r.Headers, reusedID(e.Receipt))
+				r.Headers = withRejection(r.Headers, reusedIDReason(e.Receipt))
 			}
 			return !e.Duplicate || e.Rejected
 		})
@@ -158,9 +158,9 @@ func (m *Metadata) isKeyOf(e *catalog.Events) bool {
 	return e != nil && m.HasKey() && slices.Equal(m.keySchema.Key, []int{e.Key})
 }
 
-// placingKey returns the bytes whose hash chooses the partition of a row with a record key. The events of a key must share a partition
+// partitioningKey returns the bytes whose hash chooses the partition of a row with a record key. The events of a key must share a partition
 // even if their records have other keys or spell the key differently, because the batches of one append take effect one after the other.
-func (m *Metadata) placingKey(rel *catalog.Relation, r row.Row, recordKey []byte) []byte {
+func (m *Metadata) partitioningKey(rel *catalog.Relation, r row.Row, recordKey []byte) []byte {
 	if rel.Events == nil || !m.HasKey() || m.isKeyOf(rel.Events) && HasOneKeyPerRow(rel.AsTable()) {
 		return recordKey
 	}
@@ -175,16 +175,16 @@ func (c *Codec) PartitionOfEvent(r record.Record, n int32) (_ int32, ok bool) {
 	if reason != "" || event == nil {
 		return 0, false
 	}
-	key, err := c.mapped.metadata.AppendKey(nil, event)
-	return PartitionBy(c.Relation.Options[mapping.Partitioner], c.mapped.metadata.placingKey(c.Relation, event, key), n), err == nil
+	key, err := c.decoder.metadata.AppendKey(nil, event)
+	return PartitionBy(c.Relation.Options[mapping.Partitioner], c.decoder.metadata.partitioningKey(c.Relation, event, key), n), err == nil
 }
 
 // eraseEvent adds the tombstone of an erased event.
 func (e *Encoder) eraseEvent(event row.Row) (index int32, err error) {
-	s := e.shape
+	s := e.layout
 	key, err := s.metadata.AppendKey(nil, event)
 	if err != nil {
 		return 0, err
 	}
-	return e.add(log.Partition{Topic: s.rel.Topic, Index: PartitionBy(s.partitioner, s.metadata.placingKey(s.rel, event, key), e.width)}, key, nil, withValues(nil, s.rel.AsTable().Key, event)...)
+	return e.add(log.Partition{Topic: s.rel.Topic, Index: PartitionBy(s.partitioner, s.metadata.partitioningKey(s.rel, event, key), e.partitionCount)}, key, nil, withValues(nil, s.rel.AsTable().Key, event)...)
 }

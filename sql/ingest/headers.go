@@ -11,8 +11,8 @@ import (
 
 // These headers of SQL's records carry what their JSON value cannot express: see docs/internals/format/records.md.
 const (
-	// jsonNull names a column whose value is JSON's null. Without it, the field would be read as SQL's NULL.
-	jsonNull = "miracledb.json-null"
+	// jsonNullHeader names a column whose value is JSON's null. Without it, the field would be read as SQL's NULL.
+	jsonNullHeader = "miracledb.json-null"
 	// valuesHeader is a row in the heap's encoding. It has the values whose text is ambiguous, such as those of enums, or a tombstone's
 	// key.
 	valuesHeader = "miracledb.values"
@@ -22,29 +22,29 @@ const (
 	rewrittenHeader = "miracledb.rewritten"
 )
 
-// carried reports whether values of a type must also be written to valuesHeader, because their text is ambiguous. An enum's label can name
+// needsValuesHeader reports whether values of a type must also be written to valuesHeader, because their text is ambiguous. An enum's label can name
 // another value by the time that its record is read.
-func carried(t row.Type) bool {
+func needsValuesHeader(t row.Type) bool {
 	if e := t.Element(); e.OID != 0 {
 		t = e
 	}
 	return row.IsEnum(t.OID)
 }
 
-func carriedColumns(s *row.Schema) (columns []int) {
+func headerColumnsOf(s *row.Schema) (columns []int) {
 	for i := range s.Columns {
-		if c := &s.Columns[i]; !c.Dropped && carried(c.Type) {
+		if c := &s.Columns[i]; !c.Dropped && needsValuesHeader(c.Type) {
 			columns = append(columns, i)
 		}
 	}
 	return columns
 }
 
-// carriedKey returns the key columns if a tombstone needs valuesHeader for them.
-func carriedKey(s *row.Schema) []int {
+// headerKeyColumnsOf returns the key columns if a tombstone needs valuesHeader for them.
+func headerKeyColumnsOf(s *row.Schema) []int {
 	ambiguous := func(i int) bool {
 		t := s.Columns[i].Type
-		return carried(t) || isJSON(t) || t.Element().OID != 0
+		return needsValuesHeader(t) || isJSON(t) || t.Element().OID != 0
 	}
 	if slices.ContainsFunc(s.Key, ambiguous) {
 		return s.Key
@@ -71,28 +71,28 @@ func withTextKey(hs []record.Header, key []byte) []record.Header {
 	if !mapping.LooksLikeStruct(key) {
 		return hs
 	}
-	return append(hs, mark(textKeyHeader))
+	return append(hs, flagHeader(textKeyHeader))
 }
 
-// mark returns a header with an empty value.
-func mark(name string) record.Header { return record.Header{Key: []byte(name), Value: []byte{}} }
+// flagHeader returns a header with an empty value.
+func flagHeader(name string) record.Header { return record.Header{Key: []byte(name), Value: []byte{}} }
 
-func marked(r record.Record, name string) bool {
+func hasHeader(r record.Record, name string) bool {
 	return slices.ContainsFunc(r.Headers, func(h record.Header) bool { return string(h.Key) == name })
 }
 
 // tombstoneKey returns a tombstone's key, as a JSON string if textKeyHeader says that it is plain text.
 func tombstoneKey(r record.Record) []byte {
-	if marked(r, textKeyHeader) && mapping.LooksLikeStruct(r.Key) {
+	if hasHeader(r, textKeyHeader) && mapping.LooksLikeStruct(r.Key) {
 		return row.AppendJSONString(nil, string(r.Key))
 	}
 	return r.Key
 }
 
-func jsonNulls(s *row.Schema, r row.Row) (hs []record.Header) {
+func jsonNullHeaders(s *row.Schema, r row.Row) (hs []record.Header) {
 	for i := range s.Columns {
 		if c := &s.Columns[i]; isJSON(c.Type) && !c.Dropped && !r[i].IsNull() && strings.TrimSpace(r[i].Str()) == "null" {
-			hs = append(hs, record.Header{Key: []byte(jsonNull), Value: []byte(c.Name)})
+			hs = append(hs, record.Header{Key: []byte(jsonNullHeader), Value: []byte(c.Name)})
 		}
 	}
 	return hs

@@ -55,7 +55,7 @@ func (f *KeyFinder) Digest(r record.Record, effect log.Effect) log.KeyDigest {
 	}
 	reader := f.readers[i]
 	found := reader.read(r, effect)
-	f.err = cmp.Or(reader.produced.broken(), reader.lenient.broken())
+	f.err = cmp.Or(reader.produced.takeRegistryErr(), reader.lenient.takeRegistryErr())
 	if !reader.hasKey(found) {
 		return log.KeyDigest{}
 	}
@@ -98,7 +98,7 @@ type keyReader struct {
 	produced  *Codec
 	committed *Committed
 	// lenient reads a value whose other fields do not fit their columns.
-	lenient *mapped
+	lenient *mappingDecoder
 	// fields find the columns in a value that is not valid JSON.
 	fields []*regexp.Regexp
 }
@@ -111,7 +111,7 @@ func newKeyReader(rel *catalog.Relation, key []int, compile func(*catalog.Relati
 	if err := cmp.Or(err1, err2); err != nil {
 		return nil, err
 	}
-	k := &keyReader{key: key, produced: produced, committed: NewCommitted(rel), lenient: lenient.mapped}
+	k := &keyReader{key: key, produced: produced, committed: NewCommitted(rel), lenient: lenient.decoder}
 	k.lenient.values.Lenient = true
 	k.lenient.begin(Place{})
 	for _, i := range key {
@@ -122,14 +122,14 @@ func newKeyReader(rel *catalog.Relation, key []int, compile func(*catalog.Relati
 }
 
 func (k *keyReader) hasKey(found row.Row) bool {
-	return found != nil && !slices.ContainsFunc(k.key, func(i int) bool { return found[i].IsNull() || found[i].Kind() == missing.Kind() })
+	return found != nil && !slices.ContainsFunc(k.key, func(i int) bool { return found[i].IsNull() || found[i].Kind() == missingValue.Kind() })
 }
 
 // read returns a row with as much of a record's key as can be found.
 func (k *keyReader) read(r record.Record, effect log.Effect) row.Row {
 	at := Place{Topic: effect.Partition.Topic, Partition: effect.Partition.Index, Position: effect.Position}
 	if effect.BySQL {
-		if found, reason := k.committed.row(r, at); reason == "" {
+		if found, reason := k.committed.decodeRow(r, at); reason == "" {
 			return found
 		}
 	} else if found := k.readProduced(r, at); found != nil {
@@ -157,14 +157,14 @@ func (k *keyReader) search(r record.Record) row.Row {
 	found, ofKey := make(row.Row, len(m.schema.Columns)), make(row.Row, len(m.schema.Columns))
 	if v, err := m.read(&r, 0, true); err == nil {
 		for i, value := range v.Row {
-			if value.Kind() != missing.Kind() {
+			if value.Kind() != missingValue.Kind() {
 				found[i] = row.Own(value)
 			}
 		}
 		_ = m.Generate(found) // the key may not need the column that fails
 	}
 	if m.keys != nil {
-		m.identify(ofKey, r.Key)
+		m.fillPrimaryKey(ofKey, r.Key)
 	}
 	for n, i := range k.key {
 		if found[i].IsNull() {

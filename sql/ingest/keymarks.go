@@ -46,11 +46,11 @@ func DeletesMayMiss(m log.Marks) bool {
 // MarkKeys notes in marks how the keys and partitions of a table's produced records differ from those that SQL would write. The topic has n
 // partitions.
 func (c *Codec) MarkKeys(marks log.Marks, b log.PartitionBatch, n int32) {
-	if c.mapped == nil || c.mapped.keys == nil || c.mapped.keys.Format == "none" {
+	if c.decoder == nil || c.decoder.keys == nil || c.decoder.keys.Format == "none" {
 		marks.Set(KeysUnrelated)
 		return
 	}
-	c.mapped.begin(Place{})
+	c.decoder.begin(Place{})
 	own, into := writtenFormat(c.Relation), make(row.Row, len(c.schema.Columns))
 	var misplaced [3]bool
 	_ = c.it.Each(b.Batch, func(_ int32, r record.Record) error { // whoever applies the batch reports its damage
@@ -60,13 +60,13 @@ func (c *Codec) MarkKeys(marks log.Marks, b log.PartitionBatch, n int32) {
 		for i, name := range partitioners {
 			misplaced[i] = misplaced[i] || PartitionBy(name, r.Key, n) != b.Partition.Index
 		}
-		if doubt := c.mapped.relate(into, &r); doubt != "" {
-			marks.Set(doubt)
+		if mismatchMark := c.decoder.matchKeyToRow(into, &r); mismatchMark != "" {
+			marks.Set(mismatchMark)
 			marks.Set(KeysRespelled)
 			return nil
 		}
 		form := "own"
-		if !c.spells(own, into, r.Key) {
+		if !c.isKeyInFormat(own, into, r.Key) {
 			form = c.formOf(into, r.Key)
 		}
 		marks.Add(keyForm, form)
@@ -80,26 +80,26 @@ func (c *Codec) MarkKeys(marks log.Marks, b log.PartitionBatch, n int32) {
 			marks.Set(misplacedBy + name)
 		}
 	}
-	if c.broken() != nil {
+	if c.takeRegistryErr() != nil {
 		marks.Set(KeysUnjudged)
 	}
 }
 
-// relate fills the primary key of into from a record's key. It returns "" if the key identifies the row that the record writes, and otherwise
+// matchKeyToRow fills the primary key of into from a record's key. It returns "" if the key identifies the row that the record writes, and otherwise
 // KeysUnrelated or KeysUnjudged.
-func (m *mapped) relate(into row.Row, r *record.Record) (doubt string) {
+func (m *mappingDecoder) matchKeyToRow(into row.Row, r *record.Record) (mismatchMark string) {
 	if r.Key == nil {
 		return KeysUnrelated
 	}
-	doubt = KeysUnrelated
+	mismatchMark = KeysUnrelated
 	if id, _, framed := schema.Frame(r.Key); framed && m.keys.Format == "auto" {
 		if _, err := m.keySchemas.schema(id); err != nil {
-			doubt = KeysUnjudged
+			mismatchMark = KeysUnjudged
 		}
 	}
 	values, guessed, err := m.keyValues(m.keys, r.Key)
 	if err != nil {
-		return doubt
+		return mismatchMark
 	}
 	for n, i := range m.Relation.Key {
 		into[i] = values[n]
@@ -107,13 +107,13 @@ func (m *mapped) relate(into row.Row, r *record.Record) (doubt string) {
 	if !guessed || r.Value == nil { // a value that disagrees is rejected
 		return ""
 	}
-	v, err := m.value(r, false)
+	v, err := m.decodeValue(r, false)
 	if err != nil {
 		return KeysUnjudged
 	}
 	for _, i := range m.Relation.Key {
-		if given := v.Row[i]; !given.IsNull() && given.Kind() != missing.Kind() && row.CompareTyped(m.schema.Columns[i].Type, given, into[i]) != 0 {
-			return doubt
+		if given := v.Row[i]; !given.IsNull() && given.Kind() != missingValue.Kind() && row.CompareTyped(m.schema.Columns[i].Type, given, into[i]) != 0 {
+			return mismatchMark
 		}
 	}
 	return ""
@@ -123,12 +123,12 @@ func (m *mapped) relate(into row.Row, r *record.Record) (doubt string) {
 // several keys of this form.
 func (c *Codec) formOf(r row.Row, key []byte) string {
 	for _, format := range []string{"json", "binary"} {
-		if c.spells(format, r, key) {
+		if c.isKeyInFormat(format, r, key) {
 			return format
 		}
 	}
 	if id, _, framed := schema.Frame(key); framed {
-		if fields, known := c.mapped.keySchemas.fields(key); known && fields > len(c.Relation.Key) {
+		if fields, known := c.decoder.keySchemas.countFields(key); known && fields > len(c.Relation.Key) {
 			return log.MixedMark
 		} else if known {
 			return fmt.Sprint("schema ", id)
@@ -137,12 +137,12 @@ func (c *Codec) formOf(r row.Row, key []byte) string {
 	// For any other key, the form is a hash of the text that surrounds the row's values.
 	rest := sha256.New()
 	for _, i := range slices.Backward(c.Relation.Key) {
-		c.canonical = row.AppendText(c.canonical[:0], c.schema.Columns[i].Type, r[i])
-		at := bytes.LastIndex(key, c.canonical)
+		c.scratchKey = row.AppendText(c.scratchKey[:0], c.schema.Columns[i].Type, r[i])
+		at := bytes.LastIndex(key, c.scratchKey)
 		if at < 0 {
 			return log.MixedMark
 		}
-		_, _ = fmt.Fprintf(rest, "%q", key[at+len(c.canonical):])
+		_, _ = fmt.Fprintf(rest, "%q", key[at+len(c.scratchKey):])
 		key = key[:at]
 	}
 	_, _ = rest.Write(key)

@@ -106,17 +106,17 @@ func (c *Codec) readKey(into row.Row, key []byte) bool {
 	if key == nil {
 		return false
 	}
-	values, _, err := c.mapped.keyValues(c.mapped.keys, key)
+	values, _, err := c.decoder.keyValues(c.decoder.keys, key)
 	for n := 0; err == nil && n < len(values); n++ {
 		into[c.Relation.Key[n]] = values[n]
 	}
 	return err == nil
 }
 
-// spells reports whether key is exactly what SQL would write for a row in a format.
-func (c *Codec) spells(format string, r row.Row, key []byte) bool {
-	written, err := appendKey(c.canonical[:0], c.schema, format, r)
-	c.canonical = written
+// isKeyInFormat reports whether key is exactly what SQL would write for a row in a format.
+func (c *Codec) isKeyInFormat(format string, r row.Row, key []byte) bool {
+	written, err := appendKey(c.scratchKey[:0], c.schema, format, r)
+	c.scratchKey = written
 	return err == nil && bytes.Equal(written, key)
 }
 
@@ -124,7 +124,7 @@ func (c *Codec) spells(format string, r row.Row, key []byte) bool {
 // keys as those records do. unfit names the options for which no value fits.
 func KeyOptions(ctx context.Context, l log.Log, topic log.Topic, rel *catalog.Relation) (options map[string]string, unfit []string, err error) {
 	c, err := New(rel, nil, nil)
-	if err != nil || c.mapped == nil || c.mapped.keys == nil || c.mapped.keys.Format == "none" {
+	if err != nil || c.decoder == nil || c.decoder.keys == nil || c.decoder.keys.Format == "none" {
 		return nil, nil, err
 	}
 	// The first candidate is the table's own.
@@ -137,7 +137,7 @@ func KeyOptions(ctx context.Context, l log.Log, topic log.Topic, rel *catalog.Re
 		keys++
 		read := c.readKey(into, r.Key)
 		for i := range 3 {
-			if read && c.spells(candidates[mapping.KeyFormat][i], into, r.Key) {
+			if read && c.isKeyInFormat(candidates[mapping.KeyFormat][i], into, r.Key) {
 				fitting[mapping.KeyFormat][i]++
 			}
 			if PartitionBy(candidates[mapping.Partitioner][i], r.Key, topic.Partitions) == partition {

@@ -82,7 +82,7 @@ func (f *lostFinder) visit(r record.Record, partition int32, bySQL bool) (err er
 			return nil
 		}
 	} else if !rejected && len(f.newest) > 0 {
-		change.Key, _, err = f.codec.identify(r, partition)
+		change.Key, _, err = f.codec.findRowKey(r, partition)
 	}
 	if i, ok := f.newest[string(change.Key)]; ok {
 		f.lost[i].Superseded = true

@@ -19,8 +19,8 @@ import (
 //
 // A record that is older than the relation declared over its topic is called history. It is read more leniently (see past).
 
-// mapped decodes records under the mapping rules from version 1 on: see docs/guides/records.md.
-type mapped struct {
+// mappingDecoder decodes records under the mapping rules from version 1 on: see docs/guides/records.md.
+type mappingDecoder struct {
 	*Codec
 	values *mapping.Mapper
 	keys   *mapping.Keys // of a keyed relation
@@ -29,19 +29,19 @@ type mapped struct {
 	keyColumns *mapping.Keys
 	// keyDefault is the default of a keyed stream's key column. It applies only to records without a record key.
 	keyDefault row.Value
-	// line reads a value of the formats text and csv, and is nil for the others.
-	line func([]byte) (mapping.Record, error)
+	// decodeLine reads a value of the formats text and csv, and is nil for the others.
+	decodeLine func([]byte) (mapping.Record, error)
 	// valueSchemas and keySchemas find the readers of records that name a schema.
-	valueSchemas, keySchemas registered
+	valueSchemas, keySchemas schemaReaders
 	notNull                  []int
 	// provisional is set once a record's meaning could change with a schema that is not registered yet.
 	provisional bool
 }
 
-func newMapped(c *Codec, defaults row.Row, w Writers) *mapped {
+func newMappingDecoder(c *Codec, defaults row.Row, w Writers) *mappingDecoder {
 	rel := c.Relation
 	o := mapping.Options{Relation: rel.Options, Defaults: defaults, RowID: c.rowID >= 0, Released: rel.Mapping < catalog.TextSemantics}
-	m := &mapped{Codec: c}
+	m := &mappingDecoder{Codec: c}
 	for i, col := range rel.Columns {
 		o.Columns = append(o.Columns, col.Options)
 		if col.NotNull {
@@ -57,9 +57,9 @@ func newMapped(c *Codec, defaults row.Row, w Writers) *mapped {
 	m.values = mapping.New(c.schema, o)
 	switch rel.Options["format"] {
 	case "text":
-		m.line = m.values.Text
+		m.decodeLine = m.values.Text
 	case "csv":
-		m.line = m.values.CSV
+		m.decodeLine = m.values.CSV
 	}
 	if m.metadata = MetadataOf(rel); m.metadata.HasKey() {
 		for _, i := range m.metadata.keySchema.Key { // to the reader of keys they are ordinary columns
@@ -68,29 +68,29 @@ func newMapped(c *Codec, defaults row.Row, w Writers) *mapped {
 			delete(o.Columns[i], mapping.MetadataDefault)
 		}
 		m.keyColumns = mapping.NewKeys(m.metadata.keySchema, o)
-		m.keySchemas = registered{writers: w, mapper: m.keyColumns.Mapper}
+		m.keySchemas = schemaReaders{writers: w, mapper: m.keyColumns.Mapper}
 	}
 	if m.metadata.isKeyOf(rel.Events) {
 		m.keyDefault = defaults[rel.Events.Key]
 	}
-	m.valueSchemas = registered{writers: w, mapper: m.values}
+	m.valueSchemas = schemaReaders{writers: w, mapper: m.values}
 	if rel.Keyed() && c.rowID < 0 {
 		m.keys = mapping.NewKeys(c.schema, o)
-		m.keySchemas = registered{writers: w, mapper: m.keys.Mapper}
+		m.keySchemas = schemaReaders{writers: w, mapper: m.keys.Mapper}
 	}
 	return m
 }
 
-// past reports whether records are history: older than the declaration that reads them.
-func (m *mapped) past(at Place) bool {
+// predatesRelation reports whether records are history: older than the declaration that reads them.
+func (m *mappingDecoder) predatesRelation(at Place) bool {
 	return !at.Position.IsZero() && at.Position.Less(m.Relation.Since)
 }
 
 // begin prepares for the records of one append. Records that are older than the relation take effect with its declaration, so they may use
 // the schemas registered until then.
-func (m *mapped) begin(at Place) {
+func (m *mappingDecoder) begin(at Place) {
 	before := at.Position
-	if m.past(at) {
+	if m.predatesRelation(at) {
 		before = m.Relation.Since
 	}
 	m.valueSchemas.begin(before)
@@ -99,17 +99,17 @@ func (m *mapped) begin(at Place) {
 }
 
 // read maps a record's value and metadata into memory that the next call reuses.
-func (m *mapped) read(r *record.Record, partition int32, anyJSON bool) (mapping.Record, error) {
-	out, err := m.value(r, anyJSON)
+func (m *mappingDecoder) read(r *record.Record, partition int32, anyJSON bool) (mapping.Record, error) {
+	out, err := m.decodeValue(r, anyJSON)
 	if err == nil && m.metadata != nil {
 		err = m.fillMetadata(out.Row, r, partition)
 	}
 	return out, err
 }
 
-// value maps a record's value. anyJSON accepts JSON, as SQL writes it, also when the format is Avro or Protobuf.
-func (m *mapped) value(r *record.Record, anyJSON bool) (out mapping.Record, err error) {
-	for _, column := range m.arrival {
+// decodeValue maps a record's value. anyJSON accepts JSON, as SQL writes it, also when the format is Avro or Protobuf.
+func (m *mappingDecoder) decodeValue(r *record.Record, anyJSON bool) (out mapping.Record, err error) {
+	for _, column := range m.nowDefaults {
 		m.values.SetDefault(column.index, column.at(r.Timestamp))
 	}
 	if e := m.Relation.Events; m.metadata.isKeyOf(e) && r.Key != nil {
@@ -119,8 +119,8 @@ func (m *mapped) value(r *record.Record, anyJSON bool) (out mapping.Record, err 
 	}
 	_, payload, framed := schema.Frame(r.Value)
 	switch {
-	case m.line != nil:
-		return m.line(r.Value)
+	case m.decodeLine != nil:
+		return m.decodeLine(r.Value)
 	case m.format == "" && framed: // written by a JSON Schema serializer, whose schema is not needed
 		if out, err = m.values.JSON(payload); err != nil && !bytes.HasPrefix(payload, []byte("{")) {
 			err = errs.New(errs.Invalid, "the record begins with a schema id and is not JSON: declare format = 'avro' or 'protobuf'")
@@ -152,10 +152,10 @@ func clearUnsent(v *row.Value, zeroToo bool) {
 	}
 }
 
-// direct is a faster decode for a stream without checks, generated columns or computed defaults, and a record without headers. The next
+// decodeFast is a faster decode for a stream without checks, generated columns or computed defaults, and a record without headers. The next
 // call reuses the row's memory.
-func (m *mapped) direct(r *record.Record, at Place) (row.Row, string) {
-	v, err := m.read(r, at.Partition, m.past(at))
+func (m *mappingDecoder) decodeFast(r *record.Record, at Place) (row.Row, string) {
+	v, err := m.read(r, at.Partition, m.predatesRelation(at))
 	if err != nil {
 		return nil, validText(err.Error())
 	}
@@ -168,11 +168,11 @@ func (m *mapped) direct(r *record.Record, at Place) (row.Row, string) {
 }
 
 // decode reads one record. It returns its row, with only the key columns for a delete, or the reason why it is rejected.
-func (m *mapped) decode(r record.Record, at Place) (_ row.Row, _ outcome, reason string) {
+func (m *mappingDecoder) decode(r record.Record, at Place) (_ row.Row, _ outcome, reason string) {
 	original, retried := m.retriedFrom(r)
-	if retried && m.past(at) {
-		if m.keys == nil || !marked(r, rewrittenHeader) {
-			return nil, skipped, "" // The relation reads the original too, so this copy would be a duplicate.
+	if retried && m.predatesRelation(at) {
+		if m.keys == nil || !hasHeader(r, rewrittenHeader) {
+			return nil, skipsRecord, "" // The relation reads the original too, so this copy would be a duplicate.
 		}
 		retried = false // This copy is needed after all: ALTER TABLE has rewritten the older row after the original.
 	}
@@ -180,7 +180,7 @@ func (m *mapped) decode(r record.Record, at Place) (_ row.Row, _ outcome, reason
 		m.noteRetried(original)
 		at.Partition, r.Offset = original.Partition, original.Offset // so that the copy gets the same row id as the original would
 	}
-	into, deleted, reason := m.change(r, at, retried || m.past(at))
+	into, deleted, reason := m.decodeChange(r, at, retried || m.predatesRelation(at))
 	if reason == "" && !deleted {
 		if err := m.rules.Generate(into); err != nil {
 			reason = err.Error()
@@ -189,18 +189,18 @@ func (m *mapped) decode(r record.Record, at Place) (_ row.Row, _ outcome, reason
 		}
 	}
 	if deleted {
-		return into, deletes, validText(reason)
+		return into, deletesRow, validText(reason)
 	}
-	return into, writes, validText(reason)
+	return into, writesRow, validText(reason)
 }
 
-// change is decode before generated columns and constraints.
-func (m *mapped) change(r record.Record, at Place, anyJSON bool) (into row.Row, deleted bool, reason string) {
-	m.generated = false
+// decodeChange is decode before generated columns and constraints.
+func (m *mappingDecoder) decodeChange(r record.Record, at Place, anyJSON bool) (into row.Row, deleted bool, reason string) {
+	m.generatedRowID = false
 	if reason := rejectedByWriter(r); reason != "" {
 		return nil, false, reason
 	}
-	if into = m.borrowed; into == nil {
+	if into = m.scratchRow; into == nil {
 		into = make(row.Row, len(m.schema.Columns))
 	} else {
 		clear(into)
@@ -210,28 +210,28 @@ func (m *mapped) change(r record.Record, at Place, anyJSON bool) (into row.Row, 
 		if m.keys != nil && m.keys.Format == "auto" {
 			key = tombstoneKey(r)
 		}
-		return into, true, m.tombstone(into, key, at)
+		return into, true, m.fillTombstoneKey(into, key, at)
 	}
 	v, err := m.read(&r, at.Partition, anyJSON)
 	if err != nil {
 		return nil, false, err.Error()
 	}
 	copy(into, v.Row)
-	for i := 0; m.borrowed == nil && i < len(into); i++ {
+	for i := 0; m.scratchRow == nil && i < len(into); i++ {
 		into[i] = row.Own(into[i])
 	}
 	for _, h := range r.Headers {
-		if string(h.Key) == jsonNull {
+		if string(h.Key) == jsonNullHeader {
 			setJSONNull(m.schema, into, string(h.Value))
 		}
 	}
 	for _, i := range m.Relation.Key {
-		if into[i].Kind() == missing.Kind() {
+		if into[i].Kind() == missingValue.Kind() {
 			into[i] = row.Null // the record's key may have it
 		}
 	}
-	for _, i := range m.volatile {
-		if into[i].Kind() == missing.Kind() {
+	for _, i := range m.volatileDefaults {
+		if into[i].Kind() == missingValue.Kind() {
 			if catalog.CalledIn(m.Relation.Columns[i].Default) != nil {
 				return nil, false, "column \"" + m.schema.Columns[i].Name + "\" is missing and its default calls a function, which only SQL does"
 			}
@@ -239,38 +239,38 @@ func (m *mapped) change(r record.Record, at Place, anyJSON bool) (into row.Row, 
 		}
 	}
 	if m.keys != nil {
-		reason = m.identify(into, r.Key)
+		reason = m.fillPrimaryKey(into, r.Key)
 	} else if m.rowID >= 0 && into[m.rowID].IsNull() {
-		into[m.rowID], m.generated = placeID(at, r.Offset), true
+		into[m.rowID], m.generatedRowID = rowIDFromOffset(at, r.Offset), true
 	}
 	return into, v.Delete, reason
 }
 
-// tombstone fills the key of the row that a null value deletes.
-func (m *mapped) tombstone(into row.Row, key []byte, at Place) string {
+// fillTombstoneKey fills the key of the row that a null value deletes.
+func (m *mappingDecoder) fillTombstoneKey(into row.Row, key []byte, at Place) string {
 	switch {
 	case !m.Relation.Keyed():
 		return "null value in an append-only relation"
 	case key == nil:
 		return "a delete (null value) without a key"
 	case m.keys != nil:
-		return m.identify(into, key)
+		return m.fillPrimaryKey(into, key)
 	}
 	// SQL deletes a row without a primary key by its row id. Row ids are UUIDs of version 7 or 8, except those that ALTER TABLE has
 	// generated.
 	id, err := row.ParseText(row.T(row.UUID), string(key))
-	if err != nil || !m.past(at) && id.UUID()[6]>>4 != 7 && id.UUID()[6]>>4 != 8 {
+	if err != nil || !m.predatesRelation(at) && id.UUID()[6]>>4 != 7 && id.UUID()[6]>>4 != 8 {
 		return "a delete (null value) in a table without a primary key"
 	}
 	into[m.rowID] = id
 	return ""
 }
 
-// identify completes the primary key from the record's key, and returns the reason to reject the record, or "". If the value has the whole
+// fillPrimaryKey completes the primary key from the record's key, and returns the reason to reject the record, or "". If the value has the whole
 // primary key, the record's key may be unreadable, since it may only serve to choose the partition. A record whose key names another row is
 // rejected.
-func (m *mapped) identify(into row.Row, key []byte) string {
-	whole := !m.nullKey(into)
+func (m *mappingDecoder) fillPrimaryKey(into row.Row, key []byte) string {
+	whole := !m.hasNullKey(into)
 	if key == nil || m.keys.Format == "none" {
 		for _, i := range m.Relation.Key {
 			if into[i].IsNull() {
@@ -298,7 +298,7 @@ func (m *mapped) identify(into row.Row, key []byte) string {
 }
 
 // keyValues reads a key with or without a schema.
-func (m *mapped) keyValues(keys *mapping.Keys, key []byte) (values row.Row, guessed bool, err error) {
+func (m *mappingDecoder) keyValues(keys *mapping.Keys, key []byte) (values row.Row, guessed bool, err error) {
 	if _, _, framed := schema.Frame(key); !framed || keys.Format != "auto" {
 		return keys.Decode(key)
 	}

@@ -29,8 +29,8 @@ type Metadata struct {
 	// keySchema is the relation's, with the columns of the record's key as its Key. keyFormat is the format in which SQL writes that key.
 	keySchema *row.Schema
 	keyFormat string
-	// wholeKey is set when one text or bytea column takes the key as it is.
-	wholeKey bool
+	// rawKey is set when one text or bytea column takes the key as it is.
+	rawKey bool
 }
 
 // MetadataColumn is one column of a Metadata.
@@ -76,7 +76,7 @@ func MetadataOf(rel *catalog.Relation) *Metadata {
 		m.keyFormat = format
 	case implied && rel.Columns[key[0]].Type.OID != row.Bytea: // read like a primary key, so that "a" and {"k": "a"} are the same key
 	case len(key) == 1 && isRaw(rel.Columns[key[0]].Type):
-		m.keyFormat, m.wholeKey = "binary", true
+		m.keyFormat, m.rawKey = "binary", true
 	}
 	return m
 }
@@ -154,7 +154,7 @@ func Milliseconds(t row.Type, v row.Value) int64 {
 const maxTimestamp = 253402300799999
 
 // fillMetadata sets the metadata columns of a produced record's row. A part that the record lacks leaves its column at the default.
-func (m *mapped) fillMetadata(into row.Row, r *record.Record, partition int32) error {
+func (m *mappingDecoder) fillMetadata(into row.Row, r *record.Record, partition int32) error {
 	var key row.Row
 	for i := range m.metadata.Columns {
 		c := &m.metadata.Columns[i]
@@ -198,12 +198,12 @@ func (m *mapped) fillMetadata(into row.Row, r *record.Record, partition int32) e
 }
 
 // readKeyColumns returns the values of the key's columns; nil for a record without a key.
-func (m *mapped) readKeyColumns(key []byte) (row.Row, error) {
+func (m *mappingDecoder) readKeyColumns(key []byte) (row.Row, error) {
 	if key == nil {
 		return nil, nil
 	}
 	column := m.metadata.keySchema.Key[0]
-	whole, binary := m.metadata.wholeKey, m.schema.Columns[column].Type.OID == row.Bytea
+	whole, binary := m.metadata.rawKey, m.schema.Columns[column].Type.OID == row.Bytea
 	if _, _, framed := schema.Frame(key); !whole || framed && !binary {
 		values, _, err := m.keyValues(m.keyColumns, key)
 		if err == nil {
@@ -232,7 +232,7 @@ func lastHeader(headers []record.Header, name string) []byte {
 // isInternal reports whether a header only tells this package how to read its record.
 func isInternal(h record.Header) bool {
 	switch string(h.Key) {
-	case jsonNull, valuesHeader, textKeyHeader, rewrittenHeader, retriedHeader:
+	case jsonNullHeader, valuesHeader, textKeyHeader, rewrittenHeader, retriedHeader:
 		return true
 	}
 	return isEventHeader(h)
@@ -282,21 +282,21 @@ func AppendHeaders(dst []record.Header, column string, v row.Value) ([]record.He
 	return append(dst, headers...), nil
 }
 
-// maxAhead is how far in the future the timestamp of SQL's record may be. It is Kafka's default of message.timestamp.after.max.ms. A record
+// maxTimestampAhead is how far in the future the timestamp of SQL's record may be. It is Kafka's default of message.timestamp.after.max.ms. A record
 // with a later timestamp would keep retention from removing the records that follow it.
-const maxAhead = time.Hour
+const maxTimestampAhead = time.Hour
 
 // addWithMetadata adds the record of a stream's row, and takes its key, partition, timestamp and headers from the metadata columns. p and key
 // apply where there is no such column. A column that only defaults to a part of the record may hold a value that does not fit that part,
 // which is not an error.
 func (e *Encoder) addWithMetadata(r row.Row, p log.Partition, key, value []byte, headers []record.Header) (index int32, err error) {
-	s, timestamp := e.shape, e.now
+	s, timestamp := e.layout, e.now
 	if s.metadata.HasKey() {
 		if key, err = s.metadata.AppendKey(e.key[:0], r); err != nil {
 			return 0, err
 		}
 		if s.shardKey < 0 {
-			p.Index = PartitionBy(s.partitioner, s.metadata.placingKey(s.rel, r, key), e.width)
+			p.Index = PartitionBy(s.partitioner, s.metadata.partitioningKey(s.rel, r, key), e.partitionCount)
 		}
 	}
 	var named []record.Header
@@ -312,13 +312,13 @@ func (e *Encoder) addWithMetadata(r row.Row, p log.Partition, key, value []byte,
 		case c.Part == mapping.OneHeader && !strings.HasPrefix(c.Header, serverHeaders):
 			named = append(named, record.Header{Key: []byte(c.Header), Value: AppendBare(nil, c.Type, v)})
 		case c.Part == mapping.Timestamp:
-			if ms := Milliseconds(c.Type, v); ms >= 0 && ms <= e.now+maxAhead.Milliseconds() {
+			if ms := Milliseconds(c.Type, v); ms >= 0 && ms <= e.now+maxTimestampAhead.Milliseconds() {
 				timestamp = ms
 			} else if !c.Default {
 				err = errs.SQL(codes.DatetimeFieldOverflow, "column %q is the record's timestamp, which must be between 1970 and an hour from now", c.Name)
 			}
 		case c.Part == mapping.Partition:
-			if n := v.Int(); n >= 0 && n < int64(e.width) && (s.shardKey < 0 && s.rel.Events == nil || n == int64(p.Index)) {
+			if n := v.Int(); n >= 0 && n < int64(e.partitionCount) && (s.shardKey < 0 && s.rel.Events == nil || n == int64(p.Index)) {
 				p.Index = int32(n)
 			} else if !c.Default {
 				err = errs.SQL(codes.InvalidParameterValue, "column %q is the record's partition, and the row cannot be in partition %d of %q", c.Name, n, s.rel.Name)

@@ -21,13 +21,13 @@ func EachAcceptable(ctx context.Context, l log.Log, c *Codec, rejected map[int32
 	for _, partition := range slices.Sorted(maps.Keys(rejected)) {
 		offsets, at := rejected[partition], Place{Topic: c.Relation.Topic, Partition: partition}
 		r := &retry{log: l, codec: c, rejected: rejected}
-		_, err := r.each(ctx, partition, offsets[0], log.Position{}, func(o order, rec record.Record) (bool, error) {
+		_, err := r.each(ctx, partition, offsets[0], log.Position{}, func(o recordOrder, rec record.Record) (bool, error) {
 			if !r.isRejected(o) {
 				return o.offset < offsets[len(offsets)-1], nil
 			}
-			c.mapped.begin(Place{})
+			c.decoder.begin(Place{})
 			decoded, _, reason := c.decode(rec, at)
-			err := c.broken()
+			err := c.takeRegistryErr()
 			if err == nil && reason == "" && decoded != nil {
 				err = fn(partition, o.offset, withoutPlace(c.Relation, decoded))
 			}

@@ -40,10 +40,10 @@ type Proposal struct {
 
 // proposer infers columns, key and format from the sampled records of a topic.
 type proposer struct {
-	survey  *mapping.Survey
-	schemas registered
-	format  schema.Type
-	deletes bool
+	survey        *mapping.Survey
+	schemas       schemaReaders
+	format        schema.Type
+	hasTombstones bool
 	Proposal
 }
 
@@ -53,7 +53,7 @@ type proposer struct {
 // Errors: Invalid when neither source has any fields, and those of the log.
 func Propose(ctx context.Context, l log.Log, registry *schemas.Store, topic log.Topic) (Proposal, error) {
 	p := &proposer{survey: mapping.NewSurvey()}
-	p.schemas = registered{writers: registry, mapper: p.survey.Mapper}
+	p.schemas = schemaReaders{writers: registry, mapper: p.survey.Mapper}
 	var records []record.Record
 	err := sample(ctx, l, topic, func(_ int32, r record.Record) {
 		records = append(records, record.Record{Timestamp: r.Timestamp, Key: slices.Clone(r.Key), Value: slices.Clone(r.Value)})
@@ -63,8 +63,8 @@ func Propose(ctx context.Context, l log.Log, registry *schemas.Store, topic log.
 	}
 	for _, r := range slices.Backward(records) {
 		p.add(r)
-		if p.schemas.broken != nil {
-			return Proposal{}, p.schemas.broken
+		if p.schemas.registryErr != nil {
+			return Proposal{}, p.schemas.registryErr
 		}
 	}
 	if len(p.survey.Fields) == 0 {
@@ -135,7 +135,7 @@ func (p *proposer) open(b []byte) (*mapping.Writer, schema.Type, []byte, error) 
 func (p *proposer) add(r record.Record) {
 	p.Sampled++
 	if r.Value == nil {
-		p.deletes = p.deletes || r.Key != nil
+		p.hasTombstones = p.hasTombstones || r.Key != nil
 		return
 	}
 	w, format, payload, err := p.open(r.Value)
@@ -178,8 +178,8 @@ func (p *proposer) note(format string, args ...any) {
 	p.Notes = append(p.Notes, fmt.Sprintf(format, args...))
 }
 
-// unfit returns the reason why a column cannot have a name, or "" if it can.
-func unfit(name string) string {
+// invalidNameReason returns the reason why a column cannot have a name, or "" if it can.
+func invalidNameReason(name string) string {
 	switch {
 	case name == "" || strings.ContainsFunc(name, unicode.IsControl):
 		return "its name is empty or has control characters"
@@ -200,10 +200,10 @@ func (p *proposer) columnNames(fields []*mapping.Surveyed) map[string]string {
 	}
 	for _, f := range fields {
 		name := f.Name
-		if low := strings.ToLower(name); folded[low] == 1 && unfit(low) == "" {
+		if low := strings.ToLower(name); folded[low] == 1 && invalidNameReason(low) == "" {
 			name = low
 		}
-		if why := unfit(name); why != "" {
+		if why := invalidNameReason(name); why != "" {
 			p.note("The field %.200q has no column, and is ignored: %s.", f.Name, why)
 		} else {
 			names[f.Name] = expr.QuoteIdent(name)
@@ -218,7 +218,7 @@ func (p *proposer) columnNames(fields []*mapping.Surveyed) map[string]string {
 // key returns the fields of the primary key, or none to propose a stream. It may add a field for a key that is not in the value.
 func (p *proposer) key(topic log.Topic) []string {
 	s := p.survey
-	if _, compacted := topic.Cleanup(); !compacted && !p.deletes && s.Envelope != "debezium" {
+	if _, compacted := topic.Cleanup(); !compacted && !p.hasTombstones && s.Envelope != "debezium" {
 		return nil
 	}
 	f, bare := s.BareKey()

@@ -41,7 +41,7 @@ func nullableBytes(v row.Value) []byte {
 	return append([]byte{}, v.Str()...)
 }
 
-func (e *Encoder) raw(r row.Row) (index int32, err error) {
+func (e *Encoder) addRaw(r row.Row) (index int32, err error) {
 	e.decoded.Incomplete = true
 	var headers []record.Header
 	for list := r[4].List(); len(list) > 0; list = list[2:] {

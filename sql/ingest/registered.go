@@ -30,17 +30,17 @@ type writerKey struct {
 	message string
 }
 
-// registered finds the readers of values or keys in the wire format of Confluent's clients. Such a frame is a zero byte, a schema id, and a
+// schemaReaders finds the readers of values or keys in the wire format of Confluent's clients. Such a frame is a zero byte, a schema id, and a
 // payload that was written with that schema.
-type registered struct {
+type schemaReaders struct {
 	writers Writers
 	mapper  *mapping.Mapper
 	before  log.Position
 	// known caches the schemas that the current append has named. compiled is kept across appends.
 	known    map[int32]writerSchema
 	compiled map[writerKey]compiledWriter
-	// broken is the error of reading the registry's log. No record can be accepted or rejected then.
-	broken error
+	// registryErr is the error of reading the registry's log. No record can be accepted or rejected then.
+	registryErr error
 }
 
 type writerSchema struct {
@@ -56,28 +56,28 @@ type compiledWriter struct {
 }
 
 // begin restricts lookups to the schemas that were registered before a Position.
-func (r *registered) begin(before log.Position) {
+func (r *schemaReaders) begin(before log.Position) {
 	r.before = before
 	clear(r.known)
 }
 
-func unexplained(format string, args ...any) error {
+func frameError(format string, args ...any) error {
 	return errs.SQL(codes.InvalidBinaryRepresentation, format, args...)
 }
 
 // find returns the reader and the payload of a frame. The reader is nil for a JSON schema. The schema must be of type want, unless that is
 // "".
-func (r *registered) find(frame []byte, want schema.Type) (*mapping.Writer, []byte, error) {
+func (r *schemaReaders) find(frame []byte, want schema.Type) (*mapping.Writer, []byte, error) {
 	id, payload, ok := schema.Frame(frame)
 	if !ok {
-		return nil, nil, unexplained("the record does not begin with a schema id (byte 0 and four bytes of id)")
+		return nil, nil, frameError("the record does not begin with a schema id (byte 0 and four bytes of id)")
 	}
 	x, err := r.schema(id)
 	switch {
 	case err != nil:
 		return nil, nil, err
 	case want != "" && x.Type != want:
-		return nil, nil, unexplained("schema id %d is of type %s, not %s", id, x.Type, want)
+		return nil, nil, frameError("schema id %d is of type %s, not %s", id, x.Type, want)
 	case x.Type == schema.JSON:
 		return nil, payload, nil
 	}
@@ -102,8 +102,8 @@ func (r *registered) find(frame []byte, want schema.Type) (*mapping.Writer, []by
 	return c.Writer, payload, nil
 }
 
-// fields returns the number of fields of the Avro record or Protobuf message in a frame.
-func (r *registered) fields(frame []byte) (n int, known bool) {
+// countFields returns the number of fields of the Avro record or Protobuf message in a frame.
+func (r *schemaReaders) countFields(frame []byte) (n int, known bool) {
 	id, payload, _ := schema.Frame(frame)
 	x, err := r.schema(id)
 	if err != nil || x.Type == schema.JSON {
@@ -126,26 +126,26 @@ func (r *registered) fields(frame []byte) (n int, known bool) {
 	return message.Fields().Len(), true
 }
 
-func (r *registered) schema(id int32) (x writerSchema, err error) {
+func (r *schemaReaders) schema(id int32) (x writerSchema, err error) {
 	if x, ok := r.known[id]; ok {
 		return x, nil
 	}
 	if r.writers == nil {
-		return x, unexplained("schema id %d cannot be looked up", id)
+		return x, frameError("schema id %d cannot be looked up", id)
 	}
 	c, ok, err := r.writers.Writer(context.Background(), id, r.before)
 	if err == nil && ok {
 		x.relatives, err = r.writers.Relatives(context.Background(), c, r.before)
 	}
 	if err != nil {
-		r.broken = err
+		r.registryErr = err
 		return x, err
 	}
 	if !ok {
-		return x, unexplained("schema id %d is not registered", id)
+		return x, frameError("schema id %d is not registered", id)
 	}
 	if x.Schema, err = c.Schema(); err != nil {
-		return x, unexplained("schema id %d cannot be read: %v", id, err)
+		return x, frameError("schema id %d cannot be read: %v", id, err)
 	}
 	if r.known == nil {
 		r.known = map[int32]writerSchema{}
@@ -154,7 +154,7 @@ func (r *registered) schema(id int32) (x writerSchema, err error) {
 	return x, nil
 }
 
-func (r *registered) compile(x writerSchema, indexes []int32) (*mapping.Writer, error) {
+func (r *schemaReaders) compile(x writerSchema, indexes []int32) (*mapping.Writer, error) {
 	var avros []avro.Schema
 	var files []protoreflect.FileDescriptor
 	for _, c := range x.relatives {

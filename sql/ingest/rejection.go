@@ -27,18 +27,18 @@ func Rejection(table *catalog.Relation, reason string, key, value []byte) row.Ro
 // RejectedEvent makes a row of Rejections for an event whose Receipt is Rejected, because it reuses an id with other content. It does for
 // an event from SQL what Stamp does for a produced event. The stream's topic has n partitions.
 func RejectedEvent(stream *catalog.Relation, event row.Row, receipt Receipt, n int32) (row.Row, error) {
-	s := shapeOf(stream)
+	s := recordLayoutOf(stream)
 	key, err := s.metadata.AppendKey(nil, event)
 	if err != nil {
 		return nil, err
 	}
-	r := Rejection(stream, reusedID(receipt), key, s.json.AppendJSON(nil, event))
-	r[4] = row.NewInt(int64(PartitionBy(s.partitioner, s.metadata.placingKey(stream, event, key), n)))
+	r := Rejection(stream, reusedIDReason(receipt), key, s.json.AppendJSON(nil, event))
+	r[4] = row.NewInt(int64(PartitionBy(s.partitioner, s.metadata.partitioningKey(stream, event, key), n)))
 	r[5] = row.NewInt(receipt.Revision)
 	return r, nil
 }
 
-func (e *Encoder) rejection(r row.Row) (index int32, err error) {
+func (e *Encoder) addRejection(r row.Row) (index int32, err error) {
 	e.decoded.Incomplete = true
 	headers := withRejection(nil, r[1].Str())
 	if !r[5].IsNull() {

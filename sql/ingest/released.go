@@ -19,23 +19,23 @@ import (
 // old definitions uses it. It must never change, because a replay must give the same rows and faults as the release that first read the
 // records.
 
-// releasedText is the text format of version 0. It accepts the output of every release, so Committed uses it for SQL's records too.
-var releasedText = row.Format{Released: true}
+// legacyText is the text format of version 0. It accepts the output of every release, so Committed uses it for SQL's records too.
+var legacyText = row.Format{Released: true}
 
-// released reads records by version 0.
-type released struct {
+// legacyDecoder reads records by version 0.
+type legacyDecoder struct {
 	*Codec
 	json *jsonrow.Decoder
 	key  *jsonrow.KeyDecoder // of a keyed relation
-	// framed reads values that name a schema, and framedKey such keys.
-	framed, framedKey *framed
+	// valueSchemas reads values that name a schema, and keySchemas such keys.
+	valueSchemas, keySchemas *legacySchemaReaders
 }
 
-func newReleased(c *Codec, opts jsonrow.Options, w Writers) *released {
+func newLegacyDecoder(c *Codec, opts jsonrow.Options, w Writers) *legacyDecoder {
 	// Columns that are filled in after decoding may be missing in a record, so their NOT NULL is checked later.
 	filled := *c.schema
 	filled.Columns = append([]row.Column(nil), c.schema.Columns...)
-	for _, list := range [][]int{c.volatile, c.Relation.Key} {
+	for _, list := range [][]int{c.volatileDefaults, c.Relation.Key} {
 		for _, i := range list {
 			filled.Columns[i].NotNull = false
 		}
@@ -43,18 +43,18 @@ func newReleased(c *Codec, opts jsonrow.Options, w Writers) *released {
 	for _, g := range c.rules.Generated {
 		filled.Columns[g.Column].NotNull = false
 	}
-	r := &released{Codec: c, json: jsonrow.NewDecoder(&filled, opts), framed: newFramed(w, &filled, opts)}
+	r := &legacyDecoder{Codec: c, json: jsonrow.NewDecoder(&filled, opts), valueSchemas: newLegacySchemaReaders(w, &filled, opts)}
 	if c.Relation.Keyed() {
-		r.key = jsonrow.NewKeyDecoder(c.schema, releasedText)
-		r.framedKey = newFramed(w, r.key.Schema(), jsonrow.Options{Format: releasedText})
+		r.key = jsonrow.NewKeyDecoder(c.schema, legacyText)
+		r.keySchemas = newLegacySchemaReaders(w, r.key.Schema(), jsonrow.Options{Format: legacyText})
 	}
 	return r
 }
 
-// direct is a faster decode for a stream without checks, generated columns or computed defaults, and a record without headers. The next
+// decodeFast is a faster decode for a stream without checks, generated columns or computed defaults, and a record without headers. The next
 // call reuses the row's memory.
-func (c *released) direct(r *record.Record, at Place) (row.Row, string) {
-	borrowed, err := c.value(r.Value, at, r.Timestamp)
+func (c *legacyDecoder) decodeFast(r *record.Record, at Place) (row.Row, string) {
+	borrowed, err := c.decodeValue(r.Value, at, r.Timestamp)
 	if err != nil {
 		return nil, err.Error()
 	}
@@ -62,8 +62,8 @@ func (c *released) direct(r *record.Record, at Place) (row.Row, string) {
 }
 
 // decode reads one record: the row (for a tombstone only its key columns), or the reason why it is rejected.
-func (c *released) decode(r record.Record, at Place) (row.Row, string) {
-	c.generated = false
+func (c *legacyDecoder) decode(r record.Record, at Place) (row.Row, string) {
+	c.generatedRowID = false
 	if reason := rejectedByWriter(r); reason != "" {
 		return nil, reason
 	}
@@ -76,7 +76,7 @@ func (c *released) decode(r record.Record, at Place) (row.Row, string) {
 		}
 		return c.withKey(make(row.Row, len(c.schema.Columns)), r.Key, at, true)
 	}
-	borrowed, err := c.value(r.Value, at, r.Timestamp)
+	borrowed, err := c.decodeValue(r.Value, at, r.Timestamp)
 	if err != nil {
 		return nil, err.Error()
 	}
@@ -85,19 +85,19 @@ func (c *released) decode(r record.Record, at Place) (row.Row, string) {
 		into[i] = row.Own(v)
 	}
 	for _, h := range r.Headers {
-		if string(h.Key) == jsonNull {
+		if string(h.Key) == jsonNullHeader {
 			setJSONNull(c.schema, into, string(h.Value))
 		}
 	}
-	for _, i := range c.volatile {
-		if into[i].Kind() == missing.Kind() {
+	for _, i := range c.volatileDefaults {
+		if into[i].Kind() == missingValue.Kind() {
 			return nil, "column \"" + c.schema.Columns[i].Name + "\" is missing and its default is volatile"
 		}
 	}
 	if c.rowID >= 0 && into[c.rowID].IsNull() && r.Key == nil {
-		into[c.rowID], c.generated = placeID(at, r.Offset), true
+		into[c.rowID], c.generatedRowID = rowIDFromOffset(at, r.Offset), true
 	}
-	if c.Relation.Keyed() && (r.Key != nil || c.nullKey(into)) {
+	if c.Relation.Keyed() && (r.Key != nil || c.hasNullKey(into)) {
 		var reason string
 		if into, reason = c.withKey(into, r.Key, at, false); reason != "" {
 			return nil, reason
@@ -110,7 +110,7 @@ func (c *released) decode(r record.Record, at Place) (row.Row, string) {
 }
 
 // withKey fills the primary key from the record's key. A value that names another key than the record's key is rejected.
-func (c *released) withKey(into row.Row, key []byte, at Place, tombstone bool) (row.Row, string) {
+func (c *legacyDecoder) withKey(into row.Row, key []byte, at Place, tombstone bool) (row.Row, string) {
 	if key == nil {
 		for _, i := range c.Relation.Key {
 			if into[i].IsNull() {
@@ -121,14 +121,14 @@ func (c *released) withKey(into row.Row, key []byte, at Place, tombstone bool) (
 	}
 	vals, err := c.keyValues(key, at)
 	if err != nil {
-		if !tombstone && !c.nullKey(into) {
+		if !tombstone && !c.hasNullKey(into) {
 			return into, "" // the key has an unknown format, but the value has the whole primary key
 		}
 		return nil, err.Error()
 	}
 	for n, i := range c.Relation.Key {
 		if into[i].IsNull() {
-			into[i] = owned(vals[n])
+			into[i] = cloneValue(vals[n])
 		} else if row.CompareTyped(c.schema.Columns[i].Type, into[i], vals[n]) != 0 {
 			return nil, "the key and the value disagree about \"" + c.schema.Columns[i].Name + "\""
 		}
@@ -136,8 +136,8 @@ func (c *released) withKey(into row.Row, key []byte, at Place, tombstone bool) (
 	return into, ""
 }
 
-// owned copies a value that aliases a record's bytes.
-func owned(v row.Value) row.Value {
+// cloneValue copies a value that aliases a record's bytes.
+func cloneValue(v row.Value) row.Value {
 	if v.Kind() == row.KindText {
 		return row.NewText(strings.Clone(v.Str()))
 	}
@@ -148,28 +148,28 @@ func owned(v row.Value) row.Value {
 	return r[0]
 }
 
-// decoder reads payloads as rows.
-type decoder interface {
+// payloadDecoder reads payloads as rows.
+type payloadDecoder interface {
 	Decode(payload []byte) (row.Row, error)
 	SetDefault(i int, v row.Value)
 }
 
-// framed reads values in the wire format of Confluent's clients: a schema id, then a payload that was written with that schema.
-type framed struct {
+// legacySchemaReaders reads values in the wire format of Confluent's clients: a schema id, then a payload that was written with that schema.
+type legacySchemaReaders struct {
 	writers  Writers
 	schema   *row.Schema
 	opts     jsonrow.Options
-	decoders map[writerKey]decoder
-	// broken is the error of reading the registry's log. No record can be accepted or rejected then.
-	broken error
+	decoders map[writerKey]payloadDecoder
+	// registryErr is the error of reading the registry's log. No record can be accepted or rejected then.
+	registryErr error
 }
 
-func newFramed(w Writers, s *row.Schema, opts jsonrow.Options) *framed {
-	return &framed{writers: w, schema: s, opts: opts, decoders: map[writerKey]decoder{}}
+func newLegacySchemaReaders(w Writers, s *row.Schema, opts jsonrow.Options) *legacySchemaReaders {
+	return &legacySchemaReaders{writers: w, schema: s, opts: opts, decoders: map[writerKey]payloadDecoder{}}
 }
 
 // find returns the decoder and the payload of a frame. The schema must be of type want, unless that is "".
-func (f *framed) find(value []byte, want schema.Type, at log.Position) (decoder, []byte, error) {
+func (f *legacySchemaReaders) find(value []byte, want schema.Type, at log.Position) (payloadDecoder, []byte, error) {
 	id, payload, ok := schema.Frame(value)
 	if !ok {
 		return nil, nil, errs.SQL(codes.InvalidBinaryRepresentation, "the record does not begin with a schema id (byte 0 and four bytes of id)")
@@ -179,7 +179,7 @@ func (f *framed) find(value []byte, want schema.Type, at log.Position) (decoder,
 	}
 	c, known, err := f.writers.Writer(context.Background(), id, at)
 	if err != nil {
-		f.broken = err
+		f.registryErr = err
 		return nil, nil, err
 	}
 	if !known {
@@ -215,7 +215,7 @@ func (f *framed) find(value []byte, want schema.Type, at log.Position) (decoder,
 	return d, payload, nil
 }
 
-func (f *framed) compile(x *schema.Schema, indexes []int32) (decoder, error) {
+func (f *legacySchemaReaders) compile(x *schema.Schema, indexes []int32) (payloadDecoder, error) {
 	switch x.Type {
 	case schema.Avro:
 		return schemarow.NewAvro(f.schema, f.opts, x)
@@ -229,30 +229,30 @@ func (f *framed) compile(x *schema.Schema, indexes []int32) (decoder, error) {
 	return jsonrow.NewDecoder(f.schema, f.opts), nil
 }
 
-// value decodes a record's value. JSON may be prefixed with a schema id, as Confluent's JSON Schema serializers write it. That schema is
+// decodeValue decodes a record's value. JSON may be prefixed with a schema id, as Confluent's JSON Schema serializers write it. That schema is
 // ignored.
-func (c *released) value(value []byte, at Place, timestamp int64) (row.Row, error) {
-	d, payload := decoder(c.json), value
+func (c *legacyDecoder) decodeValue(value []byte, at Place, timestamp int64) (row.Row, error) {
+	d, payload := payloadDecoder(c.json), value
 	if c.format != "" {
 		var err error
-		if d, payload, err = c.framed.find(value, c.format, at.Position); err != nil {
+		if d, payload, err = c.valueSchemas.find(value, c.format, at.Position); err != nil {
 			return nil, err
 		}
 	} else if _, rest, ok := schema.Frame(value); ok {
 		payload = rest
 	}
-	for _, column := range c.arrival {
+	for _, column := range c.nowDefaults {
 		d.SetDefault(column.index, column.at(timestamp))
 	}
 	return d.Decode(payload)
 }
 
 // keyValues decodes a record's key: in any spelling of JSON, or with a schema id in front.
-func (c *released) keyValues(key []byte, at Place) (row.Row, error) {
+func (c *legacyDecoder) keyValues(key []byte, at Place) (row.Row, error) {
 	if _, _, ok := schema.Frame(key); !ok {
 		return c.key.Decode(key)
 	}
-	d, payload, err := c.framedKey.find(key, "", at.Position)
+	d, payload, err := c.keySchemas.find(key, "", at.Position)
 	if err != nil {
 		return nil, err
 	}

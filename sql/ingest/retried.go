@@ -56,18 +56,18 @@ func (c *Codec) noteRetried(one Retried) {
 // Retried returns the copies of rejected records among those that the last call decoded, whether they became rows or faults.
 func (c *Codec) Retried() []Retried { return c.retried }
 
-// identify decodes a record under the current definition. It returns the key of the table row that the record changes, or nil if that is
+// findRowKey decodes a record under the current definition. It returns the key of the table row that the record changes, or nil if that is
 // unknown, and whether the record passes the relation's own rules. The relation must have the current mapping.
-func (c *Codec) identify(r record.Record, partition int32) (key []byte, passes bool, err error) {
-	m, at := c.mapped, Place{Topic: c.Relation.Topic, Partition: partition}
-	into, deleted, reason := m.change(r, at, true)
-	passes = reason == "" && (deleted || c.rules.Generate(into) == nil && c.Invalid(into) == "") && c.misplaced(into, r.Key, at) == ""
+func (c *Codec) findRowKey(r record.Record, partition int32) (key []byte, passes bool, err error) {
+	m, at := c.decoder, Place{Topic: c.Relation.Topic, Partition: partition}
+	into, deleted, reason := m.decodeChange(r, at, true)
+	passes = reason == "" && (deleted || c.rules.Generate(into) == nil && c.Invalid(into) == "") && c.canonicalKeyFault(into, r.Key, at) == ""
 	if reason != "" && c.Relation.Keyed() { // the record's key alone may still identify the row
 		into = make(row.Row, len(c.schema.Columns))
-		reason = m.tombstone(into, r.Key, at)
+		reason = m.fillTombstoneKey(into, r.Key, at)
 	}
-	if reason == "" && c.Relation.Keyed() && !c.generated {
+	if reason == "" && c.Relation.Keyed() && !c.generatedRowID {
 		key = rows.Key(nil, c.Relation, into)
 	}
-	return key, passes, c.broken()
+	return key, passes, c.takeRegistryErr()
 }

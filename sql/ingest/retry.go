@@ -48,13 +48,13 @@ type Retries struct {
 // Errors: 40001 when other writers keep appending first, and those of the log. The copies made until then stay.
 func Retry(ctx context.Context, l log.Log, c *Codec, rejected map[int32][]int64, truncated uint64) (Retries, error) {
 	topic, ok := l.TopicByID(c.Relation.Topic)
-	if !ok || c.mapped == nil {
+	if !ok || c.decoder == nil {
 		return Retries{}, errs.SQL(codes.UndefinedTable, "topic %q does not exist", c.Relation.TopicName)
 	}
 	r := &retry{log: l, codec: c, rejected: rejected, truncated: truncated, copied: map[int32]map[int64]bool{}, next: make([]int64, topic.Partitions)}
 	for {
 		if err := r.gather(ctx); err != nil || len(r.candidates) == 0 {
-			return r.done, err
+			return r.counts, err
 		}
 		for list := r.candidates; len(list) > 0; {
 			n, size := 0, 0
@@ -62,7 +62,7 @@ func Retry(ctx context.Context, l log.Log, c *Codec, rejected map[int32][]int64,
 				size += list[n].size
 			}
 			if err := r.copy(ctx, list[:n]); err != nil {
-				return r.done, err
+				return r.counts, err
 			}
 			list = list[n:]
 		}
@@ -76,28 +76,28 @@ type retry struct {
 	truncated uint64
 	copied    map[int32]map[int64]bool
 	next      []int64 // the offset of each partition from which the next round gathers
-	commits   map[producerIn]commit
+	commits   map[partitionProducer]commitMarker
 	it        record.Iterator
-	done      Retries
+	counts    Retries
 
 	// These fields belong to one set of candidates: the rejected records that pass now and fit into retryMemory. newest is the last
 	// accepted record of each candidate's row, read is how far each partition has been searched for such records, and oldest is the append
 	// of the oldest candidate. rewritten has the rows that ALTER TABLE has copied since.
 	candidates []candidate
-	newest     map[string]order
+	newest     map[string]recordOrder
 	rewritten  map[string]bool
-	read       []int64
+	searchedTo []int64
 	oldest     log.Position
 }
 
-// order is a record's place among those of its topic. A record of a Kafka transaction takes effect at its commit.
-type order struct {
+// recordOrder is a record's place among those of its topic. A record of a Kafka transaction takes effect at its commit.
+type recordOrder struct {
 	at        log.Position
 	partition int32
 	offset    int64
 }
 
-func (o order) before(p order) bool {
+func (o recordOrder) before(p recordOrder) bool {
 	if o.at != p.at {
 		return o.at.Less(p.at)
 	}
@@ -106,15 +106,15 @@ func (o order) before(p order) bool {
 
 // candidate is a rejected record that passes now.
 type candidate struct {
-	order
+	recordOrder
 	record record.Record // with the headers of its copy
-	row    string        // its heap key, or "" if no other record can change its row
+	rowKey string        // its heap key, or "" if no other record can change its row
 	size   int
 }
 
 // each calls fn with the committed records of a partition from an offset on that took effect at or after a Position, until it returns
 // false. It returns the offset at which to go on.
-func (r *retry) each(ctx context.Context, partition int32, from int64, since log.Position, fn func(order, record.Record) (bool, error)) (int64, error) {
+func (r *retry) each(ctx context.Context, partition int32, from int64, since log.Position, fn func(recordOrder, record.Record) (bool, error)) (int64, error) {
 	reader, err := record.ReadCommittedFrom(r.log, log.Partition{Topic: r.codec.Relation.Topic, Index: partition}, from)
 	if err != nil {
 		return from, err
@@ -132,7 +132,7 @@ func (r *retry) each(ctx context.Context, partition int32, from int64, since log
 		}
 		for more := true; err == nil && r.it.Next(); {
 			if rec := r.it.Record(); reader.Within(rec.Offset) {
-				if more, err = fn(order{at, partition, rec.Offset}, rec); !more {
+				if more, err = fn(recordOrder{at, partition, rec.Offset}, rec); !more {
 					return rec.Offset, err
 				}
 			}
@@ -144,20 +144,20 @@ func (r *retry) each(ctx context.Context, partition int32, from int64, since log
 	return reader.Offset(), reader.Err()
 }
 
-type producerIn struct {
+type partitionProducer struct {
 	partition int32
 	id        int64
 }
 
-// commit caches the marker of a Kafka transaction: the producer's batches in [from, marker) took effect at the Position at.
-type commit struct {
+// commitMarker caches the marker of a Kafka transaction: the producer's batches in [from, marker) took effect at the Position at.
+type commitMarker struct {
 	from, marker int64
 	at           log.Position
 }
 
 // commitOf finds the append that committed a transactional batch.
 func (r *retry) commitOf(ctx context.Context, partition int32, b *record.Batch) (log.Position, error) {
-	key := producerIn{partition, b.ProducerID}
+	key := partitionProducer{partition, b.ProducerID}
 	if c := r.commits[key]; c.from <= b.BaseOffset && b.BaseOffset < c.marker {
 		return c.at, nil
 	}
@@ -165,7 +165,7 @@ func (r *retry) commitOf(ctx context.Context, partition int32, b *record.Batch) 
 	for reader.Next(ctx) {
 		if marker := reader.Batch(); marker.Control() && marker.ProducerID == b.ProducerID {
 			at, err := reader.Position()
-			r.commits[key] = commit{b.BaseOffset, marker.BaseOffset, at}
+			r.commits[key] = commitMarker{b.BaseOffset, marker.BaseOffset, at}
 			return at, err
 		}
 	}
@@ -175,33 +175,33 @@ func (r *retry) commitOf(ctx context.Context, partition int32, b *record.Batch) 
 	return r.log.PositionOf(log.Partition{Topic: r.codec.Relation.Topic, Index: partition}, b.LastOffset()) // a Kafka cluster shows no markers
 }
 
-func (r *retry) isRejected(o order) bool {
+func (r *retry) isRejected(o recordOrder) bool {
 	_, found := slices.BinarySearch(r.rejected[o.partition], o.offset)
 	return found && !r.copied[o.partition][o.offset]
 }
 
 // gather collects the next rejected records that pass now, up to retryMemory.
 func (r *retry) gather(ctx context.Context) (err error) {
-	r.candidates, r.newest, r.read, r.oldest = nil, map[string]order{}, make([]int64, len(r.next)), r.log.End()
-	r.rewritten, r.commits = map[string]bool{}, map[producerIn]commit{}
+	r.candidates, r.newest, r.searchedTo, r.oldest = nil, map[string]recordOrder{}, make([]int64, len(r.next)), r.log.End()
+	r.rewritten, r.commits = map[string]bool{}, map[partitionProducer]commitMarker{}
 	size := 0
 	for i := int32(0); int(i) < len(r.next) && err == nil; i++ {
 		offsets := r.rejected[i]
 		if len(offsets) == 0 {
 			continue
 		}
-		r.next[i], err = r.each(ctx, i, max(r.next[i], offsets[0]), log.Position{}, func(o order, rec record.Record) (bool, error) {
+		r.next[i], err = r.each(ctx, i, max(r.next[i], offsets[0]), log.Position{}, func(o recordOrder, rec record.Record) (bool, error) {
 			if size > retryMemory || o.offset > offsets[len(offsets)-1] {
 				return false, nil
 			}
 			if !r.isRejected(o) {
 				return true, nil
 			}
-			key, passes, err := r.codec.identify(rec, o.partition)
+			key, passes, err := r.codec.findRowKey(rec, o.partition)
 			if passes && o.at.Sequence <= r.truncated {
-				r.done.Superseded++
+				r.counts.Superseded++
 			} else if passes {
-				c := r.candidate(o, rec, key)
+				c := r.newCandidate(o, rec, key)
 				size, r.candidates = size+c.size+candidateBytes, append(r.candidates, c)
 			}
 			return true, err
@@ -210,9 +210,9 @@ func (r *retry) gather(ctx context.Context) (err error) {
 	return err
 }
 
-func (r *retry) candidate(o order, rec record.Record, key []byte) candidate {
+func (r *retry) newCandidate(o recordOrder, rec record.Record, key []byte) candidate {
 	const overhead = 96 // of a record in its batch, with the headers of a copy
-	c := candidate{order: o, row: string(key), size: len(rec.Key) + len(rec.Value) + overhead,
+	c := candidate{recordOrder: o, rowKey: string(key), size: len(rec.Key) + len(rec.Value) + overhead,
 		record: record.Record{Timestamp: rec.Timestamp, Key: slices.Clone(rec.Key), Value: slices.Clone(rec.Value)}}
 	for _, h := range rec.Headers {
 		if string(h.Key) != retriedHeader {
@@ -221,8 +221,8 @@ func (r *retry) candidate(o order, rec record.Record, key []byte) candidate {
 		}
 	}
 	c.record.Headers = append(c.record.Headers, retryOf(r.codec.Relation.Topic, o.partition, o.offset))
-	if c.row != "" {
-		r.newest[c.row] = order{}
+	if c.rowKey != "" {
+		r.newest[c.rowKey] = recordOrder{}
 	}
 	if o.at.Less(r.oldest) {
 		r.oldest = o.at
@@ -233,14 +233,14 @@ func (r *retry) candidate(o order, rec record.Record, key []byte) candidate {
 // search reads the rest of the topic for accepted records of the rows that the rejected records would change. A copy counts at the place of
 // its original.
 func (r *retry) search(ctx context.Context) (err error) {
-	for i := int32(0); int(i) < len(r.read) && err == nil; i++ {
-		r.read[i], err = r.each(ctx, i, r.read[i], r.oldest, func(o order, rec record.Record) (bool, error) {
+	for i := int32(0); int(i) < len(r.searchedTo) && err == nil; i++ {
+		r.searchedTo[i], err = r.each(ctx, i, r.searchedTo[i], r.oldest, func(o recordOrder, rec record.Record) (bool, error) {
 			if _, isCopy := r.codec.retriedFrom(rec); isCopy || r.isRejected(o) {
 				return true, nil
 			}
-			key, _, err := r.codec.identify(rec, o.partition)
+			key, _, err := r.codec.findRowKey(rec, o.partition)
 			switch last, wanted := r.newest[string(key)]; {
-			case wanted && marked(rec, rewrittenHeader):
+			case wanted && hasHeader(rec, rewrittenHeader):
 				r.rewritten[string(key)] = true
 			case wanted && last.before(o):
 				r.newest[string(key)] = o
@@ -259,14 +259,14 @@ func (r *retry) copy(ctx context.Context, list []candidate) error {
 			if err := r.search(ctx); err != nil {
 				return err
 			}
-			for i, end := range r.read {
+			for i, end := range r.searchedTo {
 				a.Expect = append(a.Expect, log.Expect{Partition: log.Partition{Topic: r.codec.Relation.Topic, Index: int32(i)}, NextOffset: end})
 			}
 		}
-		current := slices.DeleteFunc(slices.Clone(list), func(c candidate) bool { return c.row != "" && c.before(r.newest[c.row]) })
+		current := slices.DeleteFunc(slices.Clone(list), func(c candidate) bool { return c.rowKey != "" && c.before(r.newest[c.rowKey]) })
 		err := r.produce(ctx, a, current)
 		if err == nil {
-			r.done.Superseded += int64(len(list) - len(current))
+			r.counts.Superseded += int64(len(list) - len(current))
 		}
 		if !errors.Is(err, log.ErrExpectation) {
 			return err
@@ -286,8 +286,8 @@ func (r *retry) produce(ctx context.Context, a log.Append, list []candidate) err
 	b, partition := record.Builder{Codec: record.LZ4}, list[0].partition
 	for _, c := range list {
 		headers := c.record.Headers
-		if r.rewritten[c.row] {
-			headers = append(slices.Clip(headers), mark(rewrittenHeader))
+		if r.rewritten[c.rowKey] {
+			headers = append(slices.Clip(headers), flagHeader(rewrittenHeader))
 		}
 		b.Add(c.record.Timestamp, c.record.Key, c.record.Value, headers...)
 	}
@@ -307,10 +307,10 @@ func (r *retry) produce(ctx context.Context, a log.Append, list []candidate) err
 		r.copied[partition] = map[int64]bool{}
 	}
 	for _, c := range list {
-		if c.row != "" {
-			r.newest[c.row], r.copied[partition][c.offset] = c.order, true
+		if c.rowKey != "" {
+			r.newest[c.rowKey], r.copied[partition][c.offset] = c.recordOrder, true
 		}
 	}
-	r.done.Copied += int64(len(list))
+	r.counts.Copied += int64(len(list))
 	return nil
 }

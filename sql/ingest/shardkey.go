@@ -49,9 +49,9 @@ func ShardPartition(rel *catalog.Relation, v row.Value) int32 {
 // placement checks that produced rows of a sharded stream are in the partitions of their keys. The zero placement accepts all.
 type placement struct {
 	catalog.Placement
-	column int
-	of     row.Type
-	key    []byte // scratch
+	column  int
+	keyType row.Type
+	key     []byte // scratch
 }
 
 // hashedColumn returns the column whose hash chooses the partition of a sharded stream's row, or -1.
@@ -67,7 +67,7 @@ func placementOf(rel *catalog.Relation) placement {
 		return placement{}
 	}
 	column, p := rel.Placement()
-	return placement{Placement: p, column: column, of: rel.Columns[column].Type}
+	return placement{Placement: p, column: column, keyType: rel.Columns[column].Type}
 }
 
 // partitionerAdvice names each partitioner for the authors of producers.
@@ -82,7 +82,7 @@ func (p *placement) fault(r row.Row, partition int32) string {
 	if p.Partitions <= 1 {
 		return ""
 	}
-	p.key = AppendShardKey(p.key[:0], p.of, r[p.column])
+	p.key = AppendShardKey(p.key[:0], p.keyType, r[p.column])
 	if want := PartitionBy(p.Partitioner, p.key, p.Partitions); want != partition {
 		return fmt.Sprintf("the record is in partition %d, and its shard key %.200q belongs in partition %d of %d: produce it with that text as its key and %s",
 			partition, p.key, want, p.Partitions, partitionerAdvice[p.Partitioner])
@@ -93,10 +93,10 @@ func (p *placement) fault(r row.Row, partition int32) string {
 // Route returns the partition in which a record becomes a row of the codec's sharded stream. ok is false if it would be rejected in any.
 func (c *Codec) Route(r record.Record) (partition int32, ok bool) {
 	column := hashedColumn(c.Relation)
-	if column < 0 || c.mapped == nil {
+	if column < 0 || c.decoder == nil {
 		return 0, false
 	}
-	c.mapped.begin(Place{})
+	c.decoder.begin(Place{})
 	decoded, _, reason := c.decode(r, Place{})
 	if reason != "" || decoded == nil {
 		return 0, false

@@ -28,17 +28,17 @@ func systemColumnsOf(rel *catalog.Relation) *systemColumns {
 	}
 	s := systemColumns{rel.SystemColumn(catalog.SystemRevision), rel.SystemColumn(catalog.SystemPartition), rel.SystemColumn(catalog.SystemOffset),
 		rel.SystemColumn(catalog.SystemTimestamp), rel.SystemColumn(catalog.SystemPosition)}
-	if slices.Max(s.places()) < 0 {
+	if slices.Max(s.indexes()) < 0 {
 		return nil
 	}
 	return &s
 }
 
-func (s *systemColumns) places() []int {
+func (s *systemColumns) indexes() []int {
 	return []int{s.revision, s.partition, s.offset, s.timestamp, s.position}
 }
 
-func (s *systemColumns) has(column int) bool { return s != nil && slices.Contains(s.places(), column) }
+func (s *systemColumns) has(column int) bool { return s != nil && slices.Contains(s.indexes(), column) }
 
 // hide keeps the columns out of the values that are encoded with a schema.
 func (s *systemColumns) hide(schema *row.Schema) *row.Schema {
