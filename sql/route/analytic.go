@@ -17,8 +17,8 @@ import (
 // store: its segment files, its files of newer rows (tails), and the rows still in memory. A mirror is a view's copy in that store.
 // Temporary tables and views without a mirror are passed as an image, which is a copy in memory (image.go).
 
-// source describes the rows of one relation in a version to the analytical engine. It may leave out rows that are outside the bounds.
-func (d *Stores) source(ctx context.Context, v *version.Version, rel *catalog.Relation, bounds []duck.Bound) (*duck.Source, error) {
+// engineSource describes the rows of one relation in a version to the analytical engine. It may leave out rows that are outside the bounds.
+func (d *Stores) engineSource(ctx context.Context, v *version.Version, rel *catalog.Relation, bounds []duck.Bound) (*duck.Source, error) {
 	src := &duck.Source{ID: uint64(rel.ID), Name: rel.Name, Columns: rel.RowSchema().Columns}
 	if rel.Temporary() {
 		return src, d.images.fill(ctx, src, d.o.Tables, rel, d.o.Temporary.Changed(rel.ID))
@@ -29,21 +29,21 @@ func (d *Stores) source(ctx context.Context, v *version.Version, rel *catalog.Re
 		if r == nil {
 			return src, err
 		}
-		return d.columns(src, r, bounds)
+		return d.describeColumns(src, r, bounds)
 	case rel.Kind == catalog.MaterializedView:
 		if r, ok := v.Mirror(rel.ID); ok && r.Damage() == nil { // The next version drops a damaged mirror.
-			return d.columns(src, r, bounds)
+			return d.describeColumns(src, r, bounds)
 		}
-		if d.Estimate(rel) > maxImage {
-			return nil, declined(errLargeImage)
+		if d.Estimate(rel) > maxImageRows {
+			return nil, asDeclined(errLargeImage)
 		}
 		return src, d.images.fill(ctx, src, v.View(rel.ID).Rows(), rel, v.View(rel.ID).Changed)
 	}
 	return nil, errs.New(errs.Internal, "the analytical engine does not read %s %q", rel.Kind, rel.Name)
 }
 
-// columns describes the column store's snapshot of a relation to the engine, without the files that have no row within the bounds.
-func (d *Stores) columns(src *duck.Source, r *columnar.Relation, bounds []duck.Bound) (*duck.Source, error) {
+// describeColumns describes the column store's snapshot of a relation to the engine, without the files that have no row within the bounds.
+func (d *Stores) describeColumns(src *duck.Source, r *columnar.Relation, bounds []duck.Bound) (*duck.Source, error) {
 	if err := r.Damage(); err != nil {
 		return nil, err
 	}
@@ -63,11 +63,11 @@ func (d *Stores) columns(src *duck.Source, r *columnar.Relation, bounds []duck.B
 	for _, t := range r.Tails {
 		if columnar.RecordsMayHold(ranges, t.Batches...) {
 			if t.Bytes > int64(d.o.Engine.MemoryLimit()) { // The engine would copy a wide default, which the rows share here, for each row.
-				return nil, declined(&duck.Unsupported{Reason: "the newest rows of the column store are too large for its memory"})
+				return nil, asDeclined(&duck.Unsupported{Reason: "the newest rows of the column store are too large for its memory"})
 			}
 			path, size, err := t.File()
 			if errs.Is(err, errs.Unavailable) {
-				return nil, declined(&duck.Unsupported{Reason: "the disk had no space for the newest rows of the column store"})
+				return nil, asDeclined(&duck.Unsupported{Reason: "the disk had no space for the newest rows of the column store"})
 			} else if err != nil {
 				return nil, err
 			}

@@ -20,31 +20,31 @@ import (
 // scans, but has a fixed cost to start and supports only some plans. If it cannot run a whole plan, it may still get parts of it
 // (delegate.go). Every choice has a reason, which EXPLAIN shows.
 
-// fewRows is the size of relations below which the row executor always answers.
-const fewRows = 5000
+// minEngineRows is the size of relations below which the row executor always answers.
+const minEngineRows = 5000
 
-// engineStart is the analytical engine's fixed cost for each relation that it reads, and engineRow its cost for each row. Both are in
+// engineStartCost is the analytical engine's fixed cost for each relation that it reads, and engineRowCost its cost for each row. Both are in
 // microseconds, like the costs of a physical.Plan.
-const engineStart, engineRow = 1500, 0.005
+const engineStartCost, engineRowCost = 1500, 0.005
 
 // The engine also pays for each term of a long condition: to translate and plan it, and to evaluate it for a row. The elements of an IN list
-// are hashed, so they cost nothing per row. engineStart and engineRow cover the first ordinaryTerms.
-const engineTerm, engineTermRow, ordinaryTerms = 15, 0.001, 100
+// are hashed, so they cost nothing per row. engineStartCost and engineRowCost cover the first ordinaryTerms.
+const engineTermCost, engineTermRowCost, ordinaryTerms = 15, 0.001, 100
 
 // indexedAllowance favours a row executor's plan that scans no large relation whole: the plan is chosen even at up to this multiple of the
 // analytical engine's cost. The reasons are that the engine must wait until the column store has the latest commits, and that the cost of
 // such a plan does not grow with the relations.
 const indexedAllowance = 4
 
-// maxImage is the most rows that a relation may have for the analytical engine to get an image of it, which is a copy in memory (image.go).
-const maxImage = 1_000_000
+// maxImageRows is the most rows that a relation may have for the analytical engine to get an image of it, which is a copy in memory (image.go).
+const maxImageRows = 1_000_000
 
-// findListed returns the relation whose rows a plan merely lists, through projections and limits, or nil. Reading by column would save such a
+// findPlainScan returns the relation whose rows a plan merely lists, through projections and limits, or nil. Reading by column would save such a
 // plan no work.
-func findListed(n plan.Node) *catalog.Relation {
+func findPlainScan(n plan.Node) *catalog.Relation {
 	switch n := n.(type) {
 	case *plan.Project, *plan.Limit:
-		return findListed(n.Inputs()[0])
+		return findPlainScan(n.Inputs()[0])
 	case *plan.Scan:
 		return n.Relation
 	}
@@ -56,51 +56,51 @@ type choice struct {
 	analytic   bool // the analytical engine answers the whole plan
 	reason     string
 	delegation *delegation // nil if the row executor answers alone
-	// spread says that sub-plans run in the shards. The plan is split once its version is known.
-	spread bool
+	// distributed says that sub-plans run in the shards. The plan is split once its version is known.
+	distributed bool
 }
 
 func (s *Frame) choose(r *Route, args []row.Value) (choice, error) {
 	forced := s.session.Modes().Route
 	switch {
-	case s.spreads(r):
-		return choice{spread: true, reason: "this node has one of several shards"}, s.checkSpread(r)
+	case s.isDistributed(r):
+		return choice{distributed: true, reason: "this node has one of several shards"}, s.checkDistributable(r)
 	case s.session.Modes().AsOf != "":
 		return choice{reason: "miracledb.as_of: the past is read row by row"}, nil
-	case r.secured:
+	case r.hasRowSecurity:
 		return choice{reason: "row security decides row by row"}, nil
 	case forced == "row":
 		return choice{reason: "SET miracledb.route = row"}, nil
-	case r.point && len(r.relations) > 0 && forced != "analytic":
+	case r.readsFewRows && len(r.relations) > 0 && forced != "analytic":
 		return choice{reason: "keys and indexes lead to few rows"}, nil
-	case !r.views && !r.columns && forced != "analytic" && s.o.Versions.Empty():
+	case !r.readsViews && !r.readsColumnStore && forced != "analytic" && s.o.Versions.Empty():
 		return choice{reason: "the column store is still recovering"}, nil
 	case r.rowOnly:
-		return s.chooseCut(r, args, "system catalogs, raw topics and rejected records are read row by row"), nil
-	case len(s.given) > 0:
+		return s.choosePartialDelegation(r, args, "system catalogs, raw topics and rejected records are read row by row"), nil
+	case len(s.cteRows) > 0:
 		return choice{reason: "the rows of a data-modifying WITH are already in memory"}, nil
 	case s.o.Engine == nil:
 		return choice{reason: "there is no analytical engine"}, nil
-	case s.session.Tx() != nil && s.dirty(r):
-		return s.chooseCut(r, args, "the transaction has changed a relation that the query reads"), nil
+	case s.session.Tx() != nil && s.readsOwnChanges(r):
+		return s.choosePartialDelegation(r, args, "the transaction has changed a relation that the query reads"), nil
 	}
 	total := int64(0)
 	for _, rel := range r.relations {
 		n := s.Estimate(rel)
 		total += n
-		if rel.Temporary() && n > maxImage {
+		if rel.Temporary() && n > maxImageRows {
 			return choice{reason: "a temporary table is too large for an image in memory"}, nil
 		}
 	}
-	if total < fewRows && forced != "analytic" {
+	if total < minEngineRows && forced != "analytic" {
 		return choice{reason: fmt.Sprintf("about %d rows to look at", total)}, nil
 	}
-	if !slices.ContainsFunc(r.paths, func(p *physical.Path) bool { return p.Whole() && s.isLargeScan(p) }) && r.row.Plan().Cost < indexedAllowance*r.engineCost(total, args) && forced != "analytic" {
+	if !slices.ContainsFunc(r.paths, func(p *physical.Path) bool { return p.Whole() && s.isLargeScan(p) }) && r.program.Plan().Cost < indexedAllowance*r.engineCost(total, args) && forced != "analytic" {
 		return choice{reason: "keys and indexes lead to few rows"}, nil
 	}
-	switch rel := findListed(r.optimized); {
+	switch rel := findPlainScan(r.optimized); {
 	case rel == nil || forced == "analytic":
-	case r.single && rel.Kind == catalog.MaterializedView:
+	case r.singleRequest && rel.Kind == catalog.MaterializedView:
 		return choice{reason: "the view's rows are returned as they are read"}, nil
 	case rel.Events != nil: // The engine may reorder events, and reloading a dump assigns revisions in the order of its rows.
 		return choice{reason: "each key's events are returned in their order"}, nil
@@ -111,18 +111,18 @@ func (s *Frame) choose(r *Route, args []row.Value) (choice, error) {
 		d = s.newDelegation(r, r.optimized, args)
 		t, err = duck.Translate(d.plan, d.context)
 	}
-	var no *duck.Unsupported
+	var unsupported *duck.Unsupported
 	switch {
-	case errors.As(err, &no) && forced == "analytic":
-		return choice{}, errs.SQL(codes.FeatureNotSupported, "the analytical engine cannot answer this: %s", no.Reason)
-	case no != nil:
-		return s.chooseCut(r, args, no.Reason), nil
+	case errors.As(err, &unsupported) && forced == "analytic":
+		return choice{}, errs.SQL(codes.FeatureNotSupported, "the analytical engine cannot answer this: %s", unsupported.Reason)
+	case unsupported != nil:
+		return s.choosePartialDelegation(r, args, unsupported.Reason), nil
 	case err != nil:
 		return choice{}, err
 	case t.FailsLate && projectsScan(d.plan) && forced != "analytic":
-		return s.chooseCut(r, args, "an output column may have values that the analytical engine cannot compute"), nil
+		return s.choosePartialDelegation(r, args, "an output column may have values that the analytical engine cannot compute"), nil
 	}
-	d.plan = d.leaf(d.plan, t, r.optimized)
+	d.plan = d.newLeaf(d.plan, t, r.optimized)
 	return choice{analytic: true, reason: fmt.Sprintf("about %d rows to look at", total), delegation: d}, nil
 }
 
@@ -148,11 +148,11 @@ func (r *Route) engineCost(rows int64, args []row.Value) float64 {
 			})
 		}
 	})
-	perRow := engineRow + engineTermRow*float64(max(0, terms-ordinaryTerms))
-	return engineStart*float64(len(r.relations)) + engineTerm*float64(max(0, terms+elements-ordinaryTerms)) + perRow*float64(rows)
+	perRow := engineRowCost + engineTermRowCost*float64(max(0, terms-ordinaryTerms))
+	return engineStartCost*float64(len(r.relations)) + engineTermCost*float64(max(0, terms+elements-ordinaryTerms)) + perRow*float64(rows)
 }
 
-func (s *Reader) dirty(r *Route) bool {
+func (s *Reader) readsOwnChanges(r *Route) bool {
 	for _, rel := range r.relations {
 		if s.session.Tx().Changed(rel.ID) {
 			return true

@@ -33,9 +33,9 @@ func PrepareDeferred(with []*plan.Binding, exprs []expr.Expr) (_ *Deferred, err 
 	if err != nil {
 		return nil, err
 	}
-	d := &Deferred{route: r.with(program)}
-	d.route.pinned, d.route.single = true, false
-	d.route.row, d.Evaluators, err = d.route.row.Deferred()
+	d := &Deferred{route: r.withProgram(program)}
+	d.route.needsSnapshot, d.route.singleRequest = true, false
+	d.route.program, d.Evaluators, err = d.route.program.Deferred()
 	return d, err
 }
 
@@ -43,7 +43,7 @@ func PrepareDeferred(with []*plan.Binding, exprs []expr.Expr) (_ *Deferred, err 
 // other queries read that state too, and do not run these parts again.
 func (s *Frame) OpenDeferred(ctx context.Context, d *Deferred, args []row.Value) (ectx *expr.Ctx, end func() error, err error) {
 	for _, rel := range d.route.relations {
-		if err := s.session.Lock(ctx, rel, d.route.lock); err != nil {
+		if err := s.session.Lock(ctx, rel, d.route.tableLock); err != nil {
 			return nil, nil, err
 		}
 	}
@@ -51,19 +51,19 @@ func (s *Frame) OpenDeferred(ctx context.Context, d *Deferred, args []row.Value)
 	if err != nil {
 		return nil, nil, err
 	}
-	if src := rows.src; src.newest == nil && !src.lent { // The frame's other queries share src.newest, so it must be set even with a version.
+	if src := rows.src; src.heapSnapshot == nil && !src.borrowsState { // The frame's other queries share src.newest, so it must be set even with a version.
 		if err = s.o.Sequencer.AwaitAcknowledged(ctx); err == nil {
-			src.newest, err = s.o.Tables.Snapshot()
+			src.heapSnapshot, err = s.o.Tables.Snapshot()
 		}
 		if err != nil {
 			return nil, nil, errors.Join(err, rows.Close())
 		}
 	}
-	around, given := s.around, s.given
-	s.around = cmp.Or(around, rows.src)
-	ectx, s.given = exec.ContextOf(rows.rows)
+	around, given := s.enclosing, s.cteRows
+	s.enclosing = cmp.Or(around, rows.src)
+	ectx, s.cteRows = exec.ContextOf(rows.rows)
 	return ectx, func() error {
-		s.around, s.given = around, given
+		s.enclosing, s.cteRows = around, given
 		return rows.Close()
 	}, nil
 }

@@ -22,8 +22,8 @@ import (
 // which each delegated part is an exec.Delegated leaf. If the engine declines a part at run time, the row executor computes that part
 // instead. Both executors read the same version.
 type delegation struct {
-	s       *Frame
-	r       *Route
+	frame   *Frame
+	route   *Route
 	context duck.Context
 	// plan is what the row executor runs; parts are the sub-plans that its exec.Delegated leaves stand for.
 	plan  plan.Node
@@ -37,35 +37,35 @@ type delegation struct {
 
 func (s *Frame) newDelegation(r *Route, n plan.Node, args []row.Value) *delegation {
 	ectx := s.statement.Expression(args, nil)
-	return &delegation{s: s, r: r, plan: duck.FoldTimes(n, ectx),
-		context: duck.Context{Params: args, Now: ectx.Now, StatementTime: ectx.StatementTime, Location: ectx.Location, Dates: ectx.Dates, Partly: r.pinned}}
+	return &delegation{frame: s, route: r, plan: duck.FoldTimes(n, ectx),
+		context: duck.Context{Params: args, Now: ectx.Now, StatementTime: ectx.StatementTime, Location: ectx.Location, Dates: ectx.Dates, Partly: r.needsSnapshot}}
 }
 
-// chooseCut chooses the executors for a plan that the analytical engine cannot run whole, for the given reason. It gives the engine the
+// choosePartialDelegation chooses the executors for a plan that the analytical engine cannot run whole, for the given reason. It gives the engine the
 // sub-plans that scan large relations, and the row executor the rest.
-func (s *Frame) chooseCut(r *Route, args []row.Value, reason string) choice {
-	if !s.cuttable(r) {
+func (s *Frame) choosePartialDelegation(r *Route, args []row.Value, reason string) choice {
+	if !s.mayDelegateParts(r) {
 		return choice{reason: reason}
 	}
 	d := s.newDelegation(r, r.optimized, args)
-	d.plan = d.cut(d.plan, false)
+	d.plan = d.delegateParts(d.plan, false)
 	if len(d.parts) == 0 {
 		return choice{reason: reason}
 	}
 	return choice{reason: reason, delegation: d}
 }
 
-// cuttable reports whether a plan only reads, and scans a large relation. A plan that locks or changes rows must read the newest
+// mayDelegateParts reports whether a plan only reads, and scans a large relation. A plan that locks or changes rows must read the newest
 // ones, which a version does not have.
-func (s *Frame) cuttable(r *Route) bool {
-	return s.o.Engine != nil && s.around == nil && !r.queries && !r.locks && !plan.Modifies(r.node) &&
+func (s *Frame) mayDelegateParts(r *Route) bool {
+	return s.o.Engine != nil && s.enclosing == nil && !r.hasNestedQueries && !r.locksRows && !plan.Modifies(r.node) &&
 		slices.ContainsFunc(r.paths, s.isLargeScan)
 }
 
 // isLargeScan reports whether the row executor may read much of a large relation here, and the engine could do that instead.
 func (s *Reader) isLargeScan(path *physical.Path) bool {
 	rel := path.Of.Relation
-	return (path.Whole() || path.Cost > indexedAllowance*engineStart) && s.inVersion(rel) && s.Estimate(rel) >= fewRows
+	return (path.Whole() || path.Cost > indexedAllowance*engineStartCost) && s.inVersion(rel) && s.Estimate(rel) >= minEngineRows
 }
 
 // inVersion reports whether a version gives the engine all rows that this session sees of a relation.
@@ -74,18 +74,18 @@ func (s *Reader) inVersion(rel *catalog.Relation) bool {
 	return stored && !rel.Temporary() && (s.session.Tx() == nil || !s.session.Tx().Changed(rel.ID))
 }
 
-// cut replaces sub-plans by leaves that the engine runs. If cautious is set, the engine gets only sub-plans that it cannot decline at run
+// delegateParts replaces sub-plans by leaves that the engine runs. If cautious is set, the engine gets only sub-plans that it cannot decline at run
 // time because of a value.
-func (d *delegation) cut(n plan.Node, cautious bool) plan.Node {
+func (d *delegation) delegateParts(n plan.Node, infallibleOnly bool) plan.Node {
 	cutter := duck.Cutter{Context: d.context}
 	cutter.Worth = func(scan *plan.Scan) bool {
-		return slices.ContainsFunc(d.r.paths, func(path *physical.Path) bool { return path.Of == scan && d.s.isLargeScan(path) })
+		return slices.ContainsFunc(d.route.paths, func(path *physical.Path) bool { return path.Of == scan && d.frame.isLargeScan(path) })
 	}
 	cutter.Delegate = func(part plan.Node, t *duck.Translated) plan.Node {
-		if t.Fallible && cautious || t.FailsLate && projectsScan(part) || slices.ContainsFunc(t.Relations, func(rel *catalog.Relation) bool { return !d.s.inVersion(rel) }) {
+		if t.Fallible && infallibleOnly || t.FailsLate && projectsScan(part) || slices.ContainsFunc(t.Relations, func(rel *catalog.Relation) bool { return !d.frame.inVersion(rel) }) {
 			return nil
 		}
-		return d.leaf(part, t, part)
+		return d.newLeaf(part, t, part)
 	}
 	return cutter.Cut(n)
 }
@@ -105,30 +105,30 @@ func projectsScan(n plan.Node) bool {
 	return ok
 }
 
-// leaf returns the plan node that runs a sub-plan (part) in the analytical engine. If the engine declines the part at run time, the row
+// newLeaf returns the plan node that runs a sub-plan (part) in the analytical engine. If the engine declines the part at run time, the row
 // executor runs byRows instead.
-func (d *delegation) leaf(part plan.Node, t *duck.Translated, byRows plan.Node) plan.Node {
+func (d *delegation) newLeaf(part plan.Node, t *duck.Translated, byRows plan.Node) plan.Node {
 	d.parts, d.relations = append(d.parts, part), append(d.relations, t.Relations...)
 	return &exec.Delegated{Node: part, Executor: analyticalEngine, MayDeclineLate: t.FailsLate,
 		Start: func(ctx context.Context) (exec.Rows, error) { return d.start(ctx, t) },
 		Fallback: func() plan.Node {
 			d.rows.engine = routeName(choice{})
 			if t.Fallible {
-				return d.cut(byRows, true)
+				return d.delegateParts(byRows, true)
 			}
 			return byRows
 		}}
 }
 
-// mirror requests a mirror, which is a copy by column, of each large view that the engine will read. It runs before the statement acquires
+// requestMirrors requests a mirror, which is a copy by column, of each large view that the engine will read. It runs before the statement acquires
 // its version.
-func (d *delegation) mirror(ctx context.Context) error {
+func (d *delegation) requestMirrors(ctx context.Context) error {
 	for _, rel := range d.relations {
-		if rel.Kind != catalog.MaterializedView || rel.AppendOnly || d.s.Estimate(rel) < fewRows {
+		if rel.Kind != catalog.MaterializedView || rel.AppendOnly || d.frame.Estimate(rel) < minEngineRows {
 			continue
 		}
-		if d.s.pinned == nil && d.s.outer == nil { // Wait for the view first, or Mirror could give up during a long step.
-			held, err := d.s.acquire(ctx, true, rel)
+		if d.frame.txVersion == nil && d.frame.outerVersion == nil { // Wait for the view first, or Mirror could give up during a long step.
+			held, err := d.frame.acquire(ctx, true, rel)
 			if err == nil {
 				err = held.Release()
 			}
@@ -136,7 +136,7 @@ func (d *delegation) mirror(ctx context.Context) error {
 				return err
 			}
 		}
-		if err := d.s.o.Circuits.Mirror(ctx, rel.ID); err != nil {
+		if err := d.frame.o.Circuits.Mirror(ctx, rel.ID); err != nil {
 			return err
 		}
 	}
@@ -145,58 +145,58 @@ func (d *delegation) mirror(ctx context.Context) error {
 
 // prepare compiles the plan, and gives src a version if it has none.
 func (d *delegation) prepare(ctx context.Context, src *source, args []row.Value) (_ *exec.Prepared, err error) {
-	if src.held == nil {
-		if src.held, err = d.s.acquire(ctx, d.r.views, d.r.relations...); err != nil {
+	if src.version == nil {
+		if src.version, err = d.frame.acquire(ctx, d.route.readsViews, d.route.relations...); err != nil {
 			return nil, err
 		}
 	}
-	d.version = src.held.Value
-	return exec.PrepareIn(ctx, d.plan, &environment{s: d.s, ctx: ctx, route: d.r, args: args})
+	d.version = src.version.Value
+	return exec.PrepareIn(ctx, d.plan, &plannerEnvironment{frame: d.frame, ctx: ctx, route: d.route, args: args})
 }
 
 func (d *delegation) start(ctx context.Context, t *duck.Translated) (_ exec.Rows, err error) {
 	sources := make([]*duck.Source, len(t.Relations))
 	for i, rel := range t.Relations {
-		d.rows.src.read(ctx, rel)
-		if err := d.s.mayScan(rel); err != nil {
+		d.rows.src.trackRead(ctx, rel)
+		if err := d.frame.mayScan(rel); err != nil {
 			return nil, err
 		}
-		if sources[i], err = d.s.source(ctx, d.version, rel, t.Bounds(i)); err != nil {
+		if sources[i], err = d.frame.engineSource(ctx, d.version, rel, t.Bounds(i)); err != nil {
 			return nil, err
 		}
-		if d.s.effort != nil {
-			d.s.effort.Read += rowsIn(sources[i])
+		if d.frame.workerEffort != nil {
+			d.frame.workerEffort.Read += rowsIn(sources[i])
 		}
 		if d.rows.profile != nil {
 			d.rows.profile.Offered(rel, rowsIn(sources[i]))
 		}
 	}
-	rows, err := d.s.o.Engine.Query(ctx, t, sources)
+	rows, err := d.frame.o.Engine.Query(ctx, t, sources)
 	if (exec.OutOfMemory(err) || errs.Is(err, errs.Unavailable)) && ctx.Err() == nil {
 		err = &duck.Unsupported{Reason: err.Error()} // No row has been returned yet, and the row executor can spill nearly anything.
 	}
 	if err != nil {
-		return nil, declined(unconfirmed(err))
+		return nil, asDeclined(dataErrorAsUnsupported(err))
 	}
 	return engineRows{rows, t.FailsLate}, nil
 }
 
-// unconfirmed turns a data error of the engine into a refusal, so that the row executor decides. The engine may have failed on a deleted row,
+// dataErrorAsUnsupported turns a data error of the engine into a refusal, so that the row executor decides. The engine may have failed on a deleted row,
 // or on a row that the row executor's order of evaluation never reaches.
-func unconfirmed(err error) error {
+func dataErrorAsUnsupported(err error) error {
 	if e, ok := errors.AsType[*errs.Error](err); ok && strings.HasPrefix(string(e.State), "22") {
 		return &duck.Unsupported{Reason: e.Message}
 	}
 	return err
 }
 
-// declined turns the engine's refusal into the error at which the row executor takes over.
-func declined(err error) error {
-	var no *duck.Unsupported
-	if !errors.As(err, &no) {
+// asDeclined turns the engine's refusal into the error at which the row executor takes over.
+func asDeclined(err error) error {
+	var unsupported *duck.Unsupported
+	if !errors.As(err, &unsupported) {
 		return err
 	}
-	e := errs.SQL(codes.FeatureNotSupported, "%s", no.Error())
+	e := errs.SQL(codes.FeatureNotSupported, "%s", unsupported.Error())
 	e.Err = exec.ErrDeclined
 	return e
 }
@@ -204,13 +204,13 @@ func declined(err error) error {
 // engineRows are the rows of one part.
 type engineRows struct {
 	*duck.Rows
-	heldBack bool // no row is passed on before the last has come
+	buffersResult bool // no row is passed on before the last has come
 }
 
 func (r engineRows) Next() ([]row.Row, error) {
 	rows, err := r.Rows.Next()
-	if r.heldBack {
-		err = unconfirmed(err)
+	if r.buffersResult {
+		err = dataErrorAsUnsupported(err)
 	}
-	return rows, declined(err)
+	return rows, asDeclined(err)
 }

@@ -11,7 +11,7 @@ import (
 // nested, reads the newest rows of tables, and has no setting that asks for a version or an executor.
 func (s *Frame) Direct() bool {
 	m := s.session.Modes()
-	return s.outer == nil && s.around == nil && s.analysis == nil && !s.needsSnapshot() && !m.Latest && m.AsOf == "" &&
+	return s.outerVersion == nil && s.enclosing == nil && s.analysis == nil && !s.needsSnapshot() && !m.Latest && m.AsOf == "" &&
 		m.Route != "row" && m.Route != "analytic"
 }
 
@@ -26,12 +26,12 @@ func (s *Frame) Evaluate(ctx context.Context, ectx *expr.Ctx, fn func() error) e
 // PrimaryKey returns the values of the whole primary key by which a query finds its one row, and the rest of its condition, which may
 // be nil. key is nil for any other query.
 func (s *Frame) PrimaryKey(ctx context.Context, r *Route, args []row.Value) (key []expr.Evaluator, rest expr.Predicate, err error) {
-	if err := s.awaitDefinitions(ctx, r.relations); err != nil || r.queries || r.secured {
+	if err := s.awaitDefinitions(ctx, r.relations); err != nil || r.hasNestedQueries || r.hasRowSecurity {
 		return nil, nil, err
 	}
 	if r, err = s.Plan(ctx, r, args); err != nil {
 		return nil, nil, err
 	}
-	key, rest = r.row.PrimaryKey()
+	key, rest = r.program.PrimaryKey()
 	return key, rest, nil
 }

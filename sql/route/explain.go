@@ -33,10 +33,10 @@ type Explanation struct {
 	runs map[plan.Statement]*explainedRun
 	// reads, parts and views are sections of the output. reads says which state the query reads, parts describes what other executors run, and
 	// views describes the circuits of materialized views.
-	reads  string
-	parts  []string
-	views  []viewCircuit
-	shares []share
+	reads     string
+	parts     []string
+	views     []viewCircuit
+	shardWork []shardWork
 	// Outcome is set by the caller after the statement has run.
 	Outcome Outcome
 }
@@ -78,11 +78,11 @@ func (s *Frame) Explain(st plan.Statement, args []row.Value, o ExplainOptions) (
 	if err != nil {
 		return nil, err
 	}
-	e.reads, e.views = s.reads(r, c), s.circuits(r)
-	if c.spread {
-		g := s.split(r, args, &source{s: s})
+	e.reads, e.views = s.describeReads(r, c), s.describeCircuits(r)
+	if c.distributed {
+		g := s.split(r, args, &source{frame: s})
 		c.delegation = g.delegation
-		for i, part := range g.scattered {
+		for i, part := range g.shardParts {
 			e.parts = append(append(e.parts, fmt.Sprintf("Part %d, in %s:", i+1, shardsOf(part))), indent(lines(plan.Format(part.Shown(), nil)))...)
 		}
 	}
@@ -91,7 +91,7 @@ func (s *Frame) Explain(st plan.Statement, args []row.Value, o ExplainOptions) (
 			e.parts = append(append(e.parts, "In the analytical engine:"), indent(lines(plan.Format(part, nil)))...)
 		}
 	}
-	_, err = e.observe(s.session.Context(), nil, r, c, args, &Rows{})
+	_, err = e.prepareProfiled(s.session.Context(), nil, r, c, args, &Rows{})
 	return e, err
 }
 
@@ -144,7 +144,7 @@ func (e *Explanation) Text() (out []string) {
 	if !e.options.Analyze {
 		return out
 	}
-	for _, w := range e.workers() {
+	for _, w := range e.sortedShardWork() {
 		line := fmt.Sprintf("Execution of part %d in shard %v by %s (%s)", w.part, w.Shard, cmp.Or(w.Address, "this node"), w.Executor)
 		if !w.hidden {
 			line += fmt.Sprintf(": %d rows read, %d rows sent", w.Read, w.Sent)
@@ -166,7 +166,7 @@ func (e *Explanation) planLines(run *explainedRun) []string {
 	if run.choice.analytic {
 		return lines(plan.Format(run.route.optimized, nil))
 	}
-	chosen := run.route.row.Plan()
+	chosen := run.route.program.Plan()
 	return lines(plan.Format(chosen.Root, chosen.IndexNames()))
 }
 
@@ -186,15 +186,15 @@ func shardsOf(part *dist.Part) string {
 	return fmt.Sprintf("the shards of partitions %v", part.Partitions)
 }
 
-// share is what one shard has done for a sub-plan of a distributed query. part is that sub-plan's number in the output.
-type share struct {
+// shardWork is what one shard has done for a sub-plan of a distributed query. part is that sub-plan's number in the output.
+type shardWork struct {
 	part int
 	dist.Share
 	// hidden is set under row security: the counts include rows that the role may not see, so they are removed.
 	hidden bool
 }
 
-func (s *Frame) noteShare(part int, done dist.Share, secured bool) {
+func (s *Frame) noteShardWork(part int, done dist.Share, secured bool) {
 	if secured {
 		done.Read, done.Sent = 0, 0
 	}
@@ -202,17 +202,17 @@ func (s *Frame) noteShare(part int, done dist.Share, secured bool) {
 		s.session.Warn(codes.Warning, "%s (shard %v)", warning, done.Shard)
 	}
 	if s.analysis != nil {
-		s.analysis.shares = append(s.analysis.shares, share{part, done, secured})
+		s.analysis.shardWork = append(s.analysis.shardWork, shardWork{part, done, secured})
 	}
 }
 
-func (e *Explanation) workers() []share {
-	slices.SortStableFunc(e.shares, func(a, b share) int { return cmp.Compare(a.part, b.part) })
-	return e.shares
+func (e *Explanation) sortedShardWork() []shardWork {
+	slices.SortStableFunc(e.shardWork, func(a, b shardWork) int { return cmp.Compare(a.part, b.part) })
+	return e.shardWork
 }
 
 func routeName(c choice) string {
-	if c.spread {
+	if c.distributed {
 		return "shards and row executor"
 	}
 	if c.analytic {
@@ -224,23 +224,23 @@ func routeName(c choice) string {
 	return rowExecutor
 }
 
-// reads says which state the query would read.
-func (s *Frame) reads(r *Route, c choice) string {
+// describeReads says which state the query would read.
+func (s *Frame) describeReads(r *Route, c choice) string {
 	switch {
-	case c.spread && s.pinned == nil:
-		return fmt.Sprintf("one shared cut at or after %v, in every shard", s.wanted(r.views))
-	case s.pinned != nil:
-		return fmt.Sprintf("the transaction's version at %v", s.pinned.Value.At)
-	case r.views:
+	case c.distributed && s.txVersion == nil:
+		return fmt.Sprintf("one shared cut at or after %v, in every shard", s.minReadPosition(r.readsViews))
+	case s.txVersion != nil:
+		return fmt.Sprintf("the transaction's version at %v", s.txVersion.Value.At)
+	case r.readsViews:
 		return fmt.Sprintf("one version at or after %v, this session's position", s.seen)
-	case r.columns || c.delegation != nil:
+	case r.readsColumnStore || c.delegation != nil:
 		return fmt.Sprintf("one version at or after %v, the durable end", s.o.Log.End())
 	}
 	return "the newest applied rows"
 }
 
-// circuits describes how the views that a query reads are maintained.
-func (s *Frame) circuits(r *Route) (list []viewCircuit) {
+// describeCircuits describes how the views that a query reads are maintained.
+func (s *Frame) describeCircuits(r *Route) (list []viewCircuit) {
 	for _, rel := range r.relations {
 		if rel.Kind != catalog.MaterializedView {
 			continue

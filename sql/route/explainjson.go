@@ -11,32 +11,32 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// object is a JSON object that keeps the order of its members.
-type object []member
+// jsonObject is a JSON object that keeps the order of its members.
+type jsonObject []jsonMember
 
-type member struct {
+type jsonMember struct {
 	name  string
 	value any
 }
 
-func (o *object) add(name string, value any) { *o = append(*o, member{name, value}) }
+func (o *jsonObject) add(name string, value any) { *o = append(*o, jsonMember{name, value}) }
 
 // MarshalJSON implements json.Marshaler.
-func (o object) MarshalJSON() ([]byte, error) {
+func (o jsonObject) MarshalJSON() ([]byte, error) {
 	b := bytes.NewBufferString("{")
 	for i, m := range o {
 		if i > 0 {
 			b.WriteByte(',')
 		}
 		fmt.Fprintf(b, "%q:", m.name)
-		if err := encoder(b).Encode(m.value); err != nil {
+		if err := newJSONEncoder(b).Encode(m.value); err != nil {
 			return nil, err
 		}
 	}
 	return append(b.Bytes(), '}'), nil
 }
 
-func encoder(b *bytes.Buffer) *json.Encoder {
+func newJSONEncoder(b *bytes.Buffer) *json.Encoder {
 	e := json.NewEncoder(b)
 	e.SetEscapeHTML(false)
 	return e
@@ -44,9 +44,9 @@ func encoder(b *bytes.Buffer) *json.Encoder {
 
 // JSON returns the document of EXPLAIN (FORMAT JSON), with PostgreSQL's keys where it has one.
 func (e *Explanation) JSON() (string, error) {
-	var top object
+	var top jsonObject
 	if run := e.runs[nil]; run == nil {
-		top.add("Plan", object{{"Node Type", "Utility"}, {"Operation", e.st.Tag()}})
+		top.add("Plan", jsonObject{{"Node Type", "Utility"}, {"Operation", e.st.Tag()}})
 	} else {
 		root := e.steps(run)
 		top.add("Plan", e.node(e.statementStep(root), ""))
@@ -56,20 +56,20 @@ func (e *Explanation) JSON() (string, error) {
 			top.add("Fallbacks", root.fallbacks([]string{}))
 		}
 	}
-	var views, workers []object
+	var views, workers []jsonObject
 	for _, v := range e.views {
-		views = append(views, object{{"Relation Name", v.name}, {"Circuit", v.lines}})
+		views = append(views, jsonObject{{"Relation Name", v.name}, {"Circuit", v.lines}})
 	}
 	if views != nil {
 		top.add("Materialized Views", views)
 	}
 	read := int64(0)
-	for _, w := range e.workers() {
+	for _, w := range e.sortedShardWork() {
 		read += w.Read
-		workers = append(workers, object{{"Part", w.part}, {"Shard", fmt.Sprint(w.Shard)}, {"Address", cmp.Or(w.Address, "this node")},
+		workers = append(workers, jsonObject{{"Part", w.part}, {"Shard", fmt.Sprint(w.Shard)}, {"Address", cmp.Or(w.Address, "this node")},
 			{"Executor", w.Executor}})
 		if last := &workers[len(workers)-1]; !w.hidden {
-			*last = append(*last, object{{"Rows Read", w.Read}, {"Rows Sent", w.Sent}}...)
+			*last = append(*last, jsonObject{{"Rows Read", w.Read}, {"Rows Sent", w.Sent}}...)
 		}
 	}
 	if workers != nil {
@@ -79,7 +79,7 @@ func (e *Explanation) JSON() (string, error) {
 		for _, run := range e.runs {
 			read += run.profile.Read
 		}
-		top = append(top, object{{"Rows Read", read}, {"Command Tag", e.Outcome.Tag}, {"Triggers", []object{}}}...)
+		top = append(top, jsonObject{{"Rows Read", read}, {"Command Tag", e.Outcome.Tag}, {"Triggers", []jsonObject{}}}...)
 	}
 	if e.options.Summary {
 		top.add("Planning Time", milliseconds(e.Outcome.Planning))
@@ -88,9 +88,9 @@ func (e *Explanation) JSON() (string, error) {
 		top.add("Execution Time", milliseconds(e.Outcome.Execution))
 	}
 	var b bytes.Buffer
-	enc := encoder(&b)
+	enc := newJSONEncoder(&b)
 	enc.SetIndent("", "  ")
-	err := enc.Encode([]object{top})
+	err := enc.Encode([]jsonObject{top})
 	return strings.TrimSpace(b.String()), err
 }
 
@@ -99,7 +99,7 @@ func (e *Explanation) statementStep(query *step) *step {
 	if _, modifies := e.st.(plan.Modification); !modifies {
 		return query
 	}
-	s := &step{Step: &plan.Step{Modify: e.st}, inputs: []*step{query}, executor: rowExecutor, counted: e.options.Analyze}
+	s := &step{Step: &plan.Step{Modify: e.st}, inputs: []*step{query}, executor: rowExecutor, hasCounts: e.options.Analyze}
 	s.out.Rows, s.out.Loops, s.out.Startup, s.out.Total = e.Outcome.Rows, 1, e.Outcome.Execution, e.Outcome.Execution
 	return s
 }
@@ -114,31 +114,31 @@ func (s *step) fallbacks(list []string) []string {
 	return list
 }
 
-// folded merges a step for which PostgreSQL has no plan node into its input. It keeps the step's subplans and times.
-func (s *step) folded() *step {
+// foldIntoInput merges a step for which PostgreSQL has no plan node into its input. It keeps the step's subplans and times.
+func (s *step) foldIntoInput() *step {
 	switch s.Node.(type) {
 	case *plan.Project, *plan.With, *plan.Secured:
 	default:
 		return s
 	}
 	last := len(s.inputs) - 1
-	in := *s.inputs[last].folded()
+	in := *s.inputs[last].foldIntoInput()
 	merged := *in.Step
 	merged.Subplan = s.Subplan
 	if _, projects := s.Node.(*plan.Project); projects {
 		merged.Details = slices.Concat(s.Details, slices.DeleteFunc(slices.Clone(merged.Details), func(d plan.Detail) bool { return d.Name == "Output" }))
 	}
 	in.Step, in.inputs, in.fallback = &merged, slices.Concat(s.inputs[:last], in.inputs), cmp.Or(s.fallback, in.fallback)
-	if s.handover {
-		in.handover, in.counted, in.out = true, s.counted, s.out
+	if s.switchesExecutor {
+		in.switchesExecutor, in.hasCounts, in.out = true, s.hasCounts, s.out
 	} else if s.out.Loops == in.out.Loops {
 		in.out.Startup, in.out.Total = s.out.Startup, s.out.Total
 	}
 	return &in
 }
 
-func (e *Explanation) node(s *step, relationship string) object {
-	s = s.folded()
+func (e *Explanation) node(s *step, relationship string) jsonObject {
+	s = s.foldIntoInput()
 	o := s.identity()
 	if relationship != "" {
 		o.add("Parent Relationship", relationship)
@@ -146,21 +146,21 @@ func (e *Explanation) node(s *step, relationship string) object {
 	if s.Subplan != "" {
 		o.add("Subplan Name", s.Subplan)
 	}
-	o = append(o, object{{"Parallel Aware", false}, {"Async Capable", false}, {"Executor", s.executor}}...)
+	o = append(o, jsonObject{{"Parallel Aware", false}, {"Async Capable", false}, {"Executor", s.executor}}...)
 	if s.fallback != "" {
 		o.add("Fallback", s.fallback)
 	}
 	if e.options.Costs {
 		o.add("Plan Rows", s.estimate)
 	}
-	if s.counted && e.options.Timing {
-		o = append(o, object{{"Actual Startup Time", s.timePerLoop(s.out.Startup)}, {"Actual Total Time", s.timePerLoop(s.out.Total)}}...)
+	if s.hasCounts && e.options.Timing {
+		o = append(o, jsonObject{{"Actual Startup Time", s.timePerLoop(s.out.Startup)}, {"Actual Total Time", s.timePerLoop(s.out.Total)}}...)
 	}
-	if s.counted {
-		o = append(o, object{{"Actual Rows", s.perLoop(s.out.Rows)}, {"Actual Loops", s.out.Loops}}...)
+	if s.hasCounts {
+		o = append(o, jsonObject{{"Actual Rows", s.perLoop(s.out.Rows)}, {"Actual Loops", s.out.Loops}}...)
 	}
 	o = slices.Concat(o, s.properties(), s.counters())
-	var plans []object
+	var plans []jsonObject
 	next := "Outer"
 	for _, in := range s.inputs {
 		switch {
@@ -180,17 +180,17 @@ func (e *Explanation) node(s *step, relationship string) object {
 	return o
 }
 
-// listed are the details that are arrays in JSON. A name that repeats adds to its array.
-var listed = map[string]bool{"Output": true, "Sort Key": true, "Group Key": true, "Distinct Key": true, "Aggregates": true, "Call": true}
+// arrayDetails are the details that are arrays in JSON. A name that repeats adds to its array.
+var arrayDetails = map[string]bool{"Output": true, "Sort Key": true, "Group Key": true, "Distinct Key": true, "Aggregates": true, "Call": true}
 
-func (s *step) properties() (o object) {
-	var sets []object
+func (s *step) properties() (o jsonObject) {
+	var sets []jsonObject
 	a, _ := s.Node.(*plan.Aggregate)
 	for _, d := range s.Details {
 		switch last := len(o) - 1; {
 		case d.Name == "Group Key" && a != nil && a.Sets != nil:
-			sets = append(sets, object{{d.Name, d.Values}})
-		case !listed[d.Name]:
+			sets = append(sets, jsonObject{{d.Name, d.Values}})
+		case !arrayDetails[d.Name]:
 			o.add(d.Name, strings.Join(d.Values, ", "))
 		case last >= 0 && o[last].name == d.Name:
 			o[last].value = slices.Concat(o[last].value.([]string), d.Values)
@@ -205,31 +205,33 @@ func (s *step) properties() (o object) {
 }
 
 // identity is the node type, with the members that complete it.
-func (s *step) identity() object {
-	typed := func(name string, more ...member) object { return append(object{{"Node Type", name}}, more...) }
+func (s *step) identity() jsonObject {
+	typed := func(name string, more ...jsonMember) jsonObject {
+		return append(jsonObject{{"Node Type", name}}, more...)
+	}
 	switch n := s.Node.(type) {
 	case nil:
 		if _, reads := s.Modify.(*plan.Select); reads {
 			return typed("Materialize")
 		}
-		return typed("ModifyTable", member{"Operation", operation(s.Modify)}, member{"Relation Name", s.Modify.(plan.Modification).Target().Name})
+		return typed("ModifyTable", jsonMember{"Operation", operation(s.Modify)}, jsonMember{"Relation Name", s.Modify.(plan.Modification).Target().Name})
 	case *plan.Scan:
 		o := typed("Seq Scan")
 		if s.index != "" {
-			o = typed("Index Scan", member{"Index Name", s.index})
+			o = typed("Index Scan", jsonMember{"Index Name", s.index})
 		}
-		return append(o, member{"Relation Name", n.Relation.Name}, member{"Alias", cmp.Or(n.Alias, n.Relation.Name)})
+		return append(o, jsonMember{"Relation Name", n.Relation.Name}, jsonMember{"Alias", cmp.Or(n.Alias, n.Relation.Name)})
 	case *plan.Join:
-		kind := member{"Join Type", [...]string{"Inner", "Left", "Right", "Full", "Semi", "Anti"}[n.Kind]}
+		kind := jsonMember{"Join Type", [...]string{"Inner", "Left", "Right", "Full", "Semi", "Anti"}[n.Kind]}
 		if len(n.LeftKeys) > 0 {
 			return typed("Hash Join", kind)
 		}
 		return typed("Nested Loop", kind)
 	case *plan.Aggregate:
 		if len(n.Groups) > 0 {
-			return typed("Aggregate", member{"Strategy", "Hashed"})
+			return typed("Aggregate", jsonMember{"Strategy", "Hashed"})
 		}
-		return typed("Aggregate", member{"Strategy", "Plain"})
+		return typed("Aggregate", jsonMember{"Strategy", "Plain"})
 	case *plan.Values:
 		if len(n.Cols) > 0 {
 			return typed("Values Scan")
@@ -240,10 +242,10 @@ func (s *step) identity() object {
 		return typed("Limit")
 	case *plan.SetOperation:
 		if command, ok := strings.CutPrefix(s.Title, "HashSetOp "); ok {
-			return typed("SetOp", member{"Strategy", "Hashed"}, member{"Command", command})
+			return typed("SetOp", jsonMember{"Strategy", "Hashed"}, jsonMember{"Command", command})
 		}
 	case *plan.CTEScan:
-		return typed("CTE Scan", member{"CTE Name", n.Binding.Name}, member{"Alias", n.Binding.Name})
+		return typed("CTE Scan", jsonMember{"CTE Name", n.Binding.Name}, jsonMember{"Alias", n.Binding.Name})
 	}
 	return typed(s.Title)
 }

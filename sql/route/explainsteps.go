@@ -33,10 +33,10 @@ type explainedRun struct {
 	profile *exec.Profile
 }
 
-// observe compiles a query with counters. A statement that starts again after a conflict is shown with its last attempt.
-func (e *Explanation) observe(ctx context.Context, part plan.Statement, r *Route, c choice, args []row.Value, rows *Rows) (program *exec.Prepared, err error) {
-	env := &environment{s: e.frame, ctx: ctx, route: r, args: args}
-	run := &explainedRun{route: r, choice: c, estimate: physical.Estimator(env), plans: []*physical.Plan{r.row.Plan()}}
+// prepareProfiled compiles a query with counters. A statement that starts again after a conflict is shown with its last attempt.
+func (e *Explanation) prepareProfiled(ctx context.Context, part plan.Statement, r *Route, c choice, args []row.Value, rows *Rows) (program *exec.Prepared, err error) {
+	env := &plannerEnvironment{frame: e.frame, ctx: ctx, route: r, args: args}
+	run := &explainedRun{route: r, choice: c, estimate: physical.Estimator(env), plans: []*physical.Plan{r.program.Plan()}}
 	if c.delegation != nil {
 		run.plans[0] = physical.Choose(c.delegation.plan, env)
 	}
@@ -45,8 +45,8 @@ func (e *Explanation) observe(ctx context.Context, part plan.Statement, r *Route
 	return program, err
 }
 
-// decided returns the planner's step for an operator. An operator inside a part that another executor runs has only an estimate of its rows.
-func (run *explainedRun) decided(n plan.Node) physical.Step {
+// plannedStep returns the planner's step for an operator. An operator inside a part that another executor runs has only an estimate of its rows.
+func (run *explainedRun) plannedStep(n plan.Node) physical.Step {
 	for _, p := range run.plans {
 		if s := p.Step(n); s.Rows > 0 {
 			return s
@@ -74,13 +74,13 @@ type step struct {
 	*plan.Step
 	inputs   []*step
 	executor string
-	// handover says that the executor differs from the parent's.
-	handover bool
-	fallback string
-	index    string
-	estimate int64
-	// counted is false without ANALYZE, and inside a part that another executor has run.
-	counted bool
+	// switchesExecutor says that the executor differs from the parent's.
+	switchesExecutor bool
+	fallback         string
+	index            string
+	estimate         int64
+	// hasCounts is false without ANALYZE, and inside a part that another executor has run.
+	hasCounts bool
 	// own has the counts of the step's Node, and out the counts after the step's filter has been applied.
 	out, own exec.Counts
 }
@@ -107,7 +107,7 @@ func (e *Explanation) steps(run *explainedRun) *step {
 // otherMethod handles an adaptive join, which may switch between index lookups and a hash table. It describes the join's right side under the
 // method that the plan does not show, if that method has run. Otherwise it returns nil.
 func otherMethod(run *explainedRun, n plan.Node, d plan.Display) *plan.Step {
-	a := run.decided(n).Adaptive
+	a := run.plannedStep(n).Adaptive
 	if a == nil {
 		return nil
 	}
@@ -124,9 +124,9 @@ func otherMethod(run *explainedRun, n plan.Node, d plan.Display) *plan.Step {
 }
 
 func (e *Explanation) annotate(run *explainedRun, s *plan.Step, d plan.Display, executor string) *step {
-	out := &step{Step: s, executor: executor, counted: e.options.Analyze && executor == rowExecutor}
+	out := &step{Step: s, executor: executor, hasCounts: e.options.Analyze && executor == rowExecutor}
 	if s.Modify != nil {
-		out.counted = false
+		out.hasCounts = false
 		if e.runs[s.Modify] != nil {
 			out.inputs = []*step{e.steps(e.runs[s.Modify])}
 		}
@@ -137,7 +137,7 @@ func (e *Explanation) annotate(run *explainedRun, s *plan.Step, d plan.Display, 
 		top = s.Filter
 	}
 	out.out, out.own = run.profile.Actual(top), run.profile.Actual(s.Node)
-	out.estimate = int64(math.Round(min(max(1, run.decided(top).Rows), 1e18)))
+	out.estimate = int64(math.Round(min(max(1, run.plannedStep(top).Rows), 1e18)))
 	if scan, ok := s.Node.(*plan.Scan); ok {
 		out.index = d.Indexes[scan]
 	}
@@ -146,11 +146,11 @@ func (e *Explanation) annotate(run *explainedRun, s *plan.Step, d plan.Display, 
 		case c.Declined != nil:
 			out.fallback = reasonOf(c.Declined)
 		case other != "":
-			out.executor, out.handover = other, true
+			out.executor, out.switchesExecutor = other, true
 			out.out.Rows, out.out.Loops, out.out.Startup, out.out.Total = c.Rows, c.Loops, c.Startup, c.Total
 		}
 	}
-	if _, joins := s.Node.(*plan.Join); joins && out.counted {
+	if _, joins := s.Node.(*plan.Join); joins && out.hasCounts {
 		if other := otherMethod(run, s.Node, d); other != nil {
 			s.Children = append(s.Children, other)
 		}
@@ -177,12 +177,12 @@ func (s *step) timePerLoop(d time.Duration) float64 {
 }
 
 // counters are the numbers that only some steps have.
-func (s *step) counters() (list object) {
+func (s *step) counters() (list jsonObject) {
 	_, scans := s.Node.(*plan.Scan)
 	if scans && s.executor == analyticalEngine && s.own.Offered > 0 {
 		list.add("Rows Read", s.own.Offered)
 	}
-	if !s.counted || s.handover {
+	if !s.hasCounts || s.switchesExecutor {
 		return list
 	}
 	for _, d := range s.Details {
@@ -209,7 +209,7 @@ func (e *Explanation) text(s *step) *plan.Step {
 		out.Title += fmt.Sprintf("  (rows=%d)", s.estimate)
 	}
 	switch {
-	case !s.counted:
+	case !s.hasCounts:
 	case s.out.Loops == 0:
 		out.Title += " (never executed)"
 	case e.options.Timing:
@@ -218,7 +218,7 @@ func (e *Explanation) text(s *step) *plan.Step {
 		out.Title += fmt.Sprintf(" (actual rows=%d loops=%d)", s.perLoop(s.out.Rows), s.out.Loops)
 	}
 	out.Details, out.Children = slices.Clone(s.Details), nil
-	if s.handover {
+	if s.switchesExecutor {
 		out.Add("Executor", s.executor)
 	}
 	if s.fallback != "" {

@@ -32,47 +32,49 @@ type Frame struct {
 	statement Statement
 	// Finite applies the bounds of a materialized view to the query (exec.Options.Finite).
 	Finite bool
-	// outer is the version that the query must read: that of the statement whose function runs it, or that of Reader.Fix. It may be nil.
-	outer Version
-	// around is the source of the enclosing statement, as when this frame runs a part of its WITH, or nil. All parts of one statement read the
+	// outerVersion is the version that the query must read: that of the statement whose function runs it, or that of Reader.Fix. It may be nil.
+	outerVersion Version
+	// enclosing is the source of the enclosing statement, as when this frame runs a part of its WITH, or nil. All parts of one statement read the
 	// same state (PostgreSQL 7.8.4).
-	around *source
+	enclosing *source
 	// moment is the snapshot of the tables that the queries of a stable function share with its caller, or nil.
 	moment *Moment
-	// given are the rows of the earlier data-modifying parts of that WITH.
-	given exec.Given
-	// effort is set in a worker, which reads its own shard for a coordinator. It counts the rows that are read.
-	effort *dist.Effort
+	// cteRows are the rows of the earlier data-modifying parts of that WITH.
+	cteRows exec.Given
+	// workerEffort is set in a worker, which reads its own shard for a coordinator. It counts the rows that are read.
+	workerEffort *dist.Effort
 	// analysis collects what the statement does, for EXPLAIN ANALYZE; it may be nil. part is the data-modifying WITH that the frame runs, or nil.
-	analysis *Explanation
-	part     plan.Statement
+	analysis     *Explanation
+	cteStatement plan.Statement
 }
 
 // Frame starts a statement.
-func (s *Reader) Frame(st Statement) Frame { return Frame{Reader: s, statement: st, outer: s.fixed} }
+func (s *Reader) Frame(st Statement) Frame {
+	return Frame{Reader: s, statement: st, outerVersion: s.fixedVersion}
+}
 
 // Within makes the frame read the version of the statement whose function runs it, or a new one if that has none.
 // The caller calls release after the query.
 func (s *Frame) Within(ctx context.Context, held Version) (release func(), err error) {
-	if s.outer = cmp.Or(held, s.fixed); s.outer != nil {
+	if s.outerVersion = cmp.Or(held, s.fixedVersion); s.outerVersion != nil {
 		return func() {}, nil
 	}
-	if s.outer, err = s.version(ctx, &Route{queries: true}); err != nil {
+	if s.outerVersion, err = s.acquireVersion(ctx, &Route{hasNestedQueries: true}); err != nil {
 		return nil, err
 	}
-	return func() { _ = s.outer.Release() }, nil // nothing is written through it
+	return func() { _ = s.outerVersion.Release() }, nil // nothing is written through it
 }
 
 // Open locks the relations of a query, chooses its executor and starts it. Its error may be ErrRedefined.
 func (s *Frame) Open(ctx context.Context, r *Route, args []row.Value) (*Rows, error) {
-	if s.fixed != nil { // no later definition concerns the version, so there is nothing to lock or to wait for
+	if s.fixedVersion != nil { // no later definition concerns the version, so there is nothing to lock or to wait for
 		return s.OpenByRow(ctx, r, args)
 	}
-	if r.lock != txn.AccessShare { // the locks of the tables must last as long as those of their rows
+	if r.tableLock != txn.AccessShare { // the locks of the tables must last as long as those of their rows
 		s.session.Begin()
 	}
 	for _, rel := range r.relations {
-		if err := s.session.Lock(ctx, rel, r.lock); err != nil {
+		if err := s.session.Lock(ctx, rel, r.tableLock); err != nil {
 			return nil, err
 		}
 	}
@@ -82,7 +84,7 @@ func (s *Frame) Open(ctx context.Context, r *Route, args []row.Value) (*Rows, er
 	if err := s.awaitDefinitions(ctx, r.relations); err != nil {
 		return nil, err
 	}
-	r, err := s.mergedAtRead(ctx, r)
+	r, err := s.withViewsMergedAtRead(ctx, r)
 	if err == nil {
 		r, err = s.Plan(ctx, r, args)
 	}
@@ -102,31 +104,31 @@ func (s *Frame) OpenByRow(ctx context.Context, r *Route, args []row.Value) (*Row
 	if err != nil {
 		return nil, err
 	}
-	return s.runChoice(ctx, r, choice{spread: s.spreads(r)}, args, false)
+	return s.runChoice(ctx, r, choice{distributed: s.isDistributed(r)}, args, false)
 }
 
 // runChoice runs a route in the row executor, which takes the rows of delegated sub-plans from the analytical engine or the shards. With
 // check, it fails when the plan is older than the state that it reads.
 func (s *Frame) runChoice(ctx context.Context, r *Route, c choice, args []row.Value, check bool) (_ *Rows, err error) {
 	if c.delegation != nil {
-		if err := c.delegation.mirror(ctx); err != nil {
+		if err := c.delegation.requestMirrors(ctx); err != nil {
 			return nil, err
 		}
 	}
-	src, program := &source{s: s, route: r, args: args, single: r.single && (r.point || r.locks)}, r.row
-	if src.held, err = s.version(ctx, r); err != nil {
+	src, program := &source{frame: s, route: r, args: args, singleRead: r.singleRequest && (r.readsFewRows || r.locksRows)}, r.program
+	if src.version, err = s.acquireVersion(ctx, r); err != nil {
 		return nil, err
 	}
-	if c.spread {
-		src.single = false
+	if c.distributed {
+		src.singleRead = false
 		for _, rel := range r.relations { // other nodes read for the transaction
-			src.read(ctx, rel)
+			src.trackRead(ctx, rel)
 		}
 		if c.delegation, err = s.distribute(ctx, r, args, src); err != nil {
 			return nil, errors.Join(err, src.close())
 		}
 	}
-	if check && src.held != nil {
+	if check && src.version != nil {
 		if err := s.CheckDefinitions(r.relations...); err != nil {
 			return nil, errors.Join(err, src.close())
 		}
@@ -139,30 +141,30 @@ func (s *Frame) runChoice(ctx context.Context, r *Route, c choice, args []row.Va
 		}
 	}
 	if s.analysis != nil && check {
-		if program, err = s.analysis.observe(ctx, s.part, r, c, args, rows); err != nil {
+		if program, err = s.analysis.prepareProfiled(ctx, s.cteStatement, r, c, args, rows); err != nil {
 			return nil, errors.Join(err, src.close())
 		}
 	}
-	if src.held != nil {
-		rows.at = src.held.Value.At
+	if src.version != nil {
+		rows.at = src.version.Value.At
 	}
-	switch around := s.shared(r); {
+	switch around := s.sharedSource(r); {
 	case around != nil:
-		src.newest, src.own, src.lent = around.newest, around.own, true
+		src.heapSnapshot, src.own, src.borrowsState = around.heapSnapshot, around.own, true
 	case s.session.Tx() != nil && s.session.Modes().AsOf == "":
 		src.own = s.session.Tx().Freeze()
 	}
 	if err := src.catchUp(ctx, r); err != nil {
 		return nil, errors.Join(err, src.close())
 	}
-	if err := src.fix(r, check); err != nil {
+	if err := src.takeSnapshot(r, check); err != nil {
 		return nil, errors.Join(err, src.close())
 	}
 	if err := s.start(ctx, r, program, args, rows); err != nil {
 		return nil, errors.Join(err, src.close())
 	}
-	if src.unchecked {
-		rows.ahead = true
+	if src.needsDefinitionCheck {
+		rows.prefetched = true
 		if rows.first, rows.firstErr = rows.rows.Next(); errors.Is(rows.firstErr, ErrRedefined) {
 			return nil, errors.Join(rows.firstErr, rows.Close())
 		}
@@ -175,12 +177,12 @@ func (s *Frame) start(ctx context.Context, r *Route, program *exec.Prepared, arg
 	src := rows.src
 	modify := func(ctx context.Context, st plan.Statement, given exec.Given) ([]row.Row, error) {
 		inner := *s
-		inner.around, inner.given, inner.part = cmp.Or(s.around, src), given, st
+		inner.enclosing, inner.cteRows, inner.cteStatement = cmp.Or(s.enclosing, src), given, st
 		return s.statement.Modify(ctx, inner, st, args)
 	}
-	ectx := s.statement.Expression(args, src.held)
+	ectx := s.statement.Expression(args, src.version)
 	ectx.Places = &s.places
-	o := exec.Options{Modify: modify, Given: s.given, Memory: s.o.QueryMemory, Pool: s.o.Memory, Spill: s.Spill(), Finite: s.Finite}
+	o := exec.Options{Modify: modify, Given: s.cteRows, Memory: s.o.QueryMemory, Pool: s.o.Memory, Spill: s.Spill(), Finite: s.Finite}
 	var from exec.Source = src
 	if rows.profile != nil {
 		from = profiledSource{src, rows.profile}
@@ -188,17 +190,17 @@ func (s *Frame) start(ctx context.Context, r *Route, program *exec.Prepared, arg
 	if src.cut == nil || plan.Modifies(r.node) {
 		rows.rows, err = program.Run(ctx, from, ectx, o)
 	} else {
-		rows.rows, err = restartable(func() (exec.Rows, error) { return program.Run(ctx, from, ectx, o) })
+		rows.rows, err = startRestartable(func() (exec.Rows, error) { return program.Run(ctx, from, ectx, o) })
 	}
 	return err
 }
 
-// version acquires the version that a statement must read, and fails if one of its views cannot be read (see Following). A version is the
+// acquireVersion acquires the version that a statement must read, and fails if one of its views cannot be read (see Following). A version is the
 // state of all stores at one Position. It returns nil if the newest rows of tables are enough. In that case, with miracledb.read = latest,
 // it first waits until the tables have everything that was durable when the statement began.
-func (s *Frame) version(ctx context.Context, r *Route) (Version, error) {
-	h, err := s.exchangedVersion(ctx, r)
-	if h != nil && r.views {
+func (s *Frame) acquireVersion(ctx context.Context, r *Route) (Version, error) {
+	h, err := s.acquireAfterExchange(ctx, r)
+	if h != nil && r.readsViews {
 		if err := s.awaitViewsIn(ctx, h, r.relations); err != nil {
 			return nil, errors.Join(err, h.Release())
 		}
@@ -216,41 +218,41 @@ func (s *Frame) version(ctx context.Context, r *Route) (Version, error) {
 	return h, nil
 }
 
-// anyVersion chooses and acquires the version, without checking the state of the views in it.
-func (s *Frame) anyVersion(ctx context.Context, r *Route) (Version, error) {
-	if s.outer != nil {
-		return s.outer.Retain(), nil
+// acquireUnchecked chooses and acquires the version, without checking the state of the views in it.
+func (s *Frame) acquireUnchecked(ctx context.Context, r *Route) (Version, error) {
+	if s.outerVersion != nil {
+		return s.outerVersion.Retain(), nil
 	}
 	if s.session.Modes().AsOf != "" {
-		return s.past(ctx, r)
+		return s.acquirePast(ctx, r)
 	}
 	if s.needsSnapshot() {
-		if err := s.pin(ctx); err != nil {
+		if err := s.ensureSnapshot(ctx); err != nil {
 			return nil, err
 		}
-		if err := s.checkPinned(s.pinned.Value, r.relations); err != nil {
+		if err := s.checkPinned(s.txVersion.Value, r.relations); err != nil {
 			return nil, err
 		}
-		return s.pinned.Retain(), nil
+		return s.txVersion.Retain(), nil
 	}
-	if spreads := s.spreads(r); spreads && s.around != nil && s.around.cut != nil {
-		return s.around.held.Retain(), nil
-	} else if spreads || r.queries && s.anySharded() {
-		return s.acquireCut(ctx, r.views, r.relations...)
+	if spreads := s.isDistributed(r); spreads && s.enclosing != nil && s.enclosing.cut != nil {
+		return s.enclosing.version.Retain(), nil
+	} else if spreads || r.hasNestedQueries && s.anySharded() {
+		return s.acquireCut(ctx, r.readsViews, r.relations...)
 	}
-	if !r.views && !r.columns && !r.queries {
+	if !r.readsViews && !r.readsColumnStore && !r.hasNestedQueries {
 		if s.session.Modes().Latest {
 			return nil, s.awaitTables(ctx, s.o.Log.End())
 		}
 		return nil, nil
 	}
-	return s.acquire(ctx, r.views, r.relations...)
+	return s.acquire(ctx, r.readsViews, r.relations...)
 }
 
 // Get reads one row by its primary key, as the transaction sees it.
 func (s *Frame) Get(ctx context.Context, rel *catalog.Relation, key []row.Value) (r row.Row, found bool, err error) {
-	src := &source{s: s, single: true}
-	if src.held, err = s.version(ctx, &Route{}); err != nil {
+	src := &source{frame: s, singleRead: true}
+	if src.version, err = s.acquireVersion(ctx, &Route{}); err != nil {
 		return nil, false, err
 	}
 	src.own = s.session.Tx().Freeze()

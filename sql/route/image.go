@@ -24,8 +24,8 @@ import (
 const (
 	// imageRows is the size of an image's records: what the engine's table function takes at once.
 	imageRows = 2048
-	// leastCached is the number of rows under which an image is sent with each query.
-	leastCached = 256
+	// minCachedRows is the number of rows under which an image is sent with each query.
+	minCachedRows = 256
 	// imageIdle is how long an image is kept without a query.
 	imageIdle = 10 * time.Minute
 	// An image may take 1/imageShare of the queries' memory. Sending it to the engine takes two more copies.
@@ -39,12 +39,12 @@ var errLargeImage = &duck.Unsupported{Reason: "a relation without a copy by colu
 // imageSerial numbers images for the engine's cache.
 var imageSerial atomic.Uint64
 
-// images caches the images of relations. An image is a copy of a relation's rows as Arrow records in memory. The analytical engine reads
+// imageCache caches the images of relations. An image is a copy of a relation's rows as Arrow records in memory. The analytical engine reads
 // temporary tables that way, and views that have no copy (mirror) in the column store.
-type images struct {
-	// most bounds the size of one image.
-	most limit.Bytes
-	mu   struct {
+type imageCache struct {
+	// maxImageBytes bounds the size of one image.
+	maxImageBytes limit.Bytes
+	mu            struct {
 		sync.Mutex
 		byID map[delta.RelationID]*image
 	}
@@ -53,21 +53,21 @@ type images struct {
 // image has a relation's rows as of its last change, which was at the Position changed.
 type image struct {
 	duck.Inline
-	nan     []int // see duck.Source.NaNColumns
-	changed log.Position
-	size    limit.Bytes
-	used    time.Time // guarded by images.mu
+	nan      []int // see duck.Source.NaNColumns
+	changed  log.Position
+	size     limit.Bytes
+	lastUsed time.Time // guarded by images.mu
 }
 
 // fill gives src an image of the rows that r has of a relation. changed is the Position of the relation's last change, and a cached image of
 // that Position is reused. The records are freed when nothing refers to them.
-func (im *images) fill(ctx context.Context, src *duck.Source, r heap.Reader, rel *catalog.Relation, changed log.Position) error {
+func (im *imageCache) fill(ctx context.Context, src *duck.Source, r heap.Reader, rel *catalog.Relation, changed log.Position) error {
 	im.mu.Lock()
 	have := im.mu.byID[rel.ID]
 	im.mu.Unlock()
 	if have == nil || have.changed != changed {
 		have = &image{changed: changed}
-		if err := have.read(ctx, r, rel, im.most); err != nil {
+		if err := have.read(ctx, r, rel, im.maxImageBytes); err != nil {
 			return err
 		}
 	}
@@ -78,7 +78,7 @@ func (im *images) fill(ctx context.Context, src *duck.Source, r heap.Reader, rel
 }
 
 // keep notes the use of an image, and drops those that are idle, and the least recently used ones that exceed the cache.
-func (im *images) keep(id delta.RelationID, used *image) {
+func (im *imageCache) keep(id delta.RelationID, used *image) {
 	im.mu.Lock()
 	defer im.mu.Unlock()
 	if im.mu.byID == nil {
@@ -87,24 +87,24 @@ func (im *images) keep(id delta.RelationID, used *image) {
 	if old := im.mu.byID[id]; old == nil || old.changed.Less(used.changed) {
 		im.mu.byID[id] = used
 	}
-	used.used = time.Now()
-	maps.DeleteFunc(im.mu.byID, func(_ delta.RelationID, old *image) bool { return used.used.Sub(old.used) > imageIdle })
+	used.lastUsed = time.Now()
+	maps.DeleteFunc(im.mu.byID, func(_ delta.RelationID, old *image) bool { return used.lastUsed.Sub(old.lastUsed) > imageIdle })
 	var total limit.Bytes
 	for _, kept := range im.mu.byID {
 		total += kept.size
 	}
-	if total <= keptImages*im.most {
+	if total <= keptImages*im.maxImageBytes {
 		return
 	}
-	byUse := func(a, b delta.RelationID) int { return im.mu.byID[a].used.Compare(im.mu.byID[b].used) }
-	for ids := slices.SortedFunc(maps.Keys(im.mu.byID), byUse); total > keptImages*im.most; ids = ids[1:] {
+	byUse := func(a, b delta.RelationID) int { return im.mu.byID[a].lastUsed.Compare(im.mu.byID[b].lastUsed) }
+	for ids := slices.SortedFunc(maps.Keys(im.mu.byID), byUse); total > keptImages*im.maxImageBytes; ids = ids[1:] {
 		total -= im.mu.byID[ids[0]].size
 		delete(im.mu.byID, ids[0])
 	}
 }
 
 // forget drops the image of a relation that has gone.
-func (im *images) forget(id delta.RelationID) {
+func (im *imageCache) forget(id delta.RelationID) {
 	im.mu.Lock()
 	defer im.mu.Unlock()
 	delete(im.mu.byID, id)
@@ -126,7 +126,7 @@ func (m *image) read(ctx context.Context, r heap.Reader, rel *catalog.Relation, 
 		for ; times > 0 && err == nil; times-- {
 			m.size += limit.Bytes(len(encoded) + 8*len(values))
 			if m.size > room {
-				return errors.Join(declined(errLargeImage), it.Close())
+				return errors.Join(asDeclined(errLargeImage), it.Close())
 			}
 			b.AppendRow(values)
 			if b.Len() == imageRows {
@@ -134,7 +134,7 @@ func (m *image) read(ctx context.Context, r heap.Reader, rel *catalog.Relation, 
 			}
 		}
 	}
-	if len(m.Records) > 0 || b.Len() >= leastCached {
+	if len(m.Records) > 0 || b.Len() >= minCachedRows {
 		m.CacheKey = "image" + strconv.FormatUint(imageSerial.Add(1), 10)
 	}
 	if b.Len() > 0 {

@@ -26,14 +26,14 @@ func (s *Reader) FixMoment(ctx context.Context) (m *Moment, err error) {
 		}
 	}
 	m = &Moment{}
-	if m.src.newest, err = s.o.Tables.Snapshot(); err == nil && s.session.Modes().AsOf == "" {
+	if m.src.heapSnapshot, err = s.o.Tables.Snapshot(); err == nil && s.session.Modes().AsOf == "" {
 		m.src.own = s.session.Begin().Freeze()
 	}
 	return m, err
 }
 
 // Open reports whether the moment can be read. m may be nil.
-func (m *Moment) Open() bool { return m != nil && m.src.newest != nil }
+func (m *Moment) Open() bool { return m != nil && m.src.heapSnapshot != nil }
 
 // Share keeps the moment open until one more Close. It returns nil if the moment is not open.
 func (m *Moment) Share() *Moment {
@@ -58,12 +58,12 @@ func (m *Moment) Close() {
 // ReadAt makes the frame's queries read a moment, unless one of their relations was defined after it.
 func (s *Frame) ReadAt(m *Moment) { s.moment = m }
 
-// shared returns the source whose state a query must read, or nil.
-func (s *Frame) shared(r *Route) *source {
-	if s.around != nil || !s.moment.Open() {
-		return s.around
+// sharedSource returns the source whose state a query must read, or nil.
+func (s *Frame) sharedSource(r *Route) *source {
+	if s.enclosing != nil || !s.moment.Open() {
+		return s.enclosing
 	}
-	at := s.moment.src.newest.Position()
+	at := s.moment.src.heapSnapshot.Position()
 	if slices.ContainsFunc(r.relations, func(rel *catalog.Relation) bool { return at.Less(rel.RowsSince) }) {
 		return nil
 	}

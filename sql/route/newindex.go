@@ -23,8 +23,10 @@ type newIndex struct {
 	at      delta.Position
 }
 
-// definedHere reports whether a table has a definition that the transaction has not committed yet.
-func definedHere(rel *catalog.Relation) bool { return rel.Kind == catalog.Table && rel.Since.IsZero() }
+// hasUncommittedDefinition reports whether a table has a definition that the transaction has not committed yet.
+func hasUncommittedDefinition(rel *catalog.Relation) bool {
+	return rel.Kind == catalog.Table && rel.Since.IsZero()
+}
 
 // withNewIndex returns a reader of the same rows that also has the entries of a new index.
 func (s *Reader) withNewIndex(ctx context.Context, rows heap.Reader, rel *catalog.Relation, x *catalog.Index) (heap.Reader, error) {

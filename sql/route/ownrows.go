@@ -19,8 +19,8 @@ import (
 // A transaction's uncommitted changes are not in the heap. The iterators in this file overlay them on a scan: they add the rows that the
 // transaction has written, hide those that it has changed or truncated, and imitate an index that the heap does not have.
 
-// withOwn scans the heap with the transaction's own rows in the place of those that they replace.
-func (s *source) withOwn(ctx context.Context, h *exec.HeapSource, q *exec.ScanRequest) (exec.Iterator, error) {
+// scanWithOwnRows scans the heap with the transaction's own rows in the place of those that they replace.
+func (s *source) scanWithOwnRows(ctx context.Context, h *exec.HeapSource, q *exec.ScanRequest) (exec.Iterator, error) {
 	rel := q.Relation
 	if !s.own.Changed(rel.ID) {
 		return h.Scan(ctx, q)
@@ -30,52 +30,52 @@ func (s *source) withOwn(ctx context.Context, h *exec.HeapSource, q *exec.ScanRe
 		return h.Scan(ctx, q)
 	}
 	// The scan wants all rows in any order, so own rows that have spilled to disk are read in the order of their file, without a sort.
-	h.Own = hiding{h.Own}
+	h.Own = maskOnlyRows{h.Own}
 	it, err := h.Scan(ctx, q)
-	return &chained{first: &ownRows{s.own.Read(rel.ID)}, second: it}, err
+	return &ownRowsFirst{first: &ownRows{s.own.Read(rel.ID)}, second: it}, err
 }
 
-// hiding removes the rows that the transaction has changed from a scan, and does not add their new versions.
-type hiding struct{ exec.OwnRows }
+// maskOnlyRows removes the rows that the transaction has changed from a scan, and does not add their new versions.
+type maskOnlyRows struct{ exec.OwnRows }
 
-func (hiding) Entries(*catalog.Index, []byte, []byte, bool, int) ([]rows.Pair, error) {
+func (maskOnlyRows) Entries(*catalog.Index, []byte, []byte, bool, int) ([]rows.Pair, error) {
 	return nil, nil
 }
 
-// withoutIndex answers a request for an index that the heap lacks: it reads the whole relation, and sorts if it must.
-func (s *source) withoutIndex(ctx context.Context, h *exec.HeapSource, q *exec.ScanRequest) (exec.Iterator, error) {
+// scanWithoutIndex answers a request for an index that the heap lacks: it reads the whole relation, and sorts if it must.
+func (s *source) scanWithoutIndex(ctx context.Context, h *exec.HeapSource, q *exec.ScanRequest) (exec.Iterator, error) {
 	var all exec.Iterator
 	var err error
 	if whole := (&exec.ScanRequest{Relation: q.Relation, Ordered: q.Ordered, Lock: q.Lock, Wait: q.Wait}); q.Relation.AppendOnly {
-		all, err = s.stream(ctx, whole)
+		all, err = s.scanStream(ctx, whole)
 	} else {
-		all, err = s.withOwn(ctx, h, whole)
+		all, err = s.scanWithOwnRows(ctx, h, whole)
 	}
 	if err != nil || q.Index.Inverted {
 		return all, err
 	}
-	it := &bounded{Iterator: all, q: q}
+	it := &boundsFilter{Iterator: all, q: q}
 	if !q.Ordered {
 		return it, nil
 	}
 	defer func() { _ = it.Close() }()
-	terms := s.s.Spill()
+	terms := s.frame.Spill()
 	space := terms.Space.With(spill.Terms{Limit: terms.Limit, Check: ctx.Err})
-	sorted := &inIndexOrder{sorter: space.NewSorter(spill.SorterOptions{})}
+	sorted := &sortingIterator{sorter: space.NewSorter(spill.SorterOptions{})}
 	if err := sorted.fill(it, q); err != nil {
 		return nil, errors.Join(err, sorted.Close())
 	}
 	return sorted, nil
 }
 
-// inIndexOrder yields rows in the order of an index. It sorts them in a temporary file if they are many.
-type inIndexOrder struct {
+// sortingIterator yields rows in the order of an index. It sorts them in a temporary file if they are many.
+type sortingIterator struct {
 	sorter *spill.Sorter
 	next   spill.Cursor
 }
 
 // fill sorts all rows of an iterator. Rows with equal entries keep their order, or reverse it as a backward scan of the index does.
-func (o *inIndexOrder) fill(it exec.Iterator, q *exec.ScanRequest) error {
+func (o *sortingIterator) fill(it exec.Iterator, q *exec.ScanRequest) error {
 	var key, value []byte
 	for serial := uint64(0); ; {
 		batch, err := it.Next()
@@ -100,7 +100,7 @@ func (o *inIndexOrder) fill(it exec.Iterator, q *exec.ScanRequest) error {
 	}
 }
 
-func (o *inIndexOrder) Next() (batch []row.Row, _ error) {
+func (o *sortingIterator) Next() (batch []row.Row, _ error) {
 	for size := 0; size < scanBatchBytes; {
 		_, value, err := o.next()
 		if err == io.EOF {
@@ -118,19 +118,19 @@ func (o *inIndexOrder) Next() (batch []row.Row, _ error) {
 	return batch, nil
 }
 
-func (o *inIndexOrder) Close() error {
+func (o *sortingIterator) Close() error {
 	o.sorter.Close()
 	return nil
 }
 
-// bounded yields the rows that are in a request's index and within its bounds.
-type bounded struct {
+// boundsFilter yields the rows that are in a request's index and within its bounds.
+type boundsFilter struct {
 	exec.Iterator
 	q     *exec.ScanRequest
 	batch []row.Row
 }
 
-func (b *bounded) Next() ([]row.Row, error) {
+func (b *boundsFilter) Next() ([]row.Row, error) {
 	for b.batch = b.batch[:0]; len(b.batch) == 0; {
 		next, err := b.Iterator.Next()
 		if err != nil || len(next) == 0 {
@@ -166,37 +166,37 @@ func (o *ownRows) Next() ([]row.Row, error) {
 	}
 }
 
-// chained yields the transaction's own rows, then others.
-type chained struct {
-	first  *ownRows
-	second exec.Iterator
-	over   bool // first has no more rows
+// ownRowsFirst yields the transaction's own rows, then others.
+type ownRowsFirst struct {
+	first     *ownRows
+	second    exec.Iterator
+	firstDone bool // first has no more rows
 }
 
-func (c *chained) Next() ([]row.Row, error) {
-	if !c.over {
+func (c *ownRowsFirst) Next() ([]row.Row, error) {
+	if !c.firstDone {
 		if rows, err := c.first.Next(); len(rows) > 0 || err != nil {
 			return rows, err
 		}
-		c.over = true
+		c.firstDone = true
 	}
 	return c.second.Next()
 }
 
-func (c *chained) Close() error { return c.second.Close() }
+func (c *ownRowsFirst) Close() error { return c.second.Close() }
 
-// emptied is the heap for a scan of a table that the transaction has truncated.
-type emptied struct{ heap.Reader }
+// truncatedReader is the heap for a scan of a table that the transaction has truncated.
+type truncatedReader struct{ heap.Reader }
 
 var noKeys = []byte{0}
 
 // Get hides the candidates of an inverted index, whose scan sets its own bounds.
-func (emptied) Get(delta.RelationID, []byte) ([]byte, bool, error) { return nil, false, nil }
+func (truncatedReader) Get(delta.RelationID, []byte) ([]byte, bool, error) { return nil, false, nil }
 
-func (e emptied) Scan(rel delta.RelationID, _, _ []byte, reverse bool) *heap.Iterator {
+func (e truncatedReader) Scan(rel delta.RelationID, _, _ []byte, reverse bool) *heap.Iterator {
 	return e.Reader.Scan(rel, noKeys, noKeys, reverse)
 }
 
-func (e emptied) IndexScan(index delta.RelationID, _, _ []byte, reverse bool) *heap.Iterator {
+func (e truncatedReader) IndexScan(index delta.RelationID, _, _ []byte, reverse bool) *heap.Iterator {
 	return e.Reader.IndexScan(index, noKeys, noKeys, reverse)
 }

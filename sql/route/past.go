@@ -28,9 +28,9 @@ import (
 // snapshotTooOld is PostgreSQL's snapshot_too_old.
 const snapshotTooOld codes.Code = "72000"
 
-// maxSince bounds the rows that pastStream must hide by their hashes, which it holds in memory. These are rows from after the moment that
+// maxHiddenRows bounds the rows that pastStream must hide by their hashes, which it holds in memory. These are rows from after the moment that
 // is read, which an earlier release has stored without their Positions.
-const maxSince = 4_000_000
+const maxHiddenRows = 4_000_000
 
 // longestTick is how far the state of a view may precede the moment in miracledb.as_of before the query is refused.
 const longestTick = time.Second
@@ -55,7 +55,7 @@ func (s *Reader) momentSince(ctx context.Context, name, text string, start time.
 			return p, err
 		}
 		if first, err := s.o.Log.PositionAt(start); err == nil && p.Less(first) { // without an answer, the stores decide
-			return p, s.beforeHistory(start)
+			return p, s.beforeHistoryError(start)
 		}
 		return p, nil
 	}
@@ -71,7 +71,7 @@ func (s *Reader) momentSince(ctx context.Context, name, text string, start time.
 		return log.Position{}, errs.SQL(codes.InvalidParameterValue, "%s: %s is in the future", name, text)
 	}
 	if !start.IsZero() && at.Before(start) {
-		return log.Position{}, s.beforeHistory(start)
+		return log.Position{}, s.beforeHistoryError(start)
 	}
 	end := s.o.Log.End()
 	p, err := s.o.Log.PositionAt(at)
@@ -81,13 +81,13 @@ func (s *Reader) momentSince(ctx context.Context, name, text string, start time.
 		}
 	}
 	if errs.Is(err, errs.NotFound) {
-		return p, s.tooEarly(log.Position{}, err)
+		return p, s.explainMissingHistory(log.Position{}, err)
 	}
 	return p, err
 }
 
-// past returns the version that a statement reads under miracledb.as_of.
-func (s *Reader) past(ctx context.Context, r *Route) (_ Version, err error) {
+// acquirePast returns the version that a statement reads under miracledb.as_of.
+func (s *Reader) acquirePast(ctx context.Context, r *Route) (_ Version, err error) {
 	var start time.Time
 	if s.o.HistoryStart != nil {
 		start = s.o.HistoryStart()
@@ -105,19 +105,19 @@ func (s *Reader) past(ctx context.Context, r *Route) (_ Version, err error) {
 			err = errors.Join(err, base.Release())
 		}
 	}()
-	if r.views { // The rows of views are known only at the ends of ticks.
+	if r.readsViews { // The rows of views are known only at the ends of ticks.
 		if at, err = s.endOfTick(base.Value, r, at); err != nil {
 			return nil, err
 		}
 	}
 	for _, rel := range r.relations {
-		if err := s.existed(ctx, rel, at); err != nil {
+		if err := s.checkExistedAt(ctx, rel, at); err != nil {
 			return nil, err
 		}
 	}
 	v, err := version.AsOf(base, at)
 	if err != nil {
-		return nil, s.tooEarly(at, err)
+		return nil, s.explainMissingHistory(at, err)
 	}
 	return views.Hold(v), nil
 }
@@ -125,9 +125,9 @@ func (s *Reader) past(ctx context.Context, r *Route) (_ Version, err error) {
 // endOfTick returns the last Position up to asked at which the rows of views are known. In a cluster, that is one at which all members end
 // a tick.
 func (s *Reader) endOfTick(v *version.Version, r *Route, asked log.Position) (log.Position, error) {
-	at, stopped, err := findKnown(v, r.relations, asked)
+	at, stopped, err := findCommonStepEnd(v, r.relations, asked)
 	if err != nil {
-		return at, s.tooEarly(at, err)
+		return at, s.explainMissingHistory(at, err)
 	}
 	if at != asked && asked.Epoch < v.At.Epoch { // a restore's replay ends its ticks elsewhere than the original did
 		return at, errs.SQL(snapshotTooOld, "this server was restored from a backup or reset, and its views have no state at miracledb.as_of = %q", s.session.Modes().AsOf).
@@ -137,7 +137,7 @@ func (s *Reader) endOfTick(v *version.Version, r *Route, asked log.Position) (lo
 		return errs.SQL(snapshotTooOld, "this server was catching up, and its views have no state at miracledb.as_of = %q", s.session.Modes().AsOf).
 			WithDetail("The nearest earlier position is %v.", at).WithHint("Read that position, or run the view's query on its tables.")
 	}
-	if at != asked && s.isPassedCommit(v, asked) {
+	if at != asked && s.isSkippedCommit(v, asked) {
 		return at, catchingUp()
 	}
 	if at != asked && (s.o.Log.Shared() != nil || !v.Replicated) { // replays and followers catch up in long ticks
@@ -160,23 +160,23 @@ func (s *Reader) endOfTick(v *version.Version, r *Route, asked log.Position) (lo
 	return at, nil
 }
 
-// isPassedCommit reports whether miracledb.as_of names the exact Position of a SQL commit at which a tick has ended. The caller has found
+// isSkippedCommit reports whether miracledb.as_of names the exact Position of a SQL commit at which a tick has ended. The caller has found
 // that a view has no state there, because it took several ticks in one step. Showing an earlier state of that view instead would look like
 // a lost commit.
-func (s *Reader) isPassedCommit(v *version.Version, at log.Position) bool {
+func (s *Reader) isSkippedCommit(v *version.Version, at log.Position) bool {
 	if _, err := version.ParseToken(s.session.Modes().AsOf); err != nil {
 		return false
 	}
 	if mark, _, err := v.LastMark(at); err != nil || mark != at {
 		return false
 	}
-	entries, err := s.o.Log.ReadFrom(s.session.Context(), before(at), 1)
+	entries, err := s.o.Log.ReadFrom(s.session.Context(), positionBefore(at), 1)
 	return err == nil && len(entries) > 0 && entries[0].Txn != 0
 }
 
-// findKnown returns the last recorded end of a tick (mark), up to asked, at which all views among relations have ended a step. stopped is a
+// findCommonStepEnd returns the last recorded end of a tick (mark), up to asked, at which all views among relations have ended a step. stopped is a
 // view that was not maintained there, or nil.
-func findKnown(v *version.Version, relations []*catalog.Relation, asked log.Position) (at log.Position, stopped *catalog.Relation, err error) {
+func findCommonStepEnd(v *version.Version, relations []*catalog.Relation, asked log.Position) (at log.Position, stopped *catalog.Relation, err error) {
 	at, mark, err := v.LastMark(asked)
 	for i := 0; i < len(relations) && err == nil; i++ {
 		rel := relations[i]
@@ -188,7 +188,7 @@ func findKnown(v *version.Version, relations []*catalog.Relation, asked log.Posi
 			return at, nil, err
 		}
 		if unknown != nil && unknown.Cause == heap.Passed {
-			return findKnown(v, relations, unknown.After)
+			return findCommonStepEnd(v, relations, unknown.After)
 		} else if unknown != nil {
 			stopped = rel
 		}
@@ -196,8 +196,8 @@ func findKnown(v *version.Version, relations []*catalog.Relation, asked log.Posi
 	return at, stopped, err
 }
 
-// tooEarly turns a NotFound error into one that says how far back the past is kept. It returns other errors unchanged.
-func (s *Reader) tooEarly(at log.Position, cause error) error {
+// explainMissingHistory turns a NotFound error into one that says how far back the past is kept. It returns other errors unchanged.
+func (s *Reader) explainMissingHistory(at log.Position, cause error) error {
 	if !errs.Is(cause, errs.NotFound) {
 		return cause
 	}
@@ -209,11 +209,11 @@ func (s *Reader) tooEarly(at log.Position, cause error) error {
 		floor = at
 	}
 	earliest, _ := log.TimeAfter(s.o.Log, floor)
-	return s.beforeHistory(earliest)
+	return s.beforeHistoryError(earliest)
 }
 
-// beforeHistory is the error of a moment before the earliest that can be read, which is zero if it is unknown.
-func (s *Reader) beforeHistory(earliest time.Time) error {
+// beforeHistoryError is the error of a moment before the earliest that can be read, which is zero if it is unknown.
+func (s *Reader) beforeHistoryError(earliest time.Time) error {
 	e := errs.SQL(snapshotTooOld, "the past is not kept as far back as miracledb.as_of = %q", s.session.Modes().AsOf).
 		WithHint("Restore a backup to read older data. The server's --history sets how much is kept.")
 	if earliest.IsZero() {
@@ -222,8 +222,8 @@ func (s *Reader) beforeHistory(earliest time.Time) error {
 	return e.WithDetail("The earliest is %s.", earliest.In(s.session.Modes().Location).Format("2006-01-02 15:04:05.999999Z07:00"))
 }
 
-// existed fails when a relation was not there at a Position, or had rows of another shape.
-func (s *Reader) existed(ctx context.Context, rel *catalog.Relation, at log.Position) error {
+// checkExistedAt fails when a relation was not there at a Position, or had rows of another shape.
+func (s *Reader) checkExistedAt(ctx context.Context, rel *catalog.Relation, at log.Position) error {
 	if gap := s.o.Catalog.Gap(rel); at.Less(gap) {
 		return errs.SQL(snapshotTooOld, "the past of %q begins at position %v on this server", rel.Name, gap).
 			WithDetail("The Kafka cluster had compacted earlier records before the server read them.")
@@ -231,7 +231,7 @@ func (s *Reader) existed(ctx context.Context, rel *catalog.Relation, at log.Posi
 	if rel.Kind == catalog.System || rel.Temporary() || !at.Less(rel.Since) {
 		return nil
 	}
-	first, err := s.firstSince(ctx, rel, at)
+	first, err := s.firstVersionAfter(ctx, rel, at)
 	if err != nil {
 		return err
 	}
@@ -248,16 +248,16 @@ func (s *Reader) existed(ctx context.Context, rel *catalog.Relation, at log.Posi
 	return nil
 }
 
-// before returns a Position such that the append at p is the first one after it.
-func before(p log.Position) log.Position {
+// positionBefore returns a Position such that the append at p is the first one after it.
+func positionBefore(p log.Position) log.Position {
 	if p.Sequence > 0 {
 		p.Sequence--
 	}
 	return p
 }
 
-// firstSince is the version of a relation's first definition after a Position.
-func (s *Reader) firstSince(ctx context.Context, rel *catalog.Relation, at log.Position) (uint64, error) {
+// firstVersionAfter is the version of a relation's first definition after a Position.
+func (s *Reader) firstVersionAfter(ctx context.Context, rel *catalog.Relation, at log.Position) (uint64, error) {
 	if rel.Version == 1 {
 		return 1, nil
 	}
@@ -279,14 +279,14 @@ func (s *Reader) firstSince(ctx context.Context, rel *catalog.Relation, at log.P
 
 // pastRecords reads a topic as it was.
 func (s *source) pastRecords(ctx context.Context, rel *catalog.Relation) (exec.Iterator, error) {
-	l := s.s.o.Log
+	l := s.frame.o.Log
 	it, err := newRawIterator(ctx, l, rel)
 	if err != nil {
 		return nil, err
 	}
 	for i := range it.readers {
 		p := log.Partition{Topic: rel.Topic, Index: int32(i)}
-		end, err := l.EndAt(p, s.held.Value.At)
+		end, err := l.EndAt(p, s.version.Value.At)
 		if err != nil {
 			return nil, err
 		}
@@ -297,12 +297,12 @@ func (s *source) pastRecords(ctx context.Context, rel *catalog.Relation) (exec.I
 
 // pastStream reads the stored rows of a stream, without those that were appended after the Position that is read.
 func (s *source) pastStream(ctx context.Context, q *exec.ScanRequest, stored *columnar.Relation) (exec.Iterator, error) {
-	rel, at := q.Relation, s.held.Value.At
+	rel, at := q.Relation, s.version.Value.At
 	if stored.Derived != nil && at.Less(stored.Derived.Restarted) {
 		return nil, errs.SQL(snapshotTooOld, "the rows of %q were computed again at position %v: its history begins there", rel.Name, stored.Derived.Restarted)
 	}
 	open := func(through log.Position, columns []int) exec.Iterator {
-		it := s.s.newColumnIterator(ctx, s.held.Retain(), rel, stored, columns)
+		it := s.frame.newColumnIterator(ctx, s.version.Retain(), rel, stored, columns)
 		it.through = &through
 		return it
 	}
@@ -311,38 +311,38 @@ func (s *source) pastStream(ctx context.Context, q *exec.ScanRequest, stored *co
 		return open(at, q.Columns), nil
 	}
 	// An earlier release stored some of the later rows without their Positions. They are read from the log, and matched by their hash.
-	codec, err := s.s.o.Codec(rel)
+	codec, err := s.frame.o.Codec(rel)
 	if err != nil {
 		return nil, err
 	}
-	it := &withoutIterator{since: map[xxh3.Uint128]int{}}
-	err = ingest.Appended(ctx, s.s.o.Log, rel, codec, at, unplaced, func(_ log.Position, r row.Row) error {
-		if len(it.since) >= maxSince {
-			return errs.SQL(codes.ProgramLimitExceeded, "more than %d rows were appended to stream %q since then", maxSince, rel.Name)
+	it := &excludingIterator{excluded: map[xxh3.Uint128]int{}}
+	err = ingest.Appended(ctx, s.frame.o.Log, rel, codec, at, unplaced, func(_ log.Position, r row.Row) error {
+		if len(it.excluded) >= maxHiddenRows {
+			return errs.SQL(codes.ProgramLimitExceeded, "more than %d rows were appended to stream %q since then", maxHiddenRows, rel.Name)
 		}
-		it.since[it.hash(r)]++
+		it.excluded[it.hash(r)]++
 		return nil
 	})
 	if err != nil {
-		return nil, s.s.tooEarly(log.Position{}, err)
+		return nil, s.frame.explainMissingHistory(log.Position{}, err)
 	}
 	it.Iterator = open(unplaced, nil)
 	return it, nil
 }
 
-// withoutIterator drops rows by their hash. since counts how many rows with each hash remain to be dropped.
-type withoutIterator struct {
+// excludingIterator drops rows by their hash. since counts how many rows with each hash remain to be dropped.
+type excludingIterator struct {
 	exec.Iterator
-	since map[xxh3.Uint128]int
-	buf   []byte
+	excluded map[xxh3.Uint128]int
+	buf      []byte
 }
 
-func (it *withoutIterator) hash(r row.Row) xxh3.Uint128 {
+func (it *excludingIterator) hash(r row.Row) xxh3.Uint128 {
 	it.buf = row.EncodeRow(it.buf[:0], r)
 	return xxh3.Hash128(it.buf)
 }
 
-func (it *withoutIterator) Next() ([]row.Row, error) {
+func (it *excludingIterator) Next() ([]row.Row, error) {
 	for {
 		rows, err := it.Iterator.Next()
 		if err != nil || len(rows) == 0 {
@@ -350,10 +350,10 @@ func (it *withoutIterator) Next() ([]row.Row, error) {
 		}
 		kept := rows[:0:0]
 		for _, r := range rows {
-			if h := it.hash(r); len(it.since) > 0 && it.since[h] > 0 {
-				it.since[h]--
-				if it.since[h] == 0 {
-					delete(it.since, h)
+			if h := it.hash(r); len(it.excluded) > 0 && it.excluded[h] > 0 {
+				it.excluded[h]--
+				if it.excluded[h] == 0 {
+					delete(it.excluded, h)
 				}
 				continue
 			}

@@ -12,8 +12,8 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// keptPlans is how many plans a statement keeps for different parameters.
-const keptPlans = 8
+// maxCachedPlans is how many plans a statement keeps for different parameters.
+const maxCachedPlans = 8
 
 // plans has the physical plans that are cached for one Route, newest first.
 type plans = atomic.Pointer[[]*Route]
@@ -21,20 +21,20 @@ type plans = atomic.Pointer[[]*Route]
 // Plan returns a copy of the route with a physical plan that suits the parameters and the current statistics. It reuses a cached plan if one
 // still fits.
 func (s *Frame) Plan(ctx context.Context, r *Route, args []row.Value) (_ *Route, err error) {
-	if r.row != nil {
+	if r.program != nil {
 		return r, nil
 	}
 	var kept []*Route
 	if list := r.plans.Load(); list != nil {
 		kept = *list
 	}
-	env := &environment{s: s, ctx: ctx, route: r, args: args}
+	env := &plannerEnvironment{frame: s, ctx: ctx, route: r, args: args}
 	for _, planned := range kept {
-		if !planned.point {
+		if !planned.readsFewRows {
 			env.catchUp()
 		}
-		if planned.row.Plan().Holds(env) {
-			return planned.pinnedAs(r), nil
+		if planned.program.Plan().Holds(env) {
+			return planned.withSnapshotNeedOf(r), nil
 		}
 	}
 	env.planning = true
@@ -42,25 +42,25 @@ func (s *Frame) Plan(ctx context.Context, r *Route, args []row.Value) (_ *Route,
 	if err != nil {
 		return nil, err
 	}
-	planned := r.with(program)
-	kept = slices.Concat([]*Route{planned}, kept[:min(len(kept), keptPlans-1)])
+	planned := r.withProgram(program)
+	kept = slices.Concat([]*Route{planned}, kept[:min(len(kept), maxCachedPlans-1)])
 	r.plans.Store(&kept)
 	return planned, nil
 }
 
-// pinnedAs returns r, or a copy of it, that needs a snapshot (Route.pinned) exactly if other does.
-func (r *Route) pinnedAs(other *Route) *Route {
-	if r.pinned == other.pinned {
+// withSnapshotNeedOf returns r, or a copy of it, that needs a snapshot (Route.pinned) exactly if other does.
+func (r *Route) withSnapshotNeedOf(other *Route) *Route {
+	if r.needsSnapshot == other.needsSnapshot {
 		return r
 	}
 	c := *r
-	c.pinned = other.pinned
+	c.needsSnapshot = other.needsSnapshot
 	return &c
 }
 
-// environment is the physical.Environment of one statement.
-type environment struct {
-	s     *Frame
+// plannerEnvironment is the physical.Environment of one statement.
+type plannerEnvironment struct {
+	frame *Frame
 	ctx   context.Context
 	route *Route
 	args  []row.Value
@@ -70,68 +70,68 @@ type environment struct {
 }
 
 // catchUp waits briefly, once, until the heap has the acknowledged commits, so that the planner's table sizes include them.
-func (e *environment) catchUp() {
+func (e *plannerEnvironment) catchUp() {
 	if !e.caughtUp && len(e.route.relations) > 0 {
 		e.caughtUp = true
-		e.s.awaitSizes(e.ctx, e.route.relations...)
+		e.frame.awaitSizes(e.ctx, e.route.relations...)
 	}
 }
 
-func (e *environment) Rows(rel *catalog.Relation) (float64, bool) {
+func (e *plannerEnvironment) Rows(rel *catalog.Relation) (float64, bool) {
 	if e.planning {
 		e.catchUp()
 	}
 	var rows int64
 	switch rel.AsTable().Kind {
 	case catalog.Table, catalog.Rejected:
-		rows = e.s.o.Tables.Stats(rel.ID).Rows
+		rows = e.frame.o.Tables.Stats(rel.ID).Rows
 	case catalog.MaterializedView, catalog.Stream:
-		rows = e.s.Estimate(rel)
+		rows = e.frame.Estimate(rel)
 	default:
 		return 0, false
 	}
-	if tx := e.s.session.Tx(); tx != nil && tx.Changed(rel.ID) {
+	if tx := e.frame.session.Tx(); tx != nil && tx.Changed(rel.ID) {
 		rows = max(rows, int64(tx.Count()))
 	}
 	return float64(rows), true
 }
 
-func (e *environment) Column(rel *catalog.Relation, place int) *statistics.Column {
+func (e *plannerEnvironment) Column(rel *catalog.Relation, place int) *statistics.Column {
 	switch rel = rel.AsTable(); rel.Kind {
 	case catalog.Table:
-		return e.s.statistics.Column(e.ctx, e.s.o.Tables.Of(rel.ID), rel, place)
+		return e.frame.statistics.Column(e.ctx, e.frame.o.Tables.Of(rel.ID), rel, place)
 	case catalog.MaterializedView:
 		if rel.InHeap() {
-			return e.s.statistics.Column(e.ctx, e.s.o.Views, rel, place)
+			return e.frame.statistics.Column(e.ctx, e.frame.o.Views, rel, place)
 		}
 	}
 	return nil
 }
 
-func (e *environment) Indexed(rel *catalog.Relation, index *catalog.Index) bool {
-	if definedHere(rel) && !rel.AppendOnly && e.s.session.Modes().AsOf == "" {
+func (e *plannerEnvironment) Indexed(rel *catalog.Relation, index *catalog.Index) bool {
+	if hasUncommittedDefinition(rel) && !rel.AppendOnly && e.frame.session.Modes().AsOf == "" {
 		return true
 	}
 	if rel.Temporary() {
-		return e.s.o.Tables.HasIndex(index.ID)
+		return e.frame.o.Tables.HasIndex(index.ID)
 	}
-	now, ok := e.s.o.Catalog.Current().ByID(rel.ID)
-	if e.s.pinned != nil {
-		now, ok = e.s.pinned.Value.Catalog.ByID(rel.ID)
+	now, ok := e.frame.o.Catalog.Current().ByID(rel.ID)
+	if e.frame.txVersion != nil {
+		now, ok = e.frame.txVersion.Value.Catalog.ByID(rel.ID)
 	}
-	if !ok || e.s.session.Modes().AsOf != "" {
+	if !ok || e.frame.session.Modes().AsOf != "" {
 		return false
 	}
 	return now == rel || slices.ContainsFunc(now.AsTable().Indexes, func(x catalog.Index) bool { return x.ID == index.ID }) ||
 		slices.ContainsFunc(now.ForeignKeys, func(fk catalog.ForeignKey) bool { return fk.ID == index.ID })
 }
 
-func (e *environment) Context() *expr.Ctx {
+func (e *plannerEnvironment) Context() *expr.Ctx {
 	if e.ectx == nil {
-		own := *e.s.statement.Expression(e.args, nil)
+		own := *e.frame.statement.Expression(e.args, nil)
 		own.Check = e.ctx.Err
-		if e.s.o.Memory != nil {
-			own.MaxValue = e.s.o.Memory.MaxValue
+		if e.frame.o.Memory != nil {
+			own.MaxValue = e.frame.o.Memory.MaxValue
 		}
 		e.ectx = &own
 	}

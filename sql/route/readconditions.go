@@ -53,14 +53,14 @@ func (c *readConditions) addPlan(ctx context.Context, root plan.Node) {
 		case *plan.Filter:
 			above[n.Input] = n.Cond
 		case *plan.Scan:
-			c.addScan(ctx, n.Relation, slices.DeleteFunc(terms, func(e expr.Expr) bool { return !checkableAtCommit(e) || readsPlace(n.Relation, e) }))
+			c.addScan(ctx, n.Relation, slices.DeleteFunc(terms, func(e expr.Expr) bool { return !checkableAtCommit(e) || readsSystemColumn(n.Relation, e) }))
 		}
 	})
 }
 
-// readsPlace reports whether a term reads a hidden column of a stream, such as the offset. The term cannot be checked against a concurrent
+// readsSystemColumn reports whether a term reads a hidden column of a stream, such as the offset. The term cannot be checked against a concurrent
 // commit, whose rows do not have those values yet.
-func readsPlace(rel *catalog.Relation, term expr.Expr) (reads bool) {
+func readsSystemColumn(rel *catalog.Relation, term expr.Expr) (reads bool) {
 	expr.Walk(term, func(e expr.Expr) bool {
 		c, ok := e.(*expr.Column)
 		reads = reads || ok && rel.Kind == catalog.Stream && rel.Columns[c.Index].Hidden

@@ -64,14 +64,14 @@ type Reader struct {
 	session Session
 	// seen is the newest Position that the session has written or read. Views are read at or after it.
 	seen log.Position
-	// exchanged remembers the session's last read of a view that merges the results of shards. needed is the input Position that the read
+	// lastExchangedRead remembers the session's last read of a view that merges the results of shards. needed is the input Position that the read
 	// required, and seen is Reader.seen after the read. While Reader.seen stays the same, the next read requires no newer input: see
 	// neededInput.
-	exchanged struct{ needed, seen log.Position }
-	// pinned is the version that a REPEATABLE READ or SERIALIZABLE transaction reads.
-	pinned Version
-	// fixed is the version that all queries of the session read, or nil.
-	fixed Version
+	lastExchangedRead struct{ needed, seen log.Position }
+	// txVersion is the version that a REPEATABLE READ or SERIALIZABLE transaction reads.
+	txVersion Version
+	// fixedVersion is the version that all queries of the session read, or nil.
+	fixedVersion Version
 	// exports has the ids of the snapshots that the transaction has exported.
 	exports []string
 	// cuts keep the transaction's versions from being released on the other shards.
@@ -92,10 +92,10 @@ func (d *Stores) Reader(s Session) *Reader {
 
 // Fix makes all later queries read one version, including the queries of functions. The caller must keep holding the version, and plan
 // against its catalog.
-func (s *Reader) Fix(v Version) { s.fixed = v }
+func (s *Reader) Fix(v Version) { s.fixedVersion = v }
 
 // Fixed returns the version that Fix has set, or nil.
-func (s *Reader) Fixed() Version { return s.fixed }
+func (s *Reader) Fixed() Version { return s.fixedVersion }
 
 // Saw makes later queries read views at or after p.
 func (s *Reader) Saw(p log.Position) {
@@ -106,9 +106,9 @@ func (s *Reader) Saw(p log.Position) {
 
 // EndTransaction releases the versions that the transaction holds.
 func (s *Reader) EndTransaction() {
-	if s.pinned != nil {
-		_ = s.pinned.Release()
-		s.pinned = nil
+	if s.txVersion != nil {
+		_ = s.txVersion.Release()
+		s.txVersion = nil
 	}
 	for _, cut := range s.cuts {
 		cut.Release()
@@ -128,10 +128,10 @@ func (s *Reader) Spill() exec.Spill {
 	return exec.Spill{Space: s.o.Spill, Limit: s.session.Modes().TempFileLimit}
 }
 
-// wanted returns the least Position of the version that a statement may read. With views that is normally what this session has written or
+// minReadPosition returns the least Position of the version that a statement may read. With views that is normally what this session has written or
 // read, and otherwise everything that was durable when the statement began. It is never before the current catalog, against which the
 // statement may have been planned.
-func (s *Reader) wanted(withViews bool) log.Position {
+func (s *Reader) minReadPosition(withViews bool) log.Position {
 	at := s.seen
 	// A transaction must not find an earlier state of the rows that it has locked.
 	isLatest := !withViews || s.session.Modes().Latest || s.session.Tx() != nil && s.session.Tx().LocksRows()
@@ -173,7 +173,7 @@ func (d *Stores) awaitTables(ctx context.Context, at log.Position) error {
 
 // acquire waits for a version at or after the Position that is wanted.
 func (s *Reader) acquire(ctx context.Context, withViews bool, relations ...*catalog.Relation) (Version, error) {
-	h, err := s.awaitVersion(ctx, s.wanted(withViews), relations...)
+	h, err := s.awaitVersion(ctx, s.minReadPosition(withViews), relations...)
 	if err == nil && s.seen.Less(h.Value.At) {
 		s.seen = h.Value.At
 	}

@@ -15,27 +15,27 @@ import (
 // This file records what the queries of a SERIALIZABLE transaction read: single keys, ranges of keys, rows that meet a condition, or whole
 // relations. sql/txn checks those reads against concurrent commits.
 
-// tracking returns the transaction if it tracks its reads, and otherwise nil.
-func (s *Reader) tracking() *txn.Tx {
+// trackingTx returns the transaction if it tracks its reads, and otherwise nil.
+func (s *Reader) trackingTx() *txn.Tx {
 	if tx := s.session.Tx(); tx != nil && tx.TracksReads() {
 		return tx
 	}
 	return nil
 }
 
-// read notes a read of a relation without bounds on its keys: of the rows that meet the query's conditions, or else of all rows. A query that
+// trackRead notes a read of a relation without bounds on its keys: of the rows that meet the query's conditions, or else of all rows. A query that
 // reads a view has read what the view is computed from.
-func (s *source) read(ctx context.Context, rel *catalog.Relation) {
-	tx := s.s.tracking()
-	if tx == nil || slices.Contains(s.noted, rel.ID) {
+func (s *source) trackRead(ctx context.Context, rel *catalog.Relation) {
+	tx := s.frame.trackingTx()
+	if tx == nil || slices.Contains(s.tracked, rel.ID) {
 		return
 	}
-	s.noted = append(s.noted, rel.ID)
+	s.tracked = append(s.tracked, rel.ID)
 	conditions := &readConditions{}
 	if s.route != nil {
-		conditions = s.s.readConditions(ctx, s.route)
+		conditions = s.frame.readConditions(ctx, s.route)
 	}
-	for _, from := range s.s.session.Catalog().WithSources(rel) {
+	for _, from := range s.frame.session.Catalog().WithSources(rel) {
 		if matches := conditions.matcher(from.ID, s.args); matches != nil {
 			tx.ReadRange(from, matches)
 		} else {
@@ -44,12 +44,12 @@ func (s *source) read(ctx context.Context, rel *catalog.Relation) {
 	}
 }
 
-// readKey notes a read by primary key.
-func (s *source) readKey(ctx context.Context, rel *catalog.Relation, key []row.Value) {
-	if tx := s.s.tracking(); tx != nil && rel.Kind == catalog.Table {
+// trackKeyRead notes a read by primary key.
+func (s *source) trackKeyRead(ctx context.Context, rel *catalog.Relation, key []row.Value) {
+	if tx := s.frame.trackingTx(); tx != nil && rel.Kind == catalog.Table {
 		tx.ReadKey(rel, rows.KeyOf(nil, rel, key))
 	} else if tx != nil {
-		s.read(ctx, rel)
+		s.trackRead(ctx, rel)
 	}
 }
 
@@ -58,10 +58,10 @@ func (s *source) scanTracked(ctx context.Context, tx *txn.Tx, q *exec.ScanReques
 	mayStop := q.Few && q.Ordered
 	switch {
 	case q.Relation.Kind != catalog.Table || q.Index != nil && q.Index.Inverted || q.Whole() && !mayStop:
-		s.read(ctx, q.Relation)
+		s.trackRead(ctx, q.Relation)
 		return s.scan(ctx, q)
 	case q.Index == nil && len(q.Equal) == len(q.Relation.Key):
-		s.readKey(ctx, q.Relation, q.Equal)
+		s.trackKeyRead(ctx, q.Relation, q.Equal)
 		return s.scan(ctx, q)
 	}
 	r := &rangeRead{q: *q}
@@ -78,7 +78,7 @@ func (s *source) scanTracked(ctx context.Context, tx *txn.Tx, q *exec.ScanReques
 	}
 	r.q.Columns = nil // the keys must be among them
 	it, err := s.scan(ctx, &r.q)
-	return &narrowing{it, r}, err
+	return &narrowingIterator{it, r}, err
 }
 
 // rangeRead is the part of a table or an index that a scan has read.
@@ -101,13 +101,13 @@ func (r *rangeRead) covers(other row.Row) bool {
 	return order == 0 || order > 0 == r.q.Reverse
 }
 
-// narrowing limits a rangeRead to the rows that were fetched, so that a query with LIMIT does not conflict with the rows after them.
-type narrowing struct {
+// narrowingIterator limits a rangeRead to the rows that were fetched, so that a query with LIMIT does not conflict with the rows after them.
+type narrowingIterator struct {
 	exec.Iterator
 	read *rangeRead
 }
 
-func (n *narrowing) Next() ([]row.Row, error) {
+func (n *narrowingIterator) Next() ([]row.Row, error) {
 	batch, err := n.Iterator.Next()
 	n.read.last = nil
 	if err == nil && len(batch) > 0 {

@@ -8,47 +8,47 @@ import (
 	"github.com/miracledb/miracledb/sql/exec"
 )
 
-// restarting wraps the rows of a query across shards. If the query loses a node that works for it before it has returned a row, it starts
+// restartingRows wraps the rows of a query across shards. If the query loses a node that works for it before it has returned a row, it starts
 // again, at most left times.
-type restarting struct {
+type restartingRows struct {
 	exec.Rows
-	run  func() (exec.Rows, error)
-	left int
+	run         func() (exec.Rows, error)
+	retriesLeft int
 }
 
-func restartable(run func() (exec.Rows, error)) (exec.Rows, error) {
-	r := &restarting{run: run, left: dist.Retries}
+func startRestartable(run func() (exec.Rows, error)) (exec.Rows, error) {
+	r := &restartingRows{run: run, retriesLeft: dist.Retries}
 	if err := r.start(); err != nil {
 		return nil, err
 	}
 	return r, nil
 }
 
-func (r *restarting) start() error {
+func (r *restartingRows) start() error {
 	for {
 		rows, err := r.run()
 		if err == nil {
 			r.Rows = rows
 		}
-		if !r.again(err) {
+		if !r.takeRetry(err) {
 			return err
 		}
 	}
 }
 
-func (r *restarting) again(err error) bool {
-	if r.left == 0 || !errors.Is(err, dist.ErrLost) {
+func (r *restartingRows) takeRetry(err error) bool {
+	if r.retriesLeft == 0 || !errors.Is(err, dist.ErrLost) {
 		return false
 	}
-	r.left--
+	r.retriesLeft--
 	return true
 }
 
-func (r *restarting) Next() ([]row.Row, error) {
+func (r *restartingRows) Next() ([]row.Row, error) {
 	for {
 		rows, err := r.Rows.Next() // an error closes them
-		if !r.again(err) {
-			r.left = 0
+		if !r.takeRetry(err) {
+			r.retriesLeft = 0
 			return rows, err
 		}
 		if err := r.start(); err != nil {

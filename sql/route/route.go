@@ -26,28 +26,28 @@ type Route struct {
 	plans     *plans
 	// conditions is set by the first SERIALIZABLE transaction that needs it.
 	conditions *atomic.Pointer[readConditions]
-	// row is nil until Frame.Plan has chosen a plan. That also sets paths, point and single.
-	row   *exec.Prepared
-	paths []*physical.Path
-	// point says that the plan reads few rows, whatever the size of the relations.
-	point bool
-	// single says that the plan reads one relation, in a single request.
-	single bool
-	// locks says that the plan locks rows. generates says that a series or a recursion may return any number of rows without reading one.
-	locks, generates bool
-	// views says that the plan reads a materialized view.
-	// columns says that it reads a stream from the column store.
+	// program is nil until Frame.Plan has chosen a plan. That also sets paths, point and single.
+	program *exec.Prepared
+	paths   []*physical.Path
+	// readsFewRows says that the plan reads few rows, whatever the size of the relations.
+	readsFewRows bool
+	// singleRequest says that the plan reads one relation, in a single request.
+	singleRequest bool
+	// locksRows says that the plan locks rows. generates says that a series or a recursion may return any number of rows without reading one.
+	locksRows, generatesRows bool
+	// readsViews says that the plan reads a materialized view.
+	// readsColumnStore says that it reads a stream from the column store.
 	// rowOnly says that it reads a relation which only the row executor can read, such as a system catalog.
-	views, columns, rowOnly bool
-	// lock is the table lock that the plan takes on each relation.
-	lock txn.Mode
-	// pinned says that rows may change while the plan runs, by its own WITH or, for a cursor, by other statements. It must then read a
+	readsViews, readsColumnStore, rowOnly bool
+	// tableLock is the table lock that the plan takes on each relation.
+	tableLock txn.Mode
+	// needsSnapshot says that rows may change while the plan runs, by its own WITH or, for a cursor, by other statements. It must then read a
 	// snapshot.
-	pinned bool
-	// queries says that a function runs queries of its own, whose relations are not known yet.
-	queries bool
-	// secured says that row security policies apply. Hidden rows must be filtered out before any other expression sees them.
-	secured bool
+	needsSnapshot bool
+	// hasNestedQueries says that a function runs queries of its own, whose relations are not known yet.
+	hasNestedQueries bool
+	// hasRowSecurity says that row security policies apply. Hidden rows must be filtered out before any other expression sees them.
+	hasRowSecurity bool
 }
 
 // Prepare optimizes a query. The Route may be shared by sessions. It fails only when ctx ends.
@@ -64,55 +64,55 @@ func Prepare(ctx context.Context, n plan.Node) (*Route, error) {
 }
 
 func prepare(n, optimized, correlated plan.Node) *Route {
-	r := &Route{node: n, optimized: optimized, correlated: correlated, plans: new(plans), pinned: plan.Modifies(n), lock: txn.AccessShare}
+	r := &Route{node: n, optimized: optimized, correlated: correlated, plans: new(plans), needsSnapshot: plan.Modifies(n), tableLock: txn.AccessShare}
 	r.conditions = new(atomic.Pointer[readConditions])
-	r.secured = plan.HasSecured(n)
+	r.hasRowSecurity = plan.HasSecured(n)
 	if plan.LockOf(n) != plan.NoLock {
-		r.lock = txn.RowShare
+		r.tableLock = txn.RowShare
 	}
 	plan.EachNode(optimized, func(n plan.Node) {
 		switch n := n.(type) {
 		case *plan.Scan:
-			r.reads(n.Relation)
+			r.addRelation(n.Relation)
 		case *plan.LockRows:
-			r.locks = true
+			r.locksRows = true
 		case *plan.With:
-			r.generates = r.generates || slices.ContainsFunc(n.Bindings, func(b *plan.Binding) bool { return b.Recursive != nil })
+			r.generatesRows = r.generatesRows || slices.ContainsFunc(n.Bindings, func(b *plan.Binding) bool { return b.Recursive != nil })
 		}
 	})
 	plan.WalkAll(r.optimized, func(e expr.Expr, _ int) {
 		call, ok := e.(*expr.Call)
-		r.queries = r.queries || ok && call.Func.Queries
-		r.generates = r.generates || ok && call.Func.Series != nil
+		r.hasNestedQueries = r.hasNestedQueries || ok && call.Func.Queries
+		r.generatesRows = r.generatesRows || ok && call.Func.Series != nil
 	})
 	return r
 }
 
-func (r *Route) reads(rel *catalog.Relation) {
+func (r *Route) addRelation(rel *catalog.Relation) {
 	if slices.Contains(r.relations, rel) {
 		return
 	}
 	r.relations = append(r.relations, rel)
 	switch rel.Kind {
 	case catalog.MaterializedView:
-		r.views = true
+		r.readsViews = true
 	case catalog.Stream:
-		r.columns = true
+		r.readsColumnStore = true
 	case catalog.System, catalog.Raw, catalog.Rejected, catalog.Sequence:
 		r.rowOnly = true
 	}
 }
 
-// with returns the route with a plan for the row executor.
-func (r *Route) with(program *exec.Prepared) *Route {
+// withProgram returns the route with a plan for the row executor.
+func (r *Route) withProgram(program *exec.Prepared) *Route {
 	c := *r
-	c.row, c.paths = program, program.Plan().Paths()
+	c.program, c.paths = program, program.Plan().Paths()
 	// A keyed stream that is read by its indexes alone needs no version, as a table needs none.
-	c.columns = slices.ContainsFunc(r.relations, func(rel *catalog.Relation) bool {
+	c.readsColumnStore = slices.ContainsFunc(r.relations, func(rel *catalog.Relation) bool {
 		return rel.Kind == catalog.Stream && (rel.Events == nil || slices.ContainsFunc(c.paths, func(p *physical.Path) bool { return p.Of.Relation == rel }))
 	})
-	c.point = program.Plan().Cost < engineStart && !slices.ContainsFunc(c.paths, (*physical.Path).Whole)
-	c.single = len(c.paths) == 1 && c.paths[0].OneRequest() && overScan(program.Plan().Root)
+	c.readsFewRows = program.Plan().Cost < engineStartCost && !slices.ContainsFunc(c.paths, (*physical.Path).Whole)
+	c.singleRequest = len(c.paths) == 1 && c.paths[0].OneRequest() && isChainOverScan(program.Plan().Root)
 	return &c
 }
 
@@ -121,18 +121,18 @@ func (r *Route) Query() plan.Node { return r.node }
 
 // Few reports whether a route from Frame.Plan is expected to return few rows.
 func (r *Route) Few() bool {
-	return (r.point && len(r.relations) > 0 || len(r.relations) == 0 && !r.queries) && !r.generates
+	return (r.readsFewRows && len(r.relations) > 0 || len(r.relations) == 0 && !r.hasNestedQueries) && !r.generatesRows
 }
 
 // Pinned returns a route whose rows are those of the moment when it is opened, however late they are fetched.
 func (r *Route) Pinned() *Route {
 	pinned := *r
-	pinned.pinned = true
+	pinned.needsSnapshot = true
 	return &pinned
 }
 
-// overScan reports whether a plan is a chain of operators over a scan. A scan in a join or a subquery may be read many times.
-func overScan(n plan.Node) bool {
+// isChainOverScan reports whether a plan is a chain of operators over a scan. A scan in a join or a subquery may be read many times.
+func isChainOverScan(n plan.Node) bool {
 	for _, locks := n.(*plan.LockRows); locks || len(n.Inputs()) == 1; _, locks = n.(*plan.LockRows) {
 		n = n.Inputs()[0]
 	}

@@ -20,19 +20,19 @@ import (
 // lock locks a row for a locking scan, and waits until the heap has the row's newest version, because the scan reads the row from there. ok
 // is false if SKIP LOCKED skips the row.
 func (s *source) lock(ctx context.Context, rel *catalog.Relation, key []byte, strength plan.LockStrength, wait plan.WaitPolicy) (ok bool, err error) {
-	if _, err := s.s.session.Begin().Lock(ctx, rel, key, txn.ToRead(strength), s.patience(wait)); err != nil {
-		return false, refusedLock(err, rel, wait)
+	if _, err := s.frame.session.Begin().Lock(ctx, rel, key, txn.ToRead(strength), s.lockTimeout(wait)); err != nil {
+		return false, rowLockError(err, rel, wait)
 	}
-	return true, s.s.o.Sequencer.AwaitReadable(ctx, rel.ID, key)
+	return true, s.frame.o.Sequencer.AwaitReadable(ctx, rel.ID, key)
 }
 
 // sight returns the state in which the source has read its rows, by which a write detects that a row has changed since.
 func (s *source) sight() txn.Sight {
 	sight := txn.Sight{At: s.readAt, Changes: s.own.Count()}
-	if s.held != nil {
-		sight.At = s.held.Value.At
-	} else if s.newest != nil {
-		sight.At = s.newest.Position()
+	if s.version != nil {
+		sight.At = s.version.Value.At
+	} else if s.heapSnapshot != nil {
+		sight.At = s.heapSnapshot.Position()
 	}
 	return sight
 }
@@ -41,31 +41,31 @@ func (s *source) sight() txn.Sight {
 // Position, so that a later query of a view shows no older state. The heap has only durable appends, so the end of the log bounds what was
 // read without a snapshot.
 func (s *source) noteRead(rel *catalog.Relation) {
-	if s.unpinned() {
-		s.readAt = s.s.o.Log.End()
+	if s.readsLiveHeap() {
+		s.readAt = s.frame.o.Log.End()
 	}
 	switch {
-	case s.held != nil, rel.Temporary(), rel.Kind == catalog.System, rel.Kind == catalog.Sequence:
+	case s.version != nil, rel.Temporary(), rel.Kind == catalog.System, rel.Kind == catalog.Sequence:
 	case rel.Kind == catalog.Raw: // Its records come from the log itself.
-		s.s.Saw(s.s.o.Log.End())
+		s.frame.Saw(s.frame.o.Log.End())
 	default:
-		s.s.Saw(s.sight().At)
+		s.frame.Saw(s.sight().At)
 	}
 }
 
 // Sight returns the state in which the rows so far were read. The Rows must be open.
 func (r *Rows) Sight() txn.Sight { return r.src.sight() }
 
-// patience returns the timeout of a row lock. It is negative for NOWAIT and SKIP LOCKED.
-func (s *source) patience(wait plan.WaitPolicy) time.Duration {
+// lockTimeout returns the timeout of a row lock. It is negative for NOWAIT and SKIP LOCKED.
+func (s *source) lockTimeout(wait plan.WaitPolicy) time.Duration {
 	if wait != plan.Wait {
 		return -1
 	}
-	return s.s.session.LockTimeout()
+	return s.frame.session.LockTimeout()
 }
 
-// refusedLock returns the error of a query that could not lock a row, or nil if the query skips that row.
-func refusedLock(err error, rel *catalog.Relation, wait plan.WaitPolicy) error {
+// rowLockError returns the error of a query that could not lock a row, or nil if the query skips that row.
+func rowLockError(err error, rel *catalog.Relation, wait plan.WaitPolicy) error {
 	switch {
 	case err != txn.ErrLocked:
 		return err
@@ -77,18 +77,18 @@ func refusedLock(err error, rel *catalog.Relation, wait plan.WaitPolicy) error {
 
 // LockRow locks a row that was read: see exec.RowLocker.
 func (s *source) LockRow(ctx context.Context, rel *catalog.Relation, seen row.Row, strength plan.LockStrength, wait plan.WaitPolicy) (newest row.Row, changed, ok bool, err error) {
-	if err := s.s.mayScan(rel); err != nil {
+	if err := s.frame.mayScan(rel); err != nil {
 		return nil, false, false, err
 	}
-	l, err := s.s.session.Begin().LockSeen(ctx, rel, rows.Key(nil, rel, seen), seen, s.sight(), txn.ToRead(strength), s.patience(wait))
+	l, err := s.frame.session.Begin().LockSeen(ctx, rel, rows.Key(nil, rel, seen), seen, s.sight(), txn.ToRead(strength), s.lockTimeout(wait))
 	switch {
 	case err != nil:
-		return nil, false, false, refusedLock(err, rel, wait)
+		return nil, false, false, rowLockError(err, rel, wait)
 	case l.Changed && l.Own:
 		return nil, true, false, nil // This transaction changed it after the query began, which the query must not see.
 	case !l.Own: // A change that is not durable yet must not be visible, not even as a missing row.
-		if err = s.s.session.Tx().AwaitSeen(ctx); err == nil && l.Row != nil {
-			err = s.s.o.Sequencer.AwaitReadable(ctx, rel.ID, l.Key)
+		if err = s.frame.session.Tx().AwaitSeen(ctx); err == nil && l.Row != nil {
+			err = s.frame.o.Sequencer.AwaitReadable(ctx, rel.ID, l.Key)
 		}
 	}
 	return l.Row, l.Changed, err == nil, err

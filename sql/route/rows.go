@@ -18,41 +18,41 @@ type Rows struct {
 	engine  string
 	at      log.Position
 	profile *exec.Profile // nil unless the query runs for EXPLAIN ANALYZE
-	// ahead says that the first batch has been read in advance. The next call of Next returns first and firstErr.
-	ahead    bool
-	first    []row.Row
-	firstErr error
-	// held is the size of the last batch. refused says that there was no room for it, so the rows cannot continue.
-	held    limit.Bytes
-	refused error
+	// prefetched says that the first batch has been read in advance. The next call of Next returns first and firstErr.
+	prefetched bool
+	first      []row.Row
+	firstErr   error
+	// batchBytes is the size of the last batch. refused says that there was no room for it, so the rows cannot continue.
+	batchBytes limit.Bytes
+	memoryErr  error
 }
 
 // Next returns the next batch, which is valid until the next call, or io.EOF.
 func (r *Rows) Next(context.Context) ([]row.Row, error) {
-	if r.ahead {
-		r.ahead = false
+	if r.prefetched {
+		r.prefetched = false
 		return r.first, r.firstErr
 	}
-	if r.refused != nil {
-		return nil, r.refused
+	if r.memoryErr != nil {
+		return nil, r.memoryErr
 	}
 	batch, err := r.rows.Next()
 	size := limit.Bytes(0)
 	for _, one := range batch {
 		size += limit.Bytes(one.Bytes())
 	}
-	r.refused = r.src.s.results.resize(&r.held, size)
-	if r.refused != nil {
+	r.memoryErr = r.src.frame.results.resize(&r.batchBytes, size)
+	if r.memoryErr != nil {
 		r.release()
-		return nil, r.refused
+		return nil, r.memoryErr
 	}
 	return batch, err
 }
 
 // release frees the batch that was refused, because the client may keep its failed transaction open.
 func (r *Rows) release() {
-	_ = r.src.s.results.resize(&r.held, 0) // Shrinking cannot fail.
-	_ = r.rows.Close()                     // The refusal is the error to report.
+	_ = r.src.frame.results.resize(&r.batchBytes, 0) // Shrinking cannot fail.
+	_ = r.rows.Close()                               // The refusal is the error to report.
 	r.rows = nil
 }
 
@@ -64,12 +64,12 @@ func (r *Rows) Close() error {
 	if r.rows == nil {
 		return r.src.close()
 	}
-	return errors.Join(r.src.s.results.resize(&r.held, 0), r.rows.Close(), r.src.close())
+	return errors.Join(r.src.frame.results.resize(&r.batchBytes, 0), r.rows.Close(), r.src.close())
 }
 
-// sparedResults returns how much a session's open results may hold even when memory is short, so that an ordinary statement is not refused.
+// guaranteedResultBytes returns how much a session's open results may hold even when memory is short, so that an ordinary statement is not refused.
 // Enough sessions could exhaust any memory that way, so the allowance shrinks to two ordinary batches once twice the pool's size is in use.
-func sparedResults(pool *limit.Pool) limit.Bytes {
+func guaranteedResultBytes(pool *limit.Pool) limit.Bytes {
 	if pool != nil && pool.Used() > 2*pool.Size {
 		return 256 * limit.KiB
 	}
@@ -92,7 +92,7 @@ func (o *openResults) resize(held *limit.Bytes, size limit.Bytes) error {
 	others := memory.Work() - *held
 	*held = size
 	memory.SetWork(others + size)
-	if size > 0 && others+size > sparedResults(memory.Pool) && memory.Pool.Overdrawn(size) {
+	if size > 0 && others+size > guaranteedResultBytes(memory.Pool) && memory.Pool.Overdrawn(size) {
 		return memory.Pool.Exhausted("keeping the cursors and portals of this session open", others+size)
 	}
 	return nil

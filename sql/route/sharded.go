@@ -25,18 +25,18 @@ import (
 // each scan of such a relation by a sub-plan (part), which sql/dist runs on workers in the shards (worker.go). All nodes read the same
 // shared cut, which is a Position at which every node has a version. A scan that was not replaced fails in Frame.mayScan.
 
-// cutPatience is how long a follower waits for a version that all nodes have (a shared cut) and that covers all appends which it has
+// sharedCutTimeout is how long a follower waits for a version that all nodes have (a shared cut) and that covers all appends which it has
 // received. No such version comes while the nodes elect the writer of the log.
-const cutPatience = time.Second
+const sharedCutTimeout = time.Second
 
-// partial reports whether this node has only some of a relation's rows.
-func (s *Reader) partial(rel *catalog.Relation) bool {
+// isPartial reports whether this node has only some of a relation's rows.
+func (s *Reader) isPartial(rel *catalog.Relation) bool {
 	return s.o.Shards.Partial() && (s.session.Catalog().Sharded(rel) || rel.Spread != nil)
 }
 
 // Whole fails if this node has only some of a relation's rows. what is the subject of "... is not supported". Errors: 0A000.
 func (s *Reader) Whole(rel *catalog.Relation, what string) error {
-	if !s.partial(rel) {
+	if !s.isPartial(rel) {
 		return nil
 	}
 	return errs.SQL(codes.FeatureNotSupported, "%s is not supported for sharded relation %q", what, rel.Name).WithDetail("Each node has only its shard of the rows.")
@@ -46,26 +46,26 @@ func (s *Reader) Whole(rel *catalog.Relation, what string) error {
 // scan in a worker, which is meant to read one shard, and for a relation that the transaction has created, which has no stored rows in any
 // shard.
 func (s *Frame) mayScan(rel *catalog.Relation) error {
-	if s.effort != nil || !s.o.Shards.Partial() || s.uncommitted(rel) {
+	if s.workerEffort != nil || !s.o.Shards.Partial() || s.isCreatedInTx(rel) {
 		return nil
 	}
 	return s.Whole(rel, "a row lock, or a subquery in RETURNING, ON CONFLICT or an action of MERGE,")
 }
 
-func (s *Reader) uncommitted(rel *catalog.Relation) bool {
+func (s *Reader) isCreatedInTx(rel *catalog.Relation) bool {
 	return rel.Since.IsZero() && rel.Replaces == 0 && s.o.Catalog.Current().Version(rel.ID) == 0
 }
 
-// spreads reports whether this node is the coordinator of a query.
-func (s *Frame) spreads(r *Route) bool {
-	return s.effort == nil && s.o.Shards.Partial() && slices.ContainsFunc(r.relations, s.partial)
+// isDistributed reports whether this node is the coordinator of a query.
+func (s *Frame) isDistributed(r *Route) bool {
+	return s.workerEffort == nil && s.o.Shards.Partial() && slices.ContainsFunc(r.relations, s.isPartial)
 }
 
 // checkLosses refuses a statement that reads a relation of which this node has lost rows. Workers check their own shards. held is the
 // statement's version or nil, and is released if the check fails.
 func (s *Frame) checkLosses(r *Route, held Version) error {
 	for _, rel := range r.relations {
-		if err := s.o.Catalog.Incomplete(rel); err != nil && !(s.spreads(r) && s.partial(rel)) {
+		if err := s.o.Catalog.Incomplete(rel); err != nil && !(s.isDistributed(r) && s.isPartial(rel)) {
 			if held != nil {
 				err = errors.Join(err, held.Release())
 			}
@@ -95,9 +95,9 @@ type shardedStreams struct {
 	any bool
 }
 
-// snapshot takes the version of a transaction. Where streams are sharded that is a version at a Position common to all nodes, which they
+// acquireSnapshot takes the version of a transaction. Where streams are sharded that is a version at a Position common to all nodes, which they
 // keep until the transaction ends.
-func (s *Reader) snapshot(ctx context.Context) (Version, error) {
+func (s *Reader) acquireSnapshot(ctx context.Context) (Version, error) {
 	if !s.anySharded() {
 		return s.awaitVersion(ctx, s.o.Log.End())
 	}
@@ -119,11 +119,11 @@ func (s *Reader) holdEverywhere(v Version) {
 // acquireCut waits for a version like acquire, but only takes one at a shared cut, so that every node can read the same Position.
 func (s *Reader) acquireCut(ctx context.Context, withViews bool, relations ...*catalog.Relation) (h Version, err error) {
 	need := views.Need{Views: version.IDs(relations...), Shared: true}
-	least, wanted := s.wanted(true), s.wanted(withViews)
+	least, wanted := s.minReadPosition(true), s.minReadPosition(withViews)
 	if s.o.Standby && least.Less(wanted) {
-		patient, cancel := context.WithTimeout(ctx, cutPatience)
+		timeoutCtx, cancel := context.WithTimeout(ctx, sharedCutTimeout)
 		need.At = wanted
-		h, _ = s.o.Versions.AcquireFor(patient, need)
+		h, _ = s.o.Versions.AcquireFor(timeoutCtx, need)
 		cancel()
 		wanted = least
 	}
@@ -137,19 +137,19 @@ func (s *Reader) acquireCut(ctx context.Context, withViews bool, relations ...*c
 	return h, nil
 }
 
-// checkSpread refuses a query that cannot be answered from several nodes, or that reads a view which relies on a placement of rows in shards
+// checkDistributable refuses a query that cannot be answered from several nodes, or that reads a view which relies on a placement of rows in shards
 // that no longer holds.
-func (s *Frame) checkSpread(r *Route) error {
+func (s *Frame) checkDistributable(r *Route) error {
 	for _, rel := range r.relations {
 		var what string
 		switch tx := s.session.Tx(); {
-		case !s.partial(rel):
+		case !s.isPartial(rel):
 			continue
 		case s.session.Modes().AsOf != "":
 			what = "miracledb.as_of"
 		case tx != nil && tx.Isolation == txn.Serializable:
 			what = "isolation level SERIALIZABLE"
-		case !s.uncommitted(rel) && s.redefined(rel):
+		case !s.isCreatedInTx(rel) && s.isRedefinedInTx(rel):
 			what = "a query in the transaction that has altered it"
 		default:
 			if err := dist.CheckPlacement(s.o.Catalog.Current(), rel); err != nil {
@@ -162,17 +162,17 @@ func (s *Frame) checkSpread(r *Route) error {
 	return nil
 }
 
-// redefined reports whether the transaction has its own definition of a relation.
-func (s *Reader) redefined(rel *catalog.Relation) bool {
+// isRedefinedInTx reports whether the transaction has its own definition of a relation.
+func (s *Reader) isRedefinedInTx(rel *catalog.Relation) bool {
 	return s.o.Catalog.Current().Version(rel.ID) < rel.Version
 }
 
 // site says which nodes have the rows that this session sees in a scan.
 func (s *Frame) site(scan *plan.Scan) dist.Site {
 	switch rel := scan.Relation; {
-	case scan.Lock != plan.NoLock || s.redefined(rel):
+	case scan.Lock != plan.NoLock || s.isRedefinedInTx(rel):
 		return dist.Coordinator
-	case s.partial(rel):
+	case s.isPartial(rel):
 		return dist.Shards
 	case s.inVersion(rel):
 		return dist.Anywhere
@@ -180,16 +180,16 @@ func (s *Frame) site(scan *plan.Scan) dist.Site {
 	return dist.Coordinator
 }
 
-// gathering is one run of a distributed query on its coordinator. scattered are the sub-plans that run in the shards.
-type gathering struct {
+// distributedRun is one run of a distributed query on its coordinator. scattered are the sub-plans that run in the shards.
+type distributedRun struct {
 	*delegation
-	task      dist.Task
-	scattered []*dist.Part
+	task       dist.Task
+	shardParts []*dist.Part
 }
 
 // split divides a query into the coordinator's plan and the sub-plans for the shards. The rows of src are not read until the plan runs.
-func (s *Frame) split(r *Route, args []row.Value, src *source) *gathering {
-	g, ectx := &gathering{delegation: s.newDelegation(r, r.optimized, args)}, s.statement.Expression(args, src.held)
+func (s *Frame) split(r *Route, args []row.Value, src *source) *distributedRun {
+	g, ectx := &distributedRun{delegation: s.newDelegation(r, r.optimized, args)}, s.statement.Expression(args, src.version)
 	g.task = dist.NewTask(ectx)
 	g.task.Route, g.task.TempFileLimit = s.session.Modes().Route, int64(s.session.Modes().TempFileLimit)
 	now := s.o.Catalog.Current()
@@ -202,19 +202,19 @@ func (s *Frame) split(r *Route, args []row.Value, src *source) *gathering {
 	}
 	splitter := dist.Splitter{Site: s.site, Values: ectx, Keyed: func(rel *catalog.Relation) bool { return now.PlacedByKey(rel.ID) }}
 	splitter.Leaf = func(part *dist.Part) plan.Node {
-		g.scattered = append(g.scattered, part)
-		number := len(g.scattered)
+		g.shardParts = append(g.shardParts, part)
+		number := len(g.shardParts)
 		return &exec.Delegated{Node: part.Plan, Executor: "shards", Repeated: part.Repeated, Start: func(ctx context.Context) (exec.Rows, error) {
 			filled, err := part.Filled(func(n plan.Node) ([]row.Row, error) { return s.fetch(ctx, n, args, src) })
 			if err != nil {
 				return nil, err
 			}
-			return src.cut.Run(ctx, src.held, filled, g.task, func(share dist.Share) { s.noteShare(number, share, r.secured) })
+			return src.cut.Run(ctx, src.version, filled, g.task, func(share dist.Share) { s.noteShardWork(number, share, r.hasRowSecurity) })
 		}}
 	}
 	g.plan = splitter.Split(s.withOwnRows(r.optimized, src))
-	if g.task.Route != "row" && !r.secured && len(s.given) == 0 && s.cuttable(r) {
-		g.plan = g.cut(g.plan, false)
+	if g.task.Route != "row" && !r.hasRowSecurity && len(s.cteRows) == 0 && s.mayDelegateParts(r) {
+		g.plan = g.delegateParts(g.plan, false)
 	}
 	return g
 }
@@ -222,7 +222,7 @@ func (s *Frame) split(r *Route, args []row.Value, src *source) *gathering {
 // fetch returns the few rows of a sub-plan, from the state that a running statement reads.
 func (s *Frame) fetch(ctx context.Context, n plan.Node, args []row.Value, src *source) (all []row.Row, err error) {
 	inner := *s
-	inner.outer, inner.around = src.held, src
+	inner.outerVersion, inner.enclosing = src.version, src
 	rows, err := inner.OpenByRow(ctx, prepare(n, n, n), args)
 	if err != nil {
 		return nil, err
@@ -249,22 +249,22 @@ func (s *Frame) fetch(ctx context.Context, n plan.Node, args []row.Value, src *s
 // choose, it tries again with a later version.
 func (s *Frame) distribute(ctx context.Context, r *Route, args []row.Value, src *source) (*delegation, error) {
 	for attempt := 0; ; attempt++ {
-		if err := s.checkSpread(r); err != nil {
+		if err := s.checkDistributable(r); err != nil {
 			return nil, err
 		}
-		src.cut = s.o.Shards.At(src.held.Value.At)
+		src.cut = s.o.Shards.At(src.version.Value.At)
 		g := s.split(r, args, src)
 		var err error
-		for i := 0; i < len(g.scattered) && err == nil; i++ {
-			err = src.cut.Await(ctx, g.scattered[i])
+		for i := 0; i < len(g.shardParts) && err == nil; i++ {
+			err = src.cut.Await(ctx, g.shardParts[i])
 		}
 		passed, _ := errors.AsType[*dist.Passed](err)
-		if passed == nil || attempt == dist.Retries || s.outer != nil || s.pinned != nil || s.around != nil {
+		if passed == nil || attempt == dist.Retries || s.outerVersion != nil || s.txVersion != nil || s.enclosing != nil {
 			return g.delegation, err
 		}
 		s.Saw(passed.Newest)
 		if err = src.close(); err == nil {
-			src.held, err = s.version(ctx, r)
+			src.version, err = s.acquireVersion(ctx, r)
 		}
 		if err != nil {
 			return nil, err

@@ -16,19 +16,19 @@ func (s *Reader) needsSnapshot() bool {
 	return s.session.Tx() != nil && s.session.Tx().Isolation != txn.ReadCommitted
 }
 
-// pin takes the transaction's snapshot, unless it has one.
-func (s *Reader) pin(ctx context.Context) error {
-	if s.pinned != nil {
+// ensureSnapshot takes the transaction's snapshot, unless it has one.
+func (s *Reader) ensureSnapshot(ctx context.Context) error {
+	if s.txVersion != nil {
 		return nil
 	}
 	if err := s.session.Tx().WatchWrites(ctx); err != nil {
 		return err
 	}
-	h, err := s.snapshot(ctx)
+	h, err := s.acquireSnapshot(ctx)
 	if err != nil {
 		return err
 	}
-	s.pinned = h
+	s.txVersion = h
 	s.Saw(h.Value.At)
 	s.session.Tx().SetSnapshot(h.Value.At, h.Value.Tables)
 	return nil
@@ -39,16 +39,16 @@ func (s *Reader) pin(ctx context.Context) error {
 // ExportSnapshot is pg_export_snapshot(): the version stays until the transaction ends.
 func (s *Reader) ExportSnapshot(pid int32) (string, error) {
 	if s.needsSnapshot() {
-		if err := s.pin(s.session.Context()); err != nil {
+		if err := s.ensureSnapshot(s.session.Context()); err != nil {
 			return "", err
 		}
 	}
-	held := s.pinned
+	held := s.txVersion
 	if held != nil {
 		held.Retain()
 	} else {
 		var err error
-		if held, err = s.snapshot(s.session.Context()); err != nil {
+		if held, err = s.acquireSnapshot(s.session.Context()); err != nil {
 			return "", err
 		}
 	}
@@ -69,7 +69,7 @@ func (s *Reader) ImportSnapshot(id string) error {
 	switch {
 	case !s.session.InBlock():
 		return errs.SQL(codes.NoActiveSQLTransaction, "SET TRANSACTION SNAPSHOT can only be used in transaction blocks")
-	case s.session.Tx().Dirty() || s.pinned != nil:
+	case s.session.Tx().Dirty() || s.txVersion != nil:
 		return errs.SQL(codes.ActiveSQLTransaction, "SET TRANSACTION SNAPSHOT must be called before any query")
 	case s.session.Tx().Isolation == txn.ReadCommitted:
 		return errs.SQL(codes.FeatureNotSupported, "a snapshot-importing transaction must have isolation level SERIALIZABLE or REPEATABLE READ")
@@ -81,7 +81,7 @@ func (s *Reader) ImportSnapshot(id string) error {
 		return errs.SQL(codes.InvalidParameterValue, "invalid snapshot identifier: %q", id).
 			WithDetail("A snapshot lasts as long as the transaction that exported it.")
 	}
-	s.pinned = e.Retain()
+	s.txVersion = e.Retain()
 	s.Saw(e.Value.At)
 	s.session.Tx().SetSnapshot(e.Value.At, e.Value.Tables)
 	s.holdEverywhere(e)

@@ -20,56 +20,56 @@ import (
 // source is what the row executor reads in one statement: a version (the state of all stores at one Position), or the newest applied rows
 // of tables, with the transaction's own changes over both.
 type source struct {
-	s *Frame
-	// held is the version that the statement reads. It is nil if the statement reads the newest rows of tables.
-	held Version
+	frame *Frame
+	// version is the version that the statement reads. It is nil if the statement reads the newest rows of tables.
+	version Version
 	// cut keeps that version open on the other shards. It is nil if they are not read.
 	cut *dist.Cut
-	// newest is a snapshot of the tables' heap, used when there is no version, so that one statement sees one state.
-	newest *heap.Snapshot
-	// single says that the statement reads one relation once, by key or under row locks, and so needs no snapshot.
-	single bool
-	// unchecked says that CheckDefinitions has yet to run, which it does after that one read.
-	unchecked bool
+	// heapSnapshot is a snapshot of the tables' heap, used when there is no version, so that one statement sees one state.
+	heapSnapshot *heap.Snapshot
+	// singleRead says that the statement reads one relation once, by key or under row locks, and so needs no snapshot.
+	singleRead bool
+	// needsDefinitionCheck says that CheckDefinitions has yet to run, which it does after that one read.
+	needsDefinitionCheck bool
 	// own are the transaction's changes when the statement began.
 	own txn.Frozen
-	// lent says that newest and own belong to the statement around this one.
-	lent bool
+	// borrowsState says that newest and own belong to the statement around this one.
+	borrowsState bool
 	// readAt is the end of the log after the last read of a source that has no fixed state.
 	readAt log.Position
 	// route is the query, or nil, and args are its parameters.
 	// noted lists the relations whose reads have already been recorded for a SERIALIZABLE transaction: see source.read.
-	route *Route
-	args  []row.Value
-	noted []delta.RelationID
+	route   *Route
+	args    []row.Value
+	tracked []delta.RelationID
 }
 
-// past reports whether the statement reads an earlier state (miracledb.as_of) or a preview, neither of which has indexes.
-func (s *source) past() bool { return s.held != nil && s.held.Value.Of != nil }
+// readsPast reports whether the statement reads an earlier state (miracledb.as_of) or a preview, neither of which has indexes.
+func (s *source) readsPast() bool { return s.version != nil && s.version.Value.Of != nil }
 
-// fix takes a snapshot, so that the source reads the present state however late its rows are fetched. A single read by key skips the
+// takeSnapshot takes a snapshot, so that the source reads the present state however late its rows are fetched. A single read by key skips the
 // snapshot, for speed. If check is set, the route's definitions are checked once the state is fixed.
-func (s *source) fix(r *Route, check bool) (err error) {
+func (s *source) takeSnapshot(r *Route, check bool) (err error) {
 	switch {
-	case s.held != nil || s.newest != nil:
+	case s.version != nil || s.heapSnapshot != nil:
 		return nil
-	case !r.pinned && (s.single || len(r.relations) == 0):
-		s.unchecked = check && s.single && !r.locks
+	case !r.needsSnapshot && (s.singleRead || len(r.relations) == 0):
+		s.needsDefinitionCheck = check && s.singleRead && !r.locksRows
 		return nil
 	}
-	if s.newest, err = s.s.o.Tables.Snapshot(); err != nil || !check {
+	if s.heapSnapshot, err = s.frame.o.Tables.Snapshot(); err != nil || !check {
 		return err
 	}
-	return s.s.CheckDefinitions(r.relations...)
+	return s.frame.CheckDefinitions(r.relations...)
 }
 
-// check runs the deferred CheckDefinitions after the read of a source that has no snapshot.
-func (s *source) check(rel *catalog.Relation) error {
-	if !s.unchecked {
+// checkDefinitionsOnce runs the deferred CheckDefinitions after the read of a source that has no snapshot.
+func (s *source) checkDefinitionsOnce(rel *catalog.Relation) error {
+	if !s.needsDefinitionCheck {
 		return nil
 	}
-	s.unchecked = false
-	return s.s.CheckDefinitions(rel)
+	s.needsDefinitionCheck = false
+	return s.frame.CheckDefinitions(rel)
 }
 
 var (
@@ -80,20 +80,20 @@ var (
 
 func (s *source) close() error {
 	var err error
-	if s.newest != nil && !s.lent {
-		err = s.newest.Close()
+	if s.heapSnapshot != nil && !s.borrowsState {
+		err = s.heapSnapshot.Close()
 	}
-	if !s.lent {
+	if !s.borrowsState {
 		s.own.Close()
 	}
-	s.newest, s.own = nil, txn.Frozen{}
+	s.heapSnapshot, s.own = nil, txn.Frozen{}
 	if s.cut != nil {
 		s.cut.Release()
 		s.cut = nil
 	}
-	if s.held != nil {
-		err = errors.Join(err, s.held.Release())
-		s.held = nil
+	if s.version != nil {
+		err = errors.Join(err, s.version.Release())
+		s.version = nil
 	}
 	return err
 }
@@ -102,29 +102,29 @@ func (s *source) close() error {
 func (s *source) reader(rel *catalog.Relation) (heap.Reader, error) {
 	switch {
 	case rel.Kind == catalog.MaterializedView:
-		if s.held == nil {
+		if s.version == nil {
 			return nil, errs.New(errs.Internal, "view %q is read without a version", rel.Name)
 		}
-		return s.held.Value.View(rel.ID).Rows(), nil
+		return s.version.Value.View(rel.ID).Rows(), nil
 	case rel.Temporary():
-		return s.s.o.Tables, nil // nobody else changes them
-	case s.held != nil:
-		return s.held.Value.Tables, nil
-	case s.newest != nil:
-		return s.newest, nil
-	case s.single:
-		return s.s.o.Tables, nil
+		return s.frame.o.Tables, nil // nobody else changes them
+	case s.version != nil:
+		return s.version.Value.Tables, nil
+	case s.heapSnapshot != nil:
+		return s.heapSnapshot, nil
+	case s.singleRead:
+		return s.frame.o.Tables, nil
 	}
 	var err error
-	s.newest, err = s.s.o.Tables.Snapshot()
-	return s.newest, err
+	s.heapSnapshot, err = s.frame.o.Tables.Snapshot()
+	return s.heapSnapshot, err
 }
 
-// heap returns the row executor's source over the heap that holds a relation's rows. A locking read uses the newest rows and not the
+// heapSource returns the row executor's source over the heap that holds a relation's rows. A locking read uses the newest rows and not the
 // snapshot, because it must see the rows as they are once the lock is granted.
-func (s *source) heap(rel *catalog.Relation, lock plan.LockStrength) (*exec.HeapSource, error) {
+func (s *source) heapSource(rel *catalog.Relation, lock plan.LockStrength) (*exec.HeapSource, error) {
 	if lock != plan.NoLock {
-		return &exec.HeapSource{Reader: s.s.o.Tables, Lock: s.lock}, s.await(s.s.o.Tables, rel.ID)
+		return &exec.HeapSource{Reader: s.frame.o.Tables, Lock: s.lock}, s.await(s.frame.o.Tables, rel.ID)
 	}
 	r, err := s.reader(rel)
 	if err != nil {
@@ -143,20 +143,20 @@ func (s *source) await(in heap.Reader, id delta.RelationID) error {
 	if !ok || !lagging.IsBehind(id) {
 		return nil
 	}
-	return s.s.o.AwaitStores(s.s.session.Context(), func(ctx context.Context) error { return lagging.Await(ctx, id) })
+	return s.frame.o.AwaitStores(s.frame.session.Context(), func(ctx context.Context) error { return lagging.Await(ctx, id) })
 }
 
 // Get reads one row by its primary key.
 func (s *source) Get(ctx context.Context, rel *catalog.Relation, key []row.Value, want []int, lock plan.LockStrength) (row.Row, bool, error) {
-	if err := s.s.mayScan(rel); err != nil {
+	if err := s.frame.mayScan(rel); err != nil {
 		return nil, false, err
 	}
-	h, err := s.heap(rel, lock)
+	h, err := s.heapSource(rel, lock)
 	if err != nil {
 		return nil, false, err
 	}
 	defer s.noteRead(rel)
-	s.readKey(ctx, rel, key)
+	s.trackKeyRead(ctx, rel, key)
 	if s.own.Dirty() {
 		k := rows.KeyOf(nil, rel, key)
 		if r, changed := s.own.Own(rel.ID, k); changed {
@@ -166,9 +166,9 @@ func (s *source) Get(ctx context.Context, rel *catalog.Relation, key []row.Value
 	if s.own.Truncated(rel.ID) {
 		return nil, false, nil
 	}
-	if s.unpinned() && lock == plan.NoLock {
+	if s.readsLiveHeap() && lock == plan.NoLock {
 		var stack [96]byte
-		encoded, pending, err := s.s.o.Sequencer.Acknowledged(ctx, rel, rows.KeyOf(stack[:0], rel, key))
+		encoded, pending, err := s.frame.o.Sequencer.Acknowledged(ctx, rel, rows.KeyOf(stack[:0], rel, key))
 		if err != nil || pending && encoded == nil {
 			return nil, false, err
 		}
@@ -179,43 +179,45 @@ func (s *source) Get(ctx context.Context, rel *catalog.Relation, key []row.Value
 	}
 	r, found, err := h.Get(ctx, rel, key, want, lock)
 	if err == nil {
-		err = s.check(rel)
+		err = s.checkDefinitionsOnce(rel)
 	}
-	if found && s.s.effort != nil {
-		s.s.effort.Read++
+	if found && s.frame.workerEffort != nil {
+		s.frame.workerEffort.Read++
 	}
 	return r, found, err
 }
 
-// unpinned reports whether the source reads the heap as it is at each read.
-func (s *source) unpinned() bool { return s.single && s.held == nil && s.newest == nil }
+// readsLiveHeap reports whether the source reads the heap as it is at each read.
+func (s *source) readsLiveHeap() bool {
+	return s.singleRead && s.version == nil && s.heapSnapshot == nil
+}
 
 // catchUp waits until the heap has the acknowledged commits that a statement must see. A statement that reads one relation once leaves that
 // to Get and Scan: a read by primary key never needs to wait.
 func (s *source) catchUp(ctx context.Context, r *Route) error {
 	switch {
-	case s.held != nil || s.newest != nil:
+	case s.version != nil || s.heapSnapshot != nil:
 		return nil
-	case r.pinned: // the statements of its WITH read other tables from the same snapshot
-		return s.s.o.Sequencer.AwaitAcknowledged(ctx)
-	case s.single || len(r.relations) == 0:
+	case r.needsSnapshot: // the statements of its WITH read other tables from the same snapshot
+		return s.frame.o.Sequencer.AwaitAcknowledged(ctx)
+	case s.singleRead || len(r.relations) == 0:
 		return nil
 	}
-	return s.s.o.Sequencer.AwaitAcknowledged(ctx, r.relations...)
+	return s.frame.o.Sequencer.AwaitAcknowledged(ctx, r.relations...)
 }
 
 // Scan reads the rows within a request's bounds.
 func (s *source) Scan(ctx context.Context, q *exec.ScanRequest) (exec.Iterator, error) {
-	if err := s.s.mayScan(q.Relation); err != nil {
+	if err := s.frame.mayScan(q.Relation); err != nil {
 		return nil, err
 	}
 	defer s.noteRead(q.Relation)
-	if tx := s.s.tracking(); tx != nil {
+	if tx := s.frame.trackingTx(); tx != nil {
 		return s.scanTracked(ctx, tx, q)
 	}
 	it, err := s.scan(ctx, q)
-	if err == nil && s.s.effort != nil {
-		it = counted{it, s.s.effort}
+	if err == nil && s.frame.workerEffort != nil {
+		it = countingIterator{it, s.frame.workerEffort}
 	}
 	return it, err
 }
@@ -224,57 +226,57 @@ func (s *source) scan(ctx context.Context, q *exec.ScanRequest) (exec.Iterator, 
 	rel := q.Relation
 	switch rel.Kind {
 	case catalog.System, catalog.Sequence:
-		rows, err := s.s.session.Computed(ctx, rel)
+		rows, err := s.frame.session.Computed(ctx, rel)
 		return &rowsIterator{rows: rows}, err
 	case catalog.Raw:
-		if s.past() || s.s.fixed != nil || s.s.pinned != nil && s.held != nil {
+		if s.readsPast() || s.frame.fixedVersion != nil || s.frame.txVersion != nil && s.version != nil {
 			return s.pastRecords(ctx, rel)
 		}
-		return newRawIterator(ctx, s.s.o.Log, rel)
+		return newRawIterator(ctx, s.frame.o.Log, rel)
 	}
-	if rel.Events != nil && rel.OnlyAdds() && (s.held == nil || s.own.Erases()) { // the heap has the same events
+	if rel.Events != nil && rel.OnlyAdds() && (s.version == nil || s.own.Erases()) { // the heap has the same events
 		byKey := *q
 		byKey.Relation = rel.AsTable()
 		return s.scan(ctx, &byKey)
 	}
 	if rel.OnlyAdds() && q.Index == nil {
-		return s.stream(ctx, q)
+		return s.scanStream(ctx, q)
 	}
-	if s.unpinned() || q.Lock != plan.NoLock {
-		if err := s.s.o.Sequencer.AwaitAcknowledged(ctx, rel); err != nil {
+	if s.readsLiveHeap() || q.Lock != plan.NoLock {
+		if err := s.frame.o.Sequencer.AwaitAcknowledged(ctx, rel); err != nil {
 			return nil, err
 		}
 	}
-	s.single = s.single && q.Index == nil && !s.unchecked // an index's entries could be removed before they are read
-	h, err := s.heap(rel, q.Lock)
+	s.singleRead = s.singleRead && q.Index == nil && !s.needsDefinitionCheck // an index's entries could be removed before they are read
+	h, err := s.heapSource(rel, q.Lock)
 	if err == nil && q.Index != nil {
 		err = s.await(h.Reader, q.Index.ID)
 	}
 	if err == nil {
-		err = s.check(rel)
+		err = s.checkDefinitionsOnce(rel)
 	}
 	if err != nil {
 		return nil, err
 	}
-	lacksIndex := q.Index != nil && (s.past() || !s.s.o.Indexed(h.Reader, rel, q.Index.ID))
+	lacksIndex := q.Index != nil && (s.readsPast() || !s.frame.o.Indexed(h.Reader, rel, q.Index.ID))
 	truncated := s.own.Truncated(rel.ID)
 	if truncated {
-		h.Reader = emptied{h.Reader}
+		h.Reader = truncatedReader{h.Reader}
 	}
 	if lacksIndex {
-		if truncated || rel.AppendOnly || s.past() || !definedHere(rel) || q.Lock != plan.NoLock {
-			return s.withoutIndex(ctx, h, q)
+		if truncated || rel.AppendOnly || s.readsPast() || !hasUncommittedDefinition(rel) || q.Lock != plan.NoLock {
+			return s.scanWithoutIndex(ctx, h, q)
 		}
-		if h.Reader, err = s.s.withNewIndex(ctx, h.Reader, rel, q.Index); err != nil {
+		if h.Reader, err = s.frame.withNewIndex(ctx, h.Reader, rel, q.Index); err != nil {
 			return nil, err
 		}
 	}
-	return s.withOwn(ctx, h, q)
+	return s.scanWithOwnRows(ctx, h, q)
 }
 
 // Changes opens changes(): see exec.ChangeSource.
 func (s *source) Changes(ctx context.Context, args row.Row, columns []row.Type) (exec.Iterator, error) {
-	return s.s.session.Changes(ctx, args, columns)
+	return s.frame.session.Changes(ctx, args, columns)
 }
 
 // rowsIterator yields rows that are at hand.

@@ -25,17 +25,17 @@ import (
 
 // readsExchanged reports whether a statement reads a view that depends on partial results which the shards send to the writing node.
 func (s *Frame) readsExchanged(r *Route) bool {
-	return r.views && s.effort == nil && s.o.Catalog.Current().ExchangedSources(r.relations...) != nil
+	return r.readsViews && s.workerEffort == nil && s.o.Catalog.Current().ExchangedSources(r.relations...) != nil
 }
 
 // neededInput returns the Position up to which a view with two stages must reflect its input. Reading the view does not raise that Position,
 // since each statement would otherwise wait for the shards' next partial results to be committed.
 func (s *Reader) neededInput() log.Position {
-	needed := s.wanted(true)
+	needed := s.minReadPosition(true)
 	if s.o.Frozen {
 		return s.o.Log.End()
-	} else if needed == s.exchanged.seen && !s.session.Modes().Latest {
-		needed = s.exchanged.needed
+	} else if needed == s.lastExchangedRead.seen && !s.session.Modes().Latest {
+		needed = s.lastExchangedRead.needed
 	}
 	return slices.MaxFunc([]log.Position{needed, s.o.Catalog.Current().Position(), dist.Overdue(s.o.Log, s.o.Clock.Now())}, log.Position.Compare)
 }
@@ -51,17 +51,17 @@ func (s *Frame) findBehind(ctx context.Context, r *Route) (*catalog.Relation, er
 	return view, errors.Join(err, held.Release())
 }
 
-// mergedAtRead returns the route in which views are replaced by queries that merge the shards' partial results, as far as the statement
+// withViewsMergedAtRead returns the route in which views are replaced by queries that merge the shards' partial results, as far as the statement
 // needs that.
-func (s *Frame) mergedAtRead(ctx context.Context, r *Route) (*Route, error) {
+func (s *Frame) withViewsMergedAtRead(ctx context.Context, r *Route) (*Route, error) {
 	if !s.readsExchanged(r) {
 		return r, nil
 	}
 	snap := s.o.Catalog.Current()
-	if plan.Modifies(r.node) || len(s.given) > 0 || s.session.Modes().AsOf != "" {
+	if plan.Modifies(r.node) || len(s.cteRows) > 0 || s.session.Modes().AsOf != "" {
 		return r, nil
 	}
-	exact := s.outer != nil || s.needsSnapshot() || compares(snap, r.relations)
+	exact := s.outerVersion != nil || s.needsSnapshot() || mayObserveLag(snap, r.relations)
 	if !exact {
 		if view, err := s.findBehind(ctx, r); view == nil || err != nil {
 			return r, err
@@ -74,7 +74,7 @@ func (s *Frame) mergedAtRead(ctx context.Context, r *Route) (*Route, error) {
 		if !ok || !exact && !s.o.Frozen && (!scan.Relation.Staged() || scan.Relation.Stage.Gathers) {
 			return n
 		}
-		query := s.equalQuery(snap, scan.Relation)
+		query := s.equivalentQuery(snap, scan.Relation)
 		if query == nil {
 			return n
 		}
@@ -87,14 +87,14 @@ func (s *Frame) mergedAtRead(ctx context.Context, r *Route) (*Route, error) {
 	}
 	merged, err := Prepare(ctx, node)
 	if err == nil {
-		merged.pinned = r.pinned
+		merged.needsSnapshot = r.needsSnapshot
 	}
 	return merged, err
 }
 
-// compares reports whether a statement could notice that a view with two stages lags behind its input. It could if two of its relations
+// mayObserveLag reports whether a statement could notice that a view with two stages lags behind its input. It could if two of its relations
 // both have sharded sources, or have a source in common.
-func compares(snap *catalog.Snapshot, relations []*catalog.Relation) bool {
+func mayObserveLag(snap *catalog.Snapshot, relations []*catalog.Relation) bool {
 	var seen []*catalog.Relation
 	for _, rel := range relations {
 		sources := snap.WithSources(rel)
@@ -107,12 +107,12 @@ func compares(snap *catalog.Snapshot, relations []*catalog.Relation) bool {
 	return false
 }
 
-// equalQuery returns a query that gives this session the same rows as a view with two stages, or as a view over one. It returns nil if there
+// equivalentQuery returns a query that gives this session the same rows as a view with two stages, or as a view over one. It returns nil if there
 // is no such query.
-func (s *Frame) equalQuery(snap *catalog.Snapshot, view *catalog.Relation) (query plan.Node) {
+func (s *Frame) equivalentQuery(snap *catalog.Snapshot, view *catalog.Relation) (query plan.Node) {
 	var err error
 	switch {
-	case view.PartOf != 0, view.SharedTime, view.SkipsFaults(), s.redefined(view), snap.ExchangedSources(view) == nil:
+	case view.PartOf != 0, view.SharedTime, view.SkipsFaults(), s.isRedefinedInTx(view), snap.ExchangedSources(view) == nil:
 		return nil
 	case view.Staged():
 		query, err = s.o.MergedQuery(view, snap)
@@ -144,23 +144,23 @@ func readsShardedEvents(snap *catalog.Snapshot, view *catalog.Relation) bool {
 	})
 }
 
-// exchangedVersion is anyVersion that first waits until the shards' partial results, which the statement's views need, are committed.
-func (s *Frame) exchangedVersion(ctx context.Context, r *Route) (Version, error) {
+// acquireAfterExchange is acquireUnchecked that first waits until the shards' partial results, which the statement's views need, are committed.
+func (s *Frame) acquireAfterExchange(ctx context.Context, r *Route) (Version, error) {
 	if !s.readsExchanged(r) {
-		return s.anyVersion(ctx, r)
+		return s.acquireUnchecked(ctx, r)
 	}
 	needed := s.neededInput()
 	if err := s.awaitExchange(ctx, r, needed); err != nil {
 		return nil, err
 	}
-	h, err := s.anyVersion(ctx, r)
-	if err == nil && !s.o.Frozen && (s.outer != nil || s.pinned != nil) { // no wait can change such a version
+	h, err := s.acquireUnchecked(ctx, r)
+	if err == nil && !s.o.Frozen && (s.outerVersion != nil || s.txVersion != nil) { // no wait can change such a version
 		if paused := dist.RefusePaused(h.Value, r.relations...); paused != nil {
 			return nil, errors.Join(errs.SQL(codes.SerializationFailure, "%v", paused).WithHint("Retry the transaction."), h.Release())
 		}
 	}
 	if len(r.relations) == 1 { // Another relation may have shown later input, which the next read of the view must include.
-		s.exchanged.needed, s.exchanged.seen = needed, s.seen
+		s.lastExchangedRead.needed, s.lastExchangedRead.seen = needed, s.seen
 	}
 	return h, err
 }
@@ -172,7 +172,7 @@ func (s *Frame) awaitExchange(ctx context.Context, r *Route, needed log.Position
 		return errs.SQL(codes.FeatureNotSupported, "miracledb.as_of is not supported for materialized view %q, which reads a sharded stream", view.Name)
 	case tx != nil && tx.Isolation == txn.Serializable:
 		return errs.SQL(codes.FeatureNotSupported, "isolation level SERIALIZABLE is not supported for materialized view %q, which reads a sharded stream", view.Name)
-	case s.outer != nil || s.pinned != nil:
+	case s.outerVersion != nil || s.txVersion != nil:
 		return nil
 	case s.o.Frozen:
 		behind, err := s.findBehind(ctx, r)

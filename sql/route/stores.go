@@ -78,11 +78,11 @@ type Version = *views.Held[*version.Version]
 // Stores is what the queries of all sessions share.
 type Stores struct {
 	o          Options
-	images     images
+	images     imageCache
 	statistics *statistics.Cache
-	// filling is a semaphore for the scans that copy a row group to a file. Running more of them than there are cores would only take more
+	// spillSlots is a semaphore for the scans that copy a row group to a file. Running more of them than there are cores would only take more
 	// memory.
-	filling chan struct{}
+	spillSlots chan struct{}
 	// applied is a Position that the tables' heap is known to have. It spares queries the runner's mutex.
 	applied atomic.Pointer[log.Position]
 	sharded atomic.Pointer[shardedStreams]
@@ -95,7 +95,7 @@ type Stores struct {
 
 // New returns the Stores of a server.
 func New(o Options) *Stores {
-	return &Stores{o: o, images: images{most: o.Memory.Limit() / imageShare}, statistics: statistics.NewCache(o.Catalog), filling: make(chan struct{}, workers.Cores())}
+	return &Stores{o: o, images: imageCache{maxImageBytes: o.Memory.Limit() / imageShare}, statistics: statistics.NewCache(o.Catalog), spillSlots: make(chan struct{}, workers.Cores())}
 }
 
 // Forget frees what is cached of a dropped temporary table.

@@ -25,21 +25,21 @@ import (
 // This file lets the row executor scan streams and append-only views, whose rows are in the column store. It converts Arrow records to
 // rows, and bounds the memory that open scans hold.
 
-// stream reads an append-only relation from the columnar store, and the transaction's own rows.
-func (s *source) stream(ctx context.Context, q *exec.ScanRequest) (exec.Iterator, error) {
-	if s.held == nil {
+// scanStream reads an append-only relation from the columnar store, and the transaction's own rows.
+func (s *source) scanStream(ctx context.Context, q *exec.ScanRequest) (exec.Iterator, error) {
+	if s.version == nil {
 		return nil, errs.New(errs.Internal, "stream %q is read without a version", q.Relation.Name)
 	}
-	stored, err := s.s.findColumns(ctx, s.held.Value, q.Relation)
+	stored, err := s.frame.findColumns(ctx, s.version.Value, q.Relation)
 	if err != nil {
 		return nil, err
 	}
-	if s.past() && stored != nil {
+	if s.readsPast() && stored != nil {
 		return s.pastStream(ctx, q, stored)
 	}
-	it := s.s.newColumnIterator(ctx, s.held.Retain(), q.Relation, stored, q.Columns)
+	it := s.frame.newColumnIterator(ctx, s.version.Retain(), q.Relation, stored, q.Columns)
 	if s.own.Changed(q.Relation.ID) {
-		return &chained{first: &ownRows{changes: s.own.Read(q.Relation.ID)}, second: it}, nil
+		return &ownRowsFirst{first: &ownRows{changes: s.own.Read(q.Relation.ID)}, second: it}, nil
 	}
 	return it, nil
 }
@@ -58,7 +58,7 @@ func (d *Stores) findColumns(ctx context.Context, v *version.Version, rel *catal
 
 // EachStored calls fn with every committed row of a stream.
 func (s *Reader) EachStored(ctx context.Context, rel *catalog.Relation, fn func(row.Row) error) (err error) {
-	if err := s.Whole(rel, "a change that checks or rewrites the stored rows"); err != nil && !s.uncommitted(rel) {
+	if err := s.Whole(rel, "a change that checks or rewrites the stored rows"); err != nil && !s.isCreatedInTx(rel) {
 		return err
 	}
 	held, err := s.acquire(ctx, false, rel)
@@ -87,9 +87,9 @@ func (s *Reader) EachStored(ctx context.Context, rel *catalog.Relation, fn func(
 const (
 	// scanBatchBytes is the size of rows at which a batch of a stream's scan ends.
 	scanBatchBytes = 64 << 10
-	// leastSpill is the least number of bytes that scanThroughFile copies to its temporary file at a time, because each refill must open
+	// minSpillBytes is the least number of bytes that scanThroughFile copies to its temporary file at a time, because each refill must open
 	// the segment again.
-	leastSpill = 1 << 20
+	minSpillBytes = 1 << 20
 	// decodedFactor estimates the memory of a row group from the size of its segment, until the scan has decoded the group.
 	decodedFactor = 4
 )
@@ -159,7 +159,7 @@ func (c *columnIterator) scan(ctx context.Context) error {
 	c.memory.SetWork(min(limit.Bytes(decodedFactor*largest), pool.Limit()/16))
 	if c.stored.InOrder() && c.through == nil {
 		return c.stored.Read(ctx, c.columns, func(rec arrow.Record) error {
-			err := c.hold(rec)
+			err := c.chargeMemory(rec)
 			for i := 0; i < int(rec.NumRows()) && err == nil; i++ {
 				err = c.add(c.rowAt(rec, i, true))
 			}
@@ -170,7 +170,7 @@ func (c *columnIterator) scan(ctx context.Context) error {
 	return c.visit(ctx, 0, func(_ columnar.Origin, rec arrow.Record, i int) error {
 		if rec != current {
 			current = rec
-			if err := c.hold(rec); err != nil {
+			if err := c.chargeMemory(rec); err != nil {
 				return err
 			}
 		}
@@ -186,15 +186,15 @@ func (c *columnIterator) visit(ctx context.Context, skip int64, fn columnar.Visi
 	return c.stored.VisitFrom(ctx, skip, fn)
 }
 
-// hold charges the record that the scan reads to the memory pool. It fails only if the record is large and the pool is far overdrawn, as
+// chargeMemory charges the record that the scan reads to the memory pool. It fails only if the record is large and the pool is far overdrawn, as
 // when scans have taken much more than was estimated when they began.
-func (c *columnIterator) hold(rec arrow.Record) error {
+func (c *columnIterator) chargeMemory(rec arrow.Record) error {
 	size := limit.Bytes(0)
 	for _, column := range rec.Columns() {
 		size += sizeOf(column.Data())
 	}
 	c.memory.SetWork(size)
-	if size > sparedResults(c.memory.Pool) && c.memory.Pool.Overdrawn(size) {
+	if size > guaranteedResultBytes(c.memory.Pool) && c.memory.Pool.Overdrawn(size) {
 		return c.memory.Pool.Exhausted("the scan of a stream", size)
 	}
 	return nil
@@ -247,8 +247,8 @@ func (c *columnIterator) scanThroughFile(ctx context.Context) error {
 // fill writes the rows that follow the first skip rows to a file, each after its length. It returns errFilled if more rows follow.
 func (c *columnIterator) fill(ctx context.Context, file *spill.File, skip int64) (blocks []spill.Block, err error) {
 	select {
-	case c.reader.filling <- struct{}{}:
-		defer func() { <-c.reader.filling }()
+	case c.reader.spillSlots <- struct{}{}:
+		defer func() { <-c.reader.spillSlots }()
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
 	}
@@ -260,7 +260,7 @@ func (c *columnIterator) fill(ctx context.Context, file *spill.File, skip int64)
 	}
 	var current arrow.Record
 	err = c.visit(ctx, skip, func(_ columnar.Origin, rec arrow.Record, i int) error {
-		if rec != current && file.Size() >= leastSpill {
+		if rec != current && file.Size() >= minSpillBytes {
 			return errFilled
 		}
 		current = rec

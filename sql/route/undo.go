@@ -27,7 +27,7 @@ func (s *Reader) Undoable(ctx context.Context, v *version.Version, rel *catalog.
 	} else if err != nil {
 		return err
 	}
-	err := s.existed(ctx, rel, at)
+	err := s.checkExistedAt(ctx, rel, at)
 	if e, ok := err.(*errs.Error); ok {
 		if e.State == codes.UndefinedTable {
 			e.Message = "relation \"" + rel.Name + "\" did not exist then"
@@ -39,7 +39,7 @@ func (s *Reader) Undoable(ctx context.Context, v *version.Version, rel *catalog.
 
 // Transaction returns the tables that the append at a Position wrote, and the Position before it. others names what else it wrote.
 func (s *Reader) Transaction(ctx context.Context, v *version.Version, at log.Position) (tables []*catalog.Relation, others []string, previous log.Position, _ error) {
-	entries, err := s.o.Log.ReadFrom(ctx, before(at), 1)
+	entries, err := s.o.Log.ReadFrom(ctx, positionBefore(at), 1)
 	if errs.Is(err, errs.NotFound) || err == nil && (len(entries) == 0 || entries[0].Position != at) {
 		return nil, nil, at, errs.SQL(codes.InvalidParameterValue, "the log has no transaction at position %v", at)
 	} else if err != nil {
@@ -75,5 +75,5 @@ func (s *Reader) Transaction(ctx context.Context, v *version.Version, at log.Pos
 	if !whole {
 		return nil, nil, at, errs.SQL(snapshotTooOld, "the transaction at position %v wrote to a table that was dropped", at).WithHint(restoreHint)
 	}
-	return tables, others, before(at), nil
+	return tables, others, positionBefore(at), nil
 }

@@ -30,8 +30,8 @@ func (d *Stores) Work(ctx context.Context, v Version, task *dist.Task) (dist.Row
 	if err != nil {
 		return nil, err
 	}
-	w := &work{ctx: ctx, ectx: ectx, disclosed: task.Disclosed, catalog: v.Value.Catalog, modes: Modes{Route: task.Route, Location: ectx.Location, TempFileLimit: limit.Bytes(task.TempFileLimit)}}
-	s := &Frame{Reader: d.Reader(w), statement: w, outer: v, effort: &w.effort}
+	w := &workerTask{ctx: ctx, ectx: ectx, disclosed: task.Disclosed, catalog: v.Value.Catalog, modes: Modes{Route: task.Route, Location: ectx.Location, TempFileLimit: limit.Bytes(task.TempFileLimit)}}
+	s := &Frame{Reader: d.Reader(w), statement: w, outerVersion: v, workerEffort: &w.effort}
 	r, err := s.Plan(ctx, prepare(task.Plan, task.Plan, task.Plan), task.Params)
 	if err != nil {
 		return nil, err
@@ -50,8 +50,8 @@ func (d *Stores) Work(ctx context.Context, v Version, task *dist.Task) (dist.Row
 	return w, nil
 }
 
-// work is a task that runs on a worker. It implements Session and Statement in place of the real ones, which are on the coordinator.
-type work struct {
+// workerTask is a task that runs on a worker. It implements Session and Statement in place of the real ones, which are on the coordinator.
+type workerTask struct {
 	ctx       context.Context
 	ectx      *expr.Ctx
 	catalog   *catalog.Snapshot
@@ -63,50 +63,52 @@ type work struct {
 
 var errNoSession = errs.New(errs.Internal, "a worker was given a plan that needs its session")
 
-func (w *work) Next() ([]row.Row, error) { return w.rows.Next(w.ctx) }
-func (w *work) Close() error             { return w.rows.Close() }
+func (w *workerTask) Next() ([]row.Row, error) { return w.rows.Next(w.ctx) }
+func (w *workerTask) Close() error             { return w.rows.Close() }
 
-func (w *work) Effort() dist.Effort {
+func (w *workerTask) Effort() dist.Effort {
 	w.effort.Executor = w.rows.engine
 	return w.effort
 }
 
-func (w *work) Warn(_ codes.Code, format string, args ...any) {
+func (w *workerTask) Warn(_ codes.Code, format string, args ...any) {
 	w.effort.Warnings = append(w.effort.Warnings, fmt.Sprintf(format, args...))
 }
 
-func (w *work) Expression([]row.Value, Version) *expr.Ctx { return w.ectx }
-func (w *work) Catalog() *catalog.Snapshot                { return w.catalog }
-func (w *work) Modes() *Modes                             { return &w.modes }
-func (w *work) Context() context.Context                  { return w.ctx }
-func (*work) Tx() *txn.Tx                                 { return nil }
-func (*work) Begin() *txn.Tx                              { return nil }
-func (*work) InBlock() bool                               { return false }
-func (*work) LockTimeout() time.Duration                  { return 0 }
-func (w *work) ReadsAll(rel *catalog.Relation) bool       { return slices.Contains(w.disclosed, rel.ID) }
-func (*work) Format() row.Format                          { return row.Format{} }
+func (w *workerTask) Expression([]row.Value, Version) *expr.Ctx { return w.ectx }
+func (w *workerTask) Catalog() *catalog.Snapshot                { return w.catalog }
+func (w *workerTask) Modes() *Modes                             { return &w.modes }
+func (w *workerTask) Context() context.Context                  { return w.ctx }
+func (*workerTask) Tx() *txn.Tx                                 { return nil }
+func (*workerTask) Begin() *txn.Tx                              { return nil }
+func (*workerTask) InBlock() bool                               { return false }
+func (*workerTask) LockTimeout() time.Duration                  { return 0 }
+func (w *workerTask) ReadsAll(rel *catalog.Relation) bool {
+	return slices.Contains(w.disclosed, rel.ID)
+}
+func (*workerTask) Format() row.Format { return row.Format{} }
 
-func (*work) Lock(context.Context, *catalog.Relation, txn.Mode) error { return errNoSession }
+func (*workerTask) Lock(context.Context, *catalog.Relation, txn.Mode) error { return errNoSession }
 
-func (*work) Computed(context.Context, *catalog.Relation) ([]row.Row, error) {
+func (*workerTask) Computed(context.Context, *catalog.Relation) ([]row.Row, error) {
 	return nil, errNoSession
 }
 
-func (*work) Changes(context.Context, row.Row, []row.Type) (exec.Iterator, error) {
+func (*workerTask) Changes(context.Context, row.Row, []row.Type) (exec.Iterator, error) {
 	return nil, errNoSession
 }
 
-func (*work) Modify(context.Context, Frame, plan.Statement, []row.Value) ([]row.Row, error) {
+func (*workerTask) Modify(context.Context, Frame, plan.Statement, []row.Value) ([]row.Row, error) {
 	return nil, errNoSession
 }
 
-// counted adds the rows of a scan to a worker's effort.
-type counted struct {
+// countingIterator adds the rows of a scan to a worker's effort.
+type countingIterator struct {
 	exec.Iterator
 	effort *dist.Effort
 }
 
-func (c counted) Next() ([]row.Row, error) {
+func (c countingIterator) Next() ([]row.Row, error) {
 	rows, err := c.Iterator.Next()
 	c.effort.Read += int64(len(rows))
 	return rows, err
