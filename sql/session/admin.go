@@ -15,25 +15,25 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// administering adapts a Session to the interface that admin.Procedures needs.
-type administering struct{ defining }
+// adminAdapter adapts a Session to the interface that admin.Procedures needs.
+type adminAdapter struct{ ddlAdapter }
 
-func (s administering) Who() *auth.Who              { return s.who() }
-func (s administering) MayReadPast() error          { return s.mayReadPast() }
-func (s administering) Written() *write.Transaction { return s.written() }
+func (s adminAdapter) Who() *auth.Who              { return s.who() }
+func (s adminAdapter) MayReadPast() error          { return s.mayReadPast() }
+func (s adminAdapter) Written() *write.Transaction { return s.writeTx() }
 
-func (s administering) Relation(id delta.RelationID) (*catalog.Relation, error) {
+func (s adminAdapter) Relation(id delta.RelationID) (*catalog.Relation, error) {
 	return s.relationOf(id)
 }
 
-func (s administering) MayWrite(what string) error {
+func (s adminAdapter) MayWrite(what string) error {
 	if s.inReadOnly() {
 		return s.refuseWrite(what)
 	}
 	return nil
 }
 
-func (s administering) Table(rel *catalog.Relation) (*write.Table, error) {
+func (s adminAdapter) Table(rel *catalog.Relation) (*write.Table, error) {
 	w, err := s.writer(rel, nil)
 	if err != nil {
 		return nil, err
@@ -41,7 +41,7 @@ func (s administering) Table(rel *catalog.Relation) (*write.Table, error) {
 	return w.Table, nil
 }
 
-func (s administering) Audit(kind, text string) {
+func (s adminAdapter) Audit(kind, text string) {
 	if s.db.o.Audit != nil {
 		s.db.o.Audit(kind, s.who().Role.Name, s.remote, text)
 	}
@@ -52,7 +52,7 @@ func (s *Session) procedures() *admin.Procedures {
 	if s.admin == nil {
 		o := &s.db.o
 		parts := admin.Options{Log: o.Log, Catalog: o.Catalog, Sequencer: o.Sequencer, Codec: o.Codec, Circuits: o.Circuits, Purges: o.Purges}
-		s.admin = admin.New(parts, administering{defining{reading{s}}}, s.reader, s.changer)
+		s.admin = admin.New(parts, adminAdapter{ddlAdapter{routeAdapter{s}}}, s.reader, s.changer)
 	}
 	return s.admin
 }
@@ -67,12 +67,12 @@ func (s *Session) relationOf(id delta.RelationID) (*catalog.Relation, error) {
 }
 
 func (s *Session) retryRejected(ctx context.Context, st *plan.RetryRejected) (*result, error) {
-	if s.block || s.tx != nil && s.tx.Dirty() {
+	if s.inExplicitBlock || s.tx != nil && s.tx.Dirty() {
 		return nil, errs.SQL(codes.ActiveSQLTransaction, "retry_rejected cannot run inside a transaction block")
 	}
 	counts, err := s.procedures().RetryRejected(ctx, st)
 	if err != nil {
 		return nil, err
 	}
-	return &result{tag: "CALL", columns: describe(st.ResultColumns()), rows: &list{[]row.Row{counts}}}, nil
+	return &result{tag: "CALL", columns: describe(st.ResultColumns()), rows: &memoryRows{[]row.Row{counts}}}, nil
 }

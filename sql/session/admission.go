@@ -14,23 +14,23 @@ import (
 // This file serves the rate limits of the protocols. A client over its limit may be refused if its statements only read (OnlyReads), and is
 // otherwise delayed (Wait).
 
-// changing returns the names of the built-in functions that may have side effects.
-var changing = sync.OnceValue(func() map[string]bool {
+// builtinsWithEffects returns the names of the built-in functions that may have side effects.
+var builtinsWithEffects = sync.OnceValue(func() map[string]bool {
 	names := map[string]bool{}
 	for _, f := range expr.Functions() {
-		if f.Volat == expr.Volatile && !harmless[f.Name] {
+		if f.Volat == expr.Volatile && !volatileWithoutEffects[f.Name] {
 			names[f.Name] = true
 		}
 	}
 	return names
 })
 
-type changingKey struct{}
+type functionsWithEffectsKey struct{}
 
-// changingIn returns the names of the functions that may have side effects, including the volatile ones that users have created.
-func changingIn(snap *catalog.Snapshot) map[string]bool {
-	return catalog.Derived(snap, changingKey{}, func() map[string]bool {
-		names := maps.Clone(changing())
+// functionsWithEffects returns the names of the functions that may have side effects, including the volatile ones that users have created.
+func functionsWithEffects(snap *catalog.Snapshot) map[string]bool {
+	return catalog.Derived(snap, functionsWithEffectsKey{}, func() map[string]bool {
+		names := maps.Clone(builtinsWithEffects())
 		for _, r := range snap.Routines() {
 			names[r.Name] = names[r.Name] || r.Volatility == "volatile"
 		}
@@ -42,15 +42,15 @@ func changingIn(snap *catalog.Snapshot) map[string]bool {
 // message have run.
 func (s *Session) OnlyReads(st sql.Statement) bool {
 	ps, ok := st.(*parse.Statement)
-	return ok && ps.OnlyReads(changingIn(s.snapshot()))
+	return ok && ps.OnlyReads(functionsWithEffects(s.snapshot()))
 }
 
 // Wait implements sql.Session. It shows the statement as waiting for a rate limit while wait runs, and lets the client cancel that.
 func (s *Session) Wait(ctx context.Context, st sql.Statement, wait func(context.Context)) error {
-	ctx, done := s.watchFor(ctx, st.Text(), 0)
+	ctx, done := s.beginActivityWithTimeout(ctx, st.Text(), 0)
 	defer done()
-	s.waitsFor("Timeout", "RateLimit")
-	defer s.waitsFor("", "")
+	s.setWaitEvent("Timeout", "RateLimit")
+	defer s.setWaitEvent("", "")
 	wait(ctx)
 	err := s.clientError(ctx, ctx.Err())
 	if err != nil {
@@ -59,8 +59,8 @@ func (s *Session) Wait(ctx context.Context, st sql.Statement, wait func(context.
 	return err
 }
 
-func (s *Session) waitsFor(kind, event string) {
+func (s *Session) setWaitEvent(kind, event string) {
 	s.running.Lock()
 	defer s.running.Unlock()
-	s.running.seen.WaitType, s.running.seen.Wait = kind, event
+	s.running.activity.WaitType, s.running.activity.Wait = kind, event
 }

@@ -58,8 +58,8 @@ func (l *advisoryLocks) take(ctx context.Context, s *Session, h advisoryHold, ti
 		}
 	}
 	l.held[h]++
-	if l == &s.advisoryTx && len(s.signals.marks) > 0 {
-		l.inSavepoints = append(l.inSavepoints, savepointHold{h, len(s.signals.marks)})
+	if l == &s.txAdvisory && len(s.notifyState.savepoints) > 0 {
+		l.inSavepoints = append(l.inSavepoints, savepointHold{h, len(s.notifyState.savepoints)})
 	}
 	return nil
 }
@@ -115,10 +115,10 @@ func (l *advisoryLocks) release() {
 	}
 }
 
-// advisory implements pg_advisory_lock and the related functions, chosen by name.
-func (s *Session) advisory(function string, args []row.Value) (row.Value, error) {
+// callAdvisory implements pg_advisory_lock and the related functions, chosen by name.
+func (s *Session) callAdvisory(function string, args []row.Value) (row.Value, error) {
 	if function == "pg_advisory_unlock_all" {
-		s.advisoryOwn.release()
+		s.sessionAdvisory.release()
 		return row.NewText(""), nil
 	}
 	h := advisoryHold{key: advisoryKey{database: s.database, n: args[0].Int(), numbers: byte(len(args))}, mode: txn.Exclusive}
@@ -128,9 +128,9 @@ func (s *Session) advisory(function string, args []row.Value) (row.Value, error)
 	if strings.HasSuffix(function, "_shared") {
 		h.mode = txn.Share
 	}
-	locks := &s.advisoryOwn
+	locks := &s.sessionAdvisory
 	if strings.Contains(function, "_xact_") {
-		locks = &s.advisoryTx
+		locks = &s.txAdvisory
 	}
 	switch {
 	case strings.HasPrefix(function, "pg_advisory_unlock"):

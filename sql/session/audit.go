@@ -2,8 +2,8 @@ package session
 
 import "strings"
 
-// audited are the kinds of event (access.Event) by the first word of a command tag.
-var audited = map[string]string{"CREATE": "definition", "ALTER": "definition", "DROP": "definition", "COMMENT": "definition", "REASSIGN": "definition",
+// auditKinds are the kinds of event (access.Event) by the first word of a command tag.
+var auditKinds = map[string]string{"CREATE": "definition", "ALTER": "definition", "DROP": "definition", "COMMENT": "definition", "REASSIGN": "definition",
 	"GRANT": "grant", "REVOKE": "grant"}
 
 // audit reports a statement that has changed a definition, a privilege or a shared setting. A statement in a transaction block is reported
@@ -13,7 +13,7 @@ func (s *Session) audit(tag, text string) {
 		return
 	}
 	word, _, _ := strings.Cut(tag, " ")
-	kind := audited[word]
+	kind := auditKinds[word]
 	if kind == "" {
 		return
 	}

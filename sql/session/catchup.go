@@ -17,7 +17,7 @@ func (s *Session) catchUp(ctx context.Context, p plan.Statement) error {
 		return nil
 	}
 	defines := p.ChangesCatalog() && p.Input() == nil
-	if !defines && s.ready().Latest {
+	if !defines && s.parsedSettings().Latest {
 		return s.db.o.Sequencer.CatchUp(ctx)
 	}
 	var topics []log.TopicID

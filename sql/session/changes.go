@@ -44,7 +44,7 @@ func (d *Database) MayFollow(role uint32, rel *catalog.Relation) error {
 }
 
 // Changes opens changes(): see exec.ChangeSource.
-func (s reading) Changes(ctx context.Context, args row.Row, columns []row.Type) (exec.Iterator, error) {
+func (s routeAdapter) Changes(ctx context.Context, args row.Row, columns []row.Type) (exec.Iterator, error) {
 	rel, ok := s.db.o.Catalog.Current().ByID(delta.RelationID(args[plan.ChangesRelation].Int()))
 	switch {
 	case !ok:
@@ -107,8 +107,8 @@ func (c *changeRows) Next() ([]row.Row, error) {
 			return rows, c.s.db.MayFollow(c.role, c.rel) // A privilege can be revoked while the statement runs.
 		case !c.follow:
 			return nil, nil
-		case c.advanced == c.context() && c.s.waiting != nil:
-			if err := c.s.waiting(); err != nil {
+		case c.advanced == c.context() && c.s.onWait != nil:
+			if err := c.s.onWait(); err != nil {
 				return nil, err
 			}
 		}
@@ -161,9 +161,9 @@ func newEndlessRows(s *Session, rows batches) *endlessRows {
 }
 
 func (e *endlessRows) Next(context.Context) ([]row.Row, error) {
-	defer func(before func() error) { e.s.waiting, e.s.fetching = before, false }(e.s.waiting)
+	defer func(before func() error) { e.s.onWait, e.s.fetching = before, false }(e.s.onWait)
 	e.s.fetching = true
-	e.s.waiting = func() error {
+	e.s.onWait = func() error {
 		if !e.yield(nil, errCaughtUp) {
 			return io.ErrClosedPipe
 		}

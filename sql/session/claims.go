@@ -16,8 +16,8 @@ import (
 // lets the sessions of a role see and cancel each other, and change the role's password and defaults. A session with claims may do none of
 // that.
 
-// allowedWithClaims refuses every statement but those that read or write rows, or concern the session alone.
-func (s *Session) allowedWithClaims(st plan.Statement) error {
+// checkAllowedWithClaims refuses every statement but those that read or write rows, or concern the session alone.
+func (s *Session) checkAllowedWithClaims(st plan.Statement) error {
 	if s.inPast() {
 		return s.mayReadPast()
 	}

@@ -17,21 +17,21 @@ import (
 // Most values therefore cost no append, and none is handed out twice: after a crash the rest of the block is skipped.
 
 const (
-	// leastBlock is the number of values that PostgreSQL logs ahead (SEQ_LOG_VALS). A rarely used sequence skips at most this many at a crash.
-	leastBlock = 32
-	// mostBlock is the most values that one append reserves. It keeps a load of a million rows at a few dozen appends.
-	mostBlock = 1 << 16
-	// busy is how soon the reserved values must be used up for the next reservation to be larger.
-	busy = 10 * time.Second
-	// blockShare limits one reservation to this fraction of the sequence's range, so that a crash costs a smallint sequence few values.
-	blockShare = 1024
+	// minBlockSize is the number of values that PostgreSQL logs ahead (SEQ_LOG_VALS). A rarely used sequence skips at most this many at a crash.
+	minBlockSize = 32
+	// maxBlockSize is the most values that one append reserves. It keeps a load of a million rows at a few dozen appends.
+	maxBlockSize = 1 << 16
+	// blockGrowthWindow is how soon the reserved values must be used up for the next reservation to be larger.
+	blockGrowthWindow = 10 * time.Second
+	// blockRangeDivisor limits one reservation to this fraction of the sequence's range, so that a crash costs a smallint sequence few values.
+	blockRangeDivisor = 1024
 )
 
 // counters has the counters that have been used since the Database was created, by id.
 type counters struct {
 	mu struct {
 		sync.Mutex
-		by map[uint64]*counter
+		byID map[uint64]*counter
 	}
 }
 
@@ -42,10 +42,10 @@ type counter struct {
 		last   int64
 		called bool
 		// left is the number of reserved values that remain. They were reserved with the increment and bounds of info.
-		left     int64
-		info     catalog.SequenceInfo
-		block    int64     // the size of the last block
-		reserved time.Time // when the last block was reserved
+		left       int64
+		info       catalog.SequenceInfo
+		block      int64     // the size of the last block
+		reservedAt time.Time // when the last block was reserved
 	}
 }
 
@@ -54,7 +54,7 @@ type counter struct {
 func (d *Database) counter(ctx context.Context, rel *catalog.Relation) (*counter, error) {
 	id := rel.Sequence.Counter
 	d.counters.mu.Lock()
-	c := d.counters.mu.by[id]
+	c := d.counters.mu.byID[id]
 	d.counters.mu.Unlock()
 	if c != nil {
 		return c, nil
@@ -72,13 +72,13 @@ func (d *Database) counter(ctx context.Context, rel *catalog.Relation) (*counter
 	}
 	d.counters.mu.Lock()
 	defer d.counters.mu.Unlock()
-	if other := d.counters.mu.by[id]; other != nil {
+	if other := d.counters.mu.byID[id]; other != nil {
 		return other, nil
 	}
-	if d.counters.mu.by == nil {
-		d.counters.mu.by = map[uint64]*counter{}
+	if d.counters.mu.byID == nil {
+		d.counters.mu.byID = map[uint64]*counter{}
 	}
-	d.counters.mu.by[id] = c
+	d.counters.mu.byID[id] = c
 	return c, nil
 }
 
@@ -86,7 +86,7 @@ func (d *Database) counter(ctx context.Context, rel *catalog.Relation) (*counter
 func (c *counters) forget(rel *catalog.Relation) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	delete(c.mu.by, rel.Sequence.Counter)
+	delete(c.mu.byID, rel.Sequence.Counter)
 }
 
 // next returns the next value of the sequence. It fails with 2200H if there is none left.
@@ -114,7 +114,7 @@ func (c *counter) reserve(ctx context.Context, d *Database, rel *catalog.Relatio
 	info := &c.mu.info
 	first := c.mu.last
 	if c.mu.called {
-		if room(info, first) == 0 {
+		if valuesAfter(info, first) == 0 {
 			if !info.Cycle {
 				word, bound := "maximum", info.Max
 				if info.Increment < 0 {
@@ -134,23 +134,23 @@ func (c *counter) reserve(ctx context.Context, d *Database, rel *catalog.Relatio
 	}
 	now := d.o.Clock.Now()
 	switch {
-	case c.mu.block == 0 || now.Sub(c.mu.reserved) > 10*busy:
-		c.mu.block = leastBlock
-	case now.Sub(c.mu.reserved) < busy:
-		c.mu.block = min(2*c.mu.block, mostBlock)
+	case c.mu.block == 0 || now.Sub(c.mu.reservedAt) > 10*blockGrowthWindow:
+		c.mu.block = minBlockSize
+	case now.Sub(c.mu.reservedAt) < blockGrowthWindow:
+		c.mu.block = min(2*c.mu.block, maxBlockSize)
 	}
-	c.mu.reserved = now
-	share := max(leastBlock, (uint64(info.Max)-uint64(info.Min))/blockShare)
-	n := int64(min(uint64(c.mu.block)-1, share-1, room(info, first))) + 1 // room may be the greatest uint64.
-	if err := d.count(ctx, rel, catalog.Count{Counter: info.Counter, Last: first + (n-1)*info.Increment, Called: true}); err != nil {
+	c.mu.reservedAt = now
+	share := max(minBlockSize, (uint64(info.Max)-uint64(info.Min))/blockRangeDivisor)
+	n := int64(min(uint64(c.mu.block)-1, share-1, valuesAfter(info, first))) + 1 // room may be the greatest uint64.
+	if err := d.logCounter(ctx, rel, catalog.Count{Counter: info.Counter, Last: first + (n-1)*info.Increment, Called: true}); err != nil {
 		return err
 	}
 	c.mu.left = n
 	return nil
 }
 
-// room is how many values there are after n before the bound.
-func room(info *catalog.SequenceInfo, n int64) uint64 {
+// valuesAfter is how many values there are after n before the bound.
+func valuesAfter(info *catalog.SequenceInfo, n int64) uint64 {
 	switch {
 	case info.Increment > 0 && n < info.Max:
 		return (uint64(info.Max) - uint64(n)) / uint64(info.Increment)
@@ -164,7 +164,7 @@ func room(info *catalog.SequenceInfo, n int64) uint64 {
 func (c *counter) set(ctx context.Context, d *Database, rel *catalog.Relation, last int64, called bool) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if err := d.count(ctx, rel, catalog.Count{Counter: rel.Sequence.Counter, Last: last, Called: called}); err != nil {
+	if err := d.logCounter(ctx, rel, catalog.Count{Counter: rel.Sequence.Counter, Last: last, Called: called}); err != nil {
 		return err
 	}
 	c.mu.last, c.mu.called, c.mu.left = last, called, 0
@@ -179,7 +179,7 @@ func (c *counter) save(ctx context.Context, d *Database, rel *catalog.Relation) 
 		return nil
 	}
 	c.mu.left = 0 // also after an error, since the record may have been written
-	return d.count(ctx, rel, catalog.Count{Counter: rel.Sequence.Counter, Last: c.mu.last, Called: c.mu.called})
+	return d.logCounter(ctx, rel, catalog.Count{Counter: rel.Sequence.Counter, Last: c.mu.last, Called: c.mu.called})
 }
 
 func (c *counter) state() (last int64, called bool, left int64) {
@@ -188,8 +188,8 @@ func (c *counter) state() (last int64, called bool, left int64) {
 	return c.mu.last, c.mu.called, c.mu.left
 }
 
-// count writes a sequence's counter to the log, and returns once that is durable.
-func (d *Database) count(ctx context.Context, rel *catalog.Relation, n catalog.Count) error {
+// logCounter writes a sequence's counter to the log, and returns once that is durable.
+func (d *Database) logCounter(ctx context.Context, rel *catalog.Relation, n catalog.Count) error {
 	if rel.Temporary() {
 		return nil // it ends with the server
 	}
@@ -216,7 +216,7 @@ func (d *Database) SaveCounters(ctx context.Context) error {
 			continue
 		}
 		d.counters.mu.Lock()
-		c := d.counters.mu.by[rel.Sequence.Counter]
+		c := d.counters.mu.byID[rel.Sequence.Counter]
 		d.counters.mu.Unlock()
 		if c == nil {
 			continue

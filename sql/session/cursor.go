@@ -24,20 +24,20 @@ import (
 
 // cursor is a query that SQL's DECLARE opened. Its rows are computed as they are fetched, from the state of the database at the DECLARE.
 type cursor struct {
-	// buffered is the memory of the latest batch.
-	buffered limit.Bytes
-	st       *plan.DeclareCursor
-	columns  []sql.Column
+	// batchBytes is the memory of the latest batch.
+	batchBytes limit.Bytes
+	st         *plan.DeclareCursor
+	columns    []sql.Column
 	// rows has the rows that have not been read yet. It is nil after the last.
-	rows batches
-	rest []row.Row // the unread rows of the latest batch
-	// kept has the rows read so far, from number first+1 on, so that the cursor can move back. It is nil if the cursor only moves forward.
-	kept  *exec.Spool
-	first int64
-	bytes limit.Bytes // of kept
-	// read is the number of rows read. at is the number of the current row: 0 before the first row, and read+1 after the last.
-	read, at int64
-	now      row.Row // the current row
+	rows   batches
+	unread []row.Row // the unread rows of the latest batch
+	// spool has the rows read so far, from number first+1 on, so that the cursor can move back. It is nil if the cursor only moves forward.
+	spool      *exec.Spool
+	spoolStart int64
+	spoolBytes limit.Bytes // of kept
+	// rowsRead is the number of rows read. at is the number of the current row: 0 before the first row, and read+1 after the last.
+	rowsRead, position int64
+	current            row.Row // the current row
 	// level is the number of savepoints when the cursor was declared. A rollback to one of them closes the cursor.
 	level int
 	// changes is how many changes the transaction had made when it was declared.
@@ -49,9 +49,9 @@ type cursor struct {
 	created time.Time
 }
 
-// implicitScroll bounds the rows that are kept for a cursor declared without SCROLL, NO SCROLL or WITH HOLD, since PostgreSQL lets most
+// maxImplicitScrollBytes bounds the rows that are kept for a cursor declared without SCROLL, NO SCROLL or WITH HOLD, since PostgreSQL lets most
 // such cursors move back too. A cursor that has read more drops its rows, and only moves forward from then on.
-const implicitScroll = 4 * limit.MiB
+const maxImplicitScrollBytes = 4 * limit.MiB
 
 // cursorMemory is how much of its rows a cursor keeps in memory. The others are in a temporary file.
 const cursorMemory = 8 * limit.MiB
@@ -88,7 +88,7 @@ func (s *frame) declare(ctx context.Context, p *prepared, st *plan.DeclareCursor
 		c.rows = cursorRows{rows, cancel, s.moment.Share()}
 	}
 	if !endless && !st.NoScroll {
-		c.kept = exec.NewSpool(cursorMemory, s.db.o.Memory, s.reader.Spill())
+		c.spool = exec.NewSpool(cursorMemory, s.db.o.Memory, s.reader.Spill())
 	}
 	s.cursors[st.Name] = c
 	return nil
@@ -133,7 +133,7 @@ func (s *Session) Cursor(name string) ([]sql.Column, bool) {
 
 // next reads one more row of the query; nil at its end.
 func (c *cursor) next(ctx context.Context) (row.Row, error) {
-	for len(c.rest) == 0 {
+	for len(c.unread) == 0 {
 		if c.rows == nil {
 			return nil, nil
 		}
@@ -146,21 +146,21 @@ func (c *cursor) next(ctx context.Context) (row.Row, error) {
 		if err != nil {
 			return nil, err
 		}
-		c.rest, c.buffered = batch, 0
+		c.unread, c.batchBytes = batch, 0
 		for _, r := range batch {
-			c.buffered += limit.Bytes(r.Bytes())
+			c.batchBytes += limit.Bytes(r.Bytes())
 		}
 	}
-	r := c.rest[0]
-	c.rest = c.rest[1:]
-	c.read++
-	if c.kept != nil {
-		if err := c.kept.Add(slices.Clone(r)); err != nil {
+	r := c.unread[0]
+	c.unread = c.unread[1:]
+	c.rowsRead++
+	if c.spool != nil {
+		if err := c.spool.Add(slices.Clone(r)); err != nil {
 			return nil, err
 		}
-		if c.bytes += limit.Bytes(r.Bytes()); !c.st.Scroll && !c.st.Hold && c.bytes > implicitScroll {
-			c.kept.Close()
-			c.kept = nil
+		if c.spoolBytes += limit.Bytes(r.Bytes()); !c.st.Scroll && !c.st.Hold && c.spoolBytes > maxImplicitScrollBytes {
+			c.spool.Close()
+			c.spool = nil
 		}
 	}
 	return r, nil
@@ -169,57 +169,57 @@ func (c *cursor) next(ctx context.Context) (row.Row, error) {
 // move positions the cursor on row n, and reads as far as needed. It returns nil if there is no such row, and the cursor is then before the
 // first row or after the last.
 func (c *cursor) move(ctx context.Context, n int64) (row.Row, error) {
-	c.now = nil
+	c.current = nil
 	if n <= 0 {
-		c.at = 0
+		c.position = 0
 		return nil, nil
 	}
-	for c.read < n {
+	for c.rowsRead < n {
 		r, err := c.next(ctx)
 		if err != nil {
 			return nil, err
 		}
 		if r == nil {
-			c.at = c.read + 1
+			c.position = c.rowsRead + 1
 			return nil, nil
 		}
-		c.now = r
+		c.current = r
 	}
-	c.at = n
-	if c.now == nil {
+	c.position = n
+	if c.current == nil {
 		var err error
-		if c.now, err = c.kept.At(n - 1 - c.first); err != nil {
+		if c.current, err = c.spool.At(n - 1 - c.spoolStart); err != nil {
 			return nil, err
 		}
 	}
-	return c.now, nil
+	return c.current, nil
 }
 
-// fetching iterates over the rows of one FETCH or MOVE.
-type fetching struct {
+// fetchIterator iterates over the rows of one FETCH or MOVE.
+type fetchIterator struct {
 	c *cursor
 	// step is 1 or -1, and left is the number of steps that remain. first is the row to begin with, or 0 to step from the current row.
 	step, left, first int64
 	out               []row.Row
-	done, gave        bool
+	done, hasMoved    bool
 }
 
 // fetchRows is how many rows of a FETCH are given at once.
 const fetchRows = 1024
 
-func (f *fetching) Next(ctx context.Context) ([]row.Row, error) {
+func (f *fetchIterator) Next(ctx context.Context) ([]row.Row, error) {
 	f.out = f.out[:0]
 	for !f.done && f.left > 0 && len(f.out) < fetchRows {
 		n := f.first
 		if n == 0 {
-			n = f.c.at + f.step
+			n = f.c.position + f.step
 		}
 		r, err := f.c.move(ctx, n)
 		if err == errCaughtUp { // a FETCH from changes() waits for its first row only
-			f.done = f.gave
+			f.done = f.hasMoved
 			continue
 		}
-		f.first, f.gave = 0, true
+		f.first, f.hasMoved = 0, true
 		if err != nil {
 			return nil, err
 		}
@@ -236,11 +236,11 @@ func (f *fetching) Next(ctx context.Context) ([]row.Row, error) {
 	return f.out, nil
 }
 
-func (f *fetching) Close() error { return nil }
+func (f *fetchIterator) Close() error { return nil }
 
 // start returns the iterator of a FETCH. As in PostgreSQL, a negative count moves the other way, and a count of 0 returns the current row.
-func (c *cursor) start(ctx context.Context, st *plan.Fetch) (*fetching, error) {
-	f := &fetching{c: c, step: 1, left: st.Count}
+func (c *cursor) start(ctx context.Context, st *plan.Fetch) (*fetchIterator, error) {
+	f := &fetchIterator{c: c, step: 1, left: st.Count}
 	back := false
 	switch st.Direction {
 	case plan.Backward:
@@ -249,10 +249,10 @@ func (c *cursor) start(ctx context.Context, st *plan.Fetch) (*fetching, error) {
 		to := st.Count
 		switch {
 		case st.Direction == plan.Relative:
-			to = c.at + st.Count
+			to = c.position + st.Count
 		case to < 0: // from the end
 			if !c.scrolls() {
-				return nil, c.forwardOnly()
+				return nil, c.forwardOnlyError()
 			}
 			for {
 				r, err := c.next(ctx)
@@ -263,35 +263,35 @@ func (c *cursor) start(ctx context.Context, st *plan.Fetch) (*fetching, error) {
 					break
 				}
 			}
-			to, back = c.read+1+to, true
+			to, back = c.rowsRead+1+to, true
 		}
 		f.left, f.first = 1, to
 		if to <= 0 {
 			f.done = true
-			if c.at > 0 && !c.scrolls() {
-				return nil, c.forwardOnly()
+			if c.position > 0 && !c.scrolls() {
+				return nil, c.forwardOnlyError()
 			}
 			_, err := c.move(ctx, 0)
 			return f, err
 		}
-		back = back || to <= c.at
+		back = back || to <= c.position
 	}
 	if st.Direction != plan.Absolute && st.Direction != plan.Relative && st.Count == 0 {
-		f.left, f.first, back = 1, c.at, true
-		if c.at == 0 || c.now == nil {
+		f.left, f.first, back = 1, c.position, true
+		if c.position == 0 || c.current == nil {
 			f.done = true
 			return f, nil
 		}
 	}
 	if back && !c.scrolls() {
-		return nil, c.forwardOnly()
+		return nil, c.forwardOnlyError()
 	}
 	return f, nil
 }
 
-func (c *cursor) scrolls() bool { return c.kept != nil && !c.st.NoScroll }
+func (c *cursor) scrolls() bool { return c.spool != nil && !c.st.NoScroll }
 
-func (c *cursor) forwardOnly() error {
+func (c *cursor) forwardOnlyError() error {
 	return errs.SQL(codes.ObjectNotInPrerequisiteState, "cursor can only scan forward").
 		WithHint("Declare it with SCROLL option to enable backward scan.")
 }
@@ -328,8 +328,8 @@ func (s *Session) cursor(name string) (*cursor, error) {
 	return nil, errs.SQL(codes.InvalidCursorName, "cursor %q does not exist", name)
 }
 
-// current returns the row of a table on which a cursor is positioned, for WHERE CURRENT OF.
-func (s *frame) current(ctx context.Context, name string, rel *catalog.Relation) ([]row.Row, error) {
+// currentOfCursor returns the row of a table on which a cursor is positioned, for WHERE CURRENT OF.
+func (s *frame) currentOfCursor(ctx context.Context, name string, rel *catalog.Relation) ([]row.Row, error) {
 	c, err := s.cursor(name)
 	if err != nil {
 		return nil, err
@@ -344,11 +344,11 @@ func (s *frame) current(ctx context.Context, name string, rel *catalog.Relation)
 		return nil, errs.SQL(codes.InvalidCursorState, "cursor %q is not a simply updatable scan of table %q", name, rel.Name)
 	case c.held:
 		return nil, errs.SQL(codes.InvalidCursorState, "cursor %q is held from a previous transaction", name)
-	case c.now == nil:
+	case c.current == nil:
 		return nil, errs.SQL(codes.InvalidCursorState, "cursor %q is not positioned on a row", name)
 	}
 	l := c.st.Leaves[i]
-	seen := c.now[l.At : l.At+l.Width]
+	seen := c.current[l.At : l.At+l.Width]
 	key := make([]row.Value, len(rel.Key))
 	for j, column := range rel.Key {
 		if l.Width > len(rel.Key) {
@@ -372,8 +372,8 @@ func (c *cursor) close() error {
 	if c.rows != nil {
 		err = c.rows.Close()
 	}
-	if c.kept != nil {
-		c.kept.Close()
+	if c.spool != nil {
+		c.spool.Close()
 	}
 	return err
 }
@@ -392,9 +392,9 @@ func (s *Session) closeCursor(st *plan.CloseCursor) error {
 }
 
 // closeCursors closes the cursors for which meant returns true.
-func (s *Session) closeCursors(meant func(*cursor) bool) {
+func (s *Session) closeCursors(matches func(*cursor) bool) {
 	for name, c := range s.cursors {
-		if meant(c) {
+		if matches(c) {
 			_ = c.close()
 			delete(s.cursors, name)
 		}
@@ -407,8 +407,8 @@ func (s *Session) holdCursors(ctx context.Context) error {
 		if c.held || !c.st.Hold {
 			continue
 		}
-		if c.kept == nil { // it goes forward only
-			c.kept, c.first = exec.NewSpool(cursorMemory, s.db.o.Memory, s.reader.Spill()), c.read
+		if c.spool == nil { // it goes forward only
+			c.spool, c.spoolStart = exec.NewSpool(cursorMemory, s.db.o.Memory, s.reader.Spill()), c.rowsRead
 		}
 		for {
 			r, err := c.next(ctx)

@@ -124,7 +124,7 @@ type Database struct {
 	lastTxID    atomic.Int64 // see transactionID
 	roleCache   roleCache
 	started     time.Time
-	exchange    exchange
+	notifyHub   notifyHub
 	counters    counters
 	statistics  statistics
 	mu          struct {

@@ -40,17 +40,17 @@ func (s *Session) databaseName() string {
 	return ""
 }
 
-// leaveWithin is how long AwaitUnused waits for the sessions that WITH (FORCE) has terminated. Without FORCE it waits a tenth of that.
-const leaveWithin = 5 * time.Second
+// disconnectTimeout is how long AwaitUnused waits for the sessions that WITH (FORCE) has terminated. Without FORCE it waits a tenth of that.
+const disconnectTimeout = 5 * time.Second
 
 // AwaitUnused fails if other sessions use a database, and terminates them first if force is set. It waits briefly, because a client may just
 // have closed its connection.
-func (s defining) AwaitUnused(ctx context.Context, old *catalog.Database, force bool) error {
-	patience := leaveWithin
+func (s ddlAdapter) AwaitUnused(ctx context.Context, old *catalog.Database, force bool) error {
+	timeout := disconnectTimeout
 	if !force {
-		patience /= 10
+		timeout /= 10
 	}
-	for until := time.Now().Add(patience); ; {
+	for until := time.Now().Add(timeout); ; {
 		others := s.db.sessionsOf(old.ID)
 		if len(others) == 0 {
 			return nil

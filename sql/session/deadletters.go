@@ -18,7 +18,7 @@ func (s *Session) settleDeadLetters(function, name string) (row.Value, error) {
 	case !s.who().Owns(&p.Access):
 		return row.Null, denied("must be owner of publication %s", name)
 	}
-	if err := s.mayChangeAlone(function + "()"); err != nil {
+	if err := s.checkNonTransactionalCall(function + "()"); err != nil {
 		return row.Null, err
 	}
 	if p.Endpoint != "" {

@@ -62,7 +62,7 @@ func (s *Session) deferTrigger(function *routine.Function, e *routine.Firing) er
 // fireDeferred runs the deferred triggers that no longer wait, or all of them before a commit.
 func (s *Session) fireDeferred(ctx context.Context, all bool) error {
 	if len(s.deferred.events) > 0 && s.statementContext().Done() == nil { // an implicit commit comes after its statement
-		_, done := s.watch(ctx, "COMMIT")
+		_, done := s.beginActivity(ctx, "COMMIT")
 		defer s.party.SetWorking(true)
 		defer done()
 	}

@@ -28,28 +28,28 @@ import (
 // This file connects a session with sql/schemachange, which runs DDL. It also has the wait that follows the commit of new definitions, and
 // the DDL that the server runs in a session of its own, as when a Kafka client creates a topic.
 
-// defining adapts a Session to the interface that schemachange.Changer needs.
-type defining struct{ reading }
+// ddlAdapter adapts a Session to the interface that schemachange.Changer needs.
+type ddlAdapter struct{ routeAdapter }
 
-func (s defining) Database() delta.RelationID       { return s.database }
-func (s defining) Notice(n sql.Notice)              { s.notices = append(s.notices, n) }
-func (s defining) Commit(ctx context.Context) error { return s.commit(ctx) }
-func (s defining) ReadOnly() bool                   { return s.inReadOnly() }
-func (s defining) InExplicitBlock() bool            { return s.block }
-func (s defining) Writes() *write.Statement         { return s.changes(write.Rewrite) }
-func (s defining) Expression() *expr.Ctx            { return s.expression(nil) }
+func (s ddlAdapter) Database() delta.RelationID       { return s.database }
+func (s ddlAdapter) Notice(n sql.Notice)              { s.notices = append(s.notices, n) }
+func (s ddlAdapter) Commit(ctx context.Context) error { return s.commit(ctx) }
+func (s ddlAdapter) ReadOnly() bool                   { return s.inReadOnly() }
+func (s ddlAdapter) InExplicitBlock() bool            { return s.inExplicitBlock }
+func (s ddlAdapter) Writes() *write.Statement         { return s.beginWriteStatement(write.Rewrite) }
+func (s ddlAdapter) Expression() *expr.Ctx            { return s.expression(nil) }
 
-func (s defining) Identity() schemachange.Identity {
+func (s ddlAdapter) Identity() schemachange.Identity {
 	id := s.identify()
-	return schemachange.Identity{Login: id.login, Session: id.session, Current: id.now}
+	return schemachange.Identity{Login: id.login, Session: id.session, Current: id.current}
 }
 
-func (s defining) EachStored(ctx context.Context, stream *catalog.Relation, fn func(row.Row) error) error {
+func (s ddlAdapter) EachStored(ctx context.Context, stream *catalog.Relation, fn func(row.Row) error) error {
 	return s.reader.EachStored(ctx, stream, fn)
 }
 
 // InSchema implements schemachange.Queries.
-func (s defining) InSchema(schema string, f func() error) error {
+func (s ddlAdapter) InSchema(schema string, f func() error) error {
 	path := s.settings.Value("search_path")
 	set := func(to string) error { return s.settings.Set("search_path", to, true) }
 	if err := set(`"` + strings.ReplaceAll(schema, `"`, `""`) + `", ` + path); err != nil {
@@ -63,7 +63,7 @@ func (s defining) InSchema(schema string, f func() error) error {
 }
 
 // Run implements schemachange.Queries.
-func (s defining) Run(ctx context.Context, text string) error {
+func (s ddlAdapter) Run(ctx context.Context, text string) error {
 	list, err := parse.Parse(text)
 	if err != nil {
 		return err
@@ -81,12 +81,12 @@ func (s defining) Run(ctx context.Context, text string) error {
 }
 
 // Try implements schemachange.Queries.
-func (s defining) Try(ctx context.Context, query string) error {
+func (s ddlAdapter) Try(ctx context.Context, query string) error {
 	return s.EachOf(ctx, query, func(row.Row) error { return nil })
 }
 
 // EachOf implements schemachange.Queries.
-func (s defining) EachOf(ctx context.Context, query string, fn func(row.Row) error) error {
+func (s ddlAdapter) EachOf(ctx context.Context, query string, fn func(row.Row) error) error {
 	list, err := parse.Parse(bind.QualifyBuiltins(query, s.snapshot(), s.identify().path))
 	if err != nil {
 		return err
@@ -165,8 +165,8 @@ func (s *Session) awaitRelation(ctx context.Context, rel *catalog.Relation, pos 
 	return errors.Join(err, held.Release())
 }
 
-// internal returns a session for the server's own work, with the privileges of the bootstrap superuser.
-func (d *Database) internal() *Session {
+// newInternalSession returns a session for the server's own work, with the privileges of the bootstrap superuser.
+func (d *Database) newInternalSession() *Session {
 	s := d.blankSession(catalog.DatabaseID)
 	s.identity.login = access.BootstrapOID
 	return s
@@ -187,7 +187,7 @@ func (d *Database) MayPublish(role uint32, rel *catalog.Relation, topic string) 
 
 // RouteTopic checks a topic that a column of a published row names, and creates it if it is missing: see schemachange.Changer.RouteTopic.
 func (d *Database) RouteTopic(ctx context.Context, records *schemachange.Records, name string) error {
-	s := d.internal()
+	s := d.newInternalSession()
 	defer func() { _ = s.Close() }()
 	return s.changer.RouteTopic(ctx, records, name)
 }
@@ -202,21 +202,21 @@ type Publisher interface {
 
 // CreateTopic creates a topic for a Kafka client: see schemachange.Changer.CreateTopic.
 func (d *Database) CreateTopic(ctx context.Context, name string, partitions int32, config map[string]string) (log.Topic, error) {
-	s := d.internal()
+	s := d.newInternalSession()
 	defer func() { _ = s.Close() }()
 	return s.changer.CreateTopic(ctx, name, partitions, config)
 }
 
 // AlterTopic changes the partitions and settings of a topic for a Kafka client.
 func (d *Database) AlterTopic(ctx context.Context, topic log.Topic, change func(*log.Topic) error) error {
-	s := d.internal()
+	s := d.newInternalSession()
 	defer func() { _ = s.Close() }()
 	return s.changer.AlterTopic(ctx, topic, change)
 }
 
 // DropTopic drops a topic without a schema for a Kafka client.
 func (d *Database) DropTopic(ctx context.Context, topic log.Topic) error {
-	s := d.internal()
+	s := d.newInternalSession()
 	defer func() { _ = s.Close() }()
 	return s.changer.DropTopic(ctx, topic)
 }

@@ -33,14 +33,14 @@ type compiledWrite struct {
 	conflict  *onConflict
 	set       []expr.Evaluator
 	returning []expr.Evaluator
-	// singly says that each row of the source is written before the next is computed. callsRoutines says that computing it may read tables.
-	singly, callsRoutines bool
+	// rowByRow says that each row of the source is written before the next is computed. callsRoutines says that computing it may read tables.
+	rowByRow, callsRoutines bool
 	// subqueries are those of conflict, returning and merge.
 	subqueries subqueries
 	// recheck is the condition of an UPDATE or DELETE whose source is a filter over the table: READ COMMITTED checks it
 	// again on a row that changed while its lock was waited for. simple says that the source is such a filter, without a subquery.
-	recheck expr.Predicate
-	simple  bool
+	recheck        expr.Predicate
+	isFilteredScan bool
 	// repeatable says that simple is set and the condition calls no volatile function, so that it may be evaluated twice.
 	repeatable bool
 	lock       plan.LockStrength // of the rows found
@@ -60,7 +60,7 @@ func (p *prepared) compiled(make func() (*compiledWrite, error)) (*compiledWrite
 		if err != nil {
 			return nil, err
 		}
-		w.singly = exec.HasEffects(w.source)
+		w.rowByRow = exec.HasEffects(w.source)
 		w.callsRoutines = callsRoutine(w.source, func(*expr.Routine) bool { return true })
 		p.once.write = w
 	}
@@ -135,7 +135,7 @@ func (s *frame) insert(ctx context.Context, p *prepared, st *plan.Insert, args [
 	if err != nil {
 		return nil, err
 	}
-	ret := &returned{s: s, fs: c.returning, w: w}
+	ret := &returningRows{s: s, evaluators: c.returning, w: w}
 	defer ret.discard()
 	n, err := s.withSubqueries(ctx, &c.subqueries, w, args, func() (int64, error) { return s.insertRows(ctx, p, st, c, ret) })
 	if err != nil {
@@ -148,10 +148,10 @@ func (s *frame) insert(ctx context.Context, p *prepared, st *plan.Insert, args [
 }
 
 // insertRows writes the rows of the source, and counts those that were inserted or updated.
-func (s *frame) insertRows(ctx context.Context, p *prepared, st *plan.Insert, c *compiledWrite, ret *returned) (n int64, err error) {
+func (s *frame) insertRows(ctx context.Context, p *prepared, st *plan.Insert, c *compiledWrite, ret *returningRows) (n int64, err error) {
 	w, ectx, updated := ret.w, ret.w.ectx, false
-	conflict := c.conflict.with(ctx, s, st.Table, ectx, &updated)
-	if err := s.announce(w, st); err != nil {
+	conflict := c.conflict.toConflict(ctx, s, st.Table, ectx, &updated)
+	if err := s.fireBeforeStatement(w, st); err != nil {
 		return 0, err
 	}
 	complete := changesOnWrite(st.Table)
@@ -210,7 +210,7 @@ func (s *frame) eachSourceRow(ctx context.Context, p *prepared, c *compiledWrite
 	if err != nil {
 		return err
 	}
-	streams := c.singly || !r.Few() && !plan.Modifies(c.source)
+	streams := c.rowByRow || !r.Few() && !plan.Modifies(c.source)
 	if streams {
 		r = r.Pinned()
 	}
@@ -270,7 +270,7 @@ func (w *writer) assembleInto(r row.Row, columns []int, defaults []expr.Evaluato
 func (s *frame) update(ctx context.Context, p *prepared, st *plan.Update, args []row.Value) (*result, error) {
 	c, err := p.compiled(func() (*compiledWrite, error) {
 		c := &compiledWrite{lock: plan.ForNoKeyUpdate, cursor: st.CurrentOf}
-		source, sets := computed(st.Source, st.Set)
+		source, sets := projectSetSubqueries(st.Source, st.Set)
 		for _, set := range sets {
 			f, err := expr.Compile(set)
 			if err != nil {
@@ -285,12 +285,12 @@ func (s *frame) update(ctx context.Context, p *prepared, st *plan.Update, args [
 		if c.policies, err = s.compilePolicies(st.Table, st.Policies); err != nil {
 			return nil, err
 		}
-		return c, c.compileFound(st.With, source, st.Returning)
+		return c, c.compileSource(st.With, source, st.Returning)
 	})
 	if err != nil {
 		return nil, err
 	}
-	return s.change(ctx, p, c, st.Table, args, func(w *writer, key []byte, now, source row.Row) (row.Row, error) {
+	return s.changeRows(ctx, p, c, st.Table, args, func(w *writer, key []byte, now, source row.Row) (row.Row, error) {
 		in := append(slices.Clip(now), source[len(st.Table.Columns):]...)
 		next := append(row.Row{}, now...)
 		for i, set := range st.Set {
@@ -324,25 +324,25 @@ func (s *frame) update(ctx context.Context, p *prepared, st *plan.Update, args [
 func (s *frame) delete(ctx context.Context, p *prepared, st *plan.Delete, args []row.Value) (*result, error) {
 	c, err := p.compiled(func() (*compiledWrite, error) {
 		c := &compiledWrite{lock: plan.ForUpdate, cursor: st.CurrentOf}
-		return c, c.compileFound(st.With, st.Source, st.Returning)
+		return c, c.compileSource(st.With, st.Source, st.Returning)
 	})
 	if err != nil {
 		return nil, err
 	}
-	return s.change(ctx, p, c, st.Table, args, func(w *writer, key []byte, now, _ row.Row) (row.Row, error) {
+	return s.changeRows(ctx, p, c, st.Table, args, func(w *writer, key []byte, now, _ row.Row) (row.Row, error) {
 		return now, w.Delete(ctx, key, now)
 	})
 }
 
-// change runs an UPDATE or a DELETE. It calls fn with each row that it has found and locked: now is the row's newest version, and
+// changeRows runs an UPDATE or a DELETE. It calls fn with each row that it has found and locked: now is the row's newest version, and
 // source is the row of the statement's source. fn returns the row that RETURNING sees.
-func (s *frame) change(ctx context.Context, p *prepared, c *compiledWrite, table *catalog.Relation, args []row.Value,
+func (s *frame) changeRows(ctx context.Context, p *prepared, c *compiledWrite, table *catalog.Relation, args []row.Value,
 	fn func(w *writer, key []byte, now, source row.Row) (row.Row, error)) (*result, error) {
 	w, err := s.writer(table, s.expression(args))
 	if err != nil {
 		return nil, err
 	}
-	ret := &returned{s: s, fs: c.returning, w: w}
+	ret := &returningRows{s: s, evaluators: c.returning, w: w}
 	defer ret.discard()
 	width := len(table.Columns)
 	each := func(key []byte, now, source row.Row) error {
@@ -360,13 +360,13 @@ func (s *frame) change(ctx context.Context, p *prepared, c *compiledWrite, table
 	n := int64(1)
 	key, now, err := s.lockByKey(ctx, p, c, w, args)
 	if now != nil {
-		if err = s.announce(w, p.plan); err == nil {
+		if err = s.fireBeforeStatement(w, p.plan); err == nil {
 			err = each(key, now, now)
 		}
 	} else if err == nil {
-		err = s.attempts(ctx, func() (err error) {
+		err = s.runWithRestarts(ctx, func() (err error) {
 			ret.discard()
-			if err := s.announce(w, p.plan); err != nil {
+			if err := s.fireBeforeStatement(w, p.plan); err != nil {
 				return err
 			}
 			n, err = s.withSubqueries(ctx, &c.subqueries, w, args, func() (int64, error) { return s.eachLockedRow(ctx, p, w, c, args, each) })
@@ -390,9 +390,9 @@ func withBindings(with []*plan.Binding, source plan.Node) plan.Node {
 	return &plan.With{Bindings: with, Body: source}
 }
 
-// computed returns the query that finds the rows of an UPDATE, and its SET expressions. An expression with a subquery becomes a further
+// projectSetSubqueries returns the query that finds the rows of an UPDATE, and its SET expressions. An expression with a subquery becomes a further
 // column of that query, because only the executor can run a subquery.
-func computed(source plan.Node, set []plan.SetColumn) (plan.Node, []expr.Expr) {
+func projectSetSubqueries(source plan.Node, set []plan.SetColumn) (plan.Node, []expr.Expr) {
 	list := make([]expr.Expr, len(set))
 	inSource := false
 	for i, s := range set {
@@ -431,8 +431,8 @@ func computed(source plan.Node, set []plan.SetColumn) (plan.Node, []expr.Expr) {
 	return p, list
 }
 
-// compileFound compiles what UPDATE and DELETE share: the query that finds their rows, its condition, and RETURNING.
-func (c *compiledWrite) compileFound(with []*plan.Binding, source plan.Node, returning []expr.Expr) error {
+// compileSource compiles what UPDATE and DELETE share: the query that finds their rows, its condition, and RETURNING.
+func (c *compiledWrite) compileSource(with []*plan.Binding, source plan.Node, returning []expr.Expr) error {
 	c.source = withBindings(with, source)
 	var conds []expr.Expr
 	n := source
@@ -447,12 +447,12 @@ func (c *compiledWrite) compileFound(with []*plan.Binding, source plan.Node, ret
 		conds = append([]expr.Expr{f.Cond}, conds...) // Inner conditions come first, because those of row security must run before the user's.
 		n = f.Input
 	}
-	_, c.simple = n.(*plan.Scan)
+	_, c.isFilteredScan = n.(*plan.Scan)
 	for _, cond := range conds {
-		c.simple = c.simple && !expr.HasSubquery(cond)
+		c.isFilteredScan = c.isFilteredScan && !expr.HasSubquery(cond)
 	}
-	c.repeatable = c.simple && len(with) == 0 && !slices.ContainsFunc(conds, plan.Volatile)
-	if c.simple && len(conds) > 0 {
+	c.repeatable = c.isFilteredScan && len(with) == 0 && !slices.ContainsFunc(conds, plan.Volatile)
+	if c.isFilteredScan && len(conds) > 0 {
 		var err error
 		if c.recheck, err = expr.CompilePredicate(&expr.And{Args: conds}); err != nil {
 			return err
@@ -472,18 +472,18 @@ func (s *frame) eachLockedRow(ctx context.Context, p *prepared, w *writer, c *co
 	before, done, nestedWrites := s.tx.Count(), map[string]bool{}, s.routines.writes
 	change := func(r row.Row, sight txn.Sight) error {
 		key := rows.Key(nil, w.Relation, r)
-		if !c.simple { // a join may find a row again
-			if done[string(key)] || len(done) == maxDone && s.tx.Touched(w.Relation.ID, key, before) {
+		if !c.isFilteredScan { // a join may find a row again
+			if done[string(key)] || len(done) == maxRememberedKeys && s.tx.Touched(w.Relation.ID, key, before) {
 				return nil
 			}
-			if len(done) < maxDone {
+			if len(done) < maxRememberedKeys {
 				done[string(key)] = true
 			}
 		}
 		if s.routines.writes > nestedWrites && s.tx.Touched(w.Relation.ID, key, before) {
 			return write.ErrTriggeredChange
 		}
-		now, err := s.relock(ctx, w, c, key, r, sight)
+		now, err := s.lockAndRecheck(ctx, w, c, key, r, sight)
 		if err != nil {
 			return err
 		}
@@ -500,29 +500,29 @@ func (s *frame) eachLockedRow(ctx context.Context, p *prepared, w *writer, c *co
 		err = s.eachSourceRow(ctx, p, c, args, change)
 		return n, err
 	}
-	found, err := s.current(ctx, p.cursorName(c.cursor, args), w.Relation)
+	found, err := s.currentOfCursor(ctx, p.cursorName(c.cursor, args), w.Relation)
 	for i := 0; i < len(found) && err == nil; i++ {
 		err = change(found[i], s.tx.SightNow())
 	}
 	return n, err
 }
 
-// maxDone bounds the keys that eachLockedRow remembers in order to skip repeated rows. Beyond that, it asks the transaction whether it has
+// maxRememberedKeys bounds the keys that eachLockedRow remembers in order to skip repeated rows. Beyond that, it asks the transaction whether it has
 // changed the row.
-const maxDone = 100_000
+const maxRememberedKeys = 100_000
 
-// relock locks a row that an UPDATE or DELETE has found, and returns its newest version. Row is nil if the row was deleted, does not match
+// lockAndRecheck locks a row that an UPDATE or DELETE has found, and returns its newest version. Row is nil if the row was deleted, does not match
 // the condition, or was changed by a data-modifying WITH of the same statement.
-func (s *frame) relock(ctx context.Context, w *writer, c *compiledWrite, key []byte, seen row.Row, sight txn.Sight) (txn.Locked, error) {
+func (s *frame) lockAndRecheck(ctx context.Context, w *writer, c *compiledWrite, key []byte, seen row.Row, sight txn.Sight) (txn.Locked, error) {
 	now, err := w.LockSeen(ctx, key, seen[:len(w.Relation.Columns)], sight, c.lock)
 	switch {
 	case err != nil || now.Row == nil:
 		return now, err
-	case s.modifies && now.Own && s.tx.Touched(w.Relation.ID, now.Key, s.changesBefore):
+	case s.hasModifyingCTE && now.Own && s.tx.Touched(w.Relation.ID, now.Key, s.changesBefore):
 		return txn.Locked{}, nil // another part of the statement has changed it
 	case !now.Changed:
 		return now, nil
-	case !c.simple:
+	case !c.isFilteredScan:
 		return txn.Locked{}, txn.ErrChanged
 	case c.recheck == nil:
 		return now, nil

@@ -25,10 +25,10 @@ type environment struct {
 	// nested is set in the query of a function.
 	nested bool
 	// moment is the fixed state that stable functions read, or nil. commits says that a procedure may end the transaction.
-	moment  *route.Moment
-	commits bool
-	// noShards is the error with which the shards failed to answer earlier in the same scan. They are not asked again.
-	noShards error
+	moment       *route.Moment
+	allowsCommit bool
+	// shardsErr is the error with which the shards failed to answer earlier in the same scan. They are not asked again.
+	shardsErr error
 }
 
 func (e *environment) Database() string                   { return e.s.databaseName() }
@@ -54,7 +54,7 @@ func (s *Session) ObjectID(t row.OID, name string) (int64, error) {
 
 // Describe computes a function that needs the session or the system catalogs, such as nextval or pg_get_indexdef.
 func (e *environment) Describe(function string, args []row.Value) (row.Value, bool, error) {
-	if v, ok, err := e.s.call(function, args); ok || err != nil {
+	if v, ok, err := e.s.callBuiltin(function, args); ok || err != nil {
 		return v, ok, err
 	}
 	return pgcatalog.Describe(e, function, args)
@@ -95,7 +95,7 @@ func (e *environment) Cursors() (out []pgcatalog.Cursor) {
 
 // LastValue is the newest value of a sequence; NULL before the first.
 func (e *environment) LastValue(sequence *catalog.Relation) row.Value {
-	v, err := e.s.count(e.s.statementContext(), "pg_sequence_last_value", sequence, nil)
+	v, err := e.s.callCounter(e.s.statementContext(), "pg_sequence_last_value", sequence, nil)
 	if err != nil {
 		return row.Null
 	}

@@ -38,11 +38,11 @@ func (s *Session) Execute(ctx context.Context, p sql.Prepared, args []row.Value)
 		return nil, errs.SQL(codes.ProtocolViolation, "bind message supplies %d parameters, but prepared statement requires %d", len(args), len(pr.params))
 	}
 	began, role := time.Now(), s.who().Role.OID
-	ctx, done := s.watch(ctx, pr.statement.Text())
+	ctx, done := s.beginActivity(ctx, pr.statement.Text())
 	var r *result
-	err := s.admit(ctx, pr.plan)
+	err := s.checkNodeMayAnswer(ctx, pr.plan)
 	if err == nil {
-		run, args := pr.unshaped(args)
+		run, args := pr.resolveShared(args)
 		r, err = s.runReplanning(ctx, run, args)
 	}
 	if err != nil {
@@ -68,7 +68,7 @@ func (s *Session) Execute(ctx context.Context, p sql.Prepared, args []row.Value)
 		s.audit(r.tag, pr.statement.Text())
 		return r, nil
 	}
-	r.rows = &watched{rows: r.rows, s: s, ctx: ctx}
+	r.rows = &cancelableRows{rows: r.rows, s: s, ctx: ctx}
 	return r, nil
 }
 
@@ -110,7 +110,7 @@ func (s *Session) runCurrent(ctx context.Context, p *prepared, args []row.Value)
 
 // currentPlan returns p, or a new plan of its statement if p was made for another catalog.
 func (s *Session) currentPlan(ctx context.Context, p *prepared) (*prepared, error) {
-	if err := s.changer.Refresh(); err != nil || !p.stale(s) {
+	if err := s.changer.Refresh(); err != nil || !p.isStale(s) {
 		return p, err
 	}
 	return s.replan(ctx, p)
@@ -118,9 +118,9 @@ func (s *Session) currentPlan(ctx context.Context, p *prepared) (*prepared, erro
 
 // planToRun returns p, or its form with set-returning functions inlined, once the node has the writes that this plan must see.
 func (s *Session) planToRun(ctx context.Context, p *prepared) (*prepared, error) {
-	if p.inlined != nil && s.routines.prepared == nil { // A live query learns what functions read from their own statements.
+	if p.inlined != nil && s.routines.onPrepare == nil { // A live query learns what functions read from their own statements.
 		p = p.inlined
-		if err := s.admit(ctx, p.plan); err != nil {
+		if err := s.checkNodeMayAnswer(ctx, p.plan); err != nil {
 			return nil, err
 		}
 	}
@@ -136,7 +136,7 @@ func (s *Session) runPlan(ctx context.Context, p *prepared, args []row.Value) (*
 		s.begin()
 	}
 	s.startStatement(p.plan)
-	s.noteOldViews(p)
+	s.notifyOfStaleViews(p)
 	if s.inRoutine() || s.snapshot().HasRoutines() {
 		return s.runWithRoutines(ctx, p, args)
 	}
@@ -152,14 +152,14 @@ func (s *Session) replan(ctx context.Context, p *prepared) (*prepared, error) {
 	return fresh, err
 }
 
-// watched reads a statement's rows under the statement's own context, so that Cancel and statement_timeout reach the query.
-type watched struct {
+// cancelableRows reads a statement's rows under the statement's own context, so that Cancel and statement_timeout reach the query.
+type cancelableRows struct {
 	rows batches
 	s    *Session
 	ctx  context.Context
 }
 
-func (w *watched) Next(context.Context) ([]row.Row, error) {
+func (w *cancelableRows) Next(context.Context) ([]row.Row, error) {
 	if w.rows == nil {
 		return nil, errs.New(errs.Internal, "a COPY has no rows to read")
 	}
@@ -170,7 +170,7 @@ func (w *watched) Next(context.Context) ([]row.Row, error) {
 	return b, w.s.clientError(w.ctx, err)
 }
 
-func (w *watched) Close() error {
+func (w *cancelableRows) Close() error {
 	if w.rows == nil {
 		return nil
 	}
@@ -186,7 +186,7 @@ func (s *Session) clientError(ctx context.Context, err error) error {
 	if e, ok := errors.AsType[*errs.Error](err); ok && s.db.o.Standby && errors.Is(err, log.ErrNotLeader) {
 		return s.db.needsLeader(codes.ReadOnlySQLTransaction, e.Message)
 	}
-	if changed := leaderChanged(err); changed != nil {
+	if changed := asLeaderChangeError(err); changed != nil {
 		return changed
 	}
 	if errors.Is(err, syscall.ENOSPC) && !errs.Is(err, errs.Unknown) {
@@ -194,7 +194,7 @@ func (s *Session) clientError(ctx context.Context, err error) error {
 			err = &errs.Error{Kind: errs.Unavailable, State: codes.DiskFull, Message: err.Error()}
 		}
 	}
-	err = s.db.withRemedy(s.conceal(routine.ForClient(err)))
+	err = s.db.withRemedy(s.redactDetail(routine.ForClient(err)))
 	if ctx.Err() != nil && !errs.Is(err, errs.Unknown) { // a commit that may have happened was not canceled
 		if cause := context.Cause(ctx); cause != nil && errs.KindOf(cause) != errs.Internal {
 			return cause
@@ -206,7 +206,7 @@ func (s *Session) clientError(ctx context.Context, err error) error {
 
 // execute runs a plan. DDL goes to the session's schemachange.Changer.
 func (s *frame) execute(ctx context.Context, p *prepared, args []row.Value) (*result, error) {
-	if err := s.allowed(p.plan); err != nil {
+	if err := s.checkAllowed(p.plan); err != nil {
 		return nil, err
 	}
 	if s.inReadOnly() && !p.plan.ReadOnly() {
@@ -231,55 +231,55 @@ func (s *frame) execute(ctx context.Context, p *prepared, args []row.Value) (*re
 	case *plan.Copy:
 		return s.copy(ctx, p, st, args)
 	case *plan.Transaction:
-		return s.control(ctx, st)
+		return s.controlTransaction(ctx, st)
 	case *plan.CreateRelation:
 		return s.create(ctx, p, st, args)
 	case *plan.Truncate:
-		return s.done(p, s.truncateFiring(ctx, st))
+		return s.commandResult(p, s.truncateWithTriggers(ctx, st))
 	case *plan.Set:
-		return s.done(p, s.set(st))
+		return s.commandResult(p, s.set(st))
 	case *plan.Show:
 		return s.show(st)
 	case *plan.Explain:
 		return s.explain(ctx, p, st, args)
 	case *plan.Prepare:
-		return s.done(p, s.prepareNamed(ctx, st, p.statement.Source))
+		return s.commandResult(p, s.prepareNamed(ctx, st, p.statement.Source))
 	case *plan.Execute:
 		return s.executeNamed(ctx, st, args)
 	case *plan.Deallocate:
-		return s.done(p, s.deallocate(st))
+		return s.commandResult(p, s.deallocate(st))
 	case *plan.DeclareCursor:
-		return s.done(p, s.declare(ctx, p, st, args))
+		return s.commandResult(p, s.declare(ctx, p, st, args))
 	case *plan.Fetch:
 		return s.fetch(ctx, st)
 	case *plan.CloseCursor:
-		return s.done(p, s.closeCursor(st))
+		return s.commandResult(p, s.closeCursor(st))
 	case *plan.Refresh:
-		return s.done(p, s.refresh(ctx, st.View))
+		return s.commandResult(p, s.refresh(ctx, st.View))
 	case *plan.Lock:
-		return s.done(p, s.lockTables(ctx, st))
+		return s.commandResult(p, s.lockTables(ctx, st))
 	case *plan.SetConstraints:
-		return s.done(p, s.setConstraints(ctx, st))
+		return s.commandResult(p, s.setConstraints(ctx, st))
 	case *plan.Discard:
-		return s.done(p, s.discard(ctx, st))
+		return s.commandResult(p, s.discard(ctx, st))
 	case *plan.Subscription:
-		return s.done(p, s.subscription(ctx, st))
+		return s.commandResult(p, s.subscription(ctx, st))
 	case *plan.RetryRejected:
 		return s.retryRejected(ctx, st)
 	case *plan.Listen:
-		return s.done(p, s.listenTo(ctx, st.Channel, st.Stop))
+		return s.commandResult(p, s.listenTo(ctx, st.Channel, st.Stop))
 	case *plan.Notify:
-		return s.done(p, s.notify(st.Channel, st.Payload))
+		return s.commandResult(p, s.notify(st.Channel, st.Payload))
 	case *plan.Utility:
 		if st.Word == "ANALYZE" || st.Word == "VACUUM" {
 			s.db.stores.Analyze()
 		}
 		return command(st.Tag()), nil
 	}
-	return s.done(p, s.changer.Execute(ctx, p.plan))
+	return s.commandResult(p, s.changer.Execute(ctx, p.plan))
 }
 
-func (s *Session) done(p *prepared, err error) (*result, error) {
+func (s *Session) commandResult(p *prepared, err error) (*result, error) {
 	if err != nil {
 		return nil, err
 	}
@@ -291,7 +291,7 @@ func (s *Session) discard(ctx context.Context, st *plan.Discard) error {
 		return s.discardTemporary(ctx)
 	}
 	if strings.EqualFold(st.What, "all") || strings.EqualFold(st.What, "sequences") {
-		s.drawn = drawn{}
+		s.sequenceValues = sequenceValues{}
 	}
 	if strings.EqualFold(st.What, "sequences") {
 		return nil
@@ -305,7 +305,7 @@ func (s *Session) discard(ctx context.Context, st *plan.Discard) error {
 			return err
 		}
 		s.settings.ResetAll()
-		s.advisoryOwn.release()
+		s.sessionAdvisory.release()
 		s.stopListening()
 		clear(s.statements)
 		if err := s.dropTemporary(); err != nil {

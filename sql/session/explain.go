@@ -57,5 +57,5 @@ func (s *frame) explain(ctx context.Context, p *prepared, st *plan.Explain, args
 	for i, line := range lines {
 		batch[i] = row.Row{row.NewText(line)}
 	}
-	return &result{tag: "EXPLAIN", columns: describe(st.ResultColumns()), rows: &list{batch}}, nil
+	return &result{tag: "EXPLAIN", columns: describe(st.ResultColumns()), rows: &memoryRows{batch}}, nil
 }

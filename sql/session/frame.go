@@ -17,16 +17,16 @@ type frame struct {
 	reads route.Frame
 	// nested is set for the query of a function.
 	nested bool
-	// modifies is set once a data-modifying WITH of the statement has run. changesBefore is the number of changes that the transaction had
+	// hasModifyingCTE is set once a data-modifying WITH of the statement has run. changesBefore is the number of changes that the transaction had
 	// before that, so that constraints can be checked for the WITH and the main statement together.
-	modifies      bool
-	changesBefore int
-	// restarts is set while frame.attempts can restart the whole statement, so that a data-modifying WITH does not restart by itself.
-	restarts bool
-	// firing runs the statement's triggers, and is nil if the catalog has no routines. moment is the fixed state of the database that its
+	hasModifyingCTE bool
+	changesBefore   int
+	// inRestartLoop is set while frame.attempts can restart the whole statement, so that a data-modifying WITH does not restart by itself.
+	inRestartLoop bool
+	// triggers runs the statement's triggers, and is nil if the catalog has no routines. moment is the fixed state of the database that its
 	// stable functions read, or nil.
-	firing *firing
-	moment *route.Moment
+	triggers *triggerRunner
+	moment   *route.Moment
 }
 
 func (s *Session) newFrame() *frame {
@@ -37,9 +37,9 @@ func (s *Session) newFrame() *frame {
 
 // run executes a whole statement.
 func (s *frame) run(ctx context.Context, p *prepared, args []row.Value) (*result, error) {
-	r, err := s.executeWhole(ctx, p, args)
-	if err == nil && s.modifies {
-		if err = s.endWrites(ctx, s.written().StatementSince(s.changesBefore)); err != nil {
+	r, err := s.executeTopLevel(ctx, p, args)
+	if err == nil && s.hasModifyingCTE {
+		if err = s.endWrites(ctx, s.writeTx().StatementSince(s.changesBefore)); err != nil {
 			_ = r.Close()
 		}
 	}
@@ -72,8 +72,8 @@ func (s *frame) expression(args []row.Value) *expr.Ctx { return s.Expression(arg
 
 // Modify implements route.Statement. It runs a data-modifying WITH, and returns the rows of its RETURNING.
 func (s *frame) Modify(ctx context.Context, inner route.Frame, st plan.Statement, args []row.Value) (all []row.Row, err error) {
-	if !s.modifies {
-		s.modifies, s.changesBefore = true, s.begin().Count()
+	if !s.hasModifyingCTE {
+		s.hasModifyingCTE, s.changesBefore = true, s.begin().Count()
 	}
 	part := *s
 	part.reads = inner

@@ -23,8 +23,8 @@ func (s *Session) statementContext() context.Context {
 	return s.running.ctx
 }
 
-// call implements the built-in functions that need the session, by name. ok is false for any other function.
-func (s *Session) call(function string, args []row.Value) (v row.Value, ok bool, err error) {
+// callBuiltin implements the built-in functions that need the session, by name. ok is false for any other function.
+func (s *Session) callBuiltin(function string, args []row.Value) (v row.Value, ok bool, err error) {
 	switch function {
 	case "pg_trigger_depth":
 		return row.NewInt(s.routines.triggerDepth), true, nil
@@ -46,7 +46,7 @@ func (s *Session) call(function string, args []row.Value) (v row.Value, ok bool,
 	case "current_query":
 		s.running.Lock()
 		defer s.running.Unlock()
-		return row.NewText(s.running.seen.Query), true, nil
+		return row.NewText(s.running.activity.Query), true, nil
 	case "txid_current":
 		return row.NewInt(s.transactionID()), true, s.db.refuseOnStandby("txid_current()")
 	case "pg_current_wal_lsn", "pg_last_wal_receive_lsn", "pg_last_wal_replay_lsn", "pg_last_xact_replay_timestamp":
@@ -92,7 +92,7 @@ func (s *Session) call(function string, args []row.Value) (v row.Value, ok bool,
 		return v, ok && !v.IsNull(), err
 	}
 	if strings.HasPrefix(function, "pg_advisory_") || strings.HasPrefix(function, "pg_try_advisory_") {
-		v, err = s.advisory(function, args)
+		v, err = s.callAdvisory(function, args)
 		return v, true, err
 	}
 	return row.Null, false, nil
@@ -127,8 +127,8 @@ func (s *Session) terminate(args []row.Value) (row.Value, error) {
 	reason := errs.SQL(codes.AdminShutdown, "terminating connection due to administrator command")
 	pid := args[0].Int()
 	other := s.backend(pid)
-	if other != nil && other.end != nil {
-		other.end(reason)
+	if other != nil && other.closeConnection != nil {
+		other.closeConnection(reason)
 	}
 	done := s.signal(pid, reason)
 	if len(args) < 2 || args[1].Int() <= 0 || other == nil || other == s {

@@ -19,10 +19,10 @@ import (
 // roleCache caches the committed roles. They are stored in the log's properties, and are built again when those change.
 type roleCache struct {
 	store  *access.Store
-	newest atomic.Pointer[rolesOf]
+	newest atomic.Pointer[cachedRoles]
 }
 
-type rolesOf struct {
+type cachedRoles struct {
 	snapshot *access.Snapshot
 	roles    *auth.Roles
 	// digest changes whenever the privileges of any role may change. A password, a token or the right to log in does not affect it.
@@ -39,13 +39,13 @@ func digestOf(roles *auth.Roles) [sha256.Size]byte {
 
 func (e *roleCache) current() *auth.Roles { return e.load().roles }
 
-func (e *roleCache) load() *rolesOf {
+func (e *roleCache) load() *cachedRoles {
 	now := e.store.Current()
 	if have := e.newest.Load(); have != nil && have.snapshot == now {
 		return have
 	}
 	roles := auth.NewRoles(now.Roles()).With(now)
-	loaded := &rolesOf{now, roles, sync.OnceValue(func() [sha256.Size]byte { return digestOf(roles) })}
+	loaded := &cachedRoles{now, roles, sync.OnceValue(func() [sha256.Size]byte { return digestOf(roles) })}
 	e.newest.Store(loaded)
 	return loaded
 }
@@ -66,12 +66,12 @@ type identity struct {
 	catalog  *catalog.Snapshot
 	settings int
 	// session is session_user, which SET SESSION AUTHORIZATION changes. now is current_user, which SET ROLE changes.
-	session, now *auth.Who
+	session, current *auth.Who
 	// path is search_path without quotes and with $user replaced. pathText is the same as one string, for comparisons and cache keys.
 	path     []string
 	pathText string
-	// strict is row_security = off.
-	strict bool
+	// rowSecurityOff is row_security = off.
+	rowSecurityOff bool
 }
 
 // logIn makes a role the session user. An empty name means the bootstrap superuser.
@@ -118,12 +118,12 @@ func (s *Session) roles() *auth.Roles {
 }
 
 // who returns the role as which the next statement runs.
-func (s *Session) who() *auth.Who { return s.identify().now }
+func (s *Session) who() *auth.Who { return s.identify().current }
 
 func (s *Session) identify() *identity {
 	id := &s.identity
 	roles, snap, generation := s.roles(), s.snapshot(), s.settings.Generation()
-	if id.now != nil && id.roles == roles && id.catalog == snap && id.settings == generation {
+	if id.current != nil && id.roles == roles && id.catalog == snap && id.settings == generation {
 		return id
 	}
 	id.roles, id.catalog, id.settings = roles, snap, generation
@@ -138,22 +138,22 @@ func (s *Session) identify() *identity {
 		return auth.Nobody(roles) // the role was dropped: nothing is left that it may do
 	}
 	id.session = find(id.login, s.settings.Value("session_authorization"))
-	id.now = find(id.session.Role.OID, s.settings.Value("role"))
+	id.current = find(id.session.Role.OID, s.settings.Value("role"))
 	if s.routines.definer != 0 {
-		id.now = find(s.routines.definer, "")
+		id.current = find(s.routines.definer, "")
 	}
-	id.strict = s.settings.Value("row_security") == "off"
-	id.path = s.settings.SearchPath(id.now.Role.Name)
+	id.rowSecurityOff = s.settings.Value("row_security") == "off"
+	id.path = s.settings.SearchPath(id.current.Role.Name)
 	id.pathText = strings.Join(id.path, "\x00")
 	return id
 }
 
-// planner returns the role for which statements are planned. It is the same role for all superusers, so that they share cached plans.
-func (id *identity) planner() *auth.Who {
-	if id.now.Super {
+// planningRole returns the role for which statements are planned. It is the same role for all superusers, so that they share cached plans.
+func (id *identity) planningRole() *auth.Who {
+	if id.current.Super {
 		return id.roles.Root()
 	}
-	return id.now
+	return id.current
 }
 
 // namesRole reports whether a setting changes the session's role.
@@ -162,8 +162,8 @@ func namesRole(setting string) bool {
 	return key == "role" || key == "session_authorization"
 }
 
-// assume checks a value of the setting role or session_authorization, and lets it take effect.
-func (s *Session) assume(setting, name string) error {
+// assumeRole checks a value of the setting role or session_authorization, and lets it take effect.
+func (s *Session) assumeRole(setting, name string) error {
 	id := s.identify()
 	if name == "none" && setting == "role" {
 		return nil

@@ -74,7 +74,7 @@ func (in *setInliner) rewrite(query plan.Node, calls *bind.Calls) plan.Node {
 			return n
 		}
 		body := in.body(calls.Sets[call.Func.Routine], call.Args)
-		if body == nil || !slices.EqualFunc(body.Columns(), n.Columns(), func(a, b plan.Column) bool { return fitsAsItIs(a.Type, b.Type) }) {
+		if body == nil || !slices.EqualFunc(body.Columns(), n.Columns(), func(a, b plan.Column) bool { return needsNoConversion(a.Type, b.Type) }) {
 			return n
 		}
 		in.inlined++
@@ -82,8 +82,8 @@ func (in *setInliner) rewrite(query plan.Node, calls *bind.Calls) plan.Node {
 	})
 }
 
-// fitsAsItIs reports whether a value needs no conversion. A record may stand for a whole result rather than for one field.
-func fitsAsItIs(have, want row.Type) bool {
+// needsNoConversion reports whether a value needs no conversion. A record may stand for a whole result rather than for one field.
+func needsNoConversion(have, want row.Type) bool {
 	return !want.HoldsRecords() && have.OID == want.OID && (want.Mod == 0 || have.Mod == want.Mod)
 }
 

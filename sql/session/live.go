@@ -31,9 +31,9 @@ type Live struct {
 	columns  []sql.Column
 	ctx      *expr.Ctx
 	steps    []liveStep // applied in order to a row of the relation
-	// ofEvent replaces steps if the row executor must run the query for each new event (livefollower.go). computedView is the materialized
+	// eventQuery replaces steps if the row executor must run the query for each new event (livefollower.go). computedView is the materialized
 	// view whose query is then run in place of reading its rows, or nil.
-	ofEvent      *route.Route
+	eventQuery   *route.Route
 	computedView *catalog.Relation
 	// named are the relations whose definitions the query depends on. Their names were resolved with the search path in path.
 	named []*catalog.Relation
@@ -152,7 +152,7 @@ func (d *Database) live(ctx context.Context, r StandingRequest, open func(sql.Op
 	l.path = s.identify().path
 	l.named = bind.Named(p.statement, bind.Options{Catalog: p.catalog, SearchPath: l.path, As: p.who})
 	if r.Follows {
-		ctx, done := s.watch(ctx, r.Text)
+		ctx, done := s.beginActivity(ctx, r.Text)
 		defer done()
 		return l, s.clientError(ctx, errs.Guard(func() error { return l.planFollower(ctx, s, p) }))
 	}
@@ -200,7 +200,7 @@ func (s *Session) bindLive(ctx context.Context, p *prepared, r StandingRequest) 
 			return nil, "", fingerprint, err
 		}
 	}
-	ctx, done := s.watch(ctx, r.Text)
+	ctx, done := s.beginActivity(ctx, r.Text)
 	defer done()
 	err = errs.Guard(func() error {
 		bound, ectx := s.withArguments(ctx, p, params)
@@ -323,8 +323,8 @@ func (l *Live) shownKey() []int {
 // ErrNeedsState refuses a query whose rows do not each follow from one stored row. Database.Standing plans such a query.
 var ErrNeedsState = errs.SQL(codes.FeatureNotSupported, "the query cannot be followed row by row")
 
-// settled lists functions that PostgreSQL marks stable because they depend on settings. Their results do not change during a live query.
-var settled = map[string]bool{"date_trunc": true, "date_part": true, "extract": true, "to_char": true, "to_timestamp": true, "to_date": true, "timezone": true,
+// stableBySettings lists functions that PostgreSQL marks stable because they depend on settings. Their results do not change during a live query.
+var stableBySettings = map[string]bool{"date_trunc": true, "date_part": true, "extract": true, "to_char": true, "to_timestamp": true, "to_date": true, "timezone": true,
 	"concat": true, "concat_ws": true, "format": true, "array_to_string": true, "to_json": true, "to_jsonb": true, "row_to_json": true, "json_build_object": true,
 	"jsonb_build_object": true, "json_build_array": true, "jsonb_build_array": true, "current_user": true, "session_user": true}
 
@@ -337,7 +337,7 @@ func checkRowOnly(list ...expr.Expr) (err error) {
 			case *expr.Subquery:
 				err = ErrNeedsState
 			case *expr.Call:
-				if e.Func.Volat != expr.Immutable && !settled[e.Func.Name] {
+				if e.Func.Volat != expr.Immutable && !stableBySettings[e.Func.Name] {
 					err = ErrNeedsState
 				}
 			}

@@ -26,8 +26,8 @@ import (
 // retracted when a table changes. Its query may therefore read tables and call functions without a circuit, as long as it changes and locks
 // nothing: it runs once for each event, in the version from which the event is read.
 
-// longestEvent is the timeout of the query for one event, which keeps a version open while it runs.
-const longestEvent = 30 * time.Second
+// eventQueryTimeout is the timeout of the query for one event, which keeps a version open while it runs.
+const eventQueryTimeout = 30 * time.Second
 
 // planFollower completes a Live for a subscriber that gets the query's result for each new event.
 func (l *Live) planFollower(ctx context.Context, s *Session, p *prepared) error {
@@ -37,7 +37,7 @@ func (l *Live) planFollower(ctx context.Context, s *Session, p *prepared) error 
 	}
 	l.grant.meaning = fmt.Sprintf("%s%x %q", l.meaningIn(s), (&parametric.Query{Plan: f.Whole}).Fingerprint(), l.grant.request.Claims)
 	if callsRoutine(f.Whole, func(*expr.Routine) bool { return true }) || l.compile(optimize.Optimize(f.Whole), true) != nil {
-		if err := l.prepareOfEvent(ctx, s, p.catalog, f.OfEvent); err != nil {
+		if err := l.prepareEventQuery(ctx, s, p.catalog, f.OfEvent); err != nil {
 			return err
 		}
 	}
@@ -48,10 +48,10 @@ func (l *Live) planFollower(ctx context.Context, s *Session, p *prepared) error 
 
 func (s *Session) bindFollower(ctx context.Context, p *prepared, r StandingRequest) (_ *parametric.Following, err error) {
 	query := p.plan.Input()
-	if err := readsNode(query); err != nil {
+	if err := checkReadOnlyQuery(query); err != nil {
 		return nil, err
 	}
-	if !p.until.IsZero() {
+	if !p.onlyForTxStart.IsZero() {
 		return nil, parametric.ErrNoEvents("a literal such as 'now' would have another value after each reconnection")
 	}
 	params, err := r.Params(s.Format(), p.params)
@@ -62,12 +62,12 @@ func (s *Session) bindFollower(ctx context.Context, p *prepared, r StandingReque
 	if err != nil {
 		return nil, err
 	}
-	return parametric.Follow(q.With(arguments).Plan, func(view *catalog.Relation) plan.Node { return s.lastingDefinition(p.catalog, view) })
+	return parametric.Follow(q.With(arguments).Plan, func(view *catalog.Relation) plan.Node { return s.perEventDefinition(p.catalog, view) })
 }
 
-// lastingDefinition implements parametric.Definitions. It returns the query of a materialized view if running it for each event in this
+// perEventDefinition implements parametric.Definitions. It returns the query of a materialized view if running it for each event in this
 // session gives exactly the view's rows, and otherwise nil.
-func (s *Session) lastingDefinition(snap *catalog.Snapshot, view *catalog.Relation) plan.Node {
+func (s *Session) perEventDefinition(snap *catalog.Snapshot, view *catalog.Relation) plan.Node {
 	if !view.AppendOnly || view.Temporal || view.KeepsRows || view.Final || view.Expires() || view.SkipsFaults() || !schemachange.RunsIn(view, snap, s.Location()) {
 		return nil
 	}
@@ -84,8 +84,8 @@ func (s *Session) lastingDefinition(snap *catalog.Snapshot, view *catalog.Relati
 	return query
 }
 
-// unstyled are types whose text is the same under all settings.
-var unstyled = []row.OID{row.Bool, row.Int2, row.Int4, row.Int8, row.Numeric, row.Text, row.VarChar, row.UUID, row.JSON, row.JSONB}
+// styleIndependentTypes are types whose text is the same under all settings.
+var styleIndependentTypes = []row.OID{row.Bool, row.Int2, row.Int4, row.Int8, row.Numeric, row.Text, row.VarChar, row.UUID, row.JSON, row.JSONB}
 
 // mayReadStyles reports whether a query's result may depend on settings such as DateStyle: it calls a routine, or computes with a value
 // whose type is not in unstyled.
@@ -96,16 +96,16 @@ func mayReadStyles(query plan.Node) bool {
 			return
 		}
 		expr.Walk(e, func(part expr.Expr) bool {
-			reads = reads || !slices.Contains(unstyled, part.Type().OID)
+			reads = reads || !slices.Contains(styleIndependentTypes, part.Type().OID)
 			return !reads
 		})
 	})
 	return reads
 }
 
-// prepareOfEvent makes the row executor compute the rows of each event. It adds the roles and definitions that the plan relies on to
+// prepareEventQuery makes the row executor compute the rows of each event. It adds the roles and definitions that the plan relies on to
 // Live.Meaning, so that Check notices a change of them.
-func (l *Live) prepareOfEvent(ctx context.Context, s *Session, snap *catalog.Snapshot, query plan.Node) (err error) {
+func (l *Live) prepareEventQuery(ctx context.Context, s *Session, snap *catalog.Snapshot, query plan.Node) (err error) {
 	var reads Reads
 	if err := reads.add(query, snap); err != nil {
 		return err
@@ -116,12 +116,12 @@ func (l *Live) prepareOfEvent(ctx context.Context, s *Session, snap *catalog.Sna
 	}
 	l.grant.meaning += string(appendRoutineVersions(meaning, snap))
 	l.steps = nil
-	l.ofEvent, err = route.Prepare(ctx, query)
+	l.eventQuery, err = route.Prepare(ctx, query)
 	return err
 }
 
 // ReadsState reports whether the rows of an event may depend on the version in which they are computed.
-func (l *Live) ReadsState() bool { return l.ofEvent != nil }
+func (l *Live) ReadsState() bool { return l.eventQuery != nil }
 
 // RowsOf passes the result's rows for one row of the relation to yield.
 type RowsOf = func(r row.Row, yield func(row.Row) error) error
@@ -129,7 +129,7 @@ type RowsOf = func(r row.Row, yield func(row.Row) error) error
 // Evaluate calls read with a function that computes the result's rows in the version held. That function is valid only during the call.
 func (l *Live) Evaluate(ctx context.Context, held route.Version, read func(RowsOf) error) error {
 	e := &evaluation{Live: l, held: held}
-	err := read(func(r row.Row, yield func(row.Row) error) error { return l.concealed(e.rowsOf(ctx, r, yield)) })
+	err := read(func(r row.Row, yield func(row.Row) error) error { return l.redactError(e.rowsOf(ctx, r, yield)) })
 	if e.session != nil {
 		return errors.Join(err, e.session.Close())
 	}
@@ -144,7 +144,7 @@ type evaluation struct {
 }
 
 func (e *evaluation) rowsOf(ctx context.Context, r row.Row, yield func(row.Row) error) error {
-	if e.ofEvent == nil {
+	if e.eventQuery == nil {
 		out, ok, err := e.Row(r)
 		if err != nil || !ok {
 			return err
@@ -170,11 +170,11 @@ func (e *evaluation) run(ctx context.Context, event row.Row) (all []row.Row, err
 		e.session.reader.Fix(e.held)
 	}
 	s := e.session
-	ctx, done := s.watchFor(ctx, request.Text, min(cmp.Or(s.ready().statementTimeout, longestEvent), longestEvent))
+	ctx, done := s.beginActivityWithTimeout(ctx, request.Text, min(cmp.Or(s.parsedSettings().statementTimeout, eventQueryTimeout), eventQueryTimeout))
 	defer done()
 	size := int64(0)
 	err = errs.Guard(func() error {
-		return s.runByRow(ctx, e.ofEvent, event, func(r row.Row) error {
+		return s.runByRow(ctx, e.eventQuery, event, func(r row.Row) error {
 			all = append(all, r)
 			size += r.Bytes()
 			if size > int64(maxEventRows) {
@@ -186,8 +186,8 @@ func (e *evaluation) run(ctx context.Context, event row.Row) (all []row.Row, err
 	return all, s.clientError(ctx, err)
 }
 
-// concealed replaces an error that may quote the input of a materialized view, unless the user may read that input.
-func (l *Live) concealed(err error) error {
+// redactError replaces an error that may quote the input of a materialized view, unless the user may read that input.
+func (l *Live) redactError(err error) error {
 	if err == nil || l.computedView == nil {
 		return err
 	}

@@ -78,7 +78,7 @@ func (s *Session) backfill(ctx context.Context, defined []*catalog.Record) (star
 			continue
 		}
 		old := findPredecessor(committed, rel)
-		watched, done := s.watch(ctx, s.activity().Query)
+		watched, done := s.beginActivity(ctx, s.activity().Query)
 		first, err := []*catalog.Relation{rel}, error(nil)
 		if rel.Staged() { // each shard computes partial results, which are merged later
 			first = snap.PartsOf(rel)
@@ -119,7 +119,7 @@ func findPredecessor(committed *catalog.Snapshot, rel *catalog.Relation) *catalo
 
 // stageIndexes writes the entries of the indexes that a transaction is about to commit. The client may cancel that.
 func (s *Session) stageIndexes(ctx context.Context, defined []*catalog.Record) (schemachange.StagedIndexes, error) {
-	watched, done := s.watch(ctx, s.activity().Query)
+	watched, done := s.beginActivity(ctx, s.activity().Query)
 	defer done()
 	indexes, err := s.changer.StageIndexes(watched, defined)
 	return indexes, s.clientError(watched, err)
@@ -175,7 +175,7 @@ func (e *environment) ViewFaults(view *catalog.Relation, most int) []version.Fau
 }
 
 // ReadsAll implements route.Session.
-func (s reading) ReadsAll(rel *catalog.Relation) bool { return s.readsAll(rel) }
+func (s routeAdapter) ReadsAll(rel *catalog.Relation) bool { return s.readsAll(rel) }
 
 func (s *Session) readsAll(rel *catalog.Relation) bool { return s.who().ReadsAll(s.snapshot())(rel) }
 

@@ -68,9 +68,9 @@ func (s *Session) deleteTruncated(ctx context.Context) error {
 	if !s.tx.Truncates() {
 		return nil
 	}
-	ctx, done := s.watch(ctx, "COMMIT")
+	ctx, done := s.beginActivity(ctx, "COMMIT")
 	defer done()
-	return s.clientError(ctx, s.written().DeleteTruncated(ctx))
+	return s.clientError(ctx, s.writeTx().DeleteTruncated(ctx))
 }
 
 func (s *frame) copy(ctx context.Context, p *prepared, st *plan.Copy, args []row.Value) (*result, error) {
@@ -104,8 +104,8 @@ func (s *frame) copy(ctx context.Context, p *prepared, st *plan.Copy, args []row
 		c := st.Table.Columns[col]
 		columns[i] = sql.Column{Name: c.Name, Type: c.Type, Table: uint32(st.Table.ID), Attribute: int16(col + 1)}
 	}
-	c := &copying{relation: st.Table.ID}
-	s.copying.Store(c)
+	c := &copyProgress{relation: st.Table.ID}
+	s.copyProgress.Store(c)
 	statement := ctx
 	r.copy = &sql.Copy{In: true, Format: format, Columns: columns, Bytes: &c.bytes,
 		Write: func(ctx context.Context, rows []row.Row) error {
@@ -121,12 +121,12 @@ func (s *frame) copy(ctx context.Context, p *prepared, st *plan.Copy, args []row
 		Done: func(ctx context.Context) error {
 			skipped, err := target.end(ctx)
 			r.tag = "COPY " + strconv.FormatInt(c.rows.Load()-skipped, 10)
-			s.copying.Store(nil)
+			s.copyProgress.Store(nil)
 			r.end(err)
 			return err
 		},
 		Fail: func(err error) {
-			s.copying.Store(nil)
+			s.copyProgress.Store(nil)
 			r.end(err)
 		},
 	}
@@ -144,7 +144,7 @@ func (s *frame) copyIntoTable(st *plan.Copy, defaults []expr.Evaluator, ectx *ex
 	if err != nil {
 		return copyTarget{}, err
 	}
-	if err := s.announce(w, st); err != nil {
+	if err := s.fireBeforeStatement(w, st); err != nil {
 		return copyTarget{}, err
 	}
 	l := &loader{w: w, columns: st.Columns, defaults: defaults}
@@ -178,7 +178,7 @@ func (s *frame) copyIntoView(st *plan.Copy, defaults []expr.Evaluator, ectx *exp
 				if err != nil {
 					return err
 				}
-				done, err := s.firing.Before(view, nil, nil, r)
+				done, err := s.triggers.Before(view, nil, nil, r)
 				if err != nil {
 					return err
 				}
@@ -189,16 +189,16 @@ func (s *frame) copyIntoView(st *plan.Copy, defaults []expr.Evaluator, ectx *exp
 			return nil
 		},
 		end: func(context.Context) (int64, error) {
-			if err := s.firing.Conclude(view, catalog.OnInsert); err != nil {
+			if err := s.triggers.Conclude(view, catalog.OnInsert); err != nil {
 				return 0, err
 			}
-			return skipped, s.firing.finish()
+			return skipped, s.triggers.finish()
 		},
-	}, s.firing.Announce(view, catalog.OnInsert, nil)
+	}, s.triggers.Announce(view, catalog.OnInsert, nil)
 }
 
-// copying is the progress of a COPY FROM, for pg_stat_progress_copy.
-type copying struct {
+// copyProgress is the progress of a COPY FROM, for pg_stat_progress_copy.
+type copyProgress struct {
 	relation    delta.RelationID
 	rows, bytes atomic.Int64
 }
@@ -219,16 +219,16 @@ type loader struct {
 	inserted int
 	// skipped counts the rows that triggers have left out.
 	skipped int64
-	// singly is set if a routine may read the table between two rows.
-	singly bool
+	// rowByRow is set if a routine may read the table between two rows.
+	rowByRow bool
 }
 
 // add takes the values of the loader's columns.
 func (l *loader) add(ctx context.Context, in row.Row) error {
 	if l.inserted+len(l.rows) == 0 {
-		l.singly = l.isObserved()
+		l.rowByRow = l.isObserved()
 	}
-	if l.singly {
+	if l.rowByRow {
 		return l.insertOne(ctx, in)
 	}
 	next := slices.Grow(l.rows, 1)[:len(l.rows)+1]

@@ -18,15 +18,15 @@ func (e *environment) Log() log.Log {
 	if e.s.who().Super {
 		return e.s.db.o.Log
 	}
-	return readable{e.s.db.o.Log, e.s}
+	return restrictedLog{e.s.db.o.Log, e.s}
 }
 
-type readable struct {
+type restrictedLog struct {
 	log.Log
 	s *Session
 }
 
-func (r readable) may(topic string) bool {
+func (r restrictedLog) mayRead(topic string) bool {
 	if r.s.mayReadPast() != nil {
 		if rel := r.s.db.Guard().RelationOf(topic); rel != nil && rel.Kind == catalog.Table { // The records of a table's topic are its past.
 			return false
@@ -35,13 +35,13 @@ func (r readable) may(topic string) bool {
 	return r.s.db.Guard().May(r.s.who().Role.Name, access.Read, topic) == nil
 }
 
-func (r readable) Topic(name string) (log.Topic, bool) {
+func (r restrictedLog) Topic(name string) (log.Topic, bool) {
 	t, ok := r.Log.Topic(name)
-	return t, ok && r.may(name)
+	return t, ok && r.mayRead(name)
 }
 
-func (r readable) Topics() []log.Topic {
-	return slices.DeleteFunc(slices.Clone(r.Log.Topics()), func(t log.Topic) bool { return !r.may(t.Name) })
+func (r restrictedLog) Topics() []log.Topic {
+	return slices.DeleteFunc(slices.Clone(r.Log.Topics()), func(t log.Topic) bool { return !r.mayRead(t.Name) })
 }
 
 func (e *environment) Context() context.Context { return e.s.statementContext() }

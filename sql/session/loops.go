@@ -18,21 +18,21 @@ const (
 	laterPrefetch = 50
 )
 
-// prefetching joins small batches to one of at least ahead rows.
-type prefetching struct {
+// prefetchingRows joins small batches to one of at least ahead rows.
+type prefetchingRows struct {
 	batches
-	ahead int
-	ended bool
+	minRows int
+	ended   bool
 }
 
-func (p *prefetching) Next(ctx context.Context) (rows []row.Row, _ error) {
-	for !p.ended && len(rows) < p.ahead {
+func (p *prefetchingRows) Next(ctx context.Context) (rows []row.Row, _ error) {
+	for !p.ended && len(rows) < p.minRows {
 		batch, err := p.batches.Next(ctx)
 		p.ended = err == io.EOF
 		if err != nil && !p.ended {
 			return nil, err
 		}
-		if rows == nil && len(batch) >= p.ahead {
+		if rows == nil && len(batch) >= p.minRows {
 			return batch, nil
 		}
 		rows = append(rows, batch...)
@@ -40,7 +40,7 @@ func (p *prefetching) Next(ctx context.Context) (rows []row.Row, _ error) {
 	if len(rows) == 0 {
 		return nil, io.EOF
 	}
-	p.ahead = laterPrefetch
+	p.minRows = laterPrefetch
 	return rows, nil
 }
 
@@ -49,8 +49,8 @@ func (p *prefetching) Next(ctx context.Context) (rows []row.Row, _ error) {
 type loopRows struct {
 	query batches
 	batch []row.Row
-	// held is nil until hold has closed the query.
-	held        *exec.Spool
+	// spool is nil until hold has closed the query.
+	spool       *exec.Spool
 	count, read int64
 }
 
@@ -59,7 +59,7 @@ type loopRows struct {
 func (h *host) loopAcrossCommits(ctx context.Context, query plan.Node, rows batches, each func(row.Row) error) error {
 	r, loop := &h.s.routines, &loopRows{query: rows}
 	if query == nil || !exec.HasEffects(query) {
-		if err := loop.hold(ctx, h.s); err != nil {
+		if err := loop.materialize(ctx, h.s); err != nil {
 			return errors.Join(err, loop.Close())
 		}
 	}
@@ -70,7 +70,7 @@ func (h *host) loopAcrossCommits(ctx context.Context, query plan.Node, rows batc
 
 // Next returns a copy of the batch, since hold may go on reading the query while the loop has it.
 func (l *loopRows) Next(ctx context.Context) ([]row.Row, error) {
-	if l.held == nil {
+	if l.spool == nil {
 		batch, err := l.query.Next(ctx)
 		l.batch = append(l.batch[:0], batch...)
 		return l.batch, err
@@ -78,27 +78,27 @@ func (l *loopRows) Next(ctx context.Context) ([]row.Row, error) {
 	if l.read == l.count {
 		return nil, io.EOF
 	}
-	r, err := l.held.At(l.read)
+	r, err := l.spool.At(l.read)
 	l.read, l.batch = l.read+1, append(l.batch[:0], r)
 	return l.batch, err
 }
 
-// hold reads the query to its end, before the transaction ends.
-func (l *loopRows) hold(ctx context.Context, s *Session) error {
-	if l.held != nil {
+// materialize reads the query to its end, before the transaction ends.
+func (l *loopRows) materialize(ctx context.Context, s *Session) error {
+	if l.spool != nil {
 		return nil
 	}
-	l.held = exec.NewSpool(cursorMemory, nil, s.reader.Spill())
+	l.spool = exec.NewSpool(cursorMemory, nil, s.reader.Spill())
 	return drain(ctx, l.query, func(r row.Row) error {
 		l.count++
-		return l.held.Add(slices.Clone(r))
+		return l.spool.Add(slices.Clone(r))
 	})
 }
 
 func (l *loopRows) Close() error {
-	if l.held == nil {
+	if l.spool == nil {
 		return l.query.Close()
 	}
-	l.held.Close()
+	l.spool.Close()
 	return nil
 }

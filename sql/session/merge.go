@@ -64,7 +64,7 @@ func (s *frame) merge(ctx context.Context, p *prepared, st *plan.Merge, args []r
 		return nil, err
 	}
 	var n int64
-	err = s.attempts(ctx, func() (err error) {
+	err = s.runWithRestarts(ctx, func() (err error) {
 		n, err = s.withSubqueries(ctx, &c.subqueries, w, args, func() (int64, error) { return s.mergeOnce(ctx, p, w, c, args) })
 		return err
 	})
@@ -75,7 +75,7 @@ func (s *frame) merge(ctx context.Context, p *prepared, st *plan.Merge, args []r
 }
 
 func (s *frame) mergeOnce(ctx context.Context, p *prepared, w *writer, c *compiledWrite, args []row.Value) (n int64, err error) {
-	if err := s.announce(w, p.plan); err != nil {
+	if err := s.fireBeforeStatement(w, p.plan); err != nil {
 		return 0, err
 	}
 	done := map[string]bool{}
@@ -147,7 +147,7 @@ func (s *frame) mergeRow(ctx context.Context, w *writer, m *mergeAction, r row.R
 	if err != nil {
 		return err
 	}
-	if s.firing != nil && (locked.Changed && locked.Own || s.tx.Touched(w.Relation.ID, key, sight.Changes)) {
+	if s.triggers != nil && (locked.Changed && locked.Own || s.tx.Touched(w.Relation.ID, key, sight.Changes)) {
 		return write.ErrTriggeredChange
 	}
 	if locked.Row == nil {

@@ -80,7 +80,7 @@ func (s *Session) prepareNested(text string, params []string) (*prepared, []row.
 	if err != nil {
 		return nil, nil, err
 	}
-	if err := onlyReads(p.plan); err != nil {
+	if err := checkReadOnlyStatement(p.plan); err != nil {
 		return nil, nil, err
 	}
 	for _, r := range p.calls.Routines {
@@ -101,14 +101,14 @@ func (s *Session) prepareNested(text string, params []string) (*prepared, []row.
 	return p, args, nil
 }
 
-// allowed refuses a statement that a read-only session, a dry run, or the user of an identity provider may not run.
-func (s *Session) allowed(st plan.Statement) error {
+// checkAllowed refuses a statement that a read-only session, a dry run, or the user of an identity provider may not run.
+func (s *Session) checkAllowed(st plan.Statement) error {
 	if s.hasClaims {
-		if err := s.allowedWithClaims(st); err != nil {
+		if err := s.checkAllowedWithClaims(st); err != nil {
 			return err
 		}
 	}
-	if s.may == sql.ReadsWrites {
+	if s.accessMode == sql.ReadsWrites {
 		return nil
 	}
 	switch st := st.(type) {
@@ -123,7 +123,7 @@ func (s *Session) allowed(st plan.Statement) error {
 			return nil
 		}
 	}
-	if s.may == sql.Trial {
+	if s.accessMode == sql.Trial {
 		switch st.(type) {
 		case plan.Modification:
 			return nil
@@ -132,13 +132,13 @@ func (s *Session) allowed(st plan.Statement) error {
 			return errs.SQL(codes.FeatureNotSupported, "%s is not possible in a dry run", st.Tag())
 		}
 	}
-	return onlyReads(st)
+	return checkReadOnlyStatement(st)
 }
 
-// onlyReads refuses a statement that may do more than read rows. That is any statement but a SELECT or its EXPLAIN without ANALYZE, and a
+// checkReadOnlyStatement refuses a statement that may do more than read rows. That is any statement but a SELECT or its EXPLAIN without ANALYZE, and a
 // SELECT with row locks, writes in WITH, or volatile functions other than those listed in harmless. Some volatile functions change
 // settings, sequences or other sessions.
-func onlyReads(st plan.Statement) error {
+func checkReadOnlyStatement(st plan.Statement) error {
 	if e, ok := st.(*plan.Explain); ok && !e.Analyze {
 		st = e.Statement
 	}
@@ -146,19 +146,19 @@ func onlyReads(st plan.Statement) error {
 	if !ok {
 		return readOnlyError("%s", st.Tag())
 	}
-	return readsNode(sel.Query)
+	return checkReadOnlyQuery(sel.Query)
 }
 
-// harmless are the volatile functions that change nothing.
-var harmless = map[string]bool{"random": true, "clock_timestamp": true, "timeofday": true, "gen_random_uuid": true, "uuid_generate_v1": true,
+// volatileWithoutEffects are the volatile functions that change nothing.
+var volatileWithoutEffects = map[string]bool{"random": true, "clock_timestamp": true, "timeofday": true, "gen_random_uuid": true, "uuid_generate_v1": true,
 	"uuid_generate_v1mc": true, "uuid_generate_v4": true, "gen_random_bytes": true, "verify_view": true, "check_relation": true, "table_transactions": true}
 
 func readOnlyError(format string, args ...any) error {
 	return errs.SQL(codes.ReadOnlySQLTransaction, "cannot execute "+format+" in a read-only query", args...)
 }
 
-// readsNode refuses a query that locks rows, writes in WITH, or calls a volatile function with side effects.
-func readsNode(n plan.Node) (err error) {
+// checkReadOnlyQuery refuses a query that locks rows, writes in WITH, or calls a volatile function with side effects.
+func checkReadOnlyQuery(n plan.Node) (err error) {
 	check := func(n plan.Node) bool {
 		switch n := n.(type) {
 		case *plan.LockRows:
@@ -182,7 +182,7 @@ func readsNode(n plan.Node) (err error) {
 		case *expr.Subquery:
 			plan.Walk(e.Plan.(plan.Node), check)
 		case *expr.Call:
-			if e.Func.Volat == expr.Volatile && !harmless[e.Func.Name] {
+			if e.Func.Volat == expr.Volatile && !volatileWithoutEffects[e.Func.Name] {
 				err = readOnlyError("%s()", e.Func.Name)
 			}
 		}

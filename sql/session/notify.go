@@ -21,12 +21,12 @@ const (
 	// maxChannel and maxPayload are PostgreSQL's (NAMEDATALEN, NOTIFY_PAYLOAD_MAX_LENGTH): lengths must be below them.
 	maxChannel = 64
 	maxPayload = 8000
-	// maxWaiting bounds the undelivered notifications of one listener, which may be in a long transaction.
-	maxWaiting = 64 * limit.MiB
+	// maxNotifyBytes bounds the undelivered notifications of one listener, which may be in a long transaction.
+	maxNotifyBytes = 64 * limit.MiB
 )
 
-// exchange hands notifications from the sessions that commit them to those that listen.
-type exchange struct {
+// notifyHub hands notifications from the sessions that commit them to those that listen.
+type notifyHub struct {
 	mu struct {
 		sync.Mutex
 		listeners map[channelKey][]*mailbox
@@ -46,37 +46,37 @@ type mailbox struct {
 	wake    chan struct{} // receives a value when a notification arrives
 }
 
-// signals are a session's part in LISTEN and NOTIFY.
-type signals struct {
+// notifyState are a session's part in LISTEN and NOTIFY.
+type notifyState struct {
 	box *mailbox // nil until the first LISTEN
 	// channels are those that the session listens to.
 	channels []string
 	// pending is what the transaction has asked for: it happens at its commit.
-	pending []signal
-	marks   []signalMark
+	pending    []notifyCommand
+	savepoints []notifySavepoint
 	// notified has the notifications among pending.
-	notified map[signal]bool
+	notified map[notifyCommand]bool
 	// bytes is the memory of pending.
 	bytes limit.Bytes
 }
 
-// signal is one LISTEN, UNLISTEN or NOTIFY of a transaction.
-type signal struct {
-	kind          signalKind
+// notifyCommand is one LISTEN, UNLISTEN or NOTIFY of a transaction.
+type notifyCommand struct {
+	kind          notifyCommandKind
 	channel, text string
 }
 
-func (x signal) bytes() limit.Bytes { return limit.Bytes(len(x.channel) + len(x.text) + 40) }
+func (x notifyCommand) bytes() limit.Bytes { return limit.Bytes(len(x.channel) + len(x.text) + 40) }
 
-type signalKind uint8
+type notifyCommandKind uint8
 
 const (
-	notify signalKind = iota
+	notify notifyCommandKind = iota
 	listen
 	unlisten
 )
 
-type signalMark struct {
+type notifySavepoint struct {
 	name    string
 	pending int
 }
@@ -92,23 +92,23 @@ func (s *Session) notify(channel, payload string) error {
 		return errs.SQL(codes.InvalidParameterValue, "channel name too long")
 	case len(payload) >= maxPayload:
 		return errs.SQL(codes.InvalidParameterValue, "payload string too long")
-	case s.signals.bytes > maxWaiting && len(s.signals.pending) > 0:
-		return errs.SQL(codes.ProgramLimitExceeded, "the notifications of the transaction need more than %v", maxWaiting).WithHint("Commit in parts.")
+	case s.notifyState.bytes > maxNotifyBytes && len(s.notifyState.pending) > 0:
+		return errs.SQL(codes.ProgramLimitExceeded, "the notifications of the transaction need more than %v", maxNotifyBytes).WithHint("Commit in parts.")
 	}
-	s.queueSignal(signal{notify, channel, payload})
+	s.queueNotifyCommand(notifyCommand{notify, channel, payload})
 	return nil
 }
 
-// queueSignal queues a LISTEN, UNLISTEN or NOTIFY until the commit.
-func (s *Session) queueSignal(x signal) {
+// queueNotifyCommand queues a LISTEN, UNLISTEN or NOTIFY until the commit.
+func (s *Session) queueNotifyCommand(x notifyCommand) {
 	s.begin()
-	g := &s.signals
+	g := &s.notifyState
 	if x.kind == notify {
 		if g.notified[x] {
 			return
 		}
 		if g.notified == nil {
-			g.notified = map[signal]bool{}
+			g.notified = map[notifyCommand]bool{}
 		}
 		g.notified[x] = true
 	}
@@ -119,47 +119,47 @@ func (s *Session) queueSignal(x signal) {
 }
 
 // savepoint, release and rollbackTo apply the savepoints of the transaction to its queued LISTEN, UNLISTEN and NOTIFY commands.
-func (g *signals) savepoint(name string) {
-	g.marks = append(g.marks, signalMark{name, len(g.pending)})
+func (g *notifyState) savepoint(name string) {
+	g.savepoints = append(g.savepoints, notifySavepoint{name, len(g.pending)})
 }
 
-func (g *signals) release(name string) {
-	if i := g.marked(name); i >= 0 {
-		g.marks = g.marks[:i]
+func (g *notifyState) release(name string) {
+	if i := g.findSavepoint(name); i >= 0 {
+		g.savepoints = g.savepoints[:i]
 	}
 }
 
-func (g *signals) rollbackTo(name string) {
-	if i := g.marked(name); i >= 0 {
-		for _, x := range g.pending[g.marks[i].pending:] {
+func (g *notifyState) rollbackTo(name string) {
+	if i := g.findSavepoint(name); i >= 0 {
+		for _, x := range g.pending[g.savepoints[i].pending:] {
 			delete(g.notified, x)
 			g.bytes -= x.bytes()
 		}
-		g.pending = g.pending[:g.marks[i].pending]
-		g.marks = g.marks[:i+1]
+		g.pending = g.pending[:g.savepoints[i].pending]
+		g.savepoints = g.savepoints[:i+1]
 	}
 }
 
-func (g *signals) marked(name string) int {
-	for i := len(g.marks) - 1; i >= 0; i-- {
-		if g.marks[i].name == name {
+func (g *notifyState) findSavepoint(name string) int {
+	for i := len(g.savepoints) - 1; i >= 0; i-- {
+		if g.savepoints[i].name == name {
 			return i
 		}
 	}
 	return -1
 }
 
-// admitSignals is called before the commit. It fails if the mailbox of a listener that would be notified is full.
-func (s *Session) admitSignals() error {
-	if len(s.signals.pending) == 0 {
+// checkMailboxes is called before the commit. It fails if the mailbox of a listener that would be notified is full.
+func (s *Session) checkMailboxes() error {
+	if len(s.notifyState.pending) == 0 {
 		return nil
 	}
-	e := &s.db.exchange
+	e := &s.db.notifyHub
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	for _, x := range s.signals.pending {
+	for _, x := range s.notifyState.pending {
 		for _, box := range e.mu.listeners[channelKey{s.database, x.channel}] {
-			if x.kind == notify && box.size > int(maxWaiting) {
+			if x.kind == notify && box.size > int(maxNotifyBytes) {
 				return errs.SQL(codes.ProgramLimitExceeded, "too many notifications in the NOTIFY queue").
 					WithDetail("A session that listens to %q has been in a transaction for a long time.", x.channel)
 			}
@@ -168,9 +168,9 @@ func (s *Session) admitSignals() error {
 	return nil
 }
 
-// sendSignals performs the LISTEN, UNLISTEN and NOTIFY commands of a transaction that has committed.
-func (s *Session) sendSignals() {
-	g, e := &s.signals, &s.db.exchange
+// runNotifyCommands performs the LISTEN, UNLISTEN and NOTIFY commands of a transaction that has committed.
+func (s *Session) runNotifyCommands() {
+	g, e := &s.notifyState, &s.db.notifyHub
 	if len(g.pending) == 0 {
 		return
 	}
@@ -211,7 +211,7 @@ func (s *Session) sendSignals() {
 }
 
 // leave ends listening to a channel, or to all. The caller holds the mutex.
-func (e *exchange) leave(g *signals, database delta.RelationID, channel string) {
+func (e *notifyHub) leave(g *notifyState, database delta.RelationID, channel string) {
 	g.channels = slices.DeleteFunc(g.channels, func(c string) bool {
 		if channel != "" && c != channel {
 			return false
@@ -227,19 +227,19 @@ func (e *exchange) leave(g *signals, database delta.RelationID, channel string) 
 
 // stopListening is UNLISTEN * without a transaction.
 func (s *Session) stopListening() {
-	s.db.exchange.mu.Lock()
-	defer s.db.exchange.mu.Unlock()
-	s.db.exchange.leave(&s.signals, s.database, "")
+	s.db.notifyHub.mu.Lock()
+	defer s.db.notifyHub.mu.Unlock()
+	s.db.notifyHub.leave(&s.notifyState, s.database, "")
 }
 
 // Notifications returns the notifications that have arrived since the last call. It returns none in a transaction block.
 func (s *Session) Notifications() []sql.Notification {
-	if s.signals.box == nil || s.block {
+	if s.notifyState.box == nil || s.inExplicitBlock {
 		return nil
 	}
-	s.db.exchange.mu.Lock()
-	defer s.db.exchange.mu.Unlock()
-	box := s.signals.box
+	s.db.notifyHub.mu.Lock()
+	defer s.db.notifyHub.mu.Unlock()
+	box := s.notifyState.box
 	list := box.waiting
 	box.waiting, box.size = nil, 0
 	return list
@@ -247,16 +247,16 @@ func (s *Session) Notifications() []sql.Notification {
 
 // Notified returns a channel that receives a value when notifications have arrived, or nil if the session has never listened.
 func (s *Session) Notified() <-chan struct{} {
-	if s.signals.box == nil {
+	if s.notifyState.box == nil {
 		return nil
 	}
-	return s.signals.box.wake
+	return s.notifyState.box.wake
 }
 
 // listeningChannels is pg_listening_channels().
 func (s *Session) listeningChannels() row.Value {
-	list := make([]row.Value, len(s.signals.channels))
-	for i, c := range s.signals.channels {
+	list := make([]row.Value, len(s.notifyState.channels))
+	for i, c := range s.notifyState.channels {
 		list[i] = row.NewRecord(row.Row{row.NewText(c)})
 	}
 	return row.NewList(list)
@@ -270,6 +270,6 @@ func (s *Session) listenTo(_ context.Context, channel string, stop bool) error {
 	} else if err := s.db.refuseOnStandby("LISTEN"); err != nil {
 		return err
 	}
-	s.queueSignal(signal{kind: kind, channel: channel})
+	s.queueNotifyCommand(notifyCommand{kind: kind, channel: channel})
 	return nil
 }

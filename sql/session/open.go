@@ -75,11 +75,11 @@ func (d *Database) newUnlistedSession(o sql.Options) (*Session, error) {
 	_, _ = rand.Read(secret[:])
 	s.secret, s.pid = binary.BigEndian.Uint32(secret[:]), d.nextPID.Add(1)
 	s.party.PID = s.pid
-	s.remote, s.may, s.end, s.waiting = o.Remote, o.Mode, o.End, o.Waiting
-	s.statements, s.cursors = map[string]named{}, map[string]*cursor{}
-	s.running.seen.State, s.running.seen.User = "idle", role.Role.Name
-	s.running.seen.TLS = o.TLS
-	s.running.seen.Application = s.settings.Value("application_name")
+	s.remote, s.accessMode, s.closeConnection, s.onWait = o.Remote, o.Mode, o.End, o.Waiting
+	s.statements, s.cursors = map[string]namedStatement{}, map[string]*cursor{}
+	s.running.activity.State, s.running.activity.User = "idle", role.Role.Name
+	s.running.activity.TLS = o.TLS
+	s.running.activity.Application = s.settings.Value("application_name")
 	// The session must see every write that was acknowledged before it began, in materialized views too.
 	s.reader.Saw(d.o.Log.End())
 	return s, nil
@@ -88,7 +88,7 @@ func (d *Database) newUnlistedSession(o sql.Options) (*Session, error) {
 // blankSession returns a session without a user.
 func (d *Database) blankSession(database delta.RelationID) *Session {
 	s := &Session{db: d, party: &txn.Party{}, database: database, settings: settings.New(), started: d.o.Clock.Now()}
-	s.reader, s.changer = d.stores.Reader(reading{s}), d.definitions.Changer(defining{reading{s}})
+	s.reader, s.changer = d.stores.Reader(routeAdapter{s}), d.definitions.Changer(ddlAdapter{routeAdapter{s}})
 	return s
 }
 
@@ -139,7 +139,7 @@ func (d *Database) newSession(database delta.RelationID, user string, client map
 // startSetting gives a setting the value that RESET returns to. As in PostgreSQL, the session user is always the one that logged in.
 func (s *Session) startSetting(name, value string) error {
 	if namesRole(name) {
-		if err := s.assume(settings.Key(name), value); err != nil || settings.Key(name) != "role" {
+		if err := s.assumeRole(settings.Key(name), value); err != nil || settings.Key(name) != "role" {
 			return err
 		}
 	}
@@ -159,9 +159,9 @@ func (d *Database) callerIn(database delta.RelationID, user string) (sql.Caller,
 	id := s.identify()
 	path := slices.DeleteFunc(slices.Clone(id.path), func(schema string) bool {
 		ns, ok := id.catalog.Namespace(schema)
-		return !ok || !id.now.May(&ns.Access, catalog.ClassSchema, catalog.Usage)
+		return !ok || !id.current.May(&ns.Access, catalog.ClassSchema, catalog.Usage)
 	})
-	return sql.Caller{Role: id.now.Role.Name, ReadOnly: s.inPast() || s.ready().readOnly, SearchPath: path}, nil
+	return sql.Caller{Role: id.current.Role.Name, ReadOnly: s.inPast() || s.parsedSettings().readOnly, SearchPath: path}, nil
 }
 
 // May is auth.Guard.May for a request of a user, whose role defaults apply as in a session. Errors: 28000, 42501, 25006.

@@ -18,19 +18,19 @@ const (
 	// planCacheSize is several times the number of statements that a large application has.
 	planCacheSize = 4096
 	// The texts may take 1/planTextShare of the queries' memory, within these bounds.
-	planTextShare               = 512
-	leastPlanText, mostPlanText = 128 * limit.KiB, 16 * limit.MiB
+	planTextShare                      = 512
+	minPlanTextBytes, maxPlanTextBytes = 128 * limit.KiB, 16 * limit.MiB
 	// One text may take 1/longPlanShare of that. A longer one is not cached, so that a bulk load does not displace the other plans.
 	longPlanShare = 8
 )
 
 // planCache keeps checked statements by text, so that the hot path neither parses nor plans.
 type planCache struct {
-	mostText limit.Bytes
-	mu       struct {
+	maxTextBytes limit.Bytes
+	mu           struct {
 		sync.Mutex
-		plans map[planKey]*prepared
-		text  limit.Bytes
+		plans     map[planKey]*prepared
+		textBytes limit.Bytes
 	}
 }
 
@@ -38,12 +38,12 @@ type planKey struct {
 	database          delta.RelationID
 	text, path, types string
 	who               *auth.Who
-	strict            bool
+	rowSecurityOff    bool
 }
 
 // newPlanCache returns an empty cache for a server whose queries share the given memory.
 func newPlanCache(queryMemory limit.Bytes) *planCache {
-	c := &planCache{mostText: min(max(queryMemory/planTextShare, leastPlanText), mostPlanText)}
+	c := &planCache{maxTextBytes: min(max(queryMemory/planTextShare, minPlanTextBytes), maxPlanTextBytes)}
 	c.mu.plans = map[planKey]*prepared{}
 	return c
 }
@@ -70,17 +70,17 @@ func (c *planCache) get(key planKey, snap *catalog.Snapshot) *prepared {
 
 func (c *planCache) put(key planKey, p *prepared) {
 	size := limit.Bytes(len(key.text))
-	if size > c.mostText/longPlanShare {
+	if size > c.maxTextBytes/longPlanShare {
 		return
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.mu.plans[key] == nil {
-		if len(c.mu.plans) >= planCacheSize || c.mu.text+size > c.mostText {
+		if len(c.mu.plans) >= planCacheSize || c.mu.textBytes+size > c.maxTextBytes {
 			clear(c.mu.plans) // Statements with literals in their text cause this, and their plans are seldom used again.
-			c.mu.text = 0
+			c.mu.textBytes = 0
 		}
-		c.mu.text += size
+		c.mu.textBytes += size
 	}
 	c.mu.plans[key] = p
 }

@@ -23,21 +23,21 @@ import (
 
 // prepared is a checked and planned statement. Sessions share it through the planCache, so it is immutable except for the fields in once.
 type prepared struct {
-	statement *parse.Statement
-	queryID   int64
-	plan      plan.Statement
-	params    []row.Type
-	columns   []sql.Column
-	catalog   *catalog.Snapshot // what it was planned against
-	path      string
-	who       *auth.Who // the role for which it was planned
-	strict    bool      // with row_security = off
+	statement      *parse.Statement
+	queryID        int64
+	plan           plan.Statement
+	params         []row.Type
+	columns        []sql.Column
+	catalog        *catalog.Snapshot // what it was planned against
+	path           string
+	who            *auth.Who // the role for which it was planned
+	rowSecurityOff bool      // with row_security = off
 	// literals has the session's TimeZone, DateStyle and IntervalStyle if they have affected a literal of the statement, and "" otherwise.
 	literals string
-	// until is zero, or the start time of the only transaction for which the plan is valid, as when it has a literal such as 'now'. refreshed
+	// onlyForTxStart is zero, or the start time of the only transaction for which the plan is valid, as when it has a literal such as 'now'. refreshed
 	// is the number of views that this transaction had refreshed when the plan was made.
-	until     time.Time
-	refreshed int
+	onlyForTxStart time.Time
+	refreshed      int
 	// modifiesInWith says that it has a data-modifying WITH.
 	modifiesInWith bool
 	views          func() []*catalog.Relation // see viewsIn
@@ -65,16 +65,16 @@ func (p *prepared) Columns() []sql.Column    { return p.columns }
 func (p *prepared) Statement() sql.Statement { return p.statement }
 func (p *prepared) EndsBlock() bool          { return p.statement.EndsBlock() }
 
-// stale reports whether the plan was made for another catalog than the session's next statement sees.
-func (p *prepared) stale(s *Session) bool {
+// isStale reports whether the plan was made for another catalog than the session's next statement sees.
+func (p *prepared) isStale(s *Session) bool {
 	id := s.identify()
-	return p.catalog != id.catalog || p.path != id.pathText || p.who != id.planner() || p.strict != id.strict || !p.suits(s)
+	return p.catalog != id.catalog || p.path != id.pathText || p.who != id.planningRole() || p.rowSecurityOff != id.rowSecurityOff || !p.suitsSession(s)
 }
 
-// suits reports whether the plan has parsed its literals as the session would now, and accounts for the transaction's REFRESH MATERIALIZED
+// suitsSession reports whether the plan has parsed its literals as the session would now, and accounts for the transaction's REFRESH MATERIALIZED
 // VIEW statements.
-func (p *prepared) suits(s *Session) bool {
-	return (p.literals == "" || p.literals == s.ready().literals) && p.refreshed == len(s.refreshed) && (p.until.IsZero() || p.until.Equal(s.txStart))
+func (p *prepared) suitsSession(s *Session) bool {
+	return (p.literals == "" || p.literals == s.parsedSettings().literals) && p.refreshed == len(s.refreshed) && (p.onlyForTxStart.IsZero() || p.onlyForTxStart.Equal(s.txStart))
 }
 
 // Prepare checks and plans a statement.
@@ -109,15 +109,15 @@ func (s *Session) Prepare(ctx context.Context, st sql.Statement, types []row.Typ
 // longStatement is the size in bytes from which binding a statement may take long.
 const longStatement = 4096
 
-// watchLong lets Cancel and statement_timeout end the binding of a long statement, unless they already apply to a running statement.
-func (s *Session) watchLong(ctx context.Context, text string) (context.Context, func()) {
+// beginActivityIfLong lets Cancel and statement_timeout end the binding of a long statement, unless they already apply to a running statement.
+func (s *Session) beginActivityIfLong(ctx context.Context, text string) (context.Context, func()) {
 	s.running.Lock()
 	watched := s.running.cancel != nil
 	s.running.Unlock()
 	if watched || len(text) < longStatement {
 		return ctx, func() {}
 	}
-	return s.watch(ctx, text)
+	return s.beginActivity(ctx, text)
 }
 
 func (s *Session) prepare(ctx context.Context, st *parse.Statement, types []row.Type) (*prepared, error) {
@@ -127,14 +127,14 @@ func (s *Session) prepare(ctx context.Context, st *parse.Statement, types []row.
 // prepareWith plans a statement, or returns its cached plan. A plan with the variables of a routine is cached by that routine instead.
 func (s *Session) prepareWith(ctx context.Context, st *parse.Statement, types []row.Type, variables *routine.Variables) (*prepared, error) {
 	id := s.identify()
-	key := planKey{database: s.database, text: st.Text(), path: id.pathText, types: typesKey(types), who: id.planner(), strict: id.strict}
+	key := planKey{database: s.database, text: st.Text(), path: id.pathText, types: typesKey(types), who: id.planningRole(), rowSecurityOff: id.rowSecurityOff}
 	snap := id.catalog
-	if p := s.db.plans.get(key, snap); p != nil && p.suits(s) && variables == nil {
+	if p := s.db.plans.get(key, snap); p != nil && p.suitsSession(s) && variables == nil {
 		return p, nil
 	}
-	ctx, done := s.watchLong(ctx, key.text)
+	ctx, done := s.beginActivityIfLong(ctx, key.text)
 	defer done()
-	o := bind.Options{Catalog: snap, SearchPath: id.path, ParamTypes: types, As: key.who, Unfiltered: id.strict, Definitions: ddl.Analyze, Warn: s.warn,
+	o := bind.Options{Catalog: snap, SearchPath: id.path, ParamTypes: types, As: key.who, Unfiltered: id.rowSecurityOff, Definitions: ddl.Analyze, Warn: s.warn,
 		Literals: &bind.Literals{Session: s.expression(nil)}, Refreshed: s.refreshed, RetypesViews: s.replicates, Context: ctx}
 	if s.changer.Catalog() != nil {
 		o.Before = s.db.o.Catalog.Current()
@@ -149,7 +149,7 @@ func (s *Session) prepareWith(ctx context.Context, st *parse.Statement, types []
 	if inlined != nil {
 		p.inlined = s.newPrepared(st, inlined, params, key.path, o)
 	}
-	if variables == nil && p.until.IsZero() && s.changer.Catalog() == nil && s.changer.Roles() == nil && len(s.temporaries.records) == 0 {
+	if variables == nil && p.onlyForTxStart.IsZero() && s.changer.Catalog() == nil && s.changer.Roles() == nil && len(s.temporaries.records) == 0 {
 		s.db.plans.put(key, p)
 	}
 	return p, nil
@@ -157,15 +157,15 @@ func (s *Session) prepareWith(ctx context.Context, st *parse.Statement, types []
 
 // newPrepared describes a statement that the session has just bound with o.
 func (s *Session) newPrepared(st *parse.Statement, checked plan.Statement, params []row.Type, path string, o bind.Options) *prepared {
-	p := &prepared{statement: st, queryID: st.QueryID(), plan: checked, params: params, catalog: o.Catalog, path: path, who: o.As, strict: o.Unfiltered}
+	p := &prepared{statement: st, queryID: st.QueryID(), plan: checked, params: params, catalog: o.Catalog, path: path, who: o.As, rowSecurityOff: o.Unfiltered}
 	p.columns, p.modifiesInWith = s.resultColumns(checked), modifiesInWith(checked)
 	p.refreshed, p.views = len(s.refreshed), sync.OnceValue(func() []*catalog.Relation { return viewsIn(checked) })
 	p.variables, p.calls = o.Variables, *o.Calls
 	if o.Literals.Used {
-		p.literals = s.ready().literals
+		p.literals = s.parsedSettings().literals
 	}
 	if o.Literals.Timed || p.refreshed > 0 {
-		p.until = o.Literals.Session.Now
+		p.onlyForTxStart = o.Literals.Session.Now
 	}
 	return p
 }
@@ -207,8 +207,8 @@ func describeQuery(n plan.Node) []sql.Column {
 	return describe((&plan.Select{Query: n}).ResultColumns())
 }
 
-// named is a prepared statement under its name.
-type named struct {
+// namedStatement is a prepared statement under its name.
+type namedStatement struct {
 	*prepared // nil for the empty statement
 	created   time.Time
 	// source is the text with the PREPARE that created it; "" if the protocol did.
@@ -264,7 +264,7 @@ func (s *Session) keep(name string, p *prepared, source string) error {
 		return errs.SQL(codes.InsufficientResources, "more than %d prepared statements", maxPrepared).WithHint("Close those that are no longer used.")
 	}
 	s.preparations++
-	s.statements[name] = named{p, s.db.o.Clock.Now(), source}
+	s.statements[name] = namedStatement{p, s.db.o.Clock.Now(), source}
 	return nil
 }
 
@@ -276,7 +276,7 @@ func (s *frame) executeNamed(ctx context.Context, st *plan.Execute, args []row.V
 	if err != nil {
 		return nil, err
 	}
-	return s.executeWhole(ctx, p, values)
+	return s.executeTopLevel(ctx, p, values)
 }
 
 // bindNamed returns the current plan of the statement that EXECUTE names, and the values of its parameters.
@@ -303,7 +303,7 @@ func (s *frame) bindNamed(ctx context.Context, st *plan.Execute, args []row.Valu
 			return nil, nil, err
 		}
 	}
-	if p, values = p.unshaped(values); p.stale(s.Session) {
+	if p, values = p.resolveShared(values); p.isStale(s.Session) {
 		fresh, err := s.replan(ctx, p)
 		if err != nil {
 			return nil, nil, err

@@ -52,24 +52,26 @@ func (p *prepared) route(ctx context.Context, n plan.Node) (*route.Route, error)
 	return r, err
 }
 
-// reading adapts a Session to the interface that route.Reader needs.
-type reading struct{ *Session }
+// routeAdapter adapts a Session to the interface that route.Reader needs.
+type routeAdapter struct{ *Session }
 
-func (s reading) Tx() *txn.Tx                { return s.tx }
-func (s reading) Begin() *txn.Tx             { return s.begin() }
-func (s reading) InBlock() bool              { return s.inBlock() }
-func (s reading) LockTimeout() time.Duration { return s.lockTimeout() }
-func (s reading) Catalog() *catalog.Snapshot { return s.snapshot() }
-func (s reading) Modes() *route.Modes        { return &s.ready().Modes }
-func (s reading) Context() context.Context   { return s.statementContext() }
+func (s routeAdapter) Tx() *txn.Tx                { return s.tx }
+func (s routeAdapter) Begin() *txn.Tx             { return s.begin() }
+func (s routeAdapter) InBlock() bool              { return s.inBlock() }
+func (s routeAdapter) LockTimeout() time.Duration { return s.lockTimeout() }
+func (s routeAdapter) Catalog() *catalog.Snapshot { return s.snapshot() }
+func (s routeAdapter) Modes() *route.Modes        { return &s.parsedSettings().Modes }
+func (s routeAdapter) Context() context.Context   { return s.statementContext() }
 
-func (s reading) Warn(state codes.Code, format string, args ...any) { s.warn(state, format, args...) }
-
-func (s reading) Lock(ctx context.Context, rel *catalog.Relation, mode txn.Mode) error {
-	return s.use(ctx, rel, mode)
+func (s routeAdapter) Warn(state codes.Code, format string, args ...any) {
+	s.warn(state, format, args...)
 }
 
-func (s reading) Computed(ctx context.Context, rel *catalog.Relation) ([]row.Row, error) {
+func (s routeAdapter) Lock(ctx context.Context, rel *catalog.Relation, mode txn.Mode) error {
+	return s.lockRelation(ctx, rel, mode)
+}
+
+func (s routeAdapter) Computed(ctx context.Context, rel *catalog.Relation) ([]row.Row, error) {
 	if rel.Kind == catalog.Sequence {
 		return s.sequenceRow(ctx, rel)
 	}
@@ -77,7 +79,7 @@ func (s reading) Computed(ctx context.Context, rel *catalog.Relation) ([]row.Row
 }
 
 // inPast reports whether the session reads an earlier moment.
-func (s *Session) inPast() bool { return s.ready().AsOf != "" }
+func (s *Session) inPast() bool { return s.parsedSettings().AsOf != "" }
 
 // Size returns the approximate number of rows and bytes of a relation.
 func (d *Database) Size(rel *catalog.Relation) (rows, bytes int64) {

@@ -13,10 +13,10 @@ import (
 
 // refresh implements REFRESH MATERIALIZED VIEW: it waits until the view reflects every write acknowledged so far. If the transaction has
 // changed what the view reads, its later statements run the view's query instead of reading the stored rows. Where that query would give
-// other rows than the view (canRun), the client gets a warning instead.
+// other rows than the view (canRunViewQuery), the client gets a warning instead.
 func (s *Session) refresh(ctx context.Context, view *catalog.Relation) error {
-	behind := s.behindOwnWrites(view, nil)
-	if i := slices.IndexFunc(behind, func(v *catalog.Relation) bool { return !s.canRun(v) }); i >= 0 {
+	behind := s.appendStaleViews(view, nil)
+	if i := slices.IndexFunc(behind, func(v *catalog.Relation) bool { return !s.canRunViewQuery(v) }); i >= 0 {
 		s.warn(codes.Warning, "materialized view %q shows this transaction's changes only after the commit, because running the query of %q here would give other rows",
 			view.Name, behind[i].Name)
 		behind = nil
@@ -33,15 +33,15 @@ func (s *Session) refresh(ctx context.Context, view *catalog.Relation) error {
 	return s.reader.AwaitViews(ctx, view)
 }
 
-// behindOwnWrites adds to a list the materialized views that lack changes of the transaction: the view itself, and those that it reads.
-func (s *Session) behindOwnWrites(view *catalog.Relation, list []*catalog.Relation) []*catalog.Relation {
+// appendStaleViews adds to a list the materialized views that lack changes of the transaction: the view itself, and those that it reads.
+func (s *Session) appendStaleViews(view *catalog.Relation, list []*catalog.Relation) []*catalog.Relation {
 	if s.tx == nil || slices.Contains(list, view) {
 		return list
 	}
 	behind := false
 	for _, id := range view.DependsOn { // DependsOn includes the relations under plain views.
 		if in, ok := s.snapshot().ByID(id); ok && in.Kind == catalog.MaterializedView {
-			list = s.behindOwnWrites(in, list)
+			list = s.appendStaleViews(in, list)
 			behind = behind || slices.Contains(list, in)
 		}
 		behind = behind || s.tx.Changed(id)
@@ -52,8 +52,8 @@ func (s *Session) behindOwnWrites(view *catalog.Relation, list []*catalog.Relati
 	return list
 }
 
-// canRun reports whether the query of a materialized view gives the view's rows when this session runs it.
-func (s *Session) canRun(view *catalog.Relation) bool {
+// canRunViewQuery reports whether the query of a materialized view gives the view's rows when this session runs it.
+func (s *Session) canRunViewQuery(view *catalog.Relation) bool {
 	snap := s.snapshot()
 	if view.Final || view.KeepsRows || view.SkipsFaults() || view.Expires() || snap.Outlived(view) != nil {
 		return false
@@ -61,14 +61,14 @@ func (s *Session) canRun(view *catalog.Relation) bool {
 	return schemachange.RunsIn(view, snap, s.Location())
 }
 
-// noteOldViews tells the client, once in a transaction, that a query reads a materialized view without the transaction's own changes.
-func (s *Session) noteOldViews(p *prepared) {
-	if s.tx == nil || s.toldOfOldViews || s.tx.Count() == 0 || p.views == nil {
+// notifyOfStaleViews tells the client, once in a transaction, that a query reads a materialized view without the transaction's own changes.
+func (s *Session) notifyOfStaleViews(p *prepared) {
+	if s.tx == nil || s.notifiedOfStaleViews || s.tx.Count() == 0 || p.views == nil {
 		return
 	}
 	for _, v := range p.views() {
-		if len(s.behindOwnWrites(v, nil)) > 0 {
-			s.toldOfOldViews = true
+		if len(s.appendStaleViews(v, nil)) > 0 {
+			s.notifiedOfStaleViews = true
 			s.notice(codes.SuccessfulCompletion, "materialized view %q does not show this transaction's changes until COMMIT or REFRESH MATERIALIZED VIEW", v.Name)
 			return
 		}

@@ -22,7 +22,7 @@ type Replica struct {
 
 // Replica opens a session in the name of a role.
 func (d *Database) Replica(database delta.RelationID, role uint32) *Replica {
-	s := d.internal()
+	s := d.newInternalSession()
 	s.database, s.identity.login, s.replicates = database, role, true
 	s.settings.Fix("search_path", "pg_catalog") // the source qualifies every other name, and the role is a superuser
 	return &Replica{s: s}
@@ -44,7 +44,7 @@ func (r *Replica) Define(ctx context.Context, text string) error {
 		_ = tx.Release(mark)
 		r.s.changer.Release(mark)
 	}()
-	err := defining{reading{r.s}}.Run(ctx, text)
+	err := ddlAdapter{routeAdapter{r.s}}.Run(ctx, text)
 	r.s.notices = nil
 	if err != nil {
 		if undo := errors.Join(tx.RollbackTo(mark), r.s.changer.RollbackTo(mark)); undo != nil {
@@ -59,8 +59,8 @@ func (r *Replica) Table(ctx context.Context, rel *catalog.Relation) (_ *write.Ta
 	if t := r.table; t != nil && t.Relation == rel && t.Transaction == r.s.writes {
 		return t, nil
 	}
-	st := r.s.changes(write.CDC)
-	if err := r.s.use(ctx, rel, txn.RowExclusive); err != nil {
+	st := r.s.beginWriteStatement(write.CDC)
+	if err := r.s.lockRelation(ctx, rel, txn.RowExclusive); err != nil {
 		return nil, err
 	}
 	r.table, err = st.Table(rel)

@@ -19,24 +19,24 @@ import (
 // the row and table locks that it has acquired. Its other effects are undone by a rollback to a hidden savepoint, except that sequences stay
 // advanced.
 
-// lastingState is the state of a session that no rollback restores. A statement that has changed it fails instead of starting again.
-type lastingState struct {
+// nonTransactionalState is the state of a session that no rollback restores. A statement that has changed it fails instead of starting again.
+type nonTransactionalState struct {
 	preparations int
 	positions    map[*cursor]int64
 }
 
-func (s *Session) lastingState() lastingState {
-	l := lastingState{preparations: s.preparations}
+func (s *Session) nonTransactionalState() nonTransactionalState {
+	l := nonTransactionalState{preparations: s.preparations}
 	if len(s.cursors) > 0 {
 		l.positions = make(map[*cursor]int64, len(s.cursors))
 	}
 	for _, c := range s.cursors {
-		l.positions[c] = c.at
+		l.positions[c] = c.position
 	}
 	return l
 }
 
-func (l lastingState) equal(other lastingState) bool {
+func (l nonTransactionalState) equal(other nonTransactionalState) bool {
 	return l.preparations == other.preparations && maps.Equal(l.positions, other.positions)
 }
 
@@ -46,22 +46,22 @@ const statementStart = "\x00statement"
 // maxAttempts bounds how often a statement starts again for changed rows. Each attempt holds the lock of one more row.
 const maxAttempts = 1000
 
-// attempts runs a statement that changes rows, by calling once. In a transaction without a snapshot (READ COMMITTED), it restarts the
+// runWithRestarts runs a statement that changes rows, by calling once. In a transaction without a snapshot (READ COMMITTED), it restarts the
 // statement if a row that it found was changed concurrently and the condition cannot be checked on that row alone. A data-modifying WITH
 // does not restart by itself, because the whole statement must read the same state.
-func (s *frame) attempts(ctx context.Context, once func() error) error {
-	if s.restarts {
+func (s *frame) runWithRestarts(ctx context.Context, once func() error) error {
+	if s.inRestartLoop {
 		return once()
 	}
 	tx := s.begin()
 	tx.SavepointKeepingLocks(statementStart)
-	s.restarts = true
+	s.inRestartLoop = true
 	s.markEffects(statementStart)
 	// A rollback does not undo session-level advisory locks or notices, but a restarted statement would repeat them.
-	locks, notices := maps.Clone(s.advisoryOwn.held), len(s.notices)
-	before := s.lastingState()
+	locks, notices := maps.Clone(s.sessionAdvisory.held), len(s.notices)
+	before := s.nonTransactionalState()
 	defer func() {
-		s.restarts = false
+		s.inRestartLoop = false
 		_ = tx.Release(statementStart)
 		s.keepEffects(statementStart)
 	}()
@@ -76,10 +76,10 @@ func (s *frame) attempts(ctx context.Context, once func() error) error {
 		}
 		undo := tx.RollbackTo(statementStart)
 		s.undoEffects(statementStart)
-		s.firing.reset()
-		s.advisoryOwn.restore(ctx, s.Session, locks)
+		s.triggers.reset()
+		s.sessionAdvisory.restore(ctx, s.Session, locks)
 		s.notices = s.notices[:min(notices, len(s.notices))]
-		if !before.equal(s.lastingState()) {
+		if !before.equal(s.nonTransactionalState()) {
 			return cmp.Or[error](undo, txn.ErrChanged)
 		}
 		if undo != nil || !again {
@@ -96,13 +96,13 @@ func (s *frame) attempts(ctx context.Context, once func() error) error {
 	}
 }
 
-// executeWhole is execute for a top-level statement. If it has a data-modifying WITH, that and the main statement restart together after a
+// executeTopLevel is execute for a top-level statement. If it has a data-modifying WITH, that and the main statement restart together after a
 // concurrent update.
-func (s *frame) executeWhole(ctx context.Context, p *prepared, args []row.Value) (r *result, err error) {
+func (s *frame) executeTopLevel(ctx context.Context, p *prepared, args []row.Value) (r *result, err error) {
 	if !p.modifiesInWith {
 		return s.execute(ctx, p, args)
 	}
-	err = s.attempts(ctx, func() (err error) {
+	err = s.runWithRestarts(ctx, func() (err error) {
 		r, err = s.execute(ctx, p, args)
 		return err
 	})
@@ -131,7 +131,7 @@ func (s *Session) runDefinition(ctx context.Context, p *prepared, args []row.Val
 		s.changer.Release(statementStart)
 		_ = tx.Release(statementStart)
 	}()
-	if _, unbound := p.plan.(*plan.Unbound); unbound && s.may == sql.ReadsWrites && !s.inReadOnly() { // else execute refuses it
+	if _, unbound := p.plan.(*plan.Unbound); unbound && s.accessMode == sql.ReadsWrites && !s.inReadOnly() { // else execute refuses it
 		if err := s.changer.AwaitDefiners(ctx, ddl.NamesIn(p.statement)); err != nil {
 			return nil, err
 		}

@@ -98,10 +98,10 @@ func (r *result) Close() error {
 	return err
 }
 
-// list is the batches of rows that are already in memory.
-type list struct{ batch []row.Row }
+// memoryRows is the batches of rows that are already in memory.
+type memoryRows struct{ batch []row.Row }
 
-func (l *list) Next(context.Context) ([]row.Row, error) {
+func (l *memoryRows) Next(context.Context) ([]row.Row, error) {
 	if len(l.batch) == 0 {
 		return nil, io.EOF
 	}
@@ -110,13 +110,13 @@ func (l *list) Next(context.Context) ([]row.Row, error) {
 	return b, nil
 }
 
-func (l *list) Close() error { return nil }
+func (l *memoryRows) Close() error { return nil }
 
 // command is the result of a statement that returns no rows.
 func command(tag string) *result { return &result{tag: tag} }
 
-// texts is a result of text columns.
-func texts(tag string, columns []string, lines [][]string) *result {
+// textResult is a result of text columns.
+func textResult(tag string, columns []string, lines [][]string) *result {
 	r := &result{tag: tag}
 	for _, c := range columns {
 		r.columns = append(r.columns, sql.Column{Name: c, Type: row.T(row.Text)})
@@ -127,6 +127,6 @@ func texts(tag string, columns []string, lines [][]string) *result {
 			batch[i] = append(batch[i], row.NewText(v))
 		}
 	}
-	r.rows = &list{batch}
+	r.rows = &memoryRows{batch}
 	return r
 }

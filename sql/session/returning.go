@@ -13,20 +13,20 @@ import (
 // spooledBatch is the size at which a batch of spooledRows ends.
 const spooledBatch = limit.MiB
 
-// returned collects the rows of RETURNING, which the client gets only after the statement's last write. The statement must defer discard.
-type returned struct {
-	s    *frame
-	fs   []expr.Evaluator
-	w    *writer
-	rows spooledRows
+// returningRows collects the rows of RETURNING, which the client gets only after the statement's last write. The statement must defer discard.
+type returningRows struct {
+	s          *frame
+	evaluators []expr.Evaluator
+	w          *writer
+	rows       spooledRows
 }
 
-func (r *returned) add(in row.Row) error {
-	if r.fs == nil {
+func (r *returningRows) add(in row.Row) error {
+	if r.evaluators == nil {
 		return nil
 	}
-	out := make(row.Row, len(r.fs))
-	for i, f := range r.fs {
+	out := make(row.Row, len(r.evaluators))
+	for i, f := range r.evaluators {
 		v, err := f(r.w.ectx, in)
 		if err != nil {
 			return err
@@ -41,12 +41,12 @@ func (r *returned) add(in row.Row) error {
 }
 
 // discard deletes the rows that no result has taken over.
-func (r *returned) discard() { _ = r.rows.Close() }
+func (r *returningRows) discard() { _ = r.rows.Close() }
 
 // result returns the statement's result, which takes the rows over.
-func (r *returned) result(p *prepared, tag string) *result {
+func (r *returningRows) result(p *prepared, tag string) *result {
 	res := &result{tag: tag, columns: p.columns}
-	if r.fs != nil {
+	if r.evaluators != nil {
 		res.rows, r.rows = new(r.rows), spooledRows{}
 	}
 	return res

@@ -65,7 +65,7 @@ func (h *host) Enter(called *catalog.Routine, sealed bool) (routine.Host, *catal
 	}
 	s.begin()
 	callee := &host{environment: environment{s: s, nested: h.nested}, readOnly: r.Volatility != "volatile",
-		mayCommit: h.commits && r.Kind == catalog.Procedure && !r.SecurityDefiner && len(r.Settings) == 0}
+		mayCommit: h.allowsCommit && r.Kind == catalog.Procedure && !r.SecurityDefiner && len(r.Settings) == 0}
 	if callee.readOnly {
 		callee.moment = h.moment
 	}
@@ -85,7 +85,7 @@ func (h *host) Enter(called *catalog.Routine, sealed bool) (routine.Host, *catal
 	return callee, r, nil
 }
 
-func (s *Session) actAs(definer uint32) { s.routines.definer, s.identity.now = definer, nil }
+func (s *Session) actAs(definer uint32) { s.routines.definer, s.identity.current = definer, nil }
 
 func (h *host) Leave() {
 	if h.pinned != nil { // an error has left their loops
@@ -119,7 +119,7 @@ func (s *Session) checkCanceled() error {
 
 func (h *host) Type(name *routine.TypeName) (routine.Type, error) {
 	id := h.s.identify()
-	t, _, err := bind.DeclaredType(name, bind.Options{Catalog: id.catalog, SearchPath: id.path, As: id.planner()})
+	t, _, err := bind.DeclaredType(name, bind.Options{Catalog: id.catalog, SearchPath: id.path, As: id.planningRole()})
 	return t, err
 }
 
@@ -141,12 +141,12 @@ func (h *host) Prepare(st *parse.Statement, vars *routine.Variables) (routine.St
 	if h.readOnly && (!selects || !p.plan.ReadOnly() || p.modifiesInWith) {
 		return nil, errs.SQL(codes.FeatureNotSupported, "%s is not allowed in a non-volatile function", plan.WriteName(p.plan))
 	}
-	if note := h.s.routines.prepared; note != nil {
+	if note := h.s.routines.onPrepare; note != nil {
 		if err := note(p); err != nil {
 			return nil, err
 		}
 	}
-	return p, h.s.allowed(p.plan) // an expression is evaluated without a further check
+	return p, h.s.checkAllowed(p.plan) // an expression is evaluated without a further check
 }
 
 func (h *host) Control(st plan.Statement) routine.Statement {
@@ -171,7 +171,7 @@ func (h *host) Run(st routine.Statement, args []row.Value, interleaved bool, eac
 	case interleaved && h.mayCommit:
 		err = h.loopAcrossCommits(ctx, st.Plan().Input(), r, counting)
 	case interleaved:
-		err = drain(ctx, &prefetching{batches: r, ahead: firstPrefetch}, counting)
+		err = drain(ctx, &prefetchingRows{batches: r, minRows: firstPrefetch}, counting)
 	default:
 		err = drain(ctx, r, counting)
 	}
@@ -193,7 +193,7 @@ func (h *host) start(ctx context.Context, p *prepared, args []row.Value) (r *res
 	if err := h.fixMoment(ctx); err != nil {
 		return nil, err
 	}
-	if err := s.admit(ctx, p.plan); err != nil {
+	if err := s.checkNodeMayAnswer(ctx, p.plan); err != nil {
 		return nil, err
 	}
 	outer, changes, defined := s.routines.caller, s.begin().Count(), len(s.tx.Records())
@@ -209,7 +209,7 @@ func (h *host) start(ctx context.Context, p *prepared, args []row.Value) (r *res
 	if s.writes != nil {
 		s.writes.Rewind()
 	}
-	if err := h.checkUndisturbed(p.plan, defined); err != nil {
+	if err := h.checkNotInUse(p.plan, defined); err != nil {
 		return nil, errors.Join(err, r.Close())
 	}
 	return r, nil
@@ -227,11 +227,11 @@ func (h *host) fixMoment(ctx context.Context) (err error) {
 	return nil
 }
 
-// checkUndisturbed fails if a statement has redefined or truncated a relation that an enclosing statement is changing. defined is the number
+// checkNotInUse fails if a statement has redefined or truncated a relation that an enclosing statement is changing. defined is the number
 // of catalog records that the transaction had before the statement.
-func (h *host) checkUndisturbed(st plan.Statement, defined int) error {
+func (h *host) checkNotInUse(st plan.Statement, defined int) error {
 	truncate, _ := st.(*plan.Truncate)
-	for _, rel := range h.s.routines.writing {
+	for _, rel := range h.s.routines.writeTargets {
 		if slices.ContainsFunc(h.s.tx.Records()[defined:], func(r *catalog.Record) bool { return r.ID == rel.ID }) ||
 			truncate != nil && slices.ContainsFunc(truncate.Tables, func(t *catalog.Relation) bool { return t.ID == rel.ID }) {
 			return errs.SQL(codes.ObjectInUse, "cannot %s while %q is being used by active queries in this session", st.Tag(), rel.Name)
@@ -266,7 +266,7 @@ func (h *host) Open(name string, declare routine.Statement, args []row.Value) (s
 	}
 	var held limit.Bytes
 	for _, c := range h.s.cursors {
-		held += c.buffered + min(c.bytes, cursorMemory)
+		held += c.batchBytes + min(c.spoolBytes, cursorMemory)
 	}
 	if most := h.Stack().MaxBytes; held > most {
 		return "", errs.SQL(codes.OutOfMemory, "the rows of open cursors need more than %v of memory", most).WithHint("Close the cursors that are no longer needed.")
@@ -310,12 +310,12 @@ func (h *host) EndTransaction(commit, chain bool) (err error) {
 		return errs.SQL(codes.ObjectNotInPrerequisiteState, "cannot perform transaction commands inside a cursor loop that is not read-only")
 	}
 	for _, loop := range s.routines.loops {
-		if err := loop.hold(s.statementContext(), s); err != nil {
+		if err := loop.materialize(s.statementContext(), s); err != nil {
 			return err
 		}
 	}
 	s.running.Lock()
-	ctx, cancel, seen := s.running.ctx, s.running.cancel, s.running.seen
+	ctx, cancel, seen := s.running.ctx, s.running.cancel, s.running.activity
 	s.running.Unlock()
 	level, readOnly := s.level, s.readOnly
 	if commit {
@@ -324,7 +324,7 @@ func (h *host) EndTransaction(commit, chain bool) (err error) {
 		s.endTx(false)
 	}
 	s.running.Lock() // a long commit registers itself as the running statement
-	s.running.ctx, s.running.cancel, s.running.seen = ctx, cancel, seen
+	s.running.ctx, s.running.cancel, s.running.activity = ctx, cancel, seen
 	s.running.Unlock()
 	s.begin()
 	if chain {

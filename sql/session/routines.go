@@ -27,15 +27,15 @@ type routines struct {
 	caller *host
 	// prepared, unless it is nil, is called with each statement that a routine prepares, and may refuse it. A live query learns through it
 	// what its functions read.
-	prepared func(*prepared) error
+	onPrepare func(*prepared) error
 	// definer is the owner of the innermost running SECURITY DEFINER function, or 0.
 	definer uint32
 	// loops are the running loops whose bodies may end the transaction.
 	loops []*loopRows
 	// writingLoops counts the running loops over statements that change rows.
 	writingLoops int
-	// writing are the relations that running statements change, and writes counts the statements of routines that have changed rows.
-	writing              []*catalog.Relation
+	// writeTargets are the relations that running statements change, and writes counts the statements of routines that have changed rows.
+	writeTargets         []*catalog.Relation
 	writes               int
 	triggerDepth         int64
 	portals, noticeBytes int
@@ -45,7 +45,7 @@ type routines struct {
 type scopeKey struct {
 	who            *auth.Who
 	path, literals string
-	strict         bool
+	rowSecurityOff bool
 }
 
 type routineScope struct {
@@ -69,7 +69,7 @@ func (s *Session) statementTime() time.Time {
 
 func (s *Session) routineScope() *routineScope {
 	r, id := &s.routines, s.identify()
-	key := scopeKey{id.planner(), id.pathText, s.ready().literals, id.strict}
+	key := scopeKey{id.planningRole(), id.pathText, s.parsedSettings().literals, id.rowSecurityOff}
 	if r.catalog != id.catalog || len(r.scopes) > maxScopes {
 		r.catalog, r.scopes = id.catalog, map[scopeKey]*routineScope{}
 	} else if r.last.key == key {
@@ -85,7 +85,7 @@ func (s *Session) routineScope() *routineScope {
 // runWithRoutines runs a statement that may call functions and fire triggers, or is part of a routine.
 func (s *Session) runWithRoutines(ctx context.Context, p *prepared, args []row.Value) (r *result, err error) {
 	f := s.newFrame()
-	f.firing = &firing{s: s}
+	f.triggers = &triggerRunner{s: s}
 	var own *route.Moment
 	if h := s.routines.caller; h != nil {
 		f.nested, f.moment = h.nested, h.moment
@@ -96,14 +96,14 @@ func (s *Session) runWithRoutines(ctx context.Context, p *prepared, args []row.V
 		}
 		own = f.moment
 	}
-	moment, outer := f.moment, len(s.routines.writing)
+	moment, outer := f.moment, len(s.routines.writeTargets)
 	if _, selects := p.plan.(*plan.Select); selects && p.plan.ReadOnly() && !p.modifiesInWith {
 		f.reads.ReadAt(moment)
 	} else if _, modifies := p.plan.(plan.Modification); modifies {
 		s.begin() // so that defaults and triggers have one now()
 	}
 	r, err = f.run(ctx, p, args)
-	s.routines.writing = s.routines.writing[:outer]
+	s.routines.writeTargets = s.routines.writeTargets[:outer]
 	if err != nil || r.rows == nil && r.copy == nil {
 		f.endRoutines(own)
 	} else {
@@ -115,7 +115,7 @@ func (s *Session) runWithRoutines(ctx context.Context, p *prepared, args []row.V
 // endRoutines releases the statement's triggers, and own, the state of the database that it has fixed for its stable functions, which may
 // be nil.
 func (s *frame) endRoutines(own *route.Moment) {
-	s.firing.reset()
+	s.triggers.reset()
 	own.Close()
 }
 
@@ -126,15 +126,15 @@ func (s *frame) callProcedure(p *prepared, st *plan.Call, args []row.Value) (*re
 		return nil, err
 	}
 	s.begin()
-	env := &environment{s: s.Session, commits: !s.inBlock() || s.routines.caller != nil && s.routines.caller.mayCommit}
+	env := &environment{s: s.Session, allowsCommit: !s.inBlock() || s.routines.caller != nil && s.routines.caller.mayCommit}
 	v, err := call(s.expressionIn(args, env), nil)
 	if err != nil || st.Columns == nil {
-		return s.done(p, err)
+		return s.commandResult(p, err)
 	}
 	if v.IsNull() {
 		return nil, errs.SQL(codes.NullValueNotAllowed, "procedure returned null record")
 	}
-	return &result{tag: st.Tag(), columns: p.columns, rows: &list{[]row.Row{v.List()}}}, nil
+	return &result{tag: st.Tag(), columns: p.columns, rows: &memoryRows{[]row.Row{v.List()}}}, nil
 }
 
 // Plan implements routine.Statement.

@@ -93,8 +93,8 @@ func changesOnWrite(rel *catalog.Relation) bool {
 	return slices.ContainsFunc(rel.Columns, func(c catalog.Column) bool { return c.Generated != "" }) || rel.HasTrigger(catalog.Before, catalog.OnInsert|catalog.OnUpdate)
 }
 
-// conceal removes the detail from a constraint violation, unless the role may see all rows of the table. The detail quotes row values.
-func (s *Session) conceal(err error) error {
+// redactDetail removes the detail from a constraint violation, unless the role may see all rows of the table. The detail quotes row values.
+func (s *Session) redactDetail(err error) error {
 	var e *errs.Error
 	who := s.who()
 	if who.Super || !errors.As(err, &e) || e.Detail == "" || len(e.State) != 5 || e.State[:2] != "23" || e.Table == "" {

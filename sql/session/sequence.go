@@ -17,8 +17,8 @@ func (s *Session) sequenceFunction(function string, args []row.Value) (v row.Val
 	switch function {
 	case "nextval", "currval", "setval", "pg_sequence_last_value":
 	case "lastval":
-		last, called := s.drawn.values[s.drawn.last]
-		_, found := s.snapshot().ByID(s.drawn.last)
+		last, called := s.sequenceValues.values[s.sequenceValues.last]
+		_, found := s.snapshot().ByID(s.sequenceValues.last)
 		if !called || !found {
 			return row.Null, true, errs.SQL(codes.ObjectNotInPrerequisiteState, "lastval is not yet defined in this session")
 		}
@@ -33,25 +33,25 @@ func (s *Session) sequenceFunction(function string, args []row.Value) (v row.Val
 	if rel.Kind != catalog.Sequence {
 		return row.Null, true, errs.SQL(codes.WrongObjectType, "%q is not a sequence", rel.Name)
 	}
-	if err := s.mayCount(rel, function); err != nil {
+	if err := s.checkSequencePrivilege(rel, function); err != nil {
 		return row.Null, true, err
 	}
 	if function == "currval" {
-		last, called := s.drawn.values[rel.ID]
+		last, called := s.sequenceValues.values[rel.ID]
 		if !called {
 			return row.Null, true, errs.SQL(codes.ObjectNotInPrerequisiteState, "currval of sequence %q is not yet defined in this session", rel.Name)
 		}
 		return row.NewInt(last), true, nil
 	}
-	v, err = s.count(s.statementContext(), function, rel, args)
+	v, err = s.callCounter(s.statementContext(), function, rel, args)
 	return v, true, err
 }
 
 var sequenceRights = map[string]catalog.Right{"nextval": catalog.Usage | catalog.Update, "setval": catalog.Update,
 	"currval": catalog.Usage | catalog.Select, "pg_sequence_last_value": catalog.Usage | catalog.Select}
 
-// mayCount checks the privileges on a sequence: USAGE or UPDATE for its next value, UPDATE to set it, USAGE or SELECT to read it.
-func (s *Session) mayCount(rel *catalog.Relation, function string) error {
+// checkSequencePrivilege checks the privileges on a sequence: USAGE or UPDATE for its next value, UPDATE to set it, USAGE or SELECT to read it.
+func (s *Session) checkSequencePrivilege(rel *catalog.Relation, function string) error {
 	who := s.who()
 	if who.Super || who.Held(&rel.Access, catalog.ClassSequence, sequenceRights[function]) != 0 {
 		return nil
@@ -64,7 +64,7 @@ func (s *Session) mayCount(rel *catalog.Relation, function string) error {
 
 // lockSequence takes the lock that ALTER SEQUENCE waits for, and returns the sequence's definition under that lock.
 func (s *Session) lockSequence(ctx context.Context, rel *catalog.Relation) (*catalog.Relation, error) {
-	if err := s.use(ctx, rel, txn.RowExclusive); err != nil {
+	if err := s.lockRelation(ctx, rel, txn.RowExclusive); err != nil {
 		return nil, err
 	}
 	now, found := s.snapshot().ByID(rel.ID)
@@ -74,8 +74,8 @@ func (s *Session) lockSequence(ctx context.Context, rel *catalog.Relation) (*cat
 	return now, nil
 }
 
-// count implements nextval, setval and pg_sequence_last_value, which use the sequence's counter.
-func (s *Session) count(ctx context.Context, function string, rel *catalog.Relation, args []row.Value) (_ row.Value, err error) {
+// callCounter implements nextval, setval and pg_sequence_last_value, which use the sequence's counter.
+func (s *Session) callCounter(ctx context.Context, function string, rel *catalog.Relation, args []row.Value) (_ row.Value, err error) {
 	if function != "pg_sequence_last_value" {
 		if s.inReadOnly() {
 			return row.Null, s.refuseWrite(function + "()")
@@ -104,7 +104,7 @@ func (s *Session) count(ctx context.Context, function string, rel *catalog.Relat
 			return row.Null, err
 		}
 		if called {
-			s.draw(rel.ID, n, false)
+			s.noteSequenceValue(rel.ID, n, false)
 		}
 		return row.NewInt(n), nil
 	}
@@ -112,23 +112,23 @@ func (s *Session) count(ctx context.Context, function string, rel *catalog.Relat
 	if err != nil {
 		return row.Null, err
 	}
-	s.draw(rel.ID, n, true)
+	s.noteSequenceValue(rel.ID, n, true)
 	return row.NewInt(n), nil
 }
 
-// drawn are the values that a session has taken from sequences, for currval and lastval.
-type drawn struct {
+// sequenceValues are the values that a session has taken from sequences, for currval and lastval.
+type sequenceValues struct {
 	values map[delta.RelationID]int64
 	last   delta.RelationID
 }
 
-func (s *Session) draw(id delta.RelationID, n int64, last bool) {
-	if s.drawn.values == nil {
-		s.drawn.values = map[delta.RelationID]int64{}
+func (s *Session) noteSequenceValue(id delta.RelationID, n int64, last bool) {
+	if s.sequenceValues.values == nil {
+		s.sequenceValues.values = map[delta.RelationID]int64{}
 	}
-	s.drawn.values[id] = n
+	s.sequenceValues.values[id] = n
 	if last {
-		s.drawn.last = id
+		s.sequenceValues.last = id
 	}
 }
 

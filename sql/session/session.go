@@ -38,19 +38,19 @@ type Session struct {
 	// hasClaims is set for the session of an identity provider's user: see claims.go.
 	hasClaims bool
 
-	db             *Database
-	database       delta.RelationID
-	pid            int32
-	secret         uint32
-	identity       identity
-	remote         string
-	may            sql.Mode // limits what any statement of the session may do
-	started        time.Time
-	settings       *settings.Session
-	cachedSettings cachedSettings
-	notices        []sql.Notice
-	end            func(error)  // closes the client's connection; nil if there is none
-	waiting        func() error // see sql.Options.Waiting
+	db              *Database
+	database        delta.RelationID
+	pid             int32
+	secret          uint32
+	identity        identity
+	remote          string
+	accessMode      sql.Mode // limits what any statement of the session may do
+	started         time.Time
+	settings        *settings.Session
+	cachedSettings  cachedSettings
+	notices         []sql.Notice
+	closeConnection func(error)  // closes the client's connection; nil if there is none
+	onWait          func() error // see sql.Options.Waiting
 	// fetching is set while a FETCH reads a cursor over changes().
 	fetching bool
 
@@ -61,28 +61,28 @@ type Session struct {
 	writeSettings write.Settings
 
 	transaction
-	grouped     bool // the statements up to the next Sync came as one text
-	signals     signals
-	temporaries temporaries
-	routines    routines
+	inMultiStatement bool // the statements up to the next Sync came as one text
+	notifyState      notifyState
+	temporaries      temporaries
+	routines         routines
 
-	// advisoryOwn and advisoryTx are the advisory locks of the session and of its transaction.
-	advisoryOwn, advisoryTx advisoryLocks
+	// sessionAdvisory and txAdvisory are the advisory locks of the session and of its transaction.
+	sessionAdvisory, txAdvisory advisoryLocks
 	// party represents the session in lock waits. The transaction and both sets of advisory locks hold their locks for this party.
 	party *txn.Party
 
-	statements   map[string]named
-	preparations int // counts PREPARE and DEALLOCATE
-	cursors      map[string]*cursor
-	drawn        drawn
+	statements     map[string]namedStatement
+	preparations   int // counts PREPARE and DEALLOCATE
+	cursors        map[string]*cursor
+	sequenceValues sequenceValues
 
-	copying atomic.Pointer[copying] // the running COPY FROM, or nil
-	running struct {
+	copyProgress atomic.Pointer[copyProgress] // the running COPY FROM, or nil
+	running      struct {
 		sync.Mutex
 		cancel context.CancelCauseFunc
 		ctx    context.Context // nil while no statement runs
-		// seen is the session's row in pg_stat_activity. It is a copy, because other goroutines must not read the session's own fields.
-		seen pgcatalog.Activity
+		// activity is the session's row in pg_stat_activity. It is a copy, because other goroutines must not read the session's own fields.
+		activity pgcatalog.Activity
 	}
 }
 
@@ -108,7 +108,7 @@ func (s *Session) Parse(text string) ([]sql.Statement, error) {
 // Status returns the transaction state for ReadyForQuery.
 func (s *Session) Status() sql.TxStatus {
 	switch {
-	case !s.block:
+	case !s.inExplicitBlock:
 		return sql.Idle
 	case s.failed:
 		return sql.FailedTx
@@ -137,7 +137,7 @@ func (s *Session) warn(state codes.Code, format string, args ...any) {
 }
 
 // Location is the session's time zone.
-func (s *Session) Location() *time.Location { return s.ready().Location }
+func (s *Session) Location() *time.Location { return s.parsedSettings().Location }
 
 // cachedSettings caches the settings that every statement needs, in parsed form. generation is that of the settings from which it was computed.
 type cachedSettings struct {
@@ -147,15 +147,15 @@ type cachedSettings struct {
 	readOnly, deferrable bool
 	// literals is a text of the settings that affect how literals are parsed. A cached plan is checked against it.
 	literals string
-	// slow is log_min_duration_statement. If it is negative, nothing is logged.
-	slow time.Duration
+	// slowThreshold is log_min_duration_statement. If it is negative, nothing is logged.
+	slowThreshold time.Duration
 	// The timeouts are 0 for none.
 	statementTimeout, lockTimeout, idleTimeout, idleInTxTimeout time.Duration
 	application, isolation                                      string
 }
 
-// ready returns the cached settings, and computes them again if a setting has changed.
-func (s *Session) ready() *cachedSettings {
+// parsedSettings returns the cached settings, and computes them again if a setting has changed.
+func (s *Session) parsedSettings() *cachedSettings {
 	if g := s.settings.Generation(); s.cachedSettings.Location == nil || s.cachedSettings.generation != g {
 		loc, err := expr.Zone(s.settings.Value("timezone"))
 		if err != nil {
@@ -164,7 +164,7 @@ func (s *Session) ready() *cachedSettings {
 		s.cachedSettings = cachedSettings{generation: g, readOnly: s.settings.Value("default_transaction_read_only") == "on", Modes: route.Modes{Location: loc,
 			AsOf: s.settings.Value("miracledb.as_of"), Route: s.settings.Value("miracledb.route"),
 			Latest: s.settings.Value("miracledb.read") != "session"}}
-		s.cachedSettings.slow = s.settings.Milliseconds("log_min_duration_statement")
+		s.cachedSettings.slowThreshold = s.settings.Milliseconds("log_min_duration_statement")
 		s.cachedSettings.statementTimeout, s.cachedSettings.lockTimeout = s.settings.Milliseconds("statement_timeout"), s.settings.Milliseconds("lock_timeout")
 		s.cachedSettings.idleTimeout, s.cachedSettings.idleInTxTimeout = s.settings.Milliseconds("idle_session_timeout"), s.settings.Milliseconds("idle_in_transaction_session_timeout")
 		s.cachedSettings.application, s.cachedSettings.isolation = s.settings.Value("application_name"), s.settings.Value("default_transaction_isolation")
@@ -182,7 +182,7 @@ func (s *Session) Close() error {
 	s.interrupt(errs.SQL(codes.AdminShutdown, "the connection was closed"))
 	s.endTx(false)
 	s.closeCursors(func(*cursor) bool { return true })
-	s.advisoryOwn.release()
+	s.sessionAdvisory.release()
 	s.stopListening()
 	s.db.forget(s)
 	return s.dropTemporary()
@@ -197,14 +197,14 @@ func (s *Session) interrupt(err error) {
 	}
 }
 
-// watch registers a running statement, and returns its context, which Cancel and statement_timeout end. It also shows the statement in
+// beginActivity registers a running statement, and returns its context, which Cancel and statement_timeout end. It also shows the statement in
 // pg_stat_activity. The caller must call the returned function when the statement ends.
-func (s *Session) watch(ctx context.Context, query string) (context.Context, func()) {
-	return s.watchFor(ctx, query, s.ready().statementTimeout)
+func (s *Session) beginActivity(ctx context.Context, query string) (context.Context, func()) {
+	return s.beginActivityWithTimeout(ctx, query, s.parsedSettings().statementTimeout)
 }
 
-// watchFor is watch with an explicit timeout. Zero means no timeout.
-func (s *Session) watchFor(ctx context.Context, query string, timeout time.Duration) (context.Context, func()) {
+// beginActivityWithTimeout is watch with an explicit timeout. Zero means no timeout.
+func (s *Session) beginActivityWithTimeout(ctx context.Context, query string, timeout time.Duration) (context.Context, func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	stop := func() bool { return true }
 	if timeout > 0 {
@@ -213,8 +213,8 @@ func (s *Session) watchFor(ctx context.Context, query string, timeout time.Durat
 	}
 	s.running.Lock()
 	s.running.cancel, s.running.ctx = cancel, ctx
-	a := &s.running.seen
-	a.Application, a.User = s.ready().application, s.who().Role.Name
+	a := &s.running.activity
+	a.Application, a.User = s.parsedSettings().application, s.who().Role.Name
 	a.State, a.Query, a.QueryStarted = "active", query, s.db.o.Clock.Now()
 	if s.tx == nil {
 		a.TxStarted = a.QueryStarted
@@ -226,10 +226,10 @@ func (s *Session) watchFor(ctx context.Context, query string, timeout time.Durat
 		s.party.SetWorking(false)
 		s.running.Lock()
 		s.running.cancel, s.running.ctx = nil, nil
-		switch a := &s.running.seen; {
+		switch a := &s.running.activity; {
 		case s.failed:
 			a.State = "idle in transaction (aborted)"
-		case s.block:
+		case s.inExplicitBlock:
 			a.State, a.TxStarted = "idle in transaction", s.txStart
 		default:
 			a.State, a.TxStarted = "idle", time.Time{}
@@ -242,9 +242,9 @@ func (s *Session) watchFor(ctx context.Context, query string, timeout time.Durat
 func (s *Session) activity() pgcatalog.Activity {
 	s.running.Lock()
 	defer s.running.Unlock()
-	a := s.running.seen
+	a := s.running.activity
 	a.PID, a.Remote, a.Started, a.Database = s.pid, s.remote, s.started, s.database
-	if c := s.copying.Load(); c != nil {
+	if c := s.copyProgress.Load(); c != nil {
 		a.Copy = &pgcatalog.Copy{Relation: c.relation, Rows: c.rows.Load(), Bytes: c.bytes.Load()}
 	}
 	return a
@@ -258,25 +258,25 @@ func (s *Session) snapshot() *catalog.Snapshot {
 	if v := s.reader.Fixed(); v != nil {
 		return v.Value.Catalog.In(s.database)
 	}
-	return s.temporaries.in(s.db.o.Catalog.Current().In(s.database))
+	return s.temporaries.overlay(s.db.o.Catalog.Current().In(s.database))
 }
 
 // Sync ends the implicit transaction.
 func (s *Session) Sync(ctx context.Context) error {
-	s.grouped = false
+	s.inMultiStatement = false
 	switch {
-	case s.block:
+	case s.inExplicitBlock:
 		return nil
 	case s.tx == nil:
 		s.txID = 0
-		s.advisoryTx.release()
+		s.txAdvisory.release()
 		return nil
 	}
 	began := time.Now()
 	err := s.commit(ctx)
 	took := time.Since(began)
 	s.db.o.Meter.Committed(took)
-	if s.slow(took) {
+	if s.isSlow(took) {
 		s.logSlow(took, 0, "COMMIT", err)
 	}
 	if err != nil {
@@ -312,7 +312,7 @@ func (s *Session) commit(ctx context.Context) error {
 			return err
 		}
 	}
-	if s.may != sql.ReadsWrites {
+	if s.accessMode != sql.ReadsWrites {
 		s.endTx(false)
 		return nil
 	}
@@ -343,17 +343,17 @@ func (s *Session) commit(ctx context.Context) error {
 	watched := ctx
 	if tx.Large() || (tx.MayWait() || s.changer.Roles() != nil) && s.statementContext().Done() == nil {
 		var done func()
-		watched, done = s.watch(ctx, s.activity().Query)
+		watched, done = s.beginActivity(ctx, s.activity().Query)
 		defer done()
 	}
 	undo, err := s.commitRoles(watched)
 	if err != nil {
 		s.endTx(false)
-		return cmp.Or(leaderChanged(err), err)
+		return cmp.Or(asLeaderChangeError(err), err)
 	}
 	pos, err := s.append(watched)
-	if s.changer.Roles() != nil && leaderChanged(err) != nil {
-		err = halfCommitted()
+	if s.changer.Roles() != nil && asLeaderChangeError(err) != nil {
+		err = partialCommitError()
 	}
 	err = s.clientError(watched, err)
 	if err != nil && !errs.Is(err, errs.Unknown) { // If the outcome is unknown, the commit may take effect, and its roles must stay.
@@ -362,7 +362,7 @@ func (s *Session) commit(ctx context.Context) error {
 	if err == nil {
 		s.hasTriedWrites = s.hasTriedWrites && pos.IsZero()
 		err = s.keepTemporary(own)
-		s.sendSignals()
+		s.runNotifyCommands()
 	}
 	s.endTx(err == nil)
 	if err != nil {
@@ -374,7 +374,7 @@ func (s *Session) commit(ctx context.Context) error {
 	}
 	if len(awaited) > 0 && s.statementContext().Done() == nil {
 		var done func()
-		watched, done = s.watch(ctx, s.activity().Query)
+		watched, done = s.beginActivity(ctx, s.activity().Query)
 		defer done()
 	}
 	defer s.awaitStages(watched, defined, pos)
@@ -392,7 +392,7 @@ func (s *Session) completeChanges(ctx context.Context) error {
 		return err
 	}
 	s.party.SetWorking(true) // deleteTruncated may have reset this.
-	if err := s.admitSignals(); err != nil {
+	if err := s.checkMailboxes(); err != nil {
 		return err
 	}
 	if err := s.changer.CheckNamedColumns(); err != nil {
@@ -424,29 +424,29 @@ func (s *Session) endTx(committed bool) {
 	s.transaction = transaction{}
 	s.changer.EndTransaction()
 	s.reader.EndTransaction()
-	s.signals.pending, s.signals.marks, s.signals.notified = nil, nil, nil
+	s.notifyState.pending, s.notifyState.savepoints, s.notifyState.notified = nil, nil, nil
 	s.settings.End(committed)
 	for _, c := range s.cursors {
 		c.held = c.held || committed && c.st.Hold
 	}
 	s.closeCursors(func(c *cursor) bool { return !c.held })
-	s.advisoryTx.release()
+	s.txAdvisory.release()
 }
 
 // fail records that a statement has failed. An implicit transaction is rolled back. An explicit block stays open and refuses further
 // statements, and keeps only the locks from before its last savepoint.
 func (s *Session) fail() {
-	if !s.block {
+	if !s.inExplicitBlock {
 		s.endTx(false)
 		return
 	}
 	s.failed = true
 	if s.tx.HasSavepoint() {
 		s.tx.ReleaseSinceSavepoint()
-		s.advisoryTx.rollbackTo(s.tx.Savepoints())
+		s.txAdvisory.rollbackTo(s.tx.Savepoints())
 	} else {
 		s.tx.Rollback()
-		s.advisoryTx.release()
+		s.txAdvisory.release()
 	}
 }
 

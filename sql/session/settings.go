@@ -34,7 +34,7 @@ func (s *Session) set(st *plan.Set) error {
 // setOne changes one setting, for SET and for set_config.
 func (s *Session) setOne(st *plan.Set) (err error) {
 	// Without BEGIN, such a change lasts for the implicit transaction, which may have further statements.
-	_, isMode := s.mode(st.Name)
+	_, isMode := s.transactionMode(st.Name)
 	if isMode || st.Local {
 		s.begin()
 	}
@@ -51,7 +51,7 @@ func (s *Session) setOne(st *plan.Set) (err error) {
 	case namesRole(key) && s.routines.definer != 0:
 		err = denied("cannot set parameter %q within security-definer function", key)
 	case namesRole(key) && !st.Default:
-		err = s.assume(key, st.Value)
+		err = s.assumeRole(key, st.Value)
 	default:
 		err = schemachange.MayChangeSetting(s.who(), key)
 	}
@@ -82,7 +82,7 @@ func (s *Session) show(st *plan.Show) (*result, error) {
 				lines = append(lines, []string{p.Name, v, p.Short})
 			}
 		}
-		return texts("SHOW", []string{"name", "setting", "description"}, lines), nil
+		return textResult("SHOW", []string{"name", "setting", "description"}, lines), nil
 	}
 	name := st.Name
 	if p := settings.Lookup(name); p != nil {
@@ -96,12 +96,12 @@ func (s *Session) show(st *plan.Show) (*result, error) {
 		}
 		return nil, e
 	}
-	return texts("SHOW", []string{name}, [][]string{{v}}), nil
+	return textResult("SHOW", []string{name}, [][]string{{v}}), nil
 }
 
 // Setting reads a run-time setting.
 func (s *Session) Setting(name string) (string, bool) {
-	if v, ok := s.mode(name); ok {
+	if v, ok := s.transactionMode(name); ok {
 		return v, true
 	}
 	if p := settings.Lookup(name); p != nil && p.Name == ageSetting {

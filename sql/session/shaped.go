@@ -62,8 +62,8 @@ func sameForAllValues(st plan.Statement, shape *parse.Shape) bool {
 	})
 }
 
-// unshaped returns the plan to run and its arguments. If p shares a plan in which parameters replace its literals, those are the literals.
-func (p *prepared) unshaped(args []row.Value) (*prepared, []row.Value) {
+// resolveShared returns the plan to run and its arguments. If p shares a plan in which parameters replace its literals, those are the literals.
+func (p *prepared) resolveShared(args []row.Value) (*prepared, []row.Value) {
 	if p.shared != nil {
 		return p.shared, p.args
 	}

@@ -21,19 +21,19 @@ import (
 // view that merges them. A fault is a row on which a view's query fails.
 
 const (
-	// statusPatience is how long a query of the views' status waits for the other shards.
-	statusPatience = 5 * time.Second
+	// shardStatusTimeout is how long a query of the views' status waits for the other shards.
+	shardStatusTimeout = 5 * time.Second
 	// statusLag is the lag from which such a query shows a view's earlier state instead of waiting for the view.
 	statusLag = 2 * time.Second
 )
 
 // askShards returns the state of the views in all shards. Without an answer it warns once, and returns nil.
 func (e *environment) askShards(request dist.StatusRequest) (all map[delta.RelationID]dist.ViewStatus) {
-	if e.noShards != nil {
+	if e.shardsErr != nil {
 		return nil
 	}
 	s := e.s
-	ctx, cancel := context.WithTimeout(s.statementContext(), statusPatience)
+	ctx, cancel := context.WithTimeout(s.statementContext(), shardStatusTimeout)
 	defer cancel()
 	o := &s.db.o
 	request.Patience = statusLag
@@ -42,7 +42,7 @@ func (e *environment) askShards(request dist.StatusRequest) (all map[delta.Relat
 		defer team.Release()
 		all, err = team.Status(ctx, o.Catalog, request)
 	}
-	e.noShards = err
+	e.shardsErr = err
 	if err != nil {
 		s.warn(codes.Warning, "the state of views over sharded streams is that of this node alone: %v", err)
 	}
@@ -55,7 +55,7 @@ func (e *environment) addShardStatus(snap *catalog.Snapshot, list []version.Stat
 	for i := range list {
 		v := &list[i]
 		if slices.ContainsFunc(snap.WithSources(v.Relation), snap.Sharded) && ask() == nil {
-			v.Unavailable = e.noShards
+			v.Unavailable = e.shardsErr
 		}
 		late := int64(0)
 		for _, rel := range snap.InShards(v.Relation) {

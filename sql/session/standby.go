@@ -69,9 +69,9 @@ func (d *Database) needsLeader(state codes.Code, message string) error {
 	return sql.NeedsLeader(state, message, d.o.Replication.Leader().Addresses.PG)
 }
 
-// confirm waits, under miracledb.read = latest, until the node has what any node has acknowledged.
-func (s *Session) confirm(ctx context.Context) error {
-	if s.db.o.Replication == nil || !s.ready().Latest {
+// awaitLatest waits, under miracledb.read = latest, until the node has what any node has acknowledged.
+func (s *Session) awaitLatest(ctx context.Context) error {
+	if s.db.o.Replication == nil || !s.parsedSettings().Latest {
 		return nil
 	}
 	return s.db.o.Replication.Confirm(ctx)
@@ -81,12 +81,12 @@ func (s *Session) confirm(ctx context.Context) error {
 // leader.
 func (s *Session) prepareConfirmed(ctx context.Context, prepare func() (*prepared, error)) (*prepared, error) {
 	p, err := prepare()
-	if s.db.o.Replication == nil || !s.ready().Latest || s.hasSnapshot() || err == nil && !p.plan.TakesSnapshot() {
+	if s.db.o.Replication == nil || !s.parsedSettings().Latest || s.hasSnapshot() || err == nil && !p.plan.TakesSnapshot() {
 		return p, err
 	}
-	ctx, done := s.watch(ctx, s.activity().Query)
+	ctx, done := s.beginActivity(ctx, s.activity().Query)
 	defer done()
-	if err := s.confirm(ctx); err != nil {
+	if err := s.awaitLatest(ctx); err != nil {
 		return nil, s.clientError(ctx, err)
 	}
 	return prepare()
@@ -95,13 +95,13 @@ func (s *Session) prepareConfirmed(ctx context.Context, prepare func() (*prepare
 // hasSnapshot reports whether the transaction has chosen the version that all its statements read.
 func (s *Session) hasSnapshot() bool { return s.tx != nil && s.tx.HasSnapshot() }
 
-// admit decides whether this node's copy may answer a statement.
-func (s *Session) admit(ctx context.Context, st plan.Statement) error {
+// checkNodeMayAnswer decides whether this node's copy may answer a statement.
+func (s *Session) checkNodeMayAnswer(ctx context.Context, st plan.Statement) error {
 	if s.db.o.Replication == nil || !st.TakesSnapshot() || s.db.o.Standby && !st.ReadOnly() { // execute refuses the write
 		return nil
 	}
 	if !s.hasSnapshot() {
-		if err := s.confirm(ctx); err != nil {
+		if err := s.awaitLatest(ctx); err != nil {
 			return err
 		}
 		if err := s.checkAge(); err != nil {
@@ -111,8 +111,8 @@ func (s *Session) admit(ctx context.Context, st plan.Statement) error {
 	if !s.db.o.Standby {
 		return nil
 	}
-	level, _ := s.mode("transaction_isolation")
-	if err := s.mayIsolate(level); err != nil {
+	level, _ := s.transactionMode("transaction_isolation")
+	if err := s.checkIsolation(level); err != nil {
 		return err
 	}
 	return s.checkUsed()
@@ -121,7 +121,7 @@ func (s *Session) admit(ctx context.Context, st plan.Statement) error {
 // checkAge applies miracledb.max_age.
 func (s *Session) checkAge() error {
 	most, age := s.settings.Milliseconds("miracledb.max_age"), s.db.age()
-	if most == 0 || age <= most || s.ready().Latest {
+	if most == 0 || age <= most || s.parsedSettings().Latest {
 		return nil
 	}
 	e := errs.SQL(codes.CannotConnectNow, "this follower's data is %v old, which is above miracledb.max_age", age.Round(time.Millisecond))
@@ -131,8 +131,8 @@ func (s *Session) checkAge() error {
 	return e.WithHint("Connect to another node, or accept older data with SET miracledb.max_age = 0.")
 }
 
-// mayIsolate refuses SERIALIZABLE on a follower, which cannot take part in the leader's validation.
-func (s *Session) mayIsolate(level string) error {
+// checkIsolation refuses SERIALIZABLE on a follower, which cannot take part in the leader's validation.
+func (s *Session) checkIsolation(level string) error {
 	if !s.db.o.Standby || isolation(level) != txn.Serializable {
 		return nil
 	}
@@ -177,16 +177,16 @@ func (s *Session) commitRoles(ctx context.Context) (undo func(), err error) {
 	if s.changer.Roles() == nil {
 		return func() {}, nil
 	}
-	graced, cancel := txn.WithGrace(ctx)
+	graceCtx, cancel := txn.WithGrace(ctx)
 	defer cancel()
-	if undo, err = s.changer.CommitRoles(graced); err != nil && graced.Err() != nil {
+	if undo, err = s.changer.CommitRoles(graceCtx); err != nil && graceCtx.Err() != nil {
 		err = txn.Undecided(s.db.o.Log).WithDetail("Only the transaction's changes of roles may take effect.")
 	}
 	return undo, err
 }
 
-// leaderChanged returns a serialization failure if the log has refused a write because the leader changed, and nil for any other error.
-func leaderChanged(err error) error {
+// asLeaderChangeError returns a serialization failure if the log has refused a write because the leader changed, and nil for any other error.
+func asLeaderChangeError(err error) error {
 	if !errors.Is(err, log.ErrNotLeader) || errs.Is(err, errs.Unknown) {
 		return nil
 	}
@@ -195,8 +195,8 @@ func leaderChanged(err error) error {
 	return e.WithHint("Connect to the new leader and retry the transaction.")
 }
 
-// halfCommitted is the error of a transaction whose roles were committed, and cannot be taken back, when its leader changed.
-func halfCommitted() error {
+// partialCommitError is the error of a transaction whose roles were committed, and cannot be taken back, when its leader changed.
+func partialCommitError() error {
 	return &errs.Error{Kind: errs.Unknown, State: codes.TransactionResolutionUnknown, Message: "the leader changed in the middle of the commit",
 		Detail: "The transaction's changes of roles have taken effect, and its other changes have not."}
 }

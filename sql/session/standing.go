@@ -112,7 +112,7 @@ func (d *Database) planStanding(ctx context.Context, r StandingRequest, held rou
 	if err != nil {
 		return err
 	}
-	ctx, done := s.watch(ctx, r.Text)
+	ctx, done := s.beginActivity(ctx, r.Text)
 	defer done()
 	return s.clientError(ctx, errs.Guard(func() (err error) {
 		p := &StandingPlan{Columns: prep.columns, Zone: s.Location()}
@@ -157,7 +157,7 @@ func (d *Database) planningInputs() planningInputs {
 
 // inspect finds what the plan reads, and refuses what cannot be followed.
 func (p *StandingPlan) inspect(s *Session, prep *prepared) error {
-	if err := readsNode(p.Plan); err != nil {
+	if err := checkReadOnlyQuery(p.Plan); err != nil {
 		return err
 	}
 	var reads Reads
@@ -277,7 +277,7 @@ func (q *Standing) Run(ctx context.Context, held route.Version, past log.Positio
 // RunNoting is Run, and adds to reads what the query's functions have read. They read the same state as the query.
 func (q *Standing) RunNoting(ctx context.Context, held route.Version, past log.Position, reads *Reads, yield func(row.Row) error) error {
 	return q.replan(ctx, held, func(ctx context.Context, s *Session, p *StandingPlan) error {
-		s.routines.prepared = reads.addStatement
+		s.routines.onPrepare = reads.addStatement
 		if held == nil {
 			s.settings.Fix("miracledb.as_of", past.String())
 		}

@@ -55,7 +55,7 @@ func (r *Reads) add(n plan.Node, in *catalog.Snapshot) (err error) {
 // addStatement is add for a statement of a routine.
 func (r *Reads) addStatement(p *prepared) error {
 	query := p.plan.Input()
-	if query == nil || !p.until.IsZero() { // a literal such as 'now' has read the clock
+	if query == nil || !p.onlyForTxStart.IsZero() { // a literal such as 'now' has read the clock
 		r.Untracked = true
 	}
 	if query == nil {
@@ -95,7 +95,7 @@ func (s *Session) callsAsParameters(query plan.Node, ctx *expr.Ctx) plan.Node {
 // reports false if the call fails. The call then stays in its query, which may never reach it.
 func (s *Session) tryCall(call *expr.Call, ctx *expr.Ctx) (v row.Value, ok bool) {
 	alone := true
-	s.routines.prepared = func(p *prepared) error {
+	s.routines.onPrepare = func(p *prepared) error {
 		var r Reads
 		if r.addStatement(p) != nil || r.Untracked || len(r.Relations) > 0 {
 			alone = false
@@ -103,7 +103,7 @@ func (s *Session) tryCall(call *expr.Call, ctx *expr.Ctx) (v row.Value, ok bool)
 		}
 		return nil
 	}
-	defer func() { s.routines.prepared = nil }()
+	defer func() { s.routines.onPrepare = nil }()
 	compute, err := expr.Compile(call)
 	if err == nil {
 		v, err = compute(ctx, nil)

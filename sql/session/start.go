@@ -22,7 +22,7 @@ func (d *Database) Start(ctx context.Context) error {
 			return err
 		}
 	}
-	s := d.internal()
+	s := d.newInternalSession()
 	s.starting = true
 	defer func() { _ = s.Close() }()
 	if err := s.changer.RaiseMappings(ctx); err != nil {
@@ -44,14 +44,14 @@ func (d *Database) Start(ctx context.Context) error {
 	if d.o.Replication != nil && log.Recovering(d.o.Recovered) == nil {
 		return d.o.WaitApplied(ctx, ticket.Position)
 	}
-	patient := ctx
+	timeoutCtx := ctx
 	if d.o.RecoveryPatience > 0 {
 		var cancel context.CancelFunc
-		patient, cancel = context.WithDeadline(ctx, began.Add(d.o.RecoveryPatience))
+		timeoutCtx, cancel = context.WithDeadline(ctx, began.Add(d.o.RecoveryPatience))
 		defer cancel()
 	}
-	held, err := d.o.Versions.Acquire(patient, ticket.Position)
-	if err != nil && patient.Err() != nil && ctx.Err() == nil {
+	held, err := d.o.Versions.Acquire(timeoutCtx, ticket.Position)
+	if err != nil && timeoutCtx.Err() != nil && ctx.Err() == nil {
 		return d.o.WaitApplied(ctx, ticket.Position)
 	}
 	if err != nil {
@@ -62,7 +62,7 @@ func (d *Database) Start(ctx context.Context) error {
 
 // RaiseWatermarks gives the streams the newest rules for watermarks that all members of the cluster follow.
 func (d *Database) RaiseWatermarks(ctx context.Context) error {
-	s := d.internal()
+	s := d.newInternalSession()
 	defer func() { _ = s.Close() }()
 	return s.changer.RaiseWatermarks(ctx)
 }

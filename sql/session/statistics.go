@@ -141,13 +141,13 @@ func (s *Session) measure(p *prepared, role uint32, began time.Time, r *result, 
 	} else {
 		s.db.statistics.add(pgcatalog.StatementKey{Role: role, Database: s.database, QueryID: p.queryID}, p, float64(took)/float64(time.Millisecond), r.affected())
 	}
-	if s.slow(took) {
+	if s.isSlow(took) {
 		s.logSlow(took, p.queryID, p.normalized(), err)
 	}
 }
 
-func (s *Session) slow(took time.Duration) bool {
-	least := s.ready().slow
+func (s *Session) isSlow(took time.Duration) bool {
+	least := s.parsedSettings().slowThreshold
 	return least >= 0 && took >= least && s.db.o.Slow != nil
 }
 

@@ -40,7 +40,7 @@ func (s *Session) subscription(ctx context.Context, st *plan.Subscription) error
 	if !s.who().Super {
 		return denied("must be superuser to create, alter or drop subscriptions")
 	}
-	if s.block || s.tx != nil && s.tx.Dirty() || s.changer.Roles() != nil {
+	if s.inExplicitBlock || s.tx != nil && s.tx.Dirty() || s.changer.Roles() != nil {
 		return errs.SQL(codes.ActiveSQLTransaction, "%s cannot run inside a transaction block", st.Tag())
 	}
 	if err := s.commit(ctx); err != nil { // releases the locks of earlier statements of the same message
@@ -58,15 +58,15 @@ func (s *Session) executeSubscription(ctx context.Context, st *plan.Subscription
 	return err
 }
 
-// mayChangeAlone fails unless the session may call a function whose effects no rollback undoes, and which may wait for the session's locks.
-func (s *Session) mayChangeAlone(function string) error {
+// checkNonTransactionalCall fails unless the session may call a function whose effects no rollback undoes, and which may wait for the session's locks.
+func (s *Session) checkNonTransactionalCall(function string) error {
 	if err := s.db.refuseOnStandby(function); err != nil {
 		return err
 	}
-	if s.inReadOnly() || s.may != sql.ReadsWrites {
+	if s.inReadOnly() || s.accessMode != sql.ReadsWrites {
 		return errs.SQL(codes.ReadOnlySQLTransaction, "cannot execute %s in a read-only transaction", function)
 	}
-	if s.block || s.tx != nil && s.tx.Dirty() || s.changer.Roles() != nil {
+	if s.inExplicitBlock || s.tx != nil && s.tx.Dirty() || s.changer.Roles() != nil {
 		return errs.SQL(codes.ActiveSQLTransaction, "%s cannot run inside a transaction block", function)
 	}
 	return nil
@@ -76,7 +76,7 @@ func (s *Session) mayManage(function string) error {
 	if !s.who().Super {
 		return denied("must be superuser to call %s", function)
 	}
-	return s.mayChangeAlone(function)
+	return s.checkNonTransactionalCall(function)
 }
 
 // verifySubscription is verify_subscription(name).

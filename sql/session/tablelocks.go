@@ -62,8 +62,8 @@ func (s *Session) lockAll(ctx context.Context, list []*catalog.Relation, mode tx
 	return nil
 }
 
-// use takes the table lock that a statement needs on a relation. Outside a transaction it only waits until no conflicting lock is held.
-func (s *Session) use(ctx context.Context, rel *catalog.Relation, mode txn.Mode) error {
+// lockRelation takes the table lock that a statement needs on a relation. Outside a transaction it only waits until no conflicting lock is held.
+func (s *Session) lockRelation(ctx context.Context, rel *catalog.Relation, mode txn.Mode) error {
 	if rel.Kind != catalog.Table && rel.Kind != catalog.Stream && rel.Kind != catalog.Sequence {
 		return nil
 	}

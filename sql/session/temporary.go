@@ -16,18 +16,18 @@ import (
 // temporaries are the session's temporary objects. records has the newest catalog record of each, and they overlay the shared catalog.
 type temporaries struct {
 	records []*catalog.Record
-	// over is the shared snapshot, and merged is that snapshot with the records applied.
-	over, merged *catalog.Snapshot
+	// base is the shared snapshot, and merged is that snapshot with the records applied.
+	base, merged *catalog.Snapshot
 }
 
-// in returns current with the session's temporary objects added. It returns the same snapshot until something changes, because plans are
+// overlay returns current with the session's temporary objects added. It returns the same snapshot until something changes, because plans are
 // valid for one snapshot.
-func (t *temporaries) in(current *catalog.Snapshot) *catalog.Snapshot {
+func (t *temporaries) overlay(current *catalog.Snapshot) *catalog.Snapshot {
 	if len(t.records) == 0 {
 		return current
 	}
-	if t.over != current {
-		t.over, t.merged = current, current
+	if t.base != current {
+		t.base, t.merged = current, current
 		for _, r := range t.records {
 			next, err := t.merged.With(r)
 			if err != nil { // Only a record with a topic can fail here, and these have none.
@@ -95,7 +95,7 @@ func (s *Session) takeTemporary() temporaryPart {
 // keepTemporary applies the temporary part of a transaction once the transaction has committed.
 func (s *Session) keepTemporary(p temporaryPart) error {
 	t, store := &s.temporaries, s.db.o.Temporary
-	t.over = nil
+	t.base = nil
 	if len(p.changed) > 0 { // first, because the rows from before may not fit a new unique index
 		if err := store.Write(p.changed); err != nil {
 			return err
@@ -162,7 +162,7 @@ func (d *Database) dropTemporary(list ...*catalog.Relation) error {
 
 // discardTemporary is DISCARD TEMP. In a transaction block it is undone by a rollback.
 func (s *Session) discardTemporary(ctx context.Context) error {
-	if !s.block && !s.inRoutine() {
+	if !s.inExplicitBlock && !s.inRoutine() {
 		return s.dropTemporary()
 	}
 	return s.changer.DropTemporary(ctx)

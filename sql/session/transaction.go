@@ -19,47 +19,47 @@ import (
 
 // transaction is the state of the session's transaction. The zero value is no transaction.
 type transaction struct {
-	tx       *txn.Tx
-	writes   *write.Transaction // of tx; nil until it writes
-	admin    *admin.Procedures  // nil until one is called
-	block    bool               // in an explicit transaction block
-	failed   bool
-	readOnly bool
+	tx              *txn.Tx
+	writes          *write.Transaction // of tx; nil until it writes
+	admin           *admin.Procedures  // nil until one is called
+	inExplicitBlock bool               // in an explicit transaction block
+	failed          bool
+	readOnly        bool
 	// readOnlyAt is the number of savepoints when the transaction became read-only. The mode ends with the last of them.
 	readOnlyAt int
 	// deferrable is only reported, and has no effect. A read-only transaction never fails to serialize, so it has nothing to wait for.
 	deferrable bool
 	level      string // the isolation level, as SHOW returns it
-	queried    bool   // a statement has taken a snapshot, so the modes are fixed
+	hasQueried bool   // a statement has taken a snapshot, so the modes are fixed
 	txStart    time.Time
 	txID       int64 // see transactionID; 0 until it is asked for
 	// hasTriedWrites says that a write or a lock may have seen the newest rows of a table, as an INSERT does that fails on a duplicate key.
 	// The session's later reads of views must include those rows. A commit that appends to the log ensures that, and clears the flag.
 	hasTriedWrites bool
 	// refreshed are the materialized views whose query runs in place of their rows, because REFRESH has followed a change of their inputs.
-	// toldOfOldViews is set once the client has been told that a view lacks the transaction's changes.
-	refreshed      []delta.RelationID
-	toldOfOldViews bool
-	used           []*catalog.Relation // on a follower, the relations that it has locked
-	deferred       deferredTriggers
+	// notifiedOfStaleViews is set once the client has been told that a view lacks the transaction's changes.
+	refreshed            []delta.RelationID
+	notifiedOfStaleViews bool
+	used                 []*catalog.Relation // on a follower, the relations that it has locked
+	deferred             deferredTriggers
 }
 
 // Group says that the statements up to the next Sync came as one text: see sql.Session.
-func (s *Session) Group() { s.grouped = true }
+func (s *Session) Group() { s.inMultiStatement = true }
 
 // Pipeline implements sql.Session.
 func (s *Session) Pipeline() { s.begin() }
 
 // inBlock reports whether the next statement shares its transaction with others.
-func (s *Session) inBlock() bool { return s.block || s.grouped || s.inRoutine() }
+func (s *Session) inBlock() bool { return s.inExplicitBlock || s.inMultiStatement || s.inRoutine() }
 
 // begin makes sure that a transaction is open.
 func (s *Session) begin() *txn.Tx {
 	if s.tx == nil {
-		s.level = s.ready().isolation
+		s.level = s.parsedSettings().isolation
 		s.tx = s.db.o.Sequencer.Begin(isolation(s.level)).Of(s.party)
 		s.txStart = s.db.o.Clock.Now()
-		s.readOnly, s.deferrable = s.ready().readOnly, s.ready().deferrable
+		s.readOnly, s.deferrable = s.parsedSettings().readOnly, s.parsedSettings().deferrable
 		s.settings.Begin()
 	}
 	return s.tx
@@ -79,11 +79,11 @@ func (s *Session) transactionID() int64 {
 // startStatement opens the transaction if the statement shares it with others. Once a statement takes a snapshot, the isolation level and the
 // read-write mode can no longer be set.
 func (s *Session) startStatement(st plan.Statement) {
-	if s.grouped {
+	if s.inMultiStatement {
 		s.begin()
 	}
 	if s.tx != nil && st.TakesSnapshot() {
-		s.queried = true
+		s.hasQueried = true
 	}
 }
 
@@ -97,14 +97,14 @@ func isolation(name string) txn.Isolation {
 	return txn.ReadCommitted
 }
 
-func (s *Session) control(ctx context.Context, st *plan.Transaction) (*result, error) {
+func (s *Session) controlTransaction(ctx context.Context, st *plan.Transaction) (*result, error) {
 	switch st.Kind {
 	case plan.Begin:
 		return command(st.Tag()), s.beginBlock(st)
 	case plan.Commit, plan.Rollback:
 		return s.endBlock(ctx, st)
 	}
-	if !s.block {
+	if !s.inExplicitBlock {
 		return nil, errs.SQL(codes.NoActiveSQLTransaction, "%s can only be used in transaction blocks", st.Tag())
 	}
 	return s.savepoint(st)
@@ -136,15 +136,15 @@ func (s *Session) savepoint(st *plan.Transaction) (*result, error) {
 // markEffects, keepEffects and undoEffects are called when a savepoint is created, released and rolled back to. They handle the session's
 // state other than rows and definitions: settings, notifications, deferred triggers, advisory locks and cursors.
 func (s *Session) markEffects(savepoint string) {
-	s.deferred.savepoint(s.tx.Savepoints(), s.written().Timing)
+	s.deferred.savepoint(s.tx.Savepoints(), s.writeTx().Timing)
 	s.settings.Savepoint(savepoint)
-	s.signals.savepoint(savepoint)
+	s.notifyState.savepoint(savepoint)
 }
 
 func (s *Session) keepEffects(savepoint string) {
 	s.settings.Release(savepoint)
-	s.signals.release(savepoint)
-	s.advisoryTx.keepSavepoints(s.tx.Savepoints())
+	s.notifyState.release(savepoint)
+	s.txAdvisory.keepSavepoints(s.tx.Savepoints())
 	s.endReadOnly(s.tx.Savepoints() + 1)
 	for _, c := range s.cursors {
 		c.level = min(c.level, s.tx.Savepoints())
@@ -153,24 +153,24 @@ func (s *Session) keepEffects(savepoint string) {
 
 func (s *Session) undoEffects(savepoint string) {
 	s.settings.RollbackTo(savepoint)
-	s.signals.rollbackTo(savepoint)
+	s.notifyState.rollbackTo(savepoint)
 	saved := s.deferred.saved[s.tx.Savepoints()]
-	s.written().Timing = saved.timing
+	s.writeTx().Timing = saved.timing
 	s.rewindWrites(saved.events)
-	s.advisoryTx.rollbackTo(s.tx.Savepoints())
+	s.txAdvisory.rollbackTo(s.tx.Savepoints())
 	s.endReadOnly(s.tx.Savepoints())
 	s.closeCursors(func(c *cursor) bool { return !c.held && c.level >= s.tx.Savepoints() })
 }
 
 func (s *Session) beginBlock(st *plan.Transaction) error {
-	if s.block {
+	if s.inExplicitBlock {
 		s.warn(codes.ActiveSQLTransaction, "there is already a transaction in progress")
 	}
 	s.begin()
 	if err := s.setModes(st); err != nil { // As in PostgreSQL, a BEGIN that fails opens no block, which the client would have to end.
 		return err
 	}
-	s.block = true
+	s.inExplicitBlock = true
 	return nil
 }
 
@@ -193,7 +193,7 @@ func (s *Session) setModes(st *plan.Transaction) error {
 // endBlock implements COMMIT and ROLLBACK. Outside a block they still end the implicit transaction of the earlier statements in the same
 // message, because a client that sees COMMIT may rely on those statements. AND CHAIN begins another transaction with the same modes.
 func (s *Session) endBlock(ctx context.Context, st *plan.Transaction) (*result, error) {
-	if !s.block {
+	if !s.inExplicitBlock {
 		if st.Chain {
 			return nil, errs.SQL(codes.NoActiveSQLTransaction, "%s AND CHAIN can only be used in transaction blocks", st.Tag())
 		}
@@ -204,20 +204,20 @@ func (s *Session) endBlock(ctx context.Context, st *plan.Transaction) (*result, 
 		tag = "ROLLBACK"
 		s.endTx(false)
 	} else {
-		s.block = false
+		s.inExplicitBlock = false
 		if err := s.commit(ctx); err != nil {
 			return nil, err
 		}
 	}
 	if st.Chain {
 		s.begin().Isolation = isolation(level)
-		s.block, s.level, s.readOnly, s.deferrable = true, level, readOnly, deferrable
+		s.inExplicitBlock, s.level, s.readOnly, s.deferrable = true, level, readOnly, deferrable
 	}
 	return command(tag), nil
 }
 
-// mode returns the value of a setting that is a mode of the transaction. It reports false for any other setting.
-func (s *Session) mode(name string) (string, bool) {
+// transactionMode returns the value of a setting that is a mode of the transaction. It reports false for any other setting.
+func (s *Session) transactionMode(name string) (string, bool) {
 	switch lower(name) {
 	case "transaction_isolation":
 		if s.tx == nil {
@@ -227,7 +227,7 @@ func (s *Session) mode(name string) (string, bool) {
 	case "transaction_read_only":
 		return onOff(s.inReadOnly()), true
 	case "transaction_deferrable":
-		return onOff(s.deferrable || s.tx == nil && s.ready().deferrable), true
+		return onOff(s.deferrable || s.tx == nil && s.parsedSettings().deferrable), true
 	}
 	return "", false
 }
@@ -261,11 +261,11 @@ func (s *Session) setMode(st *plan.Set) (err error) {
 }
 
 func (s *Session) setIsolation(level string) error {
-	if err := s.mayIsolate(level); err != nil {
+	if err := s.checkIsolation(level); err != nil {
 		return err
 	}
 	if level != s.level {
-		if s.queried {
+		if s.hasQueried {
 			return errs.SQL(codes.ActiveSQLTransaction, "SET TRANSACTION ISOLATION LEVEL must be called before any query")
 		}
 		if s.tx.HasSavepoint() {
@@ -284,7 +284,7 @@ func (s *Session) setReadOnly(on bool) error {
 		if s.tx.HasSavepoint() {
 			return errs.SQL(codes.ActiveSQLTransaction, "cannot set transaction read-write mode inside a read-only transaction")
 		}
-		if s.queried {
+		if s.hasQueried {
 			return errs.SQL(codes.ActiveSQLTransaction, "transaction read-write mode must be set before any query")
 		}
 	}
@@ -308,7 +308,7 @@ func (s *Session) inReadOnly() bool {
 		return true
 	}
 	if s.tx == nil {
-		return s.ready().readOnly
+		return s.parsedSettings().readOnly
 	}
 	return s.readOnly
 }
@@ -332,8 +332,8 @@ var (
 
 // Patience returns the idle timeout and its error. See sql.Session.
 func (s *Session) Patience() (time.Duration, error) {
-	if s.block {
-		return s.ready().idleInTxTimeout, errIdleInTx
+	if s.inExplicitBlock {
+		return s.parsedSettings().idleInTxTimeout, errIdleInTx
 	}
-	return s.ready().idleTimeout, errIdle
+	return s.parsedSettings().idleTimeout, errIdle
 }

@@ -49,13 +49,13 @@ func eventsOf(st plan.Statement) (events catalog.Event, assigned []int) {
 	return catalog.OnInsert, nil
 }
 
-// announce runs the statement-level BEFORE triggers, at the start of each attempt of a statement that changes rows.
-func (s *frame) announce(w *writer, st plan.Statement) (err error) {
-	if s.firing == nil {
+// fireBeforeStatement runs the statement-level BEFORE triggers, at the start of each attempt of a statement that changes rows.
+func (s *frame) fireBeforeStatement(w *writer, st plan.Statement) (err error) {
+	if s.triggers == nil {
 		return nil
 	}
-	w.Fire(s.firing)
-	w.Skipped, s.routines.writing = 0, append(s.routines.writing, w.Relation)
+	w.Fire(s.triggers)
+	w.Skipped, s.routines.writeTargets = 0, append(s.routines.writeTargets, w.Relation)
 	events, assigned := eventsOf(st)
 	for _, event := range []catalog.Event{catalog.OnInsert, catalog.OnUpdate, catalog.OnDelete} {
 		if events&event != 0 && err == nil {
@@ -67,32 +67,32 @@ func (s *frame) announce(w *writer, st plan.Statement) (err error) {
 
 // endWrites checks the constraints of a whole statement, and runs its AFTER triggers, except for those that are deferred.
 func (s *frame) endWrites(ctx context.Context, st *write.Statement) error {
-	if s.firing == nil {
+	if s.triggers == nil {
 		return st.End(ctx)
 	}
-	defer s.firing.reset()
-	st.Fire(s.firing)
+	defer s.triggers.reset()
+	st.Fire(s.triggers)
 	return st.End(ctx)
 }
 
-// truncateFiring is TRUNCATE with its triggers.
-func (s *frame) truncateFiring(ctx context.Context, st *plan.Truncate) (err error) {
-	if s.firing == nil {
+// truncateWithTriggers is TRUNCATE with its triggers.
+func (s *frame) truncateWithTriggers(ctx context.Context, st *plan.Truncate) (err error) {
+	if s.triggers == nil {
 		return s.truncate(ctx, st)
 	}
 	for i := 0; i < len(st.Tables) && err == nil; i++ {
-		err = s.firing.Announce(st.Tables[i], catalog.OnTruncate, nil)
+		err = s.triggers.Announce(st.Tables[i], catalog.OnTruncate, nil)
 	}
 	if err == nil {
 		err = s.truncate(ctx, st)
 	}
 	for i := 0; i < len(st.Tables) && err == nil; i++ {
-		err = s.firing.Conclude(st.Tables[i], catalog.OnTruncate)
+		err = s.triggers.Conclude(st.Tables[i], catalog.OnTruncate)
 	}
 	if err != nil {
 		return err
 	}
-	return s.firing.finish()
+	return s.triggers.finish()
 }
 
 // compileViewWrite compiles a statement whose target is a view. For an UPDATE, c.set computes the assigned columns.
@@ -101,20 +101,20 @@ func compileViewWrite(m plan.Modification) (c *compiledWrite, err error) {
 	switch st := m.(type) {
 	case *plan.Insert:
 		if st.Conflict == nil {
-			return c, c.compileFound(st.With, st.Source, st.Returning)
+			return c, c.compileSource(st.With, st.Source, st.Returning)
 		}
 	case *plan.Update:
-		source, sets := computed(st.Source, st.Set)
+		source, sets := projectSetSubqueries(st.Source, st.Set)
 		c.set, err = expr.CompileAll(sets)
 		if st.CurrentOf == "" {
 			if err != nil {
 				return c, err
 			}
-			return c, c.compileFound(st.With, source, st.Returning)
+			return c, c.compileSource(st.With, source, st.Returning)
 		}
 	case *plan.Delete:
 		if st.CurrentOf == "" {
-			return c, c.compileFound(st.With, st.Source, st.Returning)
+			return c, c.compileSource(st.With, st.Source, st.Returning)
 		}
 	}
 	return nil, errs.SQL(codes.FeatureNotSupported, "MERGE, ON CONFLICT and WHERE CURRENT OF are not supported on a view with INSTEAD OF triggers")
@@ -128,10 +128,10 @@ func (s *frame) writeView(ctx context.Context, p *prepared, m plan.Modification,
 	}
 	view, w := m.Target(), &writer{ectx: s.expression(args)}
 	event, assigned := eventsOf(m)
-	if err := s.firing.Announce(view, event, assigned); err != nil {
+	if err := s.triggers.Announce(view, event, assigned); err != nil {
 		return nil, err
 	}
-	ret, width, tag := &returned{s: s, fs: c.returning, w: w}, len(view.Columns), m.Tag()
+	ret, width, tag := &returningRows{s: s, evaluators: c.returning, w: w}, len(view.Columns), m.Tag()
 	defer ret.discard()
 	n, err := s.withSubqueries(ctx, &c.subqueries, w, args, func() (n int64, err error) {
 		err = s.eachSourceRow(ctx, p, c, args, func(in row.Row, _ txn.Sight) (err error) {
@@ -153,7 +153,7 @@ func (s *frame) writeView(ctx context.Context, p *prepared, m plan.Modification,
 			if event != catalog.OnDelete {
 				next = out[:width]
 			}
-			if done, err := s.firing.Before(view, assigned, old, next); !done {
+			if done, err := s.triggers.Before(view, assigned, old, next); !done {
 				return err
 			}
 			n++
@@ -162,10 +162,10 @@ func (s *frame) writeView(ctx context.Context, p *prepared, m plan.Modification,
 		return n, err
 	})
 	if err == nil {
-		err = s.firing.Conclude(view, event)
+		err = s.triggers.Conclude(view, event)
 	}
-	if err == nil && !s.modifies {
-		err = s.firing.finish()
+	if err == nil && !s.hasModifyingCTE {
+		err = s.triggers.finish()
 	}
 	if err != nil {
 		return nil, err

@@ -73,12 +73,12 @@ func (q *triggerQueue) close() {
 }
 
 // After queues the AFTER triggers of a row, and adds the row to the transition tables.
-func (f *firing) After(rel *catalog.Relation, assigned []int, old, next row.Row, from, to int) error {
+func (f *triggerRunner) After(rel *catalog.Relation, assigned []int, old, next row.Row, from, to int) error {
 	c := rowChange(assigned, old, next)
 	on := f.find(rel, c.event)
 	if slices.ContainsFunc(on.list, func(t trigger) bool { return t.Events == c.event && (t.OldTable != "" || t.NewTable != "") }) {
 		size := old.Bytes() + next.Bytes()
-		on.old, on.next, f.held = append(on.old, on.record(old)), append(on.next, on.record(next)), f.held+size
+		on.old, on.next, f.transitionBytes = append(on.old, on.record(old)), append(on.next, on.record(next)), f.transitionBytes+size
 		if err := f.s.routineStack().Hold(size); err != nil {
 			return err
 		}
@@ -93,14 +93,14 @@ func (f *firing) After(rel *catalog.Relation, assigned []int, old, next row.Row,
 }
 
 // Conclude queues the statement-level AFTER triggers, in the order TRUNCATE, DELETE, UPDATE, INSERT: the reverse of the BEFORE triggers.
-func (f *firing) Conclude(rel *catalog.Relation, events catalog.Event) error {
+func (f *triggerRunner) Conclude(rel *catalog.Relation, events catalog.Event) error {
 	for _, event := range []catalog.Event{catalog.OnTruncate, catalog.OnDelete, catalog.OnUpdate, catalog.OnInsert} {
 		if events&event == 0 {
 			continue
 		}
 		on := f.find(rel, event)
 		on.concluded++
-		err := f.eachDue(on, catalog.After, change{event: event, assigned: on.assigned}, func(i int) error {
+		err := f.eachDue(on, catalog.After, triggerChange{event: event, assigned: on.assigned}, func(i int) error {
 			return f.queue.push(f.s, queuedTrigger{before: f.s.begin().Count(), event: on.number, trigger: i, conclusion: on.concluded})
 		})
 		if err != nil {
@@ -111,10 +111,12 @@ func (f *firing) Conclude(rel *catalog.Relation, events catalog.Event) error {
 }
 
 // Next implements write.Triggers.
-func (f *firing) Next() (before int, queued bool) { return f.queue.head.before, !f.queue.empty() }
+func (f *triggerRunner) Next() (before int, queued bool) {
+	return f.queue.head.before, !f.queue.empty()
+}
 
 // FireNext implements write.Triggers.
-func (f *firing) FireNext() error {
+func (f *triggerRunner) FireNext() error {
 	t, err := f.queue.pop()
 	if err != nil {
 		return err
@@ -128,7 +130,7 @@ func (f *firing) FireNext() error {
 }
 
 // finish runs the queued triggers of a statement that has no rows for foreign keys to act on.
-func (f *firing) finish() error {
+func (f *triggerRunner) finish() error {
 	defer f.reset()
 	for !f.queue.empty() {
 		if err := f.FireNext(); err != nil {

@@ -103,11 +103,11 @@ func (r *relationTriggers) record(stored row.Row) row.Value {
 	return row.NewRecord(fields)
 }
 
-// firing runs the triggers of one statement, including those caused by its WITH and by the ON DELETE and ON UPDATE actions of its foreign
+// triggerRunner runs the triggers of one statement, including those caused by its WITH and by the ON DELETE and ON UPDATE actions of its foreign
 // keys. It implements write.Triggers. Announce runs the statement-level BEFORE triggers and Before the row-level ones. After and Conclude
 // queue the row-level and statement-level AFTER triggers, which run at the end of the statement (triggerqueue.go). A deferred constraint
 // trigger is then set aside until the commit or SET CONSTRAINTS (deferredtriggers.go).
-type firing struct {
+type triggerRunner struct {
 	s    *Session
 	ectx *expr.Ctx
 	// replica is session_replication_role = replica.
@@ -115,8 +115,8 @@ type firing struct {
 	// events has each kind of change to each relation, in the order of the calls of Announce.
 	events []*triggerEvent
 	queue  triggerQueue
-	// held is the memory of transition tables.
-	held int64
+	// transitionBytes is the memory of transition tables.
+	transitionBytes int64
 }
 
 // triggerEvent is one kind of change to one relation, with its transition tables.
@@ -133,7 +133,7 @@ type triggerEvent struct {
 }
 
 // find returns the newest event of a kind, or nil.
-func (f *firing) find(rel *catalog.Relation, event catalog.Event) *triggerEvent {
+func (f *triggerRunner) find(rel *catalog.Relation, event catalog.Event) *triggerEvent {
 	for _, e := range slices.Backward(f.events) {
 		if e.rel.ID == rel.ID && e.event == event {
 			return e
@@ -143,24 +143,24 @@ func (f *firing) find(rel *catalog.Relation, event catalog.Event) *triggerEvent 
 }
 
 // reset forgets all events. f may be nil.
-func (f *firing) reset() {
+func (f *triggerRunner) reset() {
 	if f == nil || f.events == nil {
 		return
 	}
 	f.queue.close()
-	_ = f.s.routines.stack.Hold(-f.held)
-	f.events, f.held = nil, 0
+	_ = f.s.routines.stack.Hold(-f.transitionBytes)
+	f.events, f.transitionBytes = nil, 0
 }
 
-// change is a row before and after an event. Both are nil for the triggers of a statement.
-type change struct {
+// triggerChange is a row before and after an event. Both are nil for the triggers of a statement.
+type triggerChange struct {
 	event     catalog.Event
 	assigned  []int
 	old, next row.Row
 }
 
-func rowChange(assigned []int, old, next row.Row) change {
-	c := change{catalog.OnUpdate, assigned, old, next}
+func rowChange(assigned []int, old, next row.Row) triggerChange {
+	c := triggerChange{catalog.OnUpdate, assigned, old, next}
 	if old == nil {
 		c.event = catalog.OnInsert
 	} else if next == nil {
@@ -170,7 +170,7 @@ func rowChange(assigned []int, old, next row.Row) change {
 }
 
 // eachDue calls fn with the index of each trigger with the given timing that a change fires.
-func (f *firing) eachDue(on *triggerEvent, timing catalog.TriggerTiming, c change, fn func(i int) error) (err error) {
+func (f *triggerRunner) eachDue(on *triggerEvent, timing catalog.TriggerTiming, c triggerChange, fn func(i int) error) (err error) {
 	for i := 0; i < len(on.list) && err == nil; i++ {
 		t := &on.list[i]
 		due := t.Timing == timing && t.Events&c.event != 0 && t.PerRow == (c.old != nil || c.next != nil) &&
@@ -191,7 +191,7 @@ func (f *firing) eachDue(on *triggerEvent, timing catalog.TriggerTiming, c chang
 	return err
 }
 
-func (f *firing) run(on *triggerEvent, i int, old, next row.Value) (row.Value, error) {
+func (f *triggerRunner) run(on *triggerEvent, i int, old, next row.Value) (row.Value, error) {
 	t := &on.list[i]
 	if t.Function == catalog.SuppressUpdates {
 		if bytes.Equal(row.EncodeRow(nil, old.List()), row.EncodeRow(nil, next.List())) {
@@ -203,7 +203,7 @@ func (f *firing) run(on *triggerEvent, i int, old, next row.Value) (row.Value, e
 	if t.OldTable != "" || t.NewTable != "" {
 		e.OldTable, e.NewTable, on.closed = row.NewList(on.old), row.NewList(on.next), true
 	}
-	if f.s.written().Defers(t.TriggerDef) {
+	if f.s.writeTx().Defers(t.TriggerDef) {
 		return row.Null, f.s.deferTrigger(t.function, e)
 	}
 	return f.s.fire(f.ectx, t.function, e)
@@ -211,13 +211,13 @@ func (f *firing) run(on *triggerEvent, i int, old, next row.Value) (row.Value, e
 
 func (s *Session) fire(ectx *expr.Ctx, function *routine.Function, e *routine.Firing) (row.Value, error) {
 	r := &s.routines
-	r.triggerDepth, r.writing = r.triggerDepth+1, append(r.writing, e.Relation)
-	defer func() { r.triggerDepth, r.writing = r.triggerDepth-1, r.writing[:len(r.writing)-1] }()
+	r.triggerDepth, r.writeTargets = r.triggerDepth+1, append(r.writeTargets, e.Relation)
+	defer func() { r.triggerDepth, r.writeTargets = r.triggerDepth-1, r.writeTargets[:len(r.writeTargets)-1] }()
 	return function.Fire(ectx, e)
 }
 
 // Announce runs the BEFORE triggers of the statement, once for each relation and event.
-func (f *firing) Announce(rel *catalog.Relation, event catalog.Event, assigned []int) error {
+func (f *triggerRunner) Announce(rel *catalog.Relation, event catalog.Event, assigned []int) error {
 	if e := f.find(rel, event); e != nil && !e.closed {
 		return nil
 	}
@@ -230,20 +230,20 @@ func (f *firing) Announce(rel *catalog.Relation, event catalog.Event, assigned [
 	}
 	on := &triggerEvent{relationTriggers: all, number: len(f.events), event: event, assigned: assigned}
 	f.events = append(f.events, on)
-	return f.eachDue(on, catalog.Before, change{event: event, assigned: assigned}, func(i int) error {
+	return f.eachDue(on, catalog.Before, triggerChange{event: event, assigned: assigned}, func(i int) error {
 		_, err := f.run(on, i, row.Null, row.Null)
 		return err
 	})
 }
 
 // ObservesInserts implements write.Triggers.
-func (f *firing) ObservesInserts(rel *catalog.Relation) bool {
+func (f *triggerRunner) ObservesInserts(rel *catalog.Relation) bool {
 	return f.find(rel, catalog.OnInsert).observesInserts
 }
 
 // BeginAction implements write.Triggers. The ON DELETE or ON UPDATE action that follows runs as the relation's owner, one trigger level
 // deeper.
-func (f *firing) BeginAction(rel *catalog.Relation) (end func()) {
+func (f *triggerRunner) BeginAction(rel *catalog.Relation) (end func()) {
 	s := f.s
 	s.routines.triggerDepth++
 	if s.who().Role.OID == rel.OwnerID() {
@@ -258,7 +258,7 @@ func (f *firing) BeginAction(rel *catalog.Relation) (end func()) {
 }
 
 // Before runs the BEFORE triggers of a row, or for a view its INSTEAD OF triggers.
-func (f *firing) Before(rel *catalog.Relation, assigned []int, old, next row.Row) (bool, error) {
+func (f *triggerRunner) Before(rel *catalog.Relation, assigned []int, old, next row.Row) (bool, error) {
 	c, timing := rowChange(assigned, old, next), catalog.Before
 	on := f.find(rel, c.event)
 	if rel.Kind == catalog.View {

@@ -23,31 +23,33 @@ type writer struct {
 	changesAtRow int
 }
 
-// written returns the write.Transaction that checks the constraints of the session's transaction, and begins both if necessary.
-func (s *Session) written() *write.Transaction {
+// writeTx returns the write.Transaction that checks the constraints of the session's transaction, and begins both if necessary.
+func (s *Session) writeTx() *write.Transaction {
 	tx := s.begin()
 	if s.writes == nil {
 		if s.writeSettings.Catalog == nil {
-			s.writeSettings = write.Settings{Catalog: s.snapshot, LockTimeout: s.lockTimeout, Lock: s.use, Replica: s.isReplica, Warn: s.warn,
+			s.writeSettings = write.Settings{Catalog: s.snapshot, LockTimeout: s.lockTimeout, Lock: s.lockRelation, Replica: s.isReplica, Warn: s.warn,
 				Expr: func() *expr.Ctx { return s.expression(nil) }}
 		}
 		s.writes = s.db.writes.Transaction(tx, s.writeSettings)
-		if s.ready().Route != "row" {
+		if s.parsedSettings().Route != "row" {
 			tx.CommitTime = s.txStart
 		}
 	}
 	return s.writes
 }
 
-// changes begins a statement that changes rows.
-func (s *Session) changes(origin write.Origin) *write.Statement { return s.written().Statement(origin) }
+// beginWriteStatement begins a statement that changes rows.
+func (s *Session) beginWriteStatement(origin write.Origin) *write.Statement {
+	return s.writeTx().Statement(origin)
+}
 
 func (s *Session) writer(rel *catalog.Relation, ectx *expr.Ctx) (*writer, error) {
-	st := s.changes(write.SQL)
+	st := s.beginWriteStatement(write.SQL)
 	if s.inReadOnly() && !rel.Temporary() {
 		return nil, errs.SQL(codes.ReadOnlySQLTransaction, "cannot change %q in a read-only transaction", rel.Name)
 	}
-	if err := s.use(s.statementContext(), rel, txn.RowExclusive); err != nil {
+	if err := s.lockRelation(s.statementContext(), rel, txn.RowExclusive); err != nil {
 		return nil, err
 	}
 	if err := s.db.stores.CheckDefinitions(rel); err != nil {
@@ -60,7 +62,7 @@ func (s *Session) writer(rel *catalog.Relation, ectx *expr.Ctx) (*writer, error)
 // concludeWrites ends the writes of a statement: it checks the constraints and runs the AFTER triggers that are not deferred. In a
 // statement with a data-modifying WITH, frame.run does that later, for the WITH and the main statement together.
 func (s *frame) concludeWrites(ctx context.Context, w *writer) error {
-	if err := w.Conclude(); err != nil || s.modifies {
+	if err := w.Conclude(); err != nil || s.hasModifyingCTE {
 		return err
 	}
 	return s.endWrites(ctx, w.Statement)
@@ -68,7 +70,7 @@ func (s *frame) concludeWrites(ctx context.Context, w *writer) error {
 
 // setConstraints is SET CONSTRAINTS.
 func (s *Session) setConstraints(ctx context.Context, st *plan.SetConstraints) error {
-	if !s.block && !s.inRoutine() {
+	if !s.inExplicitBlock && !s.inRoutine() {
 		s.warn(codes.NoActiveSQLTransaction, "SET CONSTRAINTS can only be used in transaction blocks")
 		return nil
 	}
@@ -77,7 +79,7 @@ func (s *Session) setConstraints(ctx context.Context, st *plan.SetConstraints) e
 			return err
 		}
 	}
-	if err := s.written().Defer(ctx, st.List, st.Deferred); err != nil {
+	if err := s.writeTx().Defer(ctx, st.List, st.Deferred); err != nil {
 		return err
 	}
 	return s.fireDeferred(ctx, false)
@@ -85,7 +87,7 @@ func (s *Session) setConstraints(ctx context.Context, st *plan.SetConstraints) e
 
 func (s *Session) isReplica() bool { return s.settings.Value("session_replication_role") == "replica" }
 
-func (s *Session) lockTimeout() time.Duration { return s.ready().lockTimeout }
+func (s *Session) lockTimeout() time.Duration { return s.parsedSettings().lockTimeout }
 
 // onConflict is INSERT ... ON CONFLICT, compiled.
 type onConflict struct {
@@ -113,8 +115,8 @@ func compileConflict(st *plan.OnConflict, q *subqueries) (*onConflict, error) {
 	return c, err
 }
 
-// with returns the clause in the form that write.Table.Insert takes, or nil if c is nil. The result sets *updated when it changes a row.
-func (c *onConflict) with(ctx context.Context, s *frame, rel *catalog.Relation, ectx *expr.Ctx, updated *bool) *write.Conflict {
+// toConflict returns the clause in the form that write.Table.Insert takes, or nil if c is nil. The result sets *updated when it changes a row.
+func (c *onConflict) toConflict(ctx context.Context, s *frame, rel *catalog.Relation, ectx *expr.Ctx, updated *bool) *write.Conflict {
 	if c == nil {
 		return nil
 	}
