@@ -27,12 +27,12 @@ const Door = "postgresql"
 
 // The codes of the Authentication message (PostgreSQL 55.7), and the name of the SCRAM mechanism with channel binding.
 const (
-	authenticated = 0
-	cleartext     = 3
-	saslBegins    = 10
-	saslGoesOn    = 11
-	saslEnds      = 12
-	scramPlus     = "SCRAM-SHA-256-PLUS"
+	authOK           = 0
+	authCleartext    = 3
+	authSASL         = 10
+	authSASLContinue = 11
+	authSASLFinal    = 12
+	scramPlus        = "SCRAM-SHA-256-PLUS"
 )
 
 // authenticate returns the role as which the client is logged in. After an error the connection must end, and the client has been told why.
@@ -42,16 +42,16 @@ func (c *conn) authenticate(ctx context.Context, name string) (*access.Role, err
 		return &access.Role{Name: name, ConnectionLimit: -1}, nil
 	}
 	v := access.Visit{Door: Door, Name: name, From: access.AddressOf(c.net.RemoteAddr())}
-	v.Repeats = func() bool { return c.server.repeats(v, c.encrypted != nil) }
-	if gate.Secure && c.encrypted == nil {
+	v.Repeats = func() bool { return c.server.isRetryWithoutTLS(v, c.tlsState != nil) }
+	if gate.Secure && c.tlsState == nil {
 		gate.Failed(v, access.ErrClear)
 		return nil, c.fatal(access.ErrClear)
 	}
 	role, open := gate.Who(v)
 	audited := false
-	if (!open || c.untrusted) && (role == nil || c.certified != role.Name) {
+	if (!open || c.untrusted) && (role == nil || c.certificateName != role.Name) {
 		var err error
-		if role, audited, err = c.prove(ctx, gate, v); err != nil {
+		if role, audited, err = c.checkPassword(ctx, gate, v); err != nil {
 			return nil, err
 		}
 	} else if err := role.MayLogin(); err != nil {
@@ -68,9 +68,9 @@ func (c *conn) authenticate(ctx context.Context, name string) (*access.Role, err
 	return role, nil
 }
 
-// prove checks the client's password. It uses SCRAM, unless the stored password cannot be verified that way and the connection is private.
+// checkPassword checks the client's password. It uses SCRAM, unless the stored password cannot be verified that way and the connection is private.
 // audited reports that the gate has already recorded the login.
-func (c *conn) prove(ctx context.Context, gate *access.Gate, v access.Visit) (role *access.Role, audited bool, err error) {
+func (c *conn) checkPassword(ctx context.Context, gate *access.Gate, v access.Visit) (role *access.Role, audited bool, err error) {
 	if err = gate.Try(v); err == nil {
 		err = gate.Closed(v)
 	}
@@ -78,19 +78,19 @@ func (c *conn) prove(ctx context.Context, gate *access.Gate, v access.Visit) (ro
 		gate.Failed(v, err)
 		return nil, false, c.fatal(err)
 	}
-	if gate.Store.Current().NeedsPlain(v.Name) && (c.encrypted != nil || v.From.IsLoopback()) {
-		return c.plain(ctx, gate, v)
+	if gate.Store.Current().NeedsPlain(v.Name) && (c.tlsState != nil || v.From.IsLoopback()) {
+		return c.authenticateCleartext(ctx, gate, v)
 	}
-	role, err = c.scram(ctx, gate, v)
+	role, err = c.authenticateSCRAM(ctx, gate, v)
 	return role, false, err
 }
 
-// plain asks for the cleartext password. The caller has checked that the connection is encrypted or local.
-func (c *conn) plain(ctx context.Context, gate *access.Gate, v access.Visit) (role *access.Role, audited bool, err error) {
+// authenticateCleartext asks for the cleartext password. The caller has checked that the connection is encrypted or local.
+func (c *conn) authenticateCleartext(ctx context.Context, gate *access.Gate, v access.Visit) (role *access.Role, audited bool, err error) {
 	c.begin('R')
-	c.int32(cleartext)
+	c.int32(authCleartext)
 	c.end()
-	body, err := c.response(maxPassword)
+	body, err := c.readAuthResponse(maxPassword)
 	if err != nil {
 		return nil, false, err
 	}
@@ -102,32 +102,32 @@ func (c *conn) plain(ctx context.Context, gate *access.Gate, v access.Visit) (ro
 	return role, !known, nil
 }
 
-// scram runs the SCRAM-SHA-256 exchange. It runs even if the user does not exist, so that the client cannot tell.
-func (c *conn) scram(ctx context.Context, gate *access.Gate, v access.Visit) (*access.Role, error) {
+// authenticateSCRAM runs the SCRAM-SHA-256 exchange. It runs even if the user does not exist, so that the client cannot tell.
+func (c *conn) authenticateSCRAM(ctx context.Context, gate *access.Gate, v access.Visit) (*access.Role, error) {
 	c.begin('R')
-	c.int32(saslBegins)
-	if c.binding != nil {
+	c.int32(authSASL)
+	if c.channelBinding != nil {
 		c.string(scramPlus)
 	}
 	c.string(string(access.ScramSHA256))
 	c.out = append(c.out, 0)
 	c.end()
-	first, err := c.response(maxSASL)
+	first, err := c.readAuthResponse(maxSASL)
 	if err != nil {
 		return nil, err
 	}
 	// SASLInitialResponse has the mechanism's name and the length of the first token. The length -1, for no token, is refused.
 	mechanism, rest, _ := bytes.Cut(first, []byte{0})
 	bound := string(mechanism) == scramPlus
-	if !bound && string(mechanism) != string(access.ScramSHA256) || bound && c.binding == nil {
+	if !bound && string(mechanism) != string(access.ScramSHA256) || bound && c.channelBinding == nil {
 		return nil, c.fatal(errs.SQL(codes.ProtocolViolation, "client selected an invalid SASL authentication mechanism"))
 	}
 	if len(rest) < 4 || int64(binary.BigEndian.Uint32(rest)) != int64(len(rest)-4) {
 		return nil, c.fatal(errs.SQL(codes.ProtocolViolation, "malformed SASL response"))
 	}
 	users := gate.Store.Current()
-	e := users.BeginAs(v.Name, c.binding, bound)
-	token, answer := rest[4:], int32(saslGoesOn)
+	e := users.BeginAs(v.Name, c.channelBinding, bound)
+	token, answer := rest[4:], int32(authSASLContinue)
 	for {
 		var reply []byte
 		err := gate.Attempt(ctx, v, func() (err error) {
@@ -138,23 +138,23 @@ func (c *conn) scram(ctx context.Context, gate *access.Gate, v access.Visit) (*a
 			return nil, c.fatal(access.Wrong(v.Name, err))
 		}
 		if e.User() != "" {
-			answer = saslEnds
+			answer = authSASLFinal
 		}
 		c.begin('R')
 		c.int32(answer)
 		c.out = append(c.out, reply...)
 		c.end()
-		if answer == saslEnds {
+		if answer == authSASLFinal {
 			return users.Role(v.Name), nil
 		}
-		if token, err = c.response(maxSASL); err != nil {
+		if token, err = c.readAuthResponse(maxSASL); err != nil {
 			return nil, err
 		}
 	}
 }
 
-// response reads the client's next password or SASL message. A client without a password, such as psql before it prompts, disconnects here.
-func (c *conn) response(most limit.Bytes) ([]byte, error) {
+// readAuthResponse reads the client's next password or SASL message. A client without a password, such as psql before it prompts, disconnects here.
+func (c *conn) readAuthResponse(most limit.Bytes) ([]byte, error) {
 	tag, body, err := c.read(most)
 	if err == nil && tag != 'p' {
 		err = c.fatal(errs.SQL(codes.ProtocolViolation, "expected SASL response, got message type %d", tag))

@@ -14,8 +14,8 @@ func (c *conn) flush() error {
 	if len(c.out) == 0 {
 		return nil
 	}
-	if c.ending.reason() != nil { // The outcome of a commit may be ready long after the termination, so the write deadline is renewed.
-		c.ending.limitWrite()
+	if c.termination.reason() != nil { // The outcome of a commit may be ready long after the termination, so the write deadline is renewed.
+		c.termination.limitWrite()
 	}
 	_, err := c.net.Write(c.out)
 	c.out = c.out[:0]

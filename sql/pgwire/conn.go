@@ -41,27 +41,27 @@ type conn struct {
 	in     *bufio.Reader
 	out    []byte
 	start  int // the index in out of the length field of the message being written
-	// binding is the data for SCRAM's channel binding, or nil. certified is the name in the client's verified certificate, or "".
-	binding   []byte
-	certified string
-	untrusted bool                 // the node that relays this connection requires credentials from the client
-	role      *access.Role         // nil until the client has authenticated
-	encrypted *tls.ConnectionState // nil without TLS
-	spent     spending
-	session   sql.Session
-	format    row.Format
+	// channelBinding is the data for SCRAM's channel binding, or nil. certified is the name in the client's verified certificate, or "".
+	channelBinding  []byte
+	certificateName string
+	untrusted       bool                 // the node that relays this connection requires credentials from the client
+	role            *access.Role         // nil until the client has authenticated
+	tlsState        *tls.ConnectionState // nil without TLS
+	rateState       rateState
+	session         sql.Session
+	format          row.Format
 
 	unnamed *statement
 	portals map[string]*portal
-	// skipping is set after an error in the extended protocol: messages are ignored until Sync.
-	skipping bool
-	head     [5]byte
-	body     []byte // of the last message; reused
-	messages messages
-	ending   ending
-	idle     idle
-	watch    *watch
-	poller   poller
+	// skipUntilSync is set after an error in the extended protocol: messages are ignored until Sync.
+	skipUntilSync bool
+	head          [5]byte
+	body          []byte // of the last message; reused
+	messages      messages
+	termination   termination
+	idle          idle
+	watcher       *disconnectWatcher
+	poller        poller
 }
 
 // messages are the decoders, reused.
@@ -80,7 +80,7 @@ type statement struct {
 
 func newConn(s *Server, accepted net.Conn) *conn {
 	c := direct(accepted)
-	return &conn{server: s, accepted: accepted, net: c, in: bufio.NewReaderSize(c, readBuffer), ending: ending{socket: c},
+	return &conn{server: s, accepted: accepted, net: c, in: bufio.NewReaderSize(c, readBuffer), termination: termination{socket: c},
 		portals: map[string]*portal{}}
 }
 
@@ -95,15 +95,15 @@ func (c *conn) close() {
 func (c *conn) run(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	c.watch = newWatch(c.ending.socket, cancel)
-	defer c.watch.rest()
+	c.watcher = newDisconnectWatcher(c.termination.socket, cancel)
+	defer c.watcher.end()
 	defer c.idle.delivering.Wait()
 	defer cancel()
 	c.idle.Lock()
 	defer c.idle.Unlock()
-	c.idle.settled = true
+	c.idle.readyForQuery = true
 	for {
-		if err := c.await(ctx); err != nil {
+		if err := c.awaitMessage(ctx); err != nil {
 			_ = c.fatal(err)
 			return
 		}
@@ -111,11 +111,11 @@ func (c *conn) run(ctx context.Context) {
 		if err != nil {
 			return
 		}
-		c.idle.settled = tag == 'Q' || tag == 'S'
+		c.idle.readyForQuery = tag == 'Q' || tag == 'S'
 		c.format = c.session.Format()
-		c.watch.begin()
-		err = c.message(ctx, tag, body)
-		c.watch.rest()
+		c.watcher.begin()
+		err = c.handleMessage(ctx, tag, body)
+		c.watcher.end()
 		if err != nil {
 			return
 		}
@@ -127,25 +127,25 @@ func (c *conn) run(ctx context.Context) {
 	}
 }
 
-// message handles one message; an error ends the connection.
-func (c *conn) message(ctx context.Context, tag byte, body []byte) error {
+// handleMessage handles one message; an error ends the connection.
+func (c *conn) handleMessage(ctx context.Context, tag byte, body []byte) error {
 	switch tag {
 	case 'X':
 		_ = c.flush()
 		return io.EOF
 	case 'S':
-		c.sync(ctx)
+		c.handleSync(ctx)
 		return nil
 	case 'H':
-		if c.skipping {
+		if c.skipUntilSync {
 			return nil
 		}
 		return c.flush()
 	case 'Q':
-		if c.skipping {
+		if c.skipUntilSync {
 			return nil
 		}
-		return c.query(ctx, body)
+		return c.handleQuery(ctx, body)
 	case 'd', 'c', 'f': // the rest of a COPY that has failed
 		return nil
 	case 'p', 'F':
@@ -156,70 +156,70 @@ func (c *conn) message(ctx context.Context, tag byte, body []byte) error {
 	m := &c.messages
 	switch tag {
 	case 'P':
-		handle, err = c.parse, m.parse.Decode(body)
+		handle, err = c.handleParse, m.parse.Decode(body)
 	case 'B':
-		handle, err = c.bind, m.bind.Decode(body)
+		handle, err = c.handleBind, m.bind.Decode(body)
 	case 'D':
-		handle, err = c.describe, m.describe.Decode(body)
+		handle, err = c.handleDescribe, m.describe.Decode(body)
 	case 'E':
-		handle, err = c.execute, m.execute.Decode(body)
+		handle, err = c.handleExecute, m.execute.Decode(body)
 	case 'C':
-		handle, err = c.closeNamed, m.close.Decode(body)
+		handle, err = c.handleClose, m.close.Decode(body)
 	default:
 		return c.fatal(errs.SQL(codes.ProtocolViolation, "invalid frontend message type %d", tag))
 	}
 	if err != nil {
 		return c.fatal(errs.SQL(codes.ProtocolViolation, "malformed message %q: %v", tag, err))
 	}
-	if c.skipping {
+	if c.skipUntilSync {
 		return nil
 	}
 	if err := handle(ctx); err != nil {
-		if isBroken(err) {
+		if isConnectionError(err) {
 			return err
 		}
 		c.session.Fail()
-		c.failed(err)
-		c.skipping = true
+		c.reportError(err)
+		c.skipUntilSync = true
 	}
 	return nil
 }
 
-// broken wraps an error of the connection itself. It ends the connection, whereas the error of a statement is sent to the client.
-type broken struct{ error }
+// connectionError wraps an error of the connection itself. It ends the connection, whereas the error of a statement is sent to the client.
+type connectionError struct{ error }
 
-func isBroken(err error) bool {
-	var b broken
+func isConnectionError(err error) bool {
+	var b connectionError
 	return errors.As(err, &b)
 }
 
-// failed sends the error of a statement. If the connection is being terminated, the FATAL message that follows replaces that error, unless
+// reportError sends the error of a statement. If the connection is being terminated, the FATAL message that follows replaces that error, unless
 // the error is the outcome of a commit.
-func (c *conn) failed(err error) {
-	if c.ending.reason() != nil && !commitOutcome(err) {
-		c.ending.unanswered = true
+func (c *conn) reportError(err error) {
+	if c.termination.reason() != nil && !isCommitOutcome(err) {
+		c.termination.unanswered = true
 		return
 	}
-	c.notices()
+	c.writeNotices()
 	c.writeError(err, "ERROR")
 }
 
-// sync handles Sync, which ends a batch of the extended protocol and commits its implicit transaction.
-func (c *conn) sync(ctx context.Context) {
-	failed := c.skipping
-	c.skipping = false
-	c.settle()
+// handleSync handles Sync, which ends a batch of the extended protocol and commits its implicit transaction.
+func (c *conn) handleSync(ctx context.Context) {
+	failed := c.skipUntilSync
+	c.skipUntilSync = false
+	c.resetRateState()
 	if c.session.Status() == sql.Idle {
 		c.closePortals()
 	}
 	if err := c.session.Sync(ctx); err != nil && !failed {
-		c.failed(err)
+		c.reportError(err)
 	}
-	c.ready()
+	c.writeReadyForQuery()
 }
 
-// query handles a Query message of the simple protocol. It runs the statements of the text, up to the first error.
-func (c *conn) query(ctx context.Context, body []byte) error {
+// handleQuery handles a Query message of the simple protocol. It runs the statements of the text, up to the first error.
+func (c *conn) handleQuery(ctx context.Context, body []byte) error {
 	text, ok := cString(body)
 	if !ok {
 		return c.fatal(errs.SQL(codes.ProtocolViolation, "malformed query message"))
@@ -229,9 +229,9 @@ func (c *conn) query(ctx context.Context, body []byte) error {
 	} else if unnamed := c.portals[""]; unnamed != nil {
 		c.dropPortal("", unnamed)
 	}
-	defer c.settle()
-	err := c.statementsOf(ctx, text)
-	if isBroken(err) {
+	defer c.resetRateState()
+	err := c.runStatements(ctx, text)
+	if isConnectionError(err) {
 		return err
 	}
 	if err != nil {
@@ -244,9 +244,9 @@ func (c *conn) query(ctx context.Context, body []byte) error {
 		err = serr
 	}
 	if err != nil {
-		c.failed(err)
+		c.reportError(err)
 	}
-	c.ready()
+	c.writeReadyForQuery()
 	return nil
 }
 
@@ -257,20 +257,20 @@ func cString(b []byte) (string, bool) {
 	return string(b[:len(b)-1]), true
 }
 
-func (c *conn) statementsOf(ctx context.Context, text string) error {
+func (c *conn) runStatements(ctx context.Context, text string) error {
 	list, err := c.session.Parse(text)
 	if err != nil {
 		return err
 	}
 	if len(list) == 0 {
-		c.empty('I')
+		c.writeEmpty('I')
 		return nil
 	}
 	if len(list) > 1 {
 		c.session.Group()
 	}
 	for i, st := range list {
-		if err := c.spend(ctx, false, list[i:]...); err != nil {
+		if err := c.applyRateLimit(ctx, false, list[i:]...); err != nil {
 			return err
 		}
 		p, err := c.session.Prepare(ctx, st, nil)
@@ -288,7 +288,7 @@ func (c *conn) statementsOf(ctx context.Context, text string) error {
 		if i > 0 { // an earlier SET in this message may have changed the output format
 			c.format = c.session.Format()
 		}
-		if err := c.answer(ctx, r); err != nil {
+		if err := c.writeResult(ctx, r); err != nil {
 			_ = r.Close()
 			return err
 		}
@@ -299,14 +299,14 @@ func (c *conn) statementsOf(ctx context.Context, text string) error {
 				return err
 			}
 		}
-		c.notices()
-		c.complete(r.Tag())
+		c.writeNotices()
+		c.writeCommandComplete(r.Tag())
 	}
 	return nil
 }
 
-// answer writes a statement's rows, or runs its COPY.
-func (c *conn) answer(ctx context.Context, r sql.Result) error {
+// writeResult writes a statement's rows, or runs its COPY.
+func (c *conn) writeResult(ctx context.Context, r sql.Result) error {
 	if cp := r.Copy(); cp != nil {
 		if cp.In {
 			return c.copyIn(ctx, cp)
@@ -314,7 +314,7 @@ func (c *conn) answer(ctx context.Context, r sql.Result) error {
 		return c.copyOut(ctx, r, cp)
 	}
 	if r.Columns() != nil {
-		c.rowDescription(r.Columns(), nil)
+		c.writeRowDescription(r.Columns(), nil)
 	}
 	for {
 		batch, err := r.Next(ctx)
@@ -325,17 +325,17 @@ func (c *conn) answer(ctx context.Context, r sql.Result) error {
 			return err
 		}
 		for _, row := range batch {
-			c.dataRow(row, r.Columns(), nil)
+			c.writeDataRow(row, r.Columns(), nil)
 			if len(c.out) > flushAt {
 				if err := c.flush(); err != nil {
-					return broken{err}
+					return connectionError{err}
 				}
 			}
 		}
 	}
 }
 
-func (c *conn) parse(ctx context.Context) error {
+func (c *conn) handleParse(ctx context.Context) error {
 	m := &c.messages.parse
 	if m.Name == "" {
 		c.unnamed = nil
@@ -365,12 +365,12 @@ func (c *conn) parse(ctx context.Context) error {
 	} else if err := c.session.Keep(m.Name, st.prepared); err != nil {
 		return err
 	}
-	c.empty('1')
+	c.writeEmpty('1')
 	return nil
 }
 
-// statement finds a prepared statement.
-func (c *conn) statement(name string) (*statement, error) {
+// findStatement finds a prepared statement.
+func (c *conn) findStatement(name string) (*statement, error) {
 	if name == "" {
 		if c.unnamed == nil {
 			return nil, errs.SQL(codes.InvalidSQLStatementName, "unnamed prepared statement does not exist")
@@ -384,9 +384,9 @@ func (c *conn) statement(name string) (*statement, error) {
 	return &statement{p}, nil
 }
 
-func (c *conn) bind(context.Context) error {
+func (c *conn) handleBind(context.Context) error {
 	m := &c.messages.bind
-	st, err := c.statement(m.PreparedStatement)
+	st, err := c.findStatement(m.PreparedStatement)
 	if err != nil {
 		return err
 	}
@@ -401,17 +401,17 @@ func (c *conn) bind(context.Context) error {
 	}
 	p := &portal{st: st, formats: m.ResultFormatCodes, savepoints: c.session.Savepoints()} // Decode makes a new list for each message.
 	if st.prepared != nil {
-		if err := c.arguments(p, m); err != nil {
+		if err := c.decodeArguments(p, m); err != nil {
 			return err
 		}
 	}
 	c.portals[m.DestinationPortal] = p
-	c.empty('2')
+	c.writeEmpty('2')
 	return nil
 }
 
-// arguments validates a Bind message against the portal's statement, and decodes its parameters into p.args.
-func (c *conn) arguments(p *portal, m *pgproto3.Bind) error {
+// decodeArguments validates a Bind message against the portal's statement, and decodes its parameters into p.args.
+func (c *conn) decodeArguments(p *portal, m *pgproto3.Bind) error {
 	types := p.st.prepared.Params()
 	if len(m.Parameters) != len(types) {
 		return errs.SQL(codes.ProtocolViolation, "bind message supplies %d parameters, but prepared statement %q requires %d",
@@ -454,13 +454,13 @@ func (c *conn) arguments(p *portal, m *pgproto3.Bind) error {
 	return nil
 }
 
-func (c *conn) describe(context.Context) error {
+func (c *conn) handleDescribe(context.Context) error {
 	m := &c.messages.describe
 	var st *statement
 	var formats []int16
 	if m.ObjectType == 'S' {
 		var err error
-		if st, err = c.statement(m.Name); err != nil {
+		if st, err = c.findStatement(m.Name); err != nil {
 			return err
 		}
 		var params []row.Type
@@ -477,7 +477,7 @@ func (c *conn) describe(context.Context) error {
 		p := c.portals[m.Name]
 		if p == nil {
 			if cols, ok := c.session.Cursor(m.Name); ok {
-				c.rowDescription(cols, nil)
+				c.writeRowDescription(cols, nil)
 				return nil
 			}
 			return errs.SQL(codes.InvalidCursorName, "portal %q does not exist", m.Name)
@@ -485,21 +485,21 @@ func (c *conn) describe(context.Context) error {
 		st, formats = p.st, p.formats
 	}
 	if st.prepared == nil || st.prepared.Columns() == nil {
-		c.empty('n')
+		c.writeEmpty('n')
 		return nil
 	}
-	c.rowDescription(st.prepared.Columns(), formats)
+	c.writeRowDescription(st.prepared.Columns(), formats)
 	return nil
 }
 
-func (c *conn) execute(ctx context.Context) error {
+func (c *conn) handleExecute(ctx context.Context) error {
 	m := &c.messages.execute
 	p := c.portals[m.Portal]
 	if p == nil {
 		return errs.SQL(codes.InvalidCursorName, "portal %q does not exist", m.Portal)
 	}
 	if p.st.prepared == nil {
-		c.empty('I')
+		c.writeEmpty('I')
 		return nil
 	}
 	if p.result != nil && c.session.Status() == sql.FailedTx {
@@ -510,7 +510,7 @@ func (c *conn) execute(ctx context.Context) error {
 	}
 	if p.result == nil {
 		more := !c.syncFollows()
-		if err := c.spend(ctx, more, p.st.prepared.Statement()); err != nil {
+		if err := c.applyRateLimit(ctx, more, p.st.prepared.Statement()); err != nil {
 			return err
 		}
 		if more {
@@ -523,24 +523,24 @@ func (c *conn) execute(ctx context.Context) error {
 		p.result, p.savepoints = r, c.session.Savepoints()
 		c.dropEndedPortals(r.Tag(), p)
 		if cp := r.Copy(); cp != nil {
-			if err := c.answer(ctx, r); err != nil {
+			if err := c.writeResult(ctx, r); err != nil {
 				return err
 			}
 			p.done = true
-			c.complete(r.Tag())
+			c.writeCommandComplete(r.Tag())
 			return nil
 		}
 	}
-	return c.portalRows(ctx, p, int64(m.MaxRows))
+	return c.writePortalRows(ctx, p, int64(m.MaxRows))
 }
 
-// portalRows writes the next rows of a portal, up to most of them, or all if most is 0.
-func (c *conn) portalRows(ctx context.Context, p *portal, most int64) error {
+// writePortalRows writes the next rows of a portal, up to most of them, or all if most is 0.
+func (c *conn) writePortalRows(ctx context.Context, p *portal, most int64) error {
 	cols := p.result.Columns()
 	n := int64(0)
 	for {
 		if most > 0 && n == most {
-			c.empty('s') // PortalSuspended, even if no row is left, as in PostgreSQL
+			c.writeEmpty('s') // PortalSuspended, even if no row is left, as in PostgreSQL
 			p.resumed = true
 			return nil
 		}
@@ -557,25 +557,25 @@ func (c *conn) portalRows(ctx context.Context, p *portal, most int64) error {
 		if len(p.batch) == 0 {
 			break
 		}
-		c.dataRow(p.batch[0], cols, p.formats)
+		c.writeDataRow(p.batch[0], cols, p.formats)
 		p.batch = p.batch[1:]
 		n++
 		if len(c.out) > flushAt {
 			if err := c.flush(); err != nil {
-				return broken{err}
+				return connectionError{err}
 			}
 		}
 	}
-	c.notices()
+	c.writeNotices()
 	tag := p.result.Tag()
 	if p.resumed && strings.HasPrefix(tag, "SELECT ") {
 		tag = "SELECT " + strconv.FormatInt(n, 10) // the rows of this Execute
 	}
-	c.complete(tag)
+	c.writeCommandComplete(tag)
 	return nil
 }
 
-func (c *conn) closeNamed(context.Context) error {
+func (c *conn) handleClose(context.Context) error {
 	m := &c.messages.close
 	if m.ObjectType == 'S' {
 		if m.Name == "" {
@@ -586,6 +586,6 @@ func (c *conn) closeNamed(context.Context) error {
 	} else if p := c.portals[m.Name]; p != nil {
 		c.dropPortal(m.Name, p)
 	}
-	c.empty('3')
+	c.writeEmpty('3')
 	return nil
 }

@@ -36,8 +36,8 @@ func copyFormatCode(cp *sql.Copy) int16 {
 	return 0
 }
 
-// copyResponse writes CopyInResponse or CopyOutResponse.
-func (c *conn) copyResponse(tag byte, cp *sql.Copy) {
+// writeCopyResponse writes CopyInResponse or CopyOutResponse.
+func (c *conn) writeCopyResponse(tag byte, cp *sql.Copy) {
 	code := copyFormatCode(cp)
 	c.begin(tag)
 	c.out = append(c.out, byte(code))
@@ -50,7 +50,7 @@ func (c *conn) copyResponse(tag byte, cp *sql.Copy) {
 
 // copyIn runs COPY FROM STDIN. After an error the client's remaining data is read and dropped by the message loop.
 func (c *conn) copyIn(ctx context.Context, cp *sql.Copy) error {
-	c.copyResponse('G', cp)
+	c.writeCopyResponse('G', cp)
 	load := c.newCopyLoad(cp)
 	defer load.close()
 	fail := func(err error) error {
@@ -60,7 +60,7 @@ func (c *conn) copyIn(ctx context.Context, cp *sql.Copy) error {
 	for {
 		tag, body, err := c.read(limit.PGMessage)
 		if err != nil {
-			return broken{fail(err)}
+			return connectionError{fail(err)}
 		}
 		switch tag {
 		case 'd', 'c':
@@ -81,14 +81,14 @@ func (c *conn) copyIn(ctx context.Context, cp *sql.Copy) error {
 			return fail(errs.SQL(codes.QueryCanceled, "COPY from stdin failed: %s", reason))
 		case 'H', 'S': // Flush and Sync are allowed during COPY, and ignored
 		default:
-			return broken{fail(c.fatal(errs.SQL(codes.ProtocolViolation, "unexpected message type 0x%02X during COPY from stdin", tag)))}
+			return connectionError{fail(c.fatal(errs.SQL(codes.ProtocolViolation, "unexpected message type 0x%02X during COPY from stdin", tag)))}
 		}
 	}
 }
 
 // copyOut runs COPY TO STDOUT: one CopyData per row, as PostgreSQL does and some clients expect.
 func (c *conn) copyOut(ctx context.Context, r sql.Result, cp *sql.Copy) error {
-	c.copyResponse('H', cp)
+	c.writeCopyResponse('H', cp)
 	w := rowWriter{conn: c, cp: cp}
 	w.header()
 	for {
@@ -107,13 +107,13 @@ func (c *conn) copyOut(ctx context.Context, r sql.Result, cp *sql.Copy) error {
 			c.end()
 			if len(c.out) > flushAt {
 				if err := c.flush(); err != nil {
-					return broken{err}
+					return connectionError{err}
 				}
 			}
 		}
 	}
 	w.trailer()
-	c.empty('c')
+	c.writeEmpty('c')
 	return nil
 }
 
@@ -122,17 +122,17 @@ type rowWriter struct {
 	conn    *conn
 	cp      *sql.Copy
 	scratch []byte
-	// signed is set once the binary format's signature is written. The signature shares a message with the first row, as in PostgreSQL,
+	// wroteSignature is set once the binary format's signature is written. The signature shares a message with the first row, as in PostgreSQL,
 	// because some clients expect a row in every message.
-	signed bool
+	wroteSignature bool
 }
 
 // begin starts a CopyData message, and writes the signature if it is the first message of a binary COPY.
 func (w *rowWriter) begin() {
 	w.conn.begin('d')
-	if w.cp.Format.Format == "binary" && !w.signed {
+	if w.cp.Format.Format == "binary" && !w.wroteSignature {
 		w.conn.out = append(w.conn.out, binarySignature...)
-		w.signed = true
+		w.wroteSignature = true
 	}
 }
 

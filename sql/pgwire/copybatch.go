@@ -75,20 +75,20 @@ type copyLoad struct {
 	reader  rowReader
 	serial  bool // parse on the connection's goroutine, because values of reg* types are looked up in the session
 	batches *[copyBatches]copyBatch
-	turn    int // the batch that is being filled
+	current int // the batch that is being filled
 }
 
-// idleBatches pools the batches with their buffers, because bulk loaders send many small COPY statements.
-var idleBatches = sync.Pool{New: func() any { return new([copyBatches]copyBatch) }}
+// batchPool pools the batches with their buffers, because bulk loaders send many small COPY statements.
+var batchPool = sync.Pool{New: func() any { return new([copyBatches]copyBatch) }}
 
 func (c *conn) newCopyLoad(cp *sql.Copy) *copyLoad {
-	return &copyLoad{cp: cp, format: c.format, reader: copyReader(cp), batches: idleBatches.Get().(*[copyBatches]copyBatch),
+	return &copyLoad{cp: cp, format: c.format, reader: copyReader(cp), batches: batchPool.Get().(*[copyBatches]copyBatch),
 		serial: slices.ContainsFunc(cp.Columns, func(c sql.Column) bool { return c.Type.NamesObjects() })}
 }
 
 // feed takes the next bytes. end is set if no more follow. If several rows are invalid, feed returns the error of the first.
 func (l *copyLoad) feed(ctx context.Context, data []byte, end bool) error {
-	b := &l.batches[l.turn]
+	b := &l.batches[l.current]
 	b.bytes += len(data)
 	fault := l.reader.feed(b, data, end)
 	end = end || fault != nil
@@ -103,8 +103,8 @@ func (l *copyLoad) feed(ctx context.Context, data []byte, end bool) error {
 		b.parsing.Go(parse)
 	}
 	for range due {
-		l.turn = (l.turn + 1) % len(l.batches)
-		if err := l.write(ctx, &l.batches[l.turn]); err != nil {
+		l.current = (l.current + 1) % len(l.batches)
+		if err := l.write(ctx, &l.batches[l.current]); err != nil {
 			return err
 		}
 	}
@@ -130,5 +130,5 @@ func (l *copyLoad) close() {
 		clear(b.values[:cap(b.values)])
 		*b = copyBatch{fields: b.fields[:0], values: b.values[:0]}
 	}
-	idleBatches.Put(l.batches)
+	batchPool.Put(l.batches)
 }

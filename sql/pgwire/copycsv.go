@@ -19,28 +19,28 @@ func (r *csvReader) feed(to *copyBatch, b []byte, end bool) error {
 	r.rest = append(r.rest, b...)
 	data := r.rest
 	for len(data) > 0 && !r.ended {
-		fields, n, whole, err := r.record(data, end)
+		fields, n, complete, err := r.readRecord(data, end)
 		if err != nil {
 			return err
 		}
-		if !whole {
+		if !complete {
 			break
 		}
 		line := data[:n]
 		data = data[n:]
-		if err := r.encoded(line); err != nil {
+		if err := r.checkEncoding(line); err != nil {
 			return err
 		}
 		if string(bytes.TrimRight(line, "\r\n")) == `\.` {
 			r.ended = true
 			break
 		}
-		if err := r.take(to, fields); err != nil {
+		if err := r.addLine(to, fields); err != nil {
 			return err
 		}
 	}
 	r.rest = append(r.rest[:0], data...)
-	return r.tooLong()
+	return r.checkLineLength()
 }
 
 // field returns field i of a record, and decides whether its text means NULL, considering FORCE_NULL and FORCE_NOT_NULL.
@@ -56,14 +56,14 @@ func (r *csvReader) field(i int, text string, quoted bool) field {
 	return field{text: text, null: !f.ForceNotNull["*"] && !f.ForceNotNull[name]}
 }
 
-// plainLine bounds plain's search for a newline. In a file whose lines end with only a carriage return, each search would otherwise read
+// maxSimpleLine bounds plain's search for a newline. In a file whose lines end with only a carriage return, each search would otherwise read
 // all the data.
-const plainLine = 8 << 10
+const maxSimpleLine = 8 << 10
 
-// plain is the fast path of record, and does not copy each field. It handles a record on one line, with quotes only around whole fields and
+// readSimpleRecord is the fast path of record, and does not copy each field. It handles a record on one line, with quotes only around whole fields and
 // no escapes. For any other record, ok is false.
-func (r *csvReader) plain(data []byte) (fields []field, n int, ok bool) {
-	n = bytes.IndexByte(data[:min(len(data), plainLine)], '\n')
+func (r *csvReader) readSimpleRecord(data []byte) (fields []field, n int, ok bool) {
+	n = bytes.IndexByte(data[:min(len(data), maxSimpleLine)], '\n')
 	if n < 0 {
 		return nil, 0, false
 	}
@@ -84,7 +84,7 @@ func (r *csvReader) plain(data []byte) (fields []field, n int, ok bool) {
 				end++
 			}
 			fields = append(fields, field{text: line[:end]})
-			if last := len(fields) - 1; isMarker(line[:end], f.Null) {
+			if last := len(fields) - 1; isNullMarker(line[:end], f.Null) {
 				fields[last] = r.field(last, line[:end], false)
 			}
 		}
@@ -99,10 +99,10 @@ func (r *csvReader) plain(data []byte) (fields []field, n int, ok bool) {
 	}
 }
 
-// record reads one record from data: its fields and length, line end included; whole is false when more bytes are needed.
-func (r *csvReader) record(data []byte, end bool) (fields []field, n int, whole bool, err error) {
+// readRecord reads one record from data: its fields and length, line end included; whole is false when more bytes are needed.
+func (r *csvReader) readRecord(data []byte, end bool) (fields []field, n int, complete bool, err error) {
 	f := &r.cp.Format
-	if fields, n, ok := r.plain(data); ok {
+	if fields, n, ok := r.readSimpleRecord(data); ok {
 		return fields, n, true, nil
 	}
 	if !end && !bytes.ContainsAny(data, "\r\n") {
@@ -155,7 +155,7 @@ func (r *csvReader) record(data []byte, end bool) (fields []field, n int, whole 
 		return nil, 0, false, nil
 	}
 	if quoted {
-		return nil, 0, false, r.at(errs.SQL(codes.BadCopyFileFormat, "unterminated CSV quoted field"))
+		return nil, 0, false, r.withLineNumber(errs.SQL(codes.BadCopyFileFormat, "unterminated CSV quoted field"))
 	}
 	add()
 	return fields, len(data), true, nil

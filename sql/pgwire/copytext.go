@@ -33,7 +33,7 @@ type field struct {
 	escaped bool
 }
 
-func (l *lineReader) at(err error) error { return atLine(err, l.line) }
+func (l *lineReader) withLineNumber(err error) error { return atLine(err, l.line) }
 
 // atLine adds the line to an error, keeping its SQLSTATE.
 func atLine(err error, line int) error {
@@ -55,9 +55,9 @@ func appendDetail(detail string, line int) string {
 	return detail + " (" + place + ")"
 }
 
-// encoded returns an error if a line is not valid UTF-8 or has a zero byte. The header is checked too, although it may be skipped: another
+// checkEncoding returns an error if a line is not valid UTF-8 or has a zero byte. The header is checked too, although it may be skipped: another
 // encoding marks the ends of lines differently, so rows could be taken for part of the header.
-func (l *lineReader) encoded(line []byte) error {
+func (l *lineReader) checkEncoding(line []byte) error {
 	if utf8.Valid(line) && bytes.IndexByte(line, 0) < 0 {
 		return nil
 	}
@@ -75,7 +75,7 @@ func (l *lineReader) encoded(line []byte) error {
 	}
 	c := *l
 	c.line++
-	return c.at(err)
+	return c.withLineNumber(err)
 }
 
 // checkHeader takes the header line; with MATCH its names must be those of the columns.
@@ -85,34 +85,34 @@ func (l *lineReader) checkHeader(fields []field) error {
 		return nil
 	}
 	if len(fields) != len(l.cp.Columns) {
-		return l.at(errs.SQL(codes.BadCopyFileFormat, "wrong number of fields in header line: got %d, expected %d", len(fields), len(l.cp.Columns)))
+		return l.withLineNumber(errs.SQL(codes.BadCopyFileFormat, "wrong number of fields in header line: got %d, expected %d", len(fields), len(l.cp.Columns)))
 	}
 	for i, f := range fields {
 		if f.text != l.cp.Columns[i].Name {
-			return l.at(errs.SQL(codes.BadCopyFileFormat, "column name mismatch in header line field %d: got %q, expected %q", i+1, f.text, l.cp.Columns[i].Name))
+			return l.withLineNumber(errs.SQL(codes.BadCopyFileFormat, "column name mismatch in header line field %d: got %q, expected %q", i+1, f.text, l.cp.Columns[i].Name))
 		}
 	}
 	return nil
 }
 
-// tooLong returns an error if the incomplete last line exceeds the limit, so that input without a newline cannot exhaust memory.
-func (l *lineReader) tooLong() error {
+// checkLineLength returns an error if the incomplete last line exceeds the limit, so that input without a newline cannot exhaust memory.
+func (l *lineReader) checkLineLength() error {
 	if len(l.rest) > int(limit.PGMessage) {
-		return l.at(errs.SQL(codes.ProgramLimitExceeded, "a COPY line is over %s", limit.PGMessage))
+		return l.withLineNumber(errs.SQL(codes.ProgramLimitExceeded, "a COPY line is over %s", limit.PGMessage))
 	}
 	return nil
 }
 
-// take checks the number of a line's fields and adds them to the batch, or handles the line as the header.
-func (l *lineReader) take(to *copyBatch, fields []field) error {
+// addLine checks the number of a line's fields and adds them to the batch, or handles the line as the header.
+func (l *lineReader) addLine(to *copyBatch, fields []field) error {
 	l.line++
 	switch cols := l.cp.Columns; {
 	case l.header:
 		return l.checkHeader(fields)
 	case len(fields) > len(cols):
-		return l.at(errs.SQL(codes.BadCopyFileFormat, "extra data after last expected column"))
+		return l.withLineNumber(errs.SQL(codes.BadCopyFileFormat, "extra data after last expected column"))
 	case len(fields) < len(cols):
-		return l.at(errs.SQL(codes.BadCopyFileFormat, "missing data for column %q", cols[len(fields)].Name))
+		return l.withLineNumber(errs.SQL(codes.BadCopyFileFormat, "missing data for column %q", cols[len(fields)].Name))
 	}
 	to.fields, to.lines, to.last = append(to.fields, fields...), to.lines+1, l.line
 	return nil
@@ -137,7 +137,7 @@ func (t *textReader) feed(to *copyBatch, b []byte, end bool) error {
 		} else {
 			data = nil
 		}
-		if err := t.encoded(line); err != nil {
+		if err := t.checkEncoding(line); err != nil {
 			return err
 		}
 		line = bytes.TrimSuffix(line, []byte{'\r'})
@@ -146,17 +146,17 @@ func (t *textReader) feed(to *copyBatch, b []byte, end bool) error {
 			break
 		}
 		t.split(string(line))
-		if err := t.take(to, t.fields); err != nil {
+		if err := t.addLine(to, t.fields); err != nil {
 			return err
 		}
 	}
 	t.rest = append(t.rest[:0], data...)
-	return t.tooLong()
+	return t.checkLineLength()
 }
 
-// isMarker reports whether a field's text equals marker, the text that stands for NULL. It compares the first byte inline, which avoids a
+// isNullMarker reports whether a field's text equals marker, the text that stands for NULL. It compares the first byte inline, which avoids a
 // call for most texts of the marker's length.
-func isMarker(text, marker string) bool {
+func isNullMarker(text, marker string) bool {
 	return len(text) == len(marker) && (text == "" || text[0] == marker[0] && text == marker)
 }
 
@@ -173,7 +173,7 @@ func (t *textReader) split(line string) {
 		}
 		n = min(n, len(line))
 		switch text := line[:n]; {
-		case isMarker(text, t.cp.Format.Null):
+		case isNullMarker(text, t.cp.Format.Null):
 			t.fields = append(t.fields, field{null: true})
 		case escaped:
 			t.fields = append(t.fields, field{text: string(unescape([]byte(text))), escaped: true})
@@ -210,7 +210,7 @@ func unescape(b []byte) []byte {
 		case 'v':
 			out = append(out, '\v')
 		case 'x':
-			v, n := digits(b[i+1:], 16, 2)
+			v, n := parseDigits(b[i+1:], 16, 2)
 			if n == 0 {
 				out = append(out, 'x')
 			} else {
@@ -219,7 +219,7 @@ func unescape(b []byte) []byte {
 			}
 		default:
 			if c >= '0' && c <= '7' {
-				v, n := digits(b[i:], 8, 3)
+				v, n := parseDigits(b[i:], 8, 3)
 				out = append(out, v)
 				i += n - 1
 			} else {
@@ -230,8 +230,8 @@ func unescape(b []byte) []byte {
 	return out
 }
 
-// digits reads at most n digits of a base.
-func digits(b []byte, base, n int) (v byte, used int) {
+// parseDigits reads at most n digits of a base.
+func parseDigits(b []byte, base, n int) (v byte, used int) {
 	for used < n && used < len(b) {
 		d := 99
 		switch c := b[used]; {

@@ -29,27 +29,27 @@ func (c *conn) int16(n int16)   { c.out = binary.BigEndian.AppendUint16(c.out, u
 func (c *conn) int32(n int32)   { c.out = binary.BigEndian.AppendUint32(c.out, uint32(n)) }
 func (c *conn) string(s string) { c.out = append(append(c.out, s...), 0) }
 
-// empty writes a message without a body.
-func (c *conn) empty(tag byte) { c.out = append(c.out, tag, 0, 0, 0, 4) }
+// writeEmpty writes a message without a body.
+func (c *conn) writeEmpty(tag byte) { c.out = append(c.out, tag, 0, 0, 0, 4) }
 
-func (c *conn) complete(tag string) {
+func (c *conn) writeCommandComplete(tag string) {
 	c.begin('C')
 	c.string(tag)
 	c.end()
 }
 
-// ready writes the pending notices, changed settings and notifications, and then ReadyForQuery.
-func (c *conn) ready() {
-	if c.ending.unanswered { // ReadyForQuery without an error would acknowledge the request
+// writeReadyForQuery writes the pending notices, changed settings and notifications, and then ReadyForQuery.
+func (c *conn) writeReadyForQuery() {
+	if c.termination.unanswered { // ReadyForQuery without an error would acknowledge the request
 		return
 	}
-	c.notices()
-	c.reports()
-	c.notifications()
+	c.writeNotices()
+	c.writeParameterStatus()
+	c.writeNotifications()
 	c.out = append(c.out, 'Z', 0, 0, 0, 5, byte(c.session.Status()))
 }
 
-func (c *conn) reports() {
+func (c *conn) writeParameterStatus() {
 	for _, r := range c.session.Reports() {
 		c.begin('S')
 		c.string(r.Name)
@@ -58,24 +58,24 @@ func (c *conn) reports() {
 	}
 }
 
-func (c *conn) notices() {
+func (c *conn) writeNotices() {
 	if c.session == nil {
 		return
 	}
 	for _, n := range c.session.Notices() {
-		c.notice(n)
+		c.writeNotice(n)
 	}
 }
 
-func (c *conn) notice(n sql.Notice) {
+func (c *conn) writeNotice(n sql.Notice) {
 	c.begin('N')
-	c.fields('S', n.Severity, 'V', n.Severity, 'C', n.State, 'M', n.Message, 'D', n.Detail, 'H', n.Hint)
+	c.writeFields('S', n.Severity, 'V', n.Severity, 'C', n.State, 'M', n.Message, 'D', n.Detail, 'H', n.Hint)
 	c.out = append(c.out, 0)
 	c.end()
 }
 
-// fields writes pairs of a field's letter and text; empty texts are left out.
-func (c *conn) fields(pairs ...any) {
+// writeFields writes pairs of a field's letter and text; empty texts are left out.
+func (c *conn) writeFields(pairs ...any) {
 	for i := 0; i < len(pairs); i += 2 {
 		if s := pairs[i+1].(string); s != "" {
 			c.out = append(c.out, byte(pairs[i].(rune)))
@@ -99,7 +99,7 @@ func (c *conn) writeError(err error, severity string) {
 		position = strconv.Itoa(e.Position)
 	}
 	c.begin('E')
-	c.fields('S', severity, 'V', severity, 'C', string(State(e)), 'M', message, 'D', e.Detail, 'H', e.Hint, 'P', position, 'W', e.Where,
+	c.writeFields('S', severity, 'V', severity, 'C', string(State(e)), 'M', message, 'D', e.Detail, 'H', e.Hint, 'P', position, 'W', e.Where,
 		's', e.Schema, 't', e.Table, 'c', e.Column, 'd', e.DataType, 'n', e.Constraint)
 	c.out = append(c.out, 0)
 	c.end()
@@ -139,8 +139,8 @@ func State(e *errs.Error) codes.Code {
 	return codes.Internal
 }
 
-// rowDescription writes a RowDescription. As in Bind, formats is empty for all text, or has one code for all columns, or one for each.
-func (c *conn) rowDescription(cols []sql.Column, formats []int16) {
+// writeRowDescription writes a RowDescription. As in Bind, formats is empty for all text, or has one code for all columns, or one for each.
+func (c *conn) writeRowDescription(cols []sql.Column, formats []int16) {
 	c.begin('T')
 	c.int16(int16(len(cols)))
 	for i, col := range cols {
@@ -169,8 +169,8 @@ func formatOf(formats []int16, i int) int16 {
 	return formats[i]
 }
 
-// dataRow writes one row.
-func (c *conn) dataRow(r row.Row, cols []sql.Column, formats []int16) {
+// writeDataRow writes one row.
+func (c *conn) writeDataRow(r row.Row, cols []sql.Column, formats []int16) {
 	c.begin('D')
 	c.int16(int16(len(r)))
 	start := c.start

@@ -26,14 +26,14 @@ func FuzzCopy(f *testing.F) {
 		if format%3 == 1 {
 			cp.Format.Delimiter, cp.Format.Null = ',', ""
 		}
-		whole, err := feed(cp, b)
+		complete, err := feed(cp, b)
 		n := int(cut) % (len(b) + 1)
 		parts, perr := feed(cp, b[:n], b[n:])
 		if (err == nil) != (perr == nil) {
 			t.Fatalf("whole: %v, cut at %d: %v", err, n, perr)
 		}
-		if err == nil && !bytes.Equal(encoded(whole), encoded(parts)) {
-			t.Fatalf("whole: %v, cut at %d: %v", whole, n, parts)
+		if err == nil && !bytes.Equal(encoded(complete), encoded(parts)) {
+			t.Fatalf("whole: %v, cut at %d: %v", complete, n, parts)
 		}
 	})
 }

@@ -12,9 +12,9 @@ import (
 type idle struct {
 	sync.Mutex
 	started bool // the deliver goroutine has been started
-	// settled is set while every message received has been answered with ReadyForQuery.
-	settled    bool
-	delivering sync.WaitGroup
+	// readyForQuery is set while every message received has been answered with ReadyForQuery.
+	readyForQuery bool
+	delivering    sync.WaitGroup
 }
 
 // allowNotifications unlocks c.idle before a wait for the client, and starts deliver if the session has begun to listen. The caller locks
@@ -39,8 +39,8 @@ func (c *conn) deliver(ctx context.Context, notified <-chan struct{}) {
 		}
 		c.idle.Lock()
 		// No notification may be sent within a transaction, or within an extended batch before its Sync.
-		if c.idle.settled && c.session.Status() == sql.Idle {
-			c.notifications()
+		if c.idle.readyForQuery && c.session.Status() == sql.Idle {
+			c.writeNotifications()
 			if c.flush() != nil {
 				_ = c.net.Close() // the reader ends the connection
 			}
@@ -49,8 +49,8 @@ func (c *conn) deliver(ctx context.Context, notified <-chan struct{}) {
 	}
 }
 
-// notifications writes the session's pending notifications (PostgreSQL 55.2.6).
-func (c *conn) notifications() {
+// writeNotifications writes the session's pending notifications (PostgreSQL 55.2.6).
+func (c *conn) writeNotifications() {
 	for _, n := range c.session.Notifications() {
 		c.begin('A')
 		c.int32(n.PID)

@@ -26,15 +26,15 @@ type poller struct {
 // poll returns as soon as the client has sent something, or after pollFor. It returns at once if the connection should not poll.
 func (c *conn) poll() {
 	p := &c.poller
-	if c.server.answered.Swap(c.watch) != c.watch {
+	if c.server.lastAnswered.Swap(c.watcher) != c.watcher {
 		p.streak = 0
 	}
 	p.streak++
-	if p.streak < pollAfter || c.watch.conn == nil || workers.Cores() < 2 {
+	if p.streak < pollAfter || c.watcher.conn == nil || workers.Cores() < 2 {
 		return
 	}
 	hit := false
-	_ = c.watch.conn.Control(func(fd uintptr) { hit = readableWithin(fd, pollFor) }) // the read that follows reports errors
+	_ = c.watcher.conn.Control(func(fd uintptr) { hit = readableWithin(fd, pollFor) }) // the read that follows reports errors
 	if !hit && p.missed {
 		p.streak = 0
 	}

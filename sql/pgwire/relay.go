@@ -37,19 +37,19 @@ type Relayed interface {
 
 // adopt gives a relayed connection the TLS state and the trust of the client's original connection.
 func (c *conn) adopt(o Origin) {
-	c.encrypted, c.binding, c.untrusted = o.TLS, o.Binding, o.Untrusted
+	c.tlsState, c.channelBinding, c.untrusted = o.TLS, o.Binding, o.Untrusted
 	if o.TLS != nil && len(o.TLS.PeerCertificates) > 0 {
-		c.certified = o.TLS.PeerCertificates[0].Subject.CommonName
+		c.certificateName = o.TLS.PeerCertificates[0].Subject.CommonName
 	}
 }
 
 // relay passes a startup or cancel message to another node, and then all bytes in both directions. It never connects a second time, so no
 // statement is repeated. It returns an error when the connection is over.
 func (c *conn) relay(ctx context.Context, code uint32, body []byte) error {
-	o := Origin{TLS: c.encrypted, Binding: c.binding}
+	o := Origin{TLS: c.tlsState, Binding: c.channelBinding}
 	o.Address, _ = netip.ParseAddrPort(c.net.RemoteAddr().String())
 	if gate := c.server.o.Gate; gate != nil {
-		if gate.Secure && c.encrypted == nil && code != codeCancel {
+		if gate.Secure && c.tlsState == nil && code != codeCancel {
 			params, _, _ := parseParameters(body)
 			gate.Failed(access.Visit{Door: Door, Name: params["user"], From: o.Address.Addr()}, access.ErrClear)
 			return c.fatal(access.ErrClear)
@@ -72,7 +72,7 @@ func (c *conn) relay(ctx context.Context, code uint32, body []byte) error {
 		_ = other.SetReadDeadline(time.Now().Add(c.server.o.Parting))
 	}()
 	if c.relayLogin(other) == nil {
-		c.server.started(c.accepted)
+		c.server.markStarted(c.accepted)
 		_, _ = io.Copy(c.net, other)
 	}
 	_, _ = other.Close(), c.net.Close()

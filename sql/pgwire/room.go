@@ -37,8 +37,8 @@ func (s *Server) evict() bool {
 	return oldest != nil
 }
 
-// started notes that a connection has its session.
-func (s *Server) started(c net.Conn) {
+// markStarted notes that a connection has its session.
+func (s *Server) markStarted(c net.Conn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.mu.starting, c)
@@ -56,11 +56,11 @@ func (s *Server) drop(c net.Conn) {
 	_ = c.Close()
 }
 
-// With sslmode=prefer, libpq retries a failed login over TLS without TLS. The two attempts should count as one failure. repeatWithin is how
-// soon the retry must follow, and maxRepeats bounds the failures that are remembered.
+// With sslmode=prefer, libpq retries a failed login over TLS without TLS. The two attempts should count as one failure. retryWindow is how
+// soon the retry must follow, and maxFailedLogins bounds the failures that are remembered.
 const (
-	repeatWithin = 5 * time.Second
-	maxRepeats   = 10_000
+	retryWindow     = 5 * time.Second
+	maxFailedLogins = 10_000
 )
 
 type login struct {
@@ -68,20 +68,20 @@ type login struct {
 	name string
 }
 
-// repeats reports whether a failed login is libpq's retry without TLS of a login that has just failed over TLS. It remembers each failure
+// isRetryWithoutTLS reports whether a failed login is libpq's retry without TLS of a login that has just failed over TLS. It remembers each failure
 // over TLS, which excuses one retry.
-func (s *Server) repeats(v access.Visit, encrypted bool) bool {
+func (s *Server) isRetryWithoutTLS(v access.Visit, encrypted bool) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	key := login{v.From, v.Name[:min(len(v.Name), 255)]}
 	if !encrypted {
-		at := s.mu.failed[key]
-		delete(s.mu.failed, key)
-		return time.Since(at) < repeatWithin
+		at := s.mu.failedLogins[key]
+		delete(s.mu.failedLogins, key)
+		return time.Since(at) < retryWindow
 	}
-	if len(s.mu.failed) >= maxRepeats {
-		clear(s.mu.failed)
+	if len(s.mu.failedLogins) >= maxFailedLogins {
+		clear(s.mu.failedLogins)
 	}
-	s.mu.failed[key] = time.Now()
+	s.mu.failedLogins[key] = time.Now()
 	return false
 }

@@ -42,16 +42,16 @@ type Options struct {
 type Server struct {
 	o  Options
 	wg sync.WaitGroup
-	// answered identifies, by its watch, the connection that was answered last. A connection busy-polls only while it is answered alone.
-	answered atomic.Pointer[watch]
-	mu       struct {
+	// lastAnswered identifies, by its watch, the connection that was answered last. A connection busy-polls only while it is answered alone.
+	lastAnswered atomic.Pointer[disconnectWatcher]
+	mu           struct {
 		sync.Mutex
 		conns  map[net.Conn]struct{}
 		closed bool
 		// starting has the connections without a session, with the time of their admission. failed has the recent failed logins over TLS:
 		// see repeats.
-		starting map[net.Conn]time.Time
-		failed   map[login]time.Time
+		starting     map[net.Conn]time.Time
+		failedLogins map[login]time.Time
 	}
 }
 
@@ -67,7 +67,7 @@ func New(o Options) *Server {
 		o.Parting = 2 * time.Second
 	}
 	s := &Server{o: o}
-	s.mu.conns, s.mu.starting, s.mu.failed = map[net.Conn]struct{}{}, map[net.Conn]time.Time{}, map[login]time.Time{}
+	s.mu.conns, s.mu.starting, s.mu.failedLogins = map[net.Conn]struct{}{}, map[net.Conn]time.Time{}, map[login]time.Time{}
 	return s
 }
 
@@ -135,7 +135,7 @@ func (s *Server) serve(ctx context.Context, c net.Conn) {
 	if err := cn.startup(working); err != nil {
 		return
 	}
-	s.started(c)
+	s.markStarted(c)
 	cn.run(working)
 }
 

@@ -16,19 +16,19 @@ import (
 // if that is harmless, and otherwise delayed, at a point where its transaction holds no lock.
 
 const (
-	// noticeAbove is the delay above which the client gets a NOTICE about it.
-	noticeAbove = 5 * time.Second
-	// ratesEvery is how often a delayed statement checks whether its limits have changed.
-	ratesEvery = time.Second
+	// delayNoticeThreshold is the delay above which the client gets a NOTICE about it.
+	delayNoticeThreshold = 5 * time.Second
+	// rateCheckInterval is how often a delayed statement checks whether its limits have changed.
+	rateCheckInterval = time.Second
 )
 
-// spending is the rate-limiting state of the current transaction.
-type spending struct {
-	begun bool // a statement of the transaction has run
-	paid  bool // a statement of the transaction has been counted against the limits
+// rateState is the rate-limiting state of the current transaction.
+type rateState struct {
+	begun   bool // a statement of the transaction has run
+	counted bool // a statement of the transaction has been counted against the limits
 }
 
-// spend counts the statement rest[0] against the rate limits of the client's role and address. rest has the remaining statements of its
+// applyRateLimit counts the statement rest[0] against the rate limits of the client's role and address. rest has the remaining statements of its
 // message. If the client is over a limit:
 //
 //   - Transaction control and resets pass.
@@ -36,42 +36,42 @@ type spending struct {
 //   - Any other transaction waits before its first statement, while it holds no lock. Its further statements run on credit.
 //
 // more is set if further statements, which have not arrived yet, may follow in the same batch. Errors: access.Limited, 57014.
-func (c *conn) spend(ctx context.Context, more bool, rest ...sql.Statement) error {
+func (c *conn) applyRateLimit(ctx context.Context, more bool, rest ...sql.Statement) error {
 	gate := c.server.o.Gate
 	if gate == nil {
 		return nil
 	}
-	before := c.spent
-	c.spent.begun = true
+	before := c.rateState
+	c.rateState.begun = true
 	if rest[0].Resets() {
 		return nil
 	}
-	c.spent.paid = true
+	c.rateState.counted = true
 	rates := gate.Rates(c.role.Name)
 	if rates.User == 0 && rates.Address == 0 {
 		return nil
 	}
-	owes := before.begun || more
-	over := gate.Admit(Door, c.role.Name, access.AddressOf(c.net.RemoteAddr()), func() bool {
-		owes = owes || slices.ContainsFunc(rest, func(st sql.Statement) bool { return !c.session.OnlyReads(st) })
-		return owes
+	mustRun := before.begun || more
+	exceeded := gate.Admit(Door, c.role.Name, access.AddressOf(c.net.RemoteAddr()), func() bool {
+		mustRun = mustRun || slices.ContainsFunc(rest, func(st sql.Statement) bool { return !c.session.OnlyReads(st) })
+		return mustRun
 	})
 	switch {
-	case over == nil || before.paid:
+	case exceeded == nil || before.counted:
 		return nil
-	case !owes:
-		return over
+	case !mustRun:
+		return exceeded
 	}
-	if over.Wait > noticeAbove {
-		c.notice(sql.Notice{Severity: "NOTICE", State: string(codes.ConfigurationLimitExceeded),
-			Message: over.Error() + ": waiting " + over.Wait.Round(time.Second).String()})
+	if exceeded.Wait > delayNoticeThreshold {
+		c.writeNotice(sql.Notice{Severity: "NOTICE", State: string(codes.ConfigurationLimitExceeded),
+			Message: exceeded.Error() + ": waiting " + exceeded.Wait.Round(time.Second).String()})
 	}
 	if err := c.flush(); err != nil {
-		return broken{err}
+		return connectionError{err}
 	}
 	return c.session.Wait(ctx, rest[0], func(ctx context.Context) {
-		for until := time.Now().Add(over.Wait); time.Now().Before(until) && ctx.Err() == nil && gate.Rates(c.role.Name) == rates; {
-			clock.Sleep(ctx, min(time.Until(until), ratesEvery))
+		for until := time.Now().Add(exceeded.Wait); time.Now().Before(until) && ctx.Err() == nil && gate.Rates(c.role.Name) == rates; {
+			clock.Sleep(ctx, min(time.Until(until), rateCheckInterval))
 		}
 	})
 }
@@ -82,9 +82,9 @@ func (c *conn) syncFollows() bool {
 	return len(next) == 1 && next[0] == 'S'
 }
 
-// settle resets the rate-limiting state after a message or a batch, unless a transaction is still open.
-func (c *conn) settle() {
+// resetRateState resets the rate-limiting state after a message or a batch, unless a transaction is still open.
+func (c *conn) resetRateState() {
 	if c.session.Status() == sql.Idle {
-		c.spent = spending{}
+		c.rateState = rateState{}
 	}
 }

@@ -58,7 +58,7 @@ func (c *conn) startup(ctx context.Context) error {
 		case code>>16 != 3:
 			return c.fatal(errs.SQL(codes.ProtocolViolation, "unsupported frontend protocol %d.%d: server supports 3.0", code>>16, code&0xffff))
 		}
-		return c.welcome(ctx, code, body)
+		return c.handleStartupMessage(ctx, code, body)
 	}
 	return c.fatal(errs.SQL(codes.ProtocolViolation, "too many encryption requests"))
 }
@@ -78,8 +78,8 @@ func (c *conn) readStartup() (code uint32, body []byte, err error) {
 	return binary.BigEndian.Uint32(head[4:]), body, err
 }
 
-// welcome handles the StartupMessage: it authenticates the client, opens the session, and sends the first ReadyForQuery.
-func (c *conn) welcome(ctx context.Context, code uint32, body []byte) error {
+// handleStartupMessage handles the StartupMessage: it authenticates the client, opens the session, and sends the first ReadyForQuery.
+func (c *conn) handleStartupMessage(ctx context.Context, code uint32, body []byte) error {
 	params, unknown, ok := parseParameters(body)
 	if !ok {
 		return c.fatal(errs.SQL(codes.ProtocolViolation, "invalid startup packet layout: expected terminator as last byte"))
@@ -115,7 +115,7 @@ func (c *conn) welcome(ctx context.Context, code uint32, body []byte) error {
 			return c.fatal(err)
 		}
 	}
-	s, err := c.server.o.Database.Open(ctx, sql.Options{User: role.Name, Database: params["database"], TLS: c.encrypted,
+	s, err := c.server.o.Database.Open(ctx, sql.Options{User: role.Name, Database: params["database"], TLS: c.tlsState,
 		Remote: c.net.RemoteAddr().String(), Settings: params, End: c.terminate, Waiting: c.flush})
 	if err != nil {
 		return c.fatal(err)
@@ -123,15 +123,15 @@ func (c *conn) welcome(ctx context.Context, code uint32, body []byte) error {
 	c.session = s
 	c.format = s.Format()
 	c.begin('R')
-	c.int32(authenticated)
+	c.int32(authOK)
 	c.end()
-	c.reports()
+	c.writeParameterStatus()
 	pid, secret := s.Key()
 	c.begin('K')
 	c.int32(pid)
 	c.int32(int32(secret))
 	c.end()
-	c.ready()
+	c.writeReadyForQuery()
 	return nil
 }
 

@@ -23,13 +23,13 @@ const (
 	alpn = "postgresql"
 )
 
-// buffered is a connection whose first bytes have already been read. in returns those bytes again, followed by the rest.
-type buffered struct {
+// bufferedConn is a connection whose first bytes have already been read. in returns those bytes again, followed by the rest.
+type bufferedConn struct {
 	net.Conn
 	in io.Reader
 }
 
-func (b buffered) Read(p []byte) (int, error) { return b.in.Read(p) }
+func (b bufferedConn) Read(p []byte) (int, error) { return b.in.Read(p) }
 
 // encryptDirectly serves a client that begins with the TLS handshake (sslnegotiation=direct). The client must name the protocol by ALPN, so
 // that an attacker cannot redirect a client of another protocol to this port.
@@ -38,10 +38,10 @@ func (c *conn) encryptDirectly(ctx context.Context) error {
 		return io.EOF // the client expects TLS, and could not read an error message
 	}
 	begun, _ := c.in.Peek(c.in.Buffered())
-	if err := c.handshake(ctx, buffered{c.net, io.MultiReader(bytes.NewReader(bytes.Clone(begun)), c.net)}); err != nil {
+	if err := c.handshake(ctx, bufferedConn{c.net, io.MultiReader(bytes.NewReader(bytes.Clone(begun)), c.net)}); err != nil {
 		return err
 	}
-	if c.encrypted.NegotiatedProtocol != alpn {
+	if c.tlsState.NegotiatedProtocol != alpn {
 		return c.fatal(errs.SQL(codes.ProtocolViolation, "received direct SSL connection request without ALPN protocol negotiation extension"))
 	}
 	return nil
@@ -86,17 +86,17 @@ func (c *conn) handshake(ctx context.Context, below net.Conn) error {
 	}
 	c.net = encrypted
 	c.in.Reset(encrypted)
-	c.binding = endPoint(served)
-	c.encrypted = new(encrypted.ConnectionState())
-	if c.certified = certified(served.ClientCAs, c.encrypted.PeerCertificates); c.certified == "" {
-		c.encrypted.PeerCertificates = nil // pg_stat_ssl shows only what is verified
+	c.channelBinding = serverEndPointHash(served)
+	c.tlsState = new(encrypted.ConnectionState())
+	if c.certificateName = verifiedCommonName(served.ClientCAs, c.tlsState.PeerCertificates); c.certificateName == "" {
+		c.tlsState.PeerCertificates = nil // pg_stat_ssl shows only what is verified
 	}
 	return nil
 }
 
-// endPoint returns the hash of the server's certificate for SCRAM's channel binding (tls-server-end-point, RFC 5929, section 4.1). It
+// serverEndPointHash returns the hash of the server's certificate for SCRAM's channel binding (tls-server-end-point, RFC 5929, section 4.1). It
 // returns nil if the certificate's signature algorithm names no hash.
-func endPoint(served *tls.Config) []byte {
+func serverEndPointHash(served *tls.Config) []byte {
 	if len(served.Certificates) == 0 {
 		return nil
 	}
@@ -142,9 +142,9 @@ func pssHash(der []byte) crypto.Hash {
 	return map[string]crypto.Hash{sha2 + "1": crypto.SHA256, sha2 + "2": crypto.SHA384, sha2 + "3": crypto.SHA512}[parameters.Hash.Algorithm.String()]
 }
 
-// certified returns the common name of a client's certificate if one of the authorities has signed it, and otherwise "". A certificate of
+// verifiedCommonName returns the common name of a client's certificate if one of the authorities has signed it, and otherwise "". A certificate of
 // an unknown authority is not an error, because libpq presents whatever certificate it finds in the user's home directory.
-func certified(authorities *x509.CertPool, shown []*x509.Certificate) string {
+func verifiedCommonName(authorities *x509.CertPool, shown []*x509.Certificate) string {
 	if authorities == nil || len(shown) == 0 {
 		return ""
 	}
