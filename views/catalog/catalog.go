@@ -26,14 +26,14 @@ type Catalog struct {
 	losses  atomic.Pointer[Losses] // nil if the node has lost no rows
 	mu      struct {
 		sync.Mutex
-		system   []*Relation
-		counts   map[uint64]Count
-		dropped  int
-		history  history
-		erasures []*Erasure
-		skipped  []*Erasure
-		layouts  map[log.TopicID][]Layout
-		gaps     map[log.TopicID]log.Position
+		system          []*Relation
+		counts          map[uint64]Count
+		dropCount       int
+		history         history
+		erasures        []*Erasure
+		skippedErasures []*Erasure
+		layouts         map[log.TopicID][]Layout
+		gaps            map[log.TopicID]log.Position
 	}
 }
 
@@ -41,23 +41,23 @@ type Catalog struct {
 func New(system ...*Relation) *Catalog {
 	c := &Catalog{}
 	s := &Snapshot{
-		byName:     newHashed[name, *Relation](),
-		byTopic:    newHashed[log.TopicID, *Relation](),
-		byPart:     newHashed[name, relationSet](),
-		versions:   newHashed[delta.RelationID, uint64](),
-		namespaces: map[name]*Namespace{},
-		overloads:  newHashed[name, []*Routine](),
-		successors: newHashed[delta.RelationID, delta.RelationID](),
-		next:       FirstID,
-		scopes:     &scopes{},
+		byName:           newPersistentMap[qualifiedName, *Relation](),
+		byTopic:          newPersistentMap[log.TopicID, *Relation](),
+		byConstraintName: newPersistentMap[qualifiedName, relationSet](),
+		versions:         newPersistentMap[delta.RelationID, uint64](),
+		namespaces:       map[qualifiedName]*Namespace{},
+		overloads:        newPersistentMap[qualifiedName, []*Routine](),
+		successors:       newPersistentMap[delta.RelationID, delta.RelationID](),
+		nextID:           FirstID,
+		cache:            &derivedCache{},
 
 		acrossRoutines: &sync.Map{},
 		enums:          Enums{committed: new(sync.Map)},
 	}
 	for id, n := range map[delta.RelationID]string{PublicID: "public", 11: "pg_catalog", 13000: "information_schema"} {
-		s.namespaces[name{schema: n}] = (&Namespace{ID: id, Name: n}).withBuiltinPrivileges()
+		s.namespaces[qualifiedName{schema: n}] = (&Namespace{ID: id, Name: n}).withBuiltinPrivileges()
 	}
-	s.namespaces[name{schema: "public"}].Comment = "standard public schema"
+	s.namespaces[qualifiedName{schema: "public"}].Comment = "standard public schema"
 	for _, r := range system {
 		s.put(r)
 	}
@@ -122,7 +122,7 @@ func (c *Catalog) ApplyAll(p log.Position, records ...*Record) (changes []Change
 // apply returns the snapshot after one record. The caller holds mu.
 func (c *Catalog) apply(old *Snapshot, r *Record, p log.Position) (*Snapshot, error) {
 	if r.Count != nil {
-		c.count(*r.Count)
+		c.setCount(*r.Count)
 		return old, nil
 	}
 	s, err := old.With(r)
@@ -135,13 +135,13 @@ func (c *Catalog) apply(old *Snapshot, r *Record, p log.Position) (*Snapshot, er
 		return s, nil
 	}
 	if r.Dropped {
-		c.mu.dropped++
+		c.mu.dropCount++
 	}
 	if r.Type != nil && r.Type.enum != nil {
 		r.Type.enum.Committed.Store(r.Type.enum)
 	}
 	if e := r.Erasure; e != nil && e.Skipped {
-		c.mu.skipped = append(c.mu.skipped, e)
+		c.mu.skippedErasures = append(c.mu.skippedErasures, e)
 	} else if e != nil {
 		e.locate(s, p)
 		c.mu.erasures = append(c.mu.erasures, e)
@@ -163,7 +163,7 @@ func (c *Catalog) apply(old *Snapshot, r *Record, p log.Position) (*Snapshot, er
 		}
 		c.mu.history.note(old, s, id, p)
 	}
-	c.forget(before, after)
+	c.forgetCounter(before, after)
 	c.noteLayout(r, after, p)
 	c.mu.history.note(old, s, r.ID, p)
 	return s, nil
@@ -173,19 +173,19 @@ func (c *Catalog) apply(old *Snapshot, r *Record, p log.Position) (*Snapshot, er
 type Snapshot struct {
 	subscriptions map[delta.RelationID]*Subscription
 
-	byName     hashed[name, *Relation]
-	byID       relationSet
-	byTopic    hashed[log.TopicID, *Relation]
-	byPart     hashed[name, relationSet] // the relations that have an index or a constraint of each name
-	byUse      hashed[use, relationSet]  // the relations whose definitions use each object or feature
-	namespaces map[name]*Namespace       // keyed by names whose relation field is empty
-	databases  map[delta.RelationID]*Database
-	types      map[delta.RelationID]*UserType
-	enums      Enums
-	defaults   map[delta.RelationID]*DefaultACL
-	builtins   map[delta.RelationID]*BuiltinACL
-	versions   hashed[delta.RelationID, uint64]
-	next       delta.RelationID
+	byName           persistentMap[qualifiedName, *Relation]
+	byID             relationSet
+	byTopic          persistentMap[log.TopicID, *Relation]
+	byConstraintName persistentMap[qualifiedName, relationSet] // the relations that have an index or a constraint of each name
+	byUse            persistentMap[use, relationSet]           // the relations whose definitions use each object or feature
+	namespaces       map[qualifiedName]*Namespace              // keyed by names whose relation field is empty
+	databases        map[delta.RelationID]*Database
+	types            map[delta.RelationID]*UserType
+	enums            Enums
+	defaults         map[delta.RelationID]*DefaultACL
+	builtins         map[delta.RelationID]*BuiltinACL
+	versions         persistentMap[delta.RelationID, uint64]
+	nextID           delta.RelationID
 	// partials and shardedPartials are the ids of the two tables in which shards exchange the partial results of views, or 0.
 	partials, shardedPartials delta.RelationID
 	position                  log.Position
@@ -194,7 +194,7 @@ type Snapshot struct {
 	// database is the database in which names are resolved. If scoped is set, lists contain only that database's objects: see In.
 	database delta.RelationID
 	scoped   bool
-	scopes   *scopes
+	cache    *derivedCache
 
 	publications map[delta.RelationID]*Publication
 	members      map[delta.RelationID]*Member
@@ -204,13 +204,13 @@ type Snapshot struct {
 
 	acrossRoutines *sync.Map // see DerivedAcrossRoutines
 
-	routines  hashed[delta.RelationID, *Routine]
-	overloads hashed[name, []*Routine]
+	routines  persistentMap[delta.RelationID, *Routine]
+	overloads persistentMap[qualifiedName, []*Routine]
 	// successors maps a relation to the relation that Replaces it.
-	successors hashed[delta.RelationID, delta.RelationID]
+	successors persistentMap[delta.RelationID, delta.RelationID]
 }
 
-type name struct {
+type qualifiedName struct {
 	database         delta.RelationID
 	schema, relation string
 }
@@ -218,7 +218,7 @@ type name struct {
 func (s *Snapshot) clone() *Snapshot {
 	n := *s
 	n.namespaces, n.databases = maps.Clone(s.namespaces), maps.Clone(s.databases)
-	n.scopes, n.acrossRoutines = &scopes{}, &sync.Map{}
+	n.cache, n.acrossRoutines = &derivedCache{}, &sync.Map{}
 	return &n
 }
 
@@ -233,17 +233,17 @@ func (s *Snapshot) With(r *Record) (*Snapshot, error) {
 	n := s.clone()
 	n.versions.set(r.ID, r.Version)
 	if r.Type != nil { // a type's OID is random, so it does not advance the next id
-		n.withType(r)
+		n.applyType(r)
 		return n, nil
 	}
-	n.reserve(r)
+	n.reserveIDs(r)
 	switch {
 	case r.Routine != nil:
-		n.withRoutine(s, r)
+		n.applyRoutine(s, r)
 	case r.Defaults != nil:
-		n.defaults = changed(s.defaults, r, r.Defaults)
+		n.defaults = withRecordApplied(s.defaults, r, r.Defaults)
 	case r.Builtin != nil:
-		n.builtins = changed(s.builtins, r, r.Builtin)
+		n.builtins = withRecordApplied(s.builtins, r, r.Builtin)
 	case r.Database != nil && r.Dropped:
 		delete(n.databases, r.ID)
 	case r.Database != nil:
@@ -252,11 +252,11 @@ func (s *Snapshot) With(r *Record) (*Snapshot, error) {
 		}
 		n.databases[r.ID] = r.Database
 	case r.Publication != nil:
-		n.publications = changed(s.publications, r, r.Publication)
+		n.publications = withRecordApplied(s.publications, r, r.Publication)
 	case r.Member != nil:
-		n.members = changed(s.members, r, r.Member)
+		n.members = withRecordApplied(s.members, r, r.Member)
 	case r.Subscription != nil:
-		n.subscriptions = changed(s.subscriptions, r, r.Subscription)
+		n.subscriptions = withRecordApplied(s.subscriptions, r, r.Subscription)
 	case r.Namespace != nil && r.Dropped:
 		delete(n.namespaces, r.Namespace.key())
 	case r.Namespace != nil:
@@ -306,7 +306,7 @@ func (s *Snapshot) put(r *Relation) {
 	s.editUses(r, func(set *relationSet) { set.add(r) })
 	if !r.Internal() {
 		s.byName.set(r.key(), r)
-		s.editParts(r, func(set *relationSet) { set.add(r) })
+		s.editConstraintNames(r, func(set *relationSet) { set.add(r) })
 	} else if r.TopicName == ShardedPartialsTopic {
 		s.shardedPartials = r.ID
 	} else if r.Kind == Table {
@@ -324,7 +324,7 @@ func (s *Snapshot) remove(r *Relation) {
 	}
 	s.byID.delete(r.ID)
 	s.editUses(r, func(set *relationSet) { set.delete(r.ID) })
-	s.editParts(r, func(set *relationSet) { set.delete(r.ID) })
+	s.editConstraintNames(r, func(set *relationSet) { set.delete(r.ID) })
 	if s.byName.at(r.key()) == r {
 		s.byName.delete(r.key())
 	}
@@ -333,8 +333,8 @@ func (s *Snapshot) remove(r *Relation) {
 	}
 }
 
-// reserve keeps every id that a record names from being assigned again.
-func (s *Snapshot) reserve(r *Record) {
+// reserveIDs keeps every id that a record names from being assigned again.
+func (s *Snapshot) reserveIDs(r *Record) {
 	ids := []delta.RelationID{r.ID}
 	if rel := r.Relation; rel != nil {
 		ids = append(ids, rel.KeyID)
@@ -359,7 +359,7 @@ func (s *Snapshot) reserve(r *Record) {
 	}
 	for _, id := range ids {
 		if !IsTemporary(id) {
-			s.next = max(s.next, id+1)
+			s.nextID = max(s.nextID, id+1)
 		}
 	}
 }
@@ -368,7 +368,7 @@ func (s *Snapshot) reserve(r *Record) {
 func (s *Snapshot) Position() log.Position { return s.position }
 
 // NextID returns the first id that was never used. A writer of the catalog takes ids from here while it holds the DDL lock.
-func (s *Snapshot) NextID() delta.RelationID { return s.next }
+func (s *Snapshot) NextID() delta.RelationID { return s.nextID }
 
 // Version returns the last version of an object, even if it was dropped. It is 0 for an object that never existed or has been pruned.
 func (s *Snapshot) Version(id delta.RelationID) uint64 { return s.versions.at(id) }

@@ -16,7 +16,7 @@ import (
 type Collector struct {
 	objects map[delta.RelationID]*object
 	// topics has the hash of the id of each topic that exists.
-	topics map[word]bool
+	topics map[wordHash]bool
 	// offset is where the next read begins, and records counts the records read so far.
 	offset, records int64
 }
@@ -26,10 +26,10 @@ type object struct {
 	id delta.RelationID
 	// parts are the ids that it has used for the internal views (parts) of a view over shards.
 	parts []delta.RelationID
-	// first and last are the numbers of its first and last record, and at is the Position of the last.
-	first, last int64
-	at          log.Position
-	exists      bool
+	// firstRecord and last are the numbers of its first and last record, and at is the Position of the last.
+	firstRecord, lastRecord int64
+	at                      log.Position
+	exists                  bool
 	// inputs are the relations that its queries have read. expires says that it has had a retention.
 	inputs  []delta.RelationID
 	expires bool
@@ -38,7 +38,7 @@ type object struct {
 
 // NewCollector returns a Collector that has read nothing.
 func NewCollector() *Collector {
-	return &Collector{objects: map[delta.RelationID]*object{}, topics: map[word]bool{}}
+	return &Collector{objects: map[delta.RelationID]*object{}, topics: map[wordHash]bool{}}
 }
 
 // Read takes in the records that the catalog's topic has got since the last call. After an error the Collector must not be used.
@@ -71,10 +71,10 @@ func (c *Collector) add(r *Record, at log.Position) error {
 	c.records++
 	o := c.objects[r.ID]
 	if o == nil {
-		o = &object{id: r.ID, first: c.records}
+		o = &object{id: r.ID, firstRecord: c.records}
 		c.objects[r.ID] = o
 	}
-	o.last, o.at = c.records, at
+	o.lastRecord, o.at = c.records, at
 	o.parts = union(o.parts, partIDs(r.Relation))
 	if r.Dropped || r.Relation != nil || r.Topic == nil { // A record with a topic alone stays as long as that topic.
 		o.exists = !r.Dropped
@@ -119,21 +119,21 @@ func (c *Collector) readsExpiring(id delta.RelationID, seen map[*object]bool) bo
 
 // Find returns the ids of objects that were dropped by the Position until, and that no other object needs. It stops once it has enough ids.
 func (c *Collector) Find(until log.Position, enough int) (ids []delta.RelationID) {
-	m := marking{marked: map[*object]bool{}, byKey: map[word][]*object{}, byName: map[word][]*object{}}
+	m := markPhase{marked: map[*object]bool{}, byKey: map[wordHash][]*object{}, byName: map[wordHash][]*object{}}
 	var roots []*object
-	newestFirst := slices.SortedFunc(maps.Values(c.objects), func(a, b *object) int { return cmp.Compare(b.last, a.last) })
+	newestFirst := slices.SortedFunc(maps.Values(c.objects), func(a, b *object) int { return cmp.Compare(b.lastRecord, a.lastRecord) })
 	for _, o := range newestFirst {
 		// Without its records, a dropped built-in object would come back.
-		if o.exists || until.Less(o.at) || o.id < FirstID || slices.ContainsFunc(o.keys, func(w word) bool { return c.topics[w] }) {
+		if o.exists || until.Less(o.at) || o.id < FirstID || slices.ContainsFunc(o.keys, func(w wordHash) bool { return c.topics[w] }) {
 			roots = append(roots, o)
 		} else {
 			m.index(o)
 		}
 	}
-	m.reach(roots...)
+	m.markReachable(roots...)
 	var groups [][]*object // No group needs a later group, so they are pruned from the end.
 	for _, o := range newestFirst {
-		groups = append(groups, m.reach(o))
+		groups = append(groups, m.markReachable(o))
 	}
 	for _, group := range slices.Backward(groups) {
 		if len(ids) >= enough {
@@ -147,13 +147,13 @@ func (c *Collector) Find(until log.Position, enough int) (ids []delta.RelationID
 	return ids
 }
 
-// marking is the state of Find's search for the dropped objects that are still referenced.
-type marking struct {
+// markPhase is the state of Find's search for the dropped objects that are still referenced.
+type markPhase struct {
 	marked        map[*object]bool
-	byKey, byName map[word][]*object
+	byKey, byName map[wordHash][]*object
 }
 
-func (m *marking) index(o *object) {
+func (m *markPhase) index(o *object) {
 	for _, w := range o.keys {
 		m.byKey[w] = append(m.byKey[w], o)
 	}
@@ -162,8 +162,8 @@ func (m *marking) index(o *object) {
 	}
 }
 
-// reach marks some objects and all that they need, and returns those that were not marked before.
-func (m *marking) reach(from ...*object) (reached []*object) {
+// markReachable marks some objects and all that they need, and returns those that were not marked before.
+func (m *markPhase) markReachable(from ...*object) (reached []*object) {
 	mark := func(objects ...*object) {
 		for _, o := range objects {
 			if !m.marked[o] {
@@ -179,7 +179,7 @@ func (m *marking) reach(from ...*object) (reached []*object) {
 			mark(m.byKey[w]...)
 			delete(m.byKey, w)
 			for _, named := range m.byName[w] {
-				if o.first < named.last && (o.exists || named.first < o.last) {
+				if o.firstRecord < named.lastRecord && (o.exists || named.firstRecord < o.lastRecord) {
 					mark(named)
 				}
 			}

@@ -60,54 +60,56 @@ func (s *Snapshot) DatabaseByID(id delta.RelationID) (*Database, bool) {
 	return nil, false
 }
 
-// scopes caches what is derived from one snapshot: the results of In and of Derived.
-type scopes struct {
+// derivedCache caches what is derived from one snapshot: the results of In and of Derived.
+type derivedCache struct {
 	sync.Mutex
-	made    map[delta.RelationID]*Snapshot
-	derived sync.Map // see Derived
+	byDatabase map[delta.RelationID]*Snapshot
+	derived    sync.Map // see Derived
 }
 
 // In returns the snapshot as the sessions of a database see it. Names resolve to that database's objects, and lists contain no others, but
 // ids still find the objects of all databases. Each call for the same database returns the same snapshot.
 func (s *Snapshot) In(database delta.RelationID) *Snapshot {
-	if s.scoped && s.database == within(database) || len(s.databases) == 0 && database == DatabaseID {
+	if s.scoped && s.database == storedDatabaseID(database) || len(s.databases) == 0 && database == DatabaseID {
 		return s
 	}
-	s.scopes.Lock()
-	defer s.scopes.Unlock()
-	if have := s.scopes.made[database]; have != nil {
+	s.cache.Lock()
+	defer s.cache.Unlock()
+	if have := s.cache.byDatabase[database]; have != nil {
 		return have
 	}
 	one := *s
-	one.scoped, one.database, one.scopes = true, within(database), &scopes{}
-	if s.scopes.made == nil {
-		s.scopes.made = map[delta.RelationID]*Snapshot{}
+	one.scoped, one.database, one.cache = true, storedDatabaseID(database), &derivedCache{}
+	if s.cache.byDatabase == nil {
+		s.cache.byDatabase = map[delta.RelationID]*Snapshot{}
 	}
-	s.scopes.made[database] = &one
+	s.cache.byDatabase[database] = &one
 	return &one
 }
 
 // Within returns the database id that the objects of the snapshot's database record. It is 0 for the default database.
 func (s *Snapshot) Within() delta.RelationID { return s.database }
 
-func within(database delta.RelationID) delta.RelationID {
+func storedDatabaseID(database delta.RelationID) delta.RelationID {
 	if database == DatabaseID {
 		return 0
 	}
 	return database
 }
 
-// shared reports whether a schema is common to all databases.
-func shared(schema string) bool { return schema == "pg_catalog" || schema == "information_schema" }
+// isSharedSchema reports whether a schema is common to all databases.
+func isSharedSchema(schema string) bool {
+	return schema == "pg_catalog" || schema == "information_schema"
+}
 
 // key returns the name under which the snapshot indexes the relation.
-func (r *Relation) key() name { return nameIn(r.Database, r.Schema, r.Name) }
+func (r *Relation) key() qualifiedName { return nameIn(r.Database, r.Schema, r.Name) }
 
-func (n *Namespace) key() name { return nameIn(n.Database, n.Name, "") }
+func (n *Namespace) key() qualifiedName { return nameIn(n.Database, n.Name, "") }
 
-func nameIn(database delta.RelationID, schema, relation string) name {
-	if shared(schema) || relation == "" && schema == "public" {
+func nameIn(database delta.RelationID, schema, relation string) qualifiedName {
+	if isSharedSchema(schema) || relation == "" && schema == "public" {
 		database = 0
 	}
-	return name{database, schema, relation}
+	return qualifiedName{database, schema, relation}
 }

@@ -15,7 +15,7 @@ import (
 // Enums are the versions of the enums that one snapshot has. Each type in the snapshot's definitions is bound to them, so code that has a
 // definition reads and writes the labels of that snapshot. A dropped enum stays until it is pruned, because a dropped column keeps its type.
 type Enums struct {
-	byOID hashed[row.OID, *row.Enum]
+	byOID persistentMap[row.OID, *row.Enum]
 	// committed has each enum's row.Enum.Committed. All snapshots of a Catalog share it, those of transactions too.
 	committed *sync.Map
 	// snapshot resolves the routines and composite types that stored expressions name. It is nil in a definition without such names, so
@@ -106,8 +106,8 @@ func (r *Relation) mentions(name string) bool {
 		})
 }
 
-// withEnum binds the snapshot's definitions to a new version of an enum. Their own version numbers do not change.
-func (s *Snapshot) withEnum(t *UserType, version uint64) {
+// applyEnum binds the snapshot's definitions to a new version of an enum. Their own version numbers do not change.
+func (s *Snapshot) applyEnum(t *UserType, version uint64) {
 	known := s.enums.Lookup(t.OID()) != nil
 	t.enum = s.enums.define(t, version)
 	if !known {

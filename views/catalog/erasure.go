@@ -63,7 +63,7 @@ func (r *Relation) ErasableKey() []int {
 func (c *Catalog) SkippedErasures() []*Erasure {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return slices.Clip(c.mu.skipped)
+	return slices.Clip(c.mu.skippedErasures)
 }
 
 // Erasures returns all erasures that were not skipped, in the order of the log. The caller must not change the list.

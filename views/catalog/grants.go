@@ -10,8 +10,8 @@ import (
 // This file looks up the privileges that are not stored with a user's object: those that ALTER DEFAULT PRIVILEGES gives to future objects,
 // and those on built-in objects.
 
-// changed returns a copy of old in which the object of r is set to the value to, or is removed if r drops it.
-func changed[T any](old map[delta.RelationID]*T, r *Record, to *T) map[delta.RelationID]*T {
+// withRecordApplied returns a copy of old in which the object of r is set to the value to, or is removed if r drops it.
+func withRecordApplied[T any](old map[delta.RelationID]*T, r *Record, to *T) map[delta.RelationID]*T {
 	out := maps.Clone(old)
 	if out == nil {
 		out = map[delta.RelationID]*T{}

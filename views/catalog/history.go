@@ -14,7 +14,7 @@ import (
 // records.
 type history struct {
 	// taken is when each name was last given to a relation, and vacated is when it last stopped naming one.
-	taken, vacated map[name]log.Position
+	taken, vacated map[qualifiedName]log.Position
 	// reshaped is when a relation's columns, a plain view's query or the name of an enum's label last changed.
 	reshaped map[delta.RelationID]log.Position
 	// retyped is when the name of a type last came to mean other values in a cast: the type has taken the name of another one, or its labels
@@ -31,8 +31,8 @@ type history struct {
 
 func newHistory() history {
 	return history{
-		taken:    map[name]log.Position{},
-		vacated:  map[name]log.Position{},
+		taken:    map[qualifiedName]log.Position{},
+		vacated:  map[qualifiedName]log.Position{},
 		reshaped: map[delta.RelationID]log.Position{},
 		retyped:  map[delta.RelationID]log.Position{},
 		created:  map[delta.RelationID]log.Position{},
@@ -95,7 +95,7 @@ func (h *history) note(old, s *Snapshot, id delta.RelationID, at log.Position) {
 // noteType is note for a type. The old definition, was, is nil if the record creates the type. The new definition, is, is nil if the record
 // drops it. Types and relations share their names.
 func (h *history) noteType(was, is *UserType, at log.Position) {
-	nameOf := func(t *UserType) name { return nameIn(t.Database, t.Schema, t.Name) }
+	nameOf := func(t *UserType) qualifiedName { return nameIn(t.Database, t.Schema, t.Name) }
 	moved := was == nil || is == nil || nameOf(was) != nameOf(is)
 	if moved && was != nil && was.Locale == "" {
 		h.vacated[nameOf(was)] = at
@@ -106,7 +106,7 @@ func (h *history) noteType(was, is *UserType, at log.Position) {
 		if _, isReused := h.vacated[nameOf(is)]; isReused {
 			h.retyped[is.ID] = at
 		}
-	case relabeled(was.Labels, is.Labels):
+	case hasChangedLabel(was.Labels, is.Labels):
 		h.reshaped[is.ID], h.retyped[is.ID] = at, at
 	case !slices.Equal(was.Fields, is.Fields):
 		h.retyped[is.ID] = at
@@ -119,15 +119,15 @@ func (c *Catalog) Retyped(types []row.Type) (last log.Position) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, t := range types {
-		last = later(last, c.mu.history.retyped[delta.RelationID(t.Composite())])
+		last = maxPosition(last, c.mu.history.retyped[delta.RelationID(t.Composite())])
 		for _, e := range t.AppendEnums(nil) {
-			last = later(last, c.mu.history.retyped[delta.RelationID(e.EnumOID())])
+			last = maxPosition(last, c.mu.history.retyped[delta.RelationID(e.EnumOID())])
 		}
 	}
 	return last
 }
 
-func relabeled(before, after []row.Label) bool {
+func hasChangedLabel(before, after []row.Label) bool {
 	return slices.ContainsFunc(before, func(was row.Label) bool {
 		return !slices.ContainsFunc(after, func(is row.Label) bool { return is.Number == was.Number && is.Name == was.Name })
 	})

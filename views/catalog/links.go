@@ -19,13 +19,13 @@ import (
 // only keeps a record from being pruned.
 type links struct {
 	// mentions are the hashes of all words (names, numbers and topic ids) in the object's records.
-	mentions []word
+	mentions []wordHash
 	// keys are the words that always identify the object, such as its id. names are the words that identified it only while it existed.
-	keys, names []word
+	keys, names []wordHash
 }
 
-// word is the hash of a name, a number or a topic's id.
-type word uint64
+// wordHash is the hash of a name, a number or a topic's id.
+type wordHash uint64
 
 // These prefixes form words that cannot occur in any text, because they contain a space.
 const (
@@ -37,15 +37,15 @@ const (
 	relationPrefix = "relation "
 )
 
-func wordOf(text string) word { return word(maphash.String(seed, text)) }
+func wordOf(text string) wordHash { return wordHash(maphash.String(seed, text)) }
 
-func wordOfID(prefix string, id delta.RelationID) word {
+func wordOfID(prefix string, id delta.RelationID) wordHash {
 	return wordOf(prefix + strconv.FormatUint(uint64(id), 10))
 }
 
 // wordOfName returns the hash of the longest word (run of letters, digits and underscores) in a name. For a name without words it returns
 // the empty word, which every record mentions.
-func wordOfName(prefix, name string) word {
+func wordOfName(prefix, name string) wordHash {
 	words := append(splitWords(name), "")
 	return wordOf(prefix + slices.MaxFunc(words, func(a, b string) int { return len(a) - len(b) }))
 }
@@ -66,8 +66,8 @@ func (l *links) add(r, needs *Record) error {
 	return nil
 }
 
-func listKeys(r *Record) []word {
-	keys := []word{wordOfID("", r.ID)}
+func listKeys(r *Record) []wordHash {
+	keys := []wordHash{wordOfID("", r.ID)}
 	if r.Topic != nil {
 		keys = append(keys, wordOf(r.Topic.ID))
 	}
@@ -92,21 +92,21 @@ func listKeys(r *Record) []word {
 	return keys
 }
 
-func listNames(r *Record) []word {
+func listNames(r *Record) []wordHash {
 	switch {
 	case r.Relation != nil:
-		return []word{wordOfName(relationPrefix, r.Relation.Name)}
+		return []wordHash{wordOfName(relationPrefix, r.Relation.Name)}
 	case r.Routine != nil:
-		return []word{wordOfName("", r.Routine.Name)}
+		return []wordHash{wordOfName("", r.Routine.Name)}
 	case r.Namespace != nil:
-		return []word{wordOfName("", r.Namespace.Name)}
+		return []wordHash{wordOfName("", r.Namespace.Name)}
 	case r.Type != nil:
-		return []word{wordOfName("", r.Type.Name), wordOfName("", "_"+r.Type.Name)}
+		return []wordHash{wordOfName("", r.Type.Name), wordOfName("", "_"+r.Type.Name)}
 	}
 	return nil
 }
 
-func listMentions(r *Record) ([]word, error) {
+func listMentions(r *Record) ([]wordHash, error) {
 	encoded, err := r.Encode()
 	if err != nil {
 		return nil, err
@@ -117,7 +117,7 @@ func listMentions(r *Record) ([]word, error) {
 	if err := decoder.Decode(&tree); err != nil {
 		return nil, err
 	}
-	mentions := []word{wordOfID(ownPrefix, r.ID)}
+	mentions := []wordHash{wordOfID(ownPrefix, r.ID)}
 	if r.Erasure != nil {
 		mentions = append(mentions, wordOf(r.Erasure.Topic.String()))
 	}

@@ -15,8 +15,8 @@ import (
 
 // The library's types are behind interfaces, because every importer of this package compiles the generic types that it can reach from Snapshot.
 
-// hashed is a persistent map. The zero value is empty, and a copy is independent of the original.
-type hashed[K comparable, V any] struct{ m hashMap[K, V] }
+// persistentMap is a persistent map. The zero value is empty, and a copy is independent of the original.
+type persistentMap[K comparable, V any] struct{ m hashMap[K, V] }
 
 type hashMap[K comparable, V any] interface {
 	Get(K) (V, bool)
@@ -39,8 +39,8 @@ func (t hashTrie[K, V]) Values(yield func(V) bool) {
 	}
 }
 
-func newHashed[K comparable, V any]() hashed[K, V] {
-	return hashed[K, V]{hashTrie[K, V]{immutable.NewMap[K, V](hasher[K]{})}}
+func newPersistentMap[K comparable, V any]() persistentMap[K, V] {
+	return persistentMap[K, V]{hashTrie[K, V]{immutable.NewMap[K, V](hasher[K]{})}}
 }
 
 var seed = maphash.MakeSeed()
@@ -50,7 +50,7 @@ type hasher[K comparable] struct{}
 func (hasher[K]) Hash(key K) uint32 { return uint32(maphash.Comparable(seed, key)) }
 func (hasher[K]) Equal(a, b K) bool { return a == b }
 
-func (h hashed[K, V]) get(key K) (value V, ok bool) {
+func (h persistentMap[K, V]) get(key K) (value V, ok bool) {
 	if h.m != nil {
 		value, ok = h.m.Get(key)
 	}
@@ -58,32 +58,32 @@ func (h hashed[K, V]) get(key K) (value V, ok bool) {
 }
 
 // at returns the zero value for a missing key.
-func (h hashed[K, V]) at(key K) V {
+func (h persistentMap[K, V]) at(key K) V {
 	value, _ := h.get(key)
 	return value
 }
 
-func (h hashed[K, V]) len() int {
+func (h persistentMap[K, V]) len() int {
 	if h.m == nil {
 		return 0
 	}
 	return h.m.Len()
 }
 
-func (h hashed[K, V]) values(yield func(V) bool) {
+func (h persistentMap[K, V]) values(yield func(V) bool) {
 	if h.m != nil {
 		h.m.Values(yield)
 	}
 }
 
-func (h *hashed[K, V]) set(key K, value V) {
+func (h *persistentMap[K, V]) set(key K, value V) {
 	if h.m == nil {
-		*h = newHashed[K, V]()
+		*h = newPersistentMap[K, V]()
 	}
 	h.m = h.m.With(key, value)
 }
 
-func (h *hashed[K, V]) delete(key K) {
+func (h *persistentMap[K, V]) delete(key K) {
 	if h.m != nil {
 		h.m = h.m.Without(key)
 	}
@@ -162,7 +162,7 @@ func (s relationSet) all() iter.Seq[*Relation] {
 }
 
 // editSet changes one set of an index, which keeps no empty set.
-func editSet[K comparable](index *hashed[K, relationSet], key K, edit func(*relationSet)) {
+func editSet[K comparable](index *persistentMap[K, relationSet], key K, edit func(*relationSet)) {
 	set := index.at(key)
 	edit(&set)
 	if set.len() > 0 {

@@ -41,7 +41,7 @@ func (c *Catalog) NewPrune(ids []delta.RelationID, until log.Position) *Record {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	h, now := &c.mu.history, c.current.Load()
-	p := &Prune{IDs: ids, Until: later(until, h.pruned), Next: now.next}
+	p := &Prune{IDs: ids, Until: maxPosition(until, h.pruned), Next: now.nextID}
 	inUse := map[string]bool{}
 	for r := range now.byID.all() {
 		inUse[r.Name] = true
@@ -58,7 +58,7 @@ func (c *Catalog) NewPrune(ids []delta.RelationID, until log.Position) *Record {
 func (c *Catalog) CountDropped() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.mu.dropped
+	return c.mu.dropCount
 }
 
 // CountPrunes returns how many Prunes the snapshot has applied.
@@ -72,7 +72,7 @@ func (s *Snapshot) IsPruned(r *Relation) bool {
 func (s *Snapshot) withPrune(p *Prune) *Snapshot {
 	n := s.clone()
 	n.prunes++
-	n.next = max(n.next, p.Next)
+	n.nextID = max(n.nextID, p.Next)
 	for _, id := range p.IDs {
 		n.versions.delete(id)
 		n.successors.delete(id)
@@ -88,14 +88,14 @@ func (h *history) prune(p *Prune) {
 		delete(h.reshaped, id)
 		delete(h.retyped, id)
 	}
-	maps.DeleteFunc(h.vacated, func(_ name, at log.Position) bool { return !p.Until.Less(at) })
+	maps.DeleteFunc(h.vacated, func(_ qualifiedName, at log.Position) bool { return !p.Until.Less(at) })
 	for _, v := range p.Vacated {
-		key := name{v.Database, v.Schema, v.Name}
-		h.vacated[key] = later(h.vacated[key], v.At)
+		key := qualifiedName{v.Database, v.Schema, v.Name}
+		h.vacated[key] = maxPosition(h.vacated[key], v.At)
 	}
 }
 
-func later(a, b log.Position) log.Position {
+func maxPosition(a, b log.Position) log.Position {
 	if a.Less(b) {
 		return b
 	}

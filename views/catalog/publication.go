@@ -140,7 +140,7 @@ func (s *Snapshot) StaleEndpoint(property string) bool {
 	if p := s.publications[id]; p != nil {
 		return p.Endpoint != property && version <= s.versions.at(id)
 	}
-	return id < s.next
+	return id < s.nextID
 }
 
 // Member is one relation of one publication. A new topic or format creates a new member, which starts from the beginning unless it takes

@@ -14,11 +14,11 @@ import (
 
 // DecodeBatches appends the records of whole batches of the catalog's topic to list.
 func DecodeBatches(list []*Record, batches []byte) ([]*Record, error) {
-	return decodeSome(list, batches, nil)
+	return decodeFiltered(list, batches, nil)
 }
 
-// decodeSome is DecodeBatches without the records of the objects for which skips, if it is not nil, returns true.
-func decodeSome(list []*Record, batches []byte, skips func(delta.RelationID) bool) ([]*Record, error) {
+// decodeFiltered is DecodeBatches without the records of the objects for which skips, if it is not nil, returns true.
+func decodeFiltered(list []*Record, batches []byte, skips func(delta.RelationID) bool) ([]*Record, error) {
 	err := new(record.Iterator).Each(batches, func(_ int32, encoded record.Record) error {
 		if skips != nil && skips(idOfKey(encoded.Key)) {
 			return nil
@@ -84,7 +84,7 @@ func findPruned(ctx context.Context, l log.Log, until log.Position) (Pruned, err
 // Next reads the next batch that has records. It returns false after the last batch and at an error.
 func (r *TopicReader) Next(ctx context.Context) bool {
 	for r.err == nil && r.Reader.Next(ctx) {
-		r.Records, r.err = decodeSome(nil, r.Batch().Bytes, r.skips)
+		r.Records, r.err = decodeFiltered(nil, r.Batch().Bytes, r.skips)
 		if len(r.Records) > 0 {
 			return r.err == nil
 		}

@@ -32,13 +32,13 @@ const (
 // Letters are the privileges as an aclitem spells them, from the lowest bit on.
 const Letters = "arwdDxtXUCTcsA"
 
-// words are the privileges as GRANT spells them, from the lowest bit on.
-var words = [...]string{"INSERT", "SELECT", "UPDATE", "DELETE", "TRUNCATE", "REFERENCES", "TRIGGER", "EXECUTE", "USAGE", "CREATE", "TEMPORARY",
+// privilegeKeywords are the privileges as GRANT spells them, from the lowest bit on.
+var privilegeKeywords = [...]string{"INSERT", "SELECT", "UPDATE", "DELETE", "TRUNCATE", "REFERENCES", "TRIGGER", "EXECUTE", "USAGE", "CREATE", "TEMPORARY",
 	"CONNECT", "SET", "ALTER SYSTEM"}
 
 // Words returns the privileges of a set as GRANT spells them.
 func (r Right) Words() (out []string) {
-	for i, w := range words {
+	for i, w := range privilegeKeywords {
 		if r&(1<<i) != 0 {
 			out = append(out, w)
 		}
@@ -51,7 +51,7 @@ func RightNamed(word string) Right {
 	if word == "TEMP" {
 		return Temporary
 	}
-	if i := slices.Index(words[:], word); i >= 0 {
+	if i := slices.Index(privilegeKeywords[:], word); i >= 0 {
 		return 1 << i
 	}
 	return 0

@@ -191,8 +191,8 @@ func (s *Snapshot) WithRoutineNames(text string, name func(*Routine) string) str
 	})
 }
 
-// withRoutine applies the record of a routine to s, which is the caller's own copy of before.
-func (s *Snapshot) withRoutine(before *Snapshot, r *Record) {
+// applyRoutine applies the record of a routine to s, which is the caller's own copy of before.
+func (s *Snapshot) applyRoutine(before *Snapshot, r *Record) {
 	old := s.Routine(r.ID)
 	if old != nil {
 		s.overloads.set(old.key(), slices.DeleteFunc(slices.Clone(s.overloads.at(old.key())), func(o *Routine) bool { return o == old }))
@@ -211,7 +211,7 @@ func (s *Snapshot) withRoutine(before *Snapshot, r *Record) {
 	}
 }
 
-func (r *Routine) key() name { return name{r.Database, r.Schema, r.Name} }
+func (r *Routine) key() qualifiedName { return qualifiedName{r.Database, r.Schema, r.Name} }
 
 // Routine returns the routine of an id, or nil.
 func (s *Snapshot) Routine(id delta.RelationID) *Routine { return s.routines.at(id) }
@@ -221,7 +221,7 @@ func (s *Snapshot) HasRoutines() bool { return s.routines.len() > 0 || s.builtin
 
 // Overloads returns the routines of a name. The caller must not change the list.
 func (s *Snapshot) Overloads(schema, routine string) []*Routine {
-	return s.overloads.at(name{s.database, schema, routine})
+	return s.overloads.at(qualifiedName{s.database, schema, routine})
 }
 
 // Routines lists the routines of the snapshot's database by id.
@@ -232,7 +232,7 @@ func (s *Snapshot) Routines() []*Routine {
 
 // Derived returns what compute derives from the snapshot, and keeps it under a key for as long as the snapshot lives.
 func Derived[T any](s *Snapshot, key any, compute func() T) T {
-	return derive(&s.scopes.derived, key, compute)
+	return derive(&s.cache.derived, key, compute)
 }
 
 // DerivedAcrossRoutines is Derived for results that stay valid when a routine is created, or is replaced by one with the same types. All

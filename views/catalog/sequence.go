@@ -41,8 +41,8 @@ type Count struct {
 	Called bool `json:"called,omitempty"`
 }
 
-// count records the new state of a counter. It changes no definition, so plans stay valid.
-func (c *Catalog) count(n Count) {
+// setCount records the new state of a counter. It changes no definition, so plans stay valid.
+func (c *Catalog) setCount(n Count) {
 	if c.mu.counts == nil {
 		c.mu.counts = map[uint64]Count{}
 	}
@@ -57,15 +57,15 @@ func (c *Catalog) Count(counter uint64) (n Count, ok bool) {
 	return n, ok
 }
 
-// forget drops the counter of a sequence that has been dropped, or has switched to another counter. The caller holds mu.
-func (c *Catalog) forget(before, after *Relation) {
+// forgetCounter drops the counter of a sequence that has been dropped, or has switched to another counter. The caller holds mu.
+func (c *Catalog) forgetCounter(before, after *Relation) {
 	if before != nil && before.Sequence != nil && (after == nil || after.Sequence == nil || after.Sequence.Counter != before.Sequence.Counter) {
 		delete(c.mu.counts, before.Sequence.Counter)
 	}
 }
 
-// named matches a relation in the text of a default. The text has the relation's id, so that the relation can be renamed.
-var named = regexp.MustCompile(`'([0-9]+)'::regclass`)
+// regclassPattern matches a relation in the text of a default. The text has the relation's id, so that the relation can be renamed.
+var regclassPattern = regexp.MustCompile(`'([0-9]+)'::regclass`)
 
 // NextValue is the default of a column whose values come from a sequence.
 func NextValue(sequence delta.RelationID) string {
@@ -77,7 +77,7 @@ func (c *Column) Uses() (ids []delta.RelationID) {
 	if !strings.Contains(c.Default, "::regclass") {
 		return nil
 	}
-	for _, m := range named.FindAllStringSubmatch(c.Default, -1) {
+	for _, m := range regclassPattern.FindAllStringSubmatch(c.Default, -1) {
 		if id, err := strconv.ParseUint(m[1], 10, 32); err == nil {
 			ids = append(ids, delta.RelationID(id))
 		}
@@ -85,8 +85,8 @@ func (c *Column) Uses() (ids []delta.RelationID) {
 	return ids
 }
 
-// typed matches a user-defined type in a stored expression, which names it by its OID.
-var typed = regexp.MustCompile(`"(1[0-9]{9})"`)
+// userTypePattern matches a user-defined type in a stored expression, which names it by its OID.
+var userTypePattern = regexp.MustCompile(`"(1[0-9]{9})"`)
 
 // Readable returns a stored expression with names in place of ids. relation and userType look up the names.
 func Readable(text string, relation, userType func(id delta.RelationID) (string, bool)) string {
@@ -100,10 +100,10 @@ func Readable(text string, relation, userType func(id delta.RelationID) (string,
 		})
 	}
 	if strings.Contains(text, "::regclass") {
-		replace(named, relation, func(n string) string { return "'" + strings.ReplaceAll(n, "'", "''") + "'::regclass" })
+		replace(regclassPattern, relation, func(n string) string { return "'" + strings.ReplaceAll(n, "'", "''") + "'::regclass" })
 	}
 	if strings.Contains(text, `"1`) {
-		replace(typed, userType, func(n string) string { return n })
+		replace(userTypePattern, userType, func(n string) string { return n })
 	}
 	return text
 }

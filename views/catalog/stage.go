@@ -110,7 +110,7 @@ func (s *Snapshot) replaceParts(before, after *Relation) {
 		s.byID.add(part)
 		s.editUses(part, func(set *relationSet) { set.add(part) })
 		s.versions.set(part.ID, part.Version)
-		s.next = max(s.next, part.ID+1)
+		s.nextID = max(s.nextID, part.ID+1)
 	}
 }
 

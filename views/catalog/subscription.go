@@ -41,7 +41,7 @@ func (s *Snapshot) Subscriptions() []*Subscription {
 // Subscription finds a subscription of the snapshot's database by name.
 func (s *Snapshot) Subscription(name string) (*Subscription, bool) {
 	for _, sub := range s.subscriptions {
-		if sub.Name == name && within(sub.Database) == s.database {
+		if sub.Name == name && storedDatabaseID(sub.Database) == s.database {
 			return sub, true
 		}
 	}

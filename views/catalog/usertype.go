@@ -82,8 +82,8 @@ func (t *UserType) Word() string {
 	return "type"
 }
 
-// withType applies the record of a type to s, which must be the caller's own copy.
-func (s *Snapshot) withType(r *Record) {
+// applyType applies the record of a type to s, which must be the caller's own copy.
+func (s *Snapshot) applyType(r *Record) {
 	s.types = maps.Clone(s.types)
 	if s.types == nil {
 		s.types = map[delta.RelationID]*UserType{}
@@ -99,10 +99,10 @@ func (s *Snapshot) withType(r *Record) {
 	}
 	r.Type.ID = r.ID
 	if r.Type.IsComposite() { // the id of its pg_class entry comes from the catalog's counter
-		s.next = max(s.next, delta.RelationID(row.CompositeClass(r.Type.OID()))+1)
+		s.nextID = max(s.nextID, delta.RelationID(row.CompositeClass(r.Type.OID()))+1)
 		return
 	}
-	s.withEnum(r.Type, r.Version)
+	s.applyEnum(r.Type, r.Version)
 }
 
 // Types lists the types that users made, by id.
