@@ -17,7 +17,7 @@ import (
 // A Kafka client can produce records into a table's topic, and each record is an upsert or a delete. The log passes such a batch to an
 // admission hook, which this file implements. The hook decodes the batch outside the sequencer's mutex, and then submits it under the mutex,
 // so it has a definite place among SQL's commits. It takes no row locks. Instead, an open transaction that has locked one of its rows fails
-// with 40001 (Tx.overtake). A holder of FOR KEY SHARE is spared if the record is an upsert and no foreign key refers to a unique index of
+// with 40001 (Tx.abortForProduced). A holder of FOR KEY SHARE is spared if the record is an upsert and no foreign key refers to a unique index of
 // the table. A changed row is pending from then until the applier has written it to the heap, which stores the tables' rows.
 
 // Admit returns the admission hook of a table's topic. With on_fault = 'refuse', a record that does not decode fails the batch
@@ -48,7 +48,7 @@ type admission struct {
 	// relations are those whose rows the append changes.
 	relations []*catalog.Relation
 	// codecs caches the codec of each keyed stream, because an append may have a separate batch for each event.
-	// decoded is the total size of the events decoded so far, so that one memory limit covers all those batches.
+	// decodedBytes is the total size of the events decoded so far, so that one memory limit covers all those batches.
 	codecs       map[*catalog.Relation]*ingest.Codec
 	decodedBytes limit.Bytes
 }
@@ -57,7 +57,7 @@ type admission struct {
 type relationBatch struct {
 	index int // its index in the append
 	rel   *catalog.Relation
-	// rows is nil for a batch that need not be decoded. final says that the applier can use these rows instead of decoding the batch again.
+	// rows is nil for a batch that need not be decoded. rowsAreFinal says that the applier can use these rows instead of decoding the batch again.
 	rows         *ingest.Decoded
 	rowsAreFinal bool
 	events       []ingest.Event
@@ -80,7 +80,9 @@ func (in *admission) resolve(hooked *catalog.Relation) []*catalog.Relation {
 			continue
 		}
 		in.batches = append(in.batches, relationBatch{index: i, rel: r})
-		if (r.Kind == catalog.Stream || !isTransactional(in.request)) && !slices.Contains(in.relations, r) {
+		// A Kafka transaction changes the rows of a table only when it commits.
+		changesRowsNow := r.Kind == catalog.Stream || !isTransactional(in.request)
+		if changesRowsNow && !slices.Contains(in.relations, r) {
 			in.relations = append(in.relations, r)
 		}
 	}
@@ -237,31 +239,38 @@ func (s *Sequencer) noteProducedRows(r *catalog.Relation, decoded *ingest.Decode
 		}
 		return
 	}
-	isReferenced, isIndexReferenced := false, false // removable: a foreign key refers to r; referred: it refers to a unique index, whose value an upsert may change
+	isReferenced := false      // A foreign key refers to r.
+	isIndexReferenced := false // It refers to a unique index, whose value an upsert may change.
 	for _, fk := range rows.Referring(s.o.Catalog.Current(), r) {
-		isReferenced, isIndexReferenced = true, isIndexReferenced || fk.Index != 0
+		isReferenced = true
+		isIndexReferenced = isIndexReferenced || fk.Index != 0
 	}
 	cascades := false
 	for i := range changes {
 		c := &changes[i]
-		undecided := isReferenced
+		// Only the applier knows the outcome of a record that a constraint may reject.
+		valueUnknown := isReferenced
 		if c.Row != nil {
-			if undecided = r.Constrained() || isIndexReferenced; undecided {
+			valueUnknown = r.Constrained() || isIndexReferenced
+			if valueUnknown {
 				s.abortConflicting(r, c, t, note)
 			}
 		}
-		cascades = cascades || isReferenced && c.Row == nil || isIndexReferenced
+		deletesParent := isReferenced && c.Row == nil
+		cascades = cascades || deletesParent || isIndexReferenced
 		if c.Generated {
 			s.mu.history.addUntracked(r.ID, t.Position)
 			continue // its key is known only when it is applied, so no transaction can have locked it
 		}
 		res := Resource{r.ID, string(c.Key)}
 		for _, h := range s.mu.locks.holders(res) {
-			if h.modes&^Mode(plan.ForKeyShare).set() != 0 || c.Row == nil || isIndexReferenced { // FOR KEY SHARE survives an upsert that keeps the referenced key
+			onlyKeyShare := h.modes&^Mode(plan.ForKeyShare).set() == 0
+			keepsReferencedKey := c.Row != nil && !isIndexReferenced
+			if !onlyKeyShare || !keepsReferencedKey {
 				h.tx.abortForProduced(r)
 			}
 		}
-		note(&pendingRow{res: res, row: c.Encoded, ticket: t, valueUnknown: undecided})
+		note(&pendingRow{res: res, row: c.Encoded, ticket: t, valueUnknown: valueUnknown})
 		s.mu.history.add(res, c.Encoded, t.Position)
 	}
 	if cascades {

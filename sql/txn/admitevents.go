@@ -60,7 +60,8 @@ func (in *admission) appendEvents(ctx context.Context, tx *Tx) (*log.Ticket, err
 	s, a := in.seq, in.request
 	a.Batches = slices.Clone(a.Batches)
 	var added ingest.Decoded
-	tx.producedEvents, tx.command.conditional = map[Resource]row.Row{}, len(a.Expect) > 0
+	tx.producedEvents = map[Resource]row.Row{}
+	tx.command.conditional = len(a.Expect) > 0
 	stored := ingest.Receipts{}
 	for _, p := range in.batches {
 		if p.rel.Events == nil {
@@ -144,7 +145,7 @@ func (in *admission) lockKeys(ctx context.Context, tx *Tx) error {
 	return nil
 }
 
-// assignRevisions gives the events of a batch their revisions, and adds those that are not duplicates to added. together says that the
+// assignRevisions gives the events of a batch their revisions, and adds those that are not duplicates to added. isOneCommand says that the
 // client has sent the events as one command, which fails if it states a condition and is only partly a duplicate. Otherwise they come from
 // a Kafka producer, whose batch may hold independent commands and does not show where one ends. A condition (no newer event with some tags)
 // then also counts the earlier events of the batch. Such a batch counts as partly a duplicate only if a new event without a condition may
@@ -155,7 +156,9 @@ func (tx *Tx) assignRevisions(ctx context.Context, p relationBatch, isOneCommand
 		e := &p.events[i]
 		conditional := !e.Row[table.Events.Revision].IsNull() || len(e.Boundaries) > 0
 		e.Receipt, err = tx.assignRevision(ctx, table, e.Row, tx.seq.o.Patience)
-		if err == nil && (isOneCommand || conditional == e.Duplicate) {
+		// In a Kafka batch only a conditional duplicate counts, and a new event without a condition, which may rely on it.
+		countsForCommand := isOneCommand || conditional == e.Duplicate
+		if err == nil && countsForCommand {
 			err = tx.noteEvent(ctx, table, e.Row, e.Receipt, conditional)
 		}
 		if err != nil {
@@ -198,14 +201,15 @@ func asRecordError(index int, err error) error {
 }
 
 // answerProducerRetry handles a batch that has failed with a conflict. A retry of an idempotent producer conflicts with its own first copy, and must get
-// the log's answer instead. repeated returns that answer if the batch is a duplicate or out of order, and otherwise nil. It submits the batch
+// the log's answer instead. It returns that answer if the batch is a duplicate or out of order, and otherwise nil. It submits the batch
 // with an expectation that never holds: the log checks producer sequences first, and writes nothing.
 func (in *admission) answerProducerRetry() (*log.Ticket, error) {
 	a := in.request
 	if b, err := record.ParseHeader(a.Batches[0].Batch); err != nil || b.ProducerID < 0 {
 		return nil, err
 	}
-	a.Attachment, a.Expect = admittedMarker{}, []log.Expect{{Partition: a.Batches[0].Partition, NextOffset: math.MaxInt64}}
+	a.Attachment = admittedMarker{}
+	a.Expect = []log.Expect{{Partition: a.Batches[0].Partition, NextOffset: math.MaxInt64}}
 	t, err := in.submit(a)
 	if errors.Is(err, log.ErrExpectation) {
 		return nil, nil

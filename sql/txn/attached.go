@@ -18,13 +18,18 @@ type lastLocked struct {
 
 // noteLocked remembers the stored version of a row that was just locked, for the Write of that row that is likely to follow.
 func (tx *Tx) noteLocked(res Resource, intent Intent, v *Version) {
-	tx.lastLocked = lastLocked{res, buffer.Stored{Known: !v.Own && modes(intent)&writeIntent.set() != 0 && !tx.Truncated(res.ID), Row: v.encoded}}
+	willWrite := modes(intent)&writeIntent.set() != 0
+	known := !v.Own && willWrite && !tx.Truncated(res.ID)
+	tx.lastLocked = lastLocked{res, buffer.Stored{Known: known, Row: v.encoded}}
 }
 
 // discardStaleOldRows discards the old row versions that a commit passes to the applier if a write that takes no row lock may have changed them:
 // a new definition, or a produced record, whose exact effect only the applier knows. The caller holds the sequencer's mutex.
 func (tx *Tx) discardStaleOldRows(d *ingest.Decoded) {
-	if s := tx.seq; s.o.Hurry == nil || len(tx.catalogRecords) > 0 || tx.began.Less(s.mu.lastWrite[0]) || tx.began.Less(s.mu.producedAt) {
+	s := tx.seq
+	hasOtherWriters := s.o.Hurry == nil // Not every write of a table passes this sequencer.
+	catalogChanged := len(tx.catalogRecords) > 0 || tx.began.Less(s.mu.lastWrite[0])
+	if hasOtherWriters || catalogChanged || tx.began.Less(s.mu.producedAt) {
 		for i := range d.Changes {
 			d.Changes[i].OldKnown = false
 		}

@@ -39,7 +39,7 @@ func (b *backlog) add(t *log.Ticket, bytes limit.Bytes) {
 	b.bytes += bytes
 }
 
-// dropFinished removes the first appends for as long as isAppliedOrFailed is true of them, and wakes the waiting batches.
+// dropFinished removes the first appends for as long as isOver is true of them, and wakes the waiting batches.
 func (b *backlog) dropFinished(isOver func(*log.Ticket) bool) {
 	for len(b.appends) > 0 && isOver(b.appends[0].ticket) {
 		b.bytes -= b.appends[0].bytes
@@ -91,7 +91,7 @@ func (s *Sequencer) awaitBacklog(ctx context.Context, relations []*catalog.Relat
 		return
 	}
 	shrunk := s.watchBacklog()
-	if shrunk == nil || s.o.Log.Shared() != nil || s.o.DiskFull != nil && s.o.DiskFull() {
+	if shrunk == nil || s.o.Log.Shared() != nil || s.isDiskFull() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.o.Patience)
@@ -104,3 +104,5 @@ func (s *Sequencer) awaitBacklog(ctx context.Context, relations []*catalog.Relat
 		}
 	}
 }
+
+func (s *Sequencer) isDiskFull() bool { return s.o.DiskFull != nil && s.o.DiskFull() }

@@ -97,7 +97,8 @@ func (b *boundary) check(encoded []byte) error {
 // lacksEvents reports whether a large commit has events for an index of tags that are neither in mu.pending nor in the heap. The caller holds
 // mu.
 func (s *Sequencer) lacksEvents(arrivals delta.RelationID) bool {
-	return s.mu.applied.Less(s.mu.lastWrite[arrivals]) && !s.isAllApplied() || s.o.Heap.IsBehind(arrivals)
+	hasUnappliedCommit := s.mu.applied.Less(s.mu.lastWrite[arrivals]) && !s.isAllApplied()
+	return hasUnappliedCommit || s.o.Heap.IsBehind(arrivals)
 }
 
 // isAllApplied reports whether every append that was submitted so far is applied or has failed. The caller holds mu.

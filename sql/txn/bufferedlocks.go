@@ -10,7 +10,7 @@ import (
 )
 
 // A bulk insert or a large transaction has too many row locks for the lock table, so they are kept in the index of its write buffer, which
-// can move to disk. When another transaction asks for such a lock, it is copied back into the lock table (lockTable.surface). This file moves
+// can move to disk. When another transaction asks for such a lock, it is copied back into the lock table (importBufferedLocks). This file moves
 // locks into the buffer, and releases them again for a rollback to a savepoint.
 
 // bufferedLocks lists the locks in the write buffer that were taken after each LockMark, such as a savepoint. Each item has the modes that

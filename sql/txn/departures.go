@@ -41,7 +41,8 @@ func (tx *Tx) listDepartures() (list []*departure, err error) {
 	// occupants has the committed row that each touched key holds so far. It is nil for a key that is free or holds a new row.
 	occupants := map[Resource]*departure{}
 	follow := func(c buffer.Record) error {
-		if !c.Relation.Keyed() || c.Old != nil && c.New != nil {
+		updatesInPlace := c.Old != nil && c.New != nil
+		if !c.Relation.Keyed() || updatesInPlace {
 			return nil
 		}
 		res := Resource{c.Relation.ID, string(c.Key)}
@@ -82,7 +83,8 @@ func (ds *departures) add(list []*departure, t *log.Ticket) {
 			continue
 		}
 		d.ticket, d.previous = t, ds.newest[d.from]
-		ds.newest[d.from], ds.queue = d, append(ds.queue, d)
+		ds.newest[d.from] = d
+		ds.queue = append(ds.queue, d)
 		if len(ds.queue) > maxDepartures {
 			if first := ds.dropFirst(); ds.untracked[first.from.ID].Less(first.ticket.Position) {
 				ds.untracked[first.from.ID] = first.ticket.Position
@@ -96,7 +98,9 @@ func (ds *departures) dropFirst() *departure {
 	if ds.newest[d.from] == d {
 		delete(ds.newest, d.from)
 	}
-	d.previous, ds.queue[0], ds.queue = nil, nil, ds.queue[1:]
+	d.previous = nil
+	ds.queue[0] = nil
+	ds.queue = ds.queue[1:]
 	return d
 }
 
@@ -116,8 +120,8 @@ func (s *Sequencer) pruneDepartures() {
 
 // departureAfter returns the first commit after the Position at that has deleted the row res or given it another key, or nil. vacant says
 // that the key has no row now. The row that the reader saw must then have left, so the last departure is returned even if it is not after
-// at. unlisted says that a row of the table may have moved without a recorded departure.
-func (s *Sequencer) departureAfter(res Resource, at log.Position, vacant bool) (first *departure, unlisted bool) {
+// at. untracked says that a row of the table may have moved without a recorded departure.
+func (s *Sequencer) departureAfter(res Resource, at log.Position, vacant bool) (first *departure, untracked bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for d := s.mu.departures.newest[res]; d != nil; d = d.previous {
@@ -125,7 +129,8 @@ func (s *Sequencer) departureAfter(res Resource, at log.Position, vacant bool) (
 			continue
 		}
 		later := at.Less(d.ticket.Position)
-		if later || vacant && first == nil {
+		explainsVacancy := vacant && first == nil
+		if later || explainsVacancy {
 			first = d
 		}
 		if !later {

@@ -53,7 +53,8 @@ func (tx *Tx) encodeAhead() {
 		tx.dropLoadEncoder()
 		return
 	}
-	if tx.loadEncoder == nil || tx.Large() && tx.loadEncoder.file == nil {
+	// The batches of a transaction that has spilled must wait in a file, so an encoder from before the spill starts over.
+	if tx.loadEncoder == nil || (tx.Large() && tx.loadEncoder.file == nil) {
 		tx.dropLoadEncoder()
 		tx.loadEncoder = tx.newLoadEncoder()
 	}
@@ -67,7 +68,8 @@ func (tx *Tx) encodeAhead() {
 }
 
 func (tx *Tx) newLoadEncoder() *encoder {
-	e, partitions := &encoder{tx: tx, now: tx.CommitTime, duringLoad: true}, tx.partitions()
+	e := &encoder{tx: tx, now: tx.CommitTime, duringLoad: true}
+	partitions := tx.partitions()
 	var partitionCounts sync.Map
 	e.partitions = func(topic log.TopicID) int32 {
 		n, _ := partitionCounts.LoadOrStore(topic, partitions(topic))

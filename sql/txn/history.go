@@ -108,7 +108,8 @@ func (h *history) add(res Resource, encoded []byte, at log.Position) {
 		return
 	}
 	v := pastVersion{res, encoded, at}
-	h.versions, h.latest[res] = append(h.versions, v), at
+	h.versions = append(h.versions, v)
+	h.latest[res] = at
 	for h.bytes += v.size(); h.bytes > maxHistory; {
 		h.dropFirst()
 	}
@@ -129,7 +130,9 @@ func (h *history) dropFirst() {
 	if h.from.Less(v.at) {
 		h.from = v.at
 	}
-	h.versions, h.dropped, h.bytes = h.versions[1:], h.dropped+1, h.bytes-v.size()
+	h.versions = h.versions[1:]
+	h.dropped = h.dropped + 1
+	h.bytes = h.bytes - v.size()
 }
 
 // prune drops the versions that every snapshot includes. Future snapshots are at or after applied.
@@ -148,7 +151,11 @@ func (h *history) prune(applied log.Position) {
 // hasHistorySince reports whether the history has every change of a relation after a Position. The caller holds mu.
 func (s *Sequencer) hasHistorySince(rel delta.RelationID, after log.Position) bool {
 	h := &s.mu.history
-	return !after.Less(h.untracked[rel]) && (!after.Less(h.from) || !after.Less(s.mu.lastWrite[rel]))
+	if after.Less(h.untracked[rel]) {
+		return false
+	}
+	reachesBack := !after.Less(h.from)
+	return reachesBack || !after.Less(s.mu.lastWrite[rel])
 }
 
 // changedSinceSnapshot reports whether the history has a version of a row that is newer than the snapshot. If known is false, the history is

@@ -30,7 +30,8 @@ func newKeys(rel *catalog.Relation, indexes []catalog.Index, rs []row.Row) (sets
 	if !rel.Keyed() {
 		return nil, true
 	}
-	primary, buf := keySet{id: rel.ID, keys: make([][]byte, len(rs))}, make([]byte, 0, 24*len(rs))
+	primary := keySet{id: rel.ID, keys: make([][]byte, len(rs))}
+	buf := make([]byte, 0, 24*len(rs))
 	for i, r := range rs {
 		n := len(buf)
 		buf = rows.Key(buf, rel, r)

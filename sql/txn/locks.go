@@ -97,7 +97,11 @@ func (t *lockTable) tryAcquire(h holder, res Resource) (added modes, granted boo
 	if added == 0 {
 		return 0, true
 	}
-	if !l.isGrantable(h) || !res.isRow() && slices.ContainsFunc(l.queue, func(w *waiter) bool { return l.queuesBehind(h, w) }) {
+	if !l.isGrantable(h) {
+		return added, false
+	}
+	hasFairQueue := !res.isRow()
+	if hasFairQueue && slices.ContainsFunc(l.queue, func(w *waiter) bool { return l.queuesBehind(h, w) }) {
 		return added, false
 	}
 	l.grant(h, res)
@@ -148,7 +152,7 @@ func (t *lockTable) holders(res Resource) []holder {
 }
 
 // importBufferedLocks copies the locks on a row that transactions keep in their write buffers into the lock table, so that a request sees them. It skips
-// those of the requesting transaction, asks.
+// those of requester.
 func (t *lockTable) importBufferedLocks(res Resource, requester *Tx) {
 	for _, tx := range t.buffering {
 		if tx == requester || !res.isRow() {
@@ -206,7 +210,7 @@ func (tx *Tx) dropFromMemory(list []heldLock) {
 			t.locks.delete(have.Resource)
 		}
 	}
-	// Another transaction may have copied a lock back into the lock table (surface) since the list was made. That lock stays in tx.held, so
+	// Another transaction may have copied a lock back into the lock table (importBufferedLocks) since the list was made. That lock stays in tx.held, so
 	// that it is released later.
 	tx.held = slices.DeleteFunc(tx.held, func(res Resource) bool {
 		l := t.locks.at(res)

@@ -31,7 +31,7 @@ func (tx *Tx) limitLocks() error {
 	return tx.bufferLocks()
 }
 
-// limitMemory moves the changes to disk when their memory reaches most, or when the pool that transactions share with queries is short. A
+// limitMemory moves the changes to disk when their memory reaches maxBytes, or when the pool that transactions share with queries is short. A
 // transaction that cannot spill fails with 53200 when the pool is short.
 func (tx *Tx) limitMemory(maxBytes limit.Bytes) error {
 	size := tx.changes.Memory()

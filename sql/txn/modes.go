@@ -24,7 +24,7 @@ const (
 	// wait for writers but not for locking reads.
 	writeIntent  = AccessExclusive + 1
 	awaitWriters = Mode(0)
-	// blockProducers is the lock on a relation that holds its Kafka producers back (producers.go). It conflicts only with producing, which a
+	// blockProducers is the lock on a relation that holds its Kafka producers back (producers.go). It conflicts only with awaitProduce, which a
 	// produced batch requests in order to wait for the holder.
 	blockProducers = AccessExclusive + 2
 	awaitProduce   = AccessExclusive + 3

@@ -92,7 +92,7 @@ func (s *Sequencer) Applied(at log.Position) {
 }
 
 // findPending returns the newest version of res that is not applied, or nil. If the table or index has unapplied changes that were not kept in
-// memory, that version is unknown. The result then has undecided set, and no ticket.
+// memory, that version is unknown. The result then has valueUnknown set, and no ticket.
 func (s *Sequencer) findPending(res Resource) *pendingRow {
 	s.lockAndIndex(res.ID)
 	defer s.mu.Unlock()
@@ -108,7 +108,7 @@ func (tx *Tx) Newest(ctx context.Context, rel delta.RelationID, key []byte) (enc
 }
 
 // newest returns the newest version of res. That is its version in memory if one waits to be applied, and otherwise the stored version,
-// which the function applied reads. If only the applier can tell the value (pendingRow.undecided), newest first waits for the applier. It
+// which the function applied reads. If only the applier can tell the value (pendingRow.valueUnknown), newest first waits for the applier. It
 // ignores a further such version that was submitted during the wait.
 func (tx *Tx) newest(ctx context.Context, res Resource, applied func(delta.RelationID, []byte) ([]byte, bool, error)) ([]byte, bool, error) {
 	if tx.Truncated(res.ID) {

@@ -142,7 +142,9 @@ func (c *producedCheck) checkKafkaCommit(ctx context.Context, b log.PartitionBat
 	}
 	for _, e := range earlier {
 		for _, own := range e.Batches {
-			if h, _ := record.ParseHeader(own.Batch); own.Partition == b.Partition && h.ProducerID == txn.Producer && own.BaseOffset >= txn.First && !h.Control() {
+			h, _ := record.ParseHeader(own.Batch)
+			inTransaction := own.Partition == b.Partition && h.ProducerID == txn.Producer && own.BaseOffset >= txn.First
+			if inTransaction && !h.Control() {
 				if err == nil {
 					err = c.checkBatch(own)
 				}

@@ -12,7 +12,7 @@ import (
 )
 
 // A produced record takes no lock, so a table lock does not keep it out. A transaction that checks or rewrites all rows of a table needs the
-// table to stay unchanged, and therefore holds its producers back, with the lock mode steady. Their batches are neither appended nor
+// table to stay unchanged, and therefore holds its producers back, with the lock mode blockProducers. Their batches are neither appended nor
 // acknowledged until the transaction has ended, and so follow its definitions in the log. If the transaction is idle for Options.Patience,
 // the batch goes first and the transaction fails. On an external Kafka cluster (log.SharedLog) the batch always goes first.
 
@@ -141,11 +141,13 @@ func (s *Sequencer) awaitTurn(ctx context.Context, turn *Tx, rel *catalog.Relati
 				continue
 			}
 			now := stall{activity: h.tx.party.activity.Load()}
-			if before := stalls[h.tx]; before.activity == now.activity && (now.activity&1 == 0 || h.tx.party.waiter != nil) {
+			isIdleOrBlocked := now.activity&1 == 0 || h.tx.party.waiter != nil // The counter is odd during a statement.
+			if before := stalls[h.tx]; before.activity == now.activity && isIdleOrBlocked {
 				now.checks = before.checks + 1
 			}
 			stalls[h.tx] = now
-			if now.checks >= checks && !h.tx.committed || h.tx.abortErr != nil {
+			timedOut := now.checks >= checks && !h.tx.committed
+			if timedOut || h.tx.abortErr != nil {
 				h.tx.abortForProduced(rel)
 				s.mu.locks.releaseModes(h.tx, res, blockProducers.set()) // it keeps the lock that excludes writers
 			}

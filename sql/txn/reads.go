@@ -50,7 +50,8 @@ func (tx *Tx) readsOf(rel *catalog.Relation) *readSet {
 		set = &readSet{keys: map[string]struct{}{}}
 		tx.reads[rel.ID] = set
 	}
-	if set.all = set.all || len(set.keys) >= maxReadKeys || len(set.ranges) >= maxReadRanges; set.all {
+	if set.all || len(set.keys) >= maxReadKeys || len(set.ranges) >= maxReadRanges {
+		set.all = true
 		return nil
 	}
 	set.rel = rel

@@ -69,7 +69,8 @@ func (m *resourceMap[V]) set(res Resource, v V) {
 	if m.hashed == nil {
 		m.hashed = map[Resource]V{}
 	}
-	if m.inRuns == 0 && len(m.hashed) < smallMap || !m.setInRun(res, v) {
+	isSmall := m.inRuns == 0 && len(m.hashed) < smallMap
+	if isSmall || !m.setInRun(res, v) {
 		m.hashed[res] = v
 	}
 }
@@ -97,7 +98,8 @@ func (m *resourceMap[V]) setInRun(res Resource, v V) bool {
 		r.entries = append(r.entries, runEntry[V]{})
 	}
 	if !r.entries[i].live {
-		r.live, m.inRuns = r.live+1, m.inRuns+1
+		r.live++
+		m.inRuns++
 	}
 	r.entries[i] = runEntry[V]{res.Key, v, true}
 	return true
@@ -111,7 +113,9 @@ func (m *resourceMap[V]) delete(res Resource) {
 		return
 	}
 	r.entries[i], r.next = runEntry[V]{key: r.entries[i].key}, i+1
-	if r.live, m.inRuns = r.live-1, m.inRuns-1; r.live == 0 {
+	r.live--
+	m.inRuns--
+	if r.live == 0 {
 		delete(m.runs, res.ID)
 	} else if r.live < len(r.entries)/8 {
 		r.entries = slices.Clone(slices.DeleteFunc(r.entries, func(e runEntry[V]) bool { return !e.live }))

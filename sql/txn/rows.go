@@ -84,7 +84,8 @@ func (tx *Tx) TryLock(ctx context.Context, rel *catalog.Relation, key []byte, in
 		return nil, nil // Lock reports the reason, if the statement gets that far
 	}
 	v, err := tx.version(ctx, res)
-	if err != nil || !v.Exists || wanted != nil && !bytes.Equal(v.encoded, seen.encoded) {
+	stillWanted := err == nil && v.Exists && (wanted == nil || bytes.Equal(v.encoded, seen.encoded))
+	if !stillWanted {
 		tx.unlock(heldLock{res, added})
 		return nil, err
 	}
@@ -201,13 +202,16 @@ func (tx *Tx) LockSeen(ctx context.Context, rel *catalog.Relation, key []byte, s
 			return Locked{}, err
 		}
 		var d *departure
-		var unlisted bool
-		if !tx.HasSnapshot() && !(v.Own && tx.changedBefore(res, sight.Changes)) { // otherwise no other commit can have moved the row
-			d, unlisted = tx.seq.departureAfter(res, at, !v.Exists && !v.Own && !followed)
+		var untracked bool
+		// No other commit can have moved a row that this transaction had changed before the statement read it.
+		mayHaveMoved := !tx.HasSnapshot() && !(v.Own && tx.changedBefore(res, sight.Changes))
+		if mayHaveMoved {
+			vacant := !v.Exists && !v.Own && !followed
+			d, untracked = tx.seq.departureAfter(res, at, vacant)
 		}
 		if d == nil {
 			l, err := compareSeen(rel, key, &v, seen, intent)
-			if err == nil && l.Changed && unlisted {
+			if err == nil && l.Changed && untracked {
 				return Locked{}, ErrChanged
 			}
 			return l, err

@@ -70,14 +70,14 @@ type Sequencer struct {
 	o Options
 	// strongLockCounts counts the transactions that hold, or have asked for, a lock of a relation above ROW EXCLUSIVE: see Tx.LockTable.
 	strongLockCounts [strongBuckets]atomic.Int32
-	// heapIsBehind is set while the heap may lack an acknowledged commit, which is until it reaches mu.early. Readers check it without the mutex.
+	// heapIsBehind is set while the heap may lack an acknowledged commit, which is until it reaches mu.lastEarlyAck. Readers check it without the mutex.
 	heapIsBehind atomic.Bool
 	mu           struct {
 		sync.Mutex
 		locks            lockTable
 		pending          resourceMap[*pendingRow]             // rows appended and not yet applied
 		pendingQueue     []*pendingRow                        // the rows of pending, in log order within each table
-		unindexed        map[delta.RelationID][]unindexedRows // unapplied rows that are not in pending and queue yet
+		unindexed        map[delta.RelationID][]unindexedRows // unapplied rows that are not in pending and pendingQueue yet
 		attached         []attachment                         // in order of position
 		backlog          backlog                              // the size of the unapplied rows that clients have produced
 		producedAt       log.Position                         // of the last record that a client has produced into a table

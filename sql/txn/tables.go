@@ -12,7 +12,7 @@ import (
 )
 
 // This file has the locks on whole relations. Queries and writes take weak ones (up to ROW EXCLUSIVE), and weak locks never conflict with
-// each other. So, like PostgreSQL's fast path, a transaction only notes them in its own list (tables). A request for a strong lock first
+// each other. So, like PostgreSQL's fast path, a transaction only notes them in its own list (fastPathLocks). A request for a strong lock first
 // disables the fast path for that relation, and copies all noted locks into the lock table (disableFastPath).
 
 // Party is the owner of locks for deadlock detection. It is a session, whose SQL transaction and advisory locks are held by separate Tx
@@ -101,7 +101,9 @@ func (tx *Tx) LockTables(ctx context.Context, locks []TableLock, timeout time.Du
 		err := tx.lockStrongly(ctx, locks[i], timeout, i > 0 && rounds < maxYields)
 		if err == errYield {
 			tx.ReleaseLocks(mark)
-			locks[0], locks[i], i, rounds = locks[i], locks[0], -1, rounds+1
+			locks[0], locks[i] = locks[i], locks[0]
+			rounds++
+			i = -1 // The loop starts over.
 		} else if err != nil {
 			return err
 		}

@@ -197,7 +197,8 @@ func (tx *Tx) Commit(ctx context.Context, now time.Time) (log.Position, error) {
 	}
 	a, decoded, err := tx.encode(now)
 	if viewed := tx.party.lastViewInputCommit; err == nil && !viewed.IsZero() {
-		tx.party.lastViewInputCommit, err = log.Position{}, tx.seq.o.WaitApplied(ctx, minPosition(viewed, tx.seq.o.Log.End()))
+		err = tx.seq.o.WaitApplied(ctx, minPosition(viewed, tx.seq.o.Log.End()))
+		tx.party.lastViewInputCommit = log.Position{}
 	}
 	if err != nil {
 		tx.Rollback()
@@ -247,7 +248,7 @@ func (tx *Tx) awaitBackgroundJobs(ctx context.Context) error {
 // keepsLocks reports whether the locks stay until the commit is applied. Otherwise they end as soon as it is ordered.
 func (tx *Tx) keepsLocks() bool { return len(tx.strongLocks) > 0 || tx.locksDefinitions }
 
-// awaitCommit waits until the append is durable, and then until it is applied, unless tx.early is set.
+// awaitCommit waits until the append is durable, and then until it is applied, unless tx.acksEarly is set.
 func (tx *Tx) awaitCommit(ctx context.Context, t *log.Ticket) (log.Position, error) {
 	if tx.awaitOrDetach(ctx, t) {
 		return log.Position{}, Undecided(tx.seq.o.Log)
@@ -356,7 +357,8 @@ func (tx *Tx) validate() error {
 // noteOrdered records that the append of tx, t, is the newest one. The caller holds the sequencer's mutex.
 func (tx *Tx) noteOrdered(t *log.Ticket) {
 	s := tx.seq
-	s.mu.lastAppend, tx.committed = t, true
+	s.mu.lastAppend = t
+	tx.committed = true
 	if len(tx.catalogRecords) > 0 || tx.Large() || tx.Size() > maxEarlyAckBytes {
 		s.setBarrier(t.Position)
 	}
@@ -380,8 +382,9 @@ func (tx *Tx) noteOrdered(t *log.Ticket) {
 func (tx *Tx) setRowsPending(changes []ingest.RecordChange, t *log.Ticket) {
 	s, rel := tx.seq, changes[0].Relation
 	s.mu.lastWrite[rel.ID] = t.Position
+	hasNoReaders := s.mu.barrier == t.Position && len(s.mu.history.readers) == 0
 	switch {
-	case rel.Keyed() && len(changes) >= buffer.BatchChanges && s.mu.barrier == t.Position && len(s.mu.history.readers) == 0:
+	case rel.Keyed() && len(changes) >= buffer.BatchChanges && hasNoReaders:
 		s.mu.unindexed[rel.ID] = append(s.mu.unindexed[rel.ID], unindexedRows{changes, t}) // Queries wait until this is applied.
 	case rel.Keyed():
 		for i := range changes {

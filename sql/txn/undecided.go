@@ -71,14 +71,13 @@ func (tx *Tx) awaitOrDetach(ctx context.Context, t *log.Ticket) bool {
 // awaitApplied waits until the heap has a durable append. The end of ctx cannot undo the append, so it ends the wait only while the
 // applier may be waiting for disk space.
 func (tx *Tx) awaitApplied(ctx context.Context, t *log.Ticket) error {
-	o := &tx.seq.o
 	err := tx.awaitHeap(ctx, t)
 	for canceled := ctx.Err() != nil; err != nil && canceled; {
 		graceCtx, cancel := WithGrace(ctx)
 		err = tx.awaitHeap(graceCtx, t)
 		canceled = graceCtx.Err() != nil
 		cancel()
-		if err != nil && canceled && o.DiskFull != nil && o.DiskFull() {
+		if err != nil && canceled && tx.seq.isDiskFull() {
 			tx.detach(ctx, t)
 			return &errs.Error{Kind: errs.Unknown, State: codes.TransactionResolutionUnknown, Message: "the commit is in the log, but cannot take effect while the disk is full",
 				Hint: "Free some space, and do not repeat the transaction."}

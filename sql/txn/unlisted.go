@@ -9,8 +9,8 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// unindexedRows are the unapplied changes of one table in one append that are not yet indexed by key in Sequencer.mu.pending. Indexing them
-// is called listing. Most tables that clients produce into have no other writer, so their rows are listed only when a transaction asks for
+// unindexedRows are the unapplied changes of one table in one append that are not yet indexed by key in Sequencer.mu.pending.
+// Most tables that clients produce into have no other writer, so their rows are indexed only when a transaction asks for
 // a row of the table.
 type unindexedRows struct {
 	changes []ingest.RecordChange
@@ -31,7 +31,7 @@ func (s *Sequencer) canDeferIndexing(r *catalog.Relation, changes []ingest.Recor
 	return true
 }
 
-// indexOldestBatch moves a table's oldest batch of rows from mu.unlisted into mu.pending, and reports whether there was one. The caller holds mu.
+// indexOldestBatch moves a table's oldest batch of rows from mu.unindexed into mu.pending, and reports whether there was one. The caller holds mu.
 func (s *Sequencer) indexOldestBatch(table delta.RelationID) bool {
 	batches := s.mu.unindexed[table]
 	if len(batches) == 0 {
@@ -46,13 +46,13 @@ func (s *Sequencer) indexOldestBatch(table delta.RelationID) bool {
 	return true
 }
 
-// indexAllBatches moves all rows of a table from mu.unlisted into mu.pending. The caller holds mu.
+// indexAllBatches moves all rows of a table from mu.unindexed into mu.pending. The caller holds mu.
 func (s *Sequencer) indexAllBatches(table delta.RelationID) {
 	for s.indexOldestBatch(table) {
 	}
 }
 
-// lockAndIndex locks mu, and returns once all unapplied rows of a table have moved from mu.unlisted to mu.pending. It releases mu between
+// lockAndIndex locks mu, and returns once all unapplied rows of a table have moved from mu.unindexed to mu.pending. It releases mu between
 // batches, so that a long backlog does not block other commits.
 func (s *Sequencer) lockAndIndex(table delta.RelationID) {
 	s.mu.Lock()
@@ -64,7 +64,7 @@ func (s *Sequencer) lockAndIndex(table delta.RelationID) {
 	s.indexAllBatches(table)
 }
 
-// pruneUnindexed removes from mu.unlisted the appends that are applied or have failed. The caller holds mu.
+// pruneUnindexed removes from mu.unindexed the appends that are applied or have failed. The caller holds mu.
 func (s *Sequencer) pruneUnindexed() {
 	for table, batches := range s.mu.unindexed {
 		for len(batches) > 0 && s.isAppliedOrFailed(batches[0].ticket) {

@@ -26,7 +26,7 @@ type waiter struct {
 	err error
 	// passive says that it only waits until the lock could be granted. It takes nothing, and nobody queues behind it.
 	passive bool
-	// only, if it is not nil, limits the holders that a passive waiter waits for.
+	// onlyHolders, if it is not nil, limits the holders that a passive waiter waits for.
 	onlyHolders []*Tx
 	// skipsQueue lets the waiter jump the queue and wait only for the lock's holders, because waiting in order would cause a deadlock.
 	skipsQueue bool
@@ -44,7 +44,8 @@ var (
 func (l *lock) blockers(w *waiter) iter.Seq2[*Tx, bool] {
 	return func(yield func(tx *Tx, queued bool) bool) {
 		for _, h := range l.holders {
-			if h.conflictsWith(w.holder) && (w.onlyHolders == nil || slices.Contains(w.onlyHolders, h.tx)) && !yield(h.tx, false) {
+			blocks := h.conflictsWith(w.holder) && (w.onlyHolders == nil || slices.Contains(w.onlyHolders, h.tx))
+			if blocks && !yield(h.tx, false) {
 				return
 			}
 		}
@@ -52,7 +53,10 @@ func (l *lock) blockers(w *waiter) iter.Seq2[*Tx, bool] {
 			return
 		}
 		for _, ahead := range l.queue {
-			if ahead == w || l.queuesBehind(w.holder, ahead) && !yield(ahead.tx, true) {
+			if ahead == w {
+				return
+			}
+			if l.queuesBehind(w.holder, ahead) && !yield(ahead.tx, true) {
 				return
 			}
 		}
@@ -76,11 +80,12 @@ func (l *lock) isBlocked(w *waiter) bool {
 
 // enqueue puts w at the end of its lock's queue and breaks the cycles that this closes. A cycle that exists only through the order of a
 // queue is broken by letting a waiter jump the queue. Any other is a deadlock, which ends the wait of a waiter that can start over
-// (yields), or else of w.
+// (yieldsOnDeadlock), or else of w.
 func (t *lockTable) enqueue(w *waiter) {
 	w.done, w.since = make(chan struct{}), time.Now()
 	l, p := t.locks.at(w.res), w.tx.party
-	l.queue, p.waiter = append(l.queue, w), w
+	l.queue = append(l.queue, w)
+	p.waiter = w
 	for p.waiter == w {
 		cycle, queuedWaiter := t.findCycle(w, true)
 		if cycle == nil {
@@ -104,17 +109,19 @@ func (t *lockTable) enqueue(w *waiter) {
 }
 
 // findCycle returns the waiters through which start waits for its own session, or nil. If queues is set, it also follows waits behind an
-// earlier request, and passer is a waiter of the cycle that has such a wait.
+// earlier request, and queuedWaiter is a waiter of the cycle that has such a wait.
 func (t *lockTable) findCycle(start *waiter, queues bool) (cycle []*waiter, queuedWaiter *waiter) {
 	seen := map[*Party]bool{}
 	var follow func(w *waiter) bool
 	follow = func(w *waiter) bool {
 		for tx, queued := range t.locks.at(w.res).blockers(w) {
-			if queued && !queues || seen[tx.party] {
+			ignoresEdge := queued && !queues
+			if ignoresEdge || seen[tx.party] {
 				continue
 			}
 			seen[tx.party] = true
-			if tx.party == start.tx.party || tx.party.waiter != nil && follow(tx.party.waiter) {
+			closesCycle := tx.party == start.tx.party
+			if closesCycle || (tx.party.waiter != nil && follow(tx.party.waiter)) {
 				cycle = append(cycle, w)
 				if queued {
 					queuedWaiter = w
@@ -168,7 +175,7 @@ func (tx *Tx) lock(ctx context.Context, res Resource, want modes, timeout time.D
 	return tx.requestLock(ctx, res, want, timeout, tx.yieldsOnDeadlock)
 }
 
-// requestLock is lock. If yields is set, a deadlock ends its wait with errYield, so that the caller can start over.
+// requestLock is lock. If yieldsOnDeadlock is set, a deadlock ends its wait with errYield, so that the caller can start over.
 func (tx *Tx) requestLock(ctx context.Context, res Resource, want modes, timeout time.Duration, yieldsOnDeadlock bool) (added modes, err error) {
 	s, h := tx.seq, holder{tx, want}
 	s.mu.Lock()
@@ -192,7 +199,7 @@ func (tx *Tx) requestLock(ctx context.Context, res Resource, want modes, timeout
 	return added, nil
 }
 
-// awaitFree waits until a lock could be granted, and does not take it. If present is set, it waits only for the current holders.
+// awaitFree waits until a lock could be granted, and does not take it. If currentHoldersOnly is set, it waits only for the current holders.
 func (tx *Tx) awaitFree(ctx context.Context, res Resource, want modes, currentHoldersOnly bool, timeout time.Duration) error {
 	s, w := tx.seq, &waiter{holder: holder{tx, want}, res: res, passive: true}
 	s.mu.Lock()
