@@ -65,11 +65,13 @@ func (a *appendedReader) checkRecordsRetained(at log.Position) error {
 		if err != nil {
 			return err
 		}
-		whole, err := a.log.PositionOf(p, bounds.Clean)
+		firstIntact, err := a.log.PositionOf(p, bounds.Clean)
 		if err != nil {
 			return err
 		}
-		ok = ok && (bounds.Clean == 0 || bounds.Clean < bounds.End && whole.Less(at))
+		neverCleaned := bounds.Clean == 0
+		cleanedOnlyEarlier := bounds.Clean < bounds.End && firstIntact.Less(at)
+		ok = ok && (neverCleaned || cleanedOnlyEarlier)
 	}
 	if !ok {
 		return errs.New(errs.NotFound, "%w: records of %q written at %v are gone", log.ErrHistoryThinned, a.rel.Name, at)

@@ -29,7 +29,8 @@ type nowDefault struct {
 // addNowDefault compiles the default of a column, for which isNow is true.
 func (c *Codec) addNowDefault(index int) error {
 	to, from := c.schema.Columns[index].Type, row.T(row.TimestampTZ)
-	isExact := to.OID == row.Date || (to.OID == row.Timestamp || to.OID == row.TimestampTZ) && to.TypMod() < 0
+	isUnroundedTimestamp := (to.OID == row.Timestamp || to.OID == row.TimestampTZ) && to.TypMod() < 0
+	isExact := to.OID == row.Date || isUnroundedTimestamp
 	if isExact || c.Relation.Mapping < catalog.WatermarkSemantics { // Earlier releases stored a timestamp in a column of any type.
 		c.nowDefaults = append(c.nowDefaults, nowDefault{index, func(ms int64) row.Value { return recordTimeAs(to, ms) }})
 		return nil

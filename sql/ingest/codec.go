@@ -129,7 +129,7 @@ type Place struct {
 type Codec struct {
 	Relation *catalog.Relation
 	schema   *row.Schema
-	// decoder decodes by the current rules, and released by those of Mapping 0. Exactly one is set.
+	// decoder decodes by the current rules, and legacy by those of Mapping 0. Exactly one is set.
 	decoder *mappingDecoder
 	legacy  *legacyDecoder
 	// format is the type of schema that values are written with, "" for JSON.
@@ -218,13 +218,18 @@ var missingValue = row.NewRecord(nil)
 // Placed reports whether a record's row depends on the offset or the timestamp that the log assigns. Decoding before the append is then not
 // final.
 func (c *Codec) Placed() bool {
-	return c.rowID >= 0 || c.system != nil || len(c.nowDefaults) > 0 || c.decoder != nil && c.decoder.metadata != nil
+	hasMetadataColumns := c.decoder != nil && c.decoder.metadata != nil
+	return c.rowID >= 0 || c.system != nil || len(c.nowDefaults) > 0 || hasMetadataColumns
 }
 
 // Final reports whether d, which was decoded before the append, equals the result of decoding after it. It does not if rows depend on their
 // offsets or timestamps (Placed), or if a schema that is registered in between could change the result.
 func (c *Codec) Final(d *Decoded) bool {
-	return !c.Placed() && !d.provisional && (len(d.Faults) == 0 || c.format == "" && !c.Relation.Keyed())
+	if c.Placed() || d.provisional {
+		return false
+	}
+	needsNoSchema := c.format == "" && !c.Relation.Keyed()
+	return len(d.Faults) == 0 || needsNoSchema
 }
 
 // Decode reads the batches of one partition, as a keyed relation's changes or an append-only one's rows. Damaged batches
@@ -233,7 +238,7 @@ func (c *Codec) Decode(batches []byte, at Place) (*Decoded, error) {
 	return c.DecodeWithin(batches, at, math.MaxInt64)
 }
 
-// DecodeWithin is Decode for batches that can still be refused. Errors: also errs.Limit, when the result takes more than most bytes.
+// DecodeWithin is Decode for batches that can still be refused. Errors: also errs.Limit, when the result takes more than maxBytes.
 func (c *Codec) DecodeWithin(batches []byte, at Place, maxBytes limit.Bytes) (*Decoded, error) {
 	d, size := &Decoded{}, limit.Bytes(0)
 	if first, err := record.ParseHeader(batches); err == nil { // the client supplies the count, so it is also bounded by the bytes
@@ -272,7 +277,8 @@ func (c *Codec) DecodeWithin(batches []byte, at Place, maxBytes limit.Bytes) (*D
 		return nil
 	})
 	d.Bytes = size
-	d.Retried, d.provisional = c.retried, c.decoder != nil && c.decoder.provisional
+	d.Retried = c.retried
+	d.provisional = c.decoder != nil && c.decoder.provisional
 	return d, err
 }
 

@@ -13,7 +13,7 @@ import (
 )
 
 // This file decodes the records that SQL has written, which must give back exactly the committed rows. Their values are JSON. The columns
-// whose text is ambiguous, such as enums, whose labels can be renamed, are called carried. Their values are also in the record header
+// whose text is ambiguous, such as enums, whose labels can be renamed, are called header columns. Their values are also in the record header
 // valuesHeader, in the binary row encoding.
 
 // Reader turns the batches of one partition into rows. A Codec reads the batches of clients, and a Committed those of SQL.
@@ -29,7 +29,7 @@ type Reader interface {
 // One goroutine uses it at a time.
 type Committed struct {
 	Relation *catalog.Relation
-	// fullDecoder reads every column from the JSON. beside leaves out the carried columns, such as enums, whose exact values are in valuesHeader.
+	// fullDecoder reads every column from the JSON. partialDecoder leaves out headerColumns, such as enums, whose exact values are in valuesHeader.
 	fullDecoder, partialDecoder *jsonrow.Decoder
 	key                         *jsonrow.KeyDecoder
 	headerColumns               []int

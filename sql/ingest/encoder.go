@@ -60,7 +60,7 @@ type recordLayout struct {
 	metadata                        *Metadata
 }
 
-// layoutCache caches shapes by relation id, because building one costs more than encoding a small transaction.
+// layoutCache caches layouts by relation id, because building one costs more than encoding a small transaction.
 var layoutCache [1021]atomic.Pointer[recordLayout]
 
 func recordLayoutOf(rel *catalog.Relation) *recordLayout {
@@ -69,7 +69,18 @@ func recordLayoutOf(rel *catalog.Relation) *recordLayout {
 	if s == nil || s.rel != rel {
 		schema := systemColumnsOf(rel).hide(rel.RowSchema())
 		shardKey := hashedColumn(rel)
-		s = &recordLayout{rel, schema, jsonrow.NewEncoder(schema), shardKey, rel.ShardPartitions(), writtenFormat(rel), rel.Options[mapping.Partitioner], headerColumnsOf(schema), headerKeyColumnsOf(schema), MetadataOf(rel)}
+		s = &recordLayout{
+			rel:              rel,
+			schema:           schema,
+			json:             jsonrow.NewEncoder(schema),
+			shardKey:         shardKey,
+			shardPartitions:  rel.ShardPartitions(),
+			keyFormat:        writtenFormat(rel),
+			partitioner:      rel.Options[mapping.Partitioner],
+			headerColumns:    headerColumnsOf(schema),
+			headerKeyColumns: headerKeyColumnsOf(schema),
+			metadata:         MetadataOf(rel),
+		}
 		if s.keyFormat != "" { // A replay parses only the default (canonical) key format, so a tombstone must have its key in a header too.
 			s.headerKeyColumns = schema.Key
 		}
@@ -78,7 +89,7 @@ func recordLayoutOf(rel *catalog.Relation) *recordLayout {
 	return s
 }
 
-// partitionWriter collects the record batches for one partition. It is unrelated to a SQL stream.
+// partitionWriter collects the record batches for one partition.
 type partitionWriter struct {
 	partition log.Partition
 	builder   record.Builder

@@ -61,7 +61,9 @@ func reusedIDReason(r Receipt) string {
 func SameEvent(stream *catalog.Relation, earlier, event row.Row) bool {
 	for i := range stream.Columns {
 		c := &stream.Columns[i]
-		if c.Hidden || c.Dropped || c.Generated != "" || c.Identity != "" || c.Const == nil && c.Default != "" {
+		hasComputedDefault := c.Const == nil && c.Default != ""
+		filledByServer := c.Generated != "" || c.Identity != "" || hasComputedDefault
+		if c.Hidden || c.Dropped || filledByServer {
 			continue
 		}
 		switch mapping.SourceOf(c.Options).Part {
@@ -139,7 +141,8 @@ func Stamp(batches []byte, events []Event) (stamped []byte, _ error) {
 		}
 		edited, err := record.Edit(b, &it, func(r *record.Record) bool {
 			e := &events[0]
-			events, r.Headers = events[1:], withRevision(slices.DeleteFunc(r.Headers, isEventHeader), e.Revision)
+			events = events[1:]
+			r.Headers = withRevision(slices.DeleteFunc(r.Headers, isEventHeader), e.Revision)
 			if e.Rejected {
 				r.Headers = withRejection(r.Headers, reusedIDReason(e.Receipt))
 			}
@@ -161,7 +164,10 @@ func (m *Metadata) isKeyOf(e *catalog.Events) bool {
 // partitioningKey returns the bytes whose hash chooses the partition of a row with a record key. The events of a key must share a partition
 // even if their records have other keys or spell the key differently, because the batches of one append take effect one after the other.
 func (m *Metadata) partitioningKey(rel *catalog.Relation, r row.Row, recordKey []byte) []byte {
-	if rel.Events == nil || !m.HasKey() || m.isKeyOf(rel.Events) && HasOneKeyPerRow(rel.AsTable()) {
+	if rel.Events == nil || !m.HasKey() {
+		return recordKey
+	}
+	if m.isKeyOf(rel.Events) && HasOneKeyPerRow(rel.AsTable()) {
 		return recordKey
 	}
 	return rows.HeadEntry(rel, r)
@@ -186,5 +192,6 @@ func (e *Encoder) eraseEvent(event row.Row) (index int32, err error) {
 	if err != nil {
 		return 0, err
 	}
-	return e.add(log.Partition{Topic: s.rel.Topic, Index: PartitionBy(s.partitioner, s.metadata.partitioningKey(s.rel, event, key), e.partitionCount)}, key, nil, withValues(nil, s.rel.AsTable().Key, event)...)
+	partition := PartitionBy(s.partitioner, s.metadata.partitioningKey(s.rel, event, key), e.partitionCount)
+	return e.add(log.Partition{Topic: s.rel.Topic, Index: partition}, key, nil, withValues(nil, s.rel.AsTable().Key, event)...)
 }

@@ -55,7 +55,9 @@ func (f *KeyFinder) Digest(r record.Record, effect log.Effect) log.KeyDigest {
 	}
 	reader := f.readers[i]
 	found := reader.read(r, effect)
-	f.err = cmp.Or(reader.produced.takeRegistryErr(), reader.lenient.takeRegistryErr())
+	producedErr := reader.produced.takeRegistryErr()
+	lenientErr := reader.lenient.takeRegistryErr()
+	f.err = cmp.Or(producedErr, lenientErr)
 	if !reader.hasKey(found) {
 		return log.KeyDigest{}
 	}

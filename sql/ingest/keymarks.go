@@ -46,7 +46,7 @@ func DeletesMayMiss(m log.Marks) bool {
 // MarkKeys notes in marks how the keys and partitions of a table's produced records differ from those that SQL would write. The topic has n
 // partitions.
 func (c *Codec) MarkKeys(marks log.Marks, b log.PartitionBatch, n int32) {
-	if c.decoder == nil || c.decoder.keys == nil || c.decoder.keys.Format == "none" {
+	if !c.readsRecordKeys() {
 		marks.Set(KeysUnrelated)
 		return
 	}
@@ -159,6 +159,9 @@ func HasOneKeyPerRow(rel *catalog.Relation) bool {
 		if row.IsArray(t.OID) {
 			t = t.Element()
 		}
-		return !row.IsEnum(t.OID) && t.OID != row.TimeTZ && row.KindOf(t.OID) != row.KindExtended && (!t.Has(row.ArrowEquality) || row.KindOf(t.OID) == row.KindFloat)
+		if row.IsEnum(t.OID) || t.OID == row.TimeTZ || row.KindOf(t.OID) == row.KindExtended {
+			return false
+		}
+		return !t.Has(row.ArrowEquality) || row.KindOf(t.OID) == row.KindFloat
 	})
 }

@@ -94,11 +94,17 @@ func SameKeys(a, b *catalog.Relation) bool {
 		return false
 	}
 	for n := range a.Key {
-		if (format == "json" || len(a.Key) > 1) && a.Columns[a.Key[n]].Name != b.Columns[b.Key[n]].Name {
+		keyHasNames := format == "json" || len(a.Key) > 1
+		if keyHasNames && a.Columns[a.Key[n]].Name != b.Columns[b.Key[n]].Name {
 			return false
 		}
 	}
 	return true
+}
+
+// readsRecordKeys reports whether the current mapping rules read the relation's primary key from the keys of records.
+func (c *Codec) readsRecordKeys() bool {
+	return c.decoder != nil && c.decoder.keys != nil && c.decoder.keys.Format != "none"
 }
 
 // readKey fills the primary key of a row from a record's key, and reports whether it can.
@@ -124,12 +130,14 @@ func (c *Codec) isKeyInFormat(format string, r row.Row, key []byte) bool {
 // keys as those records do. unfit names the options for which no value fits.
 func KeyOptions(ctx context.Context, l log.Log, topic log.Topic, rel *catalog.Relation) (options map[string]string, unfit []string, err error) {
 	c, err := New(rel, nil, nil)
-	if err != nil || c.decoder == nil || c.decoder.keys == nil || c.decoder.keys.Format == "none" {
+	if err != nil || !c.readsRecordKeys() {
 		return nil, nil, err
 	}
 	// The first candidate is the table's own.
 	candidates := map[string][]string{mapping.KeyFormat: {writtenFormat(rel), "json", "binary"}, mapping.Partitioner: {rel.Options[mapping.Partitioner], "crc32", "fnv1a"}}
-	keys, fitting, into := 0, map[string]*[3]int{mapping.KeyFormat: {}, mapping.Partitioner: {}}, make(row.Row, len(rel.Columns))
+	keys := 0
+	fitting := map[string]*[3]int{mapping.KeyFormat: {}, mapping.Partitioner: {}}
+	into := make(row.Row, len(rel.Columns))
 	err = sample(ctx, l, topic, func(partition int32, r record.Record) {
 		if r.Key == nil {
 			return

@@ -17,7 +17,7 @@ import (
 // This file decodes one produced record under the current mapping rules. internal/row/mapping maps the value's fields to columns. This file
 // adds the rest: the primary key from the record's key, tombstones, defaults, row ids, generated columns and constraints.
 //
-// A record that is older than the relation declared over its topic is called history. It is read more leniently (see past).
+// A record that is older than the relation declared over its topic is called history. It is read more leniently (see predatesRelation).
 
 // mappingDecoder decodes records under the mapping rules from version 1 on: see docs/guides/records.md.
 type mappingDecoder struct {
@@ -147,7 +147,10 @@ func (m *mappingDecoder) decodeValue(r *record.Record, anyJSON bool) (out mappin
 // clearUnsent sets an empty key or event id to NULL, and also a zero if zeroToo is set, because Protobuf reads an absent field as such a
 // value.
 func clearUnsent(v *row.Value, zeroToo bool) {
-	if k := v.Kind(); (k == row.KindText || k == row.KindBytes) && v.Str() == "" || k == row.KindInt && v.Int() == 0 && zeroToo {
+	k := v.Kind()
+	isEmpty := (k == row.KindText || k == row.KindBytes) && v.Str() == ""
+	isZero := k == row.KindInt && v.Int() == 0
+	if isEmpty || (isZero && zeroToo) {
 		*v = row.Null
 	}
 }
@@ -259,18 +262,24 @@ func (m *mappingDecoder) fillTombstoneKey(into row.Row, key []byte, at Place) st
 	// SQL deletes a row without a primary key by its row id. Row ids are UUIDs of version 7 or 8, except those that ALTER TABLE has
 	// generated.
 	id, err := row.ParseText(row.T(row.UUID), string(key))
-	if err != nil || !m.predatesRelation(at) && id.UUID()[6]>>4 != 7 && id.UUID()[6]>>4 != 8 {
+	isRowID := err == nil && (m.predatesRelation(at) || hasRowIDVersion(id))
+	if !isRowID {
 		return "a delete (null value) in a table without a primary key"
 	}
 	into[m.rowID] = id
 	return ""
 }
 
+func hasRowIDVersion(uuid row.Value) bool {
+	version := uuid.UUID()[6] >> 4
+	return version == 7 || version == 8
+}
+
 // fillPrimaryKey completes the primary key from the record's key, and returns the reason to reject the record, or "". If the value has the whole
 // primary key, the record's key may be unreadable, since it may only serve to choose the partition. A record whose key names another row is
 // rejected.
 func (m *mappingDecoder) fillPrimaryKey(into row.Row, key []byte) string {
-	whole := !m.hasNullKey(into)
+	valueHasKey := !m.hasNullKey(into)
 	if key == nil || m.keys.Format == "none" {
 		for _, i := range m.Relation.Key {
 			if into[i].IsNull() {
@@ -281,7 +290,7 @@ func (m *mappingDecoder) fillPrimaryKey(into row.Row, key []byte) string {
 	}
 	values, guessed, err := m.keyValues(m.keys, key)
 	if err != nil {
-		if whole && m.keys.Format == "auto" {
+		if valueHasKey && m.keys.Format == "auto" {
 			return ""
 		}
 		return fmt.Sprintf("the key cannot be read as the primary key (see key_format): %v", err)
@@ -290,7 +299,7 @@ func (m *mappingDecoder) fillPrimaryKey(into row.Row, key []byte) string {
 		switch {
 		case into[i].IsNull():
 			into[i] = row.Own(values[n])
-		case row.CompareTyped(m.schema.Columns[i].Type, into[i], values[n]) != 0 && !(guessed && whole):
+		case row.CompareTyped(m.schema.Columns[i].Type, into[i], values[n]) != 0 && !(guessed && valueHasKey):
 			return "the key and the value disagree about \"" + m.schema.Columns[i].Name + "\" (see key_format)"
 		}
 	}

@@ -64,7 +64,8 @@ func MetadataOf(rel *catalog.Relation) *Metadata {
 	implied := rel.Events != nil && key == nil && rel.Options[mapping.KeyFormat] != "none" // a keyed stream's key is then the record's key
 	if e := rel.Events; implied {
 		c := &rel.Columns[e.Key]
-		columns, key = append(columns, MetadataColumn{mapping.Source{Part: mapping.Key, Default: true}, e.Key, c.Name, c.Type}), []int{e.Key}
+		columns = append(columns, MetadataColumn{mapping.Source{Part: mapping.Key, Default: true}, e.Key, c.Name, c.Type})
+		key = []int{e.Key}
 	}
 	if columns == nil {
 		return nil
@@ -203,13 +204,16 @@ func (m *mappingDecoder) readKeyColumns(key []byte) (row.Row, error) {
 		return nil, nil
 	}
 	column := m.metadata.keySchema.Key[0]
-	whole, binary := m.metadata.rawKey, m.schema.Columns[column].Type.OID == row.Bytea
-	if _, _, framed := schema.Frame(key); !whole || framed && !binary {
+	isRawKey := m.metadata.rawKey
+	binary := m.schema.Columns[column].Type.OID == row.Bytea
+	_, _, framed := schema.Frame(key)
+	mayNameSchema := framed && !binary
+	if !isRawKey || mayNameSchema {
 		values, _, err := m.keyValues(m.keyColumns, key)
 		if err == nil {
 			return values, nil
 		}
-		if !whole {
+		if !isRawKey {
 			return nil, fmt.Errorf("the key cannot be read as column %q (see key_format): %w", m.schema.Columns[column].Name, err)
 		}
 	}
@@ -318,7 +322,10 @@ func (e *Encoder) addWithMetadata(r row.Row, p log.Partition, key, value []byte,
 				err = errs.SQL(codes.DatetimeFieldOverflow, "column %q is the record's timestamp, which must be between 1970 and an hour from now", c.Name)
 			}
 		case c.Part == mapping.Partition:
-			if n := v.Int(); n >= 0 && n < int64(e.partitionCount) && (s.shardKey < 0 && s.rel.Events == nil || n == int64(p.Index)) {
+			n := v.Int()
+			exists := n >= 0 && n < int64(e.partitionCount)
+			mayChoose := s.shardKey < 0 && s.rel.Events == nil // Otherwise the row's key decides the partition.
+			if exists && (mayChoose || n == int64(p.Index)) {
 				p.Index = int32(n)
 			} else if !c.Default {
 				err = errs.SQL(codes.InvalidParameterValue, "column %q is the record's partition, and the row cannot be in partition %d of %q", c.Name, n, s.rel.Name)

@@ -61,7 +61,11 @@ func (c *Codec) Retried() []Retried { return c.retried }
 func (c *Codec) findRowKey(r record.Record, partition int32) (key []byte, passes bool, err error) {
 	m, at := c.decoder, Place{Topic: c.Relation.Topic, Partition: partition}
 	into, deleted, reason := m.decodeChange(r, at, true)
-	passes = reason == "" && (deleted || c.rules.Generate(into) == nil && c.Invalid(into) == "") && c.canonicalKeyFault(into, r.Key, at) == ""
+	passes = reason == ""
+	if passes && !deleted {
+		passes = c.rules.Generate(into) == nil && c.Invalid(into) == ""
+	}
+	passes = passes && c.canonicalKeyFault(into, r.Key, at) == ""
 	if reason != "" && c.Relation.Keyed() { // the record's key alone may still identify the row
 		into = make(row.Row, len(c.schema.Columns))
 		reason = m.fillTombstoneKey(into, r.Key, at)

@@ -58,7 +58,10 @@ func Retry(ctx context.Context, l log.Log, c *Codec, rejected map[int32][]int64,
 		}
 		for list := r.candidates; len(list) > 0; {
 			n, size := 0, 0
-			for ; n < len(list) && list[n].partition == list[0].partition && (n == 0 || size+list[n].size < retryBatch); n++ {
+			for ; n < len(list) && list[n].partition == list[0].partition; n++ {
+				if n > 0 && size+list[n].size >= retryBatch {
+					break
+				}
 				size += list[n].size
 			}
 			if err := r.copy(ctx, list[:n]); err != nil {
@@ -81,7 +84,7 @@ type retry struct {
 	counts    Retries
 
 	// These fields belong to one set of candidates: the rejected records that pass now and fit into retryMemory. newest is the last
-	// accepted record of each candidate's row, read is how far each partition has been searched for such records, and oldest is the append
+	// accepted record of each candidate's row, searchedTo is how far each partition has been searched for such records, and oldest is the append
 	// of the oldest candidate. rewritten has the rows that ALTER TABLE has copied since.
 	candidates []candidate
 	newest     map[string]recordOrder
@@ -182,7 +185,10 @@ func (r *retry) isRejected(o recordOrder) bool {
 
 // gather collects the next rejected records that pass now, up to retryMemory.
 func (r *retry) gather(ctx context.Context) (err error) {
-	r.candidates, r.newest, r.searchedTo, r.oldest = nil, map[string]recordOrder{}, make([]int64, len(r.next)), r.log.End()
+	r.candidates = nil
+	r.newest = map[string]recordOrder{}
+	r.searchedTo = make([]int64, len(r.next))
+	r.oldest = r.log.End()
 	r.rewritten, r.commits = map[string]bool{}, map[partitionProducer]commitMarker{}
 	size := 0
 	for i := int32(0); int(i) < len(r.next) && err == nil; i++ {
@@ -202,7 +208,8 @@ func (r *retry) gather(ctx context.Context) (err error) {
 				r.counts.Superseded++
 			} else if passes {
 				c := r.newCandidate(o, rec, key)
-				size, r.candidates = size+c.size+candidateBytes, append(r.candidates, c)
+				size += c.size + candidateBytes
+				r.candidates = append(r.candidates, c)
 			}
 			return true, err
 		})
@@ -308,7 +315,8 @@ func (r *retry) produce(ctx context.Context, a log.Append, list []candidate) err
 	}
 	for _, c := range list {
 		if c.rowKey != "" {
-			r.newest[c.rowKey], r.copied[partition][c.offset] = c.recordOrder, true
+			r.newest[c.rowKey] = c.recordOrder
+			r.copied[partition][c.offset] = true
 		}
 	}
 	r.counts.Copied += int64(len(list))

@@ -88,7 +88,8 @@ func (s *systemColumns) fill(into row.Row, r *record.Record, at Place) (reason s
 // WithPlaces returns the blocks of a COPY into a stream with their hidden columns filled. batches has one record for each row, in the same order.
 func WithPlaces(rel *catalog.Relation, blocks []arrow.Record, batches []byte, at Place) ([]arrow.Record, error) {
 	all := systemColumns{-1, 0, 1, 2, 3} // in the order of catalog.PlaceColumns
-	places, one := row.NewBuilder(nil, (&catalog.Relation{Columns: catalog.PlaceColumns}).RowSchema()), make(row.Row, len(catalog.PlaceColumns))
+	places := row.NewBuilder(nil, (&catalog.Relation{Columns: catalog.PlaceColumns}).RowSchema())
+	one := make(row.Row, len(catalog.PlaceColumns))
 	defer places.Release()
 	blocks = slices.DeleteFunc(slices.Clone(blocks), func(b arrow.Record) bool { return b.NumRows() == 0 })
 	next := 0
