@@ -56,7 +56,8 @@ func (d *Stores) describeColumns(src *duck.Source, r *columnar.Relation, bounds 
 	src.Widest = func(column int) (rows, bytes int64) { return r.Widest(kept, column) }
 	for _, seg := range r.Segments {
 		if r.SegmentMayHold(seg, ranges) {
-			kept, src.NaNColumns = append(kept, seg), append(src.NaNColumns, r.NaNColumns(seg)...)
+			kept = append(kept, seg)
+			src.NaNColumns = append(src.NaNColumns, r.NaNColumns(seg)...)
 			src.Segments = append(src.Segments, duck.Segment{Path: seg.Path, Rows: seg.Rows, Deleted: deletedRows(seg.Deleted), Columns: fileColumns(src, seg)})
 		}
 	}

@@ -95,7 +95,9 @@ func (s *Frame) choose(r *Route, args []row.Value) (choice, error) {
 	if total < minEngineRows && forced != "analytic" {
 		return choice{reason: fmt.Sprintf("about %d rows to look at", total)}, nil
 	}
-	if !slices.ContainsFunc(r.paths, func(p *physical.Path) bool { return p.Whole() && s.isLargeScan(p) }) && r.program.Plan().Cost < indexedAllowance*r.engineCost(total, args) && forced != "analytic" {
+	scansLargeRelation := slices.ContainsFunc(r.paths, func(p *physical.Path) bool { return p.Whole() && s.isLargeScan(p) })
+	indexesAreCheaper := !scansLargeRelation && r.program.Plan().Cost < indexedAllowance*r.engineCost(total, args)
+	if indexesAreCheaper && forced != "analytic" {
 		return choice{reason: "keys and indexes lead to few rows"}, nil
 	}
 	switch rel := findPlainScan(r.optimized); {

@@ -23,7 +23,8 @@ type Deferred struct {
 func PrepareDeferred(with []*plan.Binding, exprs []expr.Expr) (_ *Deferred, err error) {
 	values := &plan.Values{Rows: make([][]expr.Expr, 1)}
 	for _, e := range exprs {
-		values.Cols, values.Rows[0] = append(values.Cols, plan.Column{Type: e.Type()}), append(values.Rows[0], plan.Raise(e, 1))
+		values.Cols = append(values.Cols, plan.Column{Type: e.Type()})
+		values.Rows[0] = append(values.Rows[0], plan.Raise(e, 1))
 	}
 	r, err := Prepare(context.Background(), &plan.With{Bindings: with, Body: values})
 	if err != nil {
@@ -51,7 +52,7 @@ func (s *Frame) OpenDeferred(ctx context.Context, d *Deferred, args []row.Value)
 	if err != nil {
 		return nil, nil, err
 	}
-	if src := rows.src; src.heapSnapshot == nil && !src.borrowsState { // The frame's other queries share src.newest, so it must be set even with a version.
+	if src := rows.src; src.heapSnapshot == nil && !src.borrowsState { // The frame's other queries share src.heapSnapshot, so it must be set even with a version.
 		if err = s.o.Sequencer.AwaitAcknowledged(ctx); err == nil {
 			src.heapSnapshot, err = s.o.Tables.Snapshot()
 		}

@@ -56,7 +56,9 @@ func (d *Stores) checkPinned(v *version.Version, relations []*catalog.Relation) 
 			continue
 		}
 		old, named := v.Catalog.In(cmp.Or(rel.Database, catalog.DatabaseID)).Lookup(rel.Schema, rel.Name)
-		if named && (old.ID != rel.ID || columnsMoved(old, rel)) || rel.Replaces != 0 && v.Catalog.Version(rel.ID) == 0 {
+		nameChangedMeaning := named && (old.ID != rel.ID || columnsMoved(old, rel))
+		rewrittenSince := rel.Replaces != 0 && v.Catalog.Version(rel.ID) == 0
+		if nameChangedMeaning || rewrittenSince {
 			return errs.SQL(codes.SerializationFailure, "relation %q was replaced or altered after the transaction took its snapshot", rel.Name).WithHint("Retry the transaction.")
 		}
 	}

@@ -65,7 +65,8 @@ func (s *Frame) mayDelegateParts(r *Route) bool {
 // isLargeScan reports whether the row executor may read much of a large relation here, and the engine could do that instead.
 func (s *Reader) isLargeScan(path *physical.Path) bool {
 	rel := path.Of.Relation
-	return (path.Whole() || path.Cost > indexedAllowance*engineStartCost) && s.inVersion(rel) && s.Estimate(rel) >= minEngineRows
+	readsMuch := path.Whole() || path.Cost > indexedAllowance*engineStartCost
+	return readsMuch && s.inVersion(rel) && s.Estimate(rel) >= minEngineRows
 }
 
 // inVersion reports whether a version gives the engine all rows that this session sees of a relation.
@@ -74,7 +75,7 @@ func (s *Reader) inVersion(rel *catalog.Relation) bool {
 	return stored && !rel.Temporary() && (s.session.Tx() == nil || !s.session.Tx().Changed(rel.ID))
 }
 
-// delegateParts replaces sub-plans by leaves that the engine runs. If cautious is set, the engine gets only sub-plans that it cannot decline at run
+// delegateParts replaces sub-plans by leaves that the engine runs. If infallibleOnly is set, the engine gets only sub-plans that it cannot decline at run
 // time because of a value.
 func (d *delegation) delegateParts(n plan.Node, infallibleOnly bool) plan.Node {
 	cutter := duck.Cutter{Context: d.context}
@@ -82,7 +83,11 @@ func (d *delegation) delegateParts(n plan.Node, infallibleOnly bool) plan.Node {
 		return slices.ContainsFunc(d.route.paths, func(path *physical.Path) bool { return path.Of == scan && d.frame.isLargeScan(path) })
 	}
 	cutter.Delegate = func(part plan.Node, t *duck.Translated) plan.Node {
-		if t.Fallible && infallibleOnly || t.FailsLate && projectsScan(part) || slices.ContainsFunc(t.Relations, func(rel *catalog.Relation) bool { return !d.frame.inVersion(rel) }) {
+		if t.Fallible && infallibleOnly {
+			return nil
+		}
+		wouldBufferScan := t.FailsLate && projectsScan(part)
+		if wouldBufferScan || slices.ContainsFunc(t.Relations, func(rel *catalog.Relation) bool { return !d.frame.inVersion(rel) }) {
 			return nil
 		}
 		return d.newLeaf(part, t, part)

@@ -11,8 +11,9 @@ import (
 // nested, reads the newest rows of tables, and has no setting that asks for a version or an executor.
 func (s *Frame) Direct() bool {
 	m := s.session.Modes()
-	return s.outerVersion == nil && s.enclosing == nil && s.analysis == nil && !s.needsSnapshot() && !m.Latest && m.AsOf == "" &&
-		m.Route != "row" && m.Route != "analytic"
+	isTopLevel := s.outerVersion == nil && s.enclosing == nil && s.analysis == nil // EXPLAIN ANALYZE encloses its statement too.
+	forcesExecutor := m.Route == "row" || m.Route == "analytic"
+	return isTopLevel && !forcesExecutor && !s.needsSnapshot() && !m.Latest && m.AsOf == ""
 }
 
 // Evaluate calls fn while ectx has the limits that a query would give its expressions.

@@ -128,7 +128,9 @@ func (s *step) foldIntoInput() *step {
 	if _, projects := s.Node.(*plan.Project); projects {
 		merged.Details = slices.Concat(s.Details, slices.DeleteFunc(slices.Clone(merged.Details), func(d plan.Detail) bool { return d.Name == "Output" }))
 	}
-	in.Step, in.inputs, in.fallback = &merged, slices.Concat(s.inputs[:last], in.inputs), cmp.Or(s.fallback, in.fallback)
+	in.Step = &merged
+	in.inputs = slices.Concat(s.inputs[:last], in.inputs)
+	in.fallback = cmp.Or(s.fallback, in.fallback)
 	if s.switchesExecutor {
 		in.switchesExecutor, in.hasCounts, in.out = true, s.hasCounts, s.out
 	} else if s.out.Loops == in.out.Loops {

@@ -225,7 +225,8 @@ func (e *Explanation) text(s *step) *plan.Step {
 		out.Add("Fallback", s.fallback)
 	}
 	for _, c := range s.counters() {
-		if n := c.value.(int64); n > 0 || c.name == "Rows Read" && s.out.Loops > 0 {
+		showsZero := c.name == "Rows Read" && s.out.Loops > 0
+		if n := c.value.(int64); n > 0 || showsZero {
 			out.Add(c.name, strconv.FormatInt(n, 10))
 		}
 	}

@@ -43,7 +43,7 @@ type Frame struct {
 	cteRows exec.Given
 	// workerEffort is set in a worker, which reads its own shard for a coordinator. It counts the rows that are read.
 	workerEffort *dist.Effort
-	// analysis collects what the statement does, for EXPLAIN ANALYZE; it may be nil. part is the data-modifying WITH that the frame runs, or nil.
+	// analysis collects what the statement does, for EXPLAIN ANALYZE; it may be nil. cteStatement is the data-modifying WITH that the frame runs, or nil.
 	analysis     *Explanation
 	cteStatement plan.Statement
 }
@@ -115,7 +115,8 @@ func (s *Frame) runChoice(ctx context.Context, r *Route, c choice, args []row.Va
 			return nil, err
 		}
 	}
-	src, program := &source{frame: s, route: r, args: args, singleRead: r.singleRequest && (r.readsFewRows || r.locksRows)}, r.program
+	src := &source{frame: s, route: r, args: args, singleRead: r.singleRequest && (r.readsFewRows || r.locksRows)}
+	program := r.program
 	if src.version, err = s.acquireVersion(ctx, r); err != nil {
 		return nil, err
 	}
@@ -235,9 +236,12 @@ func (s *Frame) acquireUnchecked(ctx context.Context, r *Route) (Version, error)
 		}
 		return s.txVersion.Retain(), nil
 	}
-	if spreads := s.isDistributed(r); spreads && s.enclosing != nil && s.enclosing.cut != nil {
+	distributed := s.isDistributed(r)
+	if distributed && s.enclosing != nil && s.enclosing.cut != nil {
 		return s.enclosing.version.Retain(), nil
-	} else if spreads || r.hasNestedQueries && s.anySharded() {
+	}
+	mayReadShards := distributed || (r.hasNestedQueries && s.anySharded())
+	if mayReadShards {
 		return s.acquireCut(ctx, r.readsViews, r.relations...)
 	}
 	if !r.readsViews && !r.readsColumnStore && !r.hasNestedQueries {

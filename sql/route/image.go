@@ -130,7 +130,8 @@ func (m *image) read(ctx context.Context, r heap.Reader, rel *catalog.Relation, 
 			}
 			b.AppendRow(values)
 			if b.Len() == imageRows {
-				m.Records, err = append(m.Records, b.NewRecord()), ctx.Err()
+				m.Records = append(m.Records, b.NewRecord())
+				err = ctx.Err()
 			}
 		}
 	}

@@ -37,7 +37,8 @@ func (s *Reader) withNewIndex(ctx context.Context, rows heap.Reader, rel *catalo
 	i := slices.IndexFunc(s.newIndexes, func(n newIndex) bool { return n.index == x.ID })
 	if i >= 0 && (s.newIndexes[i].rel != rel || s.changedBetween(rel, s.newIndexes[i].at, at)) {
 		stale := s.newIndexes[i].entries
-		s.newIndexes, i = slices.Delete(s.newIndexes, i, i+1), -1
+		s.newIndexes = slices.Delete(s.newIndexes, i, i+1)
+		i = -1
 		if err := s.o.Temporary.DropIndex(stale); err != nil {
 			return nil, err
 		}
@@ -47,7 +48,8 @@ func (s *Reader) withNewIndex(ctx context.Context, rows heap.Reader, rel *catalo
 		if err != nil {
 			return nil, err
 		}
-		i, s.newIndexes = len(s.newIndexes), append(s.newIndexes, newIndex{rel: rel, index: x.ID, entries: entries})
+		i = len(s.newIndexes)
+		s.newIndexes = append(s.newIndexes, newIndex{rel: rel, index: x.ID, entries: entries})
 	}
 	s.newIndexes[i].at = at
 	return newIndexReader{rows, s.o.Tables, s.newIndexes[i].entries}, nil

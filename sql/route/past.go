@@ -330,7 +330,7 @@ func (s *source) pastStream(ctx context.Context, q *exec.ScanRequest, stored *co
 	return it, nil
 }
 
-// excludingIterator drops rows by their hash. since counts how many rows with each hash remain to be dropped.
+// excludingIterator drops rows by their hash. excluded counts how many rows with each hash remain to be dropped.
 type excludingIterator struct {
 	exec.Iterator
 	excluded map[xxh3.Uint128]int

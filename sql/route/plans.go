@@ -48,7 +48,7 @@ func (s *Frame) Plan(ctx context.Context, r *Route, args []row.Value) (_ *Route,
 	return planned, nil
 }
 
-// withSnapshotNeedOf returns r, or a copy of it, that needs a snapshot (Route.pinned) exactly if other does.
+// withSnapshotNeedOf returns r, or a copy of it, that needs a snapshot exactly if other does.
 func (r *Route) withSnapshotNeedOf(other *Route) *Route {
 	if r.needsSnapshot == other.needsSnapshot {
 		return r

@@ -171,7 +171,7 @@ func (d *Stores) awaitTables(ctx context.Context, at log.Position) error {
 	return d.o.AwaitStores(ctx, func(ctx context.Context) error { return d.o.WaitApplied(ctx, at) })
 }
 
-// acquire waits for a version at or after the Position that is wanted.
+// acquire waits for a version at or after minReadPosition.
 func (s *Reader) acquire(ctx context.Context, withViews bool, relations ...*catalog.Relation) (Version, error) {
 	h, err := s.awaitVersion(ctx, s.minReadPosition(withViews), relations...)
 	if err == nil && s.seen.Less(h.Value.At) {

@@ -56,8 +56,9 @@ func (s *source) trackKeyRead(ctx context.Context, rel *catalog.Relation, key []
 // scanTracked is scan for a transaction that must be told what it reads.
 func (s *source) scanTracked(ctx context.Context, tx *txn.Tx, q *exec.ScanRequest) (exec.Iterator, error) {
 	mayStop := q.Few && q.Ordered
+	usesInvertedIndex := q.Index != nil && q.Index.Inverted
 	switch {
-	case q.Relation.Kind != catalog.Table || q.Index != nil && q.Index.Inverted || q.Whole() && !mayStop:
+	case q.Relation.Kind != catalog.Table, usesInvertedIndex, q.Whole() && !mayStop: // No range of keys describes the read.
 		s.trackRead(ctx, q.Relation)
 		return s.scan(ctx, q)
 	case q.Index == nil && len(q.Equal) == len(q.Relation.Key):
@@ -91,14 +92,18 @@ type rangeRead struct {
 func (r *rangeRead) keyOf(of row.Row) []byte { return rows.Order(nil, r.q.Relation, r.q.Key(), of) }
 
 func (r *rangeRead) covers(other row.Row) bool {
-	if r.q.Index != nil && !r.q.Relation.In(r.q.Index, other) || !r.q.Within(other) {
+	outsidePartialIndex := r.q.Index != nil && !r.q.Relation.In(r.q.Index, other)
+	if outsidePartialIndex || !r.q.Within(other) {
 		return false
 	}
 	if r.last == nil {
 		return true
 	}
 	order := bytes.Compare(r.keyOf(other), r.last)
-	return order == 0 || order > 0 == r.q.Reverse
+	if r.q.Reverse {
+		return order >= 0
+	}
+	return order <= 0
 }
 
 // narrowingIterator limits a rangeRead to the rows that were fetched, so that a query with LIMIT does not conflict with the rows after them.

@@ -9,7 +9,7 @@ import (
 )
 
 // restartingRows wraps the rows of a query across shards. If the query loses a node that works for it before it has returned a row, it starts
-// again, at most left times.
+// again, at most retriesLeft times.
 type restartingRows struct {
 	exec.Rows
 	run         func() (exec.Rows, error)

@@ -26,14 +26,14 @@ type Route struct {
 	plans     *plans
 	// conditions is set by the first SERIALIZABLE transaction that needs it.
 	conditions *atomic.Pointer[readConditions]
-	// program is nil until Frame.Plan has chosen a plan. That also sets paths, point and single.
+	// program is nil until Frame.Plan has chosen a plan. That also sets paths, readsFewRows and singleRequest.
 	program *exec.Prepared
 	paths   []*physical.Path
 	// readsFewRows says that the plan reads few rows, whatever the size of the relations.
 	readsFewRows bool
 	// singleRequest says that the plan reads one relation, in a single request.
 	singleRequest bool
-	// locksRows says that the plan locks rows. generates says that a series or a recursion may return any number of rows without reading one.
+	// locksRows says that the plan locks rows. generatesRows says that a series or a recursion may return any number of rows without reading one.
 	locksRows, generatesRows bool
 	// readsViews says that the plan reads a materialized view.
 	// readsColumnStore says that it reads a stream from the column store.
@@ -81,9 +81,10 @@ func prepare(n, optimized, correlated plan.Node) *Route {
 		}
 	})
 	plan.WalkAll(r.optimized, func(e expr.Expr, _ int) {
-		call, ok := e.(*expr.Call)
-		r.hasNestedQueries = r.hasNestedQueries || ok && call.Func.Queries
-		r.generatesRows = r.generatesRows || ok && call.Func.Series != nil
+		if call, ok := e.(*expr.Call); ok {
+			r.hasNestedQueries = r.hasNestedQueries || call.Func.Queries
+			r.generatesRows = r.generatesRows || call.Func.Series != nil
+		}
 	})
 	return r
 }
@@ -121,7 +122,13 @@ func (r *Route) Query() plan.Node { return r.node }
 
 // Few reports whether a route from Frame.Plan is expected to return few rows.
 func (r *Route) Few() bool {
-	return (r.readsFewRows && len(r.relations) > 0 || len(r.relations) == 0 && !r.hasNestedQueries) && !r.generatesRows
+	if r.generatesRows {
+		return false
+	}
+	if len(r.relations) == 0 {
+		return !r.hasNestedQueries
+	}
+	return r.readsFewRows
 }
 
 // Pinned returns a route whose rows are those of the moment when it is opened, however late they are fetched.

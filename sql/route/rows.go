@@ -22,7 +22,7 @@ type Rows struct {
 	prefetched bool
 	first      []row.Row
 	firstErr   error
-	// batchBytes is the size of the last batch. refused says that there was no room for it, so the rows cannot continue.
+	// batchBytes is the size of the last batch. memoryErr says that there was no room for it, so the rows cannot continue.
 	batchBytes limit.Bytes
 	memoryErr  error
 }

@@ -180,7 +180,7 @@ func (s *Frame) site(scan *plan.Scan) dist.Site {
 	return dist.Coordinator
 }
 
-// distributedRun is one run of a distributed query on its coordinator. scattered are the sub-plans that run in the shards.
+// distributedRun is one run of a distributed query on its coordinator. shardParts are the sub-plans that run in the shards.
 type distributedRun struct {
 	*delegation
 	task       dist.Task
@@ -189,7 +189,8 @@ type distributedRun struct {
 
 // split divides a query into the coordinator's plan and the sub-plans for the shards. The rows of src are not read until the plan runs.
 func (s *Frame) split(r *Route, args []row.Value, src *source) *distributedRun {
-	g, ectx := &distributedRun{delegation: s.newDelegation(r, r.optimized, args)}, s.statement.Expression(args, src.version)
+	g := &distributedRun{delegation: s.newDelegation(r, r.optimized, args)}
+	ectx := s.statement.Expression(args, src.version)
 	g.task = dist.NewTask(ectx)
 	g.task.Route, g.task.TempFileLimit = s.session.Modes().Route, int64(s.session.Modes().TempFileLimit)
 	now := s.o.Catalog.Current()
@@ -259,7 +260,8 @@ func (s *Frame) distribute(ctx context.Context, r *Route, args []row.Value, src 
 			err = src.cut.Await(ctx, g.shardParts[i])
 		}
 		passed, _ := errors.AsType[*dist.Passed](err)
-		if passed == nil || attempt == dist.Retries || s.outerVersion != nil || s.txVersion != nil || s.enclosing != nil {
+		versionIsFixed := s.outerVersion != nil || s.txVersion != nil || s.enclosing != nil
+		if passed == nil || attempt == dist.Retries || versionIsFixed {
 			return g.delegation, err
 		}
 		s.Saw(passed.Newest)

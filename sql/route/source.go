@@ -33,12 +33,12 @@ type source struct {
 	needsDefinitionCheck bool
 	// own are the transaction's changes when the statement began.
 	own txn.Frozen
-	// borrowsState says that newest and own belong to the statement around this one.
+	// borrowsState says that heapSnapshot and own belong to the statement around this one.
 	borrowsState bool
 	// readAt is the end of the log after the last read of a source that has no fixed state.
 	readAt log.Position
 	// route is the query, or nil, and args are its parameters.
-	// noted lists the relations whose reads have already been recorded for a SERIALIZABLE transaction: see source.read.
+	// tracked lists the relations whose reads have already been recorded for a SERIALIZABLE transaction: see trackRead.
 	route   *Route
 	args    []row.Value
 	tracked []delta.RelationID
@@ -169,7 +169,8 @@ func (s *source) Get(ctx context.Context, rel *catalog.Relation, key []row.Value
 	if s.readsLiveHeap() && lock == plan.NoLock {
 		var stack [96]byte
 		encoded, pending, err := s.frame.o.Sequencer.Acknowledged(ctx, rel, rows.KeyOf(stack[:0], rel, key))
-		if err != nil || pending && encoded == nil {
+		isDeleted := pending && encoded == nil
+		if err != nil || isDeleted {
 			return nil, false, err
 		}
 		if pending {
@@ -229,12 +230,14 @@ func (s *source) scan(ctx context.Context, q *exec.ScanRequest) (exec.Iterator, 
 		rows, err := s.frame.session.Computed(ctx, rel)
 		return &rowsIterator{rows: rows}, err
 	case catalog.Raw:
-		if s.readsPast() || s.frame.fixedVersion != nil || s.frame.txVersion != nil && s.version != nil {
+		readsTxSnapshot := s.frame.txVersion != nil && s.version != nil
+		if s.readsPast() || s.frame.fixedVersion != nil || readsTxSnapshot {
 			return s.pastRecords(ctx, rel)
 		}
 		return newRawIterator(ctx, s.frame.o.Log, rel)
 	}
-	if rel.Events != nil && rel.OnlyAdds() && (s.version == nil || s.own.Erases()) { // the heap has the same events
+	isKeyedStream := rel.Events != nil && rel.OnlyAdds()
+	if isKeyedStream && (s.version == nil || s.own.Erases()) { // the heap has the same events
 		byKey := *q
 		byKey.Relation = rel.AsTable()
 		return s.scan(ctx, &byKey)
@@ -264,7 +267,8 @@ func (s *source) scan(ctx context.Context, q *exec.ScanRequest) (exec.Iterator, 
 		h.Reader = truncatedReader{h.Reader}
 	}
 	if lacksIndex {
-		if truncated || rel.AppendOnly || s.readsPast() || !hasUncommittedDefinition(rel) || q.Lock != plan.NoLock {
+		canBuildIndex := hasUncommittedDefinition(rel) && !truncated && !rel.AppendOnly && !s.readsPast() && q.Lock == plan.NoLock
+		if !canBuildIndex {
 			return s.scanWithoutIndex(ctx, h, q)
 		}
 		if h.Reader, err = s.frame.withNewIndex(ctx, h.Reader, rel, q.Index); err != nil {

@@ -71,7 +71,12 @@ func (s *Frame) withViewsMergedAtRead(ctx context.Context, r *Route) (*Route, er
 	var merge func(plan.Node) plan.Node
 	merge = func(n plan.Node) plan.Node {
 		scan, ok := n.(*plan.Scan)
-		if !ok || !exact && !s.o.Frozen && (!scan.Relation.Staged() || scan.Relation.Stage.Gathers) {
+		if !ok {
+			return n
+		}
+		mustMerge := exact || s.o.Frozen
+		isCheapToMerge := scan.Relation.Staged() && !scan.Relation.Stage.Gathers
+		if !mustMerge && !isCheapToMerge {
 			return n
 		}
 		query := s.equivalentQuery(snap, scan.Relation)
@@ -98,8 +103,8 @@ func mayObserveLag(snap *catalog.Snapshot, relations []*catalog.Relation) bool {
 	var seen []*catalog.Relation
 	for _, rel := range relations {
 		sources := snap.WithSources(rel)
-		if slices.ContainsFunc(sources, snap.Sharded) && slices.ContainsFunc(seen, snap.Sharded) ||
-			slices.ContainsFunc(sources, func(in *catalog.Relation) bool { return slices.Contains(seen, in) }) {
+		bothSharded := slices.ContainsFunc(sources, snap.Sharded) && slices.ContainsFunc(seen, snap.Sharded)
+		if bothSharded || slices.ContainsFunc(sources, func(in *catalog.Relation) bool { return slices.Contains(seen, in) }) {
 			return true
 		}
 		seen = append(seen, sources...)
@@ -126,7 +131,10 @@ func (s *Frame) equivalentQuery(snap *catalog.Snapshot, view *catalog.Relation) 
 		}
 	}
 	// A view whose query does not bind has stopped, and reading its rows says so.
-	if err != nil || plan.ReadsZone(query) && bind.ZoneOfView(s.session.Modes().Location) != view.TimeZone {
+	if err != nil {
+		return nil
+	}
+	if plan.ReadsZone(query) && bind.ZoneOfView(s.session.Modes().Location) != view.TimeZone {
 		return nil
 	}
 	return query
@@ -140,7 +148,8 @@ func readsShardedEvents(snap *catalog.Snapshot, view *catalog.Relation) bool {
 		if !ok || in.ID == view.ID || in.Staged() || !snap.Sharded(in) {
 			return false
 		}
-		return in.Kind != catalog.View && in.Kind != catalog.MaterializedView || readsShardedEvents(snap, in)
+		isView := in.Kind == catalog.View || in.Kind == catalog.MaterializedView
+		return !isView || readsShardedEvents(snap, in)
 	})
 }
 
@@ -154,7 +163,8 @@ func (s *Frame) acquireAfterExchange(ctx context.Context, r *Route) (Version, er
 		return nil, err
 	}
 	h, err := s.acquireUnchecked(ctx, r)
-	if err == nil && !s.o.Frozen && (s.outerVersion != nil || s.txVersion != nil) { // no wait can change such a version
+	versionIsFixed := s.outerVersion != nil || s.txVersion != nil
+	if err == nil && !s.o.Frozen && versionIsFixed { // no wait can change such a version
 		if paused := dist.RefusePaused(h.Value, r.relations...); paused != nil {
 			return nil, errors.Join(errs.SQL(codes.SerializationFailure, "%v", paused).WithHint("Retry the transaction."), h.Release())
 		}

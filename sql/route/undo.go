@@ -40,7 +40,8 @@ func (s *Reader) Undoable(ctx context.Context, v *version.Version, rel *catalog.
 // Transaction returns the tables that the append at a Position wrote, and the Position before it. others names what else it wrote.
 func (s *Reader) Transaction(ctx context.Context, v *version.Version, at log.Position) (tables []*catalog.Relation, others []string, previous log.Position, _ error) {
 	entries, err := s.o.Log.ReadFrom(ctx, positionBefore(at), 1)
-	if errs.Is(err, errs.NotFound) || err == nil && (len(entries) == 0 || entries[0].Position != at) {
+	noAppendThere := err == nil && (len(entries) == 0 || entries[0].Position != at)
+	if errs.Is(err, errs.NotFound) || noAppendThere {
 		return nil, nil, at, errs.SQL(codes.InvalidParameterValue, "the log has no transaction at position %v", at)
 	} else if err != nil {
 		return nil, nil, at, err
@@ -65,14 +66,14 @@ func (s *Reader) Transaction(ctx context.Context, v *version.Version, at log.Pos
 		seen[topic] = true
 		return exists || topic == log.CatalogTopicID
 	}
-	whole := true
+	allTopicsExist := true
 	for _, b := range e.Batches {
-		whole = note(b.Partition.Topic) && whole
+		allTopicsExist = note(b.Partition.Topic) && allTopicsExist
 	}
 	for _, c := range e.Commits {
-		whole = note(c.Partition.Topic) && whole
+		allTopicsExist = note(c.Partition.Topic) && allTopicsExist
 	}
-	if !whole {
+	if !allTopicsExist {
 		return nil, nil, at, errs.SQL(snapshotTooOld, "the transaction at position %v wrote to a table that was dropped", at).WithHint(restoreHint)
 	}
 	return tables, others, positionBefore(at), nil
