@@ -60,14 +60,15 @@ func (s *Session) procedures() *admin.Procedures {
 // relationOf finds the relation that a function's regclass argument names.
 func (s *Session) relationOf(id delta.RelationID) (*catalog.Relation, error) {
 	rel, ok := s.snapshot().ByID(id)
-	if !ok || rel.Kind != catalog.System && rel.Database != s.snapshot().Within() {
+	isVisible := ok && (rel.Kind == catalog.System || rel.Database == s.snapshot().Within())
+	if !isVisible {
 		return nil, errs.SQL(codes.UndefinedTable, "relation with OID %d does not exist", id)
 	}
 	return rel, nil
 }
 
 func (s *Session) retryRejected(ctx context.Context, st *plan.RetryRejected) (*result, error) {
-	if s.inExplicitBlock || s.tx != nil && s.tx.Dirty() {
+	if s.inExplicitBlock || s.hasUncommittedWrites() {
 		return nil, errs.SQL(codes.ActiveSQLTransaction, "retry_rejected cannot run inside a transaction block")
 	}
 	counts, err := s.procedures().RetryRejected(ctx, st)

@@ -17,9 +17,22 @@ func (s *Session) audit(tag, text string) {
 	if kind == "" {
 		return
 	}
-	if fields := strings.Fields(strings.ToUpper(text)); word == "ALTER" && len(fields) > 3 && (fields[1] == "ROLE" || fields[1] == "USER" || fields[1] == "DATABASE" || fields[1] == "SYSTEM") &&
-		(strings.Contains(strings.Join(fields, " "), " SET ") || strings.Contains(strings.Join(fields, " "), " RESET ")) {
+	if word == "ALTER" && altersSetting(text) {
 		kind = "setting"
 	}
 	s.db.o.Audit(kind, s.who().Role.Name, s.remote, text)
+}
+
+// altersSetting reports whether an ALTER statement sets or resets a setting, as ALTER ROLE app SET search_path = app does.
+func altersSetting(text string) bool {
+	words := strings.Fields(strings.ToUpper(text))
+	if len(words) <= 3 {
+		return false
+	}
+	switch words[1] {
+	case "ROLE", "USER", "DATABASE", "SYSTEM":
+		normalized := strings.Join(words, " ")
+		return strings.Contains(normalized, " SET ") || strings.Contains(normalized, " RESET ")
+	}
+	return false
 }

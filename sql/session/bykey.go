@@ -18,7 +18,9 @@ import (
 // statement is of another kind, would have to wait, or finds no row.
 func (s *frame) lockByKey(ctx context.Context, p *prepared, c *compiledWrite, w *writer, args []row.Value) (key []byte, now row.Row, err error) {
 	rel := w.Relation
-	if !c.repeatable || c.cursor != "" || c.subqueries.deferred != nil || len(p.calls.Routines)+len(rel.Triggers)+len(c.policies) > 0 || !s.reads.Direct() {
+	isSimple := c.repeatable && c.cursor == "" && c.subqueries.deferred == nil
+	runsUserCode := len(p.calls.Routines) > 0 || len(rel.Triggers) > 0 || len(c.policies) > 0
+	if !isSimple || runsUserCode || !s.reads.Direct() {
 		return nil, nil, nil
 	}
 	r, err := p.route(ctx, c.source)

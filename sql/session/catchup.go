@@ -22,7 +22,10 @@ func (s *Session) catchUp(ctx context.Context, p plan.Statement) error {
 	}
 	var topics []log.TopicID
 	add := func(rel *catalog.Relation) bool {
-		wanted := rel != nil && (rel.Kind == catalog.Table || defines) && !rel.Topic.IsZero() && !slices.Contains(topics, rel.Topic)
+		if rel == nil || rel.Topic.IsZero() || slices.Contains(topics, rel.Topic) {
+			return false
+		}
+		wanted := rel.Kind == catalog.Table || defines
 		if wanted {
 			topics = append(topics, rel.Topic)
 		}

@@ -112,7 +112,7 @@ func (c *changeRows) Next() ([]row.Row, error) {
 				return nil, err
 			}
 		}
-		ctx := c.context() // If waiting has suspended a FETCH, this is the context of the next one.
+		ctx := c.context() // If onWait has suspended a FETCH, this is the context of the next one.
 		if err := c.changes.Advance(ctx, c.advanced == ctx); err != nil {
 			return nil, err
 		}

@@ -141,7 +141,7 @@ func (c *counter) reserve(ctx context.Context, d *Database, rel *catalog.Relatio
 	}
 	c.mu.reservedAt = now
 	share := max(minBlockSize, (uint64(info.Max)-uint64(info.Min))/blockRangeDivisor)
-	n := int64(min(uint64(c.mu.block)-1, share-1, valuesAfter(info, first))) + 1 // room may be the greatest uint64.
+	n := int64(min(uint64(c.mu.block)-1, share-1, valuesAfter(info, first))) + 1 // valuesAfter may be the greatest uint64.
 	if err := d.logCounter(ctx, rel, catalog.Count{Counter: info.Counter, Last: first + (n-1)*info.Increment, Called: true}); err != nil {
 		return err
 	}

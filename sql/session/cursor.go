@@ -31,11 +31,11 @@ type cursor struct {
 	// rows has the rows that have not been read yet. It is nil after the last.
 	rows   batches
 	unread []row.Row // the unread rows of the latest batch
-	// spool has the rows read so far, from number first+1 on, so that the cursor can move back. It is nil if the cursor only moves forward.
+	// spool has the rows read so far, from number spoolStart+1 on, so that the cursor can move back. It is nil if the cursor only moves forward.
 	spool      *exec.Spool
 	spoolStart int64
-	spoolBytes limit.Bytes // of kept
-	// rowsRead is the number of rows read. at is the number of the current row: 0 before the first row, and read+1 after the last.
+	spoolBytes limit.Bytes // of spool
+	// rowsRead is the number of rows read. position is the number of the current row: 0 before the first row, and rowsRead+1 after the last.
 	rowsRead, position int64
 	current            row.Row // the current row
 	// level is the number of savepoints when the cursor was declared. A rollback to one of them closes the cursor.
@@ -391,7 +391,7 @@ func (s *Session) closeCursor(st *plan.CloseCursor) error {
 	return c.close()
 }
 
-// closeCursors closes the cursors for which meant returns true.
+// closeCursors closes the cursors for which matches returns true.
 func (s *Session) closeCursors(matches func(*cursor) bool) {
 	for name, c := range s.cursors {
 		if matches(c) {

@@ -146,7 +146,11 @@ func (s *Session) findAwaited(r *catalog.Record) *catalog.Relation {
 			return rel
 		}
 	}
-	if r.Relation != nil && (r.Relation.Kind == catalog.MaterializedView || r.Version <= 1 && r.Relation.Starts != nil) {
+	if r.Relation == nil {
+		return nil
+	}
+	isNewOverRecords := r.Version <= 1 && r.Relation.Starts != nil
+	if r.Relation.Kind == catalog.MaterializedView || isNewOverRecords {
 		return r.Relation
 	}
 	return nil

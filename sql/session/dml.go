@@ -38,10 +38,10 @@ type compiledWrite struct {
 	// subqueries are those of conflict, returning and merge.
 	subqueries subqueries
 	// recheck is the condition of an UPDATE or DELETE whose source is a filter over the table: READ COMMITTED checks it
-	// again on a row that changed while its lock was waited for. simple says that the source is such a filter, without a subquery.
+	// again on a row that changed while its lock was waited for. isFilteredScan says that the source is such a filter, without a subquery.
 	recheck        expr.Predicate
 	isFilteredScan bool
-	// repeatable says that simple is set and the condition calls no volatile function, so that it may be evaluated twice.
+	// repeatable says that isFilteredScan is set and the condition calls no volatile function, so that it may be evaluated twice.
 	repeatable bool
 	lock       plan.LockStrength // of the rows found
 	merge      []mergeAction
@@ -154,11 +154,12 @@ func (s *frame) insertRows(ctx context.Context, p *prepared, st *plan.Insert, c 
 	if err := s.fireBeforeStatement(w, st); err != nil {
 		return 0, err
 	}
-	complete := changesOnWrite(st.Table)
-	plain := conflict == nil && c.returning == nil && len(c.checks)+len(c.policies) == 0 && len(p.calls.Routines) == 0 && !c.callsRoutines
+	checksAfterWrite := changesOnWrite(st.Table)
+	inspectsEachRow := conflict != nil || c.returning != nil || len(c.checks)+len(c.policies) > 0
+	canBatch := !inspectsEachRow && len(p.calls.Routines) == 0 && !c.callsRoutines
 	l := loader{w: w, columns: st.Columns, defaults: c.defaults}
 	err = s.eachInserted(ctx, p, c, ectx, func(in row.Row, _ txn.Sight) error {
-		if plain && n >= loadAfter {
+		if canBatch && n >= loadAfter {
 			n++
 			return l.add(ctx, in)
 		}
@@ -166,7 +167,7 @@ func (s *frame) insertRows(ctx context.Context, p *prepared, st *plan.Insert, c 
 		if err != nil {
 			return err
 		}
-		if !complete {
+		if !checksAfterWrite {
 			if err := s.checkPolicies(ctx, st.Table, c.policies, ectx, r, false); err != nil {
 				return err
 			}
@@ -175,7 +176,8 @@ func (s *frame) insertRows(ctx context.Context, p *prepared, st *plan.Insert, c 
 		if r, err = w.Insert(ctx, r, conflict); err != nil || r == nil {
 			return err
 		}
-		if policies := c.policies; complete {
+		if checksAfterWrite {
+			policies := c.policies
 			if updated && w.Fires() {
 				policies = c.conflict.policies
 			}
@@ -210,21 +212,22 @@ func (s *frame) eachSourceRow(ctx context.Context, p *prepared, c *compiledWrite
 	if err != nil {
 		return err
 	}
-	streams := c.rowByRow || !r.Few() && !plan.Modifies(c.source)
-	if streams {
+	readsAllFirst := !c.rowByRow && (r.Few() || plan.Modifies(c.source))
+	if !readsAllFirst {
 		r = r.Pinned()
 	}
 	rs, err := s.reads.Open(ctx, r, args)
 	if err != nil {
 		return err
 	}
-	if streams {
+	if !readsAllFirst {
 		return drain(ctx, rs, func(r row.Row) error { return fn(r, rs.Sight()) })
 	}
 	var all []row.Row
 	var sight txn.Sight
 	err = drain(ctx, rs, func(r row.Row) error {
-		all, sight = append(all, append(row.Row(nil), r...)), rs.Sight()
+		all = append(all, append(row.Row(nil), r...))
+		sight = rs.Sight()
 		return nil
 	})
 	for i := 0; i < len(all) && err == nil; i++ {
@@ -469,11 +472,14 @@ func (c *compiledWrite) compileSource(with []*plan.Binding, source plan.Node, re
 // was found, READ COMMITTED checks it again, and the other isolation levels fail with 40001.
 func (s *frame) eachLockedRow(ctx context.Context, p *prepared, w *writer, c *compiledWrite, args []row.Value,
 	fn func(key []byte, now, source row.Row) error) (n int64, err error) {
-	before, done, nestedWrites := s.tx.Count(), map[string]bool{}, s.routines.writes
+	before := s.tx.Count()
+	done := map[string]bool{}
+	nestedWrites := s.routines.writes
 	change := func(r row.Row, sight txn.Sight) error {
 		key := rows.Key(nil, w.Relation, r)
 		if !c.isFilteredScan { // a join may find a row again
-			if done[string(key)] || len(done) == maxRememberedKeys && s.tx.Touched(w.Relation.ID, key, before) {
+			isFull := len(done) == maxRememberedKeys
+			if done[string(key)] || (isFull && s.tx.Touched(w.Relation.ID, key, before)) {
 				return nil
 			}
 			if len(done) < maxRememberedKeys {

@@ -24,7 +24,7 @@ type environment struct {
 	held route.Version
 	// nested is set in the query of a function.
 	nested bool
-	// moment is the fixed state that stable functions read, or nil. commits says that a procedure may end the transaction.
+	// moment is the fixed state that stable functions read, or nil. allowsCommit says that a procedure may end the transaction.
 	moment       *route.Moment
 	allowsCommit bool
 	// shardsErr is the error with which the shards failed to answer earlier in the same scan. They are not asked again.

@@ -21,7 +21,7 @@ type frame struct {
 	// before that, so that constraints can be checked for the WITH and the main statement together.
 	hasModifyingCTE bool
 	changesBefore   int
-	// inRestartLoop is set while frame.attempts can restart the whole statement, so that a data-modifying WITH does not restart by itself.
+	// inRestartLoop is set while runWithRestarts can restart the whole statement, so that a data-modifying WITH does not restart by itself.
 	inRestartLoop bool
 	// triggers runs the statement's triggers, and is nil if the catalog has no routines. moment is the fixed state of the database that its
 	// stable functions read, or nil.

@@ -65,7 +65,7 @@ type identity struct {
 	roles    *auth.Roles
 	catalog  *catalog.Snapshot
 	settings int
-	// session is session_user, which SET SESSION AUTHORIZATION changes. now is current_user, which SET ROLE changes.
+	// session is session_user, which SET SESSION AUTHORIZATION changes. current is current_user, which SET ROLE changes.
 	session, current *auth.Who
 	// path is search_path without quotes and with $user replaced. pathText is the same as one string, for comparisons and cache keys.
 	path     []string

@@ -190,8 +190,11 @@ func (d *Database) live(ctx context.Context, r StandingRequest, open func(sql.Op
 func (s *Session) bindLive(ctx context.Context, p *prepared, r StandingRequest) (query plan.Node, binding string, fingerprint [sha256.Size]byte, err error) {
 	query = p.plan.Input()
 	var params []row.Value
-	switch events := parametric.SelectsEvents(p.catalog, query); {
-	case r.Params == nil && len(p.params) > 0, !events && (r.Params != nil || len(p.calls.Routines) > 0):
+	events := parametric.SelectsEvents(p.catalog, query)
+	lacksArguments := r.Params == nil && len(p.params) > 0
+	hasArgumentsOrRoutines := r.Params != nil || len(p.calls.Routines) > 0
+	switch {
+	case lacksArguments, !events && hasArgumentsOrRoutines:
 		return nil, "", fingerprint, ErrNeedsState
 	case !events:
 		return query, "", fingerprint, nil
@@ -243,8 +246,13 @@ func (l *Live) Owner() string { return l.owner }
 
 // dependsOnRole reports whether a query reads the role's name, or something that the role's own search path or time zone decides.
 func (l *Live) dependsOnRole(query plan.Node) bool {
-	return plan.SessionNeed(query) != "" || plan.ReadsZone(query) && bind.ZoneOfView(l.ctx.Location) != "" ||
-		slices.ContainsFunc(l.named, func(r *catalog.Relation) bool { return r.Schema != "public" && slices.Contains(l.path, r.Schema) })
+	if plan.SessionNeed(query) != "" {
+		return true
+	}
+	if plan.ReadsZone(query) && bind.ZoneOfView(l.ctx.Location) != "" {
+		return true
+	}
+	return slices.ContainsFunc(l.named, func(r *catalog.Relation) bool { return r.Schema != "public" && slices.Contains(l.path, r.Schema) })
 }
 
 // compile appends the steps of a plan from its top down to its scan, so the caller must reverse them. It fails with ErrNeedsState for any
@@ -277,7 +285,9 @@ func (l *Live) compile(n plan.Node, withPolicies bool) error {
 			if err != nil {
 				return err
 			}
-			l.steps, n, conds = append(l.steps, liveStep{cond: cond}), at.Input, append(conds, expr.Conjuncts(at.Cond)...)
+			l.steps = append(l.steps, liveStep{cond: cond})
+			n = at.Input
+			conds = append(conds, expr.Conjuncts(at.Cond)...)
 		case *plan.Project:
 			if err := checkRowOnly(at.Exprs...); err != nil {
 				return err
@@ -286,7 +296,9 @@ func (l *Live) compile(n plan.Node, withPolicies bool) error {
 			if err != nil {
 				return err
 			}
-			l.steps, n, conds = append(l.steps, liveStep{exprs: exprs, copies: copiedColumns(at.Exprs)}), at.Input, nil
+			l.steps = append(l.steps, liveStep{exprs: exprs, copies: copiedColumns(at.Exprs)})
+			n = at.Input
+			conds = nil
 		default:
 			return ErrNeedsState
 		}

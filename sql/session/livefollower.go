@@ -68,7 +68,8 @@ func (s *Session) bindFollower(ctx context.Context, p *prepared, r StandingReque
 // perEventDefinition implements parametric.Definitions. It returns the query of a materialized view if running it for each event in this
 // session gives exactly the view's rows, and otherwise nil.
 func (s *Session) perEventDefinition(snap *catalog.Snapshot, view *catalog.Relation) plan.Node {
-	if !view.AppendOnly || view.Temporal || view.KeepsRows || view.Final || view.Expires() || view.SkipsFaults() || !schemachange.RunsIn(view, snap, s.Location()) {
+	dependsOnHistory := view.Temporal || view.KeepsRows || view.Final || view.Expires()
+	if !view.AppendOnly || dependsOnHistory || view.SkipsFaults() || !schemachange.RunsIn(view, snap, s.Location()) {
 		return nil
 	}
 	query, err := schemachange.ViewQuery(view, snap)
@@ -88,7 +89,7 @@ func (s *Session) perEventDefinition(snap *catalog.Snapshot, view *catalog.Relat
 var styleIndependentTypes = []row.OID{row.Bool, row.Int2, row.Int4, row.Int8, row.Numeric, row.Text, row.VarChar, row.UUID, row.JSON, row.JSONB}
 
 // mayReadStyles reports whether a query's result may depend on settings such as DateStyle: it calls a routine, or computes with a value
-// whose type is not in unstyled.
+// whose type is not in styleIndependentTypes.
 func mayReadStyles(query plan.Node) bool {
 	reads := callsRoutine(query, func(*expr.Routine) bool { return true })
 	plan.WalkAll(query, func(e expr.Expr, _ int) {

@@ -129,7 +129,10 @@ func (s *Session) stageIndexes(ctx context.Context, defined []*catalog.Record) (
 // commit need not wait for the views.
 func (s *Session) onlyGrantsOrComments(r *catalog.Record) bool {
 	old, ok := s.db.o.Catalog.Current().ByID(r.ID)
-	if !ok || r.Relation == nil || r.Relation.Comment == old.Comment && reflect.DeepEqual(r.Relation.Access, old.Access) {
+	if !ok || r.Relation == nil {
+		return false
+	}
+	if r.Relation.Comment == old.Comment && reflect.DeepEqual(r.Relation.Access, old.Access) {
 		return false
 	}
 	return r.Relation.DiffersOnlyInAccess(old)
@@ -205,7 +208,8 @@ func (s *Session) verifyView(id delta.RelationID) (_ row.Value, err error) {
 	if err := route.Following(held.Value, []*catalog.Relation{committed}); err != nil {
 		return row.Null, version.Disclose(err, s.readsAll)
 	}
-	if s.reader.Whole(rel, "") != nil || rel.Staged() && s.db.o.Shards.Partial() {
+	hasOnlyOneShard := s.reader.Whole(rel, "") != nil
+	if hasOnlyOneShard || (rel.Staged() && s.db.o.Shards.Partial()) {
 		s.warn(codes.Warning, "verify_view checks only this node's shard of materialized view %q", rel.Name)
 	}
 	missing, extra, err := s.db.o.Circuits.Verify(ctx, held.Value, committed)

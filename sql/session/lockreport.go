@@ -16,7 +16,8 @@ func (e *environment) Locks() (list []pgcatalog.Lock) {
 	databases := map[int32]delta.RelationID{}
 	d.mu.Lock()
 	for pid, s := range d.mu.sessions {
-		parties, databases[pid] = append(parties, s.party), s.database
+		parties = append(parties, s.party)
+		databases[pid] = s.database
 	}
 	d.mu.Unlock()
 	for _, l := range d.o.Sequencer.Locks(parties) {

@@ -18,7 +18,7 @@ const (
 	laterPrefetch = 50
 )
 
-// prefetchingRows joins small batches to one of at least ahead rows.
+// prefetchingRows joins small batches to one of at least minRows rows.
 type prefetchingRows struct {
 	batches
 	minRows int
@@ -44,12 +44,12 @@ func (p *prefetchingRows) Next(ctx context.Context) (rows []row.Row, _ error) {
 	return rows, nil
 }
 
-// loopRows are the rows of a PL/pgSQL loop whose body may end the transaction. They are computed on demand, until hold buffers the rest
+// loopRows are the rows of a PL/pgSQL loop whose body may end the transaction. They are computed on demand, until materialize buffers the rest
 // before a COMMIT or ROLLBACK.
 type loopRows struct {
 	query batches
 	batch []row.Row
-	// spool is nil until hold has closed the query.
+	// spool is nil until materialize has closed the query.
 	spool       *exec.Spool
 	count, read int64
 }
@@ -68,7 +68,7 @@ func (h *host) loopAcrossCommits(ctx context.Context, query plan.Node, rows batc
 	return drain(ctx, loop, each)
 }
 
-// Next returns a copy of the batch, since hold may go on reading the query while the loop has it.
+// Next returns a copy of the batch, since materialize may go on reading the query while the loop has it.
 func (l *loopRows) Next(ctx context.Context) ([]row.Row, error) {
 	if l.spool == nil {
 		batch, err := l.query.Next(ctx)

@@ -147,7 +147,8 @@ func (s *frame) mergeRow(ctx context.Context, w *writer, m *mergeAction, r row.R
 	if err != nil {
 		return err
 	}
-	if s.triggers != nil && (locked.Changed && locked.Own || s.tx.Touched(w.Relation.ID, key, sight.Changes)) {
+	changedByThisTx := locked.Changed && locked.Own
+	if s.triggers != nil && (changedByThisTx || s.tx.Touched(w.Relation.ID, key, sight.Changes)) {
 		return write.ErrTriggeredChange
 	}
 	if locked.Row == nil {

@@ -136,7 +136,7 @@ func (s *Session) checkAllowed(st plan.Statement) error {
 }
 
 // checkReadOnlyStatement refuses a statement that may do more than read rows. That is any statement but a SELECT or its EXPLAIN without ANALYZE, and a
-// SELECT with row locks, writes in WITH, or volatile functions other than those listed in harmless. Some volatile functions change
+// SELECT with row locks, writes in WITH, or volatile functions other than those in volatileWithoutEffects. Some volatile functions change
 // settings, sequences or other sessions.
 func checkReadOnlyStatement(st plan.Statement) error {
 	if e, ok := st.(*plan.Explain); ok && !e.Analyze {

@@ -14,7 +14,7 @@ import (
 	"github.com/miracledb/miracledb/sql"
 )
 
-// This file implements LISTEN and NOTIFY. A transaction collects its LISTEN, UNLISTEN and NOTIFY commands, called signals, and they take
+// This file implements LISTEN and NOTIFY. A transaction collects its LISTEN, UNLISTEN and NOTIFY commands, and they take
 // effect when it commits. Notifications then pass in memory to the mailbox of each listening session. They are never written to the log.
 
 const (
@@ -41,12 +41,12 @@ type channelKey struct {
 
 // mailbox has the undelivered notifications of one listening session.
 type mailbox struct {
-	waiting []sql.Notification // guarded by the exchange
+	waiting []sql.Notification // guarded by the notifyHub
 	size    int
 	wake    chan struct{} // receives a value when a notification arrives
 }
 
-// notifyState are a session's part in LISTEN and NOTIFY.
+// notifyState is a session's part in LISTEN and NOTIFY.
 type notifyState struct {
 	box *mailbox // nil until the first LISTEN
 	// channels are those that the session listens to.

@@ -74,7 +74,9 @@ func (p *prepared) isStale(s *Session) bool {
 // suitsSession reports whether the plan has parsed its literals as the session would now, and accounts for the transaction's REFRESH MATERIALIZED
 // VIEW statements.
 func (p *prepared) suitsSession(s *Session) bool {
-	return (p.literals == "" || p.literals == s.parsedSettings().literals) && p.refreshed == len(s.refreshed) && (p.onlyForTxStart.IsZero() || p.onlyForTxStart.Equal(s.txStart))
+	parsesLiteralsAlike := p.literals == "" || p.literals == s.parsedSettings().literals
+	isValidInThisTx := p.onlyForTxStart.IsZero() || p.onlyForTxStart.Equal(s.txStart)
+	return parsesLiteralsAlike && isValidInThisTx && p.refreshed == len(s.refreshed)
 }
 
 // Prepare checks and plans a statement.
@@ -149,7 +151,8 @@ func (s *Session) prepareWith(ctx context.Context, st *parse.Statement, types []
 	if inlined != nil {
 		p.inlined = s.newPrepared(st, inlined, params, key.path, o)
 	}
-	if variables == nil && p.onlyForTxStart.IsZero() && s.changer.Catalog() == nil && s.changer.Roles() == nil && len(s.temporaries.records) == 0 {
+	seesPrivateObjects := s.changer.Catalog() != nil || s.changer.Roles() != nil || len(s.temporaries.records) > 0
+	if variables == nil && p.onlyForTxStart.IsZero() && !seesPrivateObjects {
 		s.db.plans.put(key, p)
 	}
 	return p, nil
@@ -159,7 +162,8 @@ func (s *Session) prepareWith(ctx context.Context, st *parse.Statement, types []
 func (s *Session) newPrepared(st *parse.Statement, checked plan.Statement, params []row.Type, path string, o bind.Options) *prepared {
 	p := &prepared{statement: st, queryID: st.QueryID(), plan: checked, params: params, catalog: o.Catalog, path: path, who: o.As, rowSecurityOff: o.Unfiltered}
 	p.columns, p.modifiesInWith = s.resultColumns(checked), modifiesInWith(checked)
-	p.refreshed, p.views = len(s.refreshed), sync.OnceValue(func() []*catalog.Relation { return viewsIn(checked) })
+	p.refreshed = len(s.refreshed)
+	p.views = sync.OnceValue(func() []*catalog.Relation { return viewsIn(checked) })
 	p.variables, p.calls = o.Variables, *o.Calls
 	if o.Literals.Used {
 		p.literals = s.parsedSettings().literals

@@ -143,7 +143,8 @@ func (s *Session) runDefinition(ctx context.Context, p *prepared, args []row.Val
 		}
 		s.changer.Planned(current.catalog)
 		r, err := s.runPlan(ctx, current, args)
-		stale := errors.Is(err, schemachange.ErrStale) || errors.Is(err, route.ErrRedefined) && s.db.o.Catalog.Current().Position() != current.catalog.Position()
+		redefinedSincePlan := errors.Is(err, route.ErrRedefined) && s.db.o.Catalog.Current().Position() != current.catalog.Position()
+		stale := errors.Is(err, schemachange.ErrStale) || redefinedSincePlan
 		if !stale || s.tx != tx {
 			return r, err
 		}

@@ -196,7 +196,9 @@ func (h *host) start(ctx context.Context, p *prepared, args []row.Value) (r *res
 	if err := s.checkNodeMayAnswer(ctx, p.plan); err != nil {
 		return nil, err
 	}
-	outer, changes, defined := s.routines.caller, s.begin().Count(), len(s.tx.Records())
+	outer := s.routines.caller
+	changes := s.begin().Count()
+	defined := len(s.tx.Records())
 	s.routines.caller = h
 	defer func() { s.routines.caller = outer }()
 	if r, err = s.runReplanning(ctx, p, args); err != nil {
@@ -232,8 +234,9 @@ func (h *host) fixMoment(ctx context.Context) (err error) {
 func (h *host) checkNotInUse(st plan.Statement, defined int) error {
 	truncate, _ := st.(*plan.Truncate)
 	for _, rel := range h.s.routines.writeTargets {
-		if slices.ContainsFunc(h.s.tx.Records()[defined:], func(r *catalog.Record) bool { return r.ID == rel.ID }) ||
-			truncate != nil && slices.ContainsFunc(truncate.Tables, func(t *catalog.Relation) bool { return t.ID == rel.ID }) {
+		redefined := slices.ContainsFunc(h.s.tx.Records()[defined:], func(r *catalog.Record) bool { return r.ID == rel.ID })
+		truncated := truncate != nil && slices.ContainsFunc(truncate.Tables, func(t *catalog.Relation) bool { return t.ID == rel.ID })
+		if redefined || truncated {
 			return errs.SQL(codes.ObjectInUse, "cannot %s while %q is being used by active queries in this session", st.Tag(), rel.Name)
 		}
 	}
@@ -343,11 +346,14 @@ func (h *host) Notice(n sql.Notice) {
 	s := h.s
 	least := s.settings.Value("client_min_messages")
 	debugging := strings.HasPrefix(least, "debug")
-	if n.Severity == "DEBUG" && !debugging || n.Severity == "LOG" && !debugging && least != "log" || s.routines.noticeBytes > int(maxNotices) {
+	hidesDebug := n.Severity == "DEBUG" && !debugging
+	hidesLog := n.Severity == "LOG" && !debugging && least != "log"
+	if hidesDebug || hidesLog || s.routines.noticeBytes > int(maxNotices) {
 		return
 	}
 	s.notices = append(s.notices, n)
-	if s.routines.noticeBytes += noticeOverhead + len(n.Message) + len(n.Detail) + len(n.Hint); s.routines.noticeBytes > int(maxNotices) {
+	s.routines.noticeBytes += noticeOverhead + len(n.Message) + len(n.Detail) + len(n.Hint)
+	if s.routines.noticeBytes > int(maxNotices) {
 		s.warn(codes.Warning, "the statement has raised more than %v of notices: further notices are dropped", maxNotices)
 	}
 }

@@ -25,7 +25,7 @@ type routines struct {
 	last    *routineScope
 	// caller is the host of the routine whose statement is starting, or nil.
 	caller *host
-	// prepared, unless it is nil, is called with each statement that a routine prepares, and may refuse it. A live query learns through it
+	// onPrepare, unless it is nil, is called with each statement that a routine prepares, and may refuse it. A live query learns through it
 	// what its functions read.
 	onPrepare func(*prepared) error
 	// definer is the owner of the innermost running SECURITY DEFINER function, or 0.
@@ -104,7 +104,8 @@ func (s *Session) runWithRoutines(ctx context.Context, p *prepared, args []row.V
 	}
 	r, err = f.run(ctx, p, args)
 	s.routines.writeTargets = s.routines.writeTargets[:outer]
-	if err != nil || r.rows == nil && r.copy == nil {
+	hasEnded := err != nil || (r.rows == nil && r.copy == nil)
+	if hasEnded {
 		f.endRoutines(own)
 	} else {
 		r.finish = func(error) { f.endRoutines(own) }
@@ -126,7 +127,8 @@ func (s *frame) callProcedure(p *prepared, st *plan.Call, args []row.Value) (*re
 		return nil, err
 	}
 	s.begin()
-	env := &environment{s: s.Session, allowsCommit: !s.inBlock() || s.routines.caller != nil && s.routines.caller.mayCommit}
+	callerMayCommit := s.routines.caller != nil && s.routines.caller.mayCommit
+	env := &environment{s: s.Session, allowsCommit: !s.inBlock() || callerMayCommit}
 	v, err := call(s.expressionIn(args, env), nil)
 	if err != nil || st.Columns == nil {
 		return s.commandResult(p, err)

@@ -97,7 +97,11 @@ func changesOnWrite(rel *catalog.Relation) bool {
 func (s *Session) redactDetail(err error) error {
 	var e *errs.Error
 	who := s.who()
-	if who.Super || !errors.As(err, &e) || e.Detail == "" || len(e.State) != 5 || e.State[:2] != "23" || e.Table == "" {
+	if who.Super || !errors.As(err, &e) {
+		return err
+	}
+	violatesConstraint := len(e.State) == 5 && e.State[:2] == "23"
+	if !violatesConstraint || e.Detail == "" || e.Table == "" {
 		return err
 	}
 	rel, ok := s.snapshot().Lookup(e.Schema, e.Table)

@@ -165,9 +165,12 @@ func (s *Session) parsedSettings() *cachedSettings {
 			AsOf: s.settings.Value("miracledb.as_of"), Route: s.settings.Value("miracledb.route"),
 			Latest: s.settings.Value("miracledb.read") != "session"}}
 		s.cachedSettings.slowThreshold = s.settings.Milliseconds("log_min_duration_statement")
-		s.cachedSettings.statementTimeout, s.cachedSettings.lockTimeout = s.settings.Milliseconds("statement_timeout"), s.settings.Milliseconds("lock_timeout")
-		s.cachedSettings.idleTimeout, s.cachedSettings.idleInTxTimeout = s.settings.Milliseconds("idle_session_timeout"), s.settings.Milliseconds("idle_in_transaction_session_timeout")
-		s.cachedSettings.application, s.cachedSettings.isolation = s.settings.Value("application_name"), s.settings.Value("default_transaction_isolation")
+		s.cachedSettings.statementTimeout = s.settings.Milliseconds("statement_timeout")
+		s.cachedSettings.lockTimeout = s.settings.Milliseconds("lock_timeout")
+		s.cachedSettings.idleTimeout = s.settings.Milliseconds("idle_session_timeout")
+		s.cachedSettings.idleInTxTimeout = s.settings.Milliseconds("idle_in_transaction_session_timeout")
+		s.cachedSettings.application = s.settings.Value("application_name")
+		s.cachedSettings.isolation = s.settings.Value("default_transaction_isolation")
 		s.cachedSettings.deferrable = s.settings.Value("default_transaction_deferrable") == "on"
 		s.cachedSettings.literals = loc.String() + "," + s.settings.Value("datestyle") + "," + s.settings.Value("intervalstyle")
 		if kB, err := strconv.ParseInt(s.settings.Value("temp_file_limit"), 10, 64); err == nil && kB >= 0 {
@@ -203,7 +206,7 @@ func (s *Session) beginActivity(ctx context.Context, query string) (context.Cont
 	return s.beginActivityWithTimeout(ctx, query, s.parsedSettings().statementTimeout)
 }
 
-// beginActivityWithTimeout is watch with an explicit timeout. Zero means no timeout.
+// beginActivityWithTimeout is beginActivity with an explicit timeout. Zero means no timeout.
 func (s *Session) beginActivityWithTimeout(ctx context.Context, query string, timeout time.Duration) (context.Context, func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	stop := func() bool { return true }
@@ -298,19 +301,9 @@ func (s *Session) commit(ctx context.Context) error {
 		return nil
 	}
 	s.party.SetWorking(true)
-	if s.writes != nil {
-		if err := s.fireDeferred(ctx, true); err != nil {
-			s.endTx(false)
-			return err
-		}
-		if err := s.writes.End(ctx); err != nil {
-			s.endTx(false)
-			return err
-		}
-		if err := s.admin.CheckUndone(ctx); err != nil {
-			s.endTx(false)
-			return err
-		}
+	if err := s.runDeferredChecks(ctx); err != nil {
+		s.endTx(false)
+		return err
 	}
 	if s.accessMode != sql.ReadsWrites {
 		s.endTx(false)
@@ -341,7 +334,7 @@ func (s *Session) commit(ctx context.Context) error {
 	// An implicit commit runs after its statement has ended. If it may wait, it is registered as a running statement again, so that the
 	// client can cancel it.
 	watched := ctx
-	if tx.Large() || (tx.MayWait() || s.changer.Roles() != nil) && s.statementContext().Done() == nil {
+	if s.commitNeedsActivity(tx) {
 		var done func()
 		watched, done = s.beginActivity(ctx, s.activity().Query)
 		defer done()
@@ -379,6 +372,29 @@ func (s *Session) commit(ctx context.Context) error {
 	}
 	defer s.awaitStages(watched, defined, pos)
 	return s.awaitDefined(watched, awaited, pos)
+}
+
+// commitNeedsActivity reports whether a commit is large, or may wait while no running statement lets the client cancel it.
+func (s *Session) commitNeedsActivity(tx *txn.Tx) bool {
+	if tx.Large() {
+		return true
+	}
+	mayWait := tx.MayWait() || s.changer.Roles() != nil
+	return mayWait && s.statementContext().Done() == nil
+}
+
+// runDeferredChecks runs the triggers and constraint checks that have waited for the commit.
+func (s *Session) runDeferredChecks(ctx context.Context) error {
+	if s.writes == nil {
+		return nil
+	}
+	if err := s.fireDeferred(ctx, true); err != nil {
+		return err
+	}
+	if err := s.writes.End(ctx); err != nil {
+		return err
+	}
+	return s.admin.CheckUndone(ctx)
 }
 
 // completeChanges does what the statements of a transaction have left to its commit.
@@ -427,7 +443,9 @@ func (s *Session) endTx(committed bool) {
 	s.notifyState.pending, s.notifyState.savepoints, s.notifyState.notified = nil, nil, nil
 	s.settings.End(committed)
 	for _, c := range s.cursors {
-		c.held = c.held || committed && c.st.Hold
+		if committed && c.st.Hold {
+			c.held = true
+		}
 	}
 	s.closeCursors(func(c *cursor) bool { return !c.held })
 	s.txAdvisory.release()

@@ -58,7 +58,8 @@ func sameForAllValues(st plan.Statement, shape *parse.Shape) bool {
 	}
 	return !slices.ContainsFunc(scan.Relation.Key, func(column int) bool {
 		c := &scan.Relation.Columns[column]
-		return !slices.Contains(shape.Equal, c.Name) || c.Type.OID != row.Int4 && c.Type.OID != row.Int8
+		isInteger := c.Type.OID == row.Int4 || c.Type.OID == row.Int8
+		return !slices.Contains(shape.Equal, c.Name) || !isInteger
 	})
 }
 

@@ -81,7 +81,10 @@ func (s *Session) awaitLatest(ctx context.Context) error {
 // leader.
 func (s *Session) prepareConfirmed(ctx context.Context, prepare func() (*prepared, error)) (*prepared, error) {
 	p, err := prepare()
-	if s.db.o.Replication == nil || !s.parsedSettings().Latest || s.hasSnapshot() || err == nil && !p.plan.TakesSnapshot() {
+	if s.db.o.Replication == nil || !s.parsedSettings().Latest || s.hasSnapshot() {
+		return p, err
+	}
+	if err == nil && !p.plan.TakesSnapshot() {
 		return p, err
 	}
 	ctx, done := s.beginActivity(ctx, s.activity().Query)
@@ -97,7 +100,10 @@ func (s *Session) hasSnapshot() bool { return s.tx != nil && s.tx.HasSnapshot() 
 
 // checkNodeMayAnswer decides whether this node's copy may answer a statement.
 func (s *Session) checkNodeMayAnswer(ctx context.Context, st plan.Statement) error {
-	if s.db.o.Replication == nil || !st.TakesSnapshot() || s.db.o.Standby && !st.ReadOnly() { // execute refuses the write
+	if s.db.o.Replication == nil || !st.TakesSnapshot() {
+		return nil
+	}
+	if s.db.o.Standby && !st.ReadOnly() { // execute refuses the write
 		return nil
 	}
 	if !s.hasSnapshot() {

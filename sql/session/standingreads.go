@@ -74,8 +74,7 @@ func (s *Session) callsAsParameters(query plan.Node, ctx *expr.Ctx) plan.Node {
 	return plan.RewriteExprs(query, func(e expr.Expr, _ int) expr.Expr {
 		return expr.Rewrite(e, func(e expr.Expr) expr.Expr {
 			call, ok := e.(*expr.Call)
-			if !ok || call.Func.Routine == nil || call.Func.Routine.Sealed || call.Func.Kind != expr.ScalarFunc || call.Func.Volat == expr.Volatile ||
-				slices.ContainsFunc(call.Args, func(arg expr.Expr) bool { return !parametric.Fixed(arg) }) {
+			if !ok || !mayBecomeParameter(call) {
 				return e
 			}
 			if i := slices.IndexFunc(calls, func(other expr.Expr) bool { return expr.Equal(call, other) }); i >= 0 {
@@ -89,6 +88,16 @@ func (s *Session) callsAsParameters(query plan.Node, ctx *expr.Ctx) plan.Node {
 			return e
 		})
 	})
+}
+
+// mayBecomeParameter reports whether a call is of a routine that no circuit can run, and has one value for all rows of a query.
+func mayBecomeParameter(call *expr.Call) bool {
+	f := call.Func
+	needsSession := f.Routine != nil && !f.Routine.Sealed
+	if !needsSession || f.Kind != expr.ScalarFunc || f.Volat == expr.Volatile {
+		return false
+	}
+	return !slices.ContainsFunc(call.Args, func(arg expr.Expr) bool { return !parametric.Fixed(arg) })
 }
 
 // tryCall computes a call, and reports false if the call reads any relation or something else that can change, such as the clock. It also

@@ -55,8 +55,12 @@ func (t *statistics) add(key pgcatalog.StatementKey, p *prepared, ms float64, ro
 		}
 	}
 	before := ms - e.Total/float64(max(1, e.Calls))
-	e.Calls, e.Rows, e.Total, e.usage = e.Calls+1, e.Rows+rows, e.Total+ms, e.usage+1
-	e.Min, e.Max, e.squares = min(e.Min, ms), max(e.Max, ms), e.squares+before*(ms-e.Total/float64(e.Calls))
+	e.Calls++
+	e.Rows += rows
+	e.Total += ms
+	e.usage++
+	e.Min, e.Max = min(e.Min, ms), max(e.Max, ms)
+	e.squares += before * (ms - e.Total/float64(e.Calls))
 	t.mu.Unlock()
 }
 

@@ -40,7 +40,7 @@ func (s *Session) subscription(ctx context.Context, st *plan.Subscription) error
 	if !s.who().Super {
 		return denied("must be superuser to create, alter or drop subscriptions")
 	}
-	if s.inExplicitBlock || s.tx != nil && s.tx.Dirty() || s.changer.Roles() != nil {
+	if s.inExplicitBlock || s.hasUncommittedWrites() || s.changer.Roles() != nil {
 		return errs.SQL(codes.ActiveSQLTransaction, "%s cannot run inside a transaction block", st.Tag())
 	}
 	if err := s.commit(ctx); err != nil { // releases the locks of earlier statements of the same message
@@ -66,7 +66,7 @@ func (s *Session) checkNonTransactionalCall(function string) error {
 	if s.inReadOnly() || s.accessMode != sql.ReadsWrites {
 		return errs.SQL(codes.ReadOnlySQLTransaction, "cannot execute %s in a read-only transaction", function)
 	}
-	if s.inExplicitBlock || s.tx != nil && s.tx.Dirty() || s.changer.Roles() != nil {
+	if s.inExplicitBlock || s.hasUncommittedWrites() || s.changer.Roles() != nil {
 		return errs.SQL(codes.ActiveSQLTransaction, "%s cannot run inside a transaction block", function)
 	}
 	return nil

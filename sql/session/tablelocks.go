@@ -69,7 +69,9 @@ func (s *Session) lockRelation(ctx context.Context, rel *catalog.Relation, mode 
 	}
 	if s.tx != nil {
 		s.noteUsed(rel)
-		s.hasTriedWrites = s.hasTriedWrites || mode > txn.AccessShare && rel.Kind != catalog.Sequence && !rel.Temporary()
+		if mode > txn.AccessShare && rel.Kind != catalog.Sequence && !rel.Temporary() {
+			s.hasTriedWrites = true
+		}
 		if err := s.tx.LockTable(ctx, rel.ID, mode, s.lockTimeout()); err != nil {
 			return err
 		}

@@ -53,6 +53,8 @@ func (s *Session) Pipeline() { s.begin() }
 // inBlock reports whether the next statement shares its transaction with others.
 func (s *Session) inBlock() bool { return s.inExplicitBlock || s.inMultiStatement || s.inRoutine() }
 
+func (s *Session) hasUncommittedWrites() bool { return s.tx != nil && s.tx.Dirty() }
+
 // begin makes sure that a transaction is open.
 func (s *Session) begin() *txn.Tx {
 	if s.tx == nil {
@@ -199,7 +201,10 @@ func (s *Session) endBlock(ctx context.Context, st *plan.Transaction) (*result, 
 		}
 		s.warn(codes.NoActiveSQLTransaction, "there is no transaction in progress")
 	}
-	level, readOnly, deferrable, tag := s.level, s.readOnly && s.readOnlyAt == 0, s.deferrable, st.Tag()
+	level := s.level
+	readOnly := s.readOnly && s.readOnlyAt == 0
+	deferrable := s.deferrable
+	tag := st.Tag()
 	if st.Kind == plan.Rollback || s.failed {
 		tag = "ROLLBACK"
 		s.endTx(false)

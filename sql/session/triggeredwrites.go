@@ -55,7 +55,8 @@ func (s *frame) fireBeforeStatement(w *writer, st plan.Statement) (err error) {
 		return nil
 	}
 	w.Fire(s.triggers)
-	w.Skipped, s.routines.writeTargets = 0, append(s.routines.writeTargets, w.Relation)
+	w.Skipped = 0
+	s.routines.writeTargets = append(s.routines.writeTargets, w.Relation)
 	events, assigned := eventsOf(st)
 	for _, event := range []catalog.Event{catalog.OnInsert, catalog.OnUpdate, catalog.OnDelete} {
 		if events&event != 0 && err == nil {
@@ -131,7 +132,9 @@ func (s *frame) writeView(ctx context.Context, p *prepared, m plan.Modification,
 	if err := s.triggers.Announce(view, event, assigned); err != nil {
 		return nil, err
 	}
-	ret, width, tag := &returningRows{s: s, evaluators: c.returning, w: w}, len(view.Columns), m.Tag()
+	ret := &returningRows{s: s, evaluators: c.returning, w: w}
+	width := len(view.Columns)
+	tag := m.Tag()
 	defer ret.discard()
 	n, err := s.withSubqueries(ctx, &c.subqueries, w, args, func() (n int64, err error) {
 		err = s.eachSourceRow(ctx, p, c, args, func(in row.Row, _ txn.Sight) (err error) {

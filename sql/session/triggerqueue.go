@@ -26,7 +26,7 @@ type triggerQueue struct {
 type queuedTrigger struct {
 	// before is the number of a change in the transaction. The trigger runs before the foreign keys of that change are processed.
 	before int
-	// event and trigger are indexes in firing.events, and in the triggers of that event's relation.
+	// event and trigger are indexes in triggerRunner.events, and in the triggers of that event's relation.
 	event, trigger int
 	// conclusion is 0 for a row-level trigger. A statement-level trigger may be queued several times, and conclusion counts them, so that
 	// only the last runs.
@@ -78,7 +78,9 @@ func (f *triggerRunner) After(rel *catalog.Relation, assigned []int, old, next r
 	on := f.find(rel, c.event)
 	if slices.ContainsFunc(on.list, func(t trigger) bool { return t.Events == c.event && (t.OldTable != "" || t.NewTable != "") }) {
 		size := old.Bytes() + next.Bytes()
-		on.old, on.next, f.transitionBytes = append(on.old, on.record(old)), append(on.next, on.record(next)), f.transitionBytes+size
+		on.old = append(on.old, on.record(old))
+		on.next = append(on.next, on.record(next))
+		f.transitionBytes += size
 		if err := f.s.routineStack().Hold(size); err != nil {
 			return err
 		}

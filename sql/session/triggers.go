@@ -49,12 +49,20 @@ func (s *Session) triggersOf(rel *catalog.Relation) (*relationTriggers, error) {
 		if err := t.compile(&rel.Triggers[i], rel, snap); err != nil {
 			return nil, err
 		}
-		if t.PerRow && t.Events&catalog.OnInsert != 0 && (catalog.CalledIn(t.When) != nil || t.Timing == catalog.Before && bind.MayUseTables(snap, t.function.Def)) {
+		if t.PerRow && t.Events&catalog.OnInsert != 0 && t.mayReadTablesBetweenRows(snap) {
 			all.observesInserts = true
 		}
 	}
 	scope.triggers[rel] = all
 	return all, nil
+}
+
+// mayReadTablesBetweenRows reports whether a row-level trigger may run a query while its statement is still writing rows.
+func (t *trigger) mayReadTablesBetweenRows(snap *catalog.Snapshot) bool {
+	if catalog.CalledIn(t.When) != nil { // The condition of an AFTER trigger is evaluated at once too.
+		return true
+	}
+	return t.Timing == catalog.Before && bind.MayUseTables(snap, t.function.Def)
 }
 
 func (t *trigger) compile(def *catalog.TriggerDef, rel *catalog.Relation, snap *catalog.Snapshot) error {
@@ -122,7 +130,7 @@ type triggerRunner struct {
 // triggerEvent is one kind of change to one relation, with its transition tables.
 type triggerEvent struct {
 	*relationTriggers
-	number    int // in firing.events
+	number    int // in triggerRunner.events
 	event     catalog.Event
 	assigned  []int
 	old, next []row.Value
@@ -173,9 +181,7 @@ func rowChange(assigned []int, old, next row.Row) triggerChange {
 func (f *triggerRunner) eachDue(on *triggerEvent, timing catalog.TriggerTiming, c triggerChange, fn func(i int) error) (err error) {
 	for i := 0; i < len(on.list) && err == nil; i++ {
 		t := &on.list[i]
-		due := t.Timing == timing && t.Events&c.event != 0 && t.PerRow == (c.old != nil || c.next != nil) &&
-			(t.Enabled == "O" && !f.replica || t.Enabled == "R" && f.replica || t.Enabled == "A") &&
-			(c.event != catalog.OnUpdate || t.columns == nil || slices.ContainsFunc(c.assigned, func(column int) bool { return slices.Contains(t.columns, column) }))
+		due := t.Timing == timing && t.isEnabled(f.replica) && t.matches(&c)
 		if due && t.when != nil {
 			half := 1 + len(on.rel.Columns)
 			both := make(row.Row, 2*half)
@@ -189,6 +195,29 @@ func (f *triggerRunner) eachDue(on *triggerEvent, timing catalog.TriggerTiming, 
 		}
 	}
 	return err
+}
+
+// isEnabled interprets pg_trigger.tgenabled. replica is session_replication_role = replica.
+func (t *trigger) isEnabled(replica bool) bool {
+	switch t.Enabled {
+	case "O": // origin
+		return !replica
+	case "R": // replica
+		return replica
+	}
+	return t.Enabled == "A" // always
+}
+
+// matches reports whether a change has the trigger's event and level, and assigns one of the columns of its UPDATE OF, if it has any.
+func (t *trigger) matches(c *triggerChange) bool {
+	isRowChange := c.old != nil || c.next != nil
+	if t.Events&c.event == 0 || t.PerRow != isRowChange {
+		return false
+	}
+	if c.event != catalog.OnUpdate || t.columns == nil {
+		return true
+	}
+	return slices.ContainsFunc(c.assigned, func(column int) bool { return slices.Contains(t.columns, column) })
 }
 
 func (f *triggerRunner) run(on *triggerEvent, i int, old, next row.Value) (row.Value, error) {
