@@ -49,7 +49,9 @@ func (c *conn) authenticate(ctx context.Context, name string) (*access.Role, err
 	}
 	role, open := gate.Who(v)
 	audited := false
-	if (!open || c.untrusted) && (role == nil || c.certificateName != role.Name) {
+	isTrusted := open && !c.untrusted
+	hasCertificate := role != nil && c.certificateName == role.Name
+	if !isTrusted && !hasCertificate {
 		var err error
 		if role, audited, err = c.checkPassword(ctx, gate, v); err != nil {
 			return nil, err
@@ -119,7 +121,8 @@ func (c *conn) authenticateSCRAM(ctx context.Context, gate *access.Gate, v acces
 	// SASLInitialResponse has the mechanism's name and the length of the first token. The length -1, for no token, is refused.
 	mechanism, rest, _ := bytes.Cut(first, []byte{0})
 	bound := string(mechanism) == scramPlus
-	if !bound && string(mechanism) != string(access.ScramSHA256) || bound && c.channelBinding == nil {
+	wasOffered := string(mechanism) == string(access.ScramSHA256) || (bound && c.channelBinding != nil)
+	if !wasOffered {
 		return nil, c.fatal(errs.SQL(codes.ProtocolViolation, "client selected an invalid SASL authentication mechanism"))
 	}
 	if len(rest) < 4 || int64(binary.BigEndian.Uint32(rest)) != int64(len(rest)-4) {

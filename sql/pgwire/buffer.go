@@ -53,7 +53,8 @@ func (c *conn) read(most limit.Bytes) (tag byte, body []byte, err error) {
 			return 0, nil, err
 		}
 	}
-	if int64(cap(c.body)) < n || cap(c.body) > 1<<20 && n < 1<<16 {
+	isOversized := cap(c.body) > 1<<20 && n < 1<<16 // A small message frees the buffer of an earlier large one.
+	if int64(cap(c.body)) < n || isOversized {
 		c.body = make([]byte, max(n, 512))
 	}
 	c.body = c.body[:n]

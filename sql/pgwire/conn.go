@@ -41,7 +41,7 @@ type conn struct {
 	in     *bufio.Reader
 	out    []byte
 	start  int // the index in out of the length field of the message being written
-	// channelBinding is the data for SCRAM's channel binding, or nil. certified is the name in the client's verified certificate, or "".
+	// channelBinding is the data for SCRAM's channel binding, or nil. certificateName is the name in the client's verified certificate, or "".
 	channelBinding  []byte
 	certificateName string
 	untrusted       bool                 // the node that relays this connection requires credentials from the client

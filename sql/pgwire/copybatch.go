@@ -95,7 +95,8 @@ func (l *copyLoad) feed(ctx context.Context, data []byte, end bool) error {
 	if !end && b.lines+len(b.rows) < copyBatchRows && b.bytes < copyBatchBytes {
 		return nil
 	}
-	parse, due := func() { b.err = b.parse(l.format, l.cp.Columns) }, 1
+	parse := func() { b.err = b.parse(l.format, l.cp.Columns) }
+	due := 1 // the number of batches to write, oldest first
 	if end || l.serial {
 		parse()
 		due = len(l.batches)

@@ -56,11 +56,11 @@ func (r *csvReader) field(i int, text string, quoted bool) field {
 	return field{text: text, null: !f.ForceNotNull["*"] && !f.ForceNotNull[name]}
 }
 
-// maxSimpleLine bounds plain's search for a newline. In a file whose lines end with only a carriage return, each search would otherwise read
+// maxSimpleLine bounds readSimpleRecord's search for a newline. In a file whose lines end with only a carriage return, each search would otherwise read
 // all the data.
 const maxSimpleLine = 8 << 10
 
-// readSimpleRecord is the fast path of record, and does not copy each field. It handles a record on one line, with quotes only around whole fields and
+// readSimpleRecord is the fast path of readRecord, and does not copy each field. It handles a record on one line, with quotes only around whole fields and
 // no escapes. For any other record, ok is false.
 func (r *csvReader) readSimpleRecord(data []byte) (fields []field, n int, ok bool) {
 	n = bytes.IndexByte(data[:min(len(data), maxSimpleLine)], '\n')
@@ -99,7 +99,7 @@ func (r *csvReader) readSimpleRecord(data []byte) (fields []field, n int, ok boo
 	}
 }
 
-// readRecord reads one record from data: its fields and length, line end included; whole is false when more bytes are needed.
+// readRecord reads one record from data: its fields and length, line end included; complete is false when more bytes are needed.
 func (r *csvReader) readRecord(data []byte, end bool) (fields []field, n int, complete bool, err error) {
 	f := &r.cp.Format
 	if fields, n, ok := r.readSimpleRecord(data); ok {

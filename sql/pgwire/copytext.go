@@ -70,7 +70,8 @@ func (l *lineReader) checkEncoding(line []byte) error {
 		bad = bad[n:]
 	}
 	err := errs.SQL(codes.CharacterNotInRepertoire, "invalid byte sequence for encoding \"UTF8\": 0x%02x", bad[:1])
-	if l.line == 0 && (bytes.HasPrefix(line, []byte("\xff\xfe")) || bytes.HasPrefix(line, []byte("\xfe\xff")) || bad[0] == 0) {
+	hasUTF16Mark := bytes.HasPrefix(line, []byte("\xff\xfe")) || bytes.HasPrefix(line, []byte("\xfe\xff"))
+	if l.line == 0 && (hasUTF16Mark || bad[0] == 0) {
 		err = err.WithHint("The data looks like UTF-16: convert it first, as with iconv -f UTF-16 -t UTF-8.")
 	}
 	c := *l
@@ -114,7 +115,9 @@ func (l *lineReader) addLine(to *copyBatch, fields []field) error {
 	case len(fields) < len(cols):
 		return l.withLineNumber(errs.SQL(codes.BadCopyFileFormat, "missing data for column %q", cols[len(fields)].Name))
 	}
-	to.fields, to.lines, to.last = append(to.fields, fields...), to.lines+1, l.line
+	to.fields = append(to.fields, fields...)
+	to.lines++
+	to.last = l.line
 	return nil
 }
 

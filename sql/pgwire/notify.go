@@ -8,7 +8,7 @@ import (
 )
 
 // idle lets a second goroutine, deliver, send LISTEN notifications while the connection waits for its client. Its lock guards the
-// connection's session and output buffer. The connection's goroutine holds the lock except while it waits in await.
+// connection's session and output buffer. The connection's goroutine holds the lock except while it waits in awaitMessage.
 type idle struct {
 	sync.Mutex
 	started bool // the deliver goroutine has been started

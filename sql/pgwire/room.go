@@ -16,7 +16,8 @@ import (
 func (s *Server) add(c net.Conn) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.mu.closed || len(s.mu.conns) >= s.o.MaxConnections && !s.evict() {
+	isFull := len(s.mu.conns) >= s.o.MaxConnections
+	if s.mu.closed || (isFull && !s.evict()) {
 		return errs.SQL(codes.TooManyConnections, "sorry, too many clients already")
 	}
 	s.mu.conns[c], s.mu.starting[c] = struct{}{}, time.Now()

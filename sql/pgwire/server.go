@@ -42,14 +42,14 @@ type Options struct {
 type Server struct {
 	o  Options
 	wg sync.WaitGroup
-	// lastAnswered identifies, by its watch, the connection that was answered last. A connection busy-polls only while it is answered alone.
+	// lastAnswered identifies, by its watcher, the connection that was answered last. A connection busy-polls only while it is answered alone.
 	lastAnswered atomic.Pointer[disconnectWatcher]
 	mu           struct {
 		sync.Mutex
 		conns  map[net.Conn]struct{}
 		closed bool
-		// starting has the connections without a session, with the time of their admission. failed has the recent failed logins over TLS:
-		// see repeats.
+		// starting has the connections without a session, with the time of their admission. failedLogins has the recent failed logins over TLS:
+		// see isRetryWithoutTLS.
 		starting     map[net.Conn]time.Time
 		failedLogins map[login]time.Time
 	}

@@ -33,7 +33,7 @@ type rateState struct {
 //
 //   - Transaction control and resets pass.
 //   - A message that only reads, outside a transaction, is refused: leaving it out changes nothing.
-//   - Any other transaction waits before its first statement, while it holds no lock. Its further statements run on credit.
+//   - Any other transaction waits before its first statement, while it holds no lock. Its further statements are counted, but never wait.
 //
 // more is set if further statements, which have not arrived yet, may follow in the same batch. Errors: access.Limited, 57014.
 func (c *conn) applyRateLimit(ctx context.Context, more bool, rest ...sql.Statement) error {

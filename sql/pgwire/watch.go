@@ -18,7 +18,7 @@ type disconnectWatcher struct {
 	cancel      context.CancelFunc
 	timer       *time.Timer
 	busy, armed atomic.Bool
-	// messages counts the messages that have begun, and looked is that count at the last check. If they are equal, one message has run for
+	// messages counts the messages that have begun, and lastChecked is that count at the last check. If they are equal, one message has run for
 	// a whole interval.
 	messages, lastChecked atomic.Uint64
 }
@@ -34,7 +34,7 @@ func newDisconnectWatcher(c net.Conn, cancel context.CancelFunc) *disconnectWatc
 	return w
 }
 
-// begin marks the start of the work on a message, and rest marks its end.
+// begin marks the start of the work on a message, and end marks its end.
 func (w *disconnectWatcher) begin() {
 	w.messages.Add(1)
 	w.busy.Store(true)
