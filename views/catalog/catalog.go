@@ -421,7 +421,8 @@ func (s *Snapshot) Relations() []*Relation {
 }
 
 func (s *Snapshot) isUnlisted(r *Relation) bool {
-	return r.Internal() || s.scoped && r.Database != s.database && r.Kind != System
+	inOtherDatabase := s.scoped && r.Database != s.database && r.Kind != System
+	return r.Internal() || inOtherDatabase
 }
 
 func sortByID(rs []*Relation) {

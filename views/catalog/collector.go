@@ -26,7 +26,7 @@ type object struct {
 	id delta.RelationID
 	// parts are the ids that it has used for the internal views (parts) of a view over shards.
 	parts []delta.RelationID
-	// firstRecord and last are the numbers of its first and last record, and at is the Position of the last.
+	// firstRecord and lastRecord are the numbers of its first and last record, and at is the Position of the last.
 	firstRecord, lastRecord int64
 	at                      log.Position
 	exists                  bool
@@ -179,7 +179,8 @@ func (m *markPhase) markReachable(from ...*object) (reached []*object) {
 			mark(m.byKey[w]...)
 			delete(m.byKey, w)
 			for _, named := range m.byName[w] {
-				if o.firstRecord < named.lastRecord && (o.exists || named.firstRecord < o.lastRecord) {
+				existedTogether := o.firstRecord < named.lastRecord && (o.exists || named.firstRecord < o.lastRecord)
+				if existedTogether {
 					mark(named)
 				}
 			}

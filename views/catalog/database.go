@@ -70,7 +70,9 @@ type derivedCache struct {
 // In returns the snapshot as the sessions of a database see it. Names resolve to that database's objects, and lists contain no others, but
 // ids still find the objects of all databases. Each call for the same database returns the same snapshot.
 func (s *Snapshot) In(database delta.RelationID) *Snapshot {
-	if s.scoped && s.database == storedDatabaseID(database) || len(s.databases) == 0 && database == DatabaseID {
+	alreadyScoped := s.scoped && s.database == storedDatabaseID(database)
+	isOnlyDatabase := len(s.databases) == 0 && database == DatabaseID
+	if alreadyScoped || isOnlyDatabase {
 		return s
 	}
 	s.cache.Lock()
@@ -108,7 +110,8 @@ func (r *Relation) key() qualifiedName { return nameIn(r.Database, r.Schema, r.N
 func (n *Namespace) key() qualifiedName { return nameIn(n.Database, n.Name, "") }
 
 func nameIn(database delta.RelationID, schema, relation string) qualifiedName {
-	if isSharedSchema(schema) || relation == "" && schema == "public" {
+	isPublicSchemaItself := relation == "" && schema == "public"
+	if isSharedSchema(schema) || isPublicSchemaItself {
 		database = 0
 	}
 	return qualifiedName{database, schema, relation}

@@ -31,7 +31,8 @@ func (c *Catalog) noteLayout(r *Record, rel *Relation, at log.Position) {
 		id, _ := ParseTopicID(r.Topic.ID) // the log has checked it
 		delete(c.mu.layouts, id)
 	}
-	if rel == nil || rel.Kind != Table && rel.Events == nil {
+	hasLayouts := rel != nil && (rel.Kind == Table || rel.Events != nil)
+	if !hasLayouts {
 		return
 	}
 	if c.mu.layouts == nil {

@@ -204,7 +204,8 @@ func (s *Snapshot) PublicationByID(id delta.RelationID) *Publication { return s.
 // PublicationInto returns a publication of any database that writes to a topic, or nil.
 func (s *Snapshot) PublicationInto(topic string) *Publication {
 	for _, p := range s.publications {
-		if topic == ProgressTopic || p.Endpoint != "" && (p.Options["topic"] == topic || p.Options["dead_letter_topic"] == topic) {
+		isWebhookTopic := p.Endpoint != "" && (p.Options["topic"] == topic || p.Options["dead_letter_topic"] == topic)
+		if topic == ProgressTopic || isWebhookTopic {
 			return p
 		}
 	}

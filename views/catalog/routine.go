@@ -206,7 +206,8 @@ func (s *Snapshot) applyRoutine(before *Snapshot, r *Record) {
 	}
 	s.routines.set(r.ID, r.Routine)
 	s.overloads.set(r.Routine.key(), append(slices.Clip(s.overloads.at(r.Routine.key())), r.Routine))
-	if old == nil || old.key() == r.Routine.key() && slices.Equal(old.Types(), r.Routine.Types()) {
+	keepsSignature := old != nil && old.key() == r.Routine.key() && slices.Equal(old.Types(), r.Routine.Types())
+	if old == nil || keepsSignature {
 		s.acrossRoutines = before.acrossRoutines
 	}
 }

@@ -31,7 +31,8 @@ const CurrentMapping = WatermarkSemantics
 // FirstMissing returns the version after the Mapping of a stored table or stream, which is the oldest change of the rules that its
 // definition lacks. It returns 0 if the definition is current, and for any other relation.
 func (r *Relation) FirstMissing() Semantics {
-	if r.Kind != Table && r.Kind != Stream || r.Version == 0 || r.Temporary() || r.Mapping >= CurrentMapping {
+	readsRecords := r.Kind == Table || r.Kind == Stream
+	if !readsRecords || r.Version == 0 || r.Temporary() || r.Mapping >= CurrentMapping {
 		return 0
 	}
 	return r.Mapping + 1

@@ -59,7 +59,11 @@ func (c *Catalog) Count(counter uint64) (n Count, ok bool) {
 
 // forgetCounter drops the counter of a sequence that has been dropped, or has switched to another counter. The caller holds mu.
 func (c *Catalog) forgetCounter(before, after *Relation) {
-	if before != nil && before.Sequence != nil && (after == nil || after.Sequence == nil || after.Sequence.Counter != before.Sequence.Counter) {
+	if before == nil || before.Sequence == nil {
+		return
+	}
+	keepsCounter := after != nil && after.Sequence != nil && after.Sequence.Counter == before.Sequence.Counter
+	if !keepsCounter {
 		delete(c.mu.counts, before.Sequence.Counter)
 	}
 }

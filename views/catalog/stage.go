@@ -54,7 +54,12 @@ func (s *Snapshot) PartsOf(view *Relation) (parts []*Relation) {
 	}
 	for _, p := range view.Stage.Parts {
 		part := *view
-		part.ID, part.PartOf, part.Columns, part.Key, part.Spread, part.DependsOn = p.ID, view.ID, p.Columns, p.Key, p.Spread, inputs
+		part.ID = p.ID
+		part.PartOf = view.ID
+		part.Columns = p.Columns
+		part.Key = p.Key
+		part.Spread = p.Spread
+		part.DependsOn = inputs
 		part.Indexes, part.Exprs, part.Program, part.Replaces, part.Security = nil, nil, nil, 0, Security{}
 		part.AppendOnly, part.Interleaved, part.EventTimes = view.Stage.Streams, view.Stage.Streams, p.EventTimes
 		s.Enums().BindRelation(&part)
@@ -80,12 +85,14 @@ func (r *Relation) Staged() bool { return r != nil && r.Stage != nil && r.PartOf
 // Exchanged reports whether a view receives partial results, or watermarks that decide its rows, from the node that writes the log. Such a
 // view reflects its inputs only after a later commit: see server/runner/exchange.
 func (r *Relation) Exchanged() bool {
-	return r.PartOf == 0 && (r.Stage != nil || r.SharedTime && (r.Final || r.Temporal))
+	needsSharedWatermarks := r.SharedTime && (r.Final || r.Temporal)
+	return r.PartOf == 0 && (r.Stage != nil || needsSharedWatermarks)
 }
 
 // Internal reports whether a relation is a part of a view or a table of partial results. SQL can neither name nor list them.
 func (r *Relation) Internal() bool {
-	return r.PartOf != 0 || (r.TopicName == PartialsTopic || r.TopicName == ShardedPartialsTopic) && r.Schema == "pg_catalog"
+	isPartialsTable := (r.TopicName == PartialsTopic || r.TopicName == ShardedPartialsTopic) && r.Schema == "pg_catalog"
+	return r.PartOf != 0 || isPartialsTable
 }
 
 // partIDs returns the ids of the parts of some definitions, each once.
