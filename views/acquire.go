@@ -65,7 +65,8 @@ func (l *Latest[V]) AcquireFor(ctx context.Context, n Need) (*Held[V], error) {
 				return h, nil
 			}
 		}
-		event, expects := first.findArrival(n, true), int32(0)
+		event := first.findArrival(n, true)
+		expects := int32(0) // This is 1 if the reader waits for the next version, and not for a view.
 		if event == nil {
 			event, expects = channelOf(&l.mu.next), 1
 		}
@@ -85,7 +86,10 @@ func (h *Held[V]) suits(n Need) bool {
 	if slices.ContainsFunc(h.withdrawn, func(id delta.RelationID) bool { return slices.Contains(n.Views, id) }) {
 		return false
 	}
-	return !n.Shared || h.shared && !h.exempts(n)
+	if !n.Shared {
+		return true
+	}
+	return h.shared && !h.exempts(n)
 }
 
 func (h *Held[V]) exempts(n Need) bool {

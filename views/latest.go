@@ -144,7 +144,8 @@ func (l *Latest[V]) retire(old []*Held[V]) []*Held[V] {
 	}
 	now := time.Now()
 	for len(l.mu.recent) > 0 && l.mu.recent[0].until.Before(now) {
-		old, l.mu.recent = append(old, l.mu.recent[0].held), l.mu.recent[1:]
+		old = append(old, l.mu.recent[0].held)
+		l.mu.recent = l.mu.recent[1:]
 	}
 	l.mu.recent = append(l.mu.recent, kept[V]{l.mu.shared, now.Add(l.Keep)})
 	return old

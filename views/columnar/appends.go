@@ -51,7 +51,11 @@ type History struct {
 
 // unknownTimes reports whether rows may have expired that Newest does not cover.
 func (h History) unknownTimes() bool {
-	return h.Untimed || h.Newest == nil && (h.Expired != delta.Position{} || h.Unplaced != delta.Position{})
+	if h.Untimed {
+		return true
+	}
+	mayHaveExpired := h.Expired != delta.Position{} || h.Unplaced != delta.Position{}
+	return mayHaveExpired && h.Newest == nil
 }
 
 // NewestExpired returns the greatest timestamp or date in a column among the rows that have expired, or math.MinInt64.
@@ -136,11 +140,13 @@ func (s *Store) writeAppends(j *job) error {
 		}
 		for _, r := range livingRuns(runs, c.dead) {
 			b = binary.AppendVarint(binary.AppendUvarint(b, uint64(r.at.Epoch)), int64(r.at.Sequence-last))
-			b, last = binary.AppendUvarint(binary.AppendUvarint(b, uint64(r.skip)), uint64(r.rows)), r.at.Sequence
+			b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(r.skip)), uint64(r.rows))
+			last = r.at.Sequence
 			if r.at.Less(file.First) {
 				file.First = r.at
 			}
-			file.Moved, file.Last = file.Moved || r.at.Less(file.Last), later(file.Last, r.at)
+			file.Moved = file.Moved || r.at.Less(file.Last)
+			file.Last = later(file.Last, r.at)
 		}
 	}
 	f, err := createSumming(s.fs, g.appendsPath)

@@ -145,7 +145,9 @@ func (s *Store) noteChange(r *relation) {
 	if a.relations[r.id] == r {
 		memory = r.memory()
 	}
-	a.changed[r.id], a.memory, r.measured = true, a.memory+memory-r.measured, memory
+	a.changed[r.id] = true
+	a.memory += memory - r.measured
+	r.measured = memory
 	delete(a.due, r.id)
 	if len(r.frozen) == 0 && memory >= int64(s.opts.RelationTail) {
 		a.due[r.id] = true
@@ -305,7 +307,8 @@ func (s *Store) addRows(pos delta.Position, r *relation, c *RelationChange, tail
 	if !r.keyed {
 		rest := *c
 		rest.Rows = r.unfinished.take(c.Rows)
-		c, s.apply.unfinished[r.id] = &rest, true
+		c = &rest
+		s.apply.unfinished[r.id] = true
 	}
 	if c.Rows.NumRows() == 0 && c.Edits == nil {
 		return nil

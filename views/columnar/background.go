@@ -11,7 +11,7 @@ import (
 
 // The store normally applies one tick (a batch of appends) at a time, so a very large append would hold up all relations. This file lets
 // the relations of that append catch up in the background instead. Meanwhile each snapshot has an empty placeholder for such a relation.
-// Its readers wait until the placeholder's debt.ended is closed, and then find the real relation in debt.paid.
+// Its readers wait until the placeholder's pending.ended is closed, and then find the real relation in pending.resolved.
 
 // Background applies the changes that one large tick has for some relations, while later ticks are applied to the other relations.
 // Until it ends, its relations keep their old Position in the manifest, their readers wait, and only later Backgrounds may change them, in

@@ -9,9 +9,9 @@ import (
 )
 
 // Turning every small commit into Arrow arrays would be wasted on a table that nobody scans. A table's changes therefore wait, still
-// encoded, in a backlog, and are decoded (fed) into its tail, the in-memory columns, only when needed. A snapshot that is published
-// meanwhile records a debt: how many of the waiting changes belong to it. Feeding pays the debt, by giving the snapshot a copy of the
-// relation with exactly those changes.
+// encoded, in a backlog, and are decoded into its tail, the in-memory columns, only when needed. A snapshot that is published meanwhile
+// records how many of the waiting changes belong to it (pendingChanges). drainBacklog then gives the snapshot a copy of the relation with
+// exactly those changes.
 
 // backlogEdits is the number of edits at which a backlog is decoded and added to the columns. It is limited because ticks wait meanwhile.
 const backlogEdits = 16 << 10
@@ -27,10 +27,10 @@ type Edit struct {
 // Decoder makes a record of the rows of Edits. The store calls it from any goroutine, one call at a time.
 type Decoder func(rows [][]byte) (arrow.Record, error)
 
-// backlog holds the Edits that a relation's columns lack, still in the caller's encoding. They are fed (decoded and added) to the columns
+// backlog holds the Edits that a relation's columns lack, still in the caller's encoding. They are decoded and added to the columns
 // when a snapshot's reader asks for the relation, before a flush or any other kind of change, and when there are many. So a small tick
 // builds no Arrow arrays, and only the last version of a frequently changed row is decoded. A relation with a backlog always has a tail, so
-// feeding never has to create a file.
+// draining it never has to create a file.
 type backlog struct {
 	shape  arrow.Record // the RelationChange.Rows that came with decode
 	decode Decoder
@@ -49,8 +49,8 @@ type waitingEdit struct {
 
 func (b *backlog) memory() int64 { return int64(len(b.rows) + 40*len(b.edits)) }
 
-// debt describes the changes that a published Relation still lacks. Usually they are the undecoded changes of.backlog.edits[:edits]. A
-// reader calls Relation.complete, which returns paid, a copy that includes the changes.
+// debt describes the changes that a published Relation still lacks. Usually they are the undecoded changes in
+// source.backlog.edits[:edits]. A reader calls Relation.resolve, which returns a copy that includes the changes.
 type debt struct {
 	of    *relation
 	edits int
@@ -100,7 +100,8 @@ func (s *Store) feed(r *relation) (err error) {
 			err = s.feedEdits(r, b.edits[fed:w.debt.edits])
 		}
 		paid := s.view(r)
-		paid.failure, fed = err, w.debt.edits
+		paid.failure = err
+		fed = w.debt.edits
 		w.debt.paid.Store(paid)
 		w.release()
 	}
@@ -154,7 +155,7 @@ func (r *Relation) complete() *Relation {
 	if r.debt.paid.Load() == nil {
 		r.store.apply.Lock()
 		defer r.store.apply.Unlock()
-		_ = r.store.feed(r.debt.of) // feed also stores its error in the failure field of the relation that is returned.
+		_ = r.store.feed(r.debt.of) // The error is also stored in the failure field of the relation that is returned.
 	}
 	return r.debt.paid.Load()
 }

@@ -256,7 +256,11 @@ func (d *dictionary) appendNumbers(dst []int32, values valueList) []int32 {
 func (d *dictionary) findOrAdd(key uint64, value []byte) int32 {
 	at, hashed := d.home(key), d.values.width != 8 && key >= hashedKey
 	s := &d.slots[at]
-	for s.number != 0 && (s.key != key || hashed && !bytes.Equal(d.values.at(int(s.number-1)), value)) {
+	for s.number != 0 {
+		// Equal hashes do not prove that the values are equal.
+		if s.key == key && (!hashed || bytes.Equal(d.values.at(int(s.number-1)), value)) {
+			break
+		}
 		at = (at + 1) & (len(d.slots) - 1)
 		s = &d.slots[at]
 	}

@@ -234,7 +234,8 @@ func (e *chunkEncoder) endPage() (err error) {
 	header := format.DataPageHeaderV2{NumValues: int32(len(e.definitions)), NumNulls: int32(nulls), NumRows: int32(e.rows), Encoding: e.encoding.Encoding(),
 		RepetitionLevelsByteLength: int32(len(repetitions)), DefinitionLevelsByteLength: int32(len(definitions)), IsCompressed: thrift.New(e.worthCompressing()),
 		Statistics: format.Statistics{NullCount: nulls}}
-	e.rows, e.values, e.repetitions, e.definitions, e.numbers = 0, 0, e.repetitions[:0], e.definitions[:0], e.numbers[:0]
+	e.rows, e.values = 0, 0
+	e.repetitions, e.definitions, e.numbers = e.repetitions[:0], e.definitions[:0], e.numbers[:0]
 	e.plain.reset(e.plain.width)
 	return e.addPage(len(e.pages), &format.PageHeader{Type: format.DataPageV2, DataPageHeaderV2: thrift.New(header)}, slices.Concat(repetitions, definitions))
 }
@@ -247,7 +248,9 @@ func (e *chunkEncoder) worthCompressing() bool {
 		// Zstandard is slowest on bit-packed numbers without a pattern, where it finds many short matches that save little.
 		sample, most = packedSample, packedSample*2/3
 	}
-	if len(e.encoded) < 4*sample || len(e.encoded) > shortValue*e.values || e.compressible { // long values may repeat beyond a sample
+	isSmallPage := len(e.encoded) < 4*sample
+	hasLongValues := len(e.encoded) > shortValue*e.values // They may repeat beyond a sample.
+	if isSmallPage || hasLongValues || e.compressible {
 		return true
 	}
 	e.compressed = compress(e.compressed, e.encoded[len(e.encoded)/2:][:sample])

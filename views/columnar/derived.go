@@ -147,9 +147,11 @@ func (s *Store) Trim(id delta.RelationID, before int64, restarted, lost delta.Po
 	if r == nil || r.derived == nil {
 		return
 	}
-	if r.live > 0 && r.first() < before || r.derived.Restarted.Less(restarted) {
+	hasRowsToTrim := r.live > 0 && r.first() < before
+	if hasRowsToTrim || r.derived.Restarted.Less(restarted) {
 		r.trim(before)
-		r.derived.Restarted, r.history.Expired = later(r.derived.Restarted, restarted), later(r.history.Expired, lost)
+		r.derived.Restarted = later(r.derived.Restarted, restarted)
+		r.history.Expired = later(r.history.Expired, lost)
 		s.publishDerived(r)
 	}
 }
@@ -270,7 +272,7 @@ func (r *relation) copyDerived() *Derived {
 	return new(*r.derived)
 }
 
-// keepOrder removes a segment of a derived relation from fold, the set of segments to rewrite, if its rows would move behind the rows of a
+// keepOrder removes a segment of a derived relation from toMerge, the set of segments to rewrite, if its rows would move behind the rows of a
 // later segment.
 func (r *relation) keepOrder(fold map[*placed]bool) {
 	blocked := false

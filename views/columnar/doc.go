@@ -10,7 +10,7 @@
 // through the tail's hash map or the segments' key files, which hold sorted hashes and are memory-mapped. A key file is written with its
 // segment, so the index is correct after every crash. An index in the heap's Pebble could be ahead of or behind the manifest, and would
 // need its own undo records. When there are many segments, a hash table in memory says which key file to search (locator.go). The changes
-// of a table may wait in their caller's encoding until the table is read (backlog.go). A flush also folds (merges) small segments and
+// of a table may wait in their caller's encoding until the table is read (backlog.go). A flush also merges small segments and
 // segments with many dead rows into its new segment, so there is no separate compaction.
 //
 // One goroutine calls Apply once per tick, with everything that the tick's appends changed. While the store runs, it is at one Position. On
@@ -20,7 +20,7 @@
 // docs/internals/format/columnar.md is the format. The package deliberately knows no SQL, no catalog and no DuckDB: a relation is an
 // Arrow schema and keys are bytes.
 //
-// # A table's columns are fed lazily
+// # A table's changes are decoded lazily
 //
 // The column store keeps up to 16,384 encoded changes of a table, and decodes the last version of each row when a scan asks for the table
 // or a flush is due (backlog.go). Decoding pauses at the Position of each open snapshot, so every version has exact columns, and recovery

@@ -12,23 +12,23 @@ import (
 )
 
 // A flush turns the tails of relations, which have their newest rows in memory, into Parquet segments, in four steps:
-//  1. cut, under Store.apply, freezes the tails, and chooses the old segments to fold (merge) into each relation's new segment.
+//  1. freeze, under Store.apply, freezes the tails, and chooses the old segments to merge into each relation's new segment.
 //  2. write writes the new files, without that lock. Meanwhile Apply fills new tails, and may mark more rows dead.
 //  3. commit replaces the manifest, which makes the flush durable.
-//  4. install, under Store.apply, swaps in the new segments, and marks the rows in them that have died since the cut.
+//  4. install, under Store.apply, swaps in the new segments, and marks the rows in them that have died since the freeze.
 //
 // If a step fails before the manifest can have been replaced, abandon keeps the frozen tails for the next flush.
 
-// source is an input of a new segment: an older segment or a frozen tail. Its rows that were live at the cut, the start of the flush, are
+// source is an input of a new segment: an older segment or a frozen tail. Its rows that were live at the start of the flush are
 // copied.
 type source struct {
 	segment *placed // either segment or tail is set
 	tail    *tail
 	rows    int64
-	dead    *roaring.Bitmap // the dead rows at the cut, or nil
+	dead    *roaring.Bitmap // the dead rows when the flush began, or nil
 	base    int64           // the first living row's number in the new segment
 
-	arrivals arrivals // at the cut
+	arrivals arrivals // when the flush began
 }
 
 func (c *source) living() int64 {
@@ -46,7 +46,7 @@ func (c *source) place(row uint32) uint32 {
 	return uint32(c.base) + row - uint32(c.dead.Rank(row))
 }
 
-// job is the flush of one relation: the inputs that its first step (cut) chose, and the files written from them.
+// job is the flush of one relation: the inputs that its first step (freeze) chose, and the files written from them.
 type job struct {
 	r      *relation
 	schema *arrow.Schema
@@ -54,7 +54,7 @@ type job struct {
 	unhurried bool
 	sources   []source
 	kept      []*placed // segments that stay
-	vectors   []vector  // the dead rows of kept at the cut
+	vectors   []vector  // the dead rows of kept when the flush began
 	// arrivals has the rows' times of arrival for each kept segment, as of the start of the flush, and then for the new segment.
 	arrivals []arrivals
 
@@ -64,7 +64,7 @@ type job struct {
 }
 
 // flush makes relations durable: every changed relation if all is set, and otherwise only the relations whose tails are over their budgets.
-// Readers and Apply continue meanwhile, except during cut and install.
+// Readers and Apply continue meanwhile, except during freeze and install.
 func (s *Store) flush(all bool) error {
 	s.flushing.Lock()
 	defer s.flushing.Unlock()
@@ -123,10 +123,11 @@ func (s *Store) cut(all bool) (jobs []*job, m *manifest, old []*counted, err err
 	least := s.findLeastDue()
 	for _, r := range a.relations {
 		r.listed = true
-		over := r.memory() >= least
+		isOverBudget := r.memory() >= least
 		isAhead := s.positionOf(r).Less(s.savedPosition(r.id))
+		isDue := all || (isOverBudget && !isAhead)
 		switch {
-		case r.dirty && (all || over && !isAhead), all && slices.ContainsFunc(r.segments, (*placed).outdated):
+		case r.dirty && isDue, all && slices.ContainsFunc(r.segments, (*placed).outdated):
 			j, err := s.cutRelation(r, all)
 			if err != nil {
 				a.failed = err
@@ -149,7 +150,8 @@ func (s *Store) cut(all bool) (jobs []*job, m *manifest, old []*counted, err err
 				Derived: r.emptyDerived()})
 		}
 	}
-	if len(jobs) == 0 && (!all || a.durable == a.position && len(a.garbage) == 0) {
+	isManifestCurrent := a.durable == a.position && len(a.garbage) == 0
+	if len(jobs) == 0 && (!all || isManifestCurrent) {
 		return nil, nil, nil, nil
 	}
 	old, a.garbage = a.garbage, nil
@@ -256,7 +258,7 @@ const largeFileBytes = 2 << 20
 
 // foldable chooses the old segments that a flush merges into its new segment. fresh is the number of live rows that the flush takes from
 // memory, and width their average size in bytes. It chooses segments in which a quarter of the rows are dead, one segment that must be
-// rewritten (outdated), and small segments where that lowers the number of files.
+// rewritten (needsRewrite), and small segments where that lowers the number of files.
 //
 // busy means that the flush frees memory, so the next may follow at once. A small segment then waits until the new segment has as many
 // rows, or else each flush would rewrite it. In any flush, the same rule holds for a small segment whose rows are so wide that they exceed
@@ -267,8 +269,14 @@ func (s *Store) foldable(r *relation, fresh, width int64, busy bool) map[*placed
 	total := fresh
 	for _, g := range r.segments {
 		dead := g.dead.count()
-		switch live := g.rows - dead; {
-		case dead > 0 && (4*dead >= g.rows && !(busy && r.keyed) || 4*live <= g.rows || g.purging) && total+live <= maxSegmentRows/4,
+		live := g.rows - dead
+		hasManyDead := 4*dead >= g.rows
+		if busy && r.keyed {
+			hasManyDead = 4*live <= g.rows
+		}
+		shouldCompact := dead > 0 && (hasManyDead || g.purging)
+		switch {
+		case shouldCompact && total+live <= maxSegmentRows/4,
 			g.outdated() && len(fold) == 0 && total+live <= maxSegmentRows:
 			fold[g] = true
 			total += live
@@ -278,7 +286,10 @@ func (s *Store) foldable(r *relation, fresh, width int64, busy bool) map[*placed
 	}
 	if len(small) > 1 || total > 0 {
 		for _, g := range slices.Backward(small) {
-			if live := g.rows - g.dead.count(); total+live <= maxSegmentRows/4 && (live <= total || !busy && live*width <= int64(s.opts.RelationTail)) {
+			live := g.rows - g.dead.count()
+			fits := total+live <= maxSegmentRows/4
+			isCheap := !busy && live*width <= int64(s.opts.RelationTail)
+			if fits && (live <= total || isCheap) {
 				fold[g] = true
 				total += live
 			}

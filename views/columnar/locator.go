@@ -27,7 +27,7 @@ type locator struct {
 	used  int64
 	// segments are indexed by the numbers in slots, from 1. A segment that a flush has merged into another is nil.
 	segments []*placed
-	// outside are the segments that are not in the table, oldest first. wasted counts the searches of them that found nothing.
+	// outside are the segments that are not in the table, oldest first. misses counts the searches of them that found nothing.
 	outside []*placed
 	wasted  int64
 }
@@ -172,7 +172,9 @@ func (s *Store) locate(r *relation) {
 // renewLocator replaces a full locator by an empty locator with room to grow. If Options.Locators has no room for all segments, it
 // does so only when that frees many slots, and the segments that do not fit are searched in turn.
 func (s *Store) renewLocator(r *relation) {
-	l, room, rows, located := &r.locator, int64(s.opts.Locators)/4, int64(0), int64(0)
+	l := &r.locator
+	room := int64(s.opts.Locators) / 4 // in slots, which take 4 bytes each
+	var rows, located int64
 	for _, other := range s.apply.relations {
 		if other != r {
 			room -= int64(len(other.locator.slots))
@@ -185,7 +187,10 @@ func (s *Store) renewLocator(r *relation) {
 		}
 	}
 	l.wasted = 0
-	if room < 7*rows/4 && room <= 2*int64(len(l.slots)) && 2*located >= l.used {
+	allRowsFit := room >= 7*rows/4
+	canDouble := room > 2*int64(len(l.slots))
+	isMostlyStale := 2*located < l.used
+	if !allRowsFit && !canDouble && !isMostlyStale {
 		return
 	}
 	for _, g := range r.segments {

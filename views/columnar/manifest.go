@@ -133,7 +133,9 @@ func decodeManifest(b []byte) (*manifest, error) {
 	}
 	for _, r := range m.Relations {
 		for _, s := range r.Segments {
-			if s.Schema < 0 || s.Schema >= len(r.Schemas) || s.Rows < 0 || s.Rows > maxSegmentRows || s.Number >= m.NextFile || r.Keyed != (s.Keys != nil) {
+			hasSchema := 0 <= s.Schema && s.Schema < len(r.Schemas)
+			hasValidRows := 0 <= s.Rows && s.Rows <= maxSegmentRows
+			if !hasSchema || !hasValidRows || s.Number >= m.NextFile || r.Keyed != (s.Keys != nil) {
 				return nil, fmt.Errorf("segment %d of relation %d is invalid", s.Number, r.ID)
 			}
 		}

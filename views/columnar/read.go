@@ -109,7 +109,8 @@ func (r *Relation) InOrder() bool {
 	ordered, last := true, delta.Position{}
 	for _, g := range r.Segments {
 		if file := g.segment.appends; file != nil {
-			ordered, last = ordered && !file.Moved && !file.First.Less(last), file.Last
+			ordered = ordered && !file.Moved && !file.First.Less(last)
+			last = file.Last
 		}
 	}
 	return ordered

@@ -60,7 +60,7 @@ func (w *segmentWriter) write(rec arrow.Record) error {
 	return w.begin()
 }
 
-// begin starts the file, and writes the trial's records.
+// begin starts the file, and writes the sampled records.
 func (w *segmentWriter) begin() error {
 	found := make([]distribution, w.schema.NumFields())
 	for i := range found {
@@ -105,7 +105,9 @@ func (w *segmentWriter) encode(rec arrow.Record) error {
 		}
 		from += n
 		w.bytesInGroup += n * width
-		if w.inGroup += int(n); w.inGroup == rowGroupRows || w.groupBytes > 0 && w.bytesInGroup >= w.groupBytes {
+		w.inGroup += int(n)
+		isAtByteLimit := w.groupBytes > 0 && w.bytesInGroup >= w.groupBytes
+		if w.inGroup == rowGroupRows || isAtByteLimit {
 			if err := w.endGroup(); err != nil {
 				return err
 			}

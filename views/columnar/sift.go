@@ -32,7 +32,9 @@ func (s *Store) Sift(ctx context.Context, id delta.RelationID, keep func(arrow.R
 		if start == end {
 			return nil
 		}
-		if run.Rows, run.First = keep(run.Rows.NewSlice(int64(start), int64(end))), old.Derived.Next+kept; run.Rows == nil {
+		run.Rows = keep(run.Rows.NewSlice(int64(start), int64(end)))
+		run.First = old.Derived.Next + kept
+		if run.Rows == nil {
 			return nil
 		}
 		kept += run.Rows.NumRows()
@@ -42,7 +44,8 @@ func (s *Store) Sift(ctx context.Context, id delta.RelationID, keep func(arrow.R
 		for len(ages) > 1 && ages[0].End <= o.Index {
 			ages = ages[1:]
 		}
-		if rec != run.Rows || i != end || o.At != run.At || ages[0].Last != run.Time {
+		continuesRun := rec == run.Rows && i == end && o.At == run.At && ages[0].Last == run.Time
+		if !continuesRun {
 			err = flush()
 			run, start = Extension{Relation: id, Rows: rec, At: o.At, Time: ages[0].Last}, i
 		}

@@ -404,7 +404,12 @@ func (s *Store) Run(ctx context.Context) error {
 			all = true
 		case <-s.kick:
 		}
-		if err := s.flush(all); err != nil && (errs.Is(err, errs.Corrupt) && !s.tolerates(err) || s.Stopped() != nil) {
+		err := s.flush(all)
+		if err == nil {
+			continue
+		}
+		isFatalDamage := errs.Is(err, errs.Corrupt) && !s.tolerates(err)
+		if isFatalDamage || s.Stopped() != nil {
 			return err
 		}
 	}

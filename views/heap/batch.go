@@ -275,7 +275,8 @@ func (b *Batch) Commit() error {
 		}
 	}
 	for rel := range b.undone {
-		s.undoRelations[rel], s.mu.changed[rel] = struct{}{}, later(s.mu.changed[rel], b.pos)
+		s.undoRelations[rel] = struct{}{}
+		s.mu.changed[rel] = later(s.mu.changed[rel], b.pos)
 	}
 	s.undoWritten += b.undo
 	return nil
@@ -434,7 +435,9 @@ func (b *Batch) countsOf(rel delta.RelationID) *counts {
 
 func (b *Batch) count(rel delta.RelationID, rows int64, bytes int) {
 	st := b.countsOf(rel)
-	st.Rows, st.Bytes, st.written = st.Rows+rows, st.Bytes+int64(bytes), st.written+max(1, rows, -rows)
+	st.Rows += rows
+	st.Bytes += int64(bytes)
+	st.written += max(1, rows, -rows)
 }
 
 func (b *Batch) fail(err error) error {

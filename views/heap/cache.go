@@ -261,25 +261,29 @@ func (s *Store) getCached(snap *Snapshot, dst []byte, space byte, id delta.Relat
 	}
 	var stack [128]byte
 	full := appendKey(stack[:0], space, id, key)
-	from, loaded, accepted := getter(s.db), s.rows.epoch.Load(), uint64(newestEpoch)
+	// readEpoch dates what is read from Pebble. A cached entry serves this reader if it is no newer than maxEpoch.
+	from := getter(s.db)
+	readEpoch, maxEpoch := s.rows.epoch.Load(), uint64(newestEpoch)
 	if snap != nil {
-		from, loaded, accepted = snap.s, snap.epoch, snap.epoch
+		from = snap.s
+		readEpoch, maxEpoch = snap.epoch, snap.epoch
 	}
-	if value, known := s.rows.get(dst, full, accepted); known {
+	if value, known := s.rows.get(dst, full, maxEpoch); known {
 		return value, value != nil, nil
 	}
-	absent, hasCeiling := s.rows.ceilings.check(full, accepted)
+	absent, hasCeiling := s.rows.ceilings.check(full, maxEpoch)
 	if absent {
 		return nil, false, nil
 	}
 	switch value, found, err = get(from, dst, bytes.Clone(full)); { // without the clone, the array would escape to the Go heap
 	case err != nil:
 	case found:
-		if s.rows.add(loaded, full, value[len(dst):]) && space == spaceRow {
-			s.readAhead(loaded, id, key)
+		hasRoom := s.rows.add(readEpoch, full, value[len(dst):])
+		if hasRoom && space == spaceRow {
+			s.readAhead(readEpoch, id, key)
 		}
 	default:
-		s.rows.add(loaded, full, nil)
+		s.rows.add(readEpoch, full, nil)
 		if !hasCeiling {
 			s.findCeiling(space, id, key)
 		}

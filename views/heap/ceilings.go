@@ -17,16 +17,15 @@ import (
 )
 
 const (
-	// ceilingMisses is the number of reads of absent keys between two attempts to find a ceiling, the start of a key range in which nothing
-	// is stored.
+	// ceilingMisses is the number of reads of absent keys between two attempts to find a key range in which nothing is stored.
 	ceilingMisses = 31
-	// maxCeilings limits the number of a store's ceilings, and ceilingKeyBytes the length of a new ceiling's keys.
+	// maxCeilings limits the number of a store's ranges, and ceilingKeyBytes the length of a new range's bounds.
 	maxCeilings, ceilingKeyBytes = 2048, 512
 )
 
-// ceilings caches key ranges in which nothing is stored. A ceiling is the key at which such a range begins. An insert with an ascending
-// key, such as the next value of a sequence or the next number of one tenant, then learns that its key is free without a read from Pebble.
-// The ceilings are a part of the row cache, and use its epoch, a counter of the store's writes.
+// ceilings caches key ranges in which nothing is stored. An insert with an ascending key, such as the next value of a sequence or the
+// next number of one tenant, then learns that its key is free without a read from Pebble. The ranges are a part of the row cache, and use
+// its epoch, a counter of the store's writes.
 type ceilings struct {
 	misses atomic.Uint64
 	mu     struct {
@@ -91,25 +90,31 @@ func (c *ceilings) add(top *ceiling) {
 	if c.mu.byPrefix == nil {
 		c.mu.byPrefix = map[[prefixSize]byte][]*ceiling{}
 	}
-	c.mu.byPrefix[[prefixSize]byte(top.key)], c.mu.count = slices.Insert(list, i, top), c.mu.count+1
+	c.mu.byPrefix[[prefixSize]byte(top.key)] = slices.Insert(list, i, top)
+	c.mu.count++
 }
 
-// evict forgets about half of the ceilings, at random. Random keys create useless ceilings, and useful ones are soon found again. The
+// evict forgets about half of the ranges, at random. Random keys create useless ranges, and useful ones are soon found again. The
 // caller holds mu.
 func (c *ceilings) evict() {
 	for prefix, list := range c.mu.byPrefix {
 		kept := slices.Clone(slices.DeleteFunc(list, func(*ceiling) bool { return rand.IntN(2) == 0 }))
-		c.mu.byPrefix[prefix], c.mu.count = kept, c.mu.count-len(list)+len(kept)
+		c.mu.byPrefix[prefix] = kept
+		c.mu.count -= len(list) - len(kept)
 		if len(kept) == 0 {
 			delete(c.mu.byPrefix, prefix)
 		}
 	}
 }
 
-// findCeiling looks for an empty range that begins at an absent key, and records it as a ceiling. Only one call in ceilingMisses does so.
+// findCeiling looks for an empty range that begins at an absent key, and records it. Only one call in ceilingMisses does so.
 func (s *Store) findCeiling(space byte, id delta.RelationID, key []byte) {
 	c, epoch := &s.rows.ceilings, s.rows.epoch.Load()
-	if s.rows.limit == 0 || epoch%2 == 1 || len(key) > ceilingKeyBytes || c.misses.Add(1)%ceilingMisses != 0 {
+	isWriteRunning := epoch%2 == 1
+	if s.rows.limit == 0 || isWriteRunning || len(key) > ceilingKeyBytes {
+		return
+	}
+	if c.misses.Add(1)%ceilingMisses != 0 {
 		return
 	}
 	lo, hi := bounds(space, id, key, nil)
@@ -125,7 +130,7 @@ func (s *Store) findCeiling(space byte, id delta.RelationID, key []byte) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if s.rows.epoch.Load() == epoch { // otherwise a write may have called raise already, and missed this ceiling
+	if s.rows.epoch.Load() == epoch { // otherwise a write may have called excludeKey already, and missed this range
 		c.add(&ceiling{lo, hi, epoch})
 	}
 }

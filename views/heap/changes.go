@@ -100,7 +100,8 @@ func (b *Batch) writeWhole(rel delta.RelationID, r *Run) error {
 	undo, err := b.writeRows(rel, r)
 	w := b.newUndoWriter(rel, b.buffers.block, func(key, value []byte) error { return b.b.Set(key, value, nil) })
 	for i, edits := range undo {
-		w.pos, b.undo = r.appends[i], b.undo+len(edits)
+		w.pos = r.appends[i]
+		b.undo += len(edits)
 		for _, at := range edits {
 			if err == nil {
 				err = w.add(r.Edits[at].Key, r.Edits[at].Old)
@@ -171,34 +172,41 @@ func (b *Batch) writeRows(rel delta.RelationID, r *Run) (undo [][]int32, err err
 	var sum counts
 	for entries := range byKey(r.order, r.Edits) {
 		last := &r.Edits[entries[len(entries)-1].Index]
-		full, undoAt, before := b.fullKey(spaceRow, rel, last.Key), delta.Position{}, sum.written
+		full := b.fullKey(spaceRow, rel, last.Key)
+		before := sum.written
+		var undoAt delta.Position
 		if again && b.overlay[string(full)] != nil {
 			undoAt = b.overlay[string(full)].undoAt
 		}
 		for _, entry := range entries {
-			if by := r.origins[entry.Index].append; sum.add(&r.Edits[entry.Index]) && r.appends[by] != undoAt {
-				undoAt, undo[by] = r.appends[by], append(undo[by], int32(entry.Index))
+			appendIndex := r.origins[entry.Index].append
+			hasEffect := sum.add(&r.Edits[entry.Index])
+			if hasEffect && r.appends[appendIndex] != undoAt { // Only an append's first change of the key needs an undo record.
+				undoAt = r.appends[appendIndex]
+				undo[appendIndex] = append(undo[appendIndex], int32(entry.Index))
 			}
 		}
 		if sum.written == before {
 			continue
 		}
 		written.each = append(written.each, undoAt)
+		if err != nil {
+			continue
+		}
 		if last.Row == nil {
-			if err == nil {
-				err = b.b.Delete(full, nil)
-			}
+			err = b.b.Delete(full, nil)
 		} else {
-			if err == nil {
-				err = b.b.Set(full, last.Row, nil)
-			}
+			err = b.b.Set(full, last.Row, nil)
 		}
 	}
 	written.to = b.b.Len()
 	if sum.written > 0 {
-		b.runs[rel], b.undone[rel] = append(b.runs[rel], written), nil
+		b.runs[rel] = append(b.runs[rel], written)
+		b.undone[rel] = nil
 		st := b.countsOf(rel)
-		st.Rows, st.Bytes, st.written = st.Rows+sum.Rows, st.Bytes+sum.Bytes, st.written+sum.written
+		st.Rows += sum.Rows
+		st.Bytes += sum.Bytes
+		st.written += sum.written
 	}
 	return undo, err
 }

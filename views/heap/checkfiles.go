@@ -33,7 +33,8 @@ func CheckFiles(ctx context.Context, fs vfs.FS, dir string, wanted func(path str
 	for _, level := range levels {
 		for _, t := range level {
 			if path := filepath.Join(dir, t.BackingSSTNum.String()+".sst"); err == nil && wanted(path) && !checked[path] {
-				checked[path], err = true, CheckTable(ctx, fs, path)
+				checked[path] = true
+				err = CheckTable(ctx, fs, path)
 			}
 		}
 	}
@@ -45,7 +46,8 @@ func CheckFiles(ctx context.Context, fs vfs.FS, dir string, wanted func(path str
 	for id, extent := range extents {
 		for offset := int64(0); offset < extent.Size && err == nil && wanted(s.undoPath(id)); {
 			block, damage := s.readFrame(s.opts.FS, id, offset)
-			offset, err = offset+int64(frameHeader+len(block)), errors.Join(damage, ctx.Err())
+			offset += int64(frameHeader + len(block))
+			err = errors.Join(damage, ctx.Err())
 		}
 	}
 	return err

@@ -67,7 +67,9 @@ func (s *Store) Writes(rel delta.RelationID, from, to delta.Position, fn func(Di
 func (s *Store) unchanged(rel delta.RelationID, from, to delta.Position) bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	return !to.Less(from) && !s.mu.position.Less(to) && !from.Less(s.mu.floor) && !from.Less(s.mu.opened) && !from.Less(s.mu.changed[rel])
+	isValidRange := !to.Less(from) && !s.mu.position.Less(to)
+	isTracked := !from.Less(s.mu.floor) && !from.Less(s.mu.opened)
+	return isValidRange && isTracked && !from.Less(s.mu.changed[rel])
 }
 
 // Changes is Store.Changes up to the snapshot's Position.

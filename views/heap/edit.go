@@ -70,7 +70,8 @@ func (b *Batch) rewrite(rel delta.RelationID, edits []Edit) error {
 		return err
 	}
 	var buf []byte
-	total, grown, from := int64(0), 0, b.b.Len()
+	total, grown := int64(0), 0
+	from := b.b.Len()
 	for i := range edits {
 		e := &edits[i]
 		value, rows, err := e.over(buf[:0], e.Old)
@@ -87,7 +88,8 @@ func (b *Batch) rewrite(rel delta.RelationID, edits []Edit) error {
 		if full := b.fullKey(spaceRow, rel, e.Key); value == nil {
 			err = b.b.Delete(full, nil)
 		} else {
-			grown, err = grown+len(e.Key)+len(value), b.b.Set(full, value, nil)
+			grown += len(e.Key) + len(value)
+			err = b.b.Set(full, value, nil)
 		}
 		if err := b.wrote(err); err != nil {
 			return err

@@ -81,7 +81,7 @@ func relationOf(key []byte) (delta.RelationID, error) {
 
 // splitUndo decodes a single undo record into its Position, the row's key and the previous row. old is nil if the key was absent.
 func splitUndo(k, v []byte) (pos delta.Position, key, old []byte, err error) {
-	if len(k) < undoSize || len(v) == 0 || v[0] > 1 || (v[0] == 0 && len(v) != 1) {
+	if len(k) < undoSize || !isUndoValue(v) {
 		return pos, nil, nil, errs.New(errs.Corrupt, "heap: undo record %x of %d bytes is damaged", k, len(v))
 	}
 	pos, err = delta.DecodePosition(k[prefixSize:])

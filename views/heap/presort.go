@@ -28,7 +28,11 @@ func (b *Batch) presort() error {
 		}
 		previous = key
 	})
-	if !arePoints || descents == 0 || descents < count/shortRun && b.Fullness() < 1 {
+	if !arePoints || descents == 0 {
+		return nil
+	}
+	hasLongRuns := descents < count/shortRun
+	if hasLongRuns && b.Fullness() < 1 {
 		return nil
 	}
 	writes := make([]Edit, 0, count)

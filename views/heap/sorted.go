@@ -72,7 +72,8 @@ func (w *sortedFiles) reach(key []byte) error {
 	if err != nil {
 		return err
 	}
-	w.paths, w.size, w.prefix = append(w.paths, path), 0, []byte{spaceMeta}
+	w.paths = append(w.paths, path)
+	w.size, w.prefix = 0, []byte{spaceMeta}
 	if key[0] != spaceMeta {
 		w.prefix = bytes.Clone(key[:prefixSize])
 	}

@@ -108,7 +108,7 @@ type Store struct {
 		ahead    map[delta.RelationID]delta.Position
 		stats    map[delta.RelationID]Stats
 		written  map[delta.RelationID]int64
-		// changed has the Position of each relation's newest undo record, if that was written since Open. opened is the store's Position at
+		// changed has the Position of each relation's newest undo record, if that was written since Open. openedAt is the store's Position at
 		// Open.
 		changed map[delta.RelationID]delta.Position
 		opened  delta.Position

@@ -56,8 +56,13 @@ func (b *Batch) prune() (floor delta.Position, err error) {
 	}
 	// The records that a removal had to leave are removed once the floor has passed them. Otherwise the records of a burst of writes would
 	// stay until the next burst.
-	enough, passed := s.undoWritten >= s.opts.UndoBatch, !s.undoLeft.IsZero() && !wanted.Less(s.undoLeft)
-	if b.spilled != nil || b.owners != nil || !floor.Less(wanted) || !enough && !passed && !s.freesUndoFile(floor, wanted) {
+	manyWritten := s.undoWritten >= s.opts.UndoBatch
+	leftoversExpired := !s.undoLeft.IsZero() && !wanted.Less(s.undoLeft)
+	if b.spilled != nil || b.owners != nil || !floor.Less(wanted) {
+		return floor, nil
+	}
+	isDue := manyWritten || leftoversExpired || s.freesUndoFile(floor, wanted)
+	if !isDue {
 		return floor, nil
 	}
 	for rel := range s.undoRelations {
@@ -76,9 +81,9 @@ func (b *Batch) prune() (floor delta.Position, err error) {
 		return floor, wrap("prune", err)
 	}
 	// This removal leaves the records between the floor and the batch's Position. undoLeft schedules a later removal for them.
-	if enough {
+	if manyWritten {
 		s.undoWritten, s.undoLeft = 0, b.pos
-	} else if passed {
+	} else if leftoversExpired {
 		s.undoLeft = delta.Position{}
 	}
 	return wanted, nil
@@ -122,7 +127,10 @@ func (s *Snapshot) Appends(rel delta.RelationID, fn func(pos delta.Position, row
 			return err
 		}
 		if pos != current {
-			if rows > 0 && !fn(current, rows) || s.checkKept(pos) != nil {
+			if rows > 0 && !fn(current, rows) {
+				return nil
+			}
+			if s.checkKept(pos) != nil {
 				return nil
 			}
 			current, rows = pos, 0

@@ -43,7 +43,8 @@ func (w *undoWriter) add(key, old []byte) error {
 		w.key, w.block = appendUndoKey(w.key[:0], w.rel, w.pos, key), append(w.block[:0], undoBlockTag)
 	}
 	w.block = binary.AppendUvarint(binary.AppendUvarint(w.block, uint64(len(key))), uint64(1+len(old)))
-	if w.block = appendUndoValue(append(w.block, key...), old); len(w.block) < undoBlockBytes && !w.singly {
+	w.block = appendUndoValue(append(w.block, key...), old)
+	if len(w.block) < undoBlockBytes && !w.singly {
 		return nil
 	}
 	return w.flush()
@@ -67,6 +68,14 @@ func appendUndoValue(b, old []byte) []byte {
 		return append(b, 0)
 	}
 	return append(append(b, 1), old...)
+}
+
+// isUndoValue reports whether v has the form that appendUndoValue writes: a lone 0, or a 1 followed by the previous row.
+func isUndoValue(v []byte) bool {
+	if len(v) == 1 && v[0] == 0 {
+		return true
+	}
+	return len(v) > 0 && v[0] == 1
 }
 
 // writeUndo writes the undo records of edits, which are in the order of their keys.
@@ -121,7 +130,7 @@ func openUndo(k, v []byte) (c undoCursor, err error) {
 // advance moves to the first record of rest.
 func (c *undoCursor) advance() error {
 	key, value, rest := cutPair(c.rest)
-	if len(value) == 0 || value[0] > 1 || value[0] == 0 && len(value) > 1 {
+	if !isUndoValue(value) {
 		return errs.New(errs.Corrupt, "heap: a block of undo records at %v is damaged", c.pos)
 	}
 	c.key, c.old, c.rest = key, nil, rest

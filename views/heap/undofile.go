@@ -69,7 +69,7 @@ type undoFiles struct {
 	mu struct {
 		sync.Mutex
 		extents map[undoFileID]undoExtent
-		// open is the file to which blocks are appended, or nil. refused is set once a write to it has failed.
+		// open is the file to which blocks are appended, or nil. writeFailed is set once a write to it has failed.
 		open    vfs.File
 		id      undoFileID
 		refused bool
@@ -91,7 +91,8 @@ func (b *Batch) putUndo(key, value []byte) error {
 		return b.wrote(b.b.Set(key, value, nil))
 	}
 	start := len(b.frames)
-	b.framed, b.framedBytes = append(b.framed, framedBlock{append([]byte{}, key...), start}), b.framedBytes+len(value)
+	b.framed = append(b.framed, framedBlock{append([]byte{}, key...), start})
+	b.framedBytes += len(value)
 	b.frames = append(b.frames, make([]byte, frameHeader+s2.MaxEncodedLen(len(value)))...)
 	size := len(s2.Encode(b.frames[start+frameHeader:], value))
 	b.frames = b.frames[:start+frameHeader+size]
@@ -240,7 +241,11 @@ func (s *Store) readFrame(fs vfs.FS, id undoFileID, offset int64) ([]byte, error
 		frame = make([]byte, frameHeader+size)
 		_, err = f.ReadAt(frame, offset)
 	}
-	if errors.Is(err, io.EOF) || err == nil && (len(frame) == frameHeader || crc32.ChecksumIEEE(frame[4:]) != binary.BigEndian.Uint32(frame)) {
+	if err != nil && !errors.Is(err, io.EOF) {
+		return frame[frameHeader:], err
+	}
+	isIncomplete := err != nil || len(frame) == frameHeader
+	if isIncomplete || crc32.ChecksumIEEE(frame[4:]) != binary.BigEndian.Uint32(frame) {
 		return nil, s.damagedUndo(id, offset)
 	}
 	return frame[frameHeader:], err

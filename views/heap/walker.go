@@ -56,7 +56,10 @@ func (w *walker) open(in state, bounds span, reverse bool) (err error) {
 
 // begin starts a walk over the iterator's bounds.
 func (w *walker) begin(bounds span) {
-	w.rest, w.known, w.stepping, w.valid, w.watched = bounds, w.state.store.gaps.within(bounds), false, false, watchedMoves
+	w.rest = bounds
+	w.known = w.state.store.gaps.within(bounds)
+	w.stepping, w.valid = false, false
+	w.watched = watchedMoves
 }
 
 // move goes to the next key, and sets valid.
@@ -175,7 +178,8 @@ func (w *walker) stepsTaken() int {
 func (w *walker) watch(rest span) {
 	before := w.steps
 	w.steps = w.stepsTaken()
-	steps, g := w.steps-before+w.jumps*jumpSteps, &w.state.store.gaps
+	steps := w.steps - before + w.jumps*jumpSteps
+	g := &w.state.store.gaps
 	if steps < gapSteps || w.Error() != nil || !g.writing.TryLock() { // a scan never waits for a write
 		return
 	}

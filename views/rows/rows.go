@@ -70,7 +70,7 @@ func Entries(rel *catalog.Relation, x *catalog.Index, r row.Row, key []byte) [][
 // Pair is an entry of an index and the key of its row.
 type Pair struct{ Entry, Key []byte }
 
-// ChangedEntries returns the entries to remove (gone) and to add (come) when the row at key changes. before or after is nil where the row
+// ChangedEntries returns the entries to remove and to add when the row at key changes. before or after is nil where the row
 // is absent.
 func ChangedEntries(rel *catalog.Relation, x *catalog.Index, before, after row.Row, key []byte) (gone, come [][]byte) {
 	var was, is [][]byte
@@ -158,7 +158,9 @@ var lastID atomic.Int64
 // process increase, so that rows are stored in the order in which they were written.
 func NewID() row.Value {
 	now := time.Now().UnixNano()
-	at := now/1e6<<12 | now%1e6<<12/1e6
+	millis := now / 1e6
+	fraction := ((now % 1e6) << 12) / 1e6
+	at := millis<<12 | fraction
 	for {
 		last := lastID.Load()
 		at = max(at, last+1)

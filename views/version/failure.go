@@ -39,8 +39,11 @@ func (f Fault) Disclosed(snap *catalog.Snapshot, view *catalog.Relation, reads R
 func readsSources(snap *catalog.Snapshot, sources []delta.RelationID, reads ReadsAll, seen map[delta.RelationID]bool) bool {
 	return !slices.ContainsFunc(sources, func(id delta.RelationID) bool {
 		rel, ok := snap.ByID(id)
-		if !ok || seen[id] {
-			return !ok
+		if !ok {
+			return true
+		}
+		if seen[id] {
+			return false
 		}
 		seen[id] = true
 		if rel.Kind == catalog.View {
@@ -90,10 +93,10 @@ func (v *Version) Failure(view *catalog.Relation) error {
 		return nil
 	}
 	failing, err := FailingOf(v.View(view.ID).Rows(), view.ID)
-	if err != nil || failing.Origin == 0 {
-		if err != nil {
-			return err
-		}
+	if err != nil {
+		return err
+	}
+	if failing.Origin == 0 {
 		return v.exchangedFailure(view)
 	}
 	f := &Failure{View: view, catalog: v.Catalog}
