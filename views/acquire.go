@@ -41,7 +41,7 @@ func (l *Latest[V]) AcquireFor(ctx context.Context, n Need) (*Held[V], error) {
 			l.Asked()
 		}
 		if n.Shared {
-			l.sharedSought.Store(time.Now().UnixNano())
+			l.lastSharedRequest.Store(time.Now().UnixNano())
 		}
 		l.mu.Lock()
 		if l.mu.closed {
@@ -55,60 +55,60 @@ func (l *Latest[V]) AcquireFor(ctx context.Context, n Need) (*Held[V], error) {
 			if h.Value.Position().Less(n.At) {
 				break
 			}
-			if !h.suits(n) {
+			if !h.canSatisfy(n) {
 				continue
 			}
 			first = h
-			if h.findArrival(n, false) == nil {
+			if h.missingViewSignal(n, false) == nil {
 				h.refs++
 				l.mu.Unlock()
 				return h, nil
 			}
 		}
-		event := first.findArrival(n, true)
+		event := first.missingViewSignal(n, true)
 		expects := int32(0) // This is 1 if the reader waits for the next version, and not for a view.
 		if event == nil {
-			event, expects = channelOf(&l.mu.next), 1
+			event, expects = ensureChannel(&l.mu.next), 1
 		}
 		l.mu.Unlock()
-		l.expecting.Add(expects)
+		l.nextVersionWaiters.Add(expects)
 		err := await(ctx, event, n.At)
-		l.expecting.Add(-expects)
+		l.nextVersionWaiters.Add(-expects)
 		if err != nil {
 			return nil, err
 		}
 	}
 }
 
-// suits reports whether the version can satisfy n once its views have arrived: none of them has rows there that were erased since
+// canSatisfy reports whether the version can satisfy n once its views have arrived: none of them has rows there that were erased since
 // (Withdraw), and, if n requires it, all replicas have the version with those views.
-func (h *Held[V]) suits(n Need) bool {
+func (h *Held[V]) canSatisfy(n Need) bool {
 	if slices.ContainsFunc(h.withdrawn, func(id delta.RelationID) bool { return slices.Contains(n.Views, id) }) {
 		return false
 	}
 	if !n.Shared {
 		return true
 	}
-	return h.shared && !h.exempts(n)
+	return h.shared && !h.exemptsAnyOf(n)
 }
 
-func (h *Held[V]) exempts(n Need) bool {
+func (h *Held[V]) exemptsAnyOf(n Need) bool {
 	return slices.ContainsFunc(h.exempt, func(id delta.RelationID) bool { return n.All || slices.Contains(n.Views, id) })
 }
 
 // IsExpected reports whether a reader is waiting for the next version to be published, as opposed to waiting for a view.
-func (l *Latest[V]) IsExpected() bool { return l.expecting.Load() > 0 }
+func (l *Latest[V]) IsExpected() bool { return l.nextVersionWaiters.Load() > 0 }
 
 // IsSharedAwaited reports whether a reader has looked for a shared version within the last second.
 func (l *Latest[V]) IsSharedAwaited() bool {
-	return time.Since(time.Unix(0, l.sharedSought.Load())).Abs() < time.Second
+	return time.Since(time.Unix(0, l.lastSharedRequest.Load())).Abs() < time.Second
 }
 
 // NextMiss returns a channel that is closed when a reader next finds that a version lacks one of its views.
 func (l *Latest[V]) NextMiss() <-chan struct{} {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return channelOf(&l.mu.missed)
+	return ensureChannel(&l.mu.missed)
 }
 
 var errClosed = errs.New(errs.Unavailable, "the server is stopping")
@@ -122,19 +122,19 @@ func await(ctx context.Context, event <-chan struct{}, at delta.Position) error 
 	}
 }
 
-func channelOf(waiters *chan struct{}) chan struct{} {
+func ensureChannel(waiters *chan struct{}) chan struct{} {
 	if *waiters == nil {
 		*waiters = make(chan struct{})
 	}
 	return *waiters
 }
 
-// somethingMissing is what findArrival returns to a caller that does not wait.
-var somethingMissing = make(chan struct{})
+// missingViewMarker is what missingViewSignal returns to a caller that does not wait.
+var missingViewMarker = make(chan struct{})
 
-// findArrival returns nil if h has all the views that n asks for, or if h is nil. Otherwise it returns a channel. If waits is set, the
+// missingViewSignal returns nil if h has all the views that n asks for, or if h is nil. Otherwise it returns a channel. If waits is set, the
 // channel is closed when a missing view may have arrived; if not, it is only a non-nil marker. The caller holds Latest.mu.
-func (h *Held[V]) findArrival(n Need, waits bool) chan struct{} {
+func (h *Held[V]) missingViewSignal(n Need, waits bool) chan struct{} {
 	if h == nil || len(h.missing) == 0 {
 		return nil
 	}
@@ -146,9 +146,9 @@ func (h *Held[V]) findArrival(n Need, waits bool) chan struct{} {
 	notify(&m.missed)
 	switch {
 	case !waits:
-		return somethingMissing
+		return missingViewMarker
 	case n.All:
-		return channelOf(&m.completed)
+		return ensureChannel(&m.completed)
 	}
 	if m.arrived == nil {
 		m.arrived = map[delta.RelationID]chan struct{}{}
@@ -171,8 +171,8 @@ func (h *Held[V]) AwaitAll(ctx context.Context) error { return h.await(ctx, Need
 func (h *Held[V]) await(ctx context.Context, n Need) error {
 	for {
 		h.latest.mu.Lock()
-		event, closed := h.findArrival(n, true), h.latest.mu.closed
-		isPassed := h.isPassed && h.exempts(n)
+		event, closed := h.missingViewSignal(n, true), h.latest.mu.closed
+		isPassed := h.isSkippable && h.exemptsAnyOf(n)
 		h.latest.mu.Unlock()
 		switch {
 		case event == nil:
@@ -192,7 +192,7 @@ func (h *Held[V]) await(ctx context.Context, n Need) error {
 func (h *Held[V]) Has(views ...delta.RelationID) bool {
 	h.latest.mu.Lock()
 	defer h.latest.mu.Unlock()
-	return h.findArrival(Need{Views: views}, false) == nil
+	return h.missingViewSignal(Need{Views: views}, false) == nil
 }
 
 // AcquireAt is AcquireFor that prefers the version at exactly the need's Position, if that is still open.
@@ -203,7 +203,7 @@ func (l *Latest[V]) AcquireAt(ctx context.Context, n Need) (*Held[V], error) {
 	}
 	found := newest
 	l.mu.Lock()
-	if i := slices.IndexFunc(l.mu.open, func(h *Held[V]) bool { return h.Value.Position() == n.At && h.suits(n) }); i >= 0 {
+	if i := slices.IndexFunc(l.mu.open, func(h *Held[V]) bool { return h.Value.Position() == n.At && h.canSatisfy(n) }); i >= 0 {
 		found = l.mu.open[i]
 	}
 	found.refs++
@@ -225,7 +225,7 @@ func (l *Latest[V]) NewestWith(views ...delta.RelationID) (_ *Held[V], ok bool) 
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, h := range slices.Backward(l.mu.open) {
-		if !l.mu.closed && h.findArrival(Need{Views: views}, false) == nil {
+		if !l.mu.closed && h.missingViewSignal(Need{Views: views}, false) == nil {
 			h.refs++
 			return h, true
 		}

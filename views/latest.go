@@ -24,19 +24,19 @@ type Latest[V Snapshot] struct {
 	// Keep is how long AcquireAt still finds a shared version after the next one was published.
 	Keep time.Duration
 
-	// expecting counts the readers that wait for nothing but the next version.
-	expecting atomic.Int32
-	// sharedSought is when a reader last looked for a shared version, in Unix nanoseconds. A waiting reader looks again after each
+	// nextVersionWaiters counts the readers that wait for nothing but the next version.
+	nextVersionWaiters atomic.Int32
+	// lastSharedRequest is when a reader last looked for a shared version, in Unix nanoseconds. A waiting reader looks again after each
 	// publication, which renews the time.
-	sharedSought atomic.Int64
+	lastSharedRequest atomic.Int64
 
 	mu struct {
 		sync.Mutex
 		// open are the versions that are published and not closed, oldest first.
 		open    []*Held[V]
 		current *Held[V]
-		shared  *Held[V]  // the newest shared version
-		recent  []kept[V] // earlier shared versions, oldest first
+		shared  *Held[V]             // the newest shared version
+		recent  []retainedVersion[V] // earlier shared versions, oldest first
 		// These channels wake waiting readers, and each exists only while a reader waits for it. next is closed at the next publication,
 		// and completed when a version receives its last view. arrived[id] is closed when view id arrives in a version. missed is the
 		// result of NextMiss.
@@ -46,8 +46,8 @@ type Latest[V Snapshot] struct {
 	}
 }
 
-// kept is a shared version (one that all replicas have) that a newer one has replaced. It stays open for Latest.Keep.
-type kept[V Snapshot] struct {
+// retainedVersion is a shared version (one that all replicas have) that a newer one has replaced. It stays open for Latest.Keep.
+type retainedVersion[V Snapshot] struct {
 	held  *Held[V]
 	until time.Time
 }
@@ -64,8 +64,8 @@ type Held[V Snapshot] struct {
 	exempt  []delta.RelationID
 	// withdrawn are the views that no new reader gets in this version.
 	withdrawn []delta.RelationID
-	// isPassed is set once TryPass has allowed the slow views in exempt to skip this version.
-	isPassed bool
+	// isSkippable is set once TryPass has allowed the slow views in exempt to skip this version.
+	isSkippable bool
 }
 
 // Hold returns the first hold on a version that is not published. Its last holder closes it.
@@ -89,7 +89,7 @@ func (l *Latest[V]) Publish(h *Held[V], shared bool, exempt ...delta.RelationID)
 	h.shared, h.exempt = shared, exempt
 	l.mu.current, l.mu.open = h, append(l.mu.open, h)
 	if shared {
-		old = l.retire(old)
+		old = l.retireShared(old)
 		l.mu.shared = h
 		h.refs++
 	}
@@ -98,7 +98,7 @@ func (l *Latest[V]) Publish(h *Held[V], shared bool, exempt ...delta.RelationID)
 		notify(&l.mu.completed)
 	}
 	l.mu.Unlock()
-	return release(old)
+	return releaseAll(old)
 }
 
 // Withdraw makes new readers of the given views wait for the next version, because the published versions contain rows that have been
@@ -137,8 +137,8 @@ func (h *Held[V]) Arrive(view delta.RelationID) {
 	}
 }
 
-// retire keeps the previous shared version open for Keep, and appends the versions whose time has run out to old. The caller holds mu.
-func (l *Latest[V]) retire(old []*Held[V]) []*Held[V] {
+// retireShared keeps the previous shared version open for Keep, and appends the versions whose time has run out to old. The caller holds mu.
+func (l *Latest[V]) retireShared(old []*Held[V]) []*Held[V] {
 	if l.Keep == 0 || l.mu.shared == nil {
 		return append(old, l.mu.shared)
 	}
@@ -147,11 +147,11 @@ func (l *Latest[V]) retire(old []*Held[V]) []*Held[V] {
 		old = append(old, l.mu.recent[0].held)
 		l.mu.recent = l.mu.recent[1:]
 	}
-	l.mu.recent = append(l.mu.recent, kept[V]{l.mu.shared, now.Add(l.Keep)})
+	l.mu.recent = append(l.mu.recent, retainedVersion[V]{l.mu.shared, now.Add(l.Keep)})
 	return old
 }
 
-func release[V Snapshot](holds []*Held[V]) (err error) {
+func releaseAll[V Snapshot](holds []*Held[V]) (err error) {
 	for _, h := range holds {
 		if h != nil {
 			err = errors.Join(err, h.Release())
@@ -183,10 +183,10 @@ func (h *Held[V]) TryRetain() bool {
 func (h *Held[V]) TryPass() bool {
 	h.latest.mu.Lock()
 	defer h.latest.mu.Unlock()
-	if !h.isPassed && h.refs == 1 {
-		h.isPassed = slices.ContainsFunc(h.latest.mu.recent, func(k kept[V]) bool { return k.held == h })
+	if !h.isSkippable && h.refs == 1 {
+		h.isSkippable = slices.ContainsFunc(h.latest.mu.recent, func(k retainedVersion[V]) bool { return k.held == h })
 	}
-	return h.isPassed
+	return h.isSkippable
 }
 
 // IsOpen reports whether the version has a holder.
@@ -228,7 +228,7 @@ func (l *Latest[V]) Close() error {
 	}
 	l.mu.arrived = nil
 	l.mu.Unlock()
-	return release(old)
+	return releaseAll(old)
 }
 
 // Newest returns the newest version, which may lack views. ok is false before the first Publish and after Close.

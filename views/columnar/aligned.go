@@ -20,12 +20,12 @@ const (
 	arrivalCells = expiryCells + 1
 )
 
-// cell returns the exponent of the largest cell that is no larger than a duration in microseconds.
-func cell(most int64) int { return max(finestCell, bits.Len64(uint64(max(most, 1)))-1) }
+// cellExponent returns the exponent of the largest cell that is no larger than a duration in microseconds.
+func cellExponent(most int64) int { return max(finestCell, bits.Len64(uint64(max(most, 1)))-1) }
 
 // AlignedExpiry rounds until, the instant up to which rows may expire at the time now, down to just before the start of its cell.
 func AlignedExpiry(until, now int64) int64 {
-	size := cell((now - until) / expiryCells)
+	size := cellExponent((now - until) / expiryCells)
 	return until>>size<<size - 1
 }
 
@@ -46,20 +46,20 @@ func (s *Store) Expirable(id delta.RelationID, until, now int64) (_ int64, due b
 	if r == nil {
 		return until, false
 	}
-	held := s.held(id)
-	r.expired(now, unheld, func(_ *deadRows, _ int64, a arrival) {
+	held := s.expiryHold(id)
+	r.eachExpired(now, endOfLog, func(_ *deadRows, _ int64, a arrival) {
 		if held.Less(a.Through) {
 			until = min(until, a.First-1)
 		}
 	})
-	return until, r.expiring(AlignedExpiry(until, now), unheld)
+	return until, r.hasRowsToExpire(AlignedExpiry(until, now), endOfLog)
 }
 
 // addAligned is add for a replica's store. It joins two arrivals only if they lie in one cell of time, so that all replicas expire the same
 // rows.
 func (list arrivals) addAligned(a arrival) arrivals {
 	if last := len(list) - 1; last >= 0 && list[last].sharesCell(a, finestCell) {
-		list[last] = list[last].with(a)
+		list[last] = list[last].mergedWith(a)
 		return list
 	}
 	if list = append(list, a); len(list) <= maxArrivals {
@@ -71,8 +71,8 @@ func (list arrivals) addAligned(a arrival) arrivals {
 	}
 	joined := list[:1]
 	for _, next := range list[1:] {
-		if last := &joined[len(joined)-1]; last.sharesCell(next, cell((newest-max(last.Last, next.Last))/arrivalCells)) {
-			*last = last.with(next)
+		if last := &joined[len(joined)-1]; last.sharesCell(next, cellExponent((newest-max(last.Last, next.Last))/arrivalCells)) {
+			*last = last.mergedWith(next)
 		} else {
 			joined = append(joined, next)
 		}
@@ -84,9 +84,9 @@ func (a arrival) sharesCell(b arrival, size int) bool {
 	return min(a.First, b.First)>>size == max(a.Last, b.Last)>>size
 }
 
-// arriveAligned records when the rows of c arrived, in ranges that each lie in one cell of time. The rows enter the tail at row first.
+// recordAlignedArrivals records when the rows of c arrived, in ranges that each lie in one cell of time. The rows enter the tail at row first.
 // through is their last append.
-func (t *tail) arriveAligned(c *RelationChange, first int64, through delta.Position) {
+func (t *tail) recordAlignedArrivals(c *RelationChange, first int64, through delta.Position) {
 	note := func(rows arrow.Record, end int64, from, to Append) {
 		t.arrivals = t.arrivals.addAligned(arrival{first + end, from.Time, to.Time, to.At, newestOf(rows)})
 	}

@@ -49,8 +49,8 @@ type History struct {
 	Untimed bool        `json:"untimed,omitempty"`
 }
 
-// unknownTimes reports whether rows may have expired that Newest does not cover.
-func (h History) unknownTimes() bool {
+// hasUnknownTimes reports whether rows may have expired that Newest does not cover.
+func (h History) hasUnknownTimes() bool {
 	if h.Untimed {
 		return true
 	}
@@ -59,19 +59,19 @@ func (h History) unknownTimes() bool {
 }
 
 // NewestExpired returns the greatest timestamp or date in a column among the rows that have expired, or math.MinInt64.
-// some reports whether any row may have expired, and complete whether the result covers all such rows.
-func (h History) NewestExpired(column int) (newest int64, some, complete bool) {
+// anyExpired reports whether any row may have expired, and complete whether the result covers all such rows.
+func (h History) NewestExpired(column int) (newest int64, anyExpired, complete bool) {
 	newest, ok := h.Newest[column]
 	if !ok {
 		newest = math.MinInt64
 	}
-	return newest, h.Newest != nil || h.unknownTimes(), !h.unknownTimes()
+	return newest, h.Newest != nil || h.hasUnknownTimes(), !h.hasUnknownTimes()
 }
 
 // MayHaveExpiredAfter reports whether rows may have expired that the relation had at a Position.
 func (h History) MayHaveExpiredAfter(at delta.Position) bool {
 	if h.Thinned.IsZero() {
-		return h.Newest != nil || h.unknownTimes()
+		return h.Newest != nil || h.hasUnknownTimes()
 	}
 	return at.Less(h.Thinned)
 }
@@ -96,9 +96,9 @@ func (r *relation) savedHistory() *History {
 	return new(r.history)
 }
 
-// place records the appends of the rows of c, which are about to enter the tail, and returns the last append. skip is the number of the
+// recordAppends records the appends of the rows of c, which are about to enter the tail, and returns the last append. skip is the number of the
 // tick's rows that were added earlier.
-func (t *tail) place(tick delta.Position, c *RelationChange, skip int64) delta.Position {
+func (t *tail) recordAppends(tick delta.Position, c *RelationChange, skip int64) delta.Position {
 	first, appends := uint32(t.rows()), c.Appends
 	if len(appends) <= 1 { // only a tick of one append comes in parts, or is cut short by a crash
 		if len(appends) == 1 {
@@ -129,7 +129,7 @@ type appendsFile struct {
 const appendsHeader = "MDBA\x01\x00\x00\x00"
 
 // writeAppends writes the file that says which append brought each row of a flush's new segment.
-func (s *Store) writeAppends(j *job) error {
+func (s *Store) writeAppends(j *flushJob) error {
 	g, file := j.segment, &appendsFile{First: delta.Position{Epoch: math.MaxUint32}}
 	b, last := []byte(appendsHeader), uint64(0)
 	for i := range j.sources {
@@ -138,7 +138,7 @@ func (s *Store) writeAppends(j *job) error {
 		if err != nil {
 			return err
 		}
-		for _, r := range livingRuns(runs, c.dead) {
+		for _, r := range liveRuns(runs, c.dead) {
 			b = binary.AppendVarint(binary.AppendUvarint(b, uint64(r.at.Epoch)), int64(r.at.Sequence-last))
 			b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(r.skip)), uint64(r.rows))
 			last = r.at.Sequence
@@ -146,22 +146,22 @@ func (s *Store) writeAppends(j *job) error {
 				file.First = r.at
 			}
 			file.Moved = file.Moved || r.at.Less(file.Last)
-			file.Last = later(file.Last, r.at)
+			file.Last = maxPosition(file.Last, r.at)
 		}
 	}
-	f, err := createSumming(s.fs, g.appendsPath)
+	f, err := createChecksumWriter(s.fs, g.appendsPath)
 	if err != nil {
 		return fileError("create", g.appendsPath, err)
 	}
 	_, err = f.Write(b)
-	if file.fileSum, err = finish(f, err); err != nil {
+	if file.fileSum, err = finishFile(f, err); err != nil {
 		return fileError("write", g.appendsPath, err)
 	}
 	g.appends = file
 	return nil
 }
 
-func (s *Store) runsOf(c *source) ([]run, error) {
+func (s *Store) runsOf(c *flushInput) ([]run, error) {
 	if c.tail != nil {
 		return c.tail.runs, nil
 	}
@@ -176,7 +176,7 @@ func (s *Store) readAppends(g *segment) ([]run, error) {
 	}
 	f, err := s.fs.Open(g.appendsPath)
 	if err != nil {
-		return nil, damaged(g.appendsPath, err)
+		return nil, damageError(g.appendsPath, err)
 	}
 	defer f.Close()
 	b, err := io.ReadAll(io.LimitReader(f, g.appends.Bytes+1))
@@ -188,7 +188,7 @@ func (s *Store) readAppends(g *segment) ([]run, error) {
 		runs, err = decodeAppends(b, g.rows)
 	}
 	if err != nil {
-		return nil, damaged(g.appendsPath, err)
+		return nil, damageError(g.appendsPath, err)
 	}
 	return runs, nil
 }
@@ -217,7 +217,7 @@ func decodeAppends(b []byte, rows int64) (runs []run, err error) {
 	return runs, nil
 }
 
-func later(a, b delta.Position) delta.Position {
+func maxPosition(a, b delta.Position) delta.Position {
 	if a.Less(b) {
 		return b
 	}

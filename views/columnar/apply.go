@@ -88,7 +88,7 @@ func (s *Store) applyTick(pos delta.Position, last bool, changes []RelationChang
 		return false, a.failed
 	}
 	if !a.position.Less(pos) {
-		return s.full(), nil // the caller may be retrying because the tick's flush failed
+		return s.isMemoryFull(), nil // the caller may be retrying because the tick's flush failed
 	}
 	if err := s.applyChanges(pos, changes); err != nil {
 		return false, err
@@ -100,7 +100,7 @@ func (s *Store) applyTick(pos delta.Position, last bool, changes []RelationChang
 	} else {
 		a.sourceChanges++
 	}
-	return s.full(), nil
+	return s.isMemoryFull(), nil
 }
 
 // applyChanges changes all of the relations, or none, or stops the store. Caller holds apply.
@@ -110,7 +110,7 @@ func (s *Store) applyChanges(pos delta.Position, changes []RelationChange) error
 		return a.failed
 	}
 	for i := range changes {
-		if err := s.check(pos, &changes[i]); err != nil {
+		if err := s.checkChange(pos, &changes[i]); err != nil {
 			return err
 		}
 	}
@@ -120,20 +120,20 @@ func (s *Store) applyChanges(pos delta.Position, changes []RelationChange) error
 	}
 	defer tails.release()
 	for i := range changes {
-		if err := s.change(pos, &changes[i], tails); err != nil {
+		if err := s.applyChange(pos, &changes[i], tails); err != nil {
 			a.failed = err
 			return err
 		}
 	}
-	s.kickIfDue()
+	s.requestFlushIfDue()
 	return nil
 }
 
-// kickIfDue asks Run for a flush if tails are over their budgets. Caller holds apply.
-func (s *Store) kickIfDue() {
+// requestFlushIfDue asks Run for a flush if tails are over their budgets. Caller holds apply.
+func (s *Store) requestFlushIfDue() {
 	if a := &s.apply; len(a.due) > 0 || a.memory >= int64(s.opts.AllTails) {
 		select {
-		case s.kick <- struct{}{}:
+		case s.flushRequests <- struct{}{}:
 		default:
 		}
 	}
@@ -146,16 +146,16 @@ func (s *Store) noteChange(r *relation) {
 		memory = r.memory()
 	}
 	a.changed[r.id] = true
-	a.memory += memory - r.measured
-	r.measured = memory
+	a.memory += memory - r.accountedMemory
+	r.accountedMemory = memory
 	delete(a.due, r.id)
 	if len(r.frozen) == 0 && memory >= int64(s.opts.RelationTail) {
 		a.due[r.id] = true
 	}
 }
 
-// full says that the tails hold twice their budget. Caller holds apply.
-func (s *Store) full() bool { return s.apply.memory >= 2*int64(s.opts.AllTails) }
+// isMemoryFull says that the tails hold twice their budget. Caller holds apply.
+func (s *Store) isMemoryFull() bool { return s.apply.memory >= 2*int64(s.opts.AllTails) }
 
 // newTails are the tails (buffers of unflushed rows) that a tick starts, by relation. They are created before anything is changed, because
 // creating their files fails when the process is out of file descriptors.
@@ -214,8 +214,8 @@ func (s *Store) savedPosition(id delta.RelationID) delta.Position {
 	return s.apply.durable
 }
 
-// check validates a change before anything is changed.
-func (s *Store) check(pos delta.Position, c *RelationChange) error {
+// checkChange validates a change before anything is changed.
+func (s *Store) checkChange(pos delta.Position, c *RelationChange) error {
 	if at := s.savedPosition(c.Relation); s.apply.position.Less(at) && at.Less(pos) {
 		return errs.New(errs.Invalid, "columnar: the tick from %v to %v crosses %v, the position of relation %d", s.apply.position, pos, at, c.Relation)
 	}
@@ -231,13 +231,13 @@ func (s *Store) check(pos delta.Position, c *RelationChange) error {
 			return errs.New(errs.Invalid, "columnar: %d keys for %d rows of relation %d", len(c.Keys), c.Rows.NumRows(), c.Relation)
 		}
 		if r == nil {
-			return storable(c.Rows.Schema())
+			return checkStorable(c.Rows.Schema())
 		}
 		if r.keyed != (c.Keys != nil) {
 			return errs.New(errs.Invalid, "columnar: relation %d: keyed is %v", c.Relation, r.keyed)
 		}
 		if !r.schema.Equal(c.Rows.Schema()) {
-			if err := storable(c.Rows.Schema()); err != nil {
+			if err := checkStorable(c.Rows.Schema()); err != nil {
 				return err
 			}
 			_, err := r.checkSchema(c.Rows.Schema())
@@ -247,14 +247,14 @@ func (s *Store) check(pos delta.Position, c *RelationChange) error {
 	return nil
 }
 
-// change applies one RelationChange.
-func (s *Store) change(pos delta.Position, c *RelationChange, tails newTails) error {
+// applyChange applies one RelationChange.
+func (s *Store) applyChange(pos delta.Position, c *RelationChange, tails newTails) error {
 	if pos.Compare(s.savedPosition(c.Relation)) <= 0 {
 		return nil // the relation has the change from before the restart
 	}
 	r := s.apply.relations[c.Relation]
-	if r != nil && (c.Edits == nil || c.Rows != r.backlog.shape) {
-		if err := s.feed(r); err != nil {
+	if r != nil && (c.Edits == nil || c.Rows != r.backlog.schemaRecord) {
+		if err := s.drainBacklog(r); err != nil {
 			return err
 		}
 	}
@@ -282,9 +282,9 @@ func (s *Store) change(pos delta.Position, c *RelationChange, tails newTails) er
 		r.history.Thinned = pos
 	}
 	if c.Expire != 0 && s.apply.aligned {
-		r.expire(AlignedExpiry(c.Expire, c.Time), c.Time, unheld)
+		r.expire(AlignedExpiry(c.Expire, c.Time), c.Time, endOfLog)
 	} else if c.Expire != 0 {
-		r.expire(c.Expire, c.Time, s.held(r.id))
+		r.expire(c.Expire, c.Time, s.expiryHold(r.id))
 	}
 	for _, key := range c.Deletes {
 		r.markDead(hashKey(s.apply.seed, key))
@@ -303,10 +303,10 @@ func (s *Store) addRows(pos delta.Position, r *relation, c *RelationChange, tail
 			return err
 		}
 	}
-	earlier := r.unfinished.rows
+	earlier := r.partialTick.rows
 	if !r.keyed {
 		rest := *c
-		rest.Rows = r.unfinished.take(c.Rows)
+		rest.Rows = r.partialTick.skipReplayed(c.Rows)
 		c = &rest
 		s.apply.unfinished[r.id] = true
 	}
@@ -321,7 +321,7 @@ func (s *Store) addRows(pos delta.Position, r *relation, c *RelationChange, tail
 		r.tail = t
 	}
 	if c.Edits != nil {
-		return s.postpone(r, c)
+		return s.addToBacklog(r, c)
 	}
 	first := uint32(r.tail.rows())
 	for _, key := range c.Keys {
@@ -335,10 +335,10 @@ func (s *Store) addRows(pos delta.Position, r *relation, c *RelationChange, tail
 	through := pos
 	if !r.keyed {
 		r.live += c.Rows.NumRows()
-		through = r.tail.place(pos, c, earlier)
+		through = r.tail.recordAppends(pos, c, earlier)
 	}
 	if c.Time != 0 && s.apply.aligned {
-		r.tail.arriveAligned(c, int64(first), through)
+		r.tail.recordAlignedArrivals(c, int64(first), through)
 	} else if c.Time != 0 {
 		r.tail.arrivals = r.tail.arrivals.add(arrival{int64(first) + c.Rows.NumRows(), c.Time, c.Time, through, newestOf(c.Rows)})
 	}
@@ -368,7 +368,7 @@ func (s *Store) drop(r *relation) {
 	delete(s.apply.relations, r.id)
 	s.noteChange(r)
 	for _, g := range r.segments {
-		s.apply.garbage = append(s.apply.garbage, &g.counted)
+		s.apply.garbage = append(s.apply.garbage, &g.refCount)
 	}
 	if d := r.saved.Deleted; d != nil {
 		s.apply.garbage = append(s.apply.garbage, s.obsoleteFile(s.deletedPath(r.id, d.Number)))
@@ -379,8 +379,8 @@ func (s *Store) drop(r *relation) {
 }
 
 // obsoleteFile returns the reference to a file that is removed once the next manifest is durable.
-func (s *Store) obsoleteFile(path string) *counted {
-	c := &counted{free: func(obsolete bool) {
+func (s *Store) obsoleteFile(path string) *refCount {
+	c := &refCount{free: func(obsolete bool) {
 		if obsolete {
 			s.fs.Remove(path)
 		}
@@ -390,11 +390,11 @@ func (s *Store) obsoleteFile(path string) *counted {
 }
 
 func (s *Store) tailPath(rel delta.RelationID) string {
-	return s.fs.PathJoin(s.opts.TailDir, fmt.Sprintf("r%d-%d.tail", rel, s.newFile()))
+	return s.fs.PathJoin(s.opts.TailDir, fmt.Sprintf("r%d-%d.tail", rel, s.newFileNumber()))
 }
 
-// newFile returns a file number that has never been used. Caller holds apply.
-func (s *Store) newFile() uint64 {
+// newFileNumber returns a file number that has never been used. Caller holds apply.
+func (s *Store) newFileNumber() uint64 {
 	s.apply.nextFile++
 	return s.apply.nextFile - 1
 }

@@ -19,8 +19,8 @@ import (
 type Background struct {
 	store    *Store
 	from, to delta.Position
-	// shown has, for each relation, the placeholder that snapshots contain until the Background ends.
-	shown map[*relation]*Relation
+	// placeholders has, for each relation, the placeholder that snapshots contain until the Background ends.
+	placeholders map[*relation]*Relation
 }
 
 // Leave begins a Background for some relations with keys and some without, given by their schemas. It is called before the Apply of the
@@ -29,7 +29,7 @@ func (s *Store) Leave(to delta.Position, keyed, unkeyed map[delta.RelationID]*ar
 	a := &s.apply
 	a.Lock()
 	defer a.Unlock()
-	g := &Background{store: s, from: a.position, to: to, shown: map[*relation]*Relation{}}
+	g := &Background{store: s, from: a.position, to: to, placeholders: map[*relation]*Relation{}}
 	for id, schema := range keyed {
 		g.add(&relation{id: id, keyed: true, schema: schema})
 	}
@@ -43,16 +43,16 @@ func (s *Store) Leave(to delta.Position, keyed, unkeyed map[delta.RelationID]*ar
 // becomes the relation if the store does not have it yet. Caller holds apply.
 func (g *Background) add(empty *relation) {
 	s := g.store
-	shown := s.view(empty)
-	shown.debt = &debt{ended: make(chan struct{})}
+	placeholder := s.snapshotRelation(empty)
+	placeholder.pending = &pendingChanges{ended: make(chan struct{})}
 	r := s.apply.relations[empty.id]
 	if r == nil { // A manifest without the relation would say that it is empty at the store's Position.
 		r = empty
 		r.dirty = true
 		s.apply.relations[r.id] = r
 	}
-	shown.size = r.measure()
-	g.shown[r] = shown
+	placeholder.size = r.measure()
+	g.placeholders[r] = placeholder
 	r.background = append(r.background, g)
 	s.noteChange(r)
 }
@@ -68,12 +68,12 @@ func (g *Background) Finish(changes ...RelationChange) error { return g.apply(tr
 func (g *Background) apply(isLast bool, changes ...RelationChange) error {
 	s := g.store
 	s.apply.Lock()
-	isCrowded := s.apply.memory >= 3*int64(s.opts.AllTails)/2 // The other ticks would soon have to wait for the flush.
-	if isLast {                                               // A tick may be waiting for this call already.
-		isCrowded = s.full()
+	needsFlush := s.apply.memory >= 3*int64(s.opts.AllTails)/2 // The other ticks would soon have to wait for the flush.
+	if isLast {                                                // A tick may be waiting for this call already.
+		needsFlush = s.isMemoryFull()
 	}
 	s.apply.Unlock()
-	if isCrowded {
+	if needsFlush {
 		if err := s.flush(false); err != nil {
 			return err
 		}
@@ -86,9 +86,9 @@ func (g *Background) apply(isLast bool, changes ...RelationChange) error {
 	s.apply.sourceChanges++
 	r := s.apply.relations[changes[0].Relation]
 	if isLast {
-		g.reveal(r)
+		g.finishRelation(r)
 	}
-	return s.feed(r)
+	return s.drainBacklog(r)
 }
 
 // Save makes the changes durable before End makes them visible. They must be complete, and no relation may have had a Finish.
@@ -96,8 +96,8 @@ func (g *Background) Save() error {
 	s := g.store
 	s.apply.Lock()
 	g.from = g.to
-	for r := range g.shown {
-		r.unfinished, r.dirty = unfinished{}, true
+	for r := range g.placeholders {
+		r.partialTick, r.dirty = partialTick{}, true
 	}
 	s.apply.Unlock()
 	return s.Flush()
@@ -108,32 +108,32 @@ func (g *Background) End(failure error) {
 	s := g.store
 	s.apply.Lock()
 	defer s.apply.Unlock()
-	for r, shown := range g.shown {
+	for r, placeholder := range g.placeholders {
 		if failure == nil {
-			g.reveal(r)
+			g.finishRelation(r)
 		} else {
-			shown.failure = failure
-			close(shown.debt.ended)
+			placeholder.failure = failure
+			close(placeholder.pending.ended)
 		}
 	}
 }
 
-// reveal ends the Background for one relation. Caller holds apply.
-func (g *Background) reveal(r *relation) {
-	s, shown := g.store, g.shown[r]
-	delete(g.shown, r)
-	shown.debt.paid.Store(r.owe(s.view(r)))
-	close(shown.debt.ended)
-	shown.release()
+// finishRelation ends the Background for one relation. Caller holds apply.
+func (g *Background) finishRelation(r *relation) {
+	s, placeholder := g.store, g.placeholders[r]
+	delete(g.placeholders, r)
+	placeholder.pending.resolved.Store(r.attachPending(s.snapshotRelation(r)))
+	close(placeholder.pending.ended)
+	placeholder.release()
 	r.background = slices.Delete(r.background, 0, 1)
-	r.unfinished, r.dirty = unfinished{}, true
+	r.partialTick, r.dirty = partialTick{}, true
 	s.noteChange(r)
 }
 
 // IsBehind reports whether a Background was changing the relation when the snapshot was taken.
 func (s *Snapshot) IsBehind(id delta.RelationID) bool {
 	r, ok := s.v.relations.get(id)
-	return ok && r.debt != nil && r.debt.ended != nil
+	return ok && r.pending != nil && r.pending.ended != nil
 }
 
 // Await waits until the Backgrounds that the relation lacks have ended. Snapshot.Relation waits too, but cannot be canceled.
@@ -143,7 +143,7 @@ func (s *Snapshot) Await(ctx context.Context, id delta.RelationID) error {
 	}
 	r, _ := s.v.relations.get(id)
 	select {
-	case <-r.debt.ended:
+	case <-r.pending.ended:
 		return r.failure
 	case <-ctx.Done():
 		return ctx.Err()
@@ -158,13 +158,13 @@ func (s *Store) positionOf(r *relation) delta.Position {
 	return s.apply.position
 }
 
-// show returns a new reference to the immutable copy of r for the next version, or to a placeholder whose readers wait if a Background is
+// snapshotOrPlaceholder returns a new reference to the immutable copy of r for the next version, or to a placeholder whose readers wait if a Background is
 // changing r. Caller holds apply.
-func (s *Store) show(r *relation) *Relation {
+func (s *Store) snapshotOrPlaceholder(r *relation) *Relation {
 	if len(r.background) == 0 {
-		return r.owe(s.view(r))
+		return r.attachPending(s.snapshotRelation(r))
 	}
-	shown := r.background[len(r.background)-1].shown[r]
-	shown.retain()
-	return shown
+	placeholder := r.background[len(r.background)-1].placeholders[r]
+	placeholder.retain()
+	return placeholder
 }

@@ -13,8 +13,8 @@ import (
 // records how many of the waiting changes belong to it (pendingChanges). drainBacklog then gives the snapshot a copy of the relation with
 // exactly those changes.
 
-// backlogEdits is the number of edits at which a backlog is decoded and added to the columns. It is limited because ticks wait meanwhile.
-const backlogEdits = 16 << 10
+// maxBacklogEdits is the number of edits at which a backlog is decoded and added to the columns. It is limited because ticks wait meanwhile.
+const maxBacklogEdits = 16 << 10
 
 // Edit is the change of one key, with its row in the caller's encoding.
 type Edit struct {
@@ -32,12 +32,12 @@ type Decoder func(rows [][]byte) (arrow.Record, error)
 // builds no Arrow arrays, and only the last version of a frequently changed row is decoded. A relation with a backlog always has a tail, so
 // draining it never has to create a file.
 type backlog struct {
-	shape  arrow.Record // the RelationChange.Rows that came with decode
-	decode Decoder
-	edits  []waitingEdit
-	rows   []byte
-	// owed are the copies of the relation in published versions that lack some of the edits, oldest first.
-	owed []*Relation
+	schemaRecord arrow.Record // the RelationChange.Rows that came with decode
+	decode       Decoder
+	edits        []waitingEdit
+	rows         []byte
+	// unresolved are the copies of the relation in published versions that lack some of the edits, oldest first.
+	unresolved []*Relation
 }
 
 type waitingEdit struct {
@@ -49,26 +49,26 @@ type waitingEdit struct {
 
 func (b *backlog) memory() int64 { return int64(len(b.rows) + 40*len(b.edits)) }
 
-// debt describes the changes that a published Relation still lacks. Usually they are the undecoded changes in
+// pendingChanges describes the changes that a published Relation still lacks. Usually they are the undecoded changes in
 // source.backlog.edits[:edits]. A reader calls Relation.resolve, which returns a copy that includes the changes.
-type debt struct {
-	of    *relation
-	edits int
+type pendingChanges struct {
+	source *relation
+	edits  int
 	// ended is set if the relation lacks a Background instead of edits. It is closed when that ends.
 	ended chan struct{}
-	// paid is the relation including what it lacked. It is nil until the edits are decoded and added.
-	paid atomic.Pointer[Relation]
+	// resolved is the relation including what it lacked. It is nil until the edits are decoded and added.
+	resolved atomic.Pointer[Relation]
 }
 
-// postpone adds the Edits of a change to the backlog. Caller holds apply.
-func (s *Store) postpone(r *relation, c *RelationChange) error {
+// addToBacklog adds the Edits of a change to the backlog. Caller holds apply.
+func (s *Store) addToBacklog(r *relation, c *RelationChange) error {
 	b := &r.backlog
-	b.shape, b.decode = c.Rows, c.Decode
+	b.schemaRecord, b.decode = c.Rows, c.Decode
 	for e := range c.Edits {
 		b.edits = append(b.edits, waitingEdit{hashKey(s.apply.seed, e.Key), len(b.rows), len(b.rows) + len(e.Row), e.New})
 		b.rows = append(b.rows, e.Row...)
-		if len(b.edits) >= backlogEdits || b.memory() >= int64(s.opts.RelationTail/4) {
-			if err := s.feed(r); err != nil {
+		if len(b.edits) >= maxBacklogEdits || b.memory() >= int64(s.opts.RelationTail/4) {
+			if err := s.drainBacklog(r); err != nil {
 				return err
 			}
 		}
@@ -76,46 +76,46 @@ func (s *Store) postpone(r *relation, c *RelationChange) error {
 	return nil
 }
 
-// owe notes that w, the relation's copy for the newest version, lacks the edits that are not decoded yet. Caller holds apply.
-func (r *relation) owe(w *Relation) *Relation {
+// attachPending notes that w, the relation's copy for the newest version, lacks the edits that are not decoded yet. Caller holds apply.
+func (r *relation) attachPending(w *Relation) *Relation {
 	if b := &r.backlog; len(b.edits) > 0 {
-		w.debt = &debt{of: r, edits: len(b.edits)}
-		b.owed = append(slices.DeleteFunc(b.owed, func(old *Relation) bool { return old.refs.Load() == 0 }), w)
+		w.pending = &pendingChanges{source: r, edits: len(b.edits)}
+		b.unresolved = append(slices.DeleteFunc(b.unresolved, func(old *Relation) bool { return old.refs.Load() == 0 }), w)
 	}
 	return w
 }
 
-// feed decodes the edits that wait in a relation's backlog, and adds them to its columns. It pauses at the Position of each snapshot that
+// drainBacklog decodes the edits that wait in a relation's backlog, and adds them to its columns. It pauses at the Position of each snapshot that
 // is still open, so that the snapshot gets exactly its own rows. An error stops the store. Caller holds apply.
-func (s *Store) feed(r *relation) (err error) {
-	b, fed := &r.backlog, 0
+func (s *Store) drainBacklog(r *relation) (err error) {
+	b, applied := &r.backlog, 0
 	if len(b.edits) == 0 {
 		return nil
 	}
-	for _, w := range b.owed {
+	for _, w := range b.unresolved {
 		if !w.retainIfHeld() {
 			continue
 		}
 		if err == nil {
-			err = s.feedEdits(r, b.edits[fed:w.debt.edits])
+			err = s.applyEdits(r, b.edits[applied:w.pending.edits])
 		}
-		paid := s.view(r)
-		paid.failure = err
-		fed = w.debt.edits
-		w.debt.paid.Store(paid)
+		resolved := s.snapshotRelation(r)
+		resolved.failure = err
+		applied = w.pending.edits
+		w.pending.resolved.Store(resolved)
 		w.release()
 	}
 	if err == nil {
-		err = s.feedEdits(r, b.edits[fed:])
+		err = s.applyEdits(r, b.edits[applied:])
 	}
-	b.edits, b.rows, b.owed = b.edits[:0], b.rows[:0], nil
+	b.edits, b.rows, b.unresolved = b.edits[:0], b.rows[:0], nil
 	s.apply.failed = cmp.Or(s.apply.failed, err)
 	s.noteChange(r)
 	return err
 }
 
-// feedEdits removes the rows that some edits replace, and adds the last version of each key to the tail.
-func (s *Store) feedEdits(r *relation, edits []waitingEdit) error {
+// applyEdits removes the rows that some edits replace, and adds the last version of each key to the tail.
+func (s *Store) applyEdits(r *relation, edits []waitingEdit) error {
 	t, first := r.tail, uint32(r.tail.rows())
 	rows := make([][]byte, 0, len(edits))
 	for _, e := range edits {
@@ -143,19 +143,19 @@ func (s *Store) feedEdits(r *relation, edits []waitingEdit) error {
 	return t.append(rec)
 }
 
-// complete returns the relation including the changes that it lacks. It decodes the waiting edits or waits for other work if necessary.
-func (r *Relation) complete() *Relation {
-	if r == nil || r.debt == nil {
+// resolve returns the relation including the changes that it lacks. It decodes the waiting edits or waits for other work if necessary.
+func (r *Relation) resolve() *Relation {
+	if r == nil || r.pending == nil {
 		return r
 	}
-	if r.debt.ended != nil {
-		<-r.debt.ended
-		return cmp.Or(r.debt.paid.Load().complete(), r)
+	if r.pending.ended != nil {
+		<-r.pending.ended
+		return cmp.Or(r.pending.resolved.Load().resolve(), r)
 	}
-	if r.debt.paid.Load() == nil {
+	if r.pending.resolved.Load() == nil {
 		r.store.apply.Lock()
 		defer r.store.apply.Unlock()
-		_ = r.store.feed(r.debt.of) // The error is also stored in the failure field of the relation that is returned.
+		_ = r.store.drainBacklog(r.pending.source) // The error is also stored in the failure field of the relation that is returned.
 	}
-	return r.debt.paid.Load()
+	return r.pending.resolved.Load()
 }

@@ -115,8 +115,8 @@ func TestLocatorFindsRows(t *testing.T) {
 				t.Fatalf("%d slots in %v after %d ticks", slots, room, seq)
 			}
 		}
-		if r := s.apply.relations[keyed]; room == limit.MiB && (len(r.segments) < 15 || len(r.locator.outside) > 2) {
-			t.Errorf("%d of %d segments are searched in turn", len(r.locator.outside), len(r.segments))
+		if r := s.apply.relations[keyed]; room == limit.MiB && (len(r.segments) < 15 || len(r.locator.unindexed) > 2) {
+			t.Errorf("%d of %d segments are searched in turn", len(r.locator.unindexed), len(r.segments))
 		}
 		snap, _ := s.Snapshot()
 		keys, values := rowsOf(t, snap, keyed)
@@ -139,7 +139,7 @@ func TestLivingRowsOfEveryType(t *testing.T) {
 				kept = append(kept, rec.NewSlice(i, i+1))
 			}
 		}
-		got, err1 := living(rec, 50, dead.rows)
+		got, err1 := dropDeadRows(rec, 50, dead.rows)
 		want, err2 := concatenate(everyType, kept)
 		if err1 != nil || err2 != nil || fmt.Sprint(got) != fmt.Sprint(want) {
 			t.Fatalf("round %d: %v, want %v (%v, %v)", round, got, want, err1, err2)

@@ -30,7 +30,7 @@ type Visitor func(o Origin, rec arrow.Record, i int) error
 // Appended visits the rows that the appends in (after, through] brought to a relation without keys, in the order of their Origins.
 // Errors: NotFound when some have expired or after is below History.Unplaced, those of Read, and what fn returns.
 func (r *Relation) Appended(ctx context.Context, after, through delta.Position, fn Visitor) error {
-	if floor := later(r.History.Expired, r.History.Unplaced); after.Less(floor) && after.Less(through) {
+	if floor := maxPosition(r.History.Expired, r.History.Unplaced); after.Less(floor) && after.Less(through) {
 		return errs.New(errs.NotFound, "history thinned: the rows appended after position %v are no longer kept, only those after %v", after, floor)
 	}
 	return r.Living(ctx, after, through, fn)
@@ -56,7 +56,7 @@ func (r *Relation) RowsAt(ctx context.Context, at delta.Position, fn Visitor) er
 
 // VisitFrom visits the living rows of a relation without keys in the order of their Origins. It leaves out the first skip rows, and does not decode them.
 func (r *Relation) VisitFrom(ctx context.Context, skip int64, fn Visitor) error {
-	return r.visit(ctx, delta.Position{}, unheld, skip, fn)
+	return r.visit(ctx, delta.Position{}, endOfLog, skip, fn)
 }
 
 // VisitThrough is VisitFrom without the rows that were appended after a Position. It includes all rows that have no Position.
@@ -103,7 +103,7 @@ func (r *Relation) visit(ctx context.Context, from, through delta.Position, skip
 	if r.failure != nil {
 		return r.failure
 	}
-	waiting := cursors(r, from, through)
+	waiting := newCursors(r, from, through)
 	var open []*cursor
 	defer func() {
 		for _, c := range open {
@@ -146,9 +146,9 @@ func (r *Relation) visit(ctx context.Context, from, through delta.Position, skip
 	return nil
 }
 
-// cursors returns a cursor for each segment and tail that may have runs in [from, through], sorted by lowest Position. It is not a method,
+// newCursors returns a cursor for each segment and tail that may have runs in [from, through], sorted by lowest Position. It is not a method,
 // because that would make Parquet's generic types reachable from Relation, and every importer of this package would compile them again.
-func cursors(r *Relation, from, through delta.Position) (list []*cursor) {
+func newCursors(r *Relation, from, through delta.Position) (list []*cursor) {
 	p := newPadder(&r.store.opts, r.Schema)
 	for _, g := range r.Segments {
 		file := cmp.Or(g.segment.appends, &appendsFile{})
@@ -234,7 +234,7 @@ func (c *cursor) read(r *Relation, row int64) (err error) {
 	}
 	for _, group := range c.file.pq.RowGroups() {
 		if row < c.stored.first+group.NumRows() {
-			c.stored.rec, err = c.file.readGroup(group, allOf(g.schema))
+			c.stored.rec, err = c.file.readGroup(group, columnIndexes(g.schema))
 			return err
 		}
 		c.stored.first += group.NumRows()

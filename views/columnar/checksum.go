@@ -21,43 +21,43 @@ type fileSum struct {
 func (want fileSum) verify(fs vfs.FS, path string) error {
 	f, err := fs.Open(path, vfs.SequentialReads)
 	if err != nil {
-		return damaged(path, err)
+		return damageError(path, err)
 	}
 	defer f.Close()
 	h := xxh3.New()
 	n, err := io.CopyBuffer(h, struct{ io.Reader }{f}, make([]byte, 256<<10))
 	if err != nil {
-		return damaged(path, err)
+		return damageError(path, err)
 	}
 	if n != want.Bytes {
-		return damaged(path, fmt.Errorf("it has %d bytes, %d were written", n, want.Bytes))
+		return damageError(path, fmt.Errorf("it has %d bytes, %d were written", n, want.Bytes))
 	}
 	if got := h.Sum64(); got != want.XXH3 {
-		return damaged(path, fmt.Errorf("its checksum is %016x, %016x was written", got, want.XXH3))
+		return damageError(path, fmt.Errorf("its checksum is %016x, %016x was written", got, want.XXH3))
 	}
 	return nil
 }
 
-// summingFile writes a file and computes its checksum. It copies the bytes into its own buffer, because a vfs.File may change the bytes
+// checksumWriter writes a file and computes its checksum. It copies the bytes into its own buffer, because a vfs.File may change the bytes
 // that it is given. io.Writer forbids that, and the Parquet library relies on the rule.
-type summingFile struct {
+type checksumWriter struct {
 	f    vfs.File
 	h    *xxh3.Hasher
 	buf  []byte
 	size int64
 }
 
-const summingBuffer = 256 << 10
+const checksumBufferBytes = 256 << 10
 
-func createSumming(fs vfs.FS, path string) (*summingFile, error) {
+func createChecksumWriter(fs vfs.FS, path string) (*checksumWriter, error) {
 	f, err := fs.Create(path, vfs.WriteCategory)
 	if err != nil {
 		return nil, err
 	}
-	return &summingFile{f: f, h: xxh3.New(), buf: make([]byte, 0, summingBuffer)}, nil
+	return &checksumWriter{f: f, h: xxh3.New(), buf: make([]byte, 0, checksumBufferBytes)}, nil
 }
 
-func (s *summingFile) Write(p []byte) (int, error) {
+func (s *checksumWriter) Write(p []byte) (int, error) {
 	for n := len(p); ; {
 		k := copy(s.buf[len(s.buf):cap(s.buf)], p)
 		s.buf = s.buf[:len(s.buf)+k]
@@ -70,7 +70,7 @@ func (s *summingFile) Write(p []byte) (int, error) {
 	}
 }
 
-func (s *summingFile) drain() error {
+func (s *checksumWriter) drain() error {
 	s.h.Write(s.buf)
 	s.size += int64(len(s.buf))
 	_, err := s.f.Write(s.buf)
@@ -79,7 +79,7 @@ func (s *summingFile) drain() error {
 }
 
 // finish syncs and closes the file, and returns its checksum. The caller syncs the directory.
-func (s *summingFile) finish() (fileSum, error) {
+func (s *checksumWriter) finish() (fileSum, error) {
 	err := s.drain()
 	if err == nil {
 		err = vfs.WriteOut(s.f, 0, s.size)

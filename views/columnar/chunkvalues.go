@@ -145,9 +145,9 @@ type dictionary struct {
 	shift uint
 	// factor is the multiplier of the hash function. It is odd and random, so that no chosen values can force collisions.
 	factor uint64
-	// wanted is the buffer of keysOf. fetched keeps the compiler from optimizing away the reads that prefetch slots.
-	wanted  []uint64
-	fetched int32
+	// keyBuffer is the buffer of keysOf. fetched keeps the compiler from optimizing away the reads that prefetch slots.
+	keyBuffer []uint64
+	fetched   int32
 }
 
 type dictionarySlot struct {
@@ -167,7 +167,7 @@ func (d *dictionary) resize(bits uint) {
 	d.slots, d.shift = slices.Grow(d.slots[:0], 1<<bits)[:1<<bits], 64-bits
 	clear(d.slots)
 	for i, key := range d.keys {
-		at := d.home(key)
+		at := d.homeSlot(key)
 		for d.slots[at].number != 0 {
 			at = (at + 1) & (len(d.slots) - 1)
 		}
@@ -175,7 +175,7 @@ func (d *dictionary) resize(bits uint) {
 	}
 }
 
-func (d *dictionary) home(key uint64) int {
+func (d *dictionary) homeSlot(key uint64) int {
 	key *= d.factor
 	return int((key ^ key>>32) * d.factor >> (d.shift & 63))
 }
@@ -189,20 +189,20 @@ func (d *dictionary) keysOf(values *valueList) []uint64 {
 	if values.width == 8 {
 		return arrow.GetData[uint64](values.data)
 	}
-	d.wanted = slices.Grow(d.wanted[:0], values.len())[:values.len()]
+	d.keyBuffer = slices.Grow(d.keyBuffer[:0], values.len())[:values.len()]
 	if values.width == 4 {
 		for i, n := range arrow.GetData[uint32](values.data) {
-			d.wanted[i] = uint64(n)
+			d.keyBuffer[i] = uint64(n)
 		}
-		return d.wanted
+		return d.keyBuffer
 	}
 	if values.width != 0 {
-		for i := range d.wanted {
-			d.wanted[i] = xxh3.Hash(values.at(i)) | hashedKey
+		for i := range d.keyBuffer {
+			d.keyBuffer[i] = xxh3.Hash(values.at(i)) | hashedKey
 		}
-		return d.wanted
+		return d.keyBuffer
 	}
-	keys, data, offsets := d.wanted, values.data, values.offsets
+	keys, data, offsets := d.keyBuffer, values.data, values.offsets
 	data = data[:offsets[len(keys)]] // the bytes beyond may belong to another goroutine
 	for i := range keys {
 		rest, n := data[offsets[i]:], uint(offsets[i+1]-offsets[i])
@@ -234,7 +234,7 @@ func (d *dictionary) appendNumbers(dst []int32, values valueList) []int32 {
 	keys, fetched := d.keysOf(&values), int32(0)
 	if len(d.slots) > cachedSlots { // prefetch: no branch depends on these reads, so their cache misses overlap
 		for _, key := range keys {
-			fetched += d.slots[d.home(key)].number
+			fetched += d.slots[d.homeSlot(key)].number
 		}
 	}
 	d.fetched = fetched
@@ -243,7 +243,7 @@ func (d *dictionary) appendNumbers(dst []int32, values valueList) []int32 {
 	numbers := dst[first:]
 	for i, key := range keys {
 		// Most values are found in their home slot by their key alone.
-		if s := d.slots[d.home(key)]; s.key == key && s.number != 0 && (key < hashedKey || values.width == 8) {
+		if s := d.slots[d.homeSlot(key)]; s.key == key && s.number != 0 && (key < hashedKey || values.width == 8) {
 			numbers[i] = s.number - 1
 		} else {
 			numbers[i] = d.findOrAdd(key, values.at(i))
@@ -254,7 +254,7 @@ func (d *dictionary) appendNumbers(dst []int32, values valueList) []int32 {
 
 // findOrAdd returns the number of a value that has a key.
 func (d *dictionary) findOrAdd(key uint64, value []byte) int32 {
-	at, hashed := d.home(key), d.values.width != 8 && key >= hashedKey
+	at, hashed := d.homeSlot(key), d.values.width != 8 && key >= hashedKey
 	s := &d.slots[at]
 	for s.number != 0 {
 		// Equal hashes do not prove that the values are equal.

@@ -61,10 +61,10 @@ type chunkEncoder struct {
 	encoded, compressed []byte
 }
 
-var chunkEncoders = spares[chunkEncoder]{create: func() *chunkEncoder { return new(chunkEncoder) }}
+var chunkEncoders = objectPool[chunkEncoder]{create: func() *chunkEncoder { return new(chunkEncoder) }}
 
 // pageBuffers has the buffers of pages that have been written.
-var pageBuffers = spares[bytes.Buffer]{create: func() *bytes.Buffer { return new(bytes.Buffer) }}
+var pageBuffers = objectPool[bytes.Buffer]{create: func() *bytes.Buffer { return new(bytes.Buffer) }}
 
 // encodeWaiting makes a chunk of the waiting values.
 func (c *columnWriter) encodeWaiting() error {
@@ -282,11 +282,11 @@ func (e *chunkEncoder) encodeValues(l *valueList, as encoding.Encoding) (err err
 	values := l.typed(e.typ)
 	if e.typ.Kind() == parquet.FixedLenByteArray { // with AVX-512, parquet-go ignores the tenth byte in the bounds of a page of 16-byte values
 		for i := range l.len() {
-			e.widen(parquet.FixedLenByteArrayValue(l.at(i)))
+			e.widenBounds(parquet.FixedLenByteArrayValue(l.at(i)))
 		}
 	} else if least, most, ok := e.typ.NewPage(0, l.len(), values).Bounds(); ok {
-		e.widen(least)
-		e.widen(most)
+		e.widenBounds(least)
+		e.widenBounds(most)
 	}
 	e.least, e.most = e.least.Clone(), e.most.Clone()
 	// The encoders append value by value, which would copy a new buffer many times as it grows.
@@ -295,7 +295,7 @@ func (e *chunkEncoder) encodeValues(l *valueList, as encoding.Encoding) (err err
 	return err
 }
 
-func (e *chunkEncoder) widen(v parquet.Value) {
+func (e *chunkEncoder) widenBounds(v parquet.Value) {
 	if e.least.IsNull() || e.typ.Compare(v, e.least) < 0 {
 		e.least = v
 	}

@@ -20,7 +20,7 @@ import (
 // parquet-go's own writer gets the rows of a segment, and must arrive at the same description of each column.
 func TestChunksAreDescribedAsByParquetGo(t *testing.T) {
 	random, fs := rand.New(rand.NewPCG(7, 1)), vfs.NewMem()
-	for _, n := range []int64{1, 1, 1, 2, 3, 9, 1500, trialRows + 1} {
+	for _, n := range []int64{1, 1, 1, 2, 3, 9, 1500, sampleRows + 1} {
 		rec := randomRecord(random, everyType, int(n)+3).NewSlice(3, n+3)
 		s, err := openSegment(fs, "s", writeSegment(t, fs, "s", rec), everyType)
 		if err != nil {
@@ -50,8 +50,8 @@ func TestChunksAreDescribedAsByParquetGo(t *testing.T) {
 func TestChunkOfSeveralPages(t *testing.T) {
 	schema := arrow.NewSchema([]arrow.Field{{Name: "s", Type: arrow.BinaryTypes.String, Nullable: true}}, nil)
 	b, fs := array.NewRecordBuilder(memory.DefaultAllocator, schema), vfs.NewMem()
-	for i := range trialRows {
-		b.Field(0).(*array.StringBuilder).Append(fmt.Sprintf("%0256d", trialRows-i))
+	for i := range sampleRows {
+		b.Field(0).(*array.StringBuilder).Append(fmt.Sprintf("%0256d", sampleRows-i))
 	}
 	b.Field(0).AppendNulls(10)
 	rec := b.NewRecord()
@@ -61,7 +61,7 @@ func TestChunkOfSeveralPages(t *testing.T) {
 	}
 	got, err := s.readGroup(s.pq.RowGroups()[0], []int{0})
 	bounds := s.pq.Metadata().RowGroups[0].Columns[0].MetaData.Statistics
-	if err != nil || !array.RecordEqual(got, rec) || string(bounds.MinValue)+string(bounds.MaxValue) != fmt.Sprintf("%0256d%0256d", 1, trialRows) {
+	if err != nil || !array.RecordEqual(got, rec) || string(bounds.MinValue)+string(bounds.MaxValue) != fmt.Sprintf("%0256d%0256d", 1, sampleRows) {
 		t.Errorf("%v: from %s to %s", err, bounds.MinValue, bounds.MaxValue)
 	}
 }

@@ -8,7 +8,7 @@ import (
 
 // zstdEncoders keeps encoders for the next page. Their window is one page. With the library's default an encoder takes 16 MiB, which a
 // server with little memory would allocate again after every few garbage collections.
-var zstdEncoders = spares[zstd.Encoder]{create: func() *zstd.Encoder {
+var zstdEncoders = objectPool[zstd.Encoder]{create: func() *zstd.Encoder {
 	e, err := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithWindowSize(pageBytes), zstd.WithEncoderConcurrency(1),
 		zstd.WithZeroFrames(true), zstd.WithEncoderCRC(false))
 	if err != nil { // Only an invalid option fails.

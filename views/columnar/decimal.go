@@ -63,11 +63,11 @@ func (r *segmentReader) nanColumns() (columns []int, unsigned bool) {
 	return slices.Compact(columns), unsigned
 }
 
-// outdated reports whether a flush should rewrite the segment. It should if Purge waits for that, or if a query has found in it the wrong
+// needsRewrite reports whether a flush should rewrite the segment. It should if Purge waits for that, or if a query has found in it the wrong
 // bounds of decimals that earlier releases wrote.
-func (g *placed) outdated() bool {
+func (g *segmentState) needsRewrite() bool {
 	s := g.statistics.Load()
-	return s != nil && s.unsigned || g.purging
+	return s != nil && s.hasUnsignedBounds || g.purging
 }
 
 // decimalColumns are the columns of decimals and of their lists.

@@ -19,13 +19,13 @@ const (
 	deletedHeader  = 16
 )
 
-// vector is a deletion vector: the dead rows of a segment at one moment.
-type vector struct {
+// deletionVector is a deletion vector: the dead rows of a segment at one moment.
+type deletionVector struct {
 	segment uint64
 	dead    *roaring.Bitmap
 }
 
-func writeDeleted(to io.Writer, vectors []vector) error {
+func writeDeleted(to io.Writer, vectors []deletionVector) error {
 	b := append([]byte(deletedMagic), deletedVersion, 0, 0, 0)
 	b = binary.LittleEndian.AppendUint64(b, uint64(len(vectors)))
 	if _, err := to.Write(b); err != nil {
@@ -49,7 +49,7 @@ func writeDeleted(to io.Writer, vectors []vector) error {
 }
 
 // decodeDeleted reads what writeDeleted wrote. The bitmaps hold no memory of b.
-func decodeDeleted(b []byte) ([]vector, error) {
+func decodeDeleted(b []byte) ([]deletionVector, error) {
 	if len(b) < deletedHeader || string(b[:4]) != deletedMagic {
 		return nil, fmt.Errorf("it is not a file of deletion vectors")
 	}
@@ -58,7 +58,7 @@ func decodeDeleted(b []byte) ([]vector, error) {
 	}
 	n := binary.LittleEndian.Uint64(b[8:])
 	b = b[deletedHeader:]
-	var vectors []vector
+	var vectors []deletionVector
 	for ; n > 0; n-- {
 		if len(b) < 16 {
 			return nil, io.ErrUnexpectedEOF
@@ -75,7 +75,7 @@ func decodeDeleted(b []byte) ([]vector, error) {
 		if err := dead.Validate(); err != nil {
 			return nil, err
 		}
-		vectors = append(vectors, vector{number, dead})
+		vectors = append(vectors, deletionVector{number, dead})
 		b = b[size:]
 	}
 	if len(b) > 0 {
@@ -91,21 +91,21 @@ func readDeleted(fs vfs.FS, path string, sum fileSum, r *relation) error {
 	}
 	b, free, err := mapFile(fs, path)
 	if err != nil {
-		return damaged(path, err)
+		return damageError(path, err)
 	}
 	defer free()
 	vectors, err := decodeDeleted(b)
 	if err != nil {
-		return damaged(path, err)
+		return damageError(path, err)
 	}
-	byNumber := map[uint64]*placed{}
+	byNumber := map[uint64]*segmentState{}
 	for _, g := range r.segments {
 		byNumber[g.number] = g
 	}
 	for _, v := range vectors {
 		g := byNumber[v.segment]
 		if g == nil || !v.dead.IsEmpty() && int64(v.dead.Maximum()) >= g.rows {
-			return damaged(path, fmt.Errorf("segment %d does not fit", v.segment))
+			return damageError(path, fmt.Errorf("segment %d does not fit", v.segment))
 		}
 		v.dead.SetCopyOnWrite(true)
 		g.dead.rows = v.dead

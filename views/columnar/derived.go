@@ -38,7 +38,9 @@ type Extension struct {
 }
 
 // Storable reports whether the store can hold rows of a schema.
-func Storable(schema *arrow.Schema) bool { return schema.NumFields() > 0 && storable(schema) == nil }
+func Storable(schema *arrow.Schema) bool {
+	return schema.NumFields() > 0 && checkStorable(schema) == nil
+}
 
 // DeriveFrom sets the function that flushes the source, the store from which the derived relations get their rows. A flush calls it before
 // making their changes durable, so that no crash leaves a derived relation ahead of the source. A flush also calls it before saving a
@@ -109,14 +111,14 @@ func (s *Store) extend(e Extension) (full bool, err error) {
 		rows = rows.NewSlice(known, rows.NumRows())
 	}
 	if rows.NumRows() == 0 {
-		return s.full(), nil
+		return s.isMemoryFull(), nil
 	}
 	if r.tail == nil {
 		if r.tail, err = newTail(s.fs, s.tailPath(r.id), r.schema); err != nil {
 			return false, err
 		}
 	}
-	r.tail.place(e.At, &RelationChange{Rows: rows}, r.derived.Next)
+	r.tail.recordAppends(e.At, &RelationChange{Rows: rows}, r.derived.Next)
 	add := arrivals.add
 	if a.aligned {
 		add = arrivals.addAligned
@@ -125,7 +127,7 @@ func (s *Store) extend(e Extension) (full bool, err error) {
 	r.live += rows.NumRows()
 	r.derived.Next += rows.NumRows()
 	a.failed = r.tail.append(rows)
-	return s.full(), a.failed
+	return s.isMemoryFull(), a.failed
 }
 
 // publishDerived makes a change of a derived relation visible. Caller holds apply.
@@ -135,7 +137,7 @@ func (s *Store) publishDerived(r *relation) {
 	a.sourceChanges++
 	s.noteChange(r)
 	s.publish()
-	s.kickIfDue()
+	s.requestFlushIfDue()
 }
 
 // Trim removes the rows of a derived relation whose ordinals are below before. Unless restarted is zero, it becomes Derived.Restarted.
@@ -147,17 +149,17 @@ func (s *Store) Trim(id delta.RelationID, before int64, restarted, lost delta.Po
 	if r == nil || r.derived == nil {
 		return
 	}
-	hasRowsToTrim := r.live > 0 && r.first() < before
+	hasRowsToTrim := r.live > 0 && r.firstOrdinal() < before
 	if hasRowsToTrim || r.derived.Restarted.Less(restarted) {
 		r.trim(before)
-		r.derived.Restarted = later(r.derived.Restarted, restarted)
-		r.history.Expired = later(r.history.Expired, lost)
+		r.derived.Restarted = maxPosition(r.derived.Restarted, restarted)
+		r.history.Expired = maxPosition(r.history.Expired, lost)
 		s.publishDerived(r)
 	}
 }
 
-// first is the ordinal of the first living row of a derived relation.
-func (r *relation) first() int64 { return r.derived.Next - r.live }
+// firstOrdinal is the ordinal of the first living row of a derived relation.
+func (r *relation) firstOrdinal() int64 { return r.derived.Next - r.live }
 
 // eachArrival calls f for the arrivals (ranges of rows that expire together) of a derived relation that have living rows, oldest first,
 // until f returns false. The living rows of an arrival begin at from.
@@ -184,10 +186,10 @@ func (r *relation) eachArrival(f func(dead *deadRows, from int64, a arrival) boo
 
 func (r *relation) trim(before int64) {
 	r.eachArrival(func(dead *deadRows, from int64, a arrival) bool {
-		n := min(before-r.first(), a.End-from)
+		n := min(before-r.firstOrdinal(), a.End-from)
 		if n > 0 {
 			a.End = from + n
-			r.remove(dead, from, a)
+			r.expireArrival(dead, from, a)
 		}
 		return n > 0
 	})
@@ -198,16 +200,16 @@ func (r *relation) trim(before int64) {
 func (s *Store) ExpiredBefore(id delta.RelationID, until, now int64) int64 {
 	s.apply.Lock()
 	defer s.apply.Unlock()
-	r, held := s.apply.relations[id], unheld
+	r, held := s.apply.relations[id], endOfLog
 	if r == nil || r.derived == nil {
 		return 0
 	}
 	if s.apply.aligned {
 		until = AlignedExpiry(until, now)
 	} else {
-		held = s.held(id)
+		held = s.expiryHold(id)
 	}
-	before, counted := r.first(), map[*deadRows]int64{}
+	before, counted := r.firstOrdinal(), map[*deadRows]int64{}
 	r.eachArrival(func(dead *deadRows, from int64, a arrival) bool {
 		if a.Last > until || held.Less(a.Through) {
 			return false
@@ -274,12 +276,12 @@ func (r *relation) copyDerived() *Derived {
 
 // keepOrder removes a segment of a derived relation from toMerge, the set of segments to rewrite, if its rows would move behind the rows of a
 // later segment.
-func (r *relation) keepOrder(fold map[*placed]bool) {
+func (r *relation) keepOrder(toMerge map[*segmentState]bool) {
 	blocked := false
 	for _, g := range slices.Backward(r.segments) {
-		blocked = blocked || !fold[g]
+		blocked = blocked || !toMerge[g]
 		if blocked && g.dead.count() < g.rows {
-			delete(fold, g)
+			delete(toMerge, g)
 		}
 	}
 }

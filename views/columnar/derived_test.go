@@ -61,7 +61,7 @@ func TestDerivedRelationsKeepOrdinals(t *testing.T) {
 		if got := readInOrder(t, r); !slices.Equal(got, numbers(first, next).Column(1).(*array.Int64).Int64Values()) {
 			t.Fatalf("step %d: want the rows in [%d, %d), got %v", step, first, next, got)
 		}
-		err = r.RowsAt(context.Background(), unheld, func(o Origin, rec arrow.Record, i int) error {
+		err = r.RowsAt(context.Background(), endOfLog, func(o Origin, rec arrow.Record, i int) error {
 			if value := rec.Column(1).(*array.Int64).Value(i); value != o.Index {
 				t.Fatalf("step %d: row %d has the ordinal %d", step, value, o.Index)
 			}
@@ -103,7 +103,7 @@ func TestReadInOrderUndoesFolding(t *testing.T) {
 		}
 		if next += n; i == 1 {
 			r := s.apply.relations[1]
-			r.remove(&r.segments[0].dead, 0, arrival{End: 20})
+			r.expireArrival(&r.segments[0].dead, 0, arrival{End: 20})
 		}
 	}
 	snap, err := s.Snapshot()

@@ -15,7 +15,7 @@ type directory [directoryPages]*page
 
 // page holds a reference to each of its relations.
 type page struct {
-	counted
+	refCount
 	relations map[delta.RelationID]*Relation
 }
 

@@ -20,8 +20,8 @@ const (
 	clustered
 )
 
-// leastClustered is the number of values below which differences save too little to matter.
-const leastClustered = 256
+// minClusteredValues is the number of values below which differences save too little to matter.
+const minClusteredValues = 256
 
 // dictionaryEntryBits is about the size of an integer in a compressed dictionary.
 const dictionaryEntryBits = 20
@@ -31,7 +31,7 @@ func distributionOf(records []arrow.Record, column int) distribution {
 	var seen sketch
 	values, packed, width := 0, 0, 0
 	for _, rec := range records {
-		a := array.NewSlice(rec.Column(column), 0, min(rec.NumRows(), trialRows))
+		a := array.NewSlice(rec.Column(column), 0, min(rec.NumRows(), sampleRows))
 		if a.NullN() < a.Len() {
 			seen.add(a)
 			switch a.DataType().ID() {
@@ -47,11 +47,11 @@ func distributionOf(records []arrow.Record, column int) distribution {
 	distinct, n := float64(seen.count()), float64(values)
 	dictionaryBits := 1 + math.Log2(distinct) + dictionaryEntryBits*distinct/n
 	switch {
-	case values >= leastClustered && float64(8*packed)/n < min(dictionaryBits, float64(width)*3/4):
+	case values >= minClusteredValues && float64(8*packed)/n < min(dictionaryBits, float64(width)*3/4):
 		return clustered
-	// Very wide values end the sample before trialRows/2 rows, and so keep their dictionary. Without it, a view over them cannot be
+	// Very wide values end the sample before sampleRows/2 rows, and so keep their dictionary. Without it, a view over them cannot be
 	// backfilled at the lowest memory limit.
-	case values >= trialRows/2 && distinct >= n*4/5:
+	case values >= sampleRows/2 && distinct >= n*4/5:
 		return diverse
 	}
 	return repeating

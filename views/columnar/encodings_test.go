@@ -52,7 +52,7 @@ func TestDifferencesOfEveryWidthAreReadBack(t *testing.T) {
 		v := int64(i)
 		if i%97 == 5 || i/rowGroupRows == 2 {
 			return 0, false
-		} else if i >= trialRows {
+		} else if i >= sampleRows {
 			v = int64(random.Uint64()) >> (i / 500 % 64)
 		}
 		wide, narrow = wide+v%int64(i+2), narrow+int64(int32(v))%int64(i+2)

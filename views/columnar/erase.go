@@ -67,7 +67,7 @@ func (s *Store) erase(ctx context.Context, id delta.RelationID, selected Selecti
 // portion is a segment or a tail of a relation. The address of its dead rows identifies it.
 type portion struct {
 	dead  *deadRows
-	files *counted
+	files *refCount
 	// segment is nil for a tail, which has records instead.
 	segment *segment
 	records []arrow.Record
@@ -80,10 +80,10 @@ func (s *Store) listPortions(id delta.RelationID) (list []portion) {
 		return nil
 	}
 	for _, g := range r.segments {
-		list = append(list, portion{dead: &g.dead, files: &g.counted, segment: g.segment})
+		list = append(list, portion{dead: &g.dead, files: &g.refCount, segment: g.segment})
 	}
 	for _, t := range r.tails() {
-		list = append(list, portion{dead: &t.dead, files: &t.counted, records: slices.Concat(t.sealed, t.open)})
+		list = append(list, portion{dead: &t.dead, files: &t.refCount, records: slices.Concat(t.sealed, t.open)})
 	}
 	return list
 }

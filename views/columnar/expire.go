@@ -54,8 +54,8 @@ func noteNewest[T arrow.Timestamp | arrow.Date32](newest newestTimes, c int, col
 	}
 }
 
-// with returns the greater value of each column.
-func (n newestTimes) with(other newestTimes) newestTimes {
+// mergedWith returns the greater value of each column.
+func (n newestTimes) mergedWith(other newestTimes) newestTimes {
 	both := newestTimes{}
 	maps.Copy(both, n)
 	for c, t := range other {
@@ -84,21 +84,21 @@ func (list arrivals) add(a arrival) arrivals {
 			at, least = i, span
 		}
 	}
-	return slices.Replace(list, at, at+2, list[at].with(list[at+1]))
+	return slices.Replace(list, at, at+2, list[at].mergedWith(list[at+1]))
 }
 
-// with joins an arrival and the next one.
-func (a arrival) with(next arrival) arrival {
-	both := arrival{next.End, min(a.First, next.First), max(a.Last, next.Last), later(a.Through, next.Through), nil}
+// mergedWith joins an arrival and the next one.
+func (a arrival) mergedWith(next arrival) arrival {
+	both := arrival{next.End, min(a.First, next.First), max(a.Last, next.Last), maxPosition(a.Through, next.Through), nil}
 	if a.Newest != nil && next.Newest != nil {
-		both.Newest = a.Newest.with(next.Newest)
+		both.Newest = a.Newest.mergedWith(next.Newest)
 	}
 	return both
 }
 
 // arrivalsOf returns the arrivals of the segment that is written from the live rows of sources. Rows of unknown age get the age of the rows
 // that follow them.
-func arrivalsOf(sources []source, aligned bool) (list arrivals) {
+func arrivalsOf(sources []flushInput, aligned bool) (list arrivals) {
 	base, covered, add := int64(0), int64(0), arrivals.add
 	if aligned {
 		add = arrivals.addAligned
@@ -112,14 +112,14 @@ func arrivalsOf(sources []source, aligned bool) (list arrivals) {
 				list, covered = add(list, a), a.End
 			}
 		}
-		base += c.living()
+		base += c.liveRows()
 	}
 	return list
 }
 
-// expired calls f for each arrival (a range of rows that expire together) that ended by the instant until and still has live rows. It
+// eachExpired calls f for each arrival (a range of rows that expire together) that ended by the instant until and still has live rows. It
 // leaves out arrivals with rows of appends after held.
-func (r *relation) expired(until int64, held delta.Position, f func(dead *deadRows, from int64, a arrival)) {
+func (r *relation) eachExpired(until int64, held delta.Position, f func(dead *deadRows, from int64, a arrival)) {
 	visit := func(list arrivals, dead *deadRows) {
 		from := int64(0)
 		for _, a := range list {
@@ -141,25 +141,25 @@ func (r *relation) expired(until int64, held delta.Position, f func(dead *deadRo
 // stored have no time, and count as having arrived now.
 func (r *relation) expire(until, now int64, held delta.Position) {
 	for _, g := range r.segments {
-		if g.undated() {
+		if g.lacksArrivalTimes() {
 			g.arrivals = slices.Clone(g.arrivals).add(arrival{End: g.rows, First: now, Last: now})
 		}
 	}
-	r.expired(until, held, r.remove)
+	r.eachExpired(until, held, r.expireArrival)
 }
 
-// remove marks the rows of an arrival dead, starting at row from, and records that in the History.
-func (r *relation) remove(dead *deadRows, from int64, a arrival) {
+// expireArrival marks the rows of an arrival dead, starting at row from, and records that in the History.
+func (r *relation) expireArrival(dead *deadRows, from int64, a arrival) {
 	h := &r.history
-	h.Untimed = h.unknownTimes() || a.Newest == nil
-	h.Expired, h.Newest = later(h.Expired, a.Through), h.Newest.with(a.Newest)
+	h.Untimed = h.hasUnknownTimes() || a.Newest == nil
+	h.Expired, h.Newest = maxPosition(h.Expired, a.Through), h.Newest.mergedWith(a.Newest)
 	r.live += dead.count()
 	dead.add(uint32(from))
 	dead.rows.AddRange(uint64(from), uint64(a.End))
 	r.live -= dead.count()
 }
 
-func (g *placed) undated() bool {
+func (g *segmentState) lacksArrivalTimes() bool {
 	return len(g.arrivals) == 0 || g.arrivals[len(g.arrivals)-1].End < g.rows
 }
 
@@ -172,12 +172,12 @@ func (s *Store) Expiring(id delta.RelationID, until int64) bool {
 	s.apply.Lock()
 	defer s.apply.Unlock()
 	r := s.apply.relations[id]
-	return r != nil && r.expiring(until, s.held(id))
+	return r != nil && r.hasRowsToExpire(until, s.expiryHold(id))
 }
 
-func (r *relation) expiring(until int64, held delta.Position) (due bool) {
-	r.expired(until, held, func(*deadRows, int64, arrival) { due = true })
-	return due || slices.ContainsFunc(r.segments, (*placed).undated)
+func (r *relation) hasRowsToExpire(until int64, held delta.Position) (due bool) {
+	r.eachExpired(until, held, func(*deadRows, int64, arrival) { due = true })
+	return due || slices.ContainsFunc(r.segments, (*segmentState).lacksArrivalTimes)
 }
 
 // Hold keeps rows from expiring before they are read. read returns the Position up to which all readers have read a relation's rows; ok is
@@ -188,15 +188,15 @@ func (s *Store) Hold(read func(delta.RelationID) (_ delta.Position, ok bool)) {
 	s.apply.hold = read
 }
 
-// held is the Position after which a relation's rows do not expire. Caller holds apply.
-func (s *Store) held(id delta.RelationID) delta.Position {
+// expiryHold is the Position after which a relation's rows do not expire. Caller holds apply.
+func (s *Store) expiryHold(id delta.RelationID) delta.Position {
 	if s.apply.hold != nil {
 		if at, ok := s.apply.hold(id); ok {
 			return at
 		}
 	}
-	return unheld
+	return endOfLog
 }
 
-// unheld is after every Position.
-var unheld = delta.Position{Epoch: math.MaxUint32}
+// endOfLog is after every Position.
+var endOfLog = delta.Position{Epoch: math.MaxUint32}

@@ -19,10 +19,10 @@ import (
 //
 // If a step fails before the manifest can have been replaced, abandon keeps the frozen tails for the next flush.
 
-// source is an input of a new segment: an older segment or a frozen tail. Its rows that were live at the start of the flush are
+// flushInput is an input of a new segment: an older segment or a frozen tail. Its rows that were live at the start of the flush are
 // copied.
-type source struct {
-	segment *placed // either segment or tail is set
+type flushInput struct {
+	segment *segmentState // either segment or tail is set
 	tail    *tail
 	rows    int64
 	dead    *roaring.Bitmap // the dead rows when the flush began, or nil
@@ -31,30 +31,30 @@ type source struct {
 	arrivals arrivals // when the flush began
 }
 
-func (c *source) living() int64 {
+func (c *flushInput) liveRows() int64 {
 	if c.dead == nil {
 		return c.rows
 	}
 	return c.rows - int64(c.dead.GetCardinality())
 }
 
-// place returns the number in the new segment of a row that was live when the flush began.
-func (c *source) place(row uint32) uint32 {
+// newRowNumber returns the number in the new segment of a row that was live when the flush began.
+func (c *flushInput) newRowNumber(row uint32) uint32 {
 	if c.dead == nil {
 		return uint32(c.base) + row
 	}
 	return uint32(c.base) + row - uint32(c.dead.Rank(row))
 }
 
-// job is the flush of one relation: the inputs that its first step (freeze) chose, and the files written from them.
-type job struct {
+// flushJob is the flush of one relation: the inputs that its first step (freeze) chose, and the files written from them.
+type flushJob struct {
 	r      *relation
 	schema *arrow.Schema
-	// unhurried is set when no tick waits for the memory of the tail.
-	unhurried bool
-	sources   []source
-	kept      []*placed // segments that stay
-	vectors   []vector  // the dead rows of kept when the flush began
+	// isLowPriority is set when no tick waits for the memory of the tail.
+	isLowPriority bool
+	sources       []flushInput
+	kept          []*segmentState  // segments that stay
+	vectors       []deletionVector // the dead rows of kept when the flush began
 	// arrivals has the rows' times of arrival for each kept segment, as of the start of the flush, and then for the new segment.
 	arrivals []arrivals
 
@@ -68,7 +68,7 @@ type job struct {
 func (s *Store) flush(all bool) error {
 	s.flushing.Lock()
 	defer s.flushing.Unlock()
-	jobs, m, old, err := s.cut(all)
+	jobs, m, old, err := s.freeze(all)
 	if err != nil || m == nil {
 		return err
 	}
@@ -99,13 +99,13 @@ func (s *Store) flush(all bool) error {
 
 // Flush makes everything applied so far durable.
 func (s *Store) Flush() error {
-	s.due.Reset(s.opts.FlushEvery)
+	s.flushTicker.Reset(s.opts.FlushEvery)
 	return s.flush(true)
 }
 
-// cut freezes the tails of the relations to flush, and begins the manifest for the current Position. m is nil if there is nothing to do.
+// freeze freezes the tails of the relations to flush, and begins the manifest for the current Position. m is nil if there is nothing to do.
 // old are the files that the new manifest no longer names.
-func (s *Store) cut(all bool) (jobs []*job, m *manifest, old []*counted, err error) {
+func (s *Store) freeze(all bool) (jobs []*flushJob, m *manifest, old []*refCount, err error) {
 	a := &s.apply
 	a.Lock()
 	defer a.Unlock()
@@ -114,21 +114,21 @@ func (s *Store) cut(all bool) (jobs []*job, m *manifest, old []*counted, err err
 	}
 	m = &manifest{Seed: a.seed, Position: a.position}
 	// Until a replay has reached the last manifest, a flush only frees memory, and moves no Position back.
-	if a.position.Less(a.readable) {
+	if a.position.Less(a.consistentFrom) {
 		if all || s.awaitsRefill() {
 			return nil, nil, nil, nil
 		}
 		m.Position = a.durable
 	}
-	least := s.findLeastDue()
+	least := s.flushThreshold()
 	for _, r := range a.relations {
-		r.listed = true
+		r.isInManifest = true
 		isOverBudget := r.memory() >= least
 		isAhead := s.positionOf(r).Less(s.savedPosition(r.id))
 		isDue := all || (isOverBudget && !isAhead)
 		switch {
-		case r.dirty && isDue, all && slices.ContainsFunc(r.segments, (*placed).outdated):
-			j, err := s.cutRelation(r, all)
+		case r.dirty && isDue, all && slices.ContainsFunc(r.segments, (*segmentState).needsRewrite):
+			j, err := s.freezeRelation(r, all)
 			if err != nil {
 				a.failed = err
 				return nil, nil, nil, err
@@ -159,10 +159,10 @@ func (s *Store) cut(all bool) (jobs []*job, m *manifest, old []*counted, err err
 	return jobs, m, old, nil
 }
 
-// findLeastDue returns the size from which the unflushed rows of a relation must be flushed. That is Options.RelationTail, unless all
+// flushThreshold returns the size from which the unflushed rows of a relation must be flushed. That is Options.RelationTail, unless all
 // relations together have reached Options.AllTails. The size is then lowered until the flush frees at least half of the memory. Caller
 // holds apply.
-func (s *Store) findLeastDue() int64 {
+func (s *Store) flushThreshold() int64 {
 	a, least := &s.apply, int64(s.opts.RelationTail)
 	if a.memory < int64(s.opts.AllTails) {
 		return least
@@ -193,13 +193,13 @@ func (s *Store) awaitsRefill() bool {
 	return false
 }
 
-// cutRelation freezes the tail of r, and returns the job that flushes it.
-func (s *Store) cutRelation(r *relation, all bool) (*job, error) {
-	if err := s.feed(r); err != nil {
+// freezeRelation freezes the tail of r, and returns the job that flushes it.
+func (s *Store) freezeRelation(r *relation, all bool) (*flushJob, error) {
+	if err := s.drainBacklog(r); err != nil {
 		return nil, err
 	}
 	r.backlog = backlog{} // its buffers may hold erased rows
-	j := &job{r: r, unhurried: all, schema: r.schema, entry: manifestRelation{ID: r.id, Keyed: r.keyed, Position: s.positionOf(r), Unfinished: r.unfinished.rows, Mark: r.mark,
+	j := &flushJob{r: r, isLowPriority: all, schema: r.schema, entry: manifestRelation{ID: r.id, Keyed: r.keyed, Position: s.positionOf(r), Unfinished: r.partialTick.rows, Mark: r.mark,
 		History: r.savedHistory(), Derived: r.copyDerived()}}
 	if r.tail != nil {
 		if err := r.tail.seal(); err != nil {
@@ -211,44 +211,44 @@ func (s *Store) cutRelation(r *relation, all bool) (*job, error) {
 	}
 	var fresh, rows, bytes int64
 	for _, t := range r.frozen {
-		c := source{tail: t, rows: t.rows(), dead: t.dead.share(), arrivals: t.arrivals}
-		fresh, rows = fresh+c.living(), rows+c.rows
+		c := flushInput{tail: t, rows: t.rows(), dead: t.dead.share(), arrivals: t.arrivals}
+		fresh, rows = fresh+c.liveRows(), rows+c.rows
 		for _, rec := range t.sealed {
 			bytes += recordBytes(rec)
 		}
 		j.sources = append(j.sources, c)
 	}
-	fold := s.foldable(r, fresh, bytes/max(rows, 1), !all)
-	maps.DeleteFunc(fold, func(g *placed, _ bool) bool { return g.damage.Load() != nil })
+	toMerge := s.pickSegmentsToMerge(r, fresh, bytes/max(rows, 1), !all)
+	maps.DeleteFunc(toMerge, func(g *segmentState, _ bool) bool { return g.damage.Load() != nil })
 	if r.derived != nil {
-		r.keepOrder(fold)
+		r.keepOrder(toMerge)
 	}
-	var folded []source
+	var merged []flushInput
 	for _, g := range r.segments {
-		if fold[g] {
-			folded = append(folded, source{segment: g, rows: g.rows, dead: g.dead.share(), arrivals: g.arrivals})
+		if toMerge[g] {
+			merged = append(merged, flushInput{segment: g, rows: g.rows, dead: g.dead.share(), arrivals: g.arrivals})
 			continue
 		}
 		j.kept, j.arrivals = append(j.kept, g), append(j.arrivals, g.arrivals)
 		if g.dead.count() > 0 {
-			j.vectors = append(j.vectors, vector{g.number, g.dead.share()})
+			j.vectors = append(j.vectors, deletionVector{g.number, g.dead.share()})
 		}
 	}
-	j.sources = append(folded, j.sources...) // older rows first
+	j.sources = append(merged, j.sources...) // older rows first
 	j.arrivals = append(j.arrivals, arrivalsOf(j.sources, s.apply.aligned))
 	r.dirty = false
-	if n := livingRows(j.sources); n > 0 {
-		j.segment = s.newSegment(r.id, s.newFile(), admittingNulls(r.schema, j.sources), n)
+	if n := countLiveRows(j.sources); n > 0 {
+		j.segment = s.newSegment(r.id, s.newFileNumber(), relaxNotNull(r.schema, j.sources), n)
 	}
 	if len(j.vectors) > 0 {
-		j.deleted = &manifestFile{Number: s.newFile()}
+		j.deleted = &manifestFile{Number: s.newFileNumber()}
 	}
 	return j, nil
 }
 
-func livingRows(sources []source) (n int64) {
+func countLiveRows(sources []flushInput) (n int64) {
 	for i := range sources {
-		n += sources[i].living()
+		n += sources[i].liveRows()
 	}
 	return n
 }
@@ -256,16 +256,16 @@ func livingRows(sources []source) (n int64) {
 // largeFileBytes is the size from which a segment of a stream is not small, however few rows it has.
 const largeFileBytes = 2 << 20
 
-// foldable chooses the old segments that a flush merges into its new segment. fresh is the number of live rows that the flush takes from
+// pickSegmentsToMerge chooses the old segments that a flush merges into its new segment. fresh is the number of live rows that the flush takes from
 // memory, and width their average size in bytes. It chooses segments in which a quarter of the rows are dead, one segment that must be
 // rewritten (needsRewrite), and small segments where that lowers the number of files.
 //
 // busy means that the flush frees memory, so the next may follow at once. A small segment then waits until the new segment has as many
 // rows, or else each flush would rewrite it. In any flush, the same rule holds for a small segment whose rows are so wide that they exceed
 // Options.RelationTail. In a busy table more rows of a segment are about to die, so the segment waits until three quarters are dead.
-func (s *Store) foldable(r *relation, fresh, width int64, busy bool) map[*placed]bool {
-	fold := map[*placed]bool{}
-	var small []*placed
+func (s *Store) pickSegmentsToMerge(r *relation, fresh, width int64, busy bool) map[*segmentState]bool {
+	toMerge := map[*segmentState]bool{}
+	var small []*segmentState
 	total := fresh
 	for _, g := range r.segments {
 		dead := g.dead.count()
@@ -277,8 +277,8 @@ func (s *Store) foldable(r *relation, fresh, width int64, busy bool) map[*placed
 		shouldCompact := dead > 0 && (hasManyDead || g.purging)
 		switch {
 		case shouldCompact && total+live <= maxSegmentRows/4,
-			g.outdated() && len(fold) == 0 && total+live <= maxSegmentRows:
-			fold[g] = true
+			g.needsRewrite() && len(toMerge) == 0 && total+live <= maxSegmentRows:
+			toMerge[g] = true
 			total += live
 		case live < s.opts.SmallRows && (r.keyed || g.data.Bytes < largeFileBytes):
 			small = append(small, g)
@@ -290,16 +290,16 @@ func (s *Store) foldable(r *relation, fresh, width int64, busy bool) map[*placed
 			fits := total+live <= maxSegmentRows/4
 			isCheap := !busy && live*width <= int64(s.opts.RelationTail)
 			if fits && (live <= total || isCheap) {
-				fold[g] = true
+				toMerge[g] = true
 				total += live
 			}
 		}
 	}
-	return fold
+	return toMerge
 }
 
 // write writes and syncs the files of all jobs. No manifest names them yet.
-func (s *Store) write(jobs []*job) error {
+func (s *Store) write(jobs []*flushJob) error {
 	for _, j := range jobs {
 		if j.segment != nil {
 			if err := s.writeSegment(j); err != nil {
@@ -308,12 +308,12 @@ func (s *Store) write(jobs []*job) error {
 		}
 		if j.deleted != nil {
 			path := s.deletedPath(j.r.id, j.deleted.Number)
-			f, err := createSumming(s.fs, path)
+			f, err := createChecksumWriter(s.fs, path)
 			if err != nil {
 				return fileError("create", path, err)
 			}
 			err = writeDeleted(f, j.vectors)
-			if j.deleted.fileSum, err = finish(f, err); err != nil {
+			if j.deleted.fileSum, err = finishFile(f, err); err != nil {
 				return fileError("write", path, err)
 			}
 		}
@@ -326,8 +326,8 @@ func (s *Store) write(jobs []*job) error {
 	return nil
 }
 
-// finish syncs and closes f. It returns err, the error of writing f, in preference to its own.
-func finish(f *summingFile, err error) (fileSum, error) {
+// finishFile syncs and closes f. It returns err, the error of writing f, in preference to its own.
+func finishFile(f *checksumWriter, err error) (fileSum, error) {
 	sum, ferr := f.finish()
 	if err == nil {
 		err = ferr
@@ -335,25 +335,25 @@ func finish(f *summingFile, err error) (fileSum, error) {
 	return sum, err
 }
 
-func (s *Store) writeSegment(j *job) error {
+func (s *Store) writeSegment(j *flushJob) error {
 	g := j.segment
-	f, err := createSumming(s.fs, g.path)
+	f, err := createChecksumWriter(s.fs, g.path)
 	if err != nil {
 		return fileError("create", g.path, err)
 	}
 	entries, err := s.writeRows(f, j)
-	if g.data, err = finish(f, err); err != nil {
+	if g.data, err = finishFile(f, err); err != nil {
 		return fileError("write", g.path, err)
 	}
 	g.verified.Store(true)
 	if !j.r.keyed {
 		return s.writeAppends(j)
 	}
-	if f, err = createSumming(s.fs, g.keyPath); err != nil {
+	if f, err = createChecksumWriter(s.fs, g.keyPath); err != nil {
 		return fileError("create", g.keyPath, err)
 	}
 	err = writeKeys(f, entries)
-	sum, err := finish(f, err)
+	sum, err := finishFile(f, err)
 	if err != nil {
 		return fileError("write", g.keyPath, err)
 	}
@@ -363,18 +363,18 @@ func (s *Store) writeSegment(j *job) error {
 }
 
 // writeRows writes the live rows of all sources, and returns their key entries.
-func (s *Store) writeRows(f *summingFile, j *job) (entries []keyEntry, err error) {
+func (s *Store) writeRows(f *checksumWriter, j *flushJob) (entries []keyEntry, err error) {
 	w := newSegmentWriter(f, j.segment.schema)
-	if j.unhurried { // leave one core free, or a commit would wait up to 10 ms for a core at each of its steps
+	if j.isLowPriority { // leave one core free, or a commit would wait up to 10 ms for a core at each of its steps
 		w.cores--
 	}
-	w.groupBytes = int64(s.opts.RelationTail)
+	w.maxGroupBytes = int64(s.opts.RelationTail)
 	if j.r.keyed {
 		entries = make([]keyEntry, 0, j.segment.rows)
 	}
 	p := newPadder(&s.opts, j.schema)
 	put := func(first int64, rec arrow.Record, dead *roaring.Bitmap) error {
-		rec, err := living(rec, first, dead)
+		rec, err := dropDeadRows(rec, first, dead)
 		if err != nil {
 			return err
 		}
@@ -383,7 +383,7 @@ func (s *Store) writeRows(f *summingFile, j *job) (entries []keyEntry, err error
 	for i := range j.sources {
 		c := &j.sources[i]
 		c.base = w.rows
-		if c.living() == 0 {
+		if c.liveRows() == 0 {
 			continue
 		}
 		if c.tail != nil {
@@ -396,12 +396,12 @@ func (s *Store) writeRows(f *summingFile, j *job) (entries []keyEntry, err error
 			}
 			for row, h := range c.tail.hashes {
 				if c.dead == nil || !c.dead.Contains(uint32(row)) {
-					entries = append(entries, keyEntry{h, c.place(uint32(row))})
+					entries = append(entries, keyEntry{h, c.newRowNumber(uint32(row))})
 				}
 			}
 			continue
 		}
-		err := s.readSegment(c.segment.segment, allOf(c.segment.schema), func(first int64, rec arrow.Record) error {
+		err := s.readSegment(c.segment.segment, columnIndexes(c.segment.schema), func(first int64, rec arrow.Record) error {
 			return put(first, rec, c.dead)
 		})
 		if err != nil {
@@ -409,14 +409,14 @@ func (s *Store) writeRows(f *summingFile, j *job) (entries []keyEntry, err error
 		}
 		for k := range c.segment.index.len() {
 			if e := c.segment.index.at(k); c.dead == nil || !c.dead.Contains(e.row) {
-				entries = append(entries, keyEntry{e.hash, c.place(e.row)})
+				entries = append(entries, keyEntry{e.hash, c.newRowNumber(e.row)})
 			}
 		}
 	}
 	return entries, w.close()
 }
 
-func allOf(s *arrow.Schema) []int {
+func columnIndexes(s *arrow.Schema) []int {
 	columns := make([]int, s.NumFields())
 	for i := range columns {
 		columns[i] = i
@@ -438,12 +438,12 @@ func (s *Store) readSegment(g *segment, columns []int, fn func(first int64, rec 
 }
 
 // commit writes the manifest that names the jobs' files. After an error, tried reports that the old manifest may have been replaced.
-func (s *Store) commit(jobs []*job, m *manifest) (tried bool, err error) {
+func (s *Store) commit(jobs []*flushJob, m *manifest) (tried bool, err error) {
 	for _, j := range jobs {
 		schemas := map[*arrow.Schema]int{}
-		list := append([]*placed(nil), j.kept...)
+		list := append([]*segmentState(nil), j.kept...)
 		if j.segment != nil {
-			list = append(list, &placed{segment: j.segment})
+			list = append(list, &segmentState{segment: j.segment})
 		}
 		add := func(schema *arrow.Schema) (int, error) {
 			i, ok := schemas[schema]
@@ -484,7 +484,7 @@ func (s *Store) commit(jobs []*job, m *manifest) (tried bool, err error) {
 }
 
 // install replaces the sources of each job by its new segment. old are the files that the new manifest no longer names.
-func (s *Store) install(jobs []*job, m *manifest, old []*counted) {
+func (s *Store) install(jobs []*flushJob, m *manifest, old []*refCount) {
 	a := &s.apply
 	a.Lock()
 	defer a.Unlock()
@@ -495,14 +495,14 @@ func (s *Store) install(jobs []*job, m *manifest, old []*counted) {
 		}
 		// The relation was dropped during the flush. This manifest names its new files, and the next one will not.
 		if j.segment != nil {
-			a.garbage = append(a.garbage, &j.segment.counted)
+			a.garbage = append(a.garbage, &j.segment.refCount)
 		}
 		if j.deleted != nil {
 			a.garbage = append(a.garbage, s.obsoleteFile(s.deletedPath(j.r.id, j.deleted.Number)))
 		}
 	}
 	for _, e := range m.Relations {
-		if r := a.relations[e.ID]; r != nil && r.listed {
+		if r := a.relations[e.ID]; r != nil && r.isInManifest {
 			r.saved = e
 		}
 	}
@@ -512,13 +512,13 @@ func (s *Store) install(jobs []*job, m *manifest, old []*counted) {
 		c.obsolete.Store(true)
 		c.release()
 	}
-	if slices.ContainsFunc(jobs, (*job).dropsExpired) {
+	if slices.ContainsFunc(jobs, (*flushJob).dropsExpired) {
 		s.retired.Add(1)
 	}
 }
 
-func (j *job) dropsExpired() bool {
-	return !j.r.keyed && slices.ContainsFunc(j.sources, func(c source) bool { return c.living() < c.rows })
+func (j *flushJob) dropsExpired() bool {
+	return !j.r.keyed && slices.ContainsFunc(j.sources, func(c flushInput) bool { return c.liveRows() < c.rows })
 }
 
 // Retired counts the flushes that have replaced files with expired rows. Such a file stays until every earlier Snapshot is closed.
@@ -526,15 +526,15 @@ func (s *Store) Retired() uint64 { return s.retired.Load() }
 
 // installRelation is install for one job, and returns the files that the manifest no longer names. Rows that were deleted, replaced or
 // expired during the flush are marked dead in the new segment.
-func (s *Store) installRelation(j *job) (old []*counted) {
+func (s *Store) installRelation(j *flushJob) (old []*refCount) {
 	r := j.r
 	if d := r.saved.Deleted; d != nil {
 		old = append(old, s.obsoleteFile(s.deletedPath(r.id, d.Number)))
 	}
 	r.segments = j.kept
-	var made *placed
+	var made *segmentState
 	if j.segment != nil {
-		made = &placed{segment: j.segment, arrivals: j.arrivals[len(j.kept)]}
+		made = &segmentState{segment: j.segment, arrivals: j.arrivals[len(j.kept)]}
 		r.segments = append(r.segments, made)
 	}
 	for i := range j.sources {
@@ -542,28 +542,28 @@ func (s *Store) installRelation(j *job) (old []*counted) {
 		var dead *deadRows
 		if c.tail != nil {
 			dead = &c.tail.dead
-			old = append(old, &c.tail.counted)
+			old = append(old, &c.tail.refCount)
 		} else {
 			dead = &c.segment.dead
-			old = append(old, &c.segment.counted)
+			old = append(old, &c.segment.refCount)
 		}
 		if dead.rows == nil {
 			continue
 		}
 		for it := dead.rows.Iterator(); it.HasNext(); {
 			if row := it.Next(); c.dead == nil || !c.dead.Contains(row) {
-				made.dead.add(c.place(row))
+				made.dead.add(c.newRowNumber(row))
 			}
 		}
 	}
 	r.frozen = nil
-	r.locator.follow(r.segments)
+	r.locator.setSegments(r.segments)
 	s.noteChange(r)
 	return old
 }
 
 // abandon undoes a flush that has failed. The frozen tails stay, and the next flush writes them.
-func (s *Store) abandon(jobs []*job, old []*counted) {
+func (s *Store) abandon(jobs []*flushJob, old []*refCount) {
 	a := &s.apply
 	a.Lock()
 	defer a.Unlock()

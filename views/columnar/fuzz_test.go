@@ -75,7 +75,7 @@ func FuzzKeys(f *testing.F) {
 // Properties: no panic; what is accepted is written again the same.
 func FuzzDeleted(f *testing.F) {
 	var b bytes.Buffer
-	writeDeleted(&b, []vector{{3, roaring.BitmapOf(1, 2, 70000)}, {9, roaring.BitmapOf(5)}})
+	writeDeleted(&b, []deletionVector{{3, roaring.BitmapOf(1, 2, 70000)}, {9, roaring.BitmapOf(5)}})
 	f.Add(b.Bytes())
 	f.Add(b.Bytes()[:30])
 	f.Fuzz(func(t *testing.T, b []byte) {

@@ -107,12 +107,12 @@ type keyIndex struct {
 func openKeys(fs vfs.FS, path string, rows int64) (*keyIndex, error) {
 	b, free, err := mapFile(fs, path)
 	if err != nil {
-		return nil, damaged(path, err)
+		return nil, damageError(path, err)
 	}
 	k, err := decodeKeys(b, rows)
 	if err != nil {
 		free()
-		return nil, damaged(path, err)
+		return nil, damageError(path, err)
 	}
 	k.free = free
 	return k, nil

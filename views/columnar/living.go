@@ -16,9 +16,9 @@ import (
 // rowSpan is the rows [from, to) of a record.
 type rowSpan struct{ from, to int }
 
-// living returns rec, whose first row has the number first, without the dead rows; rec itself when none is dead. Otherwise the result
+// dropDeadRows returns rec, whose first row has the number first, without the dead rows; rec itself when none is dead. Otherwise the result
 // shares no memory with rec. A slice would keep the dead rows in memory, although recordBytes does not count them.
-func living(rec arrow.Record, first int64, dead *roaring.Bitmap) (_ arrow.Record, err error) {
+func dropDeadRows(rec arrow.Record, first int64, dead *roaring.Bitmap) (_ arrow.Record, err error) {
 	if dead == nil || dead.IsEmpty() {
 		return rec, nil
 	}

@@ -26,14 +26,14 @@ type locator struct {
 	slots []uint32
 	used  int64
 	// segments are indexed by the numbers in slots, from 1. A segment that a flush has merged into another is nil.
-	segments []*placed
-	// outside are the segments that are not in the table, oldest first. misses counts the searches of them that found nothing.
-	outside []*placed
-	wasted  int64
+	segments []*segmentState
+	// unindexed are the segments that are not in the table, oldest first. misses counts the searches of them that found nothing.
+	unindexed []*segmentState
+	misses    int64
 }
 
-// home is the first slot to try. It rises with the hash, so the entries of a key file enter the table in order.
-func (l *locator) home(h keyHash) int {
+// homeSlot is the first slot to try. It rises with the hash, so the entries of a key file enter the table in order.
+func (l *locator) homeSlot(h keyHash) int {
 	at, _ := bits.Mul64(h.hi, uint64(len(l.slots)))
 	return int(at)
 }
@@ -47,7 +47,7 @@ func (l *locator) next(at int) int {
 }
 
 // segment returns the segment of a slot, or nil if the slot is free.
-func (l *locator) segment(slot uint32) *placed {
+func (l *locator) segment(slot uint32) *segmentState {
 	if n := int(slot & locatorMask); n < len(l.segments) {
 		return l.segments[n]
 	}
@@ -58,32 +58,32 @@ func (l *locator) segment(slot uint32) *placed {
 const searchGroup = 32
 
 // markDead marks the live rows of up to searchGroup keys dead, and returns how many of them the segments had.
-func (l *locator) markDead(hashes []keyHash) (killed int) {
+func (l *locator) markDead(hashes []keyHash) (marked int) {
 	// candidate is a segment that may have the key of hashes[key].
 	type candidate struct {
-		segment *placed
+		segment *segmentState
 		key     int
 	}
 	candidates, searches := make([]candidate, 0, searchGroup), make([]keySearch, 0, searchGroup)
 	var done [searchGroup]bool
-	try := func(g *placed, key int) {
+	try := func(g *segmentState, key int) {
 		candidates, searches = append(candidates, candidate{g, key}), append(searches, g.index.search(hashes[key]))
 	}
 	finish := func() {
 		findAll(searches)
 		for i, c := range candidates {
 			if searches[i].found && c.segment.dead.add(searches[i].entry.row) {
-				done[c.key], killed = true, killed+1
+				done[c.key], marked = true, marked+1
 			}
 		}
 		candidates, searches = candidates[:0], searches[:0]
 	}
 	var first [searchGroup]uint32 // read in a separate loop, so that the cache misses overlap
 	for i := 0; i < len(hashes) && len(l.slots) > 0; i++ {
-		first[i] = l.slots[l.home(hashes[i])]
+		first[i] = l.slots[l.homeSlot(hashes[i])]
 	}
 	for i, h := range hashes {
-		for at, slot := l.home(h), first[i]; slot != 0; slot = l.slots[at] {
+		for at, slot := l.homeSlot(h), first[i]; slot != 0; slot = l.slots[at] {
 			at = l.next(at)
 			if (slot^h.lo)&^locatorMask == 0 && l.segment(slot) != nil {
 				try(l.segment(slot), i)
@@ -91,27 +91,27 @@ func (l *locator) markDead(hashes []keyHash) (killed int) {
 		}
 	}
 	finish()
-	for n := len(l.outside) - 1; n >= 0 && killed < len(hashes); n-- {
+	for n := len(l.unindexed) - 1; n >= 0 && marked < len(hashes); n-- {
 		for i := range hashes {
 			if !done[i] {
-				try(l.outside[n], i)
+				try(l.unindexed[n], i)
 			}
 		}
 		finish()
-		l.wasted += int64(len(hashes) - killed)
+		l.misses += int64(len(hashes) - marked)
 	}
-	return killed
+	return marked
 }
 
-// follow brings the locator in line with a relation's new list of segments.
-func (l *locator) follow(segments []*placed) {
+// setSegments brings the locator in line with a relation's new list of segments.
+func (l *locator) setSegments(segments []*segmentState) {
 	clear(l.segments)
-	l.outside = nil
+	l.unindexed = nil
 	for _, g := range segments {
-		if g.located > 0 {
-			l.segments[g.located] = g
+		if g.locatorNumber > 0 {
+			l.segments[g.locatorNumber] = g
 		} else {
-			l.outside = append(l.outside, g)
+			l.unindexed = append(l.unindexed, g)
 		}
 	}
 }
@@ -122,8 +122,8 @@ func (l *locator) fits(rows int64) bool {
 }
 
 // add enters the live rows of a segment that fits.
-func (l *locator) add(g *placed) {
-	g.located, l.segments = len(l.segments), append(l.segments, g)
+func (l *locator) add(g *segmentState) {
+	g.locatorNumber, l.segments = len(l.segments), append(l.segments, g)
 	var dead []uint64
 	if g.dead.rows != nil {
 		dead = g.dead.rows.ToDense()
@@ -133,14 +133,14 @@ func (l *locator) add(g *placed) {
 		if word := int(e.row / 64); word < len(dead) && dead[word]>>(e.row%64)&1 != 0 {
 			continue
 		}
-		at := l.home(e.hash)
+		at := l.homeSlot(e.hash)
 		for l.segment(l.slots[at]) != nil {
 			at = l.next(at)
 		}
 		if l.slots[at] == 0 {
 			l.used++
 		}
-		l.slots[at] = e.hash.lo&^locatorMask | uint32(g.located)
+		l.slots[at] = e.hash.lo&^locatorMask | uint32(g.locatorNumber)
 	}
 }
 
@@ -149,29 +149,29 @@ func (l *locator) add(g *placed) {
 func (s *Store) markDeadInSegments(r *relation) {
 	for group := range slices.Chunk(r.pendingDead, searchGroup) {
 		r.live -= int64(r.locator.markDead(group))
-		s.locate(r)
+		s.growLocator(r)
 	}
 	r.pendingDead = nil
 }
 
-// locate enters a segment into a relation's locator if that has become worthwhile. Caller holds apply.
-func (s *Store) locate(r *relation) {
+// growLocator enters a segment into a relation's locator if that has become worthwhile. Caller holds apply.
+func (s *Store) growLocator(r *relation) {
 	l := &r.locator
-	for len(r.segments) > fewSegments && len(l.outside) > 0 && l.wasted*rowsPerSearch >= l.outside[0].rows {
-		g := l.outside[0]
-		l.wasted -= g.rows/rowsPerSearch + 1
+	for len(r.segments) > fewSegments && len(l.unindexed) > 0 && l.misses*rowsPerSearch >= l.unindexed[0].rows {
+		g := l.unindexed[0]
+		l.misses -= g.rows/rowsPerSearch + 1
 		if !l.fits(g.rows) {
-			s.renewLocator(r)
+			s.resetLocator(r)
 			return
 		}
 		l.add(g)
-		l.outside = l.outside[1:]
+		l.unindexed = l.unindexed[1:]
 	}
 }
 
-// renewLocator replaces a full locator by an empty locator with room to grow. If Options.Locators has no room for all segments, it
+// resetLocator replaces a full locator by an empty locator with room to grow. If Options.Locators has no room for all segments, it
 // does so only when that frees many slots, and the segments that do not fit are searched in turn.
-func (s *Store) renewLocator(r *relation) {
+func (s *Store) resetLocator(r *relation) {
 	l := &r.locator
 	room := int64(s.opts.Locators) / 4 // in slots, which take 4 bytes each
 	var rows, located int64
@@ -182,11 +182,11 @@ func (s *Store) renewLocator(r *relation) {
 	}
 	for _, g := range r.segments {
 		rows += g.rows
-		if g.located > 0 {
+		if g.locatorNumber > 0 {
 			located += g.rows
 		}
 	}
-	l.wasted = 0
+	l.misses = 0
 	allRowsFit := room >= 7*rows/4
 	canDouble := room > 2*int64(len(l.slots))
 	isMostlyStale := 2*located < l.used
@@ -194,8 +194,8 @@ func (s *Store) renewLocator(r *relation) {
 		return
 	}
 	for _, g := range r.segments {
-		g.located = 0
+		g.locatorNumber = 0
 	}
-	*l = locator{slots: make([]uint32, min(room, 7*rows/4+1)), segments: []*placed{nil}}
-	l.follow(r.segments)
+	*l = locator{slots: make([]uint32, min(room, 7*rows/4+1)), segments: []*segmentState{nil}}
+	l.setSegments(r.segments)
 }

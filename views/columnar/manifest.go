@@ -77,11 +77,11 @@ const (
 	// derivedVersion is the version of a manifest with the rows of append-only views, which earlier releases must not open: they would show
 	// empty views.
 	derivedVersion = 2
-	// compressedVersion is the version of a manifest with a compressed body. A body of at least compressFrom bytes may be compressed,
+	// compressedVersion is the version of a manifest with a compressed body. A body of at least minCompressedBodyBytes bytes may be compressed,
 	// because each flush lists all relations again, and most of that text is repetitive.
-	compressedVersion = 3
-	compressFrom      = 16 << 10
-	manifestHeader    = 16
+	compressedVersion      = 3
+	minCompressedBodyBytes = 16 << 10
+	manifestHeader         = 16
 	// manifestMax bounds the body: 64 MiB list some 400,000 segments.
 	manifestMax = 64 << 20
 )
@@ -99,7 +99,7 @@ func encodeManifest(m *manifest) ([]byte, error) {
 	if slices.ContainsFunc(m.Relations, func(r manifestRelation) bool { return r.Derived != nil }) {
 		version = derivedVersion
 	}
-	if m.mayCompress && len(body) >= compressFrom {
+	if m.mayCompress && len(body) >= minCompressedBodyBytes {
 		version = compressedVersion
 		body = compress(nil, body)
 	}
@@ -169,16 +169,16 @@ func readManifest(fs vfs.FS, dir string) (*manifest, error) {
 		return nil, nil
 	}
 	if err != nil {
-		return nil, damaged(path, err)
+		return nil, damageError(path, err)
 	}
 	defer f.Close()
 	b, err := io.ReadAll(io.LimitReader(f, manifestMax+manifestHeader+9))
 	if err != nil {
-		return nil, damaged(path, err)
+		return nil, damageError(path, err)
 	}
 	m, err := decodeManifest(b)
 	if err != nil {
-		return nil, damaged(path, err)
+		return nil, damageError(path, err)
 	}
 	return m, nil
 }
@@ -191,12 +191,12 @@ func writeManifest(fs vfs.FS, dir string, m *manifest) (tried bool, err error) {
 		return false, err
 	}
 	next := fs.PathJoin(dir, manifestName+".new")
-	f, err := createSumming(fs, next)
+	f, err := createChecksumWriter(fs, next)
 	if err != nil {
 		return false, fileError("create", next, err)
 	}
 	_, err = f.Write(b)
-	if _, err = finish(f, err); err != nil {
+	if _, err = finishFile(f, err); err != nil {
 		return false, fileError("write", next, err)
 	}
 	d, err := fs.OpenDir(dir)

@@ -8,12 +8,12 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 )
 
-// admittingNulls returns the schema of a segment that is written from sources. A column is nullable there if any source may have
+// relaxNotNull returns the schema of a segment that is written from sources. A column is nullable there if any source may have
 // a NULL in it: rows that are older than a NOT NULL constraint can still be alive, and the store must be able to flush them.
-func admittingNulls(schema *arrow.Schema, sources []source) *arrow.Schema {
+func relaxNotNull(schema *arrow.Schema, sources []flushInput) *arrow.Schema {
 	fields, changed := schema.Fields(), false
 	for i, f := range fields {
-		if !f.Nullable && slices.ContainsFunc(sources, func(c source) bool { return c.mayHaveNull(i, f) }) {
+		if !f.Nullable && slices.ContainsFunc(sources, func(c flushInput) bool { return c.mayHaveNull(i, f) }) {
 			fields[i].Nullable, changed = true, true
 		}
 	}
@@ -24,7 +24,7 @@ func admittingNulls(schema *arrow.Schema, sources []source) *arrow.Schema {
 	return arrow.NewSchema(fields, &metadata)
 }
 
-func (c *source) mayHaveNull(column int, f arrow.Field) bool {
+func (c *flushInput) mayHaveNull(column int, f arrow.Field) bool {
 	_, filled := f.Metadata.GetValue(row.BeforeKey)
 	if c.tail != nil {
 		return slices.ContainsFunc(c.tail.sealed, func(rec arrow.Record) bool {

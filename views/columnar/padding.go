@@ -22,15 +22,17 @@ func newPadder(o *Options, schema *arrow.Schema) *padder {
 	return &padder{opts: o, schema: schema, defaults: make([]arrow.Array, schema.NumFields())}
 }
 
-// unpadded are stored rows. A column that they lack is nil, or lies beyond the end of columns.
-type unpadded struct {
+// unpaddedRows are stored rows. A column that they lack is nil, or lies beyond the end of columns.
+type unpaddedRows struct {
 	columns []arrow.Array
 	rows    int64
 }
 
-func unpaddedOf(rec arrow.Record) unpadded { return unpadded{rec.Columns(), rec.NumRows()} }
+func unpaddedOf(rec arrow.Record) unpaddedRows { return unpaddedRows{rec.Columns(), rec.NumRows()} }
 
-func (u unpadded) has(column int) bool { return column < len(u.columns) && u.columns[column] != nil }
+func (u unpaddedRows) has(column int) bool {
+	return column < len(u.columns) && u.columns[column] != nil
+}
 
 // repeatDefault returns n values of an added column.
 func (p *padder) repeatDefault(column int, n int64) (arrow.Array, error) {
@@ -45,7 +47,7 @@ func (p *padder) repeatDefault(column int, n int64) (arrow.Array, error) {
 }
 
 // pieceRows returns how many rows of u are padded at once, so that the added columns take about a quarter of Options.RelationTail.
-func (p *padder) pieceRows(u unpadded) (int64, error) {
+func (p *padder) pieceRows(u unpaddedRows) (int64, error) {
 	width := int64(0)
 	for c := range p.defaults {
 		if u.has(c) {
@@ -64,7 +66,7 @@ func (p *padder) pieceRows(u unpadded) (int64, error) {
 }
 
 // padPiece returns the piece of u that has the row at, and the index of the piece's first row.
-func (p *padder) padPiece(u unpadded, at int64) (piece arrow.Record, from int64, _ error) {
+func (p *padder) padPiece(u unpaddedRows, at int64) (piece arrow.Record, from int64, _ error) {
 	step, err := p.pieceRows(u)
 	if err != nil {
 		return nil, 0, err
@@ -88,7 +90,7 @@ func (p *padder) padPiece(u unpadded, at int64) (piece arrow.Record, from int64,
 }
 
 // pad calls fn with each piece of u, in order.
-func (p *padder) pad(u unpadded, fn func(arrow.Record) error) error {
+func (p *padder) pad(u unpaddedRows, fn func(arrow.Record) error) error {
 	for at := int64(0); at < u.rows; {
 		piece, _, err := p.padPiece(u, at)
 		if err != nil {

@@ -48,8 +48,8 @@ func parquetSchema(schema *arrow.Schema, plain func(column int) bool) (*parquet.
 	return parquet.NewSchema("row", g), nil
 }
 
-// storable returns an error if a segment cannot have the columns of a schema.
-func storable(schema *arrow.Schema) error {
+// checkStorable returns an error if a segment cannot have the columns of a schema.
+func checkStorable(schema *arrow.Schema) error {
 	_, err := parquetSchema(schema, func(int) bool { return true })
 	return err
 }

@@ -13,8 +13,8 @@ import (
 // Deleted and erased rows are only marked dead, so their bytes stay in the Parquet segments. Purge removes the bytes: it has flushes
 // rewrite those segments, and waits until no snapshot keeps the old files.
 
-// livingRuns divides runs (the ranges of rows that came with one append) at their dead rows, so that each living row keeps its Origin.
-func livingRuns(runs []run, dead *roaring.Bitmap) (living []run) {
+// liveRuns divides runs (the ranges of rows that came with one append) at their dead rows, so that each living row keeps its Origin.
+func liveRuns(runs []run, dead *roaring.Bitmap) (living []run) {
 	if dead == nil {
 		return runs
 	}
@@ -40,14 +40,14 @@ func livingRuns(runs []run, dead *roaring.Bitmap) (living []run) {
 // Purge implements views.Store. It rewrites the segments that have dead rows, one segment of each relation at a time.
 func (s *Store) Purge(ctx context.Context) error {
 	err := s.Flush()
-	s.eachSegment(func(r *relation, g *placed) {
+	s.eachSegment(func(r *relation, g *segmentState) {
 		// An erasure removes all rows of an append-only view at once. Its other dead rows have expired, and rewriting their segment would
 		// change the order of the rows.
 		g.purging = g.dead.count() > 0 && (r.derived == nil || g.dead.count() == g.rows)
 	})
 	for left := true; left && err == nil; {
 		left, err = false, cmp.Or(s.Flush(), ctx.Err())
-		s.eachSegment(func(_ *relation, g *placed) {
+		s.eachSegment(func(_ *relation, g *segmentState) {
 			left = left || g.purging
 			if g.purging && g.damage.Load() != nil {
 				err = *g.damage.Load()
@@ -64,7 +64,7 @@ func (s *Store) Purge(ctx context.Context) error {
 	return vfs.AwaitRemoval(ctx, s.fs, replaced)
 }
 
-func (s *Store) eachSegment(fn func(*relation, *placed)) {
+func (s *Store) eachSegment(fn func(*relation, *segmentState)) {
 	s.apply.Lock()
 	defer s.apply.Unlock()
 	for _, r := range s.apply.relations {

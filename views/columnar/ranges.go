@@ -20,11 +20,11 @@ type Range struct {
 
 // statistics is what a segment's footer says about each column.
 type statistics struct {
-	extremes []Range
-	sketches []*sketch
-	widest   [][]extent
-	nan      []int
-	unsigned bool // some bounds of decimals are wrong, because their writer compared them as unsigned
+	bounds            []Range
+	sketches          []*sketch
+	widest            [][]extent
+	nan               []int
+	hasUnsignedBounds bool // some bounds of decimals are wrong, because their writer compared them as unsigned
 }
 
 // statistics reads a segment's footer once, and caches the result. If the footer cannot be read, the result rules nothing out, and reading
@@ -38,8 +38,8 @@ func (r *Relation) statistics(g Segment) *statistics {
 		return &statistics{nan: decimalColumns(g.Schema)}
 	}
 	defer reader.close()
-	s := &statistics{extremes: reader.extremes(), sketches: reader.sketches(), widest: reader.widest()}
-	s.nan, s.unsigned = reader.nanColumns()
+	s := &statistics{bounds: reader.columnBounds(), sketches: reader.sketches(), widest: reader.widest()}
+	s.nan, s.hasUnsignedBounds = reader.nanColumns()
 	g.segment.statistics.Store(s)
 	return s
 }
@@ -49,14 +49,14 @@ func (r *Relation) SegmentMayHold(g Segment, ranges []Range) bool {
 	if len(ranges) == 0 {
 		return true
 	}
-	extremes := r.statistics(g).extremes
+	extremes := r.statistics(g).bounds
 	return !slices.ContainsFunc(ranges, func(want Range) bool {
 		return want.Column < len(extremes) && (extremes[want.Column].High < want.Low || extremes[want.Column].Low > want.High)
 	})
 }
 
-// extremes returns the minimum and maximum of each column. Where the footer lacks them, the range covers all values.
-func (r *segmentReader) extremes() []Range {
+// columnBounds returns the minimum and maximum of each column. Where the footer lacks them, the range covers all values.
+func (r *segmentReader) columnBounds() []Range {
 	ranges := make([]Range, r.schema.NumFields())
 	for c := range ranges {
 		low, high := int64(math.MaxInt64), int64(math.MinInt64)
@@ -78,14 +78,14 @@ func (r *segmentReader) extremes() []Range {
 // RecordsMayHold reports whether records may have a row within all ranges.
 func RecordsMayHold(ranges []Range, records ...arrow.Record) bool {
 	for _, rec := range slices.Backward(records) { // queries mostly ask for the newest rows
-		if !slices.ContainsFunc(ranges, func(r Range) bool { return r.Column < int(rec.NumCols()) && !r.meets(rec.Column(r.Column)) }) {
+		if !slices.ContainsFunc(ranges, func(r Range) bool { return r.Column < int(rec.NumCols()) && !r.mayMatch(rec.Column(r.Column)) }) {
 			return true
 		}
 	}
 	return false
 }
 
-func (r Range) meets(a arrow.Array) bool {
+func (r Range) mayMatch(a arrow.Array) bool {
 	switch a := a.(type) {
 	case *array.Timestamp:
 		return anyWithin(r, a.TimestampValues())

@@ -19,7 +19,7 @@ import (
 // what fn returns.
 func (r *Relation) Read(ctx context.Context, columns []int, fn func(rec arrow.Record) error) error {
 	if columns == nil {
-		columns = allOf(r.Schema)
+		columns = columnIndexes(r.Schema)
 	}
 	fields := make([]arrow.Field, len(columns))
 	for i, c := range columns {
@@ -29,17 +29,17 @@ func (r *Relation) Read(ctx context.Context, columns []int, fn func(rec arrow.Re
 		fields[i] = r.Schema.Field(c)
 	}
 	p := newPadder(&r.store.opts, arrow.NewSchema(fields, nil))
-	// give passes a stored record to fn, without its dead rows and with the defaults of columns that were added later. width is the number
+	// emit passes a stored record to fn, without its dead rows and with the defaults of columns that were added later. width is the number
 	// of columns that the relation had when rec was stored; rec has only the requested columns below width.
-	give := func(rec arrow.Record, width int, first int64, dead *roaring.Bitmap) error {
+	emit := func(rec arrow.Record, width int, first int64, dead *roaring.Bitmap) error {
 		if err := r.checkCanceled(ctx); err != nil {
 			return err
 		}
-		rec, err := living(rec, first, dead)
+		rec, err := dropDeadRows(rec, first, dead)
 		if err != nil {
 			return err
 		}
-		u, stored := unpadded{make([]arrow.Array, len(columns)), rec.NumRows()}, rec.Columns()
+		u, stored := unpaddedRows{make([]arrow.Array, len(columns)), rec.NumRows()}, rec.Columns()
 		for i, c := range columns {
 			if c < width {
 				u.columns[i], stored = stored[0], stored[1:]
@@ -54,7 +54,7 @@ func (r *Relation) Read(ctx context.Context, columns []int, fn func(rec arrow.Re
 	}
 	for _, g := range r.Segments {
 		err := r.store.readSegment(g.segment, storedIn(g.Schema, columns), func(first int64, rec arrow.Record) error {
-			return give(rec, g.Schema.NumFields(), first, g.Deleted)
+			return emit(rec, g.Schema.NumFields(), first, g.Deleted)
 		})
 		if err != nil {
 			return err
@@ -63,7 +63,7 @@ func (r *Relation) Read(ctx context.Context, columns []int, fn func(rec arrow.Re
 	for _, t := range r.Tails {
 		first := int64(0)
 		for _, rec := range t.Batches {
-			if err := give(project(rec, columns), int(rec.NumCols()), first, t.Deleted); err != nil {
+			if err := emit(project(rec, columns), int(rec.NumCols()), first, t.Deleted); err != nil {
 				return err
 			}
 			first += rec.NumRows()
@@ -73,7 +73,7 @@ func (r *Relation) Read(ctx context.Context, columns []int, fn func(rec arrow.Re
 	if err != nil {
 		return err
 	}
-	return give(project(rec, columns), int(rec.NumCols()), 0, nil)
+	return emit(project(rec, columns), int(rec.NumCols()), 0, nil)
 }
 
 func (r *Relation) checkCanceled(ctx context.Context) error {
@@ -122,7 +122,7 @@ func (r *Relation) ReadInOrder(ctx context.Context, columns []int, fn func(rec a
 		return r.Read(ctx, columns, fn)
 	}
 	if columns == nil {
-		columns = allOf(r.Schema)
+		columns = columnIndexes(r.Schema)
 	}
 	var current arrow.Record
 	var from, to int

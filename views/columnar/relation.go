@@ -15,17 +15,17 @@ import (
 // the unflushed rows in memory. No row is changed in place: an update marks the old row dead in a bitmap, and appends the new row to the
 // tail. Snapshots share segments and tails by reference counts.
 
-// counted is a reference count. It calls free when the last reference is released.
-type counted struct {
+// refCount is a reference count. It calls free when the last reference is released.
+type refCount struct {
 	refs     atomic.Int64
 	obsolete atomic.Bool         // no manifest names it any more
 	free     func(obsolete bool) // called once
 }
 
-func (c *counted) retain() { c.refs.Add(1) }
+func (c *refCount) retain() { c.refs.Add(1) }
 
 // retainIfHeld is retain unless the count has already reached zero.
-func (c *counted) retainIfHeld() bool {
+func (c *refCount) retainIfHeld() bool {
 	for {
 		if n := c.refs.Load(); n == 0 || c.refs.CompareAndSwap(n, n+1) {
 			return n > 0
@@ -33,7 +33,7 @@ func (c *counted) retainIfHeld() bool {
 	}
 }
 
-func (c *counted) release() {
+func (c *refCount) release() {
 	if c.refs.Add(-1) == 0 {
 		c.free(c.obsolete.Load())
 	}
@@ -75,7 +75,7 @@ func (d *deadRows) share() *roaring.Bitmap {
 
 // segment is one immutable Parquet file with its key file.
 type segment struct {
-	counted
+	refCount
 	number  uint64
 	schema  *arrow.Schema
 	rows    int64
@@ -93,13 +93,13 @@ type segment struct {
 	statistics atomic.Pointer[statistics]
 }
 
-// placed is a segment of a relation together with its mutable state, such as its dead rows, which Store.apply guards.
-type placed struct {
+// segmentState is a segment of a relation together with its mutable state, such as its dead rows, which Store.apply guards.
+type segmentState struct {
 	*segment
-	dead     deadRows
-	arrivals arrivals
-	purging  bool // Purge is waiting for the segment to be rewritten
-	located  int  // the segment's number in the locator, or 0 if it is not there
+	dead          deadRows
+	arrivals      arrivals
+	purging       bool // Purge is waiting for the segment to be rewritten
+	locatorNumber int  // the segment's number in the locator, or 0 if it is not there
 }
 
 // relation is the mutable state of one relation in the column store: its segments, and the rows that are not flushed yet.
@@ -109,28 +109,28 @@ type relation struct {
 	keyed  bool
 	schema *arrow.Schema
 
-	segments    []*placed
+	segments    []*segmentState
 	frozen      []*tail // the earlier tails, which are being flushed, oldest first
 	tail        *tail   // the newest rows, in memory; nil until the first row after a flush
 	backlog     backlog
 	locator     locator
 	pendingDead []keyHash // keys that markDeadInSegments has yet to look for in the segments
 
-	live     int64
-	measured int64 // the relation's share of Store.apply.memory
-	dirty    bool  // the relation has changed since saved, and a crash would lose the changes
+	live            int64
+	accountedMemory int64 // the relation's share of Store.apply.memory
+	dirty           bool  // the relation has changed since saved, and a crash would lose the changes
 
 	// saved is the relation's entry in the manifest. After a restart, ticks up to its Position are skipped.
 	saved manifestRelation
-	// listed is set by the first flush that includes the relation. Until then, a manifest entry with this id belongs to a dropped relation.
-	listed bool
-	mark   delta.Position
+	// isInManifest is set by the first flush that includes the relation. Until then, a manifest entry with this id belongs to a dropped relation.
+	isInManifest bool
+	mark         delta.Position
 
 	// background are the unfinished Backgrounds that change the relation, oldest first.
-	background []*Background
-	unfinished unfinished
-	history    History
-	derived    *Derived // nil unless the relation is an append-only view
+	background  []*Background
+	partialTick partialTick
+	history     History
+	derived     *Derived // nil unless the relation is an append-only view
 }
 
 // tails gives all tails with rows.

@@ -85,7 +85,7 @@ func decodeSchema(fields []manifestField) (*arrow.Schema, error) {
 		}
 	}
 	schema := arrow.NewSchema(all, nil)
-	return schema, storable(schema)
+	return schema, checkStorable(schema)
 }
 
 func decodeField(m manifestField, listAllowed bool) (f arrow.Field, err error) {

@@ -185,7 +185,7 @@ func TestSegmentWithoutDictionary(t *testing.T) {
 	r, fs := rand.New(rand.NewPCG(1, 3)), vfs.NewMem()
 	b := array.NewRecordBuilder(memory.DefaultAllocator, everyType)
 	for i, f := range everyType.Fields() {
-		for n := range trialRows {
+		for n := range sampleRows {
 			if f.Name == "s" {
 				b.Field(i).(*array.StringBuilder).Append(fmt.Sprint([]string{"", "é"}[n%2], n))
 			} else {
@@ -198,7 +198,7 @@ func TestSegmentWithoutDictionary(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	repeated := append(slices.Repeat([]arrow.Record{rec.NewSlice(0, 128)}, trialRows/128), rec)
+	repeated := append(slices.Repeat([]arrow.Record{rec.NewSlice(0, 128)}, sampleRows/128), rec)
 	coded, err := openSegment(fs, "coded", writeSegment(t, fs, "coded", repeated...), everyType)
 	if err != nil {
 		t.Fatal(err)
@@ -284,7 +284,7 @@ func TestSegmentRowGroups(t *testing.T) {
 func TestSegmentDamage(t *testing.T) {
 	r := rand.New(rand.NewPCG(3, 1))
 	fs := vfs.NewMem()
-	f, err := createSumming(fs, "s")
+	f, err := createChecksumWriter(fs, "s")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -32,12 +32,12 @@ type segmentReader struct {
 func openSegment(fs vfs.FS, path string, size int64, schema *arrow.Schema) (_ *segmentReader, err error) {
 	f, err := fs.Open(path)
 	if err != nil {
-		return nil, damaged(path, err)
+		return nil, damageError(path, err)
 	}
 	r := &segmentReader{path: path, file: f, schema: schema}
 	defer func() {
 		if p := recover(); p != nil { // the library panics on some damaged footers
-			err = damaged(path, fmt.Errorf("%v", p))
+			err = damageError(path, fmt.Errorf("%v", p))
 		}
 		if err != nil {
 			f.Close()
@@ -45,17 +45,17 @@ func openSegment(fs vfs.FS, path string, size int64, schema *arrow.Schema) (_ *s
 	}()
 	r.pq, err = parquet.OpenFile(f, size, parquet.SkipPageIndex(true), parquet.SkipBloomFilters(true), parquet.ReadBufferSize(256<<10))
 	if err != nil {
-		return nil, damaged(path, err)
+		return nil, damageError(path, err)
 	}
 	if got, want := len(r.pq.Root().Columns()), schema.NumFields(); got != want {
-		return nil, damaged(path, fmt.Errorf("it has %d columns, %d were written", got, want))
+		return nil, damageError(path, fmt.Errorf("it has %d columns, %d were written", got, want))
 	}
 	return r, nil
 }
 
-// damaged returns the Corrupt error for a file that differs from what was written, or Unavailable if a lack of resources kept it from being
+// damageError returns the Corrupt error for a file that differs from what was written, or Unavailable if a lack of resources kept it from being
 // read.
-func damaged(path string, err error) error {
+func damageError(path string, err error) error {
 	if vfs.Scarce(err) {
 		return fileError("read", path, err)
 	}
@@ -95,7 +95,7 @@ func (r *segmentReader) readGroup(group parquet.RowGroup, columns []int) (arrow.
 		fields[i] = r.schema.Field(c)
 		a, err := r.readColumn(group, c, fields[i])
 		if err != nil {
-			return nil, damaged(r.path, err)
+			return nil, damageError(r.path, err)
 		}
 		defer a.Release()
 		arrays[i] = a

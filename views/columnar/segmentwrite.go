@@ -18,8 +18,8 @@ const (
 	rowGroupRows = 122_880
 	// pageBytes bounds a column's page before compression.
 	pageBytes = 1 << 20
-	// trialRows are the first rows of a file, which decide the encoding of each column.
-	trialRows = 16_384
+	// sampleRows are the first rows of a file, which decide the encoding of each column.
+	sampleRows = 16_384
 	// parquetMagic begins and ends a file.
 	parquetMagic = "PAR1"
 )
@@ -30,16 +30,16 @@ type segmentWriter struct {
 	schema *arrow.Schema
 	// cores bounds how many columns are encoded at once.
 	cores int
-	// trial buffers the first records, from which the encodings are chosen. footer is nil until then.
-	trial      []arrow.Record
-	trialBytes int64
-	footer     *format.FileMetaData
-	size       int64 // of the file so far
-	columns    []columnWriter
-	inGroup    int // the number of rows in the current row group
-	// groupBytes, unless it is 0, ends a row group of wide rows early, because writers and readers hold a whole group in memory.
-	groupBytes, bytesInGroup int64
-	rows                     int64
+	// sample buffers the first records, from which the encodings are chosen. footer is nil until then.
+	sample      []arrow.Record
+	sampleBytes int64
+	footer      *format.FileMetaData
+	size        int64 // of the file so far
+	columns     []columnWriter
+	rowsInGroup int // the number of rows in the current row group
+	// maxGroupBytes, unless it is 0, ends a row group of wide rows early, because writers and readers hold a whole group in memory.
+	maxGroupBytes, bytesInGroup int64
+	rows                        int64
 }
 
 func newSegmentWriter(to io.Writer, schema *arrow.Schema) *segmentWriter {
@@ -53,8 +53,8 @@ func (w *segmentWriter) write(rec arrow.Record) error {
 		return w.encode(rec)
 	}
 	rec.Retain()
-	w.trial, w.trialBytes = append(w.trial, rec), w.trialBytes+recordBytes(rec)
-	if w.rows < trialRows && (w.groupBytes == 0 || w.trialBytes < w.groupBytes) {
+	w.sample, w.sampleBytes = append(w.sample, rec), w.sampleBytes+recordBytes(rec)
+	if w.rows < sampleRows && (w.maxGroupBytes == 0 || w.sampleBytes < w.maxGroupBytes) {
 		return nil
 	}
 	return w.begin()
@@ -64,7 +64,7 @@ func (w *segmentWriter) write(rec arrow.Record) error {
 func (w *segmentWriter) begin() error {
 	found := make([]distribution, w.schema.NumFields())
 	for i := range found {
-		found[i] = distributionOf(w.trial, i)
+		found[i] = distributionOf(w.sample, i)
 	}
 	ps, err := parquetSchema(w.schema, func(column int) bool { return found[column] != repeating })
 	if err != nil {
@@ -83,31 +83,31 @@ func (w *segmentWriter) begin() error {
 		leaf.Path = path // Lookup gives only its end
 		w.columns = append(w.columns, columnWriter{field: w.schema.Field(i), leaf: leaf, distribution: found[i]})
 	}
-	for _, rec := range w.trial {
+	for _, rec := range w.sample {
 		if err := w.encode(rec); err != nil {
 			return err
 		}
 		rec.Release()
 	}
-	w.trial = nil
+	w.sample = nil
 	return nil
 }
 
 func (w *segmentWriter) encode(rec arrow.Record) error {
 	width := 1 + recordBytes(rec)/max(rec.NumRows(), 1)
 	for from := int64(0); from < rec.NumRows(); {
-		n := min(rec.NumRows()-from, int64(rowGroupRows-w.inGroup))
-		if w.groupBytes > 0 {
-			n = min(n, 1+(w.groupBytes-w.bytesInGroup)/width)
+		n := min(rec.NumRows()-from, int64(rowGroupRows-w.rowsInGroup))
+		if w.maxGroupBytes > 0 {
+			n = min(n, 1+(w.maxGroupBytes-w.bytesInGroup)/width)
 		}
 		for i := range w.columns {
 			w.columns[i].waiting = append(w.columns[i].waiting, array.NewSlice(rec.Column(i), from, from+n))
 		}
 		from += n
 		w.bytesInGroup += n * width
-		w.inGroup += int(n)
-		isAtByteLimit := w.groupBytes > 0 && w.bytesInGroup >= w.groupBytes
-		if w.inGroup == rowGroupRows || isAtByteLimit {
+		w.rowsInGroup += int(n)
+		isAtByteLimit := w.maxGroupBytes > 0 && w.bytesInGroup >= w.maxGroupBytes
+		if w.rowsInGroup == rowGroupRows || isAtByteLimit {
 			if err := w.endGroup(); err != nil {
 				return err
 			}
@@ -118,11 +118,11 @@ func (w *segmentWriter) encode(rec arrow.Record) error {
 
 // endGroup encodes and compresses the columns of a row group in parallel, and writes the group.
 func (w *segmentWriter) endGroup() error {
-	if w.inGroup == 0 {
+	if w.rowsInGroup == 0 {
 		return nil
 	}
-	group := format.RowGroup{NumRows: int64(w.inGroup), FileOffset: w.size, Ordinal: int16(len(w.footer.RowGroups))}
-	w.inGroup, w.bytesInGroup = 0, 0
+	group := format.RowGroup{NumRows: int64(w.rowsInGroup), FileOffset: w.size, Ordinal: int16(len(w.footer.RowGroups))}
+	w.rowsInGroup, w.bytesInGroup = 0, 0
 	if err := workers.EachOn(min(w.cores, len(w.columns)), len(w.columns), func(_, i int) error { return w.columns[i].encodeWaiting() }); err != nil {
 		return err
 	}

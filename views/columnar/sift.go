@@ -22,7 +22,7 @@ func (s *Store) Sift(ctx context.Context, id delta.RelationID, keep func(arrow.R
 	if !ok || old.Rows == 0 {
 		return 0, nil
 	}
-	ages := s.renew(id)
+	ages := s.replaceWithEmpty(id)
 	if keep == nil {
 		return 0, nil
 	}
@@ -40,7 +40,7 @@ func (s *Store) Sift(ctx context.Context, id delta.RelationID, keep func(arrow.R
 		kept += run.Rows.NumRows()
 		return s.Extend(run)
 	}
-	err = old.RowsAt(ctx, unheld, func(o Origin, rec arrow.Record, i int) (err error) {
+	err = old.RowsAt(ctx, endOfLog, func(o Origin, rec arrow.Record, i int) (err error) {
 		for len(ages) > 1 && ages[0].End <= o.Index {
 			ages = ages[1:]
 		}
@@ -58,13 +58,13 @@ func (s *Store) Sift(ctx context.Context, id delta.RelationID, keep func(arrow.R
 	return kept, err
 }
 
-// renew replaces a derived relation by an empty relation with the same History. It returns the times at which the old rows arrived, by
+// replaceWithEmpty replaces a derived relation by an empty relation with the same History. It returns the times at which the old rows arrived, by
 // ranges of rows. The End of each range is a row number in the whole relation, not in a segment.
-func (s *Store) renew(id delta.RelationID) (ages arrivals) {
+func (s *Store) replaceWithEmpty(id delta.RelationID) (ages arrivals) {
 	s.apply.Lock()
 	defer s.apply.Unlock()
 	old := s.apply.relations[id]
-	ordinal, counted := old.first(), map[*deadRows]int64{}
+	ordinal, counted := old.firstOrdinal(), map[*deadRows]int64{}
 	old.eachArrival(func(dead *deadRows, from int64, a arrival) bool {
 		ordinal += a.End - max(from, counted[dead])
 		counted[dead], a.End = a.End, ordinal

@@ -53,7 +53,7 @@ func (s *Snapshot) Close() error {
 // to wait for a Background.
 func (s *Snapshot) Relation(id delta.RelationID) (*Relation, bool) {
 	r, ok := s.v.relations.get(id)
-	return r.complete(), ok
+	return r.resolve(), ok
 }
 
 // Size is about how large a relation is.
@@ -79,8 +79,8 @@ func (s *Snapshot) SizeOf(id delta.RelationID) Size {
 	if !ok {
 		return Size{}
 	}
-	if r.debt != nil {
-		return cmp.Or(r.debt.paid.Load(), r).size
+	if r.pending != nil {
+		return cmp.Or(r.pending.resolved.Load(), r).size
 	}
 	return r.size
 }
@@ -111,11 +111,11 @@ type Relation struct {
 	Segments []Segment
 	Tails    []Tail
 
-	counted
+	refCount
 	store    *Store
 	size     Size
-	debt     *debt // the changes that the relation lacks, or nil
-	failure  error // the error of decoding its Edits, or of its Background
+	pending  *pendingChanges // the changes that the relation lacks, or nil
+	failure  error           // the error of decoding its Edits, or of its Background
 	tailRows []tailRows
 	open     []arrow.Record
 	openAt   int64 // the tail row number of the first open row
@@ -170,7 +170,7 @@ func (r *Relation) Open() (arrow.Record, error) {
 		}
 		rec, err := concatenate(r.Schema, r.open)
 		if err == nil {
-			rec, err = living(rec, r.openAt, r.openDead)
+			rec, err = dropDeadRows(rec, r.openAt, r.openDead)
 		}
 		r.openRec, r.openErr = rec, err
 	})
@@ -179,7 +179,7 @@ func (r *Relation) Open() (arrow.Record, error) {
 
 // version is the published state of all relations after a tick.
 type version struct {
-	counted
+	refCount
 	position  delta.Position
 	readable  bool
 	relations directory
@@ -187,12 +187,12 @@ type version struct {
 
 func (v *version) release() {
 	if v != nil {
-		v.counted.release()
+		v.refCount.release()
 	}
 }
 
-// published holds the newest version.
-type published struct {
+// versionSlot holds the newest version.
+type versionSlot struct {
 	mu struct {
 		sync.Mutex
 		v *version
@@ -200,7 +200,7 @@ type published struct {
 }
 
 // acquire gives the newest version, retained; nil after replace(nil).
-func (p *published) acquire() *version {
+func (p *versionSlot) acquire() *version {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.mu.v != nil {
@@ -209,7 +209,7 @@ func (p *published) acquire() *version {
 	return p.mu.v
 }
 
-func (p *published) replace(v *version) {
+func (p *versionSlot) replace(v *version) {
 	p.mu.Lock()
 	old := p.mu.v
 	p.mu.v = v
@@ -227,10 +227,10 @@ func (s *Store) publish() {
 	if old != nil {
 		before = &old.relations
 	}
-	v := &version{position: a.position, readable: !a.position.Less(a.readable)}
+	v := &version{position: a.position, readable: !a.position.Less(a.consistentFrom)}
 	v.relations = before.with(maps.Keys(a.changed), func(id delta.RelationID) *Relation {
 		if r := a.relations[id]; r != nil {
-			return s.show(r)
+			return s.snapshotOrPlaceholder(r)
 		}
 		return nil
 	})
@@ -240,16 +240,16 @@ func (s *Store) publish() {
 	s.published.replace(v)
 }
 
-// view returns an immutable copy of a relation's current state, which holds references to its segments and tails.
-func (s *Store) view(r *relation) *Relation {
+// snapshotRelation returns an immutable copy of a relation's current state, which holds references to its segments and tails.
+func (s *Store) snapshotRelation(r *relation) *Relation {
 	w := &Relation{ID: r.id, Schema: r.schema, Keyed: r.keyed, Rows: r.live, Mark: r.mark, History: r.history, Derived: r.copyDerived(), store: s}
 	w.size = r.measure()
-	var held []*counted
+	var held []*refCount
 	for _, g := range r.segments {
 		w.Segments = append(w.Segments, Segment{
 			Path: g.path, Rows: g.rows, Bytes: g.data.Bytes, Deleted: g.dead.share(), Schema: g.schema, segment: g.segment,
 		})
-		held = append(held, &g.counted)
+		held = append(held, &g.refCount)
 	}
 	for _, t := range r.tails() {
 		dead := t.dead.share()
@@ -259,7 +259,7 @@ func (s *Store) view(r *relation) *Relation {
 		if !r.keyed {
 			w.tailRows = append(w.tailRows, tailRows{t.sealed, t.open, t.runs, dead})
 		}
-		held = append(held, &t.counted)
+		held = append(held, &t.refCount)
 		if t.sealedRows > 0 {
 			w.Tails = append(w.Tails, Tail{file: &t.file, Bytes: t.sealedBytes, Rows: t.sealedRows, Deleted: dead, Batches: t.sealed, Schema: t.schema, NaNColumns: t.nan})
 		}
@@ -269,8 +269,8 @@ func (s *Store) view(r *relation) *Relation {
 	}
 	w.refs.Store(1)
 	w.free = func(bool) {
-		if w.debt != nil && w.debt.paid.Load() != nil {
-			w.debt.paid.Load().release()
+		if w.pending != nil && w.pending.resolved.Load() != nil {
+			w.pending.resolved.Load().release()
 		}
 		for _, c := range held {
 			c.release()

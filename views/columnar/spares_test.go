@@ -8,7 +8,7 @@ import (
 )
 
 func TestSparesAreSharedAndThenFreed(t *testing.T) {
-	s := &spares[[1024]byte]{create: func() *[1024]byte { return new([1024]byte) }}
+	s := &objectPool[[1024]byte]{create: func() *[1024]byte { return new([1024]byte) }}
 	first := s.get()
 	s.put(first)
 	taken := make(chan *[1024]byte)

@@ -22,5 +22,5 @@ func (s *Store) Remove(ctx context.Context, id delta.RelationID, selected Select
 func (s *Store) Held(id delta.RelationID) delta.Position {
 	s.apply.Lock()
 	defer s.apply.Unlock()
-	return s.held(id)
+	return s.expiryHold(id)
 }

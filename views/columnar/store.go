@@ -101,10 +101,10 @@ type Store struct {
 	fs   vfs.FS
 	dir  string // of segments
 
-	kick chan struct{} // asks Run for a flush
-	due  *time.Ticker  // see Options.FlushEvery
+	flushRequests chan struct{} // asks Run for a flush
+	flushTicker   *time.Ticker  // see Options.FlushEvery
 
-	published published
+	published versionSlot
 
 	// flushing is held for the duration of a flush. It is locked before apply.
 	flushing iolock.Mutex
@@ -114,18 +114,18 @@ type Store struct {
 	// apply guards the mutable state of the relations. A flush holds it only briefly, to freeze tails and to install segments.
 	apply struct {
 		sync.Mutex
-		seed      uint64
-		position  delta.Position // of the last tick
-		readable  delta.Position // the highest Position of a relation at Open; below it the relations are inconsistent
-		durable   delta.Position // the manifest's Position, which also holds for the relations that it does not list
-		nextFile  uint64
-		relations map[delta.RelationID]*relation
-		garbage   []*counted // files that the newest manifest names, and the next one will not
-		memory    int64      // of all tails
-		hold      func(delta.RelationID) (delta.Position, bool)
-		aligned   bool // see Align
-		failed    error
-		flushErr  error // of the last flush
+		seed           uint64
+		position       delta.Position // of the last tick
+		consistentFrom delta.Position // the highest Position of a relation at Open; below it the relations are inconsistent
+		durable        delta.Position // the manifest's Position, which also holds for the relations that it does not list
+		nextFile       uint64
+		relations      map[delta.RelationID]*relation
+		garbage        []*refCount // files that the newest manifest names, and the next one will not
+		memory         int64       // of all tails
+		hold           func(delta.RelationID) (delta.Position, bool)
+		aligned        bool // see Align
+		failed         error
+		flushErr       error // of the last flush
 
 		flushSource   func() error // see DeriveFrom
 		sourceChanges uint64       // counts the changes of derived relations, and the parts of ticks
@@ -156,7 +156,7 @@ func fileError(op, path string, err error) error {
 // written.
 func Open(opts Options) (*Store, error) {
 	opts.defaults()
-	s := &Store{opts: opts, fs: opts.FS, dir: opts.FS.PathJoin(opts.Dir, "segments"), due: time.NewTicker(opts.FlushEvery), kick: make(chan struct{}, 1)}
+	s := &Store{opts: opts, fs: opts.FS, dir: opts.FS.PathJoin(opts.Dir, "segments"), flushTicker: time.NewTicker(opts.FlushEvery), flushRequests: make(chan struct{}, 1)}
 	s.apply.relations = map[delta.RelationID]*relation{}
 	s.apply.changed, s.apply.due, s.apply.unfinished = relationSet{}, relationSet{}, relationSet{}
 	s.apply.droppedFrom = map[delta.RelationID]delta.Position{}
@@ -193,7 +193,7 @@ func Open(opts Options) (*Store, error) {
 func (s *Store) create(files []string) error {
 	for _, name := range files {
 		if strings.HasSuffix(name, ".parquet") {
-			return damaged(s.fs.PathJoin(s.opts.Dir, manifestName), errors.New("it is missing, but there are segments"))
+			return damageError(s.fs.PathJoin(s.opts.Dir, manifestName), errors.New("it is missing, but there are segments"))
 		}
 	}
 	var seed [8]byte
@@ -209,7 +209,7 @@ func (s *Store) create(files []string) error {
 func (s *Store) load(m *manifest, files []string) error {
 	a := &s.apply
 	a.seed, a.nextFile, a.durable = m.Seed, m.NextFile, m.Position
-	a.position, a.readable = m.Position, m.Position
+	a.position, a.consistentFrom = m.Position, m.Position
 	named := map[string]bool{}
 	budget := int64(s.opts.VerifyAtOpen)
 	for _, mr := range m.Relations {
@@ -222,8 +222,8 @@ func (s *Store) load(m *manifest, files []string) error {
 		if mr.Position.Less(a.position) {
 			a.position = mr.Position
 		}
-		if a.readable.Less(mr.Position) {
-			a.readable = mr.Position
+		if a.consistentFrom.Less(mr.Position) {
+			a.consistentFrom = mr.Position
 		}
 	}
 	for _, name := range files {
@@ -237,7 +237,7 @@ func (s *Store) load(m *manifest, files []string) error {
 }
 
 func (s *Store) loadRelation(mr manifestRelation, named map[string]bool, budget *int64) (*relation, error) {
-	r := &relation{id: mr.ID, keyed: mr.Keyed, saved: mr, mark: mr.Mark, unfinished: unfinished{mr.Unfinished, mr.Unfinished}}
+	r := &relation{id: mr.ID, keyed: mr.Keyed, saved: mr, mark: mr.Mark, partialTick: partialTick{mr.Unfinished, mr.Unfinished}}
 	r.history = historyOf(&mr)
 	r.saved.History = r.savedHistory()
 	if mr.Derived != nil {
@@ -247,14 +247,14 @@ func (s *Store) loadRelation(mr manifestRelation, named map[string]bool, budget 
 	for i, b := range mr.Schemas {
 		var err error
 		if schemas[i], err = decodeSchema(b); err != nil {
-			return nil, damaged(s.fs.PathJoin(s.opts.Dir, manifestName), err)
+			return nil, damageError(s.fs.PathJoin(s.opts.Dir, manifestName), err)
 		}
 	}
 	r.schema = schemas[len(schemas)-1]
 	for _, ms := range mr.Segments {
 		g := s.newSegment(mr.ID, ms.Number, schemas[ms.Schema], ms.Rows)
 		g.data, g.keys, g.appends = ms.Data, ms.Keys, ms.Appends
-		r.segments = append(r.segments, &placed{segment: g, arrivals: ms.Arrivals})
+		r.segments = append(r.segments, &segmentState{segment: g, arrivals: ms.Arrivals})
 		r.live += g.rows
 		named[baseName(s.fs, g.path)] = true
 		named[baseName(s.fs, g.appendsPath)] = g.appends != nil
@@ -273,10 +273,10 @@ func (s *Store) loadRelation(mr manifestRelation, named map[string]bool, budget 
 				return nil, err
 			}
 		} else if st, err := s.fs.Stat(g.path); err != nil || st.Size() != g.data.Bytes {
-			return nil, damaged(g.path, errors.Join(err, fmt.Errorf("want %d bytes", g.data.Bytes)))
+			return nil, damageError(g.path, errors.Join(err, fmt.Errorf("want %d bytes", g.data.Bytes)))
 		}
 	}
-	r.locator.follow(r.segments)
+	r.locator.setSegments(r.segments)
 	if mr.Deleted != nil {
 		path := s.deletedPath(mr.ID, mr.Deleted.Number)
 		named[baseName(s.fs, path)] = true
@@ -400,9 +400,9 @@ func (s *Store) Run(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-s.due.C:
+		case <-s.flushTicker.C:
 			all = true
-		case <-s.kick:
+		case <-s.flushRequests:
 		}
 		err := s.flush(all)
 		if err == nil {

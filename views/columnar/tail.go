@@ -18,14 +18,14 @@ const sealRows = 2048
 // sealBytes is the size at which a batch of wide rows is sealed early. The open rows are copied again each time their chunks are merged.
 const sealBytes = 4 << 20
 
-// openChunks bounds how many small records the open remainder of a tail is made of.
-const openChunks = 16
+// maxOpenChunks bounds how many small records the open remainder of a tail is made of.
+const maxOpenChunks = 16
 
 // tail holds the rows of a relation that are in no segment yet. Rows are numbered from 0 as they come.
 //
 // The records are in Go's memory, and are never released explicitly, because snapshots share them.
 type tail struct {
-	counted
+	refCount
 	schema *arrow.Schema
 	file   tailFile
 
@@ -51,11 +51,11 @@ func newTail(fs vfs.FS, path string, schema *arrow.Schema) (*tail, error) {
 		return nil, fileError("create", path, err)
 	}
 	t := &tail{schema: schema, file: tailFile{path: path, file: f}}
-	t.counted.free = func(bool) {
+	t.refCount.free = func(bool) {
 		f.Close()
 		fs.Remove(path)
 	}
-	t.counted.refs.Store(1)
+	t.refCount.refs.Store(1)
 	return t, nil
 }
 
@@ -89,7 +89,7 @@ func (t *tail) append(rec arrow.Record) error {
 			}
 		}
 	}
-	if len(t.open) > openChunks {
+	if len(t.open) > maxOpenChunks {
 		merged, err := concatenate(t.schema, t.open)
 		if err != nil {
 			return err

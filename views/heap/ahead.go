@@ -16,7 +16,7 @@ import (
 //
 // A relation is at the later of its own Position and the complete Position, so a relation that does not change needs no write.
 
-func later(a, b delta.Position) delta.Position {
+func maxPosition(a, b delta.Position) delta.Position {
 	if a.Less(b) {
 		return b
 	}
@@ -42,8 +42,8 @@ func (b *Batch) SetComplete(pos delta.Position) { b.complete = &pos }
 
 // SetComplete records that all relations have reached pos, in a write of its own. It must be called between two batches of Begin.
 func (s *Store) SetComplete(pos delta.Position) error {
-	s.files.committing.Lock()
-	defer s.files.committing.Unlock()
+	s.undoFiles.committing.Lock()
+	defer s.undoFiles.committing.Unlock()
 	if !s.Complete().Less(pos) {
 		return nil
 	}
@@ -77,8 +77,8 @@ func (s *Store) FlushReached(pos delta.Position, relations ...delta.RelationID) 
 // noteReached records that relations have reached pos. It uses metaReached instead of metaAhead, because it must not overwrite the later
 // Position of a batch that is being ingested.
 func (s *Store) noteReached(pos delta.Position, relations []delta.RelationID) error {
-	s.files.committing.Lock()
-	defer s.files.committing.Unlock()
+	s.undoFiles.committing.Lock()
+	defer s.undoFiles.committing.Unlock()
 	out := s.db.NewBatch()
 	defer func() { _ = out.Close() }()
 	for _, rel := range relations {
@@ -98,7 +98,7 @@ func (s *Store) noteReached(pos delta.Position, relations []delta.RelationID) er
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, rel := range relations {
-		s.mu.ahead[rel] = later(s.mu.ahead[rel], pos)
+		s.mu.ahead[rel] = maxPosition(s.mu.ahead[rel], pos)
 	}
 	return nil
 }
@@ -114,7 +114,7 @@ func (s *Store) Complete() delta.Position {
 func (s *Store) PositionOf(rel delta.RelationID) delta.Position {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	return later(s.mu.complete, s.mu.ahead[rel])
+	return maxPosition(s.mu.complete, s.mu.ahead[rel])
 }
 
 // Ahead returns the Positions of the relations that are beyond Complete.
@@ -138,11 +138,11 @@ func (s *Store) SnapshotAt(pos delta.Position) (*Snapshot, error) {
 
 // ChangedSince reports whether a relation may have changes after a Position.
 func (s *Store) ChangedSince(rel delta.RelationID, pos delta.Position) bool {
-	return !s.unchanged(rel, pos, pos)
+	return !s.isUnchanged(rel, pos, pos)
 }
 
-// sealPosition adds the keys that record the batch's Position to the batch.
-func (b *Batch) sealPosition() (err error) {
+// writePosition adds the keys that record the batch's Position to the batch.
+func (b *Batch) writePosition() (err error) {
 	pos := b.pos.AppendBinary(nil)
 	for _, rel := range b.owners {
 		err = errors.Join(err, b.b.Set(metaKey(metaAhead, rel), pos, nil))
@@ -153,7 +153,7 @@ func (b *Batch) sealPosition() (err error) {
 	case b.complete == nil:
 		return b.b.Set(metaPosition, pos, nil)
 	}
-	complete := later(*b.complete, b.store.Complete())
+	complete := maxPosition(*b.complete, b.store.Complete())
 	return errors.Join(b.b.Set(metaNewest, pos, nil), b.b.Set(metaPosition, complete.AppendBinary(nil), nil))
 }
 
@@ -166,12 +166,12 @@ func (b *Batch) notePosition() {
 	if b.owners != nil {
 		return
 	}
-	s.settled.Store(new(b.pos))
+	s.committedPosition.Store(new(b.pos))
 	s.mu.position = b.pos
 	if b.complete == nil {
 		s.mu.complete = b.pos
 	} else {
-		s.mu.complete = later(s.mu.complete, *b.complete)
+		s.mu.complete = maxPosition(s.mu.complete, *b.complete)
 	}
 }
 
@@ -203,14 +203,14 @@ func (b *Batch) pruneAhead(floor delta.Position) (err error) {
 }
 
 func (s *Store) loadAhead() error {
-	if err := s.raiseAhead(metaAhead); err != nil {
+	if err := s.loadRelationPositions(metaAhead); err != nil {
 		return err
 	}
-	return s.raiseAhead(metaReached)
+	return s.loadRelationPositions(metaReached)
 }
 
-// raiseAhead raises the relations' Positions in memory to those stored under the key prefix name.
-func (s *Store) raiseAhead(name []byte) error {
+// loadRelationPositions raises the relations' Positions in memory to those stored under the key prefix name.
+func (s *Store) loadRelationPositions(name []byte) error {
 	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: name, UpperBound: []byte{spaceMeta, name[1] + 1}})
 	if err != nil {
 		return wrap("open", err)
@@ -225,7 +225,7 @@ func (s *Store) raiseAhead(name []byte) error {
 		if err != nil {
 			return err
 		}
-		s.mu.ahead[rel] = later(s.mu.ahead[rel], pos)
+		s.mu.ahead[rel] = maxPosition(s.mu.ahead[rel], pos)
 	}
 	return wrap("open", it.Error())
 }

@@ -92,7 +92,7 @@ func (b *Batch) Leave(ids []delta.RelationID) *Background {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, id := range ids {
-		s.mu.changed[id] = b.pos
+		s.mu.lastChange[id] = b.pos
 		s.mu.background[id] = append(s.mu.background[id], g)
 	}
 	s.publishBackgrounds()
@@ -155,8 +155,8 @@ func (g *Background) release() {
 	}
 }
 
-// isAwaited and await treat a nil Background as one that has ended.
-func (g *Background) isAwaited() bool {
+// isRunning and await treat a nil Background as one that has ended.
+func (g *Background) isRunning() bool {
 	if g == nil {
 		return false
 	}
@@ -181,7 +181,7 @@ func (g *Background) await(ctx context.Context) error {
 }
 
 // IsBehind reports whether a read of a relation or an index has to wait.
-func (s *Store) IsBehind(id delta.RelationID) bool { return s.lastBackground(id).isAwaited() }
+func (s *Store) IsBehind(id delta.RelationID) bool { return s.lastBackground(id).isRunning() }
 
 // Await waits until a relation or an index has reached the store's Position. Every read does so too, but cannot be canceled.
 func (s *Store) Await(ctx context.Context, id delta.RelationID) error {
@@ -189,7 +189,7 @@ func (s *Store) Await(ctx context.Context, id delta.RelationID) error {
 }
 
 // IsBehind is Store.IsBehind for a snapshot.
-func (s *Snapshot) IsBehind(id delta.RelationID) bool { return s.background[id].isAwaited() }
+func (s *Snapshot) IsBehind(id delta.RelationID) bool { return s.background[id].isRunning() }
 
 // Await is Store.Await for a snapshot.
 func (s *Snapshot) Await(ctx context.Context, id delta.RelationID) error {

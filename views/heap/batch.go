@@ -32,33 +32,33 @@ type Batch struct {
 	buffers  *undoBuffers
 	// overlay holds what the batch wrote, by full key: a hash map, because an indexed Pebble batch costs a skip list
 	// insertion per write and a merging iterator per read.
-	overlay map[string]*written
+	overlay map[string]*overlayEntry
 	runs    map[delta.RelationID][]rowRun // rows that the batch has written and that are not in overlay yet
-	stats   map[delta.RelationID]*counts
-	// undone has an entry for each relation for which the batch has undo records. If only Rewrite has written the relation, in ascending
+	stats   map[delta.RelationID]*batchStats
+	// undoRelations has an entry for each relation for which the batch has undo records. If only Rewrite has written the relation, in ascending
 	// order, the value is the highest key so far, above which Rewrite can keep its fast path. Otherwise the value is nil.
-	undone  map[delta.RelationID][]byte
-	undo    int
-	scratch []byte
-	err     error // the first failure, after which the batch can only be discarded
+	undoRelations map[delta.RelationID][]byte
+	undoRecords   int
+	scratch       []byte
+	err           error // the first failure, after which the batch can only be discarded
 
-	// framed are the blocks of undo records that the commit will append to an undo file. frames has their compressed bytes, and framedBytes
+	// pendingBlocks are the blocks of undo records that the commit will append to an undo file. frames has their compressed bytes, and pendingBlockBytes
 	// is their size before compression.
-	framed      []framedBlock
-	frames      []byte
-	framedBytes int
+	pendingBlocks     []framedBlock
+	frames            []byte
+	pendingBlockBytes int
 
 	// These fields hold the part of the batch that has outgrown memory: see largebatch.go.
-	spilled *spill.Map    // nil until the batch spills
-	ranges  []span        // the range deletions
-	loaded  []string      // the files that Load wrote
-	entries *spill.Sorter // the index entries of Loader.SetIndex
+	spilled       *spill.Map    // nil until the batch spills
+	deletedRanges []span        // the range deletions
+	loadedFiles   []string      // the files that Load wrote
+	entries       *spill.Sorter // the index entries of Loader.SetIndex
 	// scratchDir has the batch's sorted files.
 	scratchDir string
 }
 
-// written is the newest state of one key in a batch, as far as it is in memory.
-type written struct {
+// overlayEntry is the newest state of one key in a batch, as far as it is in memory.
+type overlayEntry struct {
 	value []byte // nil if the key is deleted
 	// undoAt is the last append for which the batch has written an undo record of the key.
 	undoAt delta.Position
@@ -90,7 +90,7 @@ func (s *Store) newBatch(pos delta.Position) *Batch {
 	buffers := s.buffers.Get().(*undoBuffers)
 	return &Batch{
 		store: s, b: s.db.NewBatch(pebble.WithMaxRetainedSizeBytes(int(s.opts.Batch / 2))), pos: pos, runs: map[delta.RelationID][]rowRun{},
-		overlay: map[string]*written{}, stats: map[delta.RelationID]*counts{}, undone: map[delta.RelationID][]byte{},
+		overlay: map[string]*overlayEntry{}, stats: map[delta.RelationID]*batchStats{}, undoRelations: map[delta.RelationID][]byte{},
 		buffers: buffers, frames: buffers.frames,
 	}
 }
@@ -139,9 +139,9 @@ func (b *Batch) Set(rel delta.RelationID, key, row []byte) (old []byte, existed 
 		return nil, false, err
 	}
 	if old == nil {
-		b.count(rel, 1, len(key)+len(row))
+		b.addStats(rel, 1, len(key)+len(row))
 	} else {
-		b.count(rel, 0, len(row)-len(old))
+		b.addStats(rel, 0, len(row)-len(old))
 	}
 	return old, old != nil, nil
 }
@@ -152,7 +152,7 @@ func (b *Batch) Delete(rel delta.RelationID, key []byte) (old []byte, existed bo
 	if err != nil || old == nil {
 		return nil, false, err
 	}
-	b.count(rel, -1, -len(key)-len(old))
+	b.addStats(rel, -1, -len(key)-len(old))
 	return old, true, nil
 }
 
@@ -186,7 +186,7 @@ func (b *Batch) AddWeight(rel delta.RelationID, key, row []byte, weight int64) (
 	if err = b.replace(rel, key, old, w, value); err != nil {
 		return 0, 0, err
 	}
-	b.count(rel, weight, grown)
+	b.addStats(rel, weight, grown)
 	return before, now, nil
 }
 
@@ -195,16 +195,16 @@ func (b *Batch) SetIndex(index delta.RelationID, entry, key []byte) error {
 	if key == nil {
 		key = []byte{}
 	}
-	full := b.fullKey(spaceIndex, index, entry)
-	b.put(full).value = bytes.Clone(key)
-	return b.wrote(b.b.Set(full, key, nil))
+	pebbleKey := b.fullKey(spaceIndex, index, entry)
+	b.ensureOverlayEntry(pebbleKey).value = bytes.Clone(key)
+	return b.afterWrite(b.b.Set(pebbleKey, key, nil))
 }
 
 // DeleteIndex removes an index entry; a missing one is no error.
 func (b *Batch) DeleteIndex(index delta.RelationID, entry []byte) error {
-	full := b.fullKey(spaceIndex, index, entry)
-	b.put(full).value = nil
-	return b.wrote(b.b.Delete(full, nil))
+	pebbleKey := b.fullKey(spaceIndex, index, entry)
+	b.ensureOverlayEntry(pebbleKey).value = nil
+	return b.afterWrite(b.b.Delete(pebbleKey, nil))
 }
 
 // Drop removes a relation's rows, undo records and statistics, and so makes its past unreadable. The batch must not have written to rel,
@@ -216,7 +216,7 @@ func (b *Batch) Drop(rel delta.RelationID) error {
 			return err
 		}
 	}
-	b.stats[rel] = &counts{before: b.store.Stats(rel)}
+	b.stats[rel] = &batchStats{before: b.store.Stats(rel)}
 	return nil
 }
 
@@ -237,10 +237,10 @@ func (b *Batch) Commit() error {
 	defer b.end()
 	var err error
 	if b.owners == nil {
-		s.settled.Store(nil)
+		s.committedPosition.Store(nil)
 	}
 	if b.spilled != nil { // sorting the files takes long, and must not hold up other batches
-		err = b.seal()
+		err = b.writeMetadata()
 		if err == nil {
 			err = b.orderIngest()
 		}
@@ -251,9 +251,9 @@ func (b *Batch) Commit() error {
 	} else {
 		err = b.presort()
 	}
-	s.files.committing.Lock()
-	defer s.files.committing.Unlock()
-	floor, failure := b.prune()
+	s.undoFiles.committing.Lock()
+	defer s.undoFiles.committing.Unlock()
+	floor, failure := b.pruneUndo()
 	if err = cmp.Or(err, failure); err == nil && b.spilled == nil {
 		err = b.applyInMemory(floor)
 	}
@@ -274,19 +274,19 @@ func (b *Batch) Commit() error {
 			s.mu.written[rel] += st.written
 		}
 	}
-	for rel := range b.undone {
+	for rel := range b.undoRelations {
 		s.undoRelations[rel] = struct{}{}
-		s.mu.changed[rel] = later(s.mu.changed[rel], b.pos)
+		s.mu.lastChange[rel] = maxPosition(s.mu.lastChange[rel], b.pos)
 	}
-	s.undoWritten += b.undo
+	s.undoWritten += b.undoRecords
 	return nil
 }
 
 func (b *Batch) applyInMemory(floor delta.Position) error {
-	if err := b.seal(); err != nil {
+	if err := b.writeMetadata(); err != nil {
 		return err
 	}
-	if err := b.fileFramed(floor); err != nil {
+	if err := b.writeBlocksToUndoFile(floor); err != nil {
 		return err
 	}
 	return b.store.apply(b.b)
@@ -300,9 +300,9 @@ func (b *Batch) Discard() {
 	b.end()
 }
 
-// seal adds the keys that record the batch's Position, and the new row counts and sizes of the changed relations.
-func (b *Batch) seal() error {
-	if err := b.sealPosition(); err != nil {
+// writeMetadata adds the keys that record the batch's Position, and the new row counts and sizes of the changed relations.
+func (b *Batch) writeMetadata() error {
+	if err := b.writePosition(); err != nil {
 		return wrap("commit", err)
 	}
 	for rel, st := range b.stats {
@@ -332,11 +332,11 @@ func (b *Batch) change(rel delta.RelationID, key, value []byte) (old []byte, err
 }
 
 // replace writes value at a key for which read has returned old and w. Once per key and append it also writes old, as an undo record.
-func (b *Batch) replace(rel delta.RelationID, key, old []byte, w *written, value []byte) (err error) {
+func (b *Batch) replace(rel delta.RelationID, key, old []byte, w *overlayEntry, value []byte) (err error) {
 	if old == nil && value == nil {
 		return nil
 	}
-	full := b.fullKey(spaceRow, rel, key)
+	pebbleKey := b.fullKey(spaceRow, rel, key)
 	undone := w != nil && w.undoAt == b.pos
 	if w == nil && b.spilled != nil {
 		_, undone, err = b.spilled.Get(appendUndoKey(nil, rel, b.pos, key))
@@ -355,24 +355,24 @@ func (b *Batch) replace(rel delta.RelationID, key, old []byte, w *written, value
 		if err := b.fail(undo.Finish()); err != nil {
 			return err
 		}
-		b.undo++
-		b.undone[rel] = nil
+		b.undoRecords++
+		b.undoRelations[rel] = nil
 	}
 	if w == nil {
-		w = b.put(full)
+		w = b.ensureOverlayEntry(pebbleKey)
 	}
 	w.undoAt = b.pos
 	if value == nil {
 		w.value = nil
-		return b.wrote(b.b.Delete(full, nil))
+		return b.afterWrite(b.b.Delete(pebbleKey, nil))
 	}
 	w.value = append(make([]byte, 0, len(value)), value...)
-	return b.wrote(b.b.Set(full, value, nil))
+	return b.afterWrite(b.b.Set(pebbleKey, value, nil))
 }
 
-// wrote is called with the result of each write. It records a failure, and spills the batch to disk if it has outgrown Options.Batch.
-func (b *Batch) wrote(err error) error {
-	if err == nil && b.b.Len()+b.framedBytes >= int(b.store.opts.Batch) {
+// afterWrite is called with the result of each write. It records a failure, and spills the batch to disk if it has outgrown Options.Batch.
+func (b *Batch) afterWrite(err error) error {
+	if err == nil && b.b.Len()+b.pendingBlockBytes >= int(b.store.opts.Batch) {
 		return b.spill()
 	}
 	return b.fail(err)
@@ -380,31 +380,31 @@ func (b *Batch) wrote(err error) error {
 
 // read returns the value of a Pebble key as the batch sees it, or nil if the key is absent. It also returns the key's entry in b.overlay,
 // if the batch has written the key.
-func (b *Batch) read(full []byte) ([]byte, *written, error) {
-	if len(b.runs) > 0 && full[0] == spaceRow {
-		b.overlayRuns(delta.RelationID(binary.BigEndian.Uint32(full[1:])))
+func (b *Batch) read(pebbleKey []byte) ([]byte, *overlayEntry, error) {
+	if len(b.runs) > 0 && pebbleKey[0] == spaceRow {
+		b.addRunsToOverlay(delta.RelationID(binary.BigEndian.Uint32(pebbleKey[1:])))
 	}
-	if w, ok := b.overlay[string(full)]; ok {
+	if w, ok := b.overlay[string(pebbleKey)]; ok {
 		return w.value, w, nil
 	}
 	if b.spilled != nil {
-		if v, known, err := getSpilled(b.spilled, full); known || err != nil {
+		if v, known, err := getSpilled(b.spilled, pebbleKey); known || err != nil {
 			return v, nil, err
 		}
 	}
-	if v, known := b.store.rows.get(nil, full, newestEpoch); known {
+	if v, known := b.store.rowCache.get(nil, pebbleKey, newestEpoch); known {
 		return v, nil, nil
 	}
-	v, _, err := b.store.get(nil, full)
+	v, _, err := b.store.get(nil, pebbleKey)
 	return v, nil, err
 }
 
-// put returns the entry of a Pebble key in b.overlay, the map of the batch's writes, and creates it if necessary.
-func (b *Batch) put(full []byte) *written {
-	w, ok := b.overlay[string(full)]
+// ensureOverlayEntry returns the entry of a Pebble key in b.overlay, the map of the batch's writes, and creates it if necessary.
+func (b *Batch) ensureOverlayEntry(pebbleKey []byte) *overlayEntry {
+	w, ok := b.overlay[string(pebbleKey)]
 	if !ok {
-		w = &written{}
-		b.overlay[string(full)] = w
+		w = &overlayEntry{}
+		b.overlay[string(pebbleKey)] = w
 	}
 	return w
 }
@@ -415,25 +415,25 @@ func (b *Batch) fullKey(space byte, id delta.RelationID, key []byte) []byte {
 	return b.scratch
 }
 
-// counts are a relation's Stats after a batch, and the number of the batch's changes to its rows.
-type counts struct {
+// batchStats are a relation's Stats after a batch, and the number of the batch's changes to its rows.
+type batchStats struct {
 	Stats
 	written int64
 	// before are the Stats that the relation had when the batch first changed it.
 	before Stats
 }
 
-func (b *Batch) countsOf(rel delta.RelationID) *counts {
+func (b *Batch) countsOf(rel delta.RelationID) *batchStats {
 	st := b.stats[rel]
 	if st == nil {
 		before := b.store.Stats(rel)
-		st = &counts{Stats: before, before: before}
+		st = &batchStats{Stats: before, before: before}
 		b.stats[rel] = st
 	}
 	return st
 }
 
-func (b *Batch) count(rel delta.RelationID, rows int64, bytes int) {
+func (b *Batch) addStats(rel delta.RelationID, rows int64, bytes int) {
 	st := b.countsOf(rel)
 	st.Rows += rows
 	st.Bytes += int64(bytes)

@@ -11,26 +11,26 @@ import (
 // This file lets the size of Pebble's block cache follow the server's needs. Lend adds spare memory to the cache (a loan), and Frugal keeps
 // the cache from growing during a large scan whose blocks will not be read again.
 
-// frugalCache is the size to which the block cache may still grow under Store.Frugal.
-const frugalCache = 64 * limit.MiB
+// minFrozenCacheSize is the size to which the block cache may still grow under Store.Frugal.
+const minFrozenCacheSize = 64 * limit.MiB
 
 // blockCache is Pebble's cache with a size that can change. It is created at its largest size, and the part that it must not use is reserved.
 type blockCache struct {
 	*pebble.Cache
-	// own is Options.Cache. memTables is the most that Pebble takes out of the cache for its memtables.
-	own, memTables limit.Bytes
-	mu             struct {
+	// baseSize is Options.Cache. memTables is the most that Pebble takes out of the cache for its memtables.
+	baseSize, memTables limit.Bytes
+	mu                  struct {
 		sync.Mutex
 		loan limit.Bytes
-		// frugal counts the unreleased calls of Store.Frugal. While there are any, frozenAt bounds the size.
-		frugal    int
-		frozenAt  limit.Bytes
-		unreserve func()
+		// freezes counts the unreleased calls of Store.Frugal. While there are any, frozenSize bounds the size.
+		freezes    int
+		frozenSize limit.Bytes
+		unreserve  func()
 	}
 }
 
 func newBlockCache(o *Options) *blockCache {
-	c := &blockCache{Cache: pebble.NewCache(int64(o.Cache + o.MaxLoan + 2*o.MemTable)), own: o.Cache, memTables: 2 * o.MemTable}
+	c := &blockCache{Cache: pebble.NewCache(int64(o.Cache + o.MaxLoan + 2*o.MemTable)), baseSize: o.Cache, memTables: 2 * o.MemTable}
 	c.mu.unreserve = c.Reserve(int(o.MaxLoan))
 	return c
 }
@@ -40,9 +40,9 @@ func (c *blockCache) resize(change func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	change()
-	size := c.own + c.mu.loan
-	if c.mu.frugal > 0 {
-		size = min(size, c.mu.frozenAt)
+	size := c.baseSize + c.mu.loan
+	if c.mu.freezes > 0 {
+		size = min(size, c.mu.frozenSize)
 	}
 	c.mu.unreserve()
 	c.mu.unreserve = c.Reserve(int(limit.Bytes(c.MaxSize()) - c.memTables - size))
@@ -52,12 +52,12 @@ func (c *blockCache) resize(change func()) {
 func (s *Store) Frugal() (release func()) {
 	c := s.cache
 	c.resize(func() {
-		c.mu.frugal++
-		if c.mu.frugal == 1 {
-			c.mu.frozenAt = max(frugalCache, s.Cached()-c.memTables)
+		c.mu.freezes++
+		if c.mu.freezes == 1 {
+			c.mu.frozenSize = max(minFrozenCacheSize, s.Cached()-c.memTables)
 		}
 	})
-	return func() { c.resize(func() { c.mu.frugal-- }) }
+	return func() { c.resize(func() { c.mu.freezes-- }) }
 }
 
 // Cached returns the size of the blocks in the cache.

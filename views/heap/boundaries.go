@@ -6,8 +6,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// ownFilesBytes is the size from which a relation's rows, and its undo records, share no file with other keys.
-const ownFilesBytes = 8 << 20
+// minDedicatedFileBytes is the size from which a relation's rows, and its undo records, share no file with other keys.
+const minDedicatedFileBytes = 8 << 20
 
 // fileEnd is Pebble's span policy. It returns the key at which a table file that begins with start must end, or nil if it may end anywhere.
 // Undo records, and often rows, are added at the end of their key range. A file that extended into the next range would overlap all files
@@ -16,7 +16,7 @@ func (s *Store) fileEnd(start []byte) (_ pebble.SpanPolicy, end []byte, _ error)
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	for rel, stats := range s.mu.stats {
-		if stats.Bytes < ownFilesBytes {
+		if stats.Bytes < minDedicatedFileBytes {
 			continue
 		}
 		for _, space := range []byte{spaceRow, spaceUndo} {

@@ -38,10 +38,10 @@ const (
 type rowCache struct {
 	limit int // the size of one shard in bytes; 0 disables the cache
 	// epoch is odd during a write. A reader loads it before it reads Pebble or takes a snapshot.
-	epoch    atomic.Uint64
-	shards   [cacheShards]cacheShard
-	hidden   []Edit // the cached keys of the running write, with their new values
-	ceilings ceilings
+	epoch       atomic.Uint64
+	shards      [cacheShards]cacheShard
+	hidden      []Edit // the cached keys of the running write, with their new values
+	emptyRanges emptyRangeCache
 }
 
 // hiddenEpoch marks an entry whose key is being written. newestEpoch is that of a reader without a snapshot.
@@ -71,14 +71,16 @@ func (e cacheEntry) field(at int) int   { return int(binary.LittleEndian.Uint16(
 func (e cacheEntry) setField(at, n int) { binary.LittleEndian.PutUint16(e[at:], uint16(n)) }
 func (e cacheEntry) epoch() uint64      { return binary.LittleEndian.Uint64(e[entryEpoch:]) }
 func (e cacheEntry) key() []byte        { return e[entryHeader:][:e.field(entryKey)] }
-func (e cacheEntry) room() []byte       { return e[entryHeader+e.field(entryKey) : e.field(entrySize)] }
+func (e cacheEntry) valueBuffer() []byte {
+	return e[entryHeader+e.field(entryKey) : e.field(entrySize)]
+}
 
 // set stores a value, which must fit. A nil value records that the key is absent.
 func (e cacheEntry) set(epoch uint64, value []byte) {
 	binary.LittleEndian.PutUint64(e[entryEpoch:], epoch)
 	e.setField(entryValue, 0)
 	if value != nil {
-		e.setField(entryValue, 1+copy(e.room(), value))
+		e.setField(entryValue, 1+copy(e.valueBuffer(), value))
 	}
 }
 
@@ -111,7 +113,7 @@ func (c *rowCache) get(dst, key []byte, epoch uint64) (value []byte, known bool)
 	if n == 0 {
 		return nil, true
 	}
-	return append(nonNil(dst), e.room()[:n-1]...), true
+	return append(nonNil(dst), e.valueBuffer()[:n-1]...), true
 }
 
 // nonNil keeps a value of no bytes apart from an absent value.
@@ -124,7 +126,7 @@ func nonNil(b []byte) []byte {
 
 // add caches what a reader has found in Pebble, unless a write has run since the reader loaded epoch. It reports whether it has added an
 // entry and the shard is still less than half full.
-func (c *rowCache) add(epoch uint64, key, value []byte) (roomy bool) {
+func (c *rowCache) add(epoch uint64, key, value []byte) (hasRoom bool) {
 	if c.limit == 0 || epoch%2 == 1 {
 		return false
 	}
@@ -183,8 +185,8 @@ func (s *cacheShard) evict() {
 	s.chunks[s.hand] = chunk[:kept]
 }
 
-// mostHidden is the number of keys above which a write empties the cache. Looking each one up would keep other writes waiting for too long.
-const mostHidden = 100_000
+// maxHiddenKeys is the number of keys above which a write empties the cache. Looking each one up would keep other writes waiting for too long.
+const maxHiddenKeys = 100_000
 
 // write calls apply, which makes the keys of b visible in Pebble, and keeps the cache consistent with it. A nil b means that apply may
 // write any key. Only one write runs at a time.
@@ -194,7 +196,7 @@ func (c *rowCache) write(b *pebble.Batch, apply func() error) error {
 	}
 	next := c.epoch.Add(1) + 1
 	defer c.epoch.Add(1)
-	if b == nil || b.Count() > mostHidden || !c.hide(b) {
+	if b == nil || b.Count() > maxHiddenKeys || !c.hide(b) {
 		c.clear()
 	}
 	err := apply()
@@ -202,7 +204,7 @@ func (c *rowCache) write(b *pebble.Batch, apply func() error) error {
 		s, h, e := c.lock(changed.Key)
 		switch {
 		case e == nil || e.epoch() != hiddenEpoch || err != nil:
-		case len(changed.Row) <= len(e.room()):
+		case len(changed.Row) <= len(e.valueBuffer()):
 			e.set(next, changed.Row)
 		default:
 			s.slots.remove(h)
@@ -226,7 +228,7 @@ func (c *rowCache) hide(b *pebble.Batch) bool {
 			continue
 		case kind == pebble.InternalKeyKindSet:
 			value = nonNil(value)
-			c.ceilings.raise(key)
+			c.emptyRanges.excludeKey(key)
 		case kind != pebble.InternalKeyKindDelete:
 			return false
 		}
@@ -240,7 +242,7 @@ func (c *rowCache) hide(b *pebble.Batch) bool {
 }
 
 func (c *rowCache) clear() {
-	c.ceilings.clear()
+	c.emptyRanges.clear()
 	for i := range c.shards {
 		s := &c.shards[i]
 		s.Lock()
@@ -260,32 +262,32 @@ func (s *Store) getCached(snap *Snapshot, dst []byte, space byte, id delta.Relat
 		return nil, false, err
 	}
 	var stack [128]byte
-	full := appendKey(stack[:0], space, id, key)
+	pebbleKey := appendKey(stack[:0], space, id, key)
 	// readEpoch dates what is read from Pebble. A cached entry serves this reader if it is no newer than maxEpoch.
 	from := getter(s.db)
-	readEpoch, maxEpoch := s.rows.epoch.Load(), uint64(newestEpoch)
+	readEpoch, maxEpoch := s.rowCache.epoch.Load(), uint64(newestEpoch)
 	if snap != nil {
 		from = snap.s
 		readEpoch, maxEpoch = snap.epoch, snap.epoch
 	}
-	if value, known := s.rows.get(dst, full, maxEpoch); known {
+	if value, known := s.rowCache.get(dst, pebbleKey, maxEpoch); known {
 		return value, value != nil, nil
 	}
-	absent, hasCeiling := s.rows.ceilings.check(full, maxEpoch)
+	absent, isInEmptyRange := s.rowCache.emptyRanges.check(pebbleKey, maxEpoch)
 	if absent {
 		return nil, false, nil
 	}
-	switch value, found, err = get(from, dst, bytes.Clone(full)); { // without the clone, the array would escape to the Go heap
+	switch value, found, err = get(from, dst, bytes.Clone(pebbleKey)); { // without the clone, the array would escape to the Go heap
 	case err != nil:
 	case found:
-		hasRoom := s.rows.add(readEpoch, full, value[len(dst):])
+		hasRoom := s.rowCache.add(readEpoch, pebbleKey, value[len(dst):])
 		if hasRoom && space == spaceRow {
 			s.readAhead(readEpoch, id, key)
 		}
 	default:
-		s.rows.add(readEpoch, full, nil)
-		if !hasCeiling {
-			s.findCeiling(space, id, key)
+		s.rowCache.add(readEpoch, pebbleKey, nil)
+		if !isInEmptyRange {
+			s.findEmptyRange(space, id, key)
 		}
 	}
 	return value, found, err

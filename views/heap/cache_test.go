@@ -24,7 +24,7 @@ func cachedStore(t *testing.T) (*Store, func(func(*Batch) error)) {
 	t.Cleanup(func() { _ = s.Close() })
 	return s, func(fill func(*Batch) error) {
 		t.Helper()
-		b, err := s.Begin(after(s.Position()))
+		b, err := s.Begin(nextPosition(s.Position()))
 		if err == nil {
 			err = fill(b)
 		}
@@ -175,7 +175,7 @@ func TestPurgeForgetsAbsentKeys(t *testing.T) {
 	s, _ := cachedStore(t)
 	_, _, err := s.Get(7, []byte("erased"))
 	for _, want := range []bool{true, false} {
-		if _, known := s.rows.get(nil, appendKey(nil, spaceRow, 7, []byte("erased")), newestEpoch); known != want || err != nil {
+		if _, known := s.rowCache.get(nil, appendKey(nil, spaceRow, 7, []byte("erased")), newestEpoch); known != want || err != nil {
 			t.Errorf("the key is cached: %v, want %v (%v)", known, want, err)
 		}
 		err = s.Purge(t.Context())
@@ -185,13 +185,13 @@ func TestPurgeForgetsAbsentKeys(t *testing.T) {
 // A cache with room warms by ranges, and the rows that it has read ahead follow later writes.
 func TestCacheReadsAhead(t *testing.T) {
 	s, commit := cachedStore(t)
-	s.rows.limit = 8 * cacheChunk
+	s.rowCache.limit = 8 * cacheChunk
 	for _, value := range []string{"old", "new"} {
 		commit(func(b *Batch) error {
 			return b.Edit(7, []Edit{{Key: []byte("a"), Row: []byte(value)}, {Key: []byte("b"), Row: []byte(value)}})
 		})
 		_, _, err := s.Get(7, []byte("a"))
-		if next, _ := s.rows.get(nil, appendKey(nil, spaceRow, 7, []byte("b")), newestEpoch); string(next) != value || err != nil {
+		if next, _ := s.rowCache.get(nil, appendKey(nil, spaceRow, 7, []byte("b")), newestEpoch); string(next) != value || err != nil {
 			t.Errorf("the next row is cached as %q, want %q (%v)", next, value, err)
 		}
 	}

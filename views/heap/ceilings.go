@@ -17,88 +17,88 @@ import (
 )
 
 const (
-	// ceilingMisses is the number of reads of absent keys between two attempts to find a key range in which nothing is stored.
-	ceilingMisses = 31
-	// maxCeilings limits the number of a store's ranges, and ceilingKeyBytes the length of a new range's bounds.
-	maxCeilings, ceilingKeyBytes = 2048, 512
+	// missesPerRangeSearch is the number of reads of absent keys between two attempts to find a key range in which nothing is stored.
+	missesPerRangeSearch = 31
+	// maxEmptyRanges limits the number of a store's ranges, and maxRangeKeyBytes the length of a new range's bounds.
+	maxEmptyRanges, maxRangeKeyBytes = 2048, 512
 )
 
-// ceilings caches key ranges in which nothing is stored. An insert with an ascending key, such as the next value of a sequence or the
+// emptyRangeCache caches key ranges in which nothing is stored. An insert with an ascending key, such as the next value of a sequence or the
 // next number of one tenant, then learns that its key is free without a read from Pebble. The ranges are a part of the row cache, and use
 // its epoch, a counter of the store's writes.
-type ceilings struct {
+type emptyRangeCache struct {
 	misses atomic.Uint64
 	mu     struct {
 		sync.RWMutex
-		byPrefix map[[prefixSize]byte][]*ceiling // disjoint and in key order
+		byPrefix map[[prefixSize]byte][]*emptyRange // disjoint and in key order
 		count    int
 	}
 }
 
-// ceiling is a range of Pebble keys in which nothing is stored: above key and below end. since is the row cache's epoch (its count of
+// emptyRange is a range of Pebble keys in which nothing is stored: above key and below end. since is the row cache's epoch (its count of
 // writes) from which that is known, so an older snapshot cannot rely on it.
-type ceiling struct {
+type emptyRange struct {
 	key, end []byte
 	since    uint64
 }
 
 // find returns the known empty ranges of the relation or index to which the Pebble key full belongs. i is the index of the first range that
 // ends above the key, and above reports whether the key lies inside that range. The caller holds mu.
-func (c *ceilings) find(full []byte) (list []*ceiling, i int, above bool) {
-	list = c.mu.byPrefix[[prefixSize]byte(full)]
-	i = sort.Search(len(list), func(i int) bool { return bytes.Compare(full, list[i].end) < 0 })
-	return list, i, i < len(list) && bytes.Compare(full, list[i].key) > 0
+func (c *emptyRangeCache) find(pebbleKey []byte) (list []*emptyRange, i int, above bool) {
+	list = c.mu.byPrefix[[prefixSize]byte(pebbleKey)]
+	i = sort.Search(len(list), func(i int) bool { return bytes.Compare(pebbleKey, list[i].end) < 0 })
+	return list, i, i < len(list) && bytes.Compare(pebbleKey, list[i].key) > 0
 }
 
 // check looks a Pebble key up in the cached empty ranges. known says that a range contains the key. absent says that the range was already
 // empty at the reader's epoch, so that the reader need not ask Pebble.
-func (c *ceilings) check(full []byte, epoch uint64) (absent, known bool) {
+func (c *emptyRangeCache) check(pebbleKey []byte, epoch uint64) (absent, known bool) {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
-	list, i, above := c.find(full)
+	list, i, above := c.find(pebbleKey)
 	return above && list[i].since <= epoch, above
 }
 
-// raise shrinks the known empty range that contains a Pebble key, if any, so that it begins at that key. It is called before the key is
+// excludeKey shrinks the known empty range that contains a Pebble key, if any, so that it begins at that key. It is called before the key is
 // written.
-func (c *ceilings) raise(full []byte) {
+func (c *emptyRangeCache) excludeKey(pebbleKey []byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if list, i, above := c.find(full); above {
-		list[i].key = append(list[i].key[:0], full...)
+	if list, i, above := c.find(pebbleKey); above {
+		list[i].key = append(list[i].key[:0], pebbleKey...)
 	}
 }
 
-func (c *ceilings) clear() {
+func (c *emptyRangeCache) clear() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.mu.byPrefix, c.mu.count = nil, 0
 }
 
 // add records an empty range, shortened so that it overlaps no other. The caller holds mu.
-func (c *ceilings) add(top *ceiling) {
-	if c.mu.count == maxCeilings {
+func (c *emptyRangeCache) add(added *emptyRange) {
+	if c.mu.count == maxEmptyRanges {
 		c.evict()
 	}
-	list, i, _ := c.find(top.key)
-	if i < len(list) && bytes.Compare(list[i].key, top.end) < 0 {
-		top.end = bytes.Clone(list[i].key)
+	list, i, _ := c.find(added.key)
+	if i < len(list) && bytes.Compare(list[i].key, added.end) < 0 {
+		added.end = bytes.Clone(list[i].key)
 	}
-	if bytes.Compare(top.key, top.end) >= 0 {
+	if bytes.Compare(added.key, added.end) >= 0 {
 		return
 	}
 	if c.mu.byPrefix == nil {
-		c.mu.byPrefix = map[[prefixSize]byte][]*ceiling{}
+		c.mu.byPrefix = map[[prefixSize]byte][]*emptyRange{}
 	}
-	c.mu.byPrefix[[prefixSize]byte(top.key)] = slices.Insert(list, i, top)
+	c.mu.byPrefix[[prefixSize]byte(added.key)] = slices.Insert(list, i, added)
 	c.mu.count++
 }
 
 // evict forgets about half of the ranges, at random. Random keys create useless ranges, and useful ones are soon found again. The
 // caller holds mu.
-func (c *ceilings) evict() {
+func (c *emptyRangeCache) evict() {
 	for prefix, list := range c.mu.byPrefix {
-		kept := slices.Clone(slices.DeleteFunc(list, func(*ceiling) bool { return rand.IntN(2) == 0 }))
+		kept := slices.Clone(slices.DeleteFunc(list, func(*emptyRange) bool { return rand.IntN(2) == 0 }))
 		c.mu.byPrefix[prefix] = kept
 		c.mu.count -= len(list) - len(kept)
 		if len(kept) == 0 {
@@ -107,14 +107,14 @@ func (c *ceilings) evict() {
 	}
 }
 
-// findCeiling looks for an empty range that begins at an absent key, and records it. Only one call in ceilingMisses does so.
-func (s *Store) findCeiling(space byte, id delta.RelationID, key []byte) {
-	c, epoch := &s.rows.ceilings, s.rows.epoch.Load()
+// findEmptyRange looks for an empty range that begins at an absent key, and records it. Only one call in missesPerRangeSearch does so.
+func (s *Store) findEmptyRange(space byte, id delta.RelationID, key []byte) {
+	c, epoch := &s.rowCache.emptyRanges, s.rowCache.epoch.Load()
 	isWriteRunning := epoch%2 == 1
-	if s.rows.limit == 0 || isWriteRunning || len(key) > ceilingKeyBytes {
+	if s.rowCache.limit == 0 || isWriteRunning || len(key) > maxRangeKeyBytes {
 		return
 	}
-	if c.misses.Add(1)%ceilingMisses != 0 {
+	if c.misses.Add(1)%missesPerRangeSearch != 0 {
 		return
 	}
 	lo, hi := bounds(space, id, key, nil)
@@ -130,8 +130,8 @@ func (s *Store) findCeiling(space byte, id delta.RelationID, key []byte) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if s.rows.epoch.Load() == epoch { // otherwise a write may have called excludeKey already, and missed this range
-		c.add(&ceiling{lo, hi, epoch})
+	if s.rowCache.epoch.Load() == epoch { // otherwise a write may have called excludeKey already, and missed this range
+		c.add(&emptyRange{lo, hi, epoch})
 	}
 }
 
@@ -139,7 +139,7 @@ func (s *Store) findCeiling(space byte, id delta.RelationID, key []byte) {
 // be verified, because ScanInternal does not report a failed read.
 func (s *Store) nextKeyOrTombstone(lo, hi []byte) []byte {
 	stop := func(key []byte) error {
-		hi = bytes.Clone(key[:min(len(key), ceilingKeyBytes)])
+		hi = bytes.Clone(key[:min(len(key), maxRangeKeyBytes)])
 		return io.EOF
 	}
 	_ = s.db.ScanInternal(context.Background(), block.CategoryUnknown, lo, hi,

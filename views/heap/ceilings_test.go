@@ -35,12 +35,12 @@ func TestCeilingsEqualPebble(t *testing.T) {
 				from = snap.s
 			}
 			for i := 40 * round; i < 40*round+250; i++ {
-				full := appendKey(nil, spaceRow, 7, key(i))
-				if absent, _ := s.rows.ceilings.check(full, newestEpoch); absent {
+				pebbleKey := appendKey(nil, spaceRow, 7, key(i))
+				if absent, _ := s.rowCache.emptyRanges.check(pebbleKey, newestEpoch); absent {
 					answered++
 				}
 				got, found, err := s.getCached(snap, nil, spaceRow, 7, key(i))
-				if want, there, _ := get(from, nil, full); err != nil || found != there || !bytes.Equal(got, want) {
+				if want, there, _ := get(from, nil, pebbleKey); err != nil || found != there || !bytes.Equal(got, want) {
 					t.Fatalf("round %d: key %d is %q, %v; want %q", round, i, got, err, want)
 				}
 			}

@@ -45,8 +45,8 @@ func (r *Run) Add(pos delta.Position, e Edit, oldKnown bool) {
 // because a batch cannot spill in the middle of a run.
 const maxRunBatches = 2
 
-// errWide ends the reading of a run's old rows.
-var errWide = errors.New("the old rows do not fit in memory")
+// errOldRowsTooLarge ends the reading of a run's old rows.
+var errOldRowsTooLarge = errors.New("the old rows do not fit in memory")
 
 // Write has the effect of a Set or Delete for each edit of a run, at the edit's Position. It reads the old rows in key order, and writes
 // each key once. The batch must have reached the run's last append, and must not have written to rel since the run began.
@@ -54,13 +54,13 @@ var errWide = errors.New("the old rows do not fit in memory")
 // done gets the edits in their order, each with its Old row, and may keep them. If the old rows take more than maxOld bytes, the run is
 // written in parts, and done is called after each.
 func (b *Batch) Write(rel delta.RelationID, r *Run, maxOld int, done func([]Edit) error) error {
-	if err := b.wrote(nil); err != nil || len(r.Edits) == 0 {
+	if err := b.afterWrite(nil); err != nil || len(r.Edits) == 0 {
 		return err
 	}
 	r.order = SortByKey(nil, r.Edits)
 	size, err := b.readOld(rel, r, maxOld)
 	switch {
-	case err == errWide:
+	case err == errOldRowsTooLarge:
 		for _, half := range r.halve() {
 			if err := b.Write(rel, half, maxOld, done); err != nil {
 				return err
@@ -71,9 +71,9 @@ func (b *Batch) Write(rel delta.RelationID, r *Run, maxOld int, done func([]Edit
 	case err != nil:
 		return err
 	case b.spilled != nil || size > maxRunBatches*int(b.store.opts.Batch):
-		err = b.writeSingly(rel, r)
+		err = b.writeKeyByKey(rel, r)
 	default:
-		err = b.writeWhole(rel, r)
+		err = b.writeInMemory(rel, r)
 	}
 	if err != nil {
 		return err
@@ -95,13 +95,13 @@ func (r *Run) halve() [2]*Run {
 	return halves
 }
 
-// writeWhole writes a sorted run whose Old rows are set, with its undo records in blocks.
-func (b *Batch) writeWhole(rel delta.RelationID, r *Run) error {
+// writeInMemory writes a sorted run whose Old rows are set, with its undo records in blocks.
+func (b *Batch) writeInMemory(rel delta.RelationID, r *Run) error {
 	undo, err := b.writeRows(rel, r)
 	w := b.newUndoWriter(rel, b.buffers.block, func(key, value []byte) error { return b.b.Set(key, value, nil) })
 	for i, edits := range undo {
 		w.pos = r.appends[i]
-		b.undo += len(edits)
+		b.undoRecords += len(edits)
 		for _, at := range edits {
 			if err == nil {
 				err = w.add(r.Edits[at].Key, r.Edits[at].Old)
@@ -117,8 +117,8 @@ func (b *Batch) writeWhole(rel delta.RelationID, r *Run) error {
 	return b.fail(err)
 }
 
-// writeSingly is writeWhole for a batch that may spill at any key.
-func (b *Batch) writeSingly(rel delta.RelationID, r *Run) error {
+// writeKeyByKey is writeInMemory for a batch that may spill at any key.
+func (b *Batch) writeKeyByKey(rel delta.RelationID, r *Run) error {
 	defer func(pos delta.Position) { b.pos = pos }(b.pos)
 	for _, entry := range r.order {
 		e := &r.Edits[entry.Index]
@@ -126,24 +126,24 @@ func (b *Batch) writeSingly(rel delta.RelationID, r *Run) error {
 		if err := b.replace(rel, e.Key, e.Old, b.overlay[string(b.fullKey(spaceRow, rel, e.Key))], e.Row); err != nil {
 			return err
 		}
-		var change counts
+		var change batchStats
 		if change.add(e) {
-			b.count(rel, change.Rows, int(change.Bytes))
+			b.addStats(rel, change.Rows, int(change.Bytes))
 		}
 	}
 	return nil
 }
 
-// readOld sets the Old rows of a sorted run, and returns the bytes of its keys and rows. It fails with errWide if it would have to read
+// readOld sets the Old rows of a sorted run, and returns the bytes of its keys and rows. It fails with errOldRowsTooLarge if it would have to read
 // another row after maxOld bytes.
 func (b *Batch) readOld(rel delta.RelationID, r *Run, maxOld int) (size int, err error) {
-	stored := b.newRisingReader(spaceRow, rel)
-	for entries := range byKey(r.order, r.Edits) {
+	stored := b.newAscendingReader(spaceRow, rel)
+	for entries := range groupByKey(r.order, r.Edits) {
 		first := &r.Edits[entries[0].Index]
 		row := first.Old
 		if !r.origins[entries[0].Index].oldKnown || b.store.opts.VerifyOld {
 			if maxOld < 0 {
-				err = errWide
+				err = errOldRowsTooLarge
 				break
 			}
 			if row, err = stored.read(first.Key); err != nil {
@@ -167,16 +167,16 @@ func (b *Batch) readOld(rel delta.RelationID, r *Run, maxOld int) (size int, err
 // writeRows writes the last row of each key of a sorted run. For each append it returns the edits that need an undo record, in key order.
 func (b *Batch) writeRows(rel delta.RelationID, r *Run) (undo [][]int32, err error) {
 	undo = make([][]int32, len(r.appends))
-	_, again := b.undone[rel]
+	_, again := b.undoRelations[rel]
 	written := rowRun{from: b.b.Len(), each: make([]delta.Position, 0, len(r.Edits))}
-	var sum counts
-	for entries := range byKey(r.order, r.Edits) {
+	var sum batchStats
+	for entries := range groupByKey(r.order, r.Edits) {
 		last := &r.Edits[entries[len(entries)-1].Index]
-		full := b.fullKey(spaceRow, rel, last.Key)
+		pebbleKey := b.fullKey(spaceRow, rel, last.Key)
 		before := sum.written
 		var undoAt delta.Position
-		if again && b.overlay[string(full)] != nil {
-			undoAt = b.overlay[string(full)].undoAt
+		if again && b.overlay[string(pebbleKey)] != nil {
+			undoAt = b.overlay[string(pebbleKey)].undoAt
 		}
 		for _, entry := range entries {
 			appendIndex := r.origins[entry.Index].append
@@ -194,15 +194,15 @@ func (b *Batch) writeRows(rel delta.RelationID, r *Run) (undo [][]int32, err err
 			continue
 		}
 		if last.Row == nil {
-			err = b.b.Delete(full, nil)
+			err = b.b.Delete(pebbleKey, nil)
 		} else {
-			err = b.b.Set(full, last.Row, nil)
+			err = b.b.Set(pebbleKey, last.Row, nil)
 		}
 	}
 	written.to = b.b.Len()
 	if sum.written > 0 {
 		b.runs[rel] = append(b.runs[rel], written)
-		b.undone[rel] = nil
+		b.undoRelations[rel] = nil
 		st := b.countsOf(rel)
 		st.Rows += sum.Rows
 		st.Bytes += sum.Bytes
@@ -212,7 +212,7 @@ func (b *Batch) writeRows(rel delta.RelationID, r *Run) (undo [][]int32, err err
 }
 
 // add counts an edit, and reports whether the key has a row before or after it.
-func (c *counts) add(e *Edit) bool {
+func (c *batchStats) add(e *Edit) bool {
 	if e.Old == nil && e.Row == nil {
 		return false
 	}

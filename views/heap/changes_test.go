@@ -72,7 +72,7 @@ func TestRunsEqualSingleWrites(t *testing.T) {
 					inRun := random.IntN(4) > 0
 					for range random.IntN(150) {
 						if random.IntN(30) == 0 {
-							err = cmp.Or(err, model.Advance(after(b.pos)), b.Advance(after(b.pos)))
+							err = cmp.Or(err, model.Advance(nextPosition(b.pos)), b.Advance(nextPosition(b.pos)))
 						}
 						n := random.IntN(keys)
 						e := Edit{Key: fmt.Appendf(nil, "key %d and a long middle %d", n%3, n)}
@@ -108,7 +108,10 @@ func TestRunsEqualSingleWrites(t *testing.T) {
 // A large relation's rows share no file with its undo records, so a compaction of new rows leaves the older undo records alone.
 func TestLargeRelationsHaveTheirOwnFiles(t *testing.T) {
 	s, commit := cachedStore(t)
-	commit(func(b *Batch) error { _, _, err := b.Set(7, []byte("k"), make([]byte, ownFilesBytes)); return err })
+	commit(func(b *Batch) error {
+		_, _, err := b.Set(7, []byte("k"), make([]byte, minDedicatedFileBytes))
+		return err
+	})
 	commit(func(b *Batch) error { _, _, err := b.Set(7, []byte("l"), []byte("small")); return err })
 	err := s.Flush()
 	levels, _ := s.db.SSTables()

@@ -47,7 +47,7 @@ func undoSpans(db *pebble.DB, floor delta.Position) (map[string]pebble.KeyRange,
 			if err != nil || t.Virtual || t.Smallest.UserKey[0] != spaceUndo {
 				continue
 			}
-			span := pebble.KeyRange{Start: appendPrefix(nil, spaceUndo, rel), End: appendUndoKey(nil, rel, after(floor), nil)}
+			span := pebble.KeyRange{Start: appendPrefix(nil, spaceUndo, rel), End: appendUndoKey(nil, rel, nextPosition(floor), nil)}
 			if bytes.Compare(t.Largest.UserKey, span.End) < 0 {
 				spans[t.BackingSSTNum.String()+".sst"] = span
 			}
@@ -137,9 +137,9 @@ func (s *Store) forgetUndoFiles(floor delta.Position, files []undoFileID) error 
 		return nil
 	}
 	err := s.loadUndoRelations()
-	delete(s.undoRelations, marks)
+	delete(s.undoRelations, marksRelation)
 	for rel := range s.undoRelations {
-		err = errors.Join(err, s.db.DeleteRange(appendPrefix(nil, spaceUndo, rel), appendUndoKey(nil, rel, after(floor), nil), pebble.NoSync))
+		err = errors.Join(err, s.db.DeleteRange(appendPrefix(nil, spaceUndo, rel), appendUndoKey(nil, rel, nextPosition(floor), nil), pebble.NoSync))
 	}
 	for _, id := range files {
 		err = errors.Join(err, s.db.Delete(id.key(), pebble.NoSync))

@@ -15,7 +15,7 @@ import (
 
 // This file computes how a relation differs between two Positions, and its rows at an earlier Position. Both come from the undo records,
 // each of which has the row that a key had before one append. The earliest record of a key after a Position therefore has its row at that
-// Position. The records are stored by Position, so eachUndone sorts them by key, on disk if they are many.
+// Position. The records are stored by Position, so eachChangedKey sorts them by key, on disk if they are many.
 
 // Difference is how one key's row differs between two Positions; Old or New is nil where the key is absent.
 type Difference struct {
@@ -46,7 +46,7 @@ func OnlyChanged(fn func(Difference) error) func(Difference) error {
 
 // Writes is Changes with all keys that were written in between, also those that have the same row, or none, at both Positions.
 func (s *Store) Writes(rel delta.RelationID, from, to delta.Position, fn func(Difference) error) error {
-	if s.unchanged(rel, from, to) {
+	if s.isUnchanged(rel, from, to) {
 		return nil
 	}
 	snap, err := s.Snapshot()
@@ -57,19 +57,19 @@ func (s *Store) Writes(rel delta.RelationID, from, to delta.Position, fn func(Di
 	if snap, err = snap.snapshotFor(rel); err != nil {
 		return err
 	}
-	if err := snap.checkRemembered(metaChangesFrom, rel, from); err != nil {
+	if err := snap.checkNotErased(metaChangesFrom, rel, from); err != nil {
 		return err
 	}
 	return snap.Writes(rel, from, to, fn)
 }
 
-// unchanged reports whether a relation is known to have no change in a range of the kept past.
-func (s *Store) unchanged(rel delta.RelationID, from, to delta.Position) bool {
+// isUnchanged reports whether a relation is known to have no change in a range of the kept past.
+func (s *Store) isUnchanged(rel delta.RelationID, from, to delta.Position) bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	isValidRange := !to.Less(from) && !s.mu.position.Less(to)
-	isTracked := !from.Less(s.mu.floor) && !from.Less(s.mu.opened)
-	return isValidRange && isTracked && !from.Less(s.mu.changed[rel])
+	isTracked := !from.Less(s.mu.floor) && !from.Less(s.mu.openedAt)
+	return isValidRange && isTracked && !from.Less(s.mu.lastChange[rel])
 }
 
 // Changes is Store.Changes up to the snapshot's Position.
@@ -89,17 +89,17 @@ func (s *Snapshot) Writes(rel delta.RelationID, from, to delta.Position, fn func
 	case s.pos.Less(to):
 		return errs.New(errs.Invalid, "heap: changes up to %v, but the store is at %v", to, s.pos)
 	}
-	if err := s.checkKept(from); err != nil {
+	if err := s.checkUndoRetained(from); err != nil {
 		return err
 	}
-	var full []byte
-	return s.eachUndone(rel, from, to, func(key, atFrom, atTo []byte) (err error) {
-		d := Difference{Old: cloneUndone(atFrom)}
+	var pebbleKey []byte
+	return s.eachChangedKey(rel, from, to, func(key, atFrom, atTo []byte) (err error) {
+		d := Difference{Old: cloneUndoRow(atFrom)}
 		if len(atTo) > 0 {
-			d.New = cloneUndone(atTo)
+			d.New = cloneUndoRow(atTo)
 		} else {
-			full = appendKey(full[:0], spaceRow, rel, key)
-			d.New, _, err = get(s.s, nil, full)
+			pebbleKey = appendKey(pebbleKey[:0], spaceRow, rel, key)
+			d.New, _, err = get(s.s, nil, pebbleKey)
 		}
 		if err != nil {
 			return err
@@ -117,19 +117,19 @@ func (s *Snapshot) RowsAt(rel delta.RelationID, at delta.Position, fn func(key, 
 		return err
 	}
 	if s.past != nil {
-		return s.past.of.RowsAt(rel, at, fn)
+		return s.past.base.RowsAt(rel, at, fn)
 	}
 	it := s.Scan(rel, nil, nil, false)
 	defer func() { err = errors.Join(err, it.Close()) }()
 	more := it.Next()
 	if at.Less(s.pos) {
-		if err := s.checkKept(at); err != nil {
+		if err := s.checkUndoRetained(at); err != nil {
 			return err
 		}
-		if err := s.checkRemembered(metaRowsFrom, rel, at); err != nil {
+		if err := s.checkNotErased(metaRowsFrom, rel, at); err != nil {
 			return err
 		}
-		err = s.eachUndone(rel, at, s.pos, func(key, then, _ []byte) error {
+		err = s.eachChangedKey(rel, at, s.pos, func(key, then, _ []byte) error {
 			for ; more && bytes.Compare(it.Key(), key) < 0; more = it.Next() {
 				if err := fn(it.Key(), it.Value()); err != nil {
 					return err
@@ -150,13 +150,13 @@ func (s *Snapshot) RowsAt(rel delta.RelationID, at delta.Position, fn func(key, 
 	return err
 }
 
-// eachUndone calls fn for each key that changed in (from, to], in key order, with its row at both Positions in the form of appendUndoValue.
+// eachChangedKey calls fn for each key that changed in (from, to], in key order, with its row at both Positions in the form of appendUndoValue.
 // atTo is empty if the key has not changed since. The bytes are valid only during the call.
-func (s *Snapshot) eachUndone(rel delta.RelationID, from, to delta.Position, fn func(key, atFrom, atTo []byte) error) error {
+func (s *Snapshot) eachChangedKey(rel delta.RelationID, from, to delta.Position, fn func(key, atFrom, atTo []byte) error) error {
 	store := s.state.store
 	sorted := store.opts.Spill.NewSorter(spill.SorterOptions{Memory: store.opts.Batch, Combine: keepEarliest})
 	defer sorted.Close()
-	it, err := s.s.NewIter(&pebble.IterOptions{LowerBound: appendUndoKey(nil, rel, after(from), nil), UpperBound: appendUndoKey(nil, rel, after(s.pos), nil)})
+	it, err := s.s.NewIter(&pebble.IterOptions{LowerBound: appendUndoKey(nil, rel, nextPosition(from), nil), UpperBound: appendUndoKey(nil, rel, nextPosition(s.pos), nil)})
 	if err != nil {
 		return wrap("read undo", err)
 	}
@@ -190,7 +190,7 @@ func (s *Snapshot) eachUndone(rel delta.RelationID, from, to delta.Position, fn 
 		return err
 	}
 	return sorted.Sorted(nil).Each(func(key, pair []byte) error {
-		atFrom, atTo, _ := cutPair(pair)
+		atFrom, atTo, _ := decodePair(pair)
 		if len(atFrom) == 0 {
 			return nil
 		}
@@ -200,11 +200,11 @@ func (s *Snapshot) eachUndone(rel delta.RelationID, from, to delta.Position, fn 
 
 var errUnchanged = errors.New("the range has no undo record")
 
-// keepEarliest is the spill.Combiner of eachUndone. The earliest undo record after a Position has the row at that Position.
+// keepEarliest is the spill.Combiner of eachChangedKey. The earliest undo record after a Position has the row at that Position.
 func keepEarliest(dst, older, newer []byte) ([]byte, bool) {
-	atFrom, atTo, _ := cutPair(older)
+	atFrom, atTo, _ := decodePair(older)
 	if len(atTo) == 0 {
-		_, atTo, _ = cutPair(newer)
+		_, atTo, _ = decodePair(newer)
 	}
 	return appendPair(dst, atFrom, atTo), true
 }
@@ -214,8 +214,8 @@ func appendPair(dst, first, second []byte) []byte {
 	return append(append(dst, first...), second...)
 }
 
-// cloneUndone returns a copy of the row in a value of appendUndoValue, or nil if the key was absent.
-func cloneUndone(value []byte) []byte {
+// cloneUndoRow returns a copy of the row in a value of appendUndoValue, or nil if the key was absent.
+func cloneUndoRow(value []byte) []byte {
 	if value[0] == 0 {
 		return nil
 	}

@@ -51,11 +51,11 @@ func (b *Batch) Rewrite(rel delta.RelationID, edits []Edit) error {
 	if len(edits) == 0 {
 		return nil
 	}
-	if highest, again := b.undone[rel]; again && (highest == nil || bytes.Compare(edits[0].Key, highest) <= 0) {
+	if highest, again := b.undoRelations[rel]; again && (highest == nil || bytes.Compare(edits[0].Key, highest) <= 0) {
 		return b.Edit(rel, edits)
 	}
 	if edits[0].Weight != 0 {
-		if err := b.store.readCounted(rel, edits); err != nil {
+		if err := b.store.readWeightedRows(rel, edits); err != nil {
 			return err
 		}
 	}
@@ -64,8 +64,8 @@ func (b *Batch) Rewrite(rel delta.RelationID, edits []Edit) error {
 
 // rewrite is Rewrite of keys that the batch has not written, and whose Old rows are known.
 func (b *Batch) rewrite(rel delta.RelationID, edits []Edit) error {
-	b.undone[rel] = bytes.Clone(edits[len(edits)-1].Key)
-	b.undo += len(edits)
+	b.undoRelations[rel] = bytes.Clone(edits[len(edits)-1].Key)
+	b.undoRecords += len(edits)
 	if err := b.writeUndo(rel, edits); err != nil {
 		return err
 	}
@@ -74,7 +74,7 @@ func (b *Batch) rewrite(rel delta.RelationID, edits []Edit) error {
 	from := b.b.Len()
 	for i := range edits {
 		e := &edits[i]
-		value, rows, err := e.over(buf[:0], e.Old)
+		value, rows, err := e.applyTo(buf[:0], e.Old)
 		if err != nil {
 			return b.fail(err)
 		}
@@ -85,13 +85,13 @@ func (b *Batch) rewrite(rel delta.RelationID, edits []Edit) error {
 		if e.Weight != 0 && value != nil {
 			buf = value
 		}
-		if full := b.fullKey(spaceRow, rel, e.Key); value == nil {
-			err = b.b.Delete(full, nil)
+		if pebbleKey := b.fullKey(spaceRow, rel, e.Key); value == nil {
+			err = b.b.Delete(pebbleKey, nil)
 		} else {
 			grown += len(e.Key) + len(value)
-			err = b.b.Set(full, value, nil)
+			err = b.b.Set(pebbleKey, value, nil)
 		}
-		if err := b.wrote(err); err != nil {
+		if err := b.afterWrite(err); err != nil {
 			return err
 		}
 		if b.b.Empty() { // it has spilled
@@ -101,7 +101,7 @@ func (b *Batch) rewrite(rel delta.RelationID, edits []Edit) error {
 	if from < b.b.Len() {
 		b.runs[rel] = append(b.runs[rel], rowRun{from: from, to: b.b.Len(), at: b.pos})
 	}
-	b.count(rel, total, grown)
+	b.addStats(rel, total, grown)
 	return nil
 }
 
@@ -119,14 +119,14 @@ func (s *Store) Stage(rel delta.RelationID, since delta.Position, edits []Edit) 
 	out := s.db.NewBatch()
 	defer func() { _ = out.Close() }()
 	stats := s.Stats(rel)
-	var full, undo []byte
+	var pebbleKey, undo []byte
 	for _, e := range edits {
-		full, undo = appendKey(full[:0], spaceRow, rel, e.Key), appendUndoKey(undo[:0], rel, since, e.Key)
-		old, found, err := s.get(nil, full)
+		pebbleKey, undo = appendKey(pebbleKey[:0], spaceRow, rel, e.Key), appendUndoKey(undo[:0], rel, since, e.Key)
+		old, found, err := s.get(nil, pebbleKey)
 		if err != nil {
 			return err
 		}
-		value, rows, err := e.over(nil, old)
+		value, rows, err := e.applyTo(nil, old)
 		if err != nil {
 			return err
 		}
@@ -135,10 +135,10 @@ func (s *Store) Stage(rel delta.RelationID, since delta.Position, edits []Edit) 
 			stats.Bytes -= int64(len(e.Key) + len(old))
 		}
 		if value == nil {
-			err = out.Delete(full, nil)
+			err = out.Delete(pebbleKey, nil)
 		} else {
 			stats.Bytes += int64(len(e.Key) + len(value))
-			err = errors.Join(out.Set(full, value, nil), out.Set(undo, []byte{0}, nil))
+			err = errors.Join(out.Set(pebbleKey, value, nil), out.Set(undo, []byte{0}, nil))
 		}
 		if err != nil {
 			return wrap("stage", err)
@@ -151,13 +151,13 @@ func (s *Store) Stage(rel delta.RelationID, since delta.Position, edits []Edit) 
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.mu.stats[rel], s.mu.changed[rel] = stats, since
+	s.mu.stats[rel], s.mu.lastChange[rel] = stats, since
 	return wrap("stage", err)
 }
 
-// over returns the value that the edit leaves in place of old, or nil if it leaves none, and the change in the number of rows. The value of
+// applyTo returns the value that the edit leaves in place of old, or nil if it leaves none, and the change in the number of rows. The value of
 // a row with a weight is appended to buf.
-func (e *Edit) over(buf, old []byte) (value []byte, rows int64, err error) {
+func (e *Edit) applyTo(buf, old []byte) (value []byte, rows int64, err error) {
 	if e.Weight == 0 {
 		if old != nil {
 			rows--
@@ -180,7 +180,7 @@ func (e *Edit) over(buf, old []byte) (value []byte, rows int64, err error) {
 // Adopt takes over the rows that Store.Stage has written ahead of a relation's definition. They become ordinary rows when the batch
 // commits.
 func (b *Batch) Adopt(rel delta.RelationID) error {
-	b.undone[rel] = nil
+	b.undoRelations[rel] = nil
 	return b.fail(b.b.Delete(metaKey(metaStage, rel), nil))
 }
 

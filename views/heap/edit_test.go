@@ -30,7 +30,7 @@ func TestEditsAgree(t *testing.T) {
 	random, model := rand.New(rand.NewPCG(1, 2)), make([][]byte, 100)
 	for round := range 12 {
 		from := s.Position()
-		b, err := s.Begin(after(from))
+		b, err := s.Begin(nextPosition(from))
 		for range 1 + round%2 {
 			var edits []Edit
 			for i := 0; i < len(model); i += 1 + random.IntN(1+round) {
@@ -40,7 +40,7 @@ func TestEditsAgree(t *testing.T) {
 				}
 				edits, model[i] = append(edits, e), e.Row
 			}
-			err = errors.Join(err, b.Edit(edited, edits), rewriteInPieces(b, rewritten, edits, random), s.Stage(staged, after(delta.Position{}), edits))
+			err = errors.Join(err, b.Edit(edited, edits), rewriteInPieces(b, rewritten, edits, random), s.Stage(staged, nextPosition(delta.Position{}), edits))
 		}
 		if err = errors.Join(err, b.Commit()); err != nil {
 			t.Fatal(err)
@@ -71,7 +71,7 @@ func TestAscendingPiecesAreWrittenAsRuns(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer s.Close()
-	b, err := s.Begin(after(s.Position()))
+	b, err := s.Begin(nextPosition(s.Position()))
 	defer b.Discard()
 	for key := range byte(3) {
 		err = errors.Join(err, b.Rewrite(1, []Edit{{Key: []byte{key}, Weight: 1}}))
@@ -112,7 +112,7 @@ func rewriteCounted(t *testing.T, s *Store, random *rand.Rand, round int) {
 		}
 	}
 	from := s.Position()
-	b, err := s.Begin(after(from))
+	b, err := s.Begin(nextPosition(from))
 	for range 1 + round%3/2 {
 		var edits []Edit
 		for i := random.IntN(keys / 2); i < keys; i += 1 + random.IntN(1+round) {
@@ -164,7 +164,7 @@ func TestChangesOfAnIdleRelationReadNothing(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			b, _ := s.Begin(after(s.Position()))
+			b, _ := s.Begin(nextPosition(s.Position()))
 			err = errors.Join(b.Edit(rel, []Edit{{Key: []byte("k"), Weight: 1}}), b.Commit())
 			first = cmp.Or(first, s.Position())
 		}

@@ -17,19 +17,19 @@ const fillBytes = 512 << 10
 
 // EntryWriter writes the entries of a new index, concurrently with the store's batches. One goroutine uses it at a time.
 type EntryWriter struct {
-	store *Store
-	index delta.RelationID
-	mark  []byte
+	store     *Store
+	index     delta.RelationID
+	markerKey []byte
 	// out is nil after a flush. It is indexed if the writer reads.
-	out   *pebble.Batch
-	reads bool
-	full  []byte
+	out       *pebble.Batch
+	reads     bool
+	pebbleKey []byte
 }
 
 // StageIndex returns a writer for the entries of an index whose definition is not in the log yet. Batch.AdoptIndex or Discard ends the
 // staging, and so does UnstageAll after a crash. Get may be called only if reads is true.
 func (s *Store) StageIndex(index delta.RelationID, reads bool) *EntryWriter {
-	return &EntryWriter{store: s, index: index, mark: metaKey(metaStagedIndex, index), reads: reads}
+	return &EntryWriter{store: s, index: index, markerKey: metaKey(metaStagedIndex, index), reads: reads}
 }
 
 func (w *EntryWriter) batch() *pebble.Batch {
@@ -42,8 +42,8 @@ func (w *EntryWriter) batch() *pebble.Batch {
 }
 
 func (w *EntryWriter) keyOf(entry []byte) []byte {
-	w.full = appendKey(w.full[:0], spaceIndex, w.index, entry)
-	return w.full
+	w.pebbleKey = appendKey(w.pebbleKey[:0], spaceIndex, w.index, entry)
+	return w.pebbleKey
 }
 
 // Get returns the row key that an entry has.
@@ -70,7 +70,7 @@ func (w *EntryWriter) Flush() error { return w.flush(nil) }
 // flush is Flush that stores progress as the value of the marker key.
 func (w *EntryWriter) flush(progress []byte) error {
 	defer w.close()
-	if err := w.batch().Set(w.mark, progress, nil); err != nil {
+	if err := w.batch().Set(w.markerKey, progress, nil); err != nil {
 		return wrap("fill", err)
 	}
 	return wrap("fill", w.store.apply(w.out))
@@ -88,7 +88,7 @@ func (w *EntryWriter) Discard() error {
 	w.close()
 	defer w.close()
 	lo, hi := bounds(spaceIndex, w.index, nil, nil)
-	if err := errors.Join(w.batch().DeleteRange(lo, hi, nil), w.out.Delete(w.mark, nil)); err != nil {
+	if err := errors.Join(w.batch().DeleteRange(lo, hi, nil), w.out.Delete(w.markerKey, nil)); err != nil {
 		return wrap("unstage", err)
 	}
 	return wrap("unstage", w.store.apply(w.out))
@@ -104,9 +104,9 @@ func (b *Batch) AdoptIndex(index delta.RelationID) error {
 // crash, the next Fill of the index resumes where the last one stopped, because the relation has the same rows then. b must not have
 // written to the relation.
 func (b *Batch) Fill(index, rel delta.RelationID, entries func(key, row []byte) ([][]byte, error)) error {
-	w := &EntryWriter{store: b.store, index: index, mark: metaKey(metaFill, index)}
+	w := &EntryWriter{store: b.store, index: index, markerKey: metaKey(metaFill, index)}
 	defer w.close()
-	from, found, err := b.store.get(nil, w.mark)
+	from, found, err := b.store.get(nil, w.markerKey)
 	if err != nil {
 		return err
 	}
@@ -137,5 +137,5 @@ func (b *Batch) Fill(index, rel delta.RelationID, entries func(key, row []byte) 
 			return err
 		}
 	}
-	return b.fail(b.b.Delete(w.mark, nil))
+	return b.fail(b.b.Delete(w.markerKey, nil))
 }

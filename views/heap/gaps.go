@@ -20,8 +20,8 @@ const (
 	// maxGaps bounds the number of gaps (remembered ranges of deleted keys) of a store. Beyond it the older half is forgotten, and found
 	// again by the scans that need it.
 	maxGaps = 4096
-	// gapStages is how many earlier extents a growing gap keeps, for snapshots from before it grew.
-	gapStages = 4
+	// maxEarlierExtents is how many earlier extents a growing gap keeps, for snapshots from before it grew.
+	maxEarlierExtents = 4
 )
 
 // gaps are ranges of keys that have no row or entry, but many tombstones or old versions. Pebble steps over each of those until a
@@ -48,8 +48,8 @@ type gap struct {
 	steps   int      // about how many steps of Pebble a jump over the gap saves
 }
 
-// at returns the widest part of the gap that was already empty when gaps.version had the given value. A reader of that state may skip it.
-func (g *gap) at(version uint64) (span, bool) {
+// emptySpanAt returns the widest part of the gap that was already empty when gaps.version had the given value. A reader of that state may skip it.
+func (g *gap) emptySpanAt(version uint64) (span, bool) {
 	if g.since <= version {
 		return g.span, true
 	}
@@ -128,7 +128,7 @@ func (s *Store) apply(b *pebble.Batch) error {
 
 // write is gaps.write that also keeps the row cache consistent.
 func (s *Store) write(b *pebble.Batch, apply func() error) error {
-	return s.gaps.write(b, func() error { return s.rows.write(b, apply) })
+	return s.gaps.write(b, func() error { return s.rowCache.write(b, apply) })
 }
 
 // shrink splits each gap in which b sets keys. It keeps the part below the lowest of those keys and the part above the highest.
@@ -195,12 +195,12 @@ func (g *gaps) add(s span, steps int) {
 	if touched := list[from:to]; len(touched) > 0 {
 		joined.lo = slices.MinFunc([][]byte{s.lo, touched[0].lo}, bytes.Compare)
 		joined.hi = slices.MaxFunc([][]byte{s.hi, touched[len(touched)-1].hi}, bytes.Compare)
-		dearest := slices.MaxFunc(touched, func(a, b *gap) int { return cmp.Compare(a.steps, b.steps) })
-		if bytes.Equal(joined.lo, dearest.lo) && bytes.Equal(joined.hi, dearest.hi) {
+		costliest := slices.MaxFunc(touched, func(a, b *gap) int { return cmp.Compare(a.steps, b.steps) })
+		if bytes.Equal(joined.lo, costliest.lo) && bytes.Equal(joined.hi, costliest.hi) {
 			return
 		}
-		joined.earlier = append([]extent{dearest.extent}, dearest.earlier[:min(len(dearest.earlier), gapStages-1)]...)
-		joined.steps += dearest.steps
+		joined.earlier = append([]extent{costliest.extent}, costliest.earlier[:min(len(costliest.earlier), maxEarlierExtents-1)]...)
+		joined.steps += costliest.steps
 	}
 	g.publish(slices.Concat(list[:from], []*gap{joined}, list[to:]))
 }

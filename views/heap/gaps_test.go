@@ -96,7 +96,7 @@ func TestQueueHeadStaysCheap(t *testing.T) {
 					q.write(job(i), job(i)+1, false)
 					for behind, r := range []Reader{q, before} {
 						keys, steps := q.read(scan(r, 1, nil, nil, reverse), 2)
-						if want := []string{string(jobKey(hot)), string(jobKey(job(i + 1 - behind)))}; !slices.Equal(keys, want) || steps > 2*gapSteps {
+						if want := []string{string(jobKey(hot)), string(jobKey(job(i + 1 - behind)))}; !slices.Equal(keys, want) || steps > 2*minGapSteps {
 							t.Fatalf("job %d, %d behind: keys %x in %d steps, want %x", i, behind, keys, steps, want)
 						}
 					}

@@ -22,13 +22,13 @@ func (s *Store) History(snap *Snapshot, rel delta.RelationID, from delta.Positio
 	if err != nil {
 		return err
 	}
-	if err := snap.checkKept(from); err != nil {
+	if err := snap.checkUndoRetained(from); err != nil {
 		return err
 	}
-	if err := snap.checkRemembered(metaChangesFrom, rel, from); err != nil || !from.Less(snap.pos) {
+	if err := snap.checkNotErased(metaChangesFrom, rel, from); err != nil || !from.Less(snap.pos) {
 		return err
 	}
-	it, err := snap.s.NewIter(&pebble.IterOptions{LowerBound: appendUndoKey(nil, rel, after(from), nil), UpperBound: appendUndoKey(nil, rel, after(snap.pos), nil)})
+	it, err := snap.s.NewIter(&pebble.IterOptions{LowerBound: appendUndoKey(nil, rel, nextPosition(from), nil), UpperBound: appendUndoKey(nil, rel, nextPosition(snap.pos), nil)})
 	if err != nil {
 		return wrap("read undo", err)
 	}

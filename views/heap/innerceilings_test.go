@@ -30,13 +30,13 @@ func TestCeilingsBetweenKeysEqualPebble(t *testing.T) {
 		for range 400 {
 			group := random.IntN(4)
 			k := key(group, 30*round+random.IntN(200))
-			full := appendKey(nil, spaceRow, 7, k)
-			if absent, _ := s.rows.ceilings.check(full, newestEpoch); absent && group < 3 {
+			pebbleKey := appendKey(nil, spaceRow, 7, k)
+			if absent, _ := s.rowCache.emptyRanges.check(pebbleKey, newestEpoch); absent && group < 3 {
 				answered++
 			}
 			for i, from := range []getter{s.db, older.s} {
 				got, found, err := s.getCached([]*Snapshot{nil, older}[i], nil, spaceRow, 7, k)
-				if want, there, _ := get(from, nil, full); err != nil || found != there || !bytes.Equal(got, want) {
+				if want, there, _ := get(from, nil, pebbleKey); err != nil || found != there || !bytes.Equal(got, want) {
 					t.Fatalf("round %d: key %s is %q, %v; want %q", round, k, got, err, want)
 				}
 			}
@@ -49,11 +49,11 @@ func TestCeilingsBetweenKeysEqualPebble(t *testing.T) {
 }
 
 func TestCeilingsAreBounded(t *testing.T) {
-	var c ceilings
-	for i := range 3 * maxCeilings {
+	var c emptyRangeCache
+	for i := range 3 * maxEmptyRanges {
 		key := appendKey(nil, spaceRow, 7, fmt.Appendf(nil, "%05d", i))
-		c.add(&ceiling{key: key, end: append(bytes.Clone(key), 'z')})
-		if list, _, above := c.find(append(bytes.Clone(key), 'a')); !above || len(list) > maxCeilings {
+		c.add(&emptyRange{key: key, end: append(bytes.Clone(key), 'z')})
+		if list, _, above := c.find(append(bytes.Clone(key), 'a')); !above || len(list) > maxEmptyRanges {
 			t.Fatalf("ceiling %d of %d is found: %v", i, len(list), above)
 		}
 	}

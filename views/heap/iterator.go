@@ -27,22 +27,22 @@ type Iterator struct {
 	started bool
 	reverse bool
 	onBase  bool // the current entry is base's own
-	// over holds the entries that override the stored entries of base, in the direction of the scan: a batch's own writes, or the earlier
+	// overrides holds the entries that override the stored entries of base, in the direction of the scan: a batch's own writes, or the earlier
 	// rows of AsOf. If they are on disk, they are read one at a time.
-	over []overlaid
-	disk *pebble.Iterator
+	overrides []override
+	disk      *pebble.Iterator
 
 	key, value []byte
 	err        error
 }
 
-// overlaid is an entry that overrides the entry of base with the same key. A nil value hides that entry.
-type overlaid struct {
+// override is an entry that overrides the entry of base with the same key. A nil value hides that entry.
+type override struct {
 	key   string
 	value []byte
 }
 
-func newIterator(in state, space byte, id delta.RelationID, lower, upper []byte, reverse bool, over map[string][]byte) *Iterator {
+func newIterator(in readState, space byte, id delta.RelationID, lower, upper []byte, reverse bool, over map[string][]byte) *Iterator {
 	lo, hi := bounds(space, id, lower, upper)
 	it := &Iterator{reverse: reverse}
 	if err := it.base.open(in, span{lo, hi}, reverse); err != nil {
@@ -50,10 +50,10 @@ func newIterator(in state, space byte, id delta.RelationID, lower, upper []byte,
 	}
 	for k, v := range over {
 		if k >= string(lo) && k < string(hi) {
-			it.over = append(it.over, overlaid{k, v})
+			it.overrides = append(it.overrides, override{k, v})
 		}
 	}
-	slices.SortFunc(it.over, func(a, b overlaid) int {
+	slices.SortFunc(it.overrides, func(a, b override) int {
 		if reverse {
 			return strings.Compare(b.key, a.key)
 		}
@@ -62,9 +62,9 @@ func newIterator(in state, space byte, id delta.RelationID, lower, upper []byte,
 	return it
 }
 
-// layer makes the entries of the on-disk map s override the stored entries. The map has the writes of a batch that has outgrown memory, or
+// overlaySpilled makes the entries of the on-disk map s override the stored entries. The map has the writes of a batch that has outgrown memory, or
 // the earlier rows of AsOf.
-func (it *Iterator) layer(s *spill.Map, space byte, id delta.RelationID, lower, upper []byte) {
+func (it *Iterator) overlaySpilled(s *spill.Map, space byte, id delta.RelationID, lower, upper []byte) {
 	if it.err != nil {
 		return
 	}
@@ -78,11 +78,11 @@ func (it *Iterator) layer(s *spill.Map, space byte, id delta.RelationID, lower, 
 	} else {
 		it.disk.First()
 	}
-	it.fetch()
+	it.fetchSpilled()
 }
 
-// fetch takes the next entry from disk.
-func (it *Iterator) fetch() {
+// fetchSpilled takes the next entry from disk.
+func (it *Iterator) fetchSpilled() {
 	if !it.disk.Valid() {
 		it.err = wrap("scan", it.disk.Error())
 		return
@@ -92,11 +92,11 @@ func (it *Iterator) fetch() {
 		it.err = wrap("scan", err)
 		return
 	}
-	o := overlaid{key: string(it.disk.Key())}
+	o := override{key: string(it.disk.Key())}
 	if v[0] == opSet {
 		o.value = append([]byte{}, v[1:]...)
 	}
-	it.over = append(it.over[:0], o)
+	it.overrides = append(it.overrides[:0], o)
 	if it.reverse {
 		it.disk.Prev()
 	} else {
@@ -115,10 +115,10 @@ func (it *Iterator) Next() bool {
 	}
 	it.onBase = false
 	for {
-		if len(it.over) == 0 {
+		if len(it.overrides) == 0 {
 			return it.takeBase()
 		}
-		o := it.over[0]
+		o := it.overrides[0]
 		order := 1 // base is further on than o
 		if it.base.valid {
 			order = strings.Compare(string(it.base.Key()), o.key)
@@ -132,9 +132,9 @@ func (it *Iterator) Next() bool {
 		if order < 0 {
 			return it.takeBase()
 		}
-		it.over = it.over[1:]
+		it.overrides = it.overrides[1:]
 		if it.disk != nil {
-			it.fetch()
+			it.fetchSpilled()
 			if it.err != nil {
 				return false
 			}

@@ -50,8 +50,8 @@ func appendUndoKey(b []byte, id delta.RelationID, pos delta.Position, key []byte
 	return append(pos.AppendBinary(appendPrefix(b, spaceUndo, id)), key...)
 }
 
-// after returns the smallest position above p.
-func after(p delta.Position) delta.Position {
+// nextPosition returns the smallest position above p.
+func nextPosition(p delta.Position) delta.Position {
 	p.Sequence++
 	if p.Sequence == 0 {
 		p.Epoch++

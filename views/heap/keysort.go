@@ -35,8 +35,8 @@ func (k SortKey) SameKey(other SortKey, edits []Edit) bool {
 	return k.head == other.head && bytes.Equal(edits[k.Index].Key, edits[other.Index].Key)
 }
 
-// byKey splits a sorted order into the groups of edits that have the same key.
-func byKey(order []SortKey, edits []Edit) iter.Seq[[]SortKey] {
+// groupByKey splits a sorted order into the groups of edits that have the same key.
+func groupByKey(order []SortKey, edits []Edit) iter.Seq[[]SortKey] {
 	return func(yield func([]SortKey) bool) {
 		for rest := order; len(rest) > 0; {
 			n := 1
@@ -51,13 +51,13 @@ func byKey(order []SortKey, edits []Edit) iter.Seq[[]SortKey] {
 	}
 }
 
-// radixFrom is the number of keys from which radixSort distributes them by a byte instead of comparing them.
-const radixFrom = 24
+// minRadixKeys is the number of keys from which radixSort distributes them by a byte instead of comparing them.
+const minRadixKeys = 24
 
 // radixSort sorts order by the keys of its edits. spare is as long as order.
 func radixSort(order, spare []SortKey, edits []Edit) {
 	be, at := binary.BigEndian, len(SortKey{}.head)
-	if len(order) >= radixFrom {
+	if len(order) >= minRadixKeys {
 		at = commonPrefix(order)
 	}
 	if at == len(SortKey{}.head) {

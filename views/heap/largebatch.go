@@ -31,7 +31,7 @@ func (b *Batch) spill() error {
 			return b.fail(err)
 		}
 	}
-	if err := b.inlineFramed(); err != nil {
+	if err := b.writeBlocksToPebble(); err != nil {
 		return b.fail(err)
 	}
 	var value []byte
@@ -56,7 +56,7 @@ func (b *Batch) spill() error {
 		case pebble.InternalKeyKindDelete:
 			value = append(value[:0], opDelete)
 		case pebble.InternalKeyKindRangeDelete:
-			b.ranges = append(b.ranges, span{slices.Clone(key), slices.Clone(v)})
+			b.deletedRanges = append(b.deletedRanges, span{slices.Clone(key), slices.Clone(v)})
 			continue
 		default:
 			return b.fail(fmt.Errorf("a batch has an operation of kind %v", kind))
@@ -92,8 +92,8 @@ func (b *Batch) closeScratch() error {
 }
 
 // getSpilled returns what a spilled batch has written at a Pebble key. known is false if it has not written the key.
-func getSpilled(spilled *spill.Map, full []byte) (value []byte, known bool, err error) {
-	v, known, err := spilled.Get(full)
+func getSpilled(spilled *spill.Map, pebbleKey []byte) (value []byte, known bool, err error) {
+	v, known, err := spilled.Get(pebbleKey)
 	if err != nil || !known || v[0] == opDelete {
 		return nil, known, err
 	}
@@ -107,7 +107,7 @@ func (b *Batch) ingest() error {
 	}
 	var paths []string
 	err := b.store.db.WaitForSpace(func() error {
-		w := b.sortedFiles("ingest")
+		w := b.newSSTableWriter("ingest")
 		err := errors.Join(b.writeSorted(w), w.close())
 		paths = w.paths
 		if err != nil {
@@ -121,28 +121,28 @@ func (b *Batch) ingest() error {
 		_ = b.store.db.Flush() // The ingestion flushes too, but holds up the other batches meanwhile.
 	}
 	if err == nil && len(paths) > 0 {
-		err = b.store.write(nil, func() error { return b.store.db.Ingest(context.Background(), append(paths, b.loaded...)) })
+		err = b.store.write(nil, func() error { return b.store.db.Ingest(context.Background(), append(paths, b.loadedFiles...)) })
 	}
 	return err
 }
 
 // writeSorted writes the index entries of Loader.SetIndex, the spilled writes and the range deletions in key order. No key of the batch
 // lies in a deleted range.
-func (b *Batch) writeSorted(w *sortedFiles) error {
-	slices.SortFunc(b.ranges, func(x, y span) int { return slices.Compare(x.lo, y.lo) })
-	ranges := b.ranges
+func (b *Batch) writeSorted(w *sstableWriter) error {
+	slices.SortFunc(b.deletedRanges, func(x, y span) int { return slices.Compare(x.lo, y.lo) })
+	ranges := b.deletedRanges
 	written, done := b.spilled.Cursor(nil)
 	defer done()
 	err := spill.Merge([]spill.Cursor{b.entries.Sorted(nil), written}, func(_ int, key, v []byte) error {
 		for ; len(ranges) > 0 && slices.Compare(ranges[0].lo, key) < 0; ranges = ranges[1:] {
-			if err := w.remove(ranges[0]); err != nil {
+			if err := w.deleteRange(ranges[0]); err != nil {
 				return err
 			}
 		}
 		return w.put(key, v[1:], v[0] == opSet)
 	})
 	for ; len(ranges) > 0 && err == nil; ranges = ranges[1:] {
-		err = w.remove(ranges[0])
+		err = w.deleteRange(ranges[0])
 	}
 	return err
 }
@@ -155,5 +155,5 @@ func (b *Batch) Fullness() float64 {
 		return 1
 	}
 	o := &b.store.opts
-	return max(float64(b.b.Len()+b.framedBytes)/float64(o.Batch), float64(b.b.Len()+entryBytes*int(b.b.Count()))/float64(o.MemTable/2))
+	return max(float64(b.b.Len()+b.pendingBlockBytes)/float64(o.Batch), float64(b.b.Len()+entryBytes*int(b.b.Count()))/float64(o.MemTable/2))
 }

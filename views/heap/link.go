@@ -14,7 +14,7 @@ func (s *Store) Link(dir string) error {
 	}
 	// Obsolete undo files are linked too, because the deletion of the keys that name them may not be flushed yet. The copy would then fail
 	// to open without them.
-	obsolete := &s.files.obsolete
+	obsolete := &s.undoFiles.obsolete
 	obsolete.Lock()
 	defer obsolete.Unlock()
 	err := s.db.Checkpoint(dir)

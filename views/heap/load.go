@@ -23,7 +23,7 @@ type Loader struct {
 	rows, undo *sortedQueue
 	blocks     undoWriter // writes to undo
 	last, buf  []byte
-	grown      Stats
+	statsDelta Stats
 }
 
 // Load calls fill with a Loader for rel. The batch must not read or write rows of rel in any other way, before or afterwards.
@@ -41,9 +41,9 @@ func (b *Batch) Load(rel delta.RelationID, fill func(*Loader) error) error {
 	l.rows, l.undo = b.newSortedQueue(fmt.Sprint("rows-", rel)), b.newSortedQueue(fmt.Sprint("undo-", rel))
 	l.blocks = b.newUndoWriter(rel, nil, l.undo.put)
 	err = errors.Join(fill(l), l.blocks.flush(), l.rows.close(), l.undo.close(), stored.Close())
-	b.loaded = append(append(b.loaded, l.rows.paths...), l.undo.paths...)
-	b.count(rel, l.grown.Rows, int(l.grown.Bytes))
-	b.undone[rel] = nil
+	b.loadedFiles = append(append(b.loadedFiles, l.rows.paths...), l.undo.paths...)
+	b.addStats(rel, l.statsDelta.Rows, int(l.statsDelta.Bytes))
+	b.undoRelations[rel] = nil
 	return b.fail(err)
 }
 
@@ -58,12 +58,12 @@ func (l *Loader) Put(key, row []byte) (old []byte, err error) {
 		return nil, err
 	}
 	if old != nil {
-		l.grown = Stats{l.grown.Rows - 1, l.grown.Bytes - int64(len(key)+len(old))}
+		l.statsDelta = Stats{l.statsDelta.Rows - 1, l.statsDelta.Bytes - int64(len(key)+len(old))}
 	}
 	if row != nil {
-		l.grown = Stats{l.grown.Rows + 1, l.grown.Bytes + int64(len(key)+len(row))}
+		l.statsDelta = Stats{l.statsDelta.Rows + 1, l.statsDelta.Bytes + int64(len(key)+len(row))}
 	}
-	l.batch.undo++
+	l.batch.undoRecords++
 	if err := l.blocks.add(key, old); err != nil {
 		return nil, err
 	}
@@ -79,9 +79,9 @@ func (l *Loader) SetIndex(index delta.RelationID, entry, key []byte) error {
 }
 
 // read returns the stored row of a Pebble key, or nil if there is none.
-func (l *Loader) read(full []byte) ([]byte, error) {
+func (l *Loader) read(pebbleKey []byte) ([]byte, error) {
 	it := l.stored
-	if !advance(it, full) {
+	if !advance(it, pebbleKey) {
 		return nil, it.Error()
 	}
 	v, err := it.ValueAndErr()
@@ -91,20 +91,20 @@ func (l *Loader) read(full []byte) ([]byte, error) {
 	return v, err
 }
 
-// leastPart is the minimum size of a part of a sortedQueue. Above that, a part is a quarter of Options.Batch.
-const leastPart = 512 << 10
+// minPartBytes is the minimum size of a part of a sortedQueue. Above that, a part is a quarter of Options.Batch.
+const minPartBytes = 512 << 10
 
 // sortedQueue writes ascending keys to sorted files. It fills one part in memory while the other parts are written in the background, each
 // into a file of its own.
 type sortedQueue struct {
-	parts [3]queuePart
-	turn  int // the part that is being filled
-	size  int
-	paths []string // set by close
+	parts   [3]queuePart
+	current int // the part that is being filled
+	size    int
+	paths   []string // set by close
 }
 
 type queuePart struct {
-	files *sortedFiles
+	files *sstableWriter
 	// pairs has, for each key: the key's length, the value's length plus one (0 for a deletion), the key and the value.
 	pairs   []byte
 	writing sync.WaitGroup
@@ -112,30 +112,30 @@ type queuePart struct {
 }
 
 func (b *Batch) newSortedQueue(name string) *sortedQueue {
-	q := &sortedQueue{size: max(int(b.store.opts.Batch/4), leastPart)}
+	q := &sortedQueue{size: max(int(b.store.opts.Batch/4), minPartBytes)}
 	for i := range q.parts {
-		q.parts[i].files = b.sortedFiles(fmt.Sprint(name, "-", i))
+		q.parts[i].files = b.newSSTableWriter(fmt.Sprint(name, "-", i))
 	}
 	return q
 }
 
 func (q *sortedQueue) put(key, value []byte) error {
-	p, length := &q.parts[q.turn], 0
+	p, length := &q.parts[q.current], 0
 	if p.err != nil {
 		return p.err
 	}
 	if value != nil {
 		length = len(value) + 1
 	}
-	if len(p.pairs) >= leastPart/4 && cap(p.pairs) < q.size {
+	if len(p.pairs) >= minPartBytes/4 && cap(p.pairs) < q.size {
 		p.pairs = slices.Grow(p.pairs, q.size)
 	}
 	p.pairs = binary.AppendUvarint(binary.AppendUvarint(p.pairs, uint64(len(key))), uint64(length))
 	p.pairs = append(append(p.pairs, key...), value...)
 	if len(p.pairs) >= q.size {
 		p.writing.Go(p.write)
-		q.turn = (q.turn + 1) % len(q.parts)
-		q.parts[q.turn].writing.Wait()
+		q.current = (q.current + 1) % len(q.parts)
+		q.parts[q.current].writing.Wait()
 	}
 	return nil
 }
@@ -154,7 +154,7 @@ func (p *queuePart) write() {
 }
 
 func (q *sortedQueue) close() (err error) {
-	q.parts[q.turn].write()
+	q.parts[q.current].write()
 	for i := range q.parts {
 		p := &q.parts[i]
 		p.writing.Wait()

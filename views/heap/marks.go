@@ -13,8 +13,8 @@ import (
 // A mark records a Position at which the store's state is known, so that readers of the past can use it. The heap of views needs marks
 // because one of its batches covers many appends, and the views were never computed at the Positions in between.
 
-// marks is the pseudo-relation under whose undo keys the marks are stored, so that they are removed with the undo records.
-const marks delta.RelationID = 0
+// marksRelation is the pseudo-relation under whose undo keys the marks are stored, so that they are removed with the undo records.
+const marksRelation delta.RelationID = 0
 
 // Mark describes a Position at which a store's state is known. The zero Mark is one that every replica has.
 type Mark struct {
@@ -70,14 +70,14 @@ func decodeMark(b []byte) (m Mark, err error) {
 // Changes from a Position inside a batch include the whole batch, so only the ends of batches are exact, and a replay after a crash may end
 // its batches elsewhere.
 func (b *Batch) Mark(m Mark) error {
-	b.undo++
-	b.undone[marks] = nil
-	return b.fail(b.b.Set(appendUndoKey(nil, marks, b.pos, nil), m.encode(), nil))
+	b.undoRecords++
+	b.undoRelations[marksRelation] = nil
+	return b.fail(b.b.Set(appendUndoKey(nil, marksRelation, b.pos, nil), m.encode(), nil))
 }
 
 // Marked returns the mark at pos. found is false if there is no mark, or if it has been removed with the undo records.
 func (s *Store) Marked(pos delta.Position) (m Mark, found bool, err error) {
-	b, found, err := get(s.db, nil, appendUndoKey(nil, marks, pos, nil))
+	b, found, err := get(s.db, nil, appendUndoKey(nil, marksRelation, pos, nil))
 	if found {
 		m, err = decodeMark(b)
 	}
@@ -103,7 +103,7 @@ func (s *Snapshot) NextMark(pos delta.Position) (delta.Position, Mark, error) {
 }
 
 func (s *Snapshot) findMark(from, to delta.Position, last bool) (at delta.Position, m Mark, err error) {
-	it, err := s.s.NewIter(&pebble.IterOptions{LowerBound: appendUndoKey(nil, marks, from, nil), UpperBound: appendUndoKey(nil, marks, after(to), nil)})
+	it, err := s.s.NewIter(&pebble.IterOptions{LowerBound: appendUndoKey(nil, marksRelation, from, nil), UpperBound: appendUndoKey(nil, marksRelation, nextPosition(to), nil)})
 	if err != nil {
 		return at, m, wrap("read marks", err)
 	}

@@ -22,7 +22,7 @@ func (s *Snapshot) AsOf(pos delta.Position) (*Snapshot, error) {
 	if err := s.CheckPast(pos); err != nil {
 		return nil, err
 	}
-	return &Snapshot{s: s.s, state: s.state, epoch: s.epoch, pos: s.pos, background: s.background, past: &past{of: s, at: pos}}, nil
+	return &Snapshot{s: s.s, state: s.state, epoch: s.epoch, pos: s.pos, background: s.background, past: &past{base: s, at: pos}}, nil
 }
 
 // CheckPast returns the error that AsOf would.
@@ -33,13 +33,13 @@ func (s *Snapshot) CheckPast(pos delta.Position) error {
 	if s.pos.Less(pos) {
 		return errs.New(errs.Invalid, "heap: position %v is after the snapshot's, %v", pos, s.pos)
 	}
-	return s.checkKept(pos)
+	return s.checkUndoRetained(pos)
 }
 
 // past holds the rows at an earlier Position that differ from a snapshot. They are computed when a relation is first read.
 type past struct {
-	of *Snapshot
-	at delta.Position
+	base *Snapshot
+	at   delta.Position
 
 	mu struct {
 		sync.Mutex
@@ -55,12 +55,12 @@ type earlierRows struct {
 }
 
 // get returns the earlier row of a key, or nil if it had none. isChanged is false if the key has not changed since.
-func (e earlierRows) get(full []byte) (row []byte, isChanged bool, err error) {
+func (e earlierRows) get(pebbleKey []byte) (row []byte, isChanged bool, err error) {
 	if e.disk == nil {
-		row, isChanged = e.memory[string(full)]
+		row, isChanged = e.memory[string(pebbleKey)]
 		return row, isChanged, nil
 	}
-	return getSpilled(e.disk, full)
+	return getSpilled(e.disk, pebbleKey)
 }
 
 // relation returns the earlier rows of rel.
@@ -70,23 +70,23 @@ func (p *past) relation(rel delta.RelationID) (rows earlierRows, _ error) {
 	if rows, ok := p.mu.relations[rel]; ok {
 		return rows, nil
 	}
-	of, err := p.of.snapshotFor(rel)
+	of, err := p.base.snapshotFor(rel)
 	if err != nil {
 		return rows, err
 	}
-	if err := of.checkKept(p.at); err != nil { // The snapshot of a background batch may have a later floor.
+	if err := of.checkUndoRetained(p.at); err != nil { // The snapshot of a background batch may have a later floor.
 		return rows, err
 	}
-	if err := of.checkRemembered(metaRowsFrom, rel, p.at); err != nil {
+	if err := of.checkNotErased(metaRowsFrom, rel, p.at); err != nil {
 		return rows, err
 	}
-	rows.memory, err = of.undo(rel, p.at, of.pos, of.state.store.opts.Batch)
-	if err == errMuchUndo {
+	rows.memory, err = of.readEarlierRows(rel, p.at, of.pos, of.state.store.opts.Batch)
+	if err == errUndoTooLarge {
 		rows.memory = nil
-		rows.disk, err = of.undoOnDisk(rel, p.at)
+		rows.disk, err = of.spillEarlierRows(rel, p.at)
 	}
 	if vfs.Scarce(err) { // Recovery reads the past too, and must not fail for lack of space.
-		rows.memory, err = of.undo(rel, p.at, of.pos, math.MaxInt64)
+		rows.memory, err = of.readEarlierRows(rel, p.at, of.pos, math.MaxInt64)
 	}
 	if err != nil {
 		return rows, err
@@ -101,16 +101,16 @@ func (p *past) relation(rel delta.RelationID) (rows earlierRows, _ error) {
 // pastMemory is the memory of one earlierRows.disk. It is small and outside the pool of temporary data, because a cursor may keep it open.
 const pastMemory = 4 * limit.MiB
 
-// undoOnDisk returns earlierRows.disk for a Position.
-func (s *Snapshot) undoOnDisk(rel delta.RelationID, at delta.Position) (*spill.Map, error) {
+// spillEarlierRows returns earlierRows.disk for a Position.
+func (s *Snapshot) spillEarlierRows(rel delta.RelationID, at delta.Position) (*spill.Map, error) {
 	rows, err := s.state.store.opts.Spill.NewMapOf(pastMemory)
 	if err != nil {
 		return nil, err
 	}
-	var full []byte
-	err = s.eachUndone(rel, at, s.pos, func(key, then, _ []byte) error {
-		full = appendKey(full[:0], spaceRow, rel, key)
-		return rows.Put(full, then) // Its first byte is opDelete or opSet.
+	var pebbleKey []byte
+	err = s.eachChangedKey(rel, at, s.pos, func(key, then, _ []byte) error {
+		pebbleKey = appendKey(pebbleKey[:0], spaceRow, rel, key)
+		return rows.Put(pebbleKey, then) // Its first byte is opDelete or opSet.
 	})
 	if err == nil {
 		err = rows.Commit()

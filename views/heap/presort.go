@@ -9,15 +9,15 @@ import (
 // Commits take turns, and Pebble orders the keys of a batch during its turn: by a search of the memtable for each key that does not follow
 // the previous one, or by sorting a batch that is too large for a memtable. A batch with many keys therefore sorts them before its turn.
 const (
-	presortFrom = 8192
-	// Ascending runs of at least shortRun keys on average enter a memtable quickly.
-	shortRun = 16
+	minPresortKeys = 8192
+	// Ascending runs of at least minFastRunKeys keys on average enter a memtable quickly.
+	minFastRunKeys = 16
 )
 
 // presort replaces the batch's writes by the last write of each key, in key order, if that shortens its commit.
 func (b *Batch) presort() error {
 	count := int(b.b.Count())
-	if count < presortFrom {
+	if count < minPresortKeys {
 		return nil
 	}
 	var previous []byte
@@ -31,7 +31,7 @@ func (b *Batch) presort() error {
 	if !arePoints || descents == 0 {
 		return nil
 	}
-	hasLongRuns := descents < count/shortRun
+	hasLongRuns := descents < count/minFastRunKeys
 	if hasLongRuns && b.Fullness() < 1 {
 		return nil
 	}
@@ -40,7 +40,7 @@ func (b *Batch) presort() error {
 	unsorted := b.b
 	defer func() { _ = unsorted.Close() }()
 	b.b = b.store.db.NewBatchWithSize(unsorted.Len())
-	for same := range byKey(SortByKey(nil, writes), writes) {
+	for same := range groupByKey(SortByKey(nil, writes), writes) {
 		var err error
 		if last := &writes[same[len(same)-1].Index]; last.Row == nil {
 			err = b.b.Delete(last.Key, nil)

@@ -8,8 +8,8 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 )
 
-// probeSample is the number of keys after which a probe checks again whether most keys need a seek of their own.
-const probeSample = 32
+// scatterCheckInterval is the number of keys after which a probe checks again whether most keys need a seek of their own.
+const scatterCheckInterval = 32
 
 // AnyRow reports whether a relation has a row at any of keys, which are in ascending order. It is much cheaper than a Get for each key.
 func (s *Store) AnyRow(rel delta.RelationID, keys [][]byte) (bool, error) {
@@ -29,7 +29,7 @@ func (s *Store) anyStored(space byte, id delta.RelationID, keys [][]byte) (found
 	if err != nil {
 		return false, err
 	}
-	for i := 0; i < len(keys) && !found && !p.ended && p.it.Error() == nil; i++ {
+	for i := 0; i < len(keys) && !found && !p.exhausted && p.it.Error() == nil; i++ {
 		found = p.find(keys[i])
 	}
 	return found, p.close()
@@ -40,9 +40,9 @@ func (s *Store) anyStored(space byte, id delta.RelationID, keys [][]byte) (found
 type probe struct {
 	it        *pebble.Iterator
 	limit     []byte // the last full key that was looked up, followed by a zero byte
-	asked     int
+	lookups   int
 	scattered bool
-	ended     bool // no stored key follows
+	exhausted bool // no stored key follows
 }
 
 func (s *Store) newProbe(space byte, id delta.RelationID) (*probe, error) {
@@ -53,21 +53,21 @@ func (s *Store) newProbe(space byte, id delta.RelationID) (*probe, error) {
 
 // find reports whether a key is stored. The iterator is then at it.
 func (p *probe) find(key []byte) bool {
-	if p.ended {
+	if p.exhausted {
 		return false
 	}
-	if !p.scattered && p.asked%probeSample == 0 {
-		p.scattered = p.it.Stats().ForwardSeekCount[pebble.InternalIterCall] > p.asked/2
+	if !p.scattered && p.lookups%scatterCheckInterval == 0 {
+		p.scattered = p.it.Stats().ForwardSeekCount[pebble.InternalIterCall] > p.lookups/2
 	}
-	p.asked++
+	p.lookups++
 	p.limit = append(append(p.limit[:prefixSize], key...), 0)
-	full := p.limit[:len(p.limit)-1]
+	pebbleKey := p.limit[:len(p.limit)-1]
 	if p.scattered {
-		return p.it.SeekPrefixGE(full)
+		return p.it.SeekPrefixGE(pebbleKey)
 	}
-	state := p.it.SeekGEWithLimit(full, p.limit) // without a limit it would pass over any number of deleted keys
-	p.ended = state == pebble.IterExhausted
-	return state == pebble.IterValid && string(p.it.Key()) == string(full)
+	state := p.it.SeekGEWithLimit(pebbleKey, p.limit) // without a limit it would pass over any number of deleted keys
+	p.exhausted = state == pebble.IterExhausted
+	return state == pebble.IterValid && string(p.it.Key()) == string(pebbleKey)
 }
 
 func (p *probe) close() error { return wrap("read", p.it.Close()) }

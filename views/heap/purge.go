@@ -18,8 +18,8 @@ import (
 
 // Purge implements views.Store. It does not remove undo records; Forget does.
 func (s *Store) Purge(ctx context.Context) error {
-	s.rows.clear() // The row cache may have the bytes of a deleted key, in an entry that marks the key as absent.
-	files, err := s.emptyUndoFiles(ctx)
+	s.rowCache.clear() // The row cache may have the bytes of a deleted key, in an entry that marks the key as absent.
+	files, err := s.drainUndoFiles(ctx)
 	if err == nil {
 		err = s.retireUndo(files, func() error { return s.db.Purge(ctx) })
 	}
@@ -38,7 +38,7 @@ func relationKey(meta []byte, rel delta.RelationID) []byte {
 // The past then looks as if the selected rows had never existed. Store.Changes and History refuse to begin in that past, because their
 // reader may hold such a row and would never learn of its deletion. No replay may begin before the Position.
 func (s *Store) Forget(rel delta.RelationID, through delta.Position, erased func(at delta.Position, key []byte) bool) error {
-	lo, hi := appendPrefix(nil, spaceUndo, rel), appendUndoKey(nil, rel, after(through), nil)
+	lo, hi := appendPrefix(nil, spaceUndo, rel), appendUndoKey(nil, rel, nextPosition(through), nil)
 	snap := s.db.NewSnapshot() // the snapshot keeps the undo files from being removed
 	defer func() { _ = snap.Close() }()
 	it, err := snap.NewIter(&pebble.IterOptions{LowerBound: lo, UpperBound: hi})
@@ -63,7 +63,7 @@ func (s *Store) Forget(rel delta.RelationID, through delta.Position, erased func
 			last = at
 		}
 		if err == nil && b.Len() >= int(s.opts.Batch) { // the rewritten blocks may be many
-			err = s.applyForgetting(b, rel, last)
+			err = s.applyUndoDeletions(b, rel, last)
 			_ = b.Close()
 			b = s.db.NewBatch()
 		}
@@ -72,11 +72,11 @@ func (s *Store) Forget(rel delta.RelationID, through delta.Position, erased func
 	if err = cmp.Or(err, closeErr); err != nil || b.Empty() {
 		return wrap("forget", err)
 	}
-	return s.applyForgetting(b, rel, last)
+	return s.applyUndoDeletions(b, rel, last)
 }
 
-// applyForgetting applies a batch that deletes undo records of rel, the newest of which is at last.
-func (s *Store) applyForgetting(b *pebble.Batch, rel delta.RelationID, last delta.Position) error {
+// applyUndoDeletions applies a batch that deletes undo records of rel, the newest of which is at last.
+func (s *Store) applyUndoDeletions(b *pebble.Batch, rel delta.RelationID, last delta.Position) error {
 	from := relationKey(metaChangesFrom, rel)
 	before, _, err := s.get(nil, from)
 	if now := last.AppendBinary(nil); err == nil && bytes.Compare(before, now) < 0 {
@@ -88,8 +88,8 @@ func (s *Store) applyForgetting(b *pebble.Batch, rel delta.RelationID, last delt
 	return wrap("forget", err)
 }
 
-// checkRemembered fails if Forget has removed what a reader at a Position needs.
-func (s *Snapshot) checkRemembered(meta []byte, rel delta.RelationID, at delta.Position) error {
+// checkNotErased fails if Forget has removed what a reader at a Position needs.
+func (s *Snapshot) checkNotErased(meta []byte, rel delta.RelationID, at delta.Position) error {
 	b, found, err := get(s.s, nil, relationKey(meta, rel))
 	if err != nil || !found {
 		return err

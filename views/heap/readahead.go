@@ -12,7 +12,7 @@ func (s *Store) readAhead(epoch uint64, rel delta.RelationID, key []byte) {
 	it := s.Scan(rel, successor(nil, key), nil, false)
 	defer func() { _ = it.Close() }() // a damaged row is reported when it is actually read
 	for n := 0; n < readAheadRows && it.Next(); n++ {
-		hasRoom := s.rows.add(epoch, it.key, nonNil(it.value))
+		hasRoom := s.rowCache.add(epoch, it.key, nonNil(it.value))
 		if !hasRoom {
 			break
 		}

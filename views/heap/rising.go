@@ -9,11 +9,11 @@ import (
 // A batch that applies many changes must read the previous value of each key. If the keys are sorted, one Pebble iterator (a probe) finds
 // them more cheaply than separate reads do. This file reads that way, and looks at the batch's own writes and the row cache first.
 
-// probeAfter is the number of single reads after which an iterator is likely to repay its cost.
-const probeAfter = 4
+// readsBeforeProbe is the number of single reads after which an iterator is likely to repay its cost.
+const readsBeforeProbe = 4
 
-// risingReader reads ascending keys as a batch sees them. It adds nothing to the row cache, which is for the rows that statements read.
-type risingReader struct {
+// ascendingReader reads ascending keys as a batch sees them. It adds nothing to the row cache, which is for the rows that statements read.
+type ascendingReader struct {
 	batch *Batch
 	space byte
 	id    delta.RelationID
@@ -21,27 +21,27 @@ type risingReader struct {
 	probe *probe
 }
 
-func (b *Batch) newRisingReader(space byte, id delta.RelationID) risingReader {
-	b.overlayRuns(id)
-	return risingReader{batch: b, space: space, id: id}
+func (b *Batch) newAscendingReader(space byte, id delta.RelationID) ascendingReader {
+	b.addRunsToOverlay(id)
+	return ascendingReader{batch: b, space: space, id: id}
 }
 
 // read returns the value of a key, or nil if there is none. The caller may keep the value.
-func (r *risingReader) read(key []byte) (value []byte, err error) {
+func (r *ascendingReader) read(key []byte) (value []byte, err error) {
 	b := r.batch
-	full := b.fullKey(r.space, r.id, key)
+	pebbleKey := b.fullKey(r.space, r.id, key)
 	r.reads++
-	if r.reads <= probeAfter || b.spilled != nil {
-		value, _, err = b.read(full)
+	if r.reads <= readsBeforeProbe || b.spilled != nil {
+		value, _, err = b.read(pebbleKey)
 		return value, err
 	}
-	if w := b.overlay[string(full)]; w != nil {
+	if w := b.overlay[string(pebbleKey)]; w != nil {
 		return w.value, nil
 	}
-	if r.probe != nil && r.probe.ended {
+	if r.probe != nil && r.probe.exhausted {
 		return nil, nil
 	}
-	if value, known := b.store.rows.get(nil, full, newestEpoch); known {
+	if value, known := b.store.rowCache.get(nil, pebbleKey, newestEpoch); known {
 		return value, nil
 	}
 	if r.probe == nil {
@@ -58,7 +58,7 @@ func (r *risingReader) read(key []byte) (value []byte, err error) {
 	return append([]byte{}, value...), wrap("read", err)
 }
 
-func (r *risingReader) close() error {
+func (r *ascendingReader) close() error {
 	if r.probe == nil {
 		return nil
 	}
@@ -72,8 +72,8 @@ func (b *Batch) LookUp(rel, index delta.RelationID, edits []Edit, fn func(same [
 	if index != 0 {
 		space, rel = spaceIndex, index
 	}
-	r := b.newRisingReader(space, rel)
-	for same := range byKey(SortByKey(nil, edits), edits) {
+	r := b.newAscendingReader(space, rel)
+	for same := range groupByKey(SortByKey(nil, edits), edits) {
 		value, err := r.read(edits[same[0].Index].Key)
 		if err != nil {
 			closeErr := r.close()

@@ -19,22 +19,22 @@ type rowRun struct {
 	each     []delta.Position // if not nil, that Position for each row, instead of at
 }
 
-// overlayRuns adds the rows of a relation's runs to b.overlay, so that the batch can read them.
-func (b *Batch) overlayRuns(rel delta.RelationID) {
+// addRunsToOverlay adds the rows of a relation's runs to b.overlay, so that the batch can read them.
+func (b *Batch) addRunsToOverlay(rel delta.RelationID) {
 	for _, run := range b.runs[rel] {
-		b.overlayRun(run)
+		b.addRunToOverlay(run)
 	}
 	delete(b.runs, rel)
 }
 
-func (b *Batch) overlayRun(run rowRun) {
+func (b *Batch) addRunToOverlay(run rowRun) {
 	for r := batchrepr.Reader(b.b.Repr()[run.from:run.to]); ; {
 		kind, key, value, ok, err := r.Next()
 		if !ok {
 			_ = b.fail(err) // Commit returns it
 			return
 		}
-		w := &written{undoAt: run.at}
+		w := &overlayEntry{undoAt: run.at}
 		if run.each != nil {
 			w.undoAt, run.each = run.each[0], run.each[1:]
 		}
@@ -45,8 +45,8 @@ func (b *Batch) overlayRun(run rowRun) {
 	}
 }
 
-// readCounted reads the Old row of each edit that has a Weight from the store. The keys ascend, so they share most seeks.
-func (s *Store) readCounted(rel delta.RelationID, edits []Edit) error {
+// readWeightedRows reads the Old row of each edit that has a Weight from the store. The keys ascend, so they share most seeks.
+func (s *Store) readWeightedRows(rel delta.RelationID, edits []Edit) error {
 	p, err := s.newProbe(spaceRow, rel)
 	if err != nil {
 		return err

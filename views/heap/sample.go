@@ -14,7 +14,7 @@ import (
 
 const (
 	// A relation up to this size is sampled in one pass. A larger one is mostly in files, whose sizes say where its rows are.
-	passRows, passBytes = 300_000, 64 << 20
+	maxFullScanRows, maxFullScanBytes = 300_000, 64 << 20
 	// sampleBytes bounds the rows of one sample.
 	sampleBytes = 16 << 20
 	// sampleRun is how many neighbouring rows a sample of a large relation takes from one place.
@@ -41,10 +41,10 @@ func (s *Store) Sample(ctx context.Context, rel delta.RelationID, n int) ([][]by
 		return nil, wrap("sample", err)
 	}
 	m := &sampler{ctx: ctx, db: s.db.DB, it: it, random: rand.New(rand.NewPCG(uint64(size.Rows), 0))}
-	if size.Rows <= passRows && size.Bytes <= passBytes {
-		m.pass(float64(n) / float64(size.Rows))
+	if size.Rows <= maxFullScanRows && size.Bytes <= maxFullScanBytes {
+		m.sampleFullScan(float64(n) / float64(size.Rows))
 	} else {
-		m.spread(lo, hi, n)
+		m.sampleRange(lo, hi, n)
 	}
 	return m.values, errors.Join(wrap("sample", errors.Join(m.err, it.Close())), ctx.Err())
 }
@@ -68,8 +68,8 @@ func (m *sampler) take() {
 	}
 }
 
-// pass takes each row with the given probability.
-func (m *sampler) pass(probability float64) {
+// sampleFullScan takes each row with the given probability.
+func (m *sampler) sampleFullScan(probability float64) {
 	for ok := m.it.First(); ok; ok = m.it.Next() {
 		if m.random.Float64() < probability {
 			m.take()
@@ -80,8 +80,8 @@ func (m *sampler) pass(probability float64) {
 	}
 }
 
-// spread takes n rows from [lo, hi). It bisects the key range recursively, and divides n in proportion to the halves' sizes on disk.
-func (m *sampler) spread(lo, hi []byte, n int) {
+// sampleRange takes n rows from [lo, hi). It bisects the key range recursively, and divides n in proportion to the halves' sizes on disk.
+func (m *sampler) sampleRange(lo, hi []byte, n int) {
 	if n == 0 || m.done() || !m.it.SeekGE(lo) || bytes.Compare(m.it.Key(), hi) >= 0 {
 		return
 	}
@@ -99,15 +99,15 @@ func (m *sampler) spread(lo, hi []byte, n int) {
 	last := bytes.Clone(m.it.Key())
 	middle := midpoint(first, last)
 	if bytes.Compare(first, middle) >= 0 || bytes.Compare(middle, last) > 0 {
-		m.spread(first, hi, sampleRun)
+		m.sampleRange(first, hi, sampleRun)
 		return
 	}
 	below, err := m.db.EstimateDiskUsage(first, middle)
 	above, err2 := m.db.EstimateDiskUsage(middle, last)
 	if m.err = errors.Join(err, err2); m.err == nil {
 		share := int(float64(n)*float64(below+1)/float64(below+above+2) + m.random.Float64())
-		m.spread(first, middle, share)
-		m.spread(middle, hi, n-share)
+		m.sampleRange(first, middle, share)
+		m.sampleRange(middle, hi, n-share)
 	}
 }
 

@@ -44,8 +44,8 @@ type getter interface {
 }
 
 // get appends the value of a Pebble key to dst.
-func get(g getter, dst, full []byte) ([]byte, bool, error) {
-	v, closer, err := g.Get(full)
+func get(g getter, dst, pebbleKey []byte) ([]byte, bool, error) {
+	v, closer, err := g.Get(pebbleKey)
 	if err == pebble.ErrNotFound {
 		return nil, false, nil
 	}
@@ -59,7 +59,7 @@ func get(g getter, dst, full []byte) ([]byte, bool, error) {
 	return dst, true, wrap("read", closer.Close())
 }
 
-func (s *Store) get(dst, full []byte) ([]byte, bool, error) { return get(s.db, dst, full) }
+func (s *Store) get(dst, pebbleKey []byte) ([]byte, bool, error) { return get(s.db, dst, pebbleKey) }
 
 // Get reads the newest committed row.
 func (s *Store) Get(rel delta.RelationID, key []byte) (row []byte, found bool, err error) {
@@ -90,14 +90,14 @@ func (s *Store) scan(space byte, id delta.RelationID, lower, upper []byte, rever
 	if err := s.Await(context.Background(), id); err != nil {
 		return &Iterator{err: err}
 	}
-	return newIterator(s.newest(), space, id, lower, upper, reverse, nil)
+	return newIterator(s.newestState(), space, id, lower, upper, reverse, nil)
 }
 
 // Snapshot is the store at one Position. It is safe for several goroutines.
 type Snapshot struct {
 	s     *pebble.Snapshot
-	state state  // s, with the store's count of writes when it was taken: see gaps.go
-	epoch uint64 // the row cache's count of writes just before s was taken
+	state readState // s, with the store's count of writes when it was taken: see gaps.go
+	epoch uint64    // the row cache's count of writes just before s was taken
 	pos   delta.Position
 	// past is set for a result of AsOf. It has the earlier rows that differ from s.
 	past *past
@@ -117,11 +117,11 @@ func (s *Store) Snapshot() (*Snapshot, error) {
 }
 
 func (s *Store) snapshot() (*Snapshot, error) {
-	snap := &Snapshot{state: s.newest(), epoch: s.rows.epoch.Load()}
-	settled := s.settled.Load()
+	snap := &Snapshot{state: s.newestState(), epoch: s.rowCache.epoch.Load()}
+	settled := s.committedPosition.Load()
 	snap.s = s.db.NewSnapshot()
 	snap.state.getter = snap.s
-	if settled != nil && settled == s.settled.Load() {
+	if settled != nil && settled == s.committedPosition.Load() {
 		snap.pos = *settled
 		return snap, nil
 	}
@@ -136,7 +136,7 @@ func (s *Store) snapshot() (*Snapshot, error) {
 			snap.s.Close()
 			return nil, err
 		}
-		snap.pos = later(snap.pos, pos)
+		snap.pos = maxPosition(snap.pos, pos)
 	}
 	return snap, nil
 }
@@ -196,7 +196,7 @@ func (s *Snapshot) Scan(rel delta.RelationID, lower, upper []byte, reverse bool)
 	}
 	it := newIterator(s.state, spaceRow, rel, lower, upper, reverse, old.memory)
 	if old.disk != nil {
-		it.layer(old.disk, spaceRow, rel, lower, upper)
+		it.overlaySpilled(old.disk, spaceRow, rel, lower, upper)
 	}
 	return it
 }
@@ -240,32 +240,32 @@ func (b *Batch) IndexScan(index delta.RelationID, lower, upper []byte, reverse b
 
 // StoredRows iterates over the rows of a relation from a key on, without the batch's own writes.
 func (b *Batch) StoredRows(rel delta.RelationID, lower []byte) *Iterator {
-	return newIterator(b.store.newest(), spaceRow, rel, lower, nil, false, nil)
+	return newIterator(b.store.newestState(), spaceRow, rel, lower, nil, false, nil)
 }
 
 // StoredEntries iterates over the entries of an index without the batch's own writes.
 func (b *Batch) StoredEntries(index delta.RelationID, lower, upper []byte) *Iterator {
-	return newIterator(b.store.newest(), spaceIndex, index, lower, upper, false, nil)
+	return newIterator(b.store.newestState(), spaceIndex, index, lower, upper, false, nil)
 }
 
 func (b *Batch) iterator(space byte, id delta.RelationID, lower, upper []byte, reverse bool) *Iterator {
 	if b.spilled == nil {
-		return newIterator(b.store.newest(), space, id, lower, upper, reverse, b.writes(space, id))
+		return newIterator(b.store.newestState(), space, id, lower, upper, reverse, b.collectWrites(space, id))
 	}
 	if err := b.spill(); err != nil {
 		return &Iterator{err: err}
 	}
-	it := newIterator(b.store.newest(), space, id, lower, upper, reverse, nil)
-	it.layer(b.spilled, space, id, lower, upper)
+	it := newIterator(b.store.newestState(), space, id, lower, upper, reverse, nil)
+	it.overlaySpilled(b.spilled, space, id, lower, upper)
 	return it
 }
 
-// writes collects what the batch wrote to one relation or index. It passes over all of the batch's writes, which is acceptable because
+// collectWrites collects what the batch wrote to one relation or index. It passes over all of the batch's writes, which is acceptable because
 // scans within a batch are rare.
-func (b *Batch) writes(space byte, id delta.RelationID) map[string][]byte {
+func (b *Batch) collectWrites(space byte, id delta.RelationID) map[string][]byte {
 	prefix := string(appendPrefix(nil, space, id))
 	over := map[string][]byte{}
-	b.overlayRuns(id)
+	b.addRunsToOverlay(id)
 	for k, w := range b.overlay {
 		if len(k) >= prefixSize && k[:prefixSize] == prefix {
 			over[k] = w.value

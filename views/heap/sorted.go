@@ -15,15 +15,15 @@ import (
 // writes those sstables. It waits while the disk is full, because the changes are in the log already and must be applied.
 
 const (
-	// ingestFile is the approximate size, in bytes of keys and values, of each file that is ingested for a spilled batch.
-	ingestFile = 64 << 20
+	// ingestFileBytes is the approximate size, in bytes of keys and values, of each file that is ingested for a spilled batch.
+	ingestFileBytes = 64 << 20
 	// writeBytes is how much of such a file is written at once.
 	writeBytes = 1 << 20
 )
 
-// sortedFiles writes rising keys into files in the store's scratch directory. A file has keys of one relation or index in one keyspace, so
+// sstableWriter writes rising keys into files in the store's scratch directory. A file has keys of one relation or index in one keyspace, so
 // that it overlaps no file of a Loader.
-type sortedFiles struct {
+type sstableWriter struct {
 	store  *Store
 	name   string
 	paths  []string
@@ -32,13 +32,13 @@ type sortedFiles struct {
 	size   int
 }
 
-func (b *Batch) sortedFiles(name string) *sortedFiles {
-	return &sortedFiles{store: b.store, name: b.store.opts.FS.PathJoin(b.scratchDir, name)}
+func (b *Batch) newSSTableWriter(name string) *sstableWriter {
+	return &sstableWriter{store: b.store, name: b.store.opts.FS.PathJoin(b.scratchDir, name)}
 }
 
 // put sets a key, or deletes it.
-func (w *sortedFiles) put(key, value []byte, set bool) error {
-	if err := w.reach(key); err != nil {
+func (w *sstableWriter) put(key, value []byte, set bool) error {
+	if err := w.ensureFileFor(key); err != nil {
 		return err
 	}
 	w.size += len(key) + len(value)
@@ -48,16 +48,16 @@ func (w *sortedFiles) put(key, value []byte, set bool) error {
 	return w.open.Delete(key)
 }
 
-func (w *sortedFiles) remove(r span) error {
-	if err := w.reach(r.lo); err != nil {
+func (w *sstableWriter) deleteRange(r span) error {
+	if err := w.ensureFileFor(r.lo); err != nil {
 		return err
 	}
 	return w.open.DeleteRange(r.lo, r.hi)
 }
 
-// reach opens a new file unless key belongs in the open file.
-func (w *sortedFiles) reach(key []byte) error {
-	if w.open != nil && w.size < ingestFile && bytes.HasPrefix(key, w.prefix) {
+// ensureFileFor opens a new file unless key belongs in the open file.
+func (w *sstableWriter) ensureFileFor(key []byte) error {
+	if w.open != nil && w.size < ingestFileBytes && bytes.HasPrefix(key, w.prefix) {
 		return nil
 	}
 	if err := w.close(); err != nil {
@@ -88,7 +88,7 @@ func (w *sortedFiles) reach(key []byte) error {
 	return nil
 }
 
-func (w *sortedFiles) close() error {
+func (w *sstableWriter) close() error {
 	if w.open == nil {
 		return nil
 	}

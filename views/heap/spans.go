@@ -60,20 +60,20 @@ func (n *netChanges) add(d Difference) error {
 		return err
 	}
 	if found {
-		d.Old, _ = cutRow(earlier)
+		d.Old, _ = decodeOptionalRow(earlier)
 	}
-	return n.put(key, appendRow(appendRow(nil, d.Old), d.New))
+	return n.put(key, appendOptionalRow(appendOptionalRow(nil, d.Old), d.New))
 }
 
-// appendRow appends a row that may be absent.
-func appendRow(b, row []byte) []byte {
+// appendOptionalRow appends a row that may be absent.
+func appendOptionalRow(b, row []byte) []byte {
 	if row == nil {
 		return append(b, 0)
 	}
 	return append(binary.AppendUvarint(b, uint64(len(row))+1), row...)
 }
 
-func cutRow(b []byte) (row, rest []byte) {
+func decodeOptionalRow(b []byte) (row, rest []byte) {
 	size, n := binary.Uvarint(b)
 	b = b[n:]
 	if size == 0 {
@@ -86,8 +86,8 @@ func cutRow(b []byte) (row, rest []byte) {
 func (n *netChanges) each(fn func(Difference) error) error {
 	visit := func(key, value []byte) error {
 		d := Difference{Key: key}
-		d.Old, value = cutRow(value)
-		d.New, _ = cutRow(value)
+		d.Old, value = decodeOptionalRow(value)
+		d.New, _ = decodeOptionalRow(value)
 		if d.isEmpty() {
 			return nil
 		}

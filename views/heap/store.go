@@ -85,17 +85,17 @@ func (o *Options) defaults() {
 // Store is an open heap. One goroutine at a time uses Begin and its Batch. All other methods, including BeginFor, are safe for concurrent
 // use.
 type Store struct {
-	opts  Options
-	db    *lsm.DB
-	cache *blockCache
-	rows  rowCache
-	gaps  gaps
-	files undoFiles
+	opts      Options
+	db        *lsm.DB
+	cache     *blockCache
+	rowCache  rowCache
+	gaps      gaps
+	undoFiles undoFiles
 
 	writing atomic.Bool // a batch is open
-	// settled is the Position of the last batch in Pebble, so that a snapshot need not read it. It is nil during a commit, and before the
+	// committedPosition is the Position of the last batch in Pebble, so that a snapshot need not read it. It is nil during a commit, and before the
 	// first commit.
-	settled atomic.Pointer[delta.Position]
+	committedPosition atomic.Pointer[delta.Position]
 	// lastBackgrounds has the last batch of each relation in mu.background, for readers that take no lock.
 	lastBackgrounds atomic.Pointer[backgrounds]
 	omissions       []Omission
@@ -108,25 +108,25 @@ type Store struct {
 		ahead    map[delta.RelationID]delta.Position
 		stats    map[delta.RelationID]Stats
 		written  map[delta.RelationID]int64
-		// changed has the Position of each relation's newest undo record, if that was written since Open. openedAt is the store's Position at
+		// lastChange has the Position of each relation's newest undo record, if that was written since Open. openedAt is the store's Position at
 		// Open.
-		changed map[delta.RelationID]delta.Position
-		opened  delta.Position
+		lastChange map[delta.RelationID]delta.Position
+		openedAt   delta.Position
 		// background has the background batches of each relation that have not succeeded, in their order.
 		background map[delta.RelationID][]*Background
-		// wanted is the Position below which nobody needs undo records, as SetUndoFloor has last declared. floor is the Position up to which
+		// wantedFloor is the Position below which nobody needs undo records, as SetUndoFloor has last declared. floor is the Position up to which
 		// undo records have actually been removed.
-		wanted, floor delta.Position
-		failed        error // the error of a failed commit, after which memory and disk may disagree
+		wantedFloor, floor delta.Position
+		failed             error // the error of a failed commit, after which memory and disk may disagree
 	}
 
 	// buffers has the *undoBuffers that no batch uses.
 	buffers sync.Pool
 
 	// files.committing guards the rest.
-	undoRelations map[delta.RelationID]struct{} // the relations that have undo records above floor
-	undoWritten   int                           // the number of undo records written since the last removal
-	undoLeft      delta.Position                // the last removal may have left records up to this Position; zero if it left none
+	undoRelations       map[delta.RelationID]struct{} // the relations that have undo records above floor
+	undoWritten         int                           // the number of undo records written since the last removal
+	leftoverUndoThrough delta.Position                // the last removal may have left records up to this Position; zero if it left none
 }
 
 // Open opens the store in opts.Dir, creating it when there is none. Errors: Corrupt when what is there is damaged or of
@@ -136,9 +136,9 @@ func Open(opts Options) (*Store, error) {
 	s := &Store{opts: opts, undoRelations: map[delta.RelationID]struct{}{}}
 	s.mu.background = map[delta.RelationID][]*Background{}
 	s.mu.stats, s.mu.written = map[delta.RelationID]Stats{}, map[delta.RelationID]int64{}
-	s.mu.changed, s.mu.ahead = map[delta.RelationID]delta.Position{}, map[delta.RelationID]delta.Position{}
+	s.mu.lastChange, s.mu.ahead = map[delta.RelationID]delta.Position{}, map[delta.RelationID]delta.Position{}
 	s.buffers.New = func() any { return new(undoBuffers) }
-	s.rows.limit = int(opts.Rows / cacheShards)
+	s.rowCache.limit = int(opts.Rows / cacheShards)
 	o := s.pebbleOptions()
 	s.cache = newBlockCache(&opts)
 	o.Cache = s.cache.Cache
@@ -235,8 +235,8 @@ func (s *Store) load() error {
 			}
 		}
 	}
-	s.mu.position = later(s.mu.position, s.mu.complete)
-	s.mu.wanted, s.mu.opened = s.mu.floor, s.mu.position
+	s.mu.position = maxPosition(s.mu.position, s.mu.complete)
+	s.mu.wantedFloor, s.mu.openedAt = s.mu.floor, s.mu.position
 	if err := errors.Join(s.loadAhead(), s.loadOmissions()); err != nil {
 		return err
 	}

@@ -22,8 +22,8 @@ import (
 func (s *Store) SetUndoFloor(pos delta.Position) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.mu.wanted.Less(pos) {
-		s.mu.wanted = pos
+	if s.mu.wantedFloor.Less(pos) {
+		s.mu.wantedFloor = pos
 	}
 }
 
@@ -31,33 +31,33 @@ func (s *Store) SetUndoFloor(pos delta.Position) {
 func (s *Store) UndoFloor() delta.Position {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	return s.mu.wanted
+	return s.mu.wantedFloor
 }
 
 // lightUndoShare lowers the threshold for removing undo records under a light load. Once Options.UndoBatch/lightUndoShare records have been
 // written, prune removes them as soon as no reader needs any of them.
 const lightUndoShare = 50
 
-// prune adds the removal of the undo records below the floor to the batch. The floor is the oldest Position that readers need. A removal
+// pruneUndo adds the removal of the undo records below the floor to the batch. The floor is the oldest Position that readers need. A removal
 // happens only if many records have been written since the last one, if the floor has passed the records that the last one left, or if an
 // undo file can be freed. That keeps range deletions few and wide, which Pebble handles best. It returns the floor that holds after the
 // batch.
-func (b *Batch) prune() (floor delta.Position, err error) {
+func (b *Batch) pruneUndo() (floor delta.Position, err error) {
 	s := b.store
 	s.mu.RLock()
-	wanted, floor := s.mu.wanted, s.mu.floor
+	wanted, floor := s.mu.wantedFloor, s.mu.floor
 	s.mu.RUnlock()
 	if b.pos.Less(wanted) {
 		wanted = b.pos
 	}
 	// Under a light load the records would stay for hours, and every compaction would write them again.
-	if s.undoLeft.IsZero() && s.undoWritten > s.opts.UndoBatch/lightUndoShare {
-		s.undoWritten, s.undoLeft = 0, b.pos
+	if s.leftoverUndoThrough.IsZero() && s.undoWritten > s.opts.UndoBatch/lightUndoShare {
+		s.undoWritten, s.leftoverUndoThrough = 0, b.pos
 	}
 	// The records that a removal had to leave are removed once the floor has passed them. Otherwise the records of a burst of writes would
 	// stay until the next burst.
 	manyWritten := s.undoWritten >= s.opts.UndoBatch
-	leftoversExpired := !s.undoLeft.IsZero() && !wanted.Less(s.undoLeft)
+	leftoversExpired := !s.leftoverUndoThrough.IsZero() && !wanted.Less(s.leftoverUndoThrough)
 	if b.spilled != nil || b.owners != nil || !floor.Less(wanted) {
 		return floor, nil
 	}
@@ -66,8 +66,8 @@ func (b *Batch) prune() (floor delta.Position, err error) {
 		return floor, nil
 	}
 	for rel := range s.undoRelations {
-		lo, kept := appendPrefix(nil, spaceUndo, rel), after(wanted)
-		if rel == marks { // the state at the floor can still be read
+		lo, kept := appendPrefix(nil, spaceUndo, rel), nextPosition(wanted)
+		if rel == marksRelation { // the state at the floor can still be read
 			kept = wanted
 		}
 		if err := b.b.DeleteRange(lo, appendUndoKey(nil, rel, kept, nil), nil); err != nil {
@@ -80,11 +80,11 @@ func (b *Batch) prune() (floor delta.Position, err error) {
 	if err := b.pruneAhead(wanted); err != nil {
 		return floor, wrap("prune", err)
 	}
-	// This removal leaves the records between the floor and the batch's Position. undoLeft schedules a later removal for them.
+	// This removal leaves the records between the floor and the batch's Position. leftoverUndoThrough schedules a later removal for them.
 	if manyWritten {
-		s.undoWritten, s.undoLeft = 0, b.pos
+		s.undoWritten, s.leftoverUndoThrough = 0, b.pos
 	} else if leftoversExpired {
-		s.undoLeft = delta.Position{}
+		s.leftoverUndoThrough = delta.Position{}
 	}
 	return wanted, nil
 }
@@ -95,10 +95,10 @@ func (s *Store) raiseFloor(floor delta.Position) {
 		return
 	}
 	s.mu.floor = floor
-	for rel, last := range s.mu.changed {
-		if rel != marks && !floor.Less(last) {
+	for rel, last := range s.mu.lastChange {
+		if rel != marksRelation && !floor.Less(last) {
 			delete(s.undoRelations, rel)
-			delete(s.mu.changed, rel)
+			delete(s.mu.lastChange, rel)
 		}
 	}
 }
@@ -109,7 +109,7 @@ func (s *Snapshot) Appends(rel delta.RelationID, fn func(pos delta.Position, row
 	if err != nil {
 		return err
 	}
-	it, err := s.s.NewIter(&pebble.IterOptions{LowerBound: appendUndoKey(nil, rel, delta.Position{}, nil), UpperBound: appendUndoKey(nil, rel, after(s.pos), nil)})
+	it, err := s.s.NewIter(&pebble.IterOptions{LowerBound: appendUndoKey(nil, rel, delta.Position{}, nil), UpperBound: appendUndoKey(nil, rel, nextPosition(s.pos), nil)})
 	if err != nil {
 		return wrap("read undo", err)
 	}
@@ -130,7 +130,7 @@ func (s *Snapshot) Appends(rel delta.RelationID, fn func(pos delta.Position, row
 			if rows > 0 && !fn(current, rows) {
 				return nil
 			}
-			if s.checkKept(pos) != nil {
+			if s.checkUndoRetained(pos) != nil {
 				return nil
 			}
 			current, rows = pos, 0
@@ -152,14 +152,14 @@ func (s *Snapshot) WritesAt(rel delta.RelationID, pos delta.Position, fn func(Di
 	}
 	var later map[string][]byte
 	if pos.Less(s.pos) {
-		later, err = s.undo(rel, pos, s.pos, s.state.store.opts.Batch)
+		later, err = s.readEarlierRows(rel, pos, s.pos, s.state.store.opts.Batch)
 	}
-	if err == errMuchUndo {
+	if err == errUndoTooLarge {
 		return s.Writes(rel, delta.Position{Epoch: pos.Epoch, Sequence: pos.Sequence - 1}, pos, fn)
 	} else if err != nil {
 		return err
 	}
-	undone, err := s.s.NewIter(&pebble.IterOptions{LowerBound: appendUndoKey(nil, rel, pos, nil), UpperBound: appendUndoKey(nil, rel, after(pos), nil)})
+	undone, err := s.s.NewIter(&pebble.IterOptions{LowerBound: appendUndoKey(nil, rel, pos, nil), UpperBound: appendUndoKey(nil, rel, nextPosition(pos), nil)})
 	if err != nil {
 		return wrap("read undo", err)
 	}
@@ -171,13 +171,13 @@ func (s *Snapshot) WritesAt(rel delta.RelationID, pos delta.Position, fn func(Di
 	}
 	defer now.Close()
 	now.First()
-	var full []byte
-	var copies slab
+	var pebbleKey []byte
+	var copies byteArena
 	err = s.state.store.scanUndo(undone, func(_ delta.Position, key, old []byte) error {
-		full = appendKey(full[:0], spaceRow, rel, key)
+		pebbleKey = appendKey(pebbleKey[:0], spaceRow, rel, key)
 		c := Difference{Key: copies.clone(key), Old: copies.clone(old)}
 		var changed bool
-		if c.New, changed = later[string(full)]; !changed && advance(now, full) {
+		if c.New, changed = later[string(pebbleKey)]; !changed && advance(now, pebbleKey) {
 			v, err := now.ValueAndErr()
 			if err != nil {
 				return wrap("read undo", err)
@@ -192,17 +192,17 @@ func (s *Snapshot) WritesAt(rel delta.RelationID, pos delta.Position, fn func(Di
 	return wrap("read undo", now.Error())
 }
 
-// slab makes many small copies with few allocations.
-type slab []byte
+// byteArena makes many small copies with few allocations.
+type byteArena []byte
 
-const slabBytes = 32 << 10
+const arenaChunkBytes = 32 << 10
 
-func (s *slab) clone(b []byte) []byte {
-	if len(b) == 0 || len(b) > slabBytes/8 {
+func (s *byteArena) clone(b []byte) []byte {
+	if len(b) == 0 || len(b) > arenaChunkBytes/8 {
 		return bytes.Clone(b)
 	}
 	if len(*s) < len(b) {
-		*s = make(slab, slabBytes)
+		*s = make(byteArena, arenaChunkBytes)
 	}
 	n := copy(*s, b)
 	b, *s = (*s)[:n:n], (*s)[n:]
@@ -223,8 +223,8 @@ func (s *Snapshot) CheckUndo(ctx context.Context, rel delta.RelationID) (err err
 	return cmp.Or(wrap("read undo", it.Close()), err)
 }
 
-// checkKept returns NotFound unless the snapshot's undo records reach back to pos.
-func (s *Snapshot) checkKept(pos delta.Position) error {
+// checkUndoRetained returns NotFound unless the snapshot's undo records reach back to pos.
+func (s *Snapshot) checkUndoRetained(pos delta.Position) error {
 	b, found, err := get(s.s, nil, metaFloor)
 	if err != nil || !found {
 		return err
@@ -240,29 +240,29 @@ func (s *Snapshot) checkKept(pos delta.Position) error {
 	return nil
 }
 
-var errMuchUndo = errors.New("the undo records do not fit in memory")
+var errUndoTooLarge = errors.New("the undo records do not fit in memory")
 
-// undo maps the Pebble key of each row that changed in (from, to] to the row at from, which is nil if the key was absent. It fails with
-// errMuchUndo if that takes more than room.
-func (s *Snapshot) undo(rel delta.RelationID, from, to delta.Position, room limit.Bytes) (map[string][]byte, error) {
+// readEarlierRows maps the Pebble key of each row that changed in (from, to] to the row at from, which is nil if the key was absent. It fails with
+// errUndoTooLarge if that takes more than room.
+func (s *Snapshot) readEarlierRows(rel delta.RelationID, from, to delta.Position, room limit.Bytes) (map[string][]byte, error) {
 	it, err := s.s.NewIter(&pebble.IterOptions{
-		LowerBound: appendUndoKey(nil, rel, after(from), nil),
-		UpperBound: appendUndoKey(nil, rel, after(to), nil),
+		LowerBound: appendUndoKey(nil, rel, nextPosition(from), nil),
+		UpperBound: appendUndoKey(nil, rel, nextPosition(to), nil),
 	})
 	if err != nil {
 		return nil, wrap("read undo", err)
 	}
 	defer it.Close()
 	m := map[string][]byte{}
-	var full []byte
+	var pebbleKey []byte
 	return m, s.state.store.scanUndo(it, func(_ delta.Position, key, old []byte) error {
-		full = appendKey(full[:0], spaceRow, rel, key)
-		if _, seen := m[string(full)]; !seen { // the earliest record holds what was there at from
-			m[string(full)] = bytes.Clone(old)
-			room -= limit.Bytes(len(full) + len(old) + mapEntryBytes)
+		pebbleKey = appendKey(pebbleKey[:0], spaceRow, rel, key)
+		if _, seen := m[string(pebbleKey)]; !seen { // the earliest record holds what was there at from
+			m[string(pebbleKey)] = bytes.Clone(old)
+			room -= limit.Bytes(len(pebbleKey) + len(old) + mapEntryBytes)
 		}
 		if room < 0 {
-			return errMuchUndo
+			return errUndoTooLarge
 		}
 		return nil
 	})

@@ -58,7 +58,7 @@ func (w *undoWriter) flush() error {
 		return nil
 	}
 	if records == 1 {
-		_, value, _ = cutPair(value[1:])
+		_, value, _ = decodePair(value[1:])
 	}
 	return w.put(w.key, value)
 }
@@ -94,10 +94,10 @@ func (b *Batch) writeUndo(rel delta.RelationID, edits []Edit) error {
 
 // spillUndoBlock moves a block to the batch's map as single records, where replace can look each one up.
 func (b *Batch) spillUndoBlock(k, block []byte) error {
-	full, value := bytes.Clone(k), []byte{opSet}
+	pebbleKey, value := bytes.Clone(k), []byte{opSet}
 	return eachUndo(k, block, func(_ delta.Position, key, old []byte) error {
-		full, value = append(full[:undoSize], key...), appendUndoValue(value[:1], old)
-		return b.spilled.Put(full, value)
+		pebbleKey, value = append(pebbleKey[:undoSize], key...), appendUndoValue(value[:1], old)
+		return b.spilled.Put(pebbleKey, value)
 	})
 }
 
@@ -129,7 +129,7 @@ func openUndo(k, v []byte) (c undoCursor, err error) {
 
 // advance moves to the first record of rest.
 func (c *undoCursor) advance() error {
-	key, value, rest := cutPair(c.rest)
+	key, value, rest := decodePair(c.rest)
 	if !isUndoValue(value) {
 		return errs.New(errs.Corrupt, "heap: a block of undo records at %v is damaged", c.pos)
 	}
@@ -236,8 +236,8 @@ func (s *Store) eraseUndo(b *pebble.Batch, rel delta.RelationID, it *pebble.Iter
 	return at, w.flush()
 }
 
-// cutPair reads a key and a value after their two lengths. key is nil when they are damaged.
-func cutPair(b []byte) (key, value, rest []byte) {
+// decodePair reads a key and a value after their two lengths. key is nil when they are damaged.
+func decodePair(b []byte) (key, value, rest []byte) {
 	k, n := binary.Uvarint(b)
 	if n <= 0 {
 		return nil, nil, nil

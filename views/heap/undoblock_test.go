@@ -29,7 +29,7 @@ func pastOf(t *testing.T, s *Store) (lines []string) {
 	for seq := range snap.pos.Sequence {
 		from := delta.Position{Epoch: 1, Sequence: seq}
 		note(s.History(snap, 7, from, func(at delta.Position, d Difference) error { note(at); return change(d) }))
-		err = errors.Join(err, snap.Changes(7, from, snap.pos, change), snap.WritesAt(7, after(from), OnlyChanged(change)))
+		err = errors.Join(err, snap.Changes(7, from, snap.pos, change), snap.WritesAt(7, nextPosition(from), OnlyChanged(change)))
 	}
 	err = errors.Join(err, snap.CheckUndo(t.Context(), 7), snap.Appends(7, func(at delta.Position, rows int64) bool { return note(at, rows) == nil }))
 	if err != nil {

@@ -51,7 +51,7 @@ func (s *Store) loadUndoFiles() error {
 	if err != nil {
 		return err
 	}
-	s.files.mu.extents, s.files.obsolete.since = extents, map[undoFileID]pebble.SeqNum{}
+	s.undoFiles.mu.extents, s.undoFiles.obsolete.since = extents, map[undoFileID]pebble.SeqNum{}
 	used := map[string]bool{}
 	for id := range extents {
 		used[s.undoPath(id)] = true
@@ -69,7 +69,7 @@ func (s *Store) loadUndoFiles() error {
 // retireUndo deletes the keys of finished undo files to which nothing refers any more, and calls flush. It then removes the files that
 // nobody can read.
 func (s *Store) retireUndo(files map[undoFileID]undoExtent, flush func() error) error {
-	f, b := &s.files, s.db.NewBatch()
+	f, b := &s.undoFiles, s.db.NewBatch()
 	defer func() { _ = b.Close() }()
 	var err error
 	for id := range files {
@@ -115,9 +115,9 @@ func (s *Store) retireUndo(files map[undoFileID]undoExtent, flush func() error) 
 // freesUndoFile reports whether raising the undo floor, below which records are discarded, allows an undo file to be removed. prune asks
 // because the number of records says little about the size of these files.
 func (s *Store) freesUndoFile(floor, raised delta.Position) bool {
-	s.files.mu.Lock()
-	defer s.files.mu.Unlock()
-	for _, e := range s.files.mu.extents {
+	s.undoFiles.mu.Lock()
+	defer s.undoFiles.mu.Unlock()
+	for _, e := range s.undoFiles.mu.extents {
 		if floor.Less(e.Last) && !raised.Less(e.Last) {
 			return true
 		}
@@ -134,8 +134,8 @@ func (s *Store) findExpiredUndo() map[undoFileID]undoExtent {
 	return files
 }
 
-// emptyUndoFiles moves the live blocks of all undo files into Pebble, and returns those files, to which nothing refers afterwards.
-func (s *Store) emptyUndoFiles(ctx context.Context) (files map[undoFileID]undoExtent, err error) {
+// drainUndoFiles moves the live blocks of all undo files into Pebble, and returns those files, to which nothing refers afterwards.
+func (s *Store) drainUndoFiles(ctx context.Context) (files map[undoFileID]undoExtent, err error) {
 	files = s.sealUndo()
 	for from := []byte{spaceUndo}; len(files) > 0 && from != nil && err == nil; {
 		from, err = s.inlineUndo(files, from)
@@ -148,8 +148,8 @@ func (s *Store) emptyUndoFiles(ctx context.Context) (files map[undoFileID]undoEx
 // nil at the end. No commit runs meanwhile, so a deleted block cannot come back.
 func (s *Store) inlineUndo(files map[undoFileID]undoExtent, from []byte) (next []byte, err error) {
 	const entriesAtOnce, bytesAtOnce = 4096, 1 << 20
-	s.files.committing.Lock()
-	defer s.files.committing.Unlock()
+	s.undoFiles.committing.Lock()
+	defer s.undoFiles.committing.Unlock()
 	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: []byte{spaceUndo + 1}})
 	if err != nil {
 		return nil, err

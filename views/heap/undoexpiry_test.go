@@ -37,7 +37,7 @@ func TestUndoOfALightLoadFollowsTheFloor(t *testing.T) {
 		}
 	}
 	kept := int(last - s.mu.floor.Sequence)
-	if kept > 5*window || len(s.undoRelations) != kept || len(s.mu.changed) != kept {
-		t.Errorf("%d appends are kept, of %d and %d relations", kept, len(s.undoRelations), len(s.mu.changed))
+	if kept > 5*window || len(s.undoRelations) != kept || len(s.mu.lastChange) != kept {
+		t.Errorf("%d appends are kept, of %d and %d relations", kept, len(s.undoRelations), len(s.mu.lastChange))
 	}
 }

@@ -27,8 +27,8 @@ import (
 const (
 	undoReferenceTag = 3
 	undoSuffix       = ".undo"
-	// leastFiledBytes is the size from which a block goes to an undo file.
-	leastFiledBytes = 4 << 10
+	// minUndoFileBlockBytes is the size from which a block goes to an undo file.
+	minUndoFileBlockBytes = 4 << 10
 	// frameHeader is the size of the checksum and the length that precede a compressed block.
 	frameHeader = 8
 )
@@ -70,9 +70,9 @@ type undoFiles struct {
 		sync.Mutex
 		extents map[undoFileID]undoExtent
 		// open is the file to which blocks are appended, or nil. writeFailed is set once a write to it has failed.
-		open    vfs.File
-		id      undoFileID
-		refused bool
+		open        vfs.File
+		id          undoFileID
+		writeFailed bool
 	}
 }
 
@@ -87,45 +87,45 @@ type framedBlock struct {
 
 // putUndo stores an entry of an undoWriter. A large block waits in b.frames for the commit.
 func (b *Batch) putUndo(key, value []byte) error {
-	if !b.store.opts.UndoInFiles || b.spilled != nil || len(value) < leastFiledBytes || !isUndoBlock(key, value) {
-		return b.wrote(b.b.Set(key, value, nil))
+	if !b.store.opts.UndoInFiles || b.spilled != nil || len(value) < minUndoFileBlockBytes || !isUndoBlock(key, value) {
+		return b.afterWrite(b.b.Set(key, value, nil))
 	}
 	start := len(b.frames)
-	b.framed = append(b.framed, framedBlock{append([]byte{}, key...), start})
-	b.framedBytes += len(value)
+	b.pendingBlocks = append(b.pendingBlocks, framedBlock{append([]byte{}, key...), start})
+	b.pendingBlockBytes += len(value)
 	b.frames = append(b.frames, make([]byte, frameHeader+s2.MaxEncodedLen(len(value)))...)
 	size := len(s2.Encode(b.frames[start+frameHeader:], value))
 	b.frames = b.frames[:start+frameHeader+size]
 	binary.BigEndian.PutUint32(b.frames[start+4:], uint32(size))
 	binary.BigEndian.PutUint32(b.frames[start:], crc32.ChecksumIEEE(b.frames[start+4:]))
-	return b.wrote(nil)
+	return b.afterWrite(nil)
 }
 
-// inlineFramed moves the waiting blocks into the batch of Pebble.
-func (b *Batch) inlineFramed() (err error) {
+// writeBlocksToPebble moves the waiting blocks into the batch of Pebble.
+func (b *Batch) writeBlocksToPebble() (err error) {
 	var block []byte
-	for i := 0; i < len(b.framed) && err == nil; i++ {
-		frame := b.frames[b.framed[i].offset:]
+	for i := 0; i < len(b.pendingBlocks) && err == nil; i++ {
+		frame := b.frames[b.pendingBlocks[i].offset:]
 		if block, err = s2.Decode(block, frame[frameHeader:][:binary.BigEndian.Uint32(frame[4:])]); err == nil {
-			err = b.b.Set(b.framed[i].key, block, nil)
+			err = b.b.Set(b.pendingBlocks[i].key, block, nil)
 		}
 	}
-	b.framed, b.frames, b.framedBytes = nil, nil, 0
+	b.pendingBlocks, b.frames, b.pendingBlockBytes = nil, nil, 0
 	return err
 }
 
-// fileFramed appends the waiting blocks to the open undo file, and adds their references to the batch. Pebble takes the blocks instead if
+// writeBlocksToUndoFile appends the waiting blocks to the open undo file, and adds their references to the batch. Pebble takes the blocks instead if
 // the file cannot be written, or if they are not above the undo floor, up to which files are removed.
-func (b *Batch) fileFramed(floor delta.Position) error {
-	if len(b.framed) == 0 {
+func (b *Batch) writeBlocksToUndoFile(floor delta.Position) error {
+	if len(b.pendingBlocks) == 0 {
 		return nil
 	}
-	if first, _ := delta.DecodePosition(b.framed[0].key[prefixSize:]); !floor.Less(first) {
-		return b.inlineFramed()
+	if first, _ := delta.DecodePosition(b.pendingBlocks[0].key[prefixSize:]); !floor.Less(first) {
+		return b.writeBlocksToPebble()
 	}
 	id, extent, ok := b.store.appendFrames(b.frames, b.pos)
 	if !ok {
-		return b.inlineFramed()
+		return b.writeBlocksToPebble()
 	}
 	set := func(key []byte, data any) error {
 		value, err := binary.Append(nil, binary.BigEndian, data)
@@ -135,7 +135,7 @@ func (b *Batch) fileFramed(floor delta.Position) error {
 		return b.b.Set(key, value, nil)
 	}
 	err := set(id.key(), extent)
-	for _, f := range b.framed {
+	for _, f := range b.pendingBlocks {
 		if err == nil {
 			err = set(f.key, undoReference{undoReferenceTag, id, extent.Size - int64(len(b.frames)-f.offset)})
 		}
@@ -148,7 +148,7 @@ func (b *Batch) fileFramed(floor delta.Position) error {
 
 // appendFrames appends frames to the open undo file, which it creates if necessary. ok is false if the file cannot be written.
 func (s *Store) appendFrames(frames []byte, at delta.Position) (_ undoFileID, _ undoExtent, ok bool) {
-	f := &s.files.mu
+	f := &s.undoFiles.mu
 	f.Lock()
 	defer f.Unlock()
 	if f.open == nil {
@@ -157,21 +157,21 @@ func (s *Store) appendFrames(frames []byte, at delta.Position) (_ undoFileID, _ 
 		if err != nil {
 			return 0, undoExtent{}, false
 		}
-		f.open, f.id, f.refused, f.extents[id] = file, id, false, undoExtent{}
+		f.open, f.id, f.writeFailed, f.extents[id] = file, id, false, undoExtent{}
 	}
-	if !f.refused {
+	if !f.writeFailed {
 		_, err := f.open.Write(frames)
-		f.refused = err != nil
+		f.writeFailed = err != nil
 		if err == nil {
-			f.extents[f.id] = undoExtent{f.extents[f.id].Size + int64(len(frames)), later(f.extents[f.id].Last, at)}
+			f.extents[f.id] = undoExtent{f.extents[f.id].Size + int64(len(frames)), maxPosition(f.extents[f.id].Last, at)}
 		}
 	}
-	return f.id, f.extents[f.id], !f.refused
+	return f.id, f.extents[f.id], !f.writeFailed
 }
 
 // sealUndo makes the open undo file durable and final. It returns the files in use, all of which are sealed.
 func (s *Store) sealUndo() map[undoFileID]undoExtent {
-	f := &s.files
+	f := &s.undoFiles
 	f.sealing.Lock()
 	defer f.sealing.Unlock()
 	f.mu.Lock()

@@ -49,13 +49,13 @@ func undoFilesOf(s *Store) []string {
 // expireAll moves the floor past all that writeOverlappingRuns has written.
 func expireAll(t *testing.T, s *Store) {
 	s.SetUndoFloor(s.Position())
-	b, err := s.Begin(after(s.Position()))
+	b, err := s.Begin(nextPosition(s.Position()))
 	succeed(t, err, b.Commit(), s.Flush())
 }
 
 func TestUndoFilesEqualBlocks(t *testing.T) {
 	writes := 0
-	full := errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+	pebbleKey := errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if op.Kind == errorfs.OpFileWrite && strings.HasSuffix(op.Path, undoSuffix) {
 			if writes++; writes > 1 {
 				return syscall.ENOSPC
@@ -67,7 +67,7 @@ func TestUndoFilesEqualBlocks(t *testing.T) {
 	blocks := filled(t, Options{FS: vfs.NewMem(), Dir: "heap"})
 	before := pastOf(t, blocks)
 	succeed(t, blocks.Forget(7, blocks.Position(), erased))
-	for name, o := range map[string]Options{"plain": {FS: vfs.NewMem()}, "spilling": {FS: vfs.NewMem(), Batch: 200_000}, "full disk": {FS: full}} {
+	for name, o := range map[string]Options{"plain": {FS: vfs.NewMem()}, "spilling": {FS: vfs.NewMem(), Batch: 200_000}, "full disk": {FS: pebbleKey}} {
 		o.Dir, o.UndoInFiles = "heap", true
 		s := filled(t, o)
 		if !slices.Equal(pastOf(t, s), before) || o.Batch == 0 && len(undoFilesOf(s)) == 0 {
@@ -105,7 +105,7 @@ func TestUndoFilesSurvivePowerCuts(t *testing.T) {
 		recovered := openWith(t, Options{FS: fs, Dir: "heap", MemTable: 256 << 10})
 		snap, err := recovered.Snapshot()
 		succeed(t, err, snap.CheckUndo(t.Context(), 7), snap.Close())
-		if withFiles += min(len(undoFilesOf(recovered)), 1); len(undoFilesOf(recovered)) != len(recovered.files.mu.extents) {
+		if withFiles += min(len(undoFilesOf(recovered)), 1); len(undoFilesOf(recovered)) != len(recovered.undoFiles.mu.extents) {
 			t.Errorf("garbage remains among %v", undoFilesOf(recovered))
 		}
 	}

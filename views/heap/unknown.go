@@ -17,7 +17,7 @@ import (
 // unknown there. Each interval is stored as an undo record of a pseudo-relation, under the Position of the interval's end, so that it is
 // removed with the other undo records of that time.
 
-func unknownOf(rel delta.RelationID) delta.RelationID { return rel | 1<<29 }
+func unknownIntervalsOf(rel delta.RelationID) delta.RelationID { return rel | 1<<29 }
 
 // openEnd is the end of an interval that still lasts.
 var openEnd = delta.Position{Epoch: math.MaxUint32, Sequence: math.MaxUint64 - 1}
@@ -65,27 +65,27 @@ func (b *Batch) BeginUnknown(rel delta.RelationID, u Unknown) error {
 
 // EndUnknown ends the interval u, which BeginUnknown has recorded, before the batch's Position.
 func (b *Batch) EndUnknown(rel delta.RelationID, u Unknown) error {
-	if err := b.fail(b.b.Delete(appendUndoKey(nil, unknownOf(rel), openEnd, nil), nil)); err != nil {
+	if err := b.fail(b.b.Delete(appendUndoKey(nil, unknownIntervalsOf(rel), openEnd, nil), nil)); err != nil {
 		return err
 	}
 	return b.NoteUnknown(rel, u)
 }
 
 func (b *Batch) putUnknown(rel delta.RelationID, end delta.Position, u Unknown) error {
-	b.undo++
-	b.undone[unknownOf(rel)] = nil
-	return b.fail(b.b.Set(appendUndoKey(nil, unknownOf(rel), end, nil), u.encode(), nil))
+	b.undoRecords++
+	b.undoRelations[unknownIntervalsOf(rel)] = nil
+	return b.fail(b.b.Set(appendUndoKey(nil, unknownIntervalsOf(rel), end, nil), u.encode(), nil))
 }
 
 // DropUnknown removes all intervals of a relation.
 func (b *Batch) DropUnknown(rel delta.RelationID) error {
-	lo, hi := bounds(spaceUndo, unknownOf(rel), nil, nil)
+	lo, hi := bounds(spaceUndo, unknownIntervalsOf(rel), nil, nil)
 	return b.fail(b.b.DeleteRange(lo, hi, nil))
 }
 
 // LastingUnknown returns the interval that BeginUnknown has recorded and that has not ended, or nil.
 func (s *Store) LastingUnknown(rel delta.RelationID) (*Unknown, error) {
-	value, found, err := s.get(nil, appendUndoKey(nil, unknownOf(rel), openEnd, nil))
+	value, found, err := s.get(nil, appendUndoKey(nil, unknownIntervalsOf(rel), openEnd, nil))
 	if !found {
 		return nil, err
 	}
@@ -108,8 +108,8 @@ func findUnknown(g getter, rel delta.RelationID, pos delta.Position, m Mark) (_ 
 	if slices.Contains(m.Stale, rel) {
 		return &Unknown{Cause: Lost}, nil
 	}
-	_, hi := bounds(spaceUndo, unknownOf(rel), nil, nil)
-	it, err := g.NewIter(&pebble.IterOptions{LowerBound: appendUndoKey(nil, unknownOf(rel), after(pos), nil), UpperBound: hi})
+	_, hi := bounds(spaceUndo, unknownIntervalsOf(rel), nil, nil)
+	it, err := g.NewIter(&pebble.IterOptions{LowerBound: appendUndoKey(nil, unknownIntervalsOf(rel), nextPosition(pos), nil), UpperBound: hi})
 	if err != nil {
 		return nil, wrap("read marks", err)
 	}
@@ -126,8 +126,8 @@ func findUnknown(g getter, rel delta.RelationID, pos delta.Position, m Mark) (_ 
 
 // WasLost reports whether a relation has an interval with the Cause Lost that ends after pos.
 func (s *Store) WasLost(rel delta.RelationID, pos delta.Position) (lost bool, err error) {
-	_, hi := bounds(spaceUndo, unknownOf(rel), nil, nil)
-	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: appendUndoKey(nil, unknownOf(rel), after(pos), nil), UpperBound: hi})
+	_, hi := bounds(spaceUndo, unknownIntervalsOf(rel), nil, nil)
+	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: appendUndoKey(nil, unknownIntervalsOf(rel), nextPosition(pos), nil), UpperBound: hi})
 	if err != nil {
 		return false, wrap("read marks", err)
 	}
@@ -141,8 +141,8 @@ func (s *Store) WasLost(rel delta.RelationID, pos delta.Position) (lost bool, er
 
 // MarksAfter returns all Positions after pos that Batch.Mark has recorded as readable.
 func (s *Store) MarksAfter(pos delta.Position) (list []delta.Position, err error) {
-	_, hi := bounds(spaceUndo, marks, nil, nil)
-	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: appendUndoKey(nil, marks, after(pos), nil), UpperBound: hi})
+	_, hi := bounds(spaceUndo, marksRelation, nil, nil)
+	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: appendUndoKey(nil, marksRelation, nextPosition(pos), nil), UpperBound: hi})
 	if err != nil {
 		return nil, wrap("read marks", err)
 	}

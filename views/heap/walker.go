@@ -8,9 +8,9 @@ import (
 )
 
 const (
-	// gapSteps is how many steps of Pebble one move must take for its range to be noted as a gap, a range of deleted keys that later scans
+	// minGapSteps is how many steps of Pebble one move must take for its range to be noted as a gap, a range of deleted keys that later scans
 	// jump over.
-	gapSteps = 64
+	minGapSteps = 64
 	// jumpSteps is about what a seek over a gap costs in steps. Many small gaps in a row are thereby joined.
 	jumpSteps = 8
 	// watchedMoves is the number of moves at the start of a scan in which it looks for gaps. A long scan then stops counting steps, because
@@ -18,35 +18,35 @@ const (
 	watchedMoves = 256
 )
 
-// state is what a scan reads: the live Pebble database or a snapshot of it. version is the store's count of writes (gaps.version) just
+// readState is what a scan reads: the live Pebble database or a snapshot of it. version is the store's count of writes (gaps.version) just
 // before the state was taken. The scan may skip only the key ranges that were empty by then.
-type state struct {
+type readState struct {
 	getter
 	store   *Store
 	version uint64
 }
 
-func (s *Store) newest() state { return state{s.db, s, s.gaps.version.Load()} }
+func (s *Store) newestState() readState { return readState{s.db, s, s.gaps.version.Load()} }
 
 // walker moves a Pebble iterator in one direction. It jumps over the known gaps (ranges of tombstones: see gaps.go), and records new gaps.
 // A move goes to the next live key, and may take many of Pebble's internal steps.
 type walker struct {
 	*pebble.Iterator
-	state   state
-	reverse bool
-	known   []*gap // the known gaps that overlap the iterator's bounds
+	state     readState
+	reverse   bool
+	knownGaps []*gap // the known gaps that overlap the iterator's bounds
 	// rest is the part of the bounds that has not been passed. It is updated only while there are gaps to find or to jump over.
 	rest span
 	edge []byte // the buffer for the bound of rest that moves
 	// stepping says that Next or Prev reaches the first key of rest. Otherwise the iterator must seek there.
-	stepping bool
-	valid    bool
-	watched  int // how many more moves are counted
-	steps    int // Pebble's step count before the current move
-	jumps    int // the gaps jumped over in the current move
+	stepping     bool
+	valid        bool
+	movesToWatch int // how many more moves are counted
+	steps        int // Pebble's step count before the current move
+	jumps        int // the gaps jumped over in the current move
 }
 
-func (w *walker) open(in state, bounds span, reverse bool) (err error) {
+func (w *walker) open(in readState, bounds span, reverse bool) (err error) {
 	if w.Iterator, err = in.NewIter(&pebble.IterOptions{LowerBound: bounds.lo, UpperBound: bounds.hi}); err == nil {
 		w.state, w.reverse = in, reverse
 		w.begin(bounds)
@@ -57,14 +57,14 @@ func (w *walker) open(in state, bounds span, reverse bool) (err error) {
 // begin starts a walk over the iterator's bounds.
 func (w *walker) begin(bounds span) {
 	w.rest = bounds
-	w.known = w.state.store.gaps.within(bounds)
+	w.knownGaps = w.state.store.gaps.within(bounds)
 	w.stepping, w.valid = false, false
-	w.watched = watchedMoves
+	w.movesToWatch = watchedMoves
 }
 
 // move goes to the next key, and sets valid.
 func (w *walker) move() {
-	if w.watched == 0 && len(w.known) == 0 && w.stepping {
+	if w.movesToWatch == 0 && len(w.knownGaps) == 0 && w.stepping {
 		if w.reverse {
 			w.valid = w.Prev()
 		} else {
@@ -79,9 +79,9 @@ func (w *walker) move() {
 	} else {
 		w.valid = w.forward()
 	}
-	if w.watched > 0 {
-		w.watched--
-		w.watch(passed)
+	if w.movesToWatch > 0 {
+		w.movesToWatch--
+		w.detectGap(passed)
 	}
 	switch {
 	case !w.valid:
@@ -149,8 +149,8 @@ func (w *walker) backward() bool {
 
 // gapAbove returns the first gap that ends above a key, and forgets those before it. The span is zero if there is none.
 func (w *walker) gapAbove(key []byte) span {
-	for ; len(w.known) > 0; w.known = w.known[1:] {
-		if s, ok := w.known[0].at(w.state.version); ok && bytes.Compare(s.hi, key) > 0 {
+	for ; len(w.knownGaps) > 0; w.knownGaps = w.knownGaps[1:] {
+		if s, ok := w.knownGaps[0].emptySpanAt(w.state.version); ok && bytes.Compare(s.hi, key) > 0 {
 			return s
 		}
 	}
@@ -159,8 +159,8 @@ func (w *walker) gapAbove(key []byte) span {
 
 // gapBelow is gapAbove for the last gap that begins below a key.
 func (w *walker) gapBelow(key []byte) span {
-	for ; len(w.known) > 0; w.known = w.known[:len(w.known)-1] {
-		if s, ok := w.known[len(w.known)-1].at(w.state.version); ok && bytes.Compare(s.lo, key) < 0 {
+	for ; len(w.knownGaps) > 0; w.knownGaps = w.knownGaps[:len(w.knownGaps)-1] {
+		if s, ok := w.knownGaps[len(w.knownGaps)-1].emptySpanAt(w.state.version); ok && bytes.Compare(s.lo, key) < 0 {
 			return s
 		}
 	}
@@ -173,26 +173,26 @@ func (w *walker) stepsTaken() int {
 	return stats.ForwardStepCount[pebble.InternalIterCall] + stats.ReverseStepCount[pebble.InternalIterCall]
 }
 
-// watch records the range that the last move has crossed as a gap, if Pebble needed at least gapSteps internal steps for it. rest is the
+// detectGap records the range that the last move has crossed as a gap, if Pebble needed at least minGapSteps internal steps for it. rest is the
 // range that remained before the move.
-func (w *walker) watch(rest span) {
+func (w *walker) detectGap(rest span) {
 	before := w.steps
 	w.steps = w.stepsTaken()
 	steps := w.steps - before + w.jumps*jumpSteps
 	g := &w.state.store.gaps
-	if steps < gapSteps || w.Error() != nil || !g.writing.TryLock() { // a scan never waits for a write
+	if steps < minGapSteps || w.Error() != nil || !g.writing.TryLock() { // a scan never waits for a write
 		return
 	}
 	defer g.writing.Unlock()
-	found := w.passed(rest)
+	found := w.skippedRange(rest)
 	if !found.empty() && g.version.Load() != w.state.version { // keys may have been written since, so check the newest state
 		var now walker
-		if now.open(w.state.store.newest(), found, w.reverse) != nil {
+		if now.open(w.state.store.newestState(), found, w.reverse) != nil {
 			return
 		}
-		now.watched = 0
+		now.movesToWatch = 0
 		now.move()
-		found = now.passed(found)
+		found = now.skippedRange(found)
 		if now.Close() != nil {
 			return
 		}
@@ -202,8 +202,8 @@ func (w *walker) watch(rest span) {
 	}
 }
 
-// passed returns a copy of the part of rest in which the last move found no key.
-func (w *walker) passed(rest span) span {
+// skippedRange returns a copy of the part of rest in which the last move found no key.
+func (w *walker) skippedRange(rest span) span {
 	switch {
 	case !w.valid:
 	case w.reverse:

@@ -61,8 +61,8 @@ func Refers(snap *catalog.Snapshot, rel *catalog.Relation, fk *catalog.ForeignKe
 	return Reference{parent, fk.Index, key}, ok
 }
 
-// target returns the columns of the key that fk refers to, in its order.
-func target(parent *catalog.Relation, fk *catalog.ForeignKey) []int {
+// referencedColumns returns the columns of the key that fk refers to, in its order.
+func referencedColumns(parent *catalog.Relation, fk *catalog.ForeignKey) []int {
 	for i := range parent.Indexes {
 		if fk.Index != 0 && parent.Indexes[i].ID == fk.Index {
 			return parent.Indexes[i].Columns
@@ -74,7 +74,7 @@ func target(parent *catalog.Relation, fk *catalog.ForeignKey) []int {
 // Referred returns the key in parent that the row r of child references through fk. ok is false if a column of fk is NULL. Each value is
 // encoded with the type of its own column, as in the foreign key's index, so the padding of character(n) is ignored.
 func Referred(child, parent *catalog.Relation, fk *catalog.ForeignKey, r row.Row) (key []byte, ok bool) {
-	for _, k := range target(parent, fk) {
+	for _, k := range referencedColumns(parent, fk) {
 		i := fk.Columns[slices.Index(fk.Referred, k)]
 		if r[i].IsNull() {
 			return nil, false
@@ -87,7 +87,7 @@ func Referred(child, parent *catalog.Relation, fk *catalog.ForeignKey, r row.Row
 // Named returns the key by which other rows reference the row r of parent through fk. ok is false if the key has a NULL, because no row can
 // reference it then.
 func Named(parent *catalog.Relation, fk *catalog.ForeignKey, r row.Row) (key []byte, ok bool) {
-	columns := target(parent, fk)
+	columns := referencedColumns(parent, fk)
 	null := slices.ContainsFunc(columns, func(i int) bool { return r[i].IsNull() })
 	return Order(nil, parent, columns, r), !null
 }

@@ -7,9 +7,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// decodable returns the leading columns of key whose values can be recovered exactly from the encoded key. The encoding loses the scale of
+// decodablePrefix returns the leading columns of key whose values can be recovered exactly from the encoded key. The encoding loses the scale of
 // a numeric, for example.
-func decodable(rel *catalog.Relation, key []int) []int {
+func decodablePrefix(rel *catalog.Relation, key []int) []int {
 	for i, place := range key {
 		if place < 0 {
 			return key[:i]
@@ -29,7 +29,7 @@ func Covers(rel *catalog.Relation, x *catalog.Index, want []int) bool {
 	if want == nil || !rel.Keyed() {
 		return false
 	}
-	entry, key := decodable(rel, x.Columns), decodable(rel, rel.Key)
+	entry, key := decodablePrefix(rel, x.Columns), decodablePrefix(rel, rel.Key)
 	return !slices.ContainsFunc(want, func(column int) bool { return !slices.Contains(entry, column) && !slices.Contains(key, column) })
 }
 
@@ -38,7 +38,7 @@ func DecodeCovered(rel *catalog.Relation, x *catalog.Index, entry, key []byte, w
 	r = make(row.Row, len(rel.Columns))
 	for i, places := range [][]int{x.Columns, rel.Key} {
 		rest := [][]byte{entry, key}[i]
-		for _, place := range decodable(rel, places) {
+		for _, place := range decodablePrefix(rel, places) {
 			if len(want) == 0 || err != nil {
 				return r, err
 			}

@@ -6,8 +6,8 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 )
 
-// describedBytes is how much of one value Describe shows.
-const describedBytes = 200
+// maxDescribedBytes is how much of one value Describe shows.
+const maxDescribedBytes = 200
 
 // Describe writes some values of a row as PostgreSQL writes a key in an error: (a, b)=(1, x). It returns "" for no values.
 func Describe(names []string, types []row.Type, values row.Row) string {
@@ -18,7 +18,7 @@ func Describe(names []string, types []row.Type, values row.Row) string {
 	for i, v := range values {
 		texts[i] = "null"
 		if !v.IsNull() {
-			texts[i] = Clip(v.Text(types[i]), describedBytes)
+			texts[i] = Clip(v.Text(types[i]), maxDescribedBytes)
 		}
 	}
 	return "(" + strings.Join(names, ", ") + ")=(" + strings.Join(texts, ", ") + ")"

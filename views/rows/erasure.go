@@ -19,14 +19,14 @@ func Digest(rel *catalog.Relation, r row.Row) log.KeyDigest {
 // digest hashes an encoded key together with the numbers of the key's columns and the relation's KeyEra, which grows whenever the same key
 // may come to identify another row. An old erasure therefore matches no row after the primary key has changed.
 func digest(rel *catalog.Relation, key []byte) log.KeyDigest {
-	named := make([]byte, 0, 96)
+	hashInput := make([]byte, 0, 96)
 	if rel.KeyEra != 0 {
-		named = binary.BigEndian.AppendUint32(named, ^rel.KeyEra) // no column has so high a number
+		hashInput = binary.BigEndian.AppendUint32(hashInput, ^rel.KeyEra) // no column has so high a number
 	}
 	for _, i := range rel.ErasableKey() {
-		named = binary.BigEndian.AppendUint16(named, uint16(i))
+		hashInput = binary.BigEndian.AppendUint16(hashInput, uint16(i))
 	}
-	return log.DigestOf(rel.Topic, append(named, key...))
+	return log.DigestOf(rel.Topic, append(hashInput, key...))
 }
 
 // DigestAs returns the digest of some columns of a row of rel, after converting them to the types that they have in the definition other.
@@ -52,15 +52,15 @@ var revisionBytes = len(row.AppendKey(nil, row.T(row.Int8), row.NewInt(1), false
 // ErasedEvents recognizes the events of a keyed stream's erased keys. A digest is slow to compute, so once it has seen a key for every
 // digest, it compares only the keys.
 type ErasedEvents struct {
-	rel     *catalog.Relation
-	digests catalog.ErasedKeys
-	met     map[string]bool
-	key     []byte
+	rel       *catalog.Relation
+	digests   catalog.ErasedKeys
+	knownKeys map[string]bool
+	key       []byte
 }
 
 // NewErasedEvents returns the ErasedEvents of some digests.
 func NewErasedEvents(rel *catalog.Relation, digests catalog.ErasedKeys) *ErasedEvents {
-	return &ErasedEvents{rel: rel, digests: digests, met: map[string]bool{}}
+	return &ErasedEvents{rel: rel, digests: digests, knownKeys: map[string]bool{}}
 }
 
 // Meet shows e the heap key of an event that may be erased, so that e can learn the key behind a digest.
@@ -73,12 +73,12 @@ func (e *ErasedEvents) Has(event row.Row) bool {
 }
 
 func (e *ErasedEvents) hasKey(key []byte) bool {
-	if len(e.met) < len(e.digests) {
+	if len(e.knownKeys) < len(e.digests) {
 		if _, isErased := e.digests[digest(e.rel, key)]; isErased {
-			e.met[string(key)] = true
+			e.knownKeys[string(key)] = true
 		}
 	}
-	return e.met[string(key)]
+	return e.knownKeys[string(key)]
 }
 
 // DigestOfKey is Digest for a row's key in the heap.

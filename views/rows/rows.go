@@ -72,26 +72,26 @@ type Pair struct{ Entry, Key []byte }
 
 // ChangedEntries returns the entries to remove and to add when the row at key changes. before or after is nil where the row
 // is absent.
-func ChangedEntries(rel *catalog.Relation, x *catalog.Index, before, after row.Row, key []byte) (gone, come [][]byte) {
-	var was, is [][]byte
+func ChangedEntries(rel *catalog.Relation, x *catalog.Index, before, after row.Row, key []byte) (removed, added [][]byte) {
+	var oldEntries, newEntries [][]byte
 	if before != nil {
-		was = Entries(rel, x, before, key)
+		oldEntries = Entries(rel, x, before, key)
 	}
 	if after != nil {
-		is = Entries(rel, x, after, key)
+		newEntries = Entries(rel, x, after, key)
 	}
-	gone, come = was[:0], is[:0]
-	for len(was) > 0 && len(is) > 0 {
-		switch order := bytes.Compare(was[0], is[0]); {
+	removed, added = oldEntries[:0], newEntries[:0]
+	for len(oldEntries) > 0 && len(newEntries) > 0 {
+		switch order := bytes.Compare(oldEntries[0], newEntries[0]); {
 		case order < 0:
-			gone, was = append(gone, was[0]), was[1:]
+			removed, oldEntries = append(removed, oldEntries[0]), oldEntries[1:]
 		case order > 0:
-			come, is = append(come, is[0]), is[1:]
+			added, newEntries = append(added, newEntries[0]), newEntries[1:]
 		default:
-			was, is = was[1:], is[1:]
+			oldEntries, newEntries = oldEntries[1:], newEntries[1:]
 		}
 	}
-	return append(gone, was...), append(come, is...)
+	return append(removed, oldEntries...), append(added, newEntries...)
 }
 
 // Encode returns a row as the heap keeps it.

@@ -22,7 +22,7 @@ type ReadsAll func(*catalog.Relation) bool
 
 // Disclosed returns a fault of a view as a role may see it. Unless the role may read the relations that the failing row comes from,
 // the row is left out and the message is the name of the condition.
-func (f Fault) Disclosed(snap *catalog.Snapshot, view *catalog.Relation, reads ReadsAll) (_ Fault, whole bool) {
+func (f Fault) Disclosed(snap *catalog.Snapshot, view *catalog.Relation, reads ReadsAll) (_ Fault, isDisclosed bool) {
 	sources := view.DependsOn
 	if f.Relation != 0 {
 		sources = []delta.RelationID{f.Relation}
@@ -30,7 +30,7 @@ func (f Fault) Disclosed(snap *catalog.Snapshot, view *catalog.Relation, reads R
 	if reads != nil && readsSources(snap, sources, reads, map[delta.RelationID]bool{}) {
 		return f, true
 	}
-	f.Message, f.Row, f.Relation = cmp.Or(conditions[f.State], "error "+f.State), "", 0
+	f.Message, f.Row, f.Relation = cmp.Or(conditionNames[f.State], "error "+f.State), "", 0
 	return f, false
 }
 
@@ -53,8 +53,8 @@ func readsSources(snap *catalog.Snapshot, sources []delta.RelationID, reads Read
 	})
 }
 
-// conditions name the SQLSTATEs that expressions commonly raise.
-var conditions = map[string]string{
+// conditionNames name the SQLSTATEs that expressions commonly raise.
+var conditionNames = map[string]string{
 	"0A000": "feature not supported",
 	"21000": "more than one row returned by a subquery",
 	"22001": "value too long",
@@ -128,7 +128,7 @@ func (f *Failure) For(reads ReadsAll) *errs.Error {
 	if f.Count > 1 {
 		e.Detail += fmt.Sprintf(" The view has %d faults; miracledb_view_faults lists them.", f.Count)
 	}
-	if _, whole := f.Fault.Disclosed(f.catalog, f.Origin, reads); !whole {
+	if _, isDisclosed := f.Fault.Disclosed(f.catalog, f.Origin, reads); !isDisclosed {
 		e.Detail += " The failing row is shown to roles that may read all rows of its relations."
 	}
 	switch f.Fault.Class {

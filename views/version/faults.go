@@ -54,12 +54,12 @@ type Fault struct {
 	Seen int64
 }
 
-// messageBytes limits the stored length of a message, which may quote a value of any size.
-const messageBytes = 1000
+// maxMessageBytes limits the stored length of a message, which may quote a value of any size.
+const maxMessageBytes = 1000
 
 // AppendDetails appends what is stored of a fault beside its key and count.
 func (f *Fault) AppendDetails(dst []byte) []byte {
-	details := row.Row{row.NewText(f.State), row.NewText(rows.Clip(f.Message, messageBytes)), row.NewText(f.Row), row.NewInt(int64(f.Relation))}
+	details := row.Row{row.NewText(f.State), row.NewText(rows.Clip(f.Message, maxMessageBytes)), row.NewText(f.Row), row.NewInt(int64(f.Relation))}
 	if f.Seen != 0 {
 		details = append(details, row.NewInt(f.Seen))
 	}

@@ -85,11 +85,11 @@ func (v *Version) pastView(id delta.RelationID) View {
 	} else {
 		view.heap, v.mu.owned = past, append(v.mu.owned, past)
 	}
-	v.keep(id, view)
+	v.putView(id, view)
 	return view
 }
 
-func (v *Version) keep(id delta.RelationID, view View) {
+func (v *Version) putView(id delta.RelationID, view View) {
 	if v.mu.arrived == nil {
 		v.mu.arrived = make(map[delta.RelationID]View, len(v.Missing))
 	}
@@ -107,7 +107,7 @@ func (v *Version) Add(id delta.RelationID, state *State, own Stores) {
 	if own.columns != nil {
 		view.columns, v.mu.owned = own.columns, append(v.mu.owned, own.columns)
 	}
-	v.keep(id, view)
+	v.putView(id, view)
 }
 
 // mirror is a copy in the column store of a view that is stored in the heap.
