@@ -53,7 +53,9 @@ func (b *budget) acquire(ctx context.Context, n int64) error {
 	}
 	for {
 		b.mu.Lock()
-		taken, changed, err := b.takeLocked(n), b.mu.changed, cmp.Or(b.mu.stopped, b.mu.full)
+		taken := b.takeLocked(n)
+		changed := b.mu.changed
+		err := cmp.Or(b.mu.stopped, b.mu.full)
 		b.mu.Unlock()
 		if taken {
 			return nil

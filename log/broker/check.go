@@ -116,9 +116,9 @@ func (r *Report) checkStore(store *segment.Store, p log.Partition) {
 		r.Aborted++
 		ends = append(ends, t.Last)
 	})
-	whole := len(r.Faults) == 0
+	isIntact := len(r.Faults) == 0
 	store.Check(r.fault, func(b record.Batch) {
-		if !whole || len(ends) == 0 || b.BaseOffset < ends[0] {
+		if !isIntact || len(ends) == 0 || b.BaseOffset < ends[0] {
 			return
 		}
 		if _, commit, ok := record.Marker(b, p); !ok || commit {
@@ -155,7 +155,9 @@ func (r *Report) checkCommits(opts Options, dirs directories, snap *snapshot, st
 		// records were partly removed.
 		restored := c.Position.Epoch < snap.state.epoch
 		for _, ref := range c.Refs {
-			if at, seen := next[ref.Partition]; seen && (ref.Base < at || ref.Base > at && thinned < through[ref.Partition] && !restored) {
+			at, seen := next[ref.Partition]
+			isUnexplainedGap := ref.Base > at && thinned < through[ref.Partition] && !restored
+			if seen && (ref.Base < at || isUnexplainedGap) {
 				r.fault(errs.New(errs.Corrupt, "commit index: append %v writes offset %d of %s partition %d, which ends at %d",
 					c.Position, ref.Base, ref.Partition.Topic, ref.Partition.Index, at))
 			}
@@ -163,7 +165,12 @@ func (r *Report) checkCommits(opts Options, dirs directories, snap *snapshot, st
 		}
 	})
 	for p, store := range stores {
-		if at, seen := next[p]; seen && (at > store.End() || at < store.End() && thinned < through[p]) {
+		at, seen := next[p]
+		if !seen {
+			continue
+		}
+		hasLastAppend := thinned < through[p] // No later append was removed from the index.
+		if at > store.End() || (at < store.End() && hasLastAppend) {
 			r.fault(errs.New(errs.Corrupt, "commit index: %s partition %d ends at offset %d, its segments at %d", p.Topic, p.Index, at, store.End()))
 		}
 	}

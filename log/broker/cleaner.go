@@ -103,7 +103,9 @@ func (c *cleaner) retain(ctx context.Context, compacted bool) error {
 	now, kept := c.clock.Now(), c.broker.keptFor(c.broker.pins.lowestOf(false))
 	history := c.broker.History()
 	for _, t := range c.broker.Topics() {
-		if cut, compact := t.Cleanup(); !cut && c.broker.opts.Cut == nil || compact != compacted || t.ID == log.CatalogTopicID {
+		deletes, compacts := t.Cleanup()
+		mayLoseSegments := deletes || c.broker.opts.Cut != nil
+		if !mayLoseSegments || compacts != compacted || t.ID == log.CatalogTopicID {
 			continue
 		}
 		expired := c.broker.expiry(&t, now, &history, kept)
@@ -202,8 +204,10 @@ func (b *Broker) retained(age, size int64, infos []segment.Info, now time.Time, 
 	}
 	start := int64(-1)
 	for _, s := range infos {
-		old := age >= 0 && now.UnixMilli()-b.newestTime(&s) > age
-		if s.Last > kept || !old && (size < 0 || excess < s.Size) {
+		isTooOld := age >= 0 && now.UnixMilli()-b.newestTime(&s) > age
+		isOverSize := size >= 0 && excess >= s.Size
+		isExpired := isTooOld || isOverSize
+		if s.Last > kept || !isExpired {
 			break
 		}
 		excess -= s.Size
@@ -214,7 +218,10 @@ func (b *Broker) retained(age, size int64, infos []segment.Info, now time.Time, 
 
 // retirable reports whether a checkpoint could remove files: those of a dropped topic, or segments wholly below their partition's start.
 func (c *cleaner) retirable() bool {
-	d, kept, pinned, starts := c.broker.durable, c.broker.kept(), c.broker.pins.kept(), c.broker.removableBelow()
+	d := c.broker.durable
+	kept := c.broker.kept()
+	pinned := c.broker.pins.kept()
+	starts := c.broker.removableBelow()
 	d.mu.RLock()
 	defer d.mu.RUnlock()
 	if dropped := d.mu.state.dropped; len(dropped) > 0 && dropped[0].at.Sequence <= pinned {
@@ -328,8 +335,11 @@ func (d *durable) openTxnsNow() openTxns {
 	defer d.mu.RUnlock()
 	now := openTxns{sequence: d.mu.state.sequence}
 	for _, t := range d.mu.state.txns {
+		if t.status != log.TxnOngoing {
+			continue
+		}
 		// txn.begin may put a start a few nanoseconds ahead of the log's time, to keep starts distinct. One second covers that.
-		if began := unixNano(t.started).Add(-time.Second); t.status == log.TxnOngoing && (now.oldest.IsZero() || began.Before(now.oldest)) {
+		if began := unixNano(t.started).Add(-time.Second); now.oldest.IsZero() || began.Before(now.oldest) {
 			now.oldest = began
 		}
 	}

@@ -104,15 +104,18 @@ func (w *watchedClock) check() {
 // checkLocked compares a new reading with the last one, saves it, and returns its time.
 func (w *watchedClock) checkLocked() time.Time {
 	now, last := w.read(), w.mu.Last
-	jump, large := ClockJump{At: now.Wall.Round(0), By: now.Wall.Round(0).Sub(last.Wall.Round(0))}, largeGap
-	if jump.Rebooted = now.Boot != last.Boot || now.Uptime < last.Uptime; !jump.Rebooted {
-		jump.By, large = jump.By-(now.Uptime-last.Uptime), largeJump
+	jump := ClockJump{At: now.Wall.Round(0), By: now.Wall.Round(0).Sub(last.Wall.Round(0))}
+	jump.Rebooted = now.Boot != last.Boot || now.Uptime < last.Uptime
+	threshold := largeGap
+	if !jump.Rebooted {
+		jump.By -= now.Uptime - last.Uptime
+		threshold = largeJump
 	}
 	switch {
 	case last.Wall.IsZero():
 	case w.mu.shared && jump.By.Abs() >= raft.MaxSkew:
 		w.mu.skipped, w.mu.skippedAt = max(w.mu.skipped+jump.By, 0), time.Now()
-	case !w.mu.shared && jump.By >= large:
+	case !w.mu.shared && jump.By >= threshold:
 		w.mu.Jump = jump
 	}
 	w.mu.Last = now
@@ -154,7 +157,8 @@ func (w *watchedClock) confirm(confirmed func() bool) {
 		return
 	}
 	w.mu.Lock()
-	at, due := w.mu.skippedAt, w.mu.skipped > 0 && time.Since(w.mu.skippedAt) >= confirmAfter
+	at := w.mu.skippedAt
+	due := w.mu.skipped > 0 && time.Since(w.mu.skippedAt) >= confirmAfter
 	w.mu.Unlock()
 	if !due || !confirmed() {
 		return

@@ -37,7 +37,8 @@ func (b *Broker) openMember(from *membership) (err error) {
 	m := &member{broker: b, whole: from.Index, settled: make(chan struct{}, 1)}
 	m.applied.Store(from.Index)
 	m.mu.role.Log, m.mu.changed = b, make(chan struct{})
-	b.member, b.durable.mu.state.keepsAborted = m, true
+	b.member = m
+	b.durable.mu.state.keepsAborted = true
 	b.flusher.applied = m.applied.Load
 	b.flusher.release = func(c *checkpoint) []func() error { return m.node.Release(c.member.Checkpoint) }
 	o := *b.opts.Cluster
@@ -50,7 +51,9 @@ func (b *Broker) openMember(from *membership) (err error) {
 		if damages := b.Damages(); len(damages) > 0 {
 			r.Damage = fmt.Sprintf("partition %d of topic %q", damages[0].Partition, damages[0].Topic)
 		}
-		r.Full, r.End, r.Late = b.space.check() != nil, b.End(), b.clockIsLate()
+		r.Full = b.space.check() != nil
+		r.End = b.End()
+		r.Late = b.clockIsLate()
 		return r
 	}
 	if m.node, err = raft.Open(o); err != nil {

@@ -79,7 +79,10 @@ func (c *cleaner) compactPartition(ctx context.Context, t *log.Topic, p log.Part
 		return nil
 	}
 	rows, known := c.broker.opts.Rows(ctx, *t)
-	if !known || rows == nil && t.ID == log.CatalogTopicID { // the keys of the catalog do not say which records replace others
+	if !known {
+		return nil
+	}
+	if rows == nil && t.ID == log.CatalogTopicID { // the keys of the catalog do not say which records replace others
 		return nil
 	}
 	longest := min(t.Number("segment.ms"), t.Number("max.compaction.lag.ms"))
@@ -240,7 +243,8 @@ func (r *round) choose(infos []segment.Info, cleaned int64, kept uint64, stable 
 	now := r.now.UnixMilli()
 	clean, dirty, overdue := int64(0), int64(0), false
 	for _, s := range infos {
-		if !s.Closed || s.Next > stable || s.Last > kept || lag > 0 && s.MaxTimestamp > now-lag {
+		isTooRecent := lag > 0 && s.MaxTimestamp > now-lag
+		if !s.Closed || s.Next > stable || s.Last > kept || isTooRecent {
 			break
 		}
 		r.files, r.upTo = append(r.files, s), s.Next
@@ -371,7 +375,8 @@ func (r *round) edit(b record.Batch) ([]byte, error) {
 		r.observed[b.ProducerID] = true
 	}
 	drops := func(rec record.Record) bool {
-		return rec.Key == nil || rec.Offset < r.newest(rec.Key) || rec.Value == nil && expired
+		isExpiredTombstone := rec.Value == nil && expired
+		return rec.Key == nil || rec.Offset < r.newest(rec.Key) || isExpiredTombstone
 	}
 	if r.rows != nil && !aborted && !b.Control() {
 		if drops, err = r.rows.drops(b, expired); drops == nil {
@@ -407,7 +412,9 @@ func (r *round) edit(b record.Batch) ([]byte, error) {
 		return nil, err
 	}
 	last, live := r.producers[b.ProducerID]
-	if left.Count == 0 && !(live && last.offset == b.LastOffset()) && b.LastOffset() < r.upTo-1 {
+	isLastOfProducer := live && last.offset == b.LastOffset()
+	isLastOfRange := b.LastOffset() >= r.upTo-1
+	if left.Count == 0 && !isLastOfProducer && !isLastOfRange {
 		return nil, nil
 	}
 	return p, nil

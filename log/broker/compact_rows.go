@@ -110,7 +110,9 @@ func (w *rowRound) ended(ctx context.Context, marker record.Batch, dirty bool) e
 	if w.bulks[marker.ProducerID], err = w.bySQL(marker.BaseOffset); err != nil {
 		return err
 	}
-	keeps := dirty && first < w.round.cleaned || txn.Marker-txn.First > int64(w.round.room)
+	spansCleanOffset := dirty && first < w.round.cleaned
+	mayExceedMaxKeys := txn.Marker-txn.First > int64(w.round.room)
+	keeps := spansCleanOffset || mayExceedMaxKeys
 	if keeps || !w.timeless && !w.rows.Alike(began, at) {
 		w.effects[marker.ProducerID] = append(w.effects[marker.ProducerID], txnEffect{first, marker.BaseOffset, at, keeps})
 	}
@@ -197,14 +199,16 @@ func (w *rowRound) drops(b record.Batch, expired bool) (func(record.Record) bool
 	if err != nil {
 		return nil, err
 	}
-	written, forgets := at, expired && b.LastOffset() < w.round.cleaned
+	written := at
+	forgets := expired && b.LastOffset() < w.round.cleaned
 	if b.Transactional() {
 		if first, open := w.open[b.ProducerID]; open && b.BaseOffset >= first {
 			return nil, nil
 		}
 		for _, e := range w.effects[b.ProducerID] {
 			if e.first <= b.BaseOffset && b.BaseOffset < e.marker {
-				at, forgets = e.at, forgets && !e.keeps
+				at = e.at
+				forgets = forgets && !e.keeps
 			}
 		}
 	}
@@ -233,6 +237,8 @@ func (w *rowRound) drops(b record.Batch, expired bool) (func(record.Record) bool
 			return false
 		}
 		last, known := w.round.keys[w.round.hash(name)]
-		return known && last != rec.Offset || rec.Value == nil && forgets
+		isSuperseded := known && last != rec.Offset
+		isTombstone := rec.Value == nil
+		return isSuperseded || (isTombstone && forgets)
 	}, w.round.it.Err()
 }

@@ -23,7 +23,9 @@ type Prefix struct {
 func (b *Broker) Covered(l *Linked, at log.Position) (prefixes []Prefix) {
 	settled := b.keptFor(at, true)
 	for p, files := range l.segments {
-		if _, index := b.keys.get(p); len(files.Segments) == 0 || index != nil && !l.indexed[p] {
+		_, index := b.keys.get(p)
+		isIndexIncomplete := index != nil && !l.indexed[p]
+		if len(files.Segments) == 0 || isIndexIncomplete {
 			continue // a key index that is being built needs the records
 		}
 		last := settled
@@ -35,7 +37,8 @@ func (b *Broker) Covered(l *Linked, at log.Position) (prefixes []Prefix) {
 			if one.Last > last {
 				break
 			}
-			prefix.End, prefix.Paths = endOfSegment(files, i), append(prefix.Paths, segment.Paths(l.opts.segments(l.opts.directories(), p), one)...)
+			prefix.End = endOfSegment(files, i)
+			prefix.Paths = append(prefix.Paths, segment.Paths(l.opts.segments(l.opts.directories(), p), one)...)
 		}
 		if len(prefix.Paths) > 0 {
 			prefixes = append(prefixes, prefix)

@@ -91,8 +91,9 @@ func (read *keyRead) headers(t *log.Topic, r record.Record, delta int32) error {
 			continue
 		}
 		partition, want, err := parseExpected(string(h.Value))
+		isPlainOffset := want >= 0 && partition < 0
 		switch {
-		case err != nil || want < -1 || (want < 0 || partition >= 0) && name == log.HeaderNextOffset:
+		case err != nil, want < -1, name == log.HeaderNextOffset && !isPlainOffset:
 			return fmt.Errorf("header %s is %q: want an offset as a decimal number", name, h.Value)
 		case name == log.HeaderNextOffset:
 			read.expect = append(read.expect, recordExpect{delta, nil, want, partition})
@@ -316,7 +317,9 @@ func (it *item) transactionIn(topic log.TopicID) int64 {
 func (q *sequencer) checkHeaders(o *topics.Overlay, it *item, unmet []log.Unmet) ([]log.Unmet, error) {
 	conditional := false
 	for i := range it.parts {
-		conditional = conditional || it.parts[i].read != nil && len(it.parts[i].read.expect) > 0
+		if read := it.parts[i].read; read != nil && len(read.expect) > 0 {
+			conditional = true
+		}
 	}
 	if !conditional {
 		return unmet, nil

@@ -62,8 +62,9 @@ func (b *Broker) heldBytes(pin uint64) (n int64) {
 func (b *Broker) boundHolds() {
 	for _, h := range b.Holds() {
 		_, total, free := b.Volume()
-		old := !h.Since.IsZero() && b.opts.Clock.Now().Sub(h.Since) > b.opts.HoldLimit
-		if old || total > 0 && h.Bytes > min(total/holdShare, free) {
+		isTooOld := !h.Since.IsZero() && b.opts.Clock.Now().Sub(h.Since) > b.opts.HoldLimit
+		isTooLarge := total > 0 && h.Bytes > min(total/holdShare, free)
+		if isTooOld || isTooLarge {
 			b.pins.remove(log.HoldPrefix + h.Repo)
 			b.requestCheckpoint()
 			if b.opts.Released != nil {

@@ -332,7 +332,12 @@ func (b *Broker) trimKeys(ctx context.Context) {
 	b.keys.mu.RUnlock()
 	for p, one := range partitions {
 		bounds, err := b.Bounds(p)
-		if err != nil || !one.isBuilt() || bounds.Start-one.mark.Start+bounds.Clean-one.mark.Clean <= (bounds.End-bounds.Clean)/2 {
+		if err != nil || !one.isBuilt() {
+			continue
+		}
+		removed := bounds.Start - one.mark.Start
+		compacted := bounds.Clean - one.mark.Clean
+		if removed+compacted <= (bounds.End-bounds.Clean)/2 {
 			continue
 		}
 		if b.durable.openBelow(p, bounds.Start) {

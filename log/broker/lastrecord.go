@@ -41,8 +41,12 @@ func (n *pending) check(s *state, u *log.Unmet, producer int64) (holds bool, err
 		return u.Expect.LastOffset == -1, n.index.complete(s.topics.ByID[topic])
 	}
 	fits := lasts[0].fits(u)
-	if u.Open = lasts[0].open && lasts[0].Producer != producer; u.Open || !fits || !u.Expect.AnyPartition {
-		return fits && !u.Open, nil
+	u.Open = lasts[0].open && lasts[0].Producer != producer
+	if u.Open || !fits {
+		return false, nil
+	}
+	if !u.Expect.AnyPartition {
+		return true, nil
 	}
 	// The client may have seen an older record that has the same offset in another partition.
 	for _, l := range lasts[1:] {
@@ -51,7 +55,10 @@ func (n *pending) check(s *state, u *log.Unmet, producer int64) (holds bool, err
 		if err != nil {
 			return false, err
 		}
-		if ps := s.partitions[p]; found && at.Offset == u.Actual || l.Offset > u.Actual && u.Actual < max(ps.start, ps.clean) {
+		ps := s.partitions[p]
+		if found && at.Offset == u.Actual {
+			u.Ambiguous = true
+		} else if l.Offset > u.Actual && u.Actual < max(ps.start, ps.clean) { // Such a record may have been removed.
 			u.Ambiguous = true
 		}
 	}

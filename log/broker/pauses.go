@@ -25,7 +25,9 @@ type pauses struct {
 }
 
 func (p *pauses) note(now int64) {
-	p.isDue = p.isDue || p.mark != nil && now-p.last >= int64(shortestPause)
+	if p.mark != nil && now-p.last >= int64(shortestPause) {
+		p.isDue = true
+	}
 	p.last = now
 }
 

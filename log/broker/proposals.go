@@ -78,7 +78,8 @@ func encodeProposals(items []*item, most int) (proposals []proposal, payloads []
 			n, size = fitting(items[:1], most)
 		}
 		if n == 0 {
-			n, err = 1, encodeLarge(items[0], most, func() []byte { return []byte{bodyVersion} }, add)
+			n = 1
+			err = encodeLarge(items[0], most, func() []byte { return []byte{bodyVersion} }, add)
 		} else {
 			p := append(make([]byte, 0, size), bodyVersion)
 			for _, it := range items[:n] {
@@ -89,7 +90,8 @@ func encodeProposals(items []*item, most int) (proposals []proposal, payloads []
 		if err != nil {
 			return nil, nil, err
 		}
-		proposals[len(proposals)-1].items, items = items[:n], items[n:]
+		proposals[len(proposals)-1].items = items[:n]
+		items = items[n:]
 	}
 	proposals[len(proposals)-1].last = true
 	return proposals, payloads, nil

@@ -54,7 +54,8 @@ func (b *Broker) PurgeRecords(ctx context.Context, p log.Partition, below int64,
 	var infos []segment.Info
 	err := b.flusher.do(ctx, func() error {
 		all, _ := store.Segments()
-		if infos = slices.DeleteFunc(all, func(s segment.Info) bool { return s.Base >= below }); len(infos) > 0 && !infos[len(infos)-1].Closed {
+		infos = slices.DeleteFunc(all, func(s segment.Info) bool { return s.Base >= below })
+		if len(infos) > 0 && !infos[len(infos)-1].Closed {
 			if err := store.Flush(); err != nil {
 				return err
 			}
@@ -73,7 +74,8 @@ func (b *Broker) PurgeRecords(ctx context.Context, p log.Partition, below int64,
 		return err
 	}
 	b.durable.evictBelow(p, last.Next)
-	pace, found := round{rested: time.Now()}, effects{broker: b, partition: p, store: store, segments: infos}
+	pace := round{rested: time.Now()} // It only throttles the work.
+	found := effects{broker: b, partition: p, store: store, segments: infos}
 	edit := func(batch record.Batch) ([]byte, error) {
 		if err := pace.rest(ctx); err != nil || batch.Control() || batch.Count == 0 {
 			return batch.Bytes, err

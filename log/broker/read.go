@@ -240,7 +240,11 @@ func (b *Broker) readHistory(sequence uint64, maxBytes int) ([]log.Entry, error)
 			if err != nil {
 				return nil, err
 			}
-			e.Thinned, e.Purged = e.Thinned || thinned, e.Purged || len(p) == 0 && !thinned
+			if thinned {
+				e.Thinned = true
+			} else if len(p) == 0 {
+				e.Purged = true
+			}
 			if len(p) > 0 {
 				e.Batches = append(e.Batches, log.PartitionBatch{Partition: r.Partition, Batch: p, BaseOffset: r.Base, Records: r.Records})
 			}
@@ -434,7 +438,9 @@ func (b *Broker) positionOfOffset(p log.Partition, offset int64, givenUp bool) (
 		}
 		covered := false
 		for _, r := range c.Refs {
-			covered = covered || r.Partition == p && r.Base <= offset && offset < r.Base+int64(r.Records)
+			if r.Partition == p && r.Base <= offset && offset < r.Base+int64(r.Records) {
+				covered = true
+			}
 		}
 		if ok && (covered || passed) {
 			return c.Position, nil

@@ -59,7 +59,10 @@ func (p *pins) lowestOf(holds bool) (lowest log.Position, ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for holder, at := range p.mu.byHolder {
-		if (holds || !strings.HasPrefix(holder, log.HoldPrefix)) && (!ok || at.Less(lowest)) {
+		if !holds && strings.HasPrefix(holder, log.HoldPrefix) {
+			continue
+		}
+		if !ok || at.Less(lowest) {
 			lowest, ok = at, true
 		}
 	}

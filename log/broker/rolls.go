@@ -42,7 +42,10 @@ func (f *flusher) refresh() error {
 		r := f.rolls[id]
 		if r.of != t { // a topic's description is replaced, never changed
 			r = rollOf(t)
-			if deletes, compacts := t.Cleanup(); f.opts.CutRoll > 0 && (!deletes && !compacts || id == log.CatalogTopicID || t.Name == log.TimeTopic) {
+			deletes, compacts := t.Cleanup()
+			hasNoPolicy := !deletes && !compacts
+			usesCutRoll := hasNoPolicy || id == log.CatalogTopicID || t.Name == log.TimeTopic
+			if f.opts.CutRoll > 0 && usesCutRoll {
 				r.age = min(r.age, f.opts.CutRoll)
 			}
 			f.rolls[id] = r

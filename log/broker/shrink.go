@@ -25,7 +25,8 @@ func (c *cleaner) shrinkJournal(ctx context.Context) error {
 		return nil
 	}
 	recent, file := limit.Bytes(b.written.Swap(0)), b.opts.JournalFileSize
-	isCalm, allowed := recent < file/calmShare, 2*recent+journalSlack
+	isCalm := recent < file/calmShare
+	allowed := 2*recent + journalSlack
 	if isCalm { // Such a load recycles no file, so the journal needs only the zero-filled beginning of one new file.
 		allowed = journalSlack / 2
 	}

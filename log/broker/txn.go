@@ -49,10 +49,12 @@ func (b *Broker) initTxn(ctx context.Context, id string, timeout time.Duration, 
 		_, err = b.transact(ctx, func(s *state, now int64) ([]log.PartitionBatch, []event, error) {
 			next = log.NoProducer
 			t := s.txns[id]
+			claimsProducer := t != nil && current.ID >= 0
+			isRetry := claimsProducer && current == t.previous
 			switch {
-			case t != nil && current.ID >= 0 && current != t.producer && (current != t.previous || t.status == log.TxnOngoing):
+			case claimsProducer && current != t.producer && (!isRetry || t.status == log.TxnOngoing):
 				return nil, nil, errs.New(errs.Conflict, "%w: %d is not the producer of %q", log.ErrProducerFenced, current.ID, id)
-			case t != nil && current.ID >= 0 && current == t.previous:
+			case isRetry:
 				next = t.producer // a retry, whose original may not be durable yet
 				return nil, []event{txnChanged{t.txnHeader}}, nil
 			}

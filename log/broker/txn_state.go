@@ -316,7 +316,9 @@ func (s *state) joinTxns(it *item, now int64) (events []event, err error) {
 			return nil, errs.New(errs.Conflict, "%w: the partition is not in an ongoing transaction of %q", log.ErrTxnState, t.id)
 		default:
 			if t != joining {
-				joining, events = t, append(append(events, t.begin(now)...), txnJoined{id: t.id})
+				joining = t
+				events = append(events, t.begin(now)...)
+				events = append(events, txnJoined{id: t.id})
 			}
 			last := &events[len(events)-1]
 			*last = txnJoined{t.id, append((*last).(txnJoined).partitions, p)}

@@ -20,7 +20,8 @@ func (b *Broker) expiry(t *log.Topic, now time.Time, history *log.History, kept 
 	if t.ID == log.CatalogTopicID {
 		return func([]segment.Info) int64 { return -1 }
 	}
-	age, size, cut := b.RetentionMS(t), b.retention(t, "retention.bytes"), uint64(0)
+	age, size := b.RetentionMS(t), b.retention(t, "retention.bytes")
+	cut := uint64(0) // The appends up to this sequence may go regardless of retention.
 	h := *history
 	if now.Before(h.Jumped) { // the clock was set back, and records are judged by the clock
 		h.Jumped = time.Time{}

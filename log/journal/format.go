@@ -115,7 +115,8 @@ func (h entryHeader) next() uint64 {
 // continues reports whether the entry is a valid successor at p: it names the CRC of the entry before (the chain), and has the next index.
 // Only a replicated entry that takes an index may have a lower one, with which it replaces earlier entries.
 func (h entryHeader) continues(p Place) bool {
-	return h.chain == p.Chain && (h.index == p.Index || h.kind != 0 && h.takesIndex() && h.index < p.Index)
+	replacesEarlier := h.kind != 0 && h.takesIndex() && h.index < p.Index
+	return h.chain == p.Chain && (h.index == p.Index || replacesEarlier)
 }
 
 // encode fills in p[4:h.size()]. The caller puts the CRC of those bytes and the payload into p[:4].

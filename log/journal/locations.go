@@ -20,6 +20,11 @@ type anchor struct {
 	offset int64
 }
 
+// covers reports whether the later entry at next can be found by a scan from a, and so needs no anchor of its own.
+func (a anchor) covers(next anchor) bool {
+	return a.Term == next.Term && a.file == next.file && next.offset-a.offset < anchorDistance
+}
+
 // ending is the compact form of the Place after an entry: its offset in units of alignment, and its CRC. The sparse index (anchors)
 // supplies the file.
 type ending struct{ offset, chain uint32 }
@@ -41,10 +46,11 @@ func (l *locations) add(h entryHeader, end Place) {
 		l.anchors, l.endings = l.anchors[:i], l.endings[:h.index-l.start.Index]
 	}
 	a := anchor{EntryID{h.index, h.term}, end.File, end.Offset - h.space()}
-	if n := len(l.anchors) - 1; replaces || n < 0 || l.anchors[n].Term != a.Term || l.anchors[n].file != a.file || a.offset-l.anchors[n].offset >= anchorDistance {
+	if replaces || len(l.anchors) == 0 || !l.anchors[len(l.anchors)-1].covers(a) {
 		l.anchors = append(l.anchors, a)
 	}
-	l.last, l.endings = h.index, append(l.endings, ending{uint32(end.Offset / alignment), end.Chain})
+	l.last = h.index
+	l.endings = append(l.endings, ending{uint32(end.Offset / alignment), end.Chain})
 }
 
 // find returns the index of the last anchor at or before an entry, or -1 for an entry that is no longer readable.

@@ -94,8 +94,11 @@ func OpenLog(opts Options, from Start, keep limit.Bytes) (*Log, error) {
 }
 
 func (l *Log) recovered(h entryHeader, payload []byte, end Place) error {
+	isPlainEntry := h.kind == 0
+	hasInvalidIndex := h.takesIndex() && (h.index <= l.commit || h.index > l.mu.last+1)
+	isMalformedVote := h.kind == kindVote && len(payload) != 8
 	switch {
-	case h.kind == 0, h.takesIndex() && (h.index <= l.commit || h.index > l.mu.last+1), h.kind == kindVote && len(payload) != 8, h.commit >= h.next():
+	case isPlainEntry, hasInvalidIndex, isMalformedVote, h.commit >= h.next():
 		return errs.New(errs.Corrupt, "the entry %d before byte %d of journal file %016x does not continue the replicated log", h.index, end.Offset, end.File)
 	case h.kind == kindVote:
 		l.vote = l.vote.Later(Vote{h.term, binary.BigEndian.Uint64(payload)})

@@ -266,7 +266,9 @@ func (s *scan) entries(end int64, visit visitor) error {
 			return s.damage(s.header.number, s.size, at, "the file is too short")
 		}
 		h, payload, ok := decodeEntry(s.data[at:])
-		if !ok || h.salt != s.header.salt || !h.continues(s.place) || end >= 0 && at+h.space() > end {
+		isValid := ok && h.salt == s.header.salt && h.continues(s.place)
+		overrunsEnd := end >= 0 && at+h.space() > end
+		if !isValid || overrunsEnd {
 			switch {
 			case end >= 0:
 				return s.damage(s.header.number, at, end, "the next file says that it was synced")

@@ -82,7 +82,9 @@ func (l *Log) readAfter(a anchor, next, last uint64, records []Record, size int)
 			break
 		}
 		records = append(records, Record{EntryID{h.index, h.term}, h.kind, payload})
-		at, next, size = at+h.space(), next+1, size-len(p)
+		at += h.space()
+		next++
+		size -= len(p)
 		if next > last || size <= 0 {
 			return records, size, nil
 		}
