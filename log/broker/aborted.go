@@ -15,19 +15,19 @@ import (
 // of files next to the segments. This file merges both sources for readers, and has the flusher's side of the move. repair.go rebuilds a
 // damaged aborted index, and forget.go decides when transactions leave the list.
 
-// abortedRoom is about how many aborted transactions are listed at once.
-const abortedRoom = 2048
+// maxAbortedPerQuery is about how many aborted transactions are listed at once.
+const maxAbortedPerQuery = 2048
 
 // Aborted: see log.Log.
 func (b *Broker) Aborted(p log.Partition, from, to int64) (txns []log.AbortedTxn, upTo int64, err error) {
-	return b.abortedIn(p, from, to, abortedRoom)
+	return b.abortedIn(p, from, to, maxAbortedPerQuery)
 }
 
 // abortedIn lists about room aborted transactions with records in [from, to): first from the aborted index, then from the state.
 func (d *durable) abortedIn(p log.Partition, from, to int64, room int) (txns []log.AbortedTxn, upTo int64, err error) {
 	for {
 		repairs := d.repairs.Load()
-		txns, upTo, err = d.abortedNow(p, from, to, room)
+		txns, upTo, err = d.queryAborted(p, from, to, room)
 		if d.repairs.Load() == repairs {
 			return txns, upTo, err
 		}
@@ -35,7 +35,7 @@ func (d *durable) abortedIn(p log.Partition, from, to int64, room int) (txns []l
 	}
 }
 
-func (d *durable) abortedNow(p log.Partition, from, to int64, room int) (txns []log.AbortedTxn, upTo int64, err error) {
+func (d *durable) queryAborted(p log.Partition, from, to int64, room int) (txns []log.AbortedTxn, upTo int64, err error) {
 	d.mu.RLock()
 	ps := d.mu.state.partitions[p]
 	if ps == nil {
@@ -43,7 +43,7 @@ func (d *durable) abortedNow(p log.Partition, from, to int64, room int) (txns []
 		return nil, to, nil
 	}
 	// The state is read first, because a transaction that leaves it meanwhile is already in the aborted index.
-	recent, q := ps.aborted, aborted.NewQuery(max(from, ps.forgotten), to, room)
+	recent, q := ps.aborted, aborted.NewQuery(max(from, ps.abortedFloor), to, room)
 	var store *segment.Store
 	if v := d.mu.partitions[p]; v != nil && !ps.allAborted {
 		store = v.store
@@ -80,20 +80,20 @@ func (b *Broker) hasAborted(p log.Partition, producer, offset int64) (bool, erro
 	return slices.ContainsFunc(txns, func(t log.AbortedTxn) bool { return t.Producer == producer }), err
 }
 
-// forgotten returns the offset below which a partition's aborted transactions have been dropped from its list since the last start, because
+// abortedFloor returns the offset below which a partition's aborted transactions have been dropped from its list since the last start, because
 // their records are gone.
-func (d *durable) forgotten(p log.Partition) int64 {
+func (d *durable) abortedFloor(p log.Partition) int64 {
 	d.mu.RLock()
 	defer d.mu.RUnlock()
 	if ps := d.mu.state.partitions[p]; ps != nil {
-		return ps.forgotten
+		return ps.abortedFloor
 	}
 	return 0
 }
 
-// keepAborted moves the aborted transactions whose markers are in segments from the state to the aborted index. After a repair, the state
+// flushAborted moves the aborted transactions whose markers are in segments from the state to the aborted index. After a repair, the state
 // holds all of them (allAborted), and they go into new files.
-func (f *flusher) keepAborted(p log.Partition, store *segment.Store) error {
+func (f *flusher) flushAborted(p log.Partition, store *segment.Store) error {
 	end := store.End()
 	var txns []aborted.Txn
 	rebuilt := false
@@ -144,11 +144,11 @@ func (f *flusher) touchAborted() {
 func (f *flusher) forgetAborted() error {
 	for p, store := range f.stores {
 		if f.durable.allAborted(p) {
-			if err := f.keepAborted(p, store); err != nil {
+			if err := f.flushAborted(p, store); err != nil {
 				return err
 			}
 		}
-		if gone := store.Aborted().Forget(f.durable.forgotten(p)); len(gone) > 0 {
+		if gone := store.Aborted().Forget(f.durable.abortedFloor(p)); len(gone) > 0 {
 			f.obsolete = append(f.obsolete, gone.Remove)
 		}
 	}

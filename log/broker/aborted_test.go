@@ -114,9 +114,9 @@ func TestAbortedLeaveTheState(t *testing.T) {
 	if _, err := abortMany(b, p, 1, "aborted"); err != nil {
 		t.Fatal(err)
 	}
-	b.sequence.mu.Lock()
-	ordered := len(b.sequence.mu.state.partitions[p].aborted)
-	b.sequence.mu.Unlock()
+	b.sequencer.mu.Lock()
+	ordered := len(b.sequencer.mu.state.partitions[p].aborted)
+	b.sequencer.mu.Unlock()
 	eventually(t, "all is flushed", func() bool { return b.durable.flushedTo() == b.durable.end().Sequence })
 	b.durable.mu.RLock()
 	held := len(b.durable.mu.state.partitions[p].aborted)
@@ -129,7 +129,7 @@ func TestAbortedLeaveTheState(t *testing.T) {
 	}
 	for _, from := range []int64{0, 12_345, 59_999} {
 		txns, upTo, err := b.Aborted(p, from, 60_000)
-		if err != nil || len(txns) > abortedRoom || upTo <= from || txns[0].Last < from {
+		if err != nil || len(txns) > maxAbortedPerQuery || upTo <= from || txns[0].Last < from {
 			t.Fatalf("from %d: %d transactions up to %d, %v", from, len(txns), upTo, err)
 		}
 	}
@@ -463,7 +463,7 @@ func BenchmarkAborted(b *testing.B) {
 	l, stop = start(b, opts)
 	opened := time.Since(began)
 	began = time.Now()
-	l.cut()
+	l.freezeCheckpoint()
 	cut := time.Since(began)
 	rng := rand.New(rand.NewPCG(1, 1))
 	for b.Loop() {

@@ -152,14 +152,14 @@ func DecodeBatches(p []byte) (batches []log.PartitionBatch, rest []byte, err err
 	return batches, p, nil
 }
 
-// batchRoom is the largest record batch that fits an entry.
-func batchRoom(maxPayload int) int { return maxPayload - 1 - appendFields - batchFields }
+// maxBatchBytes is the largest record batch that fits an entry.
+func maxBatchBytes(maxPayload int) int { return maxPayload - 1 - appendFields - batchFields }
 
-// split cuts an append that is larger than an entry into groups of batches that each fit one entry. It cuts only between record batches. It
+// splitAppend cuts an append that is larger than an entry into groups of batches that each fit one entry. It cuts only between record batches. It
 // also replaces the append's own list of batches by the pieces, so that readers see the same list before and after a restart.
-func split(it *item, room int) ([][]log.PartitionBatch, error) {
+func splitAppend(it *item, room int) ([][]log.PartitionBatch, error) {
 	var all []log.PartitionBatch
-	var parts []part
+	var parts []batchInfo
 	for i, pb := range it.entry.Batches {
 		base, begin, records := pb.BaseOffset, 0, int32(0)
 		piece := it.parts[i]
@@ -199,8 +199,8 @@ func split(it *item, room int) ([][]log.PartitionBatch, error) {
 
 // entryDecoder turns journal entries into items, for recovery, followers and Check.
 type entryDecoder struct {
-	term   uint64
-	hidden pieces
+	term    uint64
+	partial partialAppend
 }
 
 // decode visits the events of an entry, one in each item, and the appends that it completes. Batches may alias the payload.
@@ -215,12 +215,12 @@ func (d *entryDecoder) decode(term, index uint64, payload []byte, visit func(*it
 		if ev != nil {
 			return visit(&item{events: []event{ev}})
 		}
-		e, whole := d.hidden.add(kind, e)
+		e, whole := d.partial.add(kind, e)
 		if !whole {
 			return nil
 		}
 		e.Term, e.Index = term, index
-		it, err := recovered(e)
+		it, err := recoverItem(e)
 		if err != nil {
 			return err
 		}
@@ -232,17 +232,17 @@ func (d *entryDecoder) decode(term, index uint64, payload []byte, visit func(*it
 	return nil
 }
 
-// pieces collects the pieces of one large append until the last one arrives.
-type pieces struct {
+// partialAppend collects the pieces of one large append until the last one arrives.
+type partialAppend struct {
 	entry log.Entry
 	begun bool
 }
 
 // add takes one item of the journal, and returns the append and true if the item completes one. After a crash between two entries an append
 // stays incomplete, and the next append discards its pieces.
-func (c *pieces) add(kind byte, e log.Entry) (log.Entry, bool) {
+func (c *partialAppend) add(kind byte, e log.Entry) (log.Entry, bool) {
 	if kind == kindAppend {
-		*c = pieces{}
+		*c = partialAppend{}
 		return e, true
 	}
 	for i := range e.Batches {
@@ -257,13 +257,13 @@ func (c *pieces) add(kind byte, e log.Entry) (log.Entry, bool) {
 	if kind != kindLastPart || !c.begun {
 		return log.Entry{}, false
 	}
-	e, *c = c.entry, pieces{}
+	e, *c = c.entry, partialAppend{}
 	return e, true
 }
 
-// fitting returns how many of the items fit one entry of at most most bytes, and the size of its payload. It returns 0 when the first item is
+// countFittingItems returns how many of the items fit one entry of at most most bytes, and the size of its payload. It returns 0 when the first item is
 // an append that is larger than an entry. Events are never cut, so an item with many events may exceed the limit.
-func fitting(items []*item, most int) (n, size int) {
+func countFittingItems(items []*item, most int) (n, size int) {
 	size = 1
 	if items[0].isAppend() && size+encodedSize(items[0]) > most {
 		return 0, 0
@@ -280,7 +280,7 @@ func fitting(items []*item, most int) (n, size int) {
 
 // encodeLarge encodes an append that needs several entries. It appends each payload to the buffer that begin returns, and passes it to write.
 func encodeLarge(it *item, most int, begin func() []byte, write func([]byte) error) error {
-	groups, err := split(it, batchRoom(most))
+	groups, err := splitAppend(it, maxBatchBytes(most))
 	if err != nil {
 		return err
 	}

@@ -23,41 +23,41 @@ import (
 // In a cluster, writes go through a handle that is valid for one Raft term (log.Role). A handle is a Broker with the same shared state and
 // that term's leadership.
 type Broker struct {
-	*shared
+	*brokerCore
 	leadership *leadership
 }
 
-// shared is what a log and its handles have in common.
-type shared struct {
-	opts      Options
-	dirs      directories
-	lock      io.Closer
-	journal   *journal.Journal // of a single node
-	member    *member          // nil on a single node
-	commits   *commits.Index
-	sequence  *sequencer
-	durable   *durable
-	budget    *budget
-	flusher   *flusher
-	notify    admission.Notifications
-	hooks     admission.Hooks
-	pins      *pins
-	cleaner   *cleaner
-	openTxns  openTxnLog
-	keys      *keyIndex
-	space     space
-	clock     *watchedClock // nil without Options.WatchClock
-	decoder   entryDecoder  // used by recovery, and then by a follower
-	replayed  int64         // bytes that recovery has not flushed
-	running   atomic.Bool
-	wanted    atomic.Bool   // a checkpoint was requested
-	ended     chan struct{} // closed when Run returns
-	due       chan struct{} // capacity 1: asks writeOutLoop to prepare that checkpoint
-	prepared  atomic.Bool   // the checkpoint is prepared, and the committer may freeze the state for it
-	unsaved   atomic.Int64  // what a restart would replay, in bytes (replayWork)
-	written   atomic.Int64  // bytes of appends since shrinkJournal last looked
-	repairing sync.Mutex    // held while aborted transactions are rebuilt from the records
-	rewriting iolock.Mutex  // held while compaction or a purge rewrites segments
+// brokerCore is what a log and its handles have in common.
+type brokerCore struct {
+	opts                Options
+	dirs                directories
+	lock                io.Closer
+	journal             *journal.Journal // of a single node
+	member              *member          // nil on a single node
+	commits             *commits.Index
+	sequencer           *sequencer
+	durable             *durable
+	budget              *budget
+	flusher             *flusher
+	notify              admission.Notifications
+	hooks               admission.Hooks
+	pins                *pins
+	cleaner             *cleaner
+	openTxns            openTxnLog
+	keys                *keyIndex
+	space               diskMonitor
+	clock               *watchedClock // nil without Options.WatchClock
+	decoder             entryDecoder  // used by recovery, and then by a follower
+	replayed            int64         // bytes that recovery has not flushed
+	running             atomic.Bool
+	checkpointRequested atomic.Bool   // a checkpoint was requested
+	ended               chan struct{} // closed when Run returns
+	checkpointRequests  chan struct{} // capacity 1: asks writeOutLoop to prepare that checkpoint
+	checkpointPrepared  atomic.Bool   // the checkpoint is prepared, and the committer may freeze the state for it
+	replayBacklog       atomic.Int64  // what a restart would replay, in bytes (replayWork)
+	recentBytes         atomic.Int64  // bytes of appends since shrinkJournal last looked
+	repairing           sync.Mutex    // held while aborted transactions are rebuilt from the records
+	rewriting           iolock.Mutex  // held while compaction or a purge rewrites segments
 	// rollWanted makes the next checkpoint begin a journal file, and so release the current one.
 	rollWanted atomic.Bool
 	// publishing is held while the durable state advances, and while the state is frozen and queued for a checkpoint. It keeps later
@@ -78,15 +78,15 @@ func (o Options) directories() directories {
 
 // Submit: see log.Log. It blocks, until ctx ends, while the appends that are not yet in segments exceed Options.TailBytes.
 func (b *Broker) Submit(ctx context.Context, a log.Append) (*log.Ticket, error) {
-	it, err := inspect(a)
+	it, err := parseAppend(a)
 	if err != nil {
 		return nil, err
 	}
-	if room := batchRoom(b.opts.maxPayload()); it.largest > room {
+	if room := maxBatchBytes(b.opts.maxPayload()); it.largest > room {
 		return nil, errs.New(errs.Limit, "%w: a record batch of %d bytes, over the limit of %v", log.ErrTooLarge, it.largest, limit.Bytes(room))
 	}
 	if b.member != nil { // a follower refuses at once, before any wait
-		if err := b.sequence.accepts(b.leadership); err != nil {
+		if err := b.sequencer.checkWritable(b.leadership); err != nil {
 			return nil, err
 		}
 	}
@@ -94,20 +94,20 @@ func (b *Broker) Submit(ctx context.Context, a log.Append) (*log.Ticket, error) 
 		if err := b.CheckRoom(); err != nil {
 			return nil, err
 		}
-		b.member.pace(ctx)
+		b.member.throttle(ctx)
 	} else if b.member != nil && a.Txn != 0 { // a client's DROP; the server's own appends wait for room
 		if err := b.member.node.CheckRoom(true); err != nil {
 			return nil, err
 		}
 	}
-	if err := b.prepare(ctx, it, a.Expect); err != nil {
+	if err := b.prepareConditions(ctx, it, a.Expect); err != nil {
 		return nil, err
 	}
 	size := it.size
 	if err := b.budget.acquire(ctx, size); err != nil {
 		return nil, err
 	}
-	ticket, fresh, err := b.sequence.submit(b.leadership, it, &a)
+	ticket, fresh, err := b.sequencer.submit(b.leadership, it, &a)
 	if err != nil || !fresh {
 		b.budget.release(size)
 		return ticket, err
@@ -169,7 +169,7 @@ func (b *Broker) ReportSkipped(*log.Entry, log.TopicID) {}
 func (b *Broker) InHistory(p log.Position) bool {
 	b.durable.mu.RLock()
 	defer b.durable.mu.RUnlock()
-	return b.durable.mu.state.holds(p)
+	return b.durable.mu.state.inHistory(p)
 }
 
 // Pin: see log.Log. Unless the holder's name has log.TransientPrefix, a pin survives a restart from the next checkpoint on. Errors:
@@ -207,13 +207,13 @@ func (b *Broker) Run(ctx context.Context) error {
 	}()
 	cleaning, stopCleaning := context.WithCancel(ctx)
 	var cleaned sync.WaitGroup
-	cleaned.Go(func() { b.cleaner.run(cleaning, b.cleaner.retention) })
-	cleaned.Go(func() { b.cleaner.run(cleaning, b.cleaner.compaction) })
+	cleaned.Go(func() { b.cleaner.run(cleaning, b.cleaner.retentionPass) })
+	cleaned.Go(func() { b.cleaner.run(cleaning, b.cleaner.compactionPass) })
 	if b.member == nil {
 		cleaned.Go(func() { b.cleaner.run(cleaning, b.cleaner.shrinkJournal) })
 	}
 	cleaned.Go(func() { b.writeOutLoop(cleaning) })
-	cleaned.Go(func() { b.flusher.remove(cleaning) })
+	cleaned.Go(func() { b.flusher.removeLoop(cleaning) })
 	cleaned.Go(func() { b.space.run(cleaning) })
 	cleaned.Go(func() { b.buildKeys(cleaning) })
 	cleaned.Go(func() { b.scrub(cleaning) })
@@ -223,7 +223,7 @@ func (b *Broker) Run(ctx context.Context) error {
 	}
 	var err error
 	if b.member == nil {
-		b.leadership.abandoned = b.abandoned()
+		b.leadership.abandonedBulks = b.findAbandonedBulks()
 		cleaned.Go(func() { b.expireTxns(cleaning) })
 		err = b.commitLoop(ctx, failed, &localWriter{broker: b})
 	} else {
@@ -251,7 +251,7 @@ func (b *Broker) fail(cause error) {
 	if !errs.Is(cause, errs.Unavailable) {
 		cause = errs.New(errs.Unavailable, "the log has stopped: %w", cause)
 	}
-	b.sequence.abandon(cause)
+	b.sequencer.abandon(cause)
 	b.budget.fail(cause)
 	b.durable.stop(cause)
 }

@@ -11,7 +11,7 @@ import (
 // budget is a semaphore that bounds the bytes of appends that are not yet in segments. Submit acquires them, and the flusher releases them.
 type budget struct {
 	limit int64
-	line  chan struct{} // capacity 1: held by the waiter that is served next
+	turn  chan struct{} // capacity 1: held by the waiter that is served next
 
 	mu struct {
 		sync.Mutex
@@ -24,7 +24,7 @@ type budget struct {
 }
 
 func newBudget(limit int64) *budget {
-	b := &budget{limit: limit, line: make(chan struct{}, 1)}
+	b := &budget{limit: limit, turn: make(chan struct{}, 1)}
 	b.mu.changed = make(chan struct{})
 	return b
 }
@@ -46,8 +46,8 @@ func (b *budget) acquire(ctx context.Context, n int64) error {
 	}()
 	canceled := func() error { return errs.New(errs.Canceled, "waiting for the disk: %w", ctx.Err()) }
 	select {
-	case b.line <- struct{}{}:
-		defer func() { <-b.line }()
+	case b.turn <- struct{}{}:
+		defer func() { <-b.turn }()
 	case <-ctx.Done():
 		return canceled()
 	}
@@ -79,8 +79,8 @@ func (b *budget) takeLocked(n int64) bool {
 	return fits
 }
 
-// force takes n bytes even if they exceed the limit. It is for small appends that must not wait.
-func (b *budget) force(n int64) {
+// forceAcquire takes n bytes even if they exceed the limit. It is for small appends that must not wait.
+func (b *budget) forceAcquire(n int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.mu.used += n
@@ -93,15 +93,15 @@ func (b *budget) release(n int64) {
 	b.signalLocked()
 }
 
-// taken returns the bytes of the appends that are not yet in segments.
-func (b *budget) taken() int64 {
+// usedBytes returns the bytes of the appends that are not yet in segments.
+func (b *budget) usedBytes() int64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.mu.used
 }
 
-// full makes waiters fail with err while the disk is full. A nil err lets them wait again, unless fail was called.
-func (b *budget) full(err error) {
+// setDiskFull makes waiters fail with err while the disk is full. A nil err lets them wait again, unless fail was called.
+func (b *budget) setDiskFull(err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.mu.full == nil && err == nil {

@@ -79,7 +79,7 @@ func (b *Broker) BeginBulk(ctx context.Context) (log.Bulk, error) {
 }
 
 // Piece implements log.Bulk. It leaves a margin, because a batch has more bytes than its records.
-func (k *bulk) Piece() int { return min(1<<20, batchRoom(k.broker.opts.maxPayload())/2) }
+func (k *bulk) Piece() int { return min(1<<20, maxBatchBytes(k.broker.opts.maxPayload())/2) }
 
 // Write implements log.Bulk.
 func (k *bulk) Write(ctx context.Context, batches []log.PartitionBatch) error {
@@ -97,11 +97,11 @@ func (k *bulk) Write(ctx context.Context, batches []log.PartitionBatch) error {
 		return err
 	}
 	k.written = append(k.written, t)
-	return k.awaitAllBut(ctx, piecesAhead)
+	return k.awaitAllBut(ctx, maxPiecesInFlight)
 }
 
-// piecesAhead is how many pieces of a bulk may wait for the disk. Every other append that arrives meanwhile waits behind them.
-const piecesAhead = 2
+// maxPiecesInFlight is how many pieces of a bulk may wait for the disk. Every other append that arrives meanwhile waits behind them.
+const maxPiecesInFlight = 2
 
 // Flush implements log.Bulk.
 func (k *bulk) Flush(ctx context.Context) error { return k.awaitAllBut(ctx, 0) }
@@ -121,7 +121,7 @@ func (k *bulk) Commit(a log.Append) (*log.Ticket, error) {
 	if len(k.written) > 0 {
 		return nil, errs.New(errs.Internal, "a bulk append was committed before it was flushed")
 	}
-	end := ending{id: k.id, producer: k.producer, commit: true, fresh: -1}
+	end := endTxnCall{id: k.id, producer: k.producer, commit: true, spareProducerID: -1}
 	t, err := k.broker.orderAppend(a, end.decide)
 	if err == nil {
 		k.end()
@@ -144,9 +144,9 @@ func (k *bulk) end() {
 	k.broker.leadership.bulks.free(k.number)
 }
 
-// abandoned returns the Kafka transactions of large SQL commits (log.Bulk) that the previous run of the program, or the previous leader,
+// findAbandonedBulks returns the Kafka transactions of large SQL commits (log.Bulk) that the previous run of the program, or the previous leader,
 // left open.
-func (b *Broker) abandoned() (left []log.Txn) {
+func (b *Broker) findAbandonedBulks() (left []log.Txn) {
 	for _, t := range b.txns(true) {
 		if strings.HasPrefix(t.ID, bulkPrefix) {
 			left = append(left, t)

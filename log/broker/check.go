@@ -67,12 +67,12 @@ func Check(opts Options) (Report, error) {
 	return r, nil
 }
 
-func (r *Report) fault(err error) { r.Faults = append(r.Faults, err) }
+func (r *Report) addFault(err error) { r.Faults = append(r.Faults, err) }
 
 func (r *Report) check(opts Options, dirs directories) {
 	snap, err := loadSnapshot(opts.FS, dirs.state)
 	if err != nil && !errors.Is(err, iofs.ErrNotExist) { // without the state directory, checkJournal finds out whether the journal is complete
-		r.fault(err)
+		r.addFault(err)
 		return
 	}
 	if snap == nil {
@@ -95,7 +95,7 @@ func (r *Report) checkSegments(opts Options, dirs directories, snap *snapshot) m
 	for p, st := range snap.segments {
 		store, err := segment.Open(opts.segments(dirs, p), st)
 		if err != nil {
-			r.fault(err)
+			r.addFault(err)
 			continue
 		}
 		stores[p] = store
@@ -112,12 +112,12 @@ func (r *Report) checkSegments(opts Options, dirs directories, snap *snapshot) m
 // the oldest listed transaction, because the list drops a transaction once its records are gone.
 func (r *Report) checkStore(store *segment.Store, p log.Partition) {
 	var ends []int64
-	store.Aborted().Check(r.fault, func(t aborted.Txn) {
+	store.Aborted().Check(r.addFault, func(t aborted.Txn) {
 		r.Aborted++
 		ends = append(ends, t.Last)
 	})
 	isIntact := len(r.Faults) == 0
-	store.Check(r.fault, func(b record.Batch) {
+	store.Check(r.addFault, func(b record.Batch) {
 		if !isIntact || len(ends) == 0 || b.BaseOffset < ends[0] {
 			return
 		}
@@ -125,7 +125,7 @@ func (r *Report) checkStore(store *segment.Store, p log.Partition) {
 			return
 		}
 		if _, found := slices.BinarySearch(ends, b.BaseOffset); !found {
-			r.fault(errs.New(errs.Corrupt, "%s partition %d: the transaction that offset %d aborts is not among the aborted ones", p.Topic, p.Index, b.BaseOffset))
+			r.addFault(errs.New(errs.Corrupt, "%s partition %d: the transaction that offset %d aborts is not among the aborted ones", p.Topic, p.Index, b.BaseOffset))
 		}
 	})
 }
@@ -134,7 +134,7 @@ func (r *Report) checkStore(store *segment.Store, p log.Partition) {
 func (r *Report) checkCommits(opts Options, dirs directories, snap *snapshot, stores map[log.Partition]*segment.Store) {
 	index, err := commits.Open(opts.commits(dirs), snap.commits)
 	if err != nil {
-		r.fault(err)
+		r.addFault(err)
 		return
 	}
 	defer index.Close()
@@ -142,10 +142,10 @@ func (r *Report) checkCommits(opts Options, dirs directories, snap *snapshot, st
 	through := map[log.Partition]uint64{} // the sequence of the append that last set next
 	thinned := uint64(0)                  // sequence of the newest append that was removed from the index
 	var last commits.Commit
-	index.Check(r.fault, func(c commits.Commit) {
+	index.Check(r.addFault, func(c commits.Commit) {
 		r.Appends++
 		if last.Position.Sequence != 0 && (c.Time.Before(last.Time) || c.Index < last.Index) {
-			r.fault(errs.New(errs.Corrupt, "commit index: append %v is earlier than the one before", c.Position))
+			r.addFault(errs.New(errs.Corrupt, "commit index: append %v is earlier than the one before", c.Position))
 		}
 		last = c
 		if c.Thinned {
@@ -158,7 +158,7 @@ func (r *Report) checkCommits(opts Options, dirs directories, snap *snapshot, st
 			at, seen := next[ref.Partition]
 			isUnexplainedGap := ref.Base > at && thinned < through[ref.Partition] && !restored
 			if seen && (ref.Base < at || isUnexplainedGap) {
-				r.fault(errs.New(errs.Corrupt, "commit index: append %v writes offset %d of %s partition %d, which ends at %d",
+				r.addFault(errs.New(errs.Corrupt, "commit index: append %v writes offset %d of %s partition %d, which ends at %d",
 					c.Position, ref.Base, ref.Partition.Topic, ref.Partition.Index, at))
 			}
 			next[ref.Partition], through[ref.Partition] = ref.Base+int64(ref.Records), c.Position.Sequence
@@ -171,11 +171,11 @@ func (r *Report) checkCommits(opts Options, dirs directories, snap *snapshot, st
 		}
 		hasLastAppend := thinned < through[p] // No later append was removed from the index.
 		if at > store.End() || (at < store.End() && hasLastAppend) {
-			r.fault(errs.New(errs.Corrupt, "commit index: %s partition %d ends at offset %d, its segments at %d", p.Topic, p.Index, at, store.End()))
+			r.addFault(errs.New(errs.Corrupt, "commit index: %s partition %d ends at offset %d, its segments at %d", p.Topic, p.Index, at, store.End()))
 		}
 	}
 	if _, end := index.Bounds(); r.Appends > 0 && end != snap.state.sequence+1 {
-		r.fault(errs.New(errs.Corrupt, "commit index ends at append %d, want %d", end-1, snap.state.sequence))
+		r.addFault(errs.New(errs.Corrupt, "commit index ends at append %d, want %d", end-1, snap.state.sequence))
 	}
 }
 
@@ -189,7 +189,7 @@ func (r *Report) checkKeys(opts Options, dirs directories) {
 		}
 	}
 	if err != nil {
-		r.fault(err)
+		r.addFault(err)
 	}
 }
 
@@ -197,14 +197,14 @@ func (r *Report) checkJournal(opts Options, dirs directories, snap *snapshot) {
 	names, err := opts.FS.List(dirs.journal)
 	if err != nil || len(names) == 0 {
 		if snap.number > 0 {
-			r.fault(errs.New(errs.Corrupt, "journal %s is missing", dirs.journal))
+			r.addFault(errs.New(errs.Corrupt, "journal %s is missing", dirs.journal))
 		} else if err := checkNoPartitions(opts.FS, dirs); err != nil {
-			r.fault(err)
+			r.addFault(err)
 		}
 		return
 	}
 	var d entryDecoder
-	_, err = journal.Verify(journal.Options{FS: opts.FS, Dir: dirs.journal}, snap.journal, opts.resolving(func(je journal.Entry) error {
+	_, err = journal.Verify(journal.Options{FS: opts.FS, Dir: dirs.journal}, snap.journal, opts.withResolvedReferences(func(je journal.Entry) error {
 		r.JournalEntries++
 		return d.decode(je.Term, je.Index, je.Payload, func(it *item) error {
 			if it.isAppend() {
@@ -214,6 +214,6 @@ func (r *Report) checkJournal(opts Options, dirs directories, snap *snapshot) {
 		})
 	}))
 	if err != nil {
-		r.fault(err)
+		r.addFault(err)
 	}
 }

@@ -23,9 +23,9 @@ import (
 // cleaner removes the records that topics no longer keep. It has its own goroutines, so producers never wait for it. Retention has a
 // goroutine apart from compaction, because compaction may take hours, in which the disk would fill.
 type cleaner struct {
-	broker *Broker
-	every  time.Duration
-	clock  clock.Clock
+	broker   *Broker
+	interval time.Duration
+	clock    clock.Clock
 	// damaged are the partitions in which compaction has found damage. They are not compacted again until the next start, whereas other
 	// failures are retried.
 	damaged map[log.Partition]bool
@@ -34,73 +34,73 @@ type cleaner struct {
 	// fences has, by partition and producer id, the transaction marker that began the producer's current epoch, as found by earlier
 	// compactions.
 	fences  map[log.Partition]map[int64]lastWrite
-	thinner thinner
-	seen    log.Position // the log's end at the last pass of retention
+	pruning pruneProgress
+	lastEnd log.Position // the log's end at the last pass of retention
 	passes  int          // of shrinkJournal
 }
 
 // run makes a pass at each interval.
 func (c *cleaner) run(ctx context.Context, pass func(context.Context) error) {
-	for clock.Sleep(ctx, c.every) {
+	for clock.Sleep(ctx, c.interval) {
 		// A pass that fails, as on a full disk or at shutdown, is retried, or its error is reported elsewhere.
 		_ = pass(ctx)
 	}
 }
 
-// retention applies retention once to the partitions that are not compacted. It first releases the pins of backups that keep too much. On a
+// retentionPass applies retention once to the partitions that are not compacted. It first releases the pins of backups that keep too much. On a
 // cluster member it also drops the aborted transactions that have expired and that the member's own readers have passed.
-func (c *cleaner) retention(ctx context.Context) error {
-	c.broker.openTxns.note(c.broker.durable.openTxnsNow(), c.broker.pins.kept())
-	c.broker.boundHolds()
+func (c *cleaner) retentionPass(ctx context.Context) error {
+	c.broker.openTxns.note(c.broker.durable.openTxnsNow(), c.broker.pins.lowestSequence())
+	c.broker.enforceHoldLimits()
 	if c.broker.member != nil {
-		c.forgetPassed()
+		c.dropExpiredAborted()
 	}
-	if c.hasManyOpenFiles() || c.quiet() {
+	if c.hasManyOpenFiles() || c.isIdleWithBacklog() {
 		c.broker.requestCheckpoint()
 	}
-	return c.retain(ctx, false)
+	return c.applyRetention(ctx, false)
 }
 
-// compaction looks once at every compacted partition. As in Kafka, retention of these partitions runs between two compactions, because it
+// compactionPass looks once at every compacted partition. As in Kafka, retention of these partitions runs between two compactions, because it
 // would invalidate a compaction in progress. Afterwards it drops the aborted transactions that have no record left (forget), and removes
 // such appends from the commit index (thin).
-func (c *cleaner) compaction(ctx context.Context) error {
-	if err := c.retain(ctx, true); err != nil {
+func (c *cleaner) compactionPass(ctx context.Context) error {
+	if err := c.applyRetention(ctx, true); err != nil {
 		return err
 	}
 	if err := c.compact(ctx); err != nil {
 		return err
 	}
-	if err := c.forget(); err != nil {
+	if err := c.dropCompactedAborted(); err != nil {
 		return err
 	}
-	return c.thin(ctx)
+	return c.pruneCommitIndex(ctx)
 }
 
-// quiet reports whether nothing was appended since the last pass, while a restart would replay at least one journal file's worth of work.
-func (c *cleaner) quiet() bool {
-	last := c.seen
-	c.seen = c.broker.durable.end()
-	return c.seen == last && c.broker.unsaved.Load() >= int64(c.broker.opts.JournalFileSize)
+// isIdleWithBacklog reports whether nothing was appended since the last pass, while a restart would replay at least one journal file's worth of work.
+func (c *cleaner) isIdleWithBacklog() bool {
+	last := c.lastEnd
+	c.lastEnd = c.broker.durable.end()
+	return c.lastEnd == last && c.broker.replayBacklog.Load() >= int64(c.broker.opts.JournalFileSize)
 }
 
-// retain advances the start offsets of partitions past the segments that exceed retention. It handles either the compacted topics or the
+// applyRetention advances the start offsets of partitions past the segments that exceed retention. It handles either the compacted topics or the
 // others.
-func (c *cleaner) retain(ctx context.Context, compacted bool) error {
+func (c *cleaner) applyRetention(ctx context.Context, compacted bool) error {
 	defer func() { // also after an error, because a full disk needs the checkpoint most
-		if c.retirable() {
+		if c.hasRemovableFiles() {
 			c.broker.requestCheckpoint()
 		}
 	}()
 	if !compacted {
 		c.sealForRetention(ctx)
 	}
-	leader := c.broker.leading()
+	leader := c.broker.leaderHandle()
 	if leader == nil {
 		return nil // a follower applies the start offsets that the leader sets
 	}
 	var moves []event
-	now, kept := c.clock.Now(), c.broker.keptFor(c.broker.pins.lowestOf(false))
+	now, kept := c.clock.Now(), c.broker.removableThroughAt(c.broker.pins.lowestOf(false))
 	history := c.broker.History()
 	for _, t := range c.broker.Topics() {
 		deletes, compacts := t.Cleanup()
@@ -108,16 +108,16 @@ func (c *cleaner) retain(ctx context.Context, compacted bool) error {
 		if !mayLoseSegments || compacts != compacted || t.ID == log.CatalogTopicID {
 			continue
 		}
-		expired := c.broker.expiry(&t, now, &history, kept)
+		expired := c.broker.expiryFunc(&t, now, &history, kept)
 		for i := range t.Partitions {
 			p := log.Partition{Topic: t.ID, Index: i}
 			if start := c.broker.newStart(ctx, p, expired); start >= 0 && c.broker.beforeRemoval(ctx, p, start) == nil {
-				c.broker.keepAbortedKeys(p, start)
+				c.broker.copyAbortedToKeyIndex(p, start)
 				moves = append(moves, startMoved{p, start})
 			}
 		}
 	}
-	return leader.change(ctx, func(s *state) ([]event, error) {
+	return leader.commitEvents(ctx, func(s *state) ([]event, error) {
 		return slices.DeleteFunc(moves, func(m event) bool {
 			move := m.(startMoved)
 			p := s.partitions[move.partition]
@@ -126,8 +126,8 @@ func (c *cleaner) retain(ctx context.Context, compacted bool) error {
 	})
 }
 
-// shortestSegment keeps a very short retention from creating many files.
-const shortestSegment = time.Minute
+// minSegmentAge keeps a very short retention from creating many files.
+const minSegmentAge = time.Minute
 
 // sealForRetention closes the segments that are as old as their topic's retention. A segment expires as a whole, so one that keeps taking
 // records would keep the expired ones until it is full.
@@ -139,7 +139,7 @@ func (c *cleaner) sealForRetention(ctx context.Context) {
 		}
 		for i := range t.Partitions {
 			if store := c.broker.durable.store(log.Partition{Topic: t.ID, Index: i}); store != nil {
-				_ = c.seal(ctx, store, max(retention, shortestSegment.Milliseconds())) // the next pass tries again
+				_ = c.seal(ctx, store, max(retention, minSegmentAge.Milliseconds())) // the next pass tries again
 			}
 		}
 	}
@@ -192,9 +192,9 @@ func (b *Broker) retention(t *log.Topic, name string) int64 {
 	return t.Number(name)
 }
 
-// retained returns the first offset that a partition keeps under the limits age (retention.ms) and size (retention.bytes), or -1 if it keeps
+// firstRetainedOffset returns the first offset that a partition keeps under the limits age (retention.ms) and size (retention.bytes), or -1 if it keeps
 // all segments. kept is the sequence of the newest append that may be removed. It follows Kafka's UnifiedLog.deleteOldSegments.
-func (b *Broker) retained(age, size int64, infos []segment.Info, now time.Time, kept uint64) int64 {
+func (b *Broker) firstRetainedOffset(age, size int64, infos []segment.Info, now time.Time, kept uint64) int64 {
 	excess := int64(0)
 	if size >= 0 {
 		for _, s := range infos {
@@ -216,11 +216,11 @@ func (b *Broker) retained(age, size int64, infos []segment.Info, now time.Time, 
 	return start
 }
 
-// retirable reports whether a checkpoint could remove files: those of a dropped topic, or segments wholly below their partition's start.
-func (c *cleaner) retirable() bool {
+// hasRemovableFiles reports whether a checkpoint could remove files: those of a dropped topic, or segments wholly below their partition's start.
+func (c *cleaner) hasRemovableFiles() bool {
 	d := c.broker.durable
-	kept := c.broker.kept()
-	pinned := c.broker.pins.kept()
+	kept := c.broker.removableThrough()
+	pinned := c.broker.pins.lowestSequence()
 	starts := c.broker.removableBelow()
 	d.mu.RLock()
 	defer d.mu.RUnlock()
@@ -247,21 +247,21 @@ func (c *cleaner) hasManyOpenFiles() bool {
 	return open > c.broker.opts.openFiles
 }
 
-// kept returns the sequence of the lowest pin, after which some holder has yet to read the log. It is the maximum if there is no pin.
-func (p *pins) kept() uint64 {
+// lowestSequence returns the sequence of the lowest pin, after which some holder has yet to read the log. It is the maximum if there is no pin.
+func (p *pins) lowestSequence() uint64 {
 	if lowest, pinned := p.lowest(); pinned {
 		return lowest.Sequence
 	}
 	return math.MaxUint64
 }
 
-// kept returns the sequence of the newest append that may be removed, because no holder of a pin (log.Log.Pin) still needs its records.
+// removableThrough returns the sequence of the newest append that may be removed, because no holder of a pin (log.Log.Pin) still needs its records.
 // That may lie before the lowest pin: a Kafka transaction's records take effect when it commits, so the holder needs the transactions that
 // were open at its pin.
-func (b *Broker) kept() uint64 { return b.keptFor(b.pins.lowest()) }
+func (b *Broker) removableThrough() uint64 { return b.removableThroughAt(b.pins.lowest()) }
 
-// keptFor returns the sequence of the newest append that a reader at the Position pin no longer needs, or the maximum if pinned is false.
-func (b *Broker) keptFor(pin log.Position, pinned bool) uint64 {
+// removableThroughAt returns the sequence of the newest append that a reader at the Position pin no longer needs, or the maximum if pinned is false.
+func (b *Broker) removableThroughAt(pin log.Position, pinned bool) uint64 {
 	if !pinned {
 		return math.MaxUint64
 	}
@@ -362,9 +362,9 @@ func (b *Broker) headerOf(sequence uint64) (log.Entry, error) {
 	return log.Entry{Time: got[0].Time, Txn: got[0].Txn}, nil
 }
 
-// change calls decide with the sequencer's state, queues the state changes (events) that it returns, and waits until they are durable.
-func (b *Broker) change(ctx context.Context, decide func(s *state) ([]event, error)) error {
-	ticket, err := b.sequence.change(b.leadership, decide)
+// commitEvents calls decide with the sequencer's state, queues the state changes (events) that it returns, and waits until they are durable.
+func (b *Broker) commitEvents(ctx context.Context, decide func(s *state) ([]event, error)) error {
+	ticket, err := b.sequencer.change(b.leadership, decide)
 	if err != nil {
 		return err
 	}
@@ -391,8 +391,8 @@ func (b *Broker) DeleteRecords(ctx context.Context, p log.Partition, before int6
 		if err := b.beforeRemoval(ctx, p, before); err != nil {
 			return -1, err
 		}
-		b.keepAbortedKeys(p, before)
-		err = b.change(ctx, func(s *state) ([]event, error) {
+		b.copyAbortedToKeyIndex(p, before)
+		err = b.commitEvents(ctx, func(s *state) ([]event, error) {
 			if s.partitions[p] == nil {
 				return nil, admission.UnknownPartition(p)
 			}

@@ -34,14 +34,14 @@ func settle(t *testing.T, b *Broker) {
 	})
 	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Minute)
 	defer cancel()
-	for _, pass := range []func(context.Context) error{b.cleaner.retention, b.cleaner.compaction} {
+	for _, pass := range []func(context.Context) error{b.cleaner.retentionPass, b.cleaner.compactionPass} {
 		if err := pass(ctx); err != nil {
 			t.Fatal(err)
 		}
 	}
 	still := 0 // for a moment between the wish and the checkpoint there is neither
 	eventually(t, "the checkpoint is made", func() bool {
-		if c, _, _ := b.flusher.next(); b.wanted.Load() || c != nil {
+		if c, _, _ := b.flusher.nextCheckpoint(); b.checkpointRequested.Load() || c != nil {
 			still = 0
 		}
 		still++

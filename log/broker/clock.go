@@ -28,8 +28,8 @@ const (
 	confirmAfter = 2 * time.Second
 )
 
-// reading pairs the wall clock with the machine's uptime, which nobody can set.
-type reading struct {
+// clockReading pairs the wall clock with the machine's uptime, which nobody can set.
+type clockReading struct {
 	Wall time.Time `json:"wall"`
 	// Uptime counts from the start that Boot names. It includes the time in which the machine was suspended.
 	Boot   string        `json:"boot"`
@@ -47,8 +47,8 @@ type ClockJump struct {
 
 // savedClock is the content of the file clockName.
 type savedClock struct {
-	Last reading   `json:"last"`
-	Jump ClockJump `json:"jump,omitzero"`
+	Last clockReading `json:"last"`
+	Jump ClockJump    `json:"jump,omitzero"`
 }
 
 // watchedClock is the machine's clock, watched so that a jump cannot expire data. After a large forward jump, a single node follows the
@@ -57,13 +57,13 @@ type watchedClock struct {
 	fs   vfs.FS
 	path string
 	now  func() time.Time
-	read func() reading
+	read func() clockReading
 
 	mu struct {
 		sync.Mutex
 		savedClock
-		// shared is set while the cluster has other members.
-		shared bool
+		// isClustered is set while the cluster has other members.
+		isClustered bool
 		// skipped is the size of a member's unconfirmed jumps, which Now subtracts. skippedAt is when the last one was noticed.
 		skipped   time.Duration
 		skippedAt time.Time
@@ -71,7 +71,7 @@ type watchedClock struct {
 }
 
 // openClock reads the saved state. Without a valid one, nothing is known of the time before this start.
-func openClock(fs vfs.FS, dir string, now func() time.Time, read func() reading) *watchedClock {
+func openClock(fs vfs.FS, dir string, now func() time.Time, read func() clockReading) *watchedClock {
 	w := &watchedClock{fs: fs, path: fs.PathJoin(dir, clockName), now: now, read: read}
 	if f, err := fs.Open(w.path); err == nil {
 		if p, err := io.ReadAll(f); err != nil || json.Unmarshal(p, &w.mu.savedClock) != nil {
@@ -113,9 +113,9 @@ func (w *watchedClock) checkLocked() time.Time {
 	}
 	switch {
 	case last.Wall.IsZero():
-	case w.mu.shared && jump.By.Abs() >= raft.MaxSkew:
+	case w.mu.isClustered && jump.By.Abs() >= raft.MaxSkew:
 		w.mu.skipped, w.mu.skippedAt = max(w.mu.skipped+jump.By, 0), time.Now()
-	case !w.mu.shared && jump.By >= threshold:
+	case !w.mu.isClustered && jump.By >= threshold:
 		w.mu.Jump = jump
 	}
 	w.mu.Last = now
@@ -138,14 +138,14 @@ func (w *watchedClock) run(ctx context.Context) {
 	}
 }
 
-// share records whether the cluster has other members, whose clocks Raft compares. w may be nil.
-func (w *watchedClock) share(shared bool) {
+// setClustered records whether the cluster has other members, whose clocks Raft compares. w may be nil.
+func (w *watchedClock) setClustered(shared bool) {
 	if w == nil {
 		return
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.mu.shared = shared
+	w.mu.isClustered = shared
 	if shared {
 		w.mu.Jump = ClockJump{} // the members must expire the same rows
 	}

@@ -11,16 +11,16 @@ import (
 const day = 24 * time.Hour
 
 // machine has a wall clock that can be set, and an uptime that cannot.
-type machine struct{ reading }
+type machine struct{ clockReading }
 
 func (m *machine) pass(d time.Duration) { m.Wall, m.Uptime = m.Wall.Add(d), m.Uptime+d }
 
 func (m *machine) watch(dir string) *watchedClock {
-	return openClock(vfs.Default, dir, func() time.Time { return m.Wall }, func() reading { return m.reading })
+	return openClock(vfs.Default, dir, func() time.Time { return m.Wall }, func() clockReading { return m.clockReading })
 }
 
 func newMachine() *machine {
-	return &machine{reading{time.Date(2026, 11, 24, 9, 0, 0, 0, time.UTC), "first", time.Hour}}
+	return &machine{clockReading{time.Date(2026, 11, 24, 9, 0, 0, 0, time.UTC), "first", time.Hour}}
 }
 
 // A lone node that is stopped with a record of a minute, and started again, removes the record only if a week has really passed.
@@ -66,7 +66,7 @@ func TestJumpOfALoneClock(t *testing.T) {
 func TestJumpOfAMembersClock(t *testing.T) {
 	m := newMachine()
 	w, before := m.watch(t.TempDir()), m.Wall
-	w.share(true)
+	w.setClustered(true)
 	m.Wall = m.Wall.Add(30 * day)
 	w.check() // which Now does by the monotonic reading, that a test cannot give a time
 	w.mu.skippedAt = w.mu.skippedAt.Add(-confirmAfter)

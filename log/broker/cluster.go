@@ -15,7 +15,7 @@ import (
 	"github.com/miracledb/miracledb/log/raft"
 )
 
-// This file opens the log as a member of a Raft cluster, and converts a data directory between the two forms: foundCluster and Enlist make it
+// This file opens the log as a member of a Raft cluster, and converts a data directory between the two forms: bootstrapCluster and Enlist make it
 // a member's, and Reset makes it a single node's. member.go has the running member.
 
 // ErrMember is in the error of opening a member's log without Options.Cluster.
@@ -34,7 +34,7 @@ func (b *Broker) Raft() *raft.Node {
 
 // openMember recovers a member's journal, and applies what is known to be committed.
 func (b *Broker) openMember(from *membership) (err error) {
-	m := &member{broker: b, whole: from.Index, settled: make(chan struct{}, 1)}
+	m := &member{broker: b, lastCompleteIndex: from.Index, proposalApplied: make(chan struct{}, 1)}
 	m.applied.Store(from.Index)
 	m.mu.role.Log, m.mu.changed = b, make(chan struct{})
 	b.member = m
@@ -80,9 +80,9 @@ func (b *Broker) Prove(p log.Position) error {
 	return b.endReplay()
 }
 
-// foundCluster makes a single node's log, which has just been recovered, the first member of a new cluster, and closes its files.
-func (b *Broker) foundCluster() error {
-	c := b.cut()
+// bootstrapCluster makes a single node's log, which has just been recovered, the first member of a new cluster, and closes its files.
+func (b *Broker) bootstrapCluster() error {
+	c := b.freezeCheckpoint()
 	c.member = &membership{Checkpoint: raft.Found(c.place, uint64(b.LeaderEpoch()), b.opts.Cluster.Self)}
 	b.flusher.applied = func() uint64 { return c.member.Index }
 	saveErr := b.flusher.save(c)
@@ -167,6 +167,6 @@ func Reset(opts Options) (end log.Position, err error) {
 	b.flusher.release = func(*checkpoint) []func() error { return nil }
 	h := b.History()
 	h.Forks = append(slices.Clone(h.Forks), log.Fork{Timeline: rand.Text()[:12], At: s.stamp(s.time)})
-	r := restoring{broker: b, producerIDs: s.producerIDs}
+	r := restorer{broker: b, producerIDs: s.producerIDs}
 	return r.finish(h, from)
 }

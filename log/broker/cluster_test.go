@@ -166,7 +166,7 @@ func (c *testCluster) leaderMember() (leader *testMember, handle *Broker) {
 	c.until("a leader", func() bool {
 		for _, m := range c.members {
 			if m.Broker != nil && !m.cut.Load() {
-				if leader, handle = m, m.leading(); handle != nil {
+				if leader, handle = m, m.leaderHandle(); handle != nil {
 					return true
 				}
 			}
@@ -219,9 +219,9 @@ func (c *testCluster) agree() {
 		m.durable.mu.RLock()
 		got := describeState(m.durable.mu.state)
 		m.durable.mu.RUnlock()
-		m.sequence.mu.Lock()
-		ordered := describeState(m.sequence.mu.state)
-		m.sequence.mu.Unlock()
+		m.sequencer.mu.Lock()
+		ordered := describeState(m.sequencer.mu.state)
+		m.sequencer.mu.Unlock()
 		if ordered != got {
 			c.t.Fatalf("the sequencer at %s has\n%s\nand its durable state is\n%s", m.address, ordered, got)
 		}

@@ -17,8 +17,8 @@ import (
 // writeback of segments, the committer cuts it, that is, freezes the durable state between two writes of the journal, and the flusher saves
 // it.
 
-// idleMark is how long the committer is idle before it calls writer.idle.
-const idleMark = 100 * time.Millisecond
+// idleDelay is how long the committer is idle before it calls writer.idle.
+const idleDelay = 100 * time.Millisecond
 
 const (
 	// checkpointFiles is how many journal files a restart would have to replay when a checkpoint is requested. The journal's syncs take
@@ -45,25 +45,25 @@ type writer interface {
 
 // commitLoop is the committer's goroutine. It returns when ctx ends, failed is closed, or the writer fails.
 func (b *Broker) commitLoop(ctx context.Context, failed <-chan struct{}, w writer) error {
-	idle := time.NewTimer(idleMark)
+	idle := time.NewTimer(idleDelay)
 	defer idle.Stop()
 	for {
 		wrote, err := b.commitQueued(w, failed)
 		if err != nil {
 			return err
 		}
-		b.checkpointWanted()
+		b.startPreparedCheckpoint()
 		if wrote {
-			idle.Reset(idleMark)
+			idle.Reset(idleDelay)
 		}
 		select {
-		case <-b.sequence.wake:
+		case <-b.sequencer.wake:
 		case <-idle.C:
 			if err := w.idle(); err != nil {
 				return err
 			}
 		case <-ctx.Done():
-			b.sequence.close(errs.New(errs.Unavailable, "the log is stopping"))
+			b.sequencer.close(errs.New(errs.Unavailable, "the log is stopping"))
 			if _, err := b.commitQueued(w, nil); err != nil {
 				return err
 			}
@@ -76,14 +76,14 @@ func (b *Broker) commitLoop(ctx context.Context, failed <-chan struct{}, w write
 
 // commitQueued writes the queued appends, as many at a time as fit, until the sequencer's queue is empty.
 func (b *Broker) commitQueued(w writer, failed <-chan struct{}) (wrote bool, err error) {
-	for items, l := b.sequence.take(); len(items) > 0; wrote = true {
+	for items, l := b.sequencer.take(); len(items) > 0; wrote = true {
 		n, err := w.write(items, l)
 		if err != nil {
 			return true, err
 		}
-		b.checkpointWanted() // so that continuous writes do not postpone a checkpoint
+		b.startPreparedCheckpoint() // so that continuous writes do not postpone a checkpoint
 		if items = items[n:]; len(items) == 0 {
-			items, l = b.sequence.take()
+			items, l = b.sequencer.take()
 		}
 		select {
 		case <-failed:
@@ -102,56 +102,56 @@ func (b *Broker) publish(items []*item) {
 	for _, it := range items {
 		last = max(last, it.entry.Position.Sequence)
 		for _, ev := range it.events {
-			b.pins.follow(ev)
+			b.pins.applyHoldEvent(ev)
 		}
 		it.complete(nil)
 	}
-	b.sequence.done(last)
+	b.sequencer.markDurable(last)
 	for _, it := range items {
 		b.notify.Send(&it.entry)
-		b.unsaved.Add(replayWork(&it.entry, it.size))
-		b.written.Add(it.size)
+		b.replayBacklog.Add(replayWork(&it.entry, it.size))
+		b.recentBytes.Add(it.size)
 	}
 	b.flusher.poke()
 }
 
 // requestCheckpoint asks for a checkpoint of what is durable now, or later.
 func (b *Broker) requestCheckpoint() {
-	if b.wanted.CompareAndSwap(false, true) {
-		b.due <- struct{}{}
+	if b.checkpointRequested.CompareAndSwap(false, true) {
+		b.checkpointRequests <- struct{}{}
 	}
 }
 
-// checkpointWanted freezes the state for the checkpoint that writeOutLoop has prepared, if any, and hands it to the flusher. It requests a
+// startPreparedCheckpoint freezes the state for the checkpoint that writeOutLoop has prepared, if any, and hands it to the flusher. It requests a
 // checkpoint when a restart would have enough to replay.
-func (b *Broker) checkpointWanted() {
-	if b.prepared.CompareAndSwap(true, false) {
-		b.wanted.Store(false)              // a later request needs a new checkpoint, because this one may lack its appends
+func (b *Broker) startPreparedCheckpoint() {
+	if b.checkpointPrepared.CompareAndSwap(true, false) {
+		b.checkpointRequested.Store(false) // a later request needs a new checkpoint, because this one may lack its appends
 		waiters := b.flusher.takeWaiters() // before the state is frozen, so that it includes every append that they have seen
 		if b.rollWanted.Swap(false) {
 			_ = b.journal.Roll() // the file stays in use, and the next write reports an error that is final
 		}
 		b.publishing.Lock()
-		c := b.cut()
+		c := b.freezeCheckpoint()
 		c.waiters = waiters
-		b.flusher.checkpoint(c)
-		b.unsaved.Store(0)
+		b.flusher.queueCheckpoint(c)
+		b.replayBacklog.Store(0)
 		b.publishing.Unlock()
 	}
 	b.checkpointIfDue()
 }
 
 func (b *Broker) checkpointIfDue() {
-	if b.unsaved.Load() >= checkpointFiles*int64(b.opts.JournalFileSize) {
+	if b.replayBacklog.Load() >= checkpointFiles*int64(b.opts.JournalFileSize) {
 		b.requestCheckpoint()
 	}
 }
 
-// cut freezes the durable state, and returns it as a checkpoint with the matching place in the journal.
-func (b *Broker) cut() *checkpoint {
+// freezeCheckpoint freezes the durable state, and returns it as a checkpoint with the matching place in the journal.
+func (b *Broker) freezeCheckpoint() *checkpoint {
 	c := &checkpoint{}
 	if b.member != nil {
-		c.member = &membership{Checkpoint: b.member.node.Checkpoint(b.member.whole)}
+		c.member = &membership{Checkpoint: b.member.node.Checkpoint(b.member.lastCompleteIndex)}
 		c.place = c.member.Place
 	} else {
 		c.place = b.journal.End()
@@ -168,7 +168,7 @@ func (b *Broker) revert(items []*item, cause error) {
 	b.durable.mu.Lock()
 	s := b.durable.mu.state.clone()
 	b.durable.mu.Unlock()
-	b.sequence.revert(s, cause, func(queued []*item) { b.refuse(append(items, queued...), cause) })
+	b.sequencer.revert(s, cause, func(queued []*item) { b.refuse(append(items, queued...), cause) })
 }
 
 func (b *Broker) refuse(items []*item, cause error) {
@@ -178,8 +178,8 @@ func (b *Broker) refuse(items []*item, cause error) {
 	}
 }
 
-// noRoom reports whether err is a full disk or a lack of file descriptors. The operation can then be undone and retried.
-func noRoom(err error) bool {
+// isOutOfResources reports whether err is a full disk or a lack of file descriptors. The operation can then be undone and retried.
+func isOutOfResources(err error) bool {
 	// A failed sync (Unavailable) never counts, whatever its cause, because the state of the file is unknown afterwards.
 	return vfs.Scarce(err) && !errs.Is(err, errs.Unavailable)
 }

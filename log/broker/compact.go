@@ -21,22 +21,22 @@ import (
 // new files in. For a table's topic, compact_rows.go identifies records by their rows instead of their keys.
 
 const (
-	// compactKeys bounds the keys that one round (one compaction of one partition) holds in memory, at about 40 bytes each. Records after
-	// the last key that fits wait for the next round. The value must never be raised: rowRound keeps the tombstones of transactions that
+	// maxCompactionKeys bounds the keys that one round (one compaction of one partition) holds in memory, at about 40 bytes each. Records after
+	// the last key that fits wait for the next round. The value must never be raised: rowCompaction keeps the tombstones of transactions that
 	// span more offsets than this, because an earlier round may not have had room for all their keys.
-	compactKeys = 1 << 20
-	// compactFile is the size up to which small segments are merged.
-	compactFile = 256 << 20
-	// Compaction works for compactPiece and then sleeps as long as it worked, at most compactRest, so it uses half a processor. On a busy
+	maxCompactionKeys = 1 << 20
+	// maxMergedSegmentBytes is the size up to which small segments are merged.
+	maxMergedSegmentBytes = 256 << 20
+	// Compaction works for compactWorkSlice and then sleeps as long as it worked, at most maxCompactSleep, so it uses half a processor. On a busy
 	// machine, Go lets a goroutine that never blocks run for 10 ms, and a produce would wait that long at each of its steps.
-	compactPiece = 500 * time.Microsecond
-	compactRest  = 5 * time.Millisecond
+	compactWorkSlice = 500 * time.Microsecond
+	maxCompactSleep  = 5 * time.Millisecond
 )
 
 // compact compacts each partition of a compacted topic that has enough new records.
 func (c *cleaner) compact(ctx context.Context) error {
 	for _, t := range c.broker.Topics() {
-		if !c.compacted(&t) {
+		if !c.isCompacted(&t) {
 			continue
 		}
 		for i := range t.Partitions {
@@ -75,7 +75,7 @@ func (c *cleaner) compactPartition(ctx context.Context, t *log.Topic, p log.Part
 	c.broker.rewriting.Lock()
 	defer c.broker.rewriting.Unlock()
 	store := c.broker.durable.store(p)
-	if store == nil || !c.compacted(t) {
+	if store == nil || !c.isCompacted(t) {
 		return nil
 	}
 	rows, known := c.broker.opts.Rows(ctx, *t)
@@ -92,7 +92,7 @@ func (c *cleaner) compactPartition(ctx context.Context, t *log.Topic, p log.Part
 	if err := c.seal(ctx, store, longest); err != nil {
 		return err
 	}
-	r := round{topic: t, store: store, partition: p, now: c.clock.Now(), room: c.broker.opts.roundKeys, rested: time.Now()}
+	r := compaction{topic: t, store: store, partition: p, now: c.clock.Now(), maxKeys: c.broker.opts.roundKeys, lastSleep: time.Now()}
 	infos, cleaned := store.Segments()
 	if t.Number("min.compaction.lag.ms") > 0 {
 		if _, err := c.broker.surveySegments(ctx, p, store, infos, math.MaxInt64); err != nil {
@@ -103,33 +103,33 @@ func (c *cleaner) compactPartition(ctx context.Context, t *log.Topic, p log.Part
 			infos[i].MaxTimestamp = c.broker.newestTime(&infos[i])
 		}
 	}
-	r.cleaned = cleaned
+	r.cleanOffset = cleaned
 	bounds, err := c.broker.Bounds(p)
 	if err != nil {
 		return err
 	}
-	kept := c.broker.kept()
+	kept := c.broker.removableThrough()
 	if t.ID == log.CatalogTopicID {
-		kept = min(kept, c.broker.keptFor(c.broker.opts.Cut(t.ID), true), c.broker.durable.beforeDropped())
+		kept = min(kept, c.broker.removableThroughAt(c.broker.opts.Cut(t.ID), true), c.broker.durable.beforeDropped())
 	}
-	if !r.choose(infos, cleaned, kept, bounds.Stable) {
+	if !r.chooseSegments(infos, cleaned, kept, bounds.Stable) {
 		return nil
 	}
 	if err := c.broker.beforeRemoval(ctx, p, r.upTo); err != nil {
 		return err
 	}
-	r.aborted, r.observed = record.NewAbortedCursor(c.broker, p, r.upTo), map[int64]bool{}
+	r.aborted, r.hasTxnRecords = record.NewAbortedCursor(c.broker, p, r.upTo), map[int64]bool{}
 	r.producers, r.fences = c.broker.durable.lastWrites(p), map[int64]lastWrite{}
 	for id, f := range c.fences[p] {
-		r.fence(id, f)
+		r.noteEpochBump(id, f)
 	}
 	c.fences[p] = r.fences
 	r.keys, r.seeds = map[[2]uint64]int64{}, [2]maphash.Seed{maphash.MakeSeed(), maphash.MakeSeed()}
 	if rows != nil {
-		r.rows = newRowRound(c.broker, &r, rows, bounds.Start)
-		err = r.rows.collect(ctx)
+		r.rows = newRowCompaction(c.broker, &r, rows, bounds.Start)
+		err = r.rows.buildOffsetMap(ctx)
 	} else {
-		err = r.collect(ctx)
+		err = r.buildOffsetMap(ctx)
 	}
 	if err != nil {
 		return err
@@ -148,7 +148,7 @@ func (c *cleaner) compactPartition(ctx context.Context, t *log.Topic, p log.Part
 		}
 		ok, err := c.broker.flusher.replace(ctx, store, rewritten, clean, func() bool {
 			now, known := c.broker.opts.Rows(ctx, *t)
-			return known && (now == nil) == (rows == nil) && c.compacted(t)
+			return known && (now == nil) == (rows == nil) && c.isCompacted(t)
 		})
 		if err != nil {
 			return err
@@ -172,9 +172,9 @@ func (d *durable) beforeDropped() uint64 {
 	return math.MaxUint64
 }
 
-// compacted reports whether a topic still exists and asks for compaction, since its settings may change during a compaction. The catalog is
-// compacted if Options.Cut is set.
-func (c *cleaner) compacted(t *log.Topic) bool {
+// isCompacted reports whether a topic still exists and asks for compaction, since its settings may change during a compaction. The catalog is
+// isCompacted if Options.Cut is set.
+func (c *cleaner) isCompacted(t *log.Topic) bool {
 	if t.ID == log.CatalogTopicID {
 		return c.broker.opts.Cut != nil
 	}
@@ -203,42 +203,42 @@ func (c *cleaner) seal(ctx context.Context, store *segment.Store, longest int64)
 	})
 }
 
-// round is one compaction of a partition, as Kafka's LogCleaner defines it.
-type round struct {
-	topic     *log.Topic
-	store     *segment.Store
-	partition log.Partition
-	now       time.Time
-	rested    time.Time
-	cleaned   int64     // earlier compactions have covered the offsets below it
-	rows      *rowRound // nil if records are identified by their keys
+// compaction is one compaction of a partition, as Kafka's LogCleaner defines it.
+type compaction struct {
+	topic       *log.Topic
+	store       *segment.Store
+	partition   log.Partition
+	now         time.Time
+	lastSleep   time.Time
+	cleanOffset int64          // earlier compactions have covered the offsets below it
+	rows        *rowCompaction // nil if records are identified by their keys
 
 	files []segment.Info // to be rewritten
 	upTo  int64          // keys are collected below this offset, which becomes the clean offset
 	// keys maps the hash of each key in the offsets [cleaned, upTo) to the offset of its last record.
 	keys      map[[2]uint64]int64
-	room      int // the limit of len(keys)
+	maxKeys   int // the limit of len(keys)
 	seeds     [2]maphash.Seed
 	producers map[int64]lastWrite // the last batch of each live producer
 	fences    map[int64]lastWrite // the entries of producers that are transaction markers of a newer epoch
 	it        record.Iterator
 
-	aborted  *record.AbortedCursor
-	observed map[int64]bool // producers with records left of the transaction that the next marker ends
+	aborted       *record.AbortedCursor
+	hasTxnRecords map[int64]bool // producers with records left of the transaction that the next marker ends
 }
 
-// rest sleeps now and then, so that compaction uses half a processor, and returns ctx.Err(). It is called before each batch.
-func (r *round) rest(ctx context.Context) error {
-	if worked := time.Since(r.rested); worked >= compactPiece {
-		time.Sleep(min(worked, compactRest))
-		r.rested = time.Now()
+// throttle sleeps now and then, so that compaction uses half a processor, and returns ctx.Err(). It is called before each batch.
+func (r *compaction) throttle(ctx context.Context) error {
+	if worked := time.Since(r.lastSleep); worked >= compactWorkSlice {
+		time.Sleep(min(worked, maxCompactSleep))
+		r.lastSleep = time.Now()
 	}
 	return ctx.Err()
 }
 
-// choose selects the closed segments that may be compacted, and reports whether min.cleanable.dirty.ratio or max.compaction.lag.ms makes
+// chooseSegments selects the closed segments that may be compacted, and reports whether min.cleanable.dirty.ratio or max.compaction.lag.ms makes
 // their compaction due.
-func (r *round) choose(infos []segment.Info, cleaned int64, kept uint64, stable int64) bool {
+func (r *compaction) chooseSegments(infos []segment.Info, cleaned int64, kept uint64, stable int64) bool {
 	lag, longest := r.topic.Number("min.compaction.lag.ms"), r.topic.Number("max.compaction.lag.ms")
 	now := r.now.UnixMilli()
 	clean, dirty, overdue := int64(0), int64(0), false
@@ -265,19 +265,19 @@ func (r *round) choose(infos []segment.Info, cleaned int64, kept uint64, stable 
 	return dirty > 0 && (overdue || float64(dirty)/float64(dirty+clean) >= ratio)
 }
 
-// collect finds the newest offset of each key in the segments that are not compacted yet, as many as fit.
-func (r *round) collect(ctx context.Context) error {
+// buildOffsetMap finds the newest offset of each key in the segments that are not compacted yet, as many as fit.
+func (r *compaction) buildOffsetMap(ctx context.Context) error {
 	full := false
 	for i, s := range r.files {
-		if s.Next <= r.cleaned {
+		if s.Next <= r.cleanOffset {
 			continue
 		}
 		err := r.store.Scan(s.Base, func(b record.Batch) error {
-			if err := r.rest(ctx); err != nil {
+			if err := r.throttle(ctx); err != nil {
 				return err
 			}
 			r.noteMarker(&b)
-			if full || b.LastOffset() < r.cleaned || b.Control() {
+			if full || b.LastOffset() < r.cleanOffset || b.Control() {
 				return nil
 			}
 			if aborted, err := r.aborted.HasBatch(&b); err != nil || aborted {
@@ -287,7 +287,7 @@ func (r *round) collect(ctx context.Context) error {
 				full, r.upTo = true, b.BaseOffset
 				return nil
 			}
-			return r.note(b)
+			return r.addKeys(b)
 		})
 		if err != nil {
 			return err
@@ -301,26 +301,26 @@ func (r *round) collect(ctx context.Context) error {
 }
 
 // noteMarker notes a transaction marker that may have begun a newer epoch of its producer, and ignores other batches.
-func (r *round) noteMarker(b *record.Batch) {
+func (r *compaction) noteMarker(b *record.Batch) {
 	if b.Control() {
-		r.fence(b.ProducerID, lastWrite{b.LastOffset(), b.ProducerEpoch})
+		r.noteEpochBump(b.ProducerID, lastWrite{b.LastOffset(), b.ProducerEpoch})
 	}
 }
 
-// fence records a transaction marker as its producer's last write if the marker began a newer epoch. Compaction then keeps it instead of
+// noteEpochBump records a transaction marker as its producer's last write if the marker began a newer epoch. Compaction then keeps it instead of
 // the producer's last batch.
-func (r *round) fence(id int64, marker lastWrite) {
+func (r *compaction) noteEpochBump(id int64, marker lastWrite) {
 	if last, live := r.producers[id]; live && marker.epoch > last.epoch && marker.offset > last.offset {
 		r.producers[id], r.fences[id] = marker, marker
 	}
 }
 
 // fits reports whether there is room for the keys of a batch. The first batch always fits.
-func (r *round) fits(b record.Batch) bool {
-	return len(r.keys)+int(b.Count) <= r.room || len(r.keys) == 0
+func (r *compaction) fits(b record.Batch) bool {
+	return len(r.keys)+int(b.Count) <= r.maxKeys || len(r.keys) == 0
 }
 
-func (r *round) note(b record.Batch) error {
+func (r *compaction) addKeys(b record.Batch) error {
 	if err := r.it.Reset(b); err != nil {
 		return err
 	}
@@ -333,13 +333,13 @@ func (r *round) note(b record.Batch) error {
 }
 
 // hash returns a 128-bit hash of a key. The seeds are random, so clients cannot construct collisions.
-func (r *round) hash(key []byte) [2]uint64 {
+func (r *compaction) hash(key []byte) [2]uint64 {
 	return [2]uint64{maphash.Bytes(r.seeds[0], key), maphash.Bytes(r.seeds[1], key)}
 }
 
 // groups returns the base offsets of the segments to compact, in groups of neighbors that each fit one new segment.
-func (r *round) groups() (groups [][]int64) {
-	room := min(r.topic.Number("segment.bytes"), compactFile)
+func (r *compaction) groups() (groups [][]int64) {
+	room := min(r.topic.Number("segment.bytes"), maxMergedSegmentBytes)
 	size, first := int64(0), int64(0)
 	for i, s := range r.files {
 		if i == 0 || size+s.Size > room || s.Next-first > 1<<31-1 {
@@ -352,13 +352,13 @@ func (r *round) groups() (groups [][]int64) {
 	return groups
 }
 
-// edit returns what compaction leaves of a batch, or nil to drop it. It keeps the newest record of each key, and no record of an aborted
+// filterBatch returns what compaction leaves of a batch, or nil to drop it. It keeps the newest record of each key, and no record of an aborted
 // transaction. A tombstone stays until delete.retention.ms after the compaction that first found it to be the newest. A transaction marker
 // stays equally long after the compaction that found nothing left of its transaction.
 //
 // The last batch of a producer (or the marker that began its epoch) and the last batch of the compacted range stay even when they are
 // empty, so that producer sequences and the end offset can be derived from the batches alone.
-func (r *round) edit(b record.Batch) ([]byte, error) {
+func (r *compaction) filterBatch(b record.Batch) ([]byte, error) {
 	r.noteMarker(&b)
 	horizon, stamped := b.DeleteHorizon()
 	expired := stamped && r.now.UnixMilli() >= horizon
@@ -368,18 +368,18 @@ func (r *round) edit(b record.Batch) ([]byte, error) {
 		return nil, err
 	}
 	if b.Control() {
-		tombstones = !r.observed[b.ProducerID] // nothing is left of the transaction, so its marker expires like a tombstone
+		tombstones = !r.hasTxnRecords[b.ProducerID] // nothing is left of the transaction, so its marker expires like a tombstone
 		expired = expired && tombstones
-		delete(r.observed, b.ProducerID)
+		delete(r.hasTxnRecords, b.ProducerID)
 	} else if b.Transactional() {
-		r.observed[b.ProducerID] = true
+		r.hasTxnRecords[b.ProducerID] = true
 	}
 	drops := func(rec record.Record) bool {
 		isExpiredTombstone := rec.Value == nil && expired
-		return rec.Key == nil || rec.Offset < r.newest(rec.Key) || isExpiredTombstone
+		return rec.Key == nil || rec.Offset < r.newestOffset(rec.Key) || isExpiredTombstone
 	}
 	if r.rows != nil && !aborted && !b.Control() {
-		if drops, err = r.rows.drops(b, expired); drops == nil {
+		if drops, err = r.rows.dropFilter(b, expired); drops == nil {
 			return b.Bytes, err
 		}
 	}
@@ -420,8 +420,8 @@ func (r *round) edit(b record.Batch) ([]byte, error) {
 	return p, nil
 }
 
-// newest returns the offset of a key's last record among those not compacted before, or -1 if it has none there.
-func (r *round) newest(key []byte) int64 {
+// newestOffset returns the offset of a key's last record among those not compacted before, or -1 if it has none there.
+func (r *compaction) newestOffset(key []byte) int64 {
 	if offset, ok := r.keys[r.hash(key)]; ok {
 		return offset
 	}
@@ -449,11 +449,11 @@ func (d *durable) lastWrites(p log.Partition) map[int64]lastWrite {
 }
 
 // rewrite writes what compaction leaves of a group of segments into new files.
-func (c *cleaner) rewrite(ctx context.Context, p log.Partition, store *segment.Store, r *round, group []int64) (*segment.Rewritten, error) {
+func (c *cleaner) rewrite(ctx context.Context, p log.Partition, store *segment.Store, r *compaction, group []int64) (*segment.Rewritten, error) {
 	var own error
 	rewritten, err := store.Rewrite(group, func(b record.Batch) (left []byte, _ error) {
-		if own = r.rest(ctx); own == nil {
-			left, own = r.edit(b)
+		if own = r.throttle(ctx); own == nil {
+			left, own = r.filterBatch(b)
 		}
 		return left, own
 	})

@@ -9,19 +9,19 @@ import (
 	"github.com/miracledb/miracledb/log/record"
 )
 
-// rowRound extends a round, which is one compaction of one partition (compact.go), to a table's topic. Records are then identified by the
+// rowCompaction extends a round, which is one compaction of one partition (compact.go), to a table's topic. Records are then identified by the
 // row that they change, whose name log.Rows supplies, instead of by their keys. As in Kafka, the dirty part is what no earlier round has
 // compacted. Replaying the compacted partition must give the same rows, so the round keeps each record that changes no row, and the record
 // of each row that took effect last. That need not be the record with the highest offset, because the records of a transaction take effect
 // with its commit marker.
-type rowRound struct {
-	broker *Broker
-	round  *round
-	rows   log.Rows
+type rowCompaction struct {
+	broker     *Broker
+	compaction *compaction
+	rows       log.Rows
 	// start is the partition's start offset. The Positions of older records are unknown, so they stay until their files are removed.
 	start int64
-	// timeless is set when the name of a record's row does not depend on its Position, which is then not looked up.
-	timeless bool
+	// ignoresPosition is set when the name of a record's row does not depend on its Position, which is then not looked up.
+	ignoresPosition bool
 	// open has, by producer, the first offset of each transaction that ends after the compacted range. Its records stay as they are.
 	open map[int64]int64
 	// effects has, by producer, the committed transactions that need special care: those that span a change of row names or the clean offset,
@@ -31,37 +31,37 @@ type rowRound struct {
 	full    bool           // there is no room for more keys
 }
 
-var errFull = errors.New("a round has no room for more keys")
+var errOffsetMapFull = errors.New("a round has no room for more keys")
 
 // txnEffect is a transaction that began at the offset first and took effect with its marker.
 type txnEffect struct {
 	first, marker int64
 	at            log.Position
-	// keeps is set when the transaction's tombstones must stay, because the records that they delete may still exist. Either this is the
+	// keepsTombstones is set when the transaction's tombstones must stay, because the records that they delete may still exist. Either this is the
 	// first compaction that sees its marker, or it is so long that the first such compaction may have lacked room for its keys.
-	keeps bool
+	keepsTombstones bool
 }
 
-func newRowRound(b *Broker, r *round, rows log.Rows, start int64) *rowRound {
-	return &rowRound{broker: b, round: r, rows: rows, start: start,
-		timeless: rows.Alike(log.Position{}, log.Position{Epoch: math.MaxUint32, Sequence: math.MaxUint64}),
-		open:     map[int64]int64{}, effects: map[int64][]txnEffect{}, bulks: map[int64]bool{}}
+func newRowCompaction(b *Broker, r *compaction, rows log.Rows, start int64) *rowCompaction {
+	return &rowCompaction{broker: b, compaction: r, rows: rows, start: start,
+		ignoresPosition: rows.Alike(log.Position{}, log.Position{Epoch: math.MaxUint32, Sequence: math.MaxUint64}),
+		open:            map[int64]int64{}, effects: map[int64][]txnEffect{}, bulks: map[int64]bool{}}
 }
 
-// collect finds the record that took effect last for each row among the records not compacted before. It scans the compacted records too,
+// buildOffsetMap finds the record that took effect last for each row among the records not compacted before. It scans the compacted records too,
 // because a transaction that began there may end later.
-func (w *rowRound) collect(ctx context.Context) error {
-	r := w.round
+func (w *rowCompaction) buildOffsetMap(ctx context.Context) error {
+	r := w.compaction
 	for i, s := range r.files {
 		err := r.store.Scan(s.Base, func(b record.Batch) error {
-			if err := r.rest(ctx); err != nil || w.full || b.LastOffset() < w.start {
+			if err := r.throttle(ctx); err != nil || w.full || b.LastOffset() < w.start {
 				return err
 			}
 			r.noteMarker(&b)
-			dirty := b.LastOffset() >= r.cleaned
+			dirty := b.LastOffset() >= r.cleanOffset
 			switch {
 			case b.Control():
-				return w.ended(ctx, b, dirty)
+				return w.handleMarker(ctx, b, dirty)
 			case b.Transactional():
 				if _, begun := w.open[b.ProducerID]; !begun {
 					w.open[b.ProducerID] = b.BaseOffset
@@ -71,7 +71,7 @@ func (w *rowRound) collect(ctx context.Context) error {
 				if err != nil {
 					return err
 				}
-				if err := w.note(b, at); !errors.Is(err, errFull) {
+				if err := w.addRows(b, at); !errors.Is(err, errOffsetMapFull) {
 					return err
 				}
 				w.full, r.upTo = true, b.BaseOffset
@@ -89,13 +89,13 @@ func (w *rowRound) collect(ctx context.Context) error {
 	return nil
 }
 
-// ended handles a transaction marker. If it commits, the records of its transaction take effect here. If their keys do not all fit, the
+// handleMarker handles a transaction marker. If it commits, the records of its transaction take effect here. If their keys do not all fit, the
 // transaction stays unchanged in this compaction, and the next one begins with its marker. A transaction that is too large even for a
 // compaction of its own is skipped instead, after the records that fit have replaced older ones.
-func (w *rowRound) ended(ctx context.Context, marker record.Batch, dirty bool) error {
+func (w *rowCompaction) handleMarker(ctx context.Context, marker record.Batch, dirty bool) error {
 	first, begun := w.open[marker.ProducerID]
 	delete(w.open, marker.ProducerID)
-	txn, commit, ok := record.Marker(marker, w.round.partition)
+	txn, commit, ok := record.Marker(marker, w.compaction.partition)
 	if !ok || !commit || !begun {
 		return nil // nothing is left of it, or nothing took effect
 	}
@@ -110,45 +110,45 @@ func (w *rowRound) ended(ctx context.Context, marker record.Batch, dirty bool) e
 	if w.bulks[marker.ProducerID], err = w.bySQL(marker.BaseOffset); err != nil {
 		return err
 	}
-	spansCleanOffset := dirty && first < w.round.cleaned
-	mayExceedMaxKeys := txn.Marker-txn.First > int64(w.round.room)
-	keeps := spansCleanOffset || mayExceedMaxKeys
-	if keeps || !w.timeless && !w.rows.Alike(began, at) {
-		w.effects[marker.ProducerID] = append(w.effects[marker.ProducerID], txnEffect{first, marker.BaseOffset, at, keeps})
+	spansCleanOffset := dirty && first < w.compaction.cleanOffset
+	mayExceedMaxKeys := txn.Marker-txn.First > int64(w.compaction.maxKeys)
+	keepsTombstones := spansCleanOffset || mayExceedMaxKeys
+	if keepsTombstones || !w.ignoresPosition && !w.rows.Alike(began, at) {
+		w.effects[marker.ProducerID] = append(w.effects[marker.ProducerID], txnEffect{first, marker.BaseOffset, at, keepsTombstones})
 	}
 	if !dirty {
 		return nil
 	}
-	alone := len(w.round.keys) == 0
+	alone := len(w.compaction.keys) == 0
 	err = record.Committed(ctx, w.broker, txn, func(pb log.PartitionBatch) error {
 		b, _, err := record.Parse(pb.Batch)
 		if err != nil {
 			return err
 		}
-		return w.note(b, at)
+		return w.addRows(b, at)
 	})
-	if !errors.Is(err, errFull) {
+	if !errors.Is(err, errOffsetMapFull) {
 		return err
 	}
 	w.open[marker.ProducerID] = first
-	w.full, w.round.upTo = true, marker.BaseOffset
+	w.full, w.compaction.upTo = true, marker.BaseOffset
 	if alone {
-		w.round.upTo = marker.LastOffset() + 1
+		w.compaction.upTo = marker.LastOffset() + 1
 	}
 	return nil
 }
 
 // position returns the Position of the append that wrote an offset, or zero if the row that a record changes does not depend on it.
-func (w *rowRound) position(offset int64) (log.Position, error) {
-	if w.timeless {
+func (w *rowCompaction) position(offset int64) (log.Position, error) {
+	if w.ignoresPosition {
 		return log.Position{}, nil
 	}
-	return w.broker.PositionOf(w.round.partition, offset)
+	return w.broker.PositionOf(w.compaction.partition, offset)
 }
 
 // bySQL reports whether the append of an offset commits a SQL transaction.
-func (w *rowRound) bySQL(offset int64) (bool, error) {
-	at, err := w.broker.PositionOf(w.round.partition, offset)
+func (w *rowCompaction) bySQL(offset int64) (bool, error) {
+	at, err := w.broker.PositionOf(w.compaction.partition, offset)
 	if err != nil {
 		return false, err
 	}
@@ -156,42 +156,42 @@ func (w *rowRound) bySQL(offset int64) (bool, error) {
 	return e.Txn != 0, err
 }
 
-// names returns the rows that the records of a batch change. A batch from SQL has no producer id, unless it is part of a log.Bulk.
-func (w *rowRound) names(b record.Batch, at log.Position) (_ [][]byte, err error) {
+// rowNames returns the rows that the records of a batch change. A batch from SQL has no producer id, unless it is part of a log.Bulk.
+func (w *rowCompaction) rowNames(b record.Batch, at log.Position) (_ [][]byte, err error) {
 	bySQL := b.Transactional() && w.bulks[b.ProducerID]
 	if b.ProducerID < 0 {
 		if bySQL, err = w.bySQL(b.LastOffset()); err != nil {
 			return nil, err
 		}
 	}
-	return w.rows.Names(w.round.partition, b.Bytes, at, bySQL)
+	return w.rows.Names(w.compaction.partition, b.Bytes, at, bySQL)
 }
 
-// note records each record of a batch as the last one of its row. The batch takes effect at the Position at. Errors: errFull.
-func (w *rowRound) note(b record.Batch, at log.Position) error {
-	if !w.round.fits(b) {
-		return errFull
+// addRows records each record of a batch as the last one of its row. The batch takes effect at the Position at. Errors: errOffsetMapFull.
+func (w *rowCompaction) addRows(b record.Batch, at log.Position) error {
+	if !w.compaction.fits(b) {
+		return errOffsetMapFull
 	}
-	names, err := w.names(b, at)
+	names, err := w.rowNames(b, at)
 	if err != nil {
 		return err
 	}
-	it := &w.round.it
+	it := &w.compaction.it
 	if err := it.Reset(b); err != nil {
 		return err
 	}
 	for i := 0; it.Next(); i++ {
 		if names[i] != nil {
-			w.round.keys[w.round.hash(names[i])] = it.Record().Offset
+			w.compaction.keys[w.compaction.hash(names[i])] = it.Record().Offset
 		}
 	}
 	return it.Err()
 }
 
-// drops returns a function that reports whether a record of b can be removed, or nil if the batch stays as it is. A tombstone is removed
+// dropFilter returns a function that reports whether a record of b can be removed, or nil if the batch stays as it is. A tombstone is removed
 // only in a later compaction than the records that it deletes. They may be in different files, and a crash between the two would revive the
 // row.
-func (w *rowRound) drops(b record.Batch, expired bool) (func(record.Record) bool, error) {
+func (w *rowCompaction) dropFilter(b record.Batch, expired bool) (func(record.Record) bool, error) {
 	if b.LastOffset() < w.start {
 		return nil, nil
 	}
@@ -200,7 +200,7 @@ func (w *rowRound) drops(b record.Batch, expired bool) (func(record.Record) bool
 		return nil, err
 	}
 	written := at
-	forgets := expired && b.LastOffset() < w.round.cleaned
+	dropsTombstones := expired && b.LastOffset() < w.compaction.cleanOffset
 	if b.Transactional() {
 		if first, open := w.open[b.ProducerID]; open && b.BaseOffset >= first {
 			return nil, nil
@@ -208,37 +208,37 @@ func (w *rowRound) drops(b record.Batch, expired bool) (func(record.Record) bool
 		for _, e := range w.effects[b.ProducerID] {
 			if e.first <= b.BaseOffset && b.BaseOffset < e.marker {
 				at = e.at
-				forgets = forgets && !e.keeps
+				dropsTombstones = dropsTombstones && !e.keepsTombstones
 			}
 		}
 	}
-	if forgets {
-		if w.timeless {
-			if written, err = w.broker.PositionOf(w.round.partition, b.LastOffset()); err != nil {
+	if dropsTombstones {
+		if w.ignoresPosition {
+			if written, err = w.broker.PositionOf(w.compaction.partition, b.LastOffset()); err != nil {
 				return nil, err
 			}
 		}
-		forgets = w.rows.Forgets(written)
+		dropsTombstones = w.rows.Forgets(written)
 	}
-	names, err := w.names(b, at)
+	names, err := w.rowNames(b, at)
 	if err != nil {
 		return nil, err
 	}
 	byOffset := map[int64][]byte{}
-	if err := w.round.it.Reset(b); err != nil {
+	if err := w.compaction.it.Reset(b); err != nil {
 		return nil, err
 	}
-	for i := 0; w.round.it.Next(); i++ {
-		byOffset[w.round.it.Record().Offset] = names[i]
+	for i := 0; w.compaction.it.Next(); i++ {
+		byOffset[w.compaction.it.Record().Offset] = names[i]
 	}
 	return func(rec record.Record) bool {
 		name := byOffset[rec.Offset]
 		if name == nil {
 			return false
 		}
-		last, known := w.round.keys[w.round.hash(name)]
+		last, known := w.compaction.keys[w.compaction.hash(name)]
 		isSuperseded := known && last != rec.Offset
 		isTombstone := rec.Value == nil
-		return isSuperseded || (isTombstone && forgets)
-	}, w.round.it.Err()
+		return isSuperseded || (isTombstone && dropsTombstones)
+	}, w.compaction.it.Err()
 }

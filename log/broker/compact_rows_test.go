@@ -239,9 +239,9 @@ func TestCompactionOfLongTransaction(t *testing.T) {
 	for range 6 {
 		settle(t, b)
 		infos, _ := b.durable.store(x.p).Segments()
-		r := round{topic: &x.topic, store: b.durable.store(x.p), partition: x.p, now: now.Now(), files: infos, upTo: 14, keys: map[[2]uint64]int64{}, room: 4,
+		r := compaction{topic: &x.topic, store: b.durable.store(x.p), partition: x.p, now: now.Now(), files: infos, upTo: 14, keys: map[[2]uint64]int64{}, maxKeys: 4,
 			seeds: [2]maphash.Seed{maphash.MakeSeed(), maphash.MakeSeed()}}
-		if err := newRowRound(b, &r, rows, 0).collect(t.Context()); err != nil || len(r.keys) > 4 {
+		if err := newRowCompaction(b, &r, rows, 0).buildOffsetMap(t.Context()); err != nil || len(r.keys) > 4 {
 			t.Fatalf("a round has %d keys, %v", len(r.keys), err)
 		}
 		x.same(map[string]string{"x": "v"})

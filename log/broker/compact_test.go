@@ -683,7 +683,7 @@ func BenchmarkCompaction(b *testing.B) {
 			time.Sleep(10 * time.Millisecond)
 		}
 		b.StartTimer()
-		if err := l.cleaner.compaction(context.Background()); err != nil {
+		if err := l.cleaner.compactionPass(context.Background()); err != nil {
 			b.Fatal(err)
 		}
 		b.StopTimer()
@@ -776,14 +776,14 @@ func TestCompactAndDelete(t *testing.T) {
 
 // A round leaves half of a processor to others, whatever it finds to do.
 func TestRoundRests(t *testing.T) {
-	r := round{rested: time.Now()}
+	r := compaction{lastSleep: time.Now()}
 	began, worked := time.Now(), time.Duration(0)
 	for range 200 {
 		at := time.Now()
 		for time.Since(at) < 100*time.Microsecond {
 		}
 		worked += time.Since(at)
-		if err := r.rest(t.Context()); err != nil {
+		if err := r.throttle(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 	}

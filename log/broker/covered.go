@@ -21,7 +21,7 @@ type Prefix struct {
 // Covered returns, for each partition that has any, the segments whose records have all taken effect at or before a Position. A reader
 // in log order that has reached that Position never needs them.
 func (b *Broker) Covered(l *Linked, at log.Position) (prefixes []Prefix) {
-	settled := b.keptFor(at, true)
+	settled := b.removableThroughAt(at, true)
 	for p, files := range l.segments {
 		_, index := b.keys.get(p)
 		isIndexIncomplete := index != nil && !l.indexed[p]

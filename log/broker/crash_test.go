@@ -144,7 +144,7 @@ func TestPowerCut(t *testing.T) {
 		ok := &acked{names: map[string]log.Appended{}}
 		for cut := range 4 {
 			opts := small(fs, "data")
-			opts.onceFrom = []limit.Bytes{1, 4000, limit.GiB}[(int(seed)+cut)%3]
+			opts.minDirectWriteBytes = []limit.Bytes{1, 4000, limit.GiB}[(int(seed)+cut)%3]
 			b, err := Open(opts)
 			if err != nil {
 				t.Fatalf("seed %d, cut %d: %v", seed, cut, err)

@@ -35,7 +35,7 @@ type durable struct {
 
 type tailEntry struct {
 	entry log.Entry
-	parts []part
+	parts []batchInfo
 	size  int64 // bytes of its batches
 }
 

@@ -11,9 +11,9 @@ import (
 	"github.com/miracledb/miracledb/log/segment"
 )
 
-// effects finds the append with which each batch of some closed segments took effect. That is the batch's own append or, for a batch of a
+// effectFinder finds the append with which each batch of some closed segments took effect. That is the batch's own append or, for a batch of a
 // Kafka transaction, the append of its marker. PurgeRecords needs it to decode records as they were decoded then.
-type effects struct {
+type effectFinder struct {
 	broker    *Broker
 	partition log.Partition
 	store     *segment.Store
@@ -30,9 +30,9 @@ type appendedRange struct {
 	log.Effect
 }
 
-// of returns the effect of a data batch. ended is false if its transaction has no marker in the segments, and has not aborted either. A
+// effectOf returns the effect of a data batch. ended is false if its transaction has no marker in the segments, and has not aborted either. A
 // restore aborts the open transactions without markers, and each of their batches then counts as taking effect with its own append.
-func (e *effects) of(b record.Batch) (_ log.Effect, ended bool, err error) {
+func (e *effectFinder) effectOf(b record.Batch) (_ log.Effect, ended bool, err error) {
 	offset := b.LastOffset()
 	if b.Transactional() {
 		if err := e.readMarkers(); err != nil {
@@ -50,7 +50,7 @@ func (e *effects) of(b record.Batch) (_ log.Effect, ended bool, err error) {
 	return effect, true, err
 }
 
-func (e *effects) readMarkers() (err error) {
+func (e *effectFinder) readMarkers() (err error) {
 	if e.markers != nil {
 		return nil
 	}
@@ -67,7 +67,7 @@ func (e *effects) readMarkers() (err error) {
 }
 
 // appendOf describes the append that has written an offset.
-func (e *effects) appendOf(offset int64) (log.Effect, error) {
+func (e *effectFinder) appendOf(offset int64) (log.Effect, error) {
 	if i := sort.Search(len(e.recent), func(i int) bool { return offset < e.recent[i].end }); i < len(e.recent) && e.recent[i].first <= offset {
 		return e.recent[i].Effect, nil
 	}
@@ -83,7 +83,7 @@ func (e *effects) appendOf(offset int64) (log.Effect, error) {
 	return log.Effect{Partition: e.partition, Position: at, BySQL: header.Txn != 0}, errors.Join(err1, err2)
 }
 
-func (e *effects) remember(appends []commits.Commit) {
+func (e *effectFinder) remember(appends []commits.Commit) {
 	e.recent = e.recent[:0]
 	for _, c := range appends {
 		for _, r := range c.Refs {

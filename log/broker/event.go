@@ -26,17 +26,17 @@ const (
 	eventTxnOffsets eventKind = 4
 	eventProperties eventKind = 5
 	eventForgotten  eventKind = 6
-	eventDated      eventKind = 7
+	eventTimed      eventKind = 7
 	eventHold       eventKind = 8
 	eventEvicted    eventKind = 9 // from log.LevelChecked on
 )
 
-// producerIDsGiven allocates all producer ids below it.
-type producerIDsGiven int64
+// producerIDsAllocated allocates all producer ids below it.
+type producerIDsAllocated int64
 
-func (ids producerIDsGiven) apply(s *state)    { s.producerIDs = max(s.producerIDs, int64(ids)) }
-func (producerIDsGiven) kind() eventKind       { return 0 }
-func (ids producerIDsGiven) encode(e *encoder) {}
+func (ids producerIDsAllocated) apply(s *state)    { s.producerIDs = max(s.producerIDs, int64(ids)) }
+func (producerIDsAllocated) kind() eventKind       { return 0 }
+func (ids producerIDsAllocated) encode(e *encoder) {}
 
 // startMoved advances a partition's start offset, which deletes the records below it.
 type startMoved struct {
@@ -91,7 +91,7 @@ func (f abortedForgotten) encode(e *encoder) {
 func encodeEvents(events []event) []byte {
 	var p []byte
 	for _, ev := range events {
-		if ids, ok := ev.(producerIDsGiven); ok {
+		if ids, ok := ev.(producerIDsAllocated); ok {
 			p = append(p, kindProducerIDs)
 			p = binary.BigEndian.AppendUint64(p, uint64(ids))
 			continue
@@ -111,7 +111,7 @@ func decodeEvent(p []byte) (event, []byte, error) {
 		if len(p) < 9 {
 			return nil, nil, errBody
 		}
-		return producerIDsGiven(binary.BigEndian.Uint64(p[1:])), p[9:], nil
+		return producerIDsAllocated(binary.BigEndian.Uint64(p[1:])), p[9:], nil
 	}
 	if len(p) < eventFields {
 		return nil, nil, errBody
@@ -139,8 +139,8 @@ func decodeEvent(p []byte) (event, []byte, error) {
 		ev = holdChanged{holder: d.Text(), at: d.position(), released: d.Uint() == 1}
 	case eventEvicted:
 		ev = decodeTxnsEvicted(d)
-	case eventDated:
-		ev = decodeDated(d)
+	case eventTimed:
+		ev = decodeTimedEvent(d)
 	default:
 		return nil, nil, errs.New(errs.Unsupported, "journal event of an unknown kind %d: written by a newer program", p[1])
 	}

@@ -20,8 +20,8 @@ import (
 // key index (keys.go) lags behind the sequencer, so the type pending holds the keys that are not in it yet. Submit calls prepare first, which
 // decodes the records and reads the index outside the lock.
 
-// keyRead is what was read of the records that an append writes to one partition: their keys, and the conditions in their headers.
-type keyRead struct {
+// parsedRecords is what was read of the records that an append writes to one partition: their keys, and the conditions in their headers.
+type parsedRecords struct {
 	keys   []recordKey
 	expect []recordExpect
 }
@@ -42,13 +42,13 @@ type recordExpect struct {
 }
 
 // readKeys sets pt.read to the keys and conditions of the records in batches, if their topic has a key index or allows conditions.
-func (pt *part) readKeys(t *log.Topic, indexed bool, batches []byte) error {
+func (pt *batchInfo) readKeys(t *log.Topic, indexed bool, batches []byte) error {
 	conditional := t.Enabled(log.ConfigConditional)
 	indexed = indexed || t.Enabled(log.ConfigKeyIndex)
 	if pt.read != nil || !conditional && !indexed {
 		return nil
 	}
-	read := &keyRead{}
+	read := &parsedRecords{}
 	var it record.Iterator
 	base := int64(0)
 	for b, err := range record.Batches(batches) {
@@ -67,7 +67,7 @@ func (pt *part) readKeys(t *log.Topic, indexed bool, batches []byte) error {
 			r := it.Record()
 			delta := int32(base + r.Offset - b.BaseOffset)
 			if conditional && len(r.Headers) > 0 {
-				if err := read.headers(t, r, delta); err != nil {
+				if err := read.parseConditions(t, r, delta); err != nil {
 					return errs.New(errs.Invalid, "topic %s: %w", t.Name, &log.RecordError{Index: int(delta), Message: err.Error()})
 				}
 			}
@@ -84,7 +84,7 @@ func (pt *part) readKeys(t *log.Topic, indexed bool, batches []byte) error {
 	return nil
 }
 
-func (read *keyRead) headers(t *log.Topic, r record.Record, delta int32) error {
+func (read *parsedRecords) parseConditions(t *log.Topic, r record.Record, delta int32) error {
 	for _, h := range r.Headers {
 		name := string(h.Key)
 		if name != log.HeaderNextOffset && name != log.HeaderKeyOffset {
@@ -122,9 +122,9 @@ func parseExpected(text string) (partition int32, offset int64, err error) {
 	return partition, offset, err
 }
 
-// prepare does the slow work of checking conditions before the sequencer's lock is taken. It reads the records of topics that need it, waits
+// prepareConditions does the slow work of checking conditions before the sequencer's lock is taken. It reads the records of topics that need it, waits
 // for the key indexes that the conditions name, and looks each key up once, so that the sequencer's own lookup hits the cache.
-func (b *Broker) prepare(ctx context.Context, it *item, expect []log.Expect) error {
+func (b *Broker) prepareConditions(ctx context.Context, it *item, expect []log.Expect) error {
 	warm := func(p log.Partition, key []byte) error { return b.warmKey(ctx, p.Topic, keys.NameOf(key)) }
 	for i := range it.entry.Batches {
 		pb := &it.entry.Batches[i]
@@ -155,39 +155,39 @@ func (b *Broker) prepare(ctx context.Context, it *item, expect []log.Expect) err
 	return nil
 }
 
-// keyPlace is a key of a partition.
-type keyPlace struct {
+// partitionKey is a key of a partition.
+type partitionKey struct {
 	partition log.Partition
 	name      keys.Name
 }
 
-// pending holds the keys of the appends that are ordered and may not be in the key index yet.
-type pending struct {
+// unindexedKeys holds the keys of the appends that are ordered and may not be in the key index yet.
+type unindexedKeys struct {
 	index   *keyIndex
 	flushed func() uint64 // sequence up to which the index has everything
 	// broker has the aborted transactions that are durable; the sequencer's state has the others.
 	broker  *Broker
-	entries map[keyPlace][]keys.Entry
+	entries map[partitionKey][]keys.Entry
 	order   []pendingKey
 }
 
 type pendingKey struct {
 	sequence uint64
-	place    keyPlace
+	place    partitionKey
 }
 
 // add notes the keys of an append that was ordered.
-func (n *pending) add(it *item) {
+func (n *unindexedKeys) add(it *item) {
 	for i := range it.parts {
 		read, pb := it.parts[i].read, &it.entry.Batches[i]
 		if read == nil || len(read.keys) == 0 {
 			continue
 		}
 		if n.entries == nil {
-			n.entries = map[keyPlace][]keys.Entry{}
+			n.entries = map[partitionKey][]keys.Entry{}
 		}
 		for _, k := range read.keys {
-			place := keyPlace{pb.Partition, k.name}
+			place := partitionKey{pb.Partition, k.name}
 			n.entries[place] = append(n.entries[place], keys.Entry{Offset: pb.BaseOffset + int64(k.delta), Producer: it.parts[i].transaction(),
 				Sequence: it.entry.Position.Sequence})
 			n.order = append(n.order, pendingKey{it.entry.Position.Sequence, place})
@@ -198,7 +198,7 @@ func (n *pending) add(it *item) {
 }
 
 // prune forgets the keys that the flusher has added to the index.
-func (n *pending) prune() {
+func (n *unindexedKeys) prune() {
 	if len(n.order) == 0 {
 		return
 	}
@@ -217,7 +217,7 @@ func (n *pending) prune() {
 }
 
 // revert forgets the keys of the appends after a sequence.
-func (n *pending) revert(sequence uint64) {
+func (n *unindexedKeys) revert(sequence uint64) {
 	for i := len(n.order) - 1; i >= 0 && n.order[i].sequence > sequence; i-- {
 		place := n.order[i].place
 		n.entries[place] = n.entries[place][:len(n.entries[place])-1]
@@ -229,7 +229,7 @@ func (n *pending) revert(sequence uint64) {
 }
 
 // transaction returns the producer id of a batch that belongs to a Kafka transaction, and -1 for any other.
-func (pt *part) transaction() int64 {
+func (pt *batchInfo) transaction() int64 {
 	if pt.transactional {
 		return pt.producer.id
 	}
@@ -355,7 +355,7 @@ func (q *sequencer) checkHeaders(o *topics.Overlay, it *item, unmet []log.Unmet)
 					u.Expect.Partition.Index = e.partition
 				}
 				if last, seen := before[topicKey{pb.Partition.Topic, keys.NameOf(e.key)}]; seen {
-					holds = last.fits(&u)
+					holds = last.matches(&u)
 				} else if holds, err = q.mu.pending.check(q.mu.state, &u, it.parts[i].transaction()); err != nil {
 					return nil, err
 				}
@@ -376,5 +376,5 @@ func (q *sequencer) pendingKeys(p log.Partition, name keys.Name) []keys.Entry {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.mu.pending.prune()
-	return append([]keys.Entry(nil), q.mu.pending.entries[keyPlace{p, name}]...)
+	return append([]keys.Entry(nil), q.mu.pending.entries[partitionKey{p, name}]...)
 }

@@ -20,17 +20,17 @@ import (
 const (
 	// flushBytes is how much the flusher writes to segments in one step, before it updates the durable stage and releases the budget.
 	flushBytes = 8 << 20
-	// flushPace is how long small appends gather before they are written, so that a thousand appends to one partition become one write. The
+	// flushInterval is how long small appends gather before they are written, so that a thousand appends to one partition become one write. The
 	// delay risks nothing, because they are already in the journal and in memory.
-	flushPace = 20 * time.Millisecond
-	// fullRetry is how often a full disk is tried again.
-	fullRetry = 250 * time.Millisecond
+	flushInterval = 20 * time.Millisecond
+	// diskFullRetryInterval is how often a full disk is tried again.
+	diskFullRetryInterval = 250 * time.Millisecond
 )
 
 // checkpoint is a state to be saved once segments have everything up to its sequence.
 type checkpoint struct {
 	sequence uint64
-	state    *frozen
+	state    *frozenState
 	place    journal.Place
 	member   *membership // nil on a single node
 	dropped  []droppedTopic
@@ -47,15 +47,15 @@ type checkpoint struct {
 //
 // Compaction and others that replace files do so through a task (do), which runs between two steps of flushing.
 type flusher struct {
-	opts      Options
-	dirs      directories
-	durable   *durable
-	commits   *commits.Index
-	budget    *budget
-	pins      *pins
-	keys      *keyIndex
-	kept      func() uint64                  // the sequence of the newest append that no pin needs
-	removable func() map[log.Partition]int64 // the offset below which each partition's files may go
+	opts             Options
+	dirs             directories
+	durable          *durable
+	commits          *commits.Index
+	budget           *budget
+	pins             *pins
+	keys             *keyIndex
+	removableThrough func() uint64                  // the sequence of the newest append that no pin needs
+	removable        func() map[log.Partition]int64 // the offset below which each partition's files may go
 	// release tells the journal of a durable checkpoint.
 	release func(*checkpoint) (remove []func() error)
 	// applied is the newest index that a member has applied.
@@ -73,17 +73,17 @@ type flusher struct {
 	// unclaimed has the partition directories that recovery has found without a store. Their first batches came after the snapshot.
 	unclaimed map[string]bool
 	newDirs   bool
-	// wantsFence asks for snapshots of fenceVersion, which keeps out releases that cannot read a journal with references to segments
+	// wantsReferenceVersion asks for snapshots of referenceVersion, which keeps out releases that cannot read a journal with references to segments
 	// (once.go). fenced says that the last snapshot has that version.
-	wantsFence, fenced bool
-	number             uint64        // of the last snapshot
-	appended           uint64        // sequence up to which entries were handed to stores and index
-	refs               []commits.Ref // the batches of the next entry that are already in stores, for a retry
-	keyBatch           *keys.Batch   // nil if there are no keys to add
-	keyIter            record.Iterator
-	rolls              map[log.TopicID]roll
-	rollsOf            uint64 // state.changes at which rolls was made
-	finishAt           func() *checkpoint
+	wantsReferenceVersion, hasReferenceVersion bool
+	snapshotNumber                             uint64        // of the last snapshot
+	appended                                   uint64        // sequence up to which entries were handed to stores and index
+	refs                                       []commits.Ref // the batches of the next entry that are already in stores, for a retry
+	keyBatch                                   *keys.Batch   // nil if there are no keys to add
+	keyIter                                    record.Iterator
+	topicSettings                              map[log.TopicID]flushSettings
+	settingsVersion                            uint64 // state.changes at which rolls was made
+	finalCheckpoint                            func() *checkpoint
 	// obsolete has the functions that delete files which the next snapshot no longer names. They run once that snapshot is durable.
 	obsolete []func() error
 	// removals counts the times that segments were removed or rewritten.
@@ -94,7 +94,7 @@ type flusher struct {
 		tasks       []task
 		checkpoints []*checkpoint
 		waiters     []*waiter // for the next checkpoint that the committer begins
-		cleaned     map[log.Partition]cleaned
+		cleaned     map[log.Partition]compactionProgress
 		toRemove    []func() error
 		ended       bool
 		clean       bool
@@ -108,7 +108,7 @@ func (f *flusher) poke() {
 	}
 }
 
-func (f *flusher) checkpoint(c *checkpoint) {
+func (f *flusher) queueCheckpoint(c *checkpoint) {
 	f.mu.Lock()
 	// The new checkpoint replaces a queued one that the flusher has not begun.
 	if n := len(f.mu.checkpoints); n > 1 {
@@ -128,7 +128,7 @@ func (f *flusher) finish(clean bool) {
 	f.poke()
 }
 
-func (f *flusher) next() (c *checkpoint, ended, clean bool) {
+func (f *flusher) nextCheckpoint() (c *checkpoint, ended, clean bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if len(f.mu.checkpoints) > 0 {
@@ -158,7 +158,7 @@ func (f *flusher) do(ctx context.Context, work func() error) error {
 	}
 }
 
-func (f *flusher) work(do func() error) error {
+func (f *flusher) runLocked(do func() error) error {
 	f.working.Lock()
 	defer f.working.Unlock()
 	return do()
@@ -170,7 +170,7 @@ func (f *flusher) runTasks() {
 	f.mu.tasks = nil
 	f.mu.Unlock()
 	for _, t := range tasks {
-		t.done <- f.work(t.run)
+		t.done <- f.runLocked(t.run)
 	}
 }
 
@@ -196,15 +196,15 @@ func (f *flusher) replace(ctx context.Context, store *segment.Store, r *segment.
 	return replaced, nil
 }
 
-// thin replaces files of the commit index by t, which lacks the appends whose records are all gone.
-func (f *flusher) thin(ctx context.Context, t *commits.Thinned) error {
+// replaceCommitFiles replaces files of the commit index by t, which lacks the appends whose records are all gone.
+func (f *flusher) replaceCommitFiles(ctx context.Context, t *commits.Thinned) error {
 	return f.do(ctx, func() error {
 		f.obsolete = append(f.obsolete, f.commits.Replace(t).Remove)
 		return nil
 	})
 }
 
-func (f *flusher) pop() {
+func (f *flusher) popCheckpoint() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.mu.checkpoints = f.mu.checkpoints[1:]
@@ -212,41 +212,41 @@ func (f *flusher) pop() {
 
 // run flushes until finish is called. It waits and retries on a full disk or a lack of file descriptors, and returns any other error.
 func (f *flusher) run() error {
-	pace := time.NewTimer(flushPace)
+	pace := time.NewTimer(flushInterval)
 	defer pace.Stop()
 	for {
 		f.runTasks()
-		c, ended, clean := f.next()
-		if c == nil && !ended && f.budget.taken() < min(flushBytes, f.budget.limit)/2 {
-			pace.Reset(flushPace)
+		c, ended, clean := f.nextCheckpoint()
+		if c == nil && !ended && f.budget.usedBytes() < min(flushBytes, f.budget.limit)/2 {
+			pace.Reset(flushInterval)
 			<-pace.C
-			_, ended, clean = f.next()
+			_, ended, clean = f.nextCheckpoint()
 		}
-		if err := f.work(f.step); err != nil {
-			if !noRoom(err) {
+		if err := f.runLocked(f.step); err != nil {
+			if !isOutOfResources(err) {
 				return err
 			}
 			if ended {
 				return nil // the journal has everything
 			}
 			if vfs.NoDescriptors(err) { // segments may hold all descriptors, and sync closes their idle files
-				if err := f.work(func() error { return f.sync(nil) }); err != nil && !noRoom(err) {
+				if err := f.runLocked(func() error { return f.sync(nil) }); err != nil && !isOutOfResources(err) {
 					return err
 				}
 			}
-			f.budget.full(roomError(f.opts.Dir, "%w", err))
-			time.Sleep(fullRetry)
+			f.budget.setDiskFull(resourceError(f.opts.Dir, "%w", err))
+			time.Sleep(diskFullRetryInterval)
 			continue
 		}
-		f.budget.full(nil)
-		if more := f.pending(); more {
+		f.budget.setDiskFull(nil)
+		if more := f.hasWork(); more {
 			continue
 		}
 		if ended {
 			if clean {
-				f.wantsFence = false // no entry follows
-				err := f.save(f.finishAt())
-				if err != nil && noRoom(err) {
+				f.wantsReferenceVersion = false // no entry follows
+				err := f.save(f.finalCheckpoint())
+				if err != nil && isOutOfResources(err) {
 					err = nil
 				}
 				return err
@@ -257,9 +257,9 @@ func (f *flusher) run() error {
 	}
 }
 
-// pending reports whether there are entries to flush or a checkpoint to save.
-func (f *flusher) pending() bool {
-	c, _, _ := f.next()
+// hasWork reports whether there are entries to flush or a checkpoint to save.
+func (f *flusher) hasWork() bool {
+	c, _, _ := f.nextCheckpoint()
 	return c != nil || len(f.durable.unflushed(1)) > 0
 }
 
@@ -268,7 +268,7 @@ func (f *flusher) step() error {
 	entries := f.durable.unflushed(flushBytes)
 	// The checkpoint is fetched after the entries. A checkpoint whose state precedes one of the entries is then certain to be seen, so its
 	// files will not get that entry.
-	c, _, _ := f.next()
+	c, _, _ := f.nextCheckpoint()
 	if c != nil {
 		n := sort.Search(len(entries), func(i int) bool { return entries[i].entry.Position.Sequence > c.sequence })
 		entries = entries[:n]
@@ -290,13 +290,13 @@ func (f *flusher) step() error {
 	if err := f.save(c); err != nil {
 		return err
 	}
-	f.pop()
+	f.popCheckpoint()
 	return nil
 }
 
 // write appends entries to segments, commit index and key index. When it is retried after a full disk, it continues where it stopped.
 func (f *flusher) write(entries []tailEntry) error {
-	if err := f.refresh(); err != nil {
+	if err := f.refreshSettings(); err != nil {
 		return err
 	}
 	size := int64(0)
@@ -327,7 +327,7 @@ func (f *flusher) add(t *tailEntry) error {
 		}
 		f.touched[pb.Partition] = store
 		place, err := store.Append(f.segmentBatch(e, t.parts, i))
-		if err == nil && f.rolls[pb.Partition.Topic].keys {
+		if err == nil && f.topicSettings[pb.Partition.Topic].hasKeyIndex {
 			err = f.addKeys(pb, e.Position.Sequence)
 		}
 		if err != nil {
@@ -344,9 +344,9 @@ func (f *flusher) add(t *tailEntry) error {
 }
 
 // segmentBatch describes batch i of an append.
-func (f *flusher) segmentBatch(e *log.Entry, parts []part, i int) segment.Batch {
+func (f *flusher) segmentBatch(e *log.Entry, parts []batchInfo, i int) segment.Batch {
 	pb, pt := &e.Batches[i], &parts[i]
-	roll := f.rolls[pb.Partition.Topic]
+	roll := f.topicSettings[pb.Partition.Topic]
 	return segment.Batch{
 		Bytes: pb.Batch, Base: pb.BaseOffset, Records: pb.Records, MaxTimestamp: pt.maxTimestamp, Sequence: e.Position.Sequence,
 		Time: e.Time.UnixNano(), MaxBytes: roll.bytes, MaxAge: roll.age, FromZero: pt.fromZero, Checked: pt.checked, Written: pt.written,
@@ -374,7 +374,7 @@ func (f *flusher) flush() error {
 		if err := store.Flush(); err != nil {
 			return err
 		}
-		if err := f.keepAborted(p, store); err != nil {
+		if err := f.flushAborted(p, store); err != nil {
 			return err
 		}
 	}
@@ -436,7 +436,7 @@ func (f *flusher) syncNewDirs() error {
 // save makes a checkpoint durable. It syncs the files, writes the snapshot that names their sizes, and only then queues the files for removal
 // that the snapshot has made unnecessary.
 func (f *flusher) save(c *checkpoint) error {
-	gone := f.purgeable(c)
+	gone := f.purgeableTopics(c)
 	f.obsolete = append(f.obsolete, removeFuncs(f.retire())...)
 	if err := f.forgetAborted(); err != nil {
 		return err
@@ -454,7 +454,7 @@ func (f *flusher) save(c *checkpoint) error {
 	if err != nil {
 		return err
 	}
-	s := snapshot{fence: f.wantsFence, journal: c.place, pins: f.pins.lasting(), commits: f.commits.State(), segments: map[log.Partition]segment.State{}}
+	s := snapshot{allowsReferences: f.wantsReferenceVersion, journal: c.place, pins: f.pins.persistent(), commits: f.commits.State(), segments: map[log.Partition]segment.State{}}
 	if c.member != nil {
 		s.member = &membership{Checkpoint: c.member.Checkpoint, committed: f.applied()}
 	}
@@ -463,10 +463,10 @@ func (f *flusher) save(c *checkpoint) error {
 			s.segments[p] = store.State()
 		}
 	}
-	if err := saveSnapshot(f.opts.FS, f.dirs.state, f.number+1, s.encode(c.state.encode())); err != nil {
+	if err := saveSnapshot(f.opts.FS, f.dirs.state, f.snapshotNumber+1, s.encode(c.state.encode())); err != nil {
 		return err
 	}
-	f.number, f.fenced = f.number+1, s.fence
+	f.snapshotNumber, f.hasReferenceVersion = f.snapshotNumber+1, s.allowsReferences
 	f.noteCleaned(&s, trimmed)
 	f.removeLater(f.release(c)...)
 	f.removeLater(f.obsolete...)
@@ -475,18 +475,18 @@ func (f *flusher) save(c *checkpoint) error {
 	return f.purge(gone)
 }
 
-// cleaned says that a partition has no trace of the aborted transactions that ended before the offset below, either in its segments or in its
+// compactionProgress says that a partition has no trace of the aborted transactions that ended before the offset below, either in its segments or in its
 // key index. It is taken from a saved snapshot, so a restart cannot bring those records back. keys is nil without a key index.
-type cleaned struct {
+type compactionProgress struct {
 	below int64
-	keys  *keyed
+	keys  *partitionKeyIndex
 }
 
 // noteCleaned records how far each partition is compacted according to the snapshot that was just saved.
 func (f *flusher) noteCleaned(s *snapshot, trimmed map[log.Partition]keys.Mark) {
-	all := map[log.Partition]cleaned{}
+	all := map[log.Partition]compactionProgress{}
 	for p, st := range s.segments {
-		one := cleaned{below: st.Cleaned}
+		one := compactionProgress{below: st.Cleaned}
 		if _, one.keys = f.keys.get(p); one.keys != nil {
 			one.below = min(one.below, trimmed[p].Clean)
 		}
@@ -501,7 +501,7 @@ func (f *flusher) noteCleaned(s *snapshot, trimmed map[log.Partition]keys.Mark) 
 
 // cleanedTo returns how far each partition is compacted according to the last saved snapshot. It is empty until this process has saved a
 // snapshot.
-func (f *flusher) cleanedTo() map[log.Partition]cleaned {
+func (f *flusher) cleanedTo() map[log.Partition]compactionProgress {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.mu.cleaned

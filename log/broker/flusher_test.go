@@ -35,11 +35,11 @@ func TestCheckpointHoldsItsCut(t *testing.T) {
 		if _, err := b.Submit(context.Background(), log.Append{Batches: []log.PartitionBatch{{Partition: p, Batch: logtest.Batch(t, 1, "v")}}}); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := w.write(b.sequence.take()); err != nil {
+		if _, err := w.write(b.sequencer.take()); err != nil {
 			t.Fatal(err)
 		}
 		if i == 0 {
-			b.flusher.checkpoint(b.cut())
+			b.flusher.queueCheckpoint(b.freezeCheckpoint())
 		}
 	}
 	if err := b.flusher.step(); err != nil {
@@ -78,7 +78,7 @@ func TestCheckpointUnderLoad(t *testing.T) {
 	time.Sleep(50 * time.Millisecond)
 	for n := range 20 {
 		b.requestCheckpoint()
-		for deadline := time.Now().Add(5 * time.Second); b.wanted.Load(); time.Sleep(time.Millisecond) {
+		for deadline := time.Now().Add(5 * time.Second); b.checkpointRequested.Load(); time.Sleep(time.Millisecond) {
 			if time.Now().After(deadline) {
 				t.Fatalf("checkpoint %d is not begun", n)
 			}
@@ -115,7 +115,7 @@ func TestFlushesWhileSegmentsAreWritten(t *testing.T) {
 // After a burst the disk gets the segments in pieces without a checkpoint, also while small writes go on.
 func TestSegmentsAreWrittenInALull(t *testing.T) {
 	var pieces atomic.Int32
-	b, _ := start(t, Options{Dir: "data", onceFrom: 1 << 30, CleanInterval: time.Hour, FS: vfs.WithErrors(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+	b, _ := start(t, Options{Dir: "data", minDirectWriteBytes: 1 << 30, CleanInterval: time.Hour, FS: vfs.WithErrors(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if op.Kind == errorfs.OpFileSyncTo {
 			pieces.Add(1)
 		}

@@ -9,12 +9,12 @@ import (
 // A partition's list of aborted transactions (aborted.go) would grow without bound. This file drops, or "forgets", the transactions whose
 // records compaction or retention has removed, and decides below which offset a partition's files may be removed.
 
-// forget drops the aborted transactions of which compaction has left no record, as Kafka's cleaner drops them from the transaction index.
+// dropCompactedAborted drops the aborted transactions of which compaction has left no record, as Kafka's cleaner drops them from the transaction index.
 // That is safe only if no reader can see those records again:
 //   - A new reader cannot, because the entries in memory begin after them.
 //   - A reader after a restart cannot, because a snapshot names the compacted segments and the trimmed key index.
 //   - A read in progress can, but it called log.Log.Aborted first and still has the old list.
-func (c *cleaner) forget() error {
+func (c *cleaner) dropCompactedAborted() error {
 	b := c.broker
 	for p, one := range b.flusher.cleanedTo() {
 		below := min(one.below, b.durable.tailBegin(p))
@@ -31,22 +31,22 @@ func (c *cleaner) forget() error {
 	return nil
 }
 
-// forgetPassed drops a cluster member's aborted transactions from their list once they lie below a start offset that its readers have
+// dropExpiredAborted drops a cluster member's aborted transactions from their list once they lie below a start offset that its readers have
 // passed. A single node does not need it, because it drops them as soon as a start offset moves.
-func (c *cleaner) forgetPassed() {
+func (c *cleaner) dropExpiredAborted() {
 	b := c.broker
-	for p, start := range b.passedStarts() {
-		if b.durable.forgotten(p) < start {
-			b.keepAbortedKeys(p, start)
+	for p, start := range b.startsAtLowestPin() {
+		if b.durable.abortedFloor(p) < start {
+			b.copyAbortedToKeyIndex(p, start)
 			b.durable.forgetAborted(p, start)
 		}
 	}
 }
 
-// passedStarts returns the offset below which each partition's files may go. On a single node that is its start. On a cluster member it is
+// startsAtLowestPin returns the offset below which each partition's files may go. On a single node that is its start. On a cluster member it is
 // the start that the partition had at the lowest pin, not counting backups. The leader moves the start without regard to this member's
 // readers, which may lag, and a relation that was declared before the move still reads the records below it.
-func (b *Broker) passedStarts() map[log.Partition]int64 {
+func (b *Broker) startsAtLowestPin() map[log.Partition]int64 {
 	pin, pinned := b.pins.lowestOf(false)
 	d := b.durable
 	d.mu.RLock()
@@ -77,12 +77,12 @@ func (b *Broker) passedStarts() map[log.Partition]int64 {
 }
 
 // removableBelow returns the offset below which each partition's files may be removed. On a cluster member that is no further than
-// forgetPassed has come, because it must first copy the aborted transactions into the key index.
+// dropExpiredAborted has come, because it must first copy the aborted transactions into the key index.
 func (b *Broker) removableBelow() map[log.Partition]int64 {
-	starts := b.passedStarts()
+	starts := b.startsAtLowestPin()
 	if b.member != nil {
 		for p, start := range starts {
-			starts[p] = min(start, b.durable.forgotten(p))
+			starts[p] = min(start, b.durable.abortedFloor(p))
 		}
 	}
 	return starts

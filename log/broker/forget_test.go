@@ -191,7 +191,7 @@ func TestAbortedWithoutSnapshot(t *testing.T) {
 	eventually(t, "all is flushed", func() bool { return f.b.durable.flushedTo() == f.b.durable.end().Sequence })
 	full.Store(true)
 	for range 3 {
-		if err := f.b.cleaner.compaction(t.Context()); err != nil {
+		if err := f.b.cleaner.compactionPass(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -208,7 +208,7 @@ func TestAbortedInKeyIndex(t *testing.T) {
 	for _, trimmed := range []bool{false, true} {
 		if trimmed {
 			f.b.trimKeys(t.Context())
-			if err := f.b.cleaner.forget(); err != nil {
+			if err := f.b.cleaner.dropCompactedAborted(); err != nil {
 				t.Fatal(err)
 			}
 			again, _ := start(t, manually(mem.CrashClone(pebblevfs.CrashCloneCfg{})))

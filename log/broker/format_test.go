@@ -177,11 +177,11 @@ func goldenThinned(t *testing.T, b *Broker) {
 	drop(t, b, topic)
 	checkpoints := 0
 	eventually(t, "the commit index is thinned", func() bool {
-		if c, _, _ := b.flusher.next(); c == nil && !b.wanted.Load() {
+		if c, _, _ := b.flusher.nextCheckpoint(); c == nil && !b.checkpointRequested.Load() {
 			b.requestCheckpoint()
 			checkpoints++
 		}
-		return checkpoints > 2 && b.cleaner.thin(context.Background()) == nil && b.cleaner.thinner.seen > 0 && b.cleaner.thinner.next == 0
+		return checkpoints > 2 && b.cleaner.pruneCommitIndex(context.Background()) == nil && b.cleaner.pruning.seen > 0 && b.cleaner.pruning.next == 0
 	})
 }
 
@@ -199,7 +199,7 @@ func FuzzBody(f *testing.F) {
 		{Partition: log.Partition{Topic: log.TopicID{1}}, Batch: []byte("batch"), Records: 1},
 	}}
 	f.Add(encodeAppend([]byte{bodyVersion}, kindAppend, &e, e.Batches))
-	f.Add(encodeItem([]byte{bodyVersion}, newEvents(producerIDsGiven(1000), startMoved{log.Partition{Topic: log.TopicID{1}, Index: 2}, 7}, abortedForgotten{log.Partition{Topic: log.TopicID{1}}, 9}, propertiesChanged{{"a", []byte("x")}, {"b", nil}})))
+	f.Add(encodeItem([]byte{bodyVersion}, newEvents(producerIDsAllocated(1000), startMoved{log.Partition{Topic: log.TopicID{1}, Index: 2}, 7}, abortedForgotten{log.Partition{Topic: log.TopicID{1}}, 9}, propertiesChanged{{"a", []byte("x")}, {"b", nil}})))
 	f.Fuzz(func(t *testing.T, p []byte) {
 		size := 0
 		err := decodeBody(p, func(kind byte, e log.Entry, _ event) error {

@@ -7,9 +7,9 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// frozen is a copy-on-write snapshot of a state. It is taken under durable.mu, which all readers and writers need, and encoded without that
+// frozenState is a copy-on-write snapshot of a state. It is taken under durable.mu, which all readers and writers need, and encoded without that
 // lock, because encoding takes half a second with 100,000 producers.
-type frozen struct {
+type frozenState struct {
 	head       []byte // the encoded fields that precede the partitions
 	partitions []frozenPartition
 	ongoing    []byte // the ongoing transactions, encoded
@@ -26,10 +26,10 @@ type frozenPartition struct {
 }
 
 // freeze takes a snapshot of the state. The partitions' maps are shared until they change: see partitionState.own.
-func (s *state) freeze() *frozen {
+func (s *state) freeze() *frozenState {
 	var head, ongoing encoder
 	s.encodeHead(&head)
-	f := &frozen{head: head.p, partitions: make([]frozenPartition, 0, len(s.partitions)),
+	f := &frozenState{head: head.p, partitions: make([]frozenPartition, 0, len(s.partitions)),
 		idle: make([]*txn, 0, len(s.txns)), txns: len(s.txns), properties: s.properties, history: s.history}
 	for id, ps := range s.partitions {
 		ps.shared = true
@@ -46,8 +46,8 @@ func (s *state) freeze() *frozen {
 	return f
 }
 
-// own copies a partition's maps if a checkpoint's snapshot of the state shares them. It must be called before they are changed.
-func (p *partitionState) own() {
+// unshareMaps copies a partition's maps if a checkpoint's snapshot of the state shares them. It must be called before they are changed.
+func (p *partitionState) unshareMaps() {
 	if p.shared {
 		p.producers, p.open, p.shared = maps.Clone(p.producers), maps.Clone(p.open), false
 	}
@@ -68,7 +68,7 @@ func (s *state) clone() *state {
 }
 
 // encode returns the bytes that a snapshot has of the state.
-func (f *frozen) encode() []byte {
+func (f *frozenState) encode() []byte {
 	if f.encoded != nil {
 		return f.encoded
 	}
@@ -85,6 +85,6 @@ func (f *frozen) encode() []byte {
 	}
 	encodeProperties(&e, f.properties.Values)
 	encodeHistory(&e, &f.history)
-	*f = frozen{encoded: e.p}
+	*f = frozenState{encoded: e.p}
 	return f.encoded
 }

@@ -13,11 +13,11 @@ func TestFrozenState(t *testing.T) {
 	s := newState()
 	s.time = 2 * expiryInterval
 	p := log.Partition{Topic: logtest.NewTopicID()}
-	s.grow(p.Topic, 0, 2)
+	s.addPartitions(p.Topic, 0, 2)
 	write := func(id int64, sequence int32) {
 		ps := s.partitions[p]
 		w := rememberedWrite{sequence, sequence, ps.next, log.Position{Epoch: 1, Sequence: s.sequence}, s.time}
-		s.takeTxn(ps, &part{producer: producerBatch{id: id}, transactional: true}, ps.next)
+		s.trackTxn(ps, &batchInfo{producer: producerBatch{id: id}, transactional: true}, ps.next)
 		ps.remember(producerBatch{id, 0, sequence, sequence}, w)
 		ps.next++
 	}
@@ -44,13 +44,13 @@ func TestFrozenState(t *testing.T) {
 	}
 	write(1, producerWindow)
 	write(3, 0)
-	s.takeTxn(s.partitions[p], &part{marker: marker{is: true, commit: true, producer: 2}}, 100)
+	s.trackTxn(s.partitions[p], &batchInfo{marker: marker{isMarker: true, commit: true, producer: 2}}, 100)
 	s.time += 2 * producerExpiry
 	s.expire()
 	if n := len(s.partitions[p].producers); n != 0 {
 		t.Fatalf("%d producers are left after two days", n)
 	}
-	for name, f := range map[string]*frozen{"frozen": f, "cloned": c.freeze()} {
+	for name, f := range map[string]*frozenState{"frozen": f, "cloned": c.freeze()} {
 		d := newDecoder(f.encode())
 		if got := decodeState(d, snapshotVersion); d.Err() != nil || !reflect.DeepEqual(got, want) {
 			t.Fatalf("%s: %v, %+v, want %+v", name, d.Err(), got.partitions[p], want.partitions[p])

@@ -10,24 +10,24 @@ import (
 // A restore to an earlier moment needs the properties and the partitions' start offsets of that moment, but their changes are not appends.
 // This file records those changes with their times in log.History, and encodes that history for the snapshot of the log's state.
 
-// dated wraps a change of a start offset or of properties with its time, so that applying it also records the change in log.History.
-type dated struct {
+// timedEvent wraps a change of a start offset or of properties with its time, so that applying it also records the change in log.History.
+type timedEvent struct {
 	time   int64 // Unix nanoseconds
 	change event
 }
 
-// date wraps the events that belong in the history.
-func date(events []event, now int64) {
+// timestampEvents wraps the events that belong in the history.
+func timestampEvents(events []event, now int64) {
 	for i, ev := range events {
 		if k := ev.kind(); k == eventStart || k == eventProperties {
-			events[i] = dated{now, ev}
+			events[i] = timedEvent{now, ev}
 		}
 	}
 }
 
-func (dated) kind() eventKind { return eventDated }
+func (timedEvent) kind() eventKind { return eventTimed }
 
-func (d dated) apply(s *state) {
+func (d timedEvent) apply(s *state) {
 	switch c := d.change.(type) {
 	case startMoved:
 		c.move(s)
@@ -39,14 +39,14 @@ func (d dated) apply(s *state) {
 	}
 }
 
-func (d dated) encode(e *encoder) {
+func (d timedEvent) encode(e *encoder) {
 	e.int(d.time)
 	e.uint(uint64(d.change.kind()))
 	d.change.encode(e)
 }
 
-func decodeDated(d *decoder) dated {
-	out := dated{time: d.Int()}
+func decodeTimedEvent(d *decoder) timedEvent {
+	out := timedEvent{time: d.Int()}
 	switch d.Uint() {
 	case uint64(eventStart):
 		out.change = startMoved{d.partition(), d.Int()}

@@ -12,7 +12,7 @@ import (
 )
 
 // A hold is a pin that keeps the log after a backup, so that the next backup into the same repository leaves no gap. A repository that is no
-// longer used must not fill the disk, so the cleaner bounds each hold by age and size (boundHolds). In a cluster, holds are replicated as
+// longer used must not fill the disk, so the cleaner bounds each hold by age and size (enforceHoldLimits). In a cluster, holds are replicated as
 // events.
 
 const (
@@ -58,8 +58,8 @@ func (b *Broker) heldBytes(pin uint64) (n int64) {
 	return n
 }
 
-// boundHolds releases the pins of backups (holds) that are too old, or that keep too much of the disk.
-func (b *Broker) boundHolds() {
+// enforceHoldLimits releases the pins of backups (holds) that are too old, or that keep too much of the disk.
+func (b *Broker) enforceHoldLimits() {
 	for _, h := range b.Holds() {
 		_, total, free := b.Volume()
 		isTooOld := !h.Since.IsZero() && b.opts.Clock.Now().Sub(h.Since) > b.opts.HoldLimit
@@ -95,8 +95,8 @@ func (h holdChanged) encode(e *encoder) {
 	}
 }
 
-// follow applies a durable event if it sets or releases the pin of a backup.
-func (p *pins) follow(ev event) {
+// applyHoldEvent applies a durable event if it sets or releases the pin of a backup.
+func (p *pins) applyHoldEvent(ev event) {
 	switch h, ok := ev.(holdChanged); {
 	case ok && h.released:
 		p.remove(h.holder)
@@ -107,13 +107,13 @@ func (p *pins) follow(ev event) {
 
 const (
 	holdMethod = "log.hold"
-	// holdPatience is how long a change of a hold waits for a leader.
-	holdPatience = 15 * time.Second
+	// holdTimeout is how long a change of a hold waits for a leader.
+	holdTimeout = 15 * time.Second
 )
 
 // changeHold has the leader log the change of a backup's pin, and returns once this member has applied it.
 func (m *member) changeHold(ctx context.Context, h holdChanged) error {
-	ctx, cancel := context.WithTimeout(ctx, holdPatience)
+	ctx, cancel := context.WithTimeout(ctx, holdTimeout)
 	defer cancel()
 	request := encodeEvents([]event{h})
 	for {
@@ -129,7 +129,7 @@ func (m *member) changeHold(ctx context.Context, h holdChanged) error {
 		}
 		select {
 		case <-changed:
-		case <-time.After(fullRetry):
+		case <-time.After(diskFullRetryInterval):
 		case <-ctx.Done():
 			return errs.New(errs.Unavailable, "the cluster did not record the hold %q: %w", h.holder, err)
 		}
@@ -144,9 +144,9 @@ func (m *member) orderHold(ctx context.Context, request []byte) ([]byte, error) 
 	if _, ok := ev.(holdChanged); err != nil || !ok {
 		return nil, errBody
 	}
-	leader := m.broker.leading()
+	leader := m.broker.leaderHandle()
 	if leader == nil {
 		return nil, log.ErrNotLeader
 	}
-	return nil, leader.change(ctx, func(*state) ([]event, error) { return []event{ev}, nil })
+	return nil, leader.commitEvents(ctx, func(*state) ([]event, error) { return []event{ev}, nil })
 }

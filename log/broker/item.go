@@ -14,7 +14,7 @@ import (
 // log's state), or both.
 type item struct {
 	entry log.Entry
-	parts []part // one per batch of entry
+	parts []batchInfo // one per batch of entry
 	// topics are the changes of topics that the append's records in the catalog topic make.
 	topics []log.TopicRecord
 	// events take effect with the append, or alone; encoded is their form in the journal.
@@ -29,13 +29,13 @@ type item struct {
 	ticket   *log.Ticket
 }
 
-// part is what the log has parsed or learned of one log.PartitionBatch of an append.
-type part struct {
+// batchInfo is what the log has parsed or learned of one log.PartitionBatch of an append.
+type batchInfo struct {
 	maxTimestamp  int64
 	producer      producerBatch
 	transactional bool
 	marker        marker
-	read          *keyRead // nil if the records' keys and headers are not needed
+	read          *parsedRecords // nil if the records' keys and headers are not needed
 	// checked says that maxTimestamp is known to match the records, because this release has admitted or built the batches.
 	checked bool
 	// fromZero marks a restored first batch whose partition starts at offset 0.
@@ -70,18 +70,18 @@ func (it *item) complete(err error) {
 
 func (it *item) isAppend() bool { return it.entry.Position.Sequence != 0 }
 
-// inspect parses the batches of a and checks everything about them that does not depend on the log's state.
-func inspect(a log.Append) (*item, error) {
+// parseAppend parses the batches of a and checks everything about them that does not depend on the log's state.
+func parseAppend(a log.Append) (*item, error) {
 	if len(a.Batches) == 0 {
 		return nil, errs.New(errs.Invalid, "an append must name at least one partition")
 	}
 	it := &item{
 		entry: log.Entry{Txn: a.Txn, Batches: a.Batches, Attachment: a.Attachment},
-		parts: make([]part, len(a.Batches)), join: a.JoinTxn, bulk: a.Bulk,
+		parts: make([]batchInfo, len(a.Batches)), join: a.JoinTxn, bulk: a.Bulk,
 	}
-	validate := appended
+	validate := validateProduced
 	if a.Sparse {
-		validate = kept
+		validate = skipValidation
 	}
 	for i := range a.Batches {
 		if err := it.inspectBatch(i, record.Parse, validate); err != nil {
@@ -92,21 +92,21 @@ func inspect(a log.Append) (*item, error) {
 	return it, nil
 }
 
-// recovered builds the item of an entry from the journal. It skips the checks that the entry passed when it was appended.
-func recovered(e log.Entry) (*item, error) {
-	it := &item{entry: e, parts: make([]part, len(e.Batches))}
+// recoverItem builds the item of an entry from the journal. It skips the checks that the entry passed when it was appended.
+func recoverItem(e log.Entry) (*item, error) {
+	it := &item{entry: e, parts: make([]batchInfo, len(e.Batches))}
 	for i := range e.Batches {
-		if err := it.inspectBatch(i, record.ParseUnverified, kept); err != nil {
+		if err := it.inspectBatch(i, record.ParseUnverified, skipValidation); err != nil {
 			return nil, errs.New(errs.Corrupt, "append %v: %w", e.Position, err)
 		}
 	}
 	return it, nil
 }
 
-// appended and kept are the validations that inspectBatch can apply. A newly produced batch must have a record at every offset. A batch that
+// validateProduced and kept are the validations that inspectBatch can apply. A newly produced batch must have a record at every offset. A batch that
 // was stored or filtered before may have lost records, and is not validated.
-func appended(b *record.Batch) error { return b.ValidateProduced() }
-func kept(*record.Batch) error       { return nil }
+func validateProduced(b *record.Batch) error { return b.ValidateProduced() }
+func skipValidation(*record.Batch) error     { return nil }
 
 func (it *item) inspectBatch(i int, parse func([]byte) (record.Batch, []byte, error), validate func(*record.Batch) error) error {
 	pb, pt := &it.entry.Batches[i], &it.parts[i]
@@ -152,8 +152,8 @@ func (it *item) inspectBatch(i int, parse func([]byte) (record.Batch, []byte, er
 	return nil
 }
 
-// place assigns the item its offsets, Position and time, and writes offsets, leader epoch and any LogAppendTime into its batches.
-func (it *item) place(s *state, now int64) {
+// assignPosition assigns the item its offsets, Position and time, and writes offsets, leader epoch and any LogAppendTime into its batches.
+func (it *item) assignPosition(s *state, now int64) {
 	it.entry.Position = log.Position{Epoch: s.epoch, Sequence: s.sequence + 1}
 	it.entry.Time = time.Unix(0, now).UTC()
 	var placed map[log.Partition]int64

@@ -19,10 +19,10 @@ import (
 // which partitions are indexed, building the index of existing records in the background, trimming entries of removed records, and lookups.
 
 const (
-	// keyPiece is the size in bytes at which a batch of entries is committed while an index is built.
-	keyPiece = 1 << 20
-	// keyPatience is how long an append that names keys waits for the index of its topic to be built.
-	keyPatience = 5 * time.Second
+	// keyBatchBytes is the size in bytes at which a batch of entries is committed while an index is built.
+	keyBatchBytes = 1 << 20
+	// keyIndexTimeout is how long an append that names keys waits for the index of its topic to be built.
+	keyIndexTimeout = 5 * time.Second
 )
 
 // keyIndex is the key index of the partitions whose topics enable it. The flusher adds the records that it writes to segments,
@@ -34,20 +34,20 @@ type keyIndex struct {
 	mu struct {
 		sync.RWMutex
 		index      *keys.Index
-		partitions map[log.Partition]*keyed
+		partitions map[log.Partition]*partitionKeyIndex
 		work       chan struct{} // capacity 1: there is something to build
 		failed     error         // the error of the last attempt to build
 	}
 }
 
-// keyed is the state of one partition's key index.
-type keyed struct {
+// partitionKeyIndex is the state of one partition's key index.
+type partitionKeyIndex struct {
 	mark  keys.Mark
 	built chan struct{} // closed when the entries are complete
 	lost  bool          // the index was lost after records had expired, so it lacks their keys
 }
 
-func (k *keyed) isBuilt() bool {
+func (k *partitionKeyIndex) isBuilt() bool {
 	select {
 	case <-k.built:
 		return true
@@ -58,7 +58,7 @@ func (k *keyed) isBuilt() bool {
 
 func newKeyIndex(fs vfs.FS, dir string) *keyIndex {
 	k := &keyIndex{fs: fs, dir: dir}
-	k.mu.partitions, k.mu.work = map[log.Partition]*keyed{}, make(chan struct{}, 1)
+	k.mu.partitions, k.mu.work = map[log.Partition]*partitionKeyIndex{}, make(chan struct{}, 1)
 	return k
 }
 
@@ -88,10 +88,10 @@ func (k *keyIndex) open() error {
 	defer k.mu.Unlock()
 	k.mu.index = x
 	for p, lost := range begun {
-		k.mu.partitions[p] = &keyed{built: make(chan struct{}), lost: lost}
+		k.mu.partitions[p] = &partitionKeyIndex{built: make(chan struct{}), lost: lost}
 	}
 	for p, mark := range built {
-		one := &keyed{mark, make(chan struct{}), begun[p]}
+		one := &partitionKeyIndex{mark, make(chan struct{}), begun[p]}
 		close(one.built)
 		k.mu.partitions[p] = one
 	}
@@ -128,20 +128,20 @@ func (k *keyIndex) beginLocked(p log.Partition, lost bool) error {
 	if err := k.mu.index.Begin(p, lost); err != nil {
 		return err
 	}
-	k.mu.partitions[p] = &keyed{built: make(chan struct{}), lost: lost}
+	k.mu.partitions[p] = &partitionKeyIndex{built: make(chan struct{}), lost: lost}
 	k.poke()
 	return nil
 }
 
 // get returns the index, or nil if it has no files, and the state of the partition, or nil if the partition is not indexed.
-func (k *keyIndex) get(p log.Partition) (*keys.Index, *keyed) {
+func (k *keyIndex) get(p log.Partition) (*keys.Index, *partitionKeyIndex) {
 	k.mu.RLock()
 	defer k.mu.RUnlock()
 	return k.mu.index, k.mu.partitions[p]
 }
 
-// follow schedules a build for each partition in want that has no index, and drops the indexes of all other partitions.
-func (k *keyIndex) follow(want map[log.Partition]bool) error {
+// setIndexedPartitions schedules a build for each partition in want that has no index, and drops the indexes of all other partitions.
+func (k *keyIndex) setIndexedPartitions(want map[log.Partition]bool) error {
 	x, _ := k.get(log.Partition{})
 	if x == nil {
 		if len(want) == 0 {
@@ -179,11 +179,11 @@ func (k *keyIndex) poke() {
 	}
 }
 
-// unbuilt returns the partitions to be built.
-func (k *keyIndex) unbuilt() map[log.Partition]*keyed {
+// unbuiltPartitions returns the partitions to be built.
+func (k *keyIndex) unbuiltPartitions() map[log.Partition]*partitionKeyIndex {
 	k.mu.RLock()
 	defer k.mu.RUnlock()
-	out := map[log.Partition]*keyed{}
+	out := map[log.Partition]*partitionKeyIndex{}
 	for p, one := range k.mu.partitions {
 		if !one.isBuilt() {
 			out[p] = one
@@ -252,7 +252,7 @@ func (b *Broker) buildKeys(ctx context.Context) {
 	ticker := time.NewTicker(b.opts.CleanInterval)
 	defer ticker.Stop()
 	for {
-		for p, one := range b.keys.unbuilt() {
+		for p, one := range b.keys.unbuiltPartitions() {
 			err := b.buildPartition(ctx, p, one)
 			if ctx.Err() != nil {
 				return
@@ -273,7 +273,7 @@ func (b *Broker) buildKeys(ctx context.Context) {
 
 // buildPartition adds the keys of the records that are durable when it starts. The flusher adds later records as it writes them,
 // and until then the sequencer has their keys.
-func (b *Broker) buildPartition(ctx context.Context, p log.Partition, one *keyed) error {
+func (b *Broker) buildPartition(ctx context.Context, p log.Partition, one *partitionKeyIndex) error {
 	x, _ := b.keys.get(p)
 	bounds, err := b.Bounds(p)
 	if err != nil {
@@ -281,7 +281,7 @@ func (b *Broker) buildPartition(ctx context.Context, p log.Partition, one *keyed
 	}
 	// Wait until the records are in segments, because a copy of the index (Link) must have no entry that its snapshot's segments lack.
 	for durable := b.End().Sequence; bounds.Start < bounds.End && b.durable.flushedTo() < durable; {
-		clock.Sleep(ctx, flushPace)
+		clock.Sleep(ctx, flushInterval)
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
@@ -294,7 +294,7 @@ func (b *Broker) buildPartition(ctx context.Context, p log.Partition, one *keyed
 		if err == nil || errors.Is(err, log.ErrOffsetOutOfRange) { // it has just expired
 			err = addKeys(batch, p, r.Batch().Bytes, at.Sequence, &it)
 		}
-		if err == nil && batch.Size() >= keyPiece {
+		if err == nil && batch.Size() >= keyBatchBytes {
 			err = batch.Commit()
 			batch = x.Batch()
 		}
@@ -325,7 +325,7 @@ func (b *Broker) buildPartition(ctx context.Context, p log.Partition, one *keyed
 // removed or compacted since its last trim exceed half of the offsets that are not compacted yet.
 func (b *Broker) trimKeys(ctx context.Context) {
 	b.keys.mu.RLock()
-	x, partitions := b.keys.mu.index, make(map[log.Partition]*keyed, len(b.keys.mu.partitions))
+	x, partitions := b.keys.mu.index, make(map[log.Partition]*partitionKeyIndex, len(b.keys.mu.partitions))
 	for p, one := range b.keys.mu.partitions {
 		partitions[p] = one
 	}
@@ -352,14 +352,14 @@ func (b *Broker) trimKeys(ctx context.Context) {
 		if err != nil {
 			continue
 		}
-		took := func(e keys.Entry) (bool, error) {
+		isEffective := func(e keys.Entry) (bool, error) {
 			if e.Offset >= bounds.Start {
 				return !aborted.Has(e.Producer, e.Offset), nil
 			}
 			undone, err := b.durable.entryAborted(x, p, e)
 			return !undone, err
 		}
-		if x.Trim(p, bounds.Start, bounds.Clean, rows == nil, took, ctx.Err) == nil { // after an error the next tick retries
+		if x.Trim(p, bounds.Start, bounds.Clean, rows == nil, isEffective, ctx.Err) == nil { // after an error the next tick retries
 			one.mark = keys.Mark{Start: bounds.Start, Clean: bounds.Clean}
 		}
 	}
@@ -367,9 +367,9 @@ func (b *Broker) trimKeys(ctx context.Context) {
 
 // await waits until the index of a partition is built. Errors: Invalid (it has none), Unavailable.
 func (k *keyIndex) await(ctx context.Context, p log.Partition) (*keys.Index, error) {
-	patience := time.NewTimer(keyPatience)
-	defer patience.Stop()
-	poll := time.NewTicker(flushPace)
+	timeout := time.NewTimer(keyIndexTimeout)
+	defer timeout.Stop()
+	poll := time.NewTicker(flushInterval)
 	defer poll.Stop()
 	for {
 		x, one := k.get(p)
@@ -385,7 +385,7 @@ func (k *keyIndex) await(ctx context.Context, p log.Partition) (*keys.Index, err
 		case <-poll.C: // the flusher may not have registered the partition yet
 		case <-ctx.Done():
 			return nil, errs.New(errs.Canceled, "waiting for the key index: %w", ctx.Err())
-		case <-patience.C:
+		case <-timeout.C:
 			k.mu.RLock()
 			defer k.mu.RUnlock()
 			if k.mu.failed != nil {
@@ -414,11 +414,11 @@ func (b *Broker) KeyOffsets(ctx context.Context, p log.Partition, key []byte, be
 		return nil, err
 	}
 	for {
-		forgotten := b.durable.forgotten(p)
+		forgotten := b.durable.abortedFloor(p)
 		found, err := b.keyOffsets(x, p, keys.NameOf(key), below, n)
 		// Aborted transactions leave their list after their entries have left the key index. If that happened during the search, an aborted
 		// record may have been taken for a committed one, so the search is repeated.
-		if err != nil || b.durable.forgotten(p) == forgotten {
+		if err != nil || b.durable.abortedFloor(p) == forgotten {
 			return found, err
 		}
 	}
@@ -433,7 +433,7 @@ func (b *Broker) keyOffsets(x *keys.Index, p log.Partition, name keys.Name, belo
 		below = bounds.Stable
 	}
 	// The pending entries are read before the index, because the flusher moves them there and they could be missed in between.
-	pending := b.sequence.pendingKeys(p, name)
+	pending := b.sequencer.pendingKeys(p, name)
 	for e, err := range newestFirst(pending, x.Newest(p, name, below)) {
 		if err != nil {
 			return nil, err

@@ -68,7 +68,7 @@ func TestLargeBatchBeginsTransaction(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	batch := logtest.TxnBatch(t, p, 0, strings.Repeat("x", batchRoom(b.journal.MaxPayload())-200))
+	batch := logtest.TxnBatch(t, p, 0, strings.Repeat("x", maxBatchBytes(b.journal.MaxPayload())-200))
 	commit(t, b, log.Append{JoinTxn: true, Batches: []log.PartitionBatch{{Partition: log.Partition{Topic: topic.ID}, Batch: batch}}})
 	again := afterCut(t, fs)
 	if _, _, err := again.EndTxn(context.Background(), id, p, true, false); err != nil {
@@ -185,7 +185,7 @@ func TestCheckpointsByWork(t *testing.T) {
 		return len(names)
 	}
 	write := func(work int64) {
-		for begin := b.unsaved.Load(); b.unsaved.Load()-begin < work; {
+		for begin := b.replayBacklog.Load(); b.replayBacklog.Load()-begin < work; {
 			commit(t, b, oneBatch(topic, logtest.Batch(t, 1, "x")))
 		}
 	}
@@ -196,8 +196,8 @@ func TestCheckpointsByWork(t *testing.T) {
 	}
 	settle(t, b)
 	settle(t, b) // nothing has come since
-	if saved() != 1 || b.unsaved.Load() != 0 {
-		t.Fatalf("%d snapshots, %d bytes of work, of a quiet log", saved(), b.unsaved.Load())
+	if saved() != 1 || b.replayBacklog.Load() != 0 {
+		t.Fatalf("%d snapshots, %d bytes of work, of a quiet log", saved(), b.replayBacklog.Load())
 	}
 	name := snapshotName(fs, fs.PathJoin("data", "state"), 1)
 	write(checkpointFiles*file - 1<<10)

@@ -22,15 +22,15 @@ type lastRecord struct {
 	open      bool // its transaction has not ended
 }
 
-// fits reports whether the record is the one that u expects, and stores its place in u.Actual and u.ActualPartition.
-func (l lastRecord) fits(u *log.Unmet) bool {
+// matches reports whether the record is the one that u expects, and stores its place in u.Actual and u.ActualPartition.
+func (l lastRecord) matches(u *log.Unmet) bool {
 	u.Actual, u.ActualPartition = l.Offset, l.partition
 	return l.Offset == u.Expect.LastOffset && (u.Expect.AnyPartition || l.partition == u.Expect.Partition.Index)
 }
 
 // check reports whether u's condition on a key holds after every append ordered so far, and fills in u with what it found. producer is the
 // producer id of the append's own transaction, or -1.
-func (n *pending) check(s *state, u *log.Unmet, producer int64) (holds bool, err error) {
+func (n *unindexedKeys) check(s *state, u *log.Unmet, producer int64) (holds bool, err error) {
 	topic, name := u.Expect.Partition.Topic, keys.NameOf(u.Expect.Key)
 	lasts, err := n.lastRecords(s, topic, name)
 	u.Actual = -1
@@ -38,9 +38,9 @@ func (n *pending) check(s *state, u *log.Unmet, producer int64) (holds bool, err
 		return false, err
 	}
 	if len(lasts) == 0 {
-		return u.Expect.LastOffset == -1, n.index.complete(s.topics.ByID[topic])
+		return u.Expect.LastOffset == -1, n.index.checkComplete(s.topics.ByID[topic])
 	}
-	fits := lasts[0].fits(u)
+	fits := lasts[0].matches(u)
 	u.Open = lasts[0].open && lasts[0].Producer != producer
 	if u.Open || !fits {
 		return false, nil
@@ -51,7 +51,7 @@ func (n *pending) check(s *state, u *log.Unmet, producer int64) (holds bool, err
 	// The client may have seen an older record that has the same offset in another partition.
 	for _, l := range lasts[1:] {
 		p := log.Partition{Topic: topic, Index: l.partition}
-		at, found, err := n.lastIn(s, keyPlace{p, name}, u.Actual+1)
+		at, found, err := n.lastIn(s, partitionKey{p, name}, u.Actual+1)
 		if err != nil {
 			return false, err
 		}
@@ -66,12 +66,12 @@ func (n *pending) check(s *state, u *log.Unmet, producer int64) (holds bool, err
 }
 
 // lastRecords returns the last record of a key in each partition that has one, the newest first.
-func (n *pending) lastRecords(s *state, topic log.TopicID, name keys.Name) (lasts []lastRecord, err error) {
+func (n *unindexedKeys) lastRecords(s *state, topic log.TopicID, name keys.Name) (lasts []lastRecord, err error) {
 	t := s.topics.ByID[topic]
 	if t == nil {
 		return nil, nil // the append that is being checked creates the topic
 	}
-	x, err := n.index.built(t)
+	x, err := n.index.requireBuilt(t)
 	if err != nil {
 		return nil, err
 	}
@@ -81,7 +81,7 @@ func (n *pending) lastRecords(s *state, topic log.TopicID, name keys.Name) (last
 		return nil, err
 	}
 	for i := range t.Partitions {
-		if place := (keyPlace{log.Partition{Topic: topic, Index: i}, name}); holding[i] || len(n.entries[place]) > 0 {
+		if place := (partitionKey{log.Partition{Topic: topic, Index: i}, name}); holding[i] || len(n.entries[place]) > 0 {
 			if l, found, err := n.lastIn(s, place, math.MaxInt64); err != nil {
 				return nil, err
 			} else if found {
@@ -104,7 +104,7 @@ func (n *pending) lastRecords(s *state, topic log.TopicID, name keys.Name) (last
 }
 
 // lastIn returns the last record of a key in a partition below an offset. Those of aborted transactions do not count.
-func (n *pending) lastIn(s *state, place keyPlace, below int64) (_ lastRecord, found bool, _ error) {
+func (n *unindexedKeys) lastIn(s *state, place partitionKey, below int64) (_ lastRecord, found bool, _ error) {
 	p := place.partition
 	x, _ := n.index.get(p)
 	ps := s.partitions[p]
@@ -124,10 +124,10 @@ func (n *pending) lastIn(s *state, place keyPlace, below int64) (_ lastRecord, f
 	return lastRecord{}, false, nil
 }
 
-// built returns the index when it has the entries of all partitions of a topic. Errors: Unavailable.
-func (k *keyIndex) built(t *log.Topic) (x *keys.Index, err error) {
+// requireBuilt returns the index when it has the entries of all partitions of a topic. Errors: Unavailable.
+func (k *keyIndex) requireBuilt(t *log.Topic) (x *keys.Index, err error) {
 	for i := range t.Partitions {
-		var one *keyed
+		var one *partitionKeyIndex
 		if x, one = k.get(log.Partition{Topic: t.ID, Index: i}); one == nil || !one.isBuilt() {
 			return nil, errs.New(errs.Unavailable, "the key index of %s partition %d is not built yet", t.Name, i)
 		}
@@ -135,8 +135,8 @@ func (k *keyIndex) built(t *log.Topic) (x *keys.Index, err error) {
 	return x, nil
 }
 
-// complete returns an error if the topic's index was lost after records had expired, because a key without entries is then not certainly new.
-func (k *keyIndex) complete(t *log.Topic) error {
+// checkComplete returns an error if the topic's index was lost after records had expired, because a key without entries is then not certainly new.
+func (k *keyIndex) checkComplete(t *log.Topic) error {
 	for i := int32(0); t != nil && i < t.Partitions; i++ {
 		if _, one := k.get(log.Partition{Topic: t.ID, Index: i}); one != nil && one.lost {
 			return errs.New(errs.Invalid, "the key index of topic %s was lost after records had expired, so it is not known whether the key is new", t.Name).
@@ -152,12 +152,12 @@ func (b *Broker) warmKey(ctx context.Context, topic log.TopicID, name keys.Name)
 	if !ok || !t.Enabled(log.ConfigKeyIndex) {
 		return nil // the sequencer decides, because the append may create the topic
 	}
-	x, err := b.keys.built(&t)
+	x, err := b.keys.requireBuilt(&t)
 	for i := int32(0); x == nil && i < t.Partitions; i++ {
 		if _, err = b.keys.await(ctx, log.Partition{Topic: topic, Index: i}); err != nil {
 			return err
 		}
-		x, err = b.keys.built(&t)
+		x, err = b.keys.requireBuilt(&t)
 	}
 	if err != nil {
 		return err
@@ -190,7 +190,7 @@ func (b *Broker) KeyPartition(ctx context.Context, topic log.TopicID, key []byte
 	if !ok || !t.Enabled(log.ConfigKeyIndex) {
 		return -1, nil
 	}
-	name, q := keys.NameOf(key), b.sequence
+	name, q := keys.NameOf(key), b.sequencer
 	if err := b.warmKey(ctx, topic, name); err != nil {
 		return -1, err
 	}
@@ -209,7 +209,7 @@ func (d *durable) entryAborted(x *keys.Index, p log.Partition, e keys.Entry) (bo
 		return false, nil
 	}
 	// The log's list is read first, because a transaction that leaves it meanwhile has been copied to the key index by then.
-	txns, _, err := d.abortedIn(p, e.Offset, max(e.Offset, d.forgotten(p))+1, math.MaxInt)
+	txns, _, err := d.abortedIn(p, e.Offset, max(e.Offset, d.abortedFloor(p))+1, math.MaxInt)
 	if err != nil || slices.ContainsFunc(txns, func(t log.AbortedTxn) bool { return t.Producer == e.Producer && t.First <= e.Offset }) {
 		return err == nil, err
 	}
@@ -230,10 +230,10 @@ func (d *durable) openBelow(p log.Partition, offset int64) bool {
 	return false
 }
 
-// keepAbortedKeys copies into the key index the aborted transactions that will leave the log's list when a partition's start offset moves
+// copyAbortedToKeyIndex copies into the key index the aborted transactions that will leave the log's list when a partition's start offset moves
 // to start. It ignores errors, because a full disk needs retention to go on. After an error, a key's aborted record counts as its last, and
 // a condition that names an earlier record is refused.
-func (b *Broker) keepAbortedKeys(p log.Partition, start int64) {
+func (b *Broker) copyAbortedToKeyIndex(p log.Partition, start int64) {
 	x, one := b.keys.get(p)
 	if one == nil {
 		return

@@ -17,9 +17,9 @@ type leadership struct {
 	term  uint64
 	ids   producerIDs
 	bulks bulkIDs
-	// abandoned are the Kafka transactions of large SQL commits (log.Bulk) that were open when the leadership began. expireTxns aborts
+	// abandonedBulks are the Kafka transactions of large SQL commits (log.Bulk) that were open when the leadership began. expireTxns aborts
 	// them.
-	abandoned []log.Txn
+	abandonedBulks []log.Txn
 
 	// Only a member of a cluster uses the remaining fields.
 	ended chan struct{} // closed when the node steps down
@@ -59,8 +59,8 @@ func (b *Broker) Confirm(ctx context.Context) (log.Position, error) {
 	return b.End(), nil
 }
 
-// leading returns the Broker through which this member writes during its current term, or nil if it does not lead.
-func (b *Broker) leading() *Broker {
+// leaderHandle returns the Broker through which this member writes during its current term, or nil if it does not lead.
+func (b *Broker) leaderHandle() *Broker {
 	if role, _ := b.Role(); role.Leads {
 		return role.Log.(*Broker)
 	}
@@ -91,37 +91,37 @@ func (b *Broker) whileLeading(ctx context.Context, work func(*Broker, context.Co
 	}
 }
 
-// accepts returns why writes under l, one term as leader, are refused, or nil if they are not.
-func (q *sequencer) accepts(l *leadership) error {
+// checkWritable returns why writes under l, one term as leader, are refused, or nil if they are not.
+func (q *sequencer) checkWritable(l *leadership) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.acceptsLocked(l)
+	return q.checkWritableLocked(l)
 }
 
-func (q *sequencer) acceptsLocked(l *leadership) error {
+func (q *sequencer) checkWritableLocked(l *leadership) error {
 	if q.mu.closed == nil && q.mu.leader != l {
 		return log.ErrNotLeader
 	}
 	return q.mu.closed
 }
 
-// lead makes l the leadership whose writes are accepted, or none if l is nil. It returns the items that the previous leadership had queued.
-func (q *sequencer) lead(l *leadership) (queued []*item) {
+// setLeadership makes l the leadership whose writes are accepted, or none if l is nil. It returns the items that the previous leadership had queued.
+func (q *sequencer) setLeadership(l *leadership) (queued []*item) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	queued, q.mu.queue, q.mu.leader = q.mu.queue, nil, l
 	return queued
 }
 
-// follow applies items that another leader has ordered, so that the sequencer's state is ready when this member is elected. Errors: Corrupt.
-func (q *sequencer) follow(term uint64, items []*item) error {
+// applyReplicated applies items that another leader has ordered, so that the sequencer's state is ready when this member is elected. Errors: Corrupt.
+func (q *sequencer) applyReplicated(term uint64, items []*item) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	s := q.mu.state
 	s.term = term
 	for _, it := range items {
 		if it.isAppend() {
-			if err := s.follows(&it.entry); err != nil {
+			if err := s.checkContinues(&it.entry); err != nil {
 				return err
 			}
 			q.readKeysLocked(it)
@@ -146,8 +146,8 @@ func (q *sequencer) readKeysLocked(it *item) {
 	}
 }
 
-// giveUpRetries fails, with cause, the tickets of producer retries whose original write is not durable yet.
-func (q *sequencer) giveUpRetries(cause error) {
+// failRetries fails, with cause, the tickets of producer retries whose original write is not durable yet.
+func (q *sequencer) failRetries(cause error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for _, f := range q.mu.waiting {

@@ -245,7 +245,7 @@ func TestLargeAppendBesideSmall(t *testing.T) {
 			b.release(10)
 		}
 	})
-	for b.taken() < 50 {
+	for b.usedBytes() < 50 {
 		time.Sleep(time.Millisecond)
 	}
 	err := b.acquire(ctx, 1000)

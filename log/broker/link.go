@@ -123,7 +123,7 @@ func (b *Broker) Link(ctx context.Context, dir string) (l Linked, err error) {
 		l.Member = Clone{Checkpoint: saved.member.Checkpoint, Holds: maps.Clone(saved.pins)}
 		maps.DeleteFunc(l.Member.Holds, func(holder string, _ log.Position) bool { return !strings.HasPrefix(holder, log.HoldPrefix) })
 	}
-	saved.journal, saved.pins, saved.member, saved.fence = journal.Place{Index: saved.journal.Index}, nil, nil, false
+	saved.journal, saved.pins, saved.member, saved.allowsReferences = journal.Place{Index: saved.journal.Index}, nil, nil, false
 	data, dirs := saved.encode(s.freeze().encode()), to.directories()
 	l.Files = append(l.Files, vfs.Extent{Path: snapshotName(to.FS, dirs.state, 1), Size: int64(len(data))})
 	if err := to.FS.MkdirAll(dirs.state, 0o700); err != nil {

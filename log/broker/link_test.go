@@ -79,7 +79,7 @@ func TestHolds(t *testing.T) {
 	}
 	b, _ = start(t, opts)
 	clean := func() {
-		if err := b.cleaner.retention(t.Context()); err != nil || b.Checkpoint(t.Context()) != nil {
+		if err := b.cleaner.retentionPass(t.Context()); err != nil || b.Checkpoint(t.Context()) != nil {
 			t.Fatal(err)
 		}
 	}

@@ -24,8 +24,8 @@ func (w *localWriter) commit(items []*item) (n int, err error) {
 		err = b.journal.Sync()
 	}
 	switch {
-	case err != nil && noRoom(err):
-		b.revert(items, roomError(b.opts.Dir, "nothing was written: %w", err))
+	case err != nil && isOutOfResources(err):
+		b.revert(items, resourceError(b.opts.Dir, "nothing was written: %w", err))
 		return len(items), nil
 	case err != nil:
 		// The entry may have reached the disk despite the error, so the outcome is unknown (SQLSTATE 08007).
@@ -48,7 +48,7 @@ func (w *localWriter) commit(items []*item) (n int, err error) {
 // writeGroup writes one entry with as many items as fit, or the entries of one append that is larger than an entry.
 func (w *localWriter) writeGroup(term uint64, items []*item) (n int, err error) {
 	j, most := w.broker.journal, w.broker.opts.maxPayload()
-	n, size := fitting(items, most)
+	n, size := countFittingItems(items, most)
 	if n == 0 {
 		return 1, encodeLarge(items[0], most, w.begin, func(p []byte) error {
 			w.buffer = p
@@ -96,7 +96,7 @@ func (w *localWriter) idle() error {
 		return nil
 	}
 	w.unmarked = false
-	if err := w.broker.journal.Mark(uint64(w.broker.LeaderEpoch())); err != nil && !noRoom(err) {
+	if err := w.broker.journal.Mark(uint64(w.broker.LeaderEpoch())); err != nil && !isOutOfResources(err) {
 		return err
 	}
 	return nil

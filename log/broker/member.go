@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	// undecidedAfter is how long the writes of a deposed leader wait for their outcome.
-	undecidedAfter = 5 * time.Second
+	// undecidedTimeout is how long the writes of a deposed leader wait for their outcome.
+	undecidedTimeout = 5 * time.Second
 	// tolerableLag is how far the best follower's tables may lag before writers are slowed down. A failover would take that long.
 	tolerableLag = 5 * time.Second
 	// longestPause bounds that delay for each append, so that a stuck follower cannot stop the cluster.
@@ -36,14 +36,14 @@ type member struct {
 	stopping context.Context
 	applied  atomic.Uint64 // the Raft index of the last applied entry
 	pause    atomic.Int64  // nanoseconds that each append waits
-	// settled has capacity 1, and wakes the committer (awaitRounds) when an entry that it has proposed is applied.
-	settled chan struct{}
+	// proposalApplied has capacity 1, and wakes the committer (awaitRounds) when an entry that it has proposed is applied.
+	proposalApplied chan struct{}
 
-	// last is this node's newest term as leader, until an entry of a later term is applied.
-	last atomic.Pointer[leadership]
-	// whole is the index of the last applied entry that is not in the middle of a large append. Checkpoints are taken there.
+	// lastLeadership is this node's newest term as leader, until an entry of a later term is applied.
+	lastLeadership atomic.Pointer[leadership]
+	// lastCompleteIndex is the index of the last applied entry that is not in the middle of a large append. Checkpoints are taken there.
 	// Broker.publishing guards it.
-	whole uint64
+	lastCompleteIndex uint64
 
 	mu struct {
 		sync.Mutex
@@ -51,8 +51,8 @@ type member struct {
 		members []log.Member
 		changed chan struct{}
 		// current is the leadership under way, or nil. patience is the timer that fails the undecided writes of the previous leadership.
-		current  *leadership
-		patience *time.Timer
+		current        *leadership
+		undecidedTimer *time.Timer
 	}
 }
 
@@ -83,21 +83,21 @@ func (m *member) run(ctx context.Context, flusherFailed <-chan struct{}) error {
 	wg.Wait()
 	m.Changed(raft.State{})
 	m.mu.Lock()
-	if m.mu.patience != nil {
-		m.mu.patience.Stop()
+	if m.mu.undecidedTimer != nil {
+		m.mu.undecidedTimer.Stop()
 	}
 	m.mu.Unlock()
-	m.giveUp(nil)
+	m.failUndecided(nil)
 	if errors.Is(nodeErr, context.Canceled) || errors.Is(nodeErr, errStopped) {
 		nodeErr = nil
 	}
 	return cmp.Or(err, nodeErr)
 }
 
-// watch periodically updates the delay of writers and the clock's confirmation. It returns when Raft must stop, which is at most stopPatience
+// watch periodically updates the delay of writers and the clock's confirmation. It returns when Raft must stop, which is at most stopTimeout
 // after ctx has ended.
 func (m *member) watch(ctx, running context.Context, flusherFailed <-chan struct{}) {
-	ticker := time.NewTicker(lullPeriod)
+	ticker := time.NewTicker(quietPeriod)
 	defer ticker.Stop()
 	for ending, deadline := ctx.Done(), (<-chan time.Time)(nil); ; {
 		select {
@@ -105,7 +105,7 @@ func (m *member) watch(ctx, running context.Context, flusherFailed <-chan struct
 			m.pause.Store(int64(min((m.node.FollowerLag()-tolerableLag)/20, longestPause)))
 			m.broker.clock.confirm(m.node.ClockConfirmed)
 		case <-ending:
-			ending, deadline = nil, time.After(stopPatience)
+			ending, deadline = nil, time.After(stopTimeout)
 		case <-deadline:
 			return
 		case <-running.Done():
@@ -116,8 +116,8 @@ func (m *member) watch(ctx, running context.Context, flusherFailed <-chan struct
 	}
 }
 
-// pace slows a writer while no follower keeps up. m is nil on a single node.
-func (m *member) pace(ctx context.Context) {
+// throttle slows a writer while no follower keeps up. m is nil on a single node.
+func (m *member) throttle(ctx context.Context) {
 	if m != nil {
 		if d := m.pause.Load(); d > 0 {
 			clock.Sleep(ctx, time.Duration(d))
@@ -132,22 +132,22 @@ func (m *member) Changed(s raft.State) {
 	b := m.broker
 	if l := m.mu.current; l != nil && (!s.Leads || s.Term != l.term) {
 		m.mu.current, m.mu.role.Log = nil, b
-		b.refuse(b.sequence.lead(nil), log.ErrNotLeader)
+		b.refuse(b.sequencer.setLeadership(nil), log.ErrNotLeader)
 		close(l.ended)
-		m.mu.patience = time.AfterFunc(undecidedAfter, func() { m.giveUp(l) })
+		m.mu.undecidedTimer = time.AfterFunc(undecidedTimeout, func() { m.failUndecided(l) })
 	}
 	if s.Leads && m.mu.current == nil {
-		l := &leadership{term: s.Term, abandoned: b.abandoned(), ended: make(chan struct{})}
-		m.mu.current, m.mu.role.Log = l, &Broker{shared: b.shared, leadership: l}
-		m.last.Store(l)
-		b.sequence.lead(l)
+		l := &leadership{term: s.Term, abandonedBulks: b.findAbandonedBulks(), ended: make(chan struct{})}
+		m.mu.current, m.mu.role.Log = l, &Broker{brokerCore: b.brokerCore, leadership: l}
+		m.lastLeadership.Store(l)
+		b.sequencer.setLeadership(l)
 	}
 	role := &m.mu.role
 	role.Leads, role.Leader = s.Leads, log.Member{}
 	if s.Self != 0 {
 		role.Term, role.Self, m.mu.members = s.Term, s.Self, s.Members
 		b.durable.damages.replicated.Store(len(s.Members) > 1)
-		b.clock.share(len(s.Members) > 1)
+		b.clock.setClustered(len(s.Members) > 1)
 	}
 	if i := slices.IndexFunc(s.Members, func(one log.Member) bool { return one.ID == s.Leader }); i >= 0 {
 		role.Leader = s.Members[i]
@@ -183,7 +183,7 @@ func (m *member) replay(e *raft.Entry) error {
 	if err := b.replay(e.Term, e.Index, e.Payload); err != nil {
 		return err
 	}
-	m.advance(e, !b.decoder.hidden.begun)
+	m.advance(e, !b.decoder.partial.begun)
 	return nil
 }
 
@@ -191,7 +191,7 @@ func (m *member) replay(e *raft.Entry) error {
 func (m *member) advance(e *raft.Entry, whole bool) {
 	m.applied.Store(e.Index)
 	if whole {
-		m.whole = e.Index
+		m.lastCompleteIndex = e.Index
 	}
 }
 
@@ -216,17 +216,17 @@ func (m *member) apply(e *raft.Entry) error {
 		return err
 	}
 	for size > 0 && b.budget.acquire(m.stopping, size) != nil { // the disk is full
-		clock.Sleep(m.stopping, fullRetry)
+		clock.Sleep(m.stopping, diskFullRetryInterval)
 		if m.stopping.Err() != nil {
 			return errStopped
 		}
 	}
-	if err := b.sequence.follow(e.Term, items); err != nil {
+	if err := b.sequencer.applyReplicated(e.Term, items); err != nil {
 		return errs.New(errs.KindOf(err), "journal entry %d: %w", e.Index, err)
 	}
 	b.publishing.Lock()
 	defer b.publishing.Unlock()
-	m.advance(e, !b.decoder.hidden.begun)
+	m.advance(e, !b.decoder.partial.begun)
 	b.durable.setTerm(e.Term)
 	if len(items) > 0 {
 		b.publish(items)

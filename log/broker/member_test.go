@@ -49,7 +49,9 @@ func TestOnlyTheLeadingHandleWrites(t *testing.T) {
 	c.must(err)
 	role, _ := first.Role()
 	c.must(first.Raft().Transfer(t.Context(), 0))
-	c.until("the leadership to return", func() bool { return first.Raft().Transfer(t.Context(), role.Self) == nil && first.leading() != nil })
+	c.until("the leadership to return", func() bool {
+		return first.Raft().Transfer(t.Context(), role.Self) == nil && first.leaderHandle() != nil
+	})
 	follower, _ := c.other(first).Role()
 	end := first.End()
 	for name, b := range map[string]*Broker{"ended": ended, "log": first.Broker, "follower": follower.Log.(*Broker)} {
@@ -101,7 +103,7 @@ func TestWritesOfACutOffLeader(t *testing.T) {
 			if got := logtest.ReadAll(t, old, p); !slices.Equal(got, []string{"before", "after"}) {
 				t.Errorf("the old leader has %.100q", got)
 			}
-			c.until("the memory of refused writes", func() bool { return old.budget.taken() == 0 })
+			c.until("the memory of refused writes", func() bool { return old.budget.usedBytes() == 0 })
 		})
 	}
 }
@@ -140,7 +142,7 @@ func TestStateSurvivesAFailover(t *testing.T) {
 	}
 	_, _, err = next.EndTxn(ctx, "tx", producer, true, false)
 	c.must(err)
-	c.until("the end of the bulk", func() bool { return len(next.abandoned()) == 0 })
+	c.until("the end of the bulk", func() bool { return len(next.findAbandonedBulks()) == 0 })
 	if got := logtest.Effects(t, next, log.Position{}); strings.Count(got, "once") != 1 || strings.Contains(got, "never") {
 		t.Errorf("these records have taken effect: %s", got)
 	}
@@ -165,7 +167,7 @@ func TestFollowerKeepsWhatItsReadersNeed(t *testing.T) {
 		_, err = follower.Confirm(ctx)
 		c.must(err)
 		c.must(follower.Pin("views", c.commit(p, "pinned")))
-		c.must(follower.cleaner.retention(ctx))
+		c.must(follower.cleaner.retentionPass(ctx))
 	}
 	moved := c.commit(p, "declared")
 	_, err = handle.DeleteRecords(ctx, p, 3)
@@ -173,7 +175,7 @@ func TestFollowerKeepsWhatItsReadersNeed(t *testing.T) {
 	clean := func() (first int64, aborted int) {
 		_, err := follower.Confirm(ctx)
 		c.must(err)
-		c.must(follower.cleaner.retention(ctx))
+		c.must(follower.cleaner.retentionPass(ctx))
 		c.must(follower.Checkpoint(ctx))
 		txns, _, err := follower.Aborted(p, 0, 3)
 		c.must(err)

@@ -22,11 +22,11 @@ import (
 const (
 	// referringVersion begins a payload with references. docs/internals/format/journal.md draws it.
 	referringVersion = 2
-	// The batches of one partition in a journal entry are written only to their segment if they fill 1/onceShare of a journal file (512 KiB
+	// The batches of one partition in a journal entry are written only to their segment if they fill 1/directWriteDivisor of a journal file (512 KiB
 	// by default). Less is not worth the segment's own sync.
-	onceShare = 128
-	// onceSyncs is how many segments are synced at a time.
-	onceSyncs = 8
+	directWriteDivisor = 128
+	// maxConcurrentSyncs is how many segments are synced at a time.
+	maxConcurrentSyncs = 8
 )
 
 // reference stands for the bytes of a log.PartitionBatch. It is stored as encoding/binary writes it.
@@ -38,15 +38,15 @@ type reference struct {
 	Size, Sum uint32
 }
 
-// batchOf names a batch of an item.
-type batchOf struct {
+// itemBatch names a batch of an item.
+type itemBatch struct {
 	*item
 	index int
 }
 
 // findLarge returns the batches of each partition that has enough bytes in items to bypass the journal.
-func (o *Options) findLarge(items []*item) map[log.Partition][]batchOf {
-	least, total := int64(cmp.Or(o.onceFrom, o.JournalFileSize/onceShare)), int64(0)
+func (o *Options) findLarge(items []*item) map[log.Partition][]itemBatch {
+	least, total := int64(cmp.Or(o.minDirectWriteBytes, o.JournalFileSize/directWriteDivisor)), int64(0)
 	for _, it := range items {
 		total += it.size
 		if len(it.topics) > 0 { // new settings may move the batches to other segments
@@ -56,33 +56,33 @@ func (o *Options) findLarge(items []*item) map[log.Partition][]batchOf {
 	if total < least {
 		return nil
 	}
-	large, sizes := map[log.Partition][]batchOf{}, map[log.Partition]int64{}
+	large, sizes := map[log.Partition][]itemBatch{}, map[log.Partition]int64{}
 	for _, it := range items {
 		for i, b := range it.entry.Batches {
-			large[b.Partition] = append(large[b.Partition], batchOf{it, i})
+			large[b.Partition] = append(large[b.Partition], itemBatch{it, i})
 			sizes[b.Partition] += int64(len(b.Batch))
 		}
 	}
-	maps.DeleteFunc(large, func(p log.Partition, _ []batchOf) bool { return sizes[p] < least })
+	maps.DeleteFunc(large, func(p log.Partition, _ []itemBatch) bool { return sizes[p] < least })
 	return large
 }
 
 // write makes the first n items durable. On a full disk, or without file descriptors, it refuses all of them.
 func (w *localWriter) write(items []*item, _ *leadership) (n int, err error) {
 	f := w.broker.flusher
-	n, _ = fitting(items, f.opts.maxPayload())
+	n, _ = countFittingItems(items, f.opts.maxPayload())
 	large := f.opts.findLarge(items[:n])
 	if len(large) == 0 || f.hasCheckpoint() {
 		return w.commit(items)
 	}
 	f.working.Lock()
 	defer f.working.Unlock()
-	f.wantsFence = true
-	if f.number > 0 && !f.fenced {
+	f.wantsReferenceVersion = true
+	if f.snapshotNumber > 0 && !f.hasReferenceVersion {
 		w.broker.requestCheckpoint()
 		return w.commit(items)
 	}
-	if err := f.writeAhead(large); err != nil && !noRoom(err) { // without room, the journal's recycled files may still take the batches
+	if err := f.writeAhead(large); err != nil && !isOutOfResources(err) { // without room, the journal's recycled files may still take the batches
 		w.broker.refuse(items, errs.New(errs.Unavailable, "the log has stopped: %w", err))
 		return 0, err
 	}
@@ -95,7 +95,7 @@ func (w *localWriter) write(items []*item, _ *leadership) (n int, err error) {
 			err = store.DiscardAhead()
 		}
 	}
-	if err != nil && !noRoom(err) {
+	if err != nil && !isOutOfResources(err) {
 		w.broker.refuse(items[n:], errs.New(errs.Unavailable, "the log has stopped: %w", err))
 		return n, err
 	}
@@ -103,20 +103,20 @@ func (w *localWriter) write(items []*item, _ *leadership) (n int, err error) {
 }
 
 func (f *flusher) hasCheckpoint() bool {
-	c, _, _ := f.next()
+	c, _, _ := f.nextCheckpoint()
 	return c != nil
 }
 
 // catchUp flushes everything that is durable. No checkpoint may be pending.
 func (f *flusher) catchUp() (err error) {
-	for err == nil && f.pending() {
+	for err == nil && f.hasWork() {
 		err = f.step()
 	}
 	return err
 }
 
 // writeAhead makes batches durable in their segments, and sets part.written of each batch for which that has succeeded.
-func (f *flusher) writeAhead(large map[log.Partition][]batchOf) error {
+func (f *flusher) writeAhead(large map[log.Partition][]itemBatch) error {
 	if err := f.catchUp(); err != nil {
 		return err
 	}
@@ -124,7 +124,7 @@ func (f *flusher) writeAhead(large map[log.Partition][]batchOf) error {
 		return err
 	}
 	partitions := slices.DeleteFunc(slices.Collect(maps.Keys(large)), func(p log.Partition) bool { return f.stores[p] == nil })
-	return workers.EachOn(min(onceSyncs, len(partitions)), len(partitions), func(_, task int) error {
+	return workers.EachOn(min(maxConcurrentSyncs, len(partitions)), len(partitions), func(_, task int) error {
 		own := large[partitions[task]]
 		batches := make([]segment.Batch, len(own))
 		for i, b := range own {
@@ -134,7 +134,7 @@ func (f *flusher) writeAhead(large map[log.Partition][]batchOf) error {
 		for i := 0; i < len(places) && err == nil; i++ {
 			own[i].parts[own[i].index].written = &places[i]
 		}
-		if noRoom(err) {
+		if isOutOfResources(err) {
 			return nil // this error must not hide the failed sync of another partition
 		}
 		return err
@@ -178,8 +178,8 @@ func encodeReferring(p []byte, items []*item, written int) ([]byte, error) {
 	return p, err
 }
 
-// resolving wraps a visitor of a single node's journal, so that it sees each entry with the referenced bytes read back from the segments.
-func (o Options) resolving(visit func(journal.Entry) error) func(journal.Entry) error {
+// withResolvedReferences wraps a visitor of a single node's journal, so that it sees each entry with the referenced bytes read back from the segments.
+func (o Options) withResolvedReferences(visit func(journal.Entry) error) func(journal.Entry) error {
 	var whole []byte
 	return func(e journal.Entry) (err error) {
 		if len(e.Payload) > 0 && e.Payload[0] == referringVersion {

@@ -221,11 +221,11 @@ func TestPowerCutsWhileSegmentsAreRemoved(t *testing.T) {
 func TestReferencesFollowAFence(t *testing.T) {
 	opts, p, _, _ := crashedAfterLargeBatches(t)
 	version := func(b *Broker) uint32 {
-		data, _ := os.ReadFile(snapshotName(opts.FS, b.dirs.state, b.flusher.number))
+		data, _ := os.ReadFile(snapshotName(opts.FS, b.dirs.state, b.flusher.snapshotNumber))
 		return binary.BigEndian.Uint32(data[8:])
 	}
 	b, stop := start(t, opts)
-	if crashed := version(b); crashed != fenceVersion || stop() != nil || version(b) != snapshotVersion {
+	if crashed := version(b); crashed != referenceVersion || stop() != nil || version(b) != snapshotVersion {
 		t.Fatalf("the snapshot has version %d after the crash, and %d after a stop", crashed, version(b))
 	}
 	b, _ = start(t, opts)
@@ -235,7 +235,7 @@ func TestReferencesFollowAFence(t *testing.T) {
 			t.Errorf("batch %d is in %d files of the journal", want, n)
 		}
 		eventually(t, "there is a fence", func() (fenced bool) {
-			_ = b.flusher.work(func() error { fenced = b.flusher.fenced; return nil })
+			_ = b.flusher.runLocked(func() error { fenced = b.flusher.hasReferenceVersion; return nil })
 			return fenced
 		})
 	}

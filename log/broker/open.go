@@ -27,7 +27,7 @@ func Open(opts Options) (*Broker, error) {
 	}
 	opts = opts.withDefaults()
 	dirs := opts.directories()
-	lock, err := prepare(opts.FS, dirs)
+	lock, err := createAndLockDirs(opts.FS, dirs)
 	if err != nil {
 		return nil, err
 	}
@@ -36,14 +36,14 @@ func Open(opts Options) (*Broker, error) {
 		if opts.SystemTime != nil {
 			now = opts.SystemTime
 		}
-		opts.Clock = openClock(opts.FS, dirs.root, now, func() reading {
+		opts.Clock = openClock(opts.FS, dirs.root, now, func() clockReading {
 			boot, uptime := opts.Uptime()
-			return reading{now(), boot, uptime}
+			return clockReading{now(), boot, uptime}
 		})
 	}
 	b, err := recoverLog(opts, dirs)
 	if err == nil && opts.Cluster != nil && b.member == nil {
-		if err = b.foundCluster(); err == nil {
+		if err = b.bootstrapCluster(); err == nil {
 			b, err = recoverLog(opts, dirs)
 		}
 	}
@@ -58,8 +58,8 @@ func Open(opts Options) (*Broker, error) {
 	return b, nil
 }
 
-// prepare makes the directories and takes the lock.
-func prepare(fs vfs.FS, dirs directories) (io.Closer, error) {
+// createAndLockDirs makes the directories and takes the lock.
+func createAndLockDirs(fs vfs.FS, dirs directories) (io.Closer, error) {
 	for _, dir := range []string{dirs.root, dirs.journal, dirs.partitions, dirs.commits, dirs.state} {
 		if err := fs.MkdirAll(dir, 0o700); err != nil {
 			return nil, errs.New(errs.Unavailable, "log: %w", err)
@@ -122,14 +122,14 @@ func recoverLog(opts Options, dirs directories) (_ *Broker, err error) {
 			_ = b.closeFiles() // the first error is the one to report
 		}
 	}()
-	b.flusher.number = snap.number
+	b.flusher.snapshotNumber = snap.number
 	if err := b.openFiles(snap); err != nil {
 		return nil, err
 	}
 	if snap.member != nil {
 		err = b.openMember(snap.member)
 	} else {
-		b.journal, err = journal.Open(opts.journal(dirs), snap.journal, opts.resolving(func(e journal.Entry) error { return b.replay(e.Term, e.Index, e.Payload) }))
+		b.journal, err = journal.Open(opts.journal(dirs), snap.journal, opts.withResolvedReferences(func(e journal.Entry) error { return b.replay(e.Term, e.Index, e.Payload) }))
 	}
 	if err != nil {
 		return nil, err
@@ -153,10 +153,10 @@ func (b *Broker) endReplay() error {
 		return err
 	}
 	b.durable.mu.flushed = b.durable.mu.state.sequence
-	b.sequence = newSequencer(b.durable.mu.state.clone(), b.opts.Clock, b.keys, b.durable.flushedTo)
-	b.sequence.mu.pending.broker = b
+	b.sequencer = newSequencer(b.durable.mu.state.clone(), b.opts.Clock, b.keys, b.durable.flushedTo)
+	b.sequencer.mu.pending.broker = b
 	if b.member == nil {
-		b.sequence.mu.leader = b.leadership
+		b.sequencer.mu.leader = b.leadership
 	}
 	return nil
 }
@@ -175,7 +175,7 @@ func checkNewLog(opts Options, dirs directories) error {
 	if err := checkNoPartitions(opts.FS, dirs); err != nil {
 		return err
 	}
-	return (&space{opts: &opts}).forNew()
+	return (&diskMonitor{opts: &opts}).checkForNewLog()
 }
 
 // checkNoPartitions returns Corrupt if there are partitions. Its callers have found neither a snapshot nor a journal.
@@ -193,7 +193,7 @@ func checkNoPartitions(fs vfs.FS, dirs directories) error {
 
 // assemble wires the stages around a state.
 func assemble(opts Options, dirs directories, s *state, held map[string]log.Position) *Broker {
-	b := &Broker{leadership: &leadership{}, shared: &shared{opts: opts, dirs: dirs, ended: make(chan struct{}), due: make(chan struct{}, 1),
+	b := &Broker{leadership: &leadership{}, brokerCore: &brokerCore{opts: opts, dirs: dirs, ended: make(chan struct{}), checkpointRequests: make(chan struct{}, 1),
 		durable: newDurable(s, int64(opts.TailBytes)/keptShare), budget: newBudget(int64(opts.TailBytes)), pins: newPins(held)}}
 	b.space.opts = &b.opts
 	b.clock, _ = opts.Clock.(*watchedClock)
@@ -201,10 +201,10 @@ func assemble(opts Options, dirs directories, s *state, held map[string]log.Posi
 	b.flusher = &flusher{
 		opts: opts, dirs: dirs, durable: b.durable, budget: b.budget, pins: b.pins,
 		wake: make(chan struct{}, 1), removing: make(chan struct{}, 1), stores: map[log.Partition]*segment.Store{}, touched: map[log.Partition]*segment.Store{},
-		appended: s.sequence, finishAt: b.cut, kept: b.kept, keys: b.keys, removable: b.removableBelow,
+		appended: s.sequence, finalCheckpoint: b.freezeCheckpoint, removableThrough: b.removableThrough, keys: b.keys, removable: b.removableBelow,
 		release: func(c *checkpoint) []func() error { return b.journal.Release(c.place) },
 	}
-	b.cleaner = &cleaner{broker: b, every: opts.CleanInterval, clock: opts.Clock, damaged: map[log.Partition]bool{},
+	b.cleaner = &cleaner{broker: b, interval: opts.CleanInterval, clock: opts.Clock, damaged: map[log.Partition]bool{},
 		reported: map[log.Partition]string{}, fences: map[log.Partition]map[int64]lastWrite{}}
 	return b
 }
@@ -243,7 +243,7 @@ func (b *Broker) openFiles(snap *snapshot) (err error) {
 	if err := b.keys.recover(b.durable.mu.state); err != nil {
 		return err
 	}
-	if err := b.flusher.refresh(); err != nil {
+	if err := b.flusher.refreshSettings(); err != nil {
 		return err
 	}
 	s := b.durable.mu.state
@@ -270,7 +270,7 @@ func (b *Broker) replay(term, index uint64, payload []byte) error {
 	err := b.decoder.decode(term, index, payload, func(it *item) error {
 		if !it.isAppend() {
 			b.durable.mu.state.apply(it)
-			b.pins.follow(it.events[0])
+			b.pins.applyHoldEvent(it.events[0])
 			return nil
 		}
 		return b.replayAppend(it)
@@ -285,24 +285,24 @@ func (b *Broker) replay(term, index uint64, payload []byte) error {
 
 func (b *Broker) replayAppend(it *item) error {
 	s := b.durable.mu.state
-	if err := s.follows(&it.entry); err != nil {
+	if err := s.checkContinues(&it.entry); err != nil {
 		return err
 	}
 	s.apply(it)
-	if err := b.flusher.refresh(); err != nil {
+	if err := b.flusher.refreshSettings(); err != nil {
 		return err
 	}
 	if err := b.flusher.add(&tailEntry{it.entry, it.parts, it.size}); err != nil {
 		return err
 	}
 	b.flusher.appended, b.flusher.refs = s.sequence, b.flusher.refs[:0]
-	b.unsaved.Add(replayWork(&it.entry, it.size))
+	b.replayBacklog.Add(replayWork(&it.entry, it.size))
 	b.replayed += it.size
 	return nil
 }
 
-// follows checks that an append from the journal continues the state. Errors: Corrupt.
-func (s *state) follows(e *log.Entry) error {
+// checkContinues checks that an append from the journal continues the state. Errors: Corrupt.
+func (s *state) checkContinues(e *log.Entry) error {
 	if e.Position.Sequence != s.sequence+1 || e.Position.Epoch != s.epoch {
 		return errs.New(errs.Corrupt, "append %v follows %d/%d", e.Position, s.epoch, s.sequence)
 	}

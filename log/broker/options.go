@@ -34,8 +34,8 @@ type Options struct {
 	Uptime func() (boot string, uptime time.Duration) `json:"-"`
 	// JournalFileSize is the size of a journal file. A restart after a crash replays up to about checkpointFiles of them. Default 64 MiB.
 	JournalFileSize limit.Bytes
-	// onceFrom replaces the size from which batches bypass the journal (once.go). It is for tests.
-	onceFrom limit.Bytes
+	// minDirectWriteBytes replaces the size from which batches bypass the journal (once.go). It is for tests.
+	minDirectWriteBytes limit.Bytes
 	// SegmentSize is the size at which a partition begins a new segment. Default 256 MiB.
 	SegmentSize limit.Bytes
 	// TailBytes bounds the entries in memory that are not yet in segments. Flushed entries stay in memory for readers at the end of the log,
@@ -87,7 +87,7 @@ type Options struct {
 	Cluster *Cluster
 
 	slotsPerFile int // of the commit index and of aborted transactions, for tests
-	roundKeys    int // the most keys in memory for one compaction; default compactKeys
+	roundKeys    int // the most keys in memory for one compaction; default maxCompactionKeys
 	txnIDs       int // the count at which idle transactional ids are evicted; default maxTxns
 	openFiles    int // of segments, after which a checkpoint closes them; default a fifth of the process's descriptors
 }
@@ -97,7 +97,7 @@ func ByKey(context.Context, log.Topic) (log.Rows, bool) { return nil, true }
 
 // journal returns the options of the journal.
 func (o Options) journal(dirs directories) journal.Options {
-	return journal.Options{FS: o.FS, Dir: dirs.journal, FileSize: o.JournalFileSize, Spares: (&space{opts: &o}).spares()}
+	return journal.Options{FS: o.FS, Dir: dirs.journal, FileSize: o.JournalFileSize, Spares: (&diskMonitor{opts: &o}).spares()}
 }
 
 // maxPayload is the size at which an append is cut into several journal entries.
@@ -178,7 +178,7 @@ func (o Options) withDefaults() Options {
 		o.HoldLimit = defaultHoldLimit
 	}
 	if o.roundKeys == 0 {
-		o.roundKeys = compactKeys
+		o.roundKeys = maxCompactionKeys
 	}
 	if o.txnIDs == 0 {
 		o.txnIDs = maxTxns

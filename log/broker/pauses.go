@@ -11,20 +11,20 @@ import (
 // This file detects that the process was paused, as in a suspended machine, and then appends the batch of Options.AfterPause. All writers
 // wake at once after a pause, so only the sequencer, which orders all appends under one lock, can put that batch before theirs.
 const (
-	// pulseEvery is how often an idle log reads its clock, and shortestPause is the time between two readings that counts as a pause.
-	pulseEvery    = 250 * time.Millisecond
-	shortestPause = time.Second
+	// pauseCheckInterval is how often an idle log reads its clock, and shortestPause is the time between two readings that counts as a pause.
+	pauseCheckInterval = 250 * time.Millisecond
+	shortestPause      = time.Second
 )
 
-// pauses finds the gaps between the readings of the clock. The zero value finds none.
-type pauses struct {
+// pauseDetector finds the gaps between the readings of the clock. The zero value finds none.
+type pauseDetector struct {
 	// mark returns the append that follows a pause, or nil.
 	mark  func(s *state, now int64) *item
 	last  int64
 	isDue bool
 }
 
-func (p *pauses) note(now int64) {
+func (p *pauseDetector) note(now int64) {
 	if p.mark != nil && now-p.last >= int64(shortestPause) {
 		p.isDue = true
 	}
@@ -36,8 +36,8 @@ func (b *Broker) watchPauses(ctx context.Context) {
 	if b.opts.AfterPause == nil {
 		return
 	}
-	q := b.sequence
-	for runs := true; runs; runs = clock.Sleep(ctx, pulseEvery) {
+	q := b.sequencer
+	for runs := true; runs; runs = clock.Sleep(ctx, pauseCheckInterval) {
 		q.mu.Lock()
 		q.mu.pauses.note(q.clock.Now().UnixNano())
 		q.mu.pauses.mark = b.markPause
@@ -51,16 +51,16 @@ func (b *Broker) markPause(s *state, now int64) *item {
 	if batch == nil || !exists {
 		return nil
 	}
-	it, err := inspect(log.Append{Batches: []log.PartitionBatch{{Partition: log.Partition{Topic: topic}, Batch: batch}}})
+	it, err := parseAppend(log.Append{Batches: []log.PartitionBatch{{Partition: log.Partition{Topic: topic}, Batch: batch}}})
 	if err != nil {
 		return nil
 	}
-	b.budget.force(it.size)
+	b.budget.forceAcquire(it.size)
 	return it
 }
 
-// stampLocked returns the commit time of the next append. If the process was paused, it first queues the batch of Options.AfterPause.
-func (q *sequencer) stampLocked() int64 {
+// commitTimeLocked returns the commit time of the next append. If the process was paused, it first queues the batch of Options.AfterPause.
+func (q *sequencer) commitTimeLocked() int64 {
 	s, p := q.mu.state, &q.mu.pauses
 	p.note(q.clock.Now().UnixNano())
 	now := max(p.last, s.time)
@@ -69,7 +69,7 @@ func (q *sequencer) stampLocked() int64 {
 	}
 	p.isDue = false
 	if it := p.mark(s, now); it != nil {
-		it.place(s, now)
+		it.assignPosition(s, now)
 		it.ticket = log.NewTicket(log.Appended{Position: it.entry.Position, Time: it.entry.Time})
 		q.applyLocked(it)
 		q.queueLocked(it)

@@ -32,7 +32,7 @@ func (c propertiesChanged) apply(s *state) {
 func (s *state) setProperties(p *log.Properties) {
 	s.properties = p
 	if s.topics.SetDefaults(p.TopicDefaults()) {
-		s.changes++
+		s.topicsVersion++
 	}
 }
 
@@ -90,7 +90,7 @@ func (b *Broker) Properties() *log.Properties {
 
 // ChangeProperties: see log.PropertyStore.
 func (b *Broker) ChangeProperties(ctx context.Context, decide func(*log.Properties) (map[string][]byte, error)) error {
-	ticket, err := b.sequence.change(b.leadership, func(s *state) ([]event, error) {
+	ticket, err := b.sequencer.change(b.leadership, func(s *state) ([]event, error) {
 		set, err := decide(s.properties)
 		if err != nil {
 			return nil, err

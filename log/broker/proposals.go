@@ -12,16 +12,16 @@ import (
 // On the leader of a cluster, the committer proposes each group of items (the appends and state changes that have gathered) to Raft, as one
 // or more entries. The items wait in leadership.proposed until Raft applies their entry (applyOwn), which publishes them. When the
 // leadership ends first, a waiting item has one of three outcomes: it is still applied, an entry of a later term proves that it never will
-// be (supersede), or its writer is told after undecidedAfter that the outcome is unknown (giveUp).
+// be (supersede), or its writer is told after undecidedTimeout that the outcome is unknown (failUndecided).
 
 const (
 	// proposalSize is the size up to which items share an entry. Members write one entry while they receive the next.
 	proposalSize = 2 << 20
-	// proposalRounds is how many calls of write may wait for a majority. Meanwhile further appends gather, as they do during a single
+	// maxRoundsInFlight is how many calls of write may wait for a majority. Meanwhile further appends gather, as they do during a single
 	// node's sync.
-	proposalRounds = 2
-	// stopPatience is how long a member that stops waits for the outcome of its writes.
-	stopPatience = 2 * time.Second
+	maxRoundsInFlight = 2
+	// stopTimeout is how long a member that stops waits for the outcome of its writes.
+	stopTimeout = 2 * time.Second
 )
 
 // proposal is one entry that was proposed to Raft.
@@ -63,7 +63,7 @@ func (m *member) write(items []*item, l *leadership) (int, error) {
 		}
 		return len(items), nil
 	}
-	m.awaitRounds(l, proposalRounds-1)
+	m.awaitRounds(l, maxRoundsInFlight-1)
 	return len(items), nil
 }
 
@@ -73,9 +73,9 @@ func encodeProposals(items []*item, most int) (proposals []proposal, payloads []
 		return nil
 	}
 	for len(items) > 0 {
-		n, size := fitting(items, min(proposalSize, most))
+		n, size := countFittingItems(items, min(proposalSize, most))
 		if n == 0 {
-			n, size = fitting(items[:1], most)
+			n, size = countFittingItems(items[:1], most)
 		}
 		if n == 0 {
 			n = 1
@@ -112,7 +112,7 @@ func (m *member) awaitRounds(l *leadership, most int) {
 			return
 		}
 		select {
-		case <-m.settled:
+		case <-m.proposalApplied:
 		case <-l.ended:
 			return
 		case <-m.stopping.Done():
@@ -126,7 +126,7 @@ func (m *member) idle() error { return nil }
 
 // finish implements writer.
 func (m *member) finish() error {
-	if leader := m.broker.leading(); leader != nil {
+	if leader := m.broker.leaderHandle(); leader != nil {
 		m.awaitRounds(leader.leadership, 0)
 	}
 	return nil
@@ -138,7 +138,7 @@ func (m *member) applyOwn(e *raft.Entry) (own bool, err error) {
 	b := m.broker
 	b.publishing.Lock()
 	defer b.publishing.Unlock()
-	l := m.last.Load()
+	l := m.lastLeadership.Load()
 	switch {
 	case l == nil:
 		return false, nil
@@ -146,7 +146,7 @@ func (m *member) applyOwn(e *raft.Entry) (own bool, err error) {
 		m.supersede(l)
 		return false, nil
 	case len(e.Payload) == 0:
-		m.advance(e, m.whole == e.Index-1)
+		m.advance(e, m.lastCompleteIndex == e.Index-1)
 		return true, nil
 	case len(l.proposed) == 0 || l.proposed[0].size != len(e.Payload):
 		return true, errs.New(errs.Internal, "journal entry %d of term %d is not the one that this node proposed", e.Index, e.Term)
@@ -160,7 +160,7 @@ func (m *member) applyOwn(e *raft.Entry) (own bool, err error) {
 	m.advance(e, len(items) > 0)
 	b.publish(items)
 	select {
-	case m.settled <- struct{}{}:
+	case m.proposalApplied <- struct{}{}:
 	default:
 	}
 	return true, nil
@@ -169,22 +169,22 @@ func (m *member) applyOwn(e *raft.Entry) (own bool, err error) {
 // supersede refuses the remaining writes of a term as leader, once an entry of a later term is applied, and resets the sequencer to the
 // durable state. The caller holds publishing.
 func (m *member) supersede(l *leadership) {
-	lost := m.broker.sequence.lead(nil)
+	lost := m.broker.sequencer.setLeadership(nil)
 	for _, p := range l.proposed {
 		lost = append(lost, p.items...)
 	}
 	l.proposed, l.superseded = nil, true
-	m.last.Store(nil)
+	m.lastLeadership.Store(nil)
 	m.broker.revert(lost, errs.New(errs.Unavailable, "a new leader has discarded the write: %w", log.ErrNotLeader))
 }
 
-// giveUp tells the writers of a leadership that has ended that their outcome is unknown. A nil l means the last leadership. Their entries may
+// failUndecided tells the writers of a leadership that has ended that their outcome is unknown. A nil l means the last leadership. Their entries may
 // still be applied.
-func (m *member) giveUp(l *leadership) {
+func (m *member) failUndecided(l *leadership) {
 	b := m.broker
 	b.publishing.Lock()
 	defer b.publishing.Unlock()
-	last := m.last.Load()
+	last := m.lastLeadership.Load()
 	if last == nil || l != nil && l != last {
 		return
 	}
@@ -194,5 +194,5 @@ func (m *member) giveUp(l *leadership) {
 			it.complete(log.ErrUndecided)
 		}
 	}
-	b.sequence.giveUpRetries(log.ErrUndecided)
+	b.sequencer.failRetries(log.ErrUndecided)
 }

@@ -67,20 +67,20 @@ func (b *Broker) PurgeRecords(ctx context.Context, p log.Partition, below int64,
 		return err
 	}
 	last := infos[len(infos)-1]
-	if last.Last > b.pins.kept() { // unlike compaction, this ignores transactions that were open at the pin: they lose no record
+	if last.Last > b.pins.lowestSequence() { // unlike compaction, this ignores transactions that were open at the pin: they lose no record
 		return errs.New(errs.Conflict, "%s has yet to read the records", b.pins.lowestHolder())
 	}
 	if err := b.beforeRemoval(ctx, p, last.Next); err != nil {
 		return err
 	}
 	b.durable.evictBelow(p, last.Next)
-	pace := round{rested: time.Now()} // It only throttles the work.
-	found := effects{broker: b, partition: p, store: store, segments: infos}
+	pace := compaction{lastSleep: time.Now()} // It only throttles the work.
+	found := effectFinder{broker: b, partition: p, store: store, segments: infos}
 	edit := func(batch record.Batch) ([]byte, error) {
-		if err := pace.rest(ctx); err != nil || batch.Control() || batch.Count == 0 {
+		if err := pace.throttle(ctx); err != nil || batch.Control() || batch.Count == 0 {
 			return batch.Bytes, err
 		}
-		effect, ended, err := found.of(batch)
+		effect, ended, err := found.effectOf(batch)
 		if err != nil || !ended {
 			return batch.Bytes, err
 		}

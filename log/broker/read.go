@@ -50,7 +50,7 @@ func (b *Broker) Read(ctx context.Context, p log.Partition, offset int64, lim lo
 		return nil, nil
 	}
 	if i := v.find(offset); i >= 0 {
-		batches := slices.Clone(v.tail[i:reach(v.tail, i, maxBytes)]) // a copy, because eviction clears the tail in place
+		batches := slices.Clone(v.tail[i:endWithinBytes(v.tail, i, maxBytes)]) // a copy, because eviction clears the tail in place
 		d.mu.RUnlock()
 		return readTail(batches, offset, maxBytes, lim.Memory), nil
 	}
@@ -124,8 +124,8 @@ func tailSize(batches []tailBatch) (size int) {
 	return size
 }
 
-// reach returns the end index of the batches from i on that fill maxBytes. It includes the first batch that exceeds the limit.
-func reach(batches []tailBatch, i, maxBytes int) int {
+// endWithinBytes returns the end index of the batches from i on that fill maxBytes. It includes the first batch that exceeds the limit.
+func endWithinBytes(batches []tailBatch, i, maxBytes int) int {
 	for size := 0; i < len(batches) && size <= maxBytes; i++ {
 		size += len(batches[i].bytes)
 	}
@@ -141,7 +141,7 @@ func (b *Broker) ReadFrom(ctx context.Context, after log.Position, maxBytes int)
 	d := b.durable
 	for {
 		d.mu.RLock()
-		if !d.mu.state.holds(after) {
+		if !d.mu.state.inHistory(after) {
 			d.mu.RUnlock()
 			return nil, errs.New(errs.NotFound, "%w: position %v is not in this log's history", log.ErrHistoryThinned, after)
 		}
@@ -396,7 +396,7 @@ func (b *Broker) LastWrite(topic log.TopicID) (last log.Position) {
 	return last
 }
 
-func (b *Broker) positionOfOffset(p log.Partition, offset int64, givenUp bool) (log.Position, error) {
+func (b *Broker) positionOfOffset(p log.Partition, offset int64, includesDeleted bool) (log.Position, error) {
 	d := b.durable
 	d.mu.RLock()
 	ps := d.mu.state.partitions[p]
@@ -405,7 +405,7 @@ func (b *Broker) positionOfOffset(p log.Partition, offset int64, givenUp bool) (
 		return log.Position{}, admission.UnknownPartition(p)
 	}
 	start, next := ps.start, ps.next
-	if offset < start && !givenUp {
+	if offset < start && !includesDeleted {
 		d.mu.RUnlock()
 		return log.Position{}, admission.OutOfRange(p, offset, start, next)
 	}

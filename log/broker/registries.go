@@ -44,8 +44,8 @@ func (p *pins) all() map[string]log.Position {
 	return maps.Clone(p.mu.byHolder)
 }
 
-// lasting returns the pins that survive a restart.
-func (p *pins) lasting() map[string]log.Position {
+// persistent returns the pins that survive a restart.
+func (p *pins) persistent() map[string]log.Position {
 	all := p.all()
 	maps.DeleteFunc(all, func(holder string, _ log.Position) bool { return strings.HasPrefix(holder, log.TransientPrefix) })
 	return all
@@ -83,7 +83,7 @@ type producerIDs struct {
 
 // NextProducerID returns a new id for an idempotent producer. No id is returned twice, even across restarts.
 func (b *Broker) NextProducerID(ctx context.Context) (int64, error) {
-	if err := b.sequence.accepts(b.leadership); err != nil {
+	if err := b.sequencer.checkWritable(b.leadership); err != nil {
 		return 0, err
 	}
 	ids := &b.leadership.ids
@@ -107,7 +107,7 @@ func (b *Broker) NextProducerID(ctx context.Context) (int64, error) {
 		done := make(chan struct{})
 		ids.mu.refilling = done
 		ids.mu.Unlock()
-		first, ticket, err := b.sequence.allocate(b.leadership, producerBlock)
+		first, ticket, err := b.sequencer.allocate(b.leadership, producerBlock)
 		if err == nil {
 			err = ticket.Wait(ctx)
 		}

@@ -20,7 +20,7 @@ import (
 // retire takes out of their stores the segments that are below their partition's start offset and that no pin keeps. If the process ends
 // before the snapshot, replay moves the start offsets again.
 func (f *flusher) retire() (gone segment.Retired) {
-	starts, kept := f.removable(), f.kept()
+	starts, kept := f.removable(), f.removableThrough()
 	for p, start := range starts {
 		if store := f.stores[p]; store != nil && start > 0 {
 			gone = append(gone, store.Retire(start, kept)...)
@@ -32,8 +32,8 @@ func (f *flusher) retire() (gone segment.Retired) {
 	return gone
 }
 
-// purgeable returns the dropped topics that no pin keeps.
-func (f *flusher) purgeable(c *checkpoint) map[log.TopicID]bool {
+// purgeableTopics returns the dropped topics that no pin keeps.
+func (f *flusher) purgeableTopics(c *checkpoint) map[log.TopicID]bool {
 	gone := map[log.TopicID]bool{}
 	lowest, pinned := f.pins.lowest()
 	for _, d := range c.dropped {
@@ -78,9 +78,9 @@ func (f *flusher) awaitRemovals(ctx context.Context) error {
 	}
 }
 
-// remove runs the queued deletions in order until ctx ends. It has its own goroutine, because deleting a terabyte takes minutes, in which the
+// removeLoop runs the queued deletions in order until ctx ends. It has its own goroutine, because deleting a terabyte takes minutes, in which the
 // flusher could not flush. A failed deletion is retried with the next ones. Files that remain are deleted at the next start.
-func (f *flusher) remove(ctx context.Context) {
+func (f *flusher) removeLoop(ctx context.Context) {
 	for {
 		select {
 		case <-f.removing:

@@ -49,7 +49,7 @@ func (b *Broker) repairAborted(p log.Partition) error {
 		if err := known.read(b, p, max(start, known.next), now.next); err != nil {
 			return err
 		}
-		known.settle(&now)
+		known.addTo(&now)
 		if b.durable.setAborted(p, &now) {
 			return nil
 		}
@@ -86,8 +86,8 @@ func (k *abortedRecords) read(l log.Log, p log.Partition, from, to int64) error 
 	return r.Err()
 }
 
-// settle adds the collected transactions to ps. It also adds those that have no marker and are not open, because a restore has aborted them.
-func (k *abortedRecords) settle(ps *partitionState) {
+// addTo adds the collected transactions to ps. It also adds those that have no marker and are not open, because a restore has aborted them.
+func (k *abortedRecords) addTo(ps *partitionState) {
 	for _, t := range k.ended {
 		ps.abort(t.Producer, t.First, t.Last, 0)
 	}
@@ -96,7 +96,7 @@ func (k *abortedRecords) settle(ps *partitionState) {
 			ps.abort(producer, t.First, t.Last, 0)
 		}
 	}
-	ps.settleAborted()
+	ps.sortAborted()
 }
 
 // setAborted gives the state the complete list of a partition's aborted transactions: those in known, which were rebuilt from the

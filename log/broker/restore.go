@@ -52,7 +52,7 @@ func RestoreOnto(ctx context.Context, opts Options, base Base, entries iter.Seq2
 	}
 	opts = opts.withDefaults()
 	dirs := opts.directories()
-	lock, err := prepare(opts.FS, dirs)
+	lock, err := createAndLockDirs(opts.FS, dirs)
 	if err != nil {
 		return end, err
 	}
@@ -69,12 +69,12 @@ func RestoreOnto(ctx context.Context, opts Options, base Base, entries iter.Seq2
 	for holder, at := range base.Pins {
 		b.pins.set(holder, at)
 	}
-	b.flusher.number = snap.number
+	b.flusher.snapshotNumber = snap.number
 	defer b.closeFiles()
 	if err := b.openFiles(snap); err != nil {
 		return end, err
 	}
-	r := restoring{broker: b, whole: base.Whole, begun: snap.state.sequence > 0, index: max(snap.journal.Index, 1) - 1, producerIDs: snap.state.producerIDs}
+	r := restorer{broker: b, startsAtZero: base.Whole, begun: snap.state.sequence > 0, index: max(snap.journal.Index, 1) - 1, producerIDs: snap.state.producerIDs}
 	for e, err := range entries {
 		if err == nil {
 			err = ctx.Err()
@@ -106,17 +106,17 @@ func (base *Base) load(opts Options, dirs directories) (*snapshot, error) {
 	return &snapshot{state: newState()}, nil
 }
 
-// restoring applies the entries of a restore directly to the durable state and the flusher, without the sequencer or the journal.
-type restoring struct {
-	broker      *Broker
-	whole       map[log.Partition]bool
-	begun       bool
-	index       uint64
-	producerIDs int64
-	unflushed   int64
+// restorer applies the entries of a restore directly to the durable state and the flusher, without the sequencer or the journal.
+type restorer struct {
+	broker       *Broker
+	startsAtZero map[log.Partition]bool
+	begun        bool
+	index        uint64
+	producerIDs  int64
+	unflushed    int64
 }
 
-func (r *restoring) add(e log.Entry) error {
+func (r *restorer) add(e log.Entry) error {
 	s := r.broker.durable.mu.state
 	p := e.Position
 	switch {
@@ -139,17 +139,17 @@ func (r *restoring) add(e log.Entry) error {
 	}
 	s.term, r.index = max(s.term, e.Term), max(r.index, e.Index)
 	e.Batches = slices.Clone(e.Batches) // inspect fills in what it finds
-	it := &item{entry: e, parts: make([]part, len(e.Batches)), restored: true}
+	it := &item{entry: e, parts: make([]batchInfo, len(e.Batches)), restored: true}
 	for i := range e.Batches {
-		if err := r.batch(it, i); err != nil {
+		if err := r.checkBatch(it, i); err != nil {
 			return errs.New(errs.KindOf(err), "restore: append %v: %w", p, err)
 		}
 	}
-	if err := r.topics(it); err != nil {
+	if err := r.checkPartitions(it); err != nil {
 		return errs.New(errs.KindOf(err), "restore: append %v: %w", p, err)
 	}
 	s.apply(it)
-	if err := r.broker.flusher.refresh(); err != nil {
+	if err := r.broker.flusher.refreshSettings(); err != nil {
 		return err
 	}
 	if err := r.broker.flusher.add(&tailEntry{it.entry, it.parts, it.size}); err != nil {
@@ -163,10 +163,10 @@ func (r *restoring) add(e log.Entry) error {
 	return nil
 }
 
-// batch checks one batch against the offsets restored so far.
-func (r *restoring) batch(it *item, i int) error {
+// checkBatch checks one batch against the offsets restored so far.
+func (r *restorer) checkBatch(it *item, i int) error {
 	taken := it.entry.Batches[i].Records
-	if err := it.inspectBatch(i, record.Parse, kept); err != nil {
+	if err := it.inspectBatch(i, record.Parse, skipValidation); err != nil {
 		return err
 	}
 	pb := &it.entry.Batches[i]
@@ -185,8 +185,8 @@ func (r *restoring) batch(it *item, i int) error {
 	return nil
 }
 
-// topics checks that the batches fit their partitions, including those of topics that the same append creates.
-func (r *restoring) topics(it *item) error {
+// checkPartitions checks that the batches fit their partitions, including those of topics that the same append creates.
+func (r *restorer) checkPartitions(it *item) error {
 	s := r.broker.durable.mu.state
 	o := topics.Overlay{Set: s.topics}
 	for i := range it.topics {
@@ -207,7 +207,7 @@ func (r *restoring) topics(it *item) error {
 		ps := s.partitions[pb.Partition]
 		switch {
 		case ps == nil:
-		case ps.next == 0 && ps.start == 0 && r.whole[pb.Partition]:
+		case ps.next == 0 && ps.start == 0 && r.startsAtZero[pb.Partition]:
 			it.parts[i].fromZero = true
 		case ps.next == 0 && ps.start == 0:
 			ps.start, ps.clean = pb.BaseOffset, pb.BaseOffset // the partition starts at its first restored batch
@@ -219,7 +219,7 @@ func (r *restoring) topics(it *item) error {
 }
 
 // finish opens the next epoch and makes everything durable. The journal continues at from, or is created if from is zero.
-func (r *restoring) finish(h log.History, from journal.Place) (log.Position, error) {
+func (r *restorer) finish(h log.History, from journal.Place) (log.Position, error) {
 	b, s := r.broker, r.broker.durable.mu.state
 	end := b.durable.end()
 	s.epoch++
@@ -230,7 +230,7 @@ func (r *restoring) finish(h log.History, from journal.Place) (log.Position, err
 	clear(s.txns) // the entries do not say what became of transactional ids after the base
 	clear(s.txnOf)
 	for _, m := range h.Moves {
-		b.keepAbortedKeys(m.Partition, m.Start)
+		b.copyAbortedToKeyIndex(m.Partition, m.Start)
 		startMoved{m.Partition, m.Start}.move(s)
 	}
 	s.setProperties(new(log.Properties).With(h.Properties))
@@ -246,7 +246,7 @@ func (r *restoring) finish(h log.History, from journal.Place) (log.Position, err
 	if err != nil {
 		return log.Position{}, err
 	}
-	if err := b.flusher.save(b.cut()); err != nil {
+	if err := b.flusher.save(b.freezeCheckpoint()); err != nil {
 		return log.Position{}, err
 	}
 	return end, nil

@@ -8,16 +8,16 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// roll caches the settings of a topic that the flusher needs: when its partitions begin new segments, and whether their keys are indexed.
-type roll struct {
-	bytes int64 // 0 for the default
-	age   time.Duration
-	keys  bool // the topic has a key index
-	of    *log.Topic
+// flushSettings caches the settings of a topic that the flusher needs: when its partitions begin new segments, and whether their keys are indexed.
+type flushSettings struct {
+	bytes       int64 // 0 for the default
+	age         time.Duration
+	hasKeyIndex bool // the topic has a key index
+	topic       *log.Topic
 }
 
-func rollOf(t *log.Topic) roll {
-	r := roll{of: t, keys: t.Enabled(log.ConfigKeyIndex)}
+func flushSettingsOf(t *log.Topic) flushSettings {
+	r := flushSettings{topic: t, hasKeyIndex: t.Enabled(log.ConfigKeyIndex)}
 	r.age = time.Duration(min(t.Number("segment.ms"), math.MaxInt64/int64(time.Millisecond))) * time.Millisecond
 	if t.IsSet("segment.bytes") {
 		r.bytes = t.Number("segment.bytes")
@@ -25,41 +25,41 @@ func rollOf(t *log.Topic) roll {
 	return r
 }
 
-// refresh brings rolls and the key index up to date with the topics' settings.
-func (f *flusher) refresh() error {
+// refreshSettings brings rolls and the key index up to date with the topics' settings.
+func (f *flusher) refreshSettings() error {
 	f.durable.mu.RLock()
 	s := f.durable.mu.state
-	if f.rolls != nil && s.changes == f.rollsOf {
+	if f.topicSettings != nil && s.topicsVersion == f.settingsVersion {
 		f.durable.mu.RUnlock()
 		return nil
 	}
 	indexed := map[log.Partition]bool{}
-	if f.rolls == nil {
-		f.rolls = make(map[log.TopicID]roll, len(s.topics.ByID))
+	if f.topicSettings == nil {
+		f.topicSettings = make(map[log.TopicID]flushSettings, len(s.topics.ByID))
 	}
-	f.rollsOf = s.changes
+	f.settingsVersion = s.topicsVersion
 	for id, t := range s.topics.ByID {
-		r := f.rolls[id]
-		if r.of != t { // a topic's description is replaced, never changed
-			r = rollOf(t)
+		r := f.topicSettings[id]
+		if r.topic != t { // a topic's description is replaced, never changed
+			r = flushSettingsOf(t)
 			deletes, compacts := t.Cleanup()
 			hasNoPolicy := !deletes && !compacts
 			usesCutRoll := hasNoPolicy || id == log.CatalogTopicID || t.Name == log.TimeTopic
 			if f.opts.CutRoll > 0 && usesCutRoll {
 				r.age = min(r.age, f.opts.CutRoll)
 			}
-			f.rolls[id] = r
+			f.topicSettings[id] = r
 		}
-		for i := int32(0); r.keys && i < t.Partitions; i++ {
+		for i := int32(0); r.hasKeyIndex && i < t.Partitions; i++ {
 			indexed[log.Partition{Topic: id, Index: i}] = true
 		}
 	}
-	if len(f.rolls) > len(s.topics.ByID) {
-		maps.DeleteFunc(f.rolls, func(id log.TopicID, _ roll) bool { return s.topics.ByID[id] == nil })
+	if len(f.topicSettings) > len(s.topics.ByID) {
+		maps.DeleteFunc(f.topicSettings, func(id log.TopicID, _ flushSettings) bool { return s.topics.ByID[id] == nil })
 	}
 	f.durable.mu.RUnlock()
-	if err := f.keys.follow(indexed); err != nil {
-		f.rolls = nil // so that the next call tries again
+	if err := f.keys.setIndexedPartitions(indexed); err != nil {
+		f.topicSettings = nil // so that the next call tries again
 		return err
 	}
 	return nil

@@ -19,18 +19,18 @@ import (
 // member of a cluster, repairDamage then replaces the damaged batches with copies that it fetches from the other members.
 
 const (
-	// The background pass over all segments begins firstScrub after the start, and again scrubPause after it has ended. It reads scrubPiece
-	// bytes and then rests for scrubRest: 8 MiB/s, or 700 GB a day.
-	firstScrub, scrubPause = 10 * time.Minute, 24 * time.Hour
-	scrubPiece, scrubRest  = 1 << 20, 125 * time.Millisecond
+	// The background pass over all segments begins firstScrub after the start, and again scrubPause after it has ended. It reads scrubChunkBytes
+	// bytes and then rests for scrubSleep: 8 MiB/s, or 700 GB a day.
+	firstScrub, scrubPause      = 10 * time.Minute, 24 * time.Hour
+	scrubChunkBytes, scrubSleep = 1 << 20, 125 * time.Millisecond
 
 	// batchesMethod is the peer call by which a member fetches batches to repair a segment. The answer is one byte, which is 1 if compaction
 	// has not changed the batches (original in segment.Replica), followed by the batches.
-	batchesMethod = "log.Batches"
-	batchesPiece  = 1 << 20
-	batchesWithin = time.Minute
-	// A member looks for damage to repair every repairInterval. After each failure it waits twice as long, up to repairPatience.
-	repairInterval, repairPatience = time.Second, 5 * time.Minute
+	batchesMethod   = "log.Batches"
+	maxBatchesBytes = 1 << 20
+	batchesTimeout  = time.Minute
+	// A member looks for damage to repair every repairInterval. After each failure it waits twice as long, up to maxRepairInterval.
+	repairInterval, maxRepairInterval = time.Second, 5 * time.Minute
 )
 
 // Verify reads every segment at full speed, and returns the first damage. Damages lists all of it afterwards.
@@ -42,8 +42,8 @@ func (b *Broker) Verify(ctx context.Context) error {
 func (b *Broker) scrub(ctx context.Context) {
 	for pause, read := firstScrub, 0; clock.Sleep(ctx, pause); pause = scrubPause {
 		_ = b.verifyAll(ctx, func(size int) error { // Damages has what it finds
-			for read += size; read >= scrubPiece; read -= scrubPiece {
-				clock.Sleep(ctx, scrubRest)
+			for read += size; read >= scrubChunkBytes; read -= scrubChunkBytes {
+				clock.Sleep(ctx, scrubSleep)
 			}
 			return ctx.Err()
 		})
@@ -90,7 +90,7 @@ func (b *Broker) serveBatches(_ context.Context, request []byte) ([]byte, error)
 	if store == nil {
 		return []byte{0}, nil
 	}
-	batches, err := store.Read(r.Offset, batchesPiece, nil)
+	batches, err := store.Read(r.Offset, maxBatchesBytes, nil)
 	if errs.Is(b.durable.noteDamage(r.Partition, r.Offset, err), errs.Corrupt) { // the damage may be in a later batch
 		batches, err = store.Read(r.Offset, 1, nil)
 	}
@@ -105,7 +105,7 @@ func (b *Broker) serveBatches(_ context.Context, request []byte) ([]byte, error)
 
 // repairDamage repairs a member's damaged segments from the other members, until ctx ends.
 func (b *Broker) repairDamage(ctx context.Context) {
-	backoff := clock.Backoff{First: repairInterval, Longest: repairPatience}
+	backoff := clock.Backoff{First: repairInterval, Longest: maxRepairInterval}
 	for backoff.Sleep(ctx) {
 		b.Damages() // forgets the damage in files that are gone
 		d := &b.durable.damages
@@ -167,7 +167,7 @@ func (b *Broker) repairSegment(ctx context.Context, p log.Partition, store *segm
 			continue
 		}
 		_ = store.Repair(base, func(offset int64) ([]byte, bool, error) { // the next member may have what this one lacks
-			asking, cancel := context.WithTimeout(ctx, batchesWithin)
+			asking, cancel := context.WithTimeout(ctx, batchesTimeout)
 			defer cancel()
 			request, _ := json.Marshal(batchesRequest{p, offset})
 			answer, err := b.opts.Cluster.Peers.Call(asking, m.Addresses.Cluster, batchesMethod, request)

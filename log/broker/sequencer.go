@@ -26,13 +26,13 @@ type sequencer struct {
 		// leader is the leadership whose writes are ordered; nil on a follower.
 		leader  *leadership
 		queue   []*item
-		pending pending // keys of what is queued, and of what the key index does not have yet
-		// undurable has the appends that are ordered and not known to be durable, for log.Append.Check.
-		undurable []log.Entry
+		pending unindexedKeys // keys of what is queued, and of what the key index does not have yet
+		// inFlight has the appends that are ordered and not known to be durable, for log.Append.Check.
+		inFlight []log.Entry
 		// durable is the sequence up to which tickets are done. waiting has, in order, the retries whose original write is not durable yet.
 		durable uint64
 		waiting []retry
-		pauses  pauses
+		pauses  pauseDetector
 		closed  error // once set, every write fails with it
 	}
 }
@@ -55,10 +55,10 @@ func newSequencer(s *state, c clock.Clock, index *keyIndex, flushed func() uint6
 func (q *sequencer) submit(l *leadership, it *item, a *log.Append) (ticket *log.Ticket, fresh bool, err error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if err := q.acceptsLocked(l); err != nil {
+	if err := q.checkWritableLocked(l); err != nil {
 		return nil, false, err
 	}
-	now := q.stampLocked()
+	now := q.commitTimeLocked()
 	if err := log.Failed(a.After...); err != nil {
 		return nil, false, err
 	}
@@ -85,7 +85,7 @@ func (q *sequencer) submit(l *leadership, it *item, a *log.Append) (ticket *log.
 		return nil, false, err
 	}
 	it.encoded = encodeEvents(it.events)
-	it.place(s, now)
+	it.assignPosition(s, now)
 	next := 0
 	for i := range offsets {
 		if offsets[i] < 0 {
@@ -103,11 +103,11 @@ func (q *sequencer) submit(l *leadership, it *item, a *log.Append) (ticket *log.
 func (q *sequencer) allocate(l *leadership, count int64) (first int64, ticket *log.Ticket, err error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if err := q.acceptsLocked(l); err != nil {
+	if err := q.checkWritableLocked(l); err != nil {
 		return 0, nil, err
 	}
 	first = q.mu.state.producerIDs
-	it := newEvents(producerIDsGiven(first + count))
+	it := newEvents(producerIDsAllocated(first + count))
 	it.ticket = log.NewTicket(log.Appended{})
 	q.mu.state.apply(it)
 	q.queueLocked(it)
@@ -118,14 +118,14 @@ func (q *sequencer) allocate(l *leadership, count int64) (first int64, ticket *l
 func (q *sequencer) change(l *leadership, decide func(s *state) ([]event, error)) (*log.Ticket, error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if err := q.acceptsLocked(l); err != nil {
+	if err := q.checkWritableLocked(l); err != nil {
 		return nil, err
 	}
 	events, err := decide(q.mu.state)
 	if err != nil {
 		return nil, err
 	}
-	date(events, max(q.clock.Now().UnixNano(), q.mu.state.time))
+	timestampEvents(events, max(q.clock.Now().UnixNano(), q.mu.state.time))
 	it := newEvents(events...)
 	it.ticket = log.NewTicket(log.Appended{})
 	if len(events) == 0 {
@@ -142,10 +142,10 @@ func (q *sequencer) change(l *leadership, decide func(s *state) ([]event, error)
 func (q *sequencer) transact(l *leadership, b *budget, a log.Append, decide func(s *state, now int64) ([]log.PartitionBatch, []event, error)) (*log.Ticket, error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if err := q.acceptsLocked(l); err != nil {
+	if err := q.checkWritableLocked(l); err != nil {
 		return nil, err
 	}
-	now := q.stampLocked()
+	now := q.commitTimeLocked()
 	if err := q.checkLocked(&a); err != nil {
 		return nil, err
 	}
@@ -156,7 +156,7 @@ func (q *sequencer) transact(l *leadership, b *budget, a log.Append, decide func
 	}
 	it := newEvents(events...)
 	if a.Batches = append(a.Batches, batches...); len(a.Batches) > 0 {
-		if it, err = inspect(a); err != nil {
+		if it, err = parseAppend(a); err != nil {
 			return nil, err
 		}
 		o := &topics.Overlay{Set: s.topics}
@@ -166,8 +166,8 @@ func (q *sequencer) transact(l *leadership, b *budget, a log.Append, decide func
 			}
 		}
 		it.events, it.encoded = events, encodeEvents(events)
-		b.force(it.size)
-		it.place(s, now)
+		b.forceAcquire(it.size)
+		it.assignPosition(s, now)
 	}
 	it.ticket = log.NewTicket(log.Appended{Position: it.entry.Position, Time: it.entry.Time})
 	for i := range a.Batches {
@@ -186,7 +186,7 @@ func (q *sequencer) transact(l *leadership, b *budget, a log.Append, decide func
 // the flusher has moved to the aborted index, so that the state holds only recent ones.
 func (q *sequencer) applyLocked(it *item) {
 	for i := range it.parts {
-		if ps := q.mu.state.partitions[it.entry.Batches[i].Partition]; it.parts[i].marker.is && ps != nil && len(ps.aborted) > 0 {
+		if ps := q.mu.state.partitions[it.entry.Batches[i].Partition]; it.parts[i].marker.isMarker && ps != nil && len(ps.aborted) > 0 {
 			flushed := q.mu.pending.flushed()
 			ps.dropAborted(sort.Search(len(ps.aborted), func(i int) bool { return ps.aborted[i].sequence > flushed }))
 		}
@@ -199,12 +199,12 @@ func (q *sequencer) checkLocked(a *log.Append) error {
 	if a.Check == nil {
 		return nil
 	}
-	return a.Check(q.mu.undurable)
+	return a.Check(q.mu.inFlight)
 }
 
 func (q *sequencer) queueLocked(it *item) {
 	if it.isAppend() {
-		q.mu.undurable = append(q.mu.undurable, it.entry)
+		q.mu.inFlight = append(q.mu.inFlight, it.entry)
 	}
 	q.mu.queue = append(q.mu.queue, it)
 	q.poke()
@@ -301,11 +301,11 @@ func (q *sequencer) take() ([]*item, *leadership) {
 	return items, q.mu.leader
 }
 
-// done records that every append up to sequence is durable, and completes the tickets of their retries.
-func (q *sequencer) done(sequence uint64) {
+// markDurable records that every append up to sequence is durable, and completes the tickets of their retries.
+func (q *sequencer) markDurable(sequence uint64) {
 	q.mu.Lock()
 	q.mu.durable = max(q.mu.durable, sequence)
-	q.mu.undurable = slices.DeleteFunc(q.mu.undurable, func(e log.Entry) bool { return e.Position.Sequence <= sequence })
+	q.mu.inFlight = slices.DeleteFunc(q.mu.inFlight, func(e log.Entry) bool { return e.Position.Sequence <= sequence })
 	var ready []retry
 	rest := q.mu.waiting[:0]
 	for _, f := range q.mu.waiting {
@@ -328,7 +328,7 @@ func (q *sequencer) revert(s *state, cause error, refuse func(queued []*item)) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	refuse(q.mu.queue)
-	q.mu.queue, q.mu.undurable = nil, nil
+	q.mu.queue, q.mu.inFlight = nil, nil
 	// Producer ids are never allocated twice, even if their allocation was refused.
 	s.producerIDs = max(s.producerIDs, q.mu.state.producerIDs)
 	q.mu.state = s

@@ -13,8 +13,8 @@ const (
 	shrinkPasses = 20
 	// journalSlack is what the journal may take beyond twice the recent writes: two of the steps by which a new file grows.
 	journalSlack = 8 * limit.MiB
-	// The load is calm if the recent writes are less than 1/calmShare of a file. Zero-filling a new file then costs next to nothing.
-	calmShare = 4
+	// The load is calm if the recent writes are less than 1/lowLoadDivisor of a file. Zero-filling a new file then costs next to nothing.
+	lowLoadDivisor = 4
 )
 
 // shrinkJournal is a pass of the cleaner of a single node.
@@ -24,17 +24,17 @@ func (c *cleaner) shrinkJournal(ctx context.Context) error {
 	if c.passes%shrinkPasses != 0 {
 		return nil
 	}
-	recent, file := limit.Bytes(b.written.Swap(0)), b.opts.JournalFileSize
-	isCalm := recent < file/calmShare
+	recent, file := limit.Bytes(b.recentBytes.Swap(0)), b.opts.JournalFileSize
+	isLowLoad := recent < file/lowLoadDivisor
 	allowed := 2*recent + journalSlack
-	if isCalm { // Such a load recycles no file, so the journal needs only the zero-filled beginning of one new file.
+	if isLowLoad { // Such a load recycles no file, so the journal needs only the zero-filled beginning of one new file.
 		allowed = journalSlack / 2
 	}
 	if b.journal.Size() <= allowed {
 		return nil
 	}
 	trim := func() { b.flusher.removeLater(b.journal.Trim(int(recent / file))...) }
-	if isCalm {
+	if isLowLoad {
 		trim() // so that the next file is a new one
 		b.rollWanted.Store(true)
 	}

@@ -16,7 +16,7 @@ func TestJournalFollowsTheLoad(t *testing.T) {
 	fs := pebblevfs.NewCrashableMem()
 	opts := small(fs, "data")
 	opts.JournalFileSize, opts.SegmentSize, opts.TailBytes = 8*limit.MiB, 0, 0
-	opts.onceFrom = limit.GiB
+	opts.minDirectWriteBytes = limit.GiB
 	b, _ := start(t, opts)
 	topic := logtest.CreateTopic(t, b, "a", 1, nil)
 	acked := map[string]log.Appended{}
@@ -50,7 +50,7 @@ func TestJournalFollowsTheLoad(t *testing.T) {
 func TestJournalOfALightLoadHoldsOnlyRecentWrites(t *testing.T) {
 	opts := small(pebblevfs.NewMem(), "data")
 	opts.JournalFileSize, opts.SegmentSize, opts.TailBytes = 0, 0, 0
-	opts.onceFrom = limit.GiB
+	opts.minDirectWriteBytes = limit.GiB
 	b, _ := start(t, opts)
 	topic := logtest.CreateTopic(t, b, "a", 1, nil)
 	for range 50 {

@@ -26,14 +26,14 @@ import (
 // snapshot is everything that recovery starts from: the state at a sequence, the sizes that the files had then, and the place in the journal
 // from which to replay.
 type snapshot struct {
-	fence    bool // encode writes fenceVersion
-	number   uint64
-	state    *state
-	journal  journal.Place
-	pins     map[string]log.Position
-	commits  commits.State
-	segments map[log.Partition]segment.State
-	member   *membership // nil on a single node
+	allowsReferences bool // encode writes referenceVersion
+	number           uint64
+	state            *state
+	journal          journal.Place
+	pins             map[string]log.Position
+	commits          commits.State
+	segments         map[log.Partition]segment.State
+	member           *membership // nil on a single node
 }
 
 // membership is the Raft state in a member's snapshot.
@@ -49,10 +49,10 @@ const (
 	snapshotVersion = 8 // older ones are read too
 	// memberVersion marks a snapshot that includes a membership, so that a release without replication refuses to open it.
 	memberVersion = 9
-	// fenceVersion has the format of snapshotVersion, and says that the journal after the snapshot may refer to segments (once.go). It keeps
+	// referenceVersion has the format of snapshotVersion, and says that the journal after the snapshot may refer to segments (once.go). It keeps
 	// earlier releases out, which would delete the newer segments before finding that they cannot read the journal.
-	fenceVersion   = 10
-	snapshotHeader = 16
+	referenceVersion = 10
+	snapshotHeader   = 16
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -242,8 +242,8 @@ func (s *snapshot) encode(body []byte) []byte {
 	}
 	encodeSurveys(&e, s.segments)
 	sealSnapshot(e.p)
-	if s.fence {
-		binary.BigEndian.PutUint32(e.p[8:], fenceVersion)
+	if s.allowsReferences {
+		binary.BigEndian.PutUint32(e.p[8:], referenceVersion)
 	}
 	if s.member != nil {
 		binary.BigEndian.PutUint32(e.p[8:], memberVersion)
@@ -266,7 +266,7 @@ func decodeSnapshot(p []byte) (*snapshot, error) {
 	switch {
 	case len(p) < snapshotHeader || string(p[:8]) != snapshotMagic:
 		return nil, errs.New(errs.Corrupt, "no snapshot header")
-	case version < 1 || version > fenceVersion:
+	case version < 1 || version > referenceVersion:
 		return nil, errs.New(errs.Unsupported, "snapshot format version %d is newer than this program", version)
 	case binary.BigEndian.Uint32(p[12:]) != crc32.Checksum(p[snapshotHeader:], castagnoli):
 		return nil, errs.New(errs.Corrupt, "CRC mismatch")

@@ -14,27 +14,27 @@ import (
 	"github.com/miracledb/miracledb/internal/vfs"
 )
 
-// spaceEvery is how often the free space of the disk is measured. At 500 MB/s it shrinks by 25 MB in between.
-const spaceEvery = 50 * time.Millisecond
+// diskCheckInterval is how often the free space of the disk is measured. At 500 MB/s it shrinks by 25 MB in between.
+const diskCheckInterval = 50 * time.Millisecond
 
-// space refuses appends before the disk is full, except those that free space (log.Append.Reserve). It keeps a reserve, so that the
+// diskMonitor refuses appends before the disk is full, except those that free space (log.Append.Reserve). It keeps a reserve, so that the
 // segments and the views, which are written later, have room for the appends that were acknowledged.
-type space struct {
-	opts  *Options
-	short atomic.Pointer[errs.Error]
+type diskMonitor struct {
+	opts    *Options
+	fullErr atomic.Pointer[errs.Error]
 	// changed is called when the disk has become full, or has room again. It may be nil.
 	changed func()
 }
 
 // run watches the disk until ctx ends.
-func (s *space) run(ctx context.Context) {
-	for s.look(); clock.Sleep(ctx, spaceEvery); {
-		s.look()
+func (s *diskMonitor) run(ctx context.Context) {
+	for s.refresh(); clock.Sleep(ctx, diskCheckInterval); {
+		s.refresh()
 	}
 }
 
 // measure returns the free space and the size of the reserve. ok is false if the file system does not report its usage.
-func (s *space) measure() (free, reserve limit.Bytes, ok bool) {
+func (s *diskMonitor) measure() (free, reserve limit.Bytes, ok bool) {
 	u, err := s.opts.FS.GetDiskUsage(s.opts.Dir)
 	if err != nil {
 		return 0, 0, false
@@ -42,8 +42,8 @@ func (s *space) measure() (free, reserve limit.Bytes, ok bool) {
 	return limit.Bytes(u.AvailBytes), s.reserve(limit.Bytes(u.TotalBytes)), true
 }
 
-// forNew returns an error if the volume is too full for a new log to accept any append.
-func (s *space) forNew() error {
+// checkForNewLog returns an error if the volume is too full for a new log to accept any append.
+func (s *diskMonitor) checkForNewLog() error {
 	free, reserve, ok := s.measure()
 	if !ok || free >= reserve {
 		return nil
@@ -54,7 +54,7 @@ func (s *space) forNew() error {
 	return e
 }
 
-func (s *space) look() {
+func (s *diskMonitor) refresh() {
 	free, reserve, ok := s.measure()
 	if !ok {
 		return
@@ -65,7 +65,7 @@ func (s *space) look() {
 			WithHint("Free space on the volume of the data directory, DROP or TRUNCATE a table, or shorten a retention; no restart is needed.")
 		e.State = codes.DiskFull
 	}
-	if before := s.short.Swap(e); (before == nil) != (e == nil) && s.changed != nil {
+	if before := s.fullErr.Swap(e); (before == nil) != (e == nil) && s.changed != nil {
 		s.changed()
 	}
 }
@@ -78,8 +78,8 @@ func (b *Broker) CheckRoom() error {
 	return b.member.node.CheckRoom(false)
 }
 
-// roomError returns the client's error for a full disk or a lack of file descriptors. format has one %w for err.
-func roomError(dir, format string, err error) *errs.Error {
+// resourceError returns the client's error for a full disk or a lack of file descriptors. format has one %w for err.
+func resourceError(dir, format string, err error) *errs.Error {
 	if vfs.NoDescriptors(err) {
 		return errs.New(errs.Unavailable, "out of file descriptors: "+format, err).
 			WithHint("Raise the limit (ulimit -n) or close other files; no restart is needed.")
@@ -91,7 +91,7 @@ func roomError(dir, format string, err error) *errs.Error {
 }
 
 // reserve is a fiftieth of the disk, at least 64 MiB and at most 1 GiB.
-func (s *space) reserve(total limit.Bytes) limit.Bytes {
+func (s *diskMonitor) reserve(total limit.Bytes) limit.Bytes {
 	if s.opts.Reserve != 0 {
 		return max(s.opts.Reserve, 0)
 	}
@@ -99,7 +99,7 @@ func (s *space) reserve(total limit.Bytes) limit.Bytes {
 }
 
 // spares returns how many journal files are kept for recycling. No DROP frees them, so they take at most 1/32 of a small volume.
-func (s *space) spares() int {
+func (s *diskMonitor) spares() int {
 	u, err := s.opts.FS.GetDiskUsage(s.opts.Dir)
 	if err != nil {
 		return spareFiles
@@ -108,7 +108,7 @@ func (s *space) spares() int {
 }
 
 // keptForMembers is how much released journal a member keeps for others that lag: 1 GiB, or a sixteenth of a small volume.
-func (s *space) keptForMembers() limit.Bytes {
+func (s *diskMonitor) keptForMembers() limit.Bytes {
 	u, err := s.opts.FS.GetDiskUsage(s.opts.Dir)
 	if err != nil {
 		return limit.GiB
@@ -117,8 +117,8 @@ func (s *space) keptForMembers() limit.Bytes {
 }
 
 // check returns the error for appends while the free space is below the reserve, and otherwise nil.
-func (s *space) check() error {
-	if e := s.short.Load(); e != nil {
+func (s *diskMonitor) check() error {
+	if e := s.fullErr.Load(); e != nil {
 		return e
 	}
 	return nil

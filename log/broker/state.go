@@ -38,10 +38,10 @@ type state struct {
 	history    log.History // without its Properties
 	// dropped are topics whose files may still be there, oldest first.
 	dropped []droppedTopic
-	// changes counts the changes of topics since the program began.
-	changes uint64
+	// topicsVersion counts the changes of topics since the program began.
+	topicsVersion uint64
 	// keepsAborted is set on a member of a cluster. Moving a start offset then does not drop the aborted transactions below it, because the
-	// member's readers may lag and still need them (see cleaner.forgetPassed).
+	// member's readers may lag and still need them (see cleaner.dropExpiredAborted).
 	keepsAborted bool
 }
 
@@ -66,8 +66,8 @@ type partitionState struct {
 	aborted []abortedTxn
 	// allAborted is set when aborted has the older transactions too, because the aborted index is damaged and will be rewritten.
 	allAborted bool
-	// forgotten is the offset below which aborted transactions are no longer listed. It covers only the time since the snapshot was loaded.
-	forgotten int64
+	// abortedFloor is the offset below which aborted transactions are no longer listed. It covers only the time since the snapshot was loaded.
+	abortedFloor int64
 }
 
 // producer is what a partition remembers of an idempotent producer. It is replaced and never modified, because a frozen copy of
@@ -93,12 +93,12 @@ func newState() *state {
 		txns: map[string]*txn{}, txnOf: map[int64]*txn{},
 		properties: &log.Properties{Values: map[string][]byte{}},
 	}
-	s.grow(log.CatalogTopicID, 0, 1)
+	s.addPartitions(log.CatalogTopicID, 0, 1)
 	return s
 }
 
-// grow creates the partitions of a topic with the indexes [from, to).
-func (s *state) grow(id log.TopicID, from, to int32) {
+// addPartitions creates the partitions of a topic with the indexes [from, to).
+func (s *state) addPartitions(id log.TopicID, from, to int32) {
 	for i := from; i < to; i++ {
 		s.partitions[log.Partition{Topic: id, Index: i}] = &partitionState{}
 	}
@@ -128,7 +128,7 @@ func (s *state) apply(it *item) {
 			continue // dropped by the same append
 		}
 		p.next = pb.BaseOffset + int64(pb.Records)
-		s.takeTxn(p, &it.parts[i], pb.BaseOffset)
+		s.trackTxn(p, &it.parts[i], pb.BaseOffset)
 		if pr := it.parts[i].producer; pr.id >= 0 {
 			p.remember(pr, rememberedWrite{pr.first, pr.last, pb.BaseOffset, e.Position, s.time})
 		}
@@ -136,7 +136,7 @@ func (s *state) apply(it *item) {
 }
 
 func (p *partitionState) remember(b producerBatch, w rememberedWrite) {
-	p.own()
+	p.unshareMaps()
 	if p.producers == nil {
 		p.producers = map[int64]*producer{}
 	}
@@ -153,7 +153,7 @@ func (s *state) expire() {
 	for _, p := range s.partitions {
 		for id, k := range p.producers {
 			if s.time-k.time > producerExpiry {
-				p.own()
+				p.unshareMaps()
 				delete(p.producers, id)
 			}
 		}
@@ -167,7 +167,7 @@ func (s *state) expire() {
 }
 
 func (s *state) applyTopic(r log.TopicRecord, at log.Position) {
-	s.changes++
+	s.topicsVersion++
 	id, _ := topics.ParseID(r.ID)
 	old := s.topics.Apply(r)
 	switch {
@@ -178,9 +178,9 @@ func (s *state) applyTopic(r log.TopicRecord, at log.Position) {
 		}
 		s.dropped = append(s.dropped, droppedTopic{*old, at})
 	case old == nil:
-		s.grow(id, 0, r.Partitions)
+		s.addPartitions(id, 0, r.Partitions)
 	default:
-		s.grow(id, old.Partitions, r.Partitions)
+		s.addPartitions(id, old.Partitions, r.Partitions)
 	}
 }
 
@@ -242,7 +242,7 @@ func (s *state) epochAt(sequence uint64) uint32 {
 	return s.epochs[0].Epoch
 }
 
-// holds reports whether p belongs to this log's history: it is zero, or the Position of an append that no restore has undone.
-func (s *state) holds(p log.Position) bool {
+// inHistory reports whether p belongs to this log's history: it is zero, or the Position of an append that no restore has undone.
+func (s *state) inHistory(p log.Position) bool {
 	return p.Sequence == 0 || p.Epoch == s.epochAt(p.Sequence)
 }

@@ -44,7 +44,7 @@ func thinAll(t *testing.T, b *Broker) {
 	t.Helper()
 	eventually(t, "all has been thinned", func() bool {
 		settle(t, b)
-		return b.cleaner.thinner.next == 0 && b.cleaner.thinner.seen == b.flusher.removals.Load()
+		return b.cleaner.pruning.next == 0 && b.cleaner.pruning.seen == b.flusher.removals.Load()
 	})
 }
 

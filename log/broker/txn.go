@@ -71,7 +71,7 @@ func (b *Broker) initTxn(ctx context.Context, id string, timeout time.Duration, 
 				h.producer = log.TxnProducer{ID: fresh}
 			}
 			if t != nil && t.status == log.TxnOngoing {
-				if markers, err = s.markers(t, false, t.producer.Epoch+1, now); err != nil {
+				if markers, err = s.buildMarkers(t, false, t.producer.Epoch+1, now); err != nil {
 					return nil, nil, err
 				}
 			}
@@ -149,7 +149,7 @@ func (b *Broker) EndTxn(ctx context.Context, id string, p log.TxnProducer, commi
 func (b *Broker) endTxn(ctx context.Context, id string, p log.TxnProducer, commit, bump bool) (next log.TxnProducer, offsets []log.TxnOffset, err error) {
 	fresh := int64(-1)
 	for {
-		end := ending{id: id, producer: p, commit: commit, bump: bump, fresh: fresh}
+		end := endTxnCall{id: id, producer: p, commit: commit, bump: bump, spareProducerID: fresh}
 		submit := func() (*log.Ticket, error) { return b.order(end.decide) }
 		var ticket *log.Ticket
 		if ticket, err = b.admitEnd(ctx, &end, submit); err == nil {
@@ -170,25 +170,25 @@ func (b *Broker) endTxn(ctx context.Context, id string, p log.TxnProducer, commi
 	}
 }
 
-// ending has the arguments and results of one EndTxn. fresh is a spare producer id for when the epochs run out, or -1.
-type ending struct {
-	id           string
-	producer     log.TxnProducer
-	commit, bump bool
-	fresh        int64
+// endTxnCall has the arguments and results of one EndTxn. fresh is a spare producer id for when the epochs run out, or -1.
+type endTxnCall struct {
+	id              string
+	producer        log.TxnProducer
+	commit, bump    bool
+	spareProducerID int64
 
 	next    log.TxnProducer
 	offsets []log.TxnOffset
 }
 
-func (e *ending) status() log.TxnStatus {
+func (e *endTxnCall) status() log.TxnStatus {
 	if e.commit {
 		return log.TxnCommitted
 	}
 	return log.TxnAborted
 }
 
-func (e *ending) decide(s *state, now int64) (batches []log.PartitionBatch, events []event, err error) {
+func (e *endTxnCall) decide(s *state, now int64) (batches []log.PartitionBatch, events []event, err error) {
 	e.next, e.offsets = e.producer, nil
 	if t := s.txns[e.id]; t != nil && e.bump && t.previous == e.producer && t.status != log.TxnOngoing {
 		if t.status != e.status() {
@@ -214,15 +214,15 @@ func (e *ending) decide(s *state, now int64) (batches []log.PartitionBatch, even
 		epoch, h.previous = epoch+1, e.producer
 		h.producer.Epoch = epoch
 		if epoch > lastEpoch {
-			if e.fresh < 0 {
+			if e.spareProducerID < 0 {
 				return nil, nil, errNeedsID
 			}
-			h.producer = log.TxnProducer{ID: e.fresh}
+			h.producer = log.TxnProducer{ID: e.spareProducerID}
 		}
 	}
 	e.next = h.producer
 	if t.status == log.TxnOngoing {
-		if batches, err = s.markers(t, e.commit, epoch, now); err != nil {
+		if batches, err = s.buildMarkers(t, e.commit, epoch, now); err != nil {
 			return nil, nil, err
 		}
 		if e.commit && len(t.offsets) > 0 {
@@ -236,7 +236,7 @@ func (e *ending) decide(s *state, now int64) (batches []log.PartitionBatch, even
 	return batches, []event{txnChanged{h}}, nil
 }
 
-func (e *ending) offsetBatch(s *state, t *txn, now int64) (pb log.PartitionBatch, err error) {
+func (e *endTxnCall) offsetBatch(s *state, t *txn, now int64) (pb log.PartitionBatch, err error) {
 	topic, ok := s.topics.Names[log.OffsetsTopic]
 	if !ok {
 		return pb, admission.UnknownPartition(log.Partition{})
@@ -262,8 +262,8 @@ func (e *ending) offsetBatch(s *state, t *txn, now int64) (pb log.PartitionBatch
 	return pb, err
 }
 
-// markers makes the control batches that end a transaction in the partitions that have records of it.
-func (s *state) markers(t *txn, commit bool, epoch int16, now int64) (batches []log.PartitionBatch, err error) {
+// buildMarkers makes the control batches that end a transaction in the partitions that have records of it.
+func (s *state) buildMarkers(t *txn, commit bool, epoch int16, now int64) (batches []log.PartitionBatch, err error) {
 	for p := range t.partitions {
 		ps := s.partitions[p]
 		if ps == nil {
@@ -307,14 +307,14 @@ func (b *Broker) order(decide func(s *state, now int64) ([]log.PartitionBatch, [
 
 // orderAppend is order with the batches of a placed before those that decide returns.
 func (b *Broker) orderAppend(a log.Append, decide func(s *state, now int64) ([]log.PartitionBatch, []event, error)) (*log.Ticket, error) {
-	return b.sequence.transact(b.leadership, b.budget, a, decide)
+	return b.sequencer.transact(b.leadership, b.budget, a, decide)
 }
 
 // AdmitTxns sets the hook that runs when a Kafka transaction commits records for a topic with an admission hook.
 func (b *Broker) AdmitTxns(hook log.TxnHook) { b.hooks.SetTxn(hook) }
 
 // admitEnd submits an EndTxn, through the hook when it commits records of topics that have one.
-func (b *Broker) admitEnd(ctx context.Context, e *ending, submit func() (*log.Ticket, error)) (*log.Ticket, error) {
+func (b *Broker) admitEnd(ctx context.Context, e *endTxnCall, submit func() (*log.Ticket, error)) (*log.Ticket, error) {
 	hook := b.hooks.Txn()
 	if hook == nil || !e.commit {
 		return submit()
@@ -368,11 +368,11 @@ func (b *Broker) readTxn(ctx context.Context, ranges []log.TxnRange) (batches []
 // hookedRanges returns where a transaction's records begin in the topics that have an admission hook, and a ticket that is done when all its
 // records are durable.
 func (b *Broker) hookedRanges(id string) (ranges []log.TxnRange, written *log.Ticket) {
-	q := b.sequence
+	q := b.sequencer
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	t := q.mu.state.txns[id]
-	if t == nil || q.acceptsLocked(b.leadership) != nil {
+	if t == nil || q.checkWritableLocked(b.leadership) != nil {
 		return nil, nil // the caller's submit reports the error
 	}
 	for p := range t.partitions {
@@ -389,28 +389,28 @@ func (b *Broker) hookedRanges(id string) (ranges []log.TxnRange, written *log.Ti
 
 // expireTxns aborts the transactions that take longer than their timeout, until ctx ends. Their producers are fenced.
 func (b *Broker) expireTxns(ctx context.Context) {
-	for _, t := range b.leadership.abandoned {
+	for _, t := range b.leadership.abandonedBulks {
 		_ = b.abortTimedOut(ctx, t) // if this fails, the next log.Bulk with the same id aborts it
 	}
-	met := map[txnBegun]time.Time{}
+	firstSeen := map[txnInstance]time.Time{}
 	for clock.Sleep(ctx, min(txnTick, b.opts.CleanInterval)) {
 		// No transaction is aborted while the starting server still refuses producers. The abort would precede the append that marks the
 		// server's start, and the downtime would then count as time in which the producers were silent.
 		if b.hooks.Refusal() != nil {
 			continue
 		}
-		now, before := b.opts.Clock.Now(), met
-		met = make(map[txnBegun]time.Time, len(before))
+		now, before := b.opts.Clock.Now(), firstSeen
+		firstSeen = make(map[txnInstance]time.Time, len(before))
 		for _, t := range b.txns(true) {
 			if strings.HasPrefix(t.ID, bulkPrefix) {
 				continue // a large SQL commit has no timeout, and ends with the process
 			}
-			begun := txnBegun{t.ID, t.Started.UnixNano()}
+			begun := txnInstance{t.ID, t.Started.UnixNano()}
 			at, again := before[begun]
 			if !again {
 				at = now
 			}
-			met[begun] = at
+			firstSeen[begun] = at
 			if now.Sub(t.Started) > t.Timeout || now.Sub(at) > t.Timeout {
 				_ = b.abortTimedOut(ctx, t) // tried again at the next tick
 			}
@@ -418,9 +418,9 @@ func (b *Broker) expireTxns(ctx context.Context) {
 	}
 }
 
-// txnBegun identifies an ongoing transaction, so that expireTxns can also measure its age from when it first saw it. The log's time never
+// txnInstance identifies an ongoing transaction, so that expireTxns can also measure its age from when it first saw it. The log's time never
 // goes back, so after the clock is set back a transaction may begin in the future. Readers of committed records would wait until then.
-type txnBegun struct {
+type txnInstance struct {
 	id      string
 	started int64
 }
@@ -434,7 +434,7 @@ func (b *Broker) abortTimedOut(ctx context.Context, late log.Txn) error {
 		h := t.txnHeader
 		h.status, h.updated, h.previous = log.TxnAborted, now, log.NoProducer
 		h.producer.Epoch++
-		markers, err := s.markers(t, false, h.producer.Epoch, now)
+		markers, err := s.buildMarkers(t, false, h.producer.Epoch, now)
 		return markers, []event{txnChanged{h}}, err
 	})
 	return err
@@ -480,7 +480,7 @@ func (b *Broker) txns(ongoing bool) (out []log.Txn) {
 // TxnGroups returns the consumer groups whose offsets the ongoing transaction of an id would commit, including requests that are not durable
 // yet.
 func (b *Broker) TxnGroups(id string) (groups []string) {
-	q := b.sequence
+	q := b.sequencer
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if t := q.mu.state.txns[id]; t != nil {

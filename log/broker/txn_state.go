@@ -189,22 +189,22 @@ type abortedTxn struct {
 
 // marker is the content of a control batch. is is false for a batch that is not a transaction marker.
 type marker struct {
-	is, commit bool
-	producer   int64
-	first      int64
+	isMarker, commit bool
+	producer         int64
+	first            int64
 }
 
-// takeTxn updates a partition's open and aborted transactions for the transactional batch or the marker at offset.
-func (s *state) takeTxn(p *partitionState, pt *part, offset int64) {
+// trackTxn updates a partition's open and aborted transactions for the transactional batch or the marker at offset.
+func (s *state) trackTxn(p *partitionState, pt *batchInfo, offset int64) {
 	switch {
-	case pt.marker.is:
-		p.own()
+	case pt.marker.isMarker:
+		p.unshareMaps()
 		delete(p.open, pt.marker.producer)
 		if !pt.marker.commit {
 			p.abort(pt.marker.producer, pt.marker.first, offset, s.sequence)
 		}
 	case pt.transactional:
-		p.own()
+		p.unshareMaps()
 		if p.open == nil {
 			p.open = map[int64]int64{}
 		}
@@ -223,7 +223,7 @@ func (p *partitionState) abort(producer, first, last int64, sequence uint64) {
 
 // forgetAborted drops the aborted transactions that ended below an offset.
 func (p *partitionState) forgetAborted(below int64) {
-	p.forgotten = max(p.forgotten, below)
+	p.abortedFloor = max(p.abortedFloor, below)
 	p.dropAborted(sort.Search(len(p.aborted), func(i int) bool { return p.aborted[i].Last >= below }))
 }
 
@@ -234,8 +234,8 @@ func (p *partitionState) dropAborted(n int) {
 	}
 }
 
-// settleAborted sorts a complete list of aborted transactions, and computes for each the last stable offset after its end.
-func (p *partitionState) settleAborted() {
+// sortAborted sorts a complete list of aborted transactions, and computes for each the last stable offset after its end.
+func (p *partitionState) sortAborted() {
 	slices.SortStableFunc(p.aborted, func(a, b abortedTxn) int { return cmp.Compare(a.Last, b.Last) })
 	stable := p.stable()
 	for i := range slices.Backward(p.aborted) {
@@ -260,7 +260,7 @@ func (s *state) abandonTxns() {
 			p.abort(producer, first, p.next-1, s.sequence)
 		}
 		p.open = nil
-		p.settleAborted()
+		p.sortAborted()
 	}
 }
 
@@ -366,5 +366,5 @@ func (p *partitionState) decodeTxns(d *decoder, version uint32) {
 	for range d.Count() {
 		p.aborted = append(p.aborted, abortedTxn{Txn: aborted.Txn{AbortedTxn: log.AbortedTxn{Producer: d.Int(), First: d.Int(), Last: d.Int()}}})
 	}
-	p.settleAborted()
+	p.sortAborted()
 }

@@ -168,9 +168,9 @@ func TestTxnEpochsRunOut(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	b.sequence.mu.Lock()
-	b.sequence.mu.state.txns["a"].producer.Epoch = lastEpoch
-	b.sequence.mu.Unlock()
+	b.sequencer.mu.Lock()
+	b.sequencer.mu.state.txns["a"].producer.Epoch = lastEpoch
+	b.sequencer.mu.Unlock()
 	b.durable.mu.Lock()
 	b.durable.mu.state.txns["a"].producer.Epoch = lastEpoch
 	b.durable.mu.Unlock()

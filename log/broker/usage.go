@@ -13,9 +13,9 @@ import (
 // This file computes which segments of a topic have expired, and reports each topic's size on disk. The report shows the bytes that would
 // be gone but for a pin: a Position after which some reader, such as a backup, has yet to read the log.
 
-// expiry returns a function that computes the offset below which a partition of t may lose its segments, or -1 if it keeps them all. kept
+// expiryFunc returns a function that computes the offset below which a partition of t may lose its segments, or -1 if it keeps them all. kept
 // is the sequence of the newest append that may be removed. It considers retention and Options.Cut, but not compaction.
-func (b *Broker) expiry(t *log.Topic, now time.Time, history *log.History, kept uint64) func([]segment.Info) int64 {
+func (b *Broker) expiryFunc(t *log.Topic, now time.Time, history *log.History, kept uint64) func([]segment.Info) int64 {
 	deletes, compacts := t.Cleanup()
 	if t.ID == log.CatalogTopicID {
 		return func([]segment.Info) int64 { return -1 }
@@ -30,15 +30,15 @@ func (b *Broker) expiry(t *log.Topic, now time.Time, history *log.History, kept 
 		age = -1
 	}
 	if b.opts.Cut != nil && !compacts {
-		cut = min(kept, b.keptFor(b.opts.Cut(t.ID), true))
+		cut = min(kept, b.removableThroughAt(b.opts.Cut(t.ID), true))
 	}
 	return func(infos []segment.Info) int64 {
 		start := int64(-1)
 		if deletes {
-			start = b.retained(age, size, infos, now, kept)
+			start = b.firstRetainedOffset(age, size, infos, now, kept)
 		}
 		if cut > 0 {
-			start = max(start, b.retained(-1, 0, infos, now, cut))
+			start = max(start, b.firstRetainedOffset(-1, 0, infos, now, cut))
 		}
 		return start
 	}
@@ -62,7 +62,7 @@ func (b *Broker) Usage() []Usage {
 			holder = name
 		}
 	}
-	return b.usage(holder, b.kept(), b.pins.kept())
+	return b.usage(holder, b.removableThrough(), b.pins.lowestSequence())
 }
 
 // usage counts in Usage.Held the expired segments with an append whose sequence is above kept, and the topics that were dropped at a
@@ -70,7 +70,7 @@ func (b *Broker) Usage() []Usage {
 func (b *Broker) usage(holder string, kept, pinned uint64) (all []Usage) {
 	now, history := b.opts.Clock.Now(), b.History()
 	for _, t := range b.Topics() {
-		u, expired := Usage{Topic: t}, b.expiry(&t, now, &history, math.MaxUint64)
+		u, expired := Usage{Topic: t}, b.expiryFunc(&t, now, &history, math.MaxUint64)
 		for i := range t.Partitions {
 			p := log.Partition{Topic: t.ID, Index: i}
 			store := b.durable.store(p)

@@ -10,16 +10,16 @@ const (
 	// less than writeOutLeft.
 	writeOutRounds = 4
 	writeOutLeft   = 32 << 20
-	// A lull is a lullPeriod in which the log grows by less than lullBytes.
-	lullPeriod = 250 * time.Millisecond
-	lullBytes  = 8 << 20
+	// A lull is a quietPeriod in which the log grows by less than maxQuietBytes.
+	quietPeriod   = 250 * time.Millisecond
+	maxQuietBytes = 8 << 20
 )
 
 // writeOutLoop writes dirty pages of segments back to the disk in small pieces, while appends go on. It does so before each checkpoint,
 // because nothing is flushed while a checkpoint syncs. It also does so in a lull, because the kernel would otherwise write them all at once
 // and delay the journal's next sync.
 func (b *Broker) writeOutLoop(ctx context.Context) {
-	ticker := time.NewTicker(lullPeriod)
+	ticker := time.NewTicker(quietPeriod)
 	defer ticker.Stop()
 	var seen, written int64 // b.unsaved at the last tick and at the last write-out
 	var end uint64          // the log's end at the last tick
@@ -27,19 +27,19 @@ func (b *Broker) writeOutLoop(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-b.due:
+		case <-b.checkpointRequests:
 			for range writeOutRounds {
 				if b.writeOut() < writeOutLeft {
 					break
 				}
 			}
-			b.prepared.Store(true)
-			b.sequence.poke()
+			b.checkpointPrepared.Store(true)
+			b.sequencer.poke()
 		case <-ticker.C:
-			now := b.unsaved.Load()
+			now := b.replayBacklog.Load()
 			if now < seen { // a checkpoint has begun
 				written = 0
-			} else if now-seen < lullBytes && now-written >= lullBytes && b.durable.flushedTo() >= end {
+			} else if now-seen < maxQuietBytes && now-written >= maxQuietBytes && b.durable.flushedTo() >= end {
 				b.writeOut()
 				written = now
 			}

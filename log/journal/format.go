@@ -99,13 +99,13 @@ func (h entryHeader) size() int64 {
 	return replicatedHeaderSize
 }
 
-// space is the distance to the next entry.
-func (h entryHeader) space() int64 { return aligned(h.size() + int64(h.length)) }
+// alignedSize is the distance to the next entry.
+func (h entryHeader) alignedSize() int64 { return aligned(h.size() + int64(h.length)) }
 
 func (h entryHeader) takesIndex() bool { return h.kind < kindVote }
 
-// next is the index of the entry that follows.
-func (h entryHeader) next() uint64 {
+// nextIndex is the index of the entry that follows.
+func (h entryHeader) nextIndex() uint64 {
 	if h.takesIndex() {
 		return h.index + 1
 	}

@@ -37,9 +37,9 @@ const (
 	defaultSpares = 2
 	// PieceSize is how much of a large entry is written at a time, so that the disk writes one piece while the next is encoded.
 	PieceSize = 1 << 20
-	// fillLess is the size from which an entry extends a new file without zero-filling, because writing its bytes twice costs more than the
+	// minUnfilledEntryBytes is the size from which an entry extends a new file without zero-filling, because writing its bytes twice costs more than the
 	// metadata.
-	fillLess = 128 << 10
+	minUnfilledEntryBytes = 128 << 10
 )
 
 // Place is where one entry ends and the next begins, with the next entry's index and the CRC of its predecessor, which it must carry.
@@ -65,18 +65,18 @@ type Journal struct {
 	retiring atomic.Bool
 	retired  atomic.Uint64
 
-	opts   Options
-	file   vfs.File
-	header fileHeader
-	end    Place
-	synced Place // what Sync made durable
-	filled int64 // bytes of the file that exist on the disk
-	last   uint64
-	zeros  []byte
-	failed error // the error of a failed Sync, which is final
-	closed bool
+	opts      Options
+	file      vfs.File
+	header    fileHeader
+	end       Place
+	synced    Place // what Sync made durable
+	allocated int64 // bytes of the file that exist on the disk
+	lastFile  uint64
+	zeros     []byte
+	failed    error // the error of a failed Sync, which is final
+	closed    bool
 
-	mu released
+	mu releasedFiles
 }
 
 func (o Options) name(number uint64) string {
@@ -124,13 +124,13 @@ func (j *Journal) write(h entryHeader, pieces iter.Seq[[]byte]) error {
 	if err := j.rollIfRetiring(); err != nil {
 		return err
 	}
-	space := h.space()
+	space := h.alignedSize()
 	if j.end.Offset+space > int64(j.opts.FileSize) && j.end.Offset > fileHeaderSize {
 		if err := j.roll(); err != nil {
 			return err
 		}
 	}
-	if err := j.fill(j.end.Offset + space); err != nil {
+	if err := j.preallocate(j.end.Offset + space); err != nil {
 		return err
 	}
 	h.chain, h.salt, h.syncedFile, h.syncedOffset = j.end.Chain, j.header.salt, j.synced.File, uint64(j.synced.Offset)
@@ -138,7 +138,7 @@ func (j *Journal) write(h entryHeader, pieces iter.Seq[[]byte]) error {
 	if err != nil {
 		return fmt.Errorf("journal %s: write: %w", j.opts.name(j.header.number), err)
 	}
-	j.end = Place{j.header.number, j.end.Offset + space, h.next(), crc}
+	j.end = Place{j.header.number, j.end.Offset + space, h.nextIndex(), crc}
 	return nil
 }
 
@@ -187,30 +187,30 @@ func (j *Journal) Sync() error {
 	return nil
 }
 
-// fill makes the file reach at least to end, with zeros, so that writing entries does not change its size.
-func (j *Journal) fill(end int64) error {
-	if end <= j.filled {
+// preallocate makes the file reach at least to end, with zeros, so that writing entries does not change its size.
+func (j *Journal) preallocate(end int64) error {
+	if end <= j.allocated {
 		return nil
 	}
-	if end-max(j.filled, j.end.Offset) >= fillLess || end > int64(j.opts.FileSize) {
+	if end-max(j.allocated, j.end.Offset) >= minUnfilledEntryBytes || end > int64(j.opts.FileSize) {
 		if _, err := j.file.WriteAt([]byte{0}, end-1); err != nil {
 			return fmt.Errorf("journal %s: fill: %w", j.opts.name(j.header.number), err)
 		}
-		j.filled = end
+		j.allocated = end
 		return nil
 	}
 	target := min((end+fillStep-1)/fillStep*fillStep, int64(j.opts.FileSize))
 	if j.zeros == nil {
 		j.zeros = make([]byte, min(1<<20, j.opts.FileSize))
 	}
-	for at := max(j.filled, j.end.Offset); at < target; {
+	for at := max(j.allocated, j.end.Offset); at < target; {
 		n := min(int64(len(j.zeros)), target-at)
 		if _, err := j.file.WriteAt(j.zeros[:n], at); err != nil {
 			return fmt.Errorf("journal %s: fill: %w", j.opts.name(j.header.number), err)
 		}
 		at += n
 	}
-	j.filled = target
+	j.allocated = target
 	return nil
 }
 
@@ -222,15 +222,15 @@ func (j *Journal) roll() error {
 		}
 	}
 	h := fileHeader{
-		number: j.last + 1, salt: newSalt(), firstIndex: j.end.Index, chain: j.end.Chain,
+		number: j.lastFile + 1, salt: newSalt(), firstIndex: j.end.Index, chain: j.end.Chain,
 		previous: j.end.File, previousEnd: uint64(j.end.Offset),
 	}
-	file, filled, err := j.begin(h)
+	file, filled, err := j.startFile(h)
 	if err != nil {
 		return err
 	}
 	old := j.file
-	j.file, j.header, j.filled, j.last = file, h, filled, h.number
+	j.file, j.header, j.allocated, j.lastFile = file, h, filled, h.number
 	j.end = Place{h.number, fileHeaderSize, j.end.Index, j.end.Chain}
 	j.synced = j.end
 	if err := old.Close(); err != nil {
@@ -239,9 +239,9 @@ func (j *Journal) roll() error {
 	return nil
 }
 
-// begin creates or recycles the file for the header h, and syncs the header and the directory entry. The header says where the previous file
+// startFile creates or recycles the file for the header h, and syncs the header and the directory entry. The header says where the previous file
 // ends, so that file must not grow once the header is written. Everything that can fail for lack of a descriptor therefore comes first.
-func (j *Journal) begin(h fileHeader) (_ vfs.File, filled int64, err error) {
+func (j *Journal) startFile(h fileHeader) (_ vfs.File, filled int64, err error) {
 	name := j.opts.name(h.number)
 	dir, err := j.opts.FS.OpenDir(j.opts.Dir)
 	if err != nil {

@@ -154,7 +154,7 @@ func TestPieces(t *testing.T) {
 func TestLargeEntriesGrowTheFile(t *testing.T) {
 	fs := mvfs.NewMem()
 	opts := Options{FS: fs, Dir: "j"}
-	sizes := []int{fillLess + 1, 5, 3*fillLess + 3, fillLess + 2}
+	sizes := []int{minUnfilledEntryBytes + 1, 5, 3*minUnfilledEntryBytes + 3, minUnfilledEntryBytes + 2}
 	for round := range 3 {
 		var got []int
 		j, err := Open(opts, Place{}, func(e Entry) error {

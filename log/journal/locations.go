@@ -25,17 +25,17 @@ func (a anchor) covers(next anchor) bool {
 	return a.Term == next.Term && a.file == next.file && next.offset-a.offset < anchorDistance
 }
 
-// ending is the compact form of the Place after an entry: its offset in units of alignment, and its CRC. The sparse index (anchors)
+// entryEnd is the compact form of the Place after an entry: its offset in units of alignment, and its CRC. The sparse index (anchors)
 // supplies the file.
-type ending struct{ offset, chain uint32 }
+type entryEnd struct{ offset, chain uint32 }
 
 // locations finds the entries of a Log by index.
 type locations struct {
-	base    EntryID // the entry before the first anchor
-	anchors []anchor
-	last    uint64
-	start   Place    // after the last released entry
-	endings []ending // of the entries from start.Index on
+	base      EntryID // the entry before the first anchor
+	anchors   []anchor
+	last      uint64
+	start     Place      // after the last released entry
+	entryEnds []entryEnd // of the entries from start.Index on
 }
 
 // add notes the entry that ends at a place, and forgets those that it replaces.
@@ -43,14 +43,14 @@ func (l *locations) add(h entryHeader, end Place) {
 	replaces := h.index <= l.last
 	if replaces {
 		i, _ := slices.BinarySearchFunc(l.anchors, h.index, byIndex)
-		l.anchors, l.endings = l.anchors[:i], l.endings[:h.index-l.start.Index]
+		l.anchors, l.entryEnds = l.anchors[:i], l.entryEnds[:h.index-l.start.Index]
 	}
-	a := anchor{EntryID{h.index, h.term}, end.File, end.Offset - h.space()}
+	a := anchor{EntryID{h.index, h.term}, end.File, end.Offset - h.alignedSize()}
 	if replaces || len(l.anchors) == 0 || !l.anchors[len(l.anchors)-1].covers(a) {
 		l.anchors = append(l.anchors, a)
 	}
 	l.last = h.index
-	l.endings = append(l.endings, ending{uint32(end.Offset / alignment), end.Chain})
+	l.entryEnds = append(l.entryEnds, entryEnd{uint32(end.Offset / alignment), end.Chain})
 }
 
 // find returns the index of the last anchor at or before an entry, or -1 for an entry that is no longer readable.
@@ -66,18 +66,18 @@ func (l *locations) term(index uint64) uint64 {
 	return l.base.Term
 }
 
-func (l *locations) after(index uint64) Place {
+func (l *locations) placeAfter(index uint64) Place {
 	if index+1 == l.start.Index {
 		return l.start
 	}
-	e := l.endings[index-l.start.Index]
+	e := l.entryEnds[index-l.start.Index]
 	return Place{l.anchors[l.find(index)].file, int64(e.offset) * alignment, index + 1, e.chain}
 }
 
 // advance moves start to the place after an entry. It never moves it back.
 func (l *locations) advance(index uint64) {
 	if index >= l.start.Index {
-		l.start, l.endings = l.after(index), slices.Clone(l.endings[index+1-l.start.Index:])
+		l.start, l.entryEnds = l.placeAfter(index), slices.Clone(l.entryEnds[index+1-l.start.Index:])
 	}
 }
 
@@ -91,8 +91,8 @@ func (l *locations) dropBefore(file uint64) {
 	}
 }
 
-// outline encodes the sparse index up to an entry, for a checkpoint.
-func (l *locations) outline(index uint64) []byte {
+// encodeOutline encodes the sparse index up to an entry, for a checkpoint.
+func (l *locations) encodeOutline(index uint64) []byte {
 	p := binary.AppendUvarint(binary.AppendUvarint(nil, l.base.Index), l.base.Term)
 	for _, a := range l.anchors[:l.find(index)+1] {
 		for _, n := range [...]uint64{a.Index, a.Term, a.file, uint64(a.offset)} {

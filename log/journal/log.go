@@ -14,8 +14,8 @@ import (
 // entry is simply appended, and replaces all entries from its index on. A sparse index in memory (locations) finds entries for members that
 // lag. After a checkpoint the older files are released, which means that recovery does not need them.
 
-// copiedPayload is how much of a payload is copied behind its header, so that a small entry is one write.
-const copiedPayload = 64 << 10
+// maxCopiedPayload is how much of a payload is copied behind its header, so that a small entry is one write.
+const maxCopiedPayload = 64 << 10
 
 // EntryID identifies an entry of a Log in a whole cluster.
 type EntryID struct {
@@ -56,11 +56,11 @@ type Start struct {
 // Log is the journal of a member of a cluster, and so Raft's durable log. Only one goroutine at a time may call Append, Vote, Mark, Sync,
 // Recovered, End and Close. The other methods may run concurrently with those.
 type Log struct {
-	journal *Journal
-	keep    uint64 // how many files that recovery no longer needs stay readable
-	vote    Vote
-	commit  uint64
-	buffer  []byte
+	journal   *Journal
+	keepFiles uint64 // how many files that recovery no longer needs stay readable
+	vote      Vote
+	commit    uint64
+	buffer    []byte
 
 	mu struct {
 		sync.Mutex
@@ -77,7 +77,7 @@ func OpenLog(opts Options, from Start, keep limit.Bytes) (*Log, error) {
 		return nil, err
 	}
 	opts.FirstIndex = from.Index + 1
-	j, err := openFiles(opts, from.Place, l.recovered)
+	j, err := openFiles(opts, from.Place, l.recoverEntry)
 	if err != nil {
 		return nil, err
 	}
@@ -88,17 +88,17 @@ func OpenLog(opts Options, from Start, keep limit.Bytes) (*Log, error) {
 	if from.Place.File == 0 {
 		l.mu.start = Place{File: j.mu.first, Offset: fileHeaderSize, Index: from.Index + 1}
 	}
-	l.journal, l.keep = j, uint64((keep+j.opts.FileSize-1)/j.opts.FileSize)
-	l.mu.dropBefore(j.reclaim(l.keep))
+	l.journal, l.keepFiles = j, uint64((keep+j.opts.FileSize-1)/j.opts.FileSize)
+	l.mu.dropBefore(j.reclaim(l.keepFiles))
 	return l, nil
 }
 
-func (l *Log) recovered(h entryHeader, payload []byte, end Place) error {
+func (l *Log) recoverEntry(h entryHeader, payload []byte, end Place) error {
 	isPlainEntry := h.kind == 0
 	hasInvalidIndex := h.takesIndex() && (h.index <= l.commit || h.index > l.mu.last+1)
 	isMalformedVote := h.kind == kindVote && len(payload) != 8
 	switch {
-	case isPlainEntry, hasInvalidIndex, isMalformedVote, h.commit >= h.next():
+	case isPlainEntry, hasInvalidIndex, isMalformedVote, h.commit >= h.nextIndex():
 		return errs.New(errs.Corrupt, "the entry %d before byte %d of journal file %016x does not continue the replicated log", h.index, end.Offset, end.File)
 	case h.kind == kindVote:
 		l.vote = l.vote.Later(Vote{h.term, binary.BigEndian.Uint64(payload)})
@@ -142,8 +142,8 @@ func (l *Log) Mark(commit uint64) error {
 }
 
 func (l *Log) write(h entryHeader, payload []byte, commit uint64) error {
-	h.commit = max(l.commit, min(commit, h.next()-1))
-	n := min(len(payload), copiedPayload)
+	h.commit = max(l.commit, min(commit, h.nextIndex()-1))
+	n := min(len(payload), maxCopiedPayload)
 	l.buffer = append(slices.Grow(l.buffer[:0], replicatedHeaderSize+n)[:replicatedHeaderSize], payload[:n]...)
 	err := l.journal.write(h, func(yield func([]byte) bool) {
 		if yield(l.buffer) {
@@ -186,22 +186,22 @@ func (l *Log) Terms() []EntryID {
 func (l *Log) StartAfter(index uint64) Start {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return Start{EntryID: EntryID{index, l.mu.term(index)}, Place: l.mu.after(index), Outline: l.mu.outline(index)}
+	return Start{EntryID: EntryID{index, l.mu.term(index)}, Place: l.mu.placeAfter(index), Outline: l.mu.encodeOutline(index)}
 }
 
 // Release is Journal.Release for the files before the Start after an entry. It keeps the newest of them for members that lag, and those
 // that a Hold needs.
 func (l *Log) Release(index uint64) (remove []func() error) {
-	return l.journal.Release(Place{File: l.forget(index, l.keep)})
+	return l.journal.Release(Place{File: l.advanceStart(index, l.keepFiles)})
 }
 
 // Shed removes the files that neither recovery nor a Hold needs, to make room on a full disk.
 func (l *Log) Shed() (remove []func() error) {
-	return l.journal.release(l.forget(0, 0), 0)
+	return l.journal.release(l.advanceStart(0, 0), 0)
 }
 
-// forget moves the start after an entry, and returns the oldest file that stays readable.
-func (l *Log) forget(index, keep uint64) uint64 {
+// advanceStart moves the start after an entry, and returns the oldest file that stays readable.
+func (l *Log) advanceStart(index, keep uint64) uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.mu.advance(index)

@@ -51,20 +51,20 @@ func openFiles(opts Options, from Place, visit visitor) (*Journal, error) {
 // Verify reads the journal as Open does, but writes nothing. Of a Log it visits only the data entries that are known to be committed.
 func Verify(opts Options, from Place, visit func(Entry) error) (end Place, err error) {
 	s := scan{opts: opts, place: from}
-	var undecided []Entry
+	var uncommitted []Entry
 	_, err = s.run(func(h entryHeader, payload []byte, end Place) error {
-		for h.takesIndex() && len(undecided) > 0 && undecided[len(undecided)-1].Index >= h.index {
-			undecided = undecided[:len(undecided)-1]
+		for h.takesIndex() && len(uncommitted) > 0 && uncommitted[len(uncommitted)-1].Index >= h.index {
+			uncommitted = uncommitted[:len(uncommitted)-1]
 		}
 		switch e := (Entry{Term: h.term, Index: h.index, Payload: payload, End: end}); {
 		case h.length > 0 && h.kind == 0:
 			return visit(e)
 		case h.length > 0 && h.kind == KindData:
 			e.Payload = slices.Clone(payload)
-			undecided = append(undecided, e)
+			uncommitted = append(uncommitted, e)
 		}
-		for ; len(undecided) > 0 && undecided[0].Index <= h.commit; undecided = undecided[1:] {
-			if err := visit(undecided[0]); err != nil {
+		for ; len(uncommitted) > 0 && uncommitted[0].Index <= h.commit; uncommitted = uncommitted[1:] {
+			if err := visit(uncommitted[0]); err != nil {
 				return err
 			}
 		}
@@ -82,15 +82,15 @@ func (j *Journal) recover(from Place, visit visitor) error {
 	if err != nil {
 		return err
 	}
-	j.end, j.last = s.place, s.last
+	j.end, j.lastFile = s.place, s.last
 	j.mu.spares = s.spares
 	if !current {
 		j.end.Index = max(j.end.Index, j.opts.FirstIndex, 1)
-		h := fileHeader{number: j.last + 1, salt: newSalt(), firstIndex: j.end.Index, chain: j.end.Chain}
-		if j.file, j.filled, err = j.begin(h); err != nil {
+		h := fileHeader{number: j.lastFile + 1, salt: newSalt(), firstIndex: j.end.Index, chain: j.end.Chain}
+		if j.file, j.allocated, err = j.startFile(h); err != nil {
 			return err
 		}
-		j.header, j.last, j.mu.first = h, h.number, h.number
+		j.header, j.lastFile, j.mu.first = h, h.number, h.number
 		j.end = Place{h.number, fileHeaderSize, h.firstIndex, h.chain}
 		j.synced = j.end
 		return nil
@@ -99,7 +99,7 @@ func (j *Journal) recover(from Place, visit visitor) error {
 	if j.file, err = j.opts.FS.OpenReadWrite(name, vfs.WriteCategory); err != nil {
 		return fmt.Errorf("journal: %w", err)
 	}
-	j.header, j.filled, j.mu.first = s.header, s.size, s.first
+	j.header, j.allocated, j.mu.first = s.header, s.size, s.first
 	// After kill -9, the accepted entries may be only in the page cache. They count as durable from here on, so they must be synced.
 	if err := j.file.Sync(); err != nil {
 		j.file.Close()
@@ -136,19 +136,19 @@ func (s *scan) run(visit visitor) (current bool, err error) {
 		}
 		h, ok := decodeFileHeader(s.data)
 		if !ok || h.number != number {
-			return s.unused(files[i:], current)
+			return s.checkUnusedFile(files[i:], current)
 		}
-		if err := s.enter(h, i == 0); err != nil {
+		if err := s.enterFile(h, i == 0); err != nil {
 			return false, err
 		}
 		current, s.last = true, number
 		end, next := int64(-1), i+1 < len(files)
 		if next {
-			if end, err = s.nextBegins(files[i+1]); err != nil {
+			if end, err = s.endFromNextHeader(files[i+1]); err != nil {
 				return false, err
 			}
 		}
-		if err := s.entries(end, visit); err != nil {
+		if err := s.visitEntries(end, visit); err != nil {
 			return false, err
 		}
 	}
@@ -197,17 +197,17 @@ func (s *scan) load(number uint64) error {
 	return nil
 }
 
-// unused handles files[0], which lacks a valid header with its own number. A header is synced before the file's first entry is written, so
+// checkUnusedFile handles files[0], which lacks a valid header with its own number. A header is synced before the file's first entry is written, so
 // any sign that the file was in use proves damage. Otherwise the power failed while the file was being created.
-func (s *scan) unused(files []uint64, current bool) (bool, error) {
+func (s *scan) checkUnusedFile(files []uint64, current bool) (bool, error) {
 	if len(files) > 1 {
-		return false, s.damage(files[0], 0, fileHeaderSize, "a later file exists")
+		return false, s.damageError(files[0], 0, fileHeaderSize, "a later file exists")
 	}
 	if files[0] == s.place.File {
-		return false, s.damage(files[0], 0, fileHeaderSize, "recovery starts in it")
+		return false, s.damageError(files[0], 0, fileHeaderSize, "recovery starts in it")
 	}
-	if s.claimed(files[0], 0) {
-		return false, s.damage(files[0], 0, fileHeaderSize, "it was synced")
+	if s.isProvenSynced(files[0], 0) {
+		return false, s.damageError(files[0], 0, fileHeaderSize, "it was synced")
 	}
 	if !current {
 		// This is the very first file, and begin creates it again under the same number.
@@ -216,14 +216,14 @@ func (s *scan) unused(files []uint64, current bool) (bool, error) {
 	return current, nil
 }
 
-// enter checks that a file's header continues the entries read so far, and makes it the current file.
-func (s *scan) enter(h fileHeader, first bool) error {
+// enterFile checks that a file's header continues the entries read so far, and makes it the current file.
+func (s *scan) enterFile(h fileHeader, first bool) error {
 	begin := Place{h.number, fileHeaderSize, h.firstIndex, h.chain}
 	switch {
 	case !first:
-		// nextBegins has compared the header with the end of the file before.
+		// endFromNextHeader has compared the header with the end of the file before.
 		if h.firstIndex != s.place.Index || h.chain != s.place.Chain {
-			return s.damage(h.number, 0, fileHeaderSize, "it does not continue the file before")
+			return s.damageError(h.number, 0, fileHeaderSize, "it does not continue the file before")
 		}
 		s.place = begin
 	case s.place.File == 0:
@@ -236,8 +236,8 @@ func (s *scan) enter(h fileHeader, first bool) error {
 	return nil
 }
 
-// nextBegins returns the end offset of the current file according to the header of the next file, or -1 if the next file is not in use.
-func (s *scan) nextBegins(number uint64) (int64, error) {
+// endFromNextHeader returns the end offset of the current file according to the header of the next file, or -1 if the next file is not in use.
+func (s *scan) endFromNextHeader(number uint64) (int64, error) {
 	file, err := s.opts.FS.Open(s.opts.name(number))
 	if err != nil {
 		return 0, fmt.Errorf("journal: %w", err)
@@ -252,32 +252,32 @@ func (s *scan) nextBegins(number uint64) (int64, error) {
 		return -1, nil
 	}
 	if h.previous != number-1 {
-		return 0, s.damage(number, 0, fileHeaderSize, "it does not continue the file before")
+		return 0, s.damageError(number, 0, fileHeaderSize, "it does not continue the file before")
 	}
 	return int64(h.previousEnd), nil
 }
 
-// entries visits the loaded file's entries from s.place on. All bytes before end were synced and must be valid. If end is -1, it stops at the
+// visitEntries visits the loaded file's entries from s.place on. All bytes before end were synced and must be valid. If end is -1, it stops at the
 // first invalid entry.
-func (s *scan) entries(end int64, visit visitor) error {
+func (s *scan) visitEntries(end int64, visit visitor) error {
 	for s.place.Offset != end {
 		at := s.place.Offset
 		if at > s.size {
-			return s.damage(s.header.number, s.size, at, "the file is too short")
+			return s.damageError(s.header.number, s.size, at, "the file is too short")
 		}
 		h, payload, ok := decodeEntry(s.data[at:])
 		isValid := ok && h.salt == s.header.salt && h.continues(s.place)
-		overrunsEnd := end >= 0 && at+h.space() > end
+		overrunsEnd := end >= 0 && at+h.alignedSize() > end
 		if !isValid || overrunsEnd {
 			switch {
 			case end >= 0:
-				return s.damage(s.header.number, at, end, "the next file says that it was synced")
-			case s.claimed(s.header.number, at):
-				return s.damage(s.header.number, at, s.size, "a later entry says that it was synced")
+				return s.damageError(s.header.number, at, end, "the next file says that it was synced")
+			case s.isProvenSynced(s.header.number, at):
+				return s.damageError(s.header.number, at, s.size, "a later entry says that it was synced")
 			}
 			return nil
 		}
-		s.place = Place{s.header.number, at + h.space(), h.next(), h.crc}
+		s.place = Place{s.header.number, at + h.alignedSize(), h.nextIndex(), h.crc}
 		if err := visit(h, payload, s.place); err != nil {
 			return err
 		}
@@ -285,9 +285,9 @@ func (s *scan) entries(end int64, visit visitor) error {
 	return nil
 }
 
-// claimed reports whether the loaded file has a valid entry after offset which says that offset was synced. The file's random salt keeps
+// isProvenSynced reports whether the loaded file has a valid entry after offset which says that offset was synced. The file's random salt keeps
 // bytes that a user has written from passing for an entry.
-func (s *scan) claimed(file uint64, offset int64) bool {
+func (s *scan) isProvenSynced(file uint64, offset int64) bool {
 	for at := aligned(max(offset, fileHeaderSize)); at+EntryHeaderSize <= s.size; at += alignment {
 		p := s.data[at:]
 		if binary.BigEndian.Uint16(p[8:]) != entryMagic {
@@ -307,8 +307,8 @@ func (s *scan) claimed(file uint64, offset int64) bool {
 	return false
 }
 
-// damage returns the error for bytes that were durable and are now invalid.
-func (s *scan) damage(number uint64, from, to int64, why string) error {
+// damageError returns the error for bytes that were durable and are now invalid.
+func (s *scan) damageError(number uint64, from, to int64, why string) error {
 	return errs.New(errs.Corrupt, "journal file %s is damaged in bytes %d to %d: %s", s.opts.name(number), from, to, why).
 		WithHint("The write-ahead data there was acknowledged. Restore from a backup, or from a copy of this file; " +
 			"nothing was changed.")

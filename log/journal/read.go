@@ -67,22 +67,22 @@ func (l *Log) readAfter(a anchor, next, last uint64, records []Record, size int)
 	for {
 		p, _ := r.Peek(replicatedHeaderSize) // decodeHeader rejects a short result
 		h, ok := decodeHeader(p)
-		if !ok || at+h.space() > stat.Size() {
+		if !ok || at+h.alignedSize() > stat.Size() {
 			break
 		}
 		if !h.takesIndex() || h.index < next {
-			r.Discard(int(h.space())) // the next Peek reports any error
-			at += h.space()
+			r.Discard(int(h.alignedSize())) // the next Peek reports any error
+			at += h.alignedSize()
 			continue
 		}
-		p = make([]byte, h.space())
+		p = make([]byte, h.alignedSize())
 		_, err := io.ReadFull(r, p)
 		h, payload, ok := decodeEntry(p)
 		if err != nil || !ok || h.index != next || h.term != a.Term {
 			break
 		}
 		records = append(records, Record{EntryID{h.index, h.term}, h.kind, payload})
-		at += h.space()
+		at += h.alignedSize()
 		next++
 		size -= len(p)
 		if next > last || size <= 0 {

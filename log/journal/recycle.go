@@ -12,8 +12,8 @@ import (
 // After a checkpoint, recovery no longer needs the older journal files, and Release turns them into spares. The next new file is a renamed
 // spare, whose blocks are already allocated, so its syncs write no metadata.
 
-// released holds the files that no recovery needs any more, oldest first.
-type released struct {
+// releasedFiles holds the files that no recovery needs any more, oldest first.
+type releasedFiles struct {
 	sync.Mutex
 	first  uint64 // the oldest file that recovery needs
 	spares []uint64

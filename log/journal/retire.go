@@ -30,7 +30,7 @@ func (j *Journal) rollIfRetiring() error {
 	if !j.retiring.Load() || j.end.Offset == fileHeaderSize {
 		return nil
 	}
-	j.retired.Store(j.last)
+	j.retired.Store(j.lastFile)
 	err := j.roll()
 	j.retiring.Store(err != nil)
 	return err
