@@ -148,7 +148,7 @@ func (t *Topic) Number(name string) int64 {
 	return n
 }
 
-// Cleanup reports whether cleanup.policy asks to delete old segments by time and size (cut), and whether it asks to compact. Both are false
+// Cleanup reports whether cleanup.policy asks to delete old segments by time and size, and whether it asks to compact. Both are false
 // for a topic that keeps everything (KIP-1161).
 func (t *Topic) Cleanup() (cut, compact bool) {
 	for p := range strings.SplitSeq(t.Setting("cleanup.policy"), ",") {

@@ -34,7 +34,10 @@ type Stamp struct {
 
 // Later reports whether s comes after t.
 func (s Stamp) Later(t Stamp) bool {
-	return s.After > t.After || s.After == t.After && s.Time.After(t.Time)
+	if s.After != t.After {
+		return s.After > t.After
+	}
+	return s.Time.After(t.Time)
 }
 
 // PropertyChange holds the values that one change replaced. A nil value means that the property did not exist.

@@ -161,7 +161,10 @@ func (s *Server) mayCreate(r *request, name string) bool {
 // mayDelete reports whether the sender may drop a topic. That takes Delete on the topic or on the cluster. An ACL with All on the cluster
 // grants the latter.
 func (s *Server) mayDelete(r *request, name string) bool {
-	return s.may(r, access.Delete, access.Cluster, access.ClusterName) || s.mayTopic(r, name) && s.may(r, access.Delete, access.Topic, name)
+	if s.may(r, access.Delete, access.Cluster, access.ClusterName) {
+		return true
+	}
+	return s.mayTopic(r, name) && s.may(r, access.Delete, access.Topic, name)
 }
 
 // authorizedOperations returns the operations that the sender may perform on a resource, as a bit set (KIP-430).

@@ -75,7 +75,10 @@ func quotaMatches(q *kmsg.DescribeClientQuotasRequest, e access.QuotaEntity) boo
 	parts := quotaParts(e)
 	for _, c := range q.Components {
 		name, has := parts[c.EntityType]
-		if !has || c.MatchType == matchDefault && name != access.DefaultEntity || c.MatchType == matchExact && name != *c.Match {
+		switch {
+		case !has,
+			c.MatchType == matchDefault && name != access.DefaultEntity,
+			c.MatchType == matchExact && name != *c.Match:
 			return false
 		}
 	}

@@ -82,7 +82,8 @@ func (s *Server) clusterLayout(encrypted bool) layout {
 		leads := m.ID == role.Leader.ID
 		silence, silent := offline[m.ID]
 		up := listens && (leads || !silent)
-		if up || listens && silence < listedFor {
+		wasUpRecently := listens && silence < listedFor
+		if up || wasUpRecently {
 			l.brokers = append(l.brokers, e)
 		} else if listens {
 			l.fenced = append(l.fenced, e)

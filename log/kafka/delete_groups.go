@@ -15,7 +15,8 @@ func (s *Server) deleteGroups(ctx context.Context, r *request, q *kmsg.DeleteGro
 	a := kmsg.NewPtrDeleteGroupsResponse()
 	for _, name := range unique(q.Groups, itself) {
 		g := kmsg.NewDeleteGroupsResponseGroup()
-		if g.Group, g.ErrorCode = name, errorCode(s.groupFault(r, name)); g.ErrorCode != 0 {
+		g.Group = name
+		if g.ErrorCode = errorCode(s.groupFault(r, name)); g.ErrorCode != 0 {
 			a.Groups = append(a.Groups, g)
 			continue
 		}

@@ -15,7 +15,8 @@ func (s *Server) describeGroups(_ context.Context, r *request, q *kmsg.DescribeG
 	a := kmsg.NewPtrDescribeGroupsResponse()
 	for _, name := range unique(q.Groups, itself) {
 		g := kmsg.NewDescribeGroupsResponseGroup()
-		if g.Group, g.ErrorCode = name, errorCode(s.groupFault(r, name)); g.ErrorCode != 0 {
+		g.Group = name
+		if g.ErrorCode = errorCode(s.groupFault(r, name)); g.ErrorCode != 0 {
 			a.Groups = append(a.Groups, g)
 			continue
 		}

@@ -56,8 +56,9 @@ func (c *coordinator) kept(d group.Group) func(group.Offset) bool {
 	}
 	return func(o group.Offset) bool {
 		topic, ok := c.log.Topic(o.Topic)
+		isRecreated := o.TopicID != [16]byte{} && o.TopicID != topic.ID
 		switch since := time.UnixMilli(o.Time); {
-		case !ok || o.TopicID != [16]byte{} && o.TopicID != topic.ID:
+		case !ok || isRecreated:
 			return false
 		case d.State == group.Empty:
 			return since.After(limit) || d.Emptied.After(limit)

@@ -217,7 +217,11 @@ func (f *fetching) room() int { return min(fetchBytes, max(1, int(f.request.MaxB
 
 // enough reports whether the answer need not wait for more.
 func (f *fetching) enough() bool {
-	return f.urgent || f.bytes >= int(min(f.request.MinBytes, f.request.MaxBytes, fetchBytes)) || f.bytes > 0 && f.behind()
+	hasMinBytes := f.bytes >= int(min(f.request.MinBytes, f.request.MaxBytes, fetchBytes))
+	if f.urgent || hasMinBytes {
+		return true
+	}
+	return f.bytes > 0 && f.behind()
 }
 
 // behind reports whether a partition has more records than the answer includes. The answer then need not wait for MinBytes, which it may
@@ -246,7 +250,8 @@ func (f *fetching) end(b log.Bounds) int64 {
 
 // readOne reads about room bytes of one partition into p, and sets p's bounds and error code.
 func (f *fetching) readOne(ctx context.Context, p *fetched, want *kmsg.FetchRequestTopicPartition, room int) {
-	p.records, p.file, p.aborted, p.diverging, p.code = nil, nil, nil, nil, f.server.epochFault(max(-1, want.CurrentLeaderEpoch))
+	p.records, p.file, p.aborted, p.diverging = nil, nil, nil, nil
+	p.code = f.server.epochFault(max(-1, want.CurrentLeaderEpoch))
 	if p.code == 0 && want.LastFetchedEpoch >= 0 {
 		f.compare(ctx, p, want)
 	}
@@ -317,7 +322,8 @@ func (f *reading) records(ctx context.Context, p log.Partition, offset int64, ro
 		// A single batch is larger than the reserved memory. Release that memory, reserve the batch's size, and read again.
 		f.frame.borrowed.giveBack(keep)
 		f.server.fetches.give(took)
-		f.frame.reading, need = before, len(records)
+		f.frame.reading = before
+		need = len(records)
 	}
 }
 

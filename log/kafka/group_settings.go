@@ -137,14 +137,18 @@ func (g *groupConfig) check(value string) error {
 	switch g.name {
 	case shareReset:
 		_, _, ok = parseReset(value)
-		ok, want = ok && value != "", "latest, earliest, or by_duration: with a duration such as P1DT12H"
+		ok = ok && value != ""
+		want = "latest, earliest, or by_duration: with a duration such as P1DT12H"
 	case shareIsolation:
-		ok, want = value == "read_uncommitted" || value == "read_committed", "read_uncommitted or read_committed"
+		ok = value == "read_uncommitted" || value == "read_committed"
+		want = "read_uncommitted or read_committed"
 	case shareRenew:
-		ok, want = value == "true" || value == "false", "true or false"
+		ok = value == "true" || value == "false"
+		want = "true or false"
 	default:
 		n, err := strconv.Atoi(value)
-		ok, want = err == nil && g.least <= n && n <= g.most, fmt.Sprintf("a number from %d to %d", g.least, g.most)
+		ok = err == nil && g.least <= n && n <= g.most
+		want = fmt.Sprintf("a number from %d to %d", g.least, g.most)
 	}
 	if !ok {
 		return &fault{kerr.InvalidConfig, fmt.Sprintf("group config %s must be %s, not %q", g.name, want, value)}

@@ -108,7 +108,8 @@ func (c *coordinator) saveMembers(ctx context.Context) error {
 // submitMembers hands the changed records to the log. It returns them, and the ticket of the newest save, which may be another caller's.
 func (c *coordinator) submitMembers(ctx context.Context) ([]group.Record, *log.Ticket, error) {
 	c.mu.Lock()
-	due, ticket := c.mu.machine.Changed() && time.Now().After(c.mu.saveAfter), c.mu.saving
+	due := c.mu.machine.Changed() && time.Now().After(c.mu.saveAfter)
+	ticket := c.mu.saving
 	c.mu.Unlock()
 	// Nothing is saved during a rolling upgrade. A leader of an earlier release would not update the records, and its successor would
 	// restore members that are long gone.

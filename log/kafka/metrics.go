@@ -120,7 +120,8 @@ func (s *Server) clusterMetrics(out *Metrics) {
 	out.Brokers = len(l.brokers)
 	switch {
 	case s.options.leads():
-		out.Controllers, out.UnderReplicated = 1, min(len(l.offline), 1)*out.NumPartitions
+		out.Controllers = 1
+		out.UnderReplicated = min(len(l.offline), 1) * out.NumPartitions // Every voter is a replica of every partition.
 	case l.leader.id == noNode:
 		out.Leaderless = out.NumPartitions
 	}

@@ -222,7 +222,8 @@ func together(batches []log.PartitionBatch) (n int) {
 	var seen map[int32]bool
 	for size := 0; n < len(batches); n++ {
 		p := batches[n].Partition.Index
-		if size += len(batches[n].Batch); n > 0 && (size > togetherBytes || seen[p]) {
+		size += len(batches[n].Batch)
+		if n > 0 && (size > togetherBytes || seen[p]) {
 			break
 		}
 		if len(batches) > 1 {

@@ -184,7 +184,10 @@ func (c *conn) sendPiece(ctx context.Context, r *request, l *left, end time.Time
 	if err != nil {
 		return err
 	}
-	if len(records) <= l.skip || len(records) > l.skip+l.bytes || l.skip > 0 && [record.HeaderSize]byte(records) != l.header {
+	if len(records) <= l.skip || len(records) > l.skip+l.bytes {
+		return errChanged
+	}
+	if l.skip > 0 && [record.HeaderSize]byte(records) != l.header {
 		return errChanged
 	}
 	for b, err := range record.Batches(records) {

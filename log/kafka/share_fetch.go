@@ -33,7 +33,9 @@ func (s *Server) shareFetch(ctx context.Context, r *request, q *kmsg.ShareFetchR
 	f := sharing{reading: reading{s, r}, who: who, settings: s.shares.settings(who.group), first: q.ShareSessionEpoch == firstEpoch,
 		want: share.Want{Member: who.member, Records: int(q.MaxRecords), Exact: q.ShareAcquireMode == 1}, room: min(fetchBytes, max(1, int(q.MaxBytes)))}
 	named, forgotten := f.parse(q)
-	if f.first && len(f.acked) > 0 || q.IsRenewAck && (q.MaxWaitMillis|q.MinBytes|q.MaxBytes|q.MaxRecords) != 0 {
+	acksWithoutSession := f.first && len(f.acked) > 0
+	renewsAndFetches := q.IsRenewAck && (q.MaxWaitMillis|q.MinBytes|q.MaxBytes|q.MaxRecords) != 0
+	if acksWithoutSession || renewsAndFetches {
 		return f.encode(kerr.InvalidRequest)
 	}
 	partitions, ended, err := s.sharers.begin(who, r.conn, q.ShareSessionEpoch, named, forgotten)
