@@ -98,7 +98,7 @@ func CheckConfig(config map[string]string) error {
 // Check returns an ErrInvalidConfig unless the setting accepts a value. name is what the message calls the setting.
 func (d *ConfigDef) Check(name, value string) error {
 	switch {
-	case d.check(d.plain(value)):
+	case d.check(d.normalize(value)):
 		return nil
 	case d.Class == Restricted:
 		return errs.New(errs.Invalid, "%w: invalid value %q for %s. %s", ErrInvalidConfig, value, name, d.Note)
@@ -106,8 +106,8 @@ func (d *ConfigDef) Check(name, value string) error {
 	return errs.New(errs.Invalid, "%w: invalid value %q for %s", ErrInvalidConfig, value, name)
 }
 
-// plain normalizes a value as Kafka's ConfigDef does: it trims spaces around numbers and booleans, and lowercases booleans.
-func (d *ConfigDef) plain(value string) string {
+// normalize normalizes a value as Kafka's ConfigDef does: it trims spaces around numbers and booleans, and lowercases booleans.
+func (d *ConfigDef) normalize(value string) string {
 	switch d.Kind {
 	case ConfigString, ConfigList:
 		return value
@@ -121,10 +121,10 @@ func (d *ConfigDef) plain(value string) string {
 func (t *Topic) Setting(name string) string {
 	def := configs[name]
 	if value, ok := t.Config[name]; ok {
-		return def.plain(value)
+		return def.normalize(value)
 	}
 	if value, ok := t.Defaults[name]; ok {
-		return def.plain(value)
+		return def.normalize(value)
 	}
 	return def.Default
 }
@@ -150,16 +150,16 @@ func (t *Topic) Number(name string) int64 {
 
 // Cleanup reports whether cleanup.policy asks to delete old segments by time and size, and whether it asks to compact. Both are false
 // for a topic that keeps everything (KIP-1161).
-func (t *Topic) Cleanup() (cut, compact bool) {
+func (t *Topic) Cleanup() (deletes, compacts bool) {
 	for p := range strings.SplitSeq(t.Setting("cleanup.policy"), ",") {
 		switch strings.TrimSpace(p) {
 		case "delete":
-			cut = true
+			deletes = true
 		case "compact":
-			compact = true
+			compacts = true
 		}
 	}
-	return cut, compact
+	return deletes, compacts
 }
 
 func isOneOf(values ...string) func(string) bool {

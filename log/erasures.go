@@ -49,9 +49,9 @@ const MaxErasures = 250_000
 func Erasures(properties map[string][]byte) (list []Erased) {
 	for name, value := range properties {
 		if strings.HasPrefix(name, erasuresPrefix) {
-			some := make([]Erased, len(value)/binary.Size(Erased{}))
-			_, _ = binary.Decode(value, binary.BigEndian, some) // value is long enough
-			list = append(list, some...)
+			decoded := make([]Erased, len(value)/binary.Size(Erased{}))
+			_, _ = binary.Decode(value, binary.BigEndian, decoded) // value is long enough
+			list = append(list, decoded...)
 		}
 	}
 	return list
@@ -82,28 +82,28 @@ func RecordErasures(ctx context.Context, l PropertyStore, list []Erased, committ
 	return l.ChangeProperties(ctx, func(p *Properties) (map[string][]byte, error) {
 		changes := ListErasures(p.Values, list)
 		if len(changes) > 0 && !committed.IsZero() { // Erasures that a restore repeats are listed already.
-			known := p.Values[erasingProperty]
-			kept := known[max(0, len(known)-(maxErasing-1)*binary.Size(erasing{})):]
-			changes[erasingProperty], _ = binary.Append(slices.Clip(kept), binary.BigEndian, erasing{first.Time, committed.UnixNano()})
+			known := p.Values[erasureIntervalsProperty]
+			kept := known[max(0, len(known)-(maxErasureIntervals-1)*binary.Size(erasureInterval{})):]
+			changes[erasureIntervalsProperty], _ = binary.Append(slices.Clip(kept), binary.BigEndian, erasureInterval{first.Time, committed.UnixNano()})
 		}
 		return changes, nil
 	})
 }
 
-// erasing is the interval from a transaction's first erasure to its commit, in Unix nanoseconds. Such transactions never overlap.
-type erasing struct{ Began, Committed int64 }
+// erasureInterval is the interval from a transaction's first erasure to its commit, in Unix nanoseconds. Such transactions never overlap.
+type erasureInterval struct{ Began, Committed int64 }
 
 const (
-	// erasingProperty lists the newest erasing intervals, because Erased.Time says when an erasure was requested and not when it committed.
-	erasingProperty = "erasing"
-	// maxErasing bounds the intervals in erasingProperty, because each erasure rewrites the whole property.
-	maxErasing = 1000
+	// erasureIntervalsProperty lists the newest erasing intervals, because Erased.Time says when an erasure was requested and not when it committed.
+	erasureIntervalsProperty = "erasing"
+	// maxErasureIntervals bounds the intervals in erasureIntervalsProperty, because each erasure rewrites the whole property.
+	maxErasureIntervals = 1000
 )
 
 // FirstUncommittedErasure returns the lowest Erased.Time among the erasures that were not yet committed at the given time.
 func FirstUncommittedErasure(properties map[string][]byte, at time.Time) int64 {
-	value := properties[erasingProperty]
-	list := make([]erasing, len(value)/binary.Size(erasing{}))
+	value := properties[erasureIntervalsProperty]
+	list := make([]erasureInterval, len(value)/binary.Size(erasureInterval{}))
 	_, _ = binary.Decode(value, binary.BigEndian, list) // value is long enough
 	first := at.UnixNano() + 1
 	for _, e := range list {
@@ -114,7 +114,7 @@ func FirstUncommittedErasure(properties map[string][]byte, at time.Time) int64 {
 	return first
 }
 
-// isOfErasures reports whether a property belongs to the list of erased keys. A restore never rolls such a property back.
-func isOfErasures(name string) bool {
-	return strings.HasPrefix(name, erasuresPrefix) || name == erasingProperty
+// isErasureProperty reports whether a property belongs to the list of erased keys. A restore never rolls such a property back.
+func isErasureProperty(name string) bool {
+	return strings.HasPrefix(name, erasuresPrefix) || name == erasureIntervalsProperty
 }

@@ -76,7 +76,7 @@ const (
 func (h *History) NoteChange(at Stamp, p *Properties, changes map[string][]byte) {
 	before := map[string][]byte{}
 	for name, value := range changes {
-		if isOfErasures(name) {
+		if isErasureProperty(name) {
 			continue
 		}
 		if old := p.Values[name]; (old == nil) != (value == nil) || !bytes.Equal(old, value) {

@@ -39,7 +39,7 @@ func aclFilter(resource, pattern int8, name, principal, host *string, operation,
 	f := access.Filter{Resource: access.Resource(resource), Pattern: access.Pattern(pattern), Name: name, Principal: principal, Host: host,
 		Operation: access.Operation(operation), Permission: access.Permission(permission)}
 	if resource < 1 || resource > 7 || pattern < 1 || pattern > 4 || operation < 1 || operation > 15 || permission < 1 || permission > 3 {
-		return f, &fault{kerr.InvalidRequest, "the filter has a resource type, pattern, operation or permission that is not known"}
+		return f, &codedError{kerr.InvalidRequest, "the filter has a resource type, pattern, operation or permission that is not known"}
 	}
 	return f, nil
 }

@@ -28,7 +28,7 @@ func (s *Server) alterConfigs(ctx context.Context, r *request, q *kmsg.AlterConf
 			clear(config)
 			for _, c := range want.Configs {
 				if c.Value == nil {
-					return &fault{kerr.InvalidConfig, "no value for config " + c.Name}
+					return &codedError{kerr.InvalidConfig, "no value for config " + c.Name}
 				}
 				config[c.Name] = *c.Value
 			}
@@ -67,7 +67,7 @@ func alterEach(config map[string]string, changes []kmsg.IncrementalAlterConfigsR
 	seen := map[string]bool{}
 	for _, c := range changes {
 		if seen[c.Name] {
-			return &fault{kerr.InvalidRequest, "config " + c.Name + " is changed twice"}
+			return &codedError{kerr.InvalidRequest, "config " + c.Name + " is changed twice"}
 		}
 		seen[c.Name] = true
 		def, _ := log.Config(c.Name)
@@ -76,12 +76,12 @@ func alterEach(config map[string]string, changes []kmsg.IncrementalAlterConfigsR
 			delete(config, c.Name)
 			continue
 		case c.Value == nil:
-			return &fault{kerr.InvalidConfig, "no value for config " + c.Name}
+			return &codedError{kerr.InvalidConfig, "no value for config " + c.Name}
 		case c.Op == kmsg.IncrementalAlterConfigOpSet:
 			config[c.Name] = *c.Value
 			continue
 		case def.Kind != log.ConfigList || !ofTopic:
-			return &fault{kerr.InvalidConfig, "config " + c.Name + " is not a list: it can be set, not appended to"}
+			return &codedError{kerr.InvalidConfig, "config " + c.Name + " is not a list: it can be set, not appended to"}
 		}
 		topic := log.Topic{Config: config}
 		list := strings.FieldsFunc(topic.Setting(c.Name), func(r rune) bool { return r == ',' || r == ' ' })
@@ -105,14 +105,14 @@ func (s *Server) alterResource(ctx context.Context, r *request, kind kmsg.Config
 	case kind == kmsg.ConfigResourceTypeBroker:
 		return s.alterBrokerSettings(ctx, name, validateOnly, change)
 	default:
-		return &fault{kerr.InvalidRequest, fmt.Sprintf("only the settings of topics, brokers and individual groups can be changed, not those of a %v", kind)}
+		return &codedError{kerr.InvalidRequest, fmt.Sprintf("only the settings of topics, brokers and individual groups can be changed, not those of a %v", kind)}
 	}
 	topic, err := s.findTopic(r, name)
 	if err != nil {
 		return err
 	}
 	if topic.Internal {
-		return &fault{kerr.InvalidTopicException, "topic " + topic.Name + " is internal"}
+		return &codedError{kerr.InvalidTopicException, "topic " + topic.Name + " is internal"}
 	}
 	alter := func(t *log.Topic) error {
 		if t.Config = maps.Clone(t.Config); t.Config == nil {

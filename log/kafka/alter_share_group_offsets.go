@@ -12,7 +12,7 @@ import (
 // alterShareGroupOffsets sets the start offsets of a share group that has no members.
 func (s *Server) alterShareGroupOffsets(ctx context.Context, r *request, q *kmsg.AlterShareGroupOffsetsRequest) answer {
 	a := kmsg.NewPtrAlterShareGroupOffsetsResponse()
-	err := s.shares.mayMove(q.GroupID)
+	err := s.shares.checkCanSetOffsets(q.GroupID)
 	to := map[log.Partition]int64{}
 	for _, want := range q.Topics {
 		t := kmsg.NewAlterShareGroupOffsetsResponseTopic()
@@ -34,10 +34,10 @@ func (s *Server) alterShareGroupOffsets(ctx context.Context, r *request, q *kmsg
 		a.Topics = append(a.Topics, t)
 	}
 	if err == nil {
-		err = s.shares.mayHave(q.GroupID, len(to))
+		err = s.shares.checkLimits(q.GroupID, len(to))
 	}
 	if err == nil {
-		err = s.shares.move(ctx, q.GroupID, to)
+		err = s.shares.setOffsets(ctx, q.GroupID, to)
 	}
 	a.ErrorCode, a.ErrorMessage = errorCode(err), message(err)
 	if err != nil {

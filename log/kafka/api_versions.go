@@ -59,5 +59,5 @@ func unsupportedApiVersions(context.Context) (answer, error) {
 	a := kmsg.NewPtrApiVersionsResponse()
 	a.ErrorCode = kerr.UnsupportedVersion.Code
 	a.ApiKeys = append(a.ApiKeys, servedVersions(apiVersionsKey, apis[apiVersionsKey]))
-	return answer{response: a, oldest: true}, nil
+	return answer{response: a, usesVersion0: true}, nil
 }

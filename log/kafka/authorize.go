@@ -99,21 +99,21 @@ func (s *Server) policy() access.Policy {
 	return p
 }
 
-// rights is a snapshot of the ACLs and the policy.
-type rights struct {
+// aclSnapshot is a snapshot of the ACLs and the policy.
+type aclSnapshot struct {
 	snapshot *access.Snapshot
 	policy   access.Policy
 }
 
-func (s *Server) rights() rights { return rights{s.access.Current(), s.policy()} }
+func (s *Server) aclSnapshot() aclSnapshot { return aclSnapshot{s.access.Current(), s.policy()} }
 
 // same reports whether two snapshots allow the same operations. It need not compare the super users, which never change.
-func (r rights) same(o rights) bool {
+func (r aclSnapshot) same(o aclSnapshot) bool {
 	return r.snapshot == o.snapshot && r.policy.Everyone == o.policy.Everyone
 }
 
-// describe reports whether a member of a group may see a topic.
-func (r rights) describe(who group.Viewer, topic string) bool {
+// mayDescribe reports whether a member of a group may see a topic.
+func (r aclSnapshot) mayDescribe(who group.Viewer, topic string) bool {
 	return r.snapshot.May(r.policy, access.Principal(who.Principal), who.Host, access.Describe, access.Topic, topic)
 }
 
@@ -135,7 +135,7 @@ func (s *Server) mayCluster(r *request) bool {
 
 // topic finds a topic by name, if the sender may perform the request's operation on it. If known is false, absent is the error code for the
 // response. An unauthorized sender does not learn whether the topic exists.
-func (s *Server) topic(r *request, name string) (topic log.Topic, known bool, absent int16) {
+func (s *Server) topic(r *request, name string) (topic log.Topic, known bool, missingCode int16) {
 	if !s.mayTopic(r, name) {
 		return log.Topic{}, false, kerr.TopicAuthorizationFailed.Code
 	}
@@ -145,7 +145,7 @@ func (s *Server) topic(r *request, name string) (topic log.Topic, known bool, ab
 
 // topicByID is like topic, but finds the topic by id. Ids are too large to be guessed, so an unauthorized sender may learn that the id
 // exists. It does not learn the topic's name.
-func (s *Server) topicByID(r *request, id log.TopicID) (topic log.Topic, known bool, absent int16) {
+func (s *Server) topicByID(r *request, id log.TopicID) (topic log.Topic, known bool, missingCode int16) {
 	topic, known = s.log.TopicByID(id)
 	if known && !s.mayTopic(r, topic.Name) {
 		return log.Topic{}, false, kerr.TopicAuthorizationFailed.Code
@@ -186,10 +186,10 @@ func (s *Server) clusterOperations(r *request) int32 {
 	return s.authorizedOperations(r, access.Cluster, access.ClusterName)
 }
 
-// refused returns the error response for a request that is rejected as a whole, or nil if the request may proceed. The request's handler
+// rejectionResponse returns the error response for a request that is rejected as a whole, or nil if the request may proceed. The request's handler
 // rejects single topics and groups itself.
-func (s *Server) refused(r *request, q kmsg.Request) kmsg.Response {
-	code, text := s.refusal(r, q)
+func (s *Server) rejectionResponse(r *request, q kmsg.Request) kmsg.Response {
+	code, text := s.rejectionCode(r, q)
 	if code == 0 {
 		return nil
 	}
@@ -264,10 +264,10 @@ func (s *Server) refused(r *request, q kmsg.Request) kmsg.Response {
 	return a
 }
 
-// refusal returns the error code with which a whole request is rejected, or 0. Either the sender is not authorized, or this node is not the
+// rejectionCode returns the error code with which a whole request is rejected, or 0. Either the sender is not authorized, or this node is not the
 // coordinator.
-func (s *Server) refusal(r *request, q kmsg.Request) (code int16, why *string) {
-	group := func(name string) int16 { return errorCode(s.groupFault(r, name)) }
+func (s *Server) rejectionCode(r *request, q kmsg.Request) (code int16, why *string) {
+	group := func(name string) int16 { return errorCode(s.checkGroupAccess(r, name)) }
 	subscriber := func(name string, topics []string) int16 {
 		code := group(name)
 		for _, topic := range topics {
@@ -277,7 +277,7 @@ func (s *Server) refusal(r *request, q kmsg.Request) (code int16, why *string) {
 		}
 		return code
 	}
-	txn := func(id string) int16 { return errorCode(s.txnFault(r, id)) }
+	txn := func(id string) int16 { return errorCode(s.checkTxnAccess(r, id)) }
 	switch q := q.(type) {
 	case *kmsg.JoinGroupRequest:
 		code = group(q.Group)
@@ -296,9 +296,9 @@ func (s *Server) refusal(r *request, q kmsg.Request) (code int16, why *string) {
 	case *kmsg.DeleteShareGroupOffsetsRequest:
 		code = group(q.GroupID)
 	case *kmsg.ShareFetchRequest:
-		code = group(text(q.GroupID))
+		code = group(stringOrEmpty(q.GroupID))
 	case *kmsg.ShareAcknowledgeRequest:
-		code = group(text(q.GroupID))
+		code = group(stringOrEmpty(q.GroupID))
 	case *kmsg.OffsetCommitRequest:
 		code = group(q.Group)
 	case *kmsg.OffsetDeleteRequest:
@@ -389,21 +389,21 @@ func (c *conn) host() string {
 	return host
 }
 
-// audited maps the API keys that change definitions, grants or settings to the kind of their audit event (access.Event).
-var audited = map[int16]string{
+// auditKinds maps the API keys that change definitions, grants or settings to the kind of their audit event (access.Event).
+var auditKinds = map[int16]string{
 	int16(kmsg.CreateTopics): "definition", int16(kmsg.DeleteTopics): "definition", int16(kmsg.CreatePartitions): "definition",
 	int16(kmsg.CreateACLs): "grant", int16(kmsg.DeleteACLs): "grant", int16(kmsg.AlterUserSCRAMCredentials): "definition",
 	int16(kmsg.AlterConfigs): "setting", int16(kmsg.IncrementalAlterConfigs): "setting", int16(kmsg.AlterClientQuotas): "setting",
 }
 
-// note records an audit event for a request that may have changed something, unless its handler has done so.
-func (s *Server) note(r *request) {
-	if kind := audited[r.key]; kind != "" && !r.noted {
-		s.noteAs(r, kind, kmsg.NameForKey(r.key))
+// audit records an audit event for a request that may have changed something, unless its handler has done so.
+func (s *Server) audit(r *request) {
+	if kind := auditKinds[r.key]; kind != "" && !r.isAudited {
+		s.auditAs(r, kind, kmsg.NameForKey(r.key))
 	}
 }
 
-func (s *Server) noteAs(r *request, kind, detail string) {
+func (s *Server) auditAs(r *request, kind, detail string) {
 	if s.options.Gate != nil {
 		s.options.Gate.Note(access.Event{Kind: kind, Role: strings.TrimPrefix(string(r.principal), "User:"), Door: Door,
 			Address: access.AddressOf(r.conn.net.RemoteAddr()).Unmap().String(), Detail: detail})

@@ -224,7 +224,7 @@ func (b *beside) text(a kmsg.Response) string {
 		}
 	case *kmsg.MetadataResponse:
 		for _, t := range a.Topics {
-			part(b.topic(text(t.Topic), t.TopicID), int32(len(t.Partitions)), t.ErrorCode, "")
+			part(b.topic(stringOrEmpty(t.Topic), t.TopicID), int32(len(t.Partitions)), t.ErrorCode, "")
 		}
 	case *kmsg.OffsetCommitResponse:
 		for _, t := range a.Topics {
@@ -247,7 +247,7 @@ func (b *beside) text(a kmsg.Response) string {
 		whole = code(a.ErrorCode)
 		for _, t := range a.Topics {
 			for _, p := range t.Partitions {
-				part(t.Topic, p.Partition, p.ErrorCode, "%d%s", p.Offset, text(p.Metadata))
+				part(t.Topic, p.Partition, p.ErrorCode, "%d%s", p.Offset, stringOrEmpty(p.Metadata))
 			}
 		}
 	case *kmsg.InitProducerIDResponse:

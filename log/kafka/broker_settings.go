@@ -43,7 +43,7 @@ var brokerSettings = func() []*brokerSetting {
 	number := func(name string, value, least, most int, note string) *brokerSetting {
 		return &brokerSetting{name: name, value: strconv.Itoa(value), kind: kmsg.ConfigTypeInt, class: log.Honored, note: note, check: func(v string) error {
 			if n, err := strconv.Atoi(v); err != nil || n < least || n > most {
-				return &fault{kerr.InvalidConfig, fmt.Sprintf("broker config %s must be a number from %d to %d, not %q", name, least, most, v)}
+				return &codedError{kerr.InvalidConfig, fmt.Sprintf("broker config %s must be a number from %d to %d, not %q", name, least, most, v)}
 			}
 			return nil
 		}}
@@ -56,11 +56,11 @@ var brokerSettings = func() []*brokerSetting {
 		{name: autoCreate, value: "true", kind: kmsg.ConfigTypeBoolean, class: log.Honored, note: "Whether asking for a topic's metadata creates it",
 			check: func(v string) error {
 				if v != "true" && v != "false" {
-					return &fault{kerr.InvalidConfig, fmt.Sprintf("broker config %s must be true or false, not %q", autoCreate, v)}
+					return &codedError{kerr.InvalidConfig, fmt.Sprintf("broker config %s must be true or false, not %q", autoCreate, v)}
 				}
 				return nil
 			}},
-		number(numPartitions, 1, 1, topicPartitions, "The partitions of a topic that a Kafka client creates without a number"),
+		number(numPartitions, 1, 1, maxTopicPartitions, "The partitions of a topic that a Kafka client creates without a number"),
 		number(rebalanceDelay, 0, 0, math.MaxInt32, "How long the first member of a classic group waits for others. Kafka's default is 3000"),
 		number(log.ConfigTxnTimeout, int(log.MaxTxnTimeout.Milliseconds()), 1, math.MaxInt32, "Flink's exactly-once sink needs 3600000 by default"),
 		fixed("broker.id", "", kmsg.ConfigTypeInt, "The member's id", id),
@@ -149,10 +149,10 @@ func (s *Server) isBroker(node string) bool {
 // the per-broker settings.
 func (s *Server) alterBrokerSettings(ctx context.Context, node string, validateOnly bool, change func(map[string]string) error) error {
 	if node != "" && !s.isBroker(node) {
-		return &fault{kerr.InvalidRequest, fmt.Sprintf("there is no broker %s: name one of %v, or the default", node, s.voters())}
+		return &codedError{kerr.InvalidRequest, fmt.Sprintf("there is no broker %s: name one of %v, or the default", node, s.voters())}
 	}
 	if s.options.level() < log.LevelChecked {
-		return &fault{kerr.InvalidRequest, "broker settings cannot be changed until all members are upgraded, because an older leader would ignore them"}
+		return &codedError{kerr.InvalidRequest, "broker settings cannot be changed until all members are upgraded, because an older leader would ignore them"}
 	}
 	fixed := map[string]string{} // read here, because decide runs under the log's lock
 	for _, def := range brokerSettings {
@@ -200,11 +200,11 @@ func normalizeBrokerSetting(settings, fixed map[string]string, name string) erro
 	def, value := findBrokerSetting(name), strings.TrimSpace(settings[name])
 	switch {
 	case def == nil && inMilliseconds[name] != "":
-		return &fault{kerr.InvalidConfig, "broker config " + name + " cannot be changed at run time, as in Kafka: set " + inMilliseconds[name]}
+		return &codedError{kerr.InvalidConfig, "broker config " + name + " cannot be changed at run time, as in Kafka: set " + inMilliseconds[name]}
 	case def == nil:
-		return &fault{kerr.InvalidConfig, "broker config " + name + " is not supported: listeners, security and resources are set by the server's flags"}
+		return &codedError{kerr.InvalidConfig, "broker config " + name + " is not supported: listeners, security and resources are set by the server's flags"}
 	case def.fixed != nil && value != fixed[name]:
-		return &fault{kerr.InvalidConfig, "broker config " + name + " cannot be changed. " + def.note}
+		return &codedError{kerr.InvalidConfig, "broker config " + name + " cannot be changed. " + def.note}
 	case def.fixed != nil:
 		delete(settings, name)
 		return nil

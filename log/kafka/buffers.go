@@ -22,54 +22,54 @@ func bufferClass(n int) int {
 	return min(bits.Len(uint((max(n-bufferExtra, 1)-1)/smallestBuffer)), bufferClasses)
 }
 
-// borrowed tracks the pooled buffers that one request holds until its response has been sent.
-type borrowed struct {
-	from *buffers
-	by   []lent
+// bufferLease tracks the pooled buffers that one request holds until its response has been sent.
+type bufferLease struct {
+	pool    *buffers
+	buffers []pooledBuffer
 }
 
-type lent struct {
+type pooledBuffer struct {
 	p     *[]byte
 	class int
 }
 
-// take returns a buffer of n bytes, which is valid until giveBack releases it.
-func (b *borrowed) take(n int) []byte {
+// take returns a buffer of n bytes, which is valid until releaseFrom releases it.
+func (b *bufferLease) take(n int) []byte {
 	class := bufferClass(n)
 	if class == bufferClasses {
 		return make([]byte, n)
 	}
-	p, ok := b.from[class].Get().(*[]byte)
+	p, ok := b.pool[class].Get().(*[]byte)
 	if !ok {
 		fresh := make([]byte, smallestBuffer<<class+bufferExtra)
 		p = &fresh
 	}
-	b.by = append(b.by, lent{p, class})
+	b.buffers = append(b.buffers, pooledBuffer{p, class})
 	return (*p)[:n]
 }
 
-// giveBack returns the buffers to their pools, except for the first keep buffers.
-func (b *borrowed) giveBack(keep int) {
-	for _, l := range b.by[keep:] {
-		b.from[l.class].Put(l.p)
+// releaseFrom returns the buffers to their pools, except for the first keep buffers.
+func (b *bufferLease) releaseFrom(keep int) {
+	for _, l := range b.buffers[keep:] {
+		b.pool[l.class].Put(l.p)
 	}
-	b.by = b.by[:keep]
+	b.buffers = b.buffers[:keep]
 }
 
-// wasteful is the unused space, beyond the size of the data itself, above which fit copies data out of its buffers.
-const wasteful = 4 << 10
+// maxWastedBytes is the unused space, beyond the size of the data itself, above which fit copies data out of its buffers.
+const maxWastedBytes = 4 << 10
 
-// fit keeps a small read from holding large buffers. p was read into the buffers after the first keep. If those are much larger than p, fit
+// shrinkToFit keeps a small read from holding large buffers. p was read into the buffers after the first keep. If those are much larger than p, fit
 // releases them and returns a copy of p.
-func (b *borrowed) fit(keep int, p []byte) []byte {
+func (b *bufferLease) shrinkToFit(keep int, p []byte) []byte {
 	held := 0
-	for _, l := range b.by[keep:] {
+	for _, l := range b.buffers[keep:] {
 		held += cap(*l.p)
 	}
-	if held <= 2*len(p)+wasteful {
+	if held <= 2*len(p)+maxWastedBytes {
 		return p
 	}
 	p = append(make([]byte, 0, len(p)), p...)
-	b.giveBack(keep)
+	b.releaseFrom(keep)
 	return p
 }

@@ -135,7 +135,7 @@ func TestGotchaInitialRebalanceDelay(t *testing.T) {
 		p.send(join(3, ""))
 		if delay > 0 {
 			now.Advance(delay - time.Millisecond)
-			p.conn.SetReadDeadline(time.Now().Add(3 * beat))
+			p.conn.SetReadDeadline(time.Now().Add(3 * tickInterval))
 			if n, err := p.conn.Read(make([]byte, 1)); err == nil {
 				t.Fatalf("%d bytes of an answer before the delay was over", n)
 			}

@@ -25,9 +25,9 @@ func (s *Server) describeClientQuotas(_ context.Context, _ *request, q *kmsg.Des
 		var err error
 		switch {
 		case c.EntityType != "user" && c.EntityType != "client-id":
-			err = &fault{kerr.UnsupportedVersion, fmt.Sprintf("quotas are for a user or a client-id, not a %q", c.EntityType)}
+			err = &codedError{kerr.UnsupportedVersion, fmt.Sprintf("quotas are for a user or a client-id, not a %q", c.EntityType)}
 		case seen[c.EntityType] || c.MatchType < matchExact || c.MatchType > matchAny || (c.MatchType == matchExact) != (c.Match != nil):
-			err = &fault{kerr.InvalidRequest, fmt.Sprintf("component %q of the filter", c.EntityType)}
+			err = &codedError{kerr.InvalidRequest, fmt.Sprintf("component %q of the filter", c.EntityType)}
 		}
 		if err != nil {
 			a.ErrorCode, a.ErrorMessage = errorCode(err), message(err)
@@ -119,10 +119,10 @@ func quotaChange(e *kmsg.AlterClientQuotasRequestEntry) (c access.QuotaChange, e
 		case "client-id":
 			to = &c.Entity.ClientID
 		default:
-			return c, &fault{kerr.UnsupportedVersion, fmt.Sprintf("quotas are for a user or a client-id, not a %q", part.Type)}
+			return c, &codedError{kerr.UnsupportedVersion, fmt.Sprintf("quotas are for a user or a client-id, not a %q", part.Type)}
 		}
 		if name == "" || *to != "" {
-			return c, &fault{kerr.InvalidRequest, fmt.Sprintf("an entity must have one %s with a name", part.Type)}
+			return c, &codedError{kerr.InvalidRequest, fmt.Sprintf("an entity must have one %s with a name", part.Type)}
 		}
 		*to = name
 	}

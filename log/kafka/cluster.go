@@ -26,9 +26,9 @@ type Cluster struct {
 	Stale func() error
 }
 
-// listedFor is how long an unreachable member stays in the list of brokers. It cannot stay for ever, because some clients contact every
+// offlineListingTime is how long an unreachable member stays in the list of brokers. It cannot stay for ever, because some clients contact every
 // broker. It cannot leave at once, because librdkafka hangs if its coordinator leaves the list before it has found the next coordinator.
-const listedFor = 10 * time.Second
+const offlineListingTime = 10 * time.Second
 
 // noNode is the id of a leader that is not known.
 const noNode = -1
@@ -82,7 +82,7 @@ func (s *Server) clusterLayout(encrypted bool) layout {
 		leads := m.ID == role.Leader.ID
 		silence, silent := offline[m.ID]
 		up := listens && (leads || !silent)
-		wasUpRecently := listens && silence < listedFor
+		wasUpRecently := listens && silence < offlineListingTime
 		if up || wasUpRecently {
 			l.brokers = append(l.brokers, e)
 		} else if listens {
@@ -147,7 +147,7 @@ func (s *Server) checkInSync(t *log.Topic) error {
 	offline := s.options.Cluster.Offline()
 	up := slices.DeleteFunc(voters, func(id int32) bool { _, silent := offline[uint64(id)]; return silent })
 	if len(up) < least {
-		return &fault{kerr.NotEnoughReplicas, fmt.Sprintf("%d replicas are in sync, and topic %s needs %d (min.insync.replicas)", len(up), t.Name, least)}
+		return &codedError{kerr.NotEnoughReplicas, fmt.Sprintf("%d replicas are in sync, and topic %s needs %d (min.insync.replicas)", len(up), t.Name, least)}
 	}
 	return nil
 }
@@ -160,16 +160,16 @@ func (o *Options) level() int {
 	return log.ClusterLevel(o.Cluster.Members())
 }
 
-// assignable reports whether a client may assign a partition to these replicas. All voters hold it whatever the assignment says.
-func (s *Server) assignable(replicas []int32) bool {
+// isValidAssignment reports whether a client may assign a partition to these replicas. All voters hold it whatever the assignment says.
+func (s *Server) isValidAssignment(replicas []int32) bool {
 	voters := s.voters()
 	return len(replicas) > 0 && len(slices.Compact(slices.Sorted(slices.Values(replicas)))) == len(replicas) &&
 		!slices.ContainsFunc(replicas, func(id int32) bool { return !slices.Contains(voters, id) })
 }
 
-// epochFault returns the error code for a request about a partition, or 0. It checks that this node leads, and that the client's leader
+// checkLeaderEpoch returns the error code for a request about a partition, or 0. It checks that this node leads, and that the client's leader
 // epoch is current. A client that sends -1 has no epoch to check.
-func (s *Server) epochFault(client int32) int16 {
+func (s *Server) checkLeaderEpoch(client int32) int16 {
 	switch ours := s.log.LeaderEpoch(); {
 	case !s.options.leads():
 		return kerr.NotLeaderForPartition.Code
@@ -181,23 +181,23 @@ func (s *Server) epochFault(client int32) int16 {
 	return kerr.UnknownLeaderEpoch.Code
 }
 
-// groupFault returns an error if the sender may not access a group, or if this node is not the coordinator.
-func (s *Server) groupFault(r *request, name string) error {
+// checkGroupAccess returns an error if the sender may not access a group, or if this node is not the coordinator.
+func (s *Server) checkGroupAccess(r *request, name string) error {
 	if !s.mayGroup(r, name) {
 		return kerr.GroupAuthorizationFailed
 	}
-	return s.coordinates()
+	return s.checkCoordinator()
 }
 
-// txnFault is groupFault for a transactional id.
-func (s *Server) txnFault(r *request, id string) error {
+// checkTxnAccess is checkGroupAccess for a transactional id.
+func (s *Server) checkTxnAccess(r *request, id string) error {
 	if !s.mayTxn(r, id) {
 		return kerr.TransactionalIDAuthorizationFailed
 	}
-	return s.coordinates()
+	return s.checkCoordinator()
 }
 
-func (s *Server) coordinates() error {
+func (s *Server) checkCoordinator() error {
 	if !s.options.leads() {
 		return kerr.NotCoordinator
 	}

@@ -29,21 +29,21 @@ import (
 // order and sends their answers, so responses have the order of the requests. A request holds memory of the server's budget from when it is
 // read until it is answered. An error in either goroutine closes the connection.
 
-// pipelined bounds the requests of one connection that wait for their answer. Clients keep from 5 (Java) to about 100 requests in flight.
-const pipelined = 256
+// maxPipelinedRequests bounds the requests of one connection that wait for their answer. Clients keep from 5 (Java) to about 100 requests in flight.
+const maxPipelinedRequests = 256
 
 // answer is the result of a request. It has a response, or an already encoded body (for a fetch, which sends the log's own bytes), or
 // neither (for a Produce with acks=0).
 type answer struct {
-	response kmsg.Response
-	body     []part
-	oldest   bool // the response is sent in version 0, whatever the request's version (KIP-511)
+	response     kmsg.Response
+	body         []part
+	usesVersion0 bool // the response is sent in version 0, whatever the request's version (KIP-511)
 	// If bare is set, the answer is only this SASL token, which is sent without a response header.
-	token []byte
-	bare  bool
-	// last closes the connection after this answer. delay is how long to wait before sending the answer.
-	last  bool
-	delay time.Duration
+	token      []byte
+	isRawToken bool
+	// closesConn closes the connection after this answer. delay is how long to wait before sending the answer.
+	closesConn bool
+	delay      time.Duration
 }
 
 // bytes is the size of an encoded body.
@@ -56,10 +56,10 @@ func (a *answer) bytes() (size int) {
 
 // part is a piece of an encoded body. It is either protocol bytes (own) or the records of a partition, in memory or in a file.
 type part struct {
-	own       []byte
-	partition log.Partition
-	records   []byte
-	file      *log.Section
+	protocolBytes []byte
+	partition     log.Partition
+	records       []byte
+	file          *log.Section
 }
 
 // bytes returns the content of a part that is in memory.
@@ -67,7 +67,7 @@ func (p *part) bytes() []byte {
 	if p.records != nil {
 		return p.records
 	}
-	return p.own
+	return p.protocolBytes
 }
 
 func (p *part) size() int {
@@ -80,23 +80,23 @@ func (p *part) size() int {
 // finisher returns the answer of a request. The writer calls it when the request's turn comes. An error closes the connection.
 type finisher func(ctx context.Context) (answer, error)
 
-type pending struct {
+type pendingRequest struct {
 	request *request
 	finish  finisher
 }
 
 type conn struct {
-	server   *Server
-	net      net.Conn
-	queue    chan pending
-	identity identity
-	muted    atomic.Pointer[time.Time] // the end of the client's throttling; nil if it has never been throttled
-	held     atomic.Int64              // bytes of the server's budget that requests in the queue hold
-	answered chan struct{}             // has capacity 1, and signals that held has decreased
+	server     *Server
+	net        net.Conn
+	queue      chan pendingRequest
+	identity   identity
+	mutedUntil atomic.Pointer[time.Time] // the end of the client's throttling; nil if it has never been throttled
+	held       atomic.Int64              // bytes of the server's budget that requests in the queue hold
+	answered   chan struct{}             // has capacity 1, and signals that held has decreased
 }
 
 func newConn(s *Server, nc net.Conn) *conn {
-	return &conn{server: s, net: nc, queue: make(chan pending, pipelined), identity: identity{principal: access.Anonymous},
+	return &conn{server: s, net: nc, queue: make(chan pendingRequest, maxPipelinedRequests), identity: identity{principal: access.Anonymous},
 		answered: make(chan struct{}, 1)}
 }
 
@@ -130,7 +130,7 @@ func (c *conn) serve(serving context.Context) {
 	}
 	writer.Wait()
 	for p := range c.queue {
-		c.server.frames.give(p.request.held)
+		c.server.requestBudget.release(p.request.held)
 	}
 	c.net.Close()
 }
@@ -144,8 +144,8 @@ func (c *conn) stopping() bool {
 	}
 }
 
-// lingering is how long a client may take to hang up after the last answer.
-const lingering = 250 * time.Millisecond
+// lingerTimeout is how long a client may take to hang up after the last answer.
+const lingerTimeout = 250 * time.Millisecond
 
 // hangUp half-closes the connection, and discards input until the client closes too. Closing a socket with unread input would reset the
 // connection, and the client could lose the last answers.
@@ -154,7 +154,7 @@ func (c *conn) hangUp() {
 	if !ok || half.CloseWrite() != nil {
 		return
 	}
-	c.net.SetReadDeadline(clock.System{}.Now().Add(lingering))
+	c.net.SetReadDeadline(clock.System{}.Now().Add(lingerTimeout))
 	io.Copy(io.Discard, c.net)
 }
 
@@ -177,24 +177,24 @@ func (c *conn) handshake(ctx context.Context) error {
 	if err := encrypted.HandshakeContext(ctx); err != nil {
 		return err
 	}
-	c.identity.byCertificate(encrypted)
+	c.identity.setFromCertificate(encrypted)
 	return nil
 }
 
 // read reads requests and begins each of them, until the connection ends.
 func (c *conn) read(ctx context.Context) {
-	in := frames{in: bufio.NewReaderSize(c.net, 32<<10), conn: c.net, budget: c.server.frames,
+	in := frameReader{in: bufio.NewReaderSize(c.net, 32<<10), conn: c.net, budget: c.server.requestBudget,
 		idle: c.server.options.IdleTimeout, stall: c.server.options.StallTimeout, maximum: int64(limit.KafkaRequest), stopping: c.server.stopping}
 	var quiet time.Time // until when nothing is read after a Produce over its quota
 	for !c.stopping() {
-		in.maximum, in.until = int64(limit.KafkaRequest), c.strangerUntil()
+		in.maximum, in.until = int64(limit.KafkaRequest), c.authenticationDeadline()
 		if !in.until.IsZero() {
-			in.maximum = strangerRequest
+			in.maximum = maxUnauthenticatedRequest
 		}
 		next := in.next
 		if c.identity.raw {
 			next = in.token
-		} else if in.begins() != nil { // This read precedes the waits below, so it notices a throttled client that has disconnected.
+		} else if in.awaitFirstByte() != nil { // This read precedes the waits below, so it notices a throttled client that has disconnected.
 			return
 		}
 		c.pause(ctx, quiet.Sub(clock.System{}.Now()))
@@ -216,13 +216,13 @@ func (c *conn) read(ctx context.Context) {
 	}
 }
 
-// heldShare limits a connection to 1/heldShare of the memory for requests: above that, its next request is not read. Otherwise a client
+// connMemoryDivisor limits a connection to 1/connMemoryDivisor of the memory for requests: above that, its next request is not read. Otherwise a client
 // that reads no answers could take all of that memory.
-const heldShare = 8
+const connMemoryDivisor = 8
 
 // waitForRoom waits until the connection's unanswered requests hold no more than its share of memory.
 func (c *conn) waitForRoom(ctx context.Context) {
-	for c.held.Load() > int64(c.server.options.InflightBytes)/heldShare {
+	for c.held.Load() > int64(c.server.options.InflightBytes)/connMemoryDivisor {
 		select {
 		case <-c.answered:
 		case <-ctx.Done():
@@ -233,7 +233,7 @@ func (c *conn) waitForRoom(ctx context.Context) {
 
 // releaseRequest returns a request's memory to the budget, and wakes waitForRoom.
 func (c *conn) releaseRequest(r *request) {
-	c.server.frames.give(r.held)
+	c.server.requestBudget.release(r.held)
 	c.held.Add(-r.held)
 	select {
 	case c.answered <- struct{}{}:
@@ -261,7 +261,7 @@ func (c *conn) enqueue(ctx context.Context, r *request) (queued bool) {
 		r.throttled = c.server.throttle(r, 0)
 	}
 	select {
-	case c.queue <- pending{r, finish}:
+	case c.queue <- pendingRequest{r, finish}:
 		return true
 	case <-ctx.Done():
 		return false
@@ -275,7 +275,7 @@ func (c *conn) begin(ctx context.Context, r *request) (finisher, error) {
 			return nil, err
 		}
 	}
-	if r.bare {
+	if r.isRawToken {
 		return c.server.beginToken(ctx, r), nil
 	}
 	a, ok := apis[r.key]
@@ -288,7 +288,7 @@ func (c *conn) begin(ctx context.Context, r *request) (finisher, error) {
 		}
 		return nil, errs.New(errs.Unsupported, "kafka: version %d of API key %d", r.version, r.key)
 	}
-	if err := c.mayAsk(r.key); err != nil {
+	if err := c.checkAuthenticated(r.key); err != nil {
 		return nil, err
 	}
 	return a.begin(c.server, ctx, r)
@@ -319,18 +319,18 @@ func (c *conn) write(ctx, serving context.Context) {
 
 // answer finishes one request, charges it to the client's quotas, and sends its answer. ctx is the connection's context. serving is the
 // server's, under which a request runs if it must outlive its client.
-func (c *conn) answer(ctx, serving context.Context, p pending) error {
+func (c *conn) answer(ctx, serving context.Context, p pendingRequest) error {
 	defer func() {
 		c.releaseRequest(p.request)
-		p.request.letGo()
+		p.request.releaseFetch()
 	}()
 	began := clock.System{}.Now()
 	during := ctx
-	if outliving[p.request.key] {
+	if survivesDisconnect[p.request.key] {
 		during = serving
 	}
 	a, err := p.finish(during)
-	if !waiting[p.request.key] {
+	if !blockingKeys[p.request.key] {
 		p.request.busy += clock.System{}.Now().Sub(began)
 	}
 	if err == nil {
@@ -346,7 +346,7 @@ func (c *conn) answer(ctx, serving context.Context, p pending) error {
 		case <-c.server.stopping:
 		}
 	}
-	c.server.note(p.request)
+	c.server.audit(p.request)
 	wait := p.request.throttled
 	if p.request.key != produceKey {
 		if wait = c.server.throttle(p.request, a.bytes()); wait > 0 {
@@ -357,24 +357,24 @@ func (c *conn) answer(ctx, serving context.Context, p pending) error {
 		a.setThrottle(wait)
 	}
 	err = c.sendAnswer(ctx, p, a)
-	if err == nil && !p.request.bare {
+	if err == nil && !p.request.isRawToken {
 		version := p.request.version
-		if a.oldest {
+		if a.usesVersion0 {
 			version = 0
 		}
 		c.server.meters.answered(p.request, version, clock.System{}.Now().Sub(p.request.began), wait)
 	}
-	if err != nil || a.last {
-		return errors.Join(err, errLast)
+	if err != nil || a.closesConn {
+		return errors.Join(err, errLastResponse)
 	}
 	return nil
 }
 
-// errLast ends a connection after its last answer.
-var errLast = errs.New(errs.Denied, "kafka: closing after the last response")
+// errLastResponse ends a connection after its last answer.
+var errLastResponse = errs.New(errs.Denied, "kafka: closing after the last response")
 
-func (c *conn) sendAnswer(ctx context.Context, p pending, a answer) error {
-	if a.bare {
+func (c *conn) sendAnswer(ctx context.Context, p pendingRequest, a answer) error {
+	if a.isRawToken {
 		return c.sendToken(a.token)
 	}
 	if a.response == nil && a.body == nil {
@@ -382,7 +382,7 @@ func (c *conn) sendAnswer(ctx context.Context, p pending, a answer) error {
 	}
 	if a.response != nil {
 		a.response.SetVersion(p.request.version)
-		if a.oldest {
+		if a.usesVersion0 {
 			a.response.SetVersion(0)
 		}
 	}
@@ -391,7 +391,7 @@ func (c *conn) sendAnswer(ctx context.Context, p pending, a answer) error {
 
 // sendToken writes a SASL token without a response header, as clients expect after SaslHandshake version 0.
 func (c *conn) sendToken(token []byte) error {
-	c.net.SetWriteDeadline(clock.System{}.Now().Add(stalled))
+	c.net.SetWriteDeadline(clock.System{}.Now().Add(stallTimeout))
 	_, err := c.net.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(token))), token...))
 	return err
 }

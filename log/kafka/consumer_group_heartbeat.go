@@ -17,9 +17,9 @@ func (s *Server) consumerGroupHeartbeat(ctx context.Context, r *request, q *kmsg
 		a.ErrorCode, a.ErrorMessage = kerr.InvalidRequest.Code, &fault
 		return answer{response: a}
 	}
-	in := group.ConsumerHeartbeat{Group: q.Group, Member: q.MemberID, Epoch: q.MemberEpoch, Instance: text(q.InstanceID), Rack: text(q.RackID),
+	in := group.ConsumerHeartbeat{Group: q.Group, Member: q.MemberID, Epoch: q.MemberEpoch, Instance: stringOrEmpty(q.InstanceID), Rack: stringOrEmpty(q.RackID),
 		ClientID: r.clientID, ClientHost: r.conn.clientHost(), Viewer: group.Viewer{Principal: string(r.principal), Host: r.conn.host()}, Topics: q.SubscribedTopicNames, Regex: q.SubscribedTopicRegex,
-		Assignor: text(q.ServerAssignor), RebalanceTimeout: max(0, milliseconds(q.RebalanceTimeoutMillis))}
+		Assignor: stringOrEmpty(q.ServerAssignor), RebalanceTimeout: max(0, milliseconds(q.RebalanceTimeoutMillis))}
 	if q.Topics != nil {
 		in.Owned = []group.TopicPartition{}
 	}
@@ -31,7 +31,7 @@ func (s *Server) consumerGroupHeartbeat(ctx context.Context, r *request, q *kmsg
 	if in.Member == "" {
 		in.Member = newMemberID(r.clientID, in.Instance)
 	}
-	reply := s.beat(ctx, in)
+	reply := s.submitHeartbeat(ctx, in)
 	if reply.Code != 0 {
 		a.ErrorCode, a.ErrorMessage = int16(reply.Code), nullable(reply.Message)
 		return answer{response: a}
@@ -49,11 +49,11 @@ func (s *Server) consumerGroupHeartbeat(ctx context.Context, r *request, q *kmsg
 	return answer{response: a}
 }
 
-// beat passes a heartbeat to the group state machine and returns the reply. It first updates the machine's list of topics.
-func (s *Server) beat(ctx context.Context, in group.ConsumerHeartbeat) group.ConsumerReply {
-	s.coordinator.knowTopics(in.Topics)
+// submitHeartbeat passes a heartbeat to the group state machine and returns the reply. It first updates the machine's list of topics.
+func (s *Server) submitHeartbeat(ctx context.Context, in group.ConsumerHeartbeat) group.ConsumerReply {
+	s.coordinator.refreshTopics(in.Topics)
 	in.Session, in.Interval = s.memberTimes(in.Group, in.Share)
-	got, ok := s.coordinator.ask(ctx, func(t group.Token) group.Input { in.Token = t; return in })
+	got, ok := s.coordinator.stepAndWait(ctx, func(t group.Token) group.Input { in.Token = t; return in })
 	if !ok {
 		return group.ConsumerReply{Fault: group.Fault{Code: group.Code(kerr.CoordinatorNotAvailable.Code)}}
 	}
@@ -86,17 +86,17 @@ func checkConsumerHeartbeat(version int16, q *kmsg.ConsumerGroupHeartbeatRequest
 	return ""
 }
 
-// ofTopic are the partitions of one topic.
-type ofTopic struct {
+// partitionsOfTopic are the partitions of one topic.
+type partitionsOfTopic struct {
 	topic      [16]byte
 	partitions []int32
 }
 
 // byTopic gathers sorted partitions by their topics.
-func byTopic(list []group.TopicPartition) (out []ofTopic) {
+func byTopic(list []group.TopicPartition) (out []partitionsOfTopic) {
 	for _, tp := range list {
 		if n := len(out); n == 0 || out[n-1].topic != tp.Topic {
-			out = append(out, ofTopic{topic: tp.Topic})
+			out = append(out, partitionsOfTopic{topic: tp.Topic})
 		}
 		last := &out[len(out)-1]
 		last.partitions = append(last.partitions, tp.Partition)

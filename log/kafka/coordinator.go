@@ -19,12 +19,12 @@ import (
 	"github.com/miracledb/miracledb/log/record"
 )
 
-// beat is the interval of the ticks that drive timeouts while any group waits for one.
-const beat = 100 * time.Millisecond
+// tickInterval is the interval of the ticks that drive timeouts while any group waits for one.
+const tickInterval = 100 * time.Millisecond
 
-// outliving are the API keys whose requests are completed even if the client disconnects. Once the log has a change of a group's offsets,
+// survivesDisconnect are the API keys whose requests are completed even if the client disconnects. Once the log has a change of a group's offsets,
 // the state machine must apply it too. Otherwise the group would have different offsets now than after a restart.
-var outliving = map[int16]bool{offsetCommitKey: true, endTxnKey: true, deleteGroupsKey: true, offsetDeleteKey: true}
+var survivesDisconnect = map[int16]bool{offsetCommitKey: true, endTxnKey: true, deleteGroupsKey: true, offsetDeleteKey: true}
 
 // coordinator is the group coordinator. It drives the state machine group.Machine, which does no I/O: it feeds the machine requests and the
 // time, delivers its replies, and makes committed offsets and the membership durable.
@@ -43,23 +43,23 @@ type coordinator struct {
 	retention time.Duration
 	// report receives the errors of expiring offsets.
 	report func(error)
-	// waken tells run that the machine may have a new timeout pending.
-	waken chan struct{}
+	// wake tells run that the machine may have a new timeout pending.
+	wake chan struct{}
 	// changed signals that the catalog has changed, so the machine's list of topics may be stale.
 	changed chan struct{}
-	// rights returns the current ACLs, which decide the topics that a member may see.
-	rights func() rights
+	// aclSnapshot returns the current ACLs, which decide the topics that a member may see.
+	aclSnapshot func() aclSnapshot
 	// stopping is closed when the server stops. Requests then no longer wait for other members.
 	stopping <-chan struct{}
 
 	mu struct {
 		sync.Mutex
-		machine *group.Machine
-		waiting map[group.Token]chan any
-		last    group.Token
-		topics  map[string]log.Topic // the topics as last passed to the machine
-		rights  rights               // the rights as last passed to the machine
-		ending  map[string]int       // by group: the number of committing transactions that have offsets of it
+		machine     *group.Machine
+		waiting     map[group.Token]chan any
+		last        group.Token
+		topics      map[string]log.Topic // the topics as last passed to the machine
+		aclSnapshot aclSnapshot          // the rights as last passed to the machine
+		committing  map[string]int       // by group: the number of committing transactions that have offsets of it
 		// saving is the ticket of the newest append of membership records. After the log has refused such an append, none is tried before
 		// saveAfter.
 		saving    *log.Ticket
@@ -68,11 +68,11 @@ type coordinator struct {
 }
 
 // openCoordinator replays the committed offsets and the members.
-func openCoordinator(ctx context.Context, o Options, rights func() rights, stopping <-chan struct{}) (*coordinator, error) {
+func openCoordinator(ctx context.Context, o Options, aclSnapshot func() aclSnapshot, stopping <-chan struct{}) (*coordinator, error) {
 	c := &coordinator{log: o.Log, catalog: o.Catalog, options: &o, clock: o.Clock, retention: o.OffsetsRetention, report: o.Report,
-		waken: make(chan struct{}, 1), changed: make(chan struct{}, 1), rights: rights, stopping: stopping}
+		wake: make(chan struct{}, 1), changed: make(chan struct{}, 1), aclSnapshot: aclSnapshot, stopping: stopping}
 	c.mu.machine = group.New(o.Group)
-	c.mu.waiting, c.mu.ending = map[group.Token]chan any{}, map[string]int{}
+	c.mu.waiting, c.mu.committing = map[group.Token]chan any{}, map[string]int{}
 	c.mu.machine.Step(c.clock.Now(), group.Tick{}) // sessions, and the time for which a group has been empty, count from now
 	if !o.leads() {
 		return c, nil // a follower has no groups
@@ -81,7 +81,7 @@ func openCoordinator(ctx context.Context, o Options, rights func() rights, stopp
 		return nil, err
 	}
 	c.timeline = timeline(c.log)
-	c.waken <- struct{}{} // restored members expire unless they come back
+	c.wake <- struct{}{} // restored members expire unless they come back
 	return c, c.restoreMembers(ctx)
 }
 
@@ -93,7 +93,7 @@ func (c *coordinator) run(ctx context.Context) {
 	case c.changed <- struct{}{}: // The catalog may have changed before the Notify.
 	default:
 	}
-	check := time.NewTicker(offsetsCheck)
+	check := time.NewTicker(offsetsCheckInterval)
 	defer check.Stop()
 	for {
 		select {
@@ -102,10 +102,10 @@ func (c *coordinator) run(ctx context.Context) {
 		case <-check.C:
 			c.expire(ctx)
 			continue
-		case <-c.waken:
+		case <-c.wake:
 		}
-		ticker := time.NewTicker(beat)
-		for c.waits() && ctx.Err() == nil {
+		ticker := time.NewTicker(tickInterval)
+		for c.hasPendingTimeout() && ctx.Err() == nil {
 			select {
 			case <-ctx.Done():
 			case <-ticker.C:
@@ -119,13 +119,13 @@ func (c *coordinator) run(ctx context.Context) {
 	}
 }
 
-// knowTopics updates the machine's list of topics if the catalog or the ACLs have changed, or if its entry for one of the named topics is
+// refreshTopics updates the machine's list of topics if the catalog or the ACLs have changed, or if its entry for one of the named topics is
 // stale. Members learn of changes only through heartbeats, so it is enough to call this before each heartbeat.
-func (c *coordinator) knowTopics(named []string) {
+func (c *coordinator) refreshTopics(named []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	may := c.rights()
-	stale := c.mu.topics == nil || !may.same(c.mu.rights)
+	may := c.aclSnapshot()
+	stale := c.mu.topics == nil || !may.same(c.mu.aclSnapshot)
 	select {
 	case <-c.changed:
 		stale = true
@@ -140,8 +140,8 @@ func (c *coordinator) knowTopics(named []string) {
 		return
 	}
 	all := c.log.Topics()
-	c.mu.topics, c.mu.rights = make(map[string]log.Topic, len(all)), may
-	in := group.Topics{All: make([]group.Topic, 0, len(all)), May: may.describe}
+	c.mu.topics, c.mu.aclSnapshot = make(map[string]log.Topic, len(all)), may
+	in := group.Topics{All: make([]group.Topic, 0, len(all)), May: may.mayDescribe}
 	for _, t := range all {
 		c.mu.topics[t.Name] = t
 		in.All = append(in.All, group.Topic{Name: t.Name, ID: t.ID, Partitions: t.Partitions, Internal: t.Internal})
@@ -149,7 +149,7 @@ func (c *coordinator) knowTopics(named []string) {
 	c.deliver(c.mu.machine.Step(c.clock.Now(), in))
 }
 
-func (c *coordinator) waits() bool {
+func (c *coordinator) hasPendingTimeout() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return !c.mu.machine.Wake().IsZero()
@@ -178,9 +178,9 @@ func (c *coordinator) deliver(effects []group.Effect) (store group.Store, ok boo
 	return store, ok
 }
 
-// ask steps the machine with the input that is built for a new token. It waits for the reply, and then until the membership that the reply
+// stepAndWait steps the machine with the input that is built for a new token. It waits for the reply, and then until the membership that the reply
 // reflects is durable, or the log has refused to save it. It returns false if ctx ends, the server stops or the leadership ends first.
-func (c *coordinator) ask(ctx context.Context, input func(group.Token) group.Input) (any, bool) {
+func (c *coordinator) stepAndWait(ctx context.Context, input func(group.Token) group.Input) (any, bool) {
 	reply, ok := c.awaitReply(ctx, input)
 	return reply, ok && c.saveMembers(ctx) == nil
 }
@@ -195,7 +195,7 @@ func (c *coordinator) setRebalanceDelay(d time.Duration) {
 func (c *coordinator) awaitReply(ctx context.Context, input func(group.Token) group.Input) (any, bool) {
 	token, reply := c.begin(input)
 	select {
-	case c.waken <- struct{}{}:
+	case c.wake <- struct{}{}:
 	default:
 	}
 	select {
@@ -218,13 +218,13 @@ func (c *coordinator) awaitReply(ctx context.Context, input func(group.Token) gr
 func (c *coordinator) begin(input func(group.Token) group.Input) (group.Token, chan any) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	token, reply := c.expect()
+	token, reply := c.registerWaiter()
 	c.deliver(c.mu.machine.Step(c.clock.Now(), input(token)))
 	return token, reply
 }
 
-// expect makes a token and the channel of its reply. The caller holds mu.
-func (c *coordinator) expect() (group.Token, chan any) {
+// registerWaiter makes a token and the channel of its reply. The caller holds mu.
+func (c *coordinator) registerWaiter() (group.Token, chan any) {
 	c.mu.last++
 	reply := make(chan any, 1)
 	c.mu.waiting[c.mu.last] = reply
@@ -235,7 +235,7 @@ func (c *coordinator) expect() (group.Token, chan any) {
 func (c *coordinator) commit(ctx context.Context, in group.Commit) []group.Code {
 	topic, err := internalTopic(ctx, c.log, c.catalog, log.OffsetsTopic)
 	if err != nil {
-		return everywhere(len(in.Offsets), commitCode(err))
+		return repeatCode(len(in.Offsets), commitCode(err))
 	}
 	reply, store, ticket, err := c.submit(ctx, topic, in)
 	if ticket == nil && err == nil {
@@ -269,7 +269,7 @@ func commitCode(err error) group.Code {
 func (c *coordinator) submit(ctx context.Context, topic log.Topic, in group.Commit) (chan any, group.Store, *log.Ticket, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	token, reply := c.expect()
+	token, reply := c.registerWaiter()
 	in.Token = token
 	store, ok := c.deliver(c.mu.machine.Step(c.clock.Now(), in))
 	if !ok {
@@ -283,8 +283,8 @@ func (c *coordinator) submit(ctx context.Context, topic log.Topic, in group.Comm
 	return reply, store, ticket, err
 }
 
-// forget durably deletes the offsets of a group that choose returns. choose runs under mu. A group with nothing left is removed.
-func (c *coordinator) forget(ctx context.Context, name string, choose func(group.Group, []group.Offset) ([]group.Offset, error)) error {
+// deleteOffsets durably deletes the offsets of a group that choose returns. choose runs under mu. A group with nothing left is removed.
+func (c *coordinator) deleteOffsets(ctx context.Context, name string, choose func(group.Group, []group.Offset) ([]group.Offset, error)) error {
 	topic, err := internalTopic(ctx, c.log, c.catalog, log.OffsetsTopic)
 	if err != nil {
 		return kerr.CoordinatorNotAvailable
@@ -368,24 +368,24 @@ func (c *coordinator) describeConsumers(name string) (group.ConsumerGroup, bool)
 func (c *coordinator) mayFetch(want *kmsg.OffsetFetchRequestGroup) int16 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return int16(c.mu.machine.MayFetch(want.Group, text(want.MemberID), want.MemberEpoch))
+	return int16(c.mu.machine.MayFetch(want.Group, stringOrEmpty(want.MemberID), want.MemberEpoch))
 }
 
-// keep makes the machine retain a share group that has state in some partition, even without members. letGo undoes that.
-func (c *coordinator) keep(name string) {
+// retainGroup makes the machine retain a share group that has state in some partition, even without members. releaseFetch undoes that.
+func (c *coordinator) retainGroup(name string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.mu.machine.Keep(name)
 }
 
-func (c *coordinator) letGo(name string) {
+func (c *coordinator) releaseGroup(name string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.mu.machine.LetGo(name)
 }
 
-// full reports whether the limit on the number of groups is reached.
-func (c *coordinator) full() bool {
+// isFull reports whether the limit on the number of groups is reached.
+func (c *coordinator) isFull() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.mu.machine.Full()
@@ -397,8 +397,8 @@ func (c *coordinator) list() []group.Group {
 	return c.mu.machine.List()
 }
 
-// everywhere returns n copies of a code, one for each offset of a request.
-func everywhere(n int, code group.Code) []group.Code {
+// repeatCode returns n copies of a code, one for each offset of a request.
+func repeatCode(n int, code group.Code) []group.Code {
 	codes := make([]group.Code, n)
 	for i := range codes {
 		codes[i] = code

@@ -16,31 +16,31 @@ func (s *Server) createPartitions(ctx context.Context, r *request, q *kmsg.Creat
 	for i := range q.Topics {
 		t := kmsg.NewCreatePartitionsResponseTopic()
 		t.Topic = q.Topics[i].Topic
-		err := s.morePartitions(ctx, r, &q.Topics[i], q.ValidateOnly)
+		err := s.addPartitions(ctx, r, &q.Topics[i], q.ValidateOnly)
 		t.ErrorCode, t.ErrorMessage = errorCode(err), message(err)
 		a.Topics = append(a.Topics, t)
 	}
 	return answer{response: a}
 }
 
-func (s *Server) morePartitions(ctx context.Context, r *request, want *kmsg.CreatePartitionsRequestTopic, validateOnly bool) error {
+func (s *Server) addPartitions(ctx context.Context, r *request, want *kmsg.CreatePartitionsRequestTopic, validateOnly bool) error {
 	topic, err := s.findTopic(r, want.Topic)
 	if err != nil {
 		return err
 	}
 	if topic.Internal {
-		return &fault{kerr.InvalidTopicException, "topic " + topic.Name + " is internal"}
+		return &codedError{kerr.InvalidTopicException, "topic " + topic.Name + " is internal"}
 	}
 	alter := func(t *log.Topic) error {
-		if want.Count <= t.Partitions || want.Count > topicPartitions {
-			return &fault{kerr.InvalidPartitions, fmt.Sprintf("topic %s has %d partitions: the new count must be greater, and at most %d", t.Name, t.Partitions, topicPartitions)}
+		if want.Count <= t.Partitions || want.Count > maxTopicPartitions {
+			return &codedError{kerr.InvalidPartitions, fmt.Sprintf("topic %s has %d partitions: the new count must be greater, and at most %d", t.Name, t.Partitions, maxTopicPartitions)}
 		}
 		if want.Assignment != nil && len(want.Assignment) != int(want.Count-t.Partitions) {
-			return &fault{kerr.InvalidReplicaAssignment, fmt.Sprintf("%d assignments for %d new partitions", len(want.Assignment), want.Count-t.Partitions)}
+			return &codedError{kerr.InvalidReplicaAssignment, fmt.Sprintf("%d assignments for %d new partitions", len(want.Assignment), want.Count-t.Partitions)}
 		}
 		for _, r := range want.Assignment {
-			if !s.assignable(r.Replicas) {
-				return &fault{kerr.InvalidReplicaAssignment, fmt.Sprintf("the replicas of a partition must be among the nodes %v", s.voters())}
+			if !s.isValidAssignment(r.Replicas) {
+				return &codedError{kerr.InvalidReplicaAssignment, fmt.Sprintf("the replicas of a partition must be among the nodes %v", s.voters())}
 			}
 		}
 		t.Partitions = want.Count

@@ -11,8 +11,8 @@ import (
 	"github.com/miracledb/miracledb/log/access"
 )
 
-// topicPartitions bounds a topic's partitions: each has files and memory of its own.
-const topicPartitions = 10_000
+// maxTopicPartitions bounds a topic's partitions: each has files and memory of its own.
+const maxTopicPartitions = 10_000
 
 // createTopics creates topics. Each topic succeeds or fails independently.
 func (s *Server) createTopics(ctx context.Context, r *request, q *kmsg.CreateTopicsRequest) answer {
@@ -26,7 +26,7 @@ func (s *Server) createTopics(ctx context.Context, r *request, q *kmsg.CreateTop
 		t.Topic, t.NumPartitions, t.ReplicationFactor = q.Topics[i].Topic, -1, -1
 		topic, err := log.Topic{}, error(nil)
 		if times[t.Topic] > 1 {
-			err = &fault{kerr.InvalidRequest, "the topic appears in the request more than once"}
+			err = &codedError{kerr.InvalidRequest, "the topic appears in the request more than once"}
 		} else if !s.mayCreate(r, t.Topic) {
 			err = kerr.TopicAuthorizationFailed
 		} else {
@@ -68,7 +68,7 @@ func (s *Server) createTopic(ctx context.Context, want *kmsg.CreateTopicsRequest
 		return log.Topic{}, err
 	}
 	if _, ok := s.log.Topic(want.Topic); ok {
-		return log.Topic{}, &fault{kerr.TopicAlreadyExists, fmt.Sprintf("topic %s exists already", want.Topic)}
+		return log.Topic{}, &codedError{kerr.TopicAlreadyExists, fmt.Sprintf("topic %s exists already", want.Topic)}
 	}
 	if validateOnly {
 		return log.Topic{Name: want.Topic, Partitions: partitions, Config: config}, nil
@@ -82,24 +82,24 @@ func (s *Server) partitionCount(want *kmsg.CreateTopicsRequestTopic) (int32, err
 	n := want.NumPartitions
 	if len(want.ReplicaAssignment) > 0 {
 		if n != -1 || want.ReplicationFactor != -1 {
-			return 0, &fault{kerr.InvalidRequest, "a replica assignment and a replication factor cannot be used together"}
+			return 0, &codedError{kerr.InvalidRequest, "a replica assignment and a replication factor cannot be used together"}
 		}
 		seen := make([]bool, len(want.ReplicaAssignment))
 		for _, r := range want.ReplicaAssignment {
-			if r.Partition < 0 || int(r.Partition) >= len(seen) || seen[r.Partition] || !s.assignable(r.Replicas) {
-				return 0, &fault{kerr.InvalidReplicaAssignment, fmt.Sprintf("each partition from 0 on must have replicas among the nodes %v", s.voters())}
+			if r.Partition < 0 || int(r.Partition) >= len(seen) || seen[r.Partition] || !s.isValidAssignment(r.Replicas) {
+				return 0, &codedError{kerr.InvalidReplicaAssignment, fmt.Sprintf("each partition from 0 on must have replicas among the nodes %v", s.voters())}
 			}
 			seen[r.Partition] = true
 		}
 		n = int32(len(seen))
 	} else if most := len(s.voters()); want.ReplicationFactor != -1 && (want.ReplicationFactor < 1 || int(want.ReplicationFactor) > most) {
-		return 0, &fault{kerr.InvalidReplicationFactor, fmt.Sprintf("replication factor %d: use -1, or up to the number of voting nodes, which is %d", want.ReplicationFactor, most)}
+		return 0, &codedError{kerr.InvalidReplicationFactor, fmt.Sprintf("replication factor %d: use -1, or up to the number of voting nodes, which is %d", want.ReplicationFactor, most)}
 	}
 	if n == -1 {
 		n = int32(s.brokerNumber(numPartitions))
 	}
-	if n < 1 || n > topicPartitions {
-		return 0, &fault{kerr.InvalidPartitions, fmt.Sprintf("%d partitions: a topic must have 1 to %d", n, topicPartitions)}
+	if n < 1 || n > maxTopicPartitions {
+		return 0, &codedError{kerr.InvalidPartitions, fmt.Sprintf("%d partitions: a topic must have 1 to %d", n, maxTopicPartitions)}
 	}
 	return n, nil
 }

@@ -16,16 +16,16 @@ func (s *Server) deleteGroups(ctx context.Context, r *request, q *kmsg.DeleteGro
 	for _, name := range unique(q.Groups, itself) {
 		g := kmsg.NewDeleteGroupsResponseGroup()
 		g.Group = name
-		if g.ErrorCode = errorCode(s.groupFault(r, name)); g.ErrorCode != 0 {
+		if g.ErrorCode = errorCode(s.checkGroupAccess(r, name)); g.ErrorCode != 0 {
 			a.Groups = append(a.Groups, g)
 			continue
 		}
 		if s.coordinator.describe(name).Type == group.Share {
-			g.ErrorCode = errorCode(s.shares.forget(ctx, name))
+			g.ErrorCode = errorCode(s.shares.deleteGroup(ctx, name))
 			a.Groups = append(a.Groups, g)
 			continue
 		}
-		err := s.coordinator.forget(ctx, name, func(d group.Group, offsets []group.Offset) ([]group.Offset, error) {
+		err := s.coordinator.deleteOffsets(ctx, name, func(d group.Group, offsets []group.Offset) ([]group.Offset, error) {
 			if d.State != group.Empty {
 				return nil, kerr.NonEmptyGroup
 			}
@@ -44,7 +44,7 @@ func (s *Server) offsetDelete(ctx context.Context, r *request, q *kmsg.OffsetDel
 		a.ErrorCode = kerr.InvalidGroupID.Code
 		return answer{response: a}
 	}
-	err := s.coordinator.forget(ctx, q.Group, func(d group.Group, offsets []group.Offset) ([]group.Offset, error) {
+	err := s.coordinator.deleteOffsets(ctx, q.Group, func(d group.Group, offsets []group.Offset) ([]group.Offset, error) {
 		if d.State != group.Empty && d.ProtocolType != "consumer" {
 			return nil, kerr.NonEmptyGroup
 		}
@@ -53,12 +53,12 @@ func (s *Server) offsetDelete(ctx context.Context, r *request, q *kmsg.OffsetDel
 		for i := range q.Topics {
 			t := kmsg.NewOffsetDeleteResponseTopic()
 			t.Topic = q.Topics[i].Topic
-			topic, there, absent := s.topic(r, t.Topic)
+			topic, there, missingCode := s.topic(r, t.Topic)
 			for _, want := range q.Topics[i].Partitions {
 				p := kmsg.NewOffsetDeleteResponseTopicPartition()
 				p.Partition = want.Partition
 				if !there || p.Partition < 0 || p.Partition >= topic.Partitions {
-					p.ErrorCode = absent
+					p.ErrorCode = missingCode
 				} else if !known || slices.Contains(subscribed, t.Topic) {
 					p.ErrorCode = kerr.GroupSubscribedToTopic.Code
 				} else if i := slices.IndexFunc(offsets, func(o group.Offset) bool { return o.Topic == t.Topic && o.Partition == want.Partition }); i >= 0 {

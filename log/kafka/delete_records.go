@@ -22,19 +22,19 @@ func (s *Server) deleteRecords(ctx context.Context, r *request, q *kmsg.DeleteRe
 	for i := range q.Topics {
 		t := kmsg.NewDeleteRecordsResponseTopic()
 		t.Topic = q.Topics[i].Topic
-		topic, known, absent := s.topic(r, t.Topic)
+		topic, known, missingCode := s.topic(r, t.Topic)
 		for _, want := range q.Topics[i].Partitions {
 			place := topicPartition{t.Topic, want.Partition}
-			offset, untold := last[place]
-			if !untold {
+			offset, isUnanswered := last[place]
+			if !isUnanswered {
 				continue
 			}
 			delete(last, place)
 			p := kmsg.NewDeleteRecordsResponseTopicPartition()
 			p.Partition, p.LowWatermark = want.Partition, -1
 			if !known || want.Partition < 0 || want.Partition >= topic.Partitions {
-				p.ErrorCode = absent
-			} else if p.ErrorCode = s.epochFault(-1); p.ErrorCode == 0 {
+				p.ErrorCode = missingCode
+			} else if p.ErrorCode = s.checkLeaderEpoch(-1); p.ErrorCode == 0 {
 				start, err := s.deleteBefore(ctx, topic, want.Partition, offset)
 				p.ErrorCode = errorCode(err)
 				if err == nil {

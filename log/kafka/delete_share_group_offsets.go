@@ -12,7 +12,7 @@ import (
 // deleteShareGroupOffsets deletes the offsets that a share group without members has in some topics.
 func (s *Server) deleteShareGroupOffsets(ctx context.Context, r *request, q *kmsg.DeleteShareGroupOffsetsRequest) answer {
 	a := kmsg.NewPtrDeleteShareGroupOffsetsResponse()
-	err := s.shares.mayMove(q.GroupID)
+	err := s.shares.checkCanSetOffsets(q.GroupID)
 	gone := map[log.Partition]int64{}
 	places := s.shares.offsets(q.GroupID)
 	for _, want := range q.Topics {
@@ -32,7 +32,7 @@ func (s *Server) deleteShareGroupOffsets(ctx context.Context, r *request, q *kms
 		a.Topics = append(a.Topics, t)
 	}
 	if err == nil {
-		err = s.shares.move(ctx, q.GroupID, gone)
+		err = s.shares.setOffsets(ctx, q.GroupID, gone)
 	}
 	a.ErrorCode, a.ErrorMessage = errorCode(err), message(err)
 	if err != nil {

@@ -19,16 +19,16 @@ func (s *Server) deleteTopics(ctx context.Context, r *request, q *kmsg.DeleteTop
 	for i := range q.Topics {
 		t := kmsg.NewDeleteTopicsResponseTopic()
 		t.Topic, t.TopicID = q.Topics[i].Topic, q.Topics[i].TopicID
-		topic, shown, err := s.findDeleted(r, t.Topic, log.TopicID(t.TopicID))
+		topic, shown, err := s.findTopicToDelete(r, t.Topic, log.TopicID(t.TopicID))
 		if shown {
 			t.Topic, t.TopicID = &topic.Name, topic.ID
 		}
 		if err == nil {
 			switch {
 			case topic.Internal:
-				err = &fault{kerr.InvalidTopicException, "topic " + topic.Name + " is internal"}
+				err = &codedError{kerr.InvalidTopicException, "topic " + topic.Name + " is internal"}
 			case topic.Name == log.SchemasTopic:
-				err = &fault{kerr.TopicDeletionDisabled, "topic " + topic.Name + " defines the records of other topics: delete schemas through the registry"}
+				err = &codedError{kerr.TopicDeletionDisabled, "topic " + topic.Name + " defines the records of other topics: delete schemas through the registry"}
 			default:
 				err = s.options.Catalog.DropTopic(ctx, topic)
 			}
@@ -41,9 +41,9 @@ func (s *Server) deleteTopics(ctx context.Context, r *request, q *kmsg.DeleteTop
 	return answer{response: a}
 }
 
-// findDeleted finds a topic that the sender may drop, by name, or by id if name is nil. shown reports whether the response may reveal the
+// findTopicToDelete finds a topic that the sender may drop, by name, or by id if name is nil. shown reports whether the response may reveal the
 // topic's name and id, which requires that the sender may describe or drop it.
-func (s *Server) findDeleted(r *request, name *string, id log.TopicID) (topic log.Topic, shown bool, err error) {
+func (s *Server) findTopicToDelete(r *request, name *string, id log.TopicID) (topic log.Topic, shown bool, err error) {
 	known := false
 	if name == nil {
 		if topic, known = s.log.TopicByID(id); !known {
@@ -66,9 +66,9 @@ func (s *Server) findDeleted(r *request, name *string, id log.TopicID) (topic lo
 
 // findTopic is like Server.topic, but returns an error instead of a code.
 func (s *Server) findTopic(r *request, name string) (log.Topic, error) {
-	topic, ok, absent := s.topic(r, name)
+	topic, ok, missingCode := s.topic(r, name)
 	if !ok {
-		return topic, kerr.ErrorForCode(absent)
+		return topic, kerr.ErrorForCode(missingCode)
 	}
 	return topic, nil
 }

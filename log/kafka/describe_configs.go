@@ -86,13 +86,13 @@ func (s *Server) resourceConfigs(r *request, want *kmsg.DescribeConfigsRequestRe
 		}
 		return s.describeGroupConfigs(want.ResourceName), nil
 	}
-	return nil, &fault{kerr.InvalidRequest, fmt.Sprintf("resources of type %v have no settings here", want.ResourceType)}
+	return nil, &codedError{kerr.InvalidRequest, fmt.Sprintf("resources of type %v have no settings here", want.ResourceType)}
 }
 
 // describeBrokerConfigs describes all settings of this node or, if node is "", the defaults that are set.
 func (s *Server) describeBrokerConfigs(node string) (all []describedConfig, _ error) {
 	if node != "" && node != strconv.Itoa(int(s.options.NodeID)) {
-		return nil, &fault{kerr.InvalidRequest, fmt.Sprintf("this is node %d, not node %s", s.options.NodeID, node)}
+		return nil, &codedError{kerr.InvalidRequest, fmt.Sprintf("this is node %d, not node %s", s.options.NodeID, node)}
 	}
 	levels := readBrokerLevels(s.log.Properties())
 	for _, def := range brokerSettings {

@@ -16,7 +16,7 @@ func (s *Server) describeGroups(_ context.Context, r *request, q *kmsg.DescribeG
 	for _, name := range unique(q.Groups, itself) {
 		g := kmsg.NewDescribeGroupsResponseGroup()
 		g.Group = name
-		if g.ErrorCode = errorCode(s.groupFault(r, name)); g.ErrorCode != 0 {
+		if g.ErrorCode = errorCode(s.checkGroupAccess(r, name)); g.ErrorCode != 0 {
 			a.Groups = append(a.Groups, g)
 			continue
 		}

@@ -44,15 +44,15 @@ func (s *Server) describeProducers(_ context.Context, r *request, q *kmsg.Descri
 	for i := range q.Topics {
 		t := kmsg.NewDescribeProducersResponseTopic()
 		t.Topic = q.Topics[i].Topic
-		topic, known, absent := s.topic(r, t.Topic)
+		topic, known, missingCode := s.topic(r, t.Topic)
 		for _, index := range q.Topics[i].Partitions {
 			p := kmsg.NewDescribeProducersResponseTopicPartition()
 			p.Partition = index
 			if !validTopicName(t.Topic) {
 				p.ErrorCode = kerr.InvalidTopicException.Code
 			} else if !known || index < 0 || index >= topic.Partitions {
-				p.ErrorCode = absent
-			} else if p.ErrorCode = s.epochFault(-1); p.ErrorCode == 0 {
+				p.ErrorCode = missingCode
+			} else if p.ErrorCode = s.checkLeaderEpoch(-1); p.ErrorCode == 0 {
 				for _, one := range s.log.Producers(log.Partition{Topic: topic.ID, Index: index}) {
 					active := kmsg.NewDescribeProducersResponseTopicPartitionActiveProducer()
 					active.ProducerID, active.ProducerEpoch, active.LastSequence = one.ID, int32(one.Epoch), one.LastSequence

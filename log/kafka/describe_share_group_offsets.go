@@ -15,7 +15,7 @@ func (s *Server) describeShareGroupOffsets(_ context.Context, r *request, q *kms
 	for _, want := range q.Groups {
 		g := kmsg.NewDescribeShareGroupOffsetsResponseGroup()
 		g.GroupID = want.GroupID
-		if err := s.groupFault(r, want.GroupID); err != nil {
+		if err := s.checkGroupAccess(r, want.GroupID); err != nil {
 			g.ErrorCode, g.ErrorMessage = errorCode(err), message(err)
 			a.Groups = append(a.Groups, g)
 			continue

@@ -88,11 +88,11 @@ func message(err error) *string {
 	return &text
 }
 
-// fault is an error with an explicit Kafka error code, and a message for the user.
-type fault struct {
+// codedError is an error with an explicit Kafka error code, and a message for the user.
+type codedError struct {
 	code *kerr.Error
 	text string
 }
 
-func (f *fault) Error() string { return f.text }
-func (f *fault) Unwrap() error { return f.code }
+func (f *codedError) Error() string { return f.text }
+func (f *codedError) Unwrap() error { return f.code }

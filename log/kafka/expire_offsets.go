@@ -13,14 +13,14 @@ const (
 	// offsetsRetention is how long committed offsets that nobody uses are kept unless the Options say otherwise
 	// (offsets.retention.minutes=10080).
 	offsetsRetention = 7 * 24 * time.Hour
-	// offsetsCheck is the interval of the search for expired offsets (offsets.retention.check.interval.ms=600000).
-	offsetsCheck = 10 * time.Minute
+	// offsetsCheckInterval is the interval of the search for expired offsets (offsets.retention.check.interval.ms=600000).
+	offsetsCheckInterval = 10 * time.Minute
 )
 
 // expire calls expireOffsets and reports its error.
 func (c *coordinator) expire(ctx context.Context) {
 	if err := c.expireOffsets(ctx); err != nil && ctx.Err() == nil {
-		c.report(errs.New(errs.KindOf(err), "kafka: expiring unused offsets, retrying in %v: %w", offsetsCheck, err))
+		c.report(errs.New(errs.KindOf(err), "kafka: expiring unused offsets, retrying in %v: %w", offsetsCheckInterval, err))
 	}
 }
 
@@ -30,11 +30,11 @@ func (c *coordinator) expire(ctx context.Context) {
 // tries again.
 func (c *coordinator) expireOffsets(ctx context.Context) error {
 	for _, g := range c.list() {
-		err := c.forget(ctx, g.Name, func(d group.Group, offsets []group.Offset) ([]group.Offset, error) {
-			if c.mu.ending[d.Name] > 0 {
+		err := c.deleteOffsets(ctx, g.Name, func(d group.Group, offsets []group.Offset) ([]group.Offset, error) {
+			if c.mu.committing[d.Name] > 0 {
 				return nil, nil // a transaction is about to commit newer offsets
 			}
-			return slices.DeleteFunc(offsets, c.kept(d)), nil
+			return slices.DeleteFunc(offsets, c.unexpiredFilter(d)), nil
 		})
 		if ctx.Err() != nil {
 			return ctx.Err()
@@ -46,8 +46,8 @@ func (c *coordinator) expireOffsets(ctx context.Context) error {
 	return nil
 }
 
-// kept reports which offsets of a group have not expired. The caller holds mu.
-func (c *coordinator) kept(d group.Group) func(group.Offset) bool {
+// unexpiredFilter reports which offsets of a group have not expired. The caller holds mu.
+func (c *coordinator) unexpiredFilter(d group.Group) func(group.Offset) bool {
 	limit := c.clock.Now().Add(-c.retention)
 	var read []string
 	known := false

@@ -18,12 +18,12 @@ import (
 // sendfile. Other records, and all for a TLS connection, are read into pooled buffers, which count against the server's memory budget until
 // the answer is sent. fetch_session.go handles incremental requests, fetch_response.go encodes the answer, and send.go writes it.
 
-// fetchBytes bounds one answer, like the broker setting fetch.max.bytes. The first batch is returned even if it is larger (KIP-74).
-const fetchBytes = 8 << 20
+// maxFetchBytes bounds one answer, like the broker setting fetch.max.bytes. The first batch is returned even if it is larger (KIP-74).
+const maxFetchBytes = 8 << 20
 
 // fetch answers with the records that the partitions have. If those are fewer than MinBytes, it waits for more, for at most MaxWait.
 func (s *Server) fetch(ctx context.Context, r *request, q *kmsg.FetchRequest) answer {
-	f := fetching{reading: reading{s, r}, request: q, partitions: make([]fetched, 0, len(q.Topics))}
+	f := fetchCall{recordReader: recordReader{s, r}, request: q, partitions: make([]partitionResult, 0, len(q.Topics))}
 	if !knownIsolation(q.IsolationLevel) {
 		return f.refuse(kerr.UnknownServerError.Code)
 	}
@@ -35,9 +35,9 @@ func (s *Server) fetch(ctx context.Context, r *request, q *kmsg.FetchRequest) an
 		dedupePartitions(q)
 	}
 	wanted := f.resolve(r.version)
-	r.borrowed.from = &s.buffers
+	r.lease.pool = &s.buffers
 	f.read(ctx)
-	if f.enough() || q.MaxWaitMillis <= 0 || len(wanted) == 0 {
+	if f.canRespond() || q.MaxWaitMillis <= 0 || len(wanted) == 0 {
 		return f.finish()
 	}
 	wake := make(chan struct{}, 1)
@@ -49,7 +49,7 @@ func (s *Server) fetch(ctx context.Context, r *request, q *kmsg.FetchRequest) an
 	for {
 		// The first pass reads again, because records that arrived before the Notify have sent no notification.
 		f.read(ctx)
-		if f.enough() {
+		if f.canRespond() {
 			return f.finish()
 		}
 		select {
@@ -64,39 +64,39 @@ func (s *Server) fetch(ctx context.Context, r *request, q *kmsg.FetchRequest) an
 	}
 }
 
-// fetching is the state of one Fetch request. Its partitions are in the order of the request.
-type fetching struct {
-	reading
+// fetchCall is the state of one Fetch request. Its partitions are in the order of the request.
+type fetchCall struct {
+	recordReader
 	request    *kmsg.FetchRequest
 	code       int16
 	session    *fetchSession       // the session that the request continues; nil for a full request
 	cached     []*sessionPartition // the session's partitions, in the order of the request
 	sessionID  int32               // the session id in the answer
-	partitions []fetched
+	partitions []partitionResult
 	bytes      int
 	urgent     bool // a partition has an error or has diverged, so the answer must not wait
 }
 
-// fetched is the answer for one partition.
-type fetched struct {
-	part      // its records
-	meter     *topicMeter
-	known     bool
-	unchanged bool // nothing has changed since the session's last answer, so the partition is omitted
-	code      int16
-	bounds    log.Bounds
-	before    int64            // the end of the readable records at the previous read; 0 at the first read
-	aborted   []log.AbortedTxn // the aborted transactions among the records, for read_committed
-	name      string           // the topic's name; empty if the topic is unknown
-	diverging *divergence
+// partitionResult is the answer for one partition.
+type partitionResult struct {
+	part        // its records
+	meter       *topicMeter
+	known       bool
+	unchanged   bool // nothing has changed since the session's last answer, so the partition is omitted
+	code        int16
+	bounds      log.Bounds
+	previousEnd int64            // the end of the readable records at the previous read; 0 at the first read
+	aborted     []log.AbortedTxn // the aborted transactions among the records, for read_committed
+	name        string           // the topic's name; empty if the topic is unknown
+	diverging   *divergence
 }
 
 // end returns the offset after the last record that was read, or 0 if there is none.
-func (f *fetched) end() int64 {
+func (f *partitionResult) end() int64 {
 	if f.file != nil {
 		return f.file.End
 	}
-	_, end := below(f.records, math.MaxInt64)
+	_, end := batchesBefore(f.records, math.MaxInt64)
 	return end
 }
 
@@ -108,21 +108,21 @@ type divergence struct {
 }
 
 // refuse answers a request that cannot be served. Up to version 12, each partition of the request repeats the error.
-func (f *fetching) refuse(code int16) answer {
+func (f *fetchCall) refuse(code int16) answer {
 	f.code, f.sessionID = code, f.request.SessionID
 	if f.request.Version >= 13 {
 		f.request.Topics = nil
 	}
 	for i := range f.request.Topics {
 		for range f.request.Topics[i].Partitions {
-			f.partitions = append(f.partitions, fetched{code: code})
+			f.partitions = append(f.partitions, partitionResult{code: code})
 		}
 	}
 	return f.encode(f.request.Version)
 }
 
 // finish returns the answer. In a session it has only the partitions that have changed, and for a full request all partitions.
-func (f *fetching) finish() answer {
+func (f *fetchCall) finish() answer {
 	for i := range f.partitions {
 		p := &f.partitions[i]
 		p.meter.fetched(p.size(), p.code != 0)
@@ -130,7 +130,7 @@ func (f *fetching) finish() answer {
 	switch {
 	case f.session != nil:
 		f.sessionID = f.session.id
-		f.server.sessions.answer(f.session, f.cached, f.partitions)
+		f.server.sessions.finishResponse(f.session, f.cached, f.partitions)
 	case f.request.SessionEpoch == firstEpoch && f.request.Version >= 7:
 		f.sessionID = f.server.sessions.create(f.request, f.partitions)
 	}
@@ -146,7 +146,7 @@ const (
 func knownIsolation(level int8) bool { return level == readUncommitted || level == readCommitted }
 
 // resolve finds the partitions that the request names.
-func (f *fetching) resolve(version int16) []log.Partition {
+func (f *fetchCall) resolve(version int16) []log.Partition {
 	var wanted []log.Partition
 	follower := f.request.ReplicaID >= 0 || f.request.ReplicaState.ID >= 0
 	mayFollow := follower && f.server.may(f.frame, access.ClusterAction, access.Cluster, access.ClusterName)
@@ -168,7 +168,7 @@ func (f *fetching) resolve(version int16) []log.Partition {
 		}
 		meter := f.server.meters.topic(topic.ID)
 		for j := range t.Partitions {
-			p := fetched{part: part{partition: log.Partition{Topic: topic.ID, Index: t.Partitions[j].Partition}}, meter: meter, name: topic.Name, code: unknown}
+			p := partitionResult{part: part{partition: log.Partition{Topic: topic.ID, Index: t.Partitions[j].Partition}}, meter: meter, name: topic.Name, code: unknown}
 			switch {
 			case !ok:
 			case p.partition.Index < 0 || p.partition.Index >= topic.Partitions:
@@ -188,9 +188,9 @@ func (f *fetching) resolve(version int16) []log.Partition {
 }
 
 // read reads every partition from its offset on, until the request's bytes are used up.
-func (f *fetching) read(ctx context.Context) {
+func (f *fetchCall) read(ctx context.Context) {
 	f.bytes, f.urgent = 0, false
-	f.frame.letGo()
+	f.frame.releaseFetch()
 	next := 0
 	for i := range f.request.Topics {
 		revoked := false
@@ -198,13 +198,13 @@ func (f *fetching) read(ctx context.Context) {
 			p := &f.partitions[next]
 			next++
 			if j == 0 {
-				revoked = f.server.revoked(f.frame, p.partition.Topic)
+				revoked = f.server.isAccessRevoked(f.frame, p.partition.Topic)
 			}
 			if revoked {
-				*p = fetched{part: part{partition: p.partition}, meter: p.meter, name: p.name, code: kerr.TopicAuthorizationFailed.Code}
+				*p = partitionResult{part: part{partition: p.partition}, meter: p.meter, name: p.name, code: kerr.TopicAuthorizationFailed.Code}
 			}
 			if p.known {
-				f.readOne(ctx, p, &f.request.Topics[i].Partitions[j], f.room()-f.bytes)
+				f.readOne(ctx, p, &f.request.Topics[i].Partitions[j], f.maxBytes()-f.bytes)
 			}
 			f.bytes += p.size()
 			f.urgent = f.urgent || p.code != 0 || p.diverging != nil
@@ -212,27 +212,27 @@ func (f *fetching) read(ctx context.Context) {
 	}
 }
 
-// room is how many bytes of records the answer has room for.
-func (f *fetching) room() int { return min(fetchBytes, max(1, int(f.request.MaxBytes))) }
+// maxBytes is how many bytes of records the answer has room for.
+func (f *fetchCall) maxBytes() int { return min(maxFetchBytes, max(1, int(f.request.MaxBytes))) }
 
-// enough reports whether the answer need not wait for more.
-func (f *fetching) enough() bool {
-	hasMinBytes := f.bytes >= int(min(f.request.MinBytes, f.request.MaxBytes, fetchBytes))
+// canRespond reports whether the answer need not wait for more.
+func (f *fetchCall) canRespond() bool {
+	hasMinBytes := f.bytes >= int(min(f.request.MinBytes, f.request.MaxBytes, maxFetchBytes))
 	if f.urgent || hasMinBytes {
 		return true
 	}
-	return f.bytes > 0 && f.behind()
+	return f.bytes > 0 && f.hasMoreRecords()
 }
 
-// behind reports whether a partition has more records than the answer includes. The answer then need not wait for MinBytes, which it may
+// hasMoreRecords reports whether a partition has more records than the answer includes. The answer then need not wait for MinBytes, which it may
 // never reach: it has only whole batches, and a read ends at the end of a file.
-func (f *fetching) behind() bool {
+func (f *fetchCall) hasMoreRecords() bool {
 	next := 0
 	for i := range f.request.Topics {
 		for j := range f.request.Topics[i].Partitions {
 			p := &f.partitions[next]
 			next++
-			if max(p.end(), f.request.Topics[i].Partitions[j].FetchOffset) < p.before {
+			if max(p.end(), f.request.Topics[i].Partitions[j].FetchOffset) < p.previousEnd {
 				return true
 			}
 		}
@@ -241,7 +241,7 @@ func (f *fetching) behind() bool {
 }
 
 // end returns the offset up to which the client may read: the last stable offset for read_committed, and otherwise the high watermark.
-func (f *fetching) end(b log.Bounds) int64 {
+func (f *fetchCall) end(b log.Bounds) int64 {
 	if f.request.IsolationLevel == readCommitted {
 		return b.Stable
 	}
@@ -249,23 +249,23 @@ func (f *fetching) end(b log.Bounds) int64 {
 }
 
 // readOne reads about room bytes of one partition into p, and sets p's bounds and error code.
-func (f *fetching) readOne(ctx context.Context, p *fetched, want *kmsg.FetchRequestTopicPartition, room int) {
+func (f *fetchCall) readOne(ctx context.Context, p *partitionResult, want *kmsg.FetchRequestTopicPartition, room int) {
 	p.records, p.file, p.aborted, p.diverging = nil, nil, nil, nil
-	p.code = f.server.epochFault(max(-1, want.CurrentLeaderEpoch))
+	p.code = f.server.checkLeaderEpoch(max(-1, want.CurrentLeaderEpoch))
 	if p.code == 0 && want.LastFetchedEpoch >= 0 {
-		f.compare(ctx, p, want)
+		f.checkDivergence(ctx, p, want)
 	}
 	if p.code != 0 || p.diverging != nil {
 		return
 	}
 	var err error
-	p.before = f.end(p.bounds)
+	p.previousEnd = f.end(p.bounds)
 	room = min(room, max(1, int(want.PartitionMaxBytes)))
 	if f.request.IsolationLevel == readCommitted {
-		err = f.committed(ctx, p, want.FetchOffset, room)
+		err = f.readCommittedRecords(ctx, p, want.FetchOffset, room)
 	} else if room > 0 {
 		if p.file = f.section(p.partition, want.FetchOffset, room, math.MaxInt64); p.file == nil {
-			p.records, err = f.records(ctx, p.partition, want.FetchOffset, room)
+			p.records, err = f.readRecords(ctx, p.partition, want.FetchOffset, room)
 		}
 	}
 	if p.size() > 0 && min(f.request.MaxBytes, want.PartitionMaxBytes) < 0 {
@@ -282,9 +282,9 @@ func (f *fetching) readOne(ctx context.Context, p *fetched, want *kmsg.FetchRequ
 	}
 }
 
-// compare checks that the client's copy of the log agrees with ours up to its fetch offset, given the epoch of the last record that it has
+// checkDivergence checks that the client's copy of the log agrees with ours up to its fetch offset, given the epoch of the last record that it has
 // fetched. If not, it sets p.diverging.
-func (f *fetching) compare(ctx context.Context, p *fetched, want *kmsg.FetchRequestTopicPartition) {
+func (f *fetchCall) checkDivergence(ctx context.Context, p *partitionResult, want *kmsg.FetchRequestTopicPartition) {
 	epoch, end, err := f.server.epochEnd(ctx, p.partition, want.LastFetchedEpoch)
 	if err == nil && epoch < 0 {
 		err = log.ErrOffsetOutOfRange // the client names a future epoch
@@ -296,46 +296,46 @@ func (f *fetching) compare(ctx context.Context, p *fetched, want *kmsg.FetchRequ
 	p.code = errorCode(err)
 }
 
-// reading reads records for a request, within the server's budget.
-type reading struct {
+// recordReader reads records for a request, within the server's budget.
+type recordReader struct {
 	server *Server
 	frame  *request
 }
 
-// records reads about room bytes of a partition, and at least one batch. It returns no records if the memory budget has no room for them in
+// readRecords reads about room bytes of a partition, and at least one batch. It returns no records if the memory budget has no room for them in
 // addition to what the answer holds already.
-func (f *reading) records(ctx context.Context, p log.Partition, offset int64, room int) ([]byte, error) {
+func (f *recordReader) readRecords(ctx context.Context, p log.Partition, offset int64, room int) ([]byte, error) {
 	for need := room; ; {
-		before, keep := f.frame.reading, len(f.frame.borrowed.by)
-		if !f.take(ctx, need) {
+		before, keep := f.frame.fetchReserved, len(f.frame.lease.buffers)
+		if !f.reserve(ctx, need) {
 			return nil, nil
 		}
-		records, err := f.server.log.Read(ctx, p, offset, log.ReadLimit{MaxBytes: room, Memory: f.frame.borrowed.take})
-		records = f.frame.borrowed.fit(keep, records)
-		took := f.frame.reading - before
-		size := min(int64(len(records)), f.server.fetches.size)
-		if size <= took || f.server.fetches.free.TryAcquire(size-took) {
-			f.server.fetches.give(max(0, took-size))
-			f.frame.reading = before + size
+		records, err := f.server.log.Read(ctx, p, offset, log.ReadLimit{MaxBytes: room, Memory: f.frame.lease.take})
+		records = f.frame.lease.shrinkToFit(keep, records)
+		took := f.frame.fetchReserved - before
+		size := min(int64(len(records)), f.server.fetchBudget.size)
+		if size <= took || f.server.fetchBudget.free.TryAcquire(size-took) {
+			f.server.fetchBudget.release(max(0, took-size))
+			f.frame.fetchReserved = before + size
 			return records, err
 		}
 		// A single batch is larger than the reserved memory. Release that memory, reserve the batch's size, and read again.
-		f.frame.borrowed.giveBack(keep)
-		f.server.fetches.give(took)
-		f.frame.reading = before
+		f.frame.lease.releaseFrom(keep)
+		f.server.fetchBudget.release(took)
+		f.frame.fetchReserved = before
 		need = len(records)
 	}
 }
 
 // section locates records of a partition in a segment file, for sendfile. It returns nil if the records must be read into memory instead,
 // for example on a TLS connection, or if they reach upTo.
-func (f *reading) section(p log.Partition, offset int64, room int, upTo int64) *log.Section {
-	if _, ok := f.frame.conn.net.(syscall.Conn); !ok || f.server.inMemory.Load() {
+func (f *recordReader) section(p log.Partition, offset int64, room int, upTo int64) *log.Section {
+	if _, ok := f.frame.conn.net.(syscall.Conn); !ok || f.server.sendfileUnsupported.Load() {
 		return nil
 	}
-	keep := len(f.frame.borrowed.by)
-	s, ok := f.server.log.Section(p, offset, log.ReadLimit{MaxBytes: room, Memory: f.frame.borrowed.take})
-	f.frame.borrowed.giveBack(keep)
+	keep := len(f.frame.lease.buffers)
+	s, ok := f.server.log.Section(p, offset, log.ReadLimit{MaxBytes: room, Memory: f.frame.lease.take})
+	f.frame.lease.releaseFrom(keep)
 	if !ok {
 		return nil
 	}
@@ -347,29 +347,29 @@ func (f *reading) section(p log.Partition, offset int64, room int, upTo int64) *
 	return &s
 }
 
-// undo returns a function that releases the memory of all reads after this call.
-func (f *reading) undo() func() {
-	before, keep := f.frame.reading, len(f.frame.borrowed.by)
+// savepoint returns a function that releases the memory of all reads after this call.
+func (f *recordReader) savepoint() func() {
+	before, keep := f.frame.fetchReserved, len(f.frame.lease.buffers)
 	return func() {
-		f.frame.borrowed.giveBack(keep)
-		f.server.fetches.give(f.frame.reading - before)
-		f.frame.reading = before
+		f.frame.lease.releaseFrom(keep)
+		f.server.fetchBudget.release(f.frame.fetchReserved - before)
+		f.frame.fetchReserved = before
 	}
 }
 
-// take reserves n bytes of the server's budget for a read, until the answer is sent. A request that already holds some of the budget does
+// reserve reserves n bytes of the server's budget for a read, until the answer is sent. A request that already holds some of the budget does
 // not wait for more, and sends what it has instead.
-func (f *reading) take(ctx context.Context, n int) bool {
-	b := f.server.fetches
+func (f *recordReader) reserve(ctx context.Context, n int) bool {
+	b := f.server.fetchBudget
 	want := min(int64(n), b.size)
 	if !b.free.TryAcquire(want) {
-		if f.frame.reading > 0 {
+		if f.frame.fetchReserved > 0 {
 			return false
 		}
-		if _, err := b.take(ctx, want); err != nil {
+		if _, err := b.acquire(ctx, want); err != nil {
 			return false
 		}
 	}
-	f.frame.reading += want
+	f.frame.fetchReserved += want
 	return true
 }

@@ -7,9 +7,9 @@ import (
 	"github.com/miracledb/miracledb/log/record"
 )
 
-// committed reads a partition for read_committed: up to the last stable offset, at which the first open transaction begins. It also lists
+// readCommittedRecords reads a partition for read_committed: up to the last stable offset, at which the first open transaction begins. It also lists
 // the aborted transactions among those records in p.aborted, so that the client can skip them.
-func (f *fetching) committed(ctx context.Context, p *fetched, offset int64, room int) error {
+func (f *fetchCall) readCommittedRecords(ctx context.Context, p *partitionResult, offset int64, room int) error {
 	// The bounds are read first, so every aborted transaction below the stable offset is already in the list.
 	bounds, err := f.server.log.Bounds(p.partition)
 	if err != nil {
@@ -26,12 +26,12 @@ func (f *fetching) committed(ctx context.Context, p *fetched, offset int64, room
 			return nil
 		}
 		if p.file = f.section(p.partition, offset, room, upTo); p.file == nil {
-			undo := f.undo()
-			records, err := f.records(ctx, p.partition, offset, room)
+			undo := f.savepoint()
+			records, err := f.readRecords(ctx, p.partition, offset, room)
 			if err != nil {
 				return err
 			}
-			p.records, _ = below(records, upTo)
+			p.records, _ = batchesBefore(records, upTo)
 			if len(p.records) == 0 && upTo < bounds.Stable && len(records) > 0 {
 				// Compaction has removed all records before upTo, so continue at the next batch.
 				next, err := record.ParseHeader(records)
@@ -53,8 +53,8 @@ func (f *fetching) committed(ctx context.Context, p *fetched, offset int64, room
 	}
 }
 
-// below returns the record batches that begin before an offset, and the offset after the last of them, or 0 if there is none.
-func below(records []byte, offset int64) (left []byte, end int64) {
+// batchesBefore returns the record batches that begin before an offset, and the offset after the last of them, or 0 if there is none.
+func batchesBefore(records []byte, offset int64) (left []byte, end int64) {
 	for at := 0; at < len(records); {
 		b, err := record.ParseHeader(records[at:])
 		if err != nil || b.BaseOffset >= offset {

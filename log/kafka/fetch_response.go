@@ -10,14 +10,14 @@ import (
 
 // encode writes the body of a Fetch response, versions 4 to 17. It is written by hand so that it can refer to the log's record bytes, which
 // kmsg would copy. A test checks that the result equals kmsg's encoding.
-func (f *fetching) encode(version int16) answer {
+func (f *fetchCall) encode(version int16) answer {
 	e := fetchEncoder{encoder: encoder{flexible: version >= 12}, version: version, server: f.server, conn: f.frame.conn}
 	e.int32(0) // throttle
 	if version >= 7 {
 		e.int16(f.code)
 		e.int32(f.sessionID)
 	}
-	topics, told := f.told()
+	topics, told := f.countIncluded()
 	e.length(topics)
 	next := 0
 	for i := range f.request.Topics {
@@ -48,9 +48,9 @@ func (f *fetching) encode(version int16) answer {
 	return e.done()
 }
 
-// told returns the number of topics in the answer, and for each topic of the request the number of its partitions in the answer. The answer
+// countIncluded returns the number of topics in the answer, and for each topic of the request the number of its partitions in the answer. The answer
 // of a session omits unchanged partitions.
-func (f *fetching) told() (topics int, partitions []int) {
+func (f *fetchCall) countIncluded() (topics int, partitions []int) {
 	partitions = make([]int, len(f.request.Topics))
 	next := 0
 	for i := range f.request.Topics {
@@ -81,17 +81,17 @@ type fetchEncoder struct {
 func (e *fetchEncoder) records(p part) {
 	e.length(p.size())
 	if p.size() > 0 {
-		e.out.body = append(e.out.body, part{own: e.b}, p)
+		e.out.body = append(e.out.body, part{protocolBytes: e.b}, p)
 		e.b = nil
 	}
 }
 
 func (e *fetchEncoder) done() answer {
-	e.out.body = append(e.out.body, part{own: e.b})
+	e.out.body = append(e.out.body, part{protocolBytes: e.b})
 	return e.out
 }
 
-func (e *fetchEncoder) partition(index int32, p *fetched) {
+func (e *fetchEncoder) partition(index int32, p *partitionResult) {
 	e.int32(index)
 	e.int16(p.code)
 	start, end, stable := p.bounds.Start, p.bounds.End, p.bounds.Stable

@@ -185,10 +185,10 @@ func (s *fetchSession) request() (topics []kmsg.FetchRequestTopic) {
 }
 
 // create starts a session from a full request and its answers. It returns the session's id, or 0 if the cache has no room.
-func (c *fetchSessions) create(q *kmsg.FetchRequest, answers []fetched) int32 {
+func (c *fetchSessions) create(q *kmsg.FetchRequest, answers []partitionResult) int32 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !c.room(len(answers)) {
+	if !c.makeRoom(len(answers)) {
 		return 0
 	}
 	now := c.clock.Now()
@@ -196,7 +196,7 @@ func (c *fetchSessions) create(q *kmsg.FetchRequest, answers []fetched) int32 {
 	next := 0
 	for i := range q.Topics {
 		for _, want := range q.Topics[i].Partitions {
-			s.add(q.Topics[i].Topic, q.Topics[i].TopicID, want).told(&answers[next])
+			s.add(q.Topics[i].Topic, q.Topics[i].TopicID, want).recordSent(&answers[next])
 			next++
 		}
 	}
@@ -208,35 +208,35 @@ func (c *fetchSessions) create(q *kmsg.FetchRequest, answers []fetched) int32 {
 	return s.id
 }
 
-// told records the bounds that the answer has for a partition, and reports whether the partition must be included in the answer.
-func (p *sessionPartition) told(a *fetched) (news bool) {
+// recordSent records the bounds that the answer has for a partition, and reports whether the partition must be included in the answer.
+func (p *sessionPartition) recordSent(a *partitionResult) (mustInclude bool) {
 	start, end := a.bounds.Start, a.bounds.End
 	if a.code != 0 {
 		start, end = -1, -1 // so the partition is included again once the error has ended
 	}
-	news = a.size() > 0 || a.code != 0 || a.diverging != nil || start != p.start || end != p.end
+	mustInclude = a.size() > 0 || a.code != 0 || a.diverging != nil || start != p.start || end != p.end
 	p.start, p.end = start, end
 	p.name = cmp.Or(a.name, p.name)
-	return news
+	return mustInclude
 }
 
-// answer marks the partitions that the answer omits, and moves the partitions that have returned records to the end of the order.
-func (c *fetchSessions) answer(s *fetchSession, partitions []*sessionPartition, answers []fetched) {
+// finishResponse marks the partitions that the answer omits, and moves the partitions that have returned records to the end of the order.
+func (c *fetchSessions) finishResponse(s *fetchSession, partitions []*sessionPartition, answers []partitionResult) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	gave := map[*sessionPartition]bool{}
+	hadRecords := map[*sessionPartition]bool{}
 	for i, p := range partitions {
-		answers[i].unchanged = !p.told(&answers[i])
+		answers[i].unchanged = !p.recordSent(&answers[i])
 		if answers[i].size() > 0 {
-			gave[p] = true
+			hadRecords[p] = true
 		}
 	}
-	if len(gave) > 0 {
+	if len(hadRecords) > 0 {
 		slices.SortStableFunc(s.order, func(a, b *sessionPartition) int {
 			switch {
-			case gave[a] == gave[b]:
+			case hadRecords[a] == hadRecords[b]:
 				return 0
-			case gave[b]:
+			case hadRecords[b]:
 				return -1
 			}
 			return 1
@@ -244,9 +244,9 @@ func (c *fetchSessions) answer(s *fetchSession, partitions []*sessionPartition, 
 	}
 }
 
-// room evicts sessions until a session of n partitions fits, and reports whether it does. It evicts an idle session or, if all slots are
+// makeRoom evicts sessions until a session of n partitions fits, and reports whether it does. It evicts an idle session or, if all slots are
 // taken, a smaller session that is older than sessionIdle.
-func (c *fetchSessions) room(n int) bool {
+func (c *fetchSessions) makeRoom(n int) bool {
 	for len(c.mu.sessions) >= c.slots || c.mu.partitions+n > c.partitions {
 		long := c.clock.Now().Add(-sessionIdle)
 		var stalest, smallest *fetchSession

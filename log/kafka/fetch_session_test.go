@@ -152,7 +152,7 @@ func TestFetchSessionEviction(t *testing.T) {
 		for p := range int32(n) {
 			offsets[p] = 0
 		}
-		return c.create(sessionRequest(0, 0, offsets), make([]fetched, n))
+		return c.create(sessionRequest(0, 0, offsets), make([]partitionResult, n))
 	}
 	use := func(id, epoch int32) int16 { _, _, code := c.begin(sessionRequest(id, epoch, nil)); return code }
 	small, large := create(1), create(4)
@@ -188,7 +188,7 @@ func TestFetchSessionEviction(t *testing.T) {
 
 func TestFetchSessionEpochWraps(t *testing.T) {
 	c := newFetchSessions(clock.System{})
-	id := c.create(sessionRequest(0, 0, map[int32]int64{0: 0}), make([]fetched, 1))
+	id := c.create(sessionRequest(0, 0, map[int32]int64{0: 0}), make([]partitionResult, 1))
 	c.mu.sessions[id].epoch = 1<<31 - 1
 	for _, epoch := range []int32{1<<31 - 1, 1} {
 		if _, _, code := c.begin(sessionRequest(id, epoch, nil)); code != 0 {

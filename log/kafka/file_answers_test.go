@@ -32,8 +32,8 @@ func TestAnswersFromFiles(t *testing.T) {
 	address := serve(t, l, catalog)
 	noisy := noise(t, catalog, address)
 	for deadline := time.Now().Add(time.Minute); ; time.Sleep(10 * time.Millisecond) {
-		if s, ok := l.Section(noisy, 0, log.ReadLimit{MaxBytes: fetchBytes, Memory: func(n int) []byte { return make([]byte, n) }}); ok {
-			if s.Close(); s.Size > fetchBytes/2 {
+		if s, ok := l.Section(noisy, 0, log.ReadLimit{MaxBytes: maxFetchBytes, Memory: func(n int) []byte { return make([]byte, n) }}); ok {
+			if s.Close(); s.Size > maxFetchBytes/2 {
 				break
 			}
 		}
@@ -41,7 +41,7 @@ func TestAnswersFromFiles(t *testing.T) {
 			t.Fatal("the records stay in memory")
 		}
 	}
-	want, err := l.Read(context.Background(), noisy, 0, log.ReadLimit{MaxBytes: fetchBytes})
+	want, err := l.Read(context.Background(), noisy, 0, log.ReadLimit{MaxBytes: maxFetchBytes})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -84,7 +84,7 @@ func TestAnswersFromFiles(t *testing.T) {
 			t.Fatal(err)
 		}
 		slow.send(q)
-		time.Sleep(3 * patience)
+		time.Sleep(3 * slowReaderTimeout)
 		sleeping := sleeper{slow, bufio.NewReaderSize(slow.conn, 16)}
 		answer, err := sleeping.wake()
 		for i, part := range parts {
@@ -94,7 +94,7 @@ func TestAnswersFromFiles(t *testing.T) {
 		}
 	}
 	sleepers := doze(t, 3, address, "noise", nil)
-	time.Sleep(2 * patience)
+	time.Sleep(2 * slowReaderTimeout)
 	if _, err := l.DeleteRecords(context.Background(), noisy, -1); err != nil {
 		t.Fatal(err)
 	}

@@ -14,7 +14,7 @@ func (s *Server) findCoordinator(_ context.Context, r *request, q *kmsg.FindCoor
 	switch q.CoordinatorType {
 	case 0, 1:
 	default:
-		err = &fault{kerr.InvalidRequest, "only consumer groups and transactions have a coordinator"}
+		err = &codedError{kerr.InvalidRequest, "only consumer groups and transactions have a coordinator"}
 	}
 	leader := s.layout(r.conn).leader
 	place := func(key string) (node int32, host string, port int32, _ error) {

@@ -20,21 +20,21 @@ import (
 )
 
 // Only the leader of a cluster can change topics, ACLs and settings, but Kafka clients send such requests to any broker. A follower
-// therefore forwards them to the leader with the sender's identity, and then waits up to catchUpWithin until it has applied the result
+// therefore forwards them to the leader with the sender's identity, and then waits up to catchUpTimeout until it has applied the result
 // itself.
 
 const (
-	// forwardWithin bounds a forwarded request, including the wait for a leader. forwardPause is the pause between two attempts.
-	forwardWithin = 20 * time.Second
-	forwardPause  = 50 * time.Millisecond
-	// catchUpWithin is how long a follower waits to be current before it answers with what it has.
-	catchUpWithin = time.Second
+	// forwardTimeout bounds a forwarded request, including the wait for a leader. forwardPause is the pause between two attempts.
+	forwardTimeout = 20 * time.Second
+	forwardPause   = 50 * time.Millisecond
+	// catchUpTimeout is how long a follower waits to be current before it answers with what it has.
+	catchUpTimeout = time.Second
 )
 
-// asFollower runs on a follower before a request's handler. It forwards changes to the leader, and catches up before reads, because clients
+// handleOnFollower runs on a follower before a request's handler. It forwards changes to the leader, and catches up before reads, because clients
 // expect to read their changes back from any broker. If it returns no response and no error, the handler runs. After an error the outcome
 // is unknown, and the connection ends.
-func (s *Server) asFollower(ctx context.Context, r *request, q kmsg.Request) (kmsg.Response, error) {
+func (s *Server) handleOnFollower(ctx context.Context, r *request, q kmsg.Request) (kmsg.Response, error) {
 	switch q := q.(type) {
 	case *kmsg.CreateTopicsRequest, *kmsg.DeleteTopicsRequest, *kmsg.CreatePartitionsRequest, *kmsg.CreateACLsRequest, *kmsg.DeleteACLsRequest,
 		*kmsg.AlterConfigsRequest, *kmsg.IncrementalAlterConfigsRequest, *kmsg.AlterClientQuotasRequest, *kmsg.AlterUserSCRAMCredentialsRequest:
@@ -55,7 +55,7 @@ func (s *Server) asFollower(ctx context.Context, r *request, q kmsg.Request) (km
 }
 
 func (s *Server) catchUp(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, catchUpWithin)
+	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
 	_, _ = s.options.Cluster.Confirm(ctx)
 }
@@ -68,14 +68,14 @@ type envelope struct {
 	Body         []byte
 }
 
-// forward sends a request to the leader, and returns the response once this node has caught up, or catchUpWithin has passed.
+// forward sends a request to the leader, and returns the response once this node has caught up, or catchUpTimeout has passed.
 func (s *Server) forward(ctx context.Context, r *request, q kmsg.Request) (kmsg.Response, error) {
 	address, _ := netip.ParseAddrPort(r.conn.net.RemoteAddr().String())
 	request, err := json.Marshal(envelope{q.Key(), q.GetVersion(), r.principal, address, q.AppendTo(nil)})
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, forwardWithin)
+	ctx, cancel := context.WithTimeout(ctx, forwardTimeout)
 	defer cancel()
 	for ; ctx.Err() == nil && !r.conn.stopping(); clock.Sleep(ctx, forwardPause) {
 		role, _ := s.options.Cluster.Role()
@@ -95,15 +95,15 @@ func (s *Server) forward(ctx context.Context, r *request, q kmsg.Request) (kmsg.
 	return nil, errs.New(errs.Unavailable, "kafka: no leader has accepted a forwarded request")
 }
 
-// remote stands in for the client's connection in a forwarded request. It has only the client's address.
-type remote struct {
+// forwardedConn stands in for the client's connection in a forwarded request. It has only the client's address.
+type forwardedConn struct {
 	net.Conn
 	address netip.AddrPort
 }
 
-func (r remote) RemoteAddr() net.Addr { return net.TCPAddrFromAddrPort(r.address) }
+func (r forwardedConn) RemoteAddr() net.Addr { return net.TCPAddrFromAddrPort(r.address) }
 
-// forwardable are the keys that asFollower and createOnLeader send.
+// forwardable are the keys that handleOnFollower and createOnLeader send.
 var forwardable = []kmsg.Key{kmsg.Metadata, kmsg.CreateTopics, kmsg.DeleteTopics, kmsg.CreatePartitions, kmsg.CreateACLs, kmsg.DeleteACLs,
 	kmsg.AlterConfigs, kmsg.IncrementalAlterConfigs, kmsg.AlterClientQuotas, kmsg.AlterUserSCRAMCredentials, kmsg.InitProducerID}
 
@@ -116,7 +116,7 @@ func (s *Server) Forwarded(ctx context.Context, message []byte) ([]byte, error) 
 	if s.options.Cluster == nil || !s.options.leads() {
 		return nil, log.ErrNotLeader
 	}
-	r := &request{key: e.Key, version: e.Version, body: e.Body, principal: e.Principal, forwarded: true, conn: &conn{server: s, net: remote{address: e.Address}}}
+	r := &request{key: e.Key, version: e.Version, body: e.Body, principal: e.Principal, forwarded: true, conn: &conn{server: s, net: forwardedConn{address: e.Address}}}
 	finish, err := apis[e.Key].begin(s, ctx, r)
 	if err != nil {
 		return nil, err

@@ -26,17 +26,17 @@ const (
 	headerSize = 8
 	// firstChunk is the most that is allocated for a frame before any of its body has arrived.
 	firstChunk = 1 << 20
-	// growth bounds a frame's buffer beyond firstChunk, as a multiple of the bytes that have arrived.
-	growth = 4
-	// otherRequest bounds the frame of every key but Produce. The largest real ones are the assignments of big groups,
+	// bufferGrowthFactor bounds a frame's buffer beyond firstChunk, as a multiple of the bytes that have arrived.
+	bufferGrowthFactor = 4
+	// maxNonProduceRequest bounds the frame of every key but Produce. The largest real ones are the assignments of big groups,
 	// which Kafka keeps under 1 MiB.
-	otherRequest = 4 << 20
+	maxNonProduceRequest = 4 << 20
 	// decodeFactor bounds what decoding takes in memory for one byte of a frame: an array may claim as many elements as
 	// bytes are left, two arrays may be nested, and the largest element of any request has about 80 bytes.
 	decodeFactor = 160
-	// stalled is how long a client may pause within a frame (the default of Options.StallTimeout), how long it may leave an answer unread,
+	// stallTimeout is how long a client may pause within a frame (the default of Options.StallTimeout), how long it may leave an answer unread,
 	// and how long a request may wait for memory.
-	stalled = 30 * time.Second
+	stallTimeout = 30 * time.Second
 )
 
 // budget is an amount of memory that all connections share. A single demand that exceeds the whole budget is reduced to its size.
@@ -47,43 +47,43 @@ type budget struct {
 
 func newBudget(size int64) *budget { return &budget{size, semaphore.NewWeighted(size)} }
 
-// take waits for n bytes, and returns how many it has reserved. The wait has a timeout, because callers that already hold part of the
+// acquire waits for n bytes, and returns how many it has reserved. The wait has a timeout, because callers that already hold part of the
 // budget could otherwise deadlock.
-func (b *budget) take(ctx context.Context, n int64) (int64, error) {
+func (b *budget) acquire(ctx context.Context, n int64) (int64, error) {
 	n = min(n, b.size)
 	if b.free.TryAcquire(n) {
 		return n, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, stalled)
+	ctx, cancel := context.WithTimeout(ctx, stallTimeout)
 	defer cancel()
 	return n, b.free.Acquire(ctx, n)
 }
 
-func (b *budget) give(n int64) { b.free.Release(n) }
+func (b *budget) release(n int64) { b.free.Release(n) }
 
 // request is one frame with its header decoded.
 type request struct {
-	key, version int16
-	correlation  int32
-	clientID     string
-	body         []byte
-	held         int64         // bytes of the server's budget, until it is answered
-	reading      int64         // bytes of the server's budget for what a fetch has read, until it is answered
-	borrowed     borrowed      // what a fetch has read, until it is answered
-	files        []log.Section // the file sections that a fetch sends, open until it is answered
-	conn         *conn
-	principal    access.Principal // the connection's principal when it sent the request
-	began        time.Time        // when it had been read
-	busy         time.Duration    // the time that the server has worked on it, without waits
-	throttled    time.Duration    // for a Produce: how long the reader pauses after it
-	role         *access.Role     // the principal's role, if it has authenticated by SASL
-	noted        bool             // its handler has audited it
-	forwarded    bool             // by a follower
-	bare         bool             // a SASL token without a header: body is all of it
+	key, version  int16
+	correlation   int32
+	clientID      string
+	body          []byte
+	held          int64         // bytes of the server's budget, until it is answered
+	fetchReserved int64         // bytes of the server's budget for what a fetch has read, until it is answered
+	lease         bufferLease   // what a fetch has read, until it is answered
+	files         []log.Section // the file sections that a fetch sends, open until it is answered
+	conn          *conn
+	principal     access.Principal // the connection's principal when it sent the request
+	began         time.Time        // when it had been read
+	busy          time.Duration    // the time that the server has worked on it, without waits
+	throttled     time.Duration    // for a Produce: how long the reader pauses after it
+	role          *access.Role     // the principal's role, if it has authenticated by SASL
+	isAudited     bool             // its handler has audited it
+	forwarded     bool             // by a follower
+	isRawToken    bool             // a SASL token without a header: body is all of it
 }
 
-// frames reads requests from a connection, until stopping is closed.
-type frames struct {
+// frameReader reads requests from a connection, until stopping is closed.
+type frameReader struct {
 	in       *bufio.Reader
 	conn     net.Conn
 	budget   *budget
@@ -97,8 +97,8 @@ type frames struct {
 // longAgo is a deadline that ends reads at once.
 var longAgo = time.Unix(1, 0)
 
-// within sets the deadline of the next reads to d from now, or makes them fail at once if the server is stopping.
-func (f *frames) within(d time.Duration) {
+// setReadTimeout sets the deadline of the next reads to d from now, or makes them fail at once if the server is stopping.
+func (f *frameReader) setReadTimeout(d time.Duration) {
 	deadline := clock.System{}.Now().Add(d)
 	if !f.until.IsZero() && f.until.Before(deadline) {
 		deadline = f.until
@@ -111,20 +111,20 @@ func (f *frames) within(d time.Duration) {
 	}
 }
 
-// begins waits for the first byte of a request.
-func (f *frames) begins() error {
+// awaitFirstByte waits for the first byte of a request.
+func (f *frameReader) awaitFirstByte() error {
 	if f.in.Buffered() > 0 {
 		return nil
 	}
-	f.within(f.idle)
+	f.setReadTimeout(f.idle)
 	_, err := f.in.Peek(1)
 	return err
 }
 
 // next reads one request whose first byte has arrived. Any error ends the connection, because the start of the next frame is then unknown.
-func (f *frames) next(ctx context.Context) (*request, error) {
+func (f *frameReader) next(ctx context.Context) (*request, error) {
 	if f.in.Buffered() < 4 {
-		f.within(f.stall)
+		f.setReadTimeout(f.stall)
 	}
 	var head [4]byte
 	if _, err := io.ReadFull(f.in, head[:]); err != nil {
@@ -137,24 +137,24 @@ func (f *frames) next(ctx context.Context) (*request, error) {
 	if err := limit.Check("kafka request", size, f.maximum); err != nil {
 		return nil, err
 	}
-	f.within(f.stall)
+	f.setReadTimeout(f.stall)
 	key, err := f.in.Peek(2)
 	if err != nil {
 		return nil, err
 	}
 	if int16(binary.BigEndian.Uint16(key)) != produceKey {
-		if err := limit.Check("kafka request other than Produce", size, otherRequest); err != nil {
+		if err := limit.Check("kafka request other than Produce", size, maxNonProduceRequest); err != nil {
 			return nil, err
 		}
 	}
 	body, held, err := f.body(ctx, int(size))
 	if err != nil {
-		f.budget.give(held)
+		f.budget.release(held)
 		return nil, err
 	}
 	r, err := parseHeader(body)
 	if err != nil {
-		f.budget.give(held)
+		f.budget.release(held)
 		return nil, err
 	}
 	r.held = held
@@ -162,28 +162,28 @@ func (f *frames) next(ctx context.Context) (*request, error) {
 }
 
 // token reads one SASL token that has no request header (SaslHandshake version 0).
-func (f *frames) token(ctx context.Context) (*request, error) {
-	f.within(f.stall)
+func (f *frameReader) token(ctx context.Context) (*request, error) {
+	f.setReadTimeout(f.stall)
 	var head [4]byte
 	if _, err := io.ReadFull(f.in, head[:]); err != nil {
 		return nil, err
 	}
 	size := int64(binary.BigEndian.Uint32(head[:]))
-	if err := limit.Check("SASL token", size, strangerRequest); err != nil {
+	if err := limit.Check("SASL token", size, maxUnauthenticatedRequest); err != nil {
 		return nil, err
 	}
 	body, held, err := f.body(ctx, int(size))
 	if err != nil {
-		f.budget.give(held)
+		f.budget.release(held)
 		return nil, err
 	}
-	return &request{body: body, held: held, bare: true}, nil
+	return &request{body: body, held: held, isRawToken: true}, nil
 }
 
 // body reads size bytes into a buffer that grows as they arrive. held is how much of the budget it has reserved, also after an error.
-func (f *frames) body(ctx context.Context, size int) (body []byte, held int64, err error) {
+func (f *frameReader) body(ctx context.Context, size int) (body []byte, held int64, err error) {
 	grow := func(n int) error {
-		got, err := f.budget.take(ctx, int64(n-cap(body)))
+		got, err := f.budget.acquire(ctx, int64(n-cap(body)))
 		if err != nil {
 			return err
 		}
@@ -197,8 +197,8 @@ func (f *frames) body(ctx context.Context, size int) (body []byte, held int64, e
 	for len(body) < size {
 		if len(body) == cap(body) {
 			next := size // the last step is the largest, so that little is copied
-			for next > max(firstChunk, growth*cap(body)) {
-				next = (next + growth - 1) / growth
+			for next > max(firstChunk, bufferGrowthFactor*cap(body)) {
+				next = (next + bufferGrowthFactor - 1) / bufferGrowthFactor
 			}
 			if err := grow(next); err != nil {
 				return nil, held, err
@@ -206,7 +206,7 @@ func (f *frames) body(ctx context.Context, size int) (body []byte, held int64, e
 		}
 		began := clock.System{}.Now()
 		if f.in.Buffered() == 0 {
-			f.within(min(f.stall, left))
+			f.setReadTimeout(min(f.stall, left))
 		}
 		n, err := f.in.Read(body[len(body):cap(body)])
 		left -= clock.System{}.Now().Sub(began)
@@ -221,7 +221,7 @@ func (f *frames) body(ctx context.Context, size int) (body []byte, held int64, e
 // parseHeader decodes a request's header, which has version 2 if the body is flexible (KIP-482), and otherwise version 1. The client id is
 // not a compact string in either version, so they differ only in the tagged fields.
 func parseHeader(frame []byte) (*request, error) {
-	w := wire{b: frame}
+	w := wireReader{b: frame}
 	r := &request{key: w.int16(), version: w.int16(), correlation: w.int32()}
 	r.clientID = w.string16()
 	if a, ok := apis[r.key]; ok && r.version >= a.flexible {
@@ -234,13 +234,13 @@ func parseHeader(frame []byte) (*request, error) {
 	return r, nil
 }
 
-// wire reads the protocol's primitive types. After the first error, bad is set and every read returns zero.
-type wire struct {
+// wireReader reads the protocol's primitive types. After the first error, bad is set and every read returns zero.
+type wireReader struct {
 	b   []byte
 	bad bool
 }
 
-func (w *wire) span(n int) []byte {
+func (w *wireReader) span(n int) []byte {
 	if n < 0 || n > len(w.b) {
 		w.bad, w.b = true, nil
 		return nil
@@ -250,28 +250,28 @@ func (w *wire) span(n int) []byte {
 	return out
 }
 
-func (w *wire) int16() int16 {
+func (w *wireReader) int16() int16 {
 	if b := w.span(2); b != nil {
 		return int16(binary.BigEndian.Uint16(b))
 	}
 	return 0
 }
 
-func (w *wire) int32() int32 {
+func (w *wireReader) int32() int32 {
 	if b := w.span(4); b != nil {
 		return int32(binary.BigEndian.Uint32(b))
 	}
 	return 0
 }
 
-func (w *wire) int64() int64 {
+func (w *wireReader) int64() int64 {
 	if b := w.span(8); b != nil {
 		return int64(binary.BigEndian.Uint64(b))
 	}
 	return 0
 }
 
-func (w *wire) uvarint() int {
+func (w *wireReader) uvarint() int {
 	v, n := binary.Uvarint(w.b)
 	if n <= 0 || v > 1<<31 {
 		w.bad, w.b = true, nil
@@ -282,7 +282,7 @@ func (w *wire) uvarint() int {
 }
 
 // string16 reads a string with an int16 length; null is empty.
-func (w *wire) string16() string {
+func (w *wireReader) string16() string {
 	n := int(w.int16())
 	if n < 0 {
 		return ""
@@ -291,7 +291,7 @@ func (w *wire) string16() string {
 }
 
 // length reads the length of a string, bytes or array, -1 for null: compact in flexible versions, else an int32.
-func (w *wire) length(flexible bool) int {
+func (w *wireReader) length(flexible bool) int {
 	if flexible {
 		return w.uvarint() - 1
 	}
@@ -299,7 +299,7 @@ func (w *wire) length(flexible bool) int {
 }
 
 // text reads a string of either form; null is empty.
-func (w *wire) text(flexible bool) string {
+func (w *wireReader) text(flexible bool) string {
 	if !flexible {
 		return w.string16()
 	}
@@ -310,7 +310,7 @@ func (w *wire) text(flexible bool) string {
 }
 
 // tags skips tagged fields (KIP-482).
-func (w *wire) tags() {
+func (w *wireReader) tags() {
 	for n := w.uvarint(); n > 0 && !w.bad; n-- {
 		w.uvarint()
 		w.span(w.uvarint())

@@ -183,7 +183,7 @@ func play(t testing.TB, s *Server, in []byte, lingers bool) (answered int64) {
 	t.Helper()
 	client := &script{in: bytes.NewReader(in), lingers: lingers}
 	newConn(s, client).serve(context.Background())
-	for name, b := range map[string]*budget{"frames": s.frames, "decoding": s.decoding, "fetches": s.fetches} {
+	for name, b := range map[string]*budget{"frames": s.requestBudget, "decoding": s.decodeBudget, "fetches": s.fetchBudget} {
 		if !b.free.TryAcquire(b.size) {
 			t.Errorf("%s: memory was not given back", name)
 		}

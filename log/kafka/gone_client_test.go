@@ -21,7 +21,7 @@ func TestCommitOutlivesItsClient(t *testing.T) {
 	for _, name := range []string{"t", log.OffsetsTopic} {
 		l.CreateTopic(context.Background(), name, 1, nil)
 	}
-	s, address, _, _ := startServer(t, l, parting)
+	s, address, _, _ := startServer(t, l, shutdownGrace)
 	l.mu.Lock()
 	l.hold = true
 	l.mu.Unlock()

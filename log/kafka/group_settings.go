@@ -46,10 +46,10 @@ func (g *groupSettings) end(b log.Bounds) int64 {
 
 // Settings of groups by their Kafka names.
 const (
-	consumerTimeout = "consumer.session.timeout.ms"
-	consumerBeat    = "consumer.heartbeat.interval.ms"
-	shareTimeout    = "share.session.timeout.ms"
-	shareBeat       = "share.heartbeat.interval.ms"
+	consumerTimeout           = "consumer.session.timeout.ms"
+	consumerHeartbeatInterval = "consumer.heartbeat.interval.ms"
+	shareTimeout              = "share.session.timeout.ms"
+	shareHeartbeatInterval    = "share.heartbeat.interval.ms"
 
 	shareReset      = "share.auto.offset.reset"
 	shareIsolation  = "share.isolation.level"
@@ -68,11 +68,11 @@ type groupConfig struct {
 }
 
 var groupConfigs = []groupConfig{
-	{consumerBeat, "group." + consumerBeat, "5000", kmsg.ConfigTypeInt, 5000, 15_000},
+	{consumerHeartbeatInterval, "group." + consumerHeartbeatInterval, "5000", kmsg.ConfigTypeInt, 5000, 15_000},
 	{consumerTimeout, "group." + consumerTimeout, "45000", kmsg.ConfigTypeInt, 45_000, 60_000},
 	{shareReset, shareReset, "latest", kmsg.ConfigTypeString, 0, 0},
 	{shareDeliveries, "group." + shareDeliveries, "5", kmsg.ConfigTypeInt, 2, 10},
-	{shareBeat, "group." + shareBeat, "5000", kmsg.ConfigTypeInt, 5000, 15_000},
+	{shareHeartbeatInterval, "group." + shareHeartbeatInterval, "5000", kmsg.ConfigTypeInt, 5000, 15_000},
 	{shareIsolation, shareIsolation, "read_uncommitted", kmsg.ConfigTypeString, 0, 0},
 	{shareLocks, "group." + shareLocks, "2000", kmsg.ConfigTypeInt, 100, 4000},
 	{shareLock, "group." + shareLock, "30000", kmsg.ConfigTypeInt, 15_000, 60_000},
@@ -102,7 +102,7 @@ func (s *Server) alterGroupConfig(ctx context.Context, r *request, want *kmsg.In
 		return kerr.GroupAuthorizationFailed
 	}
 	if want.ResourceName == "" {
-		return &fault{kerr.InvalidRequest, "a group name is required"}
+		return &codedError{kerr.InvalidRequest, "a group name is required"}
 	}
 	changes := map[string][]byte{}
 	for _, c := range want.Configs {
@@ -112,13 +112,13 @@ func (s *Server) alterGroupConfig(ctx context.Context, r *request, want *kmsg.In
 		switch {
 		case i < 0 && c.Op == kmsg.IncrementalAlterConfigOpDelete: // it is not set
 		case i < 0:
-			return &fault{kerr.InvalidConfig, explainUnknownSetting(c.Name)}
+			return &codedError{kerr.InvalidConfig, explainUnknownSetting(c.Name)}
 		case again:
-			return &fault{kerr.InvalidRequest, "group config " + c.Name + " is changed twice"}
+			return &codedError{kerr.InvalidRequest, "group config " + c.Name + " is changed twice"}
 		case c.Op == kmsg.IncrementalAlterConfigOpDelete:
 			changes[property] = nil
 		case c.Op != kmsg.IncrementalAlterConfigOpSet || c.Value == nil:
-			return &fault{kerr.InvalidConfig, "group config " + c.Name + " can only be set or deleted"}
+			return &codedError{kerr.InvalidConfig, "group config " + c.Name + " can only be set or deleted"}
 		default:
 			if err := groupConfigs[i].check(*c.Value); err != nil {
 				return err
@@ -151,7 +151,7 @@ func (g *groupConfig) check(value string) error {
 		want = fmt.Sprintf("a number from %d to %d", g.least, g.most)
 	}
 	if !ok {
-		return &fault{kerr.InvalidConfig, fmt.Sprintf("group config %s must be %s, not %q", g.name, want, value)}
+		return &codedError{kerr.InvalidConfig, fmt.Sprintf("group config %s must be %s, not %q", g.name, want, value)}
 	}
 	return nil
 }
@@ -164,13 +164,13 @@ func (s *Server) memberTimes(name string, share bool) (session, interval time.Du
 		return time.Duration(n) * time.Millisecond
 	}
 	if share {
-		return get(shareTimeout), get(shareBeat)
+		return get(shareTimeout), get(shareHeartbeatInterval)
 	}
-	return get(consumerTimeout), get(consumerBeat)
+	return get(consumerTimeout), get(consumerHeartbeatInterval)
 }
 
 // settings returns the current effective settings of a share group.
-func (s *shares) settings(name string) groupSettings {
+func (s *shareCoordinator) settings(name string) groupSettings {
 	g := groupSettings{Limits: s.limits, renew: true}
 	of := s.log.Properties().Values
 	get := func(config string) string { return string(of[groupProperty(name, config)]) }

@@ -12,8 +12,8 @@ import (
 // heartbeat keeps a classic member's session alive. Its error code tells the member of a rebalance.
 func (s *Server) heartbeat(ctx context.Context, _ *request, q *kmsg.HeartbeatRequest) answer {
 	a := kmsg.NewPtrHeartbeatResponse()
-	got, ok := s.coordinator.ask(ctx, func(t group.Token) group.Input {
-		return group.Heartbeat{Token: t, Group: q.Group, Generation: q.Generation, Member: q.MemberID, Instance: text(q.InstanceID)}
+	got, ok := s.coordinator.stepAndWait(ctx, func(t group.Token) group.Input {
+		return group.Heartbeat{Token: t, Group: q.Group, Generation: q.Generation, Member: q.MemberID, Instance: stringOrEmpty(q.InstanceID)}
 	})
 	if !ok {
 		a.ErrorCode = kerr.CoordinatorNotAvailable.Code

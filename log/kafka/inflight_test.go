@@ -15,8 +15,8 @@ import (
 func TestProduceTimesOutForAllPartitions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		partitions := make([]kmsg.ProduceResponseTopicPartition, 2)
-		stalled := produced{Ticket: log.NewTicket(log.Appended{}), meter: new(topicMeter)}
-		p := producing{acks: -1, timeout: time.Minute, tickets: []produced{stalled, stalled},
+		stalled := partitionTicket{Ticket: log.NewTicket(log.Appended{}), meter: new(topicMeter)}
+		p := produceCall{acks: -1, timeout: time.Minute, tickets: []partitionTicket{stalled, stalled},
 			response: &kmsg.ProduceResponse{Topics: []kmsg.ProduceResponseTopic{{Partitions: partitions}}}}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
@@ -35,14 +35,14 @@ type committingMeanwhile struct {
 }
 
 func (l committingMeanwhile) PendingOffsets(group string) [][]byte {
-	l.coordinator.ending([]string{group}, 1)
+	l.coordinator.addCommitting([]string{group}, 1)
 	return nil
 }
 
 func TestOffsetIsUnstableUntilItsCommitIsLoaded(t *testing.T) {
 	c := &coordinator{}
-	c.mu.ending = map[string]int{}
-	if !c.unstable("g", committingMeanwhile{coordinator: c})("t", 0) {
+	c.mu.committing = map[string]int{}
+	if !c.unstableFilter("g", committingMeanwhile{coordinator: c})("t", 0) {
 		t.Error("the offset from before the commit counts as stable")
 	}
 }

@@ -14,7 +14,7 @@ import (
 
 // joinGroup answers when the next generation of the group is complete.
 func (s *Server) joinGroup(ctx context.Context, r *request, q *kmsg.JoinGroupRequest) answer {
-	in := group.Join{Group: q.Group, Member: q.MemberID, Instance: text(q.InstanceID), ClientID: r.clientID, ClientHost: r.conn.clientHost(),
+	in := group.Join{Group: q.Group, Member: q.MemberID, Instance: stringOrEmpty(q.InstanceID), ClientID: r.clientID, ClientHost: r.conn.clientHost(),
 		ProtocolType: q.ProtocolType, SessionTimeout: milliseconds(q.SessionTimeoutMillis),
 		RebalanceTimeout: milliseconds(q.RebalanceTimeoutMillis), MemberIDRequired: r.version >= 4}
 	if r.version < 1 {
@@ -26,7 +26,7 @@ func (s *Server) joinGroup(ctx context.Context, r *request, q *kmsg.JoinGroupReq
 	}
 	a := kmsg.NewPtrJoinGroupResponse()
 	s.coordinator.setRebalanceDelay(time.Duration(s.brokerNumber(rebalanceDelay)) * time.Millisecond)
-	got, ok := s.coordinator.ask(ctx, func(t group.Token) group.Input { in.Token = t; return in })
+	got, ok := s.coordinator.stepAndWait(ctx, func(t group.Token) group.Input { in.Token = t; return in })
 	if !ok {
 		a.ErrorCode, a.Generation = kerr.CoordinatorNotAvailable.Code, -1
 		return answer{response: a}
@@ -65,8 +65,8 @@ func subscription(protocolType string, metadata []byte) string {
 
 func milliseconds(n int32) time.Duration { return time.Duration(n) * time.Millisecond }
 
-// text returns the value of a nullable string, or "" for null. nullable is the inverse.
-func text(s *string) string {
+// stringOrEmpty returns the value of a nullable string, or "" for null. nullable is the inverse.
+func stringOrEmpty(s *string) string {
 	if s == nil {
 		return ""
 	}

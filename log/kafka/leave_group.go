@@ -16,10 +16,10 @@ func (s *Server) leaveGroup(ctx context.Context, r *request, q *kmsg.LeaveGroupR
 		in.Members = []group.LeaveMember{{Member: q.MemberID}}
 	}
 	for _, m := range q.Members {
-		in.Members = append(in.Members, group.LeaveMember{Member: m.MemberID, Instance: text(m.InstanceID)})
+		in.Members = append(in.Members, group.LeaveMember{Member: m.MemberID, Instance: stringOrEmpty(m.InstanceID)})
 	}
 	a := kmsg.NewPtrLeaveGroupResponse()
-	got, ok := s.coordinator.ask(ctx, func(t group.Token) group.Input { in.Token = t; return in })
+	got, ok := s.coordinator.stepAndWait(ctx, func(t group.Token) group.Input { in.Token = t; return in })
 	if !ok {
 		a.ErrorCode = kerr.CoordinatorNotAvailable.Code
 		return answer{response: a}

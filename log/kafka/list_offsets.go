@@ -37,7 +37,7 @@ func (s *Server) listOffsets(_ context.Context, r *request, q *kmsg.ListOffsetsR
 	for i := range q.Topics {
 		t := kmsg.NewListOffsetsResponseTopic()
 		t.Topic = q.Topics[i].Topic
-		topic, known, absent := s.topic(r, t.Topic)
+		topic, known, missingCode := s.topic(r, t.Topic)
 		for _, want := range q.Topics[i].Partitions {
 			place := topicPartition{t.Topic, want.Partition}
 			times := named[place]
@@ -47,15 +47,15 @@ func (s *Server) listOffsets(_ context.Context, r *request, q *kmsg.ListOffsetsR
 			named[place] = 0
 			p := kmsg.NewListOffsetsResponseTopicPartition()
 			p.Partition, p.Timestamp, p.Offset, p.LeaderEpoch = want.Partition, -1, -1, -1
-			switch misled := s.epochFault(want.CurrentLeaderEpoch); {
+			switch epochCode := s.checkLeaderEpoch(want.CurrentLeaderEpoch); {
 			case !knownIsolation(q.IsolationLevel):
 				p.ErrorCode = kerr.UnknownServerError.Code // Kafka returns this code too
 			case times > 1:
 				p.ErrorCode = kerr.InvalidRequest.Code
 			case !known || want.Partition < 0 || want.Partition >= topic.Partitions:
-				p.ErrorCode = absent
-			case misled != 0:
-				p.ErrorCode = misled
+				p.ErrorCode = missingCode
+			case epochCode != 0:
+				p.ErrorCode = epochCode
 			default:
 				var err error
 				p.Offset, p.Timestamp, err = s.offsetAt(log.Partition{Topic: topic.ID, Index: want.Partition}, want.Timestamp, r.version, q.IsolationLevel)
@@ -91,7 +91,7 @@ func (s *Server) offsetAt(p log.Partition, time int64, version int16, isolation 
 	case time == earliest, time == earliestLocal && version >= 8:
 		return bounds.Start, -1, nil
 	case time == maxTimestamp && version >= 7:
-		offset, timestamp, err = s.newest(p)
+		offset, timestamp, err = s.findMaxTimestamp(p)
 	case time == latestArchived && version >= 9:
 		return -1, -1, nil // nothing is archived outside the partition
 	default:
@@ -103,8 +103,8 @@ func (s *Server) offsetAt(p log.Partition, time int64, version int16, isolation 
 	return offset, timestamp, err
 }
 
-// newest finds the first record with the highest timestamp, by a binary search over timestamps.
-func (s *Server) newest(p log.Partition) (offset, timestamp int64, err error) {
+// findMaxTimestamp finds the first record with the highest timestamp, by a binary search over timestamps.
+func (s *Server) findMaxTimestamp(p log.Partition) (offset, timestamp int64, err error) {
 	offset, timestamp, err = s.log.OffsetForTime(p, 0)
 	high := int64(math.MaxInt64) // no record has this timestamp or a higher one
 	for err == nil && offset >= 0 && timestamp < high-1 {

@@ -63,7 +63,7 @@ func TestGotchaLZ4Frames(t *testing.T) {
 				code = kerr.InvalidRecord // Kafka trips over the frame: no retry either, and no reason given
 			}
 			if code != c.want {
-				t.Errorf("%s, %s: %v (%v), want %v", broker, c.name, code, text(got.ErrorMessage), c.want)
+				t.Errorf("%s, %s: %v (%v), want %v", broker, c.name, code, stringOrEmpty(got.ErrorMessage), c.want)
 			}
 		}
 	}

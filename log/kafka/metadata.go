@@ -33,22 +33,24 @@ func (s *Server) metadata(ctx context.Context, r *request, q *kmsg.MetadataReque
 				a.Topics = append(a.Topics, l.describeTopic(t))
 			}
 		}
-		s.tellOperations(r, q, a)
+		s.addAuthorizedOperations(r, q, a)
 		return answer{response: a}
 	}
 	mayCreate := s.brokerSetting(autoCreate) == "true" && (r.version < 4 || q.AllowAutoTopicCreation)
-	q.Topics = unique(q.Topics, func(t kmsg.MetadataRequestTopic) [2]string { return [2]string{text(t.Topic), string(t.TopicID[:])} })
+	q.Topics = unique(q.Topics, func(t kmsg.MetadataRequestTopic) [2]string {
+		return [2]string{stringOrEmpty(t.Topic), string(t.TopicID[:])}
+	})
 	byID := slices.ContainsFunc(q.Topics, func(t kmsg.MetadataRequestTopic) bool { return t.Topic == nil || t.TopicID != log.TopicID{} })
 	for i := range q.Topics {
 		if byID && r.version < 12 { // versions 10 and 11 have a field for the id, but do not support it
 			refused := kmsg.NewMetadataResponseTopic()
-			refused.Topic, refused.TopicID, refused.ErrorCode = kmsg.StringPtr(text(q.Topics[i].Topic)), q.Topics[i].TopicID, kerr.InvalidRequest.Code
+			refused.Topic, refused.TopicID, refused.ErrorCode = kmsg.StringPtr(stringOrEmpty(q.Topics[i].Topic)), q.Topics[i].TopicID, kerr.InvalidRequest.Code
 			a.Topics = append(a.Topics, refused)
 			continue
 		}
 		a.Topics = append(a.Topics, s.topicMetadata(ctx, r, &l, &q.Topics[i], mayCreate))
 	}
-	s.tellOperations(r, q, a)
+	s.addAuthorizedOperations(r, q, a)
 	return answer{response: a}
 }
 
@@ -56,19 +58,19 @@ func (s *Server) topicMetadata(ctx context.Context, r *request, l *layout, want 
 	missing := kmsg.NewMetadataResponseTopic()
 	missing.TopicID = want.TopicID
 	if want.Topic == nil || want.TopicID != (log.TopicID{}) {
-		topic, ok, absent := s.topicByID(r, log.TopicID(want.TopicID))
+		topic, ok, missingCode := s.topicByID(r, log.TopicID(want.TopicID))
 		if ok {
 			return l.describeTopic(topic)
 		}
-		missing.ErrorCode = absent
+		missing.ErrorCode = missingCode
 		return missing
 	}
 	missing.Topic = want.Topic
-	topic, ok, absent := s.topic(r, *want.Topic)
+	topic, ok, missingCode := s.topic(r, *want.Topic)
 	switch {
 	case ok:
 		return l.describeTopic(topic)
-	case absent == kerr.TopicAuthorizationFailed.Code, mayCreate && !s.mayCreate(r, *want.Topic):
+	case missingCode == kerr.TopicAuthorizationFailed.Code, mayCreate && !s.mayCreate(r, *want.Topic):
 		missing.ErrorCode = kerr.TopicAuthorizationFailed.Code
 		return missing
 	}
@@ -80,7 +82,7 @@ func (s *Server) topicMetadata(ctx context.Context, r *request, l *layout, want 
 		missing.ErrorCode = kerr.UnknownTopicOrPartition.Code
 		return missing
 	}
-	topic, err := s.createUnasked(ctx, r, *want.Topic)
+	topic, err := s.autoCreateTopic(ctx, r, *want.Topic)
 	if err != nil {
 		missing.ErrorCode = errorCode(err)
 		return missing
@@ -88,13 +90,13 @@ func (s *Server) topicMetadata(ctx context.Context, r *request, l *layout, want 
 	return l.describeTopic(topic)
 }
 
-// createUnasked creates a topic for a client that has only asked for its metadata.
-func (s *Server) createUnasked(ctx context.Context, r *request, name string) (log.Topic, error) {
+// autoCreateTopic creates a topic for a client that has only asked for its metadata.
+func (s *Server) autoCreateTopic(ctx context.Context, r *request, name string) (log.Topic, error) {
 	if !r.forwarded && !s.options.leads() {
 		return s.createOnLeader(ctx, r, name)
 	}
 	config := maps.Clone(s.refusedTopics.settings(name))
-	maps.DeleteFunc(config, func(setting, value string) bool { return !s.options.suitsEveryMember(setting, value) })
+	maps.DeleteFunc(config, func(setting, value string) bool { return !s.options.allMembersAccept(setting, value) })
 	topic, err := s.options.Catalog.CreateTopic(ctx, name, int32(s.brokerNumber(numPartitions)), config)
 	if err == nil {
 		s.refusedTopics.forget(name)
@@ -121,8 +123,8 @@ func unique[T any, K comparable](list []T, key func(T) K) []T {
 
 func itself(name string) string { return name }
 
-// tellOperations adds the operations that the client is authorized for to the response, if the client has asked for them (KIP-430).
-func (s *Server) tellOperations(r *request, q *kmsg.MetadataRequest, a *kmsg.MetadataResponse) {
+// addAuthorizedOperations adds the operations that the client is authorized for to the response, if the client has asked for them (KIP-430).
+func (s *Server) addAuthorizedOperations(r *request, q *kmsg.MetadataRequest, a *kmsg.MetadataResponse) {
 	if q.IncludeClusterAuthorizedOperations {
 		a.AuthorizedOperations = s.clusterOperations(r)
 	}
@@ -158,11 +160,11 @@ func validTopicName(name string) bool {
 func (o *Options) checkTopicName(name string) error {
 	switch {
 	case !validTopicName(name):
-		return &fault{kerr.InvalidTopicException, "a topic name must have 1 to 249 characters of a-z, A-Z, 0-9, '.', '_' and '-'"}
+		return &codedError{kerr.InvalidTopicException, "a topic name must have 1 to 249 characters of a-z, A-Z, 0-9, '.', '_' and '-'"}
 	case log.IsInternalTopic(name):
-		return &fault{kerr.InvalidTopicException, "the name " + name + " is reserved for the server"}
+		return &codedError{kerr.InvalidTopicException, "the name " + name + " is reserved for the server"}
 	case strings.HasPrefix(name, "__") && o.level() < log.LevelChecked:
-		return &fault{kerr.InvalidTopicException, "names that begin with __ are reserved until all members are upgraded"}
+		return &codedError{kerr.InvalidTopicException, "names that begin with __ are reserved until all members are upgraded"}
 	}
 	return nil
 }

@@ -24,8 +24,8 @@ var settingsOfLevel2 = []string{
 	"remote.log.copy.disable", "remote.log.delete.on.disable", "remote.storage.enable",
 }
 
-// suitsEveryMember reports whether all members accept a valid topic setting.
-func (o *Options) suitsEveryMember(name, value string) bool {
+// allMembersAccept reports whether all members accept a valid topic setting.
+func (o *Options) allMembersAccept(name, value string) bool {
 	if o.level() >= log.LevelChecked {
 		return true
 	}
@@ -42,8 +42,8 @@ func (o *Options) checkTopicConfig(config map[string]string) error {
 		return err
 	}
 	for _, name := range slices.Sorted(maps.Keys(config)) {
-		if !o.suitsEveryMember(name, config[name]) {
-			return &fault{kerr.InvalidConfig, "topic config " + name + "=" + config[name] + " cannot be set until all members are upgraded"}
+		if !o.allMembersAccept(name, config[name]) {
+			return &codedError{kerr.InvalidConfig, "topic config " + name + "=" + config[name] + " cannot be set until all members are upgraded"}
 		}
 	}
 	return nil
@@ -51,5 +51,5 @@ func (o *Options) checkTopicConfig(config map[string]string) error {
 
 // errReplacesBrokerSettings refuses AlterConfigs of broker settings while the cluster's feature level is below log.LevelOwnSettings. The
 // client may have read the settings that it writes back from an older member, which reports a broker's own settings as defaults.
-var errReplacesBrokerSettings = &fault{kerr.InvalidRequest, "broker settings cannot be replaced as a whole until all members are upgraded, because an older member " +
+var errReplacesBrokerSettings = &codedError{kerr.InvalidRequest, "broker settings cannot be replaced as a whole until all members are upgraded, because an older member " +
 	"reports them incompletely: use IncrementalAlterConfigs, as kafka-configs.sh of Kafka 4 does"}

@@ -62,7 +62,7 @@ func refusedOffset(partition int32, code int16) kmsg.OffsetFetchResponseGroupTop
 func (s *Server) groupOffsets(r *request, want *kmsg.OffsetFetchRequestGroup, stable bool) kmsg.OffsetFetchResponseGroup {
 	g := kmsg.NewOffsetFetchResponseGroup()
 	g.Group = want.Group
-	if g.ErrorCode = errorCode(s.groupFault(r, want.Group)); g.ErrorCode != 0 {
+	if g.ErrorCode = errorCode(s.checkGroupAccess(r, want.Group)); g.ErrorCode != 0 {
 		return g
 	}
 	if g.ErrorCode = s.coordinator.mayFetch(want); g.ErrorCode != 0 {
@@ -70,7 +70,7 @@ func (s *Server) groupOffsets(r *request, want *kmsg.OffsetFetchRequestGroup, st
 	}
 	unstable := func(string, int32) bool { return false }
 	if stable {
-		unstable = s.coordinator.unstable(want.Group, s.log)
+		unstable = s.coordinator.unstableFilter(want.Group, s.log)
 	}
 	stored := map[topicPartition]group.Offset{}
 	for _, o := range s.coordinator.offsets(want.Group) {

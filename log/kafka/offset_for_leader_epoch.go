@@ -17,17 +17,17 @@ func (s *Server) offsetForLeaderEpoch(ctx context.Context, r *request, q *kmsg.O
 	for i := range q.Topics {
 		t := kmsg.NewOffsetForLeaderEpochResponseTopic()
 		t.Topic = q.Topics[i].Topic
-		topic, known, absent := s.topic(r, t.Topic)
+		topic, known, missingCode := s.topic(r, t.Topic)
 		if s.mayCluster(r) { // ClusterAction, which followers have, covers every topic
 			topic, known = s.log.Topic(t.Topic)
-			absent = kerr.UnknownTopicOrPartition.Code
+			missingCode = kerr.UnknownTopicOrPartition.Code
 		}
 		for _, want := range q.Topics[i].Partitions {
 			p := kmsg.NewOffsetForLeaderEpochResponseTopicPartition()
 			p.Partition, p.LeaderEpoch, p.EndOffset = want.Partition, -1, -1
 			if !known || want.Partition < 0 || want.Partition >= topic.Partitions {
-				p.ErrorCode = absent
-			} else if p.ErrorCode = s.epochFault(want.CurrentLeaderEpoch); p.ErrorCode == 0 {
+				p.ErrorCode = missingCode
+			} else if p.ErrorCode = s.checkLeaderEpoch(want.CurrentLeaderEpoch); p.ErrorCode == 0 {
 				var err error
 				p.LeaderEpoch, p.EndOffset, err = s.epochEnd(ctx, log.Partition{Topic: topic.ID, Index: want.Partition}, want.LeaderEpoch)
 				p.ErrorCode = errorCode(err)

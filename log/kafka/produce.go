@@ -18,22 +18,22 @@ import (
 // the log, which returns a ticket for each append. finish runs on the writer: it waits until the tickets are durable, and builds the
 // response. The reader meanwhile submits further requests, so they can share one sync.
 
-// producePartitions bounds the partitions of one request: each costs a ticket and an answer.
-const producePartitions = 100_000
+// maxProducePartitions bounds the partitions of one request: each costs a ticket and an answer.
+const maxProducePartitions = 100_000
 
-// producing is a Produce in progress. It has the response as far as it is known, and a ticket for each partition, in order.
-type producing struct {
+// produceCall is a Produce in progress. It has the response as far as it is known, and a ticket for each partition, in order.
+type produceCall struct {
 	acks     int16
 	timeout  time.Duration
 	response *kmsg.ProduceResponse
-	tickets  []produced
+	tickets  []partitionTicket
 }
 
-// togetherBytes bounds the size of an append that combines several partitions of a topic.
-const togetherBytes = 1 << 20
+// maxCombinedBytes bounds the size of an append that combines several partitions of a topic.
+const maxCombinedBytes = 1 << 20
 
-// produced is the ticket of one partition's batches. Ticket is nil if they were refused.
-type produced struct {
+// partitionTicket is the ticket of one partition's batches. Ticket is nil if they were refused.
+type partitionTicket struct {
 	*log.Ticket
 	at            int // the partition's index in the ticket's Offsets
 	messages      int64
@@ -45,12 +45,12 @@ type produced struct {
 // allocation before its bytes are seen. The returned finisher waits until the batches are durable.
 func (s *Server) beginProduce(ctx context.Context, r *request) (finisher, error) {
 	flexible := r.version >= 9
-	w, txn := wire{b: r.body}, ""
+	w, txn := wireReader{b: r.body}, ""
 	if r.version >= 3 {
 		txn = w.text(flexible) // only for authorization; the log finds the transaction by the producer id
 	}
 	join := r.version >= 12
-	p := &producing{acks: w.int16(), timeout: time.Duration(w.int32()) * time.Millisecond, response: kmsg.NewPtrProduceResponse()}
+	p := &produceCall{acks: w.int16(), timeout: time.Duration(w.int32()) * time.Millisecond, response: kmsg.NewPtrProduceResponse()}
 	refusal, producer := error(nil), s.transactionOf(txn)
 	switch {
 	case r.version < 3:
@@ -65,7 +65,7 @@ func (s *Server) beginProduce(ctx context.Context, r *request) (finisher, error)
 	for topics := w.length(flexible); topics > 0 && !w.bad; topics-- {
 		t := kmsg.NewProduceResponseTopic()
 		topic, unknown := s.producedTopic(r, &w, &t)
-		to := target{topic, unknown, topic.Setting("message.timestamp.type") == "LogAppendTime", s.meters.topic(topic.ID), producer}
+		to := produceTarget{topic, unknown, topic.Setting("message.timestamp.type") == "LogAppendTime", s.meters.topic(topic.ID), producer}
 		if unknown == nil && p.acks == -1 {
 			to.refusal = s.checkInSync(&topic)
 		}
@@ -81,7 +81,7 @@ func (s *Server) beginProduce(ctx context.Context, r *request) (finisher, error)
 			if flexible {
 				w.tags()
 			}
-			if len(p.tickets) >= producePartitions {
+			if len(p.tickets) >= maxProducePartitions {
 				w.bad = true
 			}
 			if w.bad {
@@ -96,7 +96,7 @@ func (s *Server) beginProduce(ctx context.Context, r *request) (finisher, error)
 				of = append(of, len(p.tickets))
 			}
 			to.meter.produces.Add(1)
-			p.tickets = append(p.tickets, produced{messages: messages, logAppendTime: to.logAppendTime, meter: to.meter})
+			p.tickets = append(p.tickets, partitionTicket{messages: messages, logAppendTime: to.logAppendTime, meter: to.meter})
 			t.Partitions = append(t.Partitions, produceAnswer(index, err))
 		}
 		if w.bad {
@@ -106,7 +106,7 @@ func (s *Server) beginProduce(ctx context.Context, r *request) (finisher, error)
 			one := &p.tickets[of[i]]
 			one.Ticket, one.at = ticket, at
 			if err != nil {
-				refuse(&t.Partitions[of[i]-first], err)
+				setProduceError(&t.Partitions[of[i]-first], err)
 			} else if !ticket.Duplicate {
 				to.meter.produced(one.messages, len(batches[i].Batch))
 			}
@@ -127,49 +127,49 @@ func (s *Server) beginProduce(ctx context.Context, r *request) (finisher, error)
 
 // producedTopic reads a topic's name, or from version 13 on its id, and copies it into the answer. It returns an error if the topic does
 // not exist or the sender may not write to it.
-func (s *Server) producedTopic(r *request, w *wire, t *kmsg.ProduceResponseTopic) (log.Topic, error) {
+func (s *Server) producedTopic(r *request, w *wireReader, t *kmsg.ProduceResponseTopic) (log.Topic, error) {
 	if r.version >= 13 {
 		copy(t.TopicID[:], w.span(len(t.TopicID)))
-		topic, ok, absent := s.topicByID(r, log.TopicID(t.TopicID))
+		topic, ok, missingCode := s.topicByID(r, log.TopicID(t.TopicID))
 		if !ok {
-			return topic, kerr.ErrorForCode(absent)
+			return topic, kerr.ErrorForCode(missingCode)
 		}
 		return topic, nil
 	}
 	t.Topic = w.text(r.version >= 9)
-	topic, ok, absent := s.topic(r, t.Topic)
+	topic, ok, missingCode := s.topic(r, t.Topic)
 	if !ok {
-		return topic, kerr.ErrorForCode(absent)
+		return topic, kerr.ErrorForCode(missingCode)
 	}
 	return topic, nil
 }
 
-// target is what the partitions of one topic in a Produce have in common.
-type target struct {
+// produceTarget is what the partitions of one topic in a Produce have in common.
+type produceTarget struct {
 	topic         log.Topic
 	refusal       error // if not nil, the error of all its partitions
 	logAppendTime bool
 	meter         *topicMeter
-	producer      transactional
+	producer      txnIdentity
 }
 
-// transactional identifies the only producer whose transactional batches a request may contain. named is set if the request has a
-// transactional id, known if the log knows that id, and id is then its producer id.
-type transactional struct {
+// txnIdentity identifies the only producer whose transactional batches a request may contain. named is set if the request has a
+// txnIdentity id, known if the log knows that id, and id is then its producer id.
+type txnIdentity struct {
 	named, known bool
 	id           int64
 }
 
-func (s *Server) transactionOf(txn string) transactional {
+func (s *Server) transactionOf(txn string) txnIdentity {
 	if txn == "" {
-		return transactional{}
+		return txnIdentity{}
 	}
 	p, ok := s.log.TxnProducer(txn)
-	return transactional{true, ok, p.ID}
+	return txnIdentity{true, ok, p.ID}
 }
 
 // check refuses a batch of another producer's transaction. Permission to write to a topic must not allow writing into any transaction.
-func (t *transactional) check(b *record.Batch) error {
+func (t *txnIdentity) check(b *record.Batch) error {
 	switch {
 	case !b.Transactional():
 		return nil
@@ -182,7 +182,7 @@ func (t *transactional) check(b *record.Batch) error {
 }
 
 // mayProduce checks the batches for one partition, and returns the number of their records.
-func (s *Server) mayProduce(to *target, index int32, records []byte) (messages int64, err error) {
+func (s *Server) mayProduce(to *produceTarget, index int32, records []byte) (messages int64, err error) {
 	switch {
 	case to.refusal != nil:
 		return 0, to.refusal
@@ -195,12 +195,12 @@ func (s *Server) mayProduce(to *target, index int32, records []byte) (messages i
 // submit passes the batches of one topic to the log, and combines several partitions into one append where it can. If the log refuses a
 // combined append, submit retries each partition alone, because in Kafka partitions fail independently. It calls got for each batch with
 // its ticket and its index in that ticket.
-func (s *Server) submit(ctx context.Context, to *target, batches []log.PartitionBatch, join bool, got func(i int, ticket *log.Ticket, at int, err error)) {
+func (s *Server) submit(ctx context.Context, to *produceTarget, batches []log.PartitionBatch, join bool, got func(i int, ticket *log.Ticket, at int, err error)) {
 	now := s.options.Clock.Now()
 	for done := 0; done < len(batches); {
 		n := 1
 		if !to.logAppendTime { // A ticket has one time, but a duplicate batch must be answered with the time of its first append.
-			n = together(batches[done:])
+			n = countCombinable(batches[done:])
 		}
 		// The log gets a copy of the slice, because it removes duplicate batches from it, and may then still refuse the others.
 		ticket, err := s.log.Produce(ctx, log.Append{JoinTxn: join, Arrived: now, Batches: slices.Clone(batches[done : done+n])})
@@ -216,14 +216,14 @@ func (s *Server) submit(ctx context.Context, to *target, batches []log.Partition
 	}
 }
 
-// together returns how many of the leading batches can form one append. They must fit togetherBytes and belong to different partitions, so
+// countCombinable returns how many of the leading batches can form one append. They must fit maxCombinedBytes and belong to different partitions, so
 // that no batch changes the state against which the log checks another.
-func together(batches []log.PartitionBatch) (n int) {
+func countCombinable(batches []log.PartitionBatch) (n int) {
 	var seen map[int32]bool
 	for size := 0; n < len(batches); n++ {
 		p := batches[n].Partition.Index
 		size += len(batches[n].Batch)
-		if n > 0 && (size > togetherBytes || seen[p]) {
+		if n > 0 && (size > maxCombinedBytes || seen[p]) {
 			break
 		}
 		if len(batches) > 1 {
@@ -238,9 +238,9 @@ func together(batches []log.PartitionBatch) (n int) {
 
 // checkProduced makes the checks that apply only to Kafka producers: there must be a batch, and a transactional batch must belong to the
 // sender's transaction. The log checks the records themselves. checkProduced returns the number of records.
-func (s *Server) checkProduced(to *target, records []byte) (messages int64, err error) {
+func (s *Server) checkProduced(to *produceTarget, records []byte) (messages int64, err error) {
 	if len(records) == 0 {
-		return 0, &fault{kerr.InvalidRecord, "no record batch for topic " + to.topic.Name}
+		return 0, &codedError{kerr.InvalidRecord, "no record batch for topic " + to.topic.Name}
 	}
 	for b, err := range record.Batches(records) {
 		if err != nil {
@@ -258,11 +258,11 @@ func (s *Server) checkProduced(to *target, records []byte) (messages int64, err 
 func produceAnswer(index int32, err error) kmsg.ProduceResponseTopicPartition {
 	a := kmsg.NewProduceResponseTopicPartition()
 	a.Partition, a.BaseOffset, a.LogAppendTime, a.LogStartOffset = index, -1, -1, -1
-	refuse(&a, err)
+	setProduceError(&a, err)
 	return a
 }
 
-func refuse(a *kmsg.ProduceResponseTopicPartition, err error) {
+func setProduceError(a *kmsg.ProduceResponseTopicPartition, err error) {
 	if err == nil {
 		return
 	}
@@ -290,7 +290,7 @@ func refuse(a *kmsg.ProduceResponseTopicPartition, err error) {
 
 // finish waits for the tickets and returns the answer. With acks=0 there is no answer, so a failure closes the connection, which is the
 // only way to notify such a client.
-func (p *producing) finish(ctx context.Context) (answer, error) {
+func (p *produceCall) finish(ctx context.Context) (answer, error) {
 	expired := make(chan struct{}) // It is closed, because each partition may have to wait for it.
 	deadline := time.AfterFunc(max(p.timeout, time.Second), func() { close(expired) })
 	defer deadline.Stop()
@@ -301,7 +301,7 @@ func (p *producing) finish(ctx context.Context) (answer, error) {
 			ticket := p.tickets[next]
 			if ticket.Ticket != nil {
 				if err := await(ctx, ticket.Ticket, expired); err != nil {
-					refuse(&partitions[j], err)
+					setProduceError(&partitions[j], err)
 				} else {
 					partitions[j].BaseOffset = ticket.Offsets[ticket.at]
 					if ticket.logAppendTime {
@@ -335,7 +335,7 @@ func await(ctx context.Context, ticket *log.Ticket, expired <-chan struct{}) err
 	case <-ticket.Done():
 		return ticket.Err()
 	case <-expired:
-		return &fault{kerr.RequestTimedOut, "the records were not durable within the request's timeout; they may become so"}
+		return &codedError{kerr.RequestTimedOut, "the records were not durable within the request's timeout; they may become so"}
 	case <-ctx.Done():
 		return ctx.Err()
 	}

@@ -169,7 +169,7 @@ func TestFetchEncoding(t *testing.T) {
 		q.Topics[0].Partitions[i].Partition = int32(i)
 	}
 	s := &Server{log: newMemLog(), options: Options{NodeID: 3, AdvertisedHost: "h", AdvertisedPort: 9092}}
-	f := fetching{reading: reading{s, &request{conn: &conn{server: s}}}, request: q, partitions: []fetched{
+	f := fetchCall{recordReader: recordReader{s, &request{conn: &conn{server: s}}}, request: q, partitions: []partitionResult{
 		{bounds: log.Bounds{Start: 5, End: 9, Stable: 8}, part: part{records: bytes.Repeat([]byte("x"), 300)},
 			aborted: []log.AbortedTxn{{Producer: 3, First: 5, Last: 6}, {Producer: 4, First: 6, Last: 7}}},
 		{code: 1},
@@ -325,14 +325,14 @@ func TestProduceRefusals(t *testing.T) {
 		p := dial(t, address)
 		got := p.ask(produce(9, c.topic, c.partition, c.records)).(*kmsg.ProduceResponse).Topics[0].Partitions[0]
 		if want := kerr.TypedErrorForCode(got.ErrorCode); want != c.want {
-			t.Errorf("%s: %v (%v), want %v", c.name, want, text(got.ErrorMessage), c.want)
+			t.Errorf("%s: %v (%v), want %v", c.name, want, stringOrEmpty(got.ErrorMessage), c.want)
 		}
 		if (got.ErrorMessage == nil) != (c.want == nil) {
 			t.Errorf("%s: message %v", c.name, got.ErrorMessage)
 		}
 		switch c.name {
 		case "refused by the hook":
-			if len(got.ErrorRecords) != 1 || got.ErrorRecords[0].RelativeOffset != 1 || text(got.ErrorRecords[0].ErrorMessage) != "amount is not a number" {
+			if len(got.ErrorRecords) != 1 || got.ErrorRecords[0].RelativeOffset != 1 || stringOrEmpty(got.ErrorRecords[0].ErrorMessage) != "amount is not a number" {
 				t.Errorf("error records %+v", got.ErrorRecords)
 			}
 		case "no key on a compacted topic":
@@ -541,7 +541,7 @@ func TestTopics(t *testing.T) {
 		{kmsg.CreateTopicsRequestTopic{Topic: "__time", NumPartitions: 1, ReplicationFactor: 1}, kerr.InvalidTopicException},
 	} {
 		if got := one(c.topic); kerr.TypedErrorForCode(got.ErrorCode) != c.want {
-			t.Errorf("%+v: %v %s", c.topic, kerr.TypedErrorForCode(got.ErrorCode), text(got.ErrorMessage))
+			t.Errorf("%+v: %v %s", c.topic, kerr.TypedErrorForCode(got.ErrorCode), stringOrEmpty(got.ErrorMessage))
 		}
 	}
 	meta := func(q *kmsg.MetadataRequest) *kmsg.MetadataResponse {
@@ -549,13 +549,13 @@ func TestTopics(t *testing.T) {
 		return p.ask(q).(*kmsg.MetadataResponse)
 	}
 	all := meta(kmsg.NewPtrMetadataRequest())
-	if !all.Topics[0].IsInternal || text(all.Topics[0].Topic) != log.CatalogTopic {
+	if !all.Topics[0].IsInternal || stringOrEmpty(all.Topics[0].Topic) != log.CatalogTopic {
 		t.Fatalf("first topic %+v", all.Topics[0])
 	}
 	all.Topics = all.Topics[1:]
 	host, port, _ := net.SplitHostPort(address)
 	if len(all.Topics) != 3 || len(all.Topics[0].Partitions) != 3 || all.Topics[0].TopicID == [16]byte{} ||
-		all.Brokers[0].Host != host || fmt.Sprint(all.Brokers[0].Port) != port || all.ControllerID != 1 || text(all.ClusterID) != "test" {
+		all.Brokers[0].Host != host || fmt.Sprint(all.Brokers[0].Port) != port || all.ControllerID != 1 || stringOrEmpty(all.ClusterID) != "test" {
 		t.Fatalf("%+v", all)
 	}
 	// A topic that is asked for is made only where the client allows it.

@@ -25,19 +25,19 @@ const (
 	maxBusyThrottle = quotaWindow
 )
 
-// waiting are the API keys whose answers wait for other clients or for the disk. That wait does not count as request time.
-var waiting = map[int16]bool{produceKey: true, fetchKey: true, 11: true, 14: true, 68: true, 76: true, shareFetchKey: true, 79: true}
+// blockingKeys are the API keys whose answers wait for other clients or for the disk. That wait does not count as request time.
+var blockingKeys = map[int16]bool{produceKey: true, fetchKey: true, 11: true, 14: true, 68: true, 76: true, shareFetchKey: true, 79: true}
 
 // rates tracks the recent usage of the clients that have quotas.
 type rates struct {
 	mu struct {
 		sync.Mutex
-		of map[rateOf]*rate
+		of map[rateKey]*rate
 	}
 }
 
-// rateOf identifies a rate by the kind of quota and the entity whose clients share it.
-type rateOf struct {
+// rateKey identifies a rate by the kind of quota and the entity whose clients share it.
+type rateKey struct {
 	key    string
 	shared access.QuotaEntity
 }
@@ -49,11 +49,11 @@ type rate struct {
 }
 
 // charge adds used to a rate, and returns how long the client must wait until the rate is within its limit again.
-func (r *rates) charge(of rateOf, used, limit float64, now time.Time) time.Duration {
+func (r *rates) charge(of rateKey, used, limit float64, now time.Time) time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.mu.of == nil {
-		r.mu.of = map[rateOf]*rate{}
+		r.mu.of = map[rateKey]*rate{}
 	}
 	one := r.mu.of[of]
 	if one == nil {
@@ -97,13 +97,13 @@ func (s *Server) throttle(r *request, sent int) (wait time.Duration) {
 	if r.key != apiVersionsKey && r.key != saslHandshakeKey && r.key != saslAuthenticateKey {
 		wait = s.charge(r, user)
 	}
-	if len(users.Quotas()) == 0 || r.bare {
+	if len(users.Quotas()) == 0 || r.isRawToken {
 		return wait
 	}
 	now := s.options.Clock.Now()
 	charge := func(key string, used, unit float64, longest time.Duration) {
 		if limit, shared, ok := users.Quota(key, user, r.clientID); ok {
-			wait = max(wait, min(longest, s.rates.charge(rateOf{key, shared}, used, limit*unit, now)))
+			wait = max(wait, min(longest, s.rates.charge(rateKey{key, shared}, used, limit*unit, now)))
 		}
 	}
 	switch r.key {
@@ -120,7 +120,7 @@ func (s *Server) throttle(r *request, sent int) (wait time.Duration) {
 
 // charge counts a request against the rates of its user and address, which all protocols share.
 func (s *Server) charge(r *request, user string) time.Duration {
-	if s.options.Gate == nil || r.bare {
+	if s.options.Gate == nil || r.isRawToken {
 		return 0
 	}
 	if r.principal == access.Anonymous {
@@ -132,7 +132,7 @@ func (s *Server) charge(r *request, user string) time.Duration {
 // setThrottle writes the throttle time into an answer.
 func (a *answer) setThrottle(wait time.Duration) {
 	if a.body != nil {
-		binary.BigEndian.PutUint32(a.body[0].own, uint32(wait.Milliseconds())) // it is the first field of a fetch response
+		binary.BigEndian.PutUint32(a.body[0].protocolBytes, uint32(wait.Milliseconds())) // it is the first field of a fetch response
 	} else if t, ok := a.response.(interface{ SetThrottle(int32) }); ok {
 		t.SetThrottle(int32(wait.Milliseconds()))
 	}
@@ -141,12 +141,12 @@ func (a *answer) setThrottle(wait time.Duration) {
 // mute stops serving the client for some time after an answer (KIP-219).
 func (c *conn) mute(wait time.Duration) {
 	until := clock.System{}.Now().Add(wait)
-	c.muted.Store(&until)
+	c.mutedUntil.Store(&until)
 }
 
 // waitUnmuted waits until the time set by mute has passed.
 func (c *conn) waitUnmuted(ctx context.Context) {
-	if until := c.muted.Load(); until != nil {
+	if until := c.mutedUntil.Load(); until != nil {
 		c.pause(ctx, until.Sub(clock.System{}.Now()))
 	}
 }

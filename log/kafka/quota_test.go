@@ -28,7 +28,7 @@ func setQuota(t *testing.T, l log.PropertyStore, e access.QuotaEntity, key strin
 // what it has not used.
 func TestRate(t *testing.T) {
 	var r rates
-	of := rateOf{key: access.ProducerByteRate}
+	of := rateKey{key: access.ProducerByteRate}
 	now := time.Unix(1000, 0)
 	if wait := r.charge(of, 900, 100, now); wait != 0 {
 		t.Errorf("within: %v", wait)

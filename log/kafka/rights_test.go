@@ -154,11 +154,11 @@ func askRights(t *testing.T, address string, users map[string]string) string {
 			if answers[name] == nil {
 				order, answers[name] = append(order, name), map[string][]string{}
 			}
-			said := who.render(reflect.ValueOf(p.ask(q.Request)))
-			for begun := time.Now(); q.about == making && strings.Contains(said, "UNKNOWN_TOPIC_OR_PARTITION") && time.Since(begun) < time.Minute; {
-				said = who.render(reflect.ValueOf(p.ask(q.Request))) // Kafka makes it behind the answer's back
+			allAcks := who.render(reflect.ValueOf(p.ask(q.Request)))
+			for begun := time.Now(); q.about == making && strings.Contains(allAcks, "UNKNOWN_TOPIC_OR_PARTITION") && time.Since(begun) < time.Minute; {
+				allAcks = who.render(reflect.ValueOf(p.ask(q.Request))) // Kafka makes it behind the answer's back
 			}
-			answers[name][said] = append(answers[name][said], "("+users[user]+")")
+			answers[name][allAcks] = append(answers[name][allAcks], "("+users[user]+")")
 		}
 		p.conn.Close()
 	}
@@ -166,14 +166,14 @@ func askRights(t *testing.T, address string, users map[string]string) string {
 	for _, name := range order {
 		out.WriteString(name + "\n")
 		most := ""
-		for said, who := range answers[name] {
-			if slices.Sort(who); len(who) > len(answers[name][most]) || len(who) == len(answers[name][most]) && said < most {
-				most = said
+		for allAcks, who := range answers[name] {
+			if slices.Sort(who); len(who) > len(answers[name][most]) || len(who) == len(answers[name][most]) && allAcks < most {
+				most = allAcks
 			}
 		}
 		answers[name][most] = []string{others}
-		for _, said := range slices.Sorted(maps.Keys(answers[name])) {
-			fmt.Fprintf(&out, "\t%s\n\t\t%s\n", said, strings.Join(answers[name][said], ", "))
+		for _, allAcks := range slices.Sorted(maps.Keys(answers[name])) {
+			fmt.Fprintf(&out, "\t%s\n\t\t%s\n", allAcks, strings.Join(answers[name][allAcks], ", "))
 		}
 	}
 	return out.String()
@@ -217,7 +217,7 @@ var rightsWord = regexp.MustCompile(`^(-?)(topic|group|txn|cluster)([\^*]?):(\w+
 func rightsACLs(t *testing.T, user, granted string) (out []kmsg.CreateACLsRequestCreation) {
 	t.Helper()
 	h := holderOf(user)
-	names := map[string][]string{"topic": {h.topic, h.absent, h.made}, "group": {h.group, h.nobodys, h.joined, h.read}, "txn": {h.txn, h.unknown}, "cluster": {access.ClusterName}}
+	names := map[string][]string{"topic": {h.topic, h.missingCode, h.made}, "group": {h.group, h.nobodys, h.joined, h.read}, "txn": {h.txn, h.unknown}, "cluster": {access.ClusterName}}
 	for _, word := range strings.Fields(strings.Replace(granted, "all:", everything, 1)) {
 		m := rightsWord.FindStringSubmatch(word)
 		if m == nil {
@@ -256,18 +256,18 @@ func keyOf[K comparable](names map[K]string, name string) (key K) {
 
 // holder is a user of the matrix with what is its own.
 type holder struct {
-	mark                string // in all its names
-	topic, absent, made string // there, not there, not there and made on the way
-	id                  [16]byte
-	group, nobodys      string                       // there, not there
-	joined, read        string                       // made by who joins it; whose member reads the topic
-	producer            *kmsg.InitProducerIDResponse // of txn
-	txn, unknown        string                       // there, not there
+	mark                     string // in all its names
+	topic, missingCode, made string // there, not there, not there and made on the way
+	id                       [16]byte
+	group, nobodys           string                       // there, not there
+	joined, read             string                       // made by who joins it; whose member reads the topic
+	producer                 *kmsg.InitProducerIDResponse // of txn
+	txn, unknown             string                       // there, not there
 }
 
 func holderOf(user string) *holder {
 	mark := "-" + user + "."
-	return &holder{mark: mark, topic: "t" + mark, absent: "a" + mark, made: "m" + mark, group: "g" + mark, nobodys: "h" + mark, joined: "k" + mark, read: "r" + mark, txn: "x" + mark, unknown: "y" + mark}
+	return &holder{mark: mark, topic: "t" + mark, missingCode: "a" + mark, made: "m" + mark, group: "g" + mark, nobodys: "h" + mark, joined: "k" + mark, read: "r" + mark, txn: "x" + mark, unknown: "y" + mark}
 }
 
 // prepare waits until a user's topic is there, and makes its group and its transactional id.

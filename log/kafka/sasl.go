@@ -22,11 +22,11 @@ import (
 const (
 	saslHandshakeKey    = 17
 	saslAuthenticateKey = 36
-	// strangerRequest bounds a frame of an unauthenticated client, so that even the maximum number of such connections holds less than the
+	// maxUnauthenticatedRequest bounds a frame of an unauthenticated client, so that even the maximum number of such connections holds less than the
 	// memory for requests. Kafka's sasl.server.max.receive.size is 512 KiB, because Kerberos tickets are large.
-	strangerRequest = 16 << 10
-	// failedAuthentication delays the answer to a failed authentication (connection.failed.authentication.delay.ms).
-	failedAuthentication = 100 * time.Millisecond
+	maxUnauthenticatedRequest = 16 << 10
+	// failedAuthenticationDelay delays the answer to a failed authentication (connection.failed.authentication.delay.ms).
+	failedAuthenticationDelay = 100 * time.Millisecond
 )
 
 // Authentication says when clients must authenticate.
@@ -44,8 +44,8 @@ const (
 // under which it was sent.
 type identity struct {
 	principal access.Principal
-	// known is set when the client has authenticated, by SASL or by a certificate.
-	known bool
+	// isAuthenticated is set when the client has authenticated, by SASL or by a certificate.
+	isAuthenticated bool
 	// mechanism is the mechanism of the exchange in progress, or "" if there is none.
 	mechanism access.Mechanism
 	exchange  *access.Exchange
@@ -58,14 +58,14 @@ type identity struct {
 	role *access.Role
 	// closing is set if the connection ends after the next answer.
 	closing bool
-	// strange is the time from which the client has been required to authenticate. It is zero if the client need not, or has done so.
-	strange time.Time
+	// requiredSince is the time from which the client has been required to authenticate. It is zero if the client need not, or has done so.
+	requiredSince time.Time
 }
 
-// byCertificate sets the principal to the subject of the client's verified certificate, if there is one.
-func (i *identity) byCertificate(c *tls.Conn) {
+// setFromCertificate sets the principal to the subject of the client's verified certificate, if there is one.
+func (i *identity) setFromCertificate(c *tls.Conn) {
 	if certs := c.ConnectionState().VerifiedChains; len(certs) > 0 {
-		i.principal, i.known = access.Subject(certs[0][0]), true
+		i.principal, i.isAuthenticated = access.Subject(certs[0][0]), true
 	}
 }
 
@@ -80,42 +80,44 @@ func (s *Server) mustAuthenticate() bool {
 	return s.access.Current().HasUsers()
 }
 
-// stranger reports whether the client must authenticate before it may ask for anything.
-func (c *conn) stranger() bool { return !c.identity.known && c.server.mustAuthenticate() }
-
-// strangerUntil returns the deadline by which the client must have authenticated, or zero if it has no deadline.
-func (c *conn) strangerUntil() time.Time {
-	if !c.stranger() {
-		return time.Time{}
-	}
-	if c.identity.strange.IsZero() {
-		c.identity.strange = clock.System{}.Now()
-	}
-	return c.identity.strange.Add(c.server.options.StallTimeout)
+// needsAuthentication reports whether the client must authenticate before it may ask for anything.
+func (c *conn) needsAuthentication() bool {
+	return !c.identity.isAuthenticated && c.server.mustAuthenticate()
 }
 
-// ended reports whether the user that a client has authenticated as, if any, was deleted, dropped or renamed.
-func (s *Server) ended(role *access.Role) bool {
+// authenticationDeadline returns the deadline by which the client must have authenticated, or zero if it has no deadline.
+func (c *conn) authenticationDeadline() time.Time {
+	if !c.needsAuthentication() {
+		return time.Time{}
+	}
+	if c.identity.requiredSince.IsZero() {
+		c.identity.requiredSince = clock.System{}.Now()
+	}
+	return c.identity.requiredSince.Add(c.server.options.StallTimeout)
+}
+
+// isUserRemoved reports whether the user that a client has authenticated as, if any, was deleted, dropped or renamed.
+func (s *Server) isUserRemoved(role *access.Role) bool {
 	return role != nil && !role.SameUser(s.access.Current().Role(role.Name))
 }
 
 // recheckAfter is how long a fetch may have waited before its privileges are checked again.
 const recheckAfter = time.Second
 
-// revoked reports whether a fetch that has waited has lost its privilege on a topic meanwhile.
-func (s *Server) revoked(r *request, id log.TopicID) bool {
+// isAccessRevoked reports whether a fetch that has waited has lost its privilege on a topic meanwhile.
+func (s *Server) isAccessRevoked(r *request, id log.TopicID) bool {
 	if (clock.System{}).Now().Sub(r.began) < recheckAfter {
 		return false
 	}
 	topic, ok := s.log.TopicByID(id)
-	return ok && (s.ended(r.role) || !s.mayTopic(r, topic.Name))
+	return ok && (s.isUserRemoved(r.role) || !s.mayTopic(r, topic.Name))
 }
 
-// mayAsk refuses a request before or during authentication, after the session has expired, or after the user was removed. The error closes
+// checkAuthenticated refuses a request before or during authentication, after the session has expired, or after the user was removed. The error closes
 // the connection, as in Kafka.
-func (c *conn) mayAsk(key int16) error {
+func (c *conn) checkAuthenticated(key int16) error {
 	switch {
-	case c.server.ended(c.identity.role):
+	case c.server.isUserRemoved(c.identity.role):
 		return errs.New(errs.Denied, "kafka: the connection's user was deleted, dropped or renamed")
 	case key == apiVersionsKey, key == saslHandshakeKey, key == saslAuthenticateKey:
 		return nil
@@ -123,7 +125,7 @@ func (c *conn) mayAsk(key int16) error {
 		return errs.New(errs.Denied, "kafka: API key %d during authentication", key)
 	case !c.identity.expires.IsZero() && !c.server.options.Clock.Now().Before(c.identity.expires):
 		return errs.New(errs.Denied, "kafka: the session has expired")
-	case c.stranger():
+	case c.needsAuthentication():
 		return errs.New(errs.Denied, "kafka: API key %d before authentication", key)
 	}
 	return nil
@@ -131,7 +133,7 @@ func (c *conn) mayAsk(key int16) error {
 
 // beginSASLHandshake selects the mechanism. It acts on arrival, because the handshake decides how the next frame is read.
 func (s *Server) beginSASLHandshake(ctx context.Context, r *request) (finisher, error) {
-	return onArrival(ctx, s, r, func(q *kmsg.SASLHandshakeRequest) answer {
+	return serveOnArrival(ctx, s, r, func(q *kmsg.SASLHandshakeRequest) answer {
 		a := kmsg.NewPtrSASLHandshakeResponse()
 		for _, m := range access.Mechanisms {
 			a.SupportedMechanisms = append(a.SupportedMechanisms, string(m))
@@ -153,19 +155,19 @@ func (s *Server) beginSASLHandshake(ctx context.Context, r *request) (finisher, 
 
 // beginSASLAuthenticate processes one token of the exchange, on arrival.
 func (s *Server) beginSASLAuthenticate(ctx context.Context, r *request) (finisher, error) {
-	return onArrival(ctx, s, r, func(q *kmsg.SASLAuthenticateRequest) answer {
+	return serveOnArrival(ctx, s, r, func(q *kmsg.SASLAuthenticateRequest) answer {
 		a := kmsg.NewPtrSASLAuthenticateResponse()
 		i := &r.conn.identity
 		if i.exchange == nil || i.raw {
 			a.ErrorCode, a.ErrorMessage = kerr.IllegalSaslState.Code, message(errs.New(errs.Invalid, "SaslAuthenticate before SaslHandshake"))
-			i.closing = !i.known
-			return answer{response: a, last: i.closing}
+			i.closing = !i.isAuthenticated
+			return answer{response: a, closesConn: i.closing}
 		}
 		reply, err := r.conn.authenticate(ctx, q.SASLAuthBytes)
 		if err != nil {
 			i.closing = true
 			a.ErrorCode, a.ErrorMessage = kerr.SaslAuthenticationFailed.Code, message(err)
-			return answer{response: a, last: true, delay: failedAuthentication}
+			return answer{response: a, closesConn: true, delay: failedAuthenticationDelay}
 		}
 		a.SASLAuthBytes = reply
 		if i.exchange == nil && r.version >= 1 {
@@ -179,10 +181,10 @@ func (s *Server) beginSASLAuthenticate(ctx context.Context, r *request) (finishe
 // the connection.
 func (s *Server) beginToken(ctx context.Context, r *request) finisher {
 	reply, err := r.conn.authenticate(ctx, r.body)
-	a := answer{token: reply, bare: true}
+	a := answer{token: reply, isRawToken: true}
 	if err != nil {
 		r.conn.identity.closing = true
-		a = answer{last: true, delay: failedAuthentication}
+		a = answer{closesConn: true, delay: failedAuthenticationDelay}
 	}
 	return func(context.Context) (answer, error) { return a, nil }
 }
@@ -190,9 +192,9 @@ func (s *Server) beginToken(ctx context.Context, r *request) finisher {
 // Door is the name of the Kafka listener in the gate's audit events and metrics.
 const Door = "kafka"
 
-// prove passes a token to the SASL exchange, unless the user has failed to log in too often. It reports the outcome to the access.Gate,
+// stepSASL passes a token to the SASL exchange, unless the user has failed to log in too often. It reports the outcome to the access.Gate,
 // which limits and audits logins.
-func (c *conn) prove(ctx context.Context, token []byte) (reply []byte, err error) {
+func (c *conn) stepSASL(ctx context.Context, token []byte) (reply []byte, err error) {
 	gate, i := c.server.logins, &c.identity
 	v := access.Visit{Door: Door, Name: i.exchange.Claims(token), From: access.AddressOf(c.net.RemoteAddr())}
 	v.Renews = i.bySASL != "" && access.User(v.Name) == i.principal
@@ -221,7 +223,7 @@ func (c *conn) prove(ctx context.Context, token []byte) (reply []byte, err error
 // authenticate passes a token to the SASL exchange. When the exchange has succeeded, its user becomes the connection's principal.
 func (c *conn) authenticate(ctx context.Context, token []byte) (reply []byte, err error) {
 	i := &c.identity
-	if reply, err = c.prove(ctx, token); err != nil {
+	if reply, err = c.stepSASL(ctx, token); err != nil {
 		return nil, err
 	}
 	user := i.exchange.User()
@@ -232,7 +234,7 @@ func (c *conn) authenticate(ctx context.Context, token []byte) (reply []byte, er
 	if i.bySASL != "" && principal != i.principal {
 		return nil, errs.New(errs.Denied, "%w: a connection cannot change its user", access.ErrAuthentication)
 	}
-	*i = identity{principal: principal, known: true, bySASL: i.mechanism, role: i.exchange.Role()}
+	*i = identity{principal: principal, isAuthenticated: true, bySASL: i.mechanism, role: i.exchange.Role()}
 	if lifetime := c.server.options.SessionLifetime; lifetime > 0 {
 		i.expires = c.server.options.Clock.Now().Add(lifetime)
 	}

@@ -183,7 +183,7 @@ func TestStrangers(t *testing.T) {
 	}
 
 	large := dial(t, address)
-	large.raw(append(binary.BigEndian.AppendUint32(nil, strangerRequest+1), 0, saslAuthenticateKey, 0, 0))
+	large.raw(append(binary.BigEndian.AppendUint32(nil, maxUnauthenticatedRequest+1), 0, saslAuthenticateKey, 0, 0))
 	large.closed()
 	raw := dial(t, address)
 	raw.ask(handshake(0, "PLAIN"))

@@ -64,11 +64,11 @@ func (s *Server) alterScramCredentials(ctx context.Context, r *request, q *kmsg.
 		one := access.CredentialChange{User: user, Mechanism: mechanism}
 		switch {
 		case !known:
-			err = &fault{kerr.UnsupportedSaslMechanism, fmt.Sprintf("mechanism %d is not known", number)}
+			err = &codedError{kerr.UnsupportedSaslMechanism, fmt.Sprintf("mechanism %d is not known", number)}
 		case !s.mayAlterUser(r.principal, user):
-			err = &fault{kerr.ClusterAuthorizationFailed, fmt.Sprintf("only a super user can change the password of %s, which is a superuser in SQL", user)}
+			err = &codedError{kerr.ClusterAuthorizationFailed, fmt.Sprintf("only a super user can change the password of %s, which is a superuser in SQL", user)}
 		case seen[one]:
-			err = &fault{kerr.DuplicateResource, fmt.Sprintf("%s of user %s appears in the request more than once", mechanism, user)}
+			err = &codedError{kerr.DuplicateResource, fmt.Sprintf("%s of user %s appears in the request more than once", mechanism, user)}
 		}
 		seen[one] = true
 		if _, has := faults[user]; !has || err != nil {
@@ -93,7 +93,7 @@ func (s *Server) alterScramCredentials(ctx context.Context, r *request, q *kmsg.
 		case each[i] != nil:
 			faults[c.User] = each[i]
 		default:
-			s.noteCredential(r, c)
+			s.auditCredential(r, c)
 		}
 	}
 	a := kmsg.NewPtrAlterUserSCRAMCredentialsResponse()
@@ -116,13 +116,13 @@ func (s *Server) mayAlterUser(who access.Principal, user string) bool {
 		users.BecomesSuperuser(strings.TrimPrefix(string(who), "User:"))
 }
 
-func (s *Server) noteCredential(r *request, c access.CredentialChange) {
-	deed := "set"
+func (s *Server) auditCredential(r *request, c access.CredentialChange) {
+	action := "set"
 	if c.Credential == nil {
-		deed = "deleted"
+		action = "deleted"
 	}
-	r.noted = true
-	s.noteAs(r, "definition", fmt.Sprintf("AlterUserSCRAMCredentials: %s the %s credential of user %q", deed, c.Mechanism, c.User))
+	r.isAudited = true
+	s.auditAs(r, "definition", fmt.Sprintf("AlterUserSCRAMCredentials: %s the %s credential of user %q", action, c.Mechanism, c.User))
 }
 
 func credentialCode(err error) int16 {

@@ -25,15 +25,15 @@ import (
 // already been sent, so the connection is closed if the records have changed meanwhile.
 
 const (
-	// patience is how long the records of an answer stay in memory while the client does not read them.
-	patience = 200 * time.Millisecond
+	// slowReaderTimeout is how long the records of an answer stay in memory while the client does not read them.
+	slowReaderTimeout = 200 * time.Millisecond
 	// pieceBytes is how much is read again at once, unless a single batch is larger.
 	pieceBytes = 256 << 10
-	// encryptedBytes is how much is written to a TLS connection at once, which is the maximum size of a TLS record. A TLS write that times
+	// maxTLSWriteBytes is how much is written to a TLS connection at once, which is the maximum size of a TLS record. A TLS write that times
 	// out cannot be resumed, so each write is small, and begins only when the socket has room.
-	encryptedBytes = 16 << 10
-	// unsentBytes bounds the unsent data that the kernel buffers for a connection.
-	unsentBytes = 1 << 20
+	maxTLSWriteBytes = 16 << 10
+	// maxUnsentBytes bounds the unsent data that the kernel buffers for a connection.
+	maxUnsentBytes = 1 << 20
 )
 
 // send writes one response: length, correlation id, tagged fields of the header in flexible versions, body.
@@ -50,51 +50,51 @@ func (c *conn) send(ctx context.Context, r *request, a answer) error {
 	size := len(head) + a.bytes()
 	binary.BigEndian.PutUint32(head, uint32(size-4))
 	// The client must read at 1 MiB/s or more, after an allowance for stalls.
-	end := clock.System{}.Now().Add(stalled + time.Duration(size>>20)*time.Second)
+	end := clock.System{}.Now().Add(stallTimeout + time.Duration(size>>20)*time.Second)
 	if a.body == nil {
 		c.net.SetWriteDeadline(end)
 		_, err := c.net.Write(head)
 		return err
 	}
-	a.body[0].own = append(head, a.body[0].own...)
-	rest, sent, err := c.push(a.body, end)
+	a.body[0].protocolBytes = append(head, a.body[0].protocolBytes...)
+	rest, sent, err := c.trySendParts(a.body, end)
 	if !errors.Is(err, os.ErrDeadlineExceeded) {
 		return err
 	}
-	left, err := remaining(rest, sent)
+	left, err := describeUnsent(rest, sent)
 	if err != nil {
 		return err
 	}
 	a.body, rest = nil, nil
-	r.giveBack()
+	r.releaseRecords()
 	ctx, cancel := context.WithDeadline(ctx, end)
 	defer cancel()
 	for i := range left {
-		if err := c.sendLeft(ctx, r, &left[i], end); err != nil {
+		if err := c.sendUnsent(ctx, r, &left[i], end); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// letGo releases the memory and the file sections that a fetch holds.
-func (r *request) letGo() {
-	r.giveBack()
+// releaseFetch releases the memory and the file sections that a fetch holds.
+func (r *request) releaseFetch() {
+	r.releaseRecords()
 	for _, s := range r.files {
 		s.Close()
 	}
 	r.files = r.files[:0]
 }
 
-// giveBack releases the memory of the records that a fetch has read.
-func (r *request) giveBack() {
-	r.conn.server.fetches.give(r.reading)
-	r.reading = 0
-	r.borrowed.giveBack(0)
+// releaseFrom releases the memory of the records that a fetch has read.
+func (r *request) releaseRecords() {
+	r.conn.server.fetchBudget.release(r.fetchReserved)
+	r.fetchReserved = 0
+	r.lease.releaseFrom(0)
 }
 
-// left describes the unsent rest of a part of an answer: protocol bytes, records in a file, or records that must be read again.
-type left struct {
+// unsentPart describes the unsent rest of a part of an answer: protocol bytes, records in a file, or records that must be read again.
+type unsentPart struct {
 	own       []byte
 	file      *log.Section
 	partition log.Partition
@@ -107,22 +107,22 @@ type left struct {
 	header [record.HeaderSize]byte
 }
 
-// remaining describes the unsent rest of parts, given that sent bytes of the first part have been sent.
-func remaining(parts []part, sent int) ([]left, error) {
-	out := make([]left, len(parts))
+// describeUnsent describes the unsent rest of parts, given that sent bytes of the first part have been sent.
+func describeUnsent(parts []part, sent int) ([]unsentPart, error) {
+	out := make([]unsentPart, len(parts))
 	for i := range parts {
 		p := &parts[i]
 		if p.records == nil {
-			out[i] = left{own: p.own[sent:], file: p.file}
+			out[i] = unsentPart{own: p.protocolBytes[sent:], file: p.file}
 		} else {
-			out[i] = left{partition: p.partition, bytes: len(p.records)}
+			out[i] = unsentPart{partition: p.partition, bytes: len(p.records)}
 			for b, err := range record.Batches(p.records) {
 				if err != nil {
 					return nil, err
 				}
 				out[i].end = b.LastOffset() + 1
 			}
-			if err := out[i].sent(p.records, sent); err != nil {
+			if err := out[i].advance(p.records, sent); err != nil {
 				return nil, err
 			}
 		}
@@ -131,8 +131,8 @@ func remaining(parts []part, sent int) ([]left, error) {
 	return out, nil
 }
 
-// sent advances l after a write. p has the records from the start of l's current batch, and its first n bytes have now been sent.
-func (l *left) sent(p []byte, n int) error {
+// advance advances l after a write. p has the records from the start of l's current batch, and its first n bytes have now been sent.
+func (l *unsentPart) advance(p []byte, n int) error {
 	l.bytes -= n - l.skip
 	for l.skip = n; ; {
 		b, err := record.ParseHeader(p)
@@ -155,8 +155,8 @@ func (l *left) sent(p []byte, n int) error {
 // errChanged closes a connection whose answer has been sent in part and cannot be completed.
 var errChanged = errs.New(errs.NotFound, "kafka: the records changed after their size was sent")
 
-// sendLeft sends the rest of one part. It holds memory for records only while the client reads.
-func (c *conn) sendLeft(ctx context.Context, r *request, l *left, end time.Time) error {
+// sendUnsent sends the rest of one part. It holds memory for records only while the client reads.
+func (c *conn) sendUnsent(ctx context.Context, r *request, l *unsentPart, end time.Time) error {
 	if l.file != nil {
 		return c.sendFile(l.file, end)
 	}
@@ -166,7 +166,7 @@ func (c *conn) sendLeft(ctx context.Context, r *request, l *left, end time.Time)
 		return err
 	}
 	for l.bytes > 0 {
-		if err := c.writable(end); err != nil {
+		if err := c.awaitWritable(end); err != nil {
 			return err
 		}
 		if err := c.sendPiece(ctx, r, l, end); err != nil {
@@ -177,10 +177,10 @@ func (c *conn) sendLeft(ctx context.Context, r *request, l *left, end time.Time)
 }
 
 // sendPiece reads the next piece of records from the log again, and sends as much of it as the client reads within patience.
-func (c *conn) sendPiece(ctx context.Context, r *request, l *left, end time.Time) error {
-	defer r.giveBack()
-	f := reading{c.server, r}
-	records, err := f.records(ctx, l.partition, l.offset, min(pieceBytes, l.skip+l.bytes))
+func (c *conn) sendPiece(ctx context.Context, r *request, l *unsentPart, end time.Time) error {
+	defer r.releaseRecords()
+	f := recordReader{c.server, r}
+	records, err := f.readRecords(ctx, l.partition, l.offset, min(pieceBytes, l.skip+l.bytes))
 	if err != nil {
 		return err
 	}
@@ -198,7 +198,7 @@ func (c *conn) sendPiece(ctx context.Context, r *request, l *left, end time.Time
 			return errChanged // after a compaction, the read reaches beyond the original answer
 		}
 	}
-	rest, err := c.sendBytes(net.Buffers{records[l.skip:]}, clock.System{}.Now().Add(patience), end)
+	rest, err := c.sendBytes(net.Buffers{records[l.skip:]}, clock.System{}.Now().Add(slowReaderTimeout), end)
 	if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
 		return err
 	}
@@ -206,13 +206,13 @@ func (c *conn) sendPiece(ctx context.Context, r *request, l *left, end time.Time
 	if len(rest) > 0 {
 		n -= len(rest[0])
 	}
-	return l.sent(records, n)
+	return l.advance(records, n)
 }
 
-// push sends parts for at most patience. If that time runs out, it returns os.ErrDeadlineExceeded, the unsent parts, and the number of
+// trySendParts sends parts for at most patience. If that time runs out, it returns os.ErrDeadlineExceeded, the unsent parts, and the number of
 // bytes sent of the first of them. The connection is then still usable. end is the deadline of the whole answer.
-func (c *conn) push(parts []part, end time.Time) (rest []part, sent int, err error) {
-	until := clock.System{}.Now().Add(patience)
+func (c *conn) trySendParts(parts []part, end time.Time) (rest []part, sent int, err error) {
+	until := clock.System{}.Now().Add(slowReaderTimeout)
 	for len(parts) > 0 {
 		if parts[0].file != nil {
 			if err := c.sendFile(parts[0].file, until); err != nil {
@@ -260,7 +260,7 @@ func (c *conn) sendFile(s *log.Section, until time.Time) error {
 			}
 			if err != nil {
 				if errors.Is(err, unix.EINVAL) || errors.Is(err, errors.ErrUnsupported) {
-					c.server.inMemory.Store(true) // later fetches, including this client's retry, read into memory
+					c.server.sendfileUnsupported.Store(true) // later fetches, including this client's retry, read into memory
 				}
 				fault = errs.New(errs.KindOf(err), "kafka: sending from a file: %w", err)
 				return true
@@ -282,10 +282,10 @@ func (c *conn) sendBytes(b net.Buffers, until, end time.Time) (rest net.Buffers,
 		return b, err
 	}
 	for len(b) > 0 {
-		if err := c.writable(until); err != nil {
+		if err := c.awaitWritable(until); err != nil {
 			return b, err
 		}
-		n := min(len(b[0]), encryptedBytes)
+		n := min(len(b[0]), maxTLSWriteBytes)
 		encrypted.SetWriteDeadline(end)
 		if _, err := encrypted.Write(b[0][:n]); err != nil {
 			return nil, errs.New(errs.Unavailable, "kafka: writing to a client: %v", err) // not a deadline error, since TLS cannot resume
@@ -297,8 +297,8 @@ func (c *conn) sendBytes(b net.Buffers, until, end time.Time) (rest net.Buffers,
 	return nil, nil
 }
 
-// writable waits until the socket has room.
-func (c *conn) writable(until time.Time) error {
+// awaitWritable waits until the socket has room.
+func (c *conn) awaitWritable(until time.Time) error {
 	raw, err := c.socket()
 	if raw == nil || err != nil {
 		return err // without a socket, the write itself waits
@@ -311,7 +311,7 @@ func (c *conn) writable(until time.Time) error {
 	})
 }
 
-// limitUnsent bounds the unsent data in the socket's buffer to unsentBytes. The kernel would otherwise hold megabytes for a client that
+// limitUnsent bounds the unsent data in the socket's buffer to maxUnsentBytes. The kernel would otherwise hold megabytes for a client that
 // does not read.
 func (c *conn) limitUnsent() error {
 	raw, err := c.socket()
@@ -319,7 +319,7 @@ func (c *conn) limitUnsent() error {
 		return err
 	}
 	fault := raw.Control(func(fd uintptr) {
-		err = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, unsentBytes)
+		err = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, maxUnsentBytes)
 	})
 	return errors.Join(fault, err)
 }

@@ -124,7 +124,7 @@ func (o Options) withDefaults() Options {
 		o.IdleTimeout = 10 * time.Minute
 	}
 	if o.StallTimeout == 0 {
-		o.StallTimeout = stalled
+		o.StallTimeout = stallTimeout
 	}
 	if o.Report == nil {
 		o.Report = func(error) {}
@@ -134,23 +134,23 @@ func (o Options) withDefaults() Options {
 
 // Server is a Kafka broker over a log.
 type Server struct {
-	options       Options
-	log           Log
-	access        *access.Store
-	rates         rates
-	meters        *meters
-	coordinator   *coordinator
-	shares        *shares
-	sharers       shareSessions
-	refusedTopics refusedTopics
-	frames        *budget // bytes of requests that were not answered yet
-	decoding      *budget // bytes that decoding may take, see decodeFactor
-	sessions      *fetchSessions
-	fetches       *budget      // bytes of answers to fetches that were not sent yet
-	logins        *access.Gate // Options.Gate, or one that only queues the salting of passwords
-	buffers       buffers      // for the records that fetches read
-	inMemory      atomic.Bool  // set once sendfile has proved unsupported; fetches then read into memory
-	parting       time.Duration
+	options             Options
+	log                 Log
+	access              *access.Store
+	rates               rates
+	meters              *meters
+	coordinator         *coordinator
+	shares              *shareCoordinator
+	shareSessions       shareSessions
+	refusedTopics       refusedTopics
+	requestBudget       *budget // bytes of requests that were not answered yet
+	decodeBudget        *budget // bytes that decoding may take, see decodeFactor
+	sessions            *fetchSessions
+	fetchBudget         *budget      // bytes of answers to fetches that were not sent yet
+	logins              *access.Gate // Options.Gate, or one that only queues the salting of passwords
+	buffers             buffers      // for the records that fetches read
+	sendfileUnsupported atomic.Bool  // set once sendfile has proved unsupported; fetches then read into memory
+	shutdownGrace       time.Duration
 	// stopping is closed when Serve begins to shut down. No further request is then begun, and waiting requests are answered at once.
 	stopping chan struct{}
 
@@ -166,8 +166,8 @@ func Open(ctx context.Context, o Options) (*Server, error) {
 		return nil, errs.New(errs.Invalid, "kafka: Log, Catalog and ClusterID are needed")
 	}
 	o = o.withDefaults()
-	s := &Server{options: o, log: o.Log, access: access.NewStore(o.Log), frames: newBudget(int64(o.InflightBytes)), fetches: newBudget(int64(o.InflightBytes)),
-		decoding: newBudget(decodeFactor * otherRequest), meters: newMeters(), parting: parting,
+	s := &Server{options: o, log: o.Log, access: access.NewStore(o.Log), requestBudget: newBudget(int64(o.InflightBytes)), fetchBudget: newBudget(int64(o.InflightBytes)),
+		decodeBudget: newBudget(decodeFactor * maxNonProduceRequest), meters: newMeters(), shutdownGrace: shutdownGrace,
 		stopping: make(chan struct{})}
 	s.logins = o.Gate
 	if o.Gate == nil {
@@ -176,14 +176,14 @@ func Open(ctx context.Context, o Options) (*Server, error) {
 	s.sessions = newFetchSessions(o.Clock)
 	s.mu.conns = map[*conn]struct{}{}
 	var err error
-	if s.coordinator, err = openCoordinator(ctx, o, s.rights, s.stopping); err == nil {
+	if s.coordinator, err = openCoordinator(ctx, o, s.aclSnapshot, s.stopping); err == nil {
 		s.shares, err = openShares(ctx, o, s.coordinator)
 	}
 	return s, err
 }
 
-// parting is the grace period at shutdown in which begun requests may still be answered.
-const parting = 3 * time.Second
+// shutdownGrace is the grace period at shutdown in which begun requests may still be answered.
+const shutdownGrace = 3 * time.Second
 
 // Serve accepts connections until ctx ends, or one of the listeners fails: then it closes the listeners, stops reading, answers the requests
 // in progress, closes the connections and returns the failure. It is called once. When it returns no goroutine of the server is left.
@@ -204,7 +204,7 @@ func (s *Server) Serve(ctx context.Context, listeners ...net.Listener) error {
 	}
 	<-ctx.Done()
 	s.stop(listeners)
-	late := time.AfterFunc(s.parting, end)
+	late := time.AfterFunc(s.shutdownGrace, end)
 	serving.Wait()
 	late.Stop()
 	end()
@@ -274,7 +274,7 @@ func (s *Server) add(c *conn) bool {
 }
 
 func (s *Server) remove(c *conn) {
-	for who, partitions := range s.sharers.gone(c) {
+	for who, partitions := range s.shareSessions.removeConn(c) {
 		s.shares.release(who, partitions)
 	}
 	s.mu.Lock()

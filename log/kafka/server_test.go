@@ -58,7 +58,7 @@ func serveWith(t testing.TB, listener net.Listener, s *Server) string {
 		if err := <-done; err != nil {
 			t.Errorf("Serve: %v", err)
 		}
-		for name, b := range map[string]*budget{"frames": s.frames, "decoding": s.decoding, "fetches": s.fetches} {
+		for name, b := range map[string]*budget{"frames": s.requestBudget, "decoding": s.decodeBudget, "fetches": s.fetchBudget} {
 			if !b.free.TryAcquire(b.size) {
 				t.Errorf("%s: memory was not given back", name)
 			}

@@ -14,23 +14,23 @@ import (
 // shareAcknowledge applies a share group member's acknowledgements of its records (KIP-932), and answers when they are durable.
 func (s *Server) shareAcknowledge(ctx context.Context, r *request, q *kmsg.ShareAcknowledgeRequest) answer {
 	a := kmsg.NewPtrShareAcknowledgeResponse()
-	who := sharer{text(q.GroupID), text(q.MemberID)}
+	who := sharer{stringOrEmpty(q.GroupID), stringOrEmpty(q.MemberID)}
 	if q.ShareSessionEpoch == firstEpoch {
 		a.ErrorCode, a.ErrorMessage = kerr.InvalidShareSessionEpoch.Code, message(kerr.InvalidShareSessionEpoch)
 		return answer{response: a}
 	}
-	_, ended, err := s.sharers.begin(who, r.conn, q.ShareSessionEpoch, nil, nil)
+	_, ended, err := s.shareSessions.begin(who, r.conn, q.ShareSessionEpoch, nil, nil)
 	if err != nil {
 		a.ErrorCode, a.ErrorMessage = errorCode(err), message(err)
 		return answer{response: a}
 	}
-	var said []*acked
+	var allAcks []*partitionAcks
 	for i := range q.Topics {
 		for _, p := range q.Topics[i].Partitions {
-			said = append(said, &acked{partition: log.Partition{Topic: q.Topics[i].TopicID, Index: p.Partition}, acks: acksOf(p.AcknowledgementBatches)})
+			allAcks = append(allAcks, &partitionAcks{partition: log.Partition{Topic: q.Topics[i].TopicID, Index: p.Partition}, acks: acksOf(p.AcknowledgementBatches)})
 		}
 	}
-	s.acknowledge(ctx, r, who, said, q.IsRenewAck)
+	s.acknowledge(ctx, r, who, allAcks, q.IsRenewAck)
 	s.shares.release(who, ended)
 	a.AcquisitionLockTimeoutMillis = int32(s.shares.settings(who.group).Lock.Milliseconds())
 	for i := range q.Topics {
@@ -38,10 +38,10 @@ func (s *Server) shareAcknowledge(ctx context.Context, r *request, q *kmsg.Share
 		t.TopicID = q.Topics[i].TopicID
 		for range q.Topics[i].Partitions {
 			p := kmsg.NewShareAcknowledgeResponseTopicPartition()
-			p.Partition, p.ErrorCode, p.ErrorMessage = said[0].partition.Index, errorCode(said[0].err), message(said[0].err)
+			p.Partition, p.ErrorCode, p.ErrorMessage = allAcks[0].partition.Index, errorCode(allAcks[0].err), message(allAcks[0].err)
 			p.CurrentLeader.LeaderID, p.CurrentLeader.LeaderEpoch = s.options.NodeID, s.log.LeaderEpoch()
 			t.Partitions = append(t.Partitions, p)
-			said = said[1:]
+			allAcks = allAcks[1:]
 		}
 		a.Topics = append(a.Topics, t)
 	}
@@ -50,17 +50,17 @@ func (s *Server) shareAcknowledge(ctx context.Context, r *request, q *kmsg.Share
 
 // acknowledge authorizes, validates and applies a member's acknowledgements, and sets the error of each. It accepts renewals of locks only
 // if the request has announced them (renews), and the group allows them.
-func (s *Server) acknowledge(ctx context.Context, r *request, who sharer, said []*acked, renews bool) {
+func (s *Server) acknowledge(ctx context.Context, r *request, who sharer, allAcks []*partitionAcks, renews bool) {
 	var refused error
 	if !renews {
-		refused = &fault{kerr.InvalidRequest, "the request does not say that it renews locks"}
+		refused = &codedError{kerr.InvalidRequest, "the request does not say that it renews locks"}
 	} else if !s.shares.settings(who.group).renew {
-		refused = &fault{kerr.InvalidRecordState, "the group's locks may not be renewed"}
+		refused = &codedError{kerr.InvalidRecordState, "the group's locks may not be renewed"}
 	}
 	renewal := func(one share.Ack) bool { return slices.Contains(one.Verdicts, share.Renew) }
-	var checked []*acked
-	for _, a := range said {
-		if a.err = s.mayShare(r, a.partition); a.err == nil {
+	var checked []*partitionAcks
+	for _, a := range allAcks {
+		if a.err = s.checkShareAccess(r, a.partition); a.err == nil {
 			a.err = share.Check(a.acks)
 		}
 		if a.err == nil && refused != nil && slices.ContainsFunc(a.acks, renewal) {

@@ -22,29 +22,29 @@ import (
 
 // The least and the most bytes that a fetch reads from a partition at once. Between them, it estimates the size of the wanted records.
 const (
-	leastShared = 64 << 10
-	mostShared  = 1 << 20
+	minShareReadBytes = 64 << 10
+	maxShareReadBytes = 1 << 20
 )
 
 // shareFetch applies a member's acknowledgements, and acquires further records for it. If there are none, it waits for at most MaxWait
 // (KIP-932). It ignores MinBytes, because the acquired records would stay locked while the answer waits for more.
 func (s *Server) shareFetch(ctx context.Context, r *request, q *kmsg.ShareFetchRequest) answer {
-	who := sharer{text(q.GroupID), text(q.MemberID)}
-	f := sharing{reading: reading{s, r}, who: who, settings: s.shares.settings(who.group), first: q.ShareSessionEpoch == firstEpoch,
-		want: share.Want{Member: who.member, Records: int(q.MaxRecords), Exact: q.ShareAcquireMode == 1}, room: min(fetchBytes, max(1, int(q.MaxBytes)))}
+	who := sharer{stringOrEmpty(q.GroupID), stringOrEmpty(q.MemberID)}
+	f := shareFetchCall{recordReader: recordReader{s, r}, who: who, settings: s.shares.settings(who.group), opensSession: q.ShareSessionEpoch == firstEpoch,
+		want: share.Want{Member: who.member, Records: int(q.MaxRecords), Exact: q.ShareAcquireMode == 1}, bytesLeft: min(maxFetchBytes, max(1, int(q.MaxBytes)))}
 	named, forgotten := f.parse(q)
-	acksWithoutSession := f.first && len(f.acked) > 0
+	acksWithoutSession := f.opensSession && len(f.acked) > 0
 	renewsAndFetches := q.IsRenewAck && (q.MaxWaitMillis|q.MinBytes|q.MaxBytes|q.MaxRecords) != 0
 	if acksWithoutSession || renewsAndFetches {
 		return f.encode(kerr.InvalidRequest)
 	}
-	partitions, ended, err := s.sharers.begin(who, r.conn, q.ShareSessionEpoch, named, forgotten)
+	partitions, ended, err := s.shareSessions.begin(who, r.conn, q.ShareSessionEpoch, named, forgotten)
 	if err == nil {
 		s.acknowledge(ctx, r, who, slices.Collect(maps.Values(f.acked)), q.IsRenewAck)
 	}
 	s.shares.release(who, ended)
 	if err == nil && q.ShareSessionEpoch != finalEpoch && !q.IsRenewAck {
-		r.borrowed.from = &s.buffers
+		r.lease.pool = &s.buffers
 		f.resolve(ctx, partitions)
 		f.await(ctx, milliseconds(q.MaxWaitMillis))
 	}
@@ -52,14 +52,14 @@ func (s *Server) shareFetch(ctx context.Context, r *request, q *kmsg.ShareFetchR
 }
 
 // parse returns the partitions that a request adds to its session and those that it forgets. It stores the acknowledgements in f.acked.
-func (f *sharing) parse(q *kmsg.ShareFetchRequest) (named, forgotten []log.Partition) {
-	f.acked = map[log.Partition]*acked{}
+func (f *shareFetchCall) parse(q *kmsg.ShareFetchRequest) (named, forgotten []log.Partition) {
+	f.acked = map[log.Partition]*partitionAcks{}
 	for i := range q.Topics {
 		for _, p := range q.Topics[i].Partitions {
 			partition := log.Partition{Topic: q.Topics[i].TopicID, Index: p.Partition}
 			named = append(named, partition)
 			if len(p.AcknowledgementBatches) > 0 {
-				f.acked[partition] = &acked{partition: partition, acks: acksOf(p.AcknowledgementBatches)}
+				f.acked[partition] = &partitionAcks{partition: partition, acks: acksOf(p.AcknowledgementBatches)}
 			}
 		}
 	}
@@ -71,25 +71,25 @@ func (f *sharing) parse(q *kmsg.ShareFetchRequest) (named, forgotten []log.Parti
 	return named, forgotten
 }
 
-// sharing is the state of one ShareFetch request.
-type sharing struct {
-	reading
-	who      sharer
-	settings groupSettings
-	first    bool // the request opens its session, so the answer lists all partitions
-	acked    map[log.Partition]*acked
-	want     share.Want
-	room     int // bytes
-	shared   []*shared
+// shareFetchCall is the state of one ShareFetch request.
+type shareFetchCall struct {
+	recordReader
+	who          sharer
+	settings     groupSettings
+	opensSession bool // the request opens its session, so the answer lists all partitions
+	acked        map[log.Partition]*partitionAcks
+	want         share.Want
+	bytesLeft    int // bytes
+	results      []*shareResult
 }
 
-// shared is the answer for one partition.
-type shared struct {
+// shareResult is the answer for one partition.
+type shareResult struct {
 	partition log.Partition
 	err       error
-	acked     *acked
+	acked     *partitionAcks
 	records   []byte
-	got       []share.Delivery
+	acquired  []share.Delivery
 }
 
 // acksOf converts the acknowledgement batches of a ShareFetch or a ShareAcknowledge, which have the same fields.
@@ -103,41 +103,41 @@ func acksOf[B kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch | kmsg.Sh
 }
 
 // resolve checks the session's partitions, and creates the group's state in those that it has not read before.
-func (f *sharing) resolve(ctx context.Context, partitions []log.Partition) {
+func (f *shareFetchCall) resolve(ctx context.Context, partitions []log.Partition) {
 	var known []log.Partition
 	for _, p := range partitions {
-		one := &shared{partition: p, err: f.server.mayShare(f.frame, p)}
-		f.shared = append(f.shared, one)
+		one := &shareResult{partition: p, err: f.server.checkShareAccess(f.frame, p)}
+		f.results = append(f.results, one)
 		if one.err == nil {
 			known = append(known, p)
 		}
 	}
-	if err := f.server.shares.begin(ctx, f.who.group, known); err != nil {
-		for _, p := range f.shared {
+	if err := f.server.shares.ensurePartitions(ctx, f.who.group, known); err != nil {
+		for _, p := range f.results {
 			p.err = cmp.Or(p.err, err)
 		}
 	}
 }
 
-// mayShare returns an error if a partition does not exist, or the sender may not read it.
-func (s *Server) mayShare(r *request, p log.Partition) error {
-	topic, ok, absent := s.topicByID(r, p.Topic)
+// checkShareAccess returns an error if a partition does not exist, or the sender may not read it.
+func (s *Server) checkShareAccess(r *request, p log.Partition) error {
+	topic, ok, missingCode := s.topicByID(r, p.Topic)
 	if ok && (p.Index < 0 || p.Index >= topic.Partitions) {
-		ok, absent = false, kerr.UnknownTopicOrPartition.Code
+		ok, missingCode = false, kerr.UnknownTopicOrPartition.Code
 	}
 	if !ok {
-		return kerr.ErrorForCode(absent)
+		return kerr.ErrorForCode(missingCode)
 	}
 	return nil
 }
 
 // await reads until it has records or an error for the answer, or until wait has passed.
-func (f *sharing) await(ctx context.Context, wait time.Duration) {
-	if f.read(ctx) || wait <= 0 || len(f.shared) == 0 {
+func (f *shareFetchCall) await(ctx context.Context, wait time.Duration) {
+	if f.read(ctx) || wait <= 0 || len(f.results) == 0 {
 		return
 	}
-	partitions := make([]log.Partition, len(f.shared))
-	for i, p := range f.shared {
+	partitions := make([]log.Partition, len(f.results))
+	for i, p := range f.results {
 		partitions[i] = p.partition
 	}
 	wake := make(chan struct{}, 1)
@@ -159,31 +159,31 @@ func (f *sharing) await(ctx context.Context, wait time.Duration) {
 }
 
 // read acquires records of the session's partitions for the member, and reports whether the answer should be sent now.
-func (f *sharing) read(ctx context.Context) (told bool) {
-	if f.want.Records <= 0 || !f.server.sharers.has(f.who, f.frame.conn) {
+func (f *shareFetchCall) read(ctx context.Context) (told bool) {
+	if f.want.Records <= 0 || !f.server.shareSessions.has(f.who, f.frame.conn) {
 		return true // If the member has moved to another connection, it would never learn of records acquired here.
 	}
-	for _, p := range f.shared {
-		if p.err == nil && f.server.revoked(f.frame, p.partition.Topic) {
+	for _, p := range f.results {
+		if p.err == nil && f.server.isAccessRevoked(f.frame, p.partition.Topic) {
 			p.err = kerr.TopicAuthorizationFailed
 		}
-		if p.err == nil && f.want.Records > 0 && f.room > 0 {
+		if p.err == nil && f.want.Records > 0 && f.bytesLeft > 0 {
 			p.err = f.readOne(ctx, p)
 		}
-		told = told || p.err != nil || len(p.got) > 0
+		told = told || p.err != nil || len(p.acquired) > 0
 	}
 	return told
 }
 
 // readOne acquires records of one partition. It tries again if other members have acquired the records that it has read.
-func (f *sharing) readOne(ctx context.Context, p *shared) error {
+func (f *shareFetchCall) readOne(ctx context.Context, p *shareResult) error {
 	for {
-		l, ok, err := f.server.shares.next(placeOf{f.who.group, p.partition}, f.settings)
+		l, ok, err := f.server.shares.nextReadRange(shareKey{f.who.group, p.partition}, f.settings)
 		if err != nil || !ok {
 			return err
 		}
-		undo := f.undo()
-		size := min(f.room, mostShared, max(leastShared, 2*l.size*f.want.Records))
+		undo := f.savepoint()
+		size := min(f.bytesLeft, maxShareReadBytes, max(minShareReadBytes, 2*l.size*f.want.Records))
 		records, found, err := f.find(ctx, p.partition, l.from, l.to, size)
 		if errors.Is(err, log.ErrOffsetOutOfRange) {
 			undo()
@@ -193,13 +193,13 @@ func (f *sharing) readOne(ctx context.Context, p *shared) error {
 			undo()
 			return err
 		}
-		p.got = f.server.shares.acquire(l.place, l.from, found, len(records), f.want, f.settings)
-		if n := len(p.got); n > 0 {
-			p.records = between(records, p.got[0].First, p.got[n-1].Last)
-			for _, d := range p.got {
+		p.acquired = f.server.shares.acquire(l.state, l.from, found, len(records), f.want, f.settings)
+		if n := len(p.acquired); n > 0 {
+			p.records = batchesBetween(records, p.acquired[0].First, p.acquired[n-1].Last)
+			for _, d := range p.acquired {
 				f.want.Records -= int(d.Last - d.First + 1)
 			}
-			f.room -= len(p.records)
+			f.bytesLeft -= len(p.records)
 			f.server.meters.topic(p.partition.Topic).fetched(len(p.records), false)
 			return nil
 		}
@@ -209,7 +209,7 @@ func (f *sharing) readOne(ctx context.Context, p *shared) error {
 
 // find reads record batches of a partition in [from, end). found describes each batch, and marks those that no member may get: transaction
 // markers and, for read_committed, aborted records.
-func (f *sharing) find(ctx context.Context, p log.Partition, from, end int64, size int) (records []byte, found []share.Batch, err error) {
+func (f *shareFetchCall) find(ctx context.Context, p log.Partition, from, end int64, size int) (records []byte, found []share.Batch, err error) {
 	var aborted *record.AbortedCursor
 	if f.settings.committed {
 		aborted = record.NewAbortedCursor(f.server.log, p, end)
@@ -221,12 +221,12 @@ func (f *sharing) find(ctx context.Context, p log.Partition, from, end int64, si
 				return nil, nil, err
 			}
 		}
-		undo := f.undo()
-		all, err := f.records(ctx, p, from, size)
+		undo := f.savepoint()
+		all, err := f.readRecords(ctx, p, from, size)
 		if err != nil {
 			return nil, nil, err
 		}
-		if records, _ = below(all, upTo); len(records) > 0 || len(all) == 0 || upTo == end {
+		if records, _ = batchesBefore(all, upTo); len(records) > 0 || len(all) == 0 || upTo == end {
 			break
 		}
 		// Compaction has removed all records before upTo, so continue at the next batch.
@@ -254,9 +254,9 @@ func (f *sharing) find(ctx context.Context, p log.Partition, from, end int64, si
 	return records, found, nil
 }
 
-// between returns the batches that overlap the offsets from first to last, inclusive.
-func between(records []byte, first, last int64) []byte {
-	records, _ = below(records, last+1)
+// batchesBetween returns the batches that overlap the offsets from first to last, inclusive.
+func batchesBetween(records []byte, first, last int64) []byte {
+	records, _ = batchesBefore(records, last+1)
 	for {
 		b, err := record.ParseHeader(records)
 		if err != nil || b.LastOffset() >= first {
@@ -267,24 +267,24 @@ func between(records []byte, first, last int64) []byte {
 }
 
 // encode writes the body of a ShareFetch response. As for Fetch, the body refers to the log's record bytes without copying them.
-func (f *sharing) encode(err error) answer {
+func (f *shareFetchCall) encode(err error) answer {
 	e := fetchEncoder{encoder: encoder{flexible: true}, server: f.server}
 	e.int32(0) // throttle
 	e.int16(errorCode(err))
 	e.message(err)
 	if err != nil {
-		f.shared, f.acked = nil, nil
+		f.results, f.acked = nil, nil
 		e.int32(0)
 	} else {
 		e.int32(int32(f.settings.Lock.Milliseconds()))
 	}
-	topics := f.told()
+	topics := f.includedPartitions()
 	e.length(len(topics))
 	for _, t := range topics {
 		e.b = append(e.b, t[0].partition.Topic[:]...)
 		e.length(len(t))
 		for _, p := range t {
-			e.shared(p)
+			e.shareResult(p)
 		}
 		e.tags()
 	}
@@ -293,18 +293,18 @@ func (f *sharing) encode(err error) answer {
 	return e.done()
 }
 
-// told returns the partitions of the answer, grouped by topic. A session's first answer has all partitions. Later answers have only those
+// includedPartitions returns the partitions of the answer, grouped by topic. A session's first answer has all partitions. Later answers have only those
 // with records, an error or acknowledgements.
-func (f *sharing) told() (topics [][]*shared) {
-	list := slices.DeleteFunc(f.shared, func(p *shared) bool {
+func (f *shareFetchCall) includedPartitions() (topics [][]*shareResult) {
+	list := slices.DeleteFunc(f.results, func(p *shareResult) bool {
 		p.acked = f.acked[p.partition]
 		delete(f.acked, p.partition)
-		return !f.first && p.acked == nil && p.err == nil && len(p.got) == 0
+		return !f.opensSession && p.acked == nil && p.err == nil && len(p.acquired) == 0
 	})
 	for _, a := range f.acked { // acknowledgements for partitions that this request does not fetch
-		list = append(list, &shared{partition: a.partition, acked: a})
+		list = append(list, &shareResult{partition: a.partition, acked: a})
 	}
-	slices.SortStableFunc(list, func(a, b *shared) int { return slices.Compare(a.partition.Topic[:], b.partition.Topic[:]) })
+	slices.SortStableFunc(list, func(a, b *shareResult) int { return slices.Compare(a.partition.Topic[:], b.partition.Topic[:]) })
 	for i, p := range list {
 		if i == 0 || p.partition.Topic != list[i-1].partition.Topic {
 			topics = append(topics, nil)
@@ -314,12 +314,12 @@ func (f *sharing) told() (topics [][]*shared) {
 	return topics
 }
 
-func (e *fetchEncoder) shared(p *shared) {
+func (e *fetchEncoder) shareResult(p *shareResult) {
 	e.int32(p.partition.Index)
 	e.int16(errorCode(p.err))
 	e.message(p.err)
 	if p.acked == nil {
-		p.acked = &acked{}
+		p.acked = &partitionAcks{}
 	}
 	e.int16(errorCode(p.acked.err))
 	e.message(p.acked.err)
@@ -327,8 +327,8 @@ func (e *fetchEncoder) shared(p *shared) {
 	e.int32(e.server.log.LeaderEpoch())
 	e.tags()
 	e.records(part{partition: p.partition, records: p.records})
-	e.length(len(p.got))
-	for _, d := range p.got {
+	e.length(len(p.acquired))
+	for _, d := range p.acquired {
 		e.int64(d.First)
 		e.int64(d.Last)
 		e.int16(int16(d.Count))

@@ -44,15 +44,15 @@ func (s *Server) shareGroupDescribe(_ context.Context, r *request, q *kmsg.Share
 // describeMembers describes a consumer group or a share group. The sender must be allowed to describe the group and all its assigned
 // topics.
 func (s *Server) describeMembers(r *request, name string, kind group.Type) (group.ConsumerGroup, error) {
-	if err := s.groupFault(r, name); err != nil {
+	if err := s.checkGroupAccess(r, name); err != nil {
 		return group.ConsumerGroup{}, err
 	}
 	d, ok := s.coordinator.describeConsumers(name)
 	switch {
 	case !ok || d.Type != kind:
-		return d, &fault{kerr.GroupIDNotFound, "there is no " + string(kind) + " group " + name}
+		return d, &codedError{kerr.GroupIDNotFound, "there is no " + string(kind) + " group " + name}
 	case !s.mayDescribeTopics(r, d.Members):
-		return d, &fault{kerr.TopicAuthorizationFailed, "the group uses topics that the client may not describe"}
+		return d, &codedError{kerr.TopicAuthorizationFailed, "the group uses topics that the client may not describe"}
 	}
 	return d, nil
 }

@@ -16,9 +16,9 @@ func (s *Server) shareGroupHeartbeat(ctx context.Context, r *request, q *kmsg.Sh
 		a.ErrorCode, a.ErrorMessage = kerr.InvalidRequest.Code, &fault
 		return answer{response: a}
 	}
-	in := group.ConsumerHeartbeat{Share: true, Group: q.GroupID, Member: q.MemberID, Epoch: q.MemberEpoch, Rack: text(q.RackID),
+	in := group.ConsumerHeartbeat{Share: true, Group: q.GroupID, Member: q.MemberID, Epoch: q.MemberEpoch, Rack: stringOrEmpty(q.RackID),
 		ClientID: r.clientID, ClientHost: r.conn.clientHost(), Topics: q.SubscribedTopicNames}
-	reply := s.beat(ctx, in)
+	reply := s.submitHeartbeat(ctx, in)
 	if reply.Code != 0 {
 		a.ErrorCode, a.ErrorMessage = int16(reply.Code), nullable(reply.Message)
 		return answer{response: a}

@@ -364,8 +364,8 @@ func TestShareTopicDropped(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.says("describe g", "GROUP_ID_NOT_FOUND  , 0 members")
-	if again := open(t, l, catalog); len(again.shares.mu.places) != 0 {
-		t.Errorf("%+v", again.shares.mu.places)
+	if again := open(t, l, catalog); len(again.shares.mu.partitions) != 0 {
+		t.Errorf("%+v", again.shares.mu.partitions)
 	}
 }
 

@@ -24,102 +24,102 @@ import (
 // under the same lock, so the log has the snapshots in order. Acknowledgements wait until their snapshot is durable. Expired and released
 // locks are saved in the background by run. No record is delivered before the place's first snapshot is durable.
 
-// maxPlaces bounds the places of all share groups together. Each takes a few hundred bytes of memory, and a record in the log.
-const maxPlaces = 1_000_000
+// maxSharePartitions bounds the places of all share groups together. Each takes a few hundred bytes of memory, and a record in the log.
+const maxSharePartitions = 1_000_000
 
 // maxGroupName bounds the names of share groups and of their members. The key of a snapshot stores the group name's length in 16 bits.
 const maxGroupName = math.MaxInt16
 
-// shares drives the places of all share groups: it expires their locks, and makes their changes durable.
-type shares struct {
+// shareCoordinator drives the places of all share groups: it expires their locks, and makes their changes durable.
+type shareCoordinator struct {
 	log         Log
 	catalog     Catalog
 	clock       clock.Clock
 	coordinator *coordinator
 	limits      share.Limits // the defaults for groups that set no limits
 	report      func(error)  // receives the errors of sweep
-	// waken tells run that a place has become busy.
-	waken chan struct{}
+	// wake tells run that a place has become busy.
+	wake chan struct{}
 
 	mu struct {
 		sync.Mutex
-		places map[string]map[log.Partition]*place // by group
-		count  int                                 // of places
+		partitions map[string]map[log.Partition]*sharePartition // by group
+		count      int                                          // of places
 		// busy are the places that have locks which will expire, or changes that are not saved yet.
-		busy map[*place]struct{}
+		busy map[*sharePartition]struct{}
 	}
 }
 
-// placeOf identifies a place by its group and partition.
-type placeOf struct {
+// shareKey identifies a place by its group and partition.
+type shareKey struct {
 	group     string
 	partition log.Partition
 }
 
-// place is the delivery state of one share group in one partition.
-type place struct {
+// sharePartition is the delivery state of one share group in one partition.
+type sharePartition struct {
 	*share.Partition
-	of placeOf
-	// at is the log offset of the newest durable snapshot. While it is -1 there is none, and no record is delivered.
-	at      int64
-	changed bool // since the newest snapshot
-	gone    bool // the place is deleted, and is saved as a tombstone
+	key shareKey
+	// snapshotOffset is the log offset of the newest durable snapshot. While it is -1 there is none, and no record is delivered.
+	snapshotOffset int64
+	changed        bool // since the newest snapshot
+	isDeleted      bool // the place is deleted, and is saved as a tombstone
 	// waiting has the channels of the fetches that have found no records and wait for some.
 	waiting map[chan<- struct{}]struct{}
-	// size is the average size of a record in the last read, in bytes. It determines the size of the next read.
-	size int
+	// avgRecordBytes is the average size of a record in the last read, in bytes. It determines the size of the next read.
+	avgRecordBytes int
 }
 
-func newPlace(of placeOf, start int64) *place {
-	return &place{of: of, Partition: share.New(start), at: -1}
+func newSharePartition(of shareKey, start int64) *sharePartition {
+	return &sharePartition{key: of, Partition: share.New(start), snapshotOffset: -1}
 }
 
 // put adds a place, or replaces the place of the same group and partition. The caller holds mu.
-func (s *shares) put(p *place) {
-	of := s.mu.places[p.of.group]
+func (s *shareCoordinator) put(p *sharePartition) {
+	of := s.mu.partitions[p.key.group]
 	if of == nil {
-		of = map[log.Partition]*place{}
-		s.mu.places[p.of.group] = of
+		of = map[log.Partition]*sharePartition{}
+		s.mu.partitions[p.key.group] = of
 	}
-	if of[p.of.partition] == nil {
+	if of[p.key.partition] == nil {
 		s.mu.count++
 	}
-	of[p.of.partition] = p
+	of[p.key.partition] = p
 }
 
 // drop removes from memory the delivery state (place) of one share group in one partition. The caller holds mu.
-func (s *shares) drop(of placeOf) {
-	p := s.mu.places[of.group][of.partition]
+func (s *shareCoordinator) drop(of shareKey) {
+	p := s.mu.partitions[of.group][of.partition]
 	if p == nil {
 		return
 	}
 	s.mu.count--
 	delete(s.mu.busy, p)
-	delete(s.mu.places[of.group], of.partition)
-	if len(s.mu.places[of.group]) == 0 {
-		delete(s.mu.places, of.group)
+	delete(s.mu.partitions[of.group], of.partition)
+	if len(s.mu.partitions[of.group]) == 0 {
+		delete(s.mu.partitions, of.group)
 	}
 }
 
 // openShares replays the places of __share_group_state.
-func openShares(ctx context.Context, o Options, c *coordinator) (*shares, error) {
-	s := &shares{log: o.Log, catalog: o.Catalog, clock: o.Clock, coordinator: c, limits: o.Share, report: o.Report, waken: make(chan struct{}, 1)}
-	s.mu.places, s.mu.busy = map[string]map[log.Partition]*place{}, map[*place]struct{}{}
+func openShares(ctx context.Context, o Options, c *coordinator) (*shareCoordinator, error) {
+	s := &shareCoordinator{log: o.Log, catalog: o.Catalog, clock: o.Clock, coordinator: c, limits: o.Share, report: o.Report, wake: make(chan struct{}, 1)}
+	s.mu.partitions, s.mu.busy = map[string]map[log.Partition]*sharePartition{}, map[*sharePartition]struct{}{}
 	if !o.leads() {
 		return s, nil
 	}
 	if err := replay(ctx, o.Log, log.ShareTopic, s.load); err != nil {
 		return nil, err
 	}
-	for name := range s.mu.places {
+	for name := range s.mu.partitions {
 		c.mu.machine.Keep(name)
 	}
 	return s, nil
 }
 
 // run expires locks, saves the changes that no request waits for, and deletes the places of dropped topics, until ctx ends.
-func (s *shares) run(ctx context.Context) {
-	ticker, check := time.NewTicker(beat), time.NewTicker(offsetsCheck)
+func (s *shareCoordinator) run(ctx context.Context) {
+	ticker, check := time.NewTicker(tickInterval), time.NewTicker(offsetsCheckInterval)
 	defer ticker.Stop()
 	defer check.Stop()
 	for busy := false; ; {
@@ -130,28 +130,28 @@ func (s *shares) run(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-s.waken:
+		case <-s.wake:
 			busy = true
 		case <-beats:
 			busy = s.tick(ctx)
 		case <-check.C:
 			if err := s.sweep(ctx); err != nil && ctx.Err() == nil {
-				s.report(errs.New(errs.KindOf(err), "kafka: removing share group offsets of dropped topics, retrying in %v: %w", offsetsCheck, err))
+				s.report(errs.New(errs.KindOf(err), "kafka: removing share group offsets of dropped topics, retrying in %v: %w", offsetsCheckInterval, err))
 			}
 		}
 	}
 }
 
 // tick expires locks and saves the changed places. It reports whether any place is still busy.
-func (s *shares) tick(ctx context.Context) bool {
+func (s *shareCoordinator) tick(ctx context.Context) bool {
 	now := s.clock.Now()
-	changed, err := s.change(ctx, func() (changed []*place) {
+	changed, err := s.change(ctx, func() (changed []*sharePartition) {
 		for p := range s.mu.busy {
-			if s.mu.places[p.of.group][p.of.partition] != p {
+			if s.mu.partitions[p.key.group][p.key.partition] != p {
 				delete(s.mu.busy, p) // a fetch has marked the place as busy after it was dropped or replaced
 				continue
 			}
-			if p.Expire(now, s.settings(p.of.group).Limits) {
+			if p.Expire(now, s.settings(p.key.group).Limits) {
 				p.markChanged()
 			}
 			if p.changed {
@@ -173,7 +173,7 @@ func (s *shares) tick(ctx context.Context) bool {
 }
 
 // markChanged marks a place as changed, and wakes the fetches that wait for its records.
-func (p *place) markChanged() {
+func (p *sharePartition) markChanged() {
 	p.changed = true
 	for to := range p.waiting {
 		select {
@@ -184,16 +184,16 @@ func (p *place) markChanged() {
 }
 
 // markBusy makes run tick a place until it has no locks and no unsaved changes. The caller holds mu.
-func (s *shares) markBusy(p *place) {
+func (s *shareCoordinator) markBusy(p *sharePartition) {
 	s.mu.busy[p] = struct{}{}
 	select {
-	case s.waken <- struct{}{}:
+	case s.wake <- struct{}{}:
 	default:
 	}
 }
 
 // change calls step under mu, and returns once the places that step returns are durable.
-func (s *shares) change(ctx context.Context, step func() []*place) (changed []*place, err error) {
+func (s *shareCoordinator) change(ctx context.Context, step func() []*sharePartition) (changed []*sharePartition, err error) {
 	topic, err := internalTopic(ctx, s.log, s.catalog, log.ShareTopic)
 	if err != nil {
 		return nil, err
@@ -208,13 +208,13 @@ func (s *shares) change(ctx context.Context, step func() []*place) (changed []*p
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for i, p := range changed {
-		p.at = max(p.at, ticket.Offsets[0]+int64(i))
+		p.snapshotOffset = max(p.snapshotOffset, ticket.Offsets[0]+int64(i))
 	}
 	return changed, nil
 }
 
 // submit calls step and submits the snapshots under the same lock, so the log has them in the order of the steps.
-func (s *shares) submit(ctx context.Context, topic log.Topic, step func() []*place) (changed []*place, _ *log.Ticket, _ error) {
+func (s *shareCoordinator) submit(ctx context.Context, topic log.Topic, step func() []*sharePartition) (changed []*sharePartition, _ *log.Ticket, _ error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if changed = step(); len(changed) == 0 {
@@ -225,10 +225,10 @@ func (s *shares) submit(ctx context.Context, topic log.Topic, step func() []*pla
 	for _, p := range changed {
 		p.changed = false
 		var value []byte
-		if !p.gone {
-			value = placeValue(p.State(), now)
+		if !p.isDeleted {
+			value = encodeShareSnapshot(p.State(), now)
 		}
-		b.Add(now, placeKey(p.of), value)
+		b.Add(now, encodeShareKey(p.key), value)
 	}
 	batch, err := b.Build()
 	if err != nil {
@@ -238,28 +238,28 @@ func (s *shares) submit(ctx context.Context, topic log.Topic, step func() []*pla
 	return changed, ticket, err
 }
 
-// begin creates the places that a group lacks in some partitions, and waits until they are durable. If the start offset were lost in a
+// ensurePartitions creates the places that a group lacks in some partitions, and waits until they are durable. If the start offset were lost in a
 // crash, a group that starts at the latest offset would skip the records produced in between.
-func (s *shares) begin(ctx context.Context, name string, partitions []log.Partition) error {
+func (s *shareCoordinator) ensurePartitions(ctx context.Context, name string, partitions []log.Partition) error {
 	missing := s.missing(name, partitions)
 	if len(missing) == 0 {
 		return nil
 	}
 	if s.coordinator.describe(name).Type != group.Share {
-		return &fault{kerr.UnknownTopicOrPartition, "there is no share group " + name}
+		return &codedError{kerr.UnknownTopicOrPartition, "there is no share group " + name}
 	}
 	starts := make([]int64, len(missing))
 	for i, p := range missing {
 		var err error
-		if starts[i], err = s.first(p, s.settings(name)); err != nil {
+		if starts[i], err = s.initialOffset(p, s.settings(name)); err != nil {
 			return err
 		}
 	}
-	begun, err := s.change(ctx, func() (begun []*place) {
+	begun, err := s.change(ctx, func() (begun []*sharePartition) {
 		for i, partition := range missing {
-			p := s.mu.places[name][partition]
-			if p == nil && s.mu.count < maxPlaces {
-				p = newPlace(placeOf{name, partition}, starts[i])
+			p := s.mu.partitions[name][partition]
+			if p == nil && s.mu.count < maxSharePartitions {
+				p = newSharePartition(shareKey{name, partition}, starts[i])
 				s.put(p)
 			}
 			if p != nil {
@@ -271,27 +271,27 @@ func (s *shares) begin(ctx context.Context, name string, partitions []log.Partit
 	if err != nil {
 		return err
 	}
-	s.coordinator.keep(name)
+	s.coordinator.retainGroup(name)
 	if len(begun) < len(missing) {
-		return &fault{kerr.InvalidRequest, "share groups are in too many partitions"}
+		return &codedError{kerr.InvalidRequest, "share groups are in too many partitions"}
 	}
 	return nil
 }
 
 // missing returns the partitions in which a group has no place that is durable.
-func (s *shares) missing(name string, partitions []log.Partition) (missing []log.Partition) {
+func (s *shareCoordinator) missing(name string, partitions []log.Partition) (missing []log.Partition) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, partition := range partitions {
-		if p := s.mu.places[name][partition]; p == nil || p.at < 0 {
+		if p := s.mu.partitions[name][partition]; p == nil || p.snapshotOffset < 0 {
 			missing = append(missing, partition)
 		}
 	}
 	return missing
 }
 
-// first returns the offset at which a group starts in a new partition, according to share.auto.offset.reset.
-func (s *shares) first(p log.Partition, g groupSettings) (int64, error) {
+// initialOffset returns the offset at which a group starts in a new partition, according to share.auto.offset.reset.
+func (s *shareCoordinator) initialOffset(p log.Partition, g groupSettings) (int64, error) {
 	b, err := s.log.Bounds(p)
 	switch {
 	case err != nil:
@@ -308,24 +308,24 @@ func (s *shares) first(p log.Partition, g groupSettings) (int64, error) {
 	return g.end(b), nil
 }
 
-// look is the range of offsets [from, to) in which a fetch looks for available records. size is the estimated size of one record.
-type look struct {
-	place    *place
+// readRange is the range of offsets [from, to) in which a fetch looks for available records. size is the estimated size of one record.
+type readRange struct {
+	state    *sharePartition
 	from, to int64
 	size     int
 }
 
-// next returns where to look for available records of a place. ok is false if none can be acquired now.
-func (s *shares) next(of placeOf, g groupSettings) (l look, ok bool, err error) {
+// nextReadRange returns where to look for available records of a place. ok is false if none can be acquired now.
+func (s *shareCoordinator) nextReadRange(of shareKey, g groupSettings) (l readRange, ok bool, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	p := s.mu.places[of.group][of.partition]
-	if p == nil || p.at < 0 {
-		return look{}, false, nil
+	p := s.mu.partitions[of.group][of.partition]
+	if p == nil || p.snapshotOffset < 0 {
+		return readRange{}, false, nil
 	}
 	b, err := s.log.Bounds(of.partition) // The bounds are read under the lock, so no member has acquired a record beyond them.
 	if err != nil {
-		return look{}, false, err
+		return readRange{}, false, err
 	}
 	if p.Expire(s.clock.Now(), g.Limits) {
 		p.markChanged()
@@ -335,24 +335,24 @@ func (s *shares) next(of placeOf, g groupSettings) (l look, ok bool, err error) 
 	from, ok := p.Next(g.Limits)
 	if from > b.End { // a restore from a backup has shortened the log
 		p.Partition = share.New(b.End)
-		return look{}, false, nil
+		return readRange{}, false, nil
 	}
-	l = look{p, from, g.end(b), p.size}
+	l = readRange{p, from, g.end(b), p.avgRecordBytes}
 	return l, ok && l.from < l.to, nil
 }
 
 // acquire locks, for a member, the available records of the batches in found, and returns them. size is the total size of those batches.
-func (s *shares) acquire(p *place, from int64, found []share.Batch, size int, want share.Want, g groupSettings) []share.Delivery {
+func (s *shareCoordinator) acquire(p *sharePartition, from int64, found []share.Batch, size int, want share.Want, g groupSettings) []share.Delivery {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	p.size = size / int(found[len(found)-1].Last-found[0].First+1)
+	p.avgRecordBytes = size / int(found[len(found)-1].Last-found[0].First+1)
 	got := p.Acquire(s.clock.Now(), from, found, want, g.Limits)
 	s.markBusy(p)
 	return got
 }
 
-// acked is a member's acknowledgements for one partition, and their outcome.
-type acked struct {
+// partitionAcks is a member's acknowledgements for one partition, and their outcome.
+type partitionAcks struct {
 	partition log.Partition
 	acks      []share.Ack
 	err       error
@@ -360,12 +360,12 @@ type acked struct {
 
 // acknowledge applies a member's acknowledgements, independently for each partition, and returns when they are durable. If saving fails,
 // they get the error but stay in effect in memory, and the next snapshot of the place includes them.
-func (s *shares) acknowledge(ctx context.Context, who sharer, said []*acked) {
-	changed, err := s.change(ctx, func() (changed []*place) {
-		has := map[*place]bool{} // a member may name a partition many times
+func (s *shareCoordinator) acknowledge(ctx context.Context, who sharer, allAcks []*partitionAcks) {
+	changed, err := s.change(ctx, func() (changed []*sharePartition) {
+		has := map[*sharePartition]bool{} // a member may name a partition many times
 		now, limits := s.clock.Now(), s.settings(who.group).Limits
-		for _, a := range said {
-			p := s.mu.places[who.group][a.partition]
+		for _, a := range allAcks {
+			p := s.mu.partitions[who.group][a.partition]
 			if p == nil {
 				a.err = kerr.UnknownTopicOrPartition
 			} else if a.err = p.Acknowledge(now, who.member, a.acks, limits); a.err == nil && !has[p] {
@@ -380,7 +380,7 @@ func (s *shares) acknowledge(ctx context.Context, who sharer, said []*acked) {
 	if err == nil {
 		return
 	}
-	for _, a := range said {
+	for _, a := range allAcks {
 		a.err = cmp.Or(a.err, err)
 	}
 	s.mu.Lock()
@@ -392,12 +392,12 @@ func (s *shares) acknowledge(ctx context.Context, who sharer, said []*acked) {
 }
 
 // release unlocks the records that a member has acquired in some partitions.
-func (s *shares) release(who sharer, partitions []log.Partition) {
+func (s *shareCoordinator) release(who sharer, partitions []log.Partition) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	limits := s.settings(who.group).Limits
 	for _, partition := range partitions {
-		if p := s.mu.places[who.group][partition]; p != nil && p.Release(who.member, limits) {
+		if p := s.mu.partitions[who.group][partition]; p != nil && p.Release(who.member, limits) {
 			p.markChanged()
 			s.markBusy(p)
 		}
@@ -406,12 +406,12 @@ func (s *shares) release(who sharer, partitions []log.Partition) {
 
 // notify sends on the given channel whenever records of the group may have become available in one of the partitions, until cancel is
 // called.
-func (s *shares) notify(name string, partitions []log.Partition, to chan<- struct{}) (cancel func()) {
+func (s *shareCoordinator) notify(name string, partitions []log.Partition, to chan<- struct{}) (cancel func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	var places []*place
+	var places []*sharePartition
 	for _, partition := range partitions {
-		if p := s.mu.places[name][partition]; p != nil {
+		if p := s.mu.partitions[name][partition]; p != nil {
 			if p.waiting == nil {
 				p.waiting = map[chan<- struct{}]struct{}{}
 			}

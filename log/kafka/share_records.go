@@ -16,8 +16,8 @@ const (
 	snapshotValueVersion = 0
 )
 
-// placeKey is the key of a place's records.
-func placeKey(of placeOf) []byte {
+// encodeShareKey is the key of a place's records.
+func encodeShareKey(of shareKey) []byte {
 	k := binary.BigEndian.AppendUint16(nil, snapshotKey)
 	k = binary.BigEndian.AppendUint16(k, uint16(len(of.group)))
 	k = append(k, of.group...)
@@ -25,8 +25,8 @@ func placeKey(of placeOf) []byte {
 	return binary.BigEndian.AppendUint32(k, uint32(of.partition.Index))
 }
 
-func parsePlaceKey(key []byte) (of placeOf, ok bool) {
-	w := wire{b: key}
+func parseShareKey(key []byte) (of shareKey, ok bool) {
+	w := wireReader{b: key}
 	if w.int16() != snapshotKey {
 		return of, false
 	}
@@ -36,8 +36,8 @@ func parsePlaceKey(key []byte) (of placeOf, ok bool) {
 	return of, !w.bad && len(w.b) == 0
 }
 
-// placeValue encodes a snapshot of a place. now is in Unix milliseconds.
-func placeValue(s share.State, now int64) []byte {
+// encodeShareSnapshot encodes a snapshot of a place. now is in Unix milliseconds.
+func encodeShareSnapshot(s share.State, now int64) []byte {
 	e := encoder{flexible: true}
 	e.int16(snapshotValueVersion)
 	e.int32(0) // the snapshot epoch, the state epoch and the leader epoch
@@ -63,8 +63,8 @@ func placeValue(s share.State, now int64) []byte {
 	return e.b
 }
 
-func parsePlaceValue(value []byte) (s share.State, err error) {
-	w := wire{b: value}
+func parseShareSnapshot(value []byte) (s share.State, err error) {
+	w := wireReader{b: value}
 	if version := w.int16(); version != snapshotValueVersion {
 		return s, errs.New(errs.Unsupported, "kafka: version %d of a share group's snapshot", version)
 	}
@@ -88,8 +88,8 @@ func parsePlaceValue(value []byte) (s share.State, err error) {
 }
 
 // load applies one record of __share_group_state.
-func (s *shares) load(r record.Record) error {
-	of, ok := parsePlaceKey(r.Key)
+func (s *shareCoordinator) load(r record.Record) error {
+	of, ok := parseShareKey(r.Key)
 	if !ok {
 		return nil // a key that only a later release writes
 	}
@@ -97,7 +97,7 @@ func (s *shares) load(r record.Record) error {
 		s.drop(of)
 		return nil
 	}
-	state, err := parsePlaceValue(r.Value)
+	state, err := parseShareSnapshot(r.Value)
 	if err != nil {
 		return err
 	}
@@ -105,6 +105,6 @@ func (s *shares) load(r record.Record) error {
 	if err != nil {
 		return err
 	}
-	s.put(&place{of: of, Partition: partition, at: r.Offset})
+	s.put(&sharePartition{key: of, Partition: partition, snapshotOffset: r.Offset})
 	return nil
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// shareSlots bounds the share sessions (group.share.max.share.sessions).
-const shareSlots = 2000
+// maxShareSessions bounds the share sessions (group.share.max.share.sessions).
+const maxShareSessions = 2000
 
 // shareSessions tracks the partitions that each member of a share group fetches, and the connection that it uses (KIP-932). When the
 // session or its connection ends, the records that the member has acquired are released.
@@ -44,7 +44,7 @@ func (c *shareSessions) begin(who sharer, conn *conn, epoch int32, add, forget [
 	switch {
 	case epoch == firstEpoch:
 		ended = c.remove(who)
-		if len(c.mu.sessions) >= shareSlots {
+		if len(c.mu.sessions) >= maxShareSessions {
 			return nil, ended, kerr.ShareSessionLimitReached
 		}
 		s = &shareSession{conn: conn}
@@ -106,8 +106,8 @@ func (c *shareSessions) remove(who sharer) (partitions []log.Partition) {
 	return partitions
 }
 
-// gone ends the sessions of a closed connection, and returns their partitions by member.
-func (c *shareSessions) gone(conn *conn) map[sharer][]log.Partition {
+// removeConn ends the sessions of a closed connection, and returns their partitions by member.
+func (c *shareSessions) removeConn(conn *conn) map[sharer][]log.Partition {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	var out map[sharer][]log.Partition

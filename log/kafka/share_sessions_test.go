@@ -49,13 +49,13 @@ func TestShareSessions(t *testing.T) {
 			t.Errorf("epoch %d: %s, want %s", step.epoch, text, step.want)
 		}
 	}
-	for i := range shareSlots + 1 {
+	for i := range maxShareSessions + 1 {
 		_, _, err := s.begin(sharer{"g", fmt.Sprint(i)}, c, 0, partitions(1), nil)
-		if (i == shareSlots) != errors.Is(err, kerr.ShareSessionLimitReached) {
+		if (i == maxShareSessions) != errors.Is(err, kerr.ShareSessionLimitReached) {
 			t.Fatalf("session %d: %v", i, err)
 		}
 	}
-	if gone := s.gone(c); len(gone) != shareSlots || s.mu.partitions != 0 {
+	if gone := s.removeConn(c); len(gone) != maxShareSessions || s.mu.partitions != 0 {
 		t.Errorf("%d sessions go with their connection, and %d partitions are left", len(gone), s.mu.partitions)
 	}
 }

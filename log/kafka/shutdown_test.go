@@ -19,7 +19,7 @@ import (
 )
 
 // startServer starts a server that the test stops and that then waits so long for what is not durable; done gives what Serve gives.
-func startServer(t *testing.T, l *memLog, parting time.Duration) (s *Server, address string, stop context.CancelFunc, done chan error) {
+func startServer(t *testing.T, l *memLog, shutdownGrace time.Duration) (s *Server, address string, stop context.CancelFunc, done chan error) {
 	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -29,7 +29,7 @@ func startServer(t *testing.T, l *memLog, parting time.Duration) (s *Server, add
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.parting = parting
+	s.shutdownGrace = shutdownGrace
 	ctx, stop := context.WithCancel(context.Background())
 	t.Cleanup(stop)
 	done = make(chan error, 1)
@@ -160,7 +160,7 @@ func TestShutdownAnswers(t *testing.T) {
 func TestShutdownSendsWhole(t *testing.T) {
 	l := newMemLog()
 	l.CreateTopic(context.Background(), "t", 1, nil)
-	s, address, stop, done := startServer(t, l, parting)
+	s, address, stop, done := startServer(t, l, shutdownGrace)
 	p := dial(t, address)
 	if err := p.conn.(*net.TCPConn).SetReadBuffer(32 << 10); err != nil {
 		t.Fatal(err)
@@ -195,7 +195,7 @@ func TestShutdownIsBounded(t *testing.T) {
 	l := newMemLog()
 	l.CreateTopic(context.Background(), "t", 1, nil)
 	l.hold = true
-	_, address, stop, done := startServer(t, l, parting)
+	_, address, stop, done := startServer(t, l, shutdownGrace)
 	p := dial(t, address)
 	p.send(produce(9, "t", 0, batch(t, record.None, "a")))
 	for l.waiting() == 0 {
@@ -207,8 +207,8 @@ func TestShutdownIsBounded(t *testing.T) {
 	if err := ended(t, done); err != nil {
 		t.Error(err)
 	}
-	if took := time.Since(began); took < parting {
-		t.Errorf("Serve ended after %v, want %v", took, parting)
+	if took := time.Since(began); took < shutdownGrace {
+		t.Errorf("Serve ended after %v, want %v", took, shutdownGrace)
 	}
 	l.release()
 }

@@ -30,7 +30,7 @@ func TestStalledClients(t *testing.T) {
 			p := dial(t, c.address)
 			p.raw(c.says)
 			p.closed()
-			if took := time.Since(began); took < short || took > stalled {
+			if took := time.Since(began); took < short || took > stallTimeout {
 				t.Errorf("after %v", took)
 			}
 		})

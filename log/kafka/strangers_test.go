@@ -21,7 +21,7 @@ func TestStrangersHaveLittleTime(t *testing.T) {
 	address := serve(t, l, catalog, superUser, short)
 	idle := dial(t, serve(t, l, catalog, short, func(o *Options) { o.Authentication = AuthenticateNever }))
 	silent, slow, busy := dial(t, address), dial(t, address), dial(t, address)
-	slow.raw(append(binary.BigEndian.AppendUint32(nil, strangerRequest), 0, saslAuthenticateKey, 0, 0))
+	slow.raw(append(binary.BigEndian.AppendUint32(nil, maxUnauthenticatedRequest), 0, saslAuthenticateKey, 0, 0))
 	ended := time.Now().Add(time.Minute)
 	for open := true; open; time.Sleep(patience / 20) {
 		if time.Now().After(ended) {

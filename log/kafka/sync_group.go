@@ -11,13 +11,13 @@ import (
 
 // syncGroup answers with the member's assignment when the leader has sent it.
 func (s *Server) syncGroup(ctx context.Context, _ *request, q *kmsg.SyncGroupRequest) answer {
-	in := group.Sync{Group: q.Group, Generation: q.Generation, Member: q.MemberID, Instance: text(q.InstanceID),
-		ProtocolType: text(q.ProtocolType), Protocol: text(q.Protocol), Assignments: make(map[string][]byte, len(q.GroupAssignment))}
+	in := group.Sync{Group: q.Group, Generation: q.Generation, Member: q.MemberID, Instance: stringOrEmpty(q.InstanceID),
+		ProtocolType: stringOrEmpty(q.ProtocolType), Protocol: stringOrEmpty(q.Protocol), Assignments: make(map[string][]byte, len(q.GroupAssignment))}
 	for _, m := range q.GroupAssignment {
 		in.Assignments[m.MemberID] = m.MemberAssignment
 	}
 	a := kmsg.NewPtrSyncGroupResponse()
-	got, ok := s.coordinator.ask(ctx, func(t group.Token) group.Input { in.Token = t; return in })
+	got, ok := s.coordinator.stepAndWait(ctx, func(t group.Token) group.Input { in.Token = t; return in })
 	if !ok {
 		a.ErrorCode = kerr.CoordinatorNotAvailable.Code
 		return answer{response: a}

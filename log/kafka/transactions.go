@@ -84,12 +84,12 @@ func (s *Server) addPartitionsToTxn(ctx context.Context, r *request, q *kmsg.Add
 	for i := range q.Topics {
 		t := kmsg.NewAddPartitionsToTxnResponseTopic()
 		t.Topic = q.Topics[i].Topic
-		topic, known, absent := s.topic(r, t.Topic)
+		topic, known, missingCode := s.topic(r, t.Topic)
 		for _, index := range q.Topics[i].Partitions {
 			p := kmsg.NewAddPartitionsToTxnResponseTopicPartition()
 			p.Partition = index
 			if !known || topic.Internal || index < 0 || index >= topic.Partitions {
-				p.ErrorCode, unknown = absent, true
+				p.ErrorCode, unknown = missingCode, true
 			}
 			partitions = append(partitions, log.Partition{Topic: topic.ID, Index: index})
 			t.Partitions = append(t.Partitions, p)
@@ -136,8 +136,8 @@ func (c *coordinator) endTxn(ctx context.Context, l Transactions, q *kmsg.EndTxn
 	var groups []string
 	if q.Commit {
 		groups = l.TxnGroups(q.TransactionalID)
-		c.ending(groups, 1)
-		defer c.ending(groups, -1)
+		c.addCommitting(groups, 1)
+		defer c.addCommitting(groups, -1)
 	}
 	p, offsets, err := l.EndTxn(ctx, q.TransactionalID, log.TxnProducer{ID: q.ProducerID, Epoch: q.ProducerEpoch}, q.Commit, bump)
 	c.mu.Lock()
@@ -148,18 +148,18 @@ func (c *coordinator) endTxn(ctx context.Context, l Transactions, q *kmsg.EndTxn
 	return p, err
 }
 
-func (c *coordinator) ending(groups []string, by int) {
+func (c *coordinator) addCommitting(groups []string, by int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, g := range groups {
-		if c.mu.ending[g] += by; c.mu.ending[g] == 0 {
-			delete(c.mu.ending, g)
+		if c.mu.committing[g] += by; c.mu.committing[g] == 0 {
+			delete(c.mu.committing, g)
 		}
 	}
 }
 
-// unstable reports which of a group's offsets a transaction may be about to change.
-func (c *coordinator) unstable(name string, l Transactions) func(topic string, partition int32) bool {
+// unstableFilter reports which of a group's offsets a transaction may be about to change.
+func (c *coordinator) unstableFilter(name string, l Transactions) func(topic string, partition int32) bool {
 	pending := map[topicPartition]bool{}
 	for _, p := range l.PendingOffsets(name) {
 		if key := kmsg.NewOffsetCommitKey(); key.ReadFrom(p) == nil {
@@ -168,7 +168,7 @@ func (c *coordinator) unstable(name string, l Transactions) func(topic string, p
 	}
 	// This comes second, so that a transaction which commits meanwhile is found in one of the two places, or is loaded already.
 	c.mu.Lock()
-	ending := c.mu.ending[name] > 0
+	ending := c.mu.committing[name] > 0
 	c.mu.Unlock()
 	return func(topic string, partition int32) bool { return ending || pending[topicPartition{topic, partition}] }
 }
@@ -178,24 +178,24 @@ func (s *Server) txnOffsetCommit(ctx context.Context, r *request, q *kmsg.TxnOff
 	a := kmsg.NewPtrTxnOffsetCommitResponse()
 	in := group.Commit{Group: q.Group, Generation: -1}
 	if r.version >= 3 {
-		in.Generation, in.Member, in.Instance = q.Generation, q.MemberID, text(q.InstanceID)
+		in.Generation, in.Member, in.Instance = q.Generation, q.MemberID, stringOrEmpty(q.InstanceID)
 	}
 	now := s.options.Clock.Now().UnixMilli()
 	var places [][2]int // for each of in.Offsets, its position in the answer
 	for i := range q.Topics {
 		t := kmsg.NewTxnOffsetCommitResponseTopic()
 		t.Topic = q.Topics[i].Topic
-		topic, known, absent := s.topic(r, t.Topic)
+		topic, known, missingCode := s.topic(r, t.Topic)
 		for j := range q.Topics[i].Partitions {
 			want := &q.Topics[i].Partitions[j]
 			p := kmsg.NewTxnOffsetCommitResponseTopicPartition()
 			p.Partition = want.Partition
 			if !known || want.Partition < 0 || want.Partition >= topic.Partitions {
-				p.ErrorCode = absent
+				p.ErrorCode = missingCode
 			} else {
 				places = append(places, [2]int{i, j})
 				in.Offsets = append(in.Offsets, group.Offset{Topic: t.Topic, TopicID: topic.ID, Partition: want.Partition,
-					Offset: want.Offset, LeaderEpoch: want.LeaderEpoch, Metadata: text(want.Metadata), Time: now})
+					Offset: want.Offset, LeaderEpoch: want.LeaderEpoch, Metadata: stringOrEmpty(want.Metadata), Time: now})
 			}
 			t.Partitions = append(t.Partitions, p)
 		}
@@ -210,7 +210,7 @@ func (s *Server) txnOffsetCommit(ctx context.Context, r *request, q *kmsg.TxnOff
 
 func (c *coordinator) commitInTxn(ctx context.Context, l Transactions, id string, p log.TxnProducer, join bool, in group.Commit) []group.Code {
 	if _, err := internalTopic(ctx, c.log, c.catalog, log.OffsetsTopic); err != nil {
-		return everywhere(len(in.Offsets), group.Code(kerr.CoordinatorNotAvailable.Code))
+		return repeatCode(len(in.Offsets), group.Code(kerr.CoordinatorNotAvailable.Code))
 	}
 	c.mu.Lock()
 	codes := c.mu.machine.MayCommit(c.clock.Now(), in)
@@ -244,7 +244,7 @@ func (s *Server) describeTransactions(_ context.Context, r *request, q *kmsg.Des
 		i := slices.IndexFunc(txns, func(t log.Txn) bool { return t.ID == id })
 		if id == "" {
 			t.ErrorCode = kerr.InvalidRequest.Code
-		} else if err := s.txnFault(r, id); err != nil {
+		} else if err := s.checkTxnAccess(r, id); err != nil {
 			t.ErrorCode = errorCode(err)
 		} else if i < 0 {
 			t.ErrorCode = kerr.TransactionalIDNotFound.Code
@@ -289,14 +289,14 @@ func (s *Server) listTransactions(_ context.Context, r *request, q *kmsg.ListTra
 			a.UnknownStateFilters = append(a.UnknownStateFilters, state)
 		}
 	}
-	pattern, err := group.CompilePattern(cmp.Or(text(q.TransactionalIDPattern), "(?s).*")) // KIP-1152
+	pattern, err := group.CompilePattern(cmp.Or(stringOrEmpty(q.TransactionalIDPattern), "(?s).*")) // KIP-1152
 	if err != nil {
 		a.ErrorCode = kerr.InvalidRegularExpression.Code
 		return answer{response: a}
 	}
 	for _, t := range s.log.Txns() {
 		switch {
-		case s.txnFault(r, t.ID) != nil, !pattern.MatchString(t.ID),
+		case s.checkTxnAccess(r, t.ID) != nil, !pattern.MatchString(t.ID),
 			len(q.StateFilters) > 0 && !slices.Contains(q.StateFilters, string(t.Status)),
 			len(q.ProducerIDFilters) > 0 && !slices.Contains(q.ProducerIDFilters, t.Producer.ID),
 			r.version >= 1 && q.DurationFilterMillis >= 0 && (t.Started.IsZero() || s.options.Clock.Now().Sub(t.Started).Milliseconds() < q.DurationFilterMillis):

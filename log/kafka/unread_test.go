@@ -94,7 +94,7 @@ func TestUnreadAnswers(t *testing.T) {
 	little := func(o *Options) { o.InflightBytes = 16 << 20 }
 	clear := serve(t, l, catalog, little)
 	noisy := noise(t, catalog, clear)
-	want, err := l.Read(context.Background(), noisy, 0, log.ReadLimit{MaxBytes: fetchBytes})
+	want, err := l.Read(context.Background(), noisy, 0, log.ReadLimit{MaxBytes: maxFetchBytes})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -113,7 +113,7 @@ func TestUnreadAnswers(t *testing.T) {
 			for range 3 {
 				began := time.Now()
 				a := p.ask(fetchRequest("noise", 0, 0)).(*kmsg.FetchResponse)
-				if took := time.Since(began); took > stalled/2 || len(a.Topics[0].Partitions[0].RecordBatches) == 0 {
+				if took := time.Since(began); took > stallTimeout/2 || len(a.Topics[0].Partitions[0].RecordBatches) == 0 {
 					t.Errorf("%d bytes after %v", len(a.Topics[0].Partitions[0].RecordBatches), took)
 				}
 			}
@@ -149,12 +149,12 @@ func TestUnreadAnswersThatGo(t *testing.T) {
 			l, catalog := newLog(t)
 			address := serve(t, l, catalog)
 			noisy := noise(t, catalog, address)
-			want, err := l.Read(context.Background(), noisy, 0, log.ReadLimit{MaxBytes: fetchBytes})
+			want, err := l.Read(context.Background(), noisy, 0, log.ReadLimit{MaxBytes: maxFetchBytes})
 			if err != nil {
 				t.Fatal(err)
 			}
 			sleepers := doze(t, 1, address, "noise", nil)
-			time.Sleep(10 * patience)
+			time.Sleep(10 * slowReaderTimeout)
 			lose(t, l, catalog, noisy)
 			answer, err := sleepers[0].wake()
 			if err == nil {
@@ -204,7 +204,7 @@ func TestUnreadQuestions(t *testing.T) {
 			t.Fatalf("%+v", a)
 		}
 	}
-	if took := time.Since(began); took > stalled/2 {
+	if took := time.Since(began); took > stallTimeout/2 {
 		t.Errorf("three requests took %v while another client held %d bytes", took, sent.Load())
 	}
 }
@@ -238,7 +238,7 @@ func TestUnreadShare(t *testing.T) {
 	}
 	p.send(q)
 	sleeping := sleeper{p, bufio.NewReaderSize(p.conn, 16)}
-	time.Sleep(3 * patience)
+	time.Sleep(3 * slowReaderTimeout)
 	bytesRead, err := sleeping.wake()
 	if err != nil {
 		t.Fatal(err)
