@@ -17,12 +17,12 @@ func (f *fetchCall) encode(version int16) answer {
 		e.int16(f.code)
 		e.int32(f.sessionID)
 	}
-	topics, told := f.countIncluded()
+	topics, included := f.countIncluded()
 	e.length(topics)
 	next := 0
 	for i := range f.request.Topics {
 		t := &f.request.Topics[i]
-		if told[i] == 0 {
+		if included[i] == 0 {
 			next += len(t.Partitions)
 			continue
 		}
@@ -31,7 +31,7 @@ func (f *fetchCall) encode(version int16) answer {
 		} else {
 			e.text(t.Topic)
 		}
-		e.length(told[i])
+		e.length(included[i])
 		for j := range t.Partitions {
 			if !f.partitions[next].unchanged {
 				e.partition(t.Partitions[j].Partition, &f.partitions[next])

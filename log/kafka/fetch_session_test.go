@@ -35,8 +35,8 @@ func sessionRequest(id, epoch int32, offsets map[int32]int64) *kmsg.FetchRequest
 	return q
 }
 
-// told are the partitions that an answer tells of, with their records' bytes and their codes, in order.
-func told(a *kmsg.FetchResponse) (out []string) {
+// included are the partitions that an answer tells of, with their records' bytes and their codes, in order.
+func included(a *kmsg.FetchResponse) (out []string) {
 	for _, t := range a.Topics {
 		for _, p := range t.Partitions {
 			text := fmt.Sprintf("%s/%d", t.Topic, p.Partition)
@@ -62,7 +62,7 @@ func TestFetchSession(t *testing.T) {
 	put := func(partition int32) { p.ask(produce(9, "t", partition, batch(t, record.None, "a"))) }
 	expect := func(what string, a *kmsg.FetchResponse, want ...string) {
 		t.Helper()
-		if got := told(a); !slices.Equal(got, want) || a.ErrorCode != 0 {
+		if got := included(a); !slices.Equal(got, want) || a.ErrorCode != 0 {
 			t.Errorf("%s: %q, error %d; want %q", what, got, a.ErrorCode, want)
 		}
 	}

@@ -13,7 +13,7 @@ import (
 // What the users of TestRights ask.
 
 func (h *holder) askTopics(t *testing.T, add func(int16, string, kmsg.Request)) {
-	both := []string{h.topic, h.missingCode}
+	both := []string{h.topic, h.absent}
 	ids := [][16]byte{h.id, {15: 1}}
 	for _, version := range []int16{0, 1, 8, 12} {
 		all, named := kmsg.NewPtrMetadataRequest(), kmsg.NewPtrMetadataRequest()
@@ -103,13 +103,13 @@ func (h *holder) askGroups(add func(int16, string, kmsg.Request)) {
 	add(4, "all", kmsg.NewPtrListGroupsRequest())
 	for _, version := range []int16{2, 8} {
 		commit := kmsg.NewPtrOffsetCommitRequest()
-		commit.Group, commit.Generation, commit.Topics = h.group, -1, h.commit(h.topic, h.missingCode)
+		commit.Group, commit.Generation, commit.Topics = h.group, -1, h.commit(h.topic, h.absent)
 		add(version, "both topics", commit)
 	}
 	for _, version := range []int16{1, 5, 8, 9} {
 		q := kmsg.NewPtrOffsetFetchRequest()
 		q.Group, q.Groups = h.group, []kmsg.OffsetFetchRequestGroup{{Group: h.group, MemberEpoch: -1}, {Group: h.nobodys, MemberEpoch: -1}}
-		for _, name := range []string{h.topic, h.missingCode} {
+		for _, name := range []string{h.topic, h.absent} {
 			q.Topics = append(q.Topics, kmsg.OffsetFetchRequestTopic{Topic: name, Partitions: []int32{0}})
 			for i := range q.Groups {
 				q.Groups[i].Topics = append(q.Groups[i].Topics, kmsg.OffsetFetchRequestGroupTopic{Topic: name, Partitions: []int32{0}})
@@ -122,13 +122,13 @@ func (h *holder) askGroups(add func(int16, string, kmsg.Request)) {
 			add(version, "all topics", all)
 		}
 	}
-	for _, topics := range [][]string{{h.topic}, {h.topic, h.missingCode}} {
+	for _, topics := range [][]string{{h.topic}, {h.topic, h.absent}} {
 		add(0, fmt.Sprintf("topics: %d", len(topics)), h.join(h.joined, topics...))
 	}
 }
 
 func (h *holder) askShares(add func(int16, string, kmsg.Request)) {
-	for _, topics := range [][]string{{h.topic}, {h.topic, h.missingCode}} {
+	for _, topics := range [][]string{{h.topic}, {h.topic, h.absent}} {
 		beat := kmsg.NewPtrShareGroupHeartbeatRequest()
 		beat.GroupID, beat.MemberID, beat.SubscribedTopicNames = h.read, "m", topics
 		add(1, fmt.Sprintf("topics: %d", len(topics)), beat)
@@ -167,7 +167,7 @@ func (h *holder) askTransactions(add func(int16, string, kmsg.Request)) {
 	add(4, "no transactional id", h.initProducer(nil))
 	add(4, "a transactional id", h.initProducer(&h.unknown))
 	for _, version := range []int16{0, 3} {
-		for _, topics := range [][]string{{h.topic}, {h.topic, h.missingCode}} {
+		for _, topics := range [][]string{{h.topic}, {h.topic, h.absent}} {
 			q := kmsg.NewPtrAddPartitionsToTxnRequest()
 			q.TransactionalID, q.ProducerID = h.txn, 1<<40
 			for _, name := range topics {
@@ -182,7 +182,7 @@ func (h *holder) askTransactions(add func(int16, string, kmsg.Request)) {
 	add(3, "a group", offsets)
 	add(3, "a transactional id", end)
 	for _, version := range []int16{0, 3} {
-		for _, topics := range [][]string{{h.topic}, {h.topic, h.missingCode}} {
+		for _, topics := range [][]string{{h.topic}, {h.topic, h.absent}} {
 			q := kmsg.NewPtrTxnOffsetCommitRequest()
 			q.TransactionalID, q.Group, q.ProducerID, q.Generation = h.txn, h.group, 1<<40, -1
 			for _, name := range topics {
@@ -234,7 +234,7 @@ const making = "a topic to be made"
 
 // askChanges changes what there is, the topic and the group last of all.
 func (h *holder) askChanges(add func(int16, string, kmsg.Request)) {
-	both := []string{h.topic, h.missingCode}
+	both := []string{h.topic, h.absent}
 	create, partitions := kmsg.NewPtrCreateTopicsRequest(), kmsg.NewPtrCreatePartitionsRequest()
 	configs, config := kmsg.NewPtrAlterConfigsRequest(), kmsg.NewPtrIncrementalAlterConfigsRequest()
 	create.ValidateOnly, partitions.ValidateOnly, configs.ValidateOnly, config.ValidateOnly = true, true, true, true

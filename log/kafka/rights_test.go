@@ -217,7 +217,7 @@ var rightsWord = regexp.MustCompile(`^(-?)(topic|group|txn|cluster)([\^*]?):(\w+
 func rightsACLs(t *testing.T, user, granted string) (out []kmsg.CreateACLsRequestCreation) {
 	t.Helper()
 	h := holderOf(user)
-	names := map[string][]string{"topic": {h.topic, h.missingCode, h.made}, "group": {h.group, h.nobodys, h.joined, h.read}, "txn": {h.txn, h.unknown}, "cluster": {access.ClusterName}}
+	names := map[string][]string{"topic": {h.topic, h.absent, h.made}, "group": {h.group, h.nobodys, h.joined, h.read}, "txn": {h.txn, h.unknown}, "cluster": {access.ClusterName}}
 	for _, word := range strings.Fields(strings.Replace(granted, "all:", everything, 1)) {
 		m := rightsWord.FindStringSubmatch(word)
 		if m == nil {
@@ -256,18 +256,18 @@ func keyOf[K comparable](names map[K]string, name string) (key K) {
 
 // holder is a user of the matrix with what is its own.
 type holder struct {
-	mark                     string // in all its names
-	topic, missingCode, made string // there, not there, not there and made on the way
-	id                       [16]byte
-	group, nobodys           string                       // there, not there
-	joined, read             string                       // made by who joins it; whose member reads the topic
-	producer                 *kmsg.InitProducerIDResponse // of txn
-	txn, unknown             string                       // there, not there
+	mark                string // in all its names
+	topic, absent, made string // there, not there, not there and made on the way
+	id                  [16]byte
+	group, nobodys      string                       // there, not there
+	joined, read        string                       // made by who joins it; whose member reads the topic
+	producer            *kmsg.InitProducerIDResponse // of txn
+	txn, unknown        string                       // there, not there
 }
 
 func holderOf(user string) *holder {
 	mark := "-" + user + "."
-	return &holder{mark: mark, topic: "t" + mark, missingCode: "a" + mark, made: "m" + mark, group: "g" + mark, nobodys: "h" + mark, joined: "k" + mark, read: "r" + mark, txn: "x" + mark, unknown: "y" + mark}
+	return &holder{mark: mark, topic: "t" + mark, absent: "a" + mark, made: "m" + mark, group: "g" + mark, nobodys: "h" + mark, joined: "k" + mark, read: "r" + mark, txn: "x" + mark, unknown: "y" + mark}
 }
 
 // prepare waits until a user's topic is there, and makes its group and its transactional id.

@@ -14,7 +14,7 @@ import (
 // shareAcknowledge applies a share group member's acknowledgements of its records (KIP-932), and answers when they are durable.
 func (s *Server) shareAcknowledge(ctx context.Context, r *request, q *kmsg.ShareAcknowledgeRequest) answer {
 	a := kmsg.NewPtrShareAcknowledgeResponse()
-	who := sharer{stringOrEmpty(q.GroupID), stringOrEmpty(q.MemberID)}
+	who := shareMemberID{stringOrEmpty(q.GroupID), stringOrEmpty(q.MemberID)}
 	if q.ShareSessionEpoch == firstEpoch {
 		a.ErrorCode, a.ErrorMessage = kerr.InvalidShareSessionEpoch.Code, message(kerr.InvalidShareSessionEpoch)
 		return answer{response: a}
@@ -50,7 +50,7 @@ func (s *Server) shareAcknowledge(ctx context.Context, r *request, q *kmsg.Share
 
 // acknowledge authorizes, validates and applies a member's acknowledgements, and sets the error of each. It accepts renewals of locks only
 // if the request has announced them (renews), and the group allows them.
-func (s *Server) acknowledge(ctx context.Context, r *request, who sharer, allAcks []*partitionAcks, renews bool) {
+func (s *Server) acknowledge(ctx context.Context, r *request, who shareMemberID, allAcks []*partitionAcks, renews bool) {
 	var refused error
 	if !renews {
 		refused = &codedError{kerr.InvalidRequest, "the request does not say that it renews locks"}

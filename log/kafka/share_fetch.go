@@ -29,7 +29,7 @@ const (
 // shareFetch applies a member's acknowledgements, and acquires further records for it. If there are none, it waits for at most MaxWait
 // (KIP-932). It ignores MinBytes, because the acquired records would stay locked while the answer waits for more.
 func (s *Server) shareFetch(ctx context.Context, r *request, q *kmsg.ShareFetchRequest) answer {
-	who := sharer{stringOrEmpty(q.GroupID), stringOrEmpty(q.MemberID)}
+	who := shareMemberID{stringOrEmpty(q.GroupID), stringOrEmpty(q.MemberID)}
 	f := shareFetchCall{recordReader: recordReader{s, r}, who: who, settings: s.shares.settings(who.group), opensSession: q.ShareSessionEpoch == firstEpoch,
 		want: share.Want{Member: who.member, Records: int(q.MaxRecords), Exact: q.ShareAcquireMode == 1}, bytesLeft: min(maxFetchBytes, max(1, int(q.MaxBytes)))}
 	named, forgotten := f.parse(q)
@@ -74,7 +74,7 @@ func (f *shareFetchCall) parse(q *kmsg.ShareFetchRequest) (named, forgotten []lo
 // shareFetchCall is the state of one ShareFetch request.
 type shareFetchCall struct {
 	recordReader
-	who          sharer
+	who          shareMemberID
 	settings     groupSettings
 	opensSession bool // the request opens its session, so the answer lists all partitions
 	acked        map[log.Partition]*partitionAcks
@@ -159,7 +159,7 @@ func (f *shareFetchCall) await(ctx context.Context, wait time.Duration) {
 }
 
 // read acquires records of the session's partitions for the member, and reports whether the answer should be sent now.
-func (f *shareFetchCall) read(ctx context.Context) (told bool) {
+func (f *shareFetchCall) read(ctx context.Context) (included bool) {
 	if f.want.Records <= 0 || !f.server.shareSessions.has(f.who, f.frame.conn) {
 		return true // If the member has moved to another connection, it would never learn of records acquired here.
 	}
@@ -170,9 +170,9 @@ func (f *shareFetchCall) read(ctx context.Context) (told bool) {
 		if p.err == nil && f.want.Records > 0 && f.bytesLeft > 0 {
 			p.err = f.readOne(ctx, p)
 		}
-		told = told || p.err != nil || len(p.acquired) > 0
+		included = included || p.err != nil || len(p.acquired) > 0
 	}
-	return told
+	return included
 }
 
 // readOne acquires records of one partition. It tries again if other members have acquired the records that it has read.

@@ -360,7 +360,7 @@ type partitionAcks struct {
 
 // acknowledge applies a member's acknowledgements, independently for each partition, and returns when they are durable. If saving fails,
 // they get the error but stay in effect in memory, and the next snapshot of the place includes them.
-func (s *shareCoordinator) acknowledge(ctx context.Context, who sharer, allAcks []*partitionAcks) {
+func (s *shareCoordinator) acknowledge(ctx context.Context, who shareMemberID, allAcks []*partitionAcks) {
 	changed, err := s.change(ctx, func() (changed []*sharePartition) {
 		has := map[*sharePartition]bool{} // a member may name a partition many times
 		now, limits := s.clock.Now(), s.settings(who.group).Limits
@@ -392,7 +392,7 @@ func (s *shareCoordinator) acknowledge(ctx context.Context, who sharer, allAcks 
 }
 
 // release unlocks the records that a member has acquired in some partitions.
-func (s *shareCoordinator) release(who sharer, partitions []log.Partition) {
+func (s *shareCoordinator) release(who shareMemberID, partitions []log.Partition) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	limits := s.settings(who.group).Limits

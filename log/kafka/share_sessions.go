@@ -17,13 +17,13 @@ const maxShareSessions = 2000
 type shareSessions struct {
 	mu struct {
 		sync.Mutex
-		sessions   map[sharer]*shareSession
+		sessions   map[shareMemberID]*shareSession
 		partitions int // of all sessions
 	}
 }
 
-// sharer is a member of a share group.
-type sharer struct{ group, member string }
+// shareMemberID is a member of a share group.
+type shareMemberID struct{ group, member string }
 
 type shareSession struct {
 	conn       *conn
@@ -34,7 +34,7 @@ type shareSession struct {
 // begin applies a request to a member's session. A request with firstEpoch opens a new session, and a request with finalEpoch closes it.
 // partitions are the session's partitions, rotated with each request, so that the member's limit on records starves none. ended are the
 // partitions of a session that has ended, in which the caller must release the member's records.
-func (c *shareSessions) begin(who sharer, conn *conn, epoch int32, add, forget []log.Partition) (partitions, ended []log.Partition, err error) {
+func (c *shareSessions) begin(who shareMemberID, conn *conn, epoch int32, add, forget []log.Partition) (partitions, ended []log.Partition, err error) {
 	if len(who.group) > maxGroupName || len(who.member) > maxGroupName {
 		return nil, nil, kerr.InvalidRequest
 	}
@@ -49,7 +49,7 @@ func (c *shareSessions) begin(who sharer, conn *conn, epoch int32, add, forget [
 		}
 		s = &shareSession{conn: conn}
 		if c.mu.sessions == nil {
-			c.mu.sessions = map[sharer]*shareSession{}
+			c.mu.sessions = map[shareMemberID]*shareSession{}
 		}
 		c.mu.sessions[who] = s
 	case s == nil:
@@ -71,7 +71,7 @@ func (c *shareSessions) begin(who sharer, conn *conn, epoch int32, add, forget [
 }
 
 // has reports whether a member has a session on the given connection.
-func (c *shareSessions) has(who sharer, conn *conn) bool {
+func (c *shareSessions) has(who shareMemberID, conn *conn) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	s := c.mu.sessions[who]
@@ -97,7 +97,7 @@ func (s *shareSession) change(add, forget []log.Partition) {
 	s.partitions = slices.DeleteFunc(s.partitions, func(p log.Partition) bool { return !in[p] })
 }
 
-func (c *shareSessions) remove(who sharer) (partitions []log.Partition) {
+func (c *shareSessions) remove(who shareMemberID) (partitions []log.Partition) {
 	if s := c.mu.sessions[who]; s != nil {
 		partitions = s.partitions
 		c.mu.partitions -= len(partitions)
@@ -107,14 +107,14 @@ func (c *shareSessions) remove(who sharer) (partitions []log.Partition) {
 }
 
 // removeConn ends the sessions of a closed connection, and returns their partitions by member.
-func (c *shareSessions) removeConn(conn *conn) map[sharer][]log.Partition {
+func (c *shareSessions) removeConn(conn *conn) map[shareMemberID][]log.Partition {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	var out map[sharer][]log.Partition
+	var out map[shareMemberID][]log.Partition
 	for who, s := range c.mu.sessions {
 		if s.conn == conn {
 			if out == nil {
-				out = map[sharer][]log.Partition{}
+				out = map[shareMemberID][]log.Partition{}
 			}
 			out[who] = c.remove(who)
 		}

@@ -19,7 +19,7 @@ func TestShareSessions(t *testing.T) {
 		return out
 	}
 	var s shareSessions
-	who, c := sharer{"g", "m"}, &conn{}
+	who, c := shareMemberID{"g", "m"}, &conn{}
 	for _, step := range []struct {
 		epoch       int32
 		add, forget []log.Partition
@@ -50,7 +50,7 @@ func TestShareSessions(t *testing.T) {
 		}
 	}
 	for i := range maxShareSessions + 1 {
-		_, _, err := s.begin(sharer{"g", fmt.Sprint(i)}, c, 0, partitions(1), nil)
+		_, _, err := s.begin(shareMemberID{"g", fmt.Sprint(i)}, c, 0, partitions(1), nil)
 		if (i == maxShareSessions) != errors.Is(err, kerr.ShareSessionLimitReached) {
 			t.Fatalf("session %d: %v", i, err)
 		}
