@@ -17,7 +17,7 @@ import (
 
 // This file has retention and DeleteRecords. Both advance a partition's start offset with a startMoved event, and the flusher removes the
 // segments below it at a later checkpoint. A pin (log.Log.Pin) is a Position after which its holder has yet to read the log. No file is
-// removed that a pin needs. Retention also stops at the pins, except at those of backups, and DeleteRecords stops at none. Broker.kept
+// removed that a pin needs. Retention also stops at the pins, except at those of backups, and DeleteRecords stops at none. Broker.removableThrough
 // turns the pins into the newest append whose records may be removed.
 
 // cleaner removes the records that topics no longer keep. It has its own goroutines, so producers never wait for it. Retention has a
@@ -62,8 +62,8 @@ func (c *cleaner) retentionPass(ctx context.Context) error {
 }
 
 // compactionPass looks once at every compacted partition. As in Kafka, retention of these partitions runs between two compactions, because it
-// would invalidate a compaction in progress. Afterwards it drops the aborted transactions that have no record left (forget), and removes
-// such appends from the commit index (thin).
+// would invalidate a compaction in progress. Afterwards it drops the aborted transactions that have no record left, and removes
+// such appends from the commit index.
 func (c *cleaner) compactionPass(ctx context.Context) error {
 	if err := c.applyRetention(ctx, true); err != nil {
 		return err

@@ -14,7 +14,7 @@ import (
 // passes it to a writer, and the next group gathers meanwhile. Durable items are then published to readers (publish).
 //
 // A checkpoint bounds the replay after a restart. It has four steps: requestCheckpoint asks for it, writeOutLoop prepares it by starting the
-// writeback of segments, the committer cuts it, that is, freezes the durable state between two writes of the journal, and the flusher saves
+// writeback of segments, the committer freezes the durable state between two writes of the journal, and the flusher saves
 // it.
 
 // idleDelay is how long the committer is idle before it calls writer.idle.

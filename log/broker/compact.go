@@ -15,15 +15,15 @@ import (
 	"github.com/miracledb/miracledb/log/segment"
 )
 
-// This file compacts partitions as Kafka's LogCleaner does. One compaction of one partition is a round. The partition's clean offset
-// divides the clean part, which earlier rounds have compacted, from the dirty part. A round chooses closed segments (choose), maps each key
-// of the dirty part to its newest offset (collect), and rewrites the segments without the older records (edit). The flusher then swaps the
-// new files in. For a table's topic, compact_rows.go identifies records by their rows instead of their keys.
+// This file compacts partitions as Kafka's LogCleaner does. A partition's clean offset divides the clean part, which earlier compactions have
+// compacted, from the dirty part. A compaction chooses closed segments (chooseSegments), maps each key of the dirty part to its newest offset
+// (buildOffsetMap), and rewrites the segments without the older records (filterBatch). The flusher then swaps the new files in. For a table's
+// topic, compact_rows.go identifies records by their rows instead of their keys.
 
 const (
-	// maxCompactionKeys bounds the keys that one round (one compaction of one partition) holds in memory, at about 40 bytes each. Records after
-	// the last key that fits wait for the next round. The value must never be raised: rowCompaction keeps the tombstones of transactions that
-	// span more offsets than this, because an earlier round may not have had room for all their keys.
+	// maxCompactionKeys bounds the keys that one compaction holds in memory, at about 40 bytes each. Records after
+	// the last key that fits wait for the next compaction. The value must never be raised: rowCompaction keeps the tombstones of transactions that
+	// span more offsets than this, because an earlier compaction may not have had room for all their keys.
 	maxCompactionKeys = 1 << 20
 	// maxMergedSegmentBytes is the size up to which small segments are merged.
 	maxMergedSegmentBytes = 256 << 20
@@ -79,10 +79,7 @@ func (c *cleaner) compactPartition(ctx context.Context, t *log.Topic, p log.Part
 		return nil
 	}
 	rows, known := c.broker.opts.Rows(ctx, *t)
-	if !known {
-		return nil
-	}
-	if rows == nil && t.ID == log.CatalogTopicID { // the keys of the catalog do not say which records replace others
+	if !known || rows == nil && t.ID == log.CatalogTopicID { // the keys of the catalog do not say which records replace others
 		return nil
 	}
 	longest := min(t.Number("segment.ms"), t.Number("max.compaction.lag.ms"))
@@ -173,7 +170,7 @@ func (d *durable) beforeDropped() uint64 {
 }
 
 // isCompacted reports whether a topic still exists and asks for compaction, since its settings may change during a compaction. The catalog is
-// isCompacted if Options.Cut is set.
+// compacted if Options.Cut is set.
 func (c *cleaner) isCompacted(t *log.Topic) bool {
 	if t.ID == log.CatalogTopicID {
 		return c.broker.opts.Cut != nil

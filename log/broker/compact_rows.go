@@ -9,9 +9,9 @@ import (
 	"github.com/miracledb/miracledb/log/record"
 )
 
-// rowCompaction extends a round, which is one compaction of one partition (compact.go), to a table's topic. Records are then identified by the
-// row that they change, whose name log.Rows supplies, instead of by their keys. As in Kafka, the dirty part is what no earlier round has
-// compacted. Replaying the compacted partition must give the same rows, so the round keeps each record that changes no row, and the record
+// rowCompaction extends the compaction of one partition (compact.go) to a table's topic. Records are then identified by the
+// row that they change, whose name log.Rows supplies, instead of by their keys. As in Kafka, the dirty part is what no earlier compaction has
+// covered. Replaying the compacted partition must give the same rows, so it keeps each record that changes no row, and the record
 // of each row that took effect last. That need not be the record with the highest offset, because the records of a transaction take effect
 // with its commit marker.
 type rowCompaction struct {

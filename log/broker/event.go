@@ -44,7 +44,7 @@ type startMoved struct {
 	start     int64
 }
 
-// apply is called only for journal entries of a release that kept no history. Newer releases write the change with its time (dated).
+// apply is called only for journal entries of a release that kept no history. Newer releases write the change with its time (timedEvent).
 func (m startMoved) apply(s *state) {
 	s.history.Unrecorded = s.stamp(s.time)
 	m.move(s)

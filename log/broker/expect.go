@@ -17,8 +17,8 @@ import (
 
 // This file checks the conditions of a conditional append: the offset that a record must get, or the offset of the last record with its key.
 // They come from log.Append.Expect or from record headers. The sequencer checks them under its lock, against every append ordered so far. The
-// key index (keys.go) lags behind the sequencer, so the type pending holds the keys that are not in it yet. Submit calls prepare first, which
-// decodes the records and reads the index outside the lock.
+// key index (keys.go) lags behind the sequencer, so the type unindexedKeys holds the keys that are not in it yet. Submit calls
+// prepareConditions first, which decodes the records and reads the index outside the lock.
 
 // parsedRecords is what was read of the records that an append writes to one partition: their keys, and the conditions in their headers.
 type parsedRecords struct {

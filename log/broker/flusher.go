@@ -39,7 +39,7 @@ type checkpoint struct {
 
 // flusher is the last stage of an append. Its goroutine (run) copies durable entries from the tail in memory to the segments, the commit
 // index and the key index, without syncing them. It also saves the checkpoints, each a copy of the state that the committer has frozen
-// (cut):
+// (freezeCheckpoint):
 //
 //  1. It flushes exactly up to the checkpoint's sequence, so that the files have no later append.
 //  2. It syncs the files, and then writes a snapshot of the state with their sizes.
@@ -61,9 +61,9 @@ type flusher struct {
 	// applied is the newest index that a member has applied.
 	applied func() uint64
 	wake    chan struct{}
-	// removalFailure is the last error in the current pass of remove, whose goroutine alone uses it.
+	// removalFailure is the last error in the current pass of removeLoop, whose goroutine alone uses it.
 	removalFailure error
-	// removing has capacity 1, and wakes remove when mu.toRemove has grown.
+	// removing has capacity 1, and wakes removeLoop when mu.toRemove has grown.
 	removing chan struct{}
 
 	// working guards the fields from here to obsolete. The committer holds it while it writes large batches (once.go).
@@ -74,7 +74,7 @@ type flusher struct {
 	unclaimed map[string]bool
 	newDirs   bool
 	// wantsReferenceVersion asks for snapshots of referenceVersion, which keeps out releases that cannot read a journal with references to segments
-	// (once.go). fenced says that the last snapshot has that version.
+	// (once.go). hasReferenceVersion says that the last snapshot has that version.
 	wantsReferenceVersion, hasReferenceVersion bool
 	snapshotNumber                             uint64        // of the last snapshot
 	appended                                   uint64        // sequence up to which entries were handed to stores and index
@@ -82,7 +82,7 @@ type flusher struct {
 	keyBatch                                   *keys.Batch   // nil if there are no keys to add
 	keyIter                                    record.Iterator
 	topicSettings                              map[log.TopicID]flushSettings
-	settingsVersion                            uint64 // state.changes at which rolls was made
+	settingsVersion                            uint64 // state.topicsVersion at which topicSettings was made
 	finalCheckpoint                            func() *checkpoint
 	// obsolete has the functions that delete files which the next snapshot no longer names. They run once that snapshot is durable.
 	obsolete []func() error
@@ -475,8 +475,9 @@ func (f *flusher) save(c *checkpoint) error {
 	return f.purge(gone)
 }
 
-// compactionProgress says that a partition has no trace of the aborted transactions that ended before the offset below, either in its segments or in its
-// key index. It is taken from a saved snapshot, so a restart cannot bring those records back. keys is nil without a key index.
+// compactionProgress says that a partition has no trace of the aborted transactions that ended before the offset below, either in its
+// segments or in its key index. It is taken from a saved snapshot, so a restart cannot bring those records back. keys is nil without a key
+// index.
 type compactionProgress struct {
 	below int64
 	keys  *partitionKeyIndex

@@ -25,7 +25,7 @@ type frozenPartition struct {
 	state partitionState
 }
 
-// freeze takes a snapshot of the state. The partitions' maps are shared until they change: see partitionState.own.
+// freeze takes a snapshot of the state. The partitions' maps are shared until they change: see partitionState.unshareMaps.
 func (s *state) freeze() *frozenState {
 	var head, ongoing encoder
 	s.encodeHead(&head)

@@ -75,7 +75,7 @@ func (b *Broker) enforceHoldLimits() {
 }
 
 // holdChanged sets or releases a backup's hold on every member, so that the next backup leaves no gap on whichever member it runs. Pins are
-// not part of the state, so pins.follow applies the event.
+// not part of the state, so pins.applyHoldEvent applies the event.
 type holdChanged struct {
 	holder   string
 	at       log.Position

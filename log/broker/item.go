@@ -103,8 +103,8 @@ func recoverItem(e log.Entry) (*item, error) {
 	return it, nil
 }
 
-// validateProduced and kept are the validations that inspectBatch can apply. A newly produced batch must have a record at every offset. A batch that
-// was stored or filtered before may have lost records, and is not validated.
+// validateProduced and skipValidation are the validations that inspectBatch can apply. A newly produced batch must have a record at every
+// offset. A batch that was stored or filtered before may have lost records, and is not validated.
 func validateProduced(b *record.Batch) error { return b.ValidateProduced() }
 func skipValidation(*record.Batch) error     { return nil }
 

@@ -50,7 +50,7 @@ type member struct {
 		role    log.Role
 		members []log.Member
 		changed chan struct{}
-		// current is the leadership under way, or nil. patience is the timer that fails the undecided writes of the previous leadership.
+		// current is the leadership under way, or nil. undecidedTimer is the timer that fails the undecided writes of the previous leadership.
 		current        *leadership
 		undecidedTimer *time.Timer
 	}

@@ -115,7 +115,7 @@ func (f *flusher) catchUp() (err error) {
 	return err
 }
 
-// writeAhead makes batches durable in their segments, and sets part.written of each batch for which that has succeeded.
+// writeAhead makes batches durable in their segments, and sets batchInfo.written of each batch for which that has succeeded.
 func (f *flusher) writeAhead(large map[log.Partition][]itemBatch) error {
 	if err := f.catchUp(); err != nil {
 		return err

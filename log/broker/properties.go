@@ -22,7 +22,7 @@ type property struct {
 
 func (c propertiesChanged) kind() eventKind { return eventProperties }
 
-// apply is called only for journal entries of a release that kept no history. Newer releases write the change with its time (dated).
+// apply is called only for journal entries of a release that kept no history. Newer releases write the change with its time (timedEvent).
 func (c propertiesChanged) apply(s *state) {
 	s.history.Unrecorded = s.stamp(s.time)
 	s.setProperties(s.properties.With(c.values()))

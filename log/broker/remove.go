@@ -14,8 +14,8 @@ import (
 )
 
 // A file may be deleted only after a durable snapshot no longer names it, because recovery opens every file that the snapshot names. At each
-// checkpoint the flusher therefore first takes segments and dropped topics out of its state (retire, purgeable), then saves the snapshot, and
-// then queues the deletions (removeLater). A separate goroutine performs them (remove).
+// checkpoint the flusher therefore first takes segments and dropped topics out of its state (retire, purgeableTopics), then saves the snapshot, and
+// then queues the deletions (removeLater). A separate goroutine performs them (removeLoop).
 
 // retire takes out of their stores the segments that are below their partition's start offset and that no pin keeps. If the process ends
 // before the snapshot, replay moves the start offsets again.

@@ -25,7 +25,7 @@ func flushSettingsOf(t *log.Topic) flushSettings {
 	return r
 }
 
-// refreshSettings brings rolls and the key index up to date with the topics' settings.
+// refreshSettings brings topicSettings and the key index up to date with the topics' settings.
 func (f *flusher) refreshSettings() error {
 	f.durable.mu.RLock()
 	s := f.durable.mu.state

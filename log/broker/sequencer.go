@@ -217,7 +217,7 @@ func (q *sequencer) poke() {
 	}
 }
 
-// checkTargets checks that the item's topics and partitions exist. It also reads the records' keys if Broker.prepare has not, because the
+// checkTargets checks that the item's topics and partitions exist. It also reads the records' keys if Broker.prepareConditions has not, because the
 // topic's key index may have been enabled by an append that is not durable yet.
 func (q *sequencer) checkTargets(o *topics.Overlay, it *item) error {
 	for i := range it.topics {

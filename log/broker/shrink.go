@@ -13,7 +13,7 @@ const (
 	shrinkPasses = 20
 	// journalSlack is what the journal may take beyond twice the recent writes: two of the steps by which a new file grows.
 	journalSlack = 8 * limit.MiB
-	// The load is calm if the recent writes are less than 1/lowLoadDivisor of a file. Zero-filling a new file then costs next to nothing.
+	// The load is low if the recent writes are less than 1/lowLoadDivisor of a file. Zero-filling a new file then costs next to nothing.
 	lowLoadDivisor = 4
 )
 

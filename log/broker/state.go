@@ -60,7 +60,7 @@ type partitionState struct {
 	start, next, clean int64
 	producers          map[int64]*producer
 	open               map[int64]int64 // first offset of the transactions that have not ended, by producer
-	shared             bool            // a checkpoint shares the two maps, so own must copy them
+	shared             bool            // a checkpoint shares the two maps, so unshareMaps must copy them
 	// aborted are the aborted transactions whose markers are not in segments yet, in marker order. The others are in the aborted index on
 	// disk.
 	aborted []abortedTxn

@@ -8,7 +8,7 @@ import (
 	"github.com/miracledb/miracledb/log/commits"
 )
 
-// The commit index (log/commits) has a slot for every append, and would grow without bound. Thinning rewrites its files without the appends
+// The commit index (log/commits) has a slot for every append, and would grow without bound. Pruning rewrites its files without the appends
 // whose records are all gone. One round over the whole index takes many passes of the cleaner.
 
 // pruneFilesPerPass bounds the files of the commit index that one pass of the cleaner reads, at 12 MiB each.

@@ -170,7 +170,7 @@ func (b *Broker) endTxn(ctx context.Context, id string, p log.TxnProducer, commi
 	}
 }
 
-// endTxnCall has the arguments and results of one EndTxn. fresh is a spare producer id for when the epochs run out, or -1.
+// endTxnCall has the arguments and results of one EndTxn. spareProducerID is for when the epochs run out, or -1.
 type endTxnCall struct {
 	id              string
 	producer        log.TxnProducer

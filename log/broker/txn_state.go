@@ -187,7 +187,7 @@ type abortedTxn struct {
 	sequence uint64
 }
 
-// marker is the content of a control batch. is is false for a batch that is not a transaction marker.
+// marker is the content of a control batch. isMarker is false for a batch that is not a transaction marker.
 type marker struct {
 	isMarker, commit bool
 	producer         int64

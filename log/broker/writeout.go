@@ -10,18 +10,18 @@ const (
 	// less than writeOutLeft.
 	writeOutRounds = 4
 	writeOutLeft   = 32 << 20
-	// A lull is a quietPeriod in which the log grows by less than maxQuietBytes.
+	// The log is quiet if it grows by less than maxQuietBytes in a quietPeriod.
 	quietPeriod   = 250 * time.Millisecond
 	maxQuietBytes = 8 << 20
 )
 
 // writeOutLoop writes dirty pages of segments back to the disk in small pieces, while appends go on. It does so before each checkpoint,
-// because nothing is flushed while a checkpoint syncs. It also does so in a lull, because the kernel would otherwise write them all at once
-// and delay the journal's next sync.
+// because nothing is flushed while a checkpoint syncs. It also does so while the log is quiet, because the kernel would otherwise write them
+// all at once and delay the journal's next sync.
 func (b *Broker) writeOutLoop(ctx context.Context) {
 	ticker := time.NewTicker(quietPeriod)
 	defer ticker.Stop()
-	var seen, written int64 // b.unsaved at the last tick and at the last write-out
+	var seen, written int64 // b.replayBacklog at the last tick and at the last write-out
 	var end uint64          // the log's end at the last tick
 	for {
 		select {

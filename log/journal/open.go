@@ -210,7 +210,7 @@ func (s *scan) checkUnusedFile(files []uint64, current bool) (bool, error) {
 		return false, s.damageError(files[0], 0, fileHeaderSize, "it was synced")
 	}
 	if !current {
-		// This is the very first file, and begin creates it again under the same number.
+		// This is the very first file, and startFile creates it again under the same number.
 		s.last = files[0] - 1
 	}
 	return current, nil

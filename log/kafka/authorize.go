@@ -12,7 +12,7 @@ import (
 	"github.com/miracledb/miracledb/log/group"
 )
 
-// This file authorizes requests by ACLs, as Kafka does. The table rules has the operations that each API key requires. refused rejects a
+// This file authorizes requests by ACLs, as Kafka does. The table rules has the operations that each API key requires. rejectionResponse rejects a
 // whole request before its handler runs. The handlers check single topics and groups with mayTopic, mayGroup and the like.
 
 // rule is the operation that the sender of a request must be allowed on each topic, group and transactional id that the request names, and
@@ -133,7 +133,7 @@ func (s *Server) mayCluster(r *request) bool {
 	return s.may(r, rules[r.key].cluster, access.Cluster, access.ClusterName)
 }
 
-// topic finds a topic by name, if the sender may perform the request's operation on it. If known is false, absent is the error code for the
+// topic finds a topic by name, if the sender may perform the request's operation on it. If known is false, missingCode is the error code for the
 // response. An unauthorized sender does not learn whether the topic exists.
 func (s *Server) topic(r *request, name string) (topic log.Topic, known bool, missingCode int16) {
 	if !s.mayTopic(r, name) {

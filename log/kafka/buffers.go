@@ -59,7 +59,7 @@ func (b *bufferLease) releaseFrom(keep int) {
 // maxWastedBytes is the unused space, beyond the size of the data itself, above which fit copies data out of its buffers.
 const maxWastedBytes = 4 << 10
 
-// shrinkToFit keeps a small read from holding large buffers. p was read into the buffers after the first keep. If those are much larger than p, fit
+// shrinkToFit keeps a small read from holding large buffers. p was read into the buffers after the first keep. If those are much larger than p, it
 // releases them and returns a copy of p.
 func (b *bufferLease) shrinkToFit(keep int, p []byte) []byte {
 	held := 0

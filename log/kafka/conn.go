@@ -38,7 +38,7 @@ type answer struct {
 	response     kmsg.Response
 	body         []part
 	usesVersion0 bool // the response is sent in version 0, whatever the request's version (KIP-511)
-	// If bare is set, the answer is only this SASL token, which is sent without a response header.
+	// If isRawToken is set, the answer is only this SASL token, which is sent without a response header.
 	token      []byte
 	isRawToken bool
 	// closesConn closes the connection after this answer. delay is how long to wait before sending the answer.
@@ -54,7 +54,7 @@ func (a *answer) bytes() (size int) {
 	return size
 }
 
-// part is a piece of an encoded body. It is either protocol bytes (own) or the records of a partition, in memory or in a file.
+// part is a piece of an encoded body. It is either protocol bytes or the records of a partition, in memory or in a file.
 type part struct {
 	protocolBytes []byte
 	partition     log.Partition

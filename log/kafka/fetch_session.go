@@ -27,7 +27,7 @@ const (
 )
 
 // fetchSessions is the cache of incremental fetch sessions (KIP-227). A session remembers the partitions that a client fetches, so requests
-// and answers need to list only the partitions that have changed. begin expands such a request into a full request, and answer marks the
+// and answers need to list only the partitions that have changed. begin expands such a request into a full request, and finishResponse marks the
 // partitions to omit. The fetch in between need not know of the session.
 type fetchSessions struct {
 	clock             clock.Clock

@@ -169,16 +169,16 @@ func TestGotchaDefaults(t *testing.T) {
 // Reference 2.3, framing: after the first connection clients know only the address that Metadata gives.
 func TestGotchaAdvertisedAddress(t *testing.T) {
 	l, catalog := newLog(t)
-	included := func(address string) (string, int32) {
+	told := func(address string) (string, int32) {
 		b := dial(t, address).ask(kmsg.NewPtrMetadataRequest()).(*kmsg.MetadataResponse).Brokers[0]
 		return b.Host, b.Port
 	}
 	address := serve(t, l, catalog)
-	if host, port := included(address); address != host+":"+strconv.Itoa(int(port)) {
+	if host, port := told(address); address != host+":"+strconv.Itoa(int(port)) {
 		t.Errorf("%s:%d, connected to %s", host, port, address)
 	}
 	address = serve(t, l, catalog, func(o *Options) { o.AdvertisedHost, o.AdvertisedPort = "db.example", 19092 })
-	if host, port := included(address); host != "db.example" || port != 19092 {
+	if host, port := told(address); host != "db.example" || port != 19092 {
 		t.Errorf("%s:%d", host, port)
 	}
 }

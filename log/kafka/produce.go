@@ -154,7 +154,7 @@ type produceTarget struct {
 }
 
 // txnIdentity identifies the only producer whose transactional batches a request may contain. named is set if the request has a
-// txnIdentity id, known if the log knows that id, and id is then its producer id.
+// transactional id, known if the log knows that id, and id is then its producer id.
 type txnIdentity struct {
 	named, known bool
 	id           int64

@@ -154,11 +154,11 @@ func askRights(t *testing.T, address string, users map[string]string) string {
 			if answers[name] == nil {
 				order, answers[name] = append(order, name), map[string][]string{}
 			}
-			allAcks := who.render(reflect.ValueOf(p.ask(q.Request)))
-			for begun := time.Now(); q.about == making && strings.Contains(allAcks, "UNKNOWN_TOPIC_OR_PARTITION") && time.Since(begun) < time.Minute; {
-				allAcks = who.render(reflect.ValueOf(p.ask(q.Request))) // Kafka makes it behind the answer's back
+			said := who.render(reflect.ValueOf(p.ask(q.Request)))
+			for begun := time.Now(); q.about == making && strings.Contains(said, "UNKNOWN_TOPIC_OR_PARTITION") && time.Since(begun) < time.Minute; {
+				said = who.render(reflect.ValueOf(p.ask(q.Request))) // Kafka makes it behind the answer's back
 			}
-			answers[name][allAcks] = append(answers[name][allAcks], "("+users[user]+")")
+			answers[name][said] = append(answers[name][said], "("+users[user]+")")
 		}
 		p.conn.Close()
 	}
@@ -166,14 +166,14 @@ func askRights(t *testing.T, address string, users map[string]string) string {
 	for _, name := range order {
 		out.WriteString(name + "\n")
 		most := ""
-		for allAcks, who := range answers[name] {
-			if slices.Sort(who); len(who) > len(answers[name][most]) || len(who) == len(answers[name][most]) && allAcks < most {
-				most = allAcks
+		for said, who := range answers[name] {
+			if slices.Sort(who); len(who) > len(answers[name][most]) || len(who) == len(answers[name][most]) && said < most {
+				most = said
 			}
 		}
 		answers[name][most] = []string{others}
-		for _, allAcks := range slices.Sorted(maps.Keys(answers[name])) {
-			fmt.Fprintf(&out, "\t%s\n\t\t%s\n", allAcks, strings.Join(answers[name][allAcks], ", "))
+		for _, said := range slices.Sorted(maps.Keys(answers[name])) {
+			fmt.Fprintf(&out, "\t%s\n\t\t%s\n", said, strings.Join(answers[name][said], ", "))
 		}
 	}
 	return out.String()

@@ -16,8 +16,7 @@ import (
 
 // This file authenticates connections by SASL or by a TLS client certificate. SaslHandshake selects a mechanism, and tokens are then
 // exchanged in SaslAuthenticate requests, or without headers after a handshake of version 0. The connection's reader handles both on
-// arrival, because they decide how, and under which principal, the next request is read. A stranger is a client that must authenticate and
-// has not yet done so.
+// arrival, because they decide how, and under which principal, the next request is read.
 
 const (
 	saslHandshakeKey    = 17

@@ -20,7 +20,7 @@ import (
 )
 
 // This file writes responses. Its problem is a client that reads a large fetch response slowly, and would so hold memory that other fetches
-// need. send first writes for at most patience. If the client has not read everything by then, send notes the offsets of the unsent records
+// need. send first writes for at most slowReaderTimeout. If the client has not read everything by then, send notes the offsets of the unsent records
 // and frees their memory. It then reads them from the log again, a piece at a time, whenever the socket has room. The response's length has
 // already been sent, so the connection is closed if the records have changed meanwhile.
 
@@ -176,7 +176,7 @@ func (c *conn) sendUnsent(ctx context.Context, r *request, l *unsentPart, end ti
 	return nil
 }
 
-// sendPiece reads the next piece of records from the log again, and sends as much of it as the client reads within patience.
+// sendPiece reads the next piece of records from the log again, and sends as much of it as the client reads within slowReaderTimeout.
 func (c *conn) sendPiece(ctx context.Context, r *request, l *unsentPart, end time.Time) error {
 	defer r.releaseRecords()
 	f := recordReader{c.server, r}
@@ -209,7 +209,7 @@ func (c *conn) sendPiece(ctx context.Context, r *request, l *unsentPart, end tim
 	return l.advance(records, n)
 }
 
-// trySendParts sends parts for at most patience. If that time runs out, it returns os.ErrDeadlineExceeded, the unsent parts, and the number of
+// trySendParts sends parts for at most slowReaderTimeout. If that time runs out, it returns os.ErrDeadlineExceeded, the unsent parts, and the number of
 // bytes sent of the first of them. The connection is then still usable. end is the deadline of the whole answer.
 func (c *conn) trySendParts(parts []part, end time.Time) (rest []part, sent int, err error) {
 	until := clock.System{}.Now().Add(slowReaderTimeout)

@@ -17,7 +17,7 @@ import (
 )
 
 // This file serves ShareFetch (KIP-932). The members of a share group consume the same partitions, and each record is locked for one member
-// until the member acknowledges it or the lock expires. A fetch asks shares (share_places.go) where available records begin, reads them
+// until the member acknowledges it or the lock expires. A fetch asks the shareCoordinator (share_places.go) where available records begin, reads them
 // from the log without a lock, and then acquires those that no other member has acquired meanwhile.
 
 // The least and the most bytes that a fetch reads from a partition at once. Between them, it estimates the size of the wanted records.
@@ -159,7 +159,7 @@ func (f *shareFetchCall) await(ctx context.Context, wait time.Duration) {
 }
 
 // read acquires records of the session's partitions for the member, and reports whether the answer should be sent now.
-func (f *shareFetchCall) read(ctx context.Context) (included bool) {
+func (f *shareFetchCall) read(ctx context.Context) (canRespond bool) {
 	if f.want.Records <= 0 || !f.server.shareSessions.has(f.who, f.frame.conn) {
 		return true // If the member has moved to another connection, it would never learn of records acquired here.
 	}
@@ -170,9 +170,9 @@ func (f *shareFetchCall) read(ctx context.Context) (included bool) {
 		if p.err == nil && f.want.Records > 0 && f.bytesLeft > 0 {
 			p.err = f.readOne(ctx, p)
 		}
-		included = included || p.err != nil || len(p.acquired) > 0
+		canRespond = canRespond || p.err != nil || len(p.acquired) > 0
 	}
-	return included
+	return canRespond
 }
 
 // readOne acquires records of one partition. It tries again if other members have acquired the records that it has read.

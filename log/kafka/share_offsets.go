@@ -12,7 +12,7 @@ import (
 	"github.com/miracledb/miracledb/log/group"
 )
 
-// This file lets administrators read, reset and delete the offsets of share groups. A place is the state of one group in one partition: see
+// This file lets administrators read, reset and delete the offsets of share groups. A share-partition is the state of one group in one partition: see
 // share_places.go.
 
 // shareOffset is a share group's progress in a partition: its start offset, and the number of records that are not finished yet.
@@ -53,7 +53,7 @@ func (s *shareCoordinator) checkCanSetOffsets(name string) error {
 	return nil
 }
 
-// checkLimits returns an error if that many further places, or a new group, would exceed the server's limits.
+// checkLimits returns an error if that many further share-partitions, or a new group, would exceed the server's limits.
 func (s *shareCoordinator) checkLimits(name string, places int) error {
 	full := s.coordinator.describe(name).State == group.Dead && s.coordinator.isFull()
 	s.mu.Lock()
@@ -105,7 +105,7 @@ func (s *shareCoordinator) setOffsets(ctx context.Context, name string, to map[l
 	return err
 }
 
-// deleteGroup durably deletes all places of a group.
+// deleteGroup durably deletes all share-partitions of a group.
 func (s *shareCoordinator) deleteGroup(ctx context.Context, name string) error {
 	if err := s.checkCanSetOffsets(name); err != nil {
 		return err
@@ -119,7 +119,7 @@ func (s *shareCoordinator) deleteGroup(ctx context.Context, name string) error {
 	return s.setOffsets(ctx, name, to)
 }
 
-// sweep deletes the places in dropped topics. After a failure, the next call tries again.
+// sweep deletes the share-partitions in dropped topics. After a failure, the next call tries again.
 func (s *shareCoordinator) sweep(ctx context.Context) error {
 	gone := map[string]map[log.Partition]int64{}
 	s.mu.Lock()

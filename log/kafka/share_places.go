@@ -17,20 +17,21 @@ import (
 	"github.com/miracledb/miracledb/log/share"
 )
 
-// This file keeps the delivery state of share groups (KIP-932). A place is the state of one group in one partition, which Kafka calls a
-// share-partition: its start offset, and which later records are locked or finished. share.Partition is its state machine.
+// This file keeps the delivery state of share groups (KIP-932). A share-partition is the state of one group in one partition:
+// its start offset, and which later records are locked or finished. share.Partition is its state machine.
 //
-// Every step of a place runs under shares.mu. A change is saved as a snapshot of the whole place (share_records.go), which is submitted
-// under the same lock, so the log has the snapshots in order. Acknowledgements wait until their snapshot is durable. Expired and released
-// locks are saved in the background by run. No record is delivered before the place's first snapshot is durable.
+// Every step of a share-partition runs under shareCoordinator.mu. A change is saved as a snapshot of the whole share-partition
+// (share_records.go), which is submitted under the same lock, so the log has the snapshots in order. Acknowledgements wait until their
+// snapshot is durable. Expired and released locks are saved in the background by run. No record is delivered before the share-partition's
+// first snapshot is durable.
 
-// maxSharePartitions bounds the places of all share groups together. Each takes a few hundred bytes of memory, and a record in the log.
+// maxSharePartitions bounds the share-partitions of all share groups together. Each takes a few hundred bytes of memory, and a record in the log.
 const maxSharePartitions = 1_000_000
 
 // maxGroupName bounds the names of share groups and of their members. The key of a snapshot stores the group name's length in 16 bits.
 const maxGroupName = math.MaxInt16
 
-// shareCoordinator drives the places of all share groups: it expires their locks, and makes their changes durable.
+// shareCoordinator drives the share-partitions of all share groups: it expires their locks, and makes their changes durable.
 type shareCoordinator struct {
 	log         Log
 	catalog     Catalog
@@ -38,19 +39,19 @@ type shareCoordinator struct {
 	coordinator *coordinator
 	limits      share.Limits // the defaults for groups that set no limits
 	report      func(error)  // receives the errors of sweep
-	// wake tells run that a place has become busy.
+	// wake tells run that a share-partition has become busy.
 	wake chan struct{}
 
 	mu struct {
 		sync.Mutex
 		partitions map[string]map[log.Partition]*sharePartition // by group
-		count      int                                          // of places
-		// busy are the places that have locks which will expire, or changes that are not saved yet.
+		count      int                                          // of share-partitions
+		// busy are the share-partitions that have locks which will expire, or changes that are not saved yet.
 		busy map[*sharePartition]struct{}
 	}
 }
 
-// shareKey identifies a place by its group and partition.
+// shareKey identifies a share-partition by its group and partition.
 type shareKey struct {
 	group     string
 	partition log.Partition
@@ -63,7 +64,7 @@ type sharePartition struct {
 	// snapshotOffset is the log offset of the newest durable snapshot. While it is -1 there is none, and no record is delivered.
 	snapshotOffset int64
 	changed        bool // since the newest snapshot
-	isDeleted      bool // the place is deleted, and is saved as a tombstone
+	isDeleted      bool // the share-partition is deleted, and is saved as a tombstone
 	// waiting has the channels of the fetches that have found no records and wait for some.
 	waiting map[chan<- struct{}]struct{}
 	// avgRecordBytes is the average size of a record in the last read, in bytes. It determines the size of the next read.
@@ -74,7 +75,7 @@ func newSharePartition(of shareKey, start int64) *sharePartition {
 	return &sharePartition{key: of, Partition: share.New(start), snapshotOffset: -1}
 }
 
-// put adds a place, or replaces the place of the same group and partition. The caller holds mu.
+// put adds a share-partition, or replaces the share-partition of the same group and partition. The caller holds mu.
 func (s *shareCoordinator) put(p *sharePartition) {
 	of := s.mu.partitions[p.key.group]
 	if of == nil {
@@ -87,7 +88,7 @@ func (s *shareCoordinator) put(p *sharePartition) {
 	of[p.key.partition] = p
 }
 
-// drop removes from memory the delivery state (place) of one share group in one partition. The caller holds mu.
+// drop removes from memory the delivery state of one share group in one partition. The caller holds mu.
 func (s *shareCoordinator) drop(of shareKey) {
 	p := s.mu.partitions[of.group][of.partition]
 	if p == nil {
@@ -101,7 +102,7 @@ func (s *shareCoordinator) drop(of shareKey) {
 	}
 }
 
-// openShares replays the places of __share_group_state.
+// openShares replays the share-partitions of __share_group_state.
 func openShares(ctx context.Context, o Options, c *coordinator) (*shareCoordinator, error) {
 	s := &shareCoordinator{log: o.Log, catalog: o.Catalog, clock: o.Clock, coordinator: c, limits: o.Share, report: o.Report, wake: make(chan struct{}, 1)}
 	s.mu.partitions, s.mu.busy = map[string]map[log.Partition]*sharePartition{}, map[*sharePartition]struct{}{}
@@ -117,7 +118,7 @@ func openShares(ctx context.Context, o Options, c *coordinator) (*shareCoordinat
 	return s, nil
 }
 
-// run expires locks, saves the changes that no request waits for, and deletes the places of dropped topics, until ctx ends.
+// run expires locks, saves the changes that no request waits for, and deletes the share-partitions of dropped topics, until ctx ends.
 func (s *shareCoordinator) run(ctx context.Context) {
 	ticker, check := time.NewTicker(tickInterval), time.NewTicker(offsetsCheckInterval)
 	defer ticker.Stop()
@@ -142,13 +143,13 @@ func (s *shareCoordinator) run(ctx context.Context) {
 	}
 }
 
-// tick expires locks and saves the changed places. It reports whether any place is still busy.
+// tick expires locks and saves the changed share-partitions. It reports whether any share-partition is still busy.
 func (s *shareCoordinator) tick(ctx context.Context) bool {
 	now := s.clock.Now()
 	changed, err := s.change(ctx, func() (changed []*sharePartition) {
 		for p := range s.mu.busy {
 			if s.mu.partitions[p.key.group][p.key.partition] != p {
-				delete(s.mu.busy, p) // a fetch has marked the place as busy after it was dropped or replaced
+				delete(s.mu.busy, p) // a fetch has marked the share-partition as busy after it was dropped or replaced
 				continue
 			}
 			if p.Expire(now, s.settings(p.key.group).Limits) {
@@ -172,7 +173,7 @@ func (s *shareCoordinator) tick(ctx context.Context) bool {
 	return len(s.mu.busy) > 0
 }
 
-// markChanged marks a place as changed, and wakes the fetches that wait for its records.
+// markChanged marks a share-partition as changed, and wakes the fetches that wait for its records.
 func (p *sharePartition) markChanged() {
 	p.changed = true
 	for to := range p.waiting {
@@ -183,7 +184,7 @@ func (p *sharePartition) markChanged() {
 	}
 }
 
-// markBusy makes run tick a place until it has no locks and no unsaved changes. The caller holds mu.
+// markBusy makes run tick a share-partition until it has no locks and no unsaved changes. The caller holds mu.
 func (s *shareCoordinator) markBusy(p *sharePartition) {
 	s.mu.busy[p] = struct{}{}
 	select {
@@ -192,7 +193,7 @@ func (s *shareCoordinator) markBusy(p *sharePartition) {
 	}
 }
 
-// change calls step under mu, and returns once the places that step returns are durable.
+// change calls step under mu, and returns once the share-partitions that step returns are durable.
 func (s *shareCoordinator) change(ctx context.Context, step func() []*sharePartition) (changed []*sharePartition, err error) {
 	topic, err := internalTopic(ctx, s.log, s.catalog, log.ShareTopic)
 	if err != nil {
@@ -238,8 +239,8 @@ func (s *shareCoordinator) submit(ctx context.Context, topic log.Topic, step fun
 	return changed, ticket, err
 }
 
-// ensurePartitions creates the places that a group lacks in some partitions, and waits until they are durable. If the start offset were lost in a
-// crash, a group that starts at the latest offset would skip the records produced in between.
+// ensurePartitions creates the share-partitions that a group lacks in some partitions, and waits until they are durable. If the start offset
+// were lost in a crash, a group that starts at the latest offset would skip the records produced in between.
 func (s *shareCoordinator) ensurePartitions(ctx context.Context, name string, partitions []log.Partition) error {
 	missing := s.missing(name, partitions)
 	if len(missing) == 0 {
@@ -278,7 +279,7 @@ func (s *shareCoordinator) ensurePartitions(ctx context.Context, name string, pa
 	return nil
 }
 
-// missing returns the partitions in which a group has no place that is durable.
+// missing returns the partitions in which a group has no share-partition that is durable.
 func (s *shareCoordinator) missing(name string, partitions []log.Partition) (missing []log.Partition) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -315,7 +316,7 @@ type readRange struct {
 	size     int
 }
 
-// nextReadRange returns where to look for available records of a place. ok is false if none can be acquired now.
+// nextReadRange returns where to look for available records of a share-partition. ok is false if none can be acquired now.
 func (s *shareCoordinator) nextReadRange(of shareKey, g groupSettings) (l readRange, ok bool, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -359,7 +360,7 @@ type partitionAcks struct {
 }
 
 // acknowledge applies a member's acknowledgements, independently for each partition, and returns when they are durable. If saving fails,
-// they get the error but stay in effect in memory, and the next snapshot of the place includes them.
+// they get the error but stay in effect in memory, and the next snapshot of the share-partition includes them.
 func (s *shareCoordinator) acknowledge(ctx context.Context, who shareMemberID, allAcks []*partitionAcks) {
 	changed, err := s.change(ctx, func() (changed []*sharePartition) {
 		has := map[*sharePartition]bool{} // a member may name a partition many times

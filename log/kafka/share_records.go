@@ -8,7 +8,7 @@ import (
 	"github.com/miracledb/miracledb/log/share"
 )
 
-// A place, the state of a share group in a partition, is stored in __share_group_state in the format of Kafka's ShareSnapshotKey and
+// A share-partition, the state of a share group in a partition, is stored in __share_group_state in the format of Kafka's ShareSnapshotKey and
 // ShareSnapshotValue. Every record is a whole snapshot, so ordinary compaction works for the topic. Kafka also writes ShareUpdates (key
 // type 1), and must keep all of them after the last snapshot.
 const (
@@ -16,7 +16,7 @@ const (
 	snapshotValueVersion = 0
 )
 
-// encodeShareKey is the key of a place's records.
+// encodeShareKey is the key of a share-partition's records.
 func encodeShareKey(of shareKey) []byte {
 	k := binary.BigEndian.AppendUint16(nil, snapshotKey)
 	k = binary.BigEndian.AppendUint16(k, uint16(len(of.group)))
@@ -36,7 +36,7 @@ func parseShareKey(key []byte) (of shareKey, ok bool) {
 	return of, !w.bad && len(w.b) == 0
 }
 
-// encodeShareSnapshot encodes a snapshot of a place. now is in Unix milliseconds.
+// encodeShareSnapshot encodes a snapshot of a share-partition. now is in Unix milliseconds.
 func encodeShareSnapshot(s share.State, now int64) []byte {
 	e := encoder{flexible: true}
 	e.int16(snapshotValueVersion)

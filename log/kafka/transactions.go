@@ -131,7 +131,7 @@ func (s *Server) endTxn(ctx context.Context, r *request, q *kmsg.EndTxnRequest) 
 }
 
 // endTxn ends a transaction, and loads the offsets that it has committed into the group machine. Until they are loaded, an OffsetFetch that
-// requires stable offsets is told to retry (see unstable).
+// requires stable offsets is told to retry (see unstableFilter).
 func (c *coordinator) endTxn(ctx context.Context, l Transactions, q *kmsg.EndTxnRequest, bump bool) (log.TxnProducer, error) {
 	var groups []string
 	if q.Commit {

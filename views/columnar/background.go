@@ -158,8 +158,8 @@ func (s *Store) positionOf(r *relation) delta.Position {
 	return s.apply.position
 }
 
-// snapshotOrPlaceholder returns a new reference to the immutable copy of r for the next version, or to a placeholder whose readers wait if a Background is
-// changing r. Caller holds apply.
+// snapshotOrPlaceholder returns a new reference to the immutable copy of r for the next version, or to a placeholder whose readers wait if a
+// Background is changing r. Caller holds apply.
 func (s *Store) snapshotOrPlaceholder(r *relation) *Relation {
 	if len(r.background) == 0 {
 		return r.attachPending(s.snapshotRelation(r))

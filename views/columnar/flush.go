@@ -19,8 +19,7 @@ import (
 //
 // If a step fails before the manifest can have been replaced, abandon keeps the frozen tails for the next flush.
 
-// flushInput is an input of a new segment: an older segment or a frozen tail. Its rows that were live at the start of the flush are
-// copied.
+// flushInput is an input of a new segment: an older segment or a frozen tail. Its rows that were live at the freeze are copied.
 type flushInput struct {
 	segment *segmentState // either segment or tail is set
 	tail    *tail
@@ -159,9 +158,8 @@ func (s *Store) freeze(all bool) (jobs []*flushJob, m *manifest, old []*refCount
 	return jobs, m, old, nil
 }
 
-// flushThreshold returns the size from which the unflushed rows of a relation must be flushed. That is Options.RelationTail, unless all
-// relations together have reached Options.AllTails. The size is then lowered until the flush frees at least half of the memory. Caller
-// holds apply.
+// flushThreshold returns the size from which a relation's tails must be flushed. That is Options.RelationTail, unless all relations together
+// have reached Options.AllTails. The size is then lowered until the flush frees at least half of the memory. Caller holds apply.
 func (s *Store) flushThreshold() int64 {
 	a, least := &s.apply, int64(s.opts.RelationTail)
 	if a.memory < int64(s.opts.AllTails) {

@@ -42,7 +42,7 @@ type emptyRange struct {
 	since    uint64
 }
 
-// find returns the known empty ranges of the relation or index to which the Pebble key full belongs. i is the index of the first range that
+// find returns the known empty ranges of the relation or index to which pebbleKey belongs. i is the index of the first range that
 // ends above the key, and above reports whether the key lies inside that range. The caller holds mu.
 func (c *emptyRangeCache) find(pebbleKey []byte) (list []*emptyRange, i int, above bool) {
 	list = c.mu.byPrefix[[prefixSize]byte(pebbleKey)]

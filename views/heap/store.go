@@ -123,7 +123,7 @@ type Store struct {
 	// buffers has the *undoBuffers that no batch uses.
 	buffers sync.Pool
 
-	// files.committing guards the rest.
+	// undoFiles.committing guards the rest.
 	undoRelations       map[delta.RelationID]struct{} // the relations that have undo records above floor
 	undoWritten         int                           // the number of undo records written since the last removal
 	leftoverUndoThrough delta.Position                // the last removal may have left records up to this Position; zero if it left none

@@ -35,7 +35,7 @@ func (s *Store) UndoFloor() delta.Position {
 }
 
 // lightUndoShare lowers the threshold for removing undo records under a light load. Once Options.UndoBatch/lightUndoShare records have been
-// written, prune removes them as soon as no reader needs any of them.
+// written, pruneUndo removes them as soon as no reader needs any of them.
 const lightUndoShare = 50
 
 // pruneUndo adds the removal of the undo records below the floor to the batch. The floor is the oldest Position that readers need. A removal
@@ -89,7 +89,7 @@ func (b *Batch) pruneUndo() (floor delta.Position, err error) {
 	return wanted, nil
 }
 
-// raiseFloor forgets the relations that have no undo records left. The caller holds mu and files.committing.
+// raiseFloor forgets the relations that have no undo records left. The caller holds mu and undoFiles.committing.
 func (s *Store) raiseFloor(floor delta.Position) {
 	if s.mu.floor == floor {
 		return

@@ -112,7 +112,7 @@ func (s *Store) retireUndo(files map[undoFileID]undoExtent, flush func() error) 
 	return nil
 }
 
-// freesUndoFile reports whether raising the undo floor, below which records are discarded, allows an undo file to be removed. prune asks
+// freesUndoFile reports whether raising the undo floor, below which records are discarded, allows an undo file to be removed. pruneUndo asks
 // because the number of records says little about the size of these files.
 func (s *Store) freesUndoFile(floor, raised delta.Position) bool {
 	s.undoFiles.mu.Lock()
@@ -125,7 +125,7 @@ func (s *Store) freesUndoFile(floor, raised delta.Position) bool {
 	return false
 }
 
-// findExpiredUndo returns the files whose references prune has deleted.
+// findExpiredUndo returns the files whose references pruneUndo has deleted.
 func (s *Store) findExpiredUndo() map[undoFileID]undoExtent {
 	files := s.sealUndo()
 	s.mu.RLock()

@@ -55,7 +55,7 @@ func expireAll(t *testing.T, s *Store) {
 
 func TestUndoFilesEqualBlocks(t *testing.T) {
 	writes := 0
-	pebbleKey := errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+	full := errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if op.Kind == errorfs.OpFileWrite && strings.HasSuffix(op.Path, undoSuffix) {
 			if writes++; writes > 1 {
 				return syscall.ENOSPC
@@ -67,7 +67,7 @@ func TestUndoFilesEqualBlocks(t *testing.T) {
 	blocks := filled(t, Options{FS: vfs.NewMem(), Dir: "heap"})
 	before := pastOf(t, blocks)
 	succeed(t, blocks.Forget(7, blocks.Position(), erased))
-	for name, o := range map[string]Options{"plain": {FS: vfs.NewMem()}, "spilling": {FS: vfs.NewMem(), Batch: 200_000}, "full disk": {FS: pebbleKey}} {
+	for name, o := range map[string]Options{"plain": {FS: vfs.NewMem()}, "spilling": {FS: vfs.NewMem(), Batch: 200_000}, "full disk": {FS: full}} {
 		o.Dir, o.UndoInFiles = "heap", true
 		s := filled(t, o)
 		if !slices.Equal(pastOf(t, s), before) || o.Batch == 0 && len(undoFilesOf(s)) == 0 {
