@@ -230,7 +230,7 @@ func (o *CreateOptions) continues(ctx context.Context, prev *Manifest) (bool, er
 		return false, nil
 	}
 	entries, err := o.Log.ReadFrom(ctx, prev.Prior.Position, 1)
-	if errors.Is(err, log.ErrHistoryThinned) {
+	if errors.Is(err, log.ErrHistoryRemoved) {
 		return false, nil
 	}
 	if err != nil {
@@ -277,7 +277,7 @@ func (o *CreateOptions) copyLog(ctx context.Context, m *Manifest, from *origin, 
 		return err
 	}
 	state.intact = func(p log.Partition) bool {
-		_, err := o.Log.Read(ctx, p, 0, log.ReadLimit{MaxBytes: 1, GivenUp: true})
+		_, err := o.Log.Read(ctx, p, 0, log.ReadLimit{MaxBytes: 1, IncludeDeleted: true})
 		return err == nil
 	}
 	up := o.newUploads(ctx, from)

@@ -54,7 +54,7 @@ func (o *CreateOptions) checkChain(ctx context.Context, c *chain) error {
 	var entries []log.Entry
 	var err error
 	if o.Log.End().Sequence >= c.To.Sequence {
-		if entries, err = o.Log.ReadFrom(ctx, c.Prior.Position, 1); err != nil && !errors.Is(err, log.ErrHistoryThinned) {
+		if entries, err = o.Log.ReadFrom(ctx, c.Prior.Position, 1); err != nil && !errors.Is(err, log.ErrHistoryRemoved) {
 			return err
 		}
 	}

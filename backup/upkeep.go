@@ -225,7 +225,7 @@ func (o *CreateOptions) rebuildBlock(ctx context.Context, of *Block, full func(B
 	at := log.Position{Epoch: of.First.Epoch, Sequence: of.First.Sequence - 1}
 	for at.Sequence < of.Last.Sequence && of.Last.Sequence <= o.Log.End().Sequence {
 		entries, err := o.Log.ReadFrom(ctx, at, readBytes)
-		if errors.Is(err, log.ErrHistoryThinned) && at.Sequence < of.First.Sequence && at.Epoch > 0 { // the block begins an epoch
+		if errors.Is(err, log.ErrHistoryRemoved) && at.Sequence < of.First.Sequence && at.Epoch > 0 { // the block begins an epoch
 			at.Epoch--
 			continue
 		}

@@ -102,8 +102,8 @@ var (
 	ErrUnknownPartition = errs.New(errs.NotFound, "unknown topic or partition")
 	// ErrOffsetOutOfRange: a read outside [Start, End] (Kafka OFFSET_OUT_OF_RANGE).
 	ErrOffsetOutOfRange = errs.New(errs.NotFound, "offset out of range")
-	// ErrHistoryThinned: a Position whose data has been removed, as by retention, or that is not in this log's history.
-	ErrHistoryThinned = errs.New(errs.NotFound, "history thinned")
+	// ErrHistoryRemoved: a Position whose data has been removed, as by retention, or that is not in this log's history.
+	ErrHistoryRemoved = errs.New(errs.NotFound, "history thinned")
 	// ErrExpectation: a condition of the append does not hold. The same error also wraps an ExpectationError, which says which.
 	ErrExpectation = errs.New(errs.Conflict, "expectation does not hold")
 	// ErrTopicExists: a topic of that name is there under another id (Kafka TOPIC_ALREADY_EXISTS).

@@ -128,9 +128,9 @@ func (h History) Until(at Stamp) History {
 	return h
 }
 
-// Reprieve returns the time from which retention by age is suspended for one retention period: the first append after a restore to the
+// RetentionSuspendedSince returns the time from which retention by age is suspended for one retention period: the first append after a restore to the
 // past, or a large forward jump of the clock. The existing records would otherwise expire at once. It is zero if neither has happened.
-func (h History) Reprieve() time.Time {
+func (h History) RetentionSuspendedSince() time.Time {
 	for _, f := range slices.Backward(h.Forks) {
 		if f.Past && f.Resumed.After(h.Jumped) {
 			return f.Resumed

@@ -192,9 +192,9 @@ type ReadLimit struct {
 	MaxBytes int
 	// Memory returns a buffer of at least n bytes to read into. If Memory is nil, the buffer is allocated.
 	Memory func(n int) []byte
-	// GivenUp also asks for records below the partition's start offset, and for records of a dropped topic, as long as their files exist. A
+	// IncludeDeleted also asks for records below the partition's start offset, and for records of a dropped topic, as long as their files exist. A
 	// replay needs them, because they took effect before they were deleted.
-	GivenUp bool
+	IncludeDeleted bool
 }
 
 // Log is a durable, partitioned, totally ordered log. All methods are safe for concurrent use.
@@ -249,7 +249,7 @@ type Log interface {
 	PositionOf(p Partition, offset int64) (Position, error)
 	PositionAt(t time.Time) (Position, error)
 
-	// PositionOfGivenUp is PositionOf for any record that is still stored, even below the partition's start: see ReadLimit.GivenUp.
+	// PositionOfGivenUp is PositionOf for any record that is still stored, even below the partition's start: see ReadLimit.IncludeDeleted.
 	PositionOfGivenUp(p Partition, offset int64) (Position, error)
 
 	// TimeOf returns the commit time of an append. Errors: NotFound.

@@ -160,7 +160,7 @@ func (h *Held[V]) missingViewSignal(n Need, waits bool) chan struct{} {
 }
 
 // Await waits until the version has the given views. A view does not skip a version while a reader holds it. Errors: those of AcquireFor,
-// and 40001 if a slow view was allowed to skip the version before the caller held it: see TryPass.
+// and 40001 if a slow view was allowed to skip the version before the caller held it: see TrySkip.
 func (h *Held[V]) Await(ctx context.Context, views ...delta.RelationID) error {
 	return h.await(ctx, Need{Views: views})
 }

@@ -64,7 +64,7 @@ type Held[V Snapshot] struct {
 	exempt  []delta.RelationID
 	// withdrawn are the views that no new reader gets in this version.
 	withdrawn []delta.RelationID
-	// isSkippable is set once TryPass has allowed the slow views in exempt to skip this version.
+	// isSkippable is set once TrySkip has allowed the slow views in exempt to skip this version.
 	isSkippable bool
 }
 
@@ -178,9 +178,9 @@ func (h *Held[V]) TryRetain() bool {
 	return h.refs > 0
 }
 
-// TryPass reports whether the slow views that Publish has named as exempt may skip this version instead of being computed at its Position.
+// TrySkip reports whether the slow views that Publish has named as exempt may skip this version instead of being computed at its Position.
 // They may if nobody reads the version, and only Latest.Keep holds it open. Once the result is true, it stays true.
-func (h *Held[V]) TryPass() bool {
+func (h *Held[V]) TrySkip() bool {
 	h.latest.mu.Lock()
 	defer h.latest.mu.Unlock()
 	if !h.isSkippable && h.refs == 1 {

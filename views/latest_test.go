@@ -171,7 +171,7 @@ func TestExemptViewsPassAVersionThatIsOnlyKept(t *testing.T) {
 		all = append(all, h)
 	}
 	kept, read, newest := all[0], all[1].Retain(), all[2]
-	if !kept.TryPass() || read.TryPass() || newest.TryPass() || !kept.Retain().TryPass() {
+	if !kept.TrySkip() || read.TrySkip() || newest.TrySkip() || !kept.Retain().TrySkip() {
 		t.Fatal("only the first version may be passed, and a later hold must not change that")
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

@@ -40,7 +40,7 @@ func (r *reader) atCuts(v *version.Version) bool {
 
 // notKnown is the error for a Position at which the view was stopped or not computed on this node.
 func (r *reader) notKnown(at log.Position) error {
-	return errs.New(errs.NotFound, "%w: this node does not know what materialized view %q held at %v", log.ErrHistoryThinned, r.rel.Name, at)
+	return errs.New(errs.NotFound, "%w: this node does not know what materialized view %q held at %v", log.ErrHistoryRemoved, r.rel.Name, at)
 }
 
 // Continues fails with NotFound if this node cannot read a relation's changes from a place that another member of the cluster has reached.

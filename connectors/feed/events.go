@@ -170,7 +170,7 @@ func (r *reader) keptEvents(ctx context.Context, v *version.Version, through log
 		return err
 	}
 	if of != nil && of.History.Unplaced.IsZero() {
-		return of.Living(ctx, log.Position{}, through, r.inserted(fn))
+		return of.VisitLive(ctx, log.Position{}, through, r.inserted(fn))
 	}
 	return r.appended(ctx, v, log.Position{}, through, fn)
 }

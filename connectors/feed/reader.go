@@ -78,7 +78,7 @@ func (r *reader) running(v *version.Version) error {
 // known fails if this node does not know which rows the relation had at the Position from which a client resumes.
 func (r *reader) known(ctx context.Context, at log.Position) error {
 	if !at.IsZero() && at.Epoch != r.o.Log.End().Epoch { // A restore since then may have removed that Position.
-		if _, err := r.o.Log.ReadFrom(ctx, at, 1); errors.Is(err, log.ErrHistoryThinned) {
+		if _, err := r.o.Log.ReadFrom(ctx, at, 1); errors.Is(err, log.ErrHistoryRemoved) {
 			return err
 		}
 	}
@@ -99,7 +99,7 @@ func (r *reader) known(ctx context.Context, at log.Position) error {
 	case unknown, replicated && (!ok || at.Less(r.o.Catalog.Created(r.rel))):
 		err = r.notKnown(at)
 	case !ok:
-		err = errs.New(errs.NotFound, "%w: the rows of views at %v were lost in a crash", log.ErrHistoryThinned, at)
+		err = errs.New(errs.NotFound, "%w: the rows of views at %v were lost in a crash", log.ErrHistoryRemoved, at)
 	}
 	return err
 }
@@ -109,7 +109,7 @@ func (r *reader) behindGap(at log.Position) error {
 	if at.IsZero() || !at.Less(r.o.Catalog.Gap(r.rel)) {
 		return nil
 	}
-	return errs.New(errs.NotFound, "%w: compaction had removed records that %q held at %v before this node read them", log.ErrHistoryThinned, r.rel.Name, at).
+	return errs.New(errs.NotFound, "%w: compaction had removed records that %q held at %v before this node read them", log.ErrHistoryRemoved, r.rel.Name, at).
 		WithHint("Begin again with a snapshot. For a publication, drop the relation from it and add it again.")
 }
 

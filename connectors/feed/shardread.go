@@ -146,7 +146,7 @@ func (r *reader) checkShard(v *version.Version, q *shardRequest) error {
 	}
 	first := q.first()
 	if key, _ := r.rel.Placement(); r.readsParent(q) && (key < 0 || !v.Catalog.PlacedByKey(r.rel.ID)) {
-		return errs.New(errs.NotFound, "%w: shard %v did not exist at %v", log.ErrHistoryThinned, r.o.Shards.Shard(), first)
+		return errs.New(errs.NotFound, "%w: shard %v did not exist at %v", log.ErrHistoryRemoved, r.o.Shards.Shard(), first)
 	}
 	if r.rel.Kind != catalog.MaterializedView {
 		return nil

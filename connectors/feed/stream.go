@@ -32,7 +32,7 @@ func (f *Feed) StreamRows(ctx context.Context, v *version.Version, rel *catalog.
 	case after.IsZero():
 		return of.RowsAt(ctx, v.At, visit)
 	case !needed.Less(of.History.Expired):
-		return of.Living(ctx, after, v.At, visit)
+		return of.VisitLive(ctx, after, v.At, visit)
 	}
 	return of.Appended(ctx, after, v.At, visit)
 }

@@ -150,7 +150,7 @@ func placeOf(rel *catalog.Relation, name string) int {
 }
 
 // keyless reports whether a table lacks a primary key.
-func keyless(rel *catalog.Relation) bool { return rows.HasID(rel) >= 0 }
+func keyless(rel *catalog.Relation) bool { return rows.RowIDColumn(rel) >= 0 }
 
 func misfit(rel *catalog.Relation, format string, args ...any) error {
 	return errs.SQL(codes.ObjectNotInPrerequisiteState, "%q does not fit the source's table: %s", rel.Name, fmt.Sprintf(format, args...)).

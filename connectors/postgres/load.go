@@ -59,7 +59,7 @@ func (p *pass) loadable() bool {
 
 // load writes all rows of a chunk or none: none when one does not fit or is here already.
 func (to target) load(p *pass, c chunk) (ok bool, err error) {
-	width, id := len(to.blank), rows.HasID(to.rel)
+	width, id := len(to.blank), rows.RowIDColumn(to.rel)
 	p.values = slices.Grow(p.values[:0], width*len(c.tuples))
 	parsed := make([]row.Row, 0, len(c.tuples))
 	for _, tuple := range c.tuples {

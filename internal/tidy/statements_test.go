@@ -101,7 +101,7 @@ func noteFallible(n ast.Node, names map[string]bool) {
 	}
 	// These names are also those of methods that only report something.
 	if f, ok := of.(*ast.FuncType); ok && f.Results.NumFields() == 1 && nameOf(f.Results.List[0].Type) == "error" &&
-		!slices.Contains([]string{"Err", "Error", "Failure", "Load", "broken", "fill", "fault"}, name) {
+		!slices.Contains([]string{"Err", "Error", "Failure", "Load", "fill", "fault"}, name) {
 		names[name] = true
 	}
 }

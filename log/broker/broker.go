@@ -173,10 +173,10 @@ func (b *Broker) InHistory(p log.Position) bool {
 }
 
 // Pin: see log.Log. Unless the holder's name has log.TransientPrefix, a pin survives a restart from the next checkpoint on. Errors:
-// ErrHistoryThinned when p is not in this log's history.
+// ErrHistoryRemoved when p is not in this log's history.
 func (b *Broker) Pin(holder string, p log.Position) error {
 	if !b.InHistory(p) {
-		return errs.New(errs.NotFound, "%w: position %v is not in this log's history", log.ErrHistoryThinned, p)
+		return errs.New(errs.NotFound, "%w: position %v is not in this log's history", log.ErrHistoryRemoved, p)
 	}
 	if b.member != nil && strings.HasPrefix(holder, log.HoldPrefix) {
 		return b.member.changeHold(context.Background(), holdChanged{holder: holder, at: p})

@@ -357,7 +357,7 @@ func (b *Broker) headerOf(sequence uint64) (log.Entry, error) {
 	d.mu.RUnlock()
 	got, err := b.commits.Read(sequence, 1)
 	if err != nil || len(got) == 0 {
-		return log.Entry{}, errs.New(errs.NotFound, "%w: append %d is not kept: %w", log.ErrHistoryThinned, sequence, err)
+		return log.Entry{}, errs.New(errs.NotFound, "%w: append %d is not kept: %w", log.ErrHistoryRemoved, sequence, err)
 	}
 	return log.Entry{Time: got[0].Time, Txn: got[0].Txn}, nil
 }

@@ -50,7 +50,7 @@ func TestJumpOfALoneClock(t *testing.T) {
 			for _, meanwhile := range []func(*machine){c.stopped, func(m *machine) { m.pass(6 * day) }} {
 				b, stop = restart(stop, meanwhile)
 				settle(t, b)
-				if kept, alarm := startOf(t, b, topic) == 0, b.ClockJump().By == 30*day; kept != c.held || alarm != c.held || b.History().Reprieve().IsZero() == c.held {
+				if kept, alarm := startOf(t, b, topic) == 0, b.ClockJump().By == 30*day; kept != c.held || alarm != c.held || b.History().RetentionSuspendedSince().IsZero() == c.held {
 					t.Fatalf("the record is kept: %v; the jump is %+v", kept, b.ClockJump())
 				}
 			}

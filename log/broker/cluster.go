@@ -68,9 +68,9 @@ func (b *Broker) openMember(from *membership) (err error) {
 	return m.node.Replay(func() bool { return m.applied.Load() < from.committed })
 }
 
-// Prove informs a member, before Run, that one of its stores has applied a Position. That append is therefore committed, even if a crash has
+// ReplayThrough informs a member, before Run, that one of its stores has applied a Position. That append is therefore committed, even if a crash has
 // lost the journal's note of it.
-func (b *Broker) Prove(p log.Position) error {
+func (b *Broker) ReplayThrough(p log.Position) error {
 	if b.member == nil || !b.End().Less(p) {
 		return nil
 	}

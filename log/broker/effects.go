@@ -72,7 +72,7 @@ func (e *effectFinder) appendOf(offset int64) (log.Effect, error) {
 		return e.recent[i].Effect, nil
 	}
 	at, err := e.broker.PositionOfGivenUp(e.partition, offset)
-	if errors.Is(err, log.ErrOffsetOutOfRange) || errors.Is(err, log.ErrHistoryThinned) { // it is older than all that a replay reads
+	if errors.Is(err, log.ErrOffsetOutOfRange) || errors.Is(err, log.ErrHistoryRemoved) { // it is older than all that a replay reads
 		return log.Effect{Partition: e.partition}, nil
 	} else if err != nil {
 		return log.Effect{}, err

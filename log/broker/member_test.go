@@ -263,7 +263,7 @@ func TestAStoreProvesACommit(t *testing.T) {
 	if !b.End().Less(last) {
 		t.Logf("the journal had noted the commit of %v", last)
 	}
-	if err := b.Prove(last); err != nil || b.End() != last || len(logtest.Entries(t, b, log.Position{})) != int(last.Sequence) {
+	if err := b.ReplayThrough(last); err != nil || b.End() != last || len(logtest.Entries(t, b, log.Position{})) != int(last.Sequence) {
 		t.Fatalf("the log ends at %v, want %v: %v", b.End(), last, err)
 	}
 }

@@ -38,11 +38,11 @@ func (b *Broker) Read(ctx context.Context, p log.Partition, offset int64, lim lo
 	d.mu.RLock()
 	ps, v := d.mu.state.partitions[p], d.mu.partitions[p]
 	switch {
-	case ps == nil && lim.GivenUp && v != nil && (v.store != nil || v.find(offset) >= 0): // dropped, and kept by a pin
+	case ps == nil && lim.IncludeDeleted && v != nil && (v.store != nil || v.find(offset) >= 0): // dropped, and kept by a pin
 	case ps == nil:
 		d.mu.RUnlock()
 		return nil, admission.UnknownPartition(p)
-	case offset < ps.start && !lim.GivenUp || offset > ps.next:
+	case offset < ps.start && !lim.IncludeDeleted || offset > ps.next:
 		defer d.mu.RUnlock()
 		return nil, admission.OutOfRange(p, offset, ps.start, ps.next)
 	case offset == ps.next:
@@ -143,7 +143,7 @@ func (b *Broker) ReadFrom(ctx context.Context, after log.Position, maxBytes int)
 		d.mu.RLock()
 		if !d.mu.state.inHistory(after) {
 			d.mu.RUnlock()
-			return nil, errs.New(errs.NotFound, "%w: position %v is not in this log's history", log.ErrHistoryThinned, after)
+			return nil, errs.New(errs.NotFound, "%w: position %v is not in this log's history", log.ErrHistoryRemoved, after)
 		}
 		if after.Sequence < d.mu.state.sequence {
 			if len(d.mu.tail) > 0 && after.Sequence+1 >= d.mu.tail[0].entry.Position.Sequence {
@@ -204,7 +204,7 @@ func commitsOf(e *log.Entry) (out []log.TxnRange) {
 // readHistory reads entries through the commit index.
 func (b *Broker) readHistory(sequence uint64, maxBytes int) ([]log.Entry, error) {
 	if first, _ := b.commits.Bounds(); sequence < first {
-		return nil, errs.New(errs.NotFound, "%w: append %d was requested, and the oldest retained is %d", log.ErrHistoryThinned, sequence, first)
+		return nil, errs.New(errs.NotFound, "%w: append %d was requested, and the oldest retained is %d", log.ErrHistoryRemoved, sequence, first)
 	}
 	got, err := b.commits.Read(sequence, historyAppends)
 	if err != nil {
@@ -458,7 +458,7 @@ func (b *Broker) positionOfOffset(p log.Partition, offset int64, includesDeleted
 func (b *Broker) positionOf(sequence uint64) (log.Position, error) {
 	got, err := b.commits.Read(sequence, 1)
 	if err != nil || len(got) == 0 {
-		return log.Position{}, errs.New(errs.NotFound, "%w: append %d is not kept: %w", log.ErrHistoryThinned, sequence, err)
+		return log.Position{}, errs.New(errs.NotFound, "%w: append %d is not kept: %w", log.ErrHistoryRemoved, sequence, err)
 	}
 	return got[0].Position, nil
 }
@@ -482,7 +482,7 @@ func (b *Broker) EndAt(p log.Partition, at log.Position) (int64, error) {
 	return bounds.Start + int64(n), err
 }
 
-// PositionAt: see log.Log. A time before the first append returns the zero Position, or ErrHistoryThinned when older appends are no longer
+// PositionAt: see log.Log. A time before the first append returns the zero Position, or ErrHistoryRemoved when older appends are no longer
 // kept.
 func (b *Broker) PositionAt(t time.Time) (log.Position, error) {
 	d := b.durable
@@ -499,7 +499,7 @@ func (b *Broker) PositionAt(t time.Time) (log.Position, error) {
 	}
 	if !ok {
 		if first, _ := b.commits.Bounds(); first > 1 {
-			return log.Position{}, errs.New(errs.NotFound, "%w: the first append kept is after %v", log.ErrHistoryThinned, t)
+			return log.Position{}, errs.New(errs.NotFound, "%w: the first append kept is after %v", log.ErrHistoryRemoved, t)
 		}
 	}
 	return c.Position, nil

@@ -59,7 +59,7 @@ func TestRestore(t *testing.T) {
 			t.Fatalf("%d entries of %d, or other ones", len(got), n)
 		}
 		if n < len(all) {
-			if _, err := b.ReadFrom(ctx, all[n].Position, 0); n > 0 && !errors.Is(err, log.ErrHistoryThinned) {
+			if _, err := b.ReadFrom(ctx, all[n].Position, 0); n > 0 && !errors.Is(err, log.ErrHistoryRemoved) {
 				t.Fatalf("a position that was restored away: %v", err)
 			}
 		}
@@ -161,7 +161,7 @@ func TestRestoreOfUnusedFirstOffsets(t *testing.T) {
 	if end, err := b.EndAt(whole, created); err != nil || end != 0 {
 		t.Errorf("before its first batch the partition ends at %d: %v", end, err)
 	}
-	if _, err := b.Read(t.Context(), cut, 0, log.ReadLimit{GivenUp: true}); !errors.Is(err, log.ErrOffsetOutOfRange) {
+	if _, err := b.Read(t.Context(), cut, 0, log.ReadLimit{IncludeDeleted: true}); !errors.Is(err, log.ErrOffsetOutOfRange) {
 		t.Errorf("a partition that lacks its beginning gives %v", err)
 	}
 	if got := logtest.Entries(t, b, log.Position{}); !reflect.DeepEqual(got, all) {

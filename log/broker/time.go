@@ -21,7 +21,7 @@ func (b *Broker) TimeOf(p log.Position) (time.Time, error) {
 	d.mu.RUnlock()
 	found, err := b.commits.Read(p.Sequence, 1)
 	if err == nil && len(found) == 0 {
-		err = errs.New(errs.NotFound, "%w: the append at %v", log.ErrHistoryThinned, p)
+		err = errs.New(errs.NotFound, "%w: the append at %v", log.ErrHistoryRemoved, p)
 	}
 	if err != nil {
 		return time.Time{}, err

@@ -26,7 +26,7 @@ func (b *Broker) expiryFunc(t *log.Topic, now time.Time, history *log.History, k
 	if now.Before(h.Jumped) { // the clock was set back, and records are judged by the clock
 		h.Jumped = time.Time{}
 	}
-	if since := h.Reprieve(); !since.IsZero() && now.Sub(since).Milliseconds() < age {
+	if since := h.RetentionSuspendedSince(); !since.IsZero() && now.Sub(since).Milliseconds() < age {
 		age = -1
 	}
 	if b.opts.Cut != nil && !compacts {

@@ -361,7 +361,7 @@ func (l *Log) Unpin(string) {}
 // checkEpoch fails for a Position of another timeline. The Position before an epoch's first append may have either epoch.
 func (l *Log) checkEpoch(p log.Position) error {
 	if p.Sequence != 0 && p != l.position(p.Sequence) && p.Epoch != l.position(p.Sequence+1).Epoch {
-		return errs.New(errs.NotFound, "%w: position %v is not in this log's history", log.ErrHistoryThinned, p)
+		return errs.New(errs.NotFound, "%w: position %v is not in this log's history", log.ErrHistoryRemoved, p)
 	}
 	return nil
 }

@@ -75,7 +75,7 @@ func (l *Log) Read(ctx context.Context, p log.Partition, offset int64, lim log.R
 	if err != nil {
 		return nil, err
 	}
-	if lim.GivenUp && offset <= ps.End && (!ps.Named || offset < ps.First) { // nothing below took effect
+	if lim.IncludeDeleted && offset <= ps.End && (!ps.Named || offset < ps.First) { // nothing below took effect
 		offset = ps.First
 		if !ps.Named {
 			return nil, nil
@@ -87,13 +87,13 @@ func (l *Log) Read(ctx context.Context, p log.Partition, offset int64, lim log.R
 	if lim.MaxBytes <= 0 {
 		lim.MaxBytes = defaultReadBytes
 	}
-	if !lim.GivenUp && l.isRanged(p.Topic) {
+	if !lim.IncludeDeleted && l.isRanged(p.Topic) {
 		return l.readSharded(ctx, p, offset, ps.End, lim.MaxBytes)
 	}
 	var out []byte
 	var last *stretch
 	for size := lim.MaxBytes; offset < ps.End && len(out) == 0; size = max(size, defaultReadBytes/16) {
-		batches, err := l.fetchNamed(ctx, p, offset, size, lim.GivenUp)
+		batches, err := l.fetchNamed(ctx, p, offset, size, lim.IncludeDeleted)
 		if err != nil || len(batches) == 0 {
 			return nil, err
 		}

@@ -17,7 +17,7 @@ import (
 )
 
 // This file serves ShareFetch (KIP-932). The members of a share group consume the same partitions, and each record is locked for one member
-// until the member acknowledges it or the lock expires. A fetch asks the shareCoordinator (share_places.go) where available records begin, reads them
+// until the member acknowledges it or the lock expires. A fetch asks the shareCoordinator (share_partitions.go) where available records begin, reads them
 // from the log without a lock, and then acquires those that no other member has acquired meanwhile.
 
 // The least and the most bytes that a fetch reads from a partition at once. Between them, it estimates the size of the wanted records.

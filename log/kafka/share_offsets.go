@@ -13,7 +13,7 @@ import (
 )
 
 // This file lets administrators read, reset and delete the offsets of share groups. A share-partition is the state of one group in one partition: see
-// share_places.go.
+// share_partitions.go.
 
 // shareOffset is a share group's progress in a partition: its start offset, and the number of records that are not finished yet.
 type shareOffset struct {

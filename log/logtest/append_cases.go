@@ -267,7 +267,7 @@ func testRefusals(s *suite) {
 	if _, err := s.Submit(s.ctx(), log.Append{}); !errs.Is(err, errs.Invalid) {
 		s.Errorf("no batches: %v", err)
 	}
-	if _, err := s.ReadFrom(s.ctx(), log.Position{Epoch: 77, Sequence: 1}, 0); !errors.Is(err, log.ErrHistoryThinned) {
+	if _, err := s.ReadFrom(s.ctx(), log.Position{Epoch: 77, Sequence: 1}, 0); !errors.Is(err, log.ErrHistoryRemoved) {
 		s.Errorf("a position of another history: %v", err)
 	}
 	if s.End() != end {

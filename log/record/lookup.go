@@ -40,7 +40,7 @@ type Cut struct {
 }
 
 // AsOf returns the Position of an instant, and each partition of a topic as it was then. It searches for open transactions only if
-// transactions is set. Errors: ErrHistoryThinned.
+// transactions is set. Errors: ErrHistoryRemoved.
 func AsOf(ctx context.Context, l log.Log, t log.Topic, at time.Time, transactions bool) (log.Position, []Cut, error) {
 	position, err := l.PositionAt(at)
 	if err != nil {

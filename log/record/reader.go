@@ -164,7 +164,7 @@ func (r *Reader) read(ctx context.Context) error {
 			}
 			r.upTo = upTo
 		}
-		data, err := r.log.Read(ctx, r.partition, r.next, log.ReadLimit{MaxBytes: r.size, GivenUp: r.givenUp})
+		data, err := r.log.Read(ctx, r.partition, r.next, log.ReadLimit{MaxBytes: r.size, IncludeDeleted: r.givenUp})
 		if err == nil {
 			r.data, r.size = data, min(2*r.size, r.mostSize)
 			if len(data) == 0 {

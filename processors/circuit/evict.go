@@ -178,7 +178,7 @@ func (c *Circuit) evict(i int) error {
 	n := &c.nodes[i]
 	n.evictor().Evict()
 	if p, ok := n.operator.(*op.Partitioned); ok {
-		n.operator, n.usesDisk = p.Whole(), false
+		n.operator, n.usesDisk = p.Original(), false
 	}
 	c.measure(n)
 	n.memoryAfterEviction = n.memory

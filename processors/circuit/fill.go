@@ -245,8 +245,8 @@ func (f *filler) feed(ctx context.Context, w Wire, in []processors.Batch) error 
 	p := f.collectedInput[w]
 	for k, b := range in {
 		p.batches[k] = append(p.batches[k], b.Retain())
-		p.rows = p.rows + b.Len()
-		p.bytes = p.bytes + b.Bytes()
+		p.rows += b.Len()
+		p.bytes += b.Bytes()
 	}
 	isFull := f.sizes.Piece > 0 && limit.Bytes(p.bytes) >= collectedPieces*f.sizes.Piece
 	if entries, _ := s.Size(); p.rows < entries && !isFull && !f.isOutputFinal(w) {

@@ -184,7 +184,7 @@ func (c *Circuit) newInput(n *node, input int, schema *arrow.Schema) (*accumulat
 		// The operator computes a large group only after its last chunk, so a group may be divided as soon as it is certain to be large.
 		a.unitFactor = 2
 	}
-	a.encodeSortKeys, err = a.sorting.Places()
+	a.encodeSortKeys, err = a.sorting.SortKeyEncoder()
 	return a, err
 }
 

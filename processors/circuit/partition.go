@@ -80,7 +80,7 @@ func (n *node) partition() error {
 // baseOperator returns the node's operator, or the operator that was partitioned.
 func (n *node) baseOperator() processors.Operator {
 	if p, ok := n.operator.(*op.Partitioned); ok {
-		return p.Whole()
+		return p.Original()
 	}
 	return n.operator
 }

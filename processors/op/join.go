@@ -500,8 +500,8 @@ func (j *Join) put(rec arrow.Record, weights []int64) error {
 	}
 	b := processors.Batch{Rows: rec, Weights: weights}
 	j.out = append(j.out, b)
-	j.rows = j.rows + b.Len()
-	j.outBytes = j.outBytes + b.Footprint()
+	j.rows += b.Len()
+	j.outBytes += b.Footprint()
 	taken := j.meter.Taken()
 	err := CheckJoinRows(j.rows)
 	if err == nil {

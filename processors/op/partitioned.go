@@ -88,8 +88,8 @@ func (p *Partitioned) operatorOf(key []byte) partitionable {
 	return p.partitions[partitionOf(state.HashBytes(key))].operator
 }
 
-// Whole returns the operator that was partitioned. It has no state in memory.
-func (p *Partitioned) Whole() processors.Operator { return p.original }
+// Original returns the operator that was partitioned. It has no state in memory.
+func (p *Partitioned) Original() processors.Operator { return p.original }
 
 // Step implements processors.Operator.
 func (p *Partitioned) Step(ctx context.Context, to delta.Position, in []processors.Batch) (processors.Batch, error) {

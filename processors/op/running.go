@@ -387,7 +387,7 @@ func (r *Running) collect(s *recomputation, to *encodedRuns, carry []byte, size 
 			to.rows = append(to.rows, rowOf(entry))
 			to.Peers = append(to.Peers, isPeer || i > 0 && r.spec.ByPeers)
 		}
-		to.bytes = to.bytes + rowBytes
+		to.bytes += rowBytes
 		last = position
 		to.Blocks[len(to.Blocks)-1].End = len(to.rows)
 		return true

@@ -319,9 +319,9 @@ func SortingOf(o processors.Operator, input int) (_ Sorting, ok bool) {
 	return Sorting{}, false
 }
 
-// Places returns a function that encodes the sort keys of rows [from, to), whose bytes are in the order of the Sorting. With ByGroup, the
+// SortKeyEncoder returns a function that encodes the sort keys of rows [from, to), whose bytes are in the order of the Sorting. With ByGroup, the
 // rows of a group have one sort key.
-func (s Sorting) Places() (func(rec arrow.Record, from, to int, into *state.Rows), error) {
+func (s Sorting) SortKeyEncoder() (func(rec arrow.Record, from, to int, into *state.Rows), error) {
 	in := s.input
 	codec, err := state.NewKeyCodec(pick(in.Schema, in.Keys), 0)
 	var keys state.Rows

@@ -20,14 +20,14 @@ type ThresholdSpec struct {
 	// Order is a binary column that orders the rows; Columns are put out.
 	Order   int
 	Columns []int
-	// Cut returns the sort key that divides the rows when the clock is at now. The rows at or above the limit key pass the filter, or with Below
+	// LimitKeyAt returns the sort key that divides the rows when the clock is at now. The rows at or above the limit key pass the filter, or with Below
 	// the rows below it.
-	Cut   func(now int64) ([]byte, error)
-	Below bool
-	// CutOf replaces Cut if the second input is a subquery rather than the clock. It returns the limit key for that input's row. None is the limit key
+	LimitKeyAt func(now int64) ([]byte, error)
+	Below      bool
+	// LimitKeyOf replaces LimitKeyAt if the second input is a subquery rather than the clock. It returns the limit key for that input's row. None is the limit key
 	// while that input has no row.
-	CutOf func(rec arrow.Record, i int) []byte
-	None  []byte
+	LimitKeyOf func(rec arrow.Record, i int) []byte
+	None       []byte
 	// Rising promises that the dividing sort key never moves down, so the rows below it are not kept.
 	Rising bool
 	// Floor, if set, weakens that promise: it returns the least limit key of the time now and all later times. The rows from there on are kept.
@@ -81,7 +81,7 @@ func (t *Threshold) Step(ctx context.Context, _ delta.Position, in []processors.
 		return processors.Batch{}, err
 	}
 	// A later piece of the same change may retract this limit, so the limit does not take effect yet.
-	if t.spec.CutOf != nil && in[0].Len() == 0 && in[1].Len() > 0 {
+	if t.spec.LimitKeyOf != nil && in[0].Len() == 0 && in[1].Len() > 0 {
 		return processors.Batch{}, nil
 	}
 	var out weightedRows
@@ -127,15 +127,15 @@ func (t *Threshold) Release(ctx context.Context, size int) (_ processors.Batch, 
 	return out.batch(t.codec), more, nil
 }
 
-// noteLimits records a change of the second input in t.limitChanges. If Cut fails for a time, that is a fault, and the limit stays where it was.
+// noteLimits records a change of the second input in t.limitChanges. If LimitKeyAt fails for a time, that is a fault, and the limit stays where it was.
 func (t *Threshold) noteLimits(b processors.Batch) error {
 	for i := range b.Len() {
-		if t.spec.CutOf != nil {
-			t.limitChanges[string(t.spec.CutOf(b.Rows, i))] += b.Weight(i)
+		if t.spec.LimitKeyOf != nil {
+			t.limitChanges[string(t.spec.LimitKeyOf(b.Rows, i))] += b.Weight(i)
 			continue
 		}
 		now := TimeAt(b.Rows.Column(0), i)
-		cut, err := t.spec.Cut(now)
+		cut, err := t.spec.LimitKeyAt(now)
 		if t.isFault(err) {
 			err = t.report(processors.Fault{Whole: true, Weight: b.Weight(i)}, nil, err)
 		} else if err == nil && b.Weight(i) > 0 {
@@ -271,7 +271,7 @@ func (t *Threshold) dropBelowFloor(meter processors.Meter) {
 
 // Due reports whether a Step with the clock at now may put something out, or fail.
 func (t *Threshold) Due(now int64) bool {
-	cut, err := t.spec.Cut(now)
+	cut, err := t.spec.LimitKeyAt(now)
 	if err != nil || bytes.Equal(cut, t.limitKey) {
 		return err != nil
 	}

@@ -3,11 +3,11 @@ package schedule
 import "github.com/miracledb/miracledb/internal/delta"
 
 // A task, which computes one view, is parked when its next step waits for the schedule's caller (the driver) and not for another task.
-// There are two causes: a table has yet to supply its changes (Owe), or the driver delays the slow steps so that they take more
+// There are two causes: a table has yet to supply its changes (MarkPending), or the driver delays the slow steps so that they take more
 // ticks at once (Withhold). Supply and Release put all parked tasks back into the queue, where Next examines them again.
 
-// Owe records that the changes of the tables in the newest tick are not available yet. Their readers take that tick only after Supply.
-func (s *Schedule[T]) Owe(tables []delta.RelationID) {
+// MarkPending records that the changes of the tables in the newest tick are not available yet. Their readers take that tick only after Supply.
+func (s *Schedule[T]) MarkPending(tables []delta.RelationID) {
 	for _, id := range tables {
 		s.pendingTicks[id] = append(s.pendingTicks[id], s.newest)
 	}
@@ -39,11 +39,11 @@ func (s *Schedule[T]) unpark() {
 }
 
 func (s *Schedule[T]) isWithheld(step Step[T]) bool {
-	return step.From+1 >= s.withheldFrom && (step.Heavy || s.options.IsHeavy(step))
+	return step.From+1 >= s.withheldFrom && (step.Slow || s.options.IsSlow(step))
 }
 
-// FindOwing returns a table that has yet to supply changes which an awake task lacks, or 0 if there is none or the task is busy.
-func (s *Schedule[T]) FindOwing(t *Task[T]) delta.RelationID {
+// FindPendingTable returns a table that has yet to supply changes which an awake task lacks, or 0 if there is none or the task is busy.
+func (s *Schedule[T]) FindPendingTable(t *Task[T]) delta.RelationID {
 	if t.busy {
 		return 0
 	}

@@ -69,7 +69,7 @@ func (t *Task[T]) Holds() bool {
 type Step[T any] struct {
 	Task     *Task[T]
 	From, To Tick
-	Heavy    bool
+	Slow     bool
 }
 
 // Options connect a Schedule to its driver.
@@ -85,8 +85,8 @@ type Options[T any] struct {
 	// Passes, if set, reports whether a task's steps may continue past a tick that EndGroup has made a boundary. The task's readers must
 	// then ignore it too, and the task must be on neither side of an Input with Held.
 	Passes func(T, Tick) bool
-	// IsHeavy reports whether a step is expected to be slow.
-	IsHeavy func(Step[T]) bool
+	// IsSlow reports whether a step is expected to be slow.
+	IsSlow func(Step[T]) bool
 }
 
 // Schedule is the state of all tasks. It is not safe for concurrent use.
@@ -100,7 +100,7 @@ type Schedule[T any] struct {
 	readers           map[delta.RelationID][]*edge[T]
 	// ready are the tasks whose next step has yet to be examined, and slow those whose step is expected to be slow.
 	ready, slow []*Task[T]
-	// pendingTicks has, for each table, the ticks whose changes are not available yet, oldest first. Owe adds a tick, and Supply removes it.
+	// pendingTicks has, for each table, the ticks whose changes are not available yet, oldest first. MarkPending adds a tick, and Supply removes it.
 	pendingTicks map[delta.RelationID][]Tick
 	// withheldFrom is the first tick for which Withhold delays slow steps, or never if none are delayed.
 	withheldFrom Tick
@@ -291,12 +291,12 @@ func (s *Schedule[T]) Next(quick, slow bool) (Step[T], bool) {
 			t.queued = false
 			continue
 		}
-		step := Step[T]{Task: t, From: t.at, To: s.findEnd(t), Heavy: queue == &s.slow}
+		step := Step[T]{Task: t, From: t.at, To: s.findEnd(t), Slow: queue == &s.slow}
 		if other := s.findBlocker(step); other != nil {
 			other.blocked = append(other.blocked, t)
 		} else if s.findPendingTable(step) != 0 || s.isWithheld(step) {
 			s.parked = append(s.parked, t)
-		} else if !step.Heavy && s.options.IsHeavy(step) {
+		} else if !step.Slow && s.options.IsSlow(step) {
 			s.slow = append(s.slow, t)
 		} else {
 			t.busy, t.queued = true, false

@@ -18,7 +18,7 @@ type world struct {
 	*Schedule[string]
 	tasks   map[string]*Task[string]
 	running map[string]Step[string]
-	// holds counts the holders of each stop. heavy are the tasks whose steps are heavy.
+	// holds counts the holders of each stop. slow are the tasks whose steps are slow.
 	holds map[Tick]int
 	slow  map[string]bool
 	// preferred are the preferred ends, and merging the tasks that pass them.
@@ -30,7 +30,7 @@ func newWorld() *world {
 	w := &world{tasks: map[string]*Task[string]{}, running: map[string]Step[string]{}, holds: map[Tick]int{}, slow: map[string]bool{}, merging: map[string]bool{}}
 	w.Schedule = New(Options[string]{StopAfter: func(_ string, at Tick) Tick { return w.stopAfter(at) },
 		PreferredAfter: w.preferredAfter, Merges: func(name string) bool { return w.merging[name] },
-		IsHeavy: func(s Step[string]) bool { return w.slow[s.Task.Value] }})
+		IsSlow: func(s Step[string]) bool { return w.slow[s.Task.Value] }})
 	return w
 }
 
@@ -108,7 +108,7 @@ func (w *world) run(verb string, words []string) (out []string) {
 	case "tick": // tick RELATION...: prints the tasks that wake
 		out = w.tick(words)
 	case "owe":
-		w.Owe([]delta.RelationID{idOf(words[0])})
+		w.MarkPending([]delta.RelationID{idOf(words[0])})
 	case "supply":
 		w.Supply([]delta.RelationID{idOf(words[0])})
 	case "withhold":
@@ -125,7 +125,7 @@ func (w *world) run(verb string, words []string) (out []string) {
 		w.holds[number]++
 	case "release":
 		w.holds[number]--
-	case "heavy":
+	case "slow":
 		w.slow[words[0]] = true
 	case "timed":
 		w.SetTimed(w.tasks[words[0]], true)

@@ -249,7 +249,7 @@ func (n *Node) findTruncationPoint(topic log.TopicID) (upTo log.Position) {
 	}
 	before := clock.OrSystem(n.config.Log.Clock).Now().Add(-n.config.TableLogRetention)
 	old, err := n.Log.PositionAt(before)
-	if err != nil || n.Log.History().Reprieve().After(before) {
+	if err != nil || n.Log.History().RetentionSuspendedSince().After(before) {
 		return upTo
 	}
 	if n.archive.store == nil || topic == log.CatalogTopicID && !n.term().Leads { // each member compacts its own copy

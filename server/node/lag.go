@@ -68,7 +68,7 @@ func (n *Node) newThrottle() log.AdmissionHook {
 	return func(ctx context.Context, a log.Append, submit func(log.Append) (*log.Ticket, error)) (*log.Ticket, error) {
 		ids := n.findWritten(a)
 		// On a full disk the relation cannot catch up, and the log refuses the batch.
-		for slices.ContainsFunc(ids, n.Runner.IsCrowded) && !n.disk.isFull() {
+		for slices.ContainsFunc(ids, n.Runner.NeedsBackpressure) && !n.disk.isFull() {
 			if !clock.Sleep(ctx, backlogPollInterval) {
 				return nil, context.Cause(ctx)
 			}

@@ -265,7 +265,7 @@ func (n *Node) openStores(ctx context.Context) (err error) {
 		return err
 	}
 	// Checkpoints flush the mirrors. A mirror that is flushed between checkpoints does not survive a crash, so the timed flush is rare.
-	if n.Mirrors, err = columnar.Open(n.budget.Columns(columnar.Options{FS: n.dir.FS, Dir: n.dir.Join("columnar/views"), OutliveDamage: true, FlushEvery: time.Hour})); err != nil {
+	if n.Mirrors, err = columnar.Open(n.budget.Columns(columnar.Options{FS: n.dir.FS, Dir: n.dir.Join("columnar/views"), TolerateDamage: true, FlushEvery: time.Hour})); err != nil {
 		return err
 	}
 	n.onClose(n.Mirrors.Close)
@@ -316,7 +316,7 @@ func (n *Node) openSQL() (err error) {
 		ChangeMemory: n.config.Spill.Changes, BeforeStep: n.config.BeforeStep, EvictAlways: n.config.Spill.State, Frozen: n.traits.Frozen, LargeTick: n.config.Spill.Tick, FS: n.dir.FS, Dir: n.dir.Join("circuits"), Log: n.Log, Catalog: n.Catalog,
 		Tables: n.Tables, Views: n.Views, Columnar: n.Columnar, Mirrors: n.Mirrors, Versions: n.Versions, Clock: n.config.Log.Clock, Window: n.config.History, MarkTime: markTime,
 		Codec: n.codec, Compile: n.compile, Applied: func(p log.Position) { n.term().Sequencer.Applied(p) }, Defined: n.onDefinitionChanged,
-		Cuts: n.Publisher.Cuts(), Holders: &n.holders, Memory: n.budget.Views, Spill: n.spill, WithoutViews: n.config.WithoutViews,
+		ResumePositions: n.Publisher.Cuts(), Holders: &n.holders, Memory: n.budget.Views, Spill: n.spill, WithoutViews: n.config.WithoutViews,
 		Rejected: n.noteRejected, Broken: n.onViewStopped, Delayed: n.logDelay, Pace: n.config.Pace, Rebuild: n.rebuild, Shard: n.dir.Meta.Shard, Split: n.dir.Meta.Split,
 		OlderMembers:      func() bool { return log.LevelOf(n.Log) < log.LevelOwnSettings },
 		AreCutsAwaited:    n.parts.AreCutsAwaited,

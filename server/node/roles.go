@@ -319,7 +319,7 @@ func (n *Node) servePostgreSQL(t *term, parts *tasks.Group) {
 			return pgwire.New(o).Serve(ctx, ln)
 		})
 	}
-	o := pgwire.Options{Database: t.Database, Gate: n.gate, Report: n.logConnectionError, MaxConnections: maxSessions() + max(1, maxSessions()/sessionsPerSpareConnection), Parting: n.drainTimeout(t)}
+	o := pgwire.Options{Database: t.Database, Gate: n.gate, Report: n.logConnectionError, MaxConnections: maxSessions() + max(1, maxSessions()/sessionsPerSpareConnection), ShutdownGrace: n.drainTimeout(t)}
 	if n.tls.pg != nil {
 		o.TLS = n.tls.pg.Config()
 	}

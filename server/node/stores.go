@@ -91,7 +91,7 @@ func (n *Node) openHeapsAndColumns() (err error) {
 		return n.explainOpenFailure("views", err)
 	}
 	n.onClose(n.Views.Close)
-	columns := columnar.Options{FS: n.dir.FS, Dir: n.dir.Join("columnar"), OutliveDamage: true,
+	columns := columnar.Options{FS: n.dir.FS, Dir: n.dir.Join("columnar"), TolerateDamage: true,
 		Bind:        func(t row.Type) row.Type { return n.Catalog.Bind(t) },
 		MayCompress: func() bool { return log.LevelOf(n.Log) > log.LevelChecked }}
 	if n.Columnar, err = columnar.Open(n.budget.Columns(columns)); err != nil {
@@ -193,7 +193,7 @@ func (n *Node) checkStores() (rebuildsAll bool, err error) {
 // committed at least that far.
 func (n *Node) proveCommits() error {
 	stores := append([]log.Position{n.Tables.Position(), n.Views.Position(), n.Columnar.DurablePosition()}, n.Columnar.Positions()...)
-	return n.parts.Files.Prove(slices.MaxFunc(stores, log.Position.Compare))
+	return n.parts.Files.ReplayThrough(slices.MaxFunc(stores, log.Position.Compare))
 }
 
 // acceptsLoss reports whether the operator has allowed this start to continue although records are lost.

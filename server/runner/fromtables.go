@@ -24,7 +24,7 @@ func RebuildFromTables(ctx context.Context, o Options) (_ tick.Rebuild, obstacle
 		if rel.Kind != catalog.MaterializedView {
 			continue
 		}
-		history := rel.Final || rel.Temporal || rel.KeepsRows || rel.Expires() || snap.Outlived(rel) != nil
+		history := rel.Final || rel.Temporal || rel.KeepsRows || rel.Expires() || snap.FindExpiringInput(rel) != nil
 		// A publication may need changes that only the heap of views had.
 		published := len(snap.Members(func(m *catalog.Member) bool { return m.Relation == rel.ID })) > 0
 		if history {

@@ -85,7 +85,7 @@ func CheckAges(ctx context.Context, o Options) error {
 		}
 		return false
 	})
-	if errors.Is(err, log.ErrHistoryThinned) {
+	if errors.Is(err, log.ErrHistoryRemoved) {
 		lastIncomplete = saved
 	} else if err != nil && !errs.Is(err, errs.Corrupt) { // the replay reports damage, with its remedy
 		return err
@@ -311,7 +311,7 @@ func (c *lineage) describeMissing(ctx context.Context, id log.TopicID, kind cata
 		}
 		// Only a read can tell. Records below the start may still be stored, and the start in an external Kafka cluster is learned by
 		// reading.
-		_, err = c.log.Read(ctx, p, first, log.ReadLimit{MaxBytes: 1, GivenUp: true})
+		_, err = c.log.Read(ctx, p, first, log.ReadLimit{MaxBytes: 1, IncludeDeleted: true})
 		if errors.Is(err, log.ErrOffsetOutOfRange) || errors.Is(err, log.ErrUnknownPartition) {
 			b, _ = c.log.Bounds(p) // zero for a dropped topic
 			return fmt.Sprintf("records from offset %d to before %d of partition %d", first, b.Start, i), nil

@@ -56,7 +56,7 @@ func (c *lineage) findTimeStart(ctx context.Context) (log.Position, error) {
 	if bounds.End == 0 {
 		return log.Position{}, nil
 	}
-	_, err := c.log.Read(ctx, p, 0, log.ReadLimit{MaxBytes: 1, GivenUp: true})
+	_, err := c.log.Read(ctx, p, 0, log.ReadLimit{MaxBytes: 1, IncludeDeleted: true})
 	if !errors.Is(err, log.ErrOffsetOutOfRange) {
 		return log.Position{}, err
 	}

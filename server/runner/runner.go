@@ -77,7 +77,7 @@ func Open(o Options) (_ *Runner, err error) {
 	if err := maintained.Restore(); err != nil {
 		return nil, err
 	}
-	r := &Runner{Views: maintained, o: o, applier: apply.New(&o, start, maintained.Cuts()), hurry: make(chan struct{}, 1), stop: stop}
+	r := &Runner{Views: maintained, o: o, applier: apply.New(&o, start, maintained.ReplayTickEnds()), hurry: make(chan struct{}, 1), stop: stop}
 	r.mu.applied, r.mu.changed = start, make(chan struct{})
 	return r, nil
 }
@@ -135,7 +135,7 @@ func (r *Runner) apply(ctx context.Context) error {
 		}
 		r.fairness.noteWrites(r.o.Catalog.Current(), entries)
 		for rest := entries; len(rest) > 0; {
-			n := r.applier.Cut(rest, r.Views.MergeLimit())
+			n := r.applier.CountNextTick(rest, r.Views.MergeLimit())
 			t, err := r.applier.Apply(ctx, rest[:n])
 			if err != nil {
 				return err

@@ -32,7 +32,7 @@ func (p *Procedures) checkRelation(id delta.RelationID, repair bool) (row.Value,
 	if !slices.Contains([]catalog.Kind{catalog.Table, catalog.Stream, catalog.MaterializedView}, rel.Kind) || rel.Temporary() {
 		return row.Null, errs.SQL(codes.WrongObjectType, "%q is not a permanent table, a stream or a materialized view", rel.Name)
 	}
-	if partial := p.reader.Whole(rel, "repair_relation()"); partial != nil && repair {
+	if partial := p.reader.RefusePartial(rel, "repair_relation()"); partial != nil && repair {
 		return row.Null, partial
 	} else if partial != nil {
 		p.s.Warn(codes.Warning, "check_relation checks only this node's shard of %q", rel.Name)
@@ -69,7 +69,7 @@ func (p *Procedures) inspect(ctx context.Context, rel *catalog.Relation) (commit
 		return committed, findings, err
 	}
 	f := version.Finding{Part: version.PartView, Repairable: !committed.Final && !committed.Temporal && !committed.KeepsRows &&
-		!(committed.AppendOnly && committed.Expires()) && v.Catalog.Outlived(committed) == nil}
+		!(committed.AppendOnly && committed.Expires()) && v.Catalog.FindExpiringInput(committed) == nil}
 	switch stopped := v.View(rel.ID).Broken; {
 	case stopped != nil:
 		f.Problem = "it has stopped: " + stopped.Error()

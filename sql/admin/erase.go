@@ -58,7 +58,7 @@ func (p *Procedures) eraseKey(args []row.Value) (row.Value, error) {
 		return row.Null, err
 	}
 	e := p.newErasure(w.Relation, key)
-	if err := p.erase(ctx, w, []*catalog.Erasure{e}, rows.Order(nil, w.Relation, w.Relation.ErasableKey(), key), false); err != nil {
+	if err := p.erase(ctx, w, []*catalog.Erasure{e}, rows.AppendOrderedKey(nil, w.Relation, w.Relation.ErasableKey(), key), false); err != nil {
 		return row.Null, err
 	}
 	return row.NewInt(int64(e.ID)), w.End(ctx)

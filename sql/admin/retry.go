@@ -48,7 +48,7 @@ func (p *Procedures) RetryRejected(ctx context.Context, st *plan.RetryRejected) 
 	done, err := ingest.Retry(ctx, p.o.Log, codec, offsets, rejected.Truncated)
 	// The next call must see what this one has copied, also after a cancel.
 	_, after, countErr := p.rejectedOffsets(context.WithoutCancel(ctx), rejected)
-	p.reader.Saw(p.o.Log.End())
+	p.reader.AdvanceReadPosition(p.o.Log.End())
 	if err != nil || countErr != nil {
 		return nil, cmp.Or(err, countErr)
 	}
@@ -58,7 +58,7 @@ func (p *Procedures) RetryRejected(ctx context.Context, st *plan.RetryRejected) 
 
 // rejectedOffsets returns the rising offsets of the rejected records of each partition, once all appends are applied, and their number.
 func (p *Procedures) rejectedOffsets(ctx context.Context, rejected *catalog.Relation) (offsets map[int32][]int64, n int64, err error) {
-	if _, err := p.o.Sequencer.Settle(ctx); err != nil {
+	if _, err := p.o.Sequencer.AwaitAllApplied(ctx); err != nil {
 		return nil, 0, err
 	}
 	offsets = map[int32][]int64{}

@@ -296,7 +296,7 @@ type itemColumn struct {
 	expr expr.Expr
 	// system columns (_rowid) and columns merged away by USING are found by their qualified name, not by *.
 	unlisted bool
-	// yields is catalog.Relation.Yields.
+	// yields is catalog.Relation.IsShadowable.
 	yields bool
 	// dropped columns keep their place in the row, and no name finds them.
 	dropped bool

@@ -72,7 +72,7 @@ func relationItem(r *catalog.Relation, alias string) *item {
 	it.columns = namedColumns(relationColumns(r))
 	for i := range it.columns {
 		it.columns[i].unlisted, it.columns[i].dropped, it.columns[i].own = r.Columns[i].Hidden, r.Columns[i].Dropped, true
-		it.columns[i].yields = r.Yields(i)
+		it.columns[i].yields = r.IsShadowable(i)
 	}
 	it.label()
 	return it

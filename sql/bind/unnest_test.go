@@ -15,7 +15,7 @@ import (
 // the first half goes and comes again. It gives nil for a view that is recomputed whole or reads the clock.
 func (w *world) follow(n plan.Node) answer {
 	p, err := ivm.Compile(context.Background(), n, ivm.Options{})
-	if errs.Is(err, errs.Unsupported) || err == nil && p.Restless {
+	if errs.Is(err, errs.Unsupported) || err == nil && p.ChangesWithClock {
 		return nil
 	}
 	if err != nil {

@@ -65,6 +65,6 @@ func (s *ScanRequest) Key() []int {
 // Within reports whether a row lies in the request's bounds.
 func (s *ScanRequest) Within(r row.Row) bool {
 	lower, upper := s.keyBounds()
-	k := rows.Order(nil, s.Relation, s.Key(), r)
+	k := rows.AppendOrderedKey(nil, s.Relation, s.Key(), r)
 	return string(k) >= string(lower) && (upper == nil || string(k) < string(upper))
 }

@@ -74,7 +74,7 @@ func (a *appendedReader) checkRecordsRetained(at log.Position) error {
 		ok = ok && (neverCleaned || cleanedOnlyEarlier)
 	}
 	if !ok {
-		return errs.New(errs.NotFound, "%w: records of %q written at %v are gone", log.ErrHistoryThinned, a.rel.Name, at)
+		return errs.New(errs.NotFound, "%w: records of %q written at %v are gone", log.ErrHistoryRemoved, a.rel.Name, at)
 	}
 	return nil
 }

@@ -22,7 +22,7 @@ import (
 
 // This file has Codec, which turns the records that clients have produced into rows, and the types of its results. The admission hook in
 // sql/txn calls it before an append, and the applier after it. A record that cannot become a row is not an error but a Fault, which ends up
-// in the relation's rejected records. The mapping of a record's fields to columns is in mapped.go, or in released.go for old definitions.
+// in the relation's rejected records. The mapping of a record's fields to columns is in mapped.go, or in legacy.go for old definitions.
 
 // Check is one CHECK constraint: Holds is false only when the expression is false (NULL passes).
 type Check struct {
@@ -97,9 +97,9 @@ type Decoded struct {
 	// Columns are rows of Stream, in place of Changes.
 	Columns []arrow.Record
 	Stream  *catalog.Relation
-	// Placed is set when SQL has written the records (Encoder). The changes then cover all batches of the append, and were validated before
+	// FromSQL is set when SQL has written the records (Encoder). The changes then cover all batches of the append, and were validated before
 	// it.
-	Placed bool
+	FromSQL bool
 	// Incomplete is set when SQL has also written rejected or raw records. Their effects are known only by decoding the records.
 	Incomplete bool
 	// Retried are the records that are copies of rejected records (see Retry).
@@ -157,7 +157,7 @@ func New(rel *catalog.Relation, rules *Rules, w Writers) (*Codec, error) {
 	if rules == nil {
 		rules = &Rules{}
 	}
-	c := &Codec{Relation: rel, schema: rel.RowSchema(), rules: rules, rowID: rows.HasID(rel), placement: placementOf(rel), format: formatOf(rel.Options["format"])}
+	c := &Codec{Relation: rel, schema: rel.RowSchema(), rules: rules, rowID: rows.RowIDColumn(rel), placement: placementOf(rel), format: formatOf(rel.Options["format"])}
 	c.system = systemColumnsOf(rel)
 	opts := jsonrow.Options{Defaults: make([]row.Value, len(rel.Columns)), HasDefault: make([]bool, len(rel.Columns)), Format: legacyText}
 	for i, col := range rel.Columns {
@@ -215,17 +215,17 @@ func (c *Codec) decode(r record.Record, at Place) (row.Row, outcome, string) {
 // ordinary value that SQL may have written. No column has a value of this kind.
 var missingValue = row.NewRecord(nil)
 
-// Placed reports whether a record's row depends on the offset or the timestamp that the log assigns. Decoding before the append is then not
+// DependsOnOffset reports whether a record's row depends on the offset or the timestamp that the log assigns. Decoding before the append is then not
 // final.
-func (c *Codec) Placed() bool {
+func (c *Codec) DependsOnOffset() bool {
 	hasMetadataColumns := c.decoder != nil && c.decoder.metadata != nil
 	return c.rowID >= 0 || c.system != nil || len(c.nowDefaults) > 0 || hasMetadataColumns
 }
 
 // Final reports whether d, which was decoded before the append, equals the result of decoding after it. It does not if rows depend on their
-// offsets or timestamps (Placed), or if a schema that is registered in between could change the result.
+// offsets or timestamps (DependsOnOffset), or if a schema that is registered in between could change the result.
 func (c *Codec) Final(d *Decoded) bool {
-	if c.Placed() || d.provisional {
+	if c.DependsOnOffset() || d.provisional {
 		return false
 	}
 	needsNoSchema := c.format == "" && !c.Relation.Keyed()

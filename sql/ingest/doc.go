@@ -31,7 +31,7 @@
 // # One mapping, with a version
 //
 // internal/row/mapping turns JSON, Avro and Protobuf into rows by one set of rules; a format's reader only parses bytes. A definition names
-// the version of the rules (catalog.Relation.Mapping): mapped.go has the current ones, and released.go has version 0. The first start of a
+// the version of the rules (catalog.Relation.Mapping): mapped.go has the current ones, and legacy.go has version 0. The first start of a
 // release appends a definition with the newest version for each relation, and a replay reads earlier records by their own version. Rejected
 // records are read again by producing copies of them (retry.go), so no reader of the log needs a rule for that.
 package ingest

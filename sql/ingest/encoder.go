@@ -103,7 +103,7 @@ var writerPool = sync.Pool{New: func() any { return new(partitionWriter) }}
 // NewEncoder returns an encoder whose records have the timestamp now. partitions returns a topic's partition count, and rows estimates the
 // number of rows.
 func NewEncoder(now time.Time, partitions func(log.TopicID) int32, rows int) *Encoder {
-	return &Encoder{decoded: Decoded{Placed: true, Changes: make([]RecordChange, 0, rows)}, now: now.UnixMilli(), partitions: partitions,
+	return &Encoder{decoded: Decoded{FromSQL: true, Changes: make([]RecordChange, 0, rows)}, now: now.UnixMilli(), partitions: partitions,
 		key: make([]byte, 0, 64), buf: make([]byte, 0, 256), writers: map[log.Partition]*partitionWriter{}}
 }
 

@@ -43,7 +43,7 @@ func PartitionBy(partitioner string, key []byte, n int32) int32 {
 // writtenFormat returns the key_format in which SQL writes a table's keys, or "" for the canonical one.
 func writtenFormat(rel *catalog.Relation) string {
 	switch format := rel.Options[mapping.KeyFormat]; {
-	case !rel.Keyed() || rows.HasID(rel) >= 0:
+	case !rel.Keyed() || rows.RowIDColumn(rel) >= 0:
 	case format == "json", format == "binary", format == "string" && len(rel.Key) == 1:
 		return format
 	}

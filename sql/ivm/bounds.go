@@ -116,5 +116,5 @@ func (p *Program) Discard(reason error) {
 		}
 	}
 	p.timed.dropHiddenRows()
-	p.StandAlone()
+	p.DetachFinerTiers()
 }

@@ -113,7 +113,7 @@ func (c *compiler) comparison(n *plan.Join, t *threshold, need map[int]bool) (*n
 		return nil, err
 	}
 	spec.None = t.limitKey(row.Null)
-	spec.CutOf = func(rec arrow.Record, i int) []byte {
+	spec.LimitKeyOf = func(rec arrow.Record, i int) []byte {
 		return t.limitKey(row.PeekArrow(rec.Column(limit.columnIndex[0]), i, typ))
 	}
 	filter, err := op.NewThreshold(s.schema, spec)

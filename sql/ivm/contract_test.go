@@ -69,7 +69,7 @@ func readContractQueries(t *testing.T) (queries []contractQuery) {
 // timeOfAppend is the commit time of an append.
 func timeOfAppend(i int) time.Time { return time.Date(2000, 1, 1, 0, 0, i, 0, time.UTC) }
 
-// endsWait is the Moment.Waited of an append.
+// endsWait is the Moment.EndsOutage of an append.
 func endsWait(i int) bool { return i%13 == 9 }
 
 // txnOfAppend returns what an append does to a transaction. Each stays open for four appends, and every second one is aborted.
@@ -117,7 +117,7 @@ func (v *contractView) compile() {
 
 // step takes appends[from:to] as one step.
 func (v *contractView) step(appends []tick, from, to int) {
-	inputs, moment := map[delta.RelationID]delta.Delta{}, Moment{Now: timeOfAppend(to - 1), Waited: endsWait(from), AwaitsCorrection: v.awaitsCorrection}
+	inputs, moment := map[delta.RelationID]delta.Delta{}, Moment{Now: timeOfAppend(to - 1), EndsOutage: endsWait(from), AwaitsCorrection: v.awaitsCorrection}
 	for _, rel := range []*catalog.Relation{tableL, tableR, streamS} {
 		var rows []row.Row
 		var weights []int64

@@ -28,7 +28,7 @@ type DeferredTick struct {
 }
 
 // Defer excludes a stream from this tracker's ticks until Reclaim, and returns the stream's part of the next tick for processing in the
-// background. Until Reclaim, it must be called for every tick that has an Append or rows of the stream, has Moment.Waited, or changes the
+// background. Until Reclaim, it must be called for every tick that has an Append or rows of the stream, has Moment.EndsOutage, or changes the
 // catalog. It returns nil for a stream without a watermark.
 func (t *StreamTracker) Defer(snap *catalog.Snapshot, now time.Time, stream delta.RelationID) *DeferredTick {
 	t.applyCatalog(snap, now.UnixMicro()) // The tick may create the stream.

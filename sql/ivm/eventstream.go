@@ -199,7 +199,7 @@ func (s *eventStream) isIdle(now int64) bool {
 // countsForAllPartitions reports whether the rows of a partition count for the whole stream.
 func (s *eventStream) countsForAllPartitions(partition int32) bool {
 	isOnlyPartition := s.rules.partitions == 1 && partition == 0
-	return partition == Everywhere || s.rules.partitions == 0 || isOnlyPartition
+	return partition == AllPartitions || s.rules.partitions == 0 || isOnlyPartition
 }
 
 // partition returns the progress of a partition, which it adds if necessary.

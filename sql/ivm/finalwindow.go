@@ -183,7 +183,7 @@ func (c *compiler) compileFinalWindow(n *plan.Window, w *finalWindow, need map[i
 			q.eventLifetime = op.Never
 		}
 		m.running = append(m.running, r)
-		q.carryWidth = q.carryWidth + len(r.updates)
+		q.carryWidth += len(r.updates)
 	}
 	part.Input = m.framed.addInput(n.Input.Columns(), read)
 	q.read = read

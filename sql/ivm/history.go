@@ -28,7 +28,7 @@ type Expiry func(stream *catalog.Relation, column int) (newest int64, hasExpired
 
 // history holds the stored rows of a view that cannot be computed again, because some input of their groups has expired. The graph's
 // results for those groups are incomplete, so history keeps each stored row instead, and merges later changes into it (historymerge.go).
-// The caller builds it by calling Continue, then Keep for each stored row, and then Kept, all before Fill. A nil history has no rows.
+// The caller builds it by calling Continue, then Keep for each stored row, and then FinishKeeping, all before Fill. A nil history has no rows.
 type history struct {
 	*continuation
 	schema *row.Schema
@@ -134,15 +134,15 @@ func (p *Program) findExpiredInScan(s *plan.Scan, column int, expiry Expiry) (ne
 	return before - 1, true
 }
 
-// Lacks reports whether a Fill would miss rows from which the view was computed. The caller must have connected the view to its input views
-// with StandOn.
-func (p *Program) Lacks(expiry Expiry) bool {
+// LacksInput reports whether a Fill would miss rows from which the view was computed. The caller must have connected the view to its input views
+// with AttachFinerTier.
+func (p *Program) LacksInput(expiry Expiry) bool {
 	_, hasExpired := p.findExpiredInput(expiry, nil)
 	return hasExpired
 }
 
 // Continue makes a new Program that is Continuable take over the stored rows that a Fill cannot compute. The caller then passes each stored
-// row to Keep, and calls Kept and Fill. gap is the log's time if the view has missed ticks, and zero otherwise.
+// row to Keep, and calls FinishKeeping and Fill. gap is the log's time if the view has missed ticks, and zero otherwise.
 func (p *Program) Continue(expiry Expiry, gap time.Time) error {
 	h := newHistory(p)
 	p.timed.history = h
@@ -196,9 +196,9 @@ func (p *Program) Keep(r row.Row, weight int64) (bool, error) {
 	})
 }
 
-// Kept must be called after the last Keep. It makes the view warn of inexact results if the old circuit may have had state that no
+// FinishKeeping must be called after the last Keep. It makes the view warn of inexact results if the old circuit may have had state that no
 // stored row shows, because that state is lost. Such state is an open window with expired input, or a group with a fault.
-func (p *Program) Kept(expiry Expiry, hadFaults bool) {
+func (p *Program) FinishKeeping(expiry Expiry, hadFaults bool) {
 	h := p.timed.history
 	lost := hadFaults
 	if h.shape == finalRows {

@@ -119,7 +119,7 @@ func (s *eventStream) forgetWrongClock(t partitionTime, now int64) {
 	}
 }
 
-// discountOutage discounts an outage of the server that ends at now (Moment.Waited) for all of the view's streams. Each stream first advances to
+// discountOutage discounts an outage of the server that ends at now (Moment.EndsOutage) for all of the view's streams. Each stream first advances to
 // the time of the previous append, because the view may have skipped that tick.
 func (c *watermarkTracker) discountOutage(now int64) {
 	streams := slices.DeleteFunc(slices.Clone(c.streams), func(s *eventStream) bool { return s.rules.isLegacy() })

@@ -63,7 +63,7 @@ type Options struct {
 	// Arrivals is set for the second stage of a Final view with catalog.Stage.Streams, which merges the results of shards. See arrivals.go.
 	Arrivals *Arrivals
 
-	// legacy compiles the plan as earlier releases did, without later corrections that change its hash: see Program.Released.
+	// legacy compiles the plan as earlier releases did, without later corrections that change its hash: see Program.CompileLegacy.
 	legacy bool
 }
 
@@ -125,8 +125,8 @@ type Program struct {
 	// NotFinal warns that a view with final rows computes something from them that still changes; "" for any other view.
 	NotFinal string
 
-	// Restless says that each move of the clock may change any row: the query uses now() other than in a temporal filter.
-	Restless bool
+	// ChangesWithClock says that each move of the clock may change any row: the query uses now() other than in a temporal filter.
+	ChangesWithClock bool
 
 	node              plan.Node // node is the plan after rewriting, or nil with class Recompute
 	graph             *circuit.Circuit
@@ -136,9 +136,9 @@ type Program struct {
 	options           Options
 }
 
-// Released compiles the view again, into the circuit that earlier releases built for it. That is needed for a view whose checkpoint has the
+// CompileLegacy compiles the view again, into the circuit that earlier releases built for it. That is needed for a view whose checkpoint has the
 // old plan, and which cannot be computed again because its input has expired.
-func (p *Program) Released(ctx context.Context) (*Program, error) {
+func (p *Program) CompileLegacy(ctx context.Context) (*Program, error) {
 	o := p.options
 	o.legacy = true
 	return Compile(ctx, p.source, o)
@@ -257,7 +257,7 @@ func compileIncremental(ctx context.Context, node plan.Node, o Options) (*Progra
 	}
 	p.Selections = c.completeSelections()
 	p.Inputs = slices.DeleteFunc(c.inputs, func(in Input) bool { return in.Relation == clock.ID })
-	p.Restless = len(p.Inputs) < len(c.inputs)
+	p.ChangesWithClock = len(p.Inputs) < len(c.inputs)
 	p.Unbounded = warningsOf(node, o, nil)
 	if t := c.timed.tier; t != nil {
 		p.unboundedRetained = warningsOf(node, o, t.node)
@@ -321,7 +321,7 @@ func errNothingFinal(node plan.Node, top *properties) error {
 
 // compileRecompute makes the circuit that runs the plan as a whole.
 func compileRecompute(node plan.Node, o Options, reason string) (*Program, error) {
-	p := &Program{Output: node.Columns(), Class: Recompute, Reason: reason, Restless: callsNow(node), timed: &timedCircuit{zone: o.Zone}}
+	p := &Program{Output: node.Columns(), Class: Recompute, Reason: reason, ChangesWithClock: callsNow(node), timed: &timedCircuit{zone: o.Zone}}
 	g := circuit.Graph{Variant: o.variant()}
 	var wires []circuit.Wire
 	seen := map[delta.RelationID]bool{}

@@ -34,7 +34,7 @@ type keptInput struct {
 	// floor is the first bucket of finer whose expired rows stay in this view. It is op.Before unless the view has run under an earlier
 	// release that did not recognize its bucket expression, and has therefore already subtracted the older buckets.
 	floor int64
-	// needsFloor says that such a release wrote the checkpoint, so StandOn must set floor.
+	// needsFloor says that such a release wrote the checkpoint, so AttachFinerTier must set floor.
 	needsFloor bool
 	// hiddenRows are the expired rows that finer still holds, which a backfill must read too. It may be nil.
 	hiddenRows *circuit.Rows
@@ -134,9 +134,9 @@ func (t *timedCircuit) dropHiddenRows() {
 // Keeps reports whether the rows that expire from a relation stay in the view's buckets. A view with the class Recompute keeps none.
 func (p *Program) Keeps(id delta.RelationID) bool { return p.timed.keptInput(id) != nil }
 
-// StandOn connects the view to finer, the Program of an input view whose expired rows it keeps (see Keeps). finer is nil if that view is
+// AttachFinerTier connects the view to finer, the Program of an input view whose expired rows it keeps (see Keeps). finer is nil if that view is
 // not running. finer must take each tick before this view does, and the two must never step concurrently.
-func (p *Program) StandOn(id delta.RelationID, finer *Program) {
+func (p *Program) AttachFinerTier(id delta.RelationID, finer *Program) {
 	k := p.timed.keptInput(id)
 	k.finer = nil
 	if finer != nil && finer.timed.tier != nil {
@@ -148,14 +148,14 @@ func (p *Program) StandOn(id delta.RelationID, finer *Program) {
 	k.needsFloor = false
 }
 
-// StandAlone undoes StandOn for all inputs, which may then step at any time.
-func (p *Program) StandAlone() {
+// DetachFinerTiers undoes AttachFinerTier for all inputs, which may then step at any time.
+func (p *Program) DetachFinerTiers() {
 	for _, k := range p.timed.keptInputs {
 		k.finer = nil
 	}
 }
 
-// TakeHidden is called before Fill. It copies the expired rows that the input views (see StandOn) still hold and may yet retract.
+// TakeHidden is called before Fill. It copies the expired rows that the input views (see AttachFinerTier) still hold and may yet retract.
 func (p *Program) TakeHidden(ctx context.Context) error {
 	for _, k := range p.timed.keptInputs {
 		finer := k.finer

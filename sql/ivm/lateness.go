@@ -100,7 +100,7 @@ func (s *eventStream) warnOfLateRows(now int64) []version.Warning {
 		return nil
 	}
 	source := fmt.Sprintf("in partition %d of %q", partition, s.name)
-	if s.isView || partition == Everywhere {
+	if s.isView || partition == AllPartitions {
 		source = fmt.Sprintf("of %q", s.name)
 	}
 	return []version.Warning{{Text: fmt.Sprintf("%d of the last %d events %s were late", t.late, t.rows, source),

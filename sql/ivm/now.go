@@ -272,7 +272,7 @@ func (c *compiler) threshold(n *plan.Join, t *threshold, need map[int]bool) (*no
 		return nil, err
 	}
 	spec.Rising = t.isMonotonic()
-	if spec.Cut, err = t.limitKeyFunc(c.timed.zone); err != nil {
+	if spec.LimitKeyAt, err = t.limitKeyFunc(c.timed.zone); err != nil {
 		return nil, err
 	}
 	if spec.Rising && !c.derived.propertiesOf(n).appendOnly() { // A filter that only delays events must not take one back.

@@ -17,8 +17,8 @@ import (
 type Progress struct {
 	// Times has the state of the watermarks.
 	Times []byte
-	// Crossings has the encoded records of where late rows arrived (see latePoint). The key is a record's number modulo maxLatePoints.
-	Crossings map[uint16][]byte
+	// LatePoints has the encoded records of where late rows arrived (see latePoint). The key is a record's number modulo maxLatePoints.
+	LatePoints map[uint16][]byte
 	// Failed counts the events that await a corrected query.
 	Failed map[EventID]int64
 }
@@ -157,7 +157,7 @@ func (p *Progress) decode() (st storedTimes, list []latePoint, err error) {
 		return st, nil, err
 	}
 	for number := max(st.firstLatePoint, st.end.number-maxLatePoints); number < st.end.number; number++ {
-		encoded, ok := p.Crossings[uint16(number%maxLatePoints)]
+		encoded, ok := p.LatePoints[uint16(number%maxLatePoints)]
 		if !ok {
 			continue
 		}
@@ -187,13 +187,13 @@ func (p *Program) Resumable() bool {
 	return t.finalWatermarks != nil && len(t.watermarks.streams) == 1
 }
 
-// TakeProgress returns the Progress after the last step. Its Crossings and Failed have only what is new since the last call.
+// TakeProgress returns the Progress after the last step. Its LatePoints and Failed have only what is new since the last call.
 func (p *Program) TakeProgress() Progress {
 	t := p.timed
 	taken := Progress{Times: p.Times(), Failed: t.failed}
 	t.failed = nil
 	if c := t.watermarks; c != nil {
-		taken.Crossings, c.unsavedLatePoints = c.unsavedLatePoints, nil
+		taken.LatePoints, c.unsavedLatePoints = c.unsavedLatePoints, nil
 	}
 	return taken
 }

@@ -19,8 +19,8 @@ import (
 // resume replaces the view's circuit by one that goes on from its Progress, after some appends. crossings are those that are stored.
 func (v *contractView) resume(appends []tick, latePoints map[uint16][]byte) {
 	progress := v.p.TakeProgress()
-	maps.Copy(latePoints, progress.Crossings)
-	progress.Crossings = latePoints
+	maps.Copy(latePoints, progress.LatePoints)
+	progress.LatePoints = latePoints
 	v.compile()
 	v.p.At(Moment{Now: timeOfAppend(len(appends) - 1)}, v.timing)
 	v.p.Resume(Resumption{Progress: progress, Expiry: func(*catalog.Relation, int) (int64, bool) { return op.Before, false }})

@@ -146,7 +146,7 @@ func (c *compiler) addRunningOperator(out *nodeOutput, functions []*runningFunct
 		}
 		name := r.call.Func.Name
 		w.in.types = append(slices.Clip(w.in.types), r.call.Typ)
-		w.carryWidth = w.carryWidth + len(r.updates)
+		w.carryWidth += len(r.updates)
 		names = append(names, name)
 		spec.ByPeers = spec.ByPeers || r.byPeers || name == "rank" || name == "dense_rank"
 	}

@@ -17,7 +17,7 @@ import (
 func (p *Program) Skip(m *Moment, to delta.Position) bool {
 	t := p.timed
 	last := &t.moment
-	hasSameRules := last.Catalog == m.Catalog && last.Reprieve.Equal(m.Reprieve) // A reprieve suspends retention.
+	hasSameRules := last.Catalog == m.Catalog && last.RetentionGraceStart.Equal(m.RetentionGraceStart) // A reprieve suspends retention.
 	if p.needsAnyTick() || !hasSameRules {
 		return false
 	}
@@ -40,7 +40,7 @@ func (p *Program) Skip(m *Moment, to delta.Position) bool {
 // needsAnyTick reports whether the next tick needs a Step, whatever its time.
 func (p *Program) needsAnyTick() bool {
 	last := &p.timed.moment
-	mayAlwaysChange := p.Restless || p.timed.volatile
+	mayAlwaysChange := p.ChangesWithClock || p.timed.volatile
 	hasTakenWholeTick := last.Catalog != nil && !last.Partial && !last.Ahead
 	return mayAlwaysChange || !hasTakenWholeTick
 }
@@ -48,7 +48,7 @@ func (p *Program) needsAnyTick() bool {
 // needsStep reports whether a tick without rows concerns the watermarks. It does if it ends an outage of the server, begins or ends a Kafka
 // transaction, announces the event time of a sharded stream, or comes so late that a silent partition counts as idle.
 func (c *watermarkTracker) needsStep(m *Moment) bool {
-	return m.Waited || c.hasTxnEvent(m) || c.hasAnnouncement(m) || !c.isUnchangedAt(m.Now.UnixMicro())
+	return m.EndsOutage || c.hasTxnEvent(m) || c.hasAnnouncement(m) || !c.isUnchangedAt(m.Now.UnixMicro())
 }
 
 // MoveTo says that the state which was restored is also that of a later Position.
@@ -74,7 +74,7 @@ const (
 
 // Quiet returns how long the view's watermarks are certain not to advance without new rows, counted from now, the time of its last tick.
 // During that time the caller may omit the ticks that have no rows for the view, although it is Timed. The caller must still deliver each
-// tick that has Moment.Waited or a TxnEvent of the view's streams.
+// tick that has Moment.EndsOutage or a TxnEvent of the view's streams.
 func (p *Program) Quiet(now time.Time) (quiet time.Duration) {
 	c := p.timed.watermarks
 	if c == nil || p.Clocked() || c.isSharded || slices.ContainsFunc(c.streams, func(s *eventStream) bool { return s.isSharded || len(s.sources) > 0 }) {

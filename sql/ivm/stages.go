@@ -73,9 +73,9 @@ func (p *Program) TakeRuns() (runs Runs) {
 	return runs
 }
 
-// Cut removes the runs that describe the view's next rows, of which there are rows, and returns them as the delta that accompanies those
+// TakeFirst removes the runs that describe the view's next rows, of which there are rows, and returns them as the delta that accompanies those
 // rows. It divides a run if necessary. If all is set, it removes every run.
-func (r *Runs) Cut(view delta.RelationID, rows int64, all bool) delta.Delta {
+func (r *Runs) TakeFirst(view delta.RelationID, rows int64, all bool) delta.Delta {
 	n := 0
 	for ; n < len(*r) && (all || (*r)[n][0].Int() <= rows); n++ {
 		rows -= (*r)[n][0].Int()
@@ -102,7 +102,7 @@ func (p *Program) ResumedWatermarks(rows int) delta.Delta {
 		c.noteRun(0, func(w op.Watermark) int64 { return w.New })
 	}
 	runs := p.TakeRuns()
-	return runs.Cut(p.graph.View(), 0, true)
+	return runs.TakeFirst(p.graph.View(), 0, true)
 }
 
 func runsDelta(view delta.RelationID, runs []row.Row) delta.Delta {

@@ -174,7 +174,7 @@ func (t *StreamTracker) TakePart(snap *catalog.Snapshot, now time.Time, stream d
 	for _, a := range partAppends(stream, now, deltas) {
 		s.read(a, rows)
 	}
-	s.read(Append{Partition: Everywhere, End: rows.Len(), Time: now}, rows)
+	s.read(Append{Partition: AllPartitions, End: rows.Len(), Time: now}, rows)
 	s.rowsObserved = 0
 }
 
@@ -182,7 +182,7 @@ func (t *StreamTracker) TakePart(snap *catalog.Snapshot, now time.Time, stream d
 func (t *StreamTracker) Take(snap *catalog.Snapshot, m *Moment, deltas map[delta.RelationID]delta.Delta) {
 	now := m.Now.UnixMicro()
 	t.applyCatalog(snap, now)
-	if m.Waited {
+	if m.EndsOutage {
 		previous := max(t.now, m.Previous.UnixMicro())
 		for id, s := range t.streams {
 			t.markChanged(id).advance(previous)

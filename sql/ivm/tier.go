@@ -91,7 +91,7 @@ func (t *tier) operator(a *op.Aggregate, appendOnly bool, zone *time.Location) (
 
 // horizonAt is the earliest bucket that has not expired at a time.
 func (t *tier) horizonAt(timing catalog.Timing, now time.Time) int64 {
-	if !timing.Expires() || timing.Reprieved(t.retentionGraceStart, now) {
+	if !timing.Expires() || timing.IsExpirySuspended(t.retentionGraceStart, now) {
 		return t.horizon
 	}
 	return max(t.horizon, t.bucketAt(timing.Horizon(now)))

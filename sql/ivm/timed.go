@@ -30,9 +30,9 @@ type Moment struct {
 	Partial bool
 	// Expiring says that the step only retracts some expired rows: see Program.ExpiresInParts.
 	Expiring bool
-	// Reprieve is when the server resumed after a restore to the past, or when its clock jumped. Nothing expires for one retention period
-	// from then on: see catalog.Timing.Reprieved.
-	Reprieve time.Time
+	// RetentionGraceStart is when the server resumed after a restore to the past, or when its clock jumped. Nothing expires for one retention period
+	// from then on: see catalog.Timing.IsExpirySuspended.
+	RetentionGraceStart time.Time
 	// Catalog has the options and partitions of the streams. If it is nil, they are as they were when the view was compiled.
 	Catalog *catalog.Snapshot
 	// Streams is the progress of the streams at the end of the tick.
@@ -44,10 +44,10 @@ type Moment struct {
 	// Replicated says that other members of a cluster compute the view too, and may divide the log into other ticks. Shared says that this
 	// tick ends at a shared cut, where all members end one.
 	Replicated, Shared bool
-	// Waited says that the server has accepted no records, or has kept a producer waiting, since the previous append. That time does not count
+	// EndsOutage says that the server has accepted no records, or has kept a producer waiting, since the previous append. That time does not count
 	// as silence of a partition. Such an append is a tick of its own, and Previous is the time of the previous append if that is known.
-	Waited   bool
-	Previous time.Time
+	EndsOutage bool
+	Previous   time.Time
 	// Announcements are the event times of sharded streams that take effect at the end of the tick: see shards.go.
 	Announcements []Announcement
 	// AwaitsCorrection says that an event on which the query fails is not skipped, but waits for a corrected query: see failedevents.go.
@@ -57,7 +57,7 @@ type Moment struct {
 // Append says that the rows of a stream's delta up to End had been committed at Time.
 type Append struct {
 	Relation delta.RelationID
-	// Partition is where a client has produced the rows, or Everywhere.
+	// Partition is where a client has produced the rows, or AllPartitions.
 	Partition int32
 	End       int
 	Time      time.Time
@@ -83,8 +83,8 @@ const (
 	TxnsAbandoned
 )
 
-// Everywhere is the Partition of rows that SQL has inserted.
-const Everywhere = -1
+// AllPartitions is the Partition of rows that SQL has inserted.
+const AllPartitions = -1
 
 // timedCircuit is the processors.Circuit of a Program. It wraps the graph of operators, which reads no clock, with everything that depends on time.
 // Before a step it gives the graph the clock's row and the watermarks, and afterwards it applies the view's retention (tier.go) to the
@@ -169,11 +169,11 @@ func (t *timedCircuit) attachGraph(graph *circuit.Circuit) *timedCircuit {
 func (p *Program) At(m Moment, timing catalog.Timing) {
 	p.timed.moment, p.timed.timing = m, timing
 	if p.timed.tier != nil {
-		p.timed.tier.retentionGraceStart = m.Reprieve
+		p.timed.tier.retentionGraceStart = m.RetentionGraceStart
 	}
 }
 
-// Due reports whether a tick without rows would change the view at a time. It ignores the uses of now() that make a view Restless.
+// Due reports whether a tick without rows would change the view at a time. It ignores the uses of now() that make a view ChangesWithClock.
 func (p *Program) Due(now time.Time, running Running) bool {
 	t := p.timed
 	if t.tier != nil && t.hasRowsToExpire(now) {

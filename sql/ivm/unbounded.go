@@ -21,9 +21,9 @@ func warningsOf(n plan.Node, o Options, expiring plan.Node) []string {
 	return d.warnings
 }
 
-// Under returns a copy of the Program whose warnings are those of a view with the given options. A retention removes the warning about
+// WithWarningsFor returns a copy of the Program whose warnings are those of a view with the given options. A retention removes the warning about
 // unbounded buckets. A gap in the view's history adds a warning, and so does NotFinal.
-func (p *Program) Under(timing catalog.Timing) *Program {
+func (p *Program) WithWarningsFor(timing catalog.Timing) *Program {
 	if p == nil {
 		return p
 	}

@@ -70,7 +70,7 @@ type watermarkTracker struct {
 	sources             []*eventStream
 	running             Running
 
-	// legacyDueChecks and joinLags are only for the views of earlier releases (releasedfinal.go). Each check reports whether an operator
+	// legacyDueChecks and joinLags are only for the views of earlier releases (legacyfinal.go). Each check reports whether an operator
 	// has work at a time of the log, without any more rows.
 	legacyDueChecks []func(now int64) bool
 	joinLags        []joinLag
@@ -175,7 +175,7 @@ func (c *watermarkTracker) fill(now time.Time, read circuit.Source) error {
 func (c *watermarkTracker) step(m Moment, inputs map[delta.RelationID]delta.Delta, step stepper) (processors.Batch, error) {
 	c.runs = nil
 	appends := c.beginTick(&m, inputs)
-	if m.Waited && !c.filling {
+	if m.EndsOutage && !c.filling {
 		c.now = max(c.now, m.Previous.UnixMicro())
 		c.discountOutage(m.Now.UnixMicro())
 	}
@@ -249,7 +249,7 @@ func (c *watermarkTracker) beginTick(m *Moment, inputs map[delta.RelationID]delt
 		} else if part := partAppends(s.id, m.Now, inputs); part != nil { // A transaction's rows precede the event of its commit.
 			appends = append(part, appends...)
 		}
-		appends = append(appends, Append{Relation: s.id, Partition: Everywhere, End: s.rows.Len(), Time: m.Now, More: true})
+		appends = append(appends, Append{Relation: s.id, Partition: AllPartitions, End: s.rows.Len(), Time: m.Now, More: true})
 		delete(inputs, watermarksOf(s.id))
 	}
 	return appends

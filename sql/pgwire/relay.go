@@ -69,7 +69,7 @@ func (c *conn) relay(ctx context.Context, code uint32, body []byte) error {
 		_, _ = c.in.WriteTo(other)
 		// The client has gone, but the other node gets time to finish: the last bytes may be a cancel request, and a pending response may
 		// be the outcome of a commit.
-		_ = other.SetReadDeadline(time.Now().Add(c.server.o.Parting))
+		_ = other.SetReadDeadline(time.Now().Add(c.server.o.ShutdownGrace))
 	}()
 	if c.relayLogin(other) == nil {
 		c.server.markStarted(c.accepted)

@@ -25,9 +25,9 @@ type Options struct {
 	// StartupTimeout is how long a client may take until its session begins, including the TLS handshake (authentication_timeout). The
 	// default is 60 s.
 	StartupTimeout time.Duration
-	// Parting is the grace period after Serve's context ends, in which connections can report the outcome of a commit in progress. The
+	// ShutdownGrace is the grace period after Serve's context ends, in which connections can report the outcome of a commit in progress. The
 	// default is 2 s.
-	Parting time.Duration
+	ShutdownGrace time.Duration
 	// Gate authenticates clients and limits their rates. If it is nil, every client is accepted as the user that it names.
 	Gate *access.Gate
 	// TLS is the configuration for clients that ask for TLS. If it is nil, their request is declined.
@@ -63,8 +63,8 @@ func New(o Options) *Server {
 	if o.StartupTimeout == 0 {
 		o.StartupTimeout = 60 * time.Second
 	}
-	if o.Parting == 0 {
-		o.Parting = 2 * time.Second
+	if o.ShutdownGrace == 0 {
+		o.ShutdownGrace = 2 * time.Second
 	}
 	s := &Server{o: o}
 	s.mu.conns, s.mu.starting, s.mu.failedLogins = map[net.Conn]struct{}{}, map[net.Conn]time.Time{}, map[login]time.Time{}
@@ -75,11 +75,11 @@ func New(o Options) *Server {
 const acceptPause = 50 * time.Millisecond
 
 // Serve accepts connections until ctx ends, and returns when all of them have ended. At shutdown each client first gets the outcome of its
-// commit in progress, if that is known within Options.Parting, and then error 57P01, or the cause of ctx if that has a SQLSTATE.
+// commit in progress, if that is known within Options.ShutdownGrace, and then error 57P01, or the cause of ctx if that has a SQLSTATE.
 func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 	defer context.AfterFunc(ctx, func() { _ = ln.Close() })()
 	defer func() {
-		late := time.AfterFunc(s.o.Parting, s.closeAll)
+		late := time.AfterFunc(s.o.ShutdownGrace, s.closeAll)
 		s.wg.Wait()
 		late.Stop()
 	}()

@@ -331,7 +331,7 @@ func (m *memory) Scan(_ context.Context, q *exec.ScanRequest) (exec.Iterator, er
 	m.random.Shuffle(len(found), func(i, j int) { found[i], found[j] = found[j], found[i] })
 	if q.Ordered {
 		slices.SortFunc(found, func(a, b row.Row) int {
-			return slices.Compare(rows.Order(nil, q.Relation, q.Key(), a), rows.Order(nil, q.Relation, q.Key(), b))
+			return slices.Compare(rows.AppendOrderedKey(nil, q.Relation, q.Key(), a), rows.AppendOrderedKey(nil, q.Relation, q.Key(), b))
 		})
 	}
 	if q.Reverse {

@@ -212,7 +212,7 @@ func (s *Frame) acquireVersion(ctx context.Context, r *Route) (Version, error) {
 	if h == nil || err != nil {
 		return nil, err
 	}
-	if err := Following(h.Value, r.relations); err != nil {
+	if err := CheckViewsReadable(h.Value, r.relations); err != nil {
 		return nil, errors.Join(version.Disclose(err, s.session.ReadsAll), h.Release())
 	}
 	s.warnOfStopped(h.Value, r.relations)

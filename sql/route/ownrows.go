@@ -88,7 +88,7 @@ func (o *sortingIterator) fill(it exec.Iterator, q *exec.ScanRequest) error {
 		}
 		for _, r := range batch {
 			serial++
-			key = binary.BigEndian.AppendUint64(rows.Order(key[:0], q.Relation, q.Index.Columns, r), serial)
+			key = binary.BigEndian.AppendUint64(rows.AppendOrderedKey(key[:0], q.Relation, q.Index.Columns, r), serial)
 			for i := 0; q.Reverse && i < len(key); i++ {
 				key[i] = ^key[i]
 			}

@@ -97,8 +97,8 @@ func (s *Reader) Fix(v Version) { s.fixedVersion = v }
 // Fixed returns the version that Fix has set, or nil.
 func (s *Reader) Fixed() Version { return s.fixedVersion }
 
-// Saw makes later queries read views at or after p.
-func (s *Reader) Saw(p log.Position) {
+// AdvanceReadPosition makes later queries read views at or after p.
+func (s *Reader) AdvanceReadPosition(p log.Position) {
 	if s.seen.Less(p) {
 		s.seen = p
 	}
@@ -180,9 +180,9 @@ func (s *Reader) acquire(ctx context.Context, withViews bool, relations ...*cata
 	return h, err
 }
 
-// Following fails if one of the relations is a view that has stopped following its query or has faults. Its rows are then stale or
+// CheckViewsReadable fails if one of the relations is a view that has stopped following its query or has faults. Its rows are then stale or
 // incomplete, and the client could not tell. A stopped view that is marked Readable is exempt, and only causes a warning.
-func Following(v *version.Version, relations []*catalog.Relation) error {
+func CheckViewsReadable(v *version.Version, relations []*catalog.Relation) error {
 	for _, rel := range relations {
 		if v.View(rel.ID).Readable { // warnOfStopped warns of it instead.
 			continue

@@ -89,7 +89,9 @@ type rangeRead struct {
 	last []byte
 }
 
-func (r *rangeRead) keyOf(of row.Row) []byte { return rows.Order(nil, r.q.Relation, r.q.Key(), of) }
+func (r *rangeRead) keyOf(of row.Row) []byte {
+	return rows.AppendOrderedKey(nil, r.q.Relation, r.q.Key(), of)
+}
 
 func (r *rangeRead) covers(other row.Row) bool {
 	outsidePartialIndex := r.q.Index != nil && !r.q.Relation.In(r.q.Index, other)

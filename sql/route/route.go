@@ -120,8 +120,8 @@ func (r *Route) withProgram(program *exec.Prepared) *Route {
 // Query returns the plan that the route was prepared for.
 func (r *Route) Query() plan.Node { return r.node }
 
-// Few reports whether a route from Frame.Plan is expected to return few rows.
-func (r *Route) Few() bool {
+// ReturnsFewRows reports whether a route from Frame.Plan is expected to return few rows.
+func (r *Route) ReturnsFewRows() bool {
 	if r.generatesRows {
 		return false
 	}

@@ -15,7 +15,7 @@ import (
 )
 
 // This file locks rows for SELECT FOR UPDATE and its weaker forms. A row may change between its read and its lock, so the file also tracks
-// the state in which a query has read its rows (txn.Sight).
+// the state in which a query has read its rows (txn.ReadState).
 
 // lock locks a row for a locking scan, and waits until the heap has the row's newest version, because the scan reads the row from there. ok
 // is false if SKIP LOCKED skips the row.
@@ -27,8 +27,8 @@ func (s *source) lock(ctx context.Context, rel *catalog.Relation, key []byte, st
 }
 
 // sight returns the state in which the source has read its rows, by which a write detects that a row has changed since.
-func (s *source) sight() txn.Sight {
-	sight := txn.Sight{At: s.readAt, Changes: s.own.Count()}
+func (s *source) sight() txn.ReadState {
+	sight := txn.ReadState{At: s.readAt, Changes: s.own.Count()}
 	if s.version != nil {
 		sight.At = s.version.Value.At
 	} else if s.heapSnapshot != nil {
@@ -47,14 +47,14 @@ func (s *source) noteRead(rel *catalog.Relation) {
 	switch {
 	case s.version != nil, rel.Temporary(), rel.Kind == catalog.System, rel.Kind == catalog.Sequence:
 	case rel.Kind == catalog.Raw: // Its records come from the log itself.
-		s.frame.Saw(s.frame.o.Log.End())
+		s.frame.AdvanceReadPosition(s.frame.o.Log.End())
 	default:
-		s.frame.Saw(s.sight().At)
+		s.frame.AdvanceReadPosition(s.sight().At)
 	}
 }
 
-// Sight returns the state in which the rows so far were read. The Rows must be open.
-func (r *Rows) Sight() txn.Sight { return r.src.sight() }
+// ReadState returns the state in which the rows so far were read. The Rows must be open.
+func (r *Rows) ReadState() txn.ReadState { return r.src.sight() }
 
 // lockTimeout returns the timeout of a row lock. It is negative for NOWAIT and SKIP LOCKED.
 func (s *source) lockTimeout(wait plan.WaitPolicy) time.Duration {

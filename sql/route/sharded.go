@@ -34,8 +34,8 @@ func (s *Reader) isPartial(rel *catalog.Relation) bool {
 	return s.o.Shards.Partial() && (s.session.Catalog().Sharded(rel) || rel.Spread != nil)
 }
 
-// Whole fails if this node has only some of a relation's rows. what is the subject of "... is not supported". Errors: 0A000.
-func (s *Reader) Whole(rel *catalog.Relation, what string) error {
+// RefusePartial fails if this node has only some of a relation's rows. what is the subject of "... is not supported". Errors: 0A000.
+func (s *Reader) RefusePartial(rel *catalog.Relation, what string) error {
 	if !s.isPartial(rel) {
 		return nil
 	}
@@ -49,7 +49,7 @@ func (s *Frame) mayScan(rel *catalog.Relation) error {
 	if s.workerEffort != nil || !s.o.Shards.Partial() || s.isCreatedInTx(rel) {
 		return nil
 	}
-	return s.Whole(rel, "a row lock, or a subquery in RETURNING, ON CONFLICT or an action of MERGE,")
+	return s.RefusePartial(rel, "a row lock, or a subquery in RETURNING, ON CONFLICT or an action of MERGE,")
 }
 
 func (s *Reader) isCreatedInTx(rel *catalog.Relation) bool {
@@ -133,7 +133,7 @@ func (s *Reader) acquireCut(ctx context.Context, withViews bool, relations ...*c
 			return nil, err
 		}
 	}
-	s.Saw(h.Value.At)
+	s.AdvanceReadPosition(h.Value.At)
 	return h, nil
 }
 
@@ -157,7 +157,7 @@ func (s *Frame) checkDistributable(r *Route) error {
 			}
 			continue
 		}
-		return s.Whole(rel, what)
+		return s.RefusePartial(rel, what)
 	}
 	return nil
 }
@@ -264,7 +264,7 @@ func (s *Frame) distribute(ctx context.Context, r *Route, args []row.Value, src 
 		if passed == nil || attempt == dist.Retries || versionIsFixed {
 			return g.delegation, err
 		}
-		s.Saw(passed.Newest)
+		s.AdvanceReadPosition(passed.Newest)
 		if err = src.close(); err == nil {
 			src.version, err = s.acquireVersion(ctx, r)
 		}

@@ -29,7 +29,7 @@ func (s *Reader) ensureSnapshot(ctx context.Context) error {
 		return err
 	}
 	s.txVersion = h
-	s.Saw(h.Value.At)
+	s.AdvanceReadPosition(h.Value.At)
 	s.session.Tx().SetSnapshot(h.Value.At, h.Value.Tables)
 	return nil
 }
@@ -82,7 +82,7 @@ func (s *Reader) ImportSnapshot(id string) error {
 			WithDetail("A snapshot lasts as long as the transaction that exported it.")
 	}
 	s.txVersion = e.Retain()
-	s.Saw(e.Value.At)
+	s.AdvanceReadPosition(e.Value.At)
 	s.session.Tx().SetSnapshot(e.Value.At, e.Value.Tables)
 	s.holdEverywhere(e)
 	return nil

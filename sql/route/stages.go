@@ -123,7 +123,7 @@ func (s *Frame) equivalentQuery(snap *catalog.Snapshot, view *catalog.Relation) 
 		query, err = s.o.MergedQuery(view, snap)
 	case view.Spread != nil && readsShardedEvents(snap, view):
 		return nil
-	case view.Final, view.Temporal, view.KeepsRows, view.Expires(), snap.Outlived(view) != nil:
+	case view.Final, view.Temporal, view.KeepsRows, view.Expires(), snap.FindExpiringInput(view) != nil:
 		return nil
 	default:
 		if query, err = s.o.ViewQuery(view, snap); err == nil {
@@ -192,6 +192,6 @@ func (s *Frame) awaitExchange(ctx context.Context, r *Route, needed log.Position
 		return err
 	}
 	at, err := s.o.Shards.AwaitExchange(ctx, s.o.Log, s.o.Versions, r.relations, needed)
-	s.Saw(at)
+	s.AdvanceReadPosition(at)
 	return err
 }

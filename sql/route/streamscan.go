@@ -58,7 +58,7 @@ func (d *Stores) findColumns(ctx context.Context, v *version.Version, rel *catal
 
 // EachStored calls fn with every committed row of a stream.
 func (s *Reader) EachStored(ctx context.Context, rel *catalog.Relation, fn func(row.Row) error) (err error) {
-	if err := s.Whole(rel, "a change that checks or rewrites the stored rows"); err != nil && !s.isCreatedInTx(rel) {
+	if err := s.RefusePartial(rel, "a change that checks or rewrites the stored rows"); err != nil && !s.isCreatedInTx(rel) {
 		return err
 	}
 	held, err := s.acquire(ctx, false, rel)

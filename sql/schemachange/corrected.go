@@ -62,7 +62,7 @@ func (d *definer) raised(ctx context.Context, rel *catalog.Relation) (*catalog.R
 func (s *Changer) recomputeCorrected(ctx context.Context) error {
 	all := s.db.o.Catalog.Current()
 	for _, view := range all.Relations() {
-		if view.Kind != catalog.MaterializedView || view.Final || all.Outlived(view) != nil {
+		if view.Kind != catalog.MaterializedView || view.Final || all.FindExpiringInput(view) != nil {
 			continue
 		}
 		query, err := ViewQuery(view, all)

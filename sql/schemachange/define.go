@@ -74,7 +74,7 @@ func (s *Changer) lockCatalog(ctx context.Context, alone bool) (*definer, error)
 	if err := s.lockDefinition(ctx, databaseLock(s.session.Database()), false); err != nil {
 		return nil, err
 	}
-	if _, err := s.db.o.Sequencer.Settle(ctx); err != nil {
+	if _, err := s.db.o.Sequencer.AwaitAllApplied(ctx); err != nil {
 		return nil, err
 	}
 	if s.definingSince == nil {
@@ -205,7 +205,7 @@ func (d *definer) begin(r *catalog.Record) {
 	role, snap := d.s.who().Role.OID, d.s.snapshot()
 	made := func(a *catalog.Access, schema string, c catalog.Class) {
 		if a.Owner == 0 && a.ACL == nil {
-			a.Owner, a.ACL = owner(role), snap.BeginsWith(role, schema, c)
+			a.Owner, a.ACL = owner(role), snap.InitialACL(role, schema, c)
 		}
 	}
 	switch {

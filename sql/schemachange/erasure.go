@@ -199,7 +199,7 @@ func (d *definer) keptAs(view *catalog.Relation) string {
 		return ""
 	case view.Final:
 		return "final view"
-	case !view.Temporal && d.s.snapshot().Outlived(view) == nil && d.recomputable(view) == nil:
+	case !view.Temporal && d.s.snapshot().FindExpiringInput(view) == nil && d.recomputable(view) == nil:
 		return ""
 	}
 	if p, err := InspectView(view, d.s.snapshot()); err == nil {

@@ -20,7 +20,7 @@ func (s *Changer) compileNewView(ctx context.Context, c *plan.CreateRelation) (*
 	}
 	o.Semantics = s.chooseSemantics(c.Relation)
 	p, err := compileCircuit(ctx, c.Query, o)
-	return p.Under(c.Relation.Timing), err
+	return p.WithWarningsFor(c.Relation.Timing), err
 }
 
 // ExplainView describes the circuit that CREATE MATERIALIZED VIEW would build, and whether its state is bounded. It creates nothing.

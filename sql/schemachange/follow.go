@@ -107,7 +107,7 @@ func (d *definer) followView(c *bind.Change, view *catalog.Relation) (whole bool
 	if next.Query != view.Query {
 		// A circuit keeps its state if its checkpoint can be opened with the new text, under the definitions that it was compiled with.
 		// Where computing the view again could change its rows, the checkpoint is opened with the old text, which earlier releases cannot do.
-		lasting := view.Final || view.AppendOnly || view.Temporal || view.KeepsRows || c.Before.Outlived(view) != nil
+		lasting := view.Final || view.AppendOnly || view.Temporal || view.KeepsRows || c.Before.FindExpiringInput(view) != nil
 		next.Respelled = 0
 		if b.MeansThe(texts[0], c.Before) == nil || lasting && view.Kind == catalog.MaterializedView && d.s.db.upgraded() {
 			next.Respelled = cmp.Or(view.Respelled, view.Version)
@@ -162,7 +162,7 @@ func (d *definer) computeAgain(views []*catalog.Relation, before, after *catalog
 			return errs.SQL(codes.DependentObjectsStillExist, "cannot change the columns of rows that materialized view %s stores in column %s", v.Name, v.Columns[i].Name).
 				WithHint("Drop it, and create it again after the change.")
 		}
-		if before.Outlived(v) != nil || v.Temporal || v.Final {
+		if before.FindExpiringInput(v) != nil || v.Temporal || v.Final {
 			if p, err := InspectView(v, before); err == nil && (p.Windowed() || v.Temporal) {
 				continue
 			}

@@ -67,7 +67,7 @@ func (d *definer) recomputable(view *catalog.Relation) error {
 		return errs.SQL(codes.DependentObjectsStillExist, "this would compute materialized view %q again, whose states the tier %q has merged", view.Name, v.Name).
 			WithHint("Create a second view beside it, or drop %q first.", v.Name)
 	}
-	if in := snap.Outlived(view); in != nil && in.OnlyAdds() && view.Kind == catalog.MaterializedView {
+	if in := snap.FindExpiringInput(view); in != nil && in.OnlyAdds() && view.Kind == catalog.MaterializedView {
 		d.warnOfExpiredRows(view, in)
 	}
 	return nil

@@ -281,7 +281,7 @@ func (d *definer) warnOfKeptRows(old, rel *catalog.Relation, again string) {
 	if len(rel.Shown()) > len(old.Shown()) {
 		text = ", and NULL in the new columns"
 	}
-	if old.Final && d.s.snapshot().Outlived(old) != nil {
+	if old.Final && d.s.snapshot().FindExpiringInput(old) != nil {
 		text += "; an open window loses its expired rows"
 	}
 	if old.Final && old.Semantics < catalog.WatermarkSemantics && rel.Semantics >= catalog.WatermarkSemantics {

@@ -53,7 +53,7 @@ func (d *definer) retypeView(ctx context.Context, view *catalog.Relation) error 
 		return err
 	}
 	// A running circuit has left out casts that had no effect under the old type. A view that keeps history continues unless it has such a cast.
-	keepsHistory := view.DefinedByPast() || d.s.snapshot().Outlived(view) != nil
+	keepsHistory := view.DefinedByPast() || d.s.snapshot().FindExpiringInput(view) != nil
 	if view.Kind == catalog.MaterializedView && (!keepsHistory || strings.Contains(strings.ToLower(view.Query), "char")) {
 		next.Generation++
 	} else if next.Stage == view.Stage && slices.EqualFunc(view.Columns, next.Columns, func(a, b catalog.Column) bool { return a.Type == b.Type }) {

@@ -84,7 +84,7 @@ func (d *definer) buildIndex(st *plan.CreateIndex, rel *catalog.Relation, x *cat
 	check := s.db.checkerOf(rel, x, computed)
 	if staged != nil {
 		// An acknowledged write may have corrected the rows that would fail.
-		if err := s.db.o.Sequencer.Current(ctx, rel.ID); err != nil {
+		if err := s.db.o.Sequencer.AwaitRelation(ctx, rel.ID); err != nil {
 			return err
 		}
 		if err := s.db.o.Sequencer.AwaitAcknowledged(ctx, rel); err != nil {

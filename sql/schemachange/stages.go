@@ -77,7 +77,7 @@ func (d *definer) distribute(ctx context.Context, view *catalog.Relation, query 
 func (d *definer) warnOfIndivisible(view *catalog.Relation) {
 	snap := d.s.snapshot()
 	hidesKey := func(r *catalog.Relation) bool { return r.Spread != nil && r.Spread.ByKey && r.Spread.Partitions == 0 }
-	if (view.Final || view.Temporal || snap.Outlived(view) != nil) && (hidesKey(view) || slices.ContainsFunc(snap.PartsOf(view), hidesKey)) {
+	if (view.Final || view.Temporal || snap.FindExpiringInput(view) != nil) && (hidesKey(view) || slices.ContainsFunc(snap.PartsOf(view), hidesKey)) {
 		d.s.warn(codes.Warning, "the state of materialized view %q cannot move to new shards, because it groups or joins by the shard key without showing it: "+
 			"use two views, of which the first shows the key", view.Name)
 	}

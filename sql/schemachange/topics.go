@@ -31,7 +31,7 @@ func (s *Changer) createTopic(ctx context.Context, name string, add func(*define
 		return log.Topic{}, err
 	}
 	defer unlock()
-	if err := s.db.o.Sequencer.Current(ctx, 0); err != nil {
+	if err := s.db.o.Sequencer.AwaitRelation(ctx, 0); err != nil {
 		return log.Topic{}, err
 	}
 	s.session.Begin()

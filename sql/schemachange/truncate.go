@@ -14,7 +14,7 @@ func (s *Changer) SupersedeRejected(ctx context.Context, table *catalog.Relation
 	if !ok {
 		return nil
 	}
-	if _, err := s.db.o.Sequencer.Settle(ctx); err != nil {
+	if _, err := s.db.o.Sequencer.AwaitAllApplied(ctx); err != nil {
 		return err
 	}
 	if _, bytes := size(rejected); bytes == 0 {

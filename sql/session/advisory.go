@@ -50,7 +50,7 @@ type advisoryHold struct {
 // take acquires a lock, or counts it once more if it is held. It fails with 40P01, 55P03, or the error that has ended the statement.
 func (l *advisoryLocks) take(ctx context.Context, s *Session, h advisoryHold, timeout time.Duration) error {
 	if l.holder == nil {
-		l.holder, l.held = s.db.o.Sequencer.Begin(txn.ReadCommitted).Of(s.party), map[advisoryHold]int{}
+		l.holder, l.held = s.db.o.Sequencer.Begin(txn.ReadCommitted).WithOwner(s.party), map[advisoryHold]int{}
 	}
 	if l.held[h] == 0 {
 		if err := l.holder.LockKey(ctx, h.key.resource(), h.mode, timeout); err != nil {

@@ -71,7 +71,7 @@ func compileValues(source plan.Node) []expr.Evaluator {
 }
 
 // eachInserted calls fn with the rows of an INSERT's VALUES or query.
-func (s *frame) eachInserted(ctx context.Context, p *prepared, c *compiledWrite, ectx *expr.Ctx, fn func(row.Row, txn.Sight) error) error {
+func (s *frame) eachInserted(ctx context.Context, p *prepared, c *compiledWrite, ectx *expr.Ctx, fn func(row.Row, txn.ReadState) error) error {
 	if c.values == nil || len(p.calls.Routines) > 0 || !s.reads.Direct() {
 		return s.eachSourceRow(ctx, p, c, ectx.Params, fn)
 	}
@@ -85,5 +85,5 @@ func (s *frame) eachInserted(ctx context.Context, p *prepared, c *compiledWrite,
 	if err != nil {
 		return err
 	}
-	return fn(r, txn.Sight{})
+	return fn(r, txn.ReadState{})
 }

@@ -102,7 +102,7 @@ func (c *changeRows) Next() ([]row.Row, error) {
 		case err != nil:
 			return nil, version.Disclose(err, c.s.db.readsAll(c.role))
 		case len(rows) > 0:
-			c.s.reader.Saw(c.changes.Position())
+			c.s.reader.AdvanceReadPosition(c.changes.Position())
 			c.sign(rows)
 			return rows, c.s.db.MayFollow(c.role, c.rel) // A privilege can be revoked while the statement runs.
 		case !c.follow:

@@ -158,7 +158,7 @@ func (s *frame) insertRows(ctx context.Context, p *prepared, st *plan.Insert, c 
 	inspectsEachRow := conflict != nil || c.returning != nil || len(c.checks)+len(c.policies) > 0
 	canBatch := !inspectsEachRow && len(p.calls.Routines) == 0 && !c.callsRoutines
 	l := loader{w: w, columns: st.Columns, defaults: c.defaults}
-	err = s.eachInserted(ctx, p, c, ectx, func(in row.Row, _ txn.Sight) error {
+	err = s.eachInserted(ctx, p, c, ectx, func(in row.Row, _ txn.ReadState) error {
 		if canBatch && n >= loadAfter {
 			n++
 			return l.add(ctx, in)
@@ -204,7 +204,7 @@ func (s *frame) insertRows(ctx context.Context, p *prepared, st *plan.Insert, c 
 // row. The source sees the state from before the statement, and not what fn changes, so an INSERT ... SELECT from the same table ends. If
 // the source has no side effects, and is small or has a data-modifying WITH, all rows are read first. Otherwise they are streamed from a
 // pinned snapshot.
-func (s *frame) eachSourceRow(ctx context.Context, p *prepared, c *compiledWrite, args []row.Value, fn func(row.Row, txn.Sight) error) error {
+func (s *frame) eachSourceRow(ctx context.Context, p *prepared, c *compiledWrite, args []row.Value, fn func(row.Row, txn.ReadState) error) error {
 	r, err := p.route(ctx, c.source)
 	if err == nil {
 		r, err = s.reads.Plan(ctx, r, args)
@@ -212,7 +212,7 @@ func (s *frame) eachSourceRow(ctx context.Context, p *prepared, c *compiledWrite
 	if err != nil {
 		return err
 	}
-	readsAllFirst := !c.rowByRow && (r.Few() || plan.Modifies(c.source))
+	readsAllFirst := !c.rowByRow && (r.ReturnsFewRows() || plan.Modifies(c.source))
 	if !readsAllFirst {
 		r = r.Pinned()
 	}
@@ -221,13 +221,13 @@ func (s *frame) eachSourceRow(ctx context.Context, p *prepared, c *compiledWrite
 		return err
 	}
 	if !readsAllFirst {
-		return drain(ctx, rs, func(r row.Row) error { return fn(r, rs.Sight()) })
+		return drain(ctx, rs, func(r row.Row) error { return fn(r, rs.ReadState()) })
 	}
 	var all []row.Row
-	var sight txn.Sight
+	var sight txn.ReadState
 	err = drain(ctx, rs, func(r row.Row) error {
 		all = append(all, append(row.Row(nil), r...))
-		sight = rs.Sight()
+		sight = rs.ReadState()
 		return nil
 	})
 	for i := 0; i < len(all) && err == nil; i++ {
@@ -475,7 +475,7 @@ func (s *frame) eachLockedRow(ctx context.Context, p *prepared, w *writer, c *co
 	before := s.tx.Count()
 	done := map[string]bool{}
 	nestedWrites := s.routines.writes
-	change := func(r row.Row, sight txn.Sight) error {
+	change := func(r row.Row, sight txn.ReadState) error {
 		key := rows.Key(nil, w.Relation, r)
 		if !c.isFilteredScan { // a join may find a row again
 			isFull := len(done) == maxRememberedKeys
@@ -508,7 +508,7 @@ func (s *frame) eachLockedRow(ctx context.Context, p *prepared, w *writer, c *co
 	}
 	found, err := s.currentOfCursor(ctx, p.cursorName(c.cursor, args), w.Relation)
 	for i := 0; i < len(found) && err == nil; i++ {
-		err = change(found[i], s.tx.SightNow())
+		err = change(found[i], s.tx.CurrentReadState())
 	}
 	return n, err
 }
@@ -519,7 +519,7 @@ const maxRememberedKeys = 100_000
 
 // lockAndRecheck locks a row that an UPDATE or DELETE has found, and returns its newest version. Row is nil if the row was deleted, does not match
 // the condition, or was changed by a data-modifying WITH of the same statement.
-func (s *frame) lockAndRecheck(ctx context.Context, w *writer, c *compiledWrite, key []byte, seen row.Row, sight txn.Sight) (txn.Locked, error) {
+func (s *frame) lockAndRecheck(ctx context.Context, w *writer, c *compiledWrite, key []byte, seen row.Row, sight txn.ReadState) (txn.Locked, error) {
 	now, err := w.LockSeen(ctx, key, seen[:len(w.Relation.Columns)], sight, c.lock)
 	switch {
 	case err != nil || now.Row == nil:

@@ -44,7 +44,7 @@ func (s *frame) run(ctx context.Context, p *prepared, args []row.Value) (*result
 		}
 	}
 	if s.hasTriedWrites && (err != nil || revealsRows(p)) {
-		s.reader.Saw(s.db.o.Log.End())
+		s.reader.AdvanceReadPosition(s.db.o.Log.End())
 	}
 	return r, err
 }

@@ -205,10 +205,10 @@ func (s *Session) verifyView(id delta.RelationID) (_ row.Value, err error) {
 	if !ok {
 		return row.Null, errs.SQL(codes.ObjectNotInPrerequisiteState, "materialized view %q has no committed rows to verify", rel.Name)
 	}
-	if err := route.Following(held.Value, []*catalog.Relation{committed}); err != nil {
+	if err := route.CheckViewsReadable(held.Value, []*catalog.Relation{committed}); err != nil {
 		return row.Null, version.Disclose(err, s.readsAll)
 	}
-	hasOnlyOneShard := s.reader.Whole(rel, "") != nil
+	hasOnlyOneShard := s.reader.RefusePartial(rel, "") != nil
 	if hasOnlyOneShard || (rel.Staged() && s.db.o.Shards.Partial()) {
 		s.warn(codes.Warning, "verify_view checks only this node's shard of materialized view %q", rel.Name)
 	}

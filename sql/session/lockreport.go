@@ -12,7 +12,7 @@ import (
 // Locks implements pgcatalog.Monitor.
 func (e *environment) Locks() (list []pgcatalog.Lock) {
 	d := e.s.db
-	var parties []*txn.Party
+	var parties []*txn.LockOwner
 	databases := map[int32]delta.RelationID{}
 	d.mu.Lock()
 	for pid, s := range d.mu.sessions {

@@ -79,7 +79,7 @@ func (s *frame) mergeOnce(ctx context.Context, p *prepared, w *writer, c *compil
 		return 0, err
 	}
 	done := map[string]bool{}
-	err = s.eachSourceRow(ctx, p, c, args, func(r row.Row, sight txn.Sight) error {
+	err = s.eachSourceRow(ctx, p, c, args, func(r row.Row, sight txn.ReadState) error {
 		for {
 			m, err := c.chooseAction(w, r)
 			if err != nil || m == nil || m.Do == plan.MergeNothing {
@@ -119,7 +119,7 @@ func (c *compiledWrite) chooseAction(w *writer, r row.Row) (*mergeAction, error)
 }
 
 // mergeRow applies one WHEN clause to a row of the join. done has the keys of the target rows that this statement has changed already.
-func (s *frame) mergeRow(ctx context.Context, w *writer, m *mergeAction, r row.Row, sight txn.Sight, done map[string]bool) error {
+func (s *frame) mergeRow(ctx context.Context, w *writer, m *mergeAction, r row.Row, sight txn.ReadState, done map[string]bool) error {
 	given := make(row.Row, len(m.values))
 	for i, f := range m.values {
 		var err error

@@ -81,13 +81,13 @@ func (d *Database) newUnlistedSession(o sql.Options) (*Session, error) {
 	s.running.activity.TLS = o.TLS
 	s.running.activity.Application = s.settings.Value("application_name")
 	// The session must see every write that was acknowledged before it began, in materialized views too.
-	s.reader.Saw(d.o.Log.End())
+	s.reader.AdvanceReadPosition(d.o.Log.End())
 	return s, nil
 }
 
 // blankSession returns a session without a user.
 func (d *Database) blankSession(database delta.RelationID) *Session {
-	s := &Session{db: d, party: &txn.Party{}, database: database, settings: settings.New(), started: d.o.Clock.Now()}
+	s := &Session{db: d, party: &txn.LockOwner{}, database: database, settings: settings.New(), started: d.o.Clock.Now()}
 	s.reader, s.changer = d.stores.Reader(routeAdapter{s}), d.definitions.Changer(ddlAdapter{routeAdapter{s}})
 	return s
 }

@@ -29,7 +29,7 @@ func (s *Session) refresh(ctx context.Context, view *catalog.Relation) error {
 	if err := s.db.o.Sequencer.CatchUp(ctx); err != nil {
 		return err
 	}
-	s.reader.Saw(s.db.o.Log.End())
+	s.reader.AdvanceReadPosition(s.db.o.Log.End())
 	return s.reader.AwaitViews(ctx, view)
 }
 
@@ -55,7 +55,7 @@ func (s *Session) appendStaleViews(view *catalog.Relation, list []*catalog.Relat
 // canRunViewQuery reports whether the query of a materialized view gives the view's rows when this session runs it.
 func (s *Session) canRunViewQuery(view *catalog.Relation) bool {
 	snap := s.snapshot()
-	if view.Final || view.KeepsRows || view.SkipsFaults() || view.Expires() || snap.Outlived(view) != nil {
+	if view.Final || view.KeepsRows || view.SkipsFaults() || view.Expires() || snap.FindExpiringInput(view) != nil {
 		return false
 	}
 	return schemachange.RunsIn(view, snap, s.Location())

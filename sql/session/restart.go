@@ -89,10 +89,10 @@ func (s *frame) runWithRestarts(ctx context.Context, once func() error) error {
 			return err
 		}
 		s.moment = nil
-		if _, err := s.db.o.Sequencer.Settle(ctx); err != nil { // a commit releases its locks before queries see its rows
+		if _, err := s.db.o.Sequencer.AwaitAllApplied(ctx); err != nil { // a commit releases its locks before queries see its rows
 			return err
 		}
-		s.reader.Saw(s.db.o.Log.End())
+		s.reader.AdvanceReadPosition(s.db.o.Log.End())
 	}
 }
 

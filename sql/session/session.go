@@ -69,7 +69,7 @@ type Session struct {
 	// sessionAdvisory and txAdvisory are the advisory locks of the session and of its transaction.
 	sessionAdvisory, txAdvisory advisoryLocks
 	// party represents the session in lock waits. The transaction and both sets of advisory locks hold their locks for this party.
-	party *txn.Party
+	party *txn.LockOwner
 
 	statements     map[string]namedStatement
 	preparations   int // counts PREPARE and DEALLOCATE
@@ -361,7 +361,7 @@ func (s *Session) commit(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	s.reader.Saw(pos)
+	s.reader.AdvanceReadPosition(pos)
 	if len(indexes) > 0 {
 		_ = s.db.o.WaitApplied(ctx, pos) // If the wait fails, the applier fills the indexes itself.
 	}
@@ -435,7 +435,7 @@ func (s *Session) endTx(committed bool) {
 		s.tx.Rollback()
 	}
 	if s.hasTriedWrites { // A client whose retried INSERT has found its row in the table expects that row in the views too.
-		s.reader.Saw(s.db.o.Log.End())
+		s.reader.AdvanceReadPosition(s.db.o.Log.End())
 	}
 	s.transaction = transaction{}
 	s.changer.EndTransaction()

@@ -104,7 +104,7 @@ func (s *Session) awaitStages(ctx context.Context, defined []*catalog.Record, at
 			if err != nil {
 				return
 			}
-			s.reader.Saw(filled)
+			s.reader.AdvanceReadPosition(filled)
 		}
 	}
 }

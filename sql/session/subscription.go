@@ -54,7 +54,7 @@ func (s *Session) executeSubscription(ctx context.Context, st *plan.Subscription
 	defer r.Close()
 	notices, err := s.db.subscriber.Execute(ctx, r, st)
 	s.notices = append(s.notices, notices...)
-	s.reader.Saw(s.db.o.Log.End())
+	s.reader.AdvanceReadPosition(s.db.o.Log.End())
 	return err
 }
 

@@ -77,10 +77,10 @@ func (s *Session) lockRelation(ctx context.Context, rel *catalog.Relation, mode 
 		}
 		return s.changer.Refresh()
 	}
-	if !s.db.o.Sequencer.Barred(rel.ID) {
+	if !s.db.o.Sequencer.MayHaveStrongLock(rel.ID) {
 		return nil
 	}
-	tx := s.db.o.Sequencer.Begin(txn.ReadCommitted).Of(s.party)
+	tx := s.db.o.Sequencer.Begin(txn.ReadCommitted).WithOwner(s.party)
 	defer tx.Rollback()
 	return tx.LockTable(ctx, rel.ID, mode, s.lockTimeout())
 }

@@ -137,7 +137,7 @@ func (s *frame) writeView(ctx context.Context, p *prepared, m plan.Modification,
 	tag := m.Tag()
 	defer ret.discard()
 	n, err := s.withSubqueries(ctx, &c.subqueries, w, args, func() (n int64, err error) {
-		err = s.eachSourceRow(ctx, p, c, args, func(in row.Row, _ txn.Sight) (err error) {
+		err = s.eachSourceRow(ctx, p, c, args, func(in row.Row, _ txn.ReadState) (err error) {
 			var old, next row.Row
 			out := slices.Clone(in)
 			if st, inserts := m.(*plan.Insert); inserts {

@@ -36,7 +36,7 @@ func (in *admission) admitEvents(ctx context.Context) (*log.Ticket, error) {
 		return nil, errAdmitAgain
 	}
 	if err == errAdmitAgain {
-		return nil, cmp.Or(in.seq.Current(ctx, 0), err)
+		return nil, cmp.Or(in.seq.AwaitRelation(ctx, 0), err)
 	}
 	e, ok := errors.AsType[*errs.Error](err)
 	if !ok {
@@ -120,7 +120,7 @@ func (in *admission) lockKeys(ctx context.Context, tx *Tx) error {
 		if p.rel.Events == nil {
 			continue
 		}
-		if err := tx.LockTable(ctx, p.rel.ID, RowExclusive, s.o.Patience); err != nil {
+		if err := tx.LockTable(ctx, p.rel.ID, RowExclusive, s.o.ProducerTimeout); err != nil {
 			return err
 		}
 		for _, e := range p.events {
@@ -135,7 +135,7 @@ func (in *admission) lockKeys(ctx context.Context, tx *Tx) error {
 	}
 	keys := slices.SortedFunc(maps.Keys(partitionOf), func(a, b Resource) int { return cmp.Or(cmp.Compare(a.ID, b.ID), cmp.Compare(a.Key, b.Key)) })
 	for _, key := range keys {
-		if _, err := tx.lock(ctx, key, newEntryLock, s.o.Patience); err != nil {
+		if _, err := tx.lock(ctx, key, newEntryLock, s.o.ProducerTimeout); err != nil {
 			return err
 		}
 	}
@@ -155,7 +155,7 @@ func (tx *Tx) assignRevisions(ctx context.Context, p relationBatch, isOneCommand
 	for i := range p.events {
 		e := &p.events[i]
 		conditional := !e.Row[table.Events.Revision].IsNull() || len(e.Boundaries) > 0
-		e.Receipt, err = tx.assignRevision(ctx, table, e.Row, tx.seq.o.Patience)
+		e.Receipt, err = tx.assignRevision(ctx, table, e.Row, tx.seq.o.ProducerTimeout)
 		// In a Kafka batch only a conditional duplicate counts, and a new event without a condition, which may rely on it.
 		countsForCommand := isOneCommand || conditional == e.Duplicate
 		if err == nil && countsForCommand {

@@ -84,7 +84,7 @@ func (s *Sequencer) watchBacklog() <-chan struct{} {
 }
 
 // awaitBacklog waits until the backlog takes at most Options.Spill, if a table is among the relations that a request writes. It gives up after
-// Options.Patience, before the client's request times out. It does not wait on a full disk, where the log refuses the batch, or for a
+// Options.ProducerTimeout, before the client's request times out. It does not wait on a full disk, where the log refuses the batch, or for a
 // log.SharedLog, which orders no other append meanwhile.
 func (s *Sequencer) awaitBacklog(ctx context.Context, relations []*catalog.Relation) {
 	if !slices.ContainsFunc(relations, isTable) {
@@ -94,7 +94,7 @@ func (s *Sequencer) awaitBacklog(ctx context.Context, relations []*catalog.Relat
 	if shrunk == nil || s.o.Log.Shared() != nil || s.isDiskFull() {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, s.o.Patience)
+	ctx, cancel := context.WithTimeout(ctx, s.o.ProducerTimeout)
 	defer cancel()
 	for ; shrunk != nil; shrunk = s.watchBacklog() {
 		select {

@@ -116,7 +116,7 @@ func (tx *Tx) awaitCheckable(ctx context.Context) error {
 		if !lacks {
 			continue
 		}
-		if _, err := s.Settle(ctx); err != nil {
+		if _, err := s.AwaitAllApplied(ctx); err != nil {
 			return err
 		}
 		if err := s.o.AwaitTable(ctx, b.stream.ID); err != nil {

@@ -189,7 +189,7 @@ func joinDecoded(pieces []*ingest.Decoded) *ingest.Decoded {
 	if len(pieces) == 1 {
 		return pieces[0]
 	}
-	all := &ingest.Decoded{Placed: true}
+	all := &ingest.Decoded{FromSQL: true}
 	oneStream := !slices.ContainsFunc(pieces, func(p *ingest.Decoded) bool { return p.Stream != pieces[0].Stream })
 	var changes [][]ingest.RecordChange
 	for _, p := range pieces {

@@ -75,7 +75,7 @@ func (tx *Tx) assignRevision(ctx context.Context, table *catalog.Relation, event
 	e, head := table.Events, rows.HeadEntry(table, event)
 	var id []byte
 	if e.ID >= 0 && !event[e.ID].IsNull() {
-		id = rows.Order(nil, table, []int{e.ID}, event)
+		id = rows.AppendOrderedKey(nil, table, []int{e.ID}, event)
 	}
 	if err := checkLength("key", len(head)); err != nil {
 		return ingest.Receipt{}, err

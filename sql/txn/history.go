@@ -131,8 +131,8 @@ func (h *history) dropFirst() {
 		h.from = v.at
 	}
 	h.versions = h.versions[1:]
-	h.dropped = h.dropped + 1
-	h.bytes = h.bytes - v.size()
+	h.dropped++
+	h.bytes -= v.size()
 }
 
 // prune drops the versions that every snapshot includes. Future snapshots are at or after applied.

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// This file reports the held and awaited locks in the form of PostgreSQL's pg_locks and pg_blocking_pids. A Party is the owner of locks,
+// This file reports the held and awaited locks in the form of PostgreSQL's pg_locks and pg_blocking_pids. A LockOwner is the owner of locks,
 // normally a session.
 
 // These are the Resource.ID values of advisory locks and of definition locks. No relation has them.
@@ -59,7 +59,7 @@ func (r Resource) kind() LockKind {
 }
 
 // Locks reports the locks that are held and those that the given sessions wait for, at one moment.
-func (s *Sequencer) Locks(parties []*Party) (list []ReportedLock) {
+func (s *Sequencer) Locks(parties []*LockOwner) (list []ReportedLock) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for tx := s.mu.active; tx != nil; tx = tx.nextActive {
@@ -74,7 +74,7 @@ func (s *Sequencer) Locks(parties []*Party) (list []ReportedLock) {
 }
 
 // Waiting reports the lock that a session waits for.
-func (s *Sequencer) Waiting(p *Party) (_ ReportedLock, waits bool) {
+func (s *Sequencer) Waiting(p *LockOwner) (_ ReportedLock, waits bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if p.waiter == nil {
@@ -83,7 +83,7 @@ func (s *Sequencer) Waiting(p *Party) (_ ReportedLock, waits bool) {
 	return s.mu.locks.reportWait(p.waiter), true
 }
 
-// reportHeld appends the locks that tx holds. It reads tx.party only if there are any, because Tx.Of sets that field without the mutex.
+// reportHeld appends the locks that tx holds. It reads tx.party only if there are any, because Tx.WithOwner sets that field without the mutex.
 func (t *lockTable) reportHeld(list []ReportedLock, tx *Tx) []ReportedLock {
 	held, rows := map[Resource]modes{}, slices.Contains(t.buffering, tx)
 	tx.fastPath.Lock()

@@ -39,7 +39,7 @@ type holder struct {
 	modes modes // for a waiter, the modes that it asks for
 }
 
-// conflictsWith reports whether the modes of h block those of other. Transactions of one session (Party) never block each other.
+// conflictsWith reports whether the modes of h block those of other. Transactions of one session (LockOwner) never block each other.
 func (h holder) conflictsWith(other holder) bool {
 	if h.tx.party == other.tx.party {
 		return false

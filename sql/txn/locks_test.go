@@ -40,7 +40,7 @@ func TestLocks(t *testing.T) {
 		words := strings.Fields(does)
 		name := words[0]
 		if txs[name] == nil {
-			txs[name] = &Tx{party: &Party{}}
+			txs[name] = &Tx{party: &LockOwner{}}
 		}
 		got := "has"
 		if words[1] == "ends" {

@@ -117,7 +117,7 @@ func (tx *Tx) newest(ctx context.Context, res Resource, applied func(delta.Relat
 	s := tx.seq
 	p := s.findPending(res)
 	if p != nil && p.valueUnknown {
-		if _, err := s.Settle(ctx); err != nil {
+		if _, err := s.AwaitAllApplied(ctx); err != nil {
 			return nil, false, err
 		}
 		p = s.findPending(res)

@@ -94,7 +94,7 @@ func (c *producedCheck) wasRead(topic log.TopicID) bool { return c.reads[topic] 
 func (c *producedCheck) checkDurable(ctx context.Context) error {
 	for end := c.seq.o.Log.End(); c.checked.Less(end); {
 		entries, err := c.seq.o.Log.ReadFrom(ctx, c.checked, 0)
-		if errors.Is(err, log.ErrHistoryThinned) || c.scanned > maxScannedBytes {
+		if errors.Is(err, log.ErrHistoryRemoved) || c.scanned > maxScannedBytes {
 			return errReadChanged
 		}
 		for i := 0; err == nil && i < len(entries); i++ {

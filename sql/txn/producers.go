@@ -13,7 +13,7 @@ import (
 
 // A produced record takes no lock, so a table lock does not keep it out. A transaction that checks or rewrites all rows of a table needs the
 // table to stay unchanged, and therefore holds its producers back, with the lock mode blockProducers. Their batches are neither appended nor
-// acknowledged until the transaction has ended, and so follow its definitions in the log. If the transaction is idle for Options.Patience,
+// acknowledged until the transaction has ended, and so follow its definitions in the log. If the transaction is idle for Options.ProducerTimeout,
 // the batch goes first and the transaction fails. On an external Kafka cluster (log.SharedLog) the batch always goes first.
 
 // HoldProducers holds back the batches that are produced to a table until the transaction ends, and waits until the earlier ones are
@@ -30,7 +30,7 @@ func (tx *Tx) HoldProducers(ctx context.Context, rel delta.RelationID) error {
 	if r, ok := tx.seq.o.Catalog.Current().ByID(rel); ok && r.Kind == catalog.Stream && !tx.seq.o.Catalog.Current().Sharded(r) {
 		return tx.holdStream(ctx, r)
 	}
-	return tx.seq.Current(ctx, rel)
+	return tx.seq.AwaitRelation(ctx, rel)
 }
 
 // holdStream completes HoldProducers for a stream. A stream's batches normally bypass the sequencer, so a few may already be in flight. The
@@ -41,7 +41,7 @@ func (tx *Tx) holdStream(ctx context.Context, stream *catalog.Relation) error {
 		return err
 	}
 	if s.o.Log.Shared() == nil {
-		if err := s.Current(ctx, stream.ID); err != nil {
+		if err := s.AwaitRelation(ctx, stream.ID); err != nil {
 			return err
 		}
 		if tx.streamEnds == nil {
@@ -49,7 +49,7 @@ func (tx *Tx) holdStream(ctx context.Context, stream *catalog.Relation) error {
 		}
 		tx.streamEnds[stream.ID] = streamEnd{stream, s.endOf(stream)}
 	}
-	_, err := s.Settle(ctx)
+	_, err := s.AwaitAllApplied(ctx)
 	return err
 }
 
@@ -89,7 +89,7 @@ func (tx *Tx) holdsProducers() bool {
 }
 
 // SetWorking tells whether the session runs a statement or a commit. Only its own goroutine calls it.
-func (p *Party) SetWorking(on bool) {
+func (p *LockOwner) SetWorking(on bool) {
 	if working := p.activity.Load()&1 == 1; working != on {
 		p.activity.Add(1)
 	}
@@ -97,7 +97,7 @@ func (p *Party) SetWorking(on bool) {
 
 // areProducersBlocked reports whether a batch for a relation has to wait. The caller holds mu.
 func (s *Sequencer) areProducersBlocked(rel delta.RelationID) bool {
-	if s.o.Log.Shared() != nil || !s.Barred(rel) {
+	if s.o.Log.Shared() != nil || !s.MayHaveStrongLock(rel) {
 		return false
 	}
 	return slices.ContainsFunc(s.mu.locks.holders(Resource{ID: rel}), func(h holder) bool { return h.modes&blockProducers.set() != 0 && h.tx.abortErr == nil })
@@ -105,7 +105,7 @@ func (s *Sequencer) areProducersBlocked(rel delta.RelationID) bool {
 
 // awaitTurn waits in the queue of a relation's lock until no transaction holds its producers back. turn is a transaction that only owns this
 // lock. Once it has the lock, no transaction can hold the producers back until turn is rolled back. awaitTurn aborts the holders that stay
-// idle, or wait for a lock, for Options.Patience.
+// idle, or wait for a lock, for Options.ProducerTimeout.
 func (s *Sequencer) awaitTurn(ctx context.Context, turn *Tx, rel *catalog.Relation) error {
 	res := Resource{ID: rel.ID}
 	w := &waiter{holder: holder{turn, awaitProduce.set()}, res: res}
@@ -116,8 +116,8 @@ func (s *Sequencer) awaitTurn(ctx context.Context, turn *Tx, rel *catalog.Relati
 	}
 	s.mu.locks.enqueue(w)
 	s.mu.Unlock()
-	const checks = 10 // per Options.Patience
-	ticker := time.NewTicker(s.o.Patience / checks)
+	const checks = 10 // per Options.ProducerTimeout
+	ticker := time.NewTicker(s.o.ProducerTimeout / checks)
 	defer ticker.Stop()
 	type stall struct {
 		activity uint64

@@ -11,7 +11,7 @@ import (
 
 // A batch waits for a transaction that works, however long that takes, and ends one that has stopped working.
 func TestProducerPatience(t *testing.T) {
-	s, table := New(Options{Catalog: catalog.New(), Patience: 10 * time.Millisecond}), &catalog.Relation{ID: catalog.FirstID, Name: "t"}
+	s, table := New(Options{Catalog: catalog.New(), ProducerTimeout: 10 * time.Millisecond}), &catalog.Relation{ID: catalog.FirstID, Name: "t"}
 	migration := s.Begin(ReadCommitted)
 	if err := errors.Join(migration.LockTable(t.Context(), table.ID, Share, 0), migration.HoldProducers(t.Context(), table.ID)); err != nil {
 		t.Fatal(err)

@@ -177,20 +177,20 @@ type Locked struct {
 	Changed, Own bool
 }
 
-// Sight identifies the state in which a statement has read rows: the committed rows, and the transaction's own changes.
-type Sight struct {
+// ReadState identifies the state in which a statement has read rows: the committed rows, and the transaction's own changes.
+type ReadState struct {
 	// At is the Position of the committed rows, or a later one if that is not known exactly.
 	At log.Position
 	// Changes is how many changes the transaction had made.
 	Changes int
 }
 
-// SightNow returns the log's end and the number of own changes: a state that is no older than anything that the transaction has read.
-func (tx *Tx) SightNow() Sight { return Sight{tx.seq.o.Log.End(), tx.Count()} }
+// CurrentReadState returns the log's end and the number of own changes: a state that is no older than anything that the transaction has read.
+func (tx *Tx) CurrentReadState() ReadState { return ReadState{tx.seq.o.Log.End(), tx.Count()} }
 
 // LockSeen is Lock for a row that a statement has read with the values seen. It follows the row if an UPDATE has changed its key meanwhile,
 // and never mistakes another row at the same key for it. It fails with ErrChanged if it cannot tell where the row is.
-func (tx *Tx) LockSeen(ctx context.Context, rel *catalog.Relation, key []byte, seen row.Row, sight Sight, intent Intent, timeout time.Duration) (Locked, error) {
+func (tx *Tx) LockSeen(ctx context.Context, rel *catalog.Relation, key []byte, seen row.Row, sight ReadState, intent Intent, timeout time.Duration) (Locked, error) {
 	for at, followed := sight.At, false; ; {
 		res := Resource{rel.ID, string(key)}
 		added, err := tx.lock(ctx, res, modes(intent), timeout)
@@ -247,7 +247,7 @@ func compareSeen(rel *catalog.Relation, key []byte, v *Version, seen row.Row, in
 func sameKeys(rel *catalog.Relation, a, b row.Row) bool {
 	for i := range rel.Indexes {
 		x := &rel.Indexes[i]
-		if x.Unique && x.Where == 0 && !bytes.Equal(rows.Order(nil, rel, x.Columns, a), rows.Order(nil, rel, x.Columns, b)) {
+		if x.Unique && x.Where == 0 && !bytes.Equal(rows.AppendOrderedKey(nil, rel, x.Columns, a), rows.AppendOrderedKey(nil, rel, x.Columns, b)) {
 			return false
 		}
 	}
@@ -261,7 +261,7 @@ func (s *Sequencer) AwaitReadable(ctx context.Context, rel delta.RelationID, key
 		return nil
 	}
 	if p.valueUnknown {
-		_, err := s.Settle(ctx)
+		_, err := s.AwaitAllApplied(ctx)
 		return err
 	}
 	if err := p.ticket.Wait(ctx); err != nil {

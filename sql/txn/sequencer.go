@@ -58,9 +58,9 @@ type Options struct {
 	DiskFull func() bool
 	// OrderStream makes Admit the hook of a stream's topic, and waits until the batches that were appended without it are durable.
 	OrderStream func(context.Context, *catalog.Relation) error
-	// Patience is how long a produced batch waits for an idle transaction that holds it back (producers.go), or for the applier.
+	// ProducerTimeout is how long a produced batch waits for an idle transaction that holds it back (producers.go), or for the applier.
 	// Default five seconds.
-	Patience time.Duration
+	ProducerTimeout time.Duration
 }
 
 // Sequencer orders the writes to tables on one node: SQL's commits and produced batches. Each is submitted to the log under mu, so their
@@ -106,8 +106,8 @@ func New(o Options) *Sequencer {
 	if o.SlowRows == 0 {
 		o.SlowRows = SlowRows
 	}
-	if o.Patience == 0 {
-		o.Patience = 5 * time.Second
+	if o.ProducerTimeout == 0 {
+		o.ProducerTimeout = 5 * time.Second
 	}
 	if o.AwaitTable == nil {
 		o.AwaitTable = func(context.Context, delta.RelationID) error { return nil }
@@ -122,9 +122,9 @@ func New(o Options) *Sequencer {
 	return s
 }
 
-// Settle waits until every append that was ordered before the call is applied. A transaction releases its locks before its append is durable
-// or in the catalog, so the next holder needs Settle to see its effects. Appends that are ordered later have a higher Position than p.
-func (s *Sequencer) Settle(ctx context.Context) (p log.Position, err error) {
+// AwaitAllApplied waits until every append that was ordered before the call is applied. A transaction releases its locks before its append is durable
+// or in the catalog, so the next holder needs AwaitAllApplied to see its effects. Appends that are ordered later have a higher Position than p.
+func (s *Sequencer) AwaitAllApplied(ctx context.Context) (p log.Position, err error) {
 	s.mu.Lock()
 	t := s.mu.lastAppend
 	s.mu.Unlock()
@@ -141,16 +141,16 @@ func (s *Sequencer) Settle(ctx context.Context) (p log.Position, err error) {
 	return p, s.o.WaitApplied(ctx, s.o.Log.End())
 }
 
-// Current waits until every change of a relation's rows or definition that was ordered before the call is applied. For rel 0 it waits for
+// AwaitRelation waits until every change of a relation's rows or definition that was ordered before the call is applied. For rel 0 it waits for
 // every change of the catalog.
-func (s *Sequencer) Current(ctx context.Context, rel delta.RelationID) error {
+func (s *Sequencer) AwaitRelation(ctx context.Context, rel delta.RelationID) error {
 	s.mu.Lock()
 	behind := s.mu.applied.Less(s.mu.lastWrite[rel]) || s.o.Catalog.Current().Version(rel) < s.mu.definedVersions[rel]
 	s.mu.Unlock()
 	if !behind {
 		return nil
 	}
-	_, err := s.Settle(ctx)
+	_, err := s.AwaitAllApplied(ctx)
 	return err
 }
 

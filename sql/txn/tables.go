@@ -15,9 +15,9 @@ import (
 // each other. So, like PostgreSQL's fast path, a transaction only notes them in its own list (fastPathLocks). A request for a strong lock first
 // disables the fast path for that relation, and copies all noted locks into the lock table (disableFastPath).
 
-// Party is the owner of locks for deadlock detection. It is a session, whose SQL transaction and advisory locks are held by separate Tx
+// LockOwner is the owner of locks for deadlock detection. It is a session, whose SQL transaction and advisory locks are held by separate Tx
 // values.
-type Party struct {
+type LockOwner struct {
 	// PID identifies it in reports of locks. It is set before the first lock.
 	PID    int32
 	waiter *waiter // guarded by the sequencer
@@ -69,7 +69,7 @@ func (tx *Tx) LockTable(ctx context.Context, rel delta.RelationID, mode Mode, ti
 		return tx.lockStrongly(ctx, TableLock{rel, mode}, timeout, false)
 	}
 	res := Resource{ID: rel}
-	held, added := tx.fastPath.note(rel, mode, func() bool { return !tx.seq.Barred(rel) })
+	held, added := tx.fastPath.note(rel, mode, func() bool { return !tx.seq.MayHaveStrongLock(rel) })
 	if added {
 		tx.noteTaken(res, mode.set())
 	} else if !held {
@@ -124,7 +124,7 @@ func (tx *Tx) lockStrongly(ctx context.Context, l TableLock, timeout time.Durati
 	}
 	tx.strongLocks[l.Relation] |= l.Mode.set()
 	// A writer releases its lock before its changes are applied. What is read under this lock must have them.
-	return tx.seq.Current(ctx, l.Relation)
+	return tx.seq.AwaitRelation(ctx, l.Relation)
 }
 
 // disableFastPath makes every lock of a relation go through the lock table, until tx ends.
@@ -184,9 +184,9 @@ func (t *lockTable) transferFastPathLocks(tx *Tx, rel delta.RelationID) {
 // strongBuckets is the number of counters of strong locks. Relations that share a counter only lose the fast path for their weak locks.
 const strongBuckets = 1024
 
-// Barred reports whether a transaction may hold or be waiting for a lock above ROW EXCLUSIVE on a relation. Relations share counters, so
+// MayHaveStrongLock reports whether a transaction may hold or be waiting for a lock above ROW EXCLUSIVE on a relation. Relations share counters, so
 // there are false positives.
-func (s *Sequencer) Barred(rel delta.RelationID) bool {
+func (s *Sequencer) MayHaveStrongLock(rel delta.RelationID) bool {
 	return s.strongLockCounts[rel%strongBuckets].Load() > 0
 }
 

@@ -83,8 +83,8 @@ type Tx struct {
 	// producedEvents are the new events of a produced append. They are not in changes, because the append already has their records.
 	producedEvents map[Resource]row.Row
 	forbidden      map[delta.RelationID]error
-	erases         bool   // it has defined an erasure
-	party          *Party // the owner of its locks: its session, or a Party of its own
+	erases         bool       // it has defined an erasure
+	party          *LockOwner // the owner of its locks: its session, or a LockOwner of its own
 	// outcomeKnown is nil unless Commit has given up waiting. It is closed when the outcome is known.
 	outcomeKnown chan struct{}
 
@@ -100,14 +100,14 @@ func (s *Sequencer) Begin(iso Isolation) *Tx {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mu.nextTx++
-	tx := &Tx{ID: s.mu.nextTx, seq: s, Isolation: iso, began: s.mu.applied, party: &Party{}, memory: limit.Account{Pool: s.o.Memory}}
+	tx := &Tx{ID: s.mu.nextTx, seq: s, Isolation: iso, began: s.mu.applied, party: &LockOwner{}, memory: limit.Account{Pool: s.o.Memory}}
 	tx.changes = s.newBuffer()
 	s.addActive(tx)
 	return tx
 }
 
-// Of makes the locks of tx belong to a session, for deadlock detection. tx must have no locks yet.
-func (tx *Tx) Of(p *Party) *Tx {
+// WithOwner makes the locks of tx belong to a session, for deadlock detection. tx must have no locks yet.
+func (tx *Tx) WithOwner(p *LockOwner) *Tx {
 	tx.party = p
 	return tx
 }

@@ -117,7 +117,7 @@ func (tx *Tx) awaitHeap(ctx context.Context, t *log.Ticket) error {
 func (tx *Tx) detach(ctx context.Context, t *log.Ticket) {
 	s := tx.seq
 	s.mu.Lock()
-	tx.party = &Party{PID: tx.party.PID} // the session's next transaction must wait for these locks too
+	tx.party = &LockOwner{PID: tx.party.PID} // the session's next transaction must wait for these locks too
 	s.mu.Unlock()
 	tx.outcomeKnown = make(chan struct{})
 	go func() { // the log completes every ticket, at the latest when it stops

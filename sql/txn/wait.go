@@ -111,7 +111,7 @@ func (t *lockTable) enqueue(w *waiter) {
 // findCycle returns the waiters through which start waits for its own session, or nil. If queues is set, it also follows waits behind an
 // earlier request, and queuedWaiter is a waiter of the cycle that has such a wait.
 func (t *lockTable) findCycle(start *waiter, queues bool) (cycle []*waiter, queuedWaiter *waiter) {
-	seen := map[*Party]bool{}
+	seen := map[*LockOwner]bool{}
 	var follow func(w *waiter) bool
 	follow = func(w *waiter) bool {
 		for tx, queued := range t.locks.at(w.res).blockers(w) {

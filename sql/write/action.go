@@ -220,7 +220,7 @@ func (t *Table) follow(ctx context.Context, ref reference, key []byte, c txn.Cha
 	if err != nil || !there {
 		return err
 	}
-	was, _ := rows.Named(ref.parent, ref.fk, c.Old)
+	was, _ := rows.ParentKey(ref.parent, ref.fk, c.Old)
 	if is, ok := rows.Referred(ref.child, ref.parent, ref.fk, r); !ok || string(is) != string(was) {
 		return nil // the row got another parent while this statement waited for its lock
 	}

@@ -32,7 +32,7 @@ func (s *Statement) End(ctx context.Context) error {
 		defer s.noteEnded()
 	}
 	if s.removes {
-		if err := s.db.o.Sequencer.Current(ctx, 0); err != nil { // the catalog must have any new foreign key to the removed rows
+		if err := s.db.o.Sequencer.AwaitRelation(ctx, 0); err != nil { // the catalog must have any new foreign key to the removed rows
 			return err
 		}
 	}

@@ -54,7 +54,7 @@ func (t *Table) Erase(ctx context.Context, prefix []byte, erased func(key []byte
 // EndErasure is End for an erasure that is repeated after a restore, and so must not fail. The restore may have brought back rows that refer
 // to the erased key. Each gets the ON DELETE action of its foreign key, or stays as it is if a constraint forbids that.
 func (t *Table) EndErasure(ctx context.Context) error {
-	if err := t.db.o.Sequencer.Current(ctx, 0); err != nil {
+	if err := t.db.o.Sequencer.AwaitRelation(ctx, 0); err != nil {
 		return err
 	}
 	t.lenient = true

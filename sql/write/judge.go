@@ -20,7 +20,7 @@ import (
 // EndWithoutActions is End without triggers and without the ON DELETE and ON UPDATE actions of foreign keys: a row that refers to a removed
 // row is always a violation. No constraint is deferred.
 func (s *Statement) EndWithoutActions(ctx context.Context) error {
-	if err := s.db.o.Sequencer.Current(ctx, 0); err != nil || !s.related() {
+	if err := s.db.o.Sequencer.AwaitRelation(ctx, 0); err != nil || !s.related() {
 		return err
 	}
 	s.withoutActions = true

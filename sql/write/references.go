@@ -165,8 +165,8 @@ func (ref reference) lostBy(c txn.Change) (key []byte, _ txn.Change, ok bool) {
 	if c.New == nil {
 		c.New = c.Moved
 	}
-	if key, ok = rows.Named(ref.parent, ref.fk, c.Old); ok && c.New != nil {
-		now, has := rows.Named(ref.parent, ref.fk, c.New)
+	if key, ok = rows.ParentKey(ref.parent, ref.fk, c.Old); ok && c.New != nil {
+		now, has := rows.ParentKey(ref.parent, ref.fk, c.New)
 		ok = !has || !bytes.Equal(now, key)
 	}
 	return key, c, ok
@@ -230,7 +230,7 @@ func (s *Statement) fence(ctx context.Context, ref reference, keys loss) error {
 			return err
 		}
 	}
-	return s.db.o.Sequencer.Current(ctx, ref.child.ID)
+	return s.db.o.Sequencer.AwaitRelation(ctx, ref.child.ID)
 }
 
 // eachChild calls fn with the child rows that refer to one of the keys. It uses the foreign key's index, or scans the table when that is less

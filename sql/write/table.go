@@ -27,7 +27,7 @@ func (t *Table) Current(ctx context.Context, key []byte, strength plan.LockStren
 }
 
 // LockSeen is Current for a row that a statement has read with the values seen: see txn.Tx.LockSeen.
-func (t *Table) LockSeen(ctx context.Context, key []byte, seen row.Row, sight txn.Sight, strength plan.LockStrength) (txn.Locked, error) {
+func (t *Table) LockSeen(ctx context.Context, key []byte, seen row.Row, sight txn.ReadState, strength plan.LockStrength) (txn.Locked, error) {
 	return t.tx.LockSeen(ctx, t.Relation, key, seen, sight, txn.ToWrite(strength), t.wait)
 }
 

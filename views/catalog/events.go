@@ -47,9 +47,9 @@ func (r *Relation) MissingPlaceColumns() []Column {
 	return slices.DeleteFunc(slices.Clone(PlaceColumns), func(c Column) bool { return r.Kind != Stream || r.ColumnIndex(c.Name) >= 0 })
 }
 
-// Yields reports whether a hidden column gives way to a user's column or alias of the same name. Streams without a key had no hidden
+// IsShadowable reports whether a hidden column gives way to a user's column or alias of the same name. Streams without a key had no hidden
 // columns in earlier releases, so applications may already use those names.
-func (r *Relation) Yields(column int) bool {
+func (r *Relation) IsShadowable(column int) bool {
 	return r.Kind == Stream && r.Events == nil && r.Columns[column].Hidden
 }
 

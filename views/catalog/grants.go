@@ -40,8 +40,8 @@ func (s *Snapshot) DefaultACL(role uint32, schema delta.RelationID, c Class) (*D
 	return nil, false
 }
 
-// BeginsWith returns the initial ACL of an object that a role creates in a schema. nil stands for the default of its class.
-func (s *Snapshot) BeginsWith(role uint32, schema string, c Class) ACL {
+// InitialACL returns the initial ACL of an object that a role creates in a schema. nil stands for the default of its class.
+func (s *Snapshot) InitialACL(role uint32, schema string, c Class) ACL {
 	if len(s.defaults) == 0 {
 		return nil
 	}

@@ -36,9 +36,9 @@ func (t Timing) Horizon(now time.Time) int64 {
 	return horizon
 }
 
-// Reprieved reports whether expiration is suspended at the time now. It is suspended for one Retention after since, the time at which a
+// IsExpirySuspended reports whether expiration is suspended at the time now. It is suspended for one Retention after since, the time at which a
 // server resumed after a restore to the past, or at which its clock jumped: see log.History.
-func (t Timing) Reprieved(since, now time.Time) bool {
+func (t Timing) IsExpirySuspended(since, now time.Time) bool {
 	return !since.IsZero() && !now.Before(since) && now.Sub(since) < t.Retention
 }
 
@@ -64,8 +64,8 @@ func (r *Relation) EventTime() int {
 	return slices.IndexFunc(r.Columns, func(c Column) bool { return name != "" && c.Name == name })
 }
 
-// Outlived returns a relation that a view reads directly and whose rows expire, or nil.
-func (s *Snapshot) Outlived(view *Relation) *Relation {
+// FindExpiringInput returns a relation that a view reads directly and whose rows expire, or nil.
+func (s *Snapshot) FindExpiringInput(view *Relation) *Relation {
 	for _, id := range view.DependsOn {
 		if in, ok := s.ByID(id); ok && in.Expires() {
 			return in

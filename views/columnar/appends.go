@@ -41,9 +41,9 @@ type History struct {
 	Unplaced delta.Position `json:"unplaced,omitzero"`
 	// Expired is the last append of which rows have expired.
 	Expired delta.Position `json:"expired,omitzero"`
-	// Thinned is the Position of the last change that asked for rows of the stream to expire (RelationChange.Expire). It is zero where that
+	// LastExpiry is the Position of the last change that asked for rows of the stream to expire (RelationChange.Expire). It is zero where that
 	// is not recorded.
-	Thinned delta.Position `json:"thinned,omitzero"`
+	LastExpiry delta.Position `json:"thinned,omitzero"`
 	// Newest has the greatest times among the rows that have expired. If Untimed is set, it omits some of those rows.
 	Newest  newestTimes `json:"newest,omitzero"`
 	Untimed bool        `json:"untimed,omitempty"`
@@ -70,10 +70,10 @@ func (h History) NewestExpired(column int) (newest int64, anyExpired, complete b
 
 // MayHaveExpiredAfter reports whether rows may have expired that the relation had at a Position.
 func (h History) MayHaveExpiredAfter(at delta.Position) bool {
-	if h.Thinned.IsZero() {
+	if h.LastExpiry.IsZero() {
 		return h.Newest != nil || h.hasUnknownTimes()
 	}
-	return at.Less(h.Thinned)
+	return at.Less(h.LastExpiry)
 }
 
 // historyOf returns the History of a manifest's entry. An entry without a History was written by a release that recorded no appends.

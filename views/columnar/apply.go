@@ -279,7 +279,7 @@ func (s *Store) applyChange(pos delta.Position, c *RelationChange, tails newTail
 	defer s.noteChange(r)
 	r.dirty, r.mark = true, c.Mark
 	if c.Expire != 0 {
-		r.history.Thinned = pos
+		r.history.LastExpiry = pos
 	}
 	if c.Expire != 0 && s.apply.aligned {
 		r.expire(AlignedExpiry(c.Expire, c.Time), c.Time, endOfLog)

@@ -23,9 +23,9 @@ type Background struct {
 	placeholders map[*relation]*Relation
 }
 
-// Leave begins a Background for some relations with keys and some without, given by their schemas. It is called before the Apply of the
+// BeginBackground begins a Background for some relations with keys and some without, given by their schemas. It is called before the Apply of the
 // tick that ends at to. The caller must call End.
-func (s *Store) Leave(to delta.Position, keyed, unkeyed map[delta.RelationID]*arrow.Schema) *Background {
+func (s *Store) BeginBackground(to delta.Position, keyed, unkeyed map[delta.RelationID]*arrow.Schema) *Background {
 	a := &s.apply
 	a.Lock()
 	defer a.Unlock()

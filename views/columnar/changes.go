@@ -33,11 +33,11 @@ func (r *Relation) Appended(ctx context.Context, after, through delta.Position, 
 	if floor := maxPosition(r.History.Expired, r.History.Unplaced); after.Less(floor) && after.Less(through) {
 		return errs.New(errs.NotFound, "history thinned: the rows appended after position %v are no longer kept, only those after %v", after, floor)
 	}
-	return r.Living(ctx, after, through, fn)
+	return r.VisitLive(ctx, after, through, fn)
 }
 
-// Living is like Appended, but skips the rows that have expired or have no Position instead of failing because of them.
-func (r *Relation) Living(ctx context.Context, after, through delta.Position, fn Visitor) error {
+// VisitLive is like Appended, but skips the rows that have expired or have no Position instead of failing because of them.
+func (r *Relation) VisitLive(ctx context.Context, after, through delta.Position, fn Visitor) error {
 	if !after.Less(through) {
 		return nil
 	}

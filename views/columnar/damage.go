@@ -11,8 +11,8 @@ func (s *Store) noteDamage(g *segment, err error) error {
 	return err
 }
 
-// tolerates reports whether the store continues after an error: see Options.OutliveDamage.
-func (s *Store) tolerates(err error) bool { return s.opts.OutliveDamage && errs.Is(err, errs.Corrupt) }
+// tolerates reports whether the store continues after an error: see Options.TolerateDamage.
+func (s *Store) tolerates(err error) bool { return s.opts.TolerateDamage && errs.Is(err, errs.Corrupt) }
 
 // Damage returns the error of the first damaged segment that was found, or nil.
 func (s *Store) Damage() error {

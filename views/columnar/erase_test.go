@@ -26,7 +26,7 @@ func selectValues(before func(int64), values ...int64) Selection {
 }
 
 func leaveStream(s *Store, to delta.Position) *Background {
-	return s.Leave(to, nil, map[delta.RelationID]*arrow.Schema{stream: streamRows().Rows.Schema()})
+	return s.BeginBackground(to, nil, map[delta.RelationID]*arrow.Schema{stream: streamRows().Rows.Schema()})
 }
 
 func snapshotOf(t *testing.T, s *Store, errs ...error) *Snapshot {

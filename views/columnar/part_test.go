@@ -77,7 +77,7 @@ func TestSizeOfAStreamThatIsBehind(t *testing.T) {
 	schema := rows.Rows.Schema()
 	before := snapshotOf(t, s, s.Apply(at(1), rows), s.Flush())
 	defer before.Close()
-	background := s.Leave(at(2), nil, map[delta.RelationID]*arrow.Schema{stream: schema})
+	background := s.BeginBackground(at(2), nil, map[delta.RelationID]*arrow.Schema{stream: schema})
 	behind := snapshotOf(t, s, s.Apply(at(2)))
 	defer behind.Close()
 	if got, want := behind.SizeOf(stream), before.SizeOf(stream); got != want || want.Bytes == 0 {

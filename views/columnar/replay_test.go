@@ -25,7 +25,7 @@ func TestReplayFlushesWhileOthersAreAhead(t *testing.T) {
 	ofOther.Relation = other
 	s := openStore(t, o)
 	err := s.Apply(at(1))
-	background := s.Leave(at(2), nil, map[delta.RelationID]*arrow.Schema{stream: ofOther.Rows.Schema()})
+	background := s.BeginBackground(at(2), nil, map[delta.RelationID]*arrow.Schema{stream: ofOther.Rows.Schema()})
 	err = errors.Join(err, s.Apply(at(2)), s.Apply(at(3), ofOther), s.Flush())
 	background.End(errors.New("crashed"))
 	for _, replayed := range []int{15, 5, parts} {

@@ -9,10 +9,10 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 )
 
-// Sift rewrites an append-only view (a derived relation) with the rows that keep selects from each record, or with no rows if keep is nil.
-// The rows get new row numbers (ordinals) from Derived.Next on, and keep their order, Positions and age. Sift returns their number. No
+// FilterDerived rewrites an append-only view (a derived relation) with the rows that keep selects from each record, or with no rows if keep is nil.
+// The rows get new row numbers (ordinals) from Derived.Next on, and keep their order, Positions and age. FilterDerived returns their number. No
 // replay repeats the rewrite, so the caller must discard the store if the process crashes before the next Flush.
-func (s *Store) Sift(ctx context.Context, id delta.RelationID, keep func(arrow.Record) arrow.Record) (kept int64, err error) {
+func (s *Store) FilterDerived(ctx context.Context, id delta.RelationID, keep func(arrow.Record) arrow.Record) (kept int64, err error) {
 	snap, err := s.DerivedSnapshot()
 	if err != nil {
 		return 0, err

@@ -52,9 +52,9 @@ type Options struct {
 	FlushEvery time.Duration
 	// VerifyAtOpen limits the bytes of segments whose checksums Open verifies, 1 GiB by default. Run verifies the rest.
 	VerifyAtOpen limit.Bytes
-	// OutliveDamage keeps the store working when a segment is damaged, so that only reads of that relation fail. Otherwise Open and Run
+	// TolerateDamage keeps the store working when a segment is damaged, so that only reads of that relation fail. Otherwise Open and Run
 	// fail.
-	OutliveDamage bool
+	TolerateDamage bool
 	// SmallRows is the number of live rows below which a segment is merged into the segment of the next flush. The default is 65,536.
 	SmallRows int64
 	// Bind binds an enum type to the catalog, which knows the label that older rows have in an added column. It may be nil if there are no

@@ -16,7 +16,7 @@ import (
 
 // A batch may leave some relations to a background batch, so that the batches after it need not wait for a large write. The steps are:
 //
-//  1. Batch.Leave records the Omission with the batch's Position. From then on, a read of those relations waits.
+//  1. Batch.DeferToBackground records the Omission with the batch's Position. From then on, a read of those relations waits.
 //  2. Store.BeginOmitted begins the background batch, whose commit removes that record.
 //  3. Background.End takes a new snapshot. Snapshots that were taken since step 1 read those relations from it.
 //
@@ -82,9 +82,9 @@ type Background struct {
 	holders atomic.Int32
 }
 
-// Leave records that the batch omits the changes of some relations and indexes. It must be the last call before Commit. The caller must
+// DeferToBackground records that the batch omits the changes of some relations and indexes. It must be the last call before Commit. The caller must
 // call End on the result.
-func (b *Batch) Leave(ids []delta.RelationID) *Background {
+func (b *Batch) DeferToBackground(ids []delta.RelationID) *Background {
 	s := b.store
 	g := &Background{Omission: Omission{From: s.Position(), To: b.pos, IDs: ids}, store: s, done: make(chan struct{})}
 	g.holders.Store(1)
@@ -100,7 +100,7 @@ func (b *Batch) Leave(ids []delta.RelationID) *Background {
 }
 
 // BeginOmitted starts the background batch for the appends from first through last. It writes the changes that an earlier batch has left
-// out (Leave). The appends must be the first of o, which must be the earliest Omission of its relations.
+// out (DeferToBackground). The appends must be the first of o, which must be the earliest Omission of its relations.
 func (s *Store) BeginOmitted(o Omission, first, last delta.Position) (*Batch, error) {
 	b, err := s.BeginFor(first, []delta.RelationID{}...)
 	if err != nil {

@@ -8,10 +8,10 @@ import (
 	"github.com/miracledb/miracledb/internal/limit"
 )
 
-// This file lets the size of Pebble's block cache follow the server's needs. Lend adds spare memory to the cache (a loan), and Frugal keeps
+// This file lets the size of Pebble's block cache follow the server's needs. Lend adds spare memory to the cache (a loan), and FreezeCacheSize keeps
 // the cache from growing during a large scan whose blocks will not be read again.
 
-// minFrozenCacheSize is the size to which the block cache may still grow under Store.Frugal.
+// minFrozenCacheSize is the size to which the block cache may still grow under Store.FreezeCacheSize.
 const minFrozenCacheSize = 64 * limit.MiB
 
 // blockCache is Pebble's cache with a size that can change. It is created at its largest size, and the part that it must not use is reserved.
@@ -22,7 +22,7 @@ type blockCache struct {
 	mu                  struct {
 		sync.Mutex
 		loan limit.Bytes
-		// freezes counts the unreleased calls of Store.Frugal. While there are any, frozenSize bounds the size.
+		// freezes counts the unreleased calls of Store.FreezeCacheSize. While there are any, frozenSize bounds the size.
 		freezes    int
 		frozenSize limit.Bytes
 		unreserve  func()
@@ -48,8 +48,8 @@ func (c *blockCache) resize(change func()) {
 	c.mu.unreserve = c.Reserve(int(limit.Bytes(c.MaxSize()) - c.memTables - size))
 }
 
-// Frugal keeps the block cache from growing until release is called. It is for a caller that reads a great part of the store once.
-func (s *Store) Frugal() (release func()) {
+// FreezeCacheSize keeps the block cache from growing until release is called. It is for a caller that reads a great part of the store once.
+func (s *Store) FreezeCacheSize() (release func()) {
 	c := s.cache
 	c.resize(func() {
 		c.mu.freezes++
@@ -63,8 +63,8 @@ func (s *Store) Frugal() (release func()) {
 // Cached returns the size of the blocks in the cache.
 func (s *Store) Cached() limit.Bytes { return limit.Bytes(s.cache.Size()) }
 
-// Lend lets the block cache exceed Options.Cache by the amount loan, up to Options.MaxLoan. It replaces the previous loan.
-func (s *Store) Lend(loan limit.Bytes) {
+// SetExtraCache lets the block cache exceed Options.Cache by the amount loan, up to Options.MaxLoan. It replaces the previous loan.
+func (s *Store) SetExtraCache(loan limit.Bytes) {
 	s.cache.resize(func() { s.cache.mu.loan = min(loan, s.opts.MaxLoan) })
 }
 

@@ -14,9 +14,9 @@ import (
 )
 
 // This file removes erased data from the store for good. Deleting a row is not enough, because its bytes stay in undo records (the previous
-// values that are kept for reading the past) and in Pebble's files. Forget deletes the undo records, and Purge rewrites the files.
+// values that are kept for reading the past) and in Pebble's files. EraseUndo deletes the undo records, and Purge rewrites the files.
 
-// Purge implements views.Store. It does not remove undo records; Forget does.
+// Purge implements views.Store. It does not remove undo records; EraseUndo does.
 func (s *Store) Purge(ctx context.Context) error {
 	s.rowCache.clear() // The row cache may have the bytes of a deleted key, in an entry that marks the key as absent.
 	files, err := s.drainUndoFiles(ctx)
@@ -26,7 +26,7 @@ func (s *Store) Purge(ctx context.Context) error {
 	return wrap("purge", err)
 }
 
-// Each of these keys is followed by a relation's id. They record the Position before which Forget has made the relation's changes, or also
+// Each of these keys is followed by a relation's id. They record the Position before which EraseUndo has made the relation's changes, or also
 // its rows, unreadable.
 var metaChangesFrom, metaRowsFrom = []byte{spaceMeta, 'c'}, []byte{spaceMeta, 'r'}
 
@@ -34,10 +34,10 @@ func relationKey(meta []byte, rel delta.RelationID) []byte {
 	return binary.BigEndian.AppendUint32(slices.Clone(meta), uint32(rel))
 }
 
-// Forget deletes undo records of a relation up to a Position, outside of any batch: those that erased selects, or all if it is nil.
+// EraseUndo deletes undo records of a relation up to a Position, outside of any batch: those that erased selects, or all if it is nil.
 // The past then looks as if the selected rows had never existed. Store.Changes and History refuse to begin in that past, because their
 // reader may hold such a row and would never learn of its deletion. No replay may begin before the Position.
-func (s *Store) Forget(rel delta.RelationID, through delta.Position, erased func(at delta.Position, key []byte) bool) error {
+func (s *Store) EraseUndo(rel delta.RelationID, through delta.Position, erased func(at delta.Position, key []byte) bool) error {
 	lo, hi := appendPrefix(nil, spaceUndo, rel), appendUndoKey(nil, rel, nextPosition(through), nil)
 	snap := s.db.NewSnapshot() // the snapshot keeps the undo files from being removed
 	defer func() { _ = snap.Close() }()
@@ -88,7 +88,7 @@ func (s *Store) applyUndoDeletions(b *pebble.Batch, rel delta.RelationID, last d
 	return wrap("forget", err)
 }
 
-// checkNotErased fails if Forget has removed what a reader at a Position needs.
+// checkNotErased fails if EraseUndo has removed what a reader at a Position needs.
 func (s *Snapshot) checkNotErased(meta []byte, rel delta.RelationID, at delta.Position) error {
 	b, found, err := get(s.s, nil, relationKey(meta, rel))
 	if err != nil || !found {

@@ -29,7 +29,7 @@ type Options struct {
 
 	Cache    limit.Bytes // the block cache, not counting the memtables; 64 MiB by default
 	MemTable limit.Bytes // the size of one memtable; 64 MiB by default
-	// MaxLoan is how far Store.Lend may let the block cache grow beyond Cache.
+	// MaxLoan is how far Store.SetExtraCache may let the block cache grow beyond Cache.
 	MaxLoan limit.Bytes
 	// Rows is the size of the cache of rows and index entries that are read by key. 0 disables that cache.
 	Rows limit.Bytes

@@ -12,7 +12,7 @@ import (
 type subject struct{ *heap.Store }
 
 func (s subject) ForgetKey(key string) error {
-	return s.Forget(1, s.Position(), func(_ delta.Position, k []byte) bool { return string(k) == key })
+	return s.EraseUndo(1, s.Position(), func(_ delta.Position, k []byte) bool { return string(k) == key })
 }
 
 func (s subject) Tick(pos delta.Position, writes []viewstest.Write) error {

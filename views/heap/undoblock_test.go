@@ -77,8 +77,8 @@ func TestUndoBlocksEqualSingleRecords(t *testing.T) {
 		defer s.Close()
 		writeOverlappingRuns(t, s, write)
 		past = pastOf(t, s)
-		s.opts.Batch = 50_000 // Forget takes several batches
-		if err := s.Forget(7, s.Position(), erased); err != nil {
+		s.opts.Batch = 50_000 // EraseUndo takes several batches
+		if err := s.EraseUndo(7, s.Position(), erased); err != nil {
 			t.Fatal(err)
 		}
 		it, _ := s.db.NewIter(&pebble.IterOptions{LowerBound: []byte{spaceUndo}})

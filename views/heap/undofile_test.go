@@ -66,14 +66,14 @@ func TestUndoFilesEqualBlocks(t *testing.T) {
 	erased := func(_ delta.Position, key []byte) bool { return bytes.HasPrefix(key, []byte("key-00")) }
 	blocks := filled(t, Options{FS: vfs.NewMem(), Dir: "heap"})
 	before := pastOf(t, blocks)
-	succeed(t, blocks.Forget(7, blocks.Position(), erased))
+	succeed(t, blocks.EraseUndo(7, blocks.Position(), erased))
 	for name, o := range map[string]Options{"plain": {FS: vfs.NewMem()}, "spilling": {FS: vfs.NewMem(), Batch: 200_000}, "full disk": {FS: full}} {
 		o.Dir, o.UndoInFiles = "heap", true
 		s := filled(t, o)
 		if !slices.Equal(pastOf(t, s), before) || o.Batch == 0 && len(undoFilesOf(s)) == 0 {
 			t.Errorf("%s: the past differs, with the files %v", name, undoFilesOf(s))
 		}
-		succeed(t, s.Checkpoint("copy"), s.Forget(7, s.Position(), erased), s.Purge(t.Context()))
+		succeed(t, s.Checkpoint("copy"), s.EraseUndo(7, s.Position(), erased), s.Purge(t.Context()))
 		if !slices.Equal(pastOf(t, s), pastOf(t, blocks)) || len(undoFilesOf(s)) > 0 {
 			t.Errorf("%s: after a purge the past differs, or the files %v remain", name, undoFilesOf(s))
 		}

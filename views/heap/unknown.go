@@ -83,8 +83,8 @@ func (b *Batch) DropUnknown(rel delta.RelationID) error {
 	return b.fail(b.b.DeleteRange(lo, hi, nil))
 }
 
-// LastingUnknown returns the interval that BeginUnknown has recorded and that has not ended, or nil.
-func (s *Store) LastingUnknown(rel delta.RelationID) (*Unknown, error) {
+// OpenUnknown returns the interval that BeginUnknown has recorded and that has not ended, or nil.
+func (s *Store) OpenUnknown(rel delta.RelationID) (*Unknown, error) {
 	value, found, err := s.get(nil, appendUndoKey(nil, unknownIntervalsOf(rel), openEnd, nil))
 	if !found {
 		return nil, err

@@ -84,12 +84,12 @@ func Referred(child, parent *catalog.Relation, fk *catalog.ForeignKey, r row.Row
 	return key, true
 }
 
-// Named returns the key by which other rows reference the row r of parent through fk. ok is false if the key has a NULL, because no row can
+// ParentKey returns the key by which other rows reference the row r of parent through fk. ok is false if the key has a NULL, because no row can
 // reference it then.
-func Named(parent *catalog.Relation, fk *catalog.ForeignKey, r row.Row) (key []byte, ok bool) {
+func ParentKey(parent *catalog.Relation, fk *catalog.ForeignKey, r row.Row) (key []byte, ok bool) {
 	columns := referencedColumns(parent, fk)
 	null := slices.ContainsFunc(columns, func(i int) bool { return r[i].IsNull() })
-	return Order(nil, parent, columns, r), !null
+	return AppendOrderedKey(nil, parent, columns, r), !null
 }
 
 // Referring yields the tables that refer to rel, with the foreign key by which they do.

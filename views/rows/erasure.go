@@ -13,7 +13,7 @@ import (
 
 // Digest returns the digest of the key by which a row is erased.
 func Digest(rel *catalog.Relation, r row.Row) log.KeyDigest {
-	return digest(rel, Order(nil, rel, rel.ErasableKey(), r))
+	return digest(rel, AppendOrderedKey(nil, rel, rel.ErasableKey(), r))
 }
 
 // digest hashes an encoded key together with the numbers of the key's columns and the relation's KeyEra, which grows whenever the same key
@@ -68,7 +68,7 @@ func (e *ErasedEvents) Meet(key []byte) { e.hasKey(key[:len(key)-revisionBytes])
 
 // Has reports whether an event's key is erased. It reads no other column.
 func (e *ErasedEvents) Has(event row.Row) bool {
-	e.key = Order(e.key[:0], e.rel, e.rel.ErasableKey(), event)
+	e.key = AppendOrderedKey(e.key[:0], e.rel, e.rel.ErasableKey(), event)
 	return e.hasKey(e.key)
 }
 

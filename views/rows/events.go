@@ -13,7 +13,7 @@ import (
 // HeadEntry returns the entry of an event's key in the index catalog.Events.Heads, which has the newest revision of each key of a keyed
 // stream.
 func HeadEntry(rel *catalog.Relation, event row.Row) []byte {
-	return Order(nil, rel, []int{rel.Events.Key}, event)
+	return AppendOrderedKey(nil, rel, []int{rel.Events.Key}, event)
 }
 
 // EncodeRevision returns the value of a HeadEntry.

@@ -14,7 +14,7 @@ import (
 
 // Key appends a row's key in the heap: its primary key in an encoding that keeps the order.
 func Key(dst []byte, rel *catalog.Relation, r row.Row) []byte {
-	return Order(dst, rel, rel.Key, r)
+	return AppendOrderedKey(dst, rel, rel.Key, r)
 }
 
 // KeyOf appends the key that has these values in the primary key's columns. Fewer values give a prefix of the key.
@@ -25,8 +25,8 @@ func KeyOf(dst []byte, rel *catalog.Relation, values []row.Value) []byte {
 	return dst
 }
 
-// Order appends some of a row's columns in an encoding that compares as they do, NULLs last.
-func Order(dst []byte, rel *catalog.Relation, columns []int, r row.Row) []byte {
+// AppendOrderedKey appends some of a row's columns in an encoding that compares as they do, NULLs last.
+func AppendOrderedKey(dst []byte, rel *catalog.Relation, columns []int, r row.Row) []byte {
 	if dst == nil && len(columns) > 0 {
 		dst = make([]byte, 0, 9*len(columns)) // enough for integers
 	}
@@ -48,7 +48,7 @@ func Entry(rel *catalog.Relation, x *catalog.Index, r row.Row) (entry []byte, ok
 		return nil, false
 	}
 	null := !x.NullsEqual && slices.ContainsFunc(x.Columns, func(i int) bool { return rel.Value(i, r).IsNull() })
-	return Order(nil, rel, x.Columns, r), !null
+	return AppendOrderedKey(nil, rel, x.Columns, r), !null
 }
 
 // Entries returns all entries of the row at key in an index of any kind, as the heap stores them, distinct and in ascending order. An entry
@@ -146,8 +146,8 @@ func Widen(rel *catalog.Relation, r row.Row) (row.Row, error) {
 // IDColumn is the name of the hidden key column of a table without a primary key.
 const IDColumn = "_rowid"
 
-// HasID returns the index of the hidden key column, -1 when the relation has none.
-func HasID(rel *catalog.Relation) int {
+// RowIDColumn returns the index of the hidden key column, -1 when the relation has none.
+func RowIDColumn(rel *catalog.Relation) int {
 	return slices.IndexFunc(rel.Columns, func(c catalog.Column) bool { return c.Hidden && c.Name == IDColumn })
 }
 

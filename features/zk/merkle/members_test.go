@@ -21,7 +21,7 @@ func (followerLog) ChangeProperties(context.Context, func(*log.Properties) (map[
 }
 
 func (l followerLog) Read(ctx context.Context, p log.Partition, offset int64, limit log.ReadLimit) ([]byte, error) {
-	limit.GivenUp = limit.GivenUp && l.keeps
+	limit.IncludeDeleted = limit.IncludeDeleted && l.keeps
 	return l.Log.Read(ctx, p, offset, limit)
 }
 

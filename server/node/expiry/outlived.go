@@ -113,14 +113,14 @@ func (x *failureExpiry) order(ctx context.Context, orders tick.Orders, now time.
 // decide returns the orders that are due. The writer does not have the stores of other shards, so it assumes that they have something to expire.
 func (x *failureExpiry) decide(now time.Time) tick.Orders {
 	orders := tick.Orders{Rejected: map[delta.RelationID]map[int32]int64{}, Faults: map[delta.RelationID]int64{}}
-	snap, reprieve, visited := x.Catalog.Current(), x.Log.History().Reprieve(), map[delta.RelationID]time.Time{}
+	snap, reprieve, visited := x.Catalog.Current(), x.Log.History().RetentionSuspendedSince(), map[delta.RelationID]time.Time{}
 	for _, rel := range x.listExpiring(snap) {
 		timing := x.timingOf(snap, rel)
 		step := timing.Retention / outlivedSteps
 		if rel.Kind != catalog.MaterializedView {
 			step = min(step, longestRejectedStep)
 		}
-		if timing.Reprieved(reprieve, now) {
+		if timing.IsExpirySuspended(reprieve, now) {
 			continue
 		}
 		if last := x.visited[rel.ID]; now.Sub(last) < max(step, time.Second) {

@@ -43,13 +43,13 @@ func (l *lender) adjust(resident limit.Bytes) {
 	borrowed := min(l.store.Cached()-l.own, l.loan)
 	if resident > l.total/100*recallAbove && borrowed > 0 {
 		l.loan = 0
-		l.store.Lend(0)
+		l.store.SetExtraCache(0)
 		l.store.EmptyCache()
 		malloc.Trim()
 		return
 	}
 	l.loan = max(0, borrowed+max(0, l.total/100*lendBelow-resident))
-	l.store.Lend(l.loan)
+	l.store.SetExtraCache(l.loan)
 }
 
 // Lend lends unused memory to the tables' block cache until ctx ends.

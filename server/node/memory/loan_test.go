@@ -45,11 +45,11 @@ func TestTheBlockCacheBorrowsUnusedMemory(t *testing.T) {
 	}
 	expect(650, 8)
 	expect(570, 38)
-	release := store.Frugal()
+	release := store.FreezeCacheSize()
 	expect(100, 64)
 	release()
 	expect(564, 100)
-	release = store.Frugal()
+	release = store.FreezeCacheSize()
 	expect(100, 100)
 	release()
 	expect(690, 100)

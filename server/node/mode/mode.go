@@ -151,7 +151,7 @@ type LogFiles interface {
 	Room() limit.Bytes
 	CheckRoom() error
 	Checkpoint(context.Context) error
-	Prove(log.Position) error
+	ReplayThrough(log.Position) error
 	Covered(*broker.Linked, log.Position) []broker.Prefix
 }
 
@@ -165,5 +165,5 @@ func (noLogFiles) Holds() []log.Hold                                    { return
 func (noLogFiles) Room() limit.Bytes                                    { return math.MaxInt64 }
 func (noLogFiles) CheckRoom() error                                     { return nil }
 func (noLogFiles) Checkpoint(context.Context) error                     { return nil }
-func (noLogFiles) Prove(log.Position) error                             { return nil }
+func (noLogFiles) ReplayThrough(log.Position) error                     { return nil }
 func (noLogFiles) Covered(*broker.Linked, log.Position) []broker.Prefix { return nil }

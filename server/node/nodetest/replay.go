@@ -45,7 +45,7 @@ func (s *Server) CheckReplay(t testing.TB) {
 	}
 	defer func() { _ = os.RemoveAll(dir) }()
 	replayed, err := s.Replay(ctx, at, dir)
-	if errors.Is(err, log.ErrHistoryThinned) {
+	if errors.Is(err, log.ErrHistoryRemoved) {
 		return
 	}
 	if err != nil {

@@ -195,7 +195,7 @@ func findConflict(c *catalog.Catalog, a, b log.Split) *catalog.Relation {
 	for _, rel := range snap.WithInternal() {
 		inherits := func(s log.Split) bool { return s.Uneven && !s.At.Less(c.Created(rel)) }
 		if rel.Spread != nil && rel.Spread.Partitions == 0 && (inherits(a) || inherits(b)) &&
-			(rel.DefinedByPast() || snap.Outlived(rel) != nil) {
+			(rel.DefinedByPast() || snap.FindExpiringInput(rel) != nil) {
 			return rel
 		}
 	}

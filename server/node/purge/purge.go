@@ -200,20 +200,20 @@ func (p *Purger) purgeStores(ctx context.Context, erasures []*catalog.Erasure) (
 			return errs.New(errs.Conflict, "publication %q has yet to send the deletions", pub.Name)
 		case rel.Kind == catalog.MaterializedView:
 			if err == nil {
-				err = p.Views.Forget(id, at, nil)
+				err = p.Views.EraseUndo(id, at, nil)
 			}
 			if err == nil {
-				err = p.Views.Forget(version.FaultsOf(id), at, nil)
+				err = p.Views.EraseUndo(version.FaultsOf(id), at, nil)
 			}
 		case rel.Kind == catalog.Rejected:
 			if err == nil {
-				err = p.Tables.Forget(id, at, nil)
+				err = p.Tables.EraseUndo(id, at, nil)
 			}
 		}
 	}
 	for rel, keys := range catalog.KeysByRelation(erasures) {
 		if err == nil {
-			err = p.Tables.Forget(rel.ID, last[rel.ID], func(at log.Position, key []byte) bool { return !keys[rows.DigestOfKey(rel, key)].Less(at) })
+			err = p.Tables.EraseUndo(rel.ID, last[rel.ID], func(at log.Position, key []byte) bool { return !keys[rows.DigestOfKey(rel, key)].Less(at) })
 		}
 	}
 	for _, store := range []views.Store{p.Tables, p.Views, p.Columnar, p.Mirrors} {

@@ -24,14 +24,14 @@ func (a *Applier) noteArrival(id delta.RelationID, partition int32) {
 
 // noteAppend records in t the time of an append, and how many rows each stream with a watermark has after it.
 func (a *Applier) noteAppend(t *tick.Tick, e *log.Entry) {
-	t.Moment.Now, t.Moment.Waited = e.Time, a.endsWait(e)
-	if t.Moment.Waited {
+	t.Moment.Now, t.Moment.EndsOutage = e.Time, a.endsWait(e)
+	if t.Moment.EndsOutage {
 		t.Moment.Previous = a.findPreviousTime()
 	}
 	a.lastTime = e.Time
 	for _, c := range a.streamsInAppend {
 		if a.watermarked[c.Rel.ID] {
-			a.noteArrival(c.Rel.ID, ivm.Everywhere)
+			a.noteArrival(c.Rel.ID, ivm.AllPartitions)
 		}
 	}
 	a.arrivals = appendTxnEvents(a.appendAbandoned(a.arrivals, e), a.o.Catalog.Current(), e)

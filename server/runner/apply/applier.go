@@ -134,16 +134,16 @@ func newApplier(o *tick.Options, replayEnd log.Position) *Applier {
 func (a *Applier) Next(ctx context.Context) ([]log.Entry, error) { return a.read(ctx, ReadBytes) }
 
 func (a *Applier) read(ctx context.Context, bytes int) (entries []log.Entry, err error) {
-	err = a.o.Patient(ctx, vfs.Scarce, func() (err error) {
+	err = a.o.RetryWhile(ctx, vfs.Scarce, func() (err error) {
 		entries, err = a.o.Log.ReadFrom(ctx, a.pos, bytes)
 		return err
 	})
 	return entries, err
 }
 
-// Cut returns how many of entries form the next tick. A tick ends at each Position in a.tickEnds. A change of the catalog is a tick of its own,
+// CountNextTick returns how many of entries form the next tick. A tick ends at each Position in a.tickEnds. A change of the catalog is a tick of its own,
 // so that all rows of a relation in a tick have one schema. A tick of several appends has at most the given number of records.
-func (a *Applier) Cut(entries []log.Entry, records int64) int {
+func (a *Applier) CountNextTick(entries []log.Entry, records int64) int {
 	for len(a.tickEnds) > 0 && !a.pos.Less(a.tickEnds[0]) {
 		a.tickEnds = a.tickEnds[1:]
 	}
@@ -194,7 +194,7 @@ func (a *Applier) Apply(ctx context.Context, entries []log.Entry) (*tick.Tick, e
 	replaying := !a.o.Tables.Position().Less(to)
 	a.beginMeasuring(entries)
 	if a.size.isLarge {
-		defer a.o.Tables.Frugal()()
+		defer a.o.Tables.FreezeCacheSize()()
 	}
 	if err := a.buildTick(ctx, t, entries, replaying); err != nil {
 		t.Release()

@@ -236,13 +236,13 @@ func (a *Applier) commitAndDefer(ctx context.Context, t *tick.Tick, entries []lo
 			ids = append(ids, x.index.ID)
 		}
 	}
-	left := a.batch.Leave(ids)
+	left := a.batch.DeferToBackground(ids)
 	if err := a.commit(); err != nil {
 		left.End(err)
 		return err
 	}
 	entries = slices.Clone(entries)
-	rest := &tick.Rest{Relations: slices.Collect(maps.Keys(changed)), Bytes: tick.Overhead, Written: left, Release: left.Hold()}
+	rest := &tick.DeferredWrite{Relations: slices.Collect(maps.Keys(changed)), Bytes: tick.Overhead, Written: left, Release: left.Hold()}
 	rest.Declared = len(a.derived.declared) > 0
 	for i := range entries {
 		entries[i].Attachment = a.keepAttachment(entries[i].Attachment)
@@ -259,7 +259,7 @@ func (a *Applier) commitAndDefer(ctx context.Context, t *tick.Tick, entries []lo
 		}
 		err := second.writeOmitted(ctx, left.Omission, entries)
 		if err == nil && rest.Declared {
-			err = a.o.UnlessScarce(a.o.Tables.Flush())
+			err = a.o.IgnoreShortage(a.o.Tables.Flush())
 		}
 		a.widths.learnEdits(a.o.Catalog.Current(), second.edits)
 		rest.Edits, rest.Large = second.edits, slices.Collect(maps.Values(second.touched))
@@ -268,7 +268,7 @@ func (a *Applier) commitAndDefer(ctx context.Context, t *tick.Tick, entries []lo
 		}
 		return err
 	}, left.End)
-	t.Rest = rest
+	t.Deferred = rest
 	return nil
 }
 
@@ -306,7 +306,7 @@ func (a *Applier) writeOmitted(ctx context.Context, o heap.Omission, entries []l
 		}
 	}
 	if a.size.isLarge {
-		defer a.o.Tables.Frugal()()
+		defer a.o.Tables.FreezeCacheSize()()
 	}
 	if a.batch, err = a.o.Tables.BeginOmitted(o, entries[0].Position, entries[len(entries)-1].Position); err != nil {
 		return err

@@ -144,12 +144,12 @@ func (e *effects) eachRemoval(fn func(removal) error) error {
 			return nil
 		}
 		for child, fk := range rows.Referring(e.a.o.Catalog.Current(), f.Relation) {
-			key, ok := rows.Named(f.Relation, fk, f.old)
+			key, ok := rows.ParentKey(f.Relation, fk, f.old)
 			if !ok || len(fk.Key) == 0 { // a foreign key has no index if an early release created it
 				continue
 			}
 			if f.now != nil {
-				if is, ok := rows.Named(f.Relation, fk, f.now); ok && string(is) == string(key) {
+				if is, ok := rows.ParentKey(f.Relation, fk, f.now); ok && string(is) == string(key) {
 					continue
 				}
 			}

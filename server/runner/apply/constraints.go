@@ -273,7 +273,7 @@ func (a *Applier) countReference(x *catalog.Index, entry, key []byte, change int
 		return err
 	}
 	if a.referenceCounts == nil {
-		a.referenceCounts = a.o.PatientSpill().NewIndex(limit.Bytes(a.o.TickBytes() / waitShare))
+		a.referenceCounts = a.o.RetryingSpill().NewIndex(limit.Bytes(a.o.TickBytes() / waitShare))
 	}
 	a.referenceCounts.Set(uint32(x.ID), to, uint64(n+change))
 	if !a.size.isUnbounded && !a.size.isLarge { // The size of the tick bounds the counts.

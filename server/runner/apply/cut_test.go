@@ -31,7 +31,7 @@ func TestTicksOfDefinitions(t *testing.T) {
 		a := &Applier{o: &tick.Options{LargeTick: 1000, Catalog: catalog.New()}, tickEnds: slices.Clone(c.cuts), timeTopic: log.TopicID{2}}
 		var ticks []int
 		for left := entries; len(left) > 0; {
-			n := a.Cut(left, 1<<40)
+			n := a.CountNextTick(left, 1<<40)
 			ticks, a.pos, left = append(ticks, n), left[n-1].Position, left[n:]
 		}
 		if !slices.Equal(ticks, c.ticks) {

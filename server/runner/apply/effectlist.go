@@ -68,7 +68,7 @@ func (l *effectList) close() {
 // add appends an effect. It ignores Encoded.
 func (l *effectList) add(f effect) error {
 	if l.index == nil {
-		space := l.o.PatientSpill()
+		space := l.o.RetryingSpill()
 		l.records, l.index = space.NewLog("effects"), space.NewIndex(limit.Bytes(l.memory))
 		if err := l.store(l.first); err != nil {
 			return err

@@ -136,7 +136,7 @@ func (p *historyReader) currentWithout(ctx context.Context, erased *ingest.Erase
 			if err == nil {
 				p.effect.BySQL = entries[0].Txn != 0
 				break
-			} else if !errors.Is(err, log.ErrHistoryThinned) {
+			} else if !errors.Is(err, log.ErrHistoryRemoved) {
 				return left, err
 			}
 		}

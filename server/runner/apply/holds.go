@@ -13,7 +13,7 @@ import (
 // Watermarks need two facts besides the rows of a stream: whether an append ends a period in which the server was stopped or waiting, and
 // which Kafka transactions are open. Each fact is derived from one append alone.
 
-// endsWait reports whether an append ends a period in which the server was stopped or waiting: see ivm.Moment.Waited.
+// endsWait reports whether an append ends a period in which the server was stopped or waiting: see ivm.Moment.EndsOutage.
 func (a *Applier) endsWait(e *log.Entry) bool { return a.ordersOf(e).Waited }
 
 // findPreviousTime returns the time of the last append that was applied, even if that was before a restart. It is zero if the log does not
@@ -40,7 +40,7 @@ func (a *Applier) appendAbandoned(parts []ivm.Append, e *log.Entry) []ivm.Append
 	}
 	for _, rel := range a.o.Catalog.Current().Relations() {
 		if rel.Kind == catalog.Stream && rel.Options["watermark"] != "" {
-			parts = append(parts, ivm.Append{Relation: rel.ID, Partition: ivm.Everywhere, Txn: ivm.TxnsAbandoned})
+			parts = append(parts, ivm.Append{Relation: rel.ID, Partition: ivm.AllPartitions, Txn: ivm.TxnsAbandoned})
 		}
 	}
 	return parts

@@ -22,7 +22,7 @@ func (a *Applier) applyAttachedTables(e *log.Entry, attached *ingest.Decoded) (d
 	if tx, ok := e.Attachment.(*txn.Committed); ok && a.batch != nil && !slices.Contains(tx.Relations(), ingest.Rejections.ID) {
 		return true, a.loadWriteBuffer(tx)
 	}
-	if attached != nil && attached.Placed {
+	if attached != nil && attached.FromSQL {
 		return true, a.applyAttachedRows(attached.Changes)
 	}
 	return false, nil

@@ -60,7 +60,7 @@ func (a *Applier) emitParts() error {
 			continue
 		}
 		if a.watermarked[c.Rel.ID] {
-			a.noteArrival(c.Rel.ID, ivm.Everywhere)
+			a.noteArrival(c.Rel.ID, ivm.AllPartitions)
 		}
 		part, err := c.TakePart()
 		if err != nil {

@@ -107,7 +107,7 @@ func (a *Applier) hasPublishedView(at log.Position) bool {
 	snap := a.o.Catalog.Current()
 	return len(snap.Members(func(m *catalog.Member) bool {
 		rel, ok := snap.ByID(m.Relation)
-		return ok && rel.Kind == catalog.MaterializedView && slices.Contains(a.o.Cuts[m.ID], at)
+		return ok && rel.Kind == catalog.MaterializedView && slices.Contains(a.o.ResumePositions[m.ID], at)
 	})) > 0
 }
 

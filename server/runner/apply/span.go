@@ -27,15 +27,15 @@ func (a *Applier) endsTick(e *log.Entry) bool {
 
 // spanOf returns the tick.Span of a tick, which lets the views merge ticks by the same rules as Cut.
 func (a *Applier) spanOf(t *tick.Tick, entries []log.Entry) (s tick.Span) {
-	isUnboundedInBackground := a.size.isUnbounded && t.Rest != nil
+	isUnboundedInBackground := a.size.isUnbounded && t.Deferred != nil
 	inParts := a.size.isLarge || t.Parts != nil || isUnboundedInBackground
-	s.Open = !inParts
-	s.Closes = t.Moment.Shared
-	s.Commits = len(t.Edits)+len(t.Large) > 0 || t.Rest != nil
+	s.IsMergeable = !inParts
+	s.EndsMerge = t.Moment.Shared
+	s.Commits = len(t.Edits)+len(t.Large) > 0 || t.Deferred != nil
 	for i := range entries {
 		e := &entries[i]
-		s.Open = s.Open && !a.standsAlone(e)
-		s.Closes = s.Closes || a.endsTick(e)
+		s.IsMergeable = s.IsMergeable && !a.standsAlone(e)
+		s.EndsMerge = s.EndsMerge || a.endsTick(e)
 		s.Events = s.Events || writesAnyOf(e, a.temporal.events)
 		s.Tables = s.Tables || writesAnyOf(e, a.temporal.tables)
 		s.Commits = s.Commits || e.Txn != 0

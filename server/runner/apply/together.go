@@ -119,8 +119,8 @@ func (a *Applier) replacesReferencedValue(c *ingest.RecordChange) (bool, error) 
 		return false, err
 	}
 	for _, fk := range rows.Referring(a.o.Catalog.Current(), c.Relation) {
-		was, had := rows.Named(c.Relation, fk, old)
-		if is, has := rows.Named(c.Relation, fk, c.Row); had && (!has || string(is) != string(was)) {
+		was, had := rows.ParentKey(c.Relation, fk, old)
+		if is, has := rows.ParentKey(c.Relation, fk, c.Row); had && (!has || string(is) != string(was)) {
 			return true, nil
 		}
 	}

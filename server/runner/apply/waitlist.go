@@ -67,7 +67,7 @@ type blockedChange struct {
 const waitShare = 8
 
 func newWaitList(o *tick.Options) *waitList {
-	space, memory := o.PatientSpill(), o.TickBytes()/waitShare
+	space, memory := o.RetryingSpill(), o.TickBytes()/waitShare
 	return &waitList{
 		changes: space.NewLog("waiting"),
 		freed:   space.NewLog("freed"),

@@ -102,7 +102,7 @@ func (c *Checkpoint) Time() time.Time { return time.UnixMicro(c.manifest.Time) }
 func (c *Checkpoint) Streams() ivm.Streams { return c.manifest.Streams }
 
 // Read passes the saved state of a view to load, which must restore it into the program into. The next checkpoint reuses the file if that
-// program's Circuit.Edition is still 0. Errors: Corrupt, and Conflict for a file that an earlier release has removed on purpose.
+// program's Circuit.StateVersion is still 0. Errors: Corrupt, and Conflict for a file that an earlier release has removed on purpose.
 func (c *Checkpoint) Read(id delta.RelationID, into *ivm.Program, load func(State) error) error {
 	name := circuitName(id)
 	f := savedFile{path: c.fs.PathJoin(c.dir, name), sum: c.manifest.Files[name]}

@@ -230,7 +230,7 @@ type savedFile struct {
 	path   string
 	sum    uint64
 	pieces pieces
-	// edition is the Circuit.Edition that was saved.
+	// edition is the Circuit.StateVersion that was saved.
 	edition int64
 }
 

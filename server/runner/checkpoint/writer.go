@@ -21,8 +21,8 @@ import (
 type Circuit struct {
 	View    delta.RelationID
 	Program *ivm.Program
-	// Edition grows whenever the state may have changed.
-	Edition int64
+	// StateVersion grows whenever the state may have changed.
+	StateVersion int64
 	// Store has the evicted state, or is nil.
 	Store *lsm.Map
 	// Definitions are the outdated definitions that the program was compiled with.
@@ -72,8 +72,8 @@ func NewWriter(fs vfs.FS, dir string, previous *Checkpoint, memory int64) (*Writ
 
 func (w *Writer) newFile(c Circuit) *circuitFile {
 	previous, ok := w.previous.findFile(c.Program)
-	return &circuitFile{program: c.Program, edition: c.Edition, path: w.fs.PathJoin(w.dir, circuitName(c.View)),
-		previous: previous, unchanged: ok && previous.edition == c.Edition}
+	return &circuitFile{program: c.Program, edition: c.StateVersion, path: w.fs.PathJoin(w.dir, circuitName(c.View)),
+		previous: previous, unchanged: ok && previous.edition == c.StateVersion}
 }
 
 // NameOperators registers the partitioned operators of a circuit for SaveImages. They hold most of any large state.

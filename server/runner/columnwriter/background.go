@@ -24,8 +24,8 @@ import (
 // of its own relations. A table falls behind when the applier writes it to the heap in the background (apply/background.go), and catches up
 // here after the heap has. A stream falls behind with a large append or an erasure (streams.go).
 
-// Rest is a part of a tick that one job applies in the background: the tables or the streams of a slow append, or one relation that is behind.
-type Rest struct {
+// DeferredChanges is a part of a tick that one job applies in the background: the tables or the streams of a slow append, or one relation that is behind.
+type DeferredChanges struct {
 	relations []delta.RelationID
 	// streams has an entry for each stream among relations.
 	streams map[delta.RelationID]*ivm.DeferredTick
@@ -51,12 +51,12 @@ func (c *Writer) FindAwaited(records []*catalog.Record, written []delta.Relation
 
 // Divide removes from a tick the changes of the relations that are written in the background, and returns them. It is called before Apply.
 // The caller must pass each result to Start or End.
-func (c *Writer) Divide(ctx context.Context, t *tick.Tick) ([]*Rest, error) {
+func (c *Writer) Divide(ctx context.Context, t *tick.Tick) ([]*DeferredChanges, error) {
 	defer func() { c.catalog = t.Catalog }()
 	if err := c.catchUp(ctx, t); err != nil {
 		return nil, err
 	}
-	if t.Rest == nil && len(c.behind) == 0 && !c.mayDeferStreams(t) {
+	if t.Deferred == nil && len(c.behind) == 0 && !c.mayDeferStreams(t) {
 		return nil, nil
 	}
 	rests := c.divideSlow(t)
@@ -73,9 +73,9 @@ func (c *Writer) Divide(ctx context.Context, t *tick.Tick) ([]*Rest, error) {
 	return c.unstarted, nil
 }
 
-// addRest begins an empty Rest of a tick.
-func (c *Writer) addRest(t *tick.Tick) *Rest {
-	r := &Rest{bytes: tick.Overhead, streams: map[delta.RelationID]*ivm.DeferredTick{}}
+// addRest begins the empty DeferredChanges of a tick.
+func (c *Writer) addRest(t *tick.Tick) *DeferredChanges {
+	r := &DeferredChanges{bytes: tick.Overhead, streams: map[delta.RelationID]*ivm.DeferredTick{}}
 	r.tick = tick.Tick{From: t.From, To: t.To, IsLong: t.IsLong, Catalog: t.Catalog, Moment: t.Moment, Edits: map[delta.RelationID][]heap.Edit{},
 		Deltas: map[delta.RelationID]delta.Delta{}, Streams: map[delta.RelationID][]arrow.Record{}, Appends: map[delta.RelationID][]columnar.Append{}}
 	c.unstarted = append(c.unstarted, r)
@@ -116,10 +116,10 @@ func (c *Writer) needsAtOnce(t *tick.Tick, id delta.RelationID) bool {
 }
 
 // divideSlow moves the slow changes of streams and the applier's background job from a tick to new Rests, whose relations fall behind. It returns
-// the Rest of each of those relations.
-func (c *Writer) divideSlow(t *tick.Tick) map[delta.RelationID]*Rest {
-	rests := map[delta.RelationID]*Rest{}
-	var r *Rest
+// the DeferredChanges of each of those relations.
+func (c *Writer) divideSlow(t *tick.Tick) map[delta.RelationID]*DeferredChanges {
+	rests := map[delta.RelationID]*DeferredChanges{}
+	var r *DeferredChanges
 	if c.mayDeferStreams(t) {
 		r = c.addRest(t)
 		r.tick.Parts, t.Parts = t.Parts, nil
@@ -130,15 +130,15 @@ func (c *Writer) divideSlow(t *tick.Tick) map[delta.RelationID]*Rest {
 			c.behind[rel.ID], rests[rel.ID] = rel, r
 		}
 	}
-	if t.Rest == nil {
+	if t.Deferred == nil {
 		return rests
 	}
-	if r == nil || !t.Rest.Declared { // A declared stream becomes visible only when both stores have saved it.
+	if r == nil || !t.Deferred.Declared { // A declared stream becomes visible only when both stores have saved it.
 		r = c.addRest(t)
 	}
-	r.tick.Rest, t.Rest = t.Rest, nil
-	r.bytes += r.tick.Rest.Bytes
-	for _, id := range r.tick.Rest.Relations {
+	r.tick.Deferred, t.Deferred = t.Deferred, nil
+	r.bytes += r.tick.Deferred.Bytes
+	for _, id := range r.tick.Deferred.Relations {
 		if rel, _ := t.Catalog.ByID(id); rel.Kind != catalog.Stream { // Of a stream, the applier has put off only what the heap stores.
 			c.behind[id], rests[id] = rel, r
 		}
@@ -152,12 +152,12 @@ func (c *Writer) isAffected(t *tick.Tick, rel *catalog.Relation) bool {
 		return t.Edits[rel.ID] != nil
 	}
 	_, expires := t.Orders.Expire[rel.ID]
-	return t.Streams[rel.ID] != nil || expires || t.Moment.Waited || t.Catalog != c.catalog ||
+	return t.Streams[rel.ID] != nil || expires || t.Moment.EndsOutage || t.Catalog != c.catalog ||
 		slices.ContainsFunc(t.Moment.Appends, func(a ivm.Append) bool { return a.Relation == rel.ID })
 }
 
 // move moves the changes of a relation from a tick to r.
-func (c *Writer) move(t *tick.Tick, rel *catalog.Relation, r *Rest) {
+func (c *Writer) move(t *tick.Tick, rel *catalog.Relation, r *DeferredChanges) {
 	id := rel.ID
 	r.relations = append(r.relations, id)
 	if edits := t.Edits[id]; edits != nil {
@@ -179,7 +179,7 @@ func (c *Writer) move(t *tick.Tick, rel *catalog.Relation, r *Rest) {
 }
 
 // blockColumnReaders makes the column store's readers of the relations in r wait for it.
-func (c *Writer) blockColumnReaders(r *Rest) {
+func (c *Writer) blockColumnReaders(r *DeferredChanges) {
 	tables, streams := map[delta.RelationID]*arrow.Schema{}, map[delta.RelationID]*arrow.Schema{}
 	for _, id := range r.relations {
 		if rel, _ := r.tick.Catalog.ByID(id); rel.Kind == catalog.Table {
@@ -188,16 +188,16 @@ func (c *Writer) blockColumnReaders(r *Rest) {
 			streams[id] = row.ArrowSchema(rel.RowSchema())
 		}
 	}
-	r.columns = c.o.Columnar.Leave(r.tick.To, tables, streams)
+	r.columns = c.o.Columnar.BeginBackground(r.tick.To, tables, streams)
 }
 
-// Relations returns the tables and streams that the Rest may change.
-func (r *Rest) Relations() []delta.RelationID { return r.relations }
+// Relations returns the tables and streams that the DeferredChanges may change.
+func (r *DeferredChanges) Relations() []delta.RelationID { return r.relations }
 
-// End releases the Rest and its readers. After a failure it is called instead of Start.
-func (r *Rest) End(failure error) {
-	if r.tick.Rest != nil {
-		r.tick.Rest.Release()
+// End releases the DeferredChanges and its readers. After a failure it is called instead of Start.
+func (r *DeferredChanges) End(failure error) {
+	if r.tick.Deferred != nil {
+		r.tick.Deferred.Release()
 	}
 	r.columns.End(failure)
 	for _, progress := range r.streams {
@@ -205,14 +205,14 @@ func (r *Rest) End(failure error) {
 	}
 }
 
-// Start applies a Rest in the background, and then calls end.
-func (c *Writer) Start(ctx context.Context, r *Rest, readers Readers, end func(error)) {
+// Start applies DeferredChanges in the background, and then calls end.
+func (c *Writer) Start(ctx context.Context, r *DeferredChanges, readers Readers, end func(error)) {
 	jobWriter := &Writer{o: c.o, replay: c.replay, readers: readers, decoders: map[delta.RelationID]*tableDecoder{}, background: r.columns}
 	c.unstarted = nil
-	isSmall := r.tick.Rest == nil && !r.hasSlowStreams && len(r.streams) > 0
+	isSmall := r.tick.Deferred == nil && !r.hasSlowStreams && len(r.streams) > 0
 	keys := r.relations
-	if r.tick.Rest != nil { // A checkpoint waits only for this queue, so this job stands in for the applier's job.
-		keys = slices.Concat(keys, r.tick.Rest.Keys)
+	if r.tick.Deferred != nil { // A checkpoint waits only for this queue, so this job stands in for the applier's job.
+		keys = slices.Concat(keys, r.tick.Deferred.Keys)
 	}
 	isLong := r.tick.IsLong && !isSmall || len(r.tick.Erasures) > 0
 	job := c.queue.Add(keys, r.bytes, isLong, func() error { return jobWriter.applyRest(ctx, r) }, func(err error) {
@@ -227,36 +227,38 @@ func (c *Writer) Start(ctx context.Context, r *Rest, readers Readers, end func(e
 // Producers wait once 1/backpressureShare of the queue is full. The remainder is for the appends that have been admitted already, and for SQL.
 const backpressureShare = 4
 
-// IsCrowded reports whether a relation is behind, and so many changes wait in the background that more would soon hold up all relations. A
+// NeedsBackpressure reports whether a relation is behind, and so many changes wait in the background that more would soon hold up all relations. A
 // job of the applier's background is part of a job here, so this covers both queues. Any goroutine may call it.
-func (c *Writer) IsCrowded(id delta.RelationID) bool {
+func (c *Writer) NeedsBackpressure(id delta.RelationID) bool {
 	return c.queue.Waiting() > c.o.QueueBytes()/backpressureShare && c.queue.Last(id) != nil
 }
 
-func (c *Writer) applyRest(ctx context.Context, r *Rest) error {
+func (c *Writer) applyRest(ctx context.Context, r *DeferredChanges) error {
 	if err := c.applyStreamsInBackground(ctx, r); err != nil {
 		return err
 	}
 	t := &r.tick
-	if t.Rest != nil {
-		if err := t.Rest.Job.Wait(ctx); err != nil {
+	if t.Deferred != nil {
+		if err := t.Deferred.Job.Wait(ctx); err != nil {
 			return err
 		}
-		maps.Copy(t.Edits, t.Rest.Edits)
-		t.Large = t.Rest.Large
-		if err := c.applyTableParts(ctx, t, t.Rest.Written.Result()); err != nil {
+		maps.Copy(t.Edits, t.Deferred.Edits)
+		t.Large = t.Deferred.Large
+		if err := c.applyTableParts(ctx, t, t.Deferred.Written.Result()); err != nil {
 			return err
 		}
 	}
 	if err := c.applyPartOf(ctx, t, t); err != nil || !r.isDeclared() {
 		return err
 	}
-	return c.o.UnlessScarce(r.columns.Save())
+	return c.o.IgnoreShortage(r.columns.Save())
 }
 
-// isDeclared reports whether the Rest has the first rows of a relation over an existing topic. A replay may not find the records of those
+// isDeclared reports whether the DeferredChanges has the first rows of a relation over an existing topic. A replay may not find the records of those
 // rows, so the rows must be saved before anybody reads them.
-func (r *Rest) isDeclared() bool { return r.tick.Rest != nil && r.tick.Rest.Declared }
+func (r *DeferredChanges) isDeclared() bool {
+	return r.tick.Deferred != nil && r.tick.Deferred.Declared
+}
 
 // A background job applies at most editsPerTurn edits at once, of about bytesPerTurn. They hold up the other ticks for a few milliseconds.
 const (

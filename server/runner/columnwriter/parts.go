@@ -37,7 +37,7 @@ func (c *Writer) applyTableParts(ctx context.Context, t *tick.Tick, tables *heap
 	if len(t.Large) == 0 {
 		return nil
 	}
-	defer c.o.Tables.Frugal()()
+	defer c.o.Tables.FreezeCacheSize()()
 	if tables == nil {
 		var err error
 		if tables, err = c.o.Tables.Snapshot(); err != nil {

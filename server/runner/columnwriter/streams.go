@@ -36,11 +36,11 @@ func (c *Writer) mayDeferStreams(t *tick.Tick) bool {
 	return !slices.ContainsFunc(slow, func(rel *catalog.Relation) bool { return t.NeedsAtOnce(rel.ID) })
 }
 
-// deferExpirations hands the expiration of each stream that is behind to the stream's background job (Rest), so that it is applied in
+// deferExpirations hands the expiration of each stream that is behind to the stream's background job (DeferredChanges), so that it is applied in
 // order with the stream's rows. It returns the other expirations, which the caller applies at once.
 func (c *Writer) deferExpirations(all []columnar.RelationChange) (others []columnar.RelationChange) {
 	for _, change := range all {
-		if i := slices.IndexFunc(c.unstarted, func(r *Rest) bool { return slices.Contains(r.relations, change.Relation) }); i >= 0 {
+		if i := slices.IndexFunc(c.unstarted, func(r *DeferredChanges) bool { return slices.Contains(r.relations, change.Relation) }); i >= 0 {
 			c.unstarted[i].expirations = append(c.unstarted[i].expirations, change)
 		} else {
 			others = append(others, change)
@@ -49,9 +49,9 @@ func (c *Writer) deferExpirations(all []columnar.RelationChange) (others []colum
 	return others
 }
 
-// applyStreamsInBackground applies the rows, erasures and expirations of a Rest's streams to the column store. Rows that come in parts are passed
+// applyStreamsInBackground applies the rows, erasures and expirations of the deferred streams to the column store. Rows that come in parts are passed
 // on to the views here. The other rows stay in r.tick.Deltas, and the caller passes them on.
-func (c *Writer) applyStreamsInBackground(ctx context.Context, r *Rest) error {
+func (c *Writer) applyStreamsInBackground(ctx context.Context, r *DeferredChanges) error {
 	t := &r.tick
 	if c.o.BeforeStep != nil && r.hasSlowStreams {
 		c.o.BeforeStep(ctx, slices.Min(slices.Collect(maps.Keys(r.streams))))

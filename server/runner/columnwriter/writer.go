@@ -34,7 +34,7 @@ type Writer struct {
 	queue      *workers.Queue[delta.RelationID]
 	background *columnar.Background
 	// unstarted are the Rests that Divide has returned and Start has not queued yet.
-	unstarted []*Rest
+	unstarted []*DeferredChanges
 	// lastSmallJob has, for a stream, its latest job without a large change, which takes about as long as a tick.
 	lastSmallJob map[delta.RelationID]*workers.Job
 }

@@ -88,7 +88,7 @@ type copier struct {
 }
 
 func (c *copier) commit(ctx context.Context, views []*catalog.Relation) error {
-	if err := c.Sequencer.Current(ctx, c.partials.ID); err != nil {
+	if err := c.Sequencer.AwaitRelation(ctx, c.partials.ID); err != nil {
 		return err
 	}
 	c.tx = c.Sequencer.Begin(txn.ReadCommitted)

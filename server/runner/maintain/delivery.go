@@ -12,7 +12,7 @@ import (
 
 // This file hands the changes of tables and streams to the views that read them. The column store's writer produces the changes while it
 // applies a tick (the appends between two Positions), and they wait in the changes.Buffer until the task of each view takes them. The
-// writer may put off some relations of a tick, as a columnwriter.Rest. Their changes are delivered in the background.
+// writer may put off some relations of a tick, as a columnwriter.DeferredChanges. Their changes are delivered in the background.
 
 // delivery passes the changes of one tick on to the tasks. It implements columnwriter.Readers.
 type delivery struct {
@@ -37,7 +37,7 @@ func (d *delivery) PassOn(id delta.RelationID, deltas changes.Deltas, appends in
 
 // startDeferred applies, in the background, the changes that the newest tick has put off, and then lets the readers of those relations
 // take the tick.
-func (c *source) startDeferred(ctx context.Context, rest *columnwriter.Rest) {
+func (c *source) startDeferred(ctx context.Context, rest *columnwriter.DeferredChanges) {
 	s := c.o.scheduler
 	c.columns.Start(ctx, rest, &delivery{o: c.o, number: c.pending.number}, func(err error) {
 		s.mu.Lock()

@@ -101,7 +101,7 @@ func (s *scheduler) findStop(k *task, after schedule.Tick) schedule.Tick {
 	s.widenGroup(after)
 	i, _ := findFrame(s.mu.stops, after+1)
 	for _, f := range s.mu.stops[i:] {
-		if slices.Contains(f.exemptTasks, k) && f.version.TryPass() {
+		if slices.Contains(f.exemptTasks, k) && f.version.TrySkip() {
 			continue
 		}
 		if f.version.TryRetain() {
@@ -246,7 +246,7 @@ func (s *scheduler) prepare(ticks schedule.Step[*task]) *step {
 	t.planned, t.end = ticks, end
 	t.visitDue, k.visitDue = k.visitDue, nil
 	t.Step = view.Step{Ticks: view.Ticks{From: ticks.From, To: ticks.To}, Frame: &end.Frame, From: k.from.At, To: end.At, Inputs: t.Inputs[:0],
-		Records: end.records - k.from.records, IsHeavy: ticks.Heavy, HasWritten: k.wroteAt >= ticks.To}
+		Records: end.records - k.from.records, IsSlow: ticks.Slow, HasWritten: k.wroteAt >= ticks.To}
 	if end.version == s.mu.candidateVersion {
 		t.Version, s.mu.candidateVersion = s.mu.candidateVersion, nil
 	}
@@ -290,7 +290,7 @@ func (s *scheduler) complete(t *step) (unused []versionRef) {
 		s.noteSaved(k)
 	}
 	k.from, k.behindSince = t.end, t.Frame.Moment.Now
-	k.wasSlow = time.Since(t.began) > 2*lightTimeSlice
+	k.wasSlow = time.Since(t.began) > 2*quickTimeSlice
 	if t.Wrote {
 		k.nextRecomputeAt = time.Now().Add(recomputePauseFactor * time.Since(t.began))
 	}

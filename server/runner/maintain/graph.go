@@ -95,7 +95,7 @@ func (s *scheduler) findReadersOfExpiring(snap *catalog.Snapshot, rel *catalog.R
 		return nil
 	}
 	for _, in := range snap.WithSources(rel) {
-		if k := s.mu.byID[in.ID]; k != nil && snap.Outlived(in) != nil {
+		if k := s.mu.byID[in.ID]; k != nil && snap.FindExpiringInput(in) != nil {
 			list = append(list, k)
 		}
 	}

@@ -135,7 +135,7 @@ type reclaimableSpace struct {
 // noteReclaimable updates c.reclaimable. It must be called before the tick gets its version.
 func (c *source) noteReclaimable(t *tick.Tick) {
 	c.reclaimable.retired = c.o.Columnar.Retired()
-	if len(t.Edits)+len(t.Large)+len(t.Streams) > 0 || t.Parts != nil || t.Rest != nil {
+	if len(t.Edits)+len(t.Large)+len(t.Streams) > 0 || t.Parts != nil || t.Deferred != nil {
 		c.reclaimable.undo = t.To
 	} else if c.hasObsoleteUndo() {
 		c.reclaimable.undo = log.Position{}

@@ -3,7 +3,7 @@ package maintain
 import "time"
 
 // A step rewrites each row of a view that its events touch, however many events touch that row. A fast view would take a burst of events in
-// many small steps, and write intermediate states that nobody reads. During such a load the steps that are expected to be slow (heavy)
+// many small steps, and write intermediate states that nobody reads. During such a load the steps that are expected to be slow
 // therefore linger, as a Kafka producer does, and then take all the waiting ticks together. The wait ends as soon as a reader finds a view
 // missing from its version, so it delays no subscriber and no statement.
 

@@ -13,7 +13,7 @@ import (
 
 const loadedStream, loadedView delta.RelationID = 1, 2
 
-// loaded is a scheduler with one view, whose steps are heavy and take no time.
+// loaded is a scheduler with one view, whose steps are slow and take no time.
 type loaded struct {
 	*scheduler
 	steps int

@@ -28,7 +28,7 @@ const (
 	// maxWriterWait is how long a blocked source keeps a statement waiting, and maxRoomWait how long the source waits for the views.
 	maxWriterWait = 250 * time.Millisecond
 	maxRoomWait   = time.Second
-	// fullBacklogTimeout is how long the source waits on a full backlog before it stops a view whose step has run for StepPatience.
+	// fullBacklogTimeout is how long the source waits on a full backlog before it stops a view whose step has run for StallTimeout.
 	fullBacklogTimeout = 10 * time.Second
 	// stopTimeout is how long the queue and the views may each delay a stop.
 	stopTimeout = time.Second
@@ -139,7 +139,7 @@ func (r *Views) awaitsRoom() <-chan struct{} {
 	}
 	waited := time.Since(c.bufferFullSince)
 	if full && waited > fullBacklogTimeout && !c.isReplaying.Load() { // a replay stops no view
-		r.o.Watch.Interrupt(watchdog.StepPatience, watchdog.ErrBlocking)
+		r.o.Watch.Interrupt(watchdog.StallTimeout, watchdog.ErrBlocking)
 	}
 	expected := r.o.Versions.IsExpected() && !c.isReplaying.Load()
 	if !full && (waited > maxRoomWait || expected || r.isAwaited()) {
@@ -148,8 +148,10 @@ func (r *Views) awaitsRoom() <-chan struct{} {
 	return freed
 }
 
-// IsCrowded reports whether the producers of a table or stream must wait for it, so that it holds up no other relation while it is behind.
-func (r *Views) IsCrowded(id delta.RelationID) bool { return r.source.columns.IsCrowded(id) }
+// NeedsBackpressure reports whether the producers of a table or stream must wait for it, so that it holds up no other relation while it is behind.
+func (r *Views) NeedsBackpressure(id delta.RelationID) bool {
+	return r.source.columns.NeedsBackpressure(id)
+}
 
 // FindAwaited returns the column store's background jobs of the written relations, and of those that some catalog records concern.
 func (r *Views) FindAwaited(records []*catalog.Record, written []delta.RelationID) []*workers.Job {

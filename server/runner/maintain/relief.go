@@ -25,14 +25,14 @@ const smallShare = 64
 
 // FitState evicts state to disk until the state in memory fits into the pool, and stops the views that chooseVictim selects if that fails.
 // Once the pool is half full, it also evicts in advance to make room for the next steps. A caller whose step is expected to be quick
-// (not isHeavy) does that only if it has the most evictable state itself.
-func (k *task) FitState(isHeavy bool) {
+// (not isSlow) does that only if it has the most evictable state itself.
+func (k *task) FitState(isSlow bool) {
 	pool, s := k.s.o.Memory, k.s
 	if pool == nil {
 		return
 	}
 	for s.isHalfFull() {
-		mayEvictInAdvance := isHeavy || s.hasMostEvictable(k)
+		mayEvictInAdvance := isSlow || s.hasMostEvictable(k)
 		if !mayEvictInAdvance || !s.NeedsRoom() || !s.evictLargest(k) {
 			break
 		}
@@ -77,11 +77,11 @@ func (s *scheduler) isMemoryShort() bool {
 	return s.o.Memory.Busy() || buffers > s.o.Memory.Limit()/3
 }
 
-// estimateBuffers estimates a heavy step's memory outside the pool as four times its input: the input itself, and the output as columns, as
+// estimateBuffers estimates a slow step's memory outside the pool as four times its input: the input itself, and the output as columns, as
 // encoded rows and in the heap's batch. The input counts up to QueueBytes, because a larger one passes in pieces.
 func (s *scheduler) estimateBuffers(next schedule.Step[*task]) limit.Bytes {
 	const copies = 4
-	if !next.Heavy {
+	if !next.Slow {
 		return 0
 	}
 	var input int64

@@ -61,7 +61,7 @@ func (r *Views) runWhenCaughtUpUnlessStalled(ctx context.Context, request func()
 }
 
 // waitUnlessStalled calls wait, which needs all views at one Position, as a backup does. It fails when one view's step has run for
-// StepPatience, and when the server runs without views.
+// StallTimeout, and when the server runs without views.
 func (r *Views) waitUnlessStalled(ctx context.Context, wait func(context.Context) error) error {
 	if r.o.WithoutViews {
 		return errs.New(errs.Unavailable, "the server runs with --without-views, so its views are behind its tables").WithHint("Start it without that flag first.")
@@ -70,13 +70,13 @@ func (r *Views) waitUnlessStalled(ctx context.Context, wait func(context.Context
 		select {
 		case <-r.recovered:
 		case <-r.stopped:
-		case <-time.After(watchdog.StepPatience):
+		case <-time.After(watchdog.StallTimeout):
 			return version.ErrRecovering
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
 	}
-	return r.o.Watch.WaitUnlessStalled(ctx, watchdog.StepPatience, everyView, wait)
+	return r.o.Watch.WaitUnlessStalled(ctx, watchdog.StallTimeout, everyView, wait)
 }
 
 func everyView(*catalog.Relation) bool { return true }

@@ -214,7 +214,7 @@ func (c *source) awaitSaved(t *tick.Tick) error {
 	if len(t.Orders.Expire) == 0 || !c.o.ReplayEnd.Less(t.To) || !c.o.scheduler.readsUnsaved(t.Orders.Expire) {
 		return nil
 	}
-	return c.o.UnlessScarce(c.checkpoint())
+	return c.o.IgnoreShortage(c.checkpoint())
 }
 
 // readsUnsaved reports whether a view whose definition is in no checkpoint reads one of the relations.

@@ -15,16 +15,16 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// The scheduler runs steps on worker goroutines. A step is heavy if it is expected to be slow, and light otherwise. Light steps run one
-// after the other in one goroutine, because most take less time than waking another goroutine would. Heavy steps run in parallel, one on
+// The scheduler runs steps on worker goroutines. A step is slow if it is expected to be slow, and quick otherwise. Quick steps run one
+// after the other in one goroutine, because most take less time than waking another goroutine would. Slow steps run in parallel, one on
 // each core, or one at a time while memory is short. A step cannot be preempted, so once it has run for longer than the time slice of its
 // kind, it no longer counts against these limits, and the next step begins beside it.
 const (
-	lightTimeSlice = 5 * time.Millisecond
-	heavyTimeSlice = 100 * time.Millisecond
-	// lowMemoryTimeSlice replaces heavyTimeSlice while the running steps have taken much of the memory.
+	quickTimeSlice = 5 * time.Millisecond
+	slowTimeSlice  = 100 * time.Millisecond
+	// lowMemoryTimeSlice replaces slowTimeSlice while the running steps have taken much of the memory.
 	lowMemoryTimeSlice = 2 * time.Second
-	// parallelRows is the number of rows from which a step is heavy.
+	// parallelRows is the number of rows from which a step is slow.
 	parallelRows = 512
 )
 
@@ -72,15 +72,15 @@ type scheduler struct {
 func newScheduler(o *options) *scheduler {
 	s := &scheduler{o: o, handoff: make(chan *step)}
 	s.ctx, s.cancel = context.WithCancelCause(context.Background())
-	s.mu.plan = schedule.New(schedule.Options[*task]{StopAfter: s.findStop, PreferredAfter: s.findCommit, Merges: (*task).mergesCommits, Passes: s.isExemptAt, IsHeavy: s.isHeavy})
+	s.mu.plan = schedule.New(schedule.Options[*task]{StopAfter: s.findStop, PreferredAfter: s.findCommit, Merges: (*task).mergesCommits, Passes: s.isExemptAt, IsSlow: s.isSlow})
 	s.mu.byID, s.mu.states = map[delta.RelationID]*task{}, map[delta.RelationID]*version.State{}
 	s.mu.unsaved = map[*task]struct{}{}
 	s.tasks.Store(new([]*task))
 	return s
 }
 
-// isHeavy reports whether a step is expected to be slow. It implements schedule.Options.IsHeavy.
-func (s *scheduler) isHeavy(next schedule.Step[*task]) bool {
+// isSlow reports whether a step is expected to be slow. It implements schedule.Options.IsSlow.
+func (s *scheduler) isSlow(next schedule.Step[*task]) bool {
 	k := next.Task.Value
 	if k.wasSlow || len(k.definitions) > 0 {
 		return true
@@ -102,24 +102,24 @@ func (s *scheduler) isHeavy(next schedule.Step[*task]) bool {
 
 // beginNextStep begins a step, or returns nil if none may begin now. The caller holds the mutex.
 func (s *scheduler) beginNextStep() *step {
-	if light, heavy := s.mu.plan.Waiting(); !light && !heavy || !s.mu.started {
+	if quick, slow := s.mu.plan.Waiting(); !quick && !slow || !s.mu.started {
 		return nil
 	}
 	now := time.Now()
-	timeLimit, freeSlots := heavyTimeSlice, workers.Cores()
+	timeLimit, freeSlots := slowTimeSlice, workers.Cores()
 	if s.isMemoryShort() {
 		timeLimit, freeSlots = lowMemoryTimeSlice, 1
 	}
-	mayBeginLight := true
+	mayBeginQuick := true
 	for _, t := range s.mu.running {
-		if age := now.Sub(t.began); t.IsHeavy && age < timeLimit {
+		if age := now.Sub(t.began); t.IsSlow && age < timeLimit {
 			freeSlots--
-		} else if !t.IsHeavy && age < lightTimeSlice {
-			mayBeginLight = false
+		} else if !t.IsSlow && age < quickTimeSlice {
+			mayBeginQuick = false
 		}
 	}
 	defer s.releaseCandidate()
-	ticks, ok := s.mu.plan.Next(mayBeginLight, freeSlots > 0)
+	ticks, ok := s.mu.plan.Next(mayBeginQuick, freeSlots > 0)
 	if !ok {
 		return nil
 	}
@@ -138,13 +138,13 @@ func (s *scheduler) dispatch() {
 			s.workers.Go(func() { s.work(t) })
 		}
 	}
-	light, heavy := s.mu.plan.Waiting()
-	if !light && !heavy || !s.mu.started {
+	quick, slow := s.mu.plan.Waiting()
+	if !quick && !slow || !s.mu.started {
 		return
 	}
-	wait := heavyTimeSlice / 2
-	if light {
-		wait = lightTimeSlice
+	wait := slowTimeSlice / 2
+	if quick {
+		wait = quickTimeSlice
 	}
 	if due := time.Now().Add(wait); s.mu.due.IsZero() || due.Before(s.mu.due) {
 		s.mu.due = due
@@ -194,9 +194,9 @@ func (s *scheduler) finish(t *step, err error) *step {
 	}
 	t.Version = nil // Even a closed version references the unflushed rows of all relations, and an idle task keeps its step.
 	s.noteEnded(t.planned.Task.Value)
-	wasHeavy := t.IsHeavy
+	wasSlow := t.IsSlow
 	next := s.beginNextStep()
-	if next == nil || wasHeavy {
+	if next == nil || wasSlow {
 		unused = append(unused, s.forgetPassed()...)
 	}
 	s.dispatch()

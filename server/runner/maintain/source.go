@@ -144,7 +144,7 @@ func (r *Views) follow(ctx context.Context) error {
 			c.bufferFullSince = time.Time{}
 		case <-poll:
 		case <-c.checkpoints.phaseEnded():
-			err = c.o.UnlessScarce(c.continueCheckpoint())
+			err = c.o.IgnoreShortage(c.continueCheckpoint())
 		case request := <-r.requests:
 			request(ctx)
 		case <-r.o.wantsCheckpoint:
@@ -163,7 +163,7 @@ func (r *Views) follow(ctx context.Context) error {
 			cut.Reset(wait)
 		}
 		if err == nil && c.isCheckpointDue() {
-			err = c.o.UnlessScarce(c.beginCheckpoint())
+			err = c.o.IgnoreShortage(c.beginCheckpoint())
 		}
 		if err != nil {
 			return err
@@ -182,7 +182,7 @@ func (c *source) applyTick(ctx context.Context, t *tick.Tick) error {
 	}
 	size := tickBytes(t)
 	c.noteReclaimable(t)
-	if readsExistingTopic := t.Declared || t.Rest != nil && t.Rest.Declared; readsExistingTopic {
+	if readsExistingTopic := t.Declared || t.Deferred != nil && t.Deferred.Declared; readsExistingTopic {
 		c.checkpoints.isWanted = true
 	}
 	rests, err := c.columns.Divide(ctx, t)
@@ -237,7 +237,7 @@ func (c *source) advance(ctx context.Context, t *tick.Tick, size int64, deferred
 			s.mu.newest.isProvisional = true
 		}
 	}
-	if !t.Span.Open {
+	if !t.Span.IsMergeable {
 		s.endGroup() // No view may merge this tick with the last, not even a slow one that is exempt from shared cuts.
 	}
 	c.pending = pendingFrame{delivery: delivery{o: c.o, number: s.mu.plan.Newest() + 1}, deferred: deferred}
@@ -292,7 +292,9 @@ func (c *source) advanceHeap(t *tick.Tick) error {
 }
 
 // isReadable reports whether all relations can be read as of the end of a tick. During a replay they cannot while some store is ahead.
-func (c *source) isReadable(t *tick.Tick) bool { return t.Tables != nil && !t.To.Less(c.o.Together) }
+func (c *source) isReadable(t *tick.Tick) bool {
+	return t.Tables != nil && !t.To.Less(c.o.StoresAlignedAt)
+}
 
 // applyChanges applies the changes of the tables and streams to the column store, and passes them on.
 func (c *source) applyChanges(ctx context.Context, t *tick.Tick) error {
@@ -348,7 +350,7 @@ func (c *source) addFrame(t *tick.Tick, wanted, defined []*task) (tickVersion ve
 	}
 	wanted = s.mu.alarms.appendDue(wanted, &t.Moment)
 	s.advance(f, changed, wanted)
-	s.mu.plan.Owe(c.pending.deferred)
+	s.mu.plan.MarkPending(c.pending.deferred)
 	s.linger(t.Records)
 	if v != nil {
 		previous, err := s.addVersion(v, f.Past)
@@ -368,12 +370,12 @@ func (c *source) addFrame(t *tick.Tick, wanted, defined []*task) (tickVersion ve
 	for _, k := range defined {
 		k.pin(f, s.mu.newestVersion)
 	}
-	if t.Span.Closes || !t.Span.Open || len(f.Expirations) > 0 || !o.ReplayEnd.Less(t.From) {
+	if t.Span.EndsMerge || !t.Span.IsMergeable || len(f.Expirations) > 0 || !o.ReplayEnd.Less(t.From) {
 		var exemptTasks []*task
 		if o.ReplayEnd.Less(t.To) { // In a replay the view may have its stored rows at the cut.
 			exemptTasks = s.findExemptTasks(t.Orders.Exempt)
 		}
-		s.pinForQueries(t.Span.Closes || t.Moment.Shared, exemptTasks)
+		s.pinForQueries(t.Span.EndsMerge || t.Moment.Shared, exemptTasks)
 		s.endGroup()
 		f.exemptTasks = exemptTasks
 		c.group = group{}
@@ -414,19 +416,19 @@ func (c *source) publishTick(t *tick.Tick, tickVersion versionRef) error {
 	for _, e := range t.Erasures {
 		o.Versions.Withdraw(e.Views...)
 	}
-	isReadable := tickVersion != nil && !t.To.Less(o.Together) && !t.To.Less(o.TablesAt)
+	isReadable := tickVersion != nil && !t.To.Less(o.StoresAlignedAt) && !t.To.Less(o.TablesAt)
 	// Without a checkpoint, a restart would have to copy the parent shard again.
 	if isFirstAfterSplit := t.From == o.Split.At && !t.From.IsZero(); isFirstAfterSplit {
 		c.checkpoints.isRequired = true
 	}
 	if t.Declared {
-		if err := c.o.UnlessScarce(errors.Join(o.Tables.Flush(), o.Columnar.Flush())); err != nil {
+		if err := c.o.IgnoreShortage(errors.Join(o.Tables.Flush(), o.Columnar.Flush())); err != nil {
 			return err
 		}
 	}
 	if isReadable && c.checkpoints.isRequired && o.Split.Until.Less(t.To) {
 		c.checkpoints.isRequired = false
-		if err := c.o.UnlessScarce(c.checkpoint()); err != nil {
+		if err := c.o.IgnoreShortage(c.checkpoint()); err != nil {
 			return err
 		}
 	}

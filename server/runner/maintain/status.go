@@ -45,7 +45,7 @@ func (s *scheduler) findLag(k *task) (lag time.Duration, waitsFor *catalog.Relat
 		return 0, nil
 	}
 	cause := s.mu.plan.FindCause(k.scheduled)
-	if deferredInput := s.mu.plan.FindOwing(cause); deferredInput != 0 {
+	if deferredInput := s.mu.plan.FindPendingTable(cause); deferredInput != 0 {
 		waitsFor, _ = s.mu.newest.Catalog.ByID(deferredInput)
 	} else if cause != k.scheduled {
 		waitsFor = cause.Value.Latest().Rel

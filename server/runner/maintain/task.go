@@ -110,7 +110,7 @@ func (t *step) run(ctx context.Context) error {
 	k := t.planned.Task.Value
 	if t.Definition != nil || k.Fill != nil {
 		defer workers.BeginRare()()
-	} else if t.IsHeavy {
+	} else if t.IsSlow {
 		defer workers.BeginLong()()
 	}
 	if t.visitDue != nil {

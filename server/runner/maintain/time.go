@@ -176,12 +176,12 @@ func (a *alarms) set(k *task, now time.Time, quiet time.Duration) {
 
 // appendDue removes the alarms that a tick sets off, and appends their tasks.
 func (a *alarms) appendDue(due []*task, m *ivm.Moment) []*task {
-	if len(a.until) == 0 || !m.Waited && !m.Now.After(a.earliest) {
+	if len(a.until) == 0 || !m.EndsOutage && !m.Now.After(a.earliest) {
 		return due
 	}
 	a.earliest = m.Now.Add(time.Hour)
 	for k, until := range a.until {
-		if m.Waited || m.Now.After(until) {
+		if m.EndsOutage || m.Now.After(until) {
 			due = append(due, k)
 			delete(a.until, k)
 		} else if until.Before(a.earliest) {
@@ -205,7 +205,7 @@ func (s *scheduler) mustPostponeExpiry() bool {
 
 // isExpirySuspended reports whether less than one retention period has passed since a restore to the past or a jump of the clock.
 func (o *options) isExpirySuspended(t catalog.Timing, now time.Time) bool {
-	return t.Reprieved(o.Log.History().Reprieve(), now)
+	return t.IsExpirySuspended(o.Log.History().RetentionSuspendedSince(), now)
 }
 
 // findExpirations are the changes that remove the rows of streams which have outlived their retention at a time.

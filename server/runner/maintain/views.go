@@ -87,7 +87,7 @@ func Open(with tick.Options) (r *Views, err error) {
 		}
 	}
 	r.start = slices.MinFunc([]log.Position{r.start, o.TablesAt, o.Columnar.DurablePosition(), cmp.Or(o.Views.Complete(), r.emptyViewsAt())}, log.Position.Compare)
-	o.Together = slices.MaxFunc(stores, log.Position.Compare)
+	o.StoresAlignedAt = slices.MaxFunc(stores, log.Position.Compare)
 	for _, omitted := range o.Tables.Omissions() {
 		stores = append(stores, omitted.From, omitted.To)
 		if omitted.From.Less(r.start) {
@@ -115,17 +115,17 @@ func (r *Views) emptyViewsAt() log.Position {
 // Start returns the Position from which the log must be replayed.
 func (r *Views) Start() log.Position { return r.start }
 
-// Cuts returns the Positions at which the replay must end a tick, in ascending order.
-func (r *Views) Cuts() []log.Position { return r.tickEnds }
+// ReplayTickEnds returns the Positions at which the replay must end a tick, in ascending order.
+func (r *Views) ReplayTickEnds() []log.Position { return r.tickEnds }
 
-// findTickEnds returns Views.Cuts, given the Positions of all stores and those at which views have stopped.
+// findTickEnds returns Views.ReplayTickEnds, given the Positions of all stores and those at which views have stopped.
 func (o *options) findTickEnds(stores, stops []log.Position) ([]log.Position, error) {
 	// A subscriber may have a resume token for any Position that the heap of views has marked as readable. A view that has yet to pass such a
 	// Position must end a step there, or record that it has not.
 	marks, err := o.Views.MarksAfter(o.Views.Complete())
 	last := slices.MaxFunc(stores, log.Position.Compare)
 	cuts := slices.Concat(stores, stops, marks, o.findRestoredTickEnds(last))
-	for _, places := range o.Cuts {
+	for _, places := range o.ResumePositions {
 		cuts = append(cuts, places...)
 	}
 	if last.Less(o.ReplayEnd) {

@@ -32,7 +32,7 @@ type Orders struct {
 	Faults map[delta.RelationID]int64 `json:"faults,omitempty"`
 	// Start is set for the first cut of a leader. It is derived from the record's key.
 	Start bool `json:"-"`
-	// Waited says that the cut ends a period in which the server was stopped or waiting: see ivm.Moment.Waited. It is also derived from the
+	// Waited says that the cut ends a period in which the server was stopped or waiting: see ivm.Moment.EndsOutage. It is also derived from the
 	// record's key.
 	Waited bool `json:"-"`
 }

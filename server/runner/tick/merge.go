@@ -15,9 +15,9 @@ import (
 // boundary is an accident of timing: the applier would have built one tick if it had read all their appends at once. The zero Span forbids
 // merging.
 type Span struct {
-	// Open says that the tick may be merged at all. Closes says that it ends where the applier must end a tick, so that no later tick may be
+	// IsMergeable says that the tick may be merged at all. EndsMerge says that it ends where the applier must end a tick, so that no later tick may be
 	// merged with it.
-	Open, Closes bool
+	IsMergeable, EndsMerge bool
 	// Events and Tables concern temporal joins, which join each event with a table as it was when the event arrived. Events says that the
 	// tick has such events, and Tables that it changes such a table. An event must not see a later change of the table, so a tick with
 	// Tables is not merged into an earlier tick with Events.
@@ -30,7 +30,7 @@ type Span struct {
 
 // Extend adds the next tick, which ends at the time now, to s. It reports false if the ticks may not be merged.
 func (s *Span) Extend(next Span, now time.Time) bool {
-	if !s.Open || s.Closes || !next.Open {
+	if !s.IsMergeable || s.EndsMerge || !next.IsMergeable {
 		return false
 	}
 	changesTableAfterEvents := s.Events && next.Tables
@@ -38,7 +38,7 @@ func (s *Span) Extend(next Span, now time.Time) bool {
 	if changesTableAfterEvents || isTooLate {
 		return false
 	}
-	s.Closes = next.Closes
+	s.EndsMerge = next.EndsMerge
 	s.Events = s.Events || next.Events
 	s.Tables = s.Tables || next.Tables
 	hasEarlierLimit := !next.Until.IsZero() && next.Until.Before(s.Until)

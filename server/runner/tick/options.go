@@ -88,9 +88,9 @@ type Options struct {
 	// Holders registers everything that still needs old data, such as log records and undo records. The runner registers its own needs
 	// there too, and removes the history that no holder needs.
 	Holders *views.Holders
-	// Cuts has, for each relation in a publication, the Positions from which the sending of its changes resumes. A replay ends a tick at each
+	// ResumePositions has, for each relation in a publication, the Positions from which the sending of its changes resumes. A replay ends a tick at each
 	// of them.
-	Cuts map[delta.RelationID][]log.Position
+	ResumePositions map[delta.RelationID][]log.Position
 
 	// Memory is the pool that the state and the steps of all views share. If it is nil, there is no limit.
 	Memory *limit.Pool
@@ -132,9 +132,9 @@ const (
 // needs.
 func (o *Options) MayFollow() bool { return o.Replicated || o.MarkTime == nil }
 
-// Patient calls do until it succeeds, or fails with an error for which isRetryable returns false. It is for temporary shortages, such as of file
+// RetryWhile calls do until it succeeds, or fails with an error for which isRetryable returns false. It is for temporary shortages, such as of file
 // descriptors or disk space. It reports the first failure to Delayed.
-func (o *Options) Patient(ctx context.Context, isRetryable func(error) bool, do func() error) error {
+func (o *Options) RetryWhile(ctx context.Context, isRetryable func(error) bool, do func() error) error {
 	for isReported := false; ; isReported = true {
 		err := do()
 		if err == nil || !isRetryable(err) {
@@ -149,15 +149,15 @@ func (o *Options) Patient(ctx context.Context, isRetryable func(error) bool, do 
 	}
 }
 
-// RetryScarce runs a write that must not fail on a full disk. It waits for space until the runner stops.
-func (o *Options) RetryScarce(write func() error) error {
-	return o.Patient(o.Stopping, vfs.Scarce, write)
+// RetryOnShortage runs a write that must not fail on a full disk. It waits for space until the runner stops.
+func (o *Options) RetryOnShortage(write func() error) error {
+	return o.RetryWhile(o.Stopping, vfs.Scarce, write)
 }
 
 // RetryColumnWrite calls write again for as long as the column store lacks file descriptors or disk space.
 func (o *Options) RetryColumnWrite(ctx context.Context, write func() error) error {
 	isRetryable := func(err error) bool { return errs.Is(err, errs.Unavailable) && o.Columnar.Stopped() == nil }
-	return o.Patient(ctx, isRetryable, write)
+	return o.RetryWhile(ctx, isRetryable, write)
 }
 
 // ReportDelay reports the failure of an operation that will be retried.
@@ -174,9 +174,9 @@ func (o *Options) ReportDamage(err error) {
 	}
 }
 
-// UnlessScarce filters the error of a flush or a checkpoint. A lack of file descriptors or disk space is reported but is not an error: the
+// IgnoreShortage filters the error of a flush or a checkpoint. A lack of file descriptors or disk space is reported but is not an error: the
 // data on disk is still consistent, and the next start only has more to replay.
-func (o *Options) UnlessScarce(err error) error {
+func (o *Options) IgnoreShortage(err error) error {
 	if vfs.Scarce(err) && o.Columnar.Stopped() == nil {
 		o.ReportDelay(err)
 		return nil
@@ -184,18 +184,20 @@ func (o *Options) UnlessScarce(err error) error {
 	return err
 }
 
-// retryAfter is the pause before Patient tries again.
+// retryAfter is the pause before RetryWhile tries again.
 const retryAfter = time.Second
 
 // ScratchName is the folder beside the checkpoints that holds evicted state and unfinished checkpoints. It is emptied at each start.
 const ScratchName = "scratch"
 
-// PatientSpill returns the space for the temporary data of work that must not fail on a full disk. Its writes wait for space until the
+// RetryingSpill returns the space for the temporary data of work that must not fail on a full disk. Its writes wait for space until the
 // runner stops.
-func (o *Options) PatientSpill() *spill.Space { return o.Spill.With(spill.Terms{Retry: o.RetryScarce}) }
+func (o *Options) RetryingSpill() *spill.Space {
+	return o.Spill.With(spill.Terms{Retry: o.RetryOnShortage})
+}
 
-// Tally returns a spill.Tally, a multiset that can spill to disk, in the space of PatientSpill.
-func (o *Options) Tally() *spill.Tally { return o.PatientSpill().NewTally() }
+// Tally returns a spill.Tally, a multiset that can spill to disk, in the space of RetryingSpill.
+func (o *Options) Tally() *spill.Tally { return o.RetryingSpill().NewTally() }
 
 // ScratchDir returns a new name in the scratch folder.
 func (o *Options) ScratchDir() string { return o.FS.PathJoin(o.Dir, ScratchName, rand.Text()) }

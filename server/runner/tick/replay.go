@@ -6,7 +6,7 @@ import "github.com/miracledb/miracledb/log"
 type Replay struct {
 	// ReplayEnd is the log's end, and TablesAt the Position of the heap of tables.
 	ReplayEnd, TablesAt log.Position
-	// Together is the highest Position of any store other than the heap of tables. Until the replay reaches it, some store already has rows
+	// StoresAlignedAt is the highest Position of any store other than the heap of tables. Until the replay reaches it, some store already has rows
 	// of later ticks, so the relations cannot be queried.
-	Together log.Position
+	StoresAlignedAt log.Position
 }

@@ -38,10 +38,10 @@ type Tick struct {
 	InParts []*catalog.Relation
 	// PartsBytes is the size of the records that Parts keeps in memory.
 	PartsBytes int64
-	// Rest is the part of the tick that is written in the background. It is nil unless the tick may change a table, or a stream's rejected
+	// Deferred is the part of the tick that is written in the background. It is nil unless the tick may change a table, or a stream's rejected
 	// records, whose writes have moved to the background because of a large append.
-	Rest *Rest
-	// IsLong says that reading Parts or writing Rest has no bound on its duration, as for a very large commit or a new index.
+	Deferred *DeferredWrite
+	// IsLong says that reading Parts or writing Deferred has no bound on its duration, as for a very large commit or a new index.
 	IsLong bool
 	// Catalog is the catalog at To. Changed lists the definitions that the tick changes. Only its last append can change any.
 	Catalog *catalog.Snapshot
@@ -68,8 +68,8 @@ type Tick struct {
 // Overhead estimates the memory of a tick without rows.
 const Overhead = 1 << 10
 
-// Rest is the part of a tick that the applier writes in the background.
-type Rest struct {
+// DeferredWrite is the part of a tick that the applier writes in the background.
+type DeferredWrite struct {
 	// Relations lists the relations that the background write may change. Bytes estimates the memory that the write holds.
 	Relations []delta.RelationID
 	Bytes     int64
@@ -119,8 +119,8 @@ func (t *Tick) Release() {
 	if t.Tables != nil {
 		_ = t.Tables.Close()
 	}
-	if t.Rest != nil {
-		t.Rest.Release()
+	if t.Deferred != nil {
+		t.Deferred.Release()
 	}
 }
 

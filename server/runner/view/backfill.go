@@ -164,7 +164,7 @@ func (b *Backfill) fill(t *Step) error {
 	if err := b.inheritState(); err != nil {
 		return err
 	}
-	v.program.StandAlone()
+	v.program.DetachFinerTiers()
 	b.task.scheduler.LetGo()
 	v.updateAccount()
 	v.failsOnFault = !b.Rel.SkipsFaults() // a failing row makes the statement that creates the view fail

@@ -39,7 +39,7 @@ func (k *Task) stepCircuit(ctx context.Context, t *Step, b *viewstore.Batch) err
 func (k *Task) runQuery(ctx context.Context, t *Step, b *viewstore.Batch) error {
 	v := k.v
 	if b == nil || !t.isReadable() {
-		if b == nil || t.hasRows(v) || v.program.Restless {
+		if b == nil || t.hasRows(v) || v.program.ChangesWithClock {
 			k.open(v.rel)
 		}
 		return nil
@@ -87,7 +87,7 @@ func (k *Task) takeResult(ctx context.Context, t *Step, b *viewstore.Batch) erro
 		defer d.Release()
 		return k.fail(ctx, errs.Guard(func() error { return v.pending.Add(d, 1) }))
 	}
-	t.addOutput(t.watermarkRuns.Cut(v.rel.ID, 0, true))
+	t.addOutput(t.watermarkRuns.TakeFirst(v.rel.ID, 0, true))
 	return k.emit(ctx, d, t, b)
 }
 
@@ -214,7 +214,7 @@ func (k *Task) emitPiece(ctx context.Context, piece delta.Delta, last bool, t *S
 	for i := range piece.Len() {
 		count += piece.Weight(i)
 	}
-	runs := t.watermarkRuns.Cut(k.v.rel.ID, count, last)
+	runs := t.watermarkRuns.TakeFirst(k.v.rel.ID, count, last)
 	if last {
 		t.addOutput(runs)
 		return k.emit(ctx, piece, t, b)

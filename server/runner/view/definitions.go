@@ -89,7 +89,7 @@ func (k *Task) openWith(earlier []*catalog.Relation) (err error) {
 // that their checkpoint can be loaded.
 func (v *view) openLegacy() error {
 	return errs.Guard(func() error {
-		p, err := v.program.Released(context.Background())
+		p, err := v.program.CompileLegacy(context.Background())
 		if err == nil {
 			v.program, v.inputs = p, p.Circuit.Inputs()
 		}

@@ -41,7 +41,7 @@ type Env struct {
 func (o *Env) Open() (err error) {
 	o.Watch = watchdog.New(o.Log)
 	o.Merging.start(o.Memory)
-	o.Changes = changes.New(changes.Options{Memory: cmp.Or(int64(o.ChangeMemory), o.QueueBytes()), Spill: o.Spill, Retry: o.RetryScarce})
+	o.Changes = changes.New(changes.Options{Memory: cmp.Or(int64(o.ChangeMemory), o.QueueBytes()), Spill: o.Spill, Retry: o.RetryOnShortage})
 	if o.Store, err = viewstore.Open(&o.Options); err != nil {
 		return err
 	}
@@ -60,7 +60,7 @@ type Place interface {
 	// IsNewest reports whether a tick is the newest.
 	IsNewest(schedule.Tick) bool
 	// FitState evicts state of any view, this one included, until all fits into memory. If that is impossible, it stops a view.
-	FitState(isHeavy bool)
+	FitState(isSlow bool)
 }
 
 // Neighbours is a task's access to the tasks of all views.

@@ -115,7 +115,7 @@ func (v *view) newDisk(files []string) circuit.Disk {
 func (v *view) awaitSpace(write func() error) error {
 	defer v.watchedStep.Pause()()
 	again := func(err error) bool { return vfs.Scarce(err) && v.role == serving && !v.o.Watch.IsSuperseded(v.rel) }
-	return v.o.Patient(v.o.Stopping, again, write)
+	return v.o.RetryWhile(v.o.Stopping, again, write)
 }
 
 // retryingStore is the state.Backing of a view. It resumes a suspended store, and waits while the disk is full.

@@ -68,7 +68,7 @@ func (k *Task) recompute(ctx context.Context, t *Step, from *viewstore.Reading) 
 	mayContinueWindows := v.rel.Final && !v.rel.Staged() && v.program.Continuable()
 	hasClosedWindows := mayContinueWindows && (v.rel.KeepsRows || keepsClosedWindows && hasRows)
 	if !hasClosedWindows && !k.hasResultsOfExpiredInput(from) {
-		v.lacksExpired = v.fillReason == stateLost && hasRows && v.dependsOnPast(k.catalog) && !v.rel.DefinedByPast() && v.program.Lacks(from.Expiry)
+		v.lacksExpired = v.fillReason == stateLost && hasRows && v.dependsOnPast(k.catalog) && !v.rel.DefinedByPast() && v.program.LacksInput(from.Expiry)
 		return v.compare(ctx, from)
 	}
 	if !v.program.Continuable() {
@@ -113,7 +113,7 @@ func (k *Task) hasResultsOfExpiredInput(from *viewstore.Reading) bool {
 	if v.fillReason == created || v.discardsRows {
 		return false
 	}
-	return k.preservesHistory(v) && v.program.Lacks(from.Expiry)
+	return k.preservesHistory(v) && v.program.LacksInput(from.Expiry)
 }
 
 // beginContinuing prepares the view's empty circuit to go on from stored rows. The caller passes them to Program.Keep, and calls computeRest.
@@ -129,7 +129,7 @@ func (v *view) beginContinuing(t *Step, from *viewstore.Reading) error {
 
 // computeRest fills the circuit after beginContinuing, and yields the rows that the kept rows do not cover.
 func (v *view) computeRest(ctx context.Context, from *viewstore.Reading, yield func(delta.Delta) error) error {
-	v.program.Kept(from.Expiry, v.hadFaults)
+	v.program.FinishKeeping(from.Expiry, v.hadFaults)
 	// A fault would make the stored rows unreadable, although they can be read now. So a failing row is an error here,
 	// and the view stays stopped until its owner intervenes.
 	v.failsOnFault = v.fillReason == stateLost && !v.rel.SkipsFaults()

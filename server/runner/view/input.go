@@ -79,9 +79,9 @@ func (t *Step) moment(to delta.Position) ivm.Moment {
 		m.Appends = changes.JoinArrivals(t.task.o.Changes.Range(Arrivals, t.Ticks.From, t.Ticks.To))
 	}
 	if !t.knowsExpiryPause {
-		t.expiryPausedAt, t.knowsExpiryPause = t.task.o.Log.History().Reprieve(), true
+		t.expiryPausedAt, t.knowsExpiryPause = t.task.o.Log.History().RetentionSuspendedSince(), true
 	}
-	m.Reprieve, m.Catalog = t.expiryPausedAt, t.Frame.Catalog
+	m.RetentionGraceStart, m.Catalog = t.expiryPausedAt, t.Frame.Catalog
 	if slices.ContainsFunc(t.Inputs, func(in Input) bool { return in.Held }) {
 		m.Running = t.heldProgram
 	}

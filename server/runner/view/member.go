@@ -61,9 +61,9 @@ func (k *Task) mayDiverge(t *Step, from *viewstore.Reading) bool {
 	}
 	if v.sharedFillAt == t.To {
 		// In a replay the column store may be ahead of this tick, and may already have removed rows that the other members read in it.
-		return from.Ahead && v.program.Lacks(from.Expiry) && slices.ContainsFunc(v.inputs, from.HasExpiredSince)
+		return from.Ahead && v.program.LacksInput(from.Expiry) && slices.ContainsFunc(v.inputs, from.HasExpiredSince)
 	}
-	return v.hasFixedRows() || v.program.Lacks(from.Expiry) || v.readsExpiringTier(k.catalog)
+	return v.hasFixedRows() || v.program.LacksInput(from.Expiry) || v.readsExpiringTier(k.catalog)
 }
 
 // hasFixedRows reports whether the view's stored rows cannot be computed again even from complete inputs: they are closed windows, come from

@@ -104,9 +104,9 @@ func (v *view) tryExceedPool(isLast bool) bool {
 }
 
 // fitState publishes the task's memory use, and then evicts state until that of all views fits.
-func (k *Task) fitState(isHeavy bool) {
+func (k *Task) fitState(isSlow bool) {
 	k.noteMemory()
-	k.scheduler.FitState(isHeavy)
+	k.scheduler.FitState(isSlow)
 }
 
 // Evict moves the view's state to disk. If that fails, the view stops.

@@ -32,23 +32,23 @@ func (k *Task) saveGapStart(t *Step, b *viewstore.Batch) error {
 	if !k.v.mergesMissedEvents() {
 		return nil
 	}
-	if _, found, err := viewstore.ReadLacking(b, k.v.rel.ID); found || err != nil {
+	if _, found, err := viewstore.ReadGapStart(b, k.v.rel.ID); found || err != nil {
 		return err
 	}
 	after := t.From
 	if t.emittedRows > t.expiredRows { // Some groups have the step's events. Skip them all: a gap is reported, but double counting would be silent.
 		after = t.To
 	}
-	return viewstore.WriteLacking(b, k.v.rel.ID, after)
+	return viewstore.WriteGapStart(b, k.v.rel.ID, after)
 }
 
 // handOverGapStart copies the Position that saveGapStart has stored for the replaced view old to the task's new view.
 func (k *Task) handOverGapStart(old *view, b *viewstore.Batch) error {
-	after, found, err := viewstore.ReadLacking(k.o.Views, old.rel.ID)
+	after, found, err := viewstore.ReadGapStart(k.o.Views, old.rel.ID)
 	if !found || err != nil {
 		return err
 	}
-	return viewstore.WriteLacking(b, k.v.rel.ID, after)
+	return viewstore.WriteGapStart(b, k.v.rel.ID, after)
 }
 
 // findGapStart returns the Position after which the view's stored aggregates lack input. found is false if the view has missed no events, or
@@ -58,7 +58,7 @@ func (k *Task) findGapStart(t *Step, from *viewstore.Reading) (after log.Positio
 	if !v.mergesMissedEvents() || !k.o.Views.PositionOf(v.rel.ID).Less(t.To) { // A replay may find the step in the heap already.
 		return after, false, nil
 	}
-	after, found, err = viewstore.ReadLacking(from.RowsOf(v.rel.ID), v.rel.ID)
+	after, found, err = viewstore.ReadGapStart(from.RowsOf(v.rel.ID), v.rel.ID)
 	if found || err != nil {
 		return after, found, err
 	}

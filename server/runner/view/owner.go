@@ -82,7 +82,7 @@ func (k *Task) NeedsTick(now time.Time, isPauseOver bool, others ivm.Running) bo
 	if needsFill := v.isEmpty() && !v.rel.Staged(); needsFill {
 		return true
 	}
-	isRecomputeDue := v.program.Restless && isPauseOver
+	isRecomputeDue := v.program.ChangesWithClock && isPauseOver
 	return isRecomputeDue || v.program.Due(now, others)
 }
 

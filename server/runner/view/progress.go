@@ -36,7 +36,7 @@ func (k *Task) saveProgress(t *Step, b *viewstore.Batch) error {
 		if err := viewstore.ResetProgress(b, id); err != nil {
 			return err
 		}
-		if err := viewstore.DeleteLacking(b, id); err != nil {
+		if err := viewstore.DeleteGapStart(b, id); err != nil {
 			return err
 		}
 	}

@@ -101,7 +101,7 @@ func (k *Task) start(ctx context.Context, t *Step, old *view, b *viewstore.Batch
 // openStoredRows opens the stored rows of a view whose id is new to the task, and reads the interval in which they are out of date, if any.
 func (k *Task) openStoredRows(rel *catalog.Relation) (err error) {
 	k.rows = k.o.Store.Rows(rel)
-	k.gapInterval, err = k.o.Views.LastingUnknown(rel.ID)
+	k.gapInterval, err = k.o.Views.OpenUnknown(rel.ID)
 	return err
 }
 

@@ -44,7 +44,7 @@ func (k *Task) Restore(saved *checkpoint.Checkpoint) error {
 			err = read()
 		}
 	}
-	if errs.Is(err, errs.Conflict) && (v.rel.Final || k.catalog.Outlived(v.rel) != nil) && v.openLegacy() == nil {
+	if errs.Is(err, errs.Conflict) && (v.rel.Final || k.catalog.FindExpiringInput(v.rel) != nil) && v.openLegacy() == nil {
 		err = read()
 	}
 	switch {
@@ -113,7 +113,7 @@ func (k *Task) reserve(size limit.Bytes) (fits bool) {
 func (o *Env) hasOlderMembers() bool { return o.OlderMembers != nil && o.OlderMembers() }
 
 func (v *view) describeCircuit() checkpoint.Circuit {
-	return checkpoint.Circuit{View: v.rel.ID, Program: v.program, Edition: v.stateVersion, Store: v.store,
+	return checkpoint.Circuit{View: v.rel.ID, Program: v.program, StateVersion: v.stateVersion, Store: v.store,
 		IsForOlderMembers: v.o.hasOlderMembers(), LargeFrom: v.o.Sizes.Partition}
 }
 

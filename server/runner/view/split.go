@@ -91,10 +91,10 @@ func followsFromStoredInputs(v *view, from *viewstore.Reading) bool {
 	return v.isRunning() && !v.hasFixedRows() && !lacksEvents(v, from) && !v.readsExpiringTier(from.Catalog)
 }
 
-// lacksEvents reports whether rows that a running view has read have expired from its inputs. ivm.Program.Lacks alone is not enough, because
+// lacksEvents reports whether rows that a running view has read have expired from its inputs. ivm.Program.LacksInput alone is not enough, because
 // the view's plan may be older than the retention of its inputs.
 func lacksEvents(v *view, from *viewstore.Reading) bool {
-	return v.program.Lacks(from.Expiry) || slices.ContainsFunc(v.inputs, func(id delta.RelationID) (hasExpired bool) {
+	return v.program.LacksInput(from.Expiry) || slices.ContainsFunc(v.inputs, func(id delta.RelationID) (hasExpired bool) {
 		if in, ok := from.Catalog.ByID(id); ok && in.Expires() && in.OnlyAdds() {
 			_, hasExpired = from.Expiry(in, -1)
 		}

@@ -91,7 +91,7 @@ func (k *Task) Describe() {
 		k.status.snapshot.Store(nil)
 		return
 	}
-	d := &statusSnapshot{stats: v.stats, program: v.program.Under(v.rel.Timing)}
+	d := &statusSnapshot{stats: v.stats, program: v.program.WithWarningsFor(v.rel.Timing)}
 	d.Relation, d.Backfilling = v.rel, true
 	if k.Fill == nil {
 		d.Backfilling, d.Broken = v.isEmpty(), v.stopCause

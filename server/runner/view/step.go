@@ -62,8 +62,8 @@ type Step struct {
 	Inputs  []Input
 	// Definition is nil unless the step changes the view's definition.
 	Definition *Definition
-	// IsHeavy says that the step is expected to be slow.
-	IsHeavy bool
+	// IsSlow says that the step is expected to be slow.
+	IsSlow bool
 	// IsRead says that other tasks need the view's changes.
 	IsRead bool
 	// HasWritten says that the snapshots of Version may lack writes of earlier steps.

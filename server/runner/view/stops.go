@@ -38,7 +38,7 @@ func (o *Env) FindStop(id delta.RelationID) (log.Position, error) {
 		return log.Position{}, err
 	}
 	defer func() { _ = snap.Close() }()
-	if after, found, err := viewstore.ReadLacking(snap, id); found && k.Latest().readable || err != nil {
+	if after, found, err := viewstore.ReadGapStart(snap, id); found && k.Latest().readable || err != nil {
 		return after, err
 	}
 	p, err := viewstore.ReadTimes(snap, id, currentProgress)

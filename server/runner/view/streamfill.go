@@ -62,7 +62,7 @@ func (k *Task) computeStream(ctx context.Context, t *Step, from *viewstore.Readi
 		return false, err
 	}
 	incomplete := k.rows.IsIncomplete()
-	lacksInput := v.program.Lacks(from.Expiry)
+	lacksInput := v.program.LacksInput(from.Expiry)
 	hasExpiredRows := h.First > 0 && v.rel.Expires()
 	hasIrreplaceableRows := h.Next > 0 && (v.rel.KeepsRows || v.rel.Final || hasExpiredRows)
 	keepsStored := false

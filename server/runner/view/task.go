@@ -84,7 +84,7 @@ func (k *Task) Take(ctx context.Context, t *Step) error {
 	if err := k.publishRows(ctx, t); err != nil {
 		return err
 	}
-	k.fitState(t.IsHeavy)
+	k.fitState(t.IsSlow)
 	k.status.stale.Store(true)
 	if t.Definition != nil {
 		t.IsSaved = !k.needsCheckpoint()
@@ -307,7 +307,7 @@ func (k *Task) expire(ctx context.Context, t *Step, b *viewstore.Batch) error {
 
 // publishRows makes the committed rows readable, once a replay has reached the Positions of all stores.
 func (k *Task) publishRows(ctx context.Context, t *Step) error {
-	if t.To.Less(k.o.Together) || k.o.WithoutViews {
+	if t.To.Less(k.o.StoresAlignedAt) || k.o.WithoutViews {
 		return nil
 	}
 	for _, dropped := range k.dropped {

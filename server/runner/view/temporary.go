@@ -24,7 +24,7 @@ func (v *view) temporarySpace() *spill.Space {
 
 // retryUntilDropped repeats a write while the disk is full. The view's own files may be what fills it, so a DROP ends the wait.
 func (v *view) retryUntilDropped(write func() error) error {
-	return v.o.RetryScarce(func() error {
+	return v.o.RetryOnShortage(func() error {
 		err := write()
 		if vfs.Scarce(err) && v.o.Watch.IsDropped(v.rel) {
 			return watchdog.ErrSuperseded

@@ -31,7 +31,7 @@ func (k *Task) linkFinerTiers(t *Step, v *view) {
 		if in := t.outcomeOf(id); in != nil {
 			finer = in.Program
 		}
-		v.program.StandOn(id, finer)
+		v.program.AttachFinerTier(id, finer)
 	}
 }
 
@@ -112,5 +112,5 @@ func (k *Task) resetAfterInputFill(in *catalog.Relation, f *fillReport) {
 // needsCheckpoint reports whether the view might get other rows if a later start computed it from its inputs.
 func (k *Task) needsCheckpoint() bool {
 	v := k.v
-	return v != nil && v.stopCause == nil && (v.program.Windowed() || v.rel.DefinedByPast() || k.catalog.Outlived(v.rel) != nil)
+	return v != nil && v.stopCause == nil && (v.program.Windowed() || v.rel.DefinedByPast() || k.catalog.FindExpiringInput(v.rel) != nil)
 }

@@ -187,7 +187,7 @@ func (a *appendedRows) Filter(ctx context.Context, b *Batch, keep func(arrow.Rec
 		}
 	}
 	a.beginChange(b.Position())
-	kept, err := a.o.Columnar.Sift(ctx, a.rel.ID, sift)
+	kept, err := a.o.Columnar.FilterDerived(ctx, a.rel.ID, sift)
 	if err != nil {
 		return err
 	}

@@ -231,7 +231,7 @@ func (m *mirror) setRowCount(key []byte, before, now int64, size int, appendRow 
 			m.deletes = append(m.deletes, m.keyBytes[start:])
 		} else {
 			m.keys = append(m.keys, m.keyBytes[start:])
-			m.rowBytes = m.rowBytes + size
+			m.rowBytes += size
 			appendRow()
 		}
 		if len(m.keys)+len(m.deletes) >= mirrorRows || len(m.keyBytes)+m.rowBytes >= m.o.PieceBytes() {

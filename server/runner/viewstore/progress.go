@@ -39,11 +39,11 @@ type Stop struct {
 
 // The first byte of an entry says what it is.
 const (
-	crossingEntry = 'c'
-	definedEntry  = 'd'
-	failedEntry   = 'f'
-	gapStartEntry = 'l'
-	newestEntry   = 'n'
+	latePointEntry = 'c'
+	definedEntry   = 'd'
+	failedEntry    = 'f'
+	gapStartEntry  = 'l'
+	newestEntry    = 'n'
 )
 
 // progressIndex returns the id of the index that has a view's Progress. No id of the catalog has these high bits.
@@ -73,15 +73,15 @@ func ReadTimes(from heap.Reader, view delta.RelationID, at log.Position) (*Progr
 	return p, nil
 }
 
-// ReadEvents reads the rest of p that ReadTimes leaves out: the events on which the view has failed, and the crossings. A crossing has the
+// ReadEvents reads the rest of p that ReadTimes leaves out: the events on which the view has failed, and the late points. A late point has the
 // watermarks at a point of the input where late rows arrived, so that a replay takes the same rows for late.
 func (p *Progress) ReadEvents(from heap.Reader, view delta.RelationID) error {
-	p.Crossings, p.Failed = map[uint16][]byte{}, map[ivm.EventID]int64{}
+	p.LatePoints, p.Failed = map[uint16][]byte{}, map[ivm.EventID]int64{}
 	it := from.IndexScan(progressIndex(view), nil, nil, false)
 	for it.Next() {
 		switch kind, key := it.Key()[0], it.Key()[1:]; kind {
-		case crossingEntry:
-			p.Crossings[binary.BigEndian.Uint16(key)] = bytes.Clone(it.Value())
+		case latePointEntry:
+			p.LatePoints[binary.BigEndian.Uint16(key)] = bytes.Clone(it.Value())
 		case failedEntry:
 			p.Failed[ivm.EventID(key)], _ = binary.Varint(it.Value())
 		}
@@ -99,10 +99,10 @@ func (p *Progress) WriteTimes(b *Batch, view delta.RelationID, at log.Position) 
 	return b.SetIndex(progressIndex(view), timesKey(at), append(value, p.Times...))
 }
 
-// AddEvents adds the failing events of p, and its crossings (the points at which late rows followed), to those that are stored.
+// AddEvents adds the failing events of p, and its late points (the points at which late rows followed), to those that are stored.
 func (p *Progress) AddEvents(b *Batch, view delta.RelationID) error {
-	for slot, crossing := range p.Crossings {
-		if err := b.SetIndex(progressIndex(view), binary.BigEndian.AppendUint16([]byte{crossingEntry}, slot), crossing); err != nil {
+	for slot, latePoint := range p.LatePoints {
+		if err := b.SetIndex(progressIndex(view), binary.BigEndian.AppendUint16([]byte{latePointEntry}, slot), latePoint); err != nil {
 			return err
 		}
 	}
@@ -135,9 +135,9 @@ func ResetProgress(b *Batch, view delta.RelationID) error {
 	return b.DeleteIndex(progressIndex(view), timesKey(log.Position{}))
 }
 
-// ReadLacking returns the Position up to which a view's stored aggregates include their input. It is stored only while the view has no
+// ReadGapStart returns the Position up to which a view's stored aggregates include their input. It is stored only while the view has no
 // state, so that the view can add the later events when it resumes.
-func ReadLacking(from heap.Reader, view delta.RelationID) (after log.Position, found bool, _ error) {
+func ReadGapStart(from heap.Reader, view delta.RelationID) (after log.Position, found bool, _ error) {
 	value, found, err := from.GetIndex(progressIndex(view), []byte{gapStartEntry})
 	if err != nil || !found {
 		return after, false, err
@@ -146,13 +146,13 @@ func ReadLacking(from heap.Reader, view delta.RelationID) (after log.Position, f
 	return after, true, err
 }
 
-// WriteLacking records that a view's stored aggregates lack the input after a Position.
-func WriteLacking(b *Batch, view delta.RelationID, after log.Position) error {
+// WriteGapStart records that a view's stored aggregates lack the input after a Position.
+func WriteGapStart(b *Batch, view delta.RelationID, after log.Position) error {
 	return b.SetIndex(progressIndex(view), []byte{gapStartEntry}, after.AppendBinary(nil))
 }
 
-// DeleteLacking removes the record of WriteLacking. It is called when the view has its state again.
-func DeleteLacking(b *Batch, view delta.RelationID) error {
+// DeleteGapStart removes the record of WriteGapStart. It is called when the view has its state again.
+func DeleteGapStart(b *Batch, view delta.RelationID) error {
 	return b.DeleteIndex(progressIndex(view), []byte{gapStartEntry})
 }
 
@@ -169,7 +169,7 @@ func (r *Reading) CountAfter(ctx context.Context, rel *catalog.Relation, after l
 	first := h.Next
 	if of, ok := r.ColumnsOf(rel.ID); ok {
 		lost = after.Less(of.History.Expired)
-		err = of.Living(ctx, after, r.At, func(o columnar.Origin, _ arrow.Record, _ int) error {
+		err = of.VisitLive(ctx, after, r.At, func(o columnar.Origin, _ arrow.Record, _ int) error {
 			count++
 			first = min(first, o.Index)
 			return nil

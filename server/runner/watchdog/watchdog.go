@@ -19,11 +19,11 @@ const (
 	// checks.
 	slowStep   = time.Second
 	watchEvery = 200 * time.Millisecond
-	// StepPatience is how long a request such as a backup waits behind one step.
-	StepPatience = 30 * time.Second
+	// StallTimeout is how long a request such as a backup waits behind one step.
+	StallTimeout = 30 * time.Second
 )
 
-var ErrBlocking = errs.SQL(codes.ConfigurationLimitExceeded, "one change took more than %v to compute, and writes were waiting for it", StepPatience)
+var ErrBlocking = errs.SQL(codes.ConfigurationLimitExceeded, "one change took more than %v to compute, and writes were waiting for it", StallTimeout)
 
 // ErrSuperseded stops a view whose rows nobody will read again.
 var ErrSuperseded = errs.New(errs.Unavailable, "the view is being dropped or replaced")
@@ -111,7 +111,7 @@ func (s *Step) check() {
 	defer s.w.mu.Unlock()
 	switch {
 	case s.ended:
-	case s.w.isSupersededLocked(s.rel) && (!s.w.mu.newest[s.rel.ID].isConsequence || time.Since(s.began) > StepPatience):
+	case s.w.isSupersededLocked(s.rel) && (!s.w.mu.newest[s.rel.ID].isConsequence || time.Since(s.began) > StallTimeout):
 		s.cancel(ErrSuperseded)
 	default:
 		s.w.mu.slow[s] = struct{}{}

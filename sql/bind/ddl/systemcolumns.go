@@ -31,7 +31,7 @@ func (x *alteration) setSystemColumns(value string) error {
 
 // freeSystemName drops a stream's hidden column of a name, so that a declared column can have the name. Errors: 2BP01 if it is in use.
 func (x *alteration) freeSystemName(name string) (err error) {
-	if i := x.rel.SystemColumn(name); i >= 0 && x.rel.Yields(i) {
+	if i := x.rel.SystemColumn(name); i >= 0 && x.rel.IsShadowable(i) {
 		_, err = x.dropColumnAt(i, &pg.AlterTableCmd{Name: name})
 	}
 	return err

@@ -57,7 +57,7 @@ func (a *checker) holderOf(t bind.Text) string {
 		return "The generated column " + t.Name + " of"
 	case t.Part == bind.IndexPart && t.Name != "":
 		return "An index of"
-	case t.Of.Kind == catalog.MaterializedView && a.o.Catalog.Outlived(t.Of) != nil:
+	case t.Of.Kind == catalog.MaterializedView && a.o.Catalog.FindExpiringInput(t.Of) != nil:
 		return "The query of"
 	}
 	return ""

@@ -55,7 +55,7 @@ type compiler struct {
 	guard expr.Expr
 	// rankBound is, while the input of a filter is compiled, the bound that the filter puts on a rank, or nil.
 	rankBound *rankBound
-	// legacy says that the plan is compiled as earlier releases did, so that their checkpoints load: see Program.Released.
+	// legacy says that the plan is compiled as earlier releases did, so that their checkpoints load: see Program.CompileLegacy.
 	legacy bool
 	// sessionChecks has, by the input node of final sessions, the expressions to check when an event arrives. See earlychecks.go.
 	sessionChecks map[plan.Node][]expr.Expr
