@@ -42,7 +42,6 @@ func atLine(err error, line int) error {
 		return err
 	}
 	c := *e
-	c.Message = e.Message
 	c.Detail = appendDetail(e.Detail, line)
 	return &c
 }
@@ -124,13 +123,51 @@ func (l *lineReader) addLine(to *copyBatch, fields []field) error {
 // textReader reads COPY's text format: one line a row, backslash escapes.
 type textReader struct {
 	*lineReader
+	// terminator is the last byte of each line. As in PostgreSQL, the first line decides it. It is 0 until then.
+	terminator byte
+}
+
+// isEscaped reports whether an odd number of backslashes precedes data[i].
+func isEscaped(data []byte, i int) bool {
+	return (i-len(bytes.TrimRight(data[:i], `\`)))%2 == 1
+}
+
+// indexUnescaped returns the index of the first c that no backslash escapes, or -1.
+func indexUnescaped(data []byte, c byte) int {
+	for from := 0; ; {
+		i := bytes.IndexByte(data[from:], c)
+		if i < 0 {
+			return -1
+		}
+		if !isEscaped(data, from+i) {
+			return from + i
+		}
+		from += i + 1
+	}
+}
+
+// findLineEnd returns the index of the last byte of the next line, or -1 if that line is incomplete.
+func (t *textReader) findLineEnd(data []byte) int {
+	if t.terminator == 0 {
+		cr, lf := indexUnescaped(data, '\r'), indexUnescaped(data, '\n')
+		isLoneReturn := cr >= 0 && cr+1 < len(data) && data[cr+1] != '\n'
+		switch {
+		case isLoneReturn && (lf < 0 || cr < lf):
+			t.terminator = '\r'
+		case lf >= 0:
+			t.terminator = '\n'
+		default:
+			return -1
+		}
+	}
+	return indexUnescaped(data, t.terminator)
 }
 
 func (t *textReader) feed(to *copyBatch, b []byte, end bool) error {
 	t.rest = append(t.rest, b...)
 	data := t.rest
 	for !t.ended {
-		i := bytes.IndexByte(data, '\n')
+		i := t.findLineEnd(data)
 		if i < 0 && (!end || len(data) == 0) {
 			break
 		}
@@ -143,7 +180,12 @@ func (t *textReader) feed(to *copyBatch, b []byte, end bool) error {
 		if err := t.checkEncoding(line); err != nil {
 			return err
 		}
-		line = bytes.TrimSuffix(line, []byte{'\r'})
+		if t.terminator == '\r' && indexUnescaped(line, '\n') >= 0 {
+			return atLine(errs.SQL(codes.BadCopyFileFormat, "literal newline found in data"), t.line+1)
+		}
+		if last := len(line) - 1; last >= 0 && line[last] == '\r' && !isEscaped(line, last) {
+			line = line[:last]
+		}
 		if string(line) == `\.` {
 			t.ended = true
 			break
