@@ -41,18 +41,22 @@ func (tx *Tx) checkNotErased(c *Change) error {
 
 // ForbidNewRows makes the commit fail with refusal if the transaction adds a row to a relation, before or after the call.
 func (tx *Tx) ForbidNewRows(rel delta.RelationID, refusal error) {
-	if tx.forbidden == nil {
-		tx.forbidden = map[delta.RelationID]error{}
+	if !slices.ContainsFunc(tx.forbidden, func(f forbiddenRows) bool { return f.rel == rel }) {
+		tx.forbidden = append(tx.forbidden, forbiddenRows{rel, refusal})
 	}
-	tx.forbidden[rel] = refusal
+}
+
+type forbiddenRows struct {
+	rel     delta.RelationID
+	refusal error
 }
 
 func (tx *Tx) checkForbidden() (err error) {
-	for rel, refusal := range tx.forbidden {
+	for _, f := range tx.forbidden {
 		if err == nil {
-			err = tx.Each(rel, func(c Change) error {
+			err = tx.Each(f.rel, func(c Change) error {
 				if c.New != nil {
-					return refusal
+					return f.refusal
 				}
 				return nil
 			})

@@ -18,6 +18,7 @@ type savepoint struct {
 	records    int
 	truncated  int
 	boundaries int
+	forbidden  int
 	command    command
 	// locks is zero for the savepoint of a statement, which keeps its locks.
 	locks LockMark
@@ -33,6 +34,7 @@ func (tx *Tx) Savepoint(name string) {
 func (tx *Tx) SavepointKeepingLocks(name string) {
 	sp := savepoint{name: name, changes: tx.changes.Mark(), records: len(tx.catalogRecords), truncated: len(tx.truncated), boundaries: len(tx.boundaries)}
 	sp.command = tx.command
+	sp.forbidden = len(tx.forbidden)
 	tx.savepoints = append(tx.savepoints, sp)
 }
 
@@ -53,6 +55,7 @@ func (tx *Tx) RollbackTo(name string) error {
 	}
 	tx.keepSavepoints(i + 1)
 	tx.boundaries = tx.boundaries[:tx.savepoints[i].boundaries]
+	tx.forbidden = tx.forbidden[:tx.savepoints[i].forbidden]
 	tx.command = tx.savepoints[i].command
 	if err := tx.undo(tx.savepoints[i]); err != nil {
 		return err

@@ -82,7 +82,7 @@ type Tx struct {
 	yieldsOnDeadlock bool
 	// producedEvents are the new events of a produced append. They are not in changes, because the append already has their records.
 	producedEvents map[Resource]row.Row
-	forbidden      map[delta.RelationID]error
+	forbidden      []forbiddenRows
 	erases         bool       // it has defined an erasure
 	party          *LockOwner // the owner of its locks: its session, or a LockOwner of its own
 	// outcomeKnown is nil unless Commit has given up waiting. It is closed when the outcome is known.
