@@ -31,7 +31,7 @@ func (c *Codec) addNowDefault(index int) error {
 	to, from := c.schema.Columns[index].Type, row.T(row.TimestampTZ)
 	isUnroundedTimestamp := (to.OID == row.Timestamp || to.OID == row.TimestampTZ) && to.TypMod() < 0
 	isExact := to.OID == row.Date || isUnroundedTimestamp
-	if isExact || c.Relation.Mapping < catalog.WatermarkSemantics { // Earlier releases stored a timestamp in a column of any type.
+	if c.Relation.Mapping < catalog.WatermarkSemantics { // Earlier releases stored a timestamp in a column of any type.
 		c.nowDefaults = append(c.nowDefaults, nowDefault{index, func(ms int64) row.Value { return recordTimeAs(to, ms) }})
 		return nil
 	}
@@ -45,6 +45,12 @@ func (c *Codec) addNowDefault(index int) error {
 	utc := expr.InZone(time.UTC)
 	c.volatileDefaults = append(c.volatileDefaults, index) // A record is rejected if it needs a default that the column cannot hold.
 	c.nowDefaults = append(c.nowDefaults, nowDefault{index, func(ms int64) row.Value {
+		if ms > maxTimestamp || ms < -maxTimestamp {
+			return missingValue
+		}
+		if isExact {
+			return recordTimeAs(to, ms)
+		}
 		v, err := cast(utc, row.Row{recordTimeAs(from, ms)})
 		if err != nil {
 			return missingValue

@@ -345,3 +345,29 @@ func FuzzDecodeFramed(f *testing.F) {
 		}
 	})
 }
+
+// A producer that sends nanoseconds instead of milliseconds must not get an arbitrary time.
+func TestDefaultFromTimestampOutOfRange(t *testing.T) {
+	for _, oid := range []row.OID{row.TimestampTZ, row.Date, row.Text} {
+		rel := relation(catalog.Stream, nil, []catalog.Column{{Name: "at", Type: row.T(oid), Default: "now()"}})
+		codec, err := ingest.New(rel, nil, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		var b record.Builder
+		b.Add(1.8e12, nil, []byte(`{}`))
+		b.Add(1.8e18, nil, []byte(`{}`))
+		b.Add(1.8e18, nil, []byte(`{"at": "2026-01-01"}`))
+		batch, err := b.Build()
+		if err != nil {
+			t.Fatal(err)
+		}
+		d, err := codec.Decode(batch, ingest.Place{Topic: rel.Topic})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if len(d.Faults) != 1 || d.Faults[0].Offset != 1 || d.Faults[0].Reason != `column "at" is missing and cannot hold the record's timestamp` {
+			t.Errorf("%v: %+v", oid, d.Faults)
+		}
+	}
+}

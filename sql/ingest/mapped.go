@@ -235,6 +235,9 @@ func (m *mappingDecoder) decodeChange(r record.Record, at Place, anyJSON bool) (
 	}
 	for _, i := range m.volatileDefaults {
 		if into[i].Kind() == missingValue.Kind() {
+			if isNow(m.Relation.Columns[i].Default) {
+				return nil, false, "column \"" + m.schema.Columns[i].Name + "\" is missing and cannot hold the record's timestamp"
+			}
 			if catalog.CalledIn(m.Relation.Columns[i].Default) != nil {
 				return nil, false, "column \"" + m.schema.Columns[i].Name + "\" is missing and its default calls a function, which only SQL does"
 			}
