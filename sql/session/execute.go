@@ -290,16 +290,15 @@ func (s *Session) discard(ctx context.Context, st *plan.Discard) error {
 	if strings.EqualFold(st.What, "temp") {
 		return s.discardTemporary(ctx)
 	}
-	if strings.EqualFold(st.What, "all") || strings.EqualFold(st.What, "sequences") {
-		s.sequenceValues = sequenceValues{}
-	}
 	if strings.EqualFold(st.What, "sequences") {
+		s.sequenceValues = sequenceValues{}
 		return nil
 	}
 	if strings.EqualFold(st.What, "all") {
 		if s.inBlock() {
 			return errs.SQL(codes.ActiveSQLTransaction, "DISCARD ALL cannot run inside a transaction block")
 		}
+		s.sequenceValues = sequenceValues{}
 		s.closeCursors(func(*cursor) bool { return true })
 		if err := s.setOne(&plan.Set{Name: "session_authorization", Default: true}); err != nil {
 			return err
