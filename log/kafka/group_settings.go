@@ -3,6 +3,7 @@ package kafka
 import (
 	"context"
 	"fmt"
+	"math"
 	"regexp"
 	"slices"
 	"strconv"
@@ -207,7 +208,7 @@ func parseReset(text string) (policy resetPolicy, since time.Duration, ok bool) 
 	}
 	for i, unit := range []time.Duration{24 * time.Hour, time.Hour, time.Minute, time.Second} {
 		n, _ := strconv.Atoi(parts[i+1])
-		since += time.Duration(n) * unit
+		since += min(time.Duration(n)*unit, math.MaxInt64-since)
 	}
 	return resetSince, since, true
 }
