@@ -74,7 +74,7 @@ func defineUntil(ctx context.Context, p *nodetest.Process, r *rand.Rand) {
 		_, err := c.Exec(ctx, statement)
 		return err == nil
 	}
-	for i := 0; !c.IsClosed(); i++ {
+	for i := 0; ctx.Err() == nil && !c.IsClosed(); i++ {
 		run("BEGIN")
 		for range 1 + r.IntN(4) {
 			run("SAVEPOINT s")
