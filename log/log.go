@@ -126,6 +126,9 @@ type Append struct {
 	// Arrived is the server's time when a Kafka client sent the append. If it is set, Produce refuses timestamps that are further from it than
 	// their topic allows.
 	Arrived time.Time
+	// HookVersion is set by Produce to the version of the admission hooks that it has looked up. A log that is not shared does not order the
+	// append if one of its topics has got a newer hook, and Produce then admits it again.
+	HookVersion uint64
 	// Turn has the callbacks by which a log over a Kafka cluster (SharedLog) validates and orders the append. Other logs ignore it.
 	Turn Turn
 	// Attachment is passed in memory to the readers of recent entries, and is never stored. SQL attaches the typed rows, so that readers need
@@ -343,6 +346,11 @@ func Failed(tickets ...*Ticket) error {
 		}
 	}
 	return nil
+}
+
+// IsSettledAt reports whether the append is at or before the Position reached, or will never be in the log.
+func (t *Ticket) IsSettledAt(reached Position) bool {
+	return !reached.Less(t.Position) || Failed(t) != nil
 }
 
 // Wait waits until the append is durable. When ctx ends first the outcome is not known, and ctx's error is returned.

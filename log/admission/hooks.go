@@ -2,6 +2,7 @@ package admission
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync"
 
@@ -17,10 +18,17 @@ type Hooks struct {
 
 	mu struct {
 		sync.RWMutex
-		byTopic map[log.TopicID]log.AdmissionHook
+		byTopic map[log.TopicID]versionedHook
+		sets    uint64 // the number of hooks that have been set
 		txn     log.TxnHook
 		ready   <-chan struct{} // see RefuseUntil; nil never refuses
 	}
+}
+
+// versionedHook is a topic's hook, and the first log.Append.HookVersion that includes it.
+type versionedHook struct {
+	hook    log.AdmissionHook
+	version uint64
 }
 
 // RefuseUntil makes Produce fail until ready is closed, because topics lack their hooks while the log is replayed.
@@ -46,16 +54,43 @@ func (h *Hooks) Set(topic log.TopicID, hook log.AdmissionHook) {
 		return
 	}
 	if h.mu.byTopic == nil {
-		h.mu.byTopic = map[log.TopicID]log.AdmissionHook{}
+		h.mu.byTopic = map[log.TopicID]versionedHook{}
 	}
-	h.mu.byTopic[topic] = hook
+	h.mu.sets++
+	h.mu.byTopic[topic] = versionedHook{hook, h.mu.sets + 1}
 }
 
 // Get is a topic's hook, nil for none.
 func (h *Hooks) Get(topic log.TopicID) log.AdmissionHook {
 	h.mu.RLock()
 	defer h.mu.RUnlock()
-	return h.mu.byTopic[topic]
+	return h.mu.byTopic[topic].hook
+}
+
+// version returns the log.Append.HookVersion that includes all present hooks. It is never 0.
+func (h *Hooks) version() uint64 {
+	h.mu.RLock()
+	defer h.mu.RUnlock()
+	return h.mu.sets + 1
+}
+
+// errHookChanged says that a topic has got another hook while an append was waiting, so that the append must be admitted again.
+var errHookChanged = errors.New("the topic's admission hook has changed")
+
+// CheckCurrent fails for a produced append that would evade a hook which was set after Produce had looked. The log calls it in the step that
+// orders the append, because the append may have waited for long, as under a throttle.
+func (h *Hooks) CheckCurrent(a *log.Append) error {
+	if a.HookVersion == 0 {
+		return nil
+	}
+	h.mu.RLock()
+	defer h.mu.RUnlock()
+	for i := range a.Batches {
+		if h.mu.byTopic[a.Batches[i].Partition.Topic].version > a.HookVersion {
+			return errHookChanged
+		}
+	}
+	return nil
 }
 
 // SetTxn sets the hook of the transactions that commit records of topics that have a hook.
@@ -82,7 +117,32 @@ func (h *Hooks) Produce(ctx context.Context, l log.Log, a log.Append) (*log.Tick
 	if a.Txn != 0 || a.Bulk {
 		return nil, errs.New(errs.Denied, "%w: only SQL commits a transaction with an append", log.ErrInvalidRecord)
 	}
-	var hooks []log.AdmissionHook
+	hooks, err := h.prepare(l, &a)
+	if err != nil {
+		return nil, err
+	}
+	if h.Throttle == nil {
+		return h.admit(ctx, l, a, hooks)
+	}
+	return h.Throttle(ctx, a, func(a log.Append) (*log.Ticket, error) { return h.admit(ctx, l, a, hooks) })
+}
+
+// admit submits a prepared append through its hooks, and again through the new ones if they have changed.
+func (h *Hooks) admit(ctx context.Context, l log.Log, a log.Append, hooks []log.AdmissionHook) (*log.Ticket, error) {
+	for {
+		ticket, err := submitThrough(ctx, l, a, hooks)
+		if !errors.Is(err, errHookChanged) {
+			return ticket, err
+		}
+		if hooks, err = h.prepare(l, &a); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// prepare replaces each batch of an append by the form in which it is stored, and returns the hooks of its topics.
+func (h *Hooks) prepare(l log.Log, a *log.Append) (hooks []log.AdmissionHook, _ error) {
+	a.HookVersion = h.version()
 	var hooked []log.TopicID
 	for i := range a.Batches {
 		pb := &a.Batches[i]
@@ -103,9 +163,10 @@ func (h *Hooks) Produce(ctx context.Context, l log.Log, a log.Append) (*log.Tick
 			hooks, hooked = append(hooks, hook), append(hooked, topic.ID)
 		}
 	}
-	if h.Throttle != nil {
-		hooks = append(hooks, h.Throttle)
-	}
+	return hooks, nil
+}
+
+func submitThrough(ctx context.Context, l log.Log, a log.Append, hooks []log.AdmissionHook) (*log.Ticket, error) {
 	if len(hooks) == 0 {
 		return l.Submit(ctx, a)
 	}

@@ -153,7 +153,7 @@ func (b *Broker) endReplay() error {
 		return err
 	}
 	b.durable.mu.flushed = b.durable.mu.state.sequence
-	b.sequencer = newSequencer(b.durable.mu.state.clone(), b.opts.Clock, b.keys, b.durable.flushedTo)
+	b.sequencer = newSequencer(b.durable.mu.state.clone(), b.opts.Clock, &b.hooks, b.keys, b.durable.flushedTo)
 	b.sequencer.mu.pending.broker = b
 	if b.member == nil {
 		b.sequencer.mu.leader = b.leadership
@@ -191,7 +191,7 @@ func checkNoPartitions(fs vfs.FS, dirs directories) error {
 	return nil
 }
 
-// assemble wires the stages around a state.
+// assemble builds a Broker and its components from the recovered state s, and starts nothing. held has the stored pins by name.
 func assemble(opts Options, dirs directories, s *state, held map[string]log.Position) *Broker {
 	b := &Broker{leadership: &leadership{}, brokerCore: &brokerCore{opts: opts, dirs: dirs, ended: make(chan struct{}), checkpointRequests: make(chan struct{}, 1),
 		durable: newDurable(s, int64(opts.TailBytes)/keptShare), budget: newBudget(int64(opts.TailBytes)), pins: newPins(held)}}

@@ -18,6 +18,7 @@ import (
 // the state and fails the queue.
 type sequencer struct {
 	clock clock.Clock
+	hooks *admission.Hooks
 	wake  chan struct{} // capacity 1: the committer has something to do
 
 	mu struct {
@@ -43,8 +44,8 @@ type retry struct {
 	ticket   *log.Ticket
 }
 
-func newSequencer(s *state, c clock.Clock, index *keyIndex, flushed func() uint64) *sequencer {
-	q := &sequencer{clock: c, wake: make(chan struct{}, 1)}
+func newSequencer(s *state, c clock.Clock, hooks *admission.Hooks, index *keyIndex, flushed func() uint64) *sequencer {
+	q := &sequencer{clock: c, hooks: hooks, wake: make(chan struct{}, 1)}
 	q.mu.pending.index, q.mu.pending.flushed = index, flushed
 	q.mu.state, q.mu.durable = s, s.sequence
 	return q
@@ -196,8 +197,8 @@ func (q *sequencer) applyLocked(it *item) {
 }
 
 func (q *sequencer) checkLocked(a *log.Append) error {
-	if a.Check == nil {
-		return nil
+	if err := q.hooks.CheckCurrent(a); err != nil || a.Check == nil {
+		return err
 	}
 	return a.Check(q.mu.inFlight)
 }

@@ -44,7 +44,7 @@ type attachment struct {
 
 // isAppliedOrFailed reports whether an append has been applied or has failed. The caller holds mu.
 func (s *Sequencer) isAppliedOrFailed(t *log.Ticket) bool {
-	return !s.mu.applied.Less(t.Position) || log.Failed(t) != nil
+	return t.IsSettledAt(s.mu.applied)
 }
 
 // releaseAttached frees the rows of applied appends. The log keeps its latest entries, and their typed rows take several times as much memory

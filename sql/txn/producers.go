@@ -33,8 +33,8 @@ func (tx *Tx) HoldProducers(ctx context.Context, rel delta.RelationID) error {
 	return tx.seq.AwaitRelation(ctx, rel)
 }
 
-// holdStream completes HoldProducers for a stream. A stream's batches normally bypass the sequencer, so a few may already be in flight. The
-// commit detects them by the end offsets of the topic (checkStreams).
+// holdStream completes HoldProducers for a stream, whose batches normally bypass the sequencer. They do so again if another transaction
+// redefines the stream meanwhile, as a GRANT does. The commit detects that by the end offsets of the topic (checkStreams).
 func (tx *Tx) holdStream(ctx context.Context, stream *catalog.Relation) error {
 	s := tx.seq
 	if err := s.o.OrderStream(ctx, stream); err != nil {
