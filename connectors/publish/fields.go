@@ -180,7 +180,7 @@ func (a *assignment) inheritUnnoted() {
 		return
 	}
 	plain := assignFields(history{language: a.language}, a.relation, a.columns)
-	keepsPlaces := a.hasNumbers() && (a.relation.Kind == catalog.Table || a.relation.Kind == catalog.Stream)
+	keepsPlaces := a.hasNumbers() && a.relation.IsTableOrStream()
 	for n, f := range plain {
 		for _, past := range newest {
 			byPlace := keepsPlaces && past.number == f.number && past.stem() == avroName(f.column)

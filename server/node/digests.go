@@ -48,7 +48,7 @@ func (n *Node) computeDigests(ctx context.Context, from log.Position) (_ log.Pos
 	unchanged, ends := map[delta.RelationID]inspect.Digest{}, map[delta.RelationID]int64{}
 	for _, rel := range v.Catalog.Relations() {
 		same := rel.Kind == catalog.MaterializedView && !c.at.Less(v.View(rel.ID).Changed)
-		hasTopic := rel.Kind == catalog.Table || rel.Kind == catalog.Stream
+		hasTopic := rel.IsTableOrStream()
 		changesOnlyByOwnTopic := hasTopic && len(rel.ForeignKeys) == 0 && !rel.Expires()
 		if changesOnlyByOwnTopic {
 			if ends[rel.ID], err = n.sumEndOffsets(rel.Topic, v.At); err != nil {

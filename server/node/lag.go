@@ -12,7 +12,6 @@ import (
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/server/node/datadir"
 	"github.com/miracledb/miracledb/server/runner"
-	"github.com/miracledb/miracledb/server/runner/tick"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -25,7 +24,7 @@ import (
 func (n *Node) recoveryPatience() time.Duration {
 	forks := n.Log.History().Forks
 	restored := len(forks) > 0 && forks[len(forks)-1].Resumed.IsZero()
-	if !n.traits.Solitary || n.sandbox || restored || n.dir.Has(datadir.RebuildSignal) || n.rebuild != tick.FromLog || n.config.WithoutViews {
+	if !n.traits.Solitary || n.sandbox || restored || n.dir.Has(datadir.RebuildSignal) || n.rebuildsFromTables() || n.config.WithoutViews {
 		return 0
 	}
 	return cmp.Or(n.config.RecoveryPatience, 3*time.Second)
@@ -61,6 +60,7 @@ func (n *Node) newThrottle() log.AdmissionHook {
 		}
 		throttle, ok := throttles.Load(ids[0])
 		if !ok {
+			n.forgetDropped(&throttles)
 			throttle, _ = throttles.LoadOrStore(ids[0], runner.NewThrottle(n.config.MaxViewLag, func() log.Position { return n.Runner.Taken(ids[0]) }))
 		}
 		return throttle.(*runner.Throttle).Admit(ctx, a, func(a log.Append) (*log.Ticket, error) { return admit(ctx, ids[1:], a, submit) })
@@ -80,10 +80,20 @@ func (n *Node) newThrottle() log.AdmissionHook {
 	}
 }
 
+// forgetDropped deletes the entries of dropped relations from a map whose keys are the ids of relations.
+func (n *Node) forgetDropped(byRelation *sync.Map) {
+	snap := n.Catalog.Current()
+	for id := range byRelation.Range {
+		if _, exists := snap.ByID(id.(delta.RelationID)); !exists {
+			byRelation.Delete(id)
+		}
+	}
+}
+
 // findWritten returns the tables and streams that an append writes. They are sorted, so that two appends never wait for each other.
 func (n *Node) findWritten(a log.Append) (ids []delta.RelationID) {
 	for _, b := range a.Batches {
-		if rel, ok := n.Catalog.Current().ByTopic(b.Partition.Topic); ok && (rel.Kind == catalog.Stream || rel.Kind == catalog.Table) {
+		if rel, ok := n.Catalog.Current().ByTopic(b.Partition.Topic); ok && rel.IsTableOrStream() {
 			ids = append(ids, rel.ID)
 		}
 	}

@@ -41,12 +41,12 @@ func (n *Node) openRowStores() error {
 	if err := n.checkForked(); err != nil {
 		return err
 	}
-	rebuildsAll, err := n.checkStores()
+	rebuildsAll, err := n.planRebuild()
 	if err != nil {
 		return err
 	}
 	if !rebuildsAll {
-		if err := n.beginRebuild(); err != nil {
+		if err := n.prepareCheckpointFolder(); err != nil {
 			return err
 		}
 		return n.noteRebuildFromKafka(n.Tables.Position().IsZero())
@@ -119,11 +119,19 @@ func (n *Node) explainOpenFailure(folder string, err error) error {
 // checkpoint.
 const columnRebuildMarker = "circuits/filling-columns"
 
-// beginRebuild removes a checkpoint that does not match the stores, because after a crash it would be combined with views that lack rows.
-// It also creates columnRebuildMarker if the column store is to be rebuilt from the tables.
-func (n *Node) beginRebuild() error {
-	if saved, _ := checkpoint.Exists(n.dir.FS, n.dir.Join("circuits")); saved && (n.rebuild != tick.FromLog || n.Views.Position().IsZero()) {
-		if err := n.dir.RemoveStores("circuits"); err != nil {
+// rebuildsFromTables reports whether this start computes a missing store from the heap of tables, instead of replaying the log.
+func (n *Node) rebuildsFromTables() bool { return n.rebuild != tick.FromLog }
+
+// prepareCheckpointFolder removes the checkpoint if the views are computed again, because after a crash it would be combined with views that
+// lack rows. It also creates columnRebuildMarker if the column store is to be rebuilt from the tables.
+func (n *Node) prepareCheckpointFolder() error {
+	computesViews := n.rebuildsFromTables() || n.Views.Position().IsZero()
+	if computesViews && n.dir.Has("circuits") {
+		saved, err := checkpoint.Exists(n.dir.FS, n.dir.Join("circuits"))
+		if err == nil && saved {
+			err = n.dir.RemoveStores("circuits")
+		}
+		if err != nil {
 			return err
 		}
 	}
@@ -147,45 +155,63 @@ func (n *Node) dropUnfinishedColumns() error {
 	return n.dir.RemoveStores("columnar")
 }
 
-// checkStores decides how missing stores are rebuilt, and refuses a start that would lose rows. rebuildsAll says that the stores which exist
-// must be emptied and rebuilt too.
-func (n *Node) checkStores() (rebuildsAll bool, err error) {
+// planRebuild decides how missing stores are rebuilt, and refuses a start that would lose rows. It sets n.rebuild if they are computed from
+// the tables. rebuildsAll says that the stores which exist must be emptied, and all rebuilt from the log.
+func (n *Node) planRebuild() (rebuildsAll bool, err error) {
 	o := runner.Options{FS: n.dir.FS, Dir: n.dir.Join("circuits"), Log: n.Log, Clock: clock.OrSystem(n.config.Log.Clock), Catalog: mode.NewCatalog(),
 		Tables: n.Tables, Views: n.Views, Columnar: n.Columnar}
-	if !n.traits.ExternalLog && !n.dir.Has(datadir.RebuildSignal) {
-		if err := runner.CheckAges(context.Background(), o); errors.Is(err, runner.ErrIncompleteLog) {
-			return false, errs.New(errs.Corrupt, "%w", err).WithHint("Restore a backup into a new directory, or move the outdated folder away: " +
-				"the server then rebuilds it if that loses nothing. A member of a cluster can join again on an empty directory.")
-		} else if err != nil {
-			return false, err
-		}
+	if err := n.refuseOutdatedStore(o); err != nil {
+		return false, err
 	}
 	rebuildsAll, err = runner.CheckStores(context.Background(), o)
-	needsFullReplay := rebuildsAll && err == nil
-	if n.traits.Solitary && (needsFullReplay || errors.Is(err, runner.ErrIncompleteLog)) {
-		var failed error
-		var obstacle string
-		if n.rebuild, obstacle, failed = runner.RebuildFromTables(context.Background(), o); failed != nil {
-			return false, failed
+	lacksRecords := errors.Is(err, runner.ErrIncompleteLog)
+	if err != nil && !lacksRecords {
+		return false, err
+	}
+	// Only a single node may use its tables instead of the log.
+	if n.traits.Solitary && (rebuildsAll || lacksRecords) {
+		rebuild, obstacle, failure := runner.RebuildFromTables(context.Background(), o)
+		if failure != nil {
+			return false, failure
 		}
-		if err != nil && obstacle != "" {
-			err = errs.New(errs.Corrupt, "%w; and the tables cannot replace the log, because %s", err, obstacle)
-		}
-		if n.rebuild != tick.FromLog {
+		n.rebuild = rebuild
+		if n.rebuildsFromTables() {
 			n.slog.Warn("a store is missing, and is rebuilt from the tables")
 			return false, nil
 		}
+		if lacksRecords && obstacle != "" {
+			err = errs.New(errs.Corrupt, "%w; and the tables cannot replace the log, because %s", err, obstacle)
+		}
 	}
+	if lacksRecords {
+		return false, n.refuseIncompleteLog(err)
+	}
+	return rebuildsAll, nil
+}
+
+// refuseOutdatedStore refuses a store that has been replaced by a copy which is too old for the log to bring up to date.
+func (n *Node) refuseOutdatedStore(o runner.Options) error {
+	if n.traits.ExternalLog || n.dir.Has(datadir.RebuildSignal) {
+		return nil
+	}
+	err := runner.CheckAges(context.Background(), o)
+	if !errors.Is(err, runner.ErrIncompleteLog) {
+		return err
+	}
+	return errs.New(errs.Corrupt, "%w", err).WithHint("Restore a backup into a new directory, or move the outdated folder away: " +
+		"the server then rebuilds it if that loses nothing. A member of a cluster can join again on an empty directory.")
+}
+
+// refuseIncompleteLog adds the remedy to the error of a rebuild that would lose rows. It returns nil if the operator has accepted the loss.
+func (n *Node) refuseIncompleteLog(err error) error {
 	switch {
-	case !errors.Is(err, runner.ErrIncompleteLog):
-		return rebuildsAll, err
 	case n.acceptsLoss():
 		n.slog.Warn("rebuilding from an incomplete log, as "+datadir.RebuildSignal+" allows", "error", err)
-		return false, nil
+		return nil
 	case n.parts.IncompleteLogHint != "":
-		return false, errs.New(errs.Corrupt, "%w", err).WithHint("%s", n.parts.IncompleteLogHint)
+		return errs.New(errs.Corrupt, "%w", err).WithHint("%s", n.parts.IncompleteLogHint)
 	}
-	return false, errs.New(errs.Corrupt, "%w", err).WithHint("Put the same folder back (an older copy will not do), or restore a backup into a new directory. "+
+	return errs.New(errs.Corrupt, "%w", err).WithHint("Put the same folder back (an older copy will not do), or restore a backup into a new directory. "+
 		"To lose those rows and rebuild from what is left, remove tables, columnar, views and circuits, create the empty file %s, and start again.", n.dir.Join(datadir.RebuildSignal))
 }
 

@@ -46,8 +46,8 @@ type producedAppend struct {
 	ticket   *log.Ticket
 }
 
-// NoteReader says that a client reads the stores, or waits for them. Fast producers may then be slowed down for fairnessWindow. NoteReader also
-// calls Hurry.
+// NoteReader says that a client reads the stores, or waits for them. Fast producers may then be slowed down for fairnessWindow. It also ends
+// the pause in which the applier gathers small commits.
 func (r *Runner) NoteReader() {
 	if f := &r.fairness; !f.wasRead.Load() { // A store by every reader would move the flag between the cores' caches.
 		f.wasRead.Store(true)
@@ -60,7 +60,7 @@ func (f *fairness) isAhead(id delta.RelationID, applied log.Position) bool {
 	s := &f.mu
 	s.Lock()
 	defer s.Unlock()
-	for len(s.unapplied) > 0 && isReachedOrFailed(s.unapplied[0].ticket, applied) {
+	for len(s.unapplied) > 0 && s.unapplied[0].ticket.IsSettledAt(applied) {
 		done := s.unapplied[0]
 		s.unapplied = s.unapplied[1:]
 		s.records[done.relation] -= done.records
@@ -76,7 +76,7 @@ func (f *fairness) noteWrites(snap *catalog.Snapshot, entries []log.Entry) {
 	now := time.Now()
 	for i := range entries {
 		for _, b := range entries[i].Batches {
-			if rel, ok := snap.ByTopic(b.Partition.Topic); ok && isTableOrStream(rel) {
+			if rel, ok := snap.ByTopic(b.Partition.Topic); ok && rel.IsTableOrStream() {
 				f.noteWrite(rel.ID, now)
 			}
 		}

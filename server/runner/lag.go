@@ -64,17 +64,12 @@ func countRecords(a log.Append) (n int64) {
 	return n
 }
 
-// isReachedOrFailed reports whether an append is at or before the Position reached, or will never be in the log.
-func isReachedOrFailed(t *log.Ticket, reached log.Position) bool {
-	return !reached.Less(t.Position) || log.Failed(t) != nil
-}
-
 // reserve counts records as waiting if there is room for more.
 func (t *Throttle) reserve(records int64, now time.Time) bool {
 	published, s := t.published(), &t.mu
 	s.Lock()
 	defer s.Unlock()
-	for len(s.waiting) > 0 && isReachedOrFailed(s.waiting[0].ticket, published) {
+	for len(s.waiting) > 0 && s.waiting[0].ticket.IsSettledAt(published) {
 		// After a pause of the producers it is unknown when the views processed the append. Assume that they took no longer than the lag.
 		done := admittedAppend{records: s.waiting[0].records, at: slices.MinFunc([]time.Time{now, s.waiting[0].at.Add(t.lag)}, time.Time.Compare)}
 		s.waiting = s.waiting[1:]

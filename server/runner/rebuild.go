@@ -153,7 +153,7 @@ func (c *lineage) check(ctx context.Context, now time.Time, all bool) error {
 			lost = append(lost, fmt.Sprintf("stream %q would get the rows twice that retry_rejected has repaired", c.relations[rel.Of].Name))
 		}
 		isRebuilt := all || c.isViewInput[id]
-		if !isTableOrStream(rel) || !isRebuilt {
+		if !rel.IsTableOrStream() || !isRebuilt {
 			continue
 		}
 		why, err := c.describeMissing(ctx, rel.Topic, rel.AsTable().Kind) // only erasures rewrite the segments of a keyed stream
@@ -187,10 +187,6 @@ func (c *lineage) check(ctx context.Context, now time.Time, all bool) error {
 func (c *lineage) hasRepairedStreamRecords(rel *catalog.Relation) bool {
 	stream := c.relations[rel.Of]
 	return rel.Repaired != nil && stream != nil && stream.Kind == catalog.Stream && stream.Options[catalog.ShardKeyOption] == ""
-}
-
-func isTableOrStream(rel *catalog.Relation) bool {
-	return rel.Kind == catalog.Table || rel.Kind == catalog.Stream
 }
 
 // lineage is the history of the definitions in the catalog's topic, as far as it says which topics the rows of each relation depend on.
@@ -247,7 +243,7 @@ func (c *lineage) define(r *catalog.Record) bool {
 			rel.Topic, _ = catalog.ParseTopicID(r.Topic.ID) // the log has checked it
 		}
 		isNew := old == nil && rel.Replaces == 0
-		if isTableOrStream(rel) && (c.topics[rel.Topic] == nil || isNew) {
+		if rel.IsTableOrStream() && (c.topics[rel.Topic] == nil || isNew) {
 			c.topics[rel.Topic] = &topicInfo{starts: rel.Starts, partitions: 1}
 		}
 		if o := c.topics[rel.Topic]; o != nil {

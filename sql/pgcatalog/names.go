@@ -196,7 +196,7 @@ var visibleFunctions = map[string]function{
 		if r == nil {
 			return row.Null, nil
 		}
-		return boolean(r.Kind == catalog.Table || r.Kind == catalog.Stream), nil
+		return boolean(r.IsTableOrStream()), nil
 	},
 	"pg_relation_is_updatable": func(d *describer, args []row.Value) (row.Value, error) {
 		const insert, update, remove = 8, 4, 16

@@ -71,7 +71,7 @@ func (s *Reader) isLargeScan(path *physical.Path) bool {
 
 // inVersion reports whether a version gives the engine all rows that this session sees of a relation.
 func (s *Reader) inVersion(rel *catalog.Relation) bool {
-	stored := rel.Kind == catalog.Table || rel.Kind == catalog.Stream || rel.Kind == catalog.MaterializedView
+	stored := rel.IsTableOrStream() || rel.Kind == catalog.MaterializedView
 	return stored && !rel.Temporary() && (s.session.Tx() == nil || !s.session.Tx().Changed(rel.ID))
 }
 

@@ -76,7 +76,7 @@ func (c *readConditions) addScan(ctx context.Context, rel *catalog.Relation, ter
 			c.addPlan(ctx, query)
 			return
 		}
-	} else if len(terms) > 0 && (rel.Kind == catalog.Table || rel.Kind == catalog.Stream) {
+	} else if len(terms) > 0 && rel.IsTableOrStream() {
 		if passes, err := expr.CompilePredicate(expr.Conjunction(terms)); err == nil {
 			c.filters[rel.ID] = append(c.filters[rel.ID], passes)
 			return

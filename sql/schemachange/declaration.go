@@ -26,7 +26,7 @@ import (
 
 // hasRecords reports whether produced records become a relation's rows.
 func hasRecords(r *catalog.Relation) bool {
-	return (r.Kind == catalog.Table || r.Kind == catalog.Stream) && !r.Temporary()
+	return r.IsTableOrStream() && !r.Temporary()
 }
 
 // raiseBatch bounds the definitions of one append of raiseMappings.

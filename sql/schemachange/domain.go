@@ -90,7 +90,7 @@ func (d *definer) alterDomainColumns(ctx context.Context, u *catalog.UserType, v
 				c.Default, c.Const = "", nil
 			}
 			ddl.InDomain(c, u)
-			if validate != nil && (rel.Kind == catalog.Table || rel.Kind == catalog.Stream) {
+			if validate != nil && rel.IsTableOrStream() {
 				if err := d.lockTable(rel, txn.Share); err != nil {
 					return err
 				}

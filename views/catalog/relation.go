@@ -357,6 +357,9 @@ func (r *Relation) In(x *Index, of row.Row) bool {
 // OnlyAdds reports whether the relation is a stream or an append-only materialized view: its rows are never updated or retracted, though they may expire.
 func (r *Relation) OnlyAdds() bool { return r.Kind == Stream || r.AppendOnly }
 
+// IsTableOrStream reports whether the relation's rows are the records of its topic, read by a declared schema. r may be nil.
+func (r *Relation) IsTableOrStream() bool { return r != nil && (r.Kind == Table || r.Kind == Stream) }
+
 // InHeap reports whether a heap holds the rows of a table, a Rejected relation or a materialized view.
 func (r *Relation) InHeap() bool { return !r.OnlyAdds() || len(r.Indexes) > 0 }
 

@@ -119,6 +119,6 @@ func declaredOver(r *catalog.Record, starts []backup.Start) bool {
 	if r.Topic != nil {
 		topic, _ = catalog.ParseTopicID(r.Topic.ID) // the log has checked it
 	}
-	return rel.Replaces == 0 && (rel.Kind == catalog.Table || rel.Kind == catalog.Stream) &&
+	return rel.Replaces == 0 && rel.IsTableOrStream() &&
 		slices.ContainsFunc(starts, func(s backup.Start) bool { return s.Partition.Topic == topic })
 }

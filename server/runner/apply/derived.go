@@ -142,8 +142,7 @@ func (a *Applier) appendDeclared(list []*catalog.Relation, t *tick.Tick, created
 		return list, nil
 	}
 	rel, ok := a.o.Catalog.Current().ByID(created.ID) // This is the definition at the end of the append.
-	isTableOrStream := ok && (rel.Kind == catalog.Table || rel.Kind == catalog.Stream)
-	if !isTableOrStream || rel.Replaces != 0 || rel.Events != nil {
+	if !ok || !rel.IsTableOrStream() || rel.Replaces != 0 || rel.Events != nil {
 		return list, nil
 	}
 	if a.batch == nil && rel.Kind == catalog.Table { // The heap may have rows of records that the log has lost since.

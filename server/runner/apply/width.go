@@ -72,7 +72,7 @@ func (w *widths) learn(t *tick.Tick) {
 // hasSeveralWrites reports whether more than one of the appends has records for some relation.
 func hasSeveralWrites(snap *catalog.Snapshot, entries []log.Entry) bool {
 	ofRelation := func(topic log.TopicID) int64 {
-		if rel, ok := snap.ByTopic(topic); ok && (rel.Kind == catalog.Table || rel.Kind == catalog.Stream) {
+		if rel, ok := snap.ByTopic(topic); ok && rel.IsTableOrStream() {
 			return 1
 		}
 		return 0

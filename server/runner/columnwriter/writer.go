@@ -75,10 +75,10 @@ func (c *Writer) Apply(ctx context.Context, t *tick.Tick, expirations []columnar
 // collectColumnChanges returns what the tick changes in the column store: rows and definitions of tables and streams.
 func (c *Writer) collectColumnChanges(t *tick.Tick) (cs []columnar.RelationChange) {
 	for _, d := range t.Changed {
-		if d.After == nil && isTableOrStream(d.Before) {
+		if d.After == nil && d.Before.IsTableOrStream() {
 			cs = append(cs, columnar.RelationChange{Relation: d.Before.ID, Drop: true})
 		}
-		addsColumns := d.Before != nil && isTableOrStream(d.After) && len(d.After.Columns) > len(d.Before.Columns)
+		addsColumns := d.Before != nil && d.After.IsTableOrStream() && len(d.After.Columns) > len(d.Before.Columns)
 		if addsColumns && t.Deltas[d.After.ID].Rows == nil {
 			// Add the new columns with an empty change, because a statement may read them before any row has them.
 			empty := columnar.RelationChange{Relation: d.After.ID, Rows: tick.NewChanges(d.After).Rows.NewRecord()}
@@ -99,10 +99,6 @@ func (c *Writer) collectColumnChanges(t *tick.Tick) (cs []columnar.RelationChang
 		}
 	}
 	return cs
-}
-
-func isTableOrStream(rel *catalog.Relation) bool {
-	return rel != nil && (rel.Kind == catalog.Table || rel.Kind == catalog.Stream)
 }
 
 // passOn passes on the changes of a tick, or of a part of it, that views read.

@@ -104,7 +104,7 @@ func renameIn(r *catalog.Relation, i int, name string) {
 			r.Options[option] = name
 		}
 	}
-	if r.Kind == catalog.Table || r.Kind == catalog.Stream {
+	if r.IsTableOrStream() {
 		c.Former = slices.DeleteFunc(append(slices.Clone(c.Former), c.Name), func(was string) bool { return was == name })
 	}
 	c.Name = name
