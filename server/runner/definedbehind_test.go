@@ -15,7 +15,6 @@ import (
 
 	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/delta"
-	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/server/node"
 	"github.com/miracledb/miracledb/server/node/nodetest"
 	"github.com/miracledb/miracledb/server/node/tests/fixture"
@@ -262,10 +261,7 @@ func TestExpirationOfRejectedRecordsHoldsUpNobody(t *testing.T) {
 			orders.Rejected[rel.ID] = map[int32]int64{0: 1}
 		}
 	}
-	batch, err := orders.Batch(time.Now())
-	fixture.MustSucceed(t, err)
-	topic, _ := h.Log.Topic(catalog.TimeTopic)
-	_, err = h.Log.Submit(t.Context(), log.Append{Batches: []log.PartitionBatch{{Partition: log.Partition{Topic: topic.ID}, Batch: batch}}})
+	_, err = orders.Submit(t.Context(), h.Log, time.Now())
 	fixture.MustSucceed(t, err)
 	nodetest.Exec(t, h.c, "SET statement_timeout = '20s'", "INSERT INTO small VALUES (2)")
 	answers(t, h.c, "TABLE other; SELECT count(*) FROM quick__rejected", "2\n0")

@@ -95,12 +95,7 @@ func ExpireFailures(ctx context.Context, o FailureOptions) error {
 
 // order appends the orders, and waits until the tables have applied them.
 func (x *failureExpiry) order(ctx context.Context, orders tick.Orders, now time.Time) error {
-	topic, _ := x.Writer.Topic(catalog.TimeTopic)
-	batch, err := orders.Batch(now)
-	if err != nil {
-		return err
-	}
-	ticket, err := x.Writer.Submit(ctx, log.Append{Batches: []log.PartitionBatch{{Partition: log.Partition{Topic: topic.ID}, Batch: batch}}, Reserve: true})
+	ticket, err := orders.Submit(ctx, x.Writer, now)
 	if err != nil {
 		return err
 	}

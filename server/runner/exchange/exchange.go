@@ -158,12 +158,7 @@ func (e *exchange) appendCut(ctx context.Context, announcements []ivm.Announceme
 
 // AppendCut appends a shared cut, and waits until it is durable.
 func AppendCut(ctx context.Context, l log.Log, now time.Time, orders tick.Orders) (at log.Position, err error) {
-	topic, _ := l.Topic(catalog.TimeTopic)
-	batch, err := orders.Batch(now)
-	if err != nil {
-		return at, err
-	}
-	ticket, err := l.Submit(ctx, log.Append{Batches: []log.PartitionBatch{{Partition: log.Partition{Topic: topic.ID}, Batch: batch}}})
+	ticket, err := orders.Submit(ctx, l, now)
 	if err != nil {
 		return at, err
 	}

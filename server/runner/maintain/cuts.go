@@ -9,7 +9,6 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/server/runner/tick"
-	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/columnar"
 )
 
@@ -70,16 +69,10 @@ func (r *Views) Replicated() bool { return r.o.Replicated }
 
 // submitCut appends a shared cut (a Position at which all members end a tick) with the leader's decisions, and does not wait for it.
 func (o *options) submitCut(ctx context.Context, in *term, orders tick.Orders) (*log.Ticket, error) {
-	topic, ok := o.Log.Topic(catalog.TimeTopic)
-	if in == nil || !ok {
+	if in == nil {
 		return nil, errs.New(errs.Unavailable, "appending a shared cut: %w", log.ErrNotLeader)
 	}
-	batch, err := orders.Batch(o.Clock.Now())
-	if err != nil {
-		return nil, err
-	}
-	// The cut may use the disk's reserve, because on a full disk it may expire rows, and subscribers wait for it.
-	return in.log.Submit(ctx, log.Append{Batches: []log.PartitionBatch{{Partition: log.Partition{Topic: topic.ID}, Batch: batch}}, Reserve: true})
+	return orders.Submit(ctx, in.log, o.Clock.Now())
 }
 
 // noteTick records a finished tick.

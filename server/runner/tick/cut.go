@@ -1,11 +1,13 @@
 package tick
 
 import (
+	"context"
 	"encoding/json"
 	"time"
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/record"
 	"github.com/miracledb/miracledb/sql/ivm"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -40,15 +42,24 @@ type Orders struct {
 // ExpiresFailures reports whether the orders expire rejected records or faults. Such orders are written outside a cluster too.
 func (o *Orders) ExpiresFailures() bool { return len(o.Rejected)+len(o.Faults) > 0 }
 
-// Batch returns the record batch of a cut.
-func (o *Orders) Batch(now time.Time) ([]byte, error) {
+// Submit appends a shared cut with the orders, and does not wait for it. The cut may use the disk's reserve, because on a full disk it may
+// expire rows, and subscribers wait for it.
+func (o *Orders) Submit(ctx context.Context, to log.Log, now time.Time) (*log.Ticket, error) {
+	topic, ok := to.Topic(catalog.TimeTopic)
+	if !ok {
+		return nil, errs.New(errs.Unavailable, "appending a shared cut: %w", log.ErrNotLeader)
+	}
 	orders, err := json.Marshal(o)
 	if err != nil {
 		return nil, err
 	}
 	var b record.Builder
 	b.Add(now.UnixMilli(), []byte("cut"), []byte(now.UTC().Format(time.RFC3339Nano)), record.Header{Key: []byte(cutHeader), Value: orders})
-	return b.Build()
+	batch, err := b.Build()
+	if err != nil {
+		return nil, err
+	}
+	return to.Submit(ctx, log.Append{Batches: []log.PartitionBatch{{Partition: log.Partition{Topic: topic.ID}, Batch: batch}}, Reserve: true})
 }
 
 // ReadOrders reads a batch of catalog.TimeTopic.
