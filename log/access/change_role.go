@@ -37,7 +37,10 @@ func (s *Store) ChangeRoles(ctx context.Context, decide func(*Snapshot) ([]RoleC
 		undo.written, err = now.changeRoles(changes)
 		return undo.written, err
 	})
-	return undo, err
+	if err != nil { // A canceled call may return while decide still runs, so undo must not be read.
+		return RoleUndo{}, err
+	}
+	return undo, nil
 }
 
 // RoleUndo records what a call of ChangeRoles has overwritten. The old roles would not be enough, because a Role shows only one of its
