@@ -16,7 +16,9 @@ type csvReader struct {
 }
 
 func (r *csvReader) feed(to *copyBatch, b []byte, end bool) error {
-	r.rest = append(r.rest, b...)
+	if !r.gather(b, end) {
+		return nil
+	}
 	data := r.rest
 	for len(data) > 0 && !r.ended {
 		fields, n, complete, err := r.readRecord(data, end)
@@ -39,8 +41,7 @@ func (r *csvReader) feed(to *copyBatch, b []byte, end bool) error {
 			return err
 		}
 	}
-	r.rest = append(r.rest[:0], data...)
-	return r.checkLineLength()
+	return r.keepIncomplete(data)
 }
 
 // field returns field i of a record, and decides whether its text means NULL, considering FORCE_NULL and FORCE_NOT_NULL.

@@ -16,9 +16,11 @@ type lineReader struct {
 	fields []field // of the last line
 	cp     *sql.Copy
 	rest   []byte
-	line   int
-	header bool // a header line is still expected
-	ended  bool // after \.
+	// searched is the length that rest had when it was last found to be incomplete.
+	searched int
+	line     int
+	header   bool // a header line is still expected
+	ended    bool // after \.
 }
 
 func newLineReader(cp *sql.Copy) *lineReader {
@@ -95,8 +97,17 @@ func (l *lineReader) checkHeader(fields []field) error {
 	return nil
 }
 
-// checkLineLength returns an error if the incomplete last line exceeds the limit, so that input without a newline cannot exhaust memory.
-func (l *lineReader) checkLineLength() error {
+// gather adds the bytes of a message to rest, and reports whether to search it for lines now. The search starts at the beginning of the
+// incomplete line, so it waits until that line has doubled. A long line in small messages would otherwise take quadratic time.
+func (l *lineReader) gather(b []byte, end bool) bool {
+	l.rest = append(l.rest, b...)
+	return end || len(l.rest) >= min(2*l.searched, int(limit.PGMessage))
+}
+
+// keepIncomplete keeps the incomplete last line. It fails if that exceeds the limit, so that input without a newline cannot exhaust memory.
+func (l *lineReader) keepIncomplete(line []byte) error {
+	l.rest = append(l.rest[:0], line...)
+	l.searched = len(line)
 	if len(l.rest) > int(limit.PGMessage) {
 		return l.withLineNumber(errs.SQL(codes.ProgramLimitExceeded, "a COPY line is over %s", limit.PGMessage))
 	}
@@ -164,7 +175,9 @@ func (t *textReader) findLineEnd(data []byte) int {
 }
 
 func (t *textReader) feed(to *copyBatch, b []byte, end bool) error {
-	t.rest = append(t.rest, b...)
+	if !t.gather(b, end) {
+		return nil
+	}
 	data := t.rest
 	for !t.ended {
 		i := t.findLineEnd(data)
@@ -195,8 +208,7 @@ func (t *textReader) feed(to *copyBatch, b []byte, end bool) error {
 			return err
 		}
 	}
-	t.rest = append(t.rest[:0], data...)
-	return t.checkLineLength()
+	return t.keepIncomplete(data)
 }
 
 // isNullMarker reports whether a field's text equals marker, the text that stands for NULL. It compares the first byte inline, which avoids a

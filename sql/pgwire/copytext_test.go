@@ -2,6 +2,7 @@ package pgwire
 
 import (
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/miracledb/miracledb/internal/row"
@@ -30,6 +31,19 @@ func TestLineEndsOfTextCopy(t *testing.T) {
 				t.Errorf("%q, divided at %d: %q, %v; want %q", data, cut, got, err, want)
 				break
 			}
+		}
+	}
+}
+
+// A search from the start of the line for each message would read terabytes here.
+func TestLongCopyLineInSmallMessages(t *testing.T) {
+	const newlines = 2 << 20
+	for format, line := range map[string]string{"text": strings.Repeat("\\\n", newlines), "csv": `"` + strings.Repeat("\n", newlines) + `"`} {
+		cp := &sql.Copy{In: true, Columns: []sql.Column{{Name: "a", Type: row.T(row.Text)}},
+			Format: sql.CopyFormat{Format: format, Delimiter: ',', Null: `\N`, Quote: '"', Escape: '"'}}
+		rows, err := feed(cp, slices.Collect(slices.Chunk([]byte(line+"\nnext\n"), 4))...)
+		if err != nil || len(rows) != 2 || rows[0][0].Str() != strings.Repeat("\n", newlines) || rows[1][0].Str() != "next" {
+			t.Errorf("%s: %d rows, %v", format, len(rows), err)
 		}
 	}
 }
