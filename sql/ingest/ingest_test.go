@@ -346,6 +346,18 @@ func FuzzDecodeFramed(f *testing.F) {
 	})
 }
 
+func TestRawTimestampOutOfRange(t *testing.T) {
+	for ms, want := range map[int64]string{1.8e12: "2027-01-15 08:00:00+00", 1.8e18: "infinity", -1.8e18: "-infinity"} {
+		r, err := ingest.RawRow(0, record.Record{Timestamp: ms})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := r[len(r)-1].Text(row.T(row.TimestampTZ)); got != want {
+			t.Errorf("%d is shown as %s, want %s", ms, got, want)
+		}
+	}
+}
+
 // A producer that sends nanoseconds instead of milliseconds must not get an arbitrary time.
 func TestDefaultFromTimestampOutOfRange(t *testing.T) {
 	for _, oid := range []row.OID{row.TimestampTZ, row.Date, row.Text} {

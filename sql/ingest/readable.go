@@ -1,6 +1,8 @@
 package ingest
 
 import (
+	"math"
+
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log/record"
 )
@@ -20,5 +22,18 @@ func RawRow(partition int32, r record.Record) (row.Row, error) {
 		return nil, err
 	}
 	return row.Row{Readable(r.Key), Readable(r.Value), headers, row.NewInt(int64(partition)), row.NewInt(r.Offset),
-		row.NewTimestamp(r.Timestamp * 1000)}, nil
+		RecordTime(r.Timestamp)}, nil
+}
+
+// RecordTime returns a record's timestamp for a column that cannot be NULL. A producer can send any number, so one beyond the year 9999 or
+// before the year 1 becomes an infinity.
+func RecordTime(ms int64) row.Value {
+	const minTimestamp = -62135596800000
+	switch {
+	case ms > maxTimestamp:
+		return row.NewTimestamp(math.MaxInt64)
+	case ms < minTimestamp:
+		return row.NewTimestamp(math.MinInt64)
+	}
+	return row.NewTimestamp(ms * 1000)
 }

@@ -335,8 +335,11 @@ func (a *Applier) reject(snap *catalog.Snapshot, rel *catalog.Relation, partitio
 		return nil
 	}
 	for _, f := range faults {
-		r := row.Row{row.NewText(f.Reason), ingest.Readable(f.Key), ingest.Readable(f.Value), row.NewInt(int64(partition)),
-			row.NewInt(f.Offset), row.NewTimestamp(f.Timestamp * 1000)}
+		at := ingest.RecordTime(f.Timestamp)
+		if rel.Mapping < catalog.WatermarkSemantics { // Earlier releases let the timestamp overflow.
+			at = row.NewTimestamp(f.Timestamp * 1000)
+		}
+		r := row.Row{row.NewText(f.Reason), ingest.Readable(f.Key), ingest.Readable(f.Value), row.NewInt(int64(partition)), row.NewInt(f.Offset), at}
 		c := ingest.RecordChange{Relation: rejected, Key: rows.Key(nil, rejected, r), Row: r, Encoded: row.EncodeRow(nil, r)}
 		if err := a.writeRow(&c); err != nil {
 			return err
