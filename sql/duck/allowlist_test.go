@@ -313,3 +313,16 @@ func init() {
 	expr.Register(expr.Feature{Name: "he", FirstOID: 15300, Functions: []expr.Definition{{Signature: "he_key(bytea) text", Encrypted: true,
 		Scalar: func(*expr.Ctx, []row.Value) (row.Value, error) { return row.Null, nil }}}})
 }
+
+// The segments have a dictionary of all timestamps, of which the earliest has no bucket. No live row has that value.
+func TestAFunctionDoesNotFailOnTheValueOfADeletedRow(t *testing.T) {
+	j := newJudge(t)
+	q := j.prepare("SELECT id, time_bucket('3000000 hours', timestamp_a) FROM samples")[0]
+	live := slices.DeleteFunc(j.combinations(q), func(id int) bool {
+		_, err := j.byRows(q, id)
+		return err != nil
+	})
+	if !j.over(q, inSegments, live) {
+		t.Error("DuckDB has not answered")
+	}
+}

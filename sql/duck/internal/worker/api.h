@@ -164,6 +164,7 @@ void duckdb_scalar_function_set_error(duckdb_function_info, const char *);
 void duckdb_scalar_function_set_function(duckdb_scalar_function, duckdb_scalar_function_t);
 void duckdb_scalar_function_set_name(duckdb_scalar_function, const char *);
 void duckdb_scalar_function_set_return_type(duckdb_scalar_function, duckdb_logical_type);
+void duckdb_scalar_function_set_volatile(duckdb_scalar_function);
 duckdb_error_data duckdb_schema_from_arrow(duckdb_connection, struct ArrowSchema *, duckdb_arrow_converted_schema *);
 sel_t *duckdb_selection_vector_get_data_ptr(duckdb_selection_vector);
 duckdb_state duckdb_set_config(duckdb_config, const char *, const char *);

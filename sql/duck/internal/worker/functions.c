@@ -480,9 +480,14 @@ static void span_run(duckdb_function_info info, duckdb_data_chunk in, duckdb_vec
 
 // ---- registration --------------------------------------------------------------------------------------------------
 
-static bool add_scalar(duckdb_connection con, const char *name, const duckdb_type *args, int count, duckdb_logical_type ret,
-                       duckdb_scalar_function_bind_t bind, duckdb_scalar_function_t run) {
+// DuckDB assumes that a function of its C API cannot fail, and so applies it to a column's whole dictionary, which has the values of
+// deleted and filtered rows too. Only a volatile function is spared, so each function that fails for some values is declared volatile.
+typedef enum { NEVER_FAILS, MAY_FAIL } fallibility;
+
+static bool add_scalar(duckdb_connection con, const char *name, fallibility fails, const duckdb_type *args, int count,
+                       duckdb_logical_type ret, duckdb_scalar_function_bind_t bind, duckdb_scalar_function_t run) {
 	duckdb_scalar_function f = duckdb_create_scalar_function();
+	if (fails == MAY_FAIL) duckdb_scalar_function_set_volatile(f);
 	duckdb_scalar_function_set_name(f, name);
 	for (int i = 0; i < count; i++) {
 		duckdb_logical_type t = duckdb_create_logical_type(args[i]);
@@ -512,17 +517,17 @@ bool mdb_register(duckdb_connection con) {
 	bool ok = duckdb_register_table_function(con, f) == DuckDBSuccess;
 	duckdb_destroy_table_function(&f);
 	const duckdb_type dead[] = {DUCKDB_TYPE_BIGINT, DUCKDB_TYPE_BIGINT, DUCKDB_TYPE_BIGINT};
-	ok = ok && add_scalar(con, "mdb_deleted", dead, 3, boolean, deleted_bind, deleted_run);
+	ok = ok && add_scalar(con, "mdb_deleted", NEVER_FAILS, dead, 3, boolean, deleted_bind, deleted_run);
 	duckdb_logical_type interval = duckdb_create_logical_type(DUCKDB_TYPE_INTERVAL);
-	ok = ok && add_scalar(con, "mdb_interval", (duckdb_type[]){DUCKDB_TYPE_BLOB}, 1, interval, NULL, interval_run);
+	ok = ok && add_scalar(con, "mdb_interval", NEVER_FAILS, (duckdb_type[]){DUCKDB_TYPE_BLOB}, 1, interval, NULL, interval_run);
 	duckdb_destroy_logical_type(&interval);
 	duckdb_logical_type hugeint = duckdb_create_logical_type(DUCKDB_TYPE_HUGEINT);
-	ok = ok && add_scalar(con, "mdb_span", (duckdb_type[]){DUCKDB_TYPE_INTERVAL}, 1, hugeint, NULL, span_run);
+	ok = ok && add_scalar(con, "mdb_span", NEVER_FAILS, (duckdb_type[]){DUCKDB_TYPE_INTERVAL}, 1, hugeint, NULL, span_run);
 	duckdb_destroy_logical_type(&hugeint);
 	// ANY: no cast is inserted, and the translator gives DECIMAL(38, s), which is held as 128 bits.
 	const duckdb_type div[] = {DUCKDB_TYPE_ANY, DUCKDB_TYPE_INTEGER, DUCKDB_TYPE_ANY, DUCKDB_TYPE_INTEGER};
-	ok = ok && add_scalar(con, "mdb_quotient", div, 4, decimal, NULL, quotient_run);
-	ok = ok && add_scalar(con, "mdb_quotient_scale", div, 4, integer, NULL, quotient_scale_run);
+	ok = ok && add_scalar(con, "mdb_quotient", MAY_FAIL, div, 4, decimal, NULL, quotient_run);
+	ok = ok && add_scalar(con, "mdb_quotient_scale", MAY_FAIL, div, 4, integer, NULL, quotient_scale_run);
 	static const struct {
 		const char *name;
 		duckdb_scalar_function_t wide, narrow;
@@ -532,15 +537,15 @@ bool mdb_register(duckdb_connection con) {
 	const duckdb_type two[] = {DUCKDB_TYPE_DOUBLE, DUCKDB_TYPE_DOUBLE}, two32[] = {DUCKDB_TYPE_FLOAT, DUCKDB_TYPE_FLOAT};
 	for (int i = 0; i < 4; i++) {
 		char name[32];
-		ok = ok && add_scalar(con, floats[i].name, two, 2, wide, NULL, floats[i].wide);
+		ok = ok && add_scalar(con, floats[i].name, MAY_FAIL, two, 2, wide, NULL, floats[i].wide);
 		snprintf(name, sizeof name, "%s32", floats[i].name);
-		ok = ok && add_scalar(con, name, two32, 2, narrow, NULL, floats[i].narrow);
+		ok = ok && add_scalar(con, name, MAY_FAIL, two32, 2, narrow, NULL, floats[i].narrow);
 	}
-	ok = ok && add_scalar(con, "mdb_summand", two, 1, wide, NULL, summand_run);
+	ok = ok && add_scalar(con, "mdb_summand", MAY_FAIL, two, 1, wide, NULL, summand_run);
 	for (int zoned = 0; zoned < 2; zoned++) {
 		const duckdb_type args[] = {zoned ? DUCKDB_TYPE_TIMESTAMP_TZ : DUCKDB_TYPE_TIMESTAMP, DUCKDB_TYPE_BIGINT, DUCKDB_TYPE_BIGINT};
 		duckdb_logical_type time = duckdb_create_logical_type(args[0]);
-		ok = ok && add_scalar(con, zoned ? "mdb_bucket_tz" : "mdb_bucket", args, 3, time, NULL, mdb_bucket_run);
+		ok = ok && add_scalar(con, zoned ? "mdb_bucket_tz" : "mdb_bucket", MAY_FAIL, args, 3, time, NULL, mdb_bucket_run);
 		duckdb_destroy_logical_type(&time);
 	}
 	duckdb_destroy_logical_type(&wide);
