@@ -333,6 +333,31 @@ func TestRestoreToOffset(t *testing.T) {
 	}
 }
 
+func TestRestoreToAnOffsetInsideAnAppend(t *testing.T) {
+	s := startSource(t)
+	topic := logtest.CreateTopic(t, s.Broker, "pay", 1, nil)
+	s.append(topic, 0, "first")
+	// The append is larger than an entry of the journal, so the log keeps it as several batches.
+	var batches []byte
+	for range 8 {
+		batches = append(batches, logtest.Batch(t, 1, strings.Repeat("x", 20_000))...)
+	}
+	large, err := log.Commit(ctx, s.Broker, log.Append{Txn: 7, Batches: []log.PartitionBatch{{Partition: log.Partition{Topic: topic.ID}, Batch: batches}}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.append(topic, 0, "last")
+	store, _ := repository(t)
+	s.backup(store)
+	const warning = "pay/0 is restored through offset 8, because offsets 1 to 8 were written together"
+	for offset, want := range map[int64]string{1: warning, 7: warning, 8: ""} {
+		r, _ := restore(t, store, Target{Offsets: []TargetOffset{{"pay", 0, offset}}})
+		if r.Position.Position != large.Position || strings.Join(r.Warnings, "\n") != want {
+			t.Errorf("offset %d: %v with the warnings %q; want %v and %q", offset, r.Position, r.Warnings, large.Position, want)
+		}
+	}
+}
+
 func TestIncrementalBackup(t *testing.T) {
 	s := startSource(t)
 	a, b := s.fill(3000)

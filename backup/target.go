@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sort"
 	"strconv"
@@ -204,7 +205,7 @@ func (p *plan) findOffsets(ctx context.Context, s Store, limits map[log.Partitio
 	blocks, partial := p.blocks, p.manifest.trimmed()
 	var skipped error
 	for {
-		p.at, p.time = log.Position{}, time.Time{}
+		p.at, p.time, p.lastWritten = log.Position{}, time.Time{}, map[log.Partition]offsetRange{}
 		err := p.searchOffsets(ctx, s, blocks, partial, limits, progress)
 		block, ok := errors.AsType[blockError](err)
 		if !ok || !errs.Is(err, errs.Corrupt) {
@@ -232,26 +233,26 @@ func (p *plan) searchOffsets(ctx context.Context, s Store, blocks []Block, parti
 		if err != nil {
 			return err
 		}
-		names := false
-		for _, b := range e.Batches {
-			most, named := limits[b.Partition]
-			if _, seen := begins[b.Partition]; named && !seen {
-				begins[b.Partition] = b.BaseOffset
+		written := findWritten(&e, limits)
+		for partition, offsets := range written {
+			if _, seen := begins[partition]; !seen {
+				begins[partition] = offsets.first
 			}
-			if named && b.BaseOffset+int64(b.Records) > most {
-				reached[b.Partition] = true
+			if offsets.last >= limits[partition] {
+				reached[partition] = true
 			}
-			passed, names = passed || named && b.BaseOffset > most, names || named
+			passed = passed || offsets.first > limits[partition]
 		}
-		if names && !passed {
+		if len(written) > 0 && !passed {
 			p.at, p.time = e.Position, e.Time
+			maps.Copy(p.lastWritten, written)
 		}
 		if passed && (!partial || len(begins) == len(limits)) || len(reached) == len(limits) {
 			break
 		}
 	}
 	for partition, most := range limits {
-		t := &m.Topics[slices.IndexFunc(m.Topics, func(t Topic) bool { return t.ID == partition.Topic.String() })]
+		t := m.topicOf(partition)
 		begin, seen := begins[partition]
 		if !seen {
 			begin = t.Partitions[partition.Index].End
@@ -261,6 +262,44 @@ func (p *plan) searchOffsets(ctx context.Context, s Store, blocks []Block, parti
 		}
 	}
 	return nil
+}
+
+// offsetRange is the first and the last offset that an append has in a partition.
+type offsetRange struct{ first, last int64 }
+
+// findWritten returns what an append writes to the partitions that have a limit. A large append has several batches in one partition.
+func findWritten(e *log.Entry, limits map[log.Partition]int64) map[log.Partition]offsetRange {
+	written := map[log.Partition]offsetRange{}
+	for _, b := range e.Batches {
+		if _, named := limits[b.Partition]; !named {
+			continue
+		}
+		offsets, seen := written[b.Partition]
+		if !seen {
+			offsets.first = b.BaseOffset
+		}
+		offsets.last = b.BaseOffset + int64(b.Records) - 1
+		written[b.Partition] = offsets
+	}
+	return written
+}
+
+// warnOfLaterOffsets warns of each partition that is restored beyond its limit, because an append cannot be divided.
+func (p *plan) warnOfLaterOffsets(limits map[log.Partition]int64) {
+	var warnings []string
+	for partition, offsets := range p.lastWritten {
+		if offsets.last > limits[partition] {
+			warnings = append(warnings, fmt.Sprintf("%s/%d is restored through offset %d, because offsets %d to %[3]d were written together",
+				p.manifest.topicOf(partition).Name, partition.Index, offsets.last, offsets.first))
+		}
+	}
+	slices.Sort(warnings)
+	p.warnings = append(p.warnings, warnings...)
+}
+
+// topicOf returns the topic of a partition that limits has returned.
+func (m *Manifest) topicOf(partition log.Partition) *Topic {
+	return &m.Topics[slices.IndexFunc(m.Topics, func(t Topic) bool { return t.ID == partition.Topic.String() })]
 }
 
 // limits resolves the offsets of a target to partitions.
