@@ -70,12 +70,30 @@ func (d *deriver) finalWindow(n *plan.Window) *finalWindow {
 	time, _ := in.find(n.Input, w.time)
 	window, _ := in.find(n.Input, whole.time)
 	looksAhead := w.following > 0 || w.followingRows > 0
-	isWindowOfOrderTime := window.base == time.base && columnOf(time.lowerBound) == 0
-	if looksAhead || w.unboundedFunc != "" || !isWindowOfOrderTime {
+	if looksAhead || w.unboundedFunc != "" || window.base != time.base {
 		return whole
 	}
-	w.partitionWindow = window.lowerBound
+	if w.partitionWindow = d.windowOfOrderTime(window, time); w.partitionWindow == nil {
+		return whole
+	}
 	return w
+}
+
+// windowOfOrderTime returns the expression that computes a partition's window from the time by which its rows are ordered, or nil if there is
+// none. From catalog.WatermarkSemantics on, that time may itself be computed, as the end of another window is.
+func (d *deriver) windowOfOrderTime(window, order eventTime) expr.Expr {
+	if columnOf(order.lowerBound) == 0 {
+		return window.lowerBound
+	}
+	if !d.watermarkSemantics || order.lowerBound.Type().OID == row.Date || !computedFrom(window.lowerBound, order.lowerBound) {
+		return nil
+	}
+	return rewrite(window.lowerBound, func(e expr.Expr) expr.Expr {
+		if expr.Equal(e, order.lowerBound) {
+			return &expr.Column{Typ: e.Type()}
+		}
+		return nil
+	})
 }
 
 // includeFrame extends the distances in w, by time and by rows, so that they cover the frame of a call. It reports false if the call reads later

@@ -1,6 +1,7 @@
 package streams_test
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"math/rand/v2"
@@ -24,13 +25,16 @@ var (
 // stage is a query over the relations $in and $b. Both have the columns id, k, v and ts, and so has its result.
 type stage struct {
 	query string
+	// decided replaces query in the batch, if the view must hold back some of its rows for as long as no later row comes.
+	decided string
 	// final is set if the query waits for the watermark, and last if its result has no event time.
 	final, last bool
 }
 
 const (
-	byTime = "PARTITION BY k ORDER BY ts, id, v"
-	near   = "y.k = x.k AND y.ts BETWEEN x.ts - interval '2 s' AND x.ts + interval '3 s'"
+	byTime   = "PARTITION BY k ORDER BY ts, id, v"
+	withLead = "id, k, (lead(v) OVER (" + byTime + ") + sum(v) OVER (PARTITION BY k ORDER BY ts))::int AS v, ts"
+	near     = "y.k = x.k AND y.ts BETWEEN x.ts - interval '2 s' AND x.ts + interval '3 s'"
 )
 
 var stages = []stage{
@@ -65,7 +69,8 @@ var stages = []stage{
 	{query: "SELECT * FROM $in x WHERE NOT EXISTS (SELECT FROM $b y WHERE " + near + " AND y.v = 1)", final: true},
 	{query: "SELECT * FROM $in x WHERE EXISTS (SELECT FROM $b y WHERE " + near + ")", final: true},
 	{query: "SELECT x.id, y.k, x.v + y.v AS v, coalesce(x.ts, y.ts) AS ts FROM $in x FULL JOIN $b y ON " + near + " AND y.v > 6", final: true, last: true},
-	{query: "SELECT id, k, (lead(v) OVER (" + byTime + ") + sum(v) OVER (PARTITION BY k ORDER BY ts))::int AS v, ts FROM $in x", final: true, last: true},
+	{query: "SELECT " + withLead + " FROM $in x", final: true, last: true,
+		decided: "SELECT id, k, v, ts FROM (SELECT " + withLead + ", lead(true) OVER (" + byTime + ") AS has_next FROM $in x) x WHERE has_next"},
 	{query: "SELECT x.id, x.k, y.v, x.ts FROM $in x JOIN LATERAL (SELECT v FROM $b y WHERE k = x.k AND ts >= x.ts ORDER BY ts LIMIT 1) y ON true", final: true, last: true},
 }
 
@@ -102,7 +107,8 @@ func createChain(t *testing.T, d *deployment, name string, chain []stage) (views
 			batch, b, options = "(SELECT * FROM "+batch+onTime+")", "(SELECT * FROM b"+onTime+")", final
 		}
 		text += "\n" + s.over(view, "b")
-		nodetest.Exec(t, d.writer, "CREATE VIEW "+next+"_batch AS "+s.over(batch, b))
+		oracle := stage{query: cmp.Or(s.decided, s.query)}
+		nodetest.Exec(t, d.writer, "CREATE VIEW "+next+"_batch AS "+oracle.over(batch, b))
 		if stored = stored && d.create(t, "CREATE MATERIALIZED VIEW "+next+options+" AS "+s.over(view, "b")); stored {
 			views = append(views, checked{next, next + "_batch", text, s.final, replacing(next+options, s.over(view, "b"))})
 		}
@@ -171,7 +177,7 @@ func TestChains(t *testing.T) {
 					t.Skip("make conformance: it repeats the chains in another deployment")
 				}
 			}
-			eachSeed(t, count, func(t *testing.T, r *rand.Rand) { testChains(t, r, deploy(t)) })
+			eachSeed(t, count, func(t *testing.T, r *rand.Rand) { testChains(t, r, deploy(t), generateChains) })
 		})
 	}
 }
@@ -201,7 +207,7 @@ func TestChainsJudgeLateRowsAlikeInAReplay(t *testing.T) {
 	})
 }
 
-func testChains(t *testing.T, r *rand.Rand, d deployment) {
+func testChains(t *testing.T, r *rand.Rand, d deployment, generate func(*rand.Rand) [][]stage) {
 	c, e := d.writer, &events{Rand: r}
 	for _, stream := range []string{"a", "b"} {
 		nodetest.Exec(t, c, "CREATE TABLE "+stream+" (id int, k int, v int, ts timestamptz) WITH (append_only, event_time = 'ts', watermark = '5 s'"+d.sharding+")")
@@ -214,7 +220,7 @@ func testChains(t *testing.T, r *rand.Rand, d deployment) {
 	}
 	write(8, false)
 	var views []checked
-	for i, chain := range generateChains(r) {
+	for i, chain := range generate(r) {
 		views = append(views, createChain(t, &d, fmt.Sprint("chain", i), chain)...)
 	}
 	if len(views) < 5 {
@@ -222,7 +228,7 @@ func testChains(t *testing.T, r *rand.Rand, d deployment) {
 	}
 	write(20, true)
 	for _, v := range views {
-		nodetest.Exec(t, c, "CREATE TABLE "+v.name+"_early AS TABLE "+v.name)
+		copyRows(t, c, v.name, v.name+"_early")
 	}
 	for _, v := range views {
 		if v.final && nodetest.Text(t, c, "SELECT count(*) FROM "+v.name) != "0" { // A view without rows would start again, and count the late events.
@@ -235,6 +241,27 @@ func testChains(t *testing.T, r *rand.Rand, d deployment) {
 	flush(t, c)
 	checkChains(t, c, views)
 	checkChains(t, d.second(), views)
+}
+
+// copyRows copies a view into a new table. It uses small commits, because the tests' servers have journal files so small that they refuse
+// the batches of a large one.
+func copyRows(t *testing.T, c *pgx.Conn, view, table string) {
+	nodetest.Exec(t, c, "CREATE TEMPORARY TABLE numbered AS SELECT *, row_number() OVER () / 500 AS piece FROM "+view, "CREATE TABLE "+table+" AS TABLE "+view+" WITH NO DATA")
+	for piece := range strings.FieldsSeq(nodetest.Text(t, c, "SELECT DISTINCT piece FROM numbered")) {
+		nodetest.Exec(t, c, "INSERT INTO "+table+" SELECT id, k, v, ts FROM numbered WHERE piece = "+piece)
+	}
+	nodetest.Exec(t, c, "DROP TABLE numbered")
+}
+
+// A stage keeps the event time of its rows whether its input is a view or a subquery.
+func TestRanksByBucketOfAWindowsEndAreFinal(t *testing.T) {
+	t.Parallel()
+	find := func(part string) stage {
+		return stages[slices.IndexFunc(stages, func(s stage) bool { return strings.Contains(s.query, part) })]
+	}
+	ranks, first := find("time_bucket('7 s', ts)"), find("DISTINCT ON (k, v % 3)")
+	chains := [][]stage{{find("FROM session("), ranks, first}, {find("FROM tumble("), ranks, first}, {find("interval '1.5 s'"), ranks, first}}
+	testChains(t, rand.New(rand.NewPCG(1, 0)), deployments["kill"](t), func(*rand.Rand) [][]stage { return chains })
 }
 
 func checkChains(t *testing.T, c *pgx.Conn, views []checked) {
