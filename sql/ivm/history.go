@@ -48,8 +48,8 @@ type history struct {
 	// floors has, in a final view, the greatest stored value of each window column. Rows that do not exceed one of them were emitted
 	// before. Only a view that an earlier release has left without a Progress has floors.
 	floors []int64
-	// resumedAt is the log's time when the view resumed after a stop, or 0 if it has missed nothing. skipFailure counts the changes that could not be
-	// applied to stored rows.
+	// resumedAt is the log's time when the view resumed after a stop, or 0 if it has missed nothing. inexactChanges counts the changes that could not be
+	// applied exactly to stored rows.
 	resumedAt, inexactChanges int64
 
 	// These fields are used until the backfill. lacksInput reports whether a row's group lacks input, and firstBucket is the earliest stored

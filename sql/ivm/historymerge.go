@@ -3,6 +3,7 @@ package ivm
 import (
 	"errors"
 	"maps"
+	"math"
 	"slices"
 
 	"github.com/miracledb/miracledb/internal/row"
@@ -18,6 +19,8 @@ type merger struct {
 	// rules has a rule for each column that is an aggregate. derived computes the other columns, except the keys, from those columns.
 	rules   map[int]mergeRule
 	derived map[int]func(*expr.Ctx, row.Row) (row.Value, error)
+	// rounded are the columns that show a rounded sum. Their merged value may differ from the rounded sum of all rows in its last digit.
+	rounded map[int]bool
 	ctx     *expr.Ctx
 }
 
@@ -29,11 +32,12 @@ func newMerger(c *continuation, p *Program) *merger {
 	if !c.isMergeable || c.columns == nil {
 		return nil
 	}
-	m := &merger{rules: map[int]mergeRule{}, derived: map[int]func(*expr.Ctx, row.Row) (row.Value, error){}, ctx: expr.InZone(p.timed.zone)}
+	m := &merger{rules: map[int]mergeRule{}, rounded: map[int]bool{}, derived: map[int]func(*expr.Ctx, row.Row) (row.Value, error){}, ctx: expr.InZone(p.timed.zone)}
 	known := slices.Clone(c.keys)
 	for i := range c.columns {
 		if rule := c.ruleOf(i); rule != nil {
-			m.rules[i], known = rule, append(known, i)
+			m.rules[i], m.rounded[i] = rule, c.roundsSum(c.columns[i])
+			known = append(known, i)
 		}
 	}
 	for i, e := range c.columns {
@@ -58,6 +62,12 @@ func newMerger(c *continuation, p *Program) *merger {
 	return m
 }
 
+// FreezesKeptGroups reports whether the stored groups that the view keeps, because their input has expired, ignore later events.
+func (p *Program) FreezesKeptGroups() bool {
+	c := p.continuation()
+	return c.shape == groupedRows && newMerger(c, p) == nil
+}
+
 // plainCall returns the aggregate whose value an expression shows: unchanged, cast to another numeric type, or with zero for NULL.
 func (c *continuation) plainCall(e expr.Expr) *plan.AggregateCall {
 	switch e := e.(type) {
@@ -73,6 +83,31 @@ func (c *continuation) plainCall(e expr.Expr) *plan.AggregateCall {
 		}
 	}
 	return nil
+}
+
+// roundsSum reports whether an expression that has a plainCall is a sum of which a cast removes digits.
+func (c *continuation) roundsSum(e expr.Expr) bool {
+	call := c.plainCall(e)
+	if call.Func.Name != "sum" {
+		return false
+	}
+	rounds := false
+	expr.Walk(e, func(part expr.Expr) bool {
+		rounds = rounds || scaleOf(part.Type()) < scaleOf(call.Args[0].Type())
+		return !rounds
+	})
+	return rounds
+}
+
+// scaleOf returns the number of decimal places that the values of a type can have, or math.MaxInt32 if it has no bound.
+func scaleOf(t row.Type) int32 {
+	if row.KindOf(t.OID) == row.KindInt {
+		return 0
+	}
+	if _, scale, ok := t.PrecisionScale(); ok {
+		return scale
+	}
+	return math.MaxInt32
 }
 
 func (c *continuation) ruleOf(column int) mergeRule {
@@ -185,12 +220,13 @@ func histogramRule(column int) mergeRule {
 	}
 }
 
-// merge returns the stored row after the change. whole is false if a part of the change is left out. A stored NULL stays NULL, since the view
-// may not have had that column when the row was stored. The whole row stays as it is if its new values cannot be computed.
+// merge returns the stored row after the change. whole is false if a part of the change is left out or rounded. A stored NULL stays NULL, since
+// the view may not have had that column when the row was stored. The whole row stays as it is if its new values cannot be computed.
 func (m *merger) merge(stored, old, now row.Row) (merged row.Row, whole bool) {
 	merged, whole = slices.Clone(stored), true
 	var err error
 	for i, rule := range m.rules {
+		whole = whole && !m.rounded[i]
 		if stored[i].IsNull() {
 			whole = whole && now[i].IsNull()
 		} else if merged[i], err = rule(m, stored, old, now); errors.Is(err, errRetracted) {

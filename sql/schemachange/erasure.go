@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"strings"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
@@ -66,6 +67,7 @@ func (s *Changer) RecordErasure(ctx context.Context, rel *catalog.Relation, e *c
 			keepInputs(snap, r, kept)
 		}
 	}
+	withoutViews := len(e.Unreached)
 	for _, view := range derived {
 		if view.Kind != catalog.MaterializedView {
 			continue
@@ -79,6 +81,13 @@ func (s *Changer) RecordErasure(ctx context.Context, rel *catalog.Relation, e *c
 				return err
 			}
 		}
+	}
+	if len(e.Unreached) > withoutViews && !repeated {
+		var names []string
+		for _, c := range e.Unreached[withoutViews:] {
+			names = append(names, c.Name)
+		}
+		s.warn(codes.Warning, "the erased data may stay in views that cannot be computed again: %s; erasure_status() gives the reasons", strings.Join(names, ", "))
 	}
 	for _, child := range snap.Referring(rel.ID) {
 		unreached("referencing table", child.Schema+"."+child.Name)

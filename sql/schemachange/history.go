@@ -130,7 +130,7 @@ func (d *definer) continues(old, rel *catalog.Relation, successor bool) error {
 		return err
 	}
 	if in != nil {
-		d.warnOfKeptRows(old, rel, fmt.Sprintf("from %q again", in.Name))
+		d.warnOfKeptRows(old, rel, is, fmt.Sprintf("from %q again", in.Name))
 	}
 	return nil
 }

@@ -251,7 +251,7 @@ func (d *definer) keepRows(old, rel *catalog.Relation, why string, sameID bool) 
 		return settledError(old, why).WithDetail("Its stored rows cannot be kept: %v.", reason)
 	}
 	d.noteContinued(old, rel)
-	d.warnOfKeptRows(old, rel, "again")
+	d.warnOfKeptRows(old, rel, is, "again")
 	rel.KeepsRows, rel.Interleaved = true, rel.Interleaved || rel.AppendOnly && old.Interleaved
 	if sameID && old.AppendOnly { // its readers see no change
 		return nil
@@ -276,10 +276,13 @@ func (d *definer) noteContinued(old, rel *catalog.Relation) {
 }
 
 // warnOfKeptRows says what the new query rel does not apply to, and what it cannot know of the state of a final view.
-func (d *definer) warnOfKeptRows(old, rel *catalog.Relation, again string) {
+func (d *definer) warnOfKeptRows(old, rel *catalog.Relation, is *ivm.Program, again string) {
 	text := ""
 	if len(rel.Shown()) > len(old.Shown()) {
 		text = ", and NULL in the new columns"
+	}
+	if is.FreezesKeptGroups() {
+		text += "; later events do not change them, because a column such as avg, or HAVING, prevents merging"
 	}
 	if old.Final && d.s.snapshot().FindExpiringInput(old) != nil {
 		text += "; an open window loses its expired rows"

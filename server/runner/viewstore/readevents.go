@@ -146,7 +146,7 @@ func (r *Reading) scanEarlierEvents(ctx context.Context, rel *catalog.Relation, 
 func (r *Reading) Expiry(stream *catalog.Relation, column int) (newest int64, hasExpired bool) {
 	of, ok := r.ColumnsOf(stream.ID)
 	if !ok {
-		return op.Never, true
+		return op.Never, r.mayHaveLostRows(stream)
 	}
 	newest, hasExpired, complete := of.History.NewestExpired(column)
 	if complete {
@@ -156,6 +156,16 @@ func (r *Reading) Expiry(stream *catalog.Relation, column int) (newest int64, ha
 		return op.Never, true
 	}
 	return max(newest, stream.Horizon(r.Now)+assumedClockSkew.Microseconds()), true
+}
+
+// mayHaveLostRows reports whether a stream or an append-only view that the column store lacks may have lost rows. A relation enters that store
+// with its first row. Earlier releases took every such relation for expired, and a replay of their definitions must do so too.
+func (r *Reading) mayHaveLostRows(rel *catalog.Relation) bool {
+	if rel.Kind == catalog.Stream {
+		return rel.Mapping < catalog.WatermarkSemantics
+	}
+	h, err := r.HeadOf(rel.ID) // The view's rows may be in its journal alone.
+	return rel.Semantics < catalog.WatermarkSemantics || err != nil || h.First > 0
 }
 
 // assumedClockSkew is how far a row's timestamp is assumed to have been ahead of its arrival, for expired rows whose

@@ -211,6 +211,62 @@ func TestReplaceKeepsWhatCannotBeComputed(t *testing.T) {
 	})
 }
 
+func TestWarningsOfRowsThatStay(t *testing.T) {
+	t.Parallel()
+	s := nodetest.Start(t)
+	c := s.Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE s (at timestamptz, v int) WITH (append_only, retention = '1 day')")
+	for aggregate, freezes := range map[string]bool{"sum": false, "avg": true} {
+		const days = "CREATE OR REPLACE MATERIALIZED VIEW %s_days AS SELECT at::date, %[1]s(%s) FROM s GROUP BY 1"
+		nodetest.Exec(t, c, fmt.Sprintf(days, aggregate, "v"))
+		if w := warningsOf(t, s, fmt.Sprintf(days, aggregate, "2 * v")); strings.Contains(w, "later events do not change them") != freezes {
+			t.Errorf("%s: %q", aggregate, w)
+		}
+	}
+	nodetest.Exec(t, c, "CREATE TABLE e (k int) WITH (append_only, key = 'k')", "CREATE MATERIALIZED VIEW counted AS SELECT count(*) FROM e")
+	if w := warningsOf(t, s, "SELECT erase_key('e', 1)"); w != "" {
+		t.Error(w)
+	}
+	nodetest.Exec(t, c, "INSERT INTO e VALUES (2)", "CREATE MATERIALIZED VIEW recent WITH (retention = '1 day') AS TABLE e")
+	if w := warningsOf(t, s, "SELECT erase_key('e', 2)"); !strings.Contains(w, "cannot be computed again: public.recent;") {
+		t.Errorf("the erasure does not name the view that it leaves alone: %q", w)
+	}
+}
+
+func TestAnInputWithoutRowsHasNotExpired(t *testing.T) {
+	t.Parallel()
+	c := nodetest.Start(t).Connect(t)
+	const options = " WITH (append_only, retention = '1 day')"
+	nodetest.Exec(t, c, "CREATE TABLE s (at timestamptz, v int)"+options, "CREATE TABLE unused (LIKE s)"+options,
+		"CREATE MATERIALIZED VIEW filtered WITH (retention = '1 day') AS SELECT * FROM s WHERE v < 0", "INSERT INTO s VALUES (now(), 1)")
+	for _, input := range []string{"unused", "filtered"} {
+		const days = "CREATE OR REPLACE MATERIALIZED VIEW %s_days AS SELECT at::date, sum(%s) FROM (TABLE s UNION ALL TABLE %[1]s) x GROUP BY 1"
+		nodetest.Exec(t, c, fmt.Sprintf(days, input, "v"), fmt.Sprintf(days, input, "10 * v"))
+		nodetest.Expect(t, c, "SELECT sum FROM "+input+"_days", "10")
+	}
+}
+
+func TestAContinuedSumThatIsRoundedWarns(t *testing.T) {
+	t.Parallel()
+	now := clock.NewManual(fixture.NextHour())
+	_, c := fixture.StartAt(t, t.TempDir(), now)
+	define := func(filter string) {
+		for name, sum := range map[string]string{"whole": "sum(price)::int", "tenths": "sum(price)::numeric(9, 1)", "cents": "sum(price)::numeric(9, 2)", "items": "sum(n)::int"} {
+			nodetest.Exec(t, c, fmt.Sprintf("CREATE OR REPLACE MATERIALIZED VIEW %s AS SELECT at::date, %s FROM s %s GROUP BY 1", name, sum, filter))
+		}
+	}
+	const insert = "INSERT INTO s VALUES ('2024-01-01', 0.44, 1)"
+	nodetest.Exec(t, c, "CREATE TABLE s (at timestamptz, price numeric(5, 2), n bigint) WITH (append_only, retention = '1 day')")
+	define("")
+	nodetest.Exec(t, c, insert)
+	now.Advance(48 * time.Hour)
+	nodetest.Eventually(t, c, "SELECT count(*) FROM s", "0")
+	define("WHERE n > 0")
+	nodetest.Exec(t, c, insert)
+	nodetest.Expect(t, c, "SELECT (SELECT sum FROM cents), (SELECT sum FROM items)", "0.88|2")
+	nodetest.Eventually(t, c, "SELECT name FROM miracledb_views WHERE warning LIKE '%gap%' ORDER BY 1", "tenths\nwhole")
+}
+
 func TestOtherViewsContinueTheirRows(t *testing.T) {
 	t.Parallel()
 	now := clock.NewManual(fixture.NextHour())
