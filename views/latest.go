@@ -115,6 +115,13 @@ func (l *Latest[V]) Withdraw(views ...delta.RelationID) {
 	}
 }
 
+// Withdraw keeps new readers of a view from this version, so that they wait for a later one.
+func (h *Held[V]) Withdraw(view delta.RelationID) {
+	h.latest.mu.Lock()
+	defer h.latest.mu.Unlock()
+	h.withdrawn = append(h.withdrawn, view)
+}
+
 func notify(waiters *chan struct{}) {
 	if *waiters != nil {
 		close(*waiters)

@@ -211,6 +211,7 @@ var episodes = []step{
 	{20, func(g *generator) { g.add("redeclare") }},
 	{20, (*generator).erase},
 	{25, (*generator).regret},
+	{25, (*generator).replaceStalled},
 }
 
 // add appends an operation from its text.

@@ -76,6 +76,7 @@ var operations = map[string]func(*run, Operation) error{
 	"forget": (*run).loseCheckpoint,
 	"fill":   (*run).fillDisk,
 	"slow":   (*run).slowDisk,
+	"stall":  (*run).stall,
 	"cut":    (*run).cut,
 	"break":  (*run).breakView,
 	"skip":   (*run).skip,
@@ -132,6 +133,7 @@ type run struct {
 func Run(h History, out io.Writer) error {
 	const day = 24 * time.Hour
 	time.Sleep(time.Until(time.Now().Truncate(day).Add(day))) // A History meets the same times of day whatever ran before it.
+	nextStall.Store(0)
 	r := newRun(h[0], out)
 	goroutines := r.countGoroutines()
 	if err := r.begin(); err != nil {

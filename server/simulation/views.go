@@ -69,7 +69,7 @@ var views = map[string]view{
 	"open":     {query: "SELECT window_start, count(*) + $n AS n FROM tumble(clicks, ts, '10 seconds') WHERE id <> $mark GROUP BY window_start"},
 	"balances": {index: "total", query: "SELECT k, sum(amount) + $n AS total, last(note, _revision) AS latest, chain(amount ORDER BY _revision) FROM ledger WHERE amount <> $mark GROUP BY k"},
 	"deposits": {ordered: true, index: "k", query: "SELECT k, id, amount, note FROM ledger WHERE amount > 2 AND amount <> $mark"},
-	"clean":    {ordered: true, index: "k", query: "SELECT id, k, v, ts FROM clicks WHERE v <> 3 AND id <> $mark"},
+	"clean":    {ordered: true, index: "k", query: "SELECT id, k, v, ts FROM clicks WHERE v <> 3 AND id <> $mark AND " + mayStall},
 	"by_key":   {needs: "clean", query: "SELECT k, count(*) + $n AS n FROM clean WHERE id <> $mark GROUP BY k"},
 	"closed": {options: final, closes: "window_end", index: "k",
 		query: "SELECT window_start, window_end, k, count(*) AS n, sum(v) AS total, $n AS variant FROM tumble(clicks, ts, '10 seconds') WHERE id <> $mark GROUP BY 1, 2, 3"},
@@ -100,7 +100,7 @@ var views = map[string]view{
 		oracle: "SELECT id, ts, lag(100 / (v - 7)) OVER (PARTITION BY k ORDER BY ts) AS before FROM clicks WHERE v <> 7"},
 	"leaps": {options: final + ", on_fault = 'skip'", closes: "ts + interval '30 seconds'",
 		query: "SELECT * FROM clicks" + leaps, oracle: "SELECT * FROM (SELECT * FROM clicks WHERE v <> 7) c" + leaps},
-	lookupView: {query: "SELECT c.id, a.balance FROM clicks c LEFT JOIN lookup(accounts) a ON a.id = c.k WHERE c.id <> $mark"},
+	lookupView: {query: "SELECT c.id, a.balance FROM (SELECT * FROM clicks WHERE " + mayStall + ") c LEFT JOIN lookup(accounts) a ON a.id = c.k WHERE c.id <> $mark"},
 	tierView:   {query: "SELECT time_bucket('1 minute', ts) AS minute, count(*) AS n, sum(v) AS total FROM readings WHERE id <> $mark GROUP BY 1"},
 }
 

@@ -18,6 +18,7 @@ import (
 	"github.com/miracledb/miracledb/sql/dist"
 	"github.com/miracledb/miracledb/sql/route"
 	"github.com/miracledb/miracledb/sql/schemachange"
+	"github.com/miracledb/miracledb/views"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/version"
 )
@@ -34,6 +35,8 @@ type Circuits interface {
 	Follows() bool
 	// Status tells what each view is doing.
 	Status() []version.Status
+	// Lag returns the age of the oldest change that a view lacks.
+	Lag(view delta.RelationID) time.Duration
 	// Backfill computes a view of the catalog snap before its definition is committed, and reuses state of the view old where it can. The
 	// caller calls release after the commit, and also after an error.
 	Backfill(ctx context.Context, rel *catalog.Relation, snap *catalog.Snapshot, old delta.RelationID) (release func(), err error)
@@ -166,11 +169,20 @@ func (e *environment) LiveViews() (list []version.Status) {
 	return list
 }
 
-// ViewFaults implements pgcatalog.LiveViews. It waits until the view has every commit.
+// maxFaultsLag is the lag from which a view's faults are listed as of its last step. The list covers all views, so a slow one must not delay it.
+const maxFaultsLag = 2 * time.Second
+
+// ViewFaults implements pgcatalog.LiveViews. It waits until the view has every commit, unless the view is too far behind.
 func (e *environment) ViewFaults(view *catalog.Relation, most int) []version.Fault {
-	held, err := e.s.reader.Durable(e.s.statementContext(), view)
+	o := &e.s.db.o
+	ctx, cancel := context.WithTimeout(e.s.statementContext(), maxFaultsLag-o.Circuits.Lag(view.ID))
+	defer cancel()
+	held, err := e.s.reader.Durable(ctx, view)
 	if err != nil {
-		return nil // the statement is canceled, or the server is stopping
+		held, err = o.Versions.AcquireFor(ctx, views.Need{Views: version.IDs(view)})
+	}
+	if err != nil {
+		return nil // The view has no rows yet, or the server is stopping.
 	}
 	defer func() { _ = held.Release() }()
 	list, _ := version.Faults(held.Value.View(view.ID).Rows(), view.ID, most) // reading the view reports damage

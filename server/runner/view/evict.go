@@ -114,7 +114,7 @@ func (v *view) newDisk(files []string) circuit.Disk {
 // awaitSpace repeats a write while the disk is full. A backfill fails its statement instead, and a view that is being dropped gives up.
 func (v *view) awaitSpace(write func() error) error {
 	defer v.watchedStep.Pause()()
-	again := func(err error) bool { return vfs.Scarce(err) && v.role == serving && !v.o.Watch.IsSuperseded(v.rel) }
+	again := func(err error) bool { return vfs.Scarce(err) && v.role == serving && !v.o.Watch.MayGiveUp(v.rel) }
 	return v.o.RetryWhile(v.o.Stopping, again, write)
 }
 

@@ -1,6 +1,7 @@
 package view
 
 import (
+	"errors"
 	"maps"
 	"slices"
 	"time"
@@ -8,6 +9,7 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/processors/schedule"
+	"github.com/miracledb/miracledb/server/runner/watchdog"
 	"github.com/miracledb/miracledb/sql/ivm"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/heap"
@@ -79,6 +81,9 @@ func (k *Task) reportResult(t *Step) error {
 	}
 	if t.Version == nil {
 		return nil
+	}
+	if errors.Is(o.Broken, watchdog.ErrSuperseded) { // The log already has the definition that ends this stop, so no subscriber need fail.
+		t.Version.Withdraw(k.v.rel.ID)
 	}
 	return k.addToVersion(t)
 }

@@ -56,7 +56,7 @@ func (k *Task) Restore(saved *checkpoint.Checkpoint) error {
 		k.open(v.rel)
 	case k.o.Stopping != nil && k.o.Stopping.Err() != nil: // The stop may have ended a wait for a file descriptor, which is no damage.
 		return k.o.Stopping.Err()
-	case vfs.Scarce(err) && k.o.Watch.IsSuperseded(v.rel): // The view is being dropped, perhaps to free the disk.
+	case vfs.Scarce(err) && k.o.Watch.MayGiveUp(v.rel): // The view is being dropped, perhaps to free the disk.
 		k.stopView(watchdog.ErrSuperseded)
 	case vfs.Scarce(err): // The file is intact, and may have the only copy of the state.
 		return err

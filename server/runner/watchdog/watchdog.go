@@ -2,13 +2,11 @@ package watchdog
 
 import (
 	"context"
-	"slices"
 	"sync"
 	"time"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
-	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -28,29 +26,14 @@ var ErrBlocking = errs.SQL(codes.ConfigurationLimitExceeded, "one change took mo
 // ErrSuperseded stops a view whose rows nobody will read again.
 var ErrSuperseded = errs.New(errs.Unavailable, "the view is being dropped or replaced")
 
-// Watchdog cancels a slow step of a view that a later append drops or replaces. It reads the catalog's topic itself,
+// Watchdog cancels a slow step of a view that a later append drops or replaces (definitions.go). It reads the catalog's topic itself,
 // because the applier may not have reached that append, as in a replay. A DROP that rolls back cancels nothing.
 type Watchdog struct {
-	log log.Log
-	mu  struct {
+	mu struct {
 		sync.Mutex
-		slow map[*Step]struct{}
-		// newest holds the last catalog record of each materialized view and of each dropped relation. read is the
-		// offset up to which the catalog's topic has been read.
-		newest map[delta.RelationID]laterRecord
-		read   int64
-		// pruned are the relations that a prune record has removed from newest. A replay may still run their steps.
-		pruned []delta.RelationID
+		slow        map[*Step]struct{}
+		definitions definitions
 	}
-}
-
-// laterRecord is a record of the catalog. isConsequence says that it results from a change of the view's inputs, or from an erasure. The
-// view is then still wanted, and its readers would fail if a step were canceled.
-type laterRecord struct {
-	*catalog.Record
-	isConsequence bool
-	// isDroppedForGood says that the relation is dropped, and has no successor.
-	isDroppedForGood bool
 }
 
 // Step is one running piece of a view's work.
@@ -66,9 +49,9 @@ type Step struct {
 }
 
 func New(l log.Log) *Watchdog {
-	w := &Watchdog{log: l}
+	w := &Watchdog{}
 	w.mu.slow = map[*Step]struct{}{}
-	w.mu.newest = map[delta.RelationID]laterRecord{}
+	w.mu.definitions = newDefinitions(l)
 	return w
 }
 
@@ -109,14 +92,21 @@ func (s *Step) Pause() (resume func()) {
 func (s *Step) check() {
 	s.w.mu.Lock()
 	defer s.w.mu.Unlock()
-	switch {
-	case s.ended:
-	case s.w.isSupersededLocked(s.rel) && (!s.w.mu.newest[s.rel.ID].isConsequence || time.Since(s.began) > StallTimeout):
-		s.cancel(ErrSuperseded)
-	default:
-		s.w.mu.slow[s] = struct{}{}
-		s.timer.Reset(watchEvery)
+	if s.ended {
+		return
 	}
+	if patience, _ := s.w.findPatienceLocked(s.rel); time.Since(s.began) >= patience {
+		s.cancel(ErrSuperseded)
+		return
+	}
+	s.w.mu.slow[s] = struct{}{}
+	s.timer.Reset(watchEvery)
+}
+
+// findPatienceLocked reads the new catalog records, and returns how long a step of the definition rel may run.
+func (w *Watchdog) findPatienceLocked(rel *catalog.Relation) (patience time.Duration, isSuperseded bool) {
+	_ = w.mu.definitions.readCatalog() // The applier meets the same error and reports it.
+	return w.mu.definitions.findPatience(rel)
 }
 
 // IsSuperseded reports whether a catalog record after the definition rel drops the view or changes how its rows are
@@ -124,67 +114,24 @@ func (s *Step) check() {
 func (w *Watchdog) IsSuperseded(rel *catalog.Relation) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.isSupersededLocked(rel)
+	_, isSuperseded := w.findPatienceLocked(rel)
+	return isSuperseded
+}
+
+// MayGiveUp reports whether the definition rel is superseded, and no other view depends on its remaining steps.
+func (w *Watchdog) MayGiveUp(rel *catalog.Relation) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	patience, _ := w.findPatienceLocked(rel)
+	return patience != never
 }
 
 // IsDropped reports whether a later catalog record drops the view without a successor, so that nobody needs its rows or its state.
 func (w *Watchdog) IsDropped(rel *catalog.Relation) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.isSupersededLocked(rel) && w.mu.newest[rel.ID].isDroppedForGood
-}
-
-func (w *Watchdog) isSupersededLocked(rel *catalog.Relation) bool {
-	_ = w.readCatalog() // the applier meets the same error and reports it
-	if slices.Contains(w.mu.pruned, rel.ID) {
-		return true
-	}
-	r := w.mu.newest[rel.ID]
-	return r.Record != nil && r.Version > rel.Version && (r.Dropped || !r.Relation.SameRows(rel))
-}
-
-// readCatalog reads the records that were added to the catalog's topic since the last call.
-func (w *Watchdog) readCatalog() error {
-	reader := catalog.FollowTopic(context.Background(), w.log, w.mu.read)
-	for reader.Next(context.Background()) {
-		for _, r := range reader.Records {
-			dropsRelation := r.Dropped && r.Type == nil
-			definesView := r.Relation != nil && r.Relation.Kind == catalog.MaterializedView
-			if dropsRelation || definesView {
-				w.mu.newest[r.ID] = laterRecord{r, isConsequence(r, reader.Records), isDroppedForGood(r, reader.Records)}
-			}
-			if r.Prune != nil {
-				w.pruneLocked(r.Prune.IDs)
-			}
-		}
-		last := reader.Batch()
-		w.mu.read = last.LastOffset() + 1
-	}
-	return reader.Err()
-}
-
-func (w *Watchdog) pruneLocked(ids []delta.RelationID) {
-	w.mu.pruned = append(w.mu.pruned, ids...)
-	for _, id := range ids {
-		delete(w.mu.newest, id)
-	}
-}
-
-// isConsequence computes laterRecord.isConsequence for r. all are the records of the same commit.
-func isConsequence(r *catalog.Record, all []*catalog.Record) bool {
-	changesInputs := slices.ContainsFunc(all, func(other *catalog.Record) bool {
-		if other.Erasure != nil {
-			return true
-		}
-		rel := other.Relation
-		mayBeInput := rel != nil && rel.Kind != catalog.MaterializedView && rel.Kind != catalog.Rejected
-		return !other.Dropped && (other.Type != nil || mayBeInput)
-	})
-	return changesInputs && !isDroppedForGood(r, all)
-}
-
-func isDroppedForGood(r *catalog.Record, all []*catalog.Record) bool {
-	return r.Dropped && !slices.ContainsFunc(all, func(other *catalog.Record) bool { return other.Relation != nil && other.Relation.Replaces == r.ID })
+	patience, _ := w.findPatienceLocked(rel)
+	return patience != never && w.mu.definitions.lineageOf(rel.ID).findPresent() == nil
 }
 
 // findStalled returns a view whose current step has kept readers waiting for at least timeout, and for which isRelevant returns true. It
