@@ -26,18 +26,20 @@ type stepStats struct {
 	// goroutine may load them.
 	read, total atomic.Int64
 	changes     int64
-	// usage is the time taken by all steps, and lastStepTime the duration of the last step. workingSince is the start of the running step, or nil. Any
-	// goroutine may load workingSince.
+	// usage is the time taken by all steps. The last step took lastStepTime, and ended at steppedAt.
 	usage        circuit.Usage
 	steps        int64
 	lastStepTime time.Duration
-	workingSince atomic.Pointer[time.Time]
+	steppedAt    time.Time
+	// running is nil between steps, and endedCPU is a copy of usage.CPU. Any goroutine may load them.
+	running  atomic.Pointer[runningStep]
+	endedCPU atomic.Int64
 	// samples are copies of the counts, taken before a tick and at most once a second.
 	samples []statsSample
 }
 
 type statsSample struct {
-	at             time.Time
+	at, steppedAt  time.Time
 	changes, steps int64
 	usage          circuit.Usage
 	nodes          []circuit.Node
@@ -59,17 +61,24 @@ type statusSnapshot struct {
 }
 
 func (v *view) takeSample(now time.Time) statsSample {
-	m := statsSample{at: now, changes: v.stats.changes, steps: v.stats.steps, usage: v.stats.usage}
+	m := statsSample{at: now, steppedAt: v.stats.steppedAt, changes: v.stats.changes, steps: v.stats.steps, usage: v.stats.usage}
 	if v.isRunning() {
 		m.nodes = v.program.Nodes()
 	}
 	return m
 }
 
-// trimSamples returns the samples that are no older than rateWindow.
-func trimSamples(samples []statsSample, now time.Time) []statsSample {
-	for len(samples) > 0 && now.Sub(samples[0].at) > rateWindow {
-		samples = samples[1:]
+// trimSamples returns the samples after which a step has ended within rateWindow. The sample before a long step is thus kept although it is
+// older. steppedAt is the end of the newest step.
+func trimSamples(samples []statsSample, steppedAt, now time.Time) []statsSample {
+	for ; len(samples) > 0; samples = samples[1:] {
+		ended := steppedAt
+		if len(samples) > 1 {
+			ended = samples[1].steppedAt
+		}
+		if now.Sub(ended) <= rateWindow || now.Sub(samples[0].at) <= rateWindow {
+			break
+		}
 	}
 	return samples
 }
@@ -78,7 +87,7 @@ func trimSamples(samples []statsSample, now time.Time) []statsSample {
 func (k *Task) sampleStats() {
 	f, now := k.v.stats, k.o.Clock.Now()
 	if n := len(f.samples); n == 0 || now.Sub(f.samples[n-1].at) >= sampleInterval {
-		f.samples = append(trimSamples(f.samples, now), k.v.takeSample(now))
+		f.samples = append(trimSamples(f.samples, f.steppedAt, now), k.v.takeSample(now))
 		k.Describe()
 	}
 }
@@ -125,7 +134,10 @@ func (k *Task) hasNewState() bool {
 // measure sets the rate and the usage of the view, and returns those of each node of its circuit.
 func (d *statusSnapshot) measure(now time.Time) []ivm.Activity {
 	first := d.now
-	if samples := trimSamples(d.samples, now); len(samples) > 0 {
+	if cpu := d.stats.readCPU(); cpu > d.now.usage.CPU { // A step has begun since Describe.
+		d.now.usage.CPU, d.now.steppedAt = cpu, now
+	}
+	if samples := trimSamples(d.samples, d.now.steppedAt, now); len(samples) > 0 {
 		first = samples[0]
 	}
 	seconds := max(now.Sub(first.at), time.Second).Seconds()
@@ -135,8 +147,8 @@ func (d *statusSnapshot) measure(now time.Time) []ivm.Activity {
 		return version.Usage{CPU: total.CPU, Load: recent.CPU.Seconds() / seconds, OwnLag: recent.Elapsed / steps}
 	}
 	d.Rate, d.Usage = float64(d.now.changes-first.changes)/seconds, usage(d.now.usage, first.usage)
-	if since := d.stats.workingSince.Load(); since != nil {
-		d.OwnLag = max(d.OwnLag, now.Sub(*since))
+	if step := d.stats.running.Load(); step != nil {
+		d.OwnLag = max(d.OwnLag, now.Sub(step.began))
 	}
 	nodes := make([]ivm.Activity, len(d.now.nodes))
 	for i, n := range d.now.nodes {

@@ -4,10 +4,12 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/server/node/nodetest"
 	"github.com/miracledb/miracledb/server/node/tests/fixture"
 )
@@ -33,6 +35,23 @@ func TestEachViewShowsItsOwnTime(t *testing.T) {
 			t.Errorf("no %s in\n%.3000s", want, text)
 		}
 	}
+}
+
+// The server's clock jumps during a step, which thus takes longer than the period over which the load is averaged.
+func TestALongStepCountsAsLoad(t *testing.T) {
+	t.Parallel()
+	now := clock.NewManual(fixture.NextHour())
+	s, c := fixture.StartAt(t, t.TempDir(), now)
+	nodetest.Exec(t, c, "CREATE TABLE t (n int)", "CREATE MATERIALIZED VIEW slow AS SELECT count(*) FROM t, generate_series(1, n) g WHERE md5(g::text) LIKE '00%'")
+	nodetest.Exec(t, c, "INSERT INTO t SELECT 200000 + g FROM generate_series(1, 20) g")
+	watcher := s.Connect(t)
+	nodetest.Eventually(t, watcher, "SELECT cpu_time > '20 ms' FROM miracledb_views", "t")
+	now.Advance(time.Minute)
+	nodetest.Expect(t, watcher, "SELECT cpu_load > 0, own_lag >= '1 min' FROM miracledb_views", "t|t")
+	nodetest.Exec(t, c, "TABLE slow")
+	nodetest.Expect(t, watcher, "SELECT cpu_load > 0, own_lag > '10 s' FROM miracledb_views", "t|t")
+	now.Advance(time.Minute)
+	nodetest.Eventually(t, watcher, "SELECT cpu_load, own_lag FROM miracledb_views", "0|00:00:00")
 }
 
 func TestNewViewReportsUnboundedState(t *testing.T) {
