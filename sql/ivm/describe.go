@@ -218,13 +218,13 @@ func checkFunctions(node plan.Node, semantics catalog.Semantics) (err error) {
 				isFixedInView := timeZoneFunctions[f.Name] || onlyFormats
 				readsSession := f.Volat == expr.Stable && !isFixedInView && !f.IsOperator()
 				if f.Volat == expr.Volatile || readsSession {
-					err = unsupported("function %s depends on more than its arguments", f.Name)
+					err = unsupported("function %s, which depends on more than its arguments", f.Name)
 				}
 				return err == nil
 			})
 		}
 		if s, ok := n.(*plan.Scan); ok && (s.Relation.Kind == "system" || s.Relation.Kind == "view") {
-			err = unsupported("relation %s has no log of changes", s.Relation.Name)
+			err = unsupported("relation %s, which has no log of changes", s.Relation.Name)
 		}
 	})
 	return err

@@ -17,7 +17,7 @@ var dialectHints = map[string]string{
 	"sink":   "A publication writes changes to a topic: CREATE PUBLICATION name FOR TABLE ... WITH (topic = '...').",
 }
 
-const emitHint = "To follow a query, subscribe to it at /v1/subscribe?query=..., or create a materialized view of it and run COPY (SELECT * FROM changes('name')) TO STDOUT. " +
+const emitHint = "To follow a query, subscribe to it at /v1/subscribe?snapshot=true&query=..., or create a materialized view of it and run COPY (SELECT * FROM changes('name')) TO STDOUT. " +
 	"A view WITH (emit = 'on_window_close') has only final results."
 
 // withDialectHint adds a hint to the syntax error of such a statement.

@@ -3,6 +3,7 @@ package route
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
@@ -180,6 +181,16 @@ func (s *Reader) acquire(ctx context.Context, withViews bool, relations ...*cata
 	return h, err
 }
 
+// withState returns the text of an error, followed by its SQLSTATE if it has one.
+func withState(err error) string {
+	for e, ok := errors.AsType[*errs.Error](err); ok; e, ok = errors.AsType[*errs.Error](e.Err) {
+		if e.State != "" {
+			return fmt.Sprintf("%v (SQLSTATE %s)", err, e.State)
+		}
+	}
+	return err.Error()
+}
+
 // CheckViewsReadable fails if one of the relations is a view that has stopped following its query or has faults. Its rows are then stale or
 // incomplete, and the client could not tell. A stopped view that is marked Readable is exempt, and only causes a warning.
 func CheckViewsReadable(v *version.Version, relations []*catalog.Relation) error {
@@ -188,7 +199,7 @@ func CheckViewsReadable(v *version.Version, relations []*catalog.Relation) error
 			continue
 		}
 		if err := v.View(rel.ID).Broken; err != nil {
-			stopped := errs.SQL(codes.ObjectNotInPrerequisiteState, "materialized view %q has stopped following its query", rel.Name).WithDetail("%v", err)
+			stopped := errs.SQL(codes.ObjectNotInPrerequisiteState, "materialized view %q has stopped following its query", rel.Name).WithDetail("%s", withState(err))
 			if exec.OutOfMemory(err) {
 				return stopped.WithHint("Raise --memory, or correct the data or the query. Then run CREATE OR REPLACE MATERIALIZED VIEW.")
 			}

@@ -78,6 +78,9 @@ func (p *past) relation(rel delta.RelationID) (rows earlierRows, _ error) {
 		return rows, err
 	}
 	if err := of.checkNotErased(metaRowsFrom, rel, p.at); err != nil {
+		if e, ok := errors.AsType[*errs.Error](err); ok && e.Kind == errs.NotFound {
+			e.State = "72000" // This is PostgreSQL's snapshot_too_old, which every other refusal to read the past has.
+		}
 		return rows, err
 	}
 	rows.memory, err = of.readEarlierRows(rel, p.at, of.pos, of.state.store.opts.Batch)

@@ -178,8 +178,12 @@ func appliesTo(t pg.AlterTableType, kind catalog.Kind) bool {
 // command applies one subcommand; changed is false when there is nothing to do.
 func (x *alteration) command(c *pg.AlterTableCmd) (changed bool, err error) {
 	if !appliesTo(c.Subtype, x.rel.Kind) {
-		return false, errs.SQL(codes.WrongObjectType, "ALTER action %s cannot be performed on relation %q", actionWord(c.Subtype), x.rel.Name).
+		refusal := errs.SQL(codes.WrongObjectType, "ALTER action %s cannot be performed on relation %q", actionWord(c.Subtype), x.rel.Name).
 			WithDetail("This operation is not supported for %ss.", x.rel.Kind.Word())
+		if x.rel.Kind == catalog.MaterializedView && c.Subtype == pg.AlterTableType_AT_AddColumn {
+			return false, refusal.WithHint("Add the column to the query with CREATE OR REPLACE MATERIALIZED VIEW.")
+		}
+		return false, refusal
 	}
 	switch c.Subtype {
 	case pg.AlterTableType_AT_EnableRowSecurity, pg.AlterTableType_AT_DisableRowSecurity:

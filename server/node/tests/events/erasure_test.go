@@ -166,6 +166,16 @@ func TestUndoSkipsRowsOfAnErasedParent(t *testing.T) {
 	nodetest.Expect(t, c, "SELECT b.id, o.id, i.of FROM buyers b FULL JOIN orders o ON o.buyer = b.id FULL JOIN items i ON i.of = o.id ORDER BY 1", "2|20|20\n3|30|30")
 }
 
+func TestErasedPastIsTooOld(t *testing.T) {
+	c := nodetest.Start(t).Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE t (k int PRIMARY KEY)", "CREATE MATERIALIZED VIEW v AS TABLE t", "INSERT INTO t VALUES (1), (2)", "TABLE v")
+	before := nodetest.Text(t, c, "SELECT clock_timestamp()")
+	awaitErasure(t, c, nodetest.Text(t, c, "SELECT erase_key('t', 1)"))
+	nodetest.Exec(t, c, "SET miracledb.as_of = '"+before+"'")
+	nodetest.Refused(t, c, "TABLE v", "72000")
+	nodetest.Exec(t, c, "RESET miracledb.as_of")
+}
+
 func TestErasureNamesCopies(t *testing.T) {
 	hook := httptest.NewServer(http.NotFoundHandler())
 	defer hook.Close()

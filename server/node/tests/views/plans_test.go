@@ -46,6 +46,10 @@ func TestRecursionResumesWithoutItsCycle(t *testing.T) {
 		"CREATE MATERIALIZED VIEW v AS WITH RECURSIVE r (n) AS (SELECT 1 UNION ALL SELECT b FROM r JOIN edges ON a = n) TABLE r",
 		"INSERT INTO edges VALUES (1, 1), (2, 1)")
 	nodetest.Eventually(t, c, "SELECT state, error LIKE '%recursion has not ended%' FROM miracledb_views", "stopped|t")
+	_, err := c.Exec(t.Context(), "TABLE v")
+	if text := fixture.ErrorText(err); !strings.Contains(text, "(SQLSTATE 54001)") {
+		t.Errorf("a query of the view does not name the cause's code: %s", text)
+	}
 	nodetest.Exec(t, c, "DELETE FROM edges WHERE b = 1", "INSERT INTO edges VALUES (3, 4)")
 	nodetest.Eventually(t, c, "SELECT state FROM miracledb_views", "live")
 	nodetest.Expect(t, c, "SELECT count(*), sum(n) FROM v", "4|10")
