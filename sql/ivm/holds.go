@@ -7,9 +7,15 @@ import (
 	"github.com/miracledb/miracledb/processors/op"
 )
 
-// An event that is in order within its partition should be late only if that partition has really been silent. This file handles two cases in
-// which a partition only looks silent: an open Kafka transaction has yet to commit its records, or the server has not accepted records for a
-// while. The log records both. Flink's FLIP-471 has the second rule.
+// A stream's watermark follows the partition whose event time is furthest behind, but ignores a partition that has been silent for a
+// timeout. Such a partition counts as being at eventStream.silentTime, which is taken from samples of the whole stream's earlier progress.
+// This file keeps that rule from making punctual events late, in three cases:
+//
+//   - An open Kafka transaction has yet to commit its records, so its partition only looks silent.
+//   - The server has not accepted records for a while, so all partitions look silent. Flink's FLIP-471 discounts such times too.
+//   - A producer with a wrong clock has sent a time in the future, which the silent partitions would take over.
+//
+// Views of earlier releases (isLegacy) have none of these corrections, because their replay must give the same rows as before.
 
 const (
 	// maxTxnHold bounds how long a transaction that writes no more holds its partition's time back, in case the log has lost its end.
@@ -59,7 +65,8 @@ func (s *eventStream) noteTxn(a Append) {
 		s.openTxns = append(s.openTxns, openTxn{partition: int64(a.Partition), producer: a.Producer, timeProgress: timeProgress{newest: newest}})
 	}
 	s.openTxns[i].activeAt, s.openTxns[i].ends = now, a.Txn != TxnWrites
-	if a.Txn == TxnAborts && s.overall.newest != op.Before { // the producer is about to send the records again
+	// After an abort the producer is about to send the records again. An entry without an event time restarts the partition's timeout.
+	if a.Txn == TxnAborts && s.overall.newest != op.Before {
 		s.pendingTimes = append(s.pendingTimes, partitionTime{a.Partition, op.Before})
 	}
 }
@@ -92,7 +99,7 @@ func (s *eventStream) discountOutage(from, to int64) {
 	for i := range s.openTxns {
 		s.openTxns[i].activeAt += to - from
 	}
-	if s.isIdle(from) {
+	if s.isIdle(from) { // The idle_timeout of the whole stream had run out before the outage, and stays so.
 		s.overall.activeAt += to - from
 	} else {
 		s.overall.activeAt = to

@@ -15,6 +15,9 @@ import (
 // This file compiles joins of two streams that are bounded in event time, by equal windows or by a condition such as b.ts BETWEEN a.ts AND
 // a.ts + interval '1 minute'. In a final view (emit = 'on_window_close'), the watermark then shows when a row has met all its partners.
 // The join can forget the row at that point, and an outer join can emit it as unmatched.
+//
+// A frontier is the watermark of an expression inside the plan. It is strict if only late events fall behind it. A view from before
+// catalog.StreamSemantics (a legacy view) has no frontiers, and uses the watermarks of the streams that it scans.
 
 // joinBound says that in each pair of a join the other side's time is at most the own side's time plus slack, and that a watermark
 // covers the other side's time. The own side can then forget its old rows.
@@ -121,11 +124,13 @@ func (c *compiler) wrapExpiringJoin(n *plan.Join, j *op.Join, sides [2]*nodeOutp
 		if b == nil {
 			continue
 		}
-		x := &op.Expiry{Own: sides[side].columnIndex[columnOf(b.ownTime)], Other: sides[1-side].columnIndex[columnOf(b.otherTime)], Slack: b.slack, Open: identityTime}
-		expiring.Expiry[side] = x
+		x := &op.Expiry{Slack: b.slack, Open: identityTime} // The frontier is itself the least time that a later partner can have.
 		if b.key >= 0 {
 			x.Own, x.Other = keys[side][b.key], keys[1-side][b.key]
+		} else {
+			x.Own, x.Other = sides[side].columnIndex[columnOf(b.ownTime)], sides[1-side].columnIndex[columnOf(b.otherTime)]
 		}
+		expiring.Expiry[side] = x
 		if !c.derived.streamSemantics {
 			if err := w.setLegacyExpiry(n, side, b, expiring); err != nil {
 				return nil, err
@@ -167,47 +172,60 @@ func (d *deriver) waitsForPartners(n *plan.Join) bool {
 // neither do rows without a time, which can have no partner.
 func (c *compiler) waitingJoin(n *plan.Join, need map[int]bool) (*nodeOutput, error) {
 	bounds, shifts := c.derived.joinBounds(n), [2]int{0, len(n.Left.Columns())}
-	var times, alone []expr.Expr // by preserved side: its time, and the test for its rows that have no partner
+	// For each preserved side, times has its event time, and isUnmatched the test for its rows without a partner.
+	var times, isUnmatched []expr.Expr
 	for _, side := range preservedSides[n.Kind] {
 		time := shiftColumns(bounds[side].ownTime, shifts[side])
 		test := []expr.Expr{expr.IsNotNull(time)}
 		if n.Kind != plan.Anti {
 			test = append(test, &expr.IsNull{Arg: shiftColumns(bounds[side].otherTime, shifts[1-side])})
 		}
-		times, alone = append(times, time), append(alone, expr.Conjunction(test))
+		times = append(times, time)
+		isUnmatched = append(isUnmatched, expr.Conjunction(test))
 	}
-	all, err := c.hashJoin(n, columnsOf(need, alone...))
+	joined, err := c.hashJoin(n, columnsOf(need, isUnmatched...))
 	if err != nil {
 		return nil, err
 	}
-	rest, wires := all, make([]circuit.Wire, 1)
+	immediate := joined
+	var delayed []circuit.Wire
 	for i, side := range preservedSides[n.Kind] {
-		waiting, err := c.addFilter(all, all.remap(alone[i]))
+		unmatched, err := c.addFilter(joined, joined.remap(isUnmatched[i]))
 		if err != nil {
 			return nil, err
 		}
-		q := machineSpec{label: "wait for a partner", input: n, time: times[i], read: need, output: n.Cols, need: need, run: emitAll}
-		final, err := c.addSequence(waiting, q, op.SequenceSpec{KeepLate: true}, c.derived.partnerFrontier(n, side, bounds[side]).withLag(bounds[side].slack))
+		wait := machineSpec{label: "wait for a partner", input: n, time: times[i], read: need, output: n.Cols, need: need, run: emitAll}
+		noMorePartners := c.derived.partnerFrontier(n, side, bounds[side]).withLag(bounds[side].slack)
+		final, err := c.addSequence(unmatched, wait, op.SequenceSpec{KeepLate: true}, noMorePartners)
 		if err != nil {
 			return nil, err
 		}
-		if rest, err = c.addFilter(rest, rest.remap(&expr.Not{Arg: alone[i]})); err != nil {
+		if immediate, err = c.addFilter(immediate, immediate.remap(&expr.Not{Arg: isUnmatched[i]})); err != nil {
 			return nil, err
 		}
-		wires = append(wires, final.wire)
+		delayed = append(delayed, final.wire)
 	}
-	columns := sortedColumns(need)
-	exprs, names, at := make([]expr.Expr, len(columns)), make([]string, len(columns)), map[int]int{}
-	for i, column := range columns {
-		exprs[i] = withType(rest.column(rest.columnIndex[column]), n.Cols[column].Type)
-		names[i] = n.Cols[column].Name
-		at[column] = i
-	}
-	out, err := c.project(rest, exprs, names)
+	out, err := c.projectNeeded(immediate, n, need)
 	if err != nil {
 		return nil, err
 	}
-	wires[0] = out.wire
-	out.columnIndex, out.wire = at, c.graph.Add(op.Union{}, "union all", wires...)
+	out.wire = c.graph.Add(op.Union{}, "union all", append([]circuit.Wire{out.wire}, delayed...)...)
+	return out, nil
+}
+
+// projectNeeded keeps the needed columns of a join's rows, in the order and with the types that an op.Sequence emits.
+func (c *compiler) projectNeeded(in *nodeOutput, n *plan.Join, need map[int]bool) (*nodeOutput, error) {
+	columns := sortedColumns(need)
+	exprs, names, indexes := make([]expr.Expr, len(columns)), make([]string, len(columns)), map[int]int{}
+	for i, column := range columns {
+		exprs[i] = withType(in.column(in.columnIndex[column]), n.Cols[column].Type)
+		names[i] = n.Cols[column].Name
+		indexes[column] = i
+	}
+	out, err := c.project(in, exprs, names)
+	if err != nil {
+		return nil, err
+	}
+	out.columnIndex = indexes
 	return out, nil
 }

@@ -24,7 +24,8 @@ import (
 
 // A follower of events is a subscriber that gets the result of a query for each new event of a stream, and keeps no rows. Nothing has to be
 // retracted when a table changes. Its query may therefore read tables and call functions without a circuit, as long as it changes and locks
-// nothing: it runs once for each event, in the version from which the event is read.
+// nothing: it runs once for each event, in the version from which the event is read. A query of only filters and projections is compiled
+// into steps instead, which need no session.
 
 // eventQueryTimeout is the timeout of the query for one event, which keeps a version open while it runs.
 const eventQueryTimeout = 30 * time.Second
@@ -35,17 +36,29 @@ func (l *Live) planFollower(ctx context.Context, s *Session, p *prepared) error 
 	if err != nil {
 		return err
 	}
+	// The subscription ends when planning the same text again gives another meaning, as after a change of a policy.
 	l.grant.meaning = fmt.Sprintf("%s%x %q", l.meaningIn(s), (&parametric.Query{Plan: f.Whole}).Fingerprint(), l.grant.request.Claims)
-	if callsRoutine(f.Whole, func(*expr.Routine) bool { return true }) || l.compile(optimize.Optimize(f.Whole), true) != nil {
+	if !l.tryCompileSteps(f.Whole) {
 		if err := l.prepareEventQuery(ctx, s, p.catalog, f.OfEvent); err != nil {
 			return err
 		}
 	}
-	slices.Reverse(l.steps)
 	l.relation, l.eventKey, l.computedView = f.Source, f.Key, f.View
 	return nil
 }
 
+// tryCompileSteps compiles a query over all events into l.steps, and reports whether it has only filters and projections that call no routine.
+func (l *Live) tryCompileSteps(query plan.Node) bool {
+	if callsRoutine(query, func(*expr.Routine) bool { return true }) {
+		return false
+	}
+	const withPolicies = true
+	err := l.compile(optimize.Optimize(query), withPolicies)
+	slices.Reverse(l.steps) // They were found from the top of the plan down, and run from the scan up.
+	return err == nil
+}
+
+// bindFollower checks that a query can be computed for each event by itself, and returns its plans.
 func (s *Session) bindFollower(ctx context.Context, p *prepared, r StandingRequest) (_ *parametric.Following, err error) {
 	query := p.plan.Input()
 	if err := checkReadOnlyQuery(query); err != nil {
@@ -58,6 +71,7 @@ func (s *Session) bindFollower(ctx context.Context, p *prepared, r StandingReque
 	if err != nil {
 		return nil, err
 	}
+	// The parameters, and calls such as current_user, are evaluated once for this subscriber, and put back into the plan as constants.
 	q, arguments, err := parametric.ExtractUnordered(s.withArguments(ctx, p, params))
 	if err != nil {
 		return nil, err
@@ -73,8 +87,8 @@ func (s *Session) perEventDefinition(snap *catalog.Snapshot, view *catalog.Relat
 		return nil
 	}
 	query, err := schemachange.ViewQuery(view, snap)
-	hasStyles := !s.hasCircuitStyles() || s.Format().Style != row.Style{}
-	if err != nil || hasStyles && mayReadStyles(query) {
+	stylesDifferFromView := !s.hasCircuitStyles() || s.Format().Style != row.Style{}
+	if err != nil || stylesDifferFromView && mayReadStyles(query) {
 		return nil
 	}
 	plan.EachNode(query, func(n plan.Node) {
@@ -105,7 +119,7 @@ func mayReadStyles(query plan.Node) bool {
 }
 
 // prepareEventQuery makes the row executor compute the rows of each event. It adds the roles and definitions that the plan relies on to
-// Live.Meaning, so that Check notices a change of them.
+// the grant's meaning, so that a change of them ends the subscription.
 func (l *Live) prepareEventQuery(ctx context.Context, s *Session, snap *catalog.Snapshot, query plan.Node) (err error) {
 	var reads Reads
 	if err := reads.add(query, snap); err != nil {

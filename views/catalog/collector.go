@@ -13,6 +13,9 @@ import (
 // Collector finds the dropped objects whose records no replay of the log needs, so that they can be pruned from the catalog's topic. It
 // works like a tracing garbage collector. A replay reads each record under the definitions of its time, so an existing object needs all its
 // own versions, and every object that those versions refer to.
+//
+// References are found by words. An object's mentions are all words in its records. Another object is referenced if one of those words is
+// among its keys, such as its id, or among its names. A name counts only while both objects existed, because names are used again.
 type Collector struct {
 	objects map[delta.RelationID]*object
 	// topics has the hash of the id of each topic that exists.
@@ -65,7 +68,7 @@ func (c *Collector) add(r *Record, at log.Position) error {
 			delete(c.objects, id)
 		}
 	}
-	if r.Prune != nil || r.Count != nil {
+	if r.Prune != nil || r.Count != nil { // Neither a pruning nor the value of a sequence is a version of an object.
 		return nil
 	}
 	c.records++
@@ -76,7 +79,9 @@ func (c *Collector) add(r *Record, at log.Position) error {
 	}
 	o.lastRecord, o.at = c.records, at
 	o.parts = union(o.parts, partIDs(r.Relation))
-	if r.Dropped || r.Relation != nil || r.Topic == nil { // A record with a topic alone stays as long as that topic.
+	// A record that has only a topic does not make its id exist. Find keeps it for as long as that topic exists.
+	hasOnlyTopic := r.Topic != nil && r.Relation == nil && !r.Dropped
+	if !hasOnlyTopic {
 		o.exists = !r.Dropped
 	}
 	if r.Topic != nil && r.Topic.Dropped {
@@ -131,7 +136,9 @@ func (c *Collector) Find(until log.Position, enough int) (ids []delta.RelationID
 		}
 	}
 	m.markReachable(roots...)
-	var groups [][]*object // No group needs a later group, so they are pruned from the end.
+	// All unmarked objects are garbage, but only some may be pruned now, and the rest must not refer to those. Each group is an object with the
+	// garbage that it needs and that no earlier group has. So no group refers to a later one, and whole groups are taken from the end.
+	var groups [][]*object
 	for _, o := range newestFirst {
 		groups = append(groups, m.markReachable(o))
 	}

@@ -195,8 +195,8 @@ func (r *relation) trim(before int64) {
 	})
 }
 
-// ExpiredBefore returns the ordinal of the first row of a derived relation that survives if, at the time now, the rows that arrived up to
-// the instant until expire. Both times are in Unix microseconds. It removes nothing.
+// ExpiredBefore returns the ordinal of the first row of a derived relation that would survive an expiration. It removes nothing. The
+// parameter until is the latest time of arrival that expires, and now is the time of the expiration, both in Unix microseconds.
 func (s *Store) ExpiredBefore(id delta.RelationID, until, now int64) int64 {
 	s.apply.Lock()
 	defer s.apply.Unlock()

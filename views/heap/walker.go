@@ -157,7 +157,7 @@ func (w *walker) gapAbove(key []byte) span {
 	return span{}
 }
 
-// gapBelow is gapAbove for the last gap that begins below a key.
+// gapBelow returns the last known range without rows that begins below a key, and forgets those after it. The span is zero if there is none.
 func (w *walker) gapBelow(key []byte) span {
 	for ; len(w.knownGaps) > 0; w.knownGaps = w.knownGaps[:len(w.knownGaps)-1] {
 		if s, ok := w.knownGaps[len(w.knownGaps)-1].emptySpanAt(w.state.version); ok && bytes.Compare(s.lo, key) < 0 {

@@ -61,7 +61,8 @@ type Meta struct {
 	Restored Origin `json:"restored,omitzero"`
 	// Source is what a restored shard needs for --brokers-resume.
 	Source Source `json:"source,omitzero"`
-	// WithoutErasures are the times of the erasures that a restore has left out, until a server has reported them.
+	// WithoutErasures are the times of the erasures that a restore did not repeat, so that their rows are back. The next start logs and
+	// clears them.
 	WithoutErasures []time.Time `json:"without_erasures,omitempty"`
 	// FormerClusters are the ids of the Raft clusters that the directory has left by a reset.
 	FormerClusters []string `json:"former_clusters,omitempty"`
@@ -76,7 +77,7 @@ type Meta struct {
 	Lost map[string]string `json:"lost,omitempty"`
 	// Begun is when the tables' heap was last empty; zero: it came from a snapshot or an earlier release.
 	Begun time.Time `json:"begun,omitzero"`
-	// Fresh is set from then until the stores have caught up for the first time.
+	// Fresh is set from the time Begun until the stores have caught up for the first time.
 	Fresh bool `json:"fresh,omitempty"`
 }
 

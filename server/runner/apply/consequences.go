@@ -24,7 +24,7 @@ type effects struct {
 	// isRestricted says that an effect removes a key that a NO ACTION or RESTRICT foreign key may reference. Such references are checked when
 	// all effects are known.
 	isRestricted bool
-	// knowsUnique says that noteUnique has run.
+	// knowsUnique says that the unique values which these changes free and take have been recorded.
 	knowsUnique bool
 }
 
@@ -340,7 +340,7 @@ func (e *effects) hasUnique(group uint32, to rows.Reference) (bool, error) {
 	return n == 1, err
 }
 
-// noteUnique fills the groups uniqueVacated and uniqueSupplied.
+// noteUnique records the unique values that the changes free (uniqueVacated) and take (uniqueSupplied).
 func (e *effects) noteUnique() error {
 	err := e.each(func(f *effect) error {
 		if err := e.setUnique(uniqueVacated, f.Relation, f.old, 1); err != nil {

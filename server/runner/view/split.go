@@ -43,7 +43,8 @@ const (
 	toHeir
 )
 
-// planSplit decides the inheritance of each sharded view. Errors: 0A000 for a view that cannot be divided.
+// planSplit decides for each sharded view whether the new shards compute it again or keep its state. Errors: 0A000 for a view that cannot be
+// divided.
 func (o *Env) planSplit(from *viewstore.Reading) (map[delta.RelationID]inheritance, error) {
 	inheritances, obstacles := map[delta.RelationID]inheritance{}, []string(nil)
 	for _, rel := range from.Catalog.Relations() {

@@ -16,7 +16,8 @@ import (
 
 // This file copies the committed rows of an append-only view to the column store: from memory after a small step, and otherwise from the
 // view's journal in the heap of views, to which each step writes its rows first. Rows are identified by their ordinals, which count the
-// view's rows in order.
+// view's rows in order. The view's head, which is stored with the journal, has the range of ordinals that exist. At a start, the heads tell
+// which rows the column store still lacks.
 
 // columnCopy says what the column store has of an append-only view.
 type columnCopy struct {
@@ -45,12 +46,13 @@ func (a *appendedRows) bufferRows(e columnar.Extension) {
 	c.buffered = append(c.buffered, e)
 }
 
+// Publish brings the column store up to the view's head, and reports whether it has changed anything.
 func (a *appendedRows) Publish(ctx context.Context) (bool, error) {
 	c := &a.columns
 	if !c.isBehind {
 		return false, nil
 	}
-	if !a.exists {
+	if !a.exists { // The view was dropped, so its copy is discarded.
 		return true, a.Unstage()
 	}
 	trim := func() { a.o.Columnar.Trim(a.rel.ID, a.head.First, a.head.Restarted, a.head.Lost) }
@@ -65,7 +67,7 @@ func (a *appendedRows) Publish(ctx context.Context) (bool, error) {
 			return false, err
 		}
 	}
-	trim()
+	trim() // The first call did nothing if the column store had no rows of the view yet.
 	*c = columnCopy{copiedUntil: a.head.Next, schema: c.schema}
 	return true, nil
 }
@@ -127,7 +129,7 @@ func columnSchema(rel *catalog.Relation) *row.Schema {
 // became a view.
 func (s *Store) findAppended() error {
 	o := s.o
-	o.Columnar.DeriveFrom(o.Views.Flush)
+	o.Columnar.DeriveFrom(o.Views.Flush) // No crash may leave a copy ahead of its journal.
 	heads, err := readHeads(o.Views)
 	if err != nil {
 		return err
@@ -140,7 +142,9 @@ func (s *Store) findAppended() error {
 	copied := map[delta.RelationID]int64{}
 	for _, id := range columns.Relations() {
 		of, _ := columns.Relation(id)
-		if h, known := heads[id]; of.Derived != nil && known && of.Derived.Birth == h.Birth {
+		h, known := heads[id]
+		isCopyOfView := of.Derived != nil && known && of.Derived.Birth == h.Birth // A backfill that failed may have had the same id.
+		if isCopyOfView {
 			copied[id] = of.Derived.Next
 		} else {
 			o.Columnar.Discard(id)
@@ -155,7 +159,9 @@ func (s *Store) findAppended() error {
 		if err != nil {
 			return err
 		}
-		s.found.Store(id, &appendedRows{head: h, exists: true, isIncomplete: oldest > max(copied[id], h.First),
+		// The journal drops rows once they are copied. If it begins after the first row that is wanted, the column store has lost rows.
+		isIncomplete := oldest > max(copied[id], h.First)
+		s.found.Store(id, &appendedRows{head: h, exists: true, isIncomplete: isIncomplete,
 			columns: columnCopy{isBehind: true, copiedUntil: copied[id], inJournal: true}})
 	}
 	return nil

@@ -94,7 +94,7 @@ func (enc *encoder) encode(d delta.Delta) error {
 	for _, p := range enc.order {
 		switch e, last := &enc.unsorted[p.Index], len(enc.edits)-1; {
 		case d.Weight(p.Index) == 0:
-		case last < 0 || !p.SameKey(previous, enc.unsorted) || !bytes.Equal(enc.edits[last].Key, e.Key):
+		case last < 0 || !p.SameKey(previous, enc.unsorted) || !bytes.Equal(enc.edits[last].Key, e.Key): // This is the key's first change.
 			enc.edits = append(enc.edits, *e)
 			enc.origins = append(enc.origins, p.Index)
 			previous = p
@@ -102,7 +102,7 @@ func (enc *encoder) encode(d delta.Delta) error {
 			enc.edits[last].Old = e.Old
 		case keyed:
 			enc.edits[last].Row, enc.origins[last] = e.Row, p.Index
-		case enc.edits[last].Weight == -e.Weight:
+		case enc.edits[last].Weight == -e.Weight: // Without a key, the weights of equal rows add up, and may cancel out.
 			enc.edits, enc.origins = enc.edits[:last], enc.origins[:last]
 		default:
 			enc.edits[last].Weight += e.Weight
