@@ -2,6 +2,7 @@ package statistics
 
 import (
 	"context"
+	"math/rand/v2"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -20,6 +21,8 @@ const (
 	leastRows = 10
 	// After changes to a small part of a relation, the next sample waits this many times as long as the last one took.
 	restFactor = 200
+	// expressionTime bounds the evaluation of one indexed expression over a sample. It may call a slow function, and a statement waits for it.
+	expressionTime = 200 * time.Millisecond
 )
 
 // Cache keeps the statistics of relations. It is safe for several goroutines.
@@ -141,6 +144,28 @@ func examplesOf(rel *catalog.Relation, place int, sample []row.Row) *Column {
 	return c
 }
 
+// readKeys returns the keys of a sample's values that are not NULL, and the number of rows that it has read. For an expression it reads rows
+// in random order until expressionTime is over.
+func readKeys(rel *catalog.Relation, place int, sample []row.Row) (keys []string, read int) {
+	typ, began := rel.TypeOf(place), time.Now()
+	isExpression := place < 0
+	if isExpression {
+		random := rand.New(rand.NewPCG(uint64(len(sample)), 0))
+		sample = slices.Clone(sample)
+		random.Shuffle(len(sample), func(i, j int) { sample[i], sample[j] = sample[j], sample[i] })
+	}
+	for _, r := range sample {
+		if v := rel.Value(place, r); !v.IsNull() {
+			keys = append(keys, keyOf(typ, v))
+		}
+		read++
+		if isExpression && time.Since(began) > expressionTime {
+			break
+		}
+	}
+	return keys, read
+}
+
 // sample returns nil if it fails. The query itself then reports what is wrong with the store.
 func (c *Cache) sample(ctx context.Context, store *heap.Store, asked *catalog.Relation) *table {
 	rel, began := c.committed(asked), time.Now()
@@ -168,13 +193,8 @@ func (c *Cache) sample(ctx context.Context, store *heap.Store, asked *catalog.Re
 		if typ := rel.TypeOf(place); inverted(rel, place) {
 			t.columns[place] = examplesOf(rel, place, sample)
 		} else if summarized(typ) && (place >= 0 || rel.Program != nil) {
-			var keys []string
-			for _, r := range sample {
-				if v := rel.Value(place, r); !v.IsNull() {
-					keys = append(keys, keyOf(typ, v))
-				}
-			}
-			t.columns[place] = summarize(typ, keys, float64(len(sample)), float64(max(t.rows, int64(len(sample)))))
+			keys, read := readKeys(rel, place, sample)
+			t.columns[place] = summarize(typ, keys, float64(read), float64(max(t.rows, int64(len(sample)))))
 		}
 	}
 	t.rests = time.Now().Add(restFactor * time.Since(began))
