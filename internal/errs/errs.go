@@ -91,6 +91,9 @@ func New(k Kind, format string, args ...any) *Error {
 	return &Error{Kind: k, Message: err.Error(), Err: hidden{cause}.orNil()}
 }
 
+// SnapshotTooOld is PostgreSQL's snapshot_too_old, which package codes lacks. Every refusal to read an earlier state has it.
+const SnapshotTooOld codes.Code = "72000"
+
 // SQL makes an error with a SQLSTATE; its kind follows the state's class.
 func SQL(state codes.Code, format string, args ...any) *Error {
 	return &Error{Kind: kindOfState(state), State: state, Message: fmt.Sprintf(format, args...)}

@@ -25,9 +25,6 @@ import (
 // that were appended since. The present definitions are used, and a query fails where they do not fit the earlier rows. A view's rows are
 // known only at a mark, which is the recorded end of a tick.
 
-// snapshotTooOld is PostgreSQL's snapshot_too_old.
-const snapshotTooOld codes.Code = "72000"
-
 // maxHiddenRows bounds the rows that pastStream must hide by their hashes, which it holds in memory. These are rows from after the moment that
 // is read, which an earlier release has stored without their Positions.
 const maxHiddenRows = 4_000_000
@@ -130,11 +127,11 @@ func (s *Reader) endOfTick(v *version.Version, r *Route, asked log.Position) (lo
 		return at, s.explainMissingHistory(at, err)
 	}
 	if at != asked && asked.Epoch < v.At.Epoch { // a restore's replay ends its ticks elsewhere than the original did
-		return at, errs.SQL(snapshotTooOld, "this server was restored from a backup or reset, and its views have no state at miracledb.as_of = %q", s.session.Modes().AsOf).
+		return at, errs.SQL(errs.SnapshotTooOld, "this server was restored from a backup or reset, and its views have no state at miracledb.as_of = %q", s.session.Modes().AsOf).
 			WithDetail("The nearest earlier position is %v.", at).WithHint("Read that position, or restore to the moment itself.")
 	}
 	catchingUp := func() error {
-		return errs.SQL(snapshotTooOld, "this server was catching up, and its views have no state at miracledb.as_of = %q", s.session.Modes().AsOf).
+		return errs.SQL(errs.SnapshotTooOld, "this server was catching up, and its views have no state at miracledb.as_of = %q", s.session.Modes().AsOf).
 			WithDetail("The nearest earlier position is %v.", at).WithHint("Read that position, or run the view's query on its tables.")
 	}
 	if at != asked && s.isSkippedCommit(v, asked) {
@@ -151,7 +148,7 @@ func (s *Reader) endOfTick(v *version.Version, r *Route, asked log.Position) (lo
 		}
 	}
 	if stopped != nil {
-		e := errs.SQL(snapshotTooOld, "materialized view %q was stopped or recovering on this node at miracledb.as_of = %q", stopped.Name, s.session.Modes().AsOf)
+		e := errs.SQL(errs.SnapshotTooOld, "materialized view %q was stopped or recovering on this node at miracledb.as_of = %q", stopped.Name, s.session.Modes().AsOf)
 		if v.Replicated {
 			return at, e.WithHint("Ask another member of the cluster.")
 		}
@@ -214,7 +211,7 @@ func (s *Reader) explainMissingHistory(at log.Position, cause error) error {
 
 // beforeHistoryError is the error of a moment before the earliest that can be read, which is zero if it is unknown.
 func (s *Reader) beforeHistoryError(earliest time.Time) error {
-	e := errs.SQL(snapshotTooOld, "the past is not kept as far back as miracledb.as_of = %q", s.session.Modes().AsOf).
+	e := errs.SQL(errs.SnapshotTooOld, "the past is not kept as far back as miracledb.as_of = %q", s.session.Modes().AsOf).
 		WithHint("Restore a backup to read older data. The server's --history sets how much is kept.")
 	if earliest.IsZero() {
 		return e
@@ -225,7 +222,7 @@ func (s *Reader) beforeHistoryError(earliest time.Time) error {
 // checkExistedAt fails when a relation was not there at a Position, or had rows of another shape.
 func (s *Reader) checkExistedAt(ctx context.Context, rel *catalog.Relation, at log.Position) error {
 	if gap := s.o.Catalog.Gap(rel); at.Less(gap) {
-		return errs.SQL(snapshotTooOld, "the past of %q begins at position %v on this server", rel.Name, gap).
+		return errs.SQL(errs.SnapshotTooOld, "the past of %q begins at position %v on this server", rel.Name, gap).
 			WithDetail("The Kafka cluster had compacted earlier records before the server read them.")
 	}
 	if rel.Kind == catalog.System || rel.Temporary() || !at.Less(rel.Since) {
@@ -239,11 +236,11 @@ func (s *Reader) checkExistedAt(ctx context.Context, rel *catalog.Relation, at l
 	when := made.In(s.session.Modes().Location).Format("2006-01-02 15:04:05.999999Z07:00")
 	switch {
 	case first == 1 && rel.Replaces != 0:
-		return errs.SQL(snapshotTooOld, "the rows of %q were rewritten at %s: its history begins there", rel.Name, when)
+		return errs.SQL(errs.SnapshotTooOld, "the rows of %q were rewritten at %s: its history begins there", rel.Name, when)
 	case first == 1:
 		return errs.SQL(codes.UndefinedTable, "relation %q did not exist at %s", rel.Name, s.session.Modes().AsOf).WithDetail("It was created at %s.", when)
 	case (rel.Kind == catalog.MaterializedView || rel.Kind == catalog.Stream) && at.Less(s.o.Catalog.Reshaped(rel)):
-		return errs.SQL(snapshotTooOld, "the definition of %q changed at %s: its history begins there", rel.Name, when)
+		return errs.SQL(errs.SnapshotTooOld, "the definition of %q changed at %s: its history begins there", rel.Name, when)
 	}
 	return nil
 }
@@ -299,7 +296,7 @@ func (s *source) pastRecords(ctx context.Context, rel *catalog.Relation) (exec.I
 func (s *source) pastStream(ctx context.Context, q *exec.ScanRequest, stored *columnar.Relation) (exec.Iterator, error) {
 	rel, at := q.Relation, s.version.Value.At
 	if stored.Derived != nil && at.Less(stored.Derived.Restarted) {
-		return nil, errs.SQL(snapshotTooOld, "the rows of %q were computed again at position %v: its history begins there", rel.Name, stored.Derived.Restarted)
+		return nil, errs.SQL(errs.SnapshotTooOld, "the rows of %q were computed again at position %v: its history begins there", rel.Name, stored.Derived.Restarted)
 	}
 	open := func(through log.Position, columns []int) exec.Iterator {
 		it := s.frame.newColumnIterator(ctx, s.version.Retain(), rel, stored, columns)

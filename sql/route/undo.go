@@ -19,7 +19,7 @@ const restoreHint = "Restore the table from a backup: miracledb restore --table.
 // Undoable fails unless a version has the rows that a table had at a Position.
 func (s *Reader) Undoable(ctx context.Context, v *version.Version, rel *catalog.Relation, at log.Position) error {
 	if err := v.Tables.CheckPast(at); errs.Is(err, errs.NotFound) {
-		e := errs.SQL(snapshotTooOld, "the past is not kept as far back as position %v", at).WithHint(restoreHint + " The server's --history says how much is kept.")
+		e := errs.SQL(errs.SnapshotTooOld, "the past is not kept as far back as position %v", at).WithHint(restoreHint + " The server's --history says how much is kept.")
 		if t, ok := log.TimeAfter(s.o.Log, s.o.Tables.UndoFloor()); ok {
 			e.WithDetail("The earliest is %s.", t.In(s.session.Modes().Location).Format("2006-01-02 15:04:05.999999Z07:00"))
 		}
@@ -48,7 +48,7 @@ func (s *Reader) Transaction(ctx context.Context, v *version.Version, at log.Pos
 	}
 	e := &entries[0]
 	if e.Purged || e.Thinned {
-		return nil, nil, at, errs.SQL(snapshotTooOld, "the transaction at position %v wrote to a table that was dropped, or its records have been removed", at).WithHint(restoreHint)
+		return nil, nil, at, errs.SQL(errs.SnapshotTooOld, "the transaction at position %v wrote to a table that was dropped, or its records have been removed", at).WithHint(restoreHint)
 	}
 	seen := map[log.TopicID]bool{}
 	note := func(topic log.TopicID) bool {
@@ -74,7 +74,7 @@ func (s *Reader) Transaction(ctx context.Context, v *version.Version, at log.Pos
 		allTopicsExist = note(c.Partition.Topic) && allTopicsExist
 	}
 	if !allTopicsExist {
-		return nil, nil, at, errs.SQL(snapshotTooOld, "the transaction at position %v wrote to a table that was dropped", at).WithHint(restoreHint)
+		return nil, nil, at, errs.SQL(errs.SnapshotTooOld, "the transaction at position %v wrote to a table that was dropped", at).WithHint(restoreHint)
 	}
 	return tables, others, positionBefore(at), nil
 }

@@ -79,7 +79,7 @@ func (p *past) relation(rel delta.RelationID) (rows earlierRows, _ error) {
 	}
 	if err := of.checkNotErased(metaRowsFrom, rel, p.at); err != nil {
 		if e, ok := errors.AsType[*errs.Error](err); ok && e.Kind == errs.NotFound {
-			e.State = "72000" // This is PostgreSQL's snapshot_too_old, which every other refusal to read the past has.
+			e.State = errs.SnapshotTooOld
 		}
 		return rows, err
 	}
