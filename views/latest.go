@@ -108,9 +108,7 @@ func (l *Latest[V]) Withdraw(views ...delta.RelationID) {
 	defer l.mu.Unlock()
 	for _, h := range l.mu.open {
 		for _, id := range views {
-			if !slices.Contains(h.withdrawn, id) {
-				h.withdrawn = append(h.withdrawn, id)
-			}
+			h.withdrawLocked(id)
 		}
 	}
 }
@@ -119,7 +117,13 @@ func (l *Latest[V]) Withdraw(views ...delta.RelationID) {
 func (h *Held[V]) Withdraw(view delta.RelationID) {
 	h.latest.mu.Lock()
 	defer h.latest.mu.Unlock()
-	h.withdrawn = append(h.withdrawn, view)
+	h.withdrawLocked(view)
+}
+
+func (h *Held[V]) withdrawLocked(view delta.RelationID) {
+	if !slices.Contains(h.withdrawn, view) {
+		h.withdrawn = append(h.withdrawn, view)
+	}
 }
 
 func notify(waiters *chan struct{}) {

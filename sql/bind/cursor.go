@@ -103,7 +103,7 @@ func (a *analyzer) needsLock(r *catalog.Relation, mode int, seen map[*catalog.Re
 		return err
 	}
 	for _, id := range r.DependsOn {
-		if t, ok := a.o.Catalog.ByID(id); ok && (t.Kind == catalog.Table || t.Kind == catalog.Stream || t.Kind == catalog.View) {
+		if t, ok := a.o.Catalog.ByID(id); ok && (t.IsTableOrStream() || t.Kind == catalog.View) {
 			if err := a.needsLock(t, mode, seen); err != nil {
 				return err
 			}

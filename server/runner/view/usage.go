@@ -26,8 +26,26 @@ func readClock(id int32) time.Duration {
 // runningStep lets other goroutines see the time of a step before it ends.
 type runningStep struct {
 	began time.Time
-	// readCPU returns the CPU time of all of the view's steps, including this one so far.
-	readCPU func() time.Duration
+	// earlierCPU is the CPU time of the view's earlier steps, and threadAtStart that of the step's thread when the step began.
+	earlierCPU, threadAtStart time.Duration
+	// threadClock is the ID of that thread's CPU clock, if hasThreadClock is set.
+	threadClock    int32
+	hasThreadClock bool
+	// workersCPU counts the nanoseconds of the goroutines that have helped the step.
+	workersCPU atomic.Int64
+}
+
+// readCPU returns the CPU time of all of the view's steps, including this one so far.
+func (s *runningStep) readCPU() time.Duration {
+	if !s.hasThreadClock {
+		return s.earlierCPU
+	}
+	return s.earlierCPU + s.spentBy(readClock(s.threadClock))
+}
+
+// spentBy returns the CPU time of the step, given the present reading of its thread's clock.
+func (s *runningStep) spentBy(threadNow time.Duration) time.Duration {
+	return threadNow - s.threadAtStart + time.Duration(s.workersCPU.Load())
 }
 
 // readCPU returns the CPU time of all steps, including the running one. Any goroutine may call it.
@@ -44,27 +62,21 @@ func (f *stepStats) readCPU() time.Duration {
 // system accounts CPU time by thread, so the goroutine keeps its thread meanwhile.
 func (v *view) startTiming(ctx context.Context) (_ context.Context, stop func()) {
 	runtime.LockOSThread()
-	f, began, cpu := v.stats, v.o.Clock.Now(), threadTime()
-	var ofWorkers atomic.Int64
-	ctx = processors.WithWorkers(ctx, timedWorkers(&ofWorkers), minParallelRows)
+	f := v.stats
+	step := &runningStep{began: v.o.Clock.Now(), earlierCPU: f.usage.CPU, threadAtStart: threadTime()}
+	ctx = processors.WithWorkers(ctx, timedWorkers(&step.workersCPU), minParallelRows)
 	read := func() circuit.Usage {
-		return circuit.Usage{CPU: threadTime() - cpu + time.Duration(ofWorkers.Load()), Elapsed: v.o.Clock.Now().Sub(began)}
+		return circuit.Usage{CPU: step.spentBy(threadTime()), Elapsed: v.o.Clock.Now().Sub(step.began)}
 	}
-	if v.role == serving { // nobody waits for a backfill's rows
-		before := f.usage.CPU
-		clock, isReadable := findThreadClock()
-		f.running.Store(&runningStep{began: began, readCPU: func() time.Duration {
-			if !isReadable {
-				return before
-			}
-			return before + readClock(clock) - cpu + time.Duration(ofWorkers.Load())
-		}})
+	if v.role == serving { // Nobody waits for a backfill's rows.
+		step.threadClock, step.hasThreadClock = findThreadClock()
+		f.running.Store(step)
 	}
 	return circuit.WithStopwatch(ctx, read), func() {
 		used := read()
 		f.usage = f.usage.Add(used)
 		f.steps++
-		f.lastStepTime, f.steppedAt = used.Elapsed, began.Add(used.Elapsed)
+		f.lastStepTime, f.steppedAt = used.Elapsed, step.began.Add(used.Elapsed)
 		f.endedCPU.Store(int64(f.usage.CPU))
 		f.running.Store(nil)
 		runtime.UnlockOSThread()

@@ -85,8 +85,12 @@ func (d *definitions) findPatience(rel *catalog.Relation) (patience time.Duratio
 	if d.pruned[rel.ID] {
 		return 0, true
 	}
+	l := d.byID[rel.ID]
+	if l == nil {
+		return never, false
+	}
 	patience = never
-	for _, s := range d.lineageOf(rel.ID).supersessions {
+	for _, s := range l.supersessions {
 		if rel.Version < s.version {
 			patience, isSuperseded = min(patience, s.patience), true
 		}
@@ -94,6 +98,13 @@ func (d *definitions) findPatience(rel *catalog.Relation) (patience time.Duratio
 	return patience, isSuperseded
 }
 
+// isDropped reports whether a relation has been dropped without a successor.
+func (d *definitions) isDropped(id delta.RelationID) bool {
+	l := d.byID[id]
+	return l == nil || l.findPresent() == nil
+}
+
+// lineageOf returns the lineage of a relation, which it adds if there is none.
 func (d *definitions) lineageOf(id delta.RelationID) *lineage {
 	if d.byID[id] == nil {
 		d.byID[id] = &lineage{}

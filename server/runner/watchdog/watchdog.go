@@ -131,7 +131,7 @@ func (w *Watchdog) IsDropped(rel *catalog.Relation) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	patience, _ := w.findPatienceLocked(rel)
-	return patience != never && w.mu.definitions.lineageOf(rel.ID).findPresent() == nil
+	return patience != never && w.mu.definitions.isDropped(rel.ID)
 }
 
 // findStalled returns a view whose current step has kept readers waiting for at least timeout, and for which isRelevant returns true. It
