@@ -28,36 +28,48 @@ type nowDefault struct {
 
 // addNowDefault compiles the default of a column, for which isNow is true.
 func (c *Codec) addNowDefault(index int) error {
-	to, from := c.schema.Columns[index].Type, row.T(row.TimestampTZ)
-	isUnroundedTimestamp := (to.OID == row.Timestamp || to.OID == row.TimestampTZ) && to.TypMod() < 0
-	isExact := to.OID == row.Date || isUnroundedTimestamp
+	to := c.schema.Columns[index].Type
 	if c.Relation.Mapping < catalog.WatermarkSemantics { // Earlier releases stored a timestamp in a column of any type.
 		c.nowDefaults = append(c.nowDefaults, nowDefault{index, func(ms int64) row.Value { return recordTimeAs(to, ms) }})
 		return nil
 	}
-	if c.Relation.Columns[index].Default == "LOCALTIMESTAMP" {
+	convert, err := compileRecordTime(c.Relation.Columns[index].Default, to)
+	if err != nil {
+		return err
+	}
+	c.volatileDefaults = append(c.volatileDefaults, index) // A record is rejected if it needs a default that the column cannot hold.
+	c.nowDefaults = append(c.nowDefaults, nowDefault{index, func(ms int64) row.Value {
+		if ms < minTimestamp || ms > maxTimestamp {
+			return missingValue
+		}
+		return convert(ms)
+	}})
+	return nil
+}
+
+// compileRecordTime returns a function that converts a record's timestamp as an assignment converts the given default to a type. The
+// function returns missingValue if the type cannot hold the result.
+func compileRecordTime(defaultSQL string, to row.Type) (func(ms int64) row.Value, error) {
+	isUnroundedTimestamp := (to.OID == row.Timestamp || to.OID == row.TimestampTZ) && to.TypMod() < 0
+	if to.OID == row.Date || isUnroundedTimestamp {
+		return func(ms int64) row.Value { return recordTimeAs(to, ms) }, nil
+	}
+	from := row.T(row.TimestampTZ)
+	if defaultSQL == "LOCALTIMESTAMP" {
 		from = row.T(row.Timestamp)
 	}
 	cast, err := expr.Compile(&expr.Cast{Arg: &expr.Column{Typ: from}, To: to, Context: expr.Assignment})
 	if err != nil {
-		return err
+		return nil, err
 	}
 	utc := expr.InZone(time.UTC)
-	c.volatileDefaults = append(c.volatileDefaults, index) // A record is rejected if it needs a default that the column cannot hold.
-	c.nowDefaults = append(c.nowDefaults, nowDefault{index, func(ms int64) row.Value {
-		if ms > maxTimestamp || ms < -maxTimestamp {
-			return missingValue
-		}
-		if isExact {
-			return recordTimeAs(to, ms)
-		}
+	return func(ms int64) row.Value {
 		v, err := cast(utc, row.Row{recordTimeAs(from, ms)})
 		if err != nil {
 			return missingValue
 		}
 		return v
-	}})
-	return nil
+	}, nil
 }
 
 // recordTimeAs returns a record's timestamp as a date for that type, and otherwise as a timestamp.

@@ -151,8 +151,9 @@ func Milliseconds(t row.Type, v row.Value) int64 {
 	}
 }
 
-// maxTimestamp is the end of the year 9999 in Unix milliseconds. A producer can send any number, and a timestamp cannot hold all of them.
-const maxTimestamp = 253402300799999
+// minTimestamp is the start of the year 1, and maxTimestamp the end of the year 9999, in Unix milliseconds. A producer can send any number,
+// and a timestamp cannot hold all of them.
+const minTimestamp, maxTimestamp = -62135596800000, 253402300799999
 
 // fillMetadata sets the metadata columns of a produced record's row. A part that the record lacks leaves its column at the default.
 func (m *mappingDecoder) fillMetadata(into row.Row, r *record.Record, partition int32) error {

@@ -28,7 +28,6 @@ func RawRow(partition int32, r record.Record) (row.Row, error) {
 // RecordTime returns a record's timestamp for a column that cannot be NULL. A producer can send any number, so one beyond the year 9999 or
 // before the year 1 becomes an infinity.
 func RecordTime(ms int64) row.Value {
-	const minTimestamp = -62135596800000
 	switch {
 	case ms > maxTimestamp:
 		return row.NewTimestamp(math.MaxInt64)
