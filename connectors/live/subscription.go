@@ -35,7 +35,7 @@ const (
 
 var (
 	errBehind    = errs.New(errs.NotFound, "the subscriber has not read its messages, and is too far behind")
-	errOtherRows = errs.New(errs.NotFound, "the token is of another user or query, or its rows are no longer known")
+	errOtherRows = errs.New(errs.NotFound, "cannot resume from this token: it is too old, or was given to another user or for another query")
 )
 
 // Request is what a subscriber asks for.
