@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/workers"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/views/catalog"
 )
@@ -143,6 +144,7 @@ func (r *Runner) awaitTurn(ctx context.Context, id delta.RelationID) {
 			return
 		}
 		r.Hurry()
+		workers.NoteLong() // The load keeps every core busy, so the other clients' requests would wait for a thread at each hand-over.
 		select {
 		case <-changed:
 		case <-time.After(time.Until(deadline)):
