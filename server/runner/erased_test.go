@@ -161,3 +161,16 @@ func TestTimeoutEndsTheWaitOfACommitForItsViews(t *testing.T) {
 	slow.open()
 	answers(t, c, "RESET statement_timeout; TABLE ids ORDER BY 1", "3\n4")
 }
+
+func TestErasureSaysThatItWaitsForAView(t *testing.T) {
+	slow := &heldViews{}
+	s := nodetest.StartWith(t, node.Config{BeforeStep: slow.wait})
+	c := s.Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE people (id int PRIMARY KEY); INSERT INTO people VALUES (1)",
+		"CREATE TABLE other (id int PRIMARY KEY)", "CREATE MATERIALIZED VIEW unrelated AS TABLE other")
+	slow.hold(findView(s, "unrelated"))
+	nodetest.Exec(t, c, "INSERT INTO other VALUES (1)", "SELECT erase_key('people', 1)")
+	nodetest.Eventually(t, c, "SELECT erasures('people') #>> '{0,pending,0,reason}' LIKE '%a view that is behind%'", "t")
+	slow.open()
+	nodetest.Eventually(t, c, "SELECT erasures('people') #>> '{0,complete}'", "true")
+}

@@ -136,7 +136,7 @@ func (p *Purger) AwaitRestored(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, restoredPatience)
 	defer cancel()
-	for parts := p.Own(); p.Solitary && parts[len(parts)-1].Through.Less(last); parts = p.Own() {
+	for parts := p.noted(); p.Solitary && parts[len(parts)-1].Through.Less(last); parts = p.noted() {
 		if slices.ContainsFunc(parts, func(part admin.PurgeProgress) bool { return part.Reason != "" }) || !clock.Sleep(ctx, purgeEvery/10) {
 			break
 		}
@@ -158,7 +158,7 @@ func (p *Purger) round(ctx context.Context, all []*catalog.Erasure) error {
 	})
 	journal := func(ctx context.Context, _ []*catalog.Erasure) error { return p.Log.(purgeableLog).PurgeJournal(ctx) }
 	for i, purge := range [len(purgeParts)]func(context.Context, []*catalog.Erasure) error{p.purgeCheckpoints, p.purgeStores, journal, p.purgeSegments} {
-		through := p.Own()[i].Through
+		through := p.noted()[i].Through
 		if first := slices.IndexFunc(all, func(e *catalog.Erasure) bool { return through.Less(e.At) }); first >= 0 {
 			if err := purge(ctx, all[first:]); err != nil {
 				p.note(i, through, err)
@@ -265,11 +265,22 @@ func (p *Purger) note(part int, through log.Position, obstacle error) {
 	}
 }
 
-// Own returns the progress of this node.
-func (p *Purger) Own() []admin.PurgeProgress {
+// noted returns the progress that the rounds have noted. A Reason there is the failure of a round.
+func (p *Purger) noted() []admin.PurgeProgress {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return slices.Clone(p.mu.progress[:])
+}
+
+// Own returns the progress of this node. Unlike noted, it also gives a Reason for a round that is waiting for a slow view.
+func (p *Purger) Own() []admin.PurgeProgress {
+	parts := p.noted()
+	if p.Runner.IsCheckpointBlocked() {
+		for i := range parts {
+			parts[i].Reason = cmp.Or(parts[i].Reason, "the next checkpoint waits for a view that is behind: see miracledb_views.lag")
+		}
+	}
+	return parts
 }
 
 // Progress implements admin.Purges.

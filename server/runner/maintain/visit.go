@@ -1,6 +1,10 @@
 package maintain
 
-import "github.com/miracledb/miracledb/processors/schedule"
+import (
+	"time"
+
+	"github.com/miracledb/miracledb/processors/schedule"
+)
 
 // visit is a function that each view runs, with the state that it has at one frame (the end of a tick). A checkpoint uses visits to save
 // all views at one Position. A task that is behind runs the function in its step to that frame. An idle task has that state already, and is
@@ -84,4 +88,18 @@ func (k *task) passVisit(at schedule.Tick) {
 		k.visitAhead = nil
 		v.countDown()
 	}
+}
+
+// IsCheckpointBlocked reports whether a checkpoint is waiting for a view that has been behind for longer than a second.
+func (r *Views) IsCheckpointBlocked() bool {
+	s, now := r.o.scheduler, r.o.Clock.Now()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for k := range s.eachAwake {
+		isVisited := k.visitAhead != nil || k.visitDue != nil
+		if isVisited && !k.behindSince.IsZero() && now.Sub(k.behindSince) > time.Second {
+			return true
+		}
+	}
+	return false
 }
