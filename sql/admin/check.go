@@ -68,8 +68,7 @@ func (p *Procedures) inspect(ctx context.Context, rel *catalog.Relation) (commit
 	if findings, err = p.o.Circuits.Inspect(ctx, v, committed); err != nil || rel.Kind != catalog.MaterializedView {
 		return committed, findings, err
 	}
-	f := version.Finding{Part: version.PartView, Repairable: !committed.Final && !committed.Temporal && !committed.KeepsRows &&
-		!(committed.AppendOnly && committed.Expires()) && v.Catalog.FindExpiringInput(committed) == nil}
+	f := version.Finding{Part: version.PartView, Repairable: isRecomputable(committed, v.Catalog)}
 	switch stopped := v.View(rel.ID).Broken; {
 	case stopped != nil:
 		f.Problem = "it has stopped: " + stopped.Error()
@@ -88,4 +87,9 @@ func (p *Procedures) inspect(ctx context.Context, rel *catalog.Relation) (commit
 		}
 	}
 	return committed, append(findings, f), nil
+}
+
+// isRecomputable reports whether the query of a materialized view can produce the view's rows again from its present inputs.
+func isRecomputable(view *catalog.Relation, in *catalog.Snapshot) bool {
+	return !view.DefinedByPast() && in.FindExpiringInput(view) == nil
 }

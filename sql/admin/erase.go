@@ -88,7 +88,10 @@ func (p *Procedures) newErasure(rel *catalog.Relation, key row.Row) *catalog.Era
 
 // keepsText reports whether a cast leaves the text of each value as it is, so that the old key can be told from the new key.
 func keepsText(from, to row.Type) bool {
-	return from.Same(to) || to.OID == row.Text || to.OID == row.VarChar || row.KindOf(from.OID) == row.KindInt && row.KindOf(to.OID) == row.KindInt
+	if from.Same(to) || to.OID == row.Text || to.OID == row.VarChar {
+		return true
+	}
+	return row.KindOf(from.OID) == row.KindInt && row.KindOf(to.OID) == row.KindInt
 }
 
 // lockToErase keeps all other writers of a relation out until the transaction ends, and waits until the heap has their rows.
@@ -122,7 +125,9 @@ func (p *Procedures) parseKey(rel *catalog.Relation, v row.Value) (key row.Row, 
 	columns, parts := rel.ErasableKey(), []row.Value{v}
 	if len(columns) > 1 {
 		list, err := row.ParseText(row.T(row.Text).Array(), v.Str())
-		if parts = list.List(); err != nil || len(parts) != len(columns) || slices.ContainsFunc(parts, func(v row.Value) bool { return v.Kind() != row.KindText }) {
+		parts = list.List()
+		isNotText := func(v row.Value) bool { return v.Kind() != row.KindText }
+		if err != nil || len(parts) != len(columns) || slices.ContainsFunc(parts, isNotText) {
 			return nil, errs.SQL(codes.InvalidParameterValue, "the primary key of %q has %d columns", rel.Name, len(columns)).WithHint("Write their values like '{a,1}'.")
 		}
 	}
