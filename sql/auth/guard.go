@@ -56,8 +56,16 @@ func (g *Guard) Sees(role string, r *catalog.Relation) bool {
 	if r.Kind == catalog.Rejected && !w.SeesStatistics(nil) {
 		return w.MayAllRows(snap, r, catalog.Select) == nil
 	}
-	return w.SeesStatistics(nil) || w.Reaches(snap, r) == nil && (w.Owns(&r.Access) || w.HeldOn(r, &r.Access, r.Class().Rights()) != 0 ||
-		slices.ContainsFunc(r.Columns, func(c catalog.Column) bool { return w.granted(c.ACL, rightsOf) != 0 }))
+	if w.SeesStatistics(nil) {
+		return true
+	}
+	if w.Reaches(snap, r) != nil {
+		return false
+	}
+	if w.Owns(&r.Access) || w.HeldOn(r, &r.Access, r.Class().Rights()) != 0 {
+		return true
+	}
+	return slices.ContainsFunc(r.Columns, func(c catalog.Column) bool { return w.granted(c.ACL, rightsOf) != 0 })
 }
 
 // SeesTopic reports whether status reports list a topic for a role.

@@ -75,9 +75,10 @@ func (w *Who) MayTopic(snap *catalog.Snapshot, op access.Operation, topic string
 	case topic == "":
 		return denied("permission denied: role %q is not a superuser", w.Role.Name)
 	}
-	_, allowed, forbidden := w.Roles.acls.Verdict(access.User(w.Role.Name), "", op, access.Topic, topic)
+	_, aclAllows, aclDenies := w.Roles.acls.Verdict(access.User(w.Role.Name), "", op, access.Topic, topic)
 	granted, refused := w.topicGrants(snap, op, r)
-	if w.Role.Name == "" || forbidden || refused || !allowed && !granted {
+	isAllowed, isDenied := aclAllows || granted, aclDenies || refused
+	if w.Role.Name == "" || isDenied || !isAllowed {
 		return denied("permission denied for topic %s", topic)
 	}
 	return nil
@@ -87,8 +88,14 @@ func (w *Who) MayTopic(snap *catalog.Snapshot, op access.Operation, topic string
 // present relation, and may be nil; DELETE on it counts as the privilege to delete.
 func (w *Who) MayTakeOver(snap *catalog.Snapshot, topic string, raw *catalog.Relation) error {
 	may := func(op access.Operation) bool { return w.MayTopic(snap, op, topic, raw) == nil }
-	_, _, kept := w.Roles.acls.Verdict(access.User(w.Role.Name), "", access.Delete, access.Topic, topic)
-	if may(access.Read) && may(access.Write) && (may(access.Delete) || raw != nil && !kept && w.May(&raw.Access, raw.Class(), catalog.Delete)) {
+	_, _, aclDeniesDelete := w.Roles.acls.Verdict(access.User(w.Role.Name), "", access.Delete, access.Topic, topic)
+	mayDelete := func() bool {
+		if may(access.Delete) {
+			return true
+		}
+		return raw != nil && !aclDeniesDelete && w.May(&raw.Access, raw.Class(), catalog.Delete)
+	}
+	if may(access.Read) && may(access.Write) && mayDelete() {
 		return nil
 	}
 	return denied("permission denied for topic %s", topic).

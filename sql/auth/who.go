@@ -154,17 +154,30 @@ func bits(r catalog.Right) (n int) {
 	return n
 }
 
-// Bypasses reports whether policies do not hold for the role on a relation, and whether a forced one makes that depend on row_security.
+// Bypasses reports whether the role is exempt from the row security policies of a relation.
 func (w *Who) Bypasses(r *catalog.Relation) bool {
-	return w.Super || !r.Security.Enabled || w.Role.BypassRLS || w.inherits[r.OwnerID()] && !r.Forced
+	if w.Super || !r.Security.Enabled || w.Role.BypassRLS {
+		return true
+	}
+	isOwner := w.inherits[r.OwnerID()]
+	return isOwner && !r.Forced
 }
 
-// MaySignal reports whether the role may end what another one does.
+// MaySignal reports whether the role may cancel or terminate the sessions of another role.
 func (w *Who) MaySignal(role *access.Role) bool {
-	return w.Super || role != nil && !role.Superuser && (w.inherits[role.OID] || w.inherits[signalBackend])
+	if w.Super {
+		return true
+	}
+	if role == nil || role.Superuser {
+		return false
+	}
+	return w.inherits[role.OID] || w.inherits[signalBackend]
 }
 
-// SeesStatistics reports whether the role may see what another one's sessions do.
+// SeesStatistics reports whether the role may see what the sessions of another role do. A nil role stands for all roles.
 func (w *Who) SeesStatistics(role *access.Role) bool {
-	return w.Super || w.inherits[readAllStats] || role != nil && w.inherits[role.OID]
+	if w.Super || w.inherits[readAllStats] {
+		return true
+	}
+	return role != nil && w.inherits[role.OID]
 }
