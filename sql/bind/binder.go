@@ -118,7 +118,8 @@ func (b *Binder) Expression(n *pg.Node, over *catalog.Relation, kind ExprKind) (
 	if err == nil {
 		err = b.checkOver(e, over, kind == IndexExpr)
 	}
-	if err == nil && kind != UsingExpr && kind != DefaultExpr && kind != PolicyExpr && kind != TriggerExpr {
+	mayCallAnyRoutine := kind == UsingExpr || kind == DefaultExpr || kind == PolicyExpr || kind == TriggerExpr
+	if err == nil && !mayCallAnyRoutine {
 		err = a.requireSealed(a.o.Calls.Routines[called:], false)
 	}
 	if err != nil || kind == UsingExpr {

@@ -115,7 +115,9 @@ type calling struct {
 func (a *analyzer) functionName(fc *pg.FuncCall) (string, error) {
 	path := parse.Names(fc.Funcname)
 	name := path[len(path)-1]
-	if len(path) == 1 || path[0] == "pg_catalog" && len(path) == 2 || path[0] == "information_schema" && strings.HasPrefix(name, "_pg_") {
+	inCatalog := len(path) == 2 && path[0] == "pg_catalog"
+	inInformationSchema := path[0] == "information_schema" && strings.HasPrefix(name, "_pg_")
+	if len(path) == 1 || inCatalog || inInformationSchema {
 		return name, nil
 	}
 	ofExtension := len(path) == 2 && expr.InExtension(name)
@@ -128,7 +130,7 @@ func (a *analyzer) functionName(fc *pg.FuncCall) (string, error) {
 	if ofExtension {
 		return name, nil
 	}
-	// What no function has as its name gives the error that a missing function gives.
+	// No built-in function has a dotted name, so the caller reports the usual error for a missing function.
 	return strings.Join(path, "."), nil
 }
 

@@ -44,12 +44,13 @@ func (a *analyzer) coerce(e expr.Expr, to row.Type, ctx expr.CastContext, loc in
 		e = a.settle(e)
 	}
 	from := e.Type()
+	keepsTypmod := ctx == expr.Implicit || ctx == expr.Assignment && to.Mod == 0
 	switch {
 	case from.Composite() != 0 && to.Composite() != 0 && from.Composite() != to.Composite():
 		return nil, a.at(loc, cannotCoerce(from, to, what))
 	case from.OID == to.OID && from.HoldsRecords():
 		return withFieldsOf(e, to), nil
-	case from == to, from.OID == to.OID && (ctx == expr.Implicit || ctx == expr.Assignment && to.Mod == 0):
+	case from == to, from.OID == to.OID && keepsTypmod:
 		return e, nil
 	case !expr.CanCast(from.OID, to.OID, ctx):
 		return nil, a.at(loc, cannotCoerce(from, to, what))

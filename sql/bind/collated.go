@@ -161,7 +161,8 @@ func orderedBy(e expr.Expr, collation string) expr.Expr {
 // collatedExtreme makes a resolved min or max follow the collation of its argument, and returns what converts its result back.
 func (c *calling) collatedExtreme() (back func(expr.Expr) expr.Expr, err error) {
 	back = func(e expr.Expr) expr.Expr { return e }
-	if c.name != "min" && c.name != "max" || c.f == nil || c.f.Kind != expr.AggregateFunc {
+	isExtreme := c.name == "min" || c.name == "max"
+	if !isExtreme || c.f == nil || c.f.Kind != expr.AggregateFunc {
 		return back, nil
 	}
 	arg := c.args[0]

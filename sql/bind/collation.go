@@ -88,7 +88,9 @@ func (a *analyzer) collation(list []*pg.Node, loc int32, t row.Type) (string, er
 		_, err := expr.CollationLocale(locale)
 		return name, a.at(loc, err)
 	}
-	if path := parse.Names(list); len(path) > 2 || len(path) == 2 && path[0] != "pg_catalog" || !expr.HasCollation(name) {
+	path := parse.Names(list)
+	inOtherSchema := len(path) > 2 || len(path) == 2 && path[0] != "pg_catalog"
+	if inOtherSchema || !expr.HasCollation(name) {
 		e := errs.SQL(codes.UndefinedObject, "collation \"%s\" for encoding \"UTF8\" does not exist", strings.Join(path, "."))
 		return "", a.at(loc, e.WithHint("Texts are ordered by their bytes, or by a collation of pg_collation such as \"de-x-icu\"."))
 	}
@@ -98,7 +100,10 @@ func (a *analyzer) collation(list []*pg.Node, loc int32, t row.Type) (string, er
 // userCollation finds a collation of CREATE COLLATION along the search path; nil: there is none.
 func (a *analyzer) userCollation(path []string) *catalog.UserType {
 	name := path[len(path)-1]
-	if a.o.Catalog == nil || len(path) > 2 || len(path) == 1 && (expr.HasCollation(name) || expr.OrdersBytes(name)) {
+	if a.o.Catalog == nil || len(path) > 2 {
+		return nil
+	}
+	if len(path) == 1 && (expr.HasCollation(name) || expr.OrdersBytes(name)) { // A built-in collation hides a user's of the same name.
 		return nil
 	}
 	if u, ok := a.o.Catalog.CollationOf(name); ok && len(path) == 1 {

@@ -121,7 +121,7 @@ func (a *analyzer) wholeAssignments(s *scope, list []*pg.Node) (out []*pg.Node, 
 	for _, n := range list {
 		t := n.GetResTarget()
 		var column *itemColumn
-		if len(t.Indirection) > 0 && t.Val.GetMultiAssignRef() == nil && !slices.ContainsFunc(t.Indirection, func(step *pg.Node) bool { return step.GetString_() == nil }) {
+		if assignsAttribute(t) {
 			column, _ = s.items[0].find(t.Name)
 		}
 		if column == nil {
@@ -148,6 +148,12 @@ func (a *analyzer) wholeAssignments(s *scope, list []*pg.Node) (out []*pg.Node, 
 		*place = t.Val
 	}
 	return out, nil
+}
+
+// assignsAttribute reports whether an entry of SET has the form column.attribute = value, without a subscript and outside a list of columns.
+func assignsAttribute(t *pg.ResTarget) bool {
+	isSubscript := func(step *pg.Node) bool { return step.GetString_() == nil }
+	return len(t.Indirection) > 0 && t.Val.GetMultiAssignRef() == nil && !slices.ContainsFunc(t.Indirection, isSubscript)
 }
 
 // rowOfAttributes returns ROW((value).a, (value).b, …) for a value of a composite type.

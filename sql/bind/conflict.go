@@ -97,7 +97,7 @@ func (a *analyzer) arbiter(r *catalog.Relation, infer *pg.InferClause, outer *sc
 				return x.Columns, nil
 			}
 		}
-		if a.trace != nil { // as below
+		if a.trace != nil { // A routine's body is being stored, and a dump creates the constraint later.
 			return nil, nil
 		}
 		return nil, errs.SQL(codes.UndefinedObject, "constraint %q for table %q does not exist", infer.Conname, r.Name)
@@ -145,7 +145,11 @@ func (a *analyzer) arbiter(r *catalog.Relation, infer *pg.InferClause, outer *sc
 			}
 		}
 		for _, x := range r.Indexes {
-			if x.Unique && x.Where != 0 && catalog.SameColumns(x.Columns, columns) && plan.Implies(where, plan.ProgramOf(r).Exprs[-1-x.Where]) {
+			isPartialKey := x.Unique && x.Where != 0
+			if !isPartialKey || !catalog.SameColumns(x.Columns, columns) {
+				continue
+			}
+			if predicate := plan.ProgramOf(r).Exprs[-1-x.Where]; plan.Implies(where, predicate) {
 				return x.Columns, nil
 			}
 		}

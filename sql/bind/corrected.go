@@ -34,7 +34,8 @@ func correctionOf(m protoreflect.Message) Need {
 		}
 	case *pg.A_Expr:
 		name, path := parse.LastName(n.Name), constantUnderCasts(n.Rexpr).GetSval()
-		if (name == "@?" || name == "@@") && (path == nil || pathVariable.MatchString(path.Sval)) {
+		takesPath := name == "@?" || name == "@@"
+		if takesPath && (path == nil || pathVariable.MatchString(path.Sval)) {
 			return Need{log.LevelOwnSettings, "the operator " + name + " with a path that may have a variable"}
 		}
 	}

@@ -326,7 +326,9 @@ func (c *cipherCheck) declared(r *catalog.Relation, i int) bool {
 	column := &r.Columns[i]
 	return slices.ContainsFunc(texts, func(t Text) bool {
 		ownDomain := t.Part == DomainCheckPart && column.Domain != nil && column.Domain.Name == t.Of.Name
-		if t.Part != QueryPart && t.Part != CheckPart && !ownDomain && (t.Part != GeneratedPart || t.Name != column.Name) {
+		constrains := t.Part == CheckPart || ownDomain
+		computes := t.Part == QueryPart || t.Part == GeneratedPart && t.Name == column.Name
+		if !constrains && !computes {
 			return false
 		}
 		b, err := t.Bind(c.a.o.Catalog)

@@ -226,7 +226,10 @@ func (a *analyzer) cast(s *scope, c *pg.TypeCast, in place) (expr.Expr, error) {
 		return nil, err
 	}
 	var e expr.Expr
-	if list := c.Arg.GetAArrayExpr(); list != nil && row.IsArray(to.OID) && (!to.Open() || len(list.Elements) == 0) {
+	// The elements of ARRAY[...] take the cast's type, unless that is a record of unknown fields, which only the elements can tell.
+	list := c.Arg.GetAArrayExpr()
+	castsArray := list != nil && row.IsArray(to.OID)
+	if castsArray && (!to.Open() || len(list.Elements) == 0) {
 		e, err = a.array(s, list, to, in)
 	} else {
 		e, err = a.expression(s, c.Arg, in)

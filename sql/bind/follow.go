@@ -126,7 +126,11 @@ func (c Change) respell(b *Bound, t *textedit.Editor, how spelling) {
 				q.text = fullName(of) // a subquery may have its name as an alias
 			}
 		}
-		q.wanted = q.wanted || len(ref.Fields) > 1 && q.changed || len(ref.Fields) > 2 && u.of(c.Old) && (c.moved() || how == aliased)
+		// A qualifier that the text already has is written again if it would no longer name the entry.
+		namesRelation, namesSchema := len(ref.Fields) > 1, len(ref.Fields) > 2
+		isRelationStale := namesRelation && q.changed
+		isSchemaStale := namesSchema && u.of(c.Old) && (c.moved() || how == aliased)
+		q.wanted = q.wanted || isRelationStale || isSchemaStale
 		b.respellColumn(t, u, q, name)
 		if _, last := t.Dotted(u.at); name != u.name && b.named(u) && slices.Contains(unnamed, ref) && b.text.Part == QueryPart {
 			t.Replace(last.End, last.End, " AS "+parse.QuoteName(u.name)) // the query around knows it by this name

@@ -316,7 +316,7 @@ func functionsOf(rf *pg.RangeFunction) ([]rangeCall, error) {
 			call.defs = items[1].GetList().GetItems()
 		}
 		fc := call.node.GetFuncCall()
-		if fc == nil || len(fc.Funcname) != 1 || fc.Funcname[0].GetString_().Sval != "unnest" || len(fc.Args) < 2 || fc.FuncVariadic {
+		if !unnestsSeveral(fc) {
 			out = append(out, call)
 			continue
 		}
@@ -330,4 +330,10 @@ func functionsOf(rf *pg.RangeFunction) ([]rangeCall, error) {
 			WithHint("Put a separate column definition list for each function inside ROWS FROM().")
 	}
 	return out, nil
+}
+
+// unnestsSeveral reports whether a call, which may be nil, is an unqualified unnest of several arrays.
+func unnestsSeveral(fc *pg.FuncCall) bool {
+	isUnnest := fc != nil && len(fc.Funcname) == 1 && fc.Funcname[0].GetString_().Sval == "unnest"
+	return isUnnest && len(fc.Args) >= 2 && !fc.FuncVariadic
 }

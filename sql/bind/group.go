@@ -357,8 +357,15 @@ func (e *groupingRef) Same(other expr.Expr) bool {
 }
 
 func sameWindow(a, b *plan.WindowCall) bool {
-	return a == b || a.Func == b.Func && a.Star == b.Star && a.Typ == b.Typ && a.IgnoreNulls == b.IgnoreNulls && slices.EqualFunc(a.Args, b.Args, plan.Same) &&
-		plan.Same(a.Filter, b.Filter) && slices.EqualFunc(a.PartitionBy, b.PartitionBy, plan.Same) && plan.SameKeys(a.OrderBy, b.OrderBy) && sameFrame(a.Frame, b.Frame)
+	if a == b {
+		return true
+	}
+	sameFunction := a.Func == b.Func && a.Star == b.Star && a.Typ == b.Typ && a.IgnoreNulls == b.IgnoreNulls
+	sameCall := sameFunction && slices.EqualFunc(a.Args, b.Args, plan.Same) && plan.Same(a.Filter, b.Filter)
+	return sameCall &&
+		slices.EqualFunc(a.PartitionBy, b.PartitionBy, plan.Same) &&
+		plan.SameKeys(a.OrderBy, b.OrderBy) &&
+		sameFrame(a.Frame, b.Frame)
 }
 
 func sameFrame(a, b plan.Frame) bool {

@@ -19,7 +19,11 @@ const (
 // inline returns the body of a function in SQL in the place of its call, or nil if that could change a result.
 func (a *analyzer) inline(call *expr.Call, fn *routine.Function, in *catalog.Snapshot) expr.Expr {
 	r, calls := fn.Def, a.o.Calls
-	if a.keepsCalls || a.collating || !inlinable(fn) || calls.inlined >= maxInlined || slices.Contains(calls.inlining, r) {
+	if a.keepsCalls || a.collating || !inlinable(fn) {
+		return nil
+	}
+	isRecursive := slices.Contains(calls.inlining, r)
+	if isRecursive || calls.inlined >= maxInlined {
 		return nil
 	}
 	o := a.o
@@ -29,7 +33,10 @@ func (a *analyzer) inline(call *expr.Call, fn *routine.Function, in *catalog.Sna
 		return nil
 	}
 	p, err := routine.Program(r)
-	if err != nil || len(p.SQL) != 1 || p.SQL[0].Statement.Tree.GetSelectStmt() == nil || len(p.SQL[0].Statement.Tree.GetSelectStmt().FromClause) > 0 {
+	if err != nil || len(p.SQL) != 1 {
+		return nil
+	}
+	if sel := p.SQL[0].Statement.Tree.GetSelectStmt(); sel == nil || len(sel.FromClause) > 0 {
 		return nil
 	}
 	o.Variables, o.Calls, o.ParamTypes = fn.Variables(p, p.SQL[0]), calls, nil
@@ -54,11 +61,16 @@ func (a *analyzer) inline(call *expr.Call, fn *routine.Function, in *catalog.Sna
 	})
 }
 
+// inlinable reports whether a function's declaration allows its body to replace a call.
 func inlinable(fn *routine.Function) bool {
 	r := fn.Def
-	plain := func(t routine.Type) bool { return t.Check == nil && !t.Open() }
-	return r.Language == "sql" && !r.Set && !r.SecurityDefiner && len(r.Settings) == 0 && len(r.Outputs()) == 0 && len(r.Body) <= maxInlinedBody &&
-		r.Result != row.Void && plain(fn.Result) && fn.Result.OID != row.Record && !slices.ContainsFunc(fn.Params, func(t routine.Type) bool { return !plain(t) })
+	changesSession := r.SecurityDefiner || len(r.Settings) > 0
+	if r.Language != "sql" || changesSession || len(r.Body) > maxInlinedBody {
+		return false
+	}
+	returnsScalar := !r.Set && len(r.Outputs()) == 0 && r.Result != row.Void && fn.Result.OID != row.Record
+	isCheckedOrOpen := func(t routine.Type) bool { return t.Check != nil || t.Open() }
+	return returnsScalar && !isCheckedOrOpen(fn.Result) && !slices.ContainsFunc(fn.Params, isCheckedOrOpen)
 }
 
 // substitutable reports whether a body with the arguments of a call in it has the call's volatility and strictness, and computes each
@@ -81,10 +93,12 @@ func substitutable(body expr.Expr, call *expr.Call) bool {
 		default:
 			ok = ok && uses[i] == 1 && !plan.Volatile(arg) && !expr.HasSet(arg)
 		}
-		ok = ok && (!call.Func.Strict || expr.NullWith(body, func(e expr.Expr) bool {
-			p, is := e.(*expr.Param)
-			return is && p.N == i+1
-		}))
+		if ok && call.Func.Strict { // The body must be NULL whenever this argument is.
+			ok = expr.NullWith(body, func(e expr.Expr) bool {
+				p, isParam := e.(*expr.Param)
+				return isParam && p.N == i+1
+			})
+		}
 	}
 	return ok
 }

@@ -254,8 +254,7 @@ func (a *analyzer) insertSource(out *plan.Insert, n *pg.InsertStmt, given []targ
 
 // plainValues reports whether a query is a bare VALUES list, where DEFAULT may stand.
 func plainValues(sel *pg.SelectStmt) bool {
-	return len(sel.GetValuesLists()) > 0 && sel.WithClause == nil && len(sel.SortClause) == 0 && sel.LimitCount == nil &&
-		sel.LimitOffset == nil && len(sel.LockingClause) == 0
+	return len(sel.GetValuesLists()) > 0 && !hasOuterClauses(sel)
 }
 
 func (a *analyzer) insertValues(out *plan.Insert, n *pg.InsertStmt, given []targetColumn, outer *scope) error {
@@ -426,7 +425,8 @@ const generatedAlways = "428C9"
 
 // notGiven refuses a value of an INSERT for a column that only its sequence fills, unless it is DEFAULT.
 func notGiven(c *catalog.Column, value *pg.Node, o pg.OverridingKind) error {
-	if c.Identity != always || value.GetSetToDefault() != nil || o == pg.OverridingKind_OVERRIDING_SYSTEM_VALUE || o == pg.OverridingKind_OVERRIDING_USER_VALUE {
+	overrides := o == pg.OverridingKind_OVERRIDING_SYSTEM_VALUE || o == pg.OverridingKind_OVERRIDING_USER_VALUE
+	if c.Identity != always || value.GetSetToDefault() != nil || overrides {
 		return nil
 	}
 	return errs.SQL(generatedAlways, "cannot insert a non-DEFAULT value into column %q", c.Name).

@@ -48,7 +48,7 @@ func (a *analyzer) markedScan(rf *pg.RangeFunction, l *queryLevel, around *scope
 	scan, ok := src.node.(*plan.Scan)
 	switch {
 	case plan.HasSecured(src.node): // the view is refused for that
-	case ok && name == lookupFunction && !scan.Relation.OnlyAdds() && (scan.Relation.Kind == catalog.Table || scan.Relation.Kind == catalog.MaterializedView):
+	case ok && name == lookupFunction && hasChangingRows(scan.Relation):
 		scan.Lookup = true
 	case ok && name == lateRowsFunction && scan.Relation.OnlyAdds():
 		scan.Late = true
@@ -56,4 +56,9 @@ func (a *analyzer) markedScan(rf *pg.RangeFunction, l *queryLevel, around *scope
 		return nil, errs.SQL(codes.WrongObjectType, "%s() takes a %s, and %q is not one", name, about.takes, rv.Relname).At(a.pos(rv.Location))
 	}
 	return src, nil
+}
+
+// hasChangingRows reports whether r is a table, or a materialized view that is not append-only.
+func hasChangingRows(r *catalog.Relation) bool {
+	return !r.OnlyAdds() && (r.Kind == catalog.Table || r.Kind == catalog.MaterializedView)
 }

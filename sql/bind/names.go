@@ -34,10 +34,14 @@ func (a *analyzer) schemas(schema string) []string {
 
 // usable is a search path without the schemas that the role may not look into.
 func (a *analyzer) usable(path []string) []string {
-	if a.o.As == nil || a.o.As.Super || !slices.ContainsFunc(path, func(s string) bool { return a.schemaAllows(s, catalog.Usage) != nil }) {
+	if a.o.As == nil || a.o.As.Super {
 		return path
 	}
-	return slices.DeleteFunc(slices.Clone(path), func(s string) bool { return a.schemaAllows(s, catalog.Usage) != nil })
+	isDenied := func(schema string) bool { return a.schemaAllows(schema, catalog.Usage) != nil }
+	if !slices.ContainsFunc(path, isDenied) {
+		return path
+	}
+	return slices.DeleteFunc(slices.Clone(path), isDenied)
 }
 
 // describe names a relation: "view v", with its schema where the search path does not lead to it.

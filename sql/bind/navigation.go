@@ -78,9 +78,13 @@ func (r *recognizer) checkNode(n *pg.Node) (expr.Expr, error) {
 	return nil, nil
 }
 
+// isPlainCall reports whether fc, which may be nil, calls one of the names without a schema and without the syntax of an aggregate or a window.
 func isPlainCall(fc *pg.FuncCall, names ...string) bool {
-	return len(fc.GetFuncname()) == 1 && slices.Contains(names, parse.LastName(fc.Funcname)) &&
-		!fc.AggStar && !fc.AggDistinct && fc.AggOrder == nil && fc.AggFilter == nil && fc.Over == nil
+	if len(fc.GetFuncname()) != 1 || !slices.Contains(names, parse.LastName(fc.Funcname)) {
+		return false
+	}
+	hasAggregateSyntax := fc.AggStar || fc.AggDistinct || fc.AggOrder != nil || fc.AggFilter != nil
+	return !hasAggregateSyntax && fc.Over == nil
 }
 
 // isLogicalNavigation tells FIRST(value [, offset]) and LAST(value [, offset]) from the aggregates first(value, time) and last(value, time).

@@ -28,7 +28,8 @@ func (a *analyzer) catalogWith(id delta.RelationID) *catalog.Snapshot {
 
 // routinesNamed lists the routines that a name may mean, along the search path. In a stored text only a catalog.Routine.Qualifier finds one.
 func (a *analyzer) routinesNamed(path []string) (list []*catalog.Routine, err error) {
-	stored := a.o.Stored || a.view != nil || a.variables != nil && a.variables.Resolved
+	inResolvedBody := a.variables != nil && a.variables.Resolved
+	stored := a.o.Stored || a.view != nil || inResolvedBody
 	if id, ok := catalog.QualifiedRoutine(path[0]); ok && len(path) == 2 {
 		r := a.catalogWith(id).Routine(id)
 		switch {

@@ -69,9 +69,11 @@ func (a *analyzer) policies(r *catalog.Relation, command string, check bool) ([]
 	}
 	var permissive []expr.Expr
 	var out []plan.RowPolicy
+	includesRole := func(role uint32) bool { return role == catalog.Everybody || a.o.As.Has(role) }
 	for i := range r.Policies {
 		p := &r.Policies[i]
-		if p.Command != command && p.Command != catalog.PolicyAll || !slices.ContainsFunc(p.Roles, func(o uint32) bool { return o == catalog.Everybody || a.o.As.Has(o) }) {
+		coversCommand := p.Command == command || p.Command == catalog.PolicyAll
+		if !coversCommand || !slices.ContainsFunc(p.Roles, includesRole) {
 			continue
 		}
 		text := p.Using

@@ -18,7 +18,14 @@ type postponed map[int]expr.Expr
 // and is not called for rows beyond the limit. The list gets the columns that these entries read.
 func (q *selection) postpone(exprs []expr.Expr) ([]expr.Expr, postponed) {
 	sorts := len(q.sel.SortClause) > 0
-	if q.distinct || !sorts && (q.count == nil || q.on != nil) || !slices.ContainsFunc(exprs, plan.Volatile) {
+	if q.distinct { // DISTINCT compares every entry, so none can wait.
+		return exprs, nil
+	}
+	hasPlainLimit := q.count != nil && q.on == nil
+	if !sorts && !hasPlainLimit {
+		return exprs, nil
+	}
+	if !slices.ContainsFunc(exprs, plan.Volatile) {
 		return exprs, nil
 	}
 	sets := hasSets(exprs)

@@ -57,7 +57,8 @@ func hasName(target *pg.Node, name string) bool {
 func (b *Bound) withOutputNames(names []string) string {
 	sel := b.a.st.Tree.GetSelectStmt()
 	targets := firstTargets(sel)
-	if len(targets) != len(names) || parse.HasRecognize(b.a.st.Tree) || sel.Larg != nil && len(sel.SortClause) > 0 {
+	isSortedSetOperation := sel.GetLarg() != nil && len(sel.SortClause) > 0
+	if len(targets) != len(names) || parse.HasRecognize(b.a.st.Tree) || isSortedSetOperation {
 		return ""
 	}
 	for i, n := range targets {

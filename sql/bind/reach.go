@@ -273,12 +273,17 @@ func (x *Reach) addCall(r *catalog.Routine, fc *pg.FuncCall, path []string) {
 		return
 	}
 	_, found := BuiltinType(names)
-	if len(names) == 1 || names[0] == "pg_catalog" || expr.InExtension(name) && len(x.in.Overloads(names[0], name)) == 0 {
+	mayBeBuiltin := len(names) == 1 || names[0] == "pg_catalog"
+	if !mayBeBuiltin && expr.InExtension(name) { // An extension's function is found in any schema that has no routine of its name.
+		mayBeBuiltin = len(x.in.Overloads(names[0], name)) == 0
+	}
+	if mayBeBuiltin {
 		x.Need.Raise(needOfCall(fc))
 		fromJSON, _ := expr.RecordFromJSON(name, nil)
 		found = found || expr.HasFunction(name) || fromJSON != nil
 		for _, f := range expr.Overloads(name) {
-			if len(f.Args) != len(fc.Args) && f.Variadic == 0 || len(names) == 1 && x.isHidden(f, path) {
+			takesArguments := len(f.Args) == len(fc.Args) || f.Variadic != 0
+			if !takesArguments || len(names) == 1 && x.isHidden(f, path) {
 				continue
 			}
 			x.builtins[r] = append(x.builtins[r], f)
@@ -306,9 +311,13 @@ func (x *Reach) addCall(r *catalog.Routine, fc *pg.FuncCall, path []string) {
 
 // isHidden reports whether a routine along a path takes every call that would fit a built-in function.
 func (x *Reach) isHidden(f *expr.Func, path []string) bool {
+	sameType := func(p catalog.Param, t row.OID) bool { return p.Type == t && p.Mode != catalog.Variadic }
 	hides := func(r *catalog.Routine) bool {
-		return r.Kind != catalog.Procedure && f.Variadic == 0 && (!f.InPostgres() || BeforeCatalog(r.Schema, path)) &&
-			slices.EqualFunc(r.Inputs(), f.Args, func(p catalog.Param, t row.OID) bool { return p.Type == t && p.Mode != catalog.Variadic })
+		if r.Kind == catalog.Procedure || f.Variadic != 0 {
+			return false
+		}
+		comesFirst := !f.InPostgres() || BeforeCatalog(r.Schema, path)
+		return comesFirst && slices.EqualFunc(r.Inputs(), f.Args, sameType)
 	}
 	return slices.ContainsFunc(path, func(schema string) bool { return slices.ContainsFunc(x.in.Overloads(schema, f.Name), hides) })
 }
@@ -395,13 +404,22 @@ func MayUseTables(in *catalog.Snapshot, r *catalog.Routine) (uses bool) {
 			case *pg.RangeVar:
 				uses = true
 			case *pg.FuncCall:
-				name := parse.LastName(n.Funcname)
-				uses = uses || !expr.HasFunction(name) || slices.ContainsFunc(routines, func(r *catalog.Routine) bool { return r.Name == name }) ||
-					name != "now" && name != "clock_timestamp" && slices.ContainsFunc(expr.Overloads(name), func(f *expr.Func) bool { return !f.Repeatable() })
+				uses = uses || callMayUseTables(parse.LastName(n.Funcname), routines)
 			}
 		})
 	}
 	return uses
+}
+
+// callMayUseTables is MayUseTables for a call of a name. Any routine of that name counts, whatever its schema and its body.
+func callMayUseTables(name string, routines []*catalog.Routine) bool {
+	if !expr.HasFunction(name) || slices.ContainsFunc(routines, func(r *catalog.Routine) bool { return r.Name == name }) {
+		return true
+	}
+	if name == "now" || name == "clock_timestamp" {
+		return false
+	}
+	return slices.ContainsFunc(expr.Overloads(name), func(f *expr.Func) bool { return !f.Repeatable() })
 }
 
 // callsVolatile reports whether the body of a routine names a volatile routine of any schema, itself or through other routines.

@@ -114,7 +114,9 @@ func (r *recognizer) checkWithin() error {
 		return err
 	}
 	key := r.node.OrderBy[0]
-	if t := key.Expr.Type().OID; key.Desc || t != row.Timestamp && t != row.TimestampTZ && t != row.Date {
+	t := key.Expr.Type().OID
+	isTime := t == row.Timestamp || t == row.TimestampTZ || t == row.Date
+	if key.Desc || !isTime {
 		return r.errorf(at, codes.DatatypeMismatch, "WITHIN requires that ORDER BY begins with a timestamp or a date in ascending order")
 	}
 	r.node.Within = time.Duration(micros) * time.Microsecond

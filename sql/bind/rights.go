@@ -145,7 +145,8 @@ func (a *analyzer) follows(v *catalog.Relation) error {
 		}
 		for _, id := range views[i].DependsOn {
 			in, ok := a.o.Catalog.ByID(id)
-			if ok && in.Kind == catalog.MaterializedView && in.Owner != 0 && in.PartOf == 0 && !slices.Contains(views, in) {
+			isOwnedView := ok && in.Kind == catalog.MaterializedView && in.Owner != 0
+			if isOwnedView && in.PartOf == 0 && !slices.Contains(views, in) {
 				views = append(views, in)
 			}
 		}
@@ -220,9 +221,9 @@ func (n *need) met() bool {
 	if missing&^(catalog.Select|catalog.Insert|catalog.Update) != 0 {
 		return false
 	}
-	return (missing&catalog.Select == 0 || n.columns(n.read, catalog.Select)) &&
-		(missing&catalog.Insert == 0 || n.columns(n.inserted, catalog.Insert)) &&
-		(missing&catalog.Update == 0 || n.columns(n.updated, catalog.Update))
+	// A privilege that is missing on the relation may still be granted on the columns that the statement uses.
+	has := func(right catalog.Right, places []int) bool { return missing&right == 0 || n.columns(places, right) }
+	return has(catalog.Select, n.read) && has(catalog.Insert, n.inserted) && has(catalog.Update, n.updated)
 }
 
 // columns reports whether the role has a right on all of some columns; on any column when none is named.

@@ -151,8 +151,13 @@ func findColumn(columns []itemColumn, name string) (found int, ambiguous bool) {
 // nearest returns the innermost column that an unqualified name can mean, and prefers a declared column within one query level.
 func (s *scope) nearest(name string) (found *itemColumn) {
 	for at := s; at != nil; at = at.outer {
+		isVisible := !at.namesOnly && at.left != leftClosed
 		for _, it := range at.items {
-			if c, _ := it.find(name); c != nil && !it.hidden && !at.namesOnly && at.left != leftClosed && (found == nil || found.yields) {
+			c, _ := it.find(name)
+			if c == nil || it.hidden || !isVisible {
+				continue
+			}
+			if found == nil || found.yields {
 				found = c
 			}
 		}
@@ -206,7 +211,8 @@ func (a *analyzer) column(s *scope, names []string, loc int32) (expr.Expr, error
 // unqualified looks for a column of that name, then for a relation, which means its whole row, and last for a system column.
 func (a *analyzer) unqualified(s *scope, name string, loc int32) (expr.Expr, error) {
 	if e, err := a.innermost(s, name, loc, false); e != nil || err != nil {
-		if strings.HasPrefix(name, "_") && err == nil && a.o.Warn != nil && a.view == nil && s.nearest(name).yields {
+		mayWarn := err == nil && a.o.Warn != nil && a.view == nil
+		if mayWarn && strings.HasPrefix(name, "_") && s.nearest(name).yields {
 			a.o.Warn(codes.Warning, "%q refers to the outer query's column: qualify it to read the stream's system column", name)
 		}
 		return e, err
@@ -276,7 +282,8 @@ func (a *analyzer) lookupItem(s *scope, schema, name string, loc int32) (*item, 
 			continue
 		}
 		for _, it := range at.items {
-			if it.alias != name || schema != "" && it.schema != schema || at.left == leftClosed {
+			isNamed := it.alias == name && (schema == "" || it.schema == schema)
+			if !isNamed || at.left == leftClosed {
 				continue
 			}
 			if found != nil {
@@ -340,7 +347,12 @@ func (a *analyzer) anyItem(s *scope, schema, name string) *item {
 	}
 	for _, l := range levels(s) {
 		for _, it := range l.items {
-			if it.alias == name && it.alias != "" || with != nil && it.binding == with || with == nil && named != nil && it.relation == named {
+			switch {
+			case it.alias != "" && it.alias == name:
+				return it
+			case with != nil && it.binding == with:
+				return it
+			case with == nil && named != nil && it.relation == named: // A name of WITH hides a relation.
 				return it
 			}
 		}

@@ -80,7 +80,7 @@ func (c *calling) byName(required, optional []string) (map[string]expr.Expr, err
 
 // passesOver reports whether a positional argument belongs to a later parameter. A literal without a type is judged by its text.
 func passesOver(parameter string, e expr.Expr) bool {
-	reads := func(as row.OID) bool {
+	parsesAs := func(as row.OID) bool {
 		k, ok := e.(*expr.Const)
 		if !ok || !untyped(e) || k.Value.IsNull() {
 			return false
@@ -92,11 +92,15 @@ func passesOver(parameter string, e expr.Expr) bool {
 	case "timezone":
 		if k, ok := e.(*expr.Const); ok && untyped(e) && !k.Value.IsNull() {
 			_, err := expr.Zone(k.Value.Str())
-			return (err != nil || numberAndUnit.MatchString(k.Value.Str())) && (reads(row.TimestampTZ) || reads(row.Interval))
+			isZone := err == nil && !numberAndUnit.MatchString(k.Value.Str())
+			return !isZone && (parsesAs(row.TimestampTZ) || parsesAs(row.Interval))
 		}
 		return untyped(e) || row.KindOf(e.Type().OID) != row.KindText
 	case "origin":
-		return e.Type().OID == row.Interval || isInteger(e) || reads(row.Interval) && !reads(row.TimestampTZ)
+		if e.Type().OID == row.Interval || isInteger(e) { // These are the types of an offset.
+			return true
+		}
+		return parsesAs(row.Interval) && !parsesAs(row.TimestampTZ)
 	}
 	return false
 }
@@ -148,8 +152,9 @@ func (c *calling) bucketTypes(given map[string]expr.Expr) error {
 
 func (c *calling) timeBucket(given map[string]expr.Expr) (expr.Expr, error) {
 	// time_bucket(width, date, origin) gives timestamptz, which stored views rely on. With a named origin it gives a date.
-	if origin := given["origin"]; origin != nil && len(c.fc.Args) == 3 && c.fc.Args[2].GetNamedArgExpr() == nil &&
-		given["ts"].Type().OID == row.Date && origin.Type().OID != row.Timestamp {
+	origin := given["origin"]
+	hasPositionalOrigin := origin != nil && len(c.fc.Args) == 3 && c.fc.Args[2].GetNamedArgExpr() == nil
+	if hasPositionalOrigin && given["ts"].Type().OID == row.Date && origin.Type().OID != row.Timestamp {
 		given["ts"] = &expr.Cast{Arg: given["ts"], To: row.T(row.TimestampTZ)}
 	}
 	if err := c.bucketTypes(given); err != nil {

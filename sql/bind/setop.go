@@ -64,8 +64,7 @@ func (a *analyzer) setQuery(sel *pg.SelectStmt, s *scope) (*outputs, error) {
 
 // setSide checks one side: a set operation without clauses of its own is part of the same tree.
 func (a *analyzer) setSide(sel *pg.SelectStmt, s *scope) (*outputs, error) {
-	if sel.Larg != nil && len(sel.SortClause) == 0 && sel.LimitCount == nil && sel.LimitOffset == nil && len(sel.LockingClause) == 0 &&
-		sel.WithClause == nil {
+	if sel.Larg != nil && !hasOuterClauses(sel) {
 		return a.setOperation(sel, s)
 	}
 	o, err := a.outputs(sel, a.inside(s), nil)
@@ -73,6 +72,12 @@ func (a *analyzer) setSide(sel *pg.SelectStmt, s *scope) (*outputs, error) {
 		o.leaves = [][]plan.Column{o.cols}
 	}
 	return o, err
+}
+
+// hasOuterClauses reports whether a query has WITH, ORDER BY, LIMIT, OFFSET or a locking clause around its body.
+func hasOuterClauses(sel *pg.SelectStmt) bool {
+	isLimited := sel.LimitCount != nil || sel.LimitOffset != nil
+	return sel.WithClause != nil || len(sel.SortClause) > 0 || isLimited || len(sel.LockingClause) > 0
 }
 
 // setOperation checks both sides and gives their columns common types.

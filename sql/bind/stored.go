@@ -212,7 +212,10 @@ func (b *Bound) Names(r *catalog.Relation) bool {
 // UsesType reports whether the text names a user's type, or has a literal of it.
 func (b *Bound) UsesType(t *catalog.UserType) bool {
 	return slices.ContainsFunc(b.a.trace.types, func(u typeUse) bool {
-		return u.named != nil && u.named.ID == t.ID || u.literal != nil && u.literal.Typ.EnumOID() == t.OID()
+		if u.named != nil && u.named.ID == t.ID {
+			return true
+		}
+		return u.literal != nil && u.literal.Typ.EnumOID() == t.OID()
 	})
 }
 

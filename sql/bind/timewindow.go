@@ -84,8 +84,10 @@ func (a *analyzer) timeWindow(rf *pg.RangeFunction, l *queryLevel, around *scope
 	if name == deduplicateFunction {
 		fixed++
 	}
-	if len(fc.Args) < fixed || len(fc.Args) > fixed && name != "session" && name != deduplicateFunction || rf.Ordinality || len(rf.Coldeflist) > 0 ||
-		slices.ContainsFunc(fc.Args, func(n *pg.Node) bool { return n.GetNamedArgExpr() != nil }) {
+	takesKeys := name == "session" || name == deduplicateFunction
+	countFits := len(fc.Args) == fixed || takesKeys && len(fc.Args) > fixed
+	isNamed := func(n *pg.Node) bool { return n.GetNamedArgExpr() != nil }
+	if !countFits || slices.ContainsFunc(fc.Args, isNamed) || rf.Ordinality || len(rf.Coldeflist) > 0 {
 		return nil, misuse
 	}
 	s := newScope(around)

@@ -69,11 +69,19 @@ func (c TypeChange) respell(t *textedit.Editor, u typeUse) {
 		if label := u.literal.Value.Text(next); label != u.literal.Value.Text(u.literal.Typ) {
 			t.Literal(u.at, label)
 		}
-	case u.named != nil && u.named.ID == c.New.ID && (u.named.Name != c.New.Name || u.named.Schema != c.New.Schema):
+	case c.renames(u.named):
 		if first, _ := t.Dotted(u.at); first != nil && t.Source[first.Start:first.End] != `"`+strconv.FormatUint(uint64(c.New.ID), 10)+`"` {
 			t.Name(u.at, parse.QuoteName(c.New.Schema)+"."+parse.QuoteName(c.New.Name))
 		}
 	}
+}
+
+// renames reports whether the change gives a type, which may be nil, another name or schema.
+func (c TypeChange) renames(t *catalog.UserType) bool {
+	if t == nil || t.ID != c.New.ID {
+		return false
+	}
+	return t.Name != c.New.Name || t.Schema != c.New.Schema
 }
 
 // rebind returns an enum or an array of enums with the labels that it has after the change.
@@ -115,8 +123,10 @@ func (c TypeChange) Admits(view *catalog.Relation) (admits bool) {
 // parsesLabels reports whether a node is a function in FROM that returns the enum without taking it, as jsonb_to_record does.
 func (c TypeChange) parsesLabels(n plan.Node) bool {
 	f, ok := n.(*plan.Function)
-	return ok && !slices.ContainsFunc(plan.Exprs(f), c.mentions) &&
-		slices.ContainsFunc(f.OutputTypes(), func(t row.Type) bool { return t.UsesEnum(c.New.OID()) })
+	if !ok || slices.ContainsFunc(plan.Exprs(f), c.mentions) {
+		return false
+	}
+	return slices.ContainsFunc(f.OutputTypes(), func(t row.Type) bool { return t.UsesEnum(c.New.OID()) })
 }
 
 // isNamedIn reports whether the body of a routine may name the type. A body is resolved only when it runs, and may call any other routine.

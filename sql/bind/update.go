@@ -35,8 +35,7 @@ func (a *analyzer) update(n *pg.UpdateStmt, outer *scope) (*plan.Update, error) 
 	if c := where.GetCurrentOfExpr(); c != nil && len(n.FromClause) == 0 {
 		out.CurrentOf, where = a.cursorNamed(c), nil
 	}
-	read := namesColumns(n.WhereClause) || namesColumns(n.ReturningList...) || namesColumns(n.TargetList...) || len(n.FromClause) > 0 ||
-		slices.ContainsFunc(n.TargetList, func(t *pg.Node) bool { return len(t.GetResTarget().Indirection) > 0 })
+	read := readsTarget(n)
 	a.hides = hiding(catalog.PolicyUpdate, read)
 	if out.Source, s, err = a.matching(n, n.Relation, n.FromClause, where, outer); err != nil {
 		return nil, err
@@ -53,6 +52,16 @@ func (a *analyzer) update(n *pg.UpdateStmt, outer *scope) (*plan.Update, error) 
 	}
 	out.Returning, out.ReturningCols, err = a.returning(s, n.ReturningList)
 	return out, err
+}
+
+// readsTarget reports whether an UPDATE may read the rows that it changes, so that the policies for SELECT apply too.
+func readsTarget(n *pg.UpdateStmt) bool {
+	if namesColumns(n.WhereClause) || namesColumns(n.ReturningList...) || namesColumns(n.TargetList...) {
+		return true
+	}
+	// An assignment to an element or an attribute reads the rest of its column.
+	assignsPart := func(t *pg.Node) bool { return len(t.GetResTarget().Indirection) > 0 }
+	return len(n.FromClause) > 0 || slices.ContainsFunc(n.TargetList, assignsPart)
 }
 
 // delete checks DELETE; outer has the WITH bindings around.

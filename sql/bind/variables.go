@@ -33,7 +33,9 @@ func takesVariables(n *pg.Node) bool {
 // are counted, and must stay as they are.
 func (a *analyzer) limitedForInto(n *pg.Node) *pg.Node {
 	sel := n.GetSelectStmt()
-	if a.variables == nil || !a.variables.Into || a.o.sealed || len(sel.GetSortClause()) == 0 || sel.LimitCount != nil {
+	hasInto := a.variables != nil && a.variables.Into
+	sortsWithoutLimit := len(sel.GetSortClause()) > 0 && sel.LimitCount == nil
+	if !hasInto || !sortsWithoutLimit || a.o.sealed {
 		return n
 	}
 	limited := proto.CloneOf(n)

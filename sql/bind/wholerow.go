@@ -115,11 +115,12 @@ func (l *queryLevel) usesWholeRow(it *item) bool {
 		})
 	}
 	column, _ := it.find(it.alias)
+	aliasMeansColumn := column != nil && !column.yields
 	return slices.ContainsFunc(l.references, func(ref *pg.ColumnRef) bool {
 		last := len(ref.Fields) - 1
 		if ref.Fields[last].GetAStar() != nil {
 			return last > 0 && ref.Fields[last-1].GetString_().GetSval() == it.alias
 		}
-		return last == 0 && (column == nil || column.yields) && ref.Fields[0].GetString_().GetSval() == it.alias
+		return last == 0 && !aliasMeansColumn && ref.Fields[0].GetString_().GetSval() == it.alias
 	})
 }

@@ -65,7 +65,9 @@ func (a *analyzer) checkWindows(s *scope, list []*pg.Node) error {
 
 // window resolves a window definition, named or not, for a call at this level.
 func (a *analyzer) window(s *scope, def *pg.WindowDef) (partition []expr.Expr, order []plan.SortKey, frame plan.Frame, err error) {
-	if def.Name != "" && def.FrameOptions&frameNonDefault == 0 && len(def.PartitionClause)+len(def.OrderClause) == 0 && def.Refname == "" {
+	hasClauses := def.FrameOptions&frameNonDefault != 0 || len(def.PartitionClause)+len(def.OrderClause) > 0
+	isOnlyName := def.Name != "" && def.Refname == "" && !hasClauses // as in OVER w
+	if isOnlyName {
 		named := s.windows[def.Name]
 		if named == nil {
 			return nil, nil, plan.Frame{}, errs.SQL(codes.UndefinedObject, "window %q does not exist", def.Name).At(a.pos(def.Location))

@@ -143,9 +143,10 @@ func lent(own []*plan.Binding, source plan.Node, exprs []expr.Expr, around []*pl
 // unrepeatable reports whether a query locks rows or calls a volatile function.
 func unrepeatable(n plan.Node) (found bool) {
 	plan.EachNode(n, func(n plan.Node) {
-		scan, _ := n.(*plan.Scan)
-		_, locks := n.(*plan.LockRows)
-		found = found || locks || scan != nil && scan.Lock != plan.NoLock || slices.ContainsFunc(plan.Exprs(n), plan.Volatile)
+		scan, isScan := n.(*plan.Scan)
+		_, isLockRows := n.(*plan.LockRows)
+		locks := isLockRows || isScan && scan.Lock != plan.NoLock
+		found = found || locks || slices.ContainsFunc(plan.Exprs(n), plan.Volatile)
 	})
 	return found
 }
