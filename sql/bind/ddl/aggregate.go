@@ -85,6 +85,8 @@ func (a *checker) resolveFold(r *catalog.Routine) error {
 		types = append(types, a.foldType(p.Type))
 	}
 	step, err := a.supportFunction(&fold.Step, types...)
+	// Without an initial value, a strict transition function starts with the first input as its state.
+	inputFitsState := len(types) >= 2 && types[0] == types[1]
 	switch {
 	case err != nil:
 	case types[0].Open():
@@ -93,7 +95,7 @@ func (a *checker) resolveFold(r *catalog.Routine) error {
 		err = errs.SQL(codes.DatatypeMismatch, "return type of transition function %s is not %s", step.Func.Name, types[0])
 	case fold.Initial != nil && !expr.Polymorphic(fold.State):
 		_, err = row.ParseText(types[0], *fold.Initial)
-	case fold.Initial == nil && step.Func.Strict && (len(types) < 2 || types[0] != types[1]):
+	case fold.Initial == nil && step.Func.Strict && !inputFitsState:
 		err = invalidRoutine("must not omit initial value when transition function is strict and transition type is not compatible with input type")
 	}
 	if err == nil && fold.Combine != "" {

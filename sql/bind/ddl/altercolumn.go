@@ -186,9 +186,10 @@ func (x *alteration) dropIndexes(column int) {
 			}
 		}
 	}
-	named := func(at int) bool { return slices.Contains(gone, at) }
+	isGone := func(place int) bool { return slices.Contains(gone, place) }
 	x.rel.Indexes = slices.DeleteFunc(x.rel.Indexes, func(k catalog.Index) bool {
-		return slices.ContainsFunc(k.Columns, named) || slices.ContainsFunc(k.Include, named) || named(k.Where) && k.Where != 0
+		losesPredicate := k.Where != 0 && isGone(k.Where)
+		return losesPredicate || slices.ContainsFunc(k.Columns, isGone) || slices.ContainsFunc(k.Include, isGone)
 	})
 }
 
@@ -285,9 +286,11 @@ func (x *alteration) keepLiterals(column int) {
 
 // sameKind reports whether two types differ only in the range of their values.
 func sameKind(a, b row.Type) bool {
+	if a.OID == b.OID || row.IsEnum(a.OID) && row.IsEnum(b.OID) {
+		return true
+	}
 	groups := [][]row.OID{{row.Int2, row.Int4, row.Int8, row.Numeric}, {row.Float4, row.Float8}, {row.Text, row.VarChar}}
-	return a.OID == b.OID || row.IsEnum(a.OID) && row.IsEnum(b.OID) ||
-		slices.ContainsFunc(groups, func(g []row.OID) bool { return slices.Contains(g, a.OID) && slices.Contains(g, b.OID) })
+	return slices.ContainsFunc(groups, func(g []row.OID) bool { return slices.Contains(g, a.OID) && slices.Contains(g, b.OID) })
 }
 
 // unreadType fails when a view or a policy reads a column that gets the type t.

@@ -116,12 +116,21 @@ func systemColumnIn(n *pg.Node) (name string) {
 func momentary(e expr.Expr) (name string) {
 	expr.Walk(e, func(e expr.Expr) bool {
 		c, ok := e.(*expr.Call)
-		if ok && c.Func.Routine == nil && (c.Func.Volat == expr.Volatile || c.Func.Volat == expr.Stable && (len(c.Func.Args) == 0 || c.Func.Name == "age" && len(c.Func.Args) == 1)) {
+		if ok && c.Func.Routine == nil && isMomentary(c.Func) {
 			name = c.Func.Name
 		}
 		return name == ""
 	})
 	return name
+}
+
+// isMomentary reports whether a built-in function is volatile, or is stable and reads the clock or the session, as now() does.
+func isMomentary(f *expr.Func) bool {
+	if f.Volat != expr.Stable {
+		return f.Volat == expr.Volatile
+	}
+	countsFromToday := f.Name == "age" && len(f.Args) == 1
+	return len(f.Args) == 0 || countsFromToday
 }
 
 // onlyColumn names the one column that an expression uses, "" when it uses none or several.
@@ -170,9 +179,12 @@ func (d *definition) resolveKeys() error {
 
 // sameKind reports whether two keys are constraints with the same options.
 func (k keyDefinition) sameKind(o keyDefinition) bool {
+	if k.plain || o.plain {
+		return false
+	}
 	a, b := k.source, o.source
-	return !k.plain && !o.plain && a.GetDeferrable() == b.GetDeferrable() && a.GetInitdeferred() == b.GetInitdeferred() &&
-		a.GetNullsNotDistinct() == b.GetNullsNotDistinct() && slices.Equal(k.include, o.include)
+	sameTiming := a.GetDeferrable() == b.GetDeferrable() && a.GetInitdeferred() == b.GetInitdeferred()
+	return sameTiming && a.GetNullsNotDistinct() == b.GetNullsNotDistinct() && slices.Equal(k.include, o.include)
 }
 
 // addKey gives the table a key under its name.
@@ -368,7 +380,8 @@ func (d *definition) plainForeignKey(c *pg.Constraint) error {
 
 // referred finds the table that a foreign key refers to.
 func (d *definition) referred(rv *pg.RangeVar) (*catalog.Relation, error) {
-	if d.creating && rv.Relname == d.rel.Name && (rv.Schemaname == "" || rv.Schemaname == d.rel.Schema) {
+	namesItself := rv.Relname == d.rel.Name && (rv.Schemaname == "" || rv.Schemaname == d.rel.Schema)
+	if d.creating && namesItself { // The new table is not in the catalog yet.
 		return d.rel, nil
 	}
 	parent := d.a.Lookup(rv.Schemaname, rv.Relname)

@@ -64,14 +64,15 @@ func (a *checker) addParam(r *catalog.Routine, n *pg.FunctionParameter) (err err
 		return invalidRoutine("functions cannot accept set arguments")
 	case p.Type == row.Trigger, p.Type == row.Void, p.Type == row.Unknown:
 		return invalidRoutine("functions cannot have arguments of type %s", row.T(p.Type))
-	case p.Mode == catalog.Variadic && !row.IsArray(a.o.Catalog.ResolveType(p.Type).OID) && p.Type != row.AnyArray && p.Type != expr.AnyCompatibleArray:
+	case p.Mode == catalog.Variadic && !a.isArrayType(p.Type):
 		return invalidRoutine("VARIADIC parameter must be an array")
 	case n.Defexpr != nil && !p.IsInput():
 		return invalidRoutine("only input parameters can have default values")
 	}
 	for _, before := range r.Params {
+		sameDirection := p.IsInput() && before.IsInput() || p.IsOutput() && before.IsOutput()
 		switch passed := p.IsInput() || r.Kind == catalog.Procedure; {
-		case p.Name != "" && before.Name == p.Name && (p.IsInput() && before.IsInput() || p.IsOutput() && before.IsOutput()):
+		case p.Name != "" && before.Name == p.Name && sameDirection:
 			return invalidRoutine("parameter name %q used more than once", p.Name)
 		case passed && before.Mode == catalog.Variadic:
 			return invalidRoutine("VARIADIC parameter must be the last input parameter")
@@ -84,6 +85,11 @@ func (a *checker) addParam(r *catalog.Routine, n *pg.FunctionParameter) (err err
 	}
 	r.Params = append(r.Params, p)
 	return err
+}
+
+// isArrayType reports whether a parameter's type is an array, which may be polymorphic.
+func (a *checker) isArrayType(t row.OID) bool {
+	return row.IsArray(a.o.Catalog.ResolveType(t).OID) || t == row.AnyArray || t == expr.AnyCompatibleArray
 }
 
 func (a *checker) paramDefault(p catalog.Param, n *pg.Node) (string, error) {
@@ -126,7 +132,11 @@ func (a *checker) createRoutine(n *pg.CreateFunctionStmt) (plan.Statement, error
 		return nil, err
 	}
 	for _, p := range r.Outputs() {
-		if r.Language != "sql" && p.Name != "" && !p.IsInput() && slices.ContainsFunc(r.Inputs(), func(in catalog.Param) bool { return in.Name == p.Name }) {
+		if r.Language == "sql" || p.Name == "" || p.IsInput() {
+			continue
+		}
+		// In PL/pgSQL each parameter is a variable, so an output cannot have the name of an input.
+		if slices.ContainsFunc(r.Inputs(), func(in catalog.Param) bool { return in.Name == p.Name }) {
 			return nil, invalidRoutine("parameter name %q used more than once", p.Name)
 		}
 	}
@@ -287,7 +297,7 @@ func (a *checker) defineRoutine(r *catalog.Routine, replace bool) (plan.Statemen
 	refuse := func(what string) (plan.Statement, error) {
 		return nil, invalidRoutine("cannot %s", what).WithHint("Use DROP %s %s first.", strings.ToUpper(string(r.Kind)), Signature(a.o.Catalog, r))
 	}
-	switch sameName := func(p, q catalog.Param) bool { return p.Name == q.Name }; {
+	switch {
 	case old == nil:
 		return st, nil
 	case !replace:
@@ -296,8 +306,7 @@ func (a *checker) defineRoutine(r *catalog.Routine, replace bool) (plan.Statemen
 		return nil, notOwner(string(old.Kind), old.Name)
 	case old.Kind != r.Kind:
 		return nil, errs.SQL(codes.WrongObjectType, "cannot change routine kind")
-	case a.o.Catalog.CurrentType(old.Result) != r.Result, old.Set != r.Set,
-		r.Result == row.Record && !(a.sameTypes(old.Outputs(), r.Outputs()) && slices.EqualFunc(old.Outputs(), r.Outputs(), sameName)):
+	case a.changesResult(old, r):
 		return refuse("change return type of existing function")
 	}
 	for i, p := range old.Inputs() {
@@ -316,4 +325,16 @@ func (a *checker) defineRoutine(r *catalog.Routine, replace bool) (plan.Statemen
 		needs = append(needs, slices.DeleteFunc(a.o.Catalog.Routine(needs[i]).DeclaredCalls(), func(id delta.RelationID) bool { return slices.Contains(needs, id) })...)
 	}
 	return st, nil
+}
+
+// changesResult reports whether r returns something other than old. The names and types of a record's columns count too.
+func (a *checker) changesResult(old, r *catalog.Routine) bool {
+	if a.o.Catalog.CurrentType(old.Result) != r.Result || old.Set != r.Set {
+		return true
+	}
+	if r.Result != row.Record {
+		return false
+	}
+	sameName := func(p, q catalog.Param) bool { return p.Name == q.Name }
+	return !a.sameTypes(old.Outputs(), r.Outputs()) || !slices.EqualFunc(old.Outputs(), r.Outputs(), sameName)
 }

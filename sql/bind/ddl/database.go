@@ -36,6 +36,9 @@ func (a *checker) databaseStatement(n *pg.Node) (plan.Statement, error) {
 	return nil, nil
 }
 
+// utf8Names are the accepted spellings of the only encoding. 6 is its number in PostgreSQL.
+var utf8Names = []string{"utf8", "UTF8", "utf-8", "UTF-8", "unicode", "UNICODE", "6"}
+
 // createDatabase reads the options. Text is always UTF8, in the order of its bytes.
 func (a *checker) createDatabase(n *pg.CreatedbStmt) (plan.Statement, error) {
 	d := &plan.Database{What: plan.CreateDatabase, Name: n.Dbname}
@@ -47,7 +50,7 @@ func (a *checker) createDatabase(n *pg.CreatedbStmt) (plan.Statement, error) {
 		case "template":
 			d.Template = v
 		case "encoding":
-			if v != "" && v != "utf8" && v != "UTF8" && v != "UTF-8" && v != "utf-8" && v != "6" && v != "unicode" && v != "UNICODE" {
+			if v != "" && !slices.Contains(utf8Names, v) {
 				return nil, errs.SQL(codes.FeatureNotSupported, "encoding %q is not supported: text is always UTF8", v).At(a.pos(def.Location))
 			}
 		case "owner":

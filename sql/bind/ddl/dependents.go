@@ -114,8 +114,10 @@ func (d *dependency) restrict(what string) error {
 
 // policies notes the policies of tables that stay for which uses is true. own is a table whose policies count even without a subquery.
 func (d *dependency) policies(on string, own *catalog.Relation, uses func(*bind.Bound) bool) {
+	hasDependencies := func(p catalog.Policy) bool { return len(p.DependsOn) > 0 }
 	for _, r := range d.a.o.Catalog.WithPolicies() {
-		if r != own && (slices.Contains(d.gone, r) || !slices.ContainsFunc(r.Policies, func(p catalog.Policy) bool { return len(p.DependsOn) > 0 })) {
+		mayDepend := r == own || !slices.Contains(d.gone, r) && slices.ContainsFunc(r.Policies, hasDependencies)
+		if !mayDepend {
 			continue
 		}
 		_, texts := bind.Texts(r)

@@ -157,12 +157,16 @@ func (a *checker) indexKey(r *catalog.Relation, x *catalog.Index, n int, el *pg.
 	}
 	t := r.TypeOf(place)
 	if len(el.Collation) > 0 {
-		// Entries stand in the order of bytes: the index finds equal texts, and another order is sorted.
+		// Entries are stored in byte order whatever the collation. The index still finds equal texts, but any other order needs a sort.
 		collation, err := a.Collation(el.Collation, -1, t)
 		if err != nil {
 			return "", err
 		}
-		if place < 0 && collation != "" || place >= 0 && collation != r.Columns[place].Collation {
+		inherited := ""
+		if place >= 0 { // The key is a column, and not an expression.
+			inherited = r.Columns[place].Collation
+		}
+		if collation != inherited {
 			x.Collations = append(append(x.Collations, make([]string, n-len(x.Collations))...), orName(collation, "default"))
 		}
 	}

@@ -104,10 +104,11 @@ func (d *definition) likeKeys(src *catalog.Relation, n *pg.TableLikeClause) erro
 		}
 		return out
 	}
-	if d.rel.Kind == catalog.Stream && (len(src.Indexes) > 0 || src.Keyed() && !src.HasHiddenKey()) {
+	hasPrimaryKey := src.Keyed() && !src.HasHiddenKey()
+	if d.rel.Kind == catalog.Stream && (len(src.Indexes) > 0 || hasPrimaryKey) {
 		return errs.SQL(codes.FeatureNotSupported, "a stream has no indexes").At(d.a.pos(n.Relation.Location)).WithHint("Leave out INCLUDING INDEXES.")
 	}
-	if src.Kind == catalog.Table && src.Keyed() && !src.HasHiddenKey() {
+	if src.Kind == catalog.Table && hasPrimaryKey {
 		k := keyDefinition{primary: true, columns: columnsOf(src.Key), include: columnsOf(src.KeyInclude), loc: n.Relation.Location}
 		for _, have := range d.keys {
 			if have.primary {
@@ -117,7 +118,7 @@ func (d *definition) likeKeys(src *catalog.Relation, n *pg.TableLikeClause) erro
 		d.keys = append(d.keys, k)
 	}
 	for _, x := range src.Indexes {
-		if x.Where != 0 || len(x.Include) > 0 && !x.Constraint || len(x.Order)+len(x.Classes)+len(x.Collations) > 0 || x.Method != "" || slices.ContainsFunc(x.Columns, func(at int) bool { return at < 0 }) {
+		if !fitsKeyDefinition(x) {
 			d.copied = append(d.copied, plan.IndexRef{Table: src, Index: x})
 			continue
 		}
@@ -125,6 +126,16 @@ func (d *definition) likeKeys(src *catalog.Relation, n *pg.TableLikeClause) erro
 			source: &pg.Constraint{Deferrable: x.Deferrable, Initdeferred: x.Deferred, NullsNotDistinct: x.NullsEqual}})
 	}
 	return nil
+}
+
+// fitsKeyDefinition reports whether a keyDefinition can describe an index: a btree over columns of all rows, with default options.
+func fitsKeyDefinition(x catalog.Index) bool {
+	hasExpressions := x.Where != 0 || slices.ContainsFunc(x.Columns, func(place int) bool { return place < 0 })
+	hasOptions := x.Method != "" || len(x.Order)+len(x.Classes)+len(x.Collations) > 0
+	if hasExpressions || hasOptions {
+		return false
+	}
+	return x.Constraint || len(x.Include) == 0
 }
 
 // copyIndexes gives the table the indexes of others that are more than a list of columns.

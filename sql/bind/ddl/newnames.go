@@ -34,9 +34,14 @@ func (a *checker) findIndex(schema, name string) (ref plan.IndexRef, ok bool) {
 //
 // Errors: 3F000 when there is none, 42501 for the system's.
 func (a *checker) creation(rv *pg.RangeVar) (string, error) {
-	if rv.Relpersistence == "t" || rv.Schemaname == catalog.TemporarySchema || rv.Schemaname == "" && len(a.o.SearchPath) > 0 && a.o.SearchPath[0] == catalog.TemporarySchema {
+	schema := rv.Schemaname
+	if schema == "" && len(a.o.SearchPath) > 0 {
+		schema = a.o.SearchPath[0]
+	}
+	isTemporary, isUnlogged := rv.Relpersistence == "t", rv.Relpersistence == "u"
+	if isTemporary || schema == catalog.TemporarySchema {
 		switch {
-		case rv.Relpersistence == "u":
+		case isUnlogged:
 			return "", errs.SQL(codes.InvalidTableDefinition, "only temporary relations may be created in temporary schemas").At(a.pos(rv.Location))
 		case rv.Schemaname != "" && rv.Schemaname != catalog.TemporarySchema:
 			return "", errs.SQL(codes.InvalidTableDefinition, "cannot create temporary relation in non-temporary schema").At(a.pos(rv.Location))

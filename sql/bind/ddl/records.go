@@ -71,9 +71,15 @@ func (x *alteration) columnOptions(c *pg.AlterTableCmd) error {
 // defaultByName gives a new column of a stream the part of the record that it is named after, such as the key for _key. A field of that name
 // still comes first, as it did before streams had such columns.
 func defaultByName(rel *catalog.Relation, col *catalog.Column) {
-	name, marked := strings.CutPrefix(col.Name, "_")
+	name, hasUnderscore := strings.CutPrefix(col.Name, "_")
+	if rel.Kind != catalog.Stream || !hasUnderscore {
+		return
+	}
 	source := mapping.Source{Part: mapping.Part(name)}
-	if rel.Kind != catalog.Stream || !marked || source.Part == mapping.OneHeader || !source.Fits(col.Type) || mapping.SourceOf(col.Options).Part != "" {
+	if source.Part == mapping.OneHeader || !source.Fits(col.Type) {
+		return
+	}
+	if mapping.SourceOf(col.Options).Part != "" { // The column's options already name its source.
 		return
 	}
 	if source.Part == mapping.Key && rel.Options[mapping.KeyFormat] == "none" {
@@ -131,9 +137,14 @@ func checkLines(rel *catalog.Relation, fields int) error {
 
 // droppedOptions returns the options that a column keeps when it is dropped. In CSV it keeps its field, so it must be known whether it had one.
 func droppedOptions(rel *catalog.Relation, col *catalog.Column) map[string]string {
-	system := rel.Kind == catalog.Stream && col.Hidden
-	if !system && (rel.Options["format"] != "csv" || col.Generated == "" && mapping.SourceOf(col.Options).Part == "") {
-		return nil
+	isSystemColumn := rel.Kind == catalog.Stream && col.Hidden
+	if isSystemColumn || rel.Options["format"] == "csv" && !hasField(col) {
+		return map[string]string{mapping.Metadata: "none"}
 	}
-	return map[string]string{mapping.Metadata: "none"}
+	return nil
+}
+
+// hasField reports whether a column is read from a field of the record's value, and is neither generated nor taken from its metadata.
+func hasField(col *catalog.Column) bool {
+	return col.Generated == "" && mapping.SourceOf(col.Options).Part == ""
 }

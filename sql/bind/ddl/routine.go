@@ -63,8 +63,12 @@ func Signature(in *catalog.Snapshot, r *catalog.Routine) string {
 	return r.Name + "(" + strings.Join(types, ",") + ")"
 }
 
+// isOfKind reports whether a statement that says ROUTINE, FUNCTION, PROCEDURE or AGGREGATE may mean r.
 func isOfKind(r *catalog.Routine, kind pg.ObjectType) bool {
-	return kind == pg.ObjectType_OBJECT_ROUTINE || strings.EqualFold(routineWords[kind], string(r.Kind)) || kind == pg.ObjectType_OBJECT_FUNCTION && r.Kind == catalog.Aggregate
+	if kind == pg.ObjectType_OBJECT_ROUTINE || strings.EqualFold(routineWords[kind], string(r.Kind)) {
+		return true
+	}
+	return kind == pg.ObjectType_OBJECT_FUNCTION && r.Kind == catalog.Aggregate
 }
 
 func (a *checker) sameTypes(x, y []catalog.Param) bool {
@@ -95,7 +99,7 @@ func (a *checker) findRoutine(n *pg.ObjectWithArgs, kind pg.ObjectType) (found *
 	}
 	for _, r := range list {
 		switch {
-		case !n.ArgsUnspecified && !a.sameTypes(r.Inputs(), args) && (r.Kind != catalog.Procedure || !a.sameTypes(r.Params, args)):
+		case !n.ArgsUnspecified && !a.hasSignature(r, args):
 		case n.ArgsUnspecified && !isOfKind(r, kind):
 		case found == nil:
 			found = r
@@ -107,6 +111,14 @@ func (a *checker) findRoutine(n *pg.ObjectWithArgs, kind pg.ObjectType) (found *
 		return nil, wrongRoutine(found, kind)
 	}
 	return found, nil
+}
+
+// hasSignature reports whether args have the types of a routine's inputs. A procedure may also be named by all its parameters.
+func (a *checker) hasSignature(r *catalog.Routine, args []catalog.Param) bool {
+	if a.sameTypes(r.Inputs(), args) {
+		return true
+	}
+	return r.Kind == catalog.Procedure && a.sameTypes(r.Params, args)
 }
 
 func wrongRoutine(r *catalog.Routine, kind pg.ObjectType) error {

@@ -234,10 +234,14 @@ func (d *definition) serial(t *pg.TypeName) (row.OID, error) {
 // addSequence gives the column at i a sequence of its own, whose values are its default.
 func (d *definition) addSequence(i int, options []*pg.Node) error {
 	col := &d.rel.Columns[i]
-	name := chooseName(d.rel.Name, col.Name, "seq", func(name string) bool {
-		return d.a.relationTaken(d.rel.Schema, name) || name == d.rel.Name ||
-			slices.ContainsFunc(d.sequences, func(s plan.NewSequence) bool { return s.Relation.Name == name })
-	})
+	isTaken := func(name string) bool {
+		if d.a.relationTaken(d.rel.Schema, name) {
+			return true
+		}
+		// The relations that this statement creates are not in the catalog yet.
+		return name == d.rel.Name || slices.ContainsFunc(d.sequences, func(s plan.NewSequence) bool { return s.Relation.Name == name })
+	}
+	name := chooseName(d.rel.Name, col.Name, "seq", isTaken)
 	var rest []*pg.Node
 	for _, n := range options {
 		e := n.GetDefElem()
