@@ -99,7 +99,8 @@ func (call *aggCall) arguments(ectx *expr.Ctx, r row.Row) (args []row.Value, ok 
 // add takes one input row; bytes is what the state keeps of it.
 func (call *aggCall) add(x *execution, s *aggState, r row.Row) (bytes int64, err error) {
 	ectx := x.ectx
-	if len(call.args) == 1 && call.filter == nil && s.seen == nil && call.order == nil && !call.nulls {
+	keepsArguments := s.seen != nil || call.order != nil // for DISTINCT or ORDER BY
+	if len(call.args) == 1 && !keepsArguments && call.filter == nil && !call.nulls {
 		// Nothing keeps the list of arguments, so the most common calls need not allocate one.
 		if x.argument[0], err = call.args[0](ectx, r); err != nil || x.argument[0].IsNull() {
 			return 0, err

@@ -143,14 +143,22 @@ func (f *filler) valueOf(ectx *expr.Ctx, r row.Row, bucket row.Value) (row.Value
 	}
 	back, forth := uint64(at-f.before.at), uint64(after.at-at)
 	hasBefore, hasAfter := !f.before.value.IsNull() && back <= f.maxGap, !after.value.IsNull() && forth <= f.maxGap
-	switch m := f.Method; {
-	case m == plan.FillLinear && hasBefore && hasAfter && f.before.at < after.at && back+forth <= f.maxGap:
+	method := f.Method
+	if method == plan.FillNearest {
+		method = plan.FillBackward
+		if hasBefore && (!hasAfter || back <= forth) {
+			method = plan.FillForward
+		}
+	}
+	isBetweenAnchors := hasBefore && hasAfter && f.before.at < after.at
+	switch {
+	case method == plan.FillLinear && isBetweenAnchors && back+forth <= f.maxGap:
 		return expr.Interpolate(f.Value.Type().OID, f.before.value, after.value, int64(back), int64(forth))
-	case hasBefore && (m == plan.FillForward || m == plan.FillNearest && (!hasAfter || back <= forth)):
+	case method == plan.FillForward && hasBefore:
 		return f.before.value, nil
-	case hasAfter && (m == plan.FillBackward || m == plan.FillNearest):
+	case method == plan.FillBackward && hasAfter:
 		return after.value, nil
-	case m == plan.FillConstant && (hasBefore || f.maxGap == math.MaxUint64):
+	case method == plan.FillConstant && (hasBefore || f.maxGap == math.MaxUint64):
 		return f.constant, nil
 	}
 	return row.Null, nil

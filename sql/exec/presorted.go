@@ -49,8 +49,13 @@ func (c *presortedCursor) next() (rows []row.Row, err error) {
 			c.sorted.close()
 		}
 		c.sorted, c.runs.key = nil, nil
-		if rows, err = c.runs.next(); err != nil || len(rows) == 0 || c.op.sorts && len(rows) == 1 && len(c.runs.rest) > 0 {
+		if rows, err = c.runs.next(); err != nil || len(rows) == 0 {
 			return rows, err
+		}
+		// Rows are left over in the batch only if they begin the next run.
+		isRunComplete := len(c.runs.rest) > 0
+		if c.op.sorts && isRunComplete && len(rows) == 1 {
+			return rows, nil
 		}
 		if c.sorted, err = c.op.over(opened{&prefixed{rows: rows, cursor: &c.runs}}).open(c.runs.x); err != nil {
 			c.sorted = nil

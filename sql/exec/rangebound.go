@@ -97,8 +97,9 @@ func applyCast(ctx *expr.Ctx, cast expr.CastFunc, v row.Value) (row.Value, error
 func pastMidnight(t row.Type, op string, from, by, to row.Value) error {
 	_, _, micros := by.Interval()
 	order := row.CompareTyped(t, to, from)
+	movedAsAsked := op == "+" && order >= 0 || op == "-" && order <= 0
 	switch {
-	case micros < 24*time.Hour.Microseconds() && (op == "+" && order >= 0 || op == "-" && order <= 0):
+	case movedAsAsked && micros < 24*time.Hour.Microseconds():
 		return nil
 	case t.OID == row.TimeTZ: // the day ends at another instant in each zone
 		return errs.SQL(codes.FeatureNotSupported, "a RANGE frame over time with time zone cannot reach past midnight")

@@ -192,7 +192,10 @@ func (c *compiler) pointPlan(node plan.Node) (*pointPlan, error) {
 		return nil, nil
 	}
 	path := c.step(scan).Path
-	if !path.Point() || expr.HasSubquery(filter.Cond) || project != nil && plan.HasSubquery(project) {
+	if !path.Point() || expr.HasSubquery(filter.Cond) {
+		return nil, nil
+	}
+	if project != nil && plan.HasSubquery(project) {
 		return nil, nil
 	}
 	p := &pointPlan{rel: scan.Relation, lock: max(lock, scan.Lock)}

@@ -30,7 +30,8 @@ type sliding struct {
 // for a sum of floats, which PostgreSQL rounds after each row.
 func slidingOf(p *partition) *sliding {
 	agg, frame := p.call.agg, p.call.frame
-	if p.size < slideFrom || !p.call.repeatable || frame.Start.Kind == plan.UnboundedPreceding && frame.Exclude == plan.ExcludeNoOthers {
+	frameOnlyGrows := frame.Start.Kind == plan.UnboundedPreceding && frame.Exclude == plan.ExcludeNoOthers
+	if p.size < slideFrom || !p.call.repeatable || frameOnlyGrows {
 		return nil
 	}
 	switch name, typ := agg.fn.Name, agg.typ.OID; {
@@ -38,8 +39,10 @@ func slidingOf(p *partition) *sliding {
 		return &sliding{p: p, state: &slidingExtreme{p: p, sign: -1}}
 	case name == "max":
 		return &sliding{p: p, state: &slidingExtreme{p: p, sign: 1}}
-	case name == "count", name == "sum" && (typ == row.Int8 || typ == row.Numeric),
-		name == "avg" && (typ == row.Numeric || typ == row.Float8 && agg.filter == nil):
+	case name == "count",
+		name == "sum" && (typ == row.Int8 || typ == row.Numeric),
+		name == "avg" && typ == row.Numeric,
+		name == "avg" && typ == row.Float8 && agg.filter == nil:
 		s := &slidingSum{agg: agg, numerics: row.NumericFromInt(0), scales: map[int32]int64{}}
 		s.floats.SetPrec(exactBits)
 		return &sliding{p: p, state: s}

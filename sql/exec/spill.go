@@ -43,8 +43,11 @@ func (r *reservation) grow(n int64) {
 // than the buffers for spilling would take.
 func (r *reservation) full() bool {
 	all := r.s.used + r.s.spillable
-	pressed := r.s.short() || all > 2*r.s.budget || r.s.isCrowded()
-	return all > r.s.budget && r.spillable > r.s.budget/leastShare || pressed && r.spillable > int64(r.s.partitionBlock())<<partitionBits
+	isPressed := r.s.short() || all > 2*r.s.budget || r.s.isCrowded()
+	if all > r.s.budget && r.spillable > r.s.budget/leastShare {
+		return true
+	}
+	return isPressed && r.spillable > int64(r.s.partitionBlock())<<partitionBits
 }
 
 // isCrowded reports whether the statement can spill, and the running statements together have overdrawn the shared pool.
