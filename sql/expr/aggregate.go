@@ -461,7 +461,11 @@ func (m *pairMoments) Add(_ *Ctx, args []row.Value) error {
 		m.sxx += tx * tx * scale
 		m.syy += ty * ty * scale
 		m.sxy += tx * ty * scale
-		if isInf(m.sx, m.sxx) && finiteX || isInf(m.sy, m.syy) && finiteY || isInf(m.sxy) && finiteX && finiteY {
+		// An infinite sum is an overflow only if its inputs were finite.
+		overflowsX := finiteX && isInf(m.sx, m.sxx)
+		overflowsY := finiteY && isInf(m.sy, m.syy)
+		overflowsProduct := finiteX && finiteY && isInf(m.sxy)
+		if overflowsX || overflowsY || overflowsProduct {
 			return errFloatRange
 		}
 		for _, sum := range []*float64{&m.sxx, &m.syy, &m.sxy} {
@@ -471,7 +475,7 @@ func (m *pairMoments) Add(_ *Ctx, args []row.Value) error {
 		}
 		return nil
 	}
-	// What is infinite or no number stays so, although the sums of one row are 0.
+	// The sums of squares are 0 after the first row, unless its value is infinite or NaN.
 	if math.IsNaN(x) || math.IsInf(x, 0) {
 		m.sxx, m.sxy = math.NaN(), math.NaN()
 	}

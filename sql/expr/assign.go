@@ -59,8 +59,10 @@ func assignWithin(ctx *Ctx, array row.Value, subscripts []row.Value, value row.V
 		return value, nil
 	}
 	list := slices.Clone(array.List())
-	if at := subscripts[0]; !grows && !at.IsNull() && (at.Int() < 1 || at.Int() > int64(len(list))) {
-		return row.Null, errs.SQL(codes.ArraySubscript, "array subscript out of range")
+	if at := subscripts[0]; !grows && !at.IsNull() {
+		if at.Int() < 1 || at.Int() > int64(len(list)) {
+			return row.Null, errs.SQL(codes.ArraySubscript, "array subscript out of range")
+		}
 	}
 	if subscripts[0].Int() > int64(max(maxElements, len(list))) {
 		return row.Null, errArraySize

@@ -241,7 +241,8 @@ func ValueAt(typ row.OID, point int64) row.Value {
 // timeBucket is time_bucket(width, time [, zone] [, origin] [, offset]). Only the forms with a zone are called with NULLs.
 func timeBucket(_ []row.Type, result row.Type) evalFunc {
 	return func(_ *Ctx, args []row.Value) (row.Value, error) {
-		if args[0].IsNull() || args[1].IsNull() || len(args) > 2 && args[2].IsNull() {
+		hasNullZone := len(args) > 2 && args[2].IsNull()
+		if args[0].IsNull() || args[1].IsNull() || hasNullZone {
 			return row.Null, nil
 		}
 		b, err := NewBuckets(result.OID, args[0], args[2:]...)

@@ -49,6 +49,9 @@ func parseCasts(text string) ([]CastRule, map[castPair]CastContext) {
 	return rules, pairs
 }
 
+// stringCategory is the pg_type.typcategory of text, varchar and the other string types.
+const stringCategory = 'S'
+
 // CanCast reports whether a value of type from may become one of type to in a context (PostgreSQL's
 // find_coercion_pathway): by pg_cast, element by element for arrays, by text form to any string type on assignment and
 // from any string type explicitly. An unknown literal becomes anything.
@@ -70,15 +73,18 @@ func CanCast(from, to row.OID, context CastContext) bool {
 		}
 	}
 	if from == row.Record || to == row.Record {
-		return from == row.Record && category(to) == 'S' && context >= Assignment || category(from) == 'S' && context == Explicit
+		if from == row.Record && category(to) == stringCategory && context >= Assignment {
+			return true
+		}
+		return category(from) == stringCategory && context == Explicit
 	}
 	if !row.Supported(from) && !row.Supported(to) {
 		return false
 	}
-	if category(to) == 'S' {
+	if category(to) == stringCategory {
 		return context >= Assignment
 	}
-	return category(from) == 'S' && context >= Explicit
+	return category(from) == stringCategory && context >= Explicit
 }
 
 // CommonType is the type that CASE, UNION, VALUES, ARRAY, GREATEST and IN give to values of several types (PostgreSQL

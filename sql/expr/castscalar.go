@@ -40,11 +40,12 @@ func makeScalarCasts() map[castPair]CastFunc {
 		{row.Time, row.Interval}:         pure(func(v row.Value) (row.Value, error) { return row.NewInterval(0, 0, v.Int()), nil }),
 		{row.Interval, row.Time}:         pure(intervalToTime),
 	}
-	for to, width := range map[row.OID]int{row.Int2: 16, row.Int4: 32, row.Int8: 64} {
-		for _, from := range []row.OID{row.Int2, row.Int4, row.Int8} {
+	integerWidths := map[row.OID]int{row.Int2: 16, row.Int4: 32, row.Int8: 64}
+	for to, width := range integerWidths {
+		for from, fromWidth := range integerWidths {
 			m[castPair{from, to}] = pure(func(v row.Value) (row.Value, error) { return fit(v.Int(), width) })
-			if from == row.Int2 || to == row.Int8 || from == row.Int4 && to == row.Int4 {
-				m[castPair{from, to}] = nil // widening
+			if fromWidth <= width {
+				m[castPair{from, to}] = nil // Every value fits as it is.
 			}
 		}
 		for _, from := range []row.OID{row.Float4, row.Float8} {

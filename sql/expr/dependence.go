@@ -88,8 +88,8 @@ func NullWith(e Expr, isNull func(Expr) bool) bool {
 	case *Not:
 		return NullWith(e.Arg, isNull)
 	case *Call:
-		return e.Func.Strict && e.Func.Kind == ScalarFunc && !e.VariadicArray &&
-			slices.ContainsFunc(e.Args, func(arg Expr) bool { return NullWith(arg, isNull) })
+		propagatesNull := e.Func.Strict && e.Func.Kind == ScalarFunc && !e.VariadicArray
+		return propagatesNull && slices.ContainsFunc(e.Args, func(arg Expr) bool { return NullWith(arg, isNull) })
 	}
 	return false
 }
@@ -112,8 +112,11 @@ func (f *Func) NeedsSession() bool {
 	if f.Queries || featureFunctions[f.Name] == "zk" && f.Volat != Immutable {
 		return true
 	}
-	return f.OID != 0 && f.Volat != Immutable && !slices.Contains(sessionless, f.Name) && (slices.Contains(sessionNames, f.Name) ||
-		slices.ContainsFunc(sessionPrefixes, func(p string) bool { return strings.HasPrefix(f.Name, p) }))
+	if f.OID == 0 || f.Volat == Immutable || slices.Contains(sessionless, f.Name) {
+		return false
+	}
+	beginsName := func(prefix string) bool { return strings.HasPrefix(f.Name, prefix) }
+	return slices.Contains(sessionNames, f.Name) || slices.ContainsFunc(sessionPrefixes, beginsName)
 }
 
 // AsksModel returns the name of a function in e whose answer comes from the operator's model, or "".
@@ -129,7 +132,7 @@ func AsksModel(e Expr) (name string) {
 
 // CastNeedsSession reports whether a cast looks up the name of a relation, a schema, a role or a user's type.
 func CastNeedsSession(c *Cast) bool {
-	named := func(t row.Type) bool {
+	isObjectID := func(t row.Type) bool {
 		return t.OID == row.RegClass || t.OID == row.RegNamespace || t.OID == row.RegRole
 	}
 	from := c.Arg.Type()
@@ -137,5 +140,7 @@ func CastNeedsSession(c *Cast) bool {
 		_, builtin, _ := regLookup(nil, row.RegType, name.Value.Str())
 		return !builtin
 	}
-	return named(c.To) && (isString(from.OID) || from.OID == row.Unknown) || named(from) && isString(c.To.OID)
+	parsesName := isObjectID(c.To) && (isString(from.OID) || from.OID == row.Unknown)
+	printsName := isObjectID(from) && isString(c.To.OID)
+	return parsesName || printsName
 }

@@ -27,8 +27,13 @@ func enumOf(f func(numbers []row.Value, args []row.Value) (row.Value, error)) bi
 
 func enumRange(numbers, args []row.Value) (row.Value, error) {
 	out := []row.Value{}
+	hasLower := len(args) == 2 && !args[0].IsNull()
+	hasUpper := len(args) == 2 && !args[1].IsNull()
 	for _, n := range numbers {
-		if len(args) == 2 && (!args[0].IsNull() && n.Int() < args[0].Int() || !args[1].IsNull() && n.Int() > args[1].Int()) {
+		if hasLower && n.Int() < args[0].Int() {
+			continue
+		}
+		if hasUpper && n.Int() > args[1].Int() {
 			continue
 		}
 		out = append(out, n)

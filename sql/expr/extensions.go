@@ -35,7 +35,8 @@ func IsExtension(name string) bool {
 // InExtension reports whether a built-in function belongs to one of those extensions, which PostgreSQL installs in any schema.
 func InExtension(name string) bool {
 	others := []string{"unaccent", "digest", "hmac", "gen_random_bytes", "gen_random_uuid", "encrypt", "decrypt", "encrypt_iv", "decrypt_iv"}
-	return (strings.HasPrefix(name, "uuid_generate_") || strings.HasPrefix(name, "uuid_ns_") || name == "uuid_nil" || slices.Contains(others, name)) && HasFunction(name)
+	makesUUID := strings.HasPrefix(name, "uuid_generate_") || strings.HasPrefix(name, "uuid_ns_") || name == "uuid_nil"
+	return (makesUUID || slices.Contains(others, name)) && HasFunction(name)
 }
 
 var digests = map[string]func() hash.Hash{"md5": md5.New, "sha1": sha1.New, "sha224": sha256.New224, "sha256": sha256.New, "sha384": sha512.New384, "sha512": sha512.New}

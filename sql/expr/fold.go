@@ -21,7 +21,8 @@ func Fold(e Expr) Expr {
 	folded := MapChildren(e, Fold)
 	switch f := folded.(type) {
 	case *Call:
-		if f.Func.Kind != ScalarFunc || f.Func.Volat != Immutable || f.Func.Routine != nil || !constants(f.Args) || multiplies(f) {
+		isImmutableBuiltin := f.Func.Kind == ScalarFunc && f.Func.Volat == Immutable && f.Func.Routine == nil
+		if !isImmutableBuiltin || !constants(f.Args) || multiplies(f) {
 			return folded
 		}
 	case *Cast:

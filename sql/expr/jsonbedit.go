@@ -52,7 +52,11 @@ func jsonbDeleteKeys(a, b row.Value) (row.Value, error) {
 			if k.IsNull() {
 				continue
 			}
-			if kind == "object" && m.key == k.Str() || kind == "array" && m.value[0] == '"' && jsonUnquote(m.value) == k.Str() {
+			if kind == "object" && m.key == k.Str() {
+				return true
+			}
+			isStringElement := kind == "array" && m.value[0] == '"'
+			if isStringElement && jsonUnquote(m.value) == k.Str() {
 				return true
 			}
 		}
@@ -106,7 +110,8 @@ const (
 
 // jsonbEdit changes the member at path; edit gets its text and whether it exists.
 func jsonbEdit(s string, path []row.Value, edit func(old string, exists bool) (string, editAction), create bool, depth int) (string, error) {
-	if len(path) == 0 || depth == 1 && !create && (s == "[]" || s == "{}") {
+	isEmptyDocument := depth == 1 && (s == "[]" || s == "{}")
+	if len(path) == 0 || isEmptyDocument && !create {
 		return s, nil
 	}
 	step := path[0]

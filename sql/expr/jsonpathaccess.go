@@ -175,11 +175,15 @@ func pathLevel(text string) int {
 
 // emitLevels emits an item and its descendants, parents first, as far as their depth is between first and last.
 func (r *pathRun) emitLevels(item pathItem, depth, first, last int, emit pathSink) error {
-	if depth >= first || depth > 0 && min(first, last) == lastLevel && !item.isContainer() {
+	wantsLeaves := min(first, last) == lastLevel
+	isWantedLeaf := wantsLeaves && depth > 0 && !item.isContainer()
+	if depth >= first || isWantedLeaf {
 		err := emit(item)
 		_, suppressible := err.(pathError)
+		isSuppressed := suppressible && (r.silent || r.conditions > 0)
 		// As in PostgreSQL, a suppressed error at the top does not keep the descendants from being tried.
-		if goesOn := suppressible && (r.silent || r.conditions > 0) && depth == 0 && item.isContainer(); err != nil && !goesOn {
+		goesOn := isSuppressed && depth == 0 && item.isContainer()
+		if err != nil && !goesOn {
 			return err
 		}
 	}

@@ -113,10 +113,15 @@ func (r *pathRun) testPair(n *row.PathNode, a, b pathItem) (_ pathTruth, err err
 	default:
 		order = strings.Compare(a.json, b.json) // "false" sorts before "true"
 	}
-	if n.Op == "!=" {
+	switch {
+	case n.Op == "!=":
 		return pathTruthOf(order != 0), err
+	case order < 0:
+		return pathTruthOf(n.Op[0] == '<'), err
+	case order > 0:
+		return pathTruthOf(n.Op[0] == '>'), err
 	}
-	return pathTruthOf(order < 0 && n.Op[0] == '<' || order > 0 && n.Op[0] == '>' || order == 0 && strings.HasSuffix(n.Op, "=")), err
+	return pathTruthOf(strings.HasSuffix(n.Op, "=")), err
 }
 
 // newlineFlags translates XQuery's flags s and m into the flag of a PostgreSQL regular expression.

@@ -224,7 +224,9 @@ func jsonGetField(text bool) binaryFunc {
 // jsonGetElement is -> and ->> with an index; a jsonb scalar counts as an array of itself.
 func jsonGetElement(text, binary bool) binaryFunc {
 	return func(a, b row.Value) (row.Value, error) {
-		if k := jsonbKind(a.Str()); binary && k != "array" && k != "object" && (b.Int() == 0 || b.Int() == -1) {
+		kind := jsonbKind(a.Str())
+		isScalar := kind != "array" && kind != "object"
+		if binary && isScalar && (b.Int() == 0 || b.Int() == -1) {
 			return jsonPart(a.Str(), true, text), nil
 		}
 		s, ok := jsonElement(a.Str(), b.Int())

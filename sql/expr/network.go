@@ -190,7 +190,9 @@ func abbreviateNetwork(p netip.Prefix) string {
 		return strings.Join(groups, ":") + mask
 	}
 	before, after := groups[:from], groups[from+zeros:]
-	if from == 0 && len(groups) > 6 && (zeros == 6 || zeros == 5 && groups[5] == "ffff") {
+	// The addresses ::a.b.c.d and ::ffff:a.b.c.d end with an IPv4 address, which is written in octets.
+	mayEmbedIPv4 := from == 0 && len(groups) > 6
+	if mayEmbedIPv4 && (zeros == 6 || zeros == 5 && groups[5] == "ffff") {
 		octets := strings.Split(netip.AddrFrom4([4]byte(b[12:])).String(), ".")[:max((p.Bits()+7)/8-12, 2)]
 		after = append(after[:6-zeros], strings.Join(octets, "."))
 	}

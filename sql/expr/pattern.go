@@ -237,7 +237,9 @@ func QuoteIdent(s string) string {
 	plain := s != ""
 	for i := range len(s) {
 		c := s[i]
-		if !(c >= 'a' && c <= 'z' || c == '_' || i > 0 && (c >= '0' && c <= '9')) {
+		mayBegin := c >= 'a' && c <= 'z' || c == '_'
+		mayFollow := i > 0 && isDigit(c)
+		if !mayBegin && !mayFollow {
 			plain = false
 			break
 		}

@@ -85,9 +85,10 @@ func commonRecord(oid row.OID, types []row.Type) row.Type {
 
 // alike reports whether two record types have fields of the same names and types, whatever their modifiers and collations.
 func alike(a, b row.Type) bool {
-	x, first := a.Fields()
-	y, second := b.Fields()
-	return first && second && slices.EqualFunc(x, y, func(f, g row.Field) bool { return f.Name == g.Name && f.Type.WithoutMod().Same(g.Type.WithoutMod()) })
+	x, knowsA := a.Fields()
+	y, knowsB := b.Fields()
+	sameField := func(f, g row.Field) bool { return f.Name == g.Name && f.Type.WithoutMod().Same(g.Type.WithoutMod()) }
+	return knowsA && knowsB && slices.EqualFunc(x, y, sameField)
 }
 
 func withoutFieldMods(t row.Type) row.Type {

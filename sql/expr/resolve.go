@@ -97,7 +97,11 @@ func (f *Func) Hashable() bool {
 		return false
 	}
 	a, b := f.Args[0], f.Args[1]
-	return a == b || row.KindOf(a) == row.KindOf(b) && a != row.Timestamp && a != row.TimestampTZ && a != row.BPChar
+	if a == b {
+		return true
+	}
+	needsSameType := a == row.Timestamp || a == row.TimestampTZ || a == row.BPChar
+	return !needsSameType && row.KindOf(a) == row.KindOf(b)
 }
 
 func callText(name string, args []row.Type) string {
@@ -222,7 +226,7 @@ func choose(all []candidate, args []row.Type) (*candidate, error) {
 		fit = keepBest(fit, func(c candidate) int {
 			n := 0
 			for i, a := range args {
-				if a.OID != row.Unknown && (c.args[i] == a.OID || preferred(c.args[i]) && category(c.args[i]) == category(a.OID)) {
+				if a.OID != row.Unknown && isSameOrPreferred(c.args[i], a.OID) {
 					n++
 				}
 			}
@@ -237,6 +241,11 @@ func choose(all []candidate, args []row.Type) (*candidate, error) {
 	}
 	return nil, errs.SQL(codes.AmbiguousFunction, "function %s is not unique", callText(fit[0].f.Name, args)).WithHint(
 		"Could not choose a best candidate function. You might need to add explicit type casts.")
+}
+
+// isSameOrPreferred reports whether a parameter has the type of its argument, or the preferred type of the argument's category.
+func isSameOrPreferred(param, arg row.OID) bool {
+	return param == arg || preferred(param) && category(param) == category(arg)
 }
 
 func someUnknown(args []row.Type) bool {

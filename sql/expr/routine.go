@@ -29,7 +29,11 @@ type Resumable interface {
 
 // is reports whether two calls are of the same function.
 func (f *Func) is(other *Func) bool {
-	return f == other || f.Routine != nil && other.Routine != nil && f.OID == other.OID && f.Routine.Collation == other.Routine.Collation
+	if f == other {
+		return true
+	}
+	areRoutines := f.Routine != nil && other.Routine != nil
+	return areRoutines && f.OID == other.OID && f.Routine.Collation == other.Routine.Collation
 }
 
 // HasEffects reports whether the number and the order of a function's calls matter.
@@ -69,9 +73,21 @@ func (f *Func) Repeatable() bool {
 	if f.Routine != nil {
 		return f.Routine.Sealed
 	}
-	return f.Volat == Immutable || f.Volat == Stable && !f.NeedsSession() && (len(f.Args) > 0 || f.Variadic != 0 || strings.Contains(f.Name, "_build_")) &&
-		(f.Name != "age" || len(f.Args) > 1) && f.Name != "format_type" && !strings.HasPrefix(f.Name, "enum_") && !strings.HasPrefix(f.Name, "local") &&
-		!strings.HasPrefix(f.Name, "pg_timezone")
+	if f.Volat != Stable {
+		return f.Volat == Immutable
+	}
+	return !f.NeedsSession() && !f.readsClockOrCatalog()
+}
+
+// readsClockOrCatalog reports whether a stable built-in function depends on the present time or on definitions that may change.
+func (f *Func) readsClockOrCatalog() bool {
+	// Without arguments the result must come from elsewhere, as that of now() does. The exceptions build an empty JSON value.
+	takesNothing := len(f.Args) == 0 && f.Variadic == 0 && !strings.Contains(f.Name, "_build_")
+	countsFromToday := f.Name == "age" && len(f.Args) <= 1
+	if takesNothing || countsFromToday || strings.HasPrefix(f.Name, "local") {
+		return true
+	}
+	return f.Name == "format_type" || strings.HasPrefix(f.Name, "enum_") || strings.HasPrefix(f.Name, "pg_timezone")
 }
 
 // routineFuncs are the functions that came with routines, triggers and composite types.

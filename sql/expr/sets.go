@@ -56,7 +56,10 @@ func seriesInt(_ *Ctx, args []row.Value) (Series, error) {
 	}
 	inRange := true
 	return func(list []row.Value, n int) ([]row.Value, error) {
-		for len(list) < n && inRange && (step > 0 && at <= to || step < 0 && at >= to) {
+		for len(list) < n && inRange {
+			if isPastEnd := step > 0 && at > to || step < 0 && at < to; isPastEnd {
+				break
+			}
 			list = append(list, row.NewInt(at))
 			at, inRange = add64(at, step)
 		}

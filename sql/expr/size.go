@@ -103,10 +103,11 @@ func sizedParse(cast CastFunc) CastFunc {
 
 // sizedSet makes a function that cuts a text or a JSON value into rows ask the budget first. Commas stand for a JSON value's members.
 func sizedSet(name string, types []row.Type, set func(*Ctx, []row.Value) ([]row.Row, error)) func(*Ctx, []row.Value) ([]row.Row, error) {
+	takesJSON := len(types) > 0 && (types[0].OID == row.JSON || types[0].OID == row.JSONB)
 	separator := func([]row.Value) string { return "," }
 	if name == "string_to_table" {
 		separator = func(args []row.Value) string { return args[1].Str() }
-	} else if set == nil || len(types) == 0 || types[0].OID != row.JSON && types[0].OID != row.JSONB {
+	} else if set == nil || !takesJSON {
 		return set
 	}
 	return func(ctx *Ctx, args []row.Value) ([]row.Row, error) {

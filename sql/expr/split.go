@@ -99,7 +99,7 @@ func parseIdent(args []row.Value) (row.Value, error) {
 			s = s[i:]
 		} else {
 			i := 0
-			for i < len(s) && (s[i] == '_' || s[i] >= 0x80 || s[i]|0x20 >= 'a' && s[i]|0x20 <= 'z' || i > 0 && (s[i] >= '0' && s[i] <= '9' || s[i] == '$')) {
+			for i < len(s) && inIdentifier(s[i], i) {
 				i++
 			}
 			if i == 0 {
@@ -120,6 +120,15 @@ func parseIdent(args []row.Value) (row.Value, error) {
 		}
 		s = s[1:]
 	}
+}
+
+// inIdentifier reports whether an unquoted identifier may have the byte c at an index.
+func inIdentifier(c byte, index int) bool {
+	if isDigit(c) || c == '$' {
+		return index > 0
+	}
+	isLetter := c|0x20 >= 'a' && c|0x20 <= 'z'
+	return isLetter || c == '_' || c >= 0x80
 }
 
 func lowerASCII(r rune) rune {

@@ -135,7 +135,8 @@ func makeDate(args []row.Value) (row.Value, error) {
 func makeTime(args []row.Value) (row.Value, error) {
 	h, m, s := args[0].Int(), args[1].Int(), math.RoundToEven(args[2].Float()*1e6)
 	micros := h*microsPerHour + m*60*microsPerSecond + int64(s)
-	if h < 0 || h > 24 || m < 0 || m > 59 || !(s >= 0 && s <= 60e6) || micros > microsPerDay {
+	secondsFit := s >= 0 && s <= 60e6 // NaN fails this test too.
+	if h < 0 || h > 24 || m < 0 || m > 59 || !secondsFit || micros > microsPerDay {
 		return row.Null, errs.SQL(codes.DatetimeFieldOverflow, "time field value out of range: %d:%02d:%02g", h, m, args[2].Float())
 	}
 	return row.NewTime(micros), nil
