@@ -88,7 +88,9 @@ func Log10(x float64) float64 {
 
 // Pow takes a negative base only with a whole exponent.
 func Pow(x, y float64) float64 {
-	if !ordinary(x) || !(math.Abs(y) < 1e300) || y == 0 || y == 1 || y == 2 || y == -1 || y == 0.5 {
+	isUsualExponent := math.Abs(y) < 1e300 // NaN fails this test too.
+	isSimpleExponent := y == 0 || y == 1 || y == 2 || y == -1 || y == 0.5
+	if !ordinary(x) || !isUsualExponent || isSimpleExponent {
 		return math.Pow(x, y)
 	}
 	power := wideLog(math.Abs(x)).times(wide{hi: y}).exp()
