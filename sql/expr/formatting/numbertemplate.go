@@ -33,7 +33,9 @@ func parseNumberTemplate(s string) (*NumberTemplate, error) {
 
 // conflict reports why a pattern cannot follow the earlier ones.
 func (t *NumberTemplate) conflict(word string) string {
-	point, signs := word == "." || word == "D", t.sign || t.minus || t.plus
+	point := word == "." || word == "D"
+	hasSign := t.sign || t.minus || t.plus
+	hasOtherFormat := t.blank || t.fill || t.brackets || t.Roman || t.Shifts
 	switch {
 	case word == "":
 	case t.Exponent:
@@ -46,11 +48,12 @@ func (t *NumberTemplate) conflict(word string) string {
 		return `cannot use "V" and decimal point together`
 	case word == "S" && t.sign:
 		return `cannot use "S" twice`
-	case word == "S" && (signs || t.brackets), (word == "MI" || word == "PL" || word == "SG") && t.sign:
+	case word == "S" && (hasSign || t.brackets),
+		(word == "MI" || word == "PL" || word == "SG") && t.sign:
 		return `cannot use "S" and "PL"/"MI"/"SG"/"PR" together`
-	case word == "PR" && signs:
+	case word == "PR" && hasSign:
 		return `cannot use "PR" and "S"/"PL"/"MI"/"SG" together`
-	case word == "EEEE" && (signs || t.blank || t.fill || t.brackets || t.Roman || t.Shifts):
+	case word == "EEEE" && (hasSign || hasOtherFormat):
 		return `"EEEE" is incompatible with other formats`
 	}
 	return ""

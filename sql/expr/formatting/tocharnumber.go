@@ -109,8 +109,10 @@ func newNumberWriter(t *NumberTemplate, digits string) *numberWriter {
 	if w.padding = t.before - len(whole); w.padding < 0 {
 		w.padding, w.digits = 0, strings.Repeat("#", t.before)+"."+strings.Repeat("#", t.After)
 	}
-	w.needsSign = !t.minus && (t.plus || t.sign || !t.fill || w.symbol == '-')
-	t.brackets = t.brackets && (t.plus || t.minus || !t.fill || w.symbol == '-')
+	// A number that is not negative has a blank in the place of its sign, unless FM removes it.
+	hasSignOrBlank := w.symbol == '-' || !t.fill
+	w.needsSign = !t.minus && (t.plus || t.sign || hasSignOrBlank)
+	t.brackets = t.brackets && (t.plus || t.minus || hasSignOrBlank)
 	w.signTrails = t.sign && (t.signAt < 0 || t.signAt == t.before)
 	if t.fill && t.point && strings.Contains(w.digits, ".") {
 		w.last = max(len(strings.TrimRight(w.digits, "0"))-1, min(len(w.digits)-1, t.zeroTo-w.padding))
@@ -180,7 +182,9 @@ func (w *numberWriter) digit(forced bool) bool {
 	loneZero := !w.zeros && w.next == 0 && w.digits[0] == '0' && w.After != 0
 	onlyZero := w.last >= 0 && w.digits[w.last] == '.'
 	leadingZero := w.zeros && w.place >= w.zeroFrom
-	if w.needsSign && (w.place >= w.padding || leadingZero) && (!loneZero || onlyZero) && !w.signTrails {
+	// A leading sign comes directly before the first character that is shown.
+	isShown := (w.place >= w.padding || leadingZero) && (!loneZero || onlyZero)
+	if w.needsSign && !w.signTrails && isShown {
 		w.needsSign = false
 		if w.brackets {
 			w.bracket('<')

@@ -39,7 +39,7 @@ func (r *numberReader) digit(word string) {
 		if c == '<' && r.t.brackets {
 			c = '-'
 		}
-		if c == '-' || c == '+' {
+		if isSign(c) {
 			if r.sign, r.s = c, r.s[1:]; r.s == "" {
 				return
 			}
@@ -63,12 +63,14 @@ func (r *numberReader) digit(word string) {
 	}
 	switch {
 	case r.sign != 0 || r.before+r.after == 0:
-	case r.t.sign && read && len(r.s) > 1 && (r.s[1] == '-' || r.s[1] == '+'):
+	case r.t.sign && read && len(r.s) > 1 && isSign(r.s[1]): // The sign of S follows the digit.
 		r.sign, r.s = r.s[1], r.s[1:]
-	case !read && (r.t.plus || r.t.minus) && (r.s[0] == '-' || r.s[0] == '+'):
+	case !read && (r.t.plus || r.t.minus) && isSign(r.s[0]): // The sign of PL or MI is in the place of the digit.
 		r.sign = r.s[0]
 	}
 }
+
+func isSign(c byte) bool { return c == '-' || c == '+' }
 
 // part reads what one part of the template stands for.
 func (r *numberReader) part(word string) {

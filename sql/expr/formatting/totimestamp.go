@@ -39,7 +39,9 @@ func badFormat(format string, args ...any) *errs.Error {
 }
 
 func isSeparator(c byte) bool {
-	return c > ' ' && c < 0x7f && !isDigit(c) && (c|0x20 < 'a' || c|0x20 > 'z')
+	isVisibleASCII := c > ' ' && c < 0x7f
+	isLetter := c|0x20 >= 'a' && c|0x20 <= 'z'
+	return isVisibleASCII && !isLetter && !isDigit(c)
 }
 
 func (r *timeReader) skipBlanks() {
@@ -59,7 +61,7 @@ func (r *timeReader) read(template string) error {
 	parts, err := splitTemplate(template, dateWords, true)
 	for i := 0; err == nil && i < len(parts) && (r.rest != "" || r.standard); i++ {
 		p := parts[i]
-		if r.standard && (r.rest == "" || p.word == "" && !strings.HasPrefix(r.rest, p.text)) {
+		if r.standard && !r.mayMatch(p) {
 			return badFormat("the input does not match \"%s\" of the datetime format", p.text)
 		}
 		if p.word != "FX" && (p.word != "" || i == 0) {
@@ -79,6 +81,12 @@ func (r *timeReader) read(template string) error {
 		return badFormat("trailing characters remain in input string after datetime format")
 	}
 	return err
+}
+
+// mayMatch reports whether input is left for a part of the template, and begins with the part's text if the part is a literal.
+func (r *timeReader) mayMatch(p templatePart) bool {
+	isLiteral := p.word == ""
+	return r.rest != "" && (!isLiteral || strings.HasPrefix(r.rest, p.text))
 }
 
 func (p templatePart) numeric() bool {
