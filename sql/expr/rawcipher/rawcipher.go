@@ -38,7 +38,10 @@ func parseRawCipher(text string) (c rawCipher, _ error) {
 	if slices.Contains([]string{"bf", "blowfish", "des", "3des", "des3", "cast5"}, algorithm) {
 		return c, errs.SQL(codes.FeatureNotSupported, "cipher algorithm \"%s\" is not supported", algorithm).WithHint("Use aes.")
 	}
-	if algorithm != "aes" && algorithm != "rijndael" || hasMode && mode != "cbc" && mode != "ecb" || padding != "pkcs" && padding != "none" {
+	isAES := algorithm == "aes" || algorithm == "rijndael"
+	isKnownMode := !hasMode || mode == "cbc" || mode == "ecb"
+	isKnownPadding := padding == "pkcs" || padding == "none"
+	if !isAES || !isKnownMode || !isKnownPadding {
 		return c, unusable("No such cipher algorithm")
 	}
 	return rawCipher{chained: mode != "ecb", padded: padding == "pkcs"}, nil
