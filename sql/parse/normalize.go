@@ -21,7 +21,7 @@ func (s *Statement) QueryID() int64 {
 		switch piece := sql[t.start:t.end]; {
 		case t.kind == text || t.kind == number:
 			buf = append(buf, '?')
-		case piece == "-" && (before == operator || before == open || before == comma) && isDigit(z.at(z.pos)):
+		case piece == "-" && expectsOperand(before) && isDigit(z.at(z.pos)):
 			continue // the sign belongs to the constant
 		case t.kind == word:
 			buf = append(buf, strings.ToLower(piece)...)

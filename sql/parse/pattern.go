@@ -43,7 +43,9 @@ func (t *Pattern) String() string {
 	parts := make([]string, len(t.Parts))
 	for i, part := range t.Parts {
 		parts[i] = part.String()
-		if part.Kind == PatternAlternation || part.Kind == PatternConcatenation || t.Kind == PatternRepetition && part.Kind == PatternRepetition {
+		isCompound := part.Kind == PatternAlternation || part.Kind == PatternConcatenation
+		isNestedRepetition := t.Kind == PatternRepetition && part.Kind == PatternRepetition
+		if isCompound || isNestedRepetition {
 			parts[i] = "(" + parts[i] + ")"
 		}
 	}

@@ -135,8 +135,7 @@ func attachClauses(tree *pg.ParseResult, clauses map[int32]*Recognize, sql strin
 		call, function := recognizeCall(j), j.Rarg.GetRangeFunction()
 		c := clauses[call.Location]
 		// In "a CROSS JOIN b MATCH_RECOGNIZE (...)" the clause belongs to b, but the parser has joined a and b first.
-		if left := j.Larg.GetJoinExpr(); left != nil && left.Alias == nil && recognizeCall(left) == nil && left.Quals == nil && left.UsingClause == nil &&
-			(c.inputStart < 0 || c.inputStart > firstLocation(left.Larg)) {
+		if left := j.Larg.GetJoinExpr(); isBareJoin(left) && !c.encloses(left) {
 			inner := &pg.JoinExpr{Jointype: j.Jointype, Larg: left.Rarg, Rarg: j.Rarg}
 			j.Jointype, j.IsNatural, j.Larg, j.Rarg = left.Jointype, left.IsNatural, left.Larg, &pg.Node{Node: &pg.Node_JoinExpr{JoinExpr: inner}}
 			j = inner
@@ -150,6 +149,19 @@ func attachClauses(tree *pg.ParseResult, clauses map[int32]*Recognize, sql strin
 		}
 	}
 	return nil
+}
+
+// isBareJoin reports whether j, which may be nil, has no alias, ON or USING, and is not a rewritten MATCH_RECOGNIZE clause.
+func isBareJoin(j *pg.JoinExpr) bool {
+	if j == nil || j.Alias != nil || recognizeCall(j) != nil {
+		return false
+	}
+	return j.Quals == nil && j.UsingClause == nil
+}
+
+// encloses reports whether the parentheses before the clause hold a whole join, which is then the clause's input.
+func (c *Recognize) encloses(j *pg.JoinExpr) bool {
+	return c.inputStart >= 0 && c.inputStart <= firstLocation(j.Larg)
 }
 
 // firstLocation returns the least location in a tree.
@@ -224,7 +236,11 @@ func (p *clauseParser) atClause() bool {
 }
 
 func (p *clauseParser) startsSubclause(at int) bool {
-	return p.seesAt(at, "order", "by") || p.seesAt(at, "one", "row") || p.seesAt(at, "all", "rows") || p.seesAt(at, "after", "match") || p.seesAt(at, "pattern", "(")
+	return p.seesAt(at, "order", "by") ||
+		p.seesAt(at, "one", "row") ||
+		p.seesAt(at, "all", "rows") ||
+		p.seesAt(at, "after", "match") ||
+		p.seesAt(at, "pattern", "(")
 }
 
 // skipUntil returns the first token outside brackets for which stop is true, or that closes a bracket opened before from.
@@ -308,7 +324,11 @@ func (p *clauseParser) openingBefore() int {
 // endOfKey finds the end of an item of PARTITION BY or ORDER BY, which may be a column named "measures".
 func (p *clauseParser) endOfKey() int {
 	return p.skipUntil(p.at, func(at int) bool {
-		return p.seesAt(at, ",") || p.startsSubclause(at) || at > p.at && p.seesAt(at, "measures") && !p.seesAt(at-1, ".")
+		if p.seesAt(at, ",") || p.startsSubclause(at) {
+			return true
+		}
+		// The word "measures" names a column if it begins the item or follows a dot.
+		return at > p.at && p.seesAt(at, "measures") && !p.seesAt(at-1, ".")
 	})
 }
 
@@ -328,7 +348,10 @@ func (p *clauseParser) parseArgument(end int, set func(*pg.Node)) {
 			p.refuse("a subquery in MATCH_RECOGNIZE")
 			return
 		}
-		if t, next := p.peek(), p.tokens[p.at+1]; (t.text == "running" || t.text == "final") && next.unreserved && p.seesAt(p.at+2, "(") && !p.seesAt(p.at-1, ".") {
+		t, next := p.peek(), p.tokens[p.at+1]
+		mayBeKeyword := t.text == "running" || t.text == "final"
+		precedesCall := mayBeKeyword && next.unreserved && p.seesAt(p.at+2, "(")
+		if precedesCall && !p.seesAt(p.at-1, ".") { // After a dot the word is a name.
 			p.out.keep(done, t.from)
 			p.clause.Final[int32(next.from)], done = t.text == "final", t.to
 		}

@@ -86,7 +86,8 @@ func shapeOf(key []byte, sql string) (_ []byte, args []int32, ok bool) {
 			continue
 		}
 		start := t.start
-		if last.end == start && sql[last.start:last.end] == "-" && (before.kind == operator || before.kind == open || before.kind == comma) {
+		followsMinus := last.end == start && sql[last.start:last.end] == "-"
+		if followsMinus && expectsOperand(before.kind) {
 			start = last.start
 		}
 		n, err := strconv.ParseInt(sql[start:t.end], 10, 32)
@@ -106,22 +107,50 @@ func (s *Shape) simple(n *pg.Node) bool {
 	case *pg.Node_TransactionStmt:
 		return len(n.TransactionStmt.Options) == 0
 	case *pg.Node_SelectStmt:
-		q := n.SelectStmt
-		return len(q.FromClause) == 1 && q.FromClause[0].GetRangeVar() != nil && s.equalities(q.WhereClause) && allTargets(q.TargetList, isColumn) &&
-			proto.Equal(q, &pg.SelectStmt{TargetList: q.TargetList, FromClause: q.FromClause, WhereClause: q.WhereClause, LimitOption: q.LimitOption, Op: q.Op})
+		return s.simpleSelect(n.SelectStmt)
 	case *pg.Node_UpdateStmt:
 		u := n.UpdateStmt
-		return u.WithClause == nil && u.FromClause == nil && s.equalities(u.WhereClause) && allTargets(u.TargetList, isSimpleValue) && allTargets(u.ReturningList, isColumn)
+		if u.WithClause != nil || u.FromClause != nil {
+			return false
+		}
+		return s.equalities(u.WhereClause) && allTargets(u.TargetList, isSimpleValue) && allTargets(u.ReturningList, isColumn)
 	case *pg.Node_DeleteStmt:
 		d := n.DeleteStmt
-		return d.WithClause == nil && d.UsingClause == nil && s.equalities(d.WhereClause) && allTargets(d.ReturningList, isColumn)
+		if d.WithClause != nil || d.UsingClause != nil {
+			return false
+		}
+		return s.equalities(d.WhereClause) && allTargets(d.ReturningList, isColumn)
 	case *pg.Node_InsertStmt:
-		i, q := n.InsertStmt, n.InsertStmt.SelectStmt.GetSelectStmt()
-		return i.WithClause == nil && i.OnConflictClause == nil && len(q.GetValuesLists()) == 1 && all(q.ValuesLists[0].GetList().GetItems(), isSimpleValue) &&
-			allTargets(i.Cols, func(*pg.Node) bool { return true }) && allTargets(i.ReturningList, isColumn) &&
-			proto.Equal(q, &pg.SelectStmt{ValuesLists: q.ValuesLists, LimitOption: q.LimitOption, Op: q.Op})
+		return simpleInsert(n.InsertStmt)
 	}
 	return false
+}
+
+func (s *Shape) simpleSelect(q *pg.SelectStmt) bool {
+	readsOneRelation := len(q.FromClause) == 1 && q.FromClause[0].GetRangeVar() != nil
+	if !readsOneRelation || !s.equalities(q.WhereClause) || !allTargets(q.TargetList, isColumn) {
+		return false
+	}
+	withoutOtherClauses := &pg.SelectStmt{
+		TargetList: q.TargetList, FromClause: q.FromClause, WhereClause: q.WhereClause, LimitOption: q.LimitOption, Op: q.Op,
+	}
+	return proto.Equal(q, withoutOtherClauses)
+}
+
+func simpleInsert(i *pg.InsertStmt) bool {
+	if i.WithClause != nil || i.OnConflictClause != nil {
+		return false
+	}
+	q := i.SelectStmt.GetSelectStmt()
+	if len(q.GetValuesLists()) != 1 || !all(q.ValuesLists[0].GetList().GetItems(), isSimpleValue) {
+		return false
+	}
+	setsWholeColumns := allTargets(i.Cols, func(*pg.Node) bool { return true })
+	if !setsWholeColumns || !allTargets(i.ReturningList, isColumn) {
+		return false
+	}
+	withoutOtherClauses := &pg.SelectStmt{ValuesLists: q.ValuesLists, LimitOption: q.LimitOption, Op: q.Op}
+	return proto.Equal(q, withoutOtherClauses)
 }
 
 func (s *Shape) equalities(n *pg.Node) bool {
@@ -136,7 +165,8 @@ func (s *Shape) equalities(n *pg.Node) bool {
 // columnWithInteger recognizes "column operator integer".
 func columnWithInteger(n *pg.Node, operators ...string) (column string, ok bool) {
 	e := n.GetAExpr()
-	if e.GetKind() != pg.A_Expr_Kind_AEXPR_OP || len(e.Name) != 1 || !slices.Contains(operators, LastName(e.Name)) || !isColumn(e.Lexpr) || !isInteger(e.Rexpr) {
+	hasOperator := e.GetKind() == pg.A_Expr_Kind_AEXPR_OP && len(e.Name) == 1 && slices.Contains(operators, LastName(e.Name))
+	if !hasOperator || !isColumn(e.Lexpr) || !isInteger(e.Rexpr) {
 		return "", false
 	}
 	return LastName(e.Lexpr.GetColumnRef().Fields), true

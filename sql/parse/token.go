@@ -153,16 +153,16 @@ func (z *scanner) comment() {
 
 // word reads a name or keyword, or the string that a prefix letter begins.
 func (z *scanner) word(c byte) kind {
-	switch n := z.at(z.pos + 1); {
-	case n == '\'' && (c|0x20 == 'e' || c|0x20 == 'b' || c|0x20 == 'x' || c|0x20 == 'n'):
+	switch prefix, next := c|0x20, z.at(z.pos+1); { // The bit 0x20 makes a letter lower case.
+	case next == '\'' && (prefix == 'e' || prefix == 'b' || prefix == 'x' || prefix == 'n'):
 		z.pos++
-		z.quoted(c|0x20 == 'e')
+		z.quoted(prefix == 'e')
 		return text
-	case n == '&' && c|0x20 == 'u' && z.at(z.pos+2) == '\'':
+	case prefix == 'u' && next == '&' && z.at(z.pos+2) == '\'':
 		z.pos += 2
 		z.quoted(false)
 		return text
-	case n == '&' && c|0x20 == 'u' && z.at(z.pos+2) == '"':
+	case prefix == 'u' && next == '&' && z.at(z.pos+2) == '"':
 		z.pos += 2
 		z.name()
 		return quotedName
@@ -228,8 +228,8 @@ func (z *scanner) name() {
 }
 
 func (z *scanner) number() {
-	for z.pos < len(z.s) && (isName(z.s[z.pos]) && z.s[z.pos] != '$' || z.s[z.pos] == '.') {
-		if e := z.s[z.pos] | 0x20; e == 'e' && (z.at(z.pos+1) == '-' || z.at(z.pos+1) == '+') && isDigit(z.at(z.pos+2)) {
+	for z.pos < len(z.s) && inNumber(z.s[z.pos]) {
+		if z.atSignedExponent() {
 			z.pos++
 		}
 		if z.s[z.pos] == '.' && z.at(z.pos+1) == '.' {
@@ -238,6 +238,21 @@ func (z *scanner) number() {
 		z.pos++
 	}
 }
+
+// inNumber reports whether a byte continues a number. Letters and underscores do, as in 1e5, 0xff and 1_000.
+func inNumber(c byte) bool { return isDigit(c) || isNameStart(c) || c == '.' }
+
+// atSignedExponent reports whether the text continues like e-5 or E+5.
+func (z *scanner) atSignedExponent() bool {
+	if z.s[z.pos]|0x20 != 'e' {
+		return false
+	}
+	sign := z.at(z.pos + 1)
+	return (sign == '-' || sign == '+') && isDigit(z.at(z.pos+2))
+}
+
+// expectsOperand reports whether an operand must follow a kind of token, so that a minus there is a sign and not a subtraction.
+func expectsOperand(k kind) bool { return k == operator || k == open || k == comma }
 
 // dollar reads $1 or a dollar-quoted string.
 func (z *scanner) dollar() kind {

@@ -102,7 +102,9 @@ func QuoteName(s string) string {
 	plain := s != ""
 	for i := 0; i < len(s); i++ {
 		c := s[i]
-		if !(c >= 'a' && c <= 'z' || c == '_' || i > 0 && (c >= '0' && c <= '9' || c == '$')) {
+		mayBegin := c >= 'a' && c <= 'z' || c == '_'
+		mayFollow := i > 0 && (isDigit(c) || c == '$')
+		if !mayBegin && !mayFollow {
 			plain = false
 		}
 	}
