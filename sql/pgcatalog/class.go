@@ -152,8 +152,13 @@ func (c *scan) addAttribute(r *catalog.Relation, attnum int16, col *catalog.Colu
 
 // hasDefault reports whether a column has a row in pg_attrdef.
 func hasDefault(c *catalog.Column) bool {
-	if c.Domain != nil && c.Generated == "" && (c.Domain.Default || c.Domain.NullDefault) {
-		return c.Domain.NullDefault
+	if c.Domain != nil && c.Generated == "" {
+		switch {
+		case c.Domain.NullDefault: // DEFAULT NULL is the column's own default, which overrides the domain's.
+			return true
+		case c.Domain.Default: // The default belongs to the domain.
+			return false
+		}
 	}
 	return c.Expression() != "" && c.Identity == ""
 }

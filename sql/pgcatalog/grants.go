@@ -5,6 +5,7 @@ import (
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
+	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/auth"
@@ -46,9 +47,12 @@ func itemName(roles *auth.Roles, oid uint32) string {
 	if name == "" {
 		return decimal(oid)
 	}
-	if strings.ContainsFunc(name, func(c rune) bool {
-		return c != '_' && (c < '0' || c > '9') && (c < 'a' || c > 'z') && (c < 'A' || c > 'Z')
-	}) {
+	needsQuotes := func(c rune) bool {
+		isLetter := c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z'
+		isDigit := c >= '0' && c <= '9'
+		return !isLetter && !isDigit && c != '_'
+	}
+	if strings.ContainsFunc(name, needsQuotes) {
 		return `"` + strings.ReplaceAll(name, `"`, `""`) + `"`
 	}
 	return name
@@ -139,7 +143,7 @@ var grantFunctions = map[string]function{
 	"has_column_privilege":     columnPrivilege,
 	"has_schema_privilege": objectPrivilege(2, catalog.ClassSchema, func(d *describer, v row.Value) (*catalog.Access, error) {
 		for _, n := range d.snapshot.Namespaces() {
-			if v.Kind() == row.KindText && n.Name == v.Str() || v.Kind() != row.KindText && n.ID == id(v) {
+			if identifies(v, n.Name, n.ID) {
 				return &n.Access, nil
 			}
 		}
@@ -150,7 +154,7 @@ var grantFunctions = map[string]function{
 	}),
 	"has_database_privilege": objectPrivilege(2, catalog.ClassDatabase, func(d *describer, v row.Value) (*catalog.Access, error) {
 		for _, n := range d.snapshot.Databases() {
-			if v.Kind() == row.KindText && n.Name == v.Str() || v.Kind() != row.KindText && n.ID == id(v) {
+			if identifies(v, n.Name, n.ID) {
 				return &n.Access, nil
 			}
 		}
@@ -343,16 +347,17 @@ func columnPrivilege(d *describer, args []row.Value) (row.Value, error) {
 		return boolean(false), nil
 	}
 	var column *catalog.Column
+	byName := args[1].Kind() == row.KindText // Otherwise the argument is the column's number.
 	for i, c := range visibleColumns(r) {
-		if args[1].Kind() == row.KindText && c.Name == args[1].Str() || args[1].Kind() != row.KindText && int64(i+1) == args[1].Int() {
+		if byName && c.Name == args[1].Str() || !byName && int64(i+1) == args[1].Int() {
 			column = c
 		}
 	}
-	if args[1].Kind() == row.KindText && r.SystemColumn(args[1].Str()) >= 0 {
+	if byName && r.SystemColumn(args[1].Str()) >= 0 {
 		column = &r.Columns[r.SystemColumn(args[1].Str())]
 	}
 	if column == nil {
-		if args[1].Kind() == row.KindText {
+		if byName {
 			return row.Null, errs.SQL(codes.UndefinedColumn, "column \"%s\" of relation \"%s\" does not exist", args[1].Str(), r.Name)
 		}
 		return row.Null, nil
@@ -367,6 +372,14 @@ func columnPrivilege(d *describer, args []row.Value) (row.Value, error) {
 		}
 	}
 	return boolean(false), nil
+}
+
+// identifies reports whether an argument, which is a name or an OID, means the object with this name and OID.
+func identifies(arg row.Value, name string, oid delta.RelationID) bool {
+	if arg.Kind() == row.KindText {
+		return arg.Str() == name
+	}
+	return id(arg) == oid
 }
 
 func hasRole(d *describer, args []row.Value) (row.Value, error) {

@@ -215,7 +215,9 @@ func pgStatTables(c *scan) {
 	for _, r := range c.over {
 		kind := relkind(r)
 		system := r.Kind == catalog.System
-		if kind != 'r' && kind != 'm' || system && c.rel.Name == "pg_stat_user_tables" || !system && c.rel.Name == "pg_stat_sys_tables" {
+		isTable := kind == 'r' || kind == 'm' // A materialized view counts too.
+		isForOtherList := system && c.rel.Name == "pg_stat_user_tables" || !system && c.rel.Name == "pg_stat_sys_tables"
+		if !isTable || isForOtherList {
 			continue
 		}
 		f := fields{"relid": num(r.ID), "schemaname": text(schemaOf(r)), "relname": text(r.Name)}

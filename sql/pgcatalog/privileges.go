@@ -4,13 +4,17 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// eachGrant calls add for every single right of an ACL that concerns the session: who gave it, or has it, is one of its roles. grants of
-// table_privileges to PUBLIC concern everybody; role_table_grants leaves them out.
+// eachGrant calls add for each privilege in an ACL whose grantor or grantee is one of the session's roles. PUBLIC counts as such a grantee
+// in table_privileges, but not in role_table_grants, for which roleGrants is set.
 func (c *scan) eachGrant(acl catalog.ACL, owner uint32, roleGrants bool, add func(f fields)) {
 	who, roles := c.who(), c.roles()
 	for _, g := range acl {
 		public := g.To == catalog.Everybody
-		if !who.Has(g.By) && (public || !who.Has(g.To)) && (!public || roleGrants) || public && roleGrants && !who.Has(g.By) {
+		isGrantee := !roleGrants
+		if !public {
+			isGrantee = who.Has(g.To)
+		}
+		if !isGrantee && !who.Has(g.By) {
 			continue
 		}
 		grantee := "PUBLIC"

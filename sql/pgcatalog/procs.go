@@ -50,7 +50,7 @@ func aboutProc(f func(p proc) row.Value) function {
 var procFunctions = map[string]function{
 	"regprocin": func(_ *describer, args []row.Value) (row.Value, error) {
 		parts, err := names(args[0].Str())
-		if err != nil || len(parts) > 2 || len(parts) == 2 && parts[0] != "pg_catalog" {
+		if err != nil || !mayBeBuiltin(parts) {
 			return row.Null, err
 		}
 		if oid, ok := procNamed()[parts[len(parts)-1]]; ok {
@@ -86,7 +86,7 @@ func procedureIn(_ *describer, args []row.Value) (row.Value, error) {
 		return row.Null, errs.SQL(codes.InvalidTextRepresentation, "expected a right parenthesis")
 	}
 	path, err := names(name)
-	if err != nil || len(path) > 2 || len(path) == 2 && path[0] != "pg_catalog" {
+	if err != nil || !mayBeBuiltin(path) {
 		return row.Null, err
 	}
 	var types []row.OID
@@ -104,6 +104,11 @@ func procedureIn(_ *describer, args []row.Value) (row.Value, error) {
 		}
 	}
 	return row.Null, nil
+}
+
+// mayBeBuiltin reports whether a dotted name has no schema, or the schema pg_catalog.
+func mayBeBuiltin(path []string) bool {
+	return len(path) < 2 || len(path) == 2 && path[0] == "pg_catalog"
 }
 
 // builtinType finds a type of pg_catalog by any of its names.

@@ -70,8 +70,10 @@ func (r *relation) addColumn(line string) {
 	name, typ, _ := strings.Cut(line, " ")
 	typ, notNull := strings.CutSuffix(typ, " not null")
 	t, ok := row.TypeByName(typ)
-	if !ok || name == "client_addr" || t.OID == row.LSN && strings.Contains(r.Name, "subscription") { // which were released as text
-		t = row.T(row.Text) // also for pg_statistic's types, which are not supported
+	// Earlier releases had these columns as text. The types of pg_statistic are not supported, and become text too.
+	wasText := name == "client_addr" || t.OID == row.LSN && strings.Contains(r.Name, "subscription")
+	if !ok || wasText {
+		t = row.T(row.Text)
 	}
 	r.column[name] = len(r.Columns)
 	r.Columns = append(r.Columns, catalog.Column{Name: name, Type: t, NotNull: notNull})

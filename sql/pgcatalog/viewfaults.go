@@ -44,7 +44,10 @@ func miracledbViewFaults(c *scan) {
 // showsView reports whether a view, or a relation that it reads, is in the session's database, and the role may read it.
 func (c *scan) showsView(rel *catalog.Relation) bool {
 	who := c.session.Who()
-	return rel.Database == c.snapshot.Within() && who.Reaches(c.snapshot, rel) == nil && who.HeldOn(rel, &rel.Access, catalog.Select) != 0
+	if rel.Database != c.snapshot.Within() || who.Reaches(c.snapshot, rel) != nil {
+		return false
+	}
+	return who.HeldOn(rel, &rel.Access, catalog.Select) != 0
 }
 
 func (c *scan) readsAll() version.ReadsAll { return c.session.Who().ReadsAll(c.snapshot) }
