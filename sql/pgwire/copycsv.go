@@ -119,7 +119,7 @@ func (r *csvReader) readRecord(data []byte, end bool) (fields []field, n int, co
 		c := data[i]
 		if quoted {
 			switch {
-			case c == f.Escape && i+1 < len(data) && (data[i+1] == f.Quote || data[i+1] == f.Escape):
+			case c == f.Escape && i+1 < len(data) && r.isEscapable(data[i+1]):
 				i++
 				text = append(text, data[i])
 			case c == f.Escape && i+1 == len(data) && !end && f.Escape == f.Quote:
@@ -160,6 +160,11 @@ func (r *csvReader) readRecord(data []byte, end bool) (fields []field, n int, co
 	}
 	add()
 	return fields, len(data), true, nil
+}
+
+// isEscapable reports whether the escape character has an effect before c.
+func (r *csvReader) isEscapable(c byte) bool {
+	return c == r.cp.Format.Quote || c == r.cp.Format.Escape
 }
 
 // appendCSV writes a value, quoted where it must be.
