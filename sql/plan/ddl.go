@@ -282,7 +282,12 @@ func (s *CreateSequence) ChangesCatalog() bool { return shared(s.Relation) }
 func (s *AlterSequence) ChangesCatalog() bool  { return shared(s.Old) }
 
 func (s *Drop) ChangesCatalog() bool {
-	return len(s.Relations)+len(s.Indexes)+len(s.Routines) == 0 || len(s.Schemas) > 0 || slices.ContainsFunc(s.Routines, sharedRoutine) || slices.ContainsFunc(s.Relations, shared) ||
+	mayBeTemporary := len(s.Relations)+len(s.Indexes)+len(s.Routines) > 0 && len(s.Schemas) == 0
+	if !mayBeTemporary {
+		return true
+	}
+	return slices.ContainsFunc(s.Routines, sharedRoutine) ||
+		slices.ContainsFunc(s.Relations, shared) ||
 		slices.ContainsFunc(s.Indexes, func(x IndexRef) bool { return shared(x.Table) })
 }
 

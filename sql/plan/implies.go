@@ -209,8 +209,12 @@ func (p *prover) implies(given, goal formula) bool {
 		return given.set.within(t, goal.set)
 	}
 	// "lower(name) = 'a'" says of name only that it is not NULL.
-	return !given.set.null && expr.NullWith(given.subject, func(e expr.Expr) bool { return expr.Equal(e, goal.subject) }) &&
-		valueSet{fromStart: true}.within(t, goal.set)
+	isGoalSubject := func(e expr.Expr) bool { return expr.Equal(e, goal.subject) }
+	if given.set.null || !expr.NullWith(given.subject, isGoalSubject) {
+		return false
+	}
+	notNull := valueSet{fromStart: true}
+	return notNull.within(t, goal.set)
 }
 
 func every(terms []formula, holds func(formula) bool) bool {

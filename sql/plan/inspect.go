@@ -114,14 +114,25 @@ func SameKeys(a, b []SortKey) bool {
 
 // SameCall reports whether two aggregate calls are equal.
 func SameCall(a, b *AggregateCall) bool {
-	return a == b || a.Func == b.Func && a.Distinct == b.Distinct && a.Star == b.Star && a.Typ == b.Typ && slices.EqualFunc(a.Args, b.Args, Same) &&
-		Same(a.Filter, b.Filter) && SameKeys(a.OrderBy, b.OrderBy) && slices.EqualFunc(a.Direct, b.Direct, Same)
+	if a == b {
+		return true
+	}
+	sameFunction := a.Func == b.Func && a.Distinct == b.Distinct && a.Star == b.Star && a.Typ == b.Typ
+	return sameFunction &&
+		slices.EqualFunc(a.Args, b.Args, Same) &&
+		Same(a.Filter, b.Filter) &&
+		SameKeys(a.OrderBy, b.OrderBy) &&
+		slices.EqualFunc(a.Direct, b.Direct, Same)
 }
 
 // InputOrder is the order in which an aggregate takes its rows. One that lists DISTINCT values lists them in ascending order, as in
 // PostgreSQL, unless it names another.
 func (c *AggregateCall) InputOrder() []SortKey {
-	if !c.Distinct || len(c.OrderBy) > 0 || !strings.HasSuffix(c.Func.Name, "_agg") && c.Func.Routine == nil {
+	if !c.Distinct || len(c.OrderBy) > 0 {
+		return c.OrderBy
+	}
+	mayListValues := strings.HasSuffix(c.Func.Name, "_agg") || c.Func.Routine != nil
+	if !mayListValues {
 		return c.OrderBy
 	}
 	keys := make([]SortKey, len(c.Args))

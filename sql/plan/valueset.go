@@ -107,7 +107,10 @@ func compareCuts(t row.Type, a, b cut) int {
 // canCut reports whether the values of type other have fixed positions among the values of type t. A timestamptz has no fixed position
 // among local times, because the session's time zone decides it. Records are left out, because a NULL field changes how they compare.
 func canCut(t, other row.Type) bool {
-	return isLocalTime(t) && isLocalTime(other) || SameOrder(t, other) && !t.HoldsRecords()
+	if isLocalTime(t) && isLocalTime(other) {
+		return true
+	}
+	return SameOrder(t, other) && !t.HoldsRecords()
 }
 
 func isLocalTime(t row.Type) bool { return t.OID == row.Date || t.OID == row.Timestamp }
@@ -121,7 +124,13 @@ func SameOrder(a, b row.Type) bool {
 	if kind != row.KindOf(b.OID) || a.OID == row.JSONB || b.OID == row.JSONB {
 		return false
 	}
-	return kind == row.KindInt || kind == row.KindFloat || kind == row.KindExtended && row.SameLayout(a.OID, b.OID) || PlainText(a) && PlainText(b)
+	switch {
+	case kind == row.KindInt, kind == row.KindFloat:
+		return true
+	case kind == row.KindExtended && row.SameLayout(a.OID, b.OID):
+		return true
+	}
+	return PlainText(a) && PlainText(b)
 }
 
 // PlainText reports whether a type is text that compares by its bytes.
@@ -136,7 +145,11 @@ func WithoutRelabeling(e expr.Expr) expr.Expr {
 		return e
 	}
 	from := c.Arg.Type().OID
-	if c.To.OID == row.Text && c.To.Mod == 0 && (from == row.VarChar || from == row.Name) || c.Context == expr.Implicit && row.SameLayout(from, c.To.OID) {
+	toPlainText := c.To.OID == row.Text && c.To.Mod == 0
+	if toPlainText && (from == row.VarChar || from == row.Name) {
+		return c.Arg
+	}
+	if c.Context == expr.Implicit && row.SameLayout(from, c.To.OID) {
 		return c.Arg
 	}
 	return e
