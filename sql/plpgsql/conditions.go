@@ -46,6 +46,13 @@ const AssertFailure codes.Code = "P0004"
 // Catches reports whether the handler takes an error. A code that ends in 000 stands for its class.
 func (h *Handler) Catches(state codes.Code) bool {
 	return slices.ContainsFunc(h.States, func(c codes.Code) bool {
-		return c == state || c[2:] == "000" && c[:2] == state[:2] || c == Others && state != codes.QueryCanceled && state != AssertFailure
+		if c == state {
+			return true
+		}
+		if isClass := c[2:] == "000"; isClass && c[:2] == state[:2] {
+			return true
+		}
+		// As in PostgreSQL, a cancellation and a failed assertion must be named to be caught.
+		return c == Others && state != codes.QueryCanceled && state != AssertFailure
 	})
 }

@@ -328,7 +328,8 @@ func (p *parser) raise() *Raise {
 			p.unexpected()
 		}
 		name := p.next()
-		if r.Options[name] != nil || name == "message" && r.Format != nil || name == "errcode" && r.Condition != "" {
+		isGivenBeforeUsing := name == "message" && r.Format != nil || name == "errcode" && r.Condition != ""
+		if r.Options[name] != nil || isGivenBeforeUsing {
 			p.fail(codes.Syntax, "RAISE option already specified: %s", strings.ToUpper(name))
 		}
 		p.expectAssignment()
@@ -347,13 +348,17 @@ var (
 func (p *parser) diagnostics() *Diagnostics {
 	d := &Diagnostics{Stacked: !p.take("current") && p.take("stacked")}
 	p.expect("diagnostics")
+	items := []string{"row_count"}
+	if d.Stacked {
+		items = StackedItems
+	}
 	for more := true; more; more = p.take(",") {
 		d.Into = append(d.Into, p.target())
 		if t := d.Into[len(d.Into)-1]; t.Path == nil {
 			p.Scalars = append(p.Scalars, t.Slot)
 		}
 		p.expectAssignment()
-		if !p.sees("pg_context") && (d.Stacked && !p.sees(StackedItems...) || !d.Stacked && !p.sees("row_count")) {
+		if !p.sees("pg_context") && !p.sees(items...) {
 			p.unexpected()
 		}
 		d.Items = append(d.Items, p.next())

@@ -108,12 +108,20 @@ func (r *reader) source(from, to int) string {
 
 func (r *reader) seesString() bool {
 	w := r.token(0).word
-	return strings.HasSuffix(w, "'") || len(w) > 1 && w[0] == '$' && w[len(w)-1] == '$'
+	isDollarQuoted := len(w) > 1 && w[0] == '$' && w[len(w)-1] == '$'
+	return isDollarQuoted || strings.HasSuffix(w, "'")
 }
 
 func (r *reader) seesName() bool {
 	w := r.token(0).word
-	return w != "" && !r.seesString() && (w[0] >= 'a' && w[0] <= 'z' || w[0] >= 0x80 || w[0] == '_' || len(w) > 1 && (w[0] == '"' || w[0] == '$'))
+	if w == "" || r.seesString() {
+		return false
+	}
+	first := w[0]
+	if first == '"' || first == '$' { // a quoted name, or a parameter such as $1
+		return len(w) > 1
+	}
+	return first >= 'a' && first <= 'z' || first == '_' || first >= 0x80
 }
 
 // name reads an identifier, or a parameter such as $1.
