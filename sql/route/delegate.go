@@ -58,8 +58,11 @@ func (s *Frame) choosePartialDelegation(r *Route, args []row.Value, reason strin
 // mayDelegateParts reports whether a plan only reads, and scans a large relation. A plan that locks or changes rows must read the newest
 // ones, which a version does not have.
 func (s *Frame) mayDelegateParts(r *Route) bool {
-	return s.o.Engine != nil && s.enclosing == nil && !r.hasNestedQueries && !r.locksRows && !plan.Modifies(r.node) &&
-		slices.ContainsFunc(r.paths, s.isLargeScan)
+	if s.o.Engine == nil || s.enclosing != nil || r.hasNestedQueries {
+		return false
+	}
+	onlyReads := !r.locksRows && !plan.Modifies(r.node)
+	return onlyReads && slices.ContainsFunc(r.paths, s.isLargeScan)
 }
 
 // isLargeScan reports whether the row executor may read much of a large relation here, and the engine could do that instead.
@@ -72,7 +75,11 @@ func (s *Reader) isLargeScan(path *physical.Path) bool {
 // inVersion reports whether a version gives the engine all rows that this session sees of a relation.
 func (s *Reader) inVersion(rel *catalog.Relation) bool {
 	stored := rel.IsTableOrStream() || rel.Kind == catalog.MaterializedView
-	return stored && !rel.Temporary() && (s.session.Tx() == nil || !s.session.Tx().Changed(rel.ID))
+	if !stored || rel.Temporary() {
+		return false
+	}
+	tx := s.session.Tx()
+	return tx == nil || !tx.Changed(rel.ID)
 }
 
 // delegateParts replaces sub-plans by leaves that the engine runs. If infallibleOnly is set, the engine gets only sub-plans that it cannot decline at run

@@ -122,8 +122,11 @@ func (e *plannerEnvironment) Indexed(rel *catalog.Relation, index *catalog.Index
 	if !ok || e.frame.session.Modes().AsOf != "" {
 		return false
 	}
-	return now == rel || slices.ContainsFunc(now.AsTable().Indexes, func(x catalog.Index) bool { return x.ID == index.ID }) ||
-		slices.ContainsFunc(now.ForeignKeys, func(fk catalog.ForeignKey) bool { return fk.ID == index.ID })
+	if now == rel || slices.ContainsFunc(now.AsTable().Indexes, func(x catalog.Index) bool { return x.ID == index.ID }) {
+		return true
+	}
+	// The index of a foreign key has the id of that key.
+	return slices.ContainsFunc(now.ForeignKeys, func(fk catalog.ForeignKey) bool { return fk.ID == index.ID })
 }
 
 func (e *plannerEnvironment) Context() *expr.Ctx {

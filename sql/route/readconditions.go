@@ -62,8 +62,9 @@ func (c *readConditions) addPlan(ctx context.Context, root plan.Node) {
 // commit, whose rows do not have those values yet.
 func readsSystemColumn(rel *catalog.Relation, term expr.Expr) (reads bool) {
 	expr.Walk(term, func(e expr.Expr) bool {
-		c, ok := e.(*expr.Column)
-		reads = reads || ok && rel.Kind == catalog.Stream && rel.Columns[c.Index].Hidden
+		if c, ok := e.(*expr.Column); ok && rel.Kind == catalog.Stream {
+			reads = reads || rel.Columns[c.Index].Hidden
+		}
 		return !reads
 	})
 	return reads

@@ -134,8 +134,11 @@ func (s *Reader) Spill() exec.Spill {
 // statement may have been planned.
 func (s *Reader) minReadPosition(withViews bool) log.Position {
 	at := s.seen
-	// A transaction must not find an earlier state of the rows that it has locked.
-	isLatest := !withViews || s.session.Modes().Latest || s.session.Tx() != nil && s.session.Tx().LocksRows()
+	isLatest := !withViews || s.session.Modes().Latest
+	if !isLatest { // A transaction must not find an earlier state of the rows that it has locked.
+		tx := s.session.Tx()
+		isLatest = tx != nil && tx.LocksRows()
+	}
 	if end := s.o.Log.End(); isLatest && at.Less(end) {
 		at = end
 	}

@@ -110,7 +110,11 @@ func (r *Route) withProgram(program *exec.Prepared) *Route {
 	c.program, c.paths = program, program.Plan().Paths()
 	// A keyed stream that is read by its indexes alone needs no version, as a table needs none.
 	c.readsColumnStore = slices.ContainsFunc(r.relations, func(rel *catalog.Relation) bool {
-		return rel.Kind == catalog.Stream && (rel.Events == nil || slices.ContainsFunc(c.paths, func(p *physical.Path) bool { return p.Of.Relation == rel }))
+		if rel.Kind != catalog.Stream {
+			return false
+		}
+		isKeyed := rel.Events != nil
+		return !isKeyed || slices.ContainsFunc(c.paths, func(p *physical.Path) bool { return p.Of.Relation == rel })
 	})
 	c.readsFewRows = program.Plan().Cost < engineStartCost && !slices.ContainsFunc(c.paths, (*physical.Path).Whole)
 	c.singleRequest = len(c.paths) == 1 && c.paths[0].OneRequest() && isChainOverScan(program.Plan().Root)
