@@ -19,14 +19,16 @@ func (f *frame) assignExpression(t plpgsql.Target, q *plpgsql.SQL) error {
 	if err != nil {
 		return err
 	}
-	if v := &f.vars[t.Slot]; c.integer != nil && len(t.Path) == 0 && v.Check == nil && v.OID != row.Bool && widens(c.typ.OID, v.OID) {
+	if len(t.Path) == 0 && c.integer != nil && f.takesInteger(t.Slot, c.typ.OID) {
 		if n, ok := c.integer(f.ctx.Params); ok {
 			f.ctx.Params[t.Slot] = row.NewInt(n)
 			return nil
 		}
 	}
+	appendsToTarget := c.appended != nil && c.appendsTo == t.Slot && len(t.Path) == 0
 	// The steps of a call without a session decide which records are rejected, so such a call keeps the cost of a copy.
-	if c.appended != nil && c.appendsTo == t.Slot && len(t.Path) == 0 && f.stack.MaxSteps == 0 && f.growsInPlace(t.Slot) {
+	countsSteps := f.stack.MaxSteps != 0
+	if appendsToTarget && !countsSteps && f.growsInPlace(t.Slot) {
 		if done, err := f.appendInPlace(c); done || err != nil {
 			return err
 		}
@@ -38,10 +40,20 @@ func (f *frame) assignExpression(t plpgsql.Target, q *plpgsql.SQL) error {
 	return f.assign(t, v, from)
 }
 
+// takesInteger reports whether a variable can store the result of an integerFunc of a type without a conversion or a domain's check.
+func (f *frame) takesInteger(slot int, from row.OID) bool {
+	v := &f.vars[slot]
+	return v.Check == nil && v.OID != row.Bool && widens(from, v.OID)
+}
+
 // compileAppend compiles the element or array of an expression without effects that appends it to a variable, and returns that variable's slot.
 func compileAppend(e expr.Expr) (element expr.Evaluator, slot int) {
 	call, ok := e.(*expr.Call)
-	if !ok || call.Func.Routine != nil || !slices.Contains([]string{"||", "array_append", "array_cat"}, call.Func.Name) || len(call.Args) != 2 || plan.HasEffects(e) {
+	if !ok || call.Func.Routine != nil || len(call.Args) != 2 {
+		return nil, 0
+	}
+	appends := slices.Contains([]string{"||", "array_append", "array_cat"}, call.Func.Name)
+	if !appends || plan.HasEffects(e) {
 		return nil, 0
 	}
 	array, ok := call.Args[0].(*expr.Param)
@@ -58,7 +70,10 @@ func compileAppend(e expr.Expr) (element expr.Evaluator, slot int) {
 // growsInPlace reports whether a variable is an array of at most one dimension that no domain checks as a whole.
 func (f *frame) growsInPlace(slot int) bool {
 	v := &f.vars[slot]
-	return v.elements != nil || row.IsArray(v.OID) && v.Check == nil && !nested(f.ctx.Params[slot])
+	if v.elements != nil { // The variable is being changed in place already.
+		return true
+	}
+	return row.IsArray(v.OID) && v.Check == nil && !nested(f.ctx.Params[slot])
 }
 
 // appendInPlace is a := a || x without a copy of the array. It leaves to the operator what depends on the dimensions.

@@ -43,10 +43,11 @@ func applyOperator(operator func(x, y int64) (int64, bool), left, right integerF
 		return nil
 	}
 	return func(vars []row.Value) (int64, bool) {
-		x, first := left(vars)
-		y, second := right(vars)
+		x, leftOK := left(vars)
+		y, rightOK := right(vars)
 		n, ok := operator(x, y)
-		return n, first && second && ok && (wide || fitsInt4(n))
+		fitsType := wide || fitsInt4(n)
+		return n, leftOK && rightOK && ok && fitsType
 	}
 }
 

@@ -64,7 +64,14 @@ func (f *frame) fits(vars *Variables) bool {
 
 // transitionTables yields the names and rows of the trigger's transition tables.
 func (f *frame) transitionTables(yield func(string, row.Value) bool) {
-	if e := f.firing; e != nil && (e.Trigger.OldTable == "" || yield(e.Trigger.OldTable, e.OldTable)) && e.Trigger.NewTable != "" {
+	e := f.firing
+	if e == nil {
+		return
+	}
+	if e.Trigger.OldTable != "" && !yield(e.Trigger.OldTable, e.OldTable) {
+		return
+	}
+	if e.Trigger.NewTable != "" {
 		yield(e.Trigger.NewTable, e.NewTable)
 	}
 }

@@ -131,9 +131,10 @@ func (fn *Function) CheckResult(columns []plan.Column) (asRecord bool, err error
 }
 
 func assignable(from, to row.Type) bool {
-	have, first := from.Fields()
-	wanted, second := to.Fields()
-	return expr.CanCast(from.OID, to.OID, expr.Assignment) && (!first || !second || len(have) == len(wanted))
+	have, knowsFrom := from.Fields()
+	wanted, knowsTo := to.Fields()
+	widthsDiffer := knowsFrom && knowsTo && len(have) != len(wanted)
+	return expr.CanCast(from.OID, to.OID, expr.Assignment) && !widthsDiffer
 }
 
 // finalQuery runs the last statement of a function in SQL.
