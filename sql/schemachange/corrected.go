@@ -23,10 +23,16 @@ func (d *definer) raised(ctx context.Context, rel *catalog.Relation) (*catalog.R
 	if err := d.s.snapshot().Prepare(next); err != nil {
 		return nil, err
 	}
+	hasNewResult := func(e expr.Expr) bool {
+		if rel.Mapping < catalog.LocaleSemantics && expr.Corrected(e) {
+			return true
+		}
+		return rel.Mapping < next.Mapping && expr.CorrectedLately(e)
+	}
 	corrected := func(place int) (found bool) {
 		if place < 0 {
 			expr.Walk(plan.ProgramOf(next).Exprs[-1-place], func(e expr.Expr) bool {
-				found = found || rel.Mapping < catalog.LocaleSemantics && expr.Corrected(e) || rel.Mapping < next.Mapping && expr.CorrectedLately(e)
+				found = found || hasNewResult(e)
 				return !found
 			})
 		}

@@ -307,7 +307,9 @@ func (s *Changer) createIndex(ctx context.Context, st *plan.CreateIndex) error {
 	if err != nil {
 		return err
 	}
-	if !x.Stored() && !(x.Inverted && slices.ContainsFunc(x.Columns, func(place int) bool { return rows.HasTerms(next.TypeOf(place)) })) {
+	hasTerms := func(place int) bool { return rows.HasTerms(next.TypeOf(place)) }
+	hasEntries := x.Stored() || x.Inverted && slices.ContainsFunc(x.Columns, hasTerms)
+	if !hasEntries {
 		s.notice(codes.SuccessfulCompletion, "index %q is a definition only: queries read the table", x.Name)
 	}
 	return d.add(&catalog.Record{ID: rel.ID, Relation: next, Topic: s.topicOf(rel)})

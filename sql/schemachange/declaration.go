@@ -259,8 +259,8 @@ func refersToOwnIndex(rel *catalog.Relation) bool {
 
 // lacksRules reports whether a table or stream would behave differently under the Mapping of a new definition.
 func (d *Database) lacksRules(rel *catalog.Relation) bool {
-	computes := len(rel.Checks) > 0 || len(rel.Exprs) > 0 ||
-		slices.ContainsFunc(rel.Columns, func(c catalog.Column) bool { return c.Generated != "" || c.Default != "" || c.Domain != nil })
+	hasExpression := func(c catalog.Column) bool { return c.Generated != "" || c.Default != "" || c.Domain != nil }
+	computes := len(rel.Checks) > 0 || len(rel.Exprs) > 0 || slices.ContainsFunc(rel.Columns, hasExpression)
 	concerned := rel.Mapping < catalog.LocaleSemantics || refersToOwnIndex(rel) || rel.Options["watermark"] != "" || computes
 	return concerned && rel.Mapping < d.chooseMapping(rel)
 }

@@ -165,7 +165,10 @@ func (d *definer) keepsReferred(next *catalog.Relation) error {
 		return nil
 	}
 	for child, fk := range rows.Referring(d.s.snapshot(), next) {
-		if fk.Index != 0 && child.ID != next.ID && !slices.ContainsFunc(next.Indexes, func(x catalog.Index) bool { return x.ID == fk.Index }) {
+		if fk.Index == 0 || child.ID == next.ID { // It refers to the primary key, or belongs to this table itself.
+			continue
+		}
+		if !slices.ContainsFunc(next.Indexes, func(x catalog.Index) bool { return x.ID == fk.Index }) {
 			return errs.SQL(codes.DependentObjectsStillExist, "cannot drop a unique key of table %s because other objects depend on it", next.Name).
 				WithDetail("constraint %s on table %s depends on it", fk.Name, child.Name).
 				WithHint("Drop that constraint first.")

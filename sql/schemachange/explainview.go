@@ -39,7 +39,10 @@ func (s *Changer) WarnOfUnboundedState(ctx context.Context, c *plan.CreateRelati
 	if err != nil {
 		return // the view exists, and miracledb_views shows why it has stopped
 	}
-	if v := c.Relation; p.AppendOnly && p.Interleaved && !v.Final && slices.ContainsFunc(s.snapshot().WithSources(v), func(r *catalog.Relation) bool { return r.Events != nil }) {
+	v := c.Relation
+	mayReorder := p.AppendOnly && p.Interleaved && !v.Final
+	isKeyedStream := func(r *catalog.Relation) bool { return r.Events != nil }
+	if mayReorder && slices.ContainsFunc(s.snapshot().WithSources(v), isKeyedStream) {
 		s.warn(codes.Warning, "materialized view %q may emit the events of a key in another order than that of their revisions", v.Name)
 	}
 	if p.Class == ivm.Recompute || strings.Contains(p.Reason, ivm.OneGroup) {

@@ -31,9 +31,13 @@ func (d *definer) defineExport(p *catalog.Publication, given map[string]string) 
 		}
 		return nil
 	}
-	plain := &catalog.Publication{}
+	defaults := &catalog.Publication{}
 	for _, name := range slices.Sorted(maps.Keys(p.Options)) {
-		if name != "format" && name != "enabled" && name != "publish_via_partition_root" && !slices.Contains(exportOptions, name) && p.Option(name) != plain.Option(name) {
+		isGeneral := name == "format" || name == "enabled" || name == "publish_via_partition_root"
+		if isGeneral || slices.Contains(exportOptions, name) {
+			continue
+		}
+		if p.Option(name) != defaults.Option(name) {
 			return errs.SQL(codes.InvalidParameterValue, "parameter %q cannot be used with format = 'iceberg'", name)
 		}
 	}

@@ -55,8 +55,9 @@ func (d *definer) follow(old, next *catalog.Relation) error {
 
 // replaceView is replace for a view whose new query may have more columns.
 func (d *definer) replaceView(ctx context.Context, old, next *catalog.Relation) error {
-	if len(next.Shown()) > len(old.Shown()) && d.s.who().Owns(&old.Access) && checkReplaced(old, next) == nil &&
-		!reads(d.s.snapshot(), next, old.ID, map[delta.RelationID]bool{}) {
+	addsColumns := len(next.Shown()) > len(old.Shown())
+	mayExtend := addsColumns && d.s.who().Owns(&old.Access) && checkReplaced(old, next) == nil
+	if mayExtend && !reads(d.s.snapshot(), next, old.ID, map[delta.RelationID]bool{}) { // A view must not read itself.
 		shown := clone(old) // without the states of a tier, which the new columns come before
 		shown.Columns = old.Shown()
 		if err := d.follow(shown, next); err != nil {
@@ -107,9 +108,11 @@ func (d *definer) followView(c *bind.Change, view *catalog.Relation) (whole bool
 	if next.Query != view.Query {
 		// A circuit keeps its state if its checkpoint can be opened with the new text, under the definitions that it was compiled with.
 		// Where computing the view again could change its rows, the checkpoint is opened with the old text, which earlier releases cannot do.
-		lasting := view.Final || view.AppendOnly || view.Temporal || view.KeepsRows || c.Before.FindExpiringInput(view) != nil
+		dependsOnPast := view.DefinedByPast() || view.AppendOnly || c.Before.FindExpiringInput(view) != nil
+		needsOldState := dependsOnPast && view.Kind == catalog.MaterializedView
 		next.Respelled = 0
-		if b.MeansThe(texts[0], c.Before) == nil || lasting && view.Kind == catalog.MaterializedView && d.s.db.upgraded() {
+		newTextFitsOldCatalog := b.MeansThe(texts[0], c.Before) == nil
+		if newTextFitsOldCatalog || needsOldState && d.s.db.upgraded() {
 			next.Respelled = cmp.Or(view.Respelled, view.Version)
 		}
 		if err := d.add(&catalog.Record{ID: view.ID, Relation: next}); err != nil {

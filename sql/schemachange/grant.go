@@ -111,8 +111,11 @@ func (g *granting) object(o object) error {
 
 // store writes an object's new privileges. A role that could change none of them must not get the object's lock by trying.
 func (g *granting) store(before *object, o object) error {
-	same := slices.Equal(before.access.Grants(o.class), o.access.Grants(o.class)) && (o.relation == nil ||
-		slices.EqualFunc(before.relation.Columns, o.relation.Columns, func(a, b catalog.Column) bool { return slices.Equal(a.ACL, b.ACL) }))
+	same := slices.Equal(before.access.Grants(o.class), o.access.Grants(o.class))
+	if same && o.relation != nil {
+		sameACL := func(a, b catalog.Column) bool { return slices.Equal(a.ACL, b.ACL) }
+		same = slices.EqualFunc(before.relation.Columns, o.relation.Columns, sameACL)
+	}
 	if same && !g.s.who().Owns(&o.access) {
 		return nil
 	}

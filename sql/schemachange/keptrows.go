@@ -60,11 +60,13 @@ func (d *definer) hasEmitted(view *catalog.Relation) bool {
 
 // findExpired returns a stream or append-only view that a view reads and that has lost rows by its retention; nil if there is none.
 func (d *definer) findExpired(view *catalog.Relation) *catalog.Relation {
+	hasLostRows := func(_ *version.Version, columns *columnar.Relation) bool {
+		return columns != nil && columns.History.Expired != log.Position{}
+	}
 	for _, id := range view.DependsOn {
 		in, ok := d.s.db.o.Catalog.Current().ByID(id)
-		if ok && in.OnlyAdds() && in.Expires() && d.stored(in, func(_ *version.Version, columns *columnar.Relation) bool {
-			return columns != nil && columns.History.Expired != log.Position{}
-		}) {
+		mayLoseRows := ok && in.OnlyAdds() && in.Expires()
+		if mayLoseRows && d.stored(in, hasLostRows) {
 			return in
 		}
 	}
@@ -155,11 +157,17 @@ func (d *definer) isReliedOn(view *catalog.Relation) bool {
 	if len(findMembers(snap, view)) > 0 {
 		return true
 	}
+	needsItsRows := func(v *catalog.Relation) bool {
+		if v.AppendOnly && len(findMembers(snap, v)) > 0 { // Its publications would send the rows twice.
+			return true
+		}
+		hasIrreplaceableState := ivm.Preserves(v, snap, programOf) != nil || d.merging(v, programOf) != nil
+		return hasIrreplaceableState || d.whySettled(v) != "" || d.findExpired(v) != nil
+	}
 	all := []*catalog.Relation{view}
 	for i := 0; i < len(all); i++ {
 		v := all[i]
-		if v.Kind == catalog.MaterializedView && (v.AppendOnly && len(findMembers(snap, v)) > 0 || ivm.Preserves(v, snap, programOf) != nil ||
-			d.merging(v, programOf) != nil || d.whySettled(v) != "" || d.findExpired(v) != nil) {
+		if v.Kind == catalog.MaterializedView && needsItsRows(v) {
 			return true
 		}
 		all = append(all, slices.DeleteFunc(snap.Dependents(v.ID), func(r *catalog.Relation) bool { return slices.Contains(all, r) })...)
@@ -187,8 +195,9 @@ func (d *definer) placeRows(old, rel *catalog.Relation) (sameID bool, err error)
 	if reliedOn {
 		same.Semantics = old.Semantics
 	}
-	if streams && same.SameRows(old) && len(old.Columns) == len(rel.Columns) && slices.Equal(old.EventTimes, rel.EventTimes) &&
-		(reliedOn || old.AppendOnly == rel.AppendOnly) {
+	sameLayout := len(old.Columns) == len(rel.Columns) && slices.Equal(old.EventTimes, rel.EventTimes)
+	keepsStore := reliedOn || old.AppendOnly == rel.AppendOnly
+	if streams && same.SameRows(old) && sameLayout && keepsStore {
 		rel.Semantics, rel.Columns = same.Semantics, old.Columns
 		rel.AppendOnly, rel.Interleaved, rel.KeepsRows, rel.EventTimes = old.AppendOnly, old.Interleaved, old.KeepsRows, old.EventTimes
 		return true, nil
@@ -205,12 +214,16 @@ func (d *definer) placeRows(old, rel *catalog.Relation) (sameID bool, err error)
 	if old.AppendOnly && rel.SameRows(old) { // its input has got a watermark, which only a new circuit passes on
 		rel.Generation++
 	}
-	fits := extendsColumns(old, rel) && holdsKey(old, rel.Key) && old.AppendOnly == rel.AppendOnly && (old.Spread == nil) == (rel.Spread == nil) &&
-		staysInItsShards(old, rel) && (old.Final == rel.Final || rel.Semantics < catalog.StreamSemantics)
-	if grows := len(rel.Columns) > len(old.Columns); old.AppendOnly {
-		sameID = fits && reliedOn
-	} else {
-		sameID = fits && (!grows || old.Keyed() && old.Spread == nil && d.s.db.upgraded() && len(findMembers(d.s.snapshot(), old)) > 0)
+	switch {
+	case !fitsStoredRows(old, rel):
+		sameID = false
+	case old.AppendOnly:
+		sameID = reliedOn
+	case len(rel.Columns) > len(old.Columns):
+		mayGrowInPlace := old.Keyed() && old.Spread == nil && d.s.db.upgraded()
+		sameID = mayGrowInPlace && len(findMembers(d.s.snapshot(), old)) > 0
+	default:
+		sameID = true
 	}
 	if why := d.whySettled(old); why != "" || sameID && old.AppendOnly && d.hasEmitted(old) {
 		return sameID, d.keepRows(old, rel, cmp.Or(why, "rows are published, or have gone into views that cannot be computed again"), sameID)
@@ -220,6 +233,18 @@ func (d *definer) placeRows(old, rel *catalog.Relation) (sameID bool, err error)
 	}
 	rel.KeepsRows = rel.AppendOnly && d.continued[old.ID] && d.hasEmitted(old)
 	return sameID, nil
+}
+
+// fitsStoredRows reports whether the rows of rel can be stored where the view old has its rows: in the same store and shards, and under
+// the same key.
+func fitsStoredRows(old, rel *catalog.Relation) bool {
+	if !extendsColumns(old, rel) || !holdsKey(old, rel.Key) || old.AppendOnly != rel.AppendOnly {
+		return false
+	}
+	if (old.Spread == nil) != (rel.Spread == nil) || !staysInItsShards(old, rel) {
+		return false
+	}
+	return old.Final == rel.Final || rel.Semantics < catalog.StreamSemantics
 }
 
 // keepRows lets rel go on from the stored rows of old, or refuses it. why says why they cannot be computed again.

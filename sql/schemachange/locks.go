@@ -136,7 +136,7 @@ func (d *definer) lockRecord(r *catalog.Record) error {
 	case err != nil, before == nil:
 	case r.Dropped:
 		err = d.lockTable(before, txn.AccessExclusive)
-	case hasRecords(before) && r.Relation != nil && !tx.ExcludesWriters(r.ID) && !(writesAlike(before, r.Relation) && keepsPartitions(before, r)):
+	case hasRecords(before) && r.Relation != nil && !tx.ExcludesWriters(r.ID) && affectsWriters(before, r):
 		err = d.lockTable(before, txn.ShareRowExclusive)
 	}
 	if err != nil {
@@ -164,6 +164,11 @@ func (d *definer) lockRecord(r *catalog.Record) error {
 		needs.share(shapeLock(id))
 	}
 	return d.take(needs)
+}
+
+// affectsWriters reports whether a record changes which rows are valid in a relation, or the number of its partitions.
+func affectsWriters(before *catalog.Relation, r *catalog.Record) bool {
+	return !writesAlike(before, r.Relation) || !keepsPartitions(before, r)
 }
 
 // keepsShape reports whether nothing that depends on a relation can notice its new definition.

@@ -40,7 +40,7 @@ func (d *definer) setMembers(ctx context.Context, p *catalog.Publication, relati
 		if kept[r.ID] {
 			continue
 		}
-		several := len(relations) > 1 && (p.Option("format") != "json" || slices.ContainsFunc(relations, func(r *catalog.Relation) bool { return !sendsEvents(r) }))
+		several := len(relations) > 1 && !sendsOnlyJSONEvents(p, relations...)
 		if err := d.addMembers(p, r, copies(p, r), several); err != nil {
 			return err
 		}
@@ -57,6 +57,12 @@ func (d *definer) setMembers(ctx context.Context, p *catalog.Publication, relati
 
 // sendsEvents reports whether a publication gets only inserts from a relation.
 func sendsEvents(r *catalog.Relation) bool { return r.OnlyAdds() || r.Kind == catalog.View }
+
+// sendsOnlyJSONEvents reports whether a publication gets only inserts from the relations and has the format json. They may then share a topic.
+func sendsOnlyJSONEvents(p *catalog.Publication, relations ...*catalog.Relation) bool {
+	sendsChanges := func(r *catalog.Relation) bool { return !sendsEvents(r) }
+	return !slices.ContainsFunc(relations, sendsChanges) && p.Option("format") == "json"
+}
 
 // copies reports whether a publication begins with the rows that a relation has. It sends a stream's history only if the option was given.
 func copies(p *catalog.Publication, r *catalog.Relation) bool {
@@ -126,7 +132,8 @@ func (d *definer) addMembers(p *catalog.Publication, r *catalog.Relation, copyDa
 	}
 	if pattern := p.Option("topic"); pattern != "" {
 		m.Topic = strings.NewReplacer("{schema}", TopicName("public", r.Schema), "{table}", TopicName("public", r.Name)).Replace(pattern)
-		if d.sharesTopic(p, &m, r) || (several || p.AllTables) && !strings.Contains(pattern, "{table}") {
+		isOneTopicForAll := (several || p.AllTables) && !strings.Contains(pattern, "{table}")
+		if d.sharesTopic(p, &m, r) || isOneTopicForAll {
 			if p.Option("format") != "debezium" {
 				return errs.SQL(codes.InvalidParameterValue, "several relations in topic %q need format = 'debezium'", m.Topic).
 					WithHint("Or give each relation a topic: topic = 'name.{schema}.{table}'.")
@@ -150,7 +157,7 @@ func (d *definer) sharesTopic(p *catalog.Publication, m *catalog.Member, r *cata
 			return false
 		}
 		other, ok := snap.ByID(o.Published())
-		return !ok || !sendsEvents(r) || !sendsEvents(other) || p.Option("format") != "json" || snap.PublicationByID(o.Publication).Option("format") != "json"
+		return !ok || !sendsOnlyJSONEvents(p, r) || !sendsOnlyJSONEvents(snap.PublicationByID(o.Publication), other)
 	})) > 0
 }
 
@@ -173,7 +180,10 @@ func (d *definer) addMember(p *catalog.Publication, m catalog.Member, source *ca
 		if err != nil {
 			return err
 		}
-		if raw := d.topicRelation(m.Topic); m.Copy && plan.datesRecords() && raw.Kind == catalog.Raw && t.Config[retentionMS] != "-1" && !raw.Since.IsZero() {
+		raw := d.topicRelation(m.Topic)
+		copiesOldTimes := m.Copy && plan.datesRecords()
+		copiesToExistingTopic := copiesOldTimes && raw.Kind == catalog.Raw && !raw.Since.IsZero()
+		if copiesToExistingTopic && t.Config[retentionMS] != "-1" {
 			d.s.warn(codes.Warning, "the records of %q have the time of their rows, so the retention of topic %q may remove old rows at once", plan.Relation.Name, m.Topic)
 		}
 	}
@@ -273,8 +283,10 @@ func wantedTopic(p *catalog.Publication, name string, records *Records) log.Topi
 
 // checkTopicName refuses a name that no topic of a publication can have.
 func (d *definer) checkTopicName(name string) error {
-	if len(name) > maxTopicName || strings.Trim(name, ".") == "" || strings.HasPrefix(name, "__") || name == log.SchemasTopic || d.reserved(name) ||
-		strings.ContainsFunc(name, func(r rune) bool { return !inTopicName(r) }) {
+	isIllegal := func(r rune) bool { return !inTopicName(r) }
+	isMalformed := len(name) > maxTopicName || strings.Trim(name, ".") == "" || strings.ContainsFunc(name, isIllegal)
+	isInternal := strings.HasPrefix(name, "__") || name == log.SchemasTopic
+	if isMalformed || isInternal || d.reserved(name) {
 		return errs.SQL(codes.InvalidParameterValue, "%.300q cannot be the topic of a publication", name).
 			WithHint("Use up to %d letters, digits, '.', '_' and '-', and {schema} and {table}. Names that begin with __ are the server's.", maxTopicName)
 	}

@@ -70,5 +70,6 @@ func (s *Changer) claimNames(ctx context.Context) (unlock func(), err error) {
 }
 
 func collides(rel, raw *catalog.Relation) bool {
-	return rel.TopicName == raw.TopicName || rel.Database == raw.Database && rel.Schema == raw.Schema && rel.Name == raw.Name
+	sameName := rel.Database == raw.Database && rel.Schema == raw.Schema && rel.Name == raw.Name
+	return sameName || rel.TopicName == raw.TopicName
 }

@@ -418,12 +418,21 @@ func (s *Changer) dropOwned(ctx context.Context, st *plan.DropOwned) error {
 		if !of[a.Role] && len(next.ACL) == len(a.ACL) {
 			continue
 		}
-		gone := of[a.Role] || a.Schema != 0 && len(next.ACL) == 0 || a.Schema == 0 && slices.Equal(next.ACL, a.Class.Default(a.Role))
+		gone := of[a.Role] || hasNoEffect(&next)
 		if err := d.add(&catalog.Record{ID: a.ID, Defaults: &next, Dropped: gone}); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// hasNoEffect reports whether new objects get the same privileges without an entry of ALTER DEFAULT PRIVILEGES. An entry for one schema
+// adds grants, and an entry for all schemas replaces the built-in ones.
+func hasNoEffect(a *catalog.DefaultACL) bool {
+	if a.Schema != 0 {
+		return len(a.ACL) == 0
+	}
+	return slices.Equal(a.ACL, a.Class.Default(a.Role))
 }
 
 // dropName names an object for DROP.

@@ -27,7 +27,7 @@ func pinnedBy(snap *catalog.Snapshot, t bind.Text) (list []*bind.Reach) {
 	switch {
 	case t.Part == bind.GeneratedPart, t.Part == bind.CheckPart, t.Part == bind.IndexPart:
 		ids = catalog.CalledIn(*t.SQL)
-	case t.Part == bind.QueryPart && (t.Of.Kind == catalog.MaterializedView || len(snap.Members(func(m *catalog.Member) bool { return m.View == t.Of.ID })) > 0):
+	case t.Part == bind.QueryPart && (t.Of.Kind == catalog.MaterializedView || isPublishedView(snap, t.Of)):
 		for _, source := range snap.WithSources(t.Of) {
 			ids = append(ids, catalog.CalledIn(source.Query)...)
 		}
@@ -38,6 +38,10 @@ func pinnedBy(snap *catalog.Snapshot, t bind.Text) (list []*bind.Reach) {
 		}
 	}
 	return list
+}
+
+func isPublishedView(snap *catalog.Snapshot, view *catalog.Relation) bool {
+	return len(snap.Members(func(m *catalog.Member) bool { return m.View == view.ID })) > 0
 }
 
 func reaches(x *bind.Reach, r *catalog.Routine) bool {
@@ -91,15 +95,20 @@ func pinningTexts(snap *catalog.Snapshot) (all []bind.Text) {
 			all = append(all, texts...)
 		}
 	}
-	calls := func(c catalog.Check) bool { return catalog.CalledIn(c.Expr) != nil }
-	generated := func(c catalog.Column) bool { return c.Generated != "" }
 	for _, r := range snap.Relations() {
-		if r.Kind != catalog.System && (r.Query != "" || len(r.Exprs) > 0 || slices.ContainsFunc(r.Checks, calls) || slices.ContainsFunc(r.Columns, generated)) {
+		if r.Kind != catalog.System && mayPinRoutine(r) {
 			_, texts := bind.Texts(r)
 			all = append(all, texts...)
 		}
 	}
 	return all
+}
+
+// mayPinRoutine reports whether a relation has a query, an indexed expression, a check that calls a routine, or a generated column.
+func mayPinRoutine(r *catalog.Relation) bool {
+	callsRoutine := func(c catalog.Check) bool { return catalog.CalledIn(c.Expr) != nil }
+	isGenerated := func(c catalog.Column) bool { return c.Generated != "" }
+	return r.Query != "" || len(r.Exprs) > 0 || slices.ContainsFunc(r.Checks, callsRoutine) || slices.ContainsFunc(r.Columns, isGenerated)
 }
 
 func cannotChange(what, user string) error {
@@ -152,13 +161,21 @@ func (d *definer) keepsType(old *catalog.UserType, r *catalog.Record) error {
 		if user = cmp.Or(user, d.callerWithRows(delta.RelationID(row.CompositeClass(old.OID())))); user != "" {
 			return errs.SQL(codes.FeatureNotSupported, "cannot alter type %q because %s uses it", old.Name, user)
 		}
-	} else if old != nil && !r.Dropped && old.Schema == next.Schema && old.Name == next.Name && reflect.DeepEqual(old.Domain, next.Domain) &&
-		reflect.DeepEqual(old.Labels, next.Labels) {
+	} else if old != nil && !r.Dropped && keepsNameAndValues(old, next) {
 		return nil
 	}
 	return d.unpinned("type "+was.Name, func(x *bind.Reach) bool {
-		return (!extended || x.Catches) && (x.Types[[2]string{was.Schema, was.Name}] || x.Types[[2]string{next.Schema, next.Name}])
+		if extended && !x.Catches { // Only an exception handler can tell that a label was missing.
+			return false
+		}
+		return x.Types[[2]string{was.Schema, was.Name}] || x.Types[[2]string{next.Schema, next.Name}]
 	})
+}
+
+// keepsNameAndValues reports whether two versions of a type have the same name, domain definition and labels.
+func keepsNameAndValues(old, next *catalog.UserType) bool {
+	sameName := old.Schema == next.Schema && old.Name == next.Name
+	return sameName && reflect.DeepEqual(old.Domain, next.Domain) && reflect.DeepEqual(old.Labels, next.Labels)
 }
 
 // keepsRowType checks a record that may be of a relation.
@@ -174,9 +191,9 @@ func (d *definer) keepsRowType(r *catalog.Record) error {
 			old, _ = snap.Lookup(next.Schema, next.Name)
 		}
 	} else if old != nil {
-		if named, _ := snap.Lookup(old.Schema, old.Name); named != old {
+		if named, _ := snap.Lookup(old.Schema, old.Name); named != old { // It was rewritten under another id.
 			return nil
-		} // it was rewritten under another id
+		}
 	}
 	was, is := cmp.Or(old, next), cmp.Or(next, old)
 	if was == nil || !snap.HasRoutines() || was.Database != snap.Within() {
@@ -187,12 +204,15 @@ func (d *definer) keepsRowType(r *catalog.Record) error {
 	}
 	what := was.Kind.Word() + " " + was.Name
 	before, after := was.Shown(), is.Shown()
-	extends := len(after) >= len(before) && slices.EqualFunc(before, after[:len(before)], func(a, b catalog.Column) bool { return a.Name == b.Name && a.Type.Same(b.Type) })
+	sameColumn := func(a, b catalog.Column) bool { return a.Name == b.Name && a.Type.Same(b.Type) }
+	extends := len(after) >= len(before) && slices.EqualFunc(before, after[:len(before)], sameColumn)
+	isAltered := old != nil && !r.Dropped
+	keepsName := was.Schema == is.Schema && was.Name == is.Name
 	if !extends {
 		if err := cannotChange(what, d.callerWithRows(was.ID)); err != nil {
 			return err
 		}
-	} else if old != nil && !r.Dropped && len(before) == len(after) && was.Schema == is.Schema && was.Name == is.Name {
+	} else if isAltered && keepsName && len(before) == len(after) {
 		return nil
 	}
 	return d.unpinned(what, func(x *bind.Reach) bool {

@@ -130,6 +130,8 @@ func (d *definer) defineRecords(p *catalog.Publication, st *plan.DefinePublicati
 	}
 	format, placeholders := p.Option("format"), strings.Count(p.Option("topic"), catalog.TopicPlaceholder)
 	views := slices.ContainsFunc(st.Add, func(r *catalog.Relation) bool { return r.Kind == catalog.View })
+	hasWebhook := p.Options["webhook"] != ""
+	takesPartitionOrTime := p.Options[catalog.PartitionColumn] != "" || p.Options[catalog.TimestampColumn] != ""
 	switch {
 	case views && !d.s.db.upgraded():
 		return notUpgraded("a publication with a plain view")
@@ -138,9 +140,9 @@ func (d *definer) defineRecords(p *catalog.Publication, st *plan.DefinePublicati
 			WithHint("For example: topic = 'events.%s', %s = 'kind'.", catalog.TopicPlaceholder, catalog.TopicColumn)
 	case p.AllTables && p.NamesColumns():
 		return errs.SQL(codes.InvalidParameterValue, "a publication FOR ALL TABLES cannot have options that name columns")
-	case p.Options["webhook"] != "" && (routes || p.Options[catalog.PartitionColumn] != "" || p.Options[catalog.TimestampColumn] != ""):
+	case hasWebhook && (routes || takesPartitionOrTime):
 		return errs.SQL(codes.InvalidParameterValue, "the queue of a webhook cannot take its topic, partition or timestamp from a column")
-	case p.Options[catalog.ValueColumn] != "" && (format != "json" || p.Options["webhook"] != ""):
+	case p.Options[catalog.ValueColumn] != "" && (format != "json" || hasWebhook):
 		return errs.SQL(codes.InvalidParameterValue, "parameter %q sends a column as it is, so it cannot be combined with another format or a webhook", catalog.ValueColumn)
 	}
 	return nil

@@ -173,8 +173,9 @@ func notImmutable(q plan.Node) (reason string) {
 		if !ok || c.Func.Volat == expr.Immutable {
 			return
 		}
-		settled := c.Func.IsOperator() || slices.Contains(bySettings, c.Func.Name) && (c.Func.Name != "age" || len(c.Args) == 2)
-		if c.Func.Volat == expr.Volatile || !settled {
+		countsFromToday := c.Func.Name == "age" && len(c.Args) != 2
+		dependsOnlyOnSettings := c.Func.IsOperator() || slices.Contains(bySettings, c.Func.Name) && !countsFromToday
+		if c.Func.Volat == expr.Volatile || !dependsOnlyOnSettings {
 			reason = c.Func.Name + "() is not immutable"
 		}
 	})
@@ -267,7 +268,10 @@ func Redefined(before, after *catalog.Snapshot, id delta.RelationID) bool {
 		seen[id] = true
 		old, _ := before.ByID(id)
 		now, ok := after.ByID(id)
-		return old != now || ok && now.Kind == catalog.View && slices.ContainsFunc(now.DependsOn, differs)
+		if old != now {
+			return true
+		}
+		return ok && now.Kind == catalog.View && slices.ContainsFunc(now.DependsOn, differs)
 	}
 	return differs(id)
 }

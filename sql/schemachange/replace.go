@@ -70,9 +70,7 @@ func (d *definer) replace(ctx context.Context, old, rel *catalog.Relation) error
 // succeedView ends a materialized view, and gives rel a new id under which the view's readers read it.
 func (d *definer) succeedView(old, rel *catalog.Relation) error {
 	snap := d.s.snapshot()
-	// A publication can send all rows again in the place of the old ones, if it sends updates under the same key.
-	resent := d.replaced == old.ID && !old.AppendOnly && !old.Final && old.HasVisibleKey() && slices.Equal(old.Key, rel.Key) && staysInItsShards(old, rel) &&
-		!slices.ContainsFunc(findMembers(snap, old), func(m *catalog.Member) bool { return !snap.PublicationByID(m.Publication).Publishes("update") })
+	resent := d.replaced == old.ID && canResend(snap, old, rel)
 	if err := unpublished(snap, old); err != nil && !resent {
 		return err
 	}
@@ -106,6 +104,20 @@ func (d *definer) succeedView(old, rel *catalog.Relation) error {
 		}
 	}
 	return nil
+}
+
+// canResend reports whether the publications of the view old can send all rows of rel in the place of the old ones. They can if they send
+// updates under the same key.
+func canResend(snap *catalog.Snapshot, old, rel *catalog.Relation) bool {
+	if old.AppendOnly || old.Final {
+		return false
+	}
+	keepsKey := old.HasVisibleKey() && slices.Equal(old.Key, rel.Key)
+	if !keepsKey || !staysInItsShards(old, rel) {
+		return false
+	}
+	omitsUpdates := func(m *catalog.Member) bool { return !snap.PublicationByID(m.Publication).Publishes("update") }
+	return !slices.ContainsFunc(findMembers(snap, old), omitsUpdates)
 }
 
 // holdsKey reports whether rows that are unique in the columns key (nil: in none) can be stored under the key of a view.

@@ -117,7 +117,11 @@ func (d *definer) alterInPlace(ctx context.Context, st *plan.Alter, old, next *c
 // freezeChecked freezes the tables whose rows ALTER TABLE checks for a new constraint. VALIDATE CONSTRAINT needs none of that, because
 // its constraint holds for new rows already.
 func (d *definer) freezeChecked(st *plan.Alter, old, next *catalog.Relation) error {
-	if len(st.CheckNotNull)+len(st.CheckDomains)+len(st.CheckUnique)+len(st.CheckRows)+len(st.CheckReferences) == 0 || writesAlike(old, st.New) && !st.Rewrites() {
+	checks := len(st.CheckNotNull) + len(st.CheckDomains) + len(st.CheckUnique) + len(st.CheckRows) + len(st.CheckReferences)
+	if checks == 0 {
+		return nil
+	}
+	if onlyValidates := writesAlike(old, st.New) && !st.Rewrites(); onlyValidates {
 		return nil
 	}
 	for _, i := range st.CheckReferences {

@@ -36,7 +36,9 @@ func overtaken(before *auth.Roles, now *access.Snapshot, changes []access.RoleCh
 			continue
 		}
 		was, named := before.ByOID(c.Role.OID), now.Role(c.Name)
-		if was != nil && !was.SameLogin(now.RoleByOID(was.OID)) || named != nil && before.ByOID(named.OID) == nil {
+		wasChanged := was != nil && !was.SameLogin(now.RoleByOID(was.OID))
+		wasCreated := named != nil && before.ByOID(named.OID) == nil
+		if wasChanged || wasCreated {
 			return errs.SQL(codes.SerializationFailure, "could not serialize access due to a concurrent change of role %q", c.Name).
 				WithHint("Its credentials were changed through Kafka meanwhile. Run the transaction again.")
 		}

@@ -33,9 +33,7 @@ func (s *Changer) defineRoutine(ctx context.Context, st *plan.DefineRoutine) err
 		return err
 	}
 	next := *st.Routine
-	temporaryRows := func(t catalog.TypeRef) bool { return catalog.IsTemporary(delta.RelationID(row.CompositeClass(t))) }
-	if !d.temporary && (slices.ContainsFunc(next.Needs(), catalog.IsTemporary) || slices.ContainsFunc(next.Types(), temporaryRows) ||
-		slices.ContainsFunc(s.snapshot().RelationsUsedBy(&next), (*catalog.Relation).Temporary)) {
+	if !d.temporary && s.usesTemporary(&next) {
 		return errs.SQL(codes.FeatureNotSupported, "a permanent %s cannot be declared with temporary objects", next.Kind).WithHint("Create it in the schema pg_temp.")
 	}
 	for _, setting := range next.Settings {
@@ -61,6 +59,14 @@ func (s *Changer) defineRoutine(ctx context.Context, st *plan.DefineRoutine) err
 		return err
 	}
 	return bind.CheckBody(&next, bind.Options{Context: ctx, Catalog: s.snapshot(), SearchPath: env.SearchPath(), As: s.who(), Definitions: ddl.Analyze})
+}
+
+// usesTemporary reports whether a routine is declared with a temporary object, such as the row type of a temporary table.
+func (s *Changer) usesTemporary(r *catalog.Routine) bool {
+	isTemporaryRow := func(t catalog.TypeRef) bool { return catalog.IsTemporary(delta.RelationID(row.CompositeClass(t))) }
+	return slices.ContainsFunc(r.Needs(), catalog.IsTemporary) ||
+		slices.ContainsFunc(r.Types(), isTemporaryRow) ||
+		slices.ContainsFunc(s.snapshot().RelationsUsedBy(r), (*catalog.Relation).Temporary)
 }
 
 func (s *Changer) reportShadowing(r *catalog.Routine, severity string) error {
@@ -244,11 +250,13 @@ func (d *definer) routineUser(r *catalog.Routine) (what, drop string) {
 
 // dropDeclaredWith drops the routines and the fields of composite types that are declared with a type. all are the types that are dropped.
 func (d *definer) dropDeclaredWith(ctx context.Context, t *catalog.UserType, all []*catalog.UserType, cascade bool) error {
-	snap, name := d.s.snapshot(), `"`+strconv.FormatUint(uint64(t.ID), 10)+`"`
+	snap, storedName := d.s.snapshot(), `"`+strconv.FormatUint(uint64(t.ID), 10)+`"`
+	isType := func(ref catalog.TypeRef) bool { return snap.UserTypeOf(ref) == snap.UserTypeOf(t.OID()) }
+	defaultNamesType := func(p catalog.Param) bool { return strings.Contains(p.Default, storedName) }
 	var routines []*catalog.Routine
 	for _, r := range snap.Routines() {
-		if slices.ContainsFunc(r.Types(), func(ref catalog.TypeRef) bool { return snap.UserTypeOf(ref) == snap.UserTypeOf(t.OID()) }) || slices.Contains(r.Uses.Types, t.ID) ||
-			slices.ContainsFunc(r.Params, func(p catalog.Param) bool { return strings.Contains(p.Default, name) }) {
+		inSignature := slices.ContainsFunc(r.Types(), isType)
+		if inSignature || slices.Contains(r.Uses.Types, t.ID) || slices.ContainsFunc(r.Params, defaultNamesType) {
 			if err := d.cascadeTo(d.describeRoutine(r), "type "+t.Name, cascade); err != nil {
 				return err
 			}

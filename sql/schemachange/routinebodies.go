@@ -25,7 +25,15 @@ func (d *definer) keepsBodies(old, next *catalog.Relation) error {
 		}
 		lost := func(name string) bool {
 			was, is := old.ColumnIndex(name), next.ColumnIndex(name)
-			return was >= 0 && (is < 0 || !old.Columns[was].Type.Same(next.Columns[is].Type) || is != was && old.ID == next.ID && old.Query == "")
+			if was < 0 {
+				return false
+			}
+			if is < 0 || !old.Columns[was].Type.Same(next.Columns[is].Type) {
+				return true
+			}
+			// The columns of a table keep their places as long as it keeps its id, so another place means another column.
+			keepsPlaces := old.ID == next.ID && old.Query == ""
+			return keepsPlaces && is != was
 		}
 		captured := func(name string) bool { return old.ColumnIndex(name) < 0 && next.ColumnIndex(name) >= 0 }
 		if r.Uses.Of(next) != use || slices.ContainsFunc(use.Columns, lost) || slices.ContainsFunc(r.Uses.BareNames, captured) {
@@ -37,7 +45,9 @@ func (d *definer) keepsBodies(old, next *catalog.Relation) error {
 
 // keepsTypeNames checks the next definition of a type.
 func (d *definer) keepsTypeNames(old, next *catalog.UserType) error {
-	if old.Schema == next.Schema && old.Name == next.Name && (len(old.Labels) < len(next.Labels) || reflect.DeepEqual(old.Labels, next.Labels)) {
+	keepsName := old.Schema == next.Schema && old.Name == next.Name
+	gainsLabel := len(old.Labels) < len(next.Labels)
+	if keepsName && (gainsLabel || reflect.DeepEqual(old.Labels, next.Labels)) {
 		return nil
 	}
 	for _, r := range d.s.snapshot().Routines() {

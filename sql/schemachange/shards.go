@@ -59,8 +59,11 @@ func (d *definer) warnOfMisplaced(rel *catalog.Relation, topic string) {
 func (d *definer) checkPartitioner(rel *catalog.Relation) error {
 	before, altered := d.s.snapshot().ByID(rel.ID)
 	name := rel.Options[mapping.Partitioner]
-	if !altered || before.Options[mapping.Partitioner] == name || rel.Partitioner == catalog.ByPartition ||
-		cmp.Or(name, "murmur2") == cmp.Or(rel.Partitioner, "murmur2") {
+	changesOption := altered && before.Options[mapping.Partitioner] != name
+	if !changesOption || rel.Partitioner == catalog.ByPartition {
+		return nil
+	}
+	if cmp.Or(name, "murmur2") == cmp.Or(rel.Partitioner, "murmur2") { // The option names the partitioner that has placed the rows.
 		return nil
 	}
 	return errs.SQL(codes.FeatureNotSupported, "cannot change the partitioner of sharded stream %q", rel.Name).
@@ -128,10 +131,14 @@ func (d *definer) placeKeptRows(view *catalog.Relation) error {
 	if !ok || !view.KeepsRows && !d.continued[old.ID] {
 		return nil
 	}
-	oldKey, was := old.Placement()
-	switch key, is := view.Placement(); {
+	oldKey, oldPlacement := old.Placement()
+	key, placement := view.Placement()
+	samePlacement := key == oldKey && placement == oldPlacement
+	switch {
 	case (old.Spread == nil) != (view.Spread == nil):
-	case key < 0, key == oldKey && is == was && (committed.PlacedByKey(old.ID) || view.SameRows(old)):
+	case key < 0: // No column tells a row's shard.
+		return nil
+	case samePlacement && (committed.PlacedByKey(old.ID) || view.SameRows(old)):
 		return nil
 	case !view.Spread.ByKey:
 		view.Spread = &catalog.Spread{}

@@ -49,12 +49,21 @@ var errNoRoom = errs.SQL(codes.DiskFull, "the disk is full: it has no room for t
 // stage begins the entries of a new index. It returns nil if they cannot be made from the committed rows and definitions.
 func (s *Changer) stage(rel *catalog.Relation, x *catalog.Index) StagedIndex {
 	_, exists := s.db.o.Catalog.Current().ByID(rel.ID)
-	// A member with an earlier release would keep the staged entries that it finds in its copy of this node.
-	if !exists || rel.Kind != catalog.Table || s.db.o.StageIndex == nil || !s.db.current() || !x.Stored() && !x.Inverted {
+	hasEntries := x.Stored() || x.Inverted
+	if !exists || rel.Kind != catalog.Table || !hasEntries {
 		return nil
 	}
-	definesOther := func(r *catalog.Record) bool { return r.Routine != nil || r.Type != nil }
-	if tx := s.session.Tx(); tx.Truncated(rel.ID) || len(tx.Erasures()) > 0 || len(rel.Exprs) > 0 && slices.ContainsFunc(tx.Records(), definesOther) {
+	// A member with an earlier release would keep the staged entries that it finds in its copy of this node.
+	if s.db.o.StageIndex == nil || !s.db.current() {
+		return nil
+	}
+	tx := s.session.Tx()
+	if tx.Truncated(rel.ID) || len(tx.Erasures()) > 0 {
+		return nil
+	}
+	// An indexed expression may use a routine or a type that is not committed yet.
+	definesRoutineOrType := func(r *catalog.Record) bool { return r.Routine != nil || r.Type != nil }
+	if len(rel.Exprs) > 0 && slices.ContainsFunc(tx.Records(), definesRoutineOrType) {
 		return nil
 	}
 	if s.staged == nil {

@@ -77,7 +77,8 @@ func (d *definer) distribute(ctx context.Context, view *catalog.Relation, query 
 func (d *definer) warnOfIndivisible(view *catalog.Relation) {
 	snap := d.s.snapshot()
 	hidesKey := func(r *catalog.Relation) bool { return r.Spread != nil && r.Spread.ByKey && r.Spread.Partitions == 0 }
-	if (view.Final || view.Temporal || snap.FindExpiringInput(view) != nil) && (hidesKey(view) || slices.ContainsFunc(snap.PartsOf(view), hidesKey)) {
+	dependsOnPast := view.Final || view.Temporal || snap.FindExpiringInput(view) != nil
+	if dependsOnPast && (hidesKey(view) || slices.ContainsFunc(snap.PartsOf(view), hidesKey)) {
 		d.s.warn(codes.Warning, "the state of materialized view %q cannot move to new shards, because it groups or joins by the shard key without showing it: "+
 			"use two views, of which the first shows the key", view.Name)
 	}
@@ -313,10 +314,14 @@ func (d *definer) createPartials(find func(*catalog.Snapshot) (*catalog.Relation
 // would have other rows than on a single node.
 func (d *definer) checkStagedReaders(r *catalog.Record) error {
 	snap := d.s.snapshot()
-	if _, any := snap.Partials(); !any || r.Relation == nil || r.Relation.Kind != catalog.MaterializedView || !r.Relation.Expires() || r.Relation.AppendOnly {
+	view := r.Relation
+	if _, hasPartials := snap.Partials(); !hasPartials || view == nil {
 		return nil
 	}
-	if view := r.Relation; view.Staged() {
+	if view.Kind != catalog.MaterializedView || !view.Expires() || view.AppendOnly {
+		return nil
+	}
+	if view.Staged() {
 		stages, err := definedStages(view, snap)
 		if err != nil {
 			return nil // checkDistributed reports it, once the statement has defined the view's inputs
@@ -342,7 +347,12 @@ func (d *definer) checkStagedReaders(r *catalog.Record) error {
 func keepsTiers(view *catalog.Relation, snap *catalog.Snapshot) error {
 	for _, id := range view.DependsOn {
 		finer, ok := snap.ByID(id)
-		if !ok || view.Kind != catalog.MaterializedView || finer.OnlyAdds() || !finer.Expires() || !view.Staged() && !finer.Staged() {
+		if !ok || view.Kind != catalog.MaterializedView {
+			continue
+		}
+		expiresByDeletes := !finer.OnlyAdds() && finer.Expires()
+		hasSecondStage := view.Staged() || finer.Staged()
+		if !expiresByDeletes || !hasSecondStage {
 			continue
 		}
 		if whole, err := InspectView(view, snap); err != nil || !whole.Keeps(id) {

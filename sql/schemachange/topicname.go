@@ -43,7 +43,9 @@ func TopicName(schema, name string) string {
 }
 
 func inTopicName(r rune) bool {
-	return r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || r == '.' || r == '_' || r == '-'
+	isLetter := r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z'
+	isDigit := r >= '0' && r <= '9'
+	return isLetter || isDigit || r == '.' || r == '_' || r == '-'
 }
 
 // subscriptionTopic begins the topic of a subscription's progress. Its id follows.
@@ -55,9 +57,14 @@ var reservedTopics = []string{catalog.ProgressTopic, catalog.TimeTopic, catalog.
 
 // reserved reports whether a topic is the server's own. In a Kafka cluster that includes those of the databases with names, which end with a dot and the name.
 func (d *definer) reserved(name string) bool {
-	own, _, named := strings.Cut(name, ".")
-	return slices.Contains(reservedTopics, name) ||
-		named && d.s.db.shared() && (slices.Contains(reservedTopics, own) || own == log.SchemasTopic || strings.HasPrefix(own, subscriptionTopic))
+	if slices.Contains(reservedTopics, name) {
+		return true
+	}
+	base, _, hasDatabase := strings.Cut(name, ".")
+	if !hasDatabase || !d.s.db.shared() {
+		return false
+	}
+	return slices.Contains(reservedTopics, base) || base == log.SchemasTopic || strings.HasPrefix(base, subscriptionTopic)
 }
 
 // topicFor finds the topic of a new table or stream: its name, and, when found, the raw topic that it takes over. A table that was renamed

@@ -55,10 +55,12 @@ func (s *Changer) upgraded(view *catalog.Relation, in *catalog.Snapshot) *catalo
 			next.Query, err = sql, nil
 		}
 	}
-	if b != nil && view.Kind == catalog.MaterializedView && !view.Final && slices.ContainsFunc(view.DependsOn, func(id delta.RelationID) bool {
+	readsWidenedRows := func(id delta.RelationID) bool {
 		r, ok := in.ByID(id)
 		return ok && b.ReadsWholeRows(r) && s.db.o.Catalog.WidthFor(id, view) < len(r.Columns)
-	}) {
+	}
+	mayComputeAgain := b != nil && view.Kind == catalog.MaterializedView && !view.Final
+	if mayComputeAgain && slices.ContainsFunc(view.DependsOn, readsWidenedRows) {
 		next.Generation++ // its rows lack a column
 	}
 	if err != nil || next.SameRows(view) {

@@ -189,7 +189,9 @@ func (d *definer) typeUser(u *catalog.UserType) (what, drop string) {
 // textUser is typeUser for any property of a stored text. It skips the domain with the id except.
 func textUser(snap *catalog.Snapshot, except delta.RelationID, property func(bind.Text) bool) (what, drop string) {
 	uses := func(t bind.Text) bool {
-		return t.Part != bind.DomainCheckPart && (t.Part != bind.IndexPart || t.Name != "") && property(t)
+		isCopy := t.Part == bind.DomainCheckPart // The domain has the original.
+		isOfDroppedIndex := t.Part == bind.IndexPart && t.Name == ""
+		return !isCopy && !isOfDroppedIndex && property(t)
 	}
 	for _, domain := range snap.Types() {
 		if domain.Domain == nil || domain.ID == except {
@@ -239,7 +241,11 @@ func ownerOfText(t bind.Text) (what, drop string) {
 // dropDomainsOf drops the domains that are made of a type.
 func (d *definer) dropDomainsOf(ctx context.Context, t *catalog.UserType, cascade bool) error {
 	for _, u := range d.s.snapshot().Types() {
-		if u.Domain == nil || u.Domain.Of != t.ID && u.Domain.Base.OID != t.OID() && catalog.CollationID(u.Domain.Collation) != t.ID {
+		if u.Domain == nil {
+			continue
+		}
+		isBasedOn := u.Domain.Of == t.ID || u.Domain.Base.OID == t.OID()
+		if !isBasedOn && catalog.CollationID(u.Domain.Collation) != t.ID {
 			continue
 		}
 		if !cascade {
@@ -266,10 +272,18 @@ func (d *definer) typeColumn(t *catalog.UserType) (*catalog.Relation, *catalog.C
 // typeColumn is a column of a relation that has a type or arrays of it; nil: there is none.
 func typeColumn(rel *catalog.Relation, t *catalog.UserType) *catalog.Column {
 	for i := range rel.Columns {
-		if c := &rel.Columns[i]; !c.Dropped && (c.Type.OID == t.OID() || c.Type.Element().OID == t.OID() || c.Domain != nil && c.Domain.ID == t.ID ||
-			c.Type.Composite() == t.OID() || catalog.CollationID(c.Collation) == t.ID) {
+		if c := &rel.Columns[i]; !c.Dropped && columnUses(c, t) {
 			return c
 		}
 	}
 	return nil
+}
+
+// columnUses reports whether t is the type of a column or of its elements, its domain, or its collation.
+func columnUses(c *catalog.Column, t *catalog.UserType) bool {
+	if oid := t.OID(); c.Type.OID == oid || c.Type.Element().OID == oid || c.Type.Composite() == oid {
+		return true
+	}
+	isDomain := c.Domain != nil && c.Domain.ID == t.ID
+	return isDomain || catalog.CollationID(c.Collation) == t.ID
 }

@@ -121,14 +121,22 @@ func deriveProperties(ctx context.Context, view *catalog.Relation, query plan.No
 
 // storesAsStream reports whether a view with the program p is append-only, and the column store can hold its rows.
 func storesAsStream(view *catalog.Relation, p *ivm.Program, query plan.Node) bool {
-	events, retracted := false, false
+	readsEvents, readsRejected := false, false
 	plan.EachNode(query, func(n plan.Node) {
 		if s, ok := n.(*plan.Scan); ok {
-			events, retracted = events || s.Relation.OnlyAdds(), retracted || s.Relation.Kind == catalog.Rejected // a repair removes its rows
+			readsEvents = readsEvents || s.Relation.OnlyAdds()
+			readsRejected = readsRejected || s.Relation.Kind == catalog.Rejected // A repair removes the rows of such a relation.
 		}
 	})
-	return view.Semantics >= catalog.StreamSemantics && !view.Merged() && (view.Stage == nil || view.Stage.Streams) && p.IsStream() &&
-		(events && !retracted || view.Final) && columnar.Storable(p.Schema) && !slices.ContainsFunc(view.Columns, func(c catalog.Column) bool { return c.Type.Nesting() > 0 })
+	if view.Semantics < catalog.StreamSemantics || view.Merged() {
+		return false
+	}
+	if view.Stage != nil && !view.Stage.Streams {
+		return false
+	}
+	onlyAdds := p.IsStream() && (view.Final || readsEvents && !readsRejected)
+	isNested := func(c catalog.Column) bool { return c.Type.Nesting() > 0 }
+	return onlyAdds && columnar.Storable(p.Schema) && !slices.ContainsFunc(view.Columns, isNested)
 }
 
 // neverRun is the ivm.Query of a program that is compiled for its shape.
@@ -178,7 +186,10 @@ func (s *Changer) tryView(ctx context.Context, rel *catalog.Relation) error {
 			rows += s.db.o.Estimate(of)
 		}
 	}
-	if rows > triedRows || rel.SkipsFaults() || rel.Temporal || rows > triedRowsIfQuadratic && s.prefersBackfill(rel) {
+	if rows > triedRows || rel.SkipsFaults() || rel.Temporal {
+		return nil
+	}
+	if rows > triedRowsIfQuadratic && s.prefersBackfill(rel) {
 		return nil
 	}
 	old := cmp.Or(rel.Replaces, rel.ID)
