@@ -336,7 +336,9 @@ func (s *frame) currentOfCursor(ctx context.Context, name string, rel *catalog.R
 	}
 	locks := slices.ContainsFunc(c.st.Leaves, func(l *plan.Leaf) bool { return l.Lock != 0 })
 	reads := func(l *plan.Leaf) bool {
-		return l.Relation != nil && l.Relation.ID == rel.ID && (l.Lock != 0 || !locks)
+		scansTable := l.Relation != nil && l.Relation.ID == rel.ID
+		// If the cursor locks any rows, only the scans that lock count.
+		return scansTable && (l.Lock != 0 || !locks)
 	}
 	i := slices.IndexFunc(c.st.Leaves, reads)
 	switch {

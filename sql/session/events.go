@@ -18,10 +18,12 @@ import (
 // if another has appended an event with all the tags after that position. A NULL position, which is max(_position) of no events, is the
 // start of the log.
 func (s *Session) expectNoEvents(args []row.Value) (row.Value, error) {
-	if args[0].IsNull() || args[1].IsNull() || slices.ContainsFunc(args[1].List(), func(v row.Value) bool { return v.Kind() != row.KindText }) {
+	stream, tags, position := args[0], args[1], args[2]
+	isNotText := func(v row.Value) bool { return v.Kind() != row.KindText }
+	if stream.IsNull() || tags.IsNull() || slices.ContainsFunc(tags.List(), isNotText) {
 		return row.Null, errs.SQL(codes.InvalidParameterValue, "expect_no_events needs a stream and a one-dimensional array of tags, without nulls")
 	}
-	rel, err := s.relationOf(delta.RelationID(args[0].Int()))
+	rel, err := s.relationOf(delta.RelationID(stream.Int()))
 	if err == nil {
 		err = s.who().MayAllRows(s.snapshot(), rel, catalog.Select)
 	}
@@ -32,10 +34,10 @@ func (s *Session) expectNoEvents(args []row.Value) (row.Value, error) {
 		return row.Null, err
 	}
 	var condition ingest.Boundary
-	if !args[2].IsNull() {
-		condition.After = args[2].Int()
+	if !position.IsNull() {
+		condition.After = position.Int()
 	}
-	for _, tag := range args[1].List() {
+	for _, tag := range tags.List() {
 		condition.Tags = append(condition.Tags, strings.Clone(tag.Str()))
 	}
 	return row.NewText(""), s.begin().ExpectNoEvents(s.statementContext(), rel, condition)

@@ -169,12 +169,13 @@ func (s *Session) assumeRole(setting, name string) error {
 		return nil
 	}
 	role, login := id.roles.ByName(name), id.roles.ByOID(id.login)
+	isSuperuserLogin := login != nil && login.Superuser
 	switch {
 	case role == nil:
 		return errs.SQL(codes.InvalidParameterValue, "role %q does not exist", name)
 	case setting == "role" && !id.session.Member(role.OID):
 		return denied("permission denied to set role %q", name)
-	case setting != "role" && role.OID != id.login && (login == nil || !login.Superuser):
+	case setting != "role" && role.OID != id.login && !isSuperuserLogin:
 		return denied("permission denied to set session authorization")
 	}
 	if id.assumed == nil {

@@ -84,13 +84,17 @@ func (in *setInliner) rewrite(query plan.Node, calls *bind.Calls) plan.Node {
 
 // needsNoConversion reports whether a value needs no conversion. A record may stand for a whole result rather than for one field.
 func needsNoConversion(have, want row.Type) bool {
-	return !want.HoldsRecords() && have.OID == want.OID && (want.Mod == 0 || have.Mod == want.Mod)
+	fitsTypmod := want.Mod == 0 || have.Mod == want.Mod
+	return !want.HoldsRecords() && have.OID == want.OID && fitsTypmod
 }
 
 // body returns the query of a function with the arguments in it, or nil. An error is left for the call to report.
 func (in *setInliner) body(fn *routine.Function, args []expr.Expr) plan.Node {
 	program, err := routine.Program(fn.Def)
-	if err != nil || len(program.SQL) != 1 || !isTransparent(fn) || slices.ContainsFunc(args, readsRows) || in.tried == maxInlinedSets {
+	if err != nil || len(program.SQL) != 1 || !isTransparent(fn) {
+		return nil
+	}
+	if slices.ContainsFunc(args, readsRows) || in.tried == maxInlinedSets {
 		return nil
 	}
 	in.tried++
@@ -121,9 +125,12 @@ func (in *setInliner) body(fn *routine.Function, args []expr.Expr) plan.Node {
 // isTransparent reports whether a call does nothing but run the function's SQL.
 func isTransparent(fn *routine.Function) bool {
 	r := fn.Def
-	checked := func(t routine.Type) bool { return t.Check != nil || t.Open() }
-	return r.Language == "sql" && !fn.Seals && !r.Strict && !r.SecurityDefiner && len(r.Settings) == 0 &&
-		!checked(fn.Result) && !slices.ContainsFunc(fn.Params, checked)
+	changesSession := r.SecurityDefiner || len(r.Settings) > 0
+	if r.Language != "sql" || fn.Seals || r.Strict || changesSession {
+		return false
+	}
+	isCheckedOrOpen := func(t routine.Type) bool { return t.Check != nil || t.Open() }
+	return !isCheckedOrOpen(fn.Result) && !slices.ContainsFunc(fn.Params, isCheckedOrOpen)
 }
 
 // readsRows reports whether an argument has a column or a subquery.

@@ -208,15 +208,18 @@ func (s *Session) bindLive(ctx context.Context, p *prepared, r StandingRequest) 
 	err = errs.Guard(func() error {
 		bound, ectx := s.withArguments(ctx, p, params)
 		q, arguments, err := parametric.ExtractByRow(bound, isOrdered(p), ectx)
-		if err == nil && callsRoutine(q.Plan, func(*expr.Routine) bool { return true }) { // Check would not notice a change of its body
+		if err != nil {
+			return err
+		}
+		if callsRoutine(q.Plan, func(*expr.Routine) bool { return true }) { // Check would not notice a change of its body
 			return ErrNeedsState
 		}
-		if err == nil && (len(arguments) > 0 || plan.HasSecured(query) || len(p.calls.Routines) > 0) {
+		if len(arguments) > 0 || plan.HasSecured(query) || len(p.calls.Routines) > 0 {
 			binding = fmt.Sprintf("%q %q %x", ivm.Describe(q.Plan), plan.Format(q.Plan, nil), row.EncodeRow(nil, arguments))
 			fingerprint = q.Fingerprint()
 			query = &plan.Project{Output: plan.Output{Cols: query.Columns()}, Input: q.With(arguments).Plan, Exprs: plan.Identity(query)}
 		}
-		return err
+		return nil
 	})
 	return query, binding, fingerprint, s.clientError(ctx, err)
 }

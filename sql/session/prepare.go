@@ -68,7 +68,11 @@ func (p *prepared) EndsBlock() bool          { return p.statement.EndsBlock() }
 // isStale reports whether the plan was made for another catalog than the session's next statement sees.
 func (p *prepared) isStale(s *Session) bool {
 	id := s.identify()
-	return p.catalog != id.catalog || p.path != id.pathText || p.who != id.planningRole() || p.rowSecurityOff != id.rowSecurityOff || !p.suitsSession(s)
+	if p.catalog != id.catalog || p.path != id.pathText {
+		return true
+	}
+	samePrivileges := p.who == id.planningRole() && p.rowSecurityOff == id.rowSecurityOff
+	return !samePrivileges || !p.suitsSession(s)
 }
 
 // suitsSession reports whether the plan has parsed its literals as the session would now, and accounts for the transaction's REFRESH MATERIALIZED

@@ -121,8 +121,13 @@ func (s *Session) Notices() []sql.Notice {
 	n := s.notices
 	s.notices, s.routines.noticeBytes = nil, 0
 	return slices.DeleteFunc(n, func(n sql.Notice) bool {
-		least := s.settings.Value("client_min_messages")
-		return least == "error" && n.Severity != "INFO" || least == "warning" && n.Severity == "NOTICE"
+		switch s.settings.Value("client_min_messages") {
+		case "error":
+			return n.Severity != "INFO" // As in PostgreSQL, INFO is always sent.
+		case "warning":
+			return n.Severity == "NOTICE"
+		}
+		return false
 	})
 }
 
