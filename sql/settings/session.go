@@ -186,7 +186,8 @@ func (p *Parameter) changeable(starting bool) error {
 func customName(name string) bool {
 	parts := strings.Split(name, ".")
 	for _, p := range parts {
-		if p == "" || p[0] >= '0' && p[0] <= '9' || strings.ContainsAny(p, " \t\n\"'=,;()") {
+		startsWithDigit := p != "" && p[0] >= '0' && p[0] <= '9'
+		if p == "" || startsWithDigit || strings.ContainsAny(p, " \t\n\"'=,;()") {
 			return false
 		}
 	}

@@ -106,11 +106,7 @@ func (p *Parameter) units() (list []unit, own float64) {
 // number reads an integer or real with or without unit.
 func (p *Parameter) number(text string) (string, error) {
 	s := strings.TrimSpace(text)
-	end := 0
-	for end < len(s) && (strings.IndexByte("+-.0123456789", s[end]) >= 0 || end > 0 && (s[end]|0x20 == 'e' || s[end]|0x20 == 'x') ||
-		strings.HasPrefix(strings.ToLower(strings.TrimLeft(s, "+-")), "0x") && strings.IndexByte("abcdefABCDEF", s[end]) >= 0) {
-		end++
-	}
+	end := endOfNumber(s)
 	x, err := strconv.ParseFloat(s[:end], 64)
 	if n, ierr := strconv.ParseInt(s[:end], 0, 64); ierr == nil {
 		x, err = float64(n), nil // hexadecimal and octal too
@@ -143,6 +139,21 @@ func (p *Parameter) number(text string) (string, error) {
 		return strconv.FormatInt(int64(x), 10), nil
 	}
 	return general(x), nil
+}
+
+// endOfNumber returns the length of the number at the start of s. Its unit may follow.
+func endOfNumber(s string) int {
+	isHex := strings.HasPrefix(strings.ToLower(strings.TrimLeft(s, "+-")), "0x")
+	for i := range len(s) {
+		switch c := s[i]; {
+		case strings.IndexByte("+-.0123456789", c) >= 0:
+		case i > 0 && strings.IndexByte("eExX", c) >= 0: // an exponent, or the x of 0x
+		case isHex && strings.IndexByte("abcdefABCDEF", c) >= 0:
+		default:
+			return i
+		}
+	}
+	return len(s)
 }
 
 // Range gives the least and the greatest value of a number.
