@@ -18,7 +18,9 @@ func (c *Chain) Commit(ctx context.Context, tx *Tx, now time.Time) (wait func() 
 	}
 	// These commits do wait for the disk. A Kafka cluster may fail one append and accept the next that is already in flight, and the next
 	// transaction must see new definitions.
-	if tx.seq.o.Log.Shared() != nil || tx.Large() || len(tx.catalogRecords) > 0 || tx.keepsLocks() || tx.Truncates() {
+	isOverKafka := tx.seq.o.Log.Shared() != nil
+	changesDefinitions := len(tx.catalogRecords) > 0
+	if isOverKafka || changesDefinitions || tx.Large() || tx.keepsLocks() || tx.Truncates() {
 		_, err := tx.Commit(ctx, now)
 		return func() error { return nil }, err
 	}

@@ -121,7 +121,10 @@ func (p *piece) isOfOneStream() bool {
 		return false
 	}
 	rel := p.changes[0].Relation
-	return rel.Kind == catalog.Stream && ingest.IsPlain(rel) && !slices.ContainsFunc(p.changes, func(c buffer.Record) bool { return c.Relation != rel })
+	if rel.Kind != catalog.Stream || !ingest.IsPlain(rel) {
+		return false
+	}
+	return !slices.ContainsFunc(p.changes, func(c buffer.Record) bool { return c.Relation != rel })
 }
 
 // encodeColumns is encodeTyped for the rows of one stream, which the applier takes as columns.

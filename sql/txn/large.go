@@ -92,7 +92,10 @@ const loadingPrefix = "__loading-"
 // commit. The commit gives them their real names. Version 0 of a catalog object is such a topic without a definition.
 func (tx *Tx) makeTopics(ctx context.Context) (made []*catalog.Record, err error) {
 	for _, r := range tx.catalogRecords {
-		if r.Topic == nil || r.Topic.Dropped || slices.ContainsFunc(made, func(m *catalog.Record) bool { return m.Topic.ID == r.Topic.ID }) {
+		if r.Topic == nil || r.Topic.Dropped {
+			continue
+		}
+		if slices.ContainsFunc(made, func(m *catalog.Record) bool { return m.Topic.ID == r.Topic.ID }) {
 			continue
 		}
 		id, err := catalog.ParseTopicID(r.Topic.ID)

@@ -181,7 +181,8 @@ func (c *producedCheck) checkBatch(b log.PartitionBatch) (err error) {
 	decoded, err := c.codecs[topic].DecodeWithin(b.Batch, ingest.Place{Topic: topic, Partition: b.Partition.Index}, minBatchMemory)
 	// After a concurrent definition, the applier may read the records differently.
 	redefined := set.rel.Version < c.seq.o.Catalog.Current().Version(set.rel.ID)
-	if err != nil || redefined || slices.ContainsFunc(decoded.Changes, func(change ingest.RecordChange) bool { return set.covers(change.Row) }) {
+	wasRead := func(change ingest.RecordChange) bool { return set.covers(change.Row) }
+	if err != nil || redefined || slices.ContainsFunc(decoded.Changes, wasRead) {
 		return errReadChanged
 	}
 	return nil

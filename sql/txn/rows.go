@@ -84,7 +84,10 @@ func (tx *Tx) TryLock(ctx context.Context, rel *catalog.Relation, key []byte, in
 		return nil, nil // Lock reports the reason, if the statement gets that far
 	}
 	v, err := tx.version(ctx, res)
-	stillWanted := err == nil && v.Exists && (wanted == nil || bytes.Equal(v.encoded, seen.encoded))
+	stillWanted := err == nil && v.Exists
+	if stillWanted && wanted != nil { // wanted has only judged the version before the lock.
+		stillWanted = bytes.Equal(v.encoded, seen.encoded)
+	}
 	if !stillWanted {
 		tx.unlock(heldLock{res, added})
 		return nil, err
@@ -247,7 +250,11 @@ func compareSeen(rel *catalog.Relation, key []byte, v *Version, seen row.Row, in
 func sameKeys(rel *catalog.Relation, a, b row.Row) bool {
 	for i := range rel.Indexes {
 		x := &rel.Indexes[i]
-		if x.Unique && x.Where == 0 && !bytes.Equal(rows.AppendOrderedKey(nil, rel, x.Columns, a), rows.AppendOrderedKey(nil, rel, x.Columns, b)) {
+		mayBeReferenced := x.Unique && x.Where == 0 // A foreign key cannot refer to a partial index.
+		if !mayBeReferenced {
+			continue
+		}
+		if !bytes.Equal(rows.AppendOrderedKey(nil, rel, x.Columns, a), rows.AppendOrderedKey(nil, rel, x.Columns, b)) {
 			return false
 		}
 	}

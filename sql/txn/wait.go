@@ -66,8 +66,11 @@ func (l *lock) blockers(w *waiter) iter.Seq2[*Tx, bool] {
 // queuesBehind reports whether a request must let an earlier one go first. It need not if the earlier one already waits for a lock that the
 // requesting session holds.
 func (l *lock) queuesBehind(h holder, ahead *waiter) bool {
-	return !ahead.passive && ahead.conflictsWith(h) &&
-		!slices.ContainsFunc(l.holders, func(have holder) bool { return have.tx.party == h.tx.party && have.conflictsWith(ahead.holder) })
+	if ahead.passive || !ahead.conflictsWith(h) {
+		return false
+	}
+	isOwnAndBlocks := func(have holder) bool { return have.tx.party == h.tx.party && have.conflictsWith(ahead.holder) }
+	return !slices.ContainsFunc(l.holders, isOwnAndBlocks)
 }
 
 // isBlocked reports whether w has to wait.
