@@ -42,9 +42,10 @@ func (s *Sorted) Sort(ctx context.Context) error {
 	for i := range b.definitions {
 		d := &b.definitions[i]
 		end := min(d.end, b.records.End())
+		isDense := len(versions) == 1 || end-d.first.offset <= int64(d.count)*maxRunGap
 		switch {
 		case d.dropped || !d.rel.Keyed() || d.rel.Events != nil:
-		case !d.unsorted && versions[d.rel.ID] == 1 && (len(versions) == 1 || end-d.first.offset <= int64(d.count)*maxRunGap):
+		case !d.unsorted && versions[d.rel.ID] == 1 && isDense: // Its rows can be read in place.
 			s.runs[d.rel.ID] = d
 		default:
 			unsorted[i] = true
