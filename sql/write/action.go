@@ -166,7 +166,8 @@ func (s *Statement) actBy(ctx context.Context, ref reference, changes []txn.Chan
 	if err != nil {
 		return err
 	}
-	if s.triggers != nil && (child.Fires() || ref.fk.OnDelete == catalog.SetDefault || ref.fk.OnUpdate == catalog.SetDefault) {
+	setsDefault := ref.fk.OnDelete == catalog.SetDefault || ref.fk.OnUpdate == catalog.SetDefault
+	if s.triggers != nil && (child.Fires() || setsDefault) {
 		defer s.triggers.BeginAction(ref.child)()
 	}
 	for _, c := range keys {
@@ -197,7 +198,11 @@ func (s *Statement) actBy(ctx context.Context, ref reference, changes []txn.Chan
 // skipAction reports whether the ON DELETE or ON UPDATE action of a foreign key is disabled, as by DISABLE TRIGGER ALL or
 // session_replication_role = replica. Except in a repeated erasure (lenient), the foreign key is then checked at the transaction's end.
 func (s *Statement) skipAction(ref reference) bool {
-	if s.origin != SQL || !ref.parent.ActionsDisabled && (s.o.Replica == nil || !s.o.Replica()) {
+	if s.origin != SQL {
+		return false
+	}
+	isDisabled := ref.parent.ActionsDisabled || s.o.Replica != nil && s.o.Replica()
+	if !isDisabled {
 		return false
 	}
 	if s.lenient {

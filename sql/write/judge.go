@@ -140,7 +140,11 @@ func (s *Statement) judgeSome(ctx context.Context, changes []txn.Change, pass *j
 		}
 		for j := range c.Relation.Indexes {
 			x := &c.Relation.Indexes[j]
-			if !x.Unique || !x.Deferrable || c.New == nil || slices.Contains(pass.unique, x.ID) || !now(true, x.Deferred, x.ID) {
+			if !x.Unique || !x.Deferrable || c.New == nil {
+				continue
+			}
+			isChecked := slices.Contains(pass.unique, x.ID)
+			if isChecked || !now(true, x.Deferred, x.ID) {
 				continue
 			}
 			pass.unique = append(pass.unique, x.ID)
@@ -167,7 +171,8 @@ func (s *Statement) checkParents(ctx context.Context, c *txn.Change, moved row.R
 			continue
 		}
 		err := s.checkParent(ctx, c.Relation, fk, r, c.Old)
-		if s.unsettled > 0 && errs.Is(err, errs.Constraint) && (keepsReference(fk, c.Old, r) || keepsReference(fk, moved, r)) {
+		mayAwaitCascade := s.unsettled > 0 && errs.Is(err, errs.Constraint)
+		if mayAwaitCascade && (keepsReference(fk, c.Old, r) || keepsReference(fk, moved, r)) {
 			s.postponed = true // The parent is gone, and its cascade to this row is still to come.
 		} else if err != nil {
 			return err

@@ -158,8 +158,12 @@ func lostKeys(changes []txn.Change, ref reference) loss {
 
 // lostBy returns the referenced key that a change removes from the parent, if any. In the returned change, New is what the row has become.
 func (ref reference) lostBy(c txn.Change) (key []byte, _ txn.Change, ok bool) {
+	if c.Relation.ID != ref.parent.ID || c.Old == nil {
+		return nil, c, false
+	}
 	// An update never loses a primary key, because a change of that key is recorded as a delete with Moved.
-	if c.Relation.ID != ref.parent.ID || c.Old == nil || c.New != nil && ref.fk.Index == 0 {
+	isUpdate, refersToPrimaryKey := c.New != nil, ref.fk.Index == 0
+	if isUpdate && refersToPrimaryKey {
 		return nil, c, false
 	}
 	if c.New == nil {
