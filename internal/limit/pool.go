@@ -94,15 +94,23 @@ func (a *Account) SetWork(n Bytes) (short bool) {
 }
 
 func (a *Account) report() {
-	p, n := a.Pool, a.work/granule*granule
+	p, own := a.Pool, a.work/granule*granule
 	if p == nil {
 		return
 	}
-	all, holders := Bytes(p.work.Add(int64(n-a.reported))), p.working.Add(int64(min(n, 1)-min(a.reported, 1)))
+	total := Bytes(p.work.Add(int64(own - a.reported)))
+	holders := p.working.Add(int64(min(own, 1) - min(a.reported, 1))) // An account counts while it has reported any working memory.
 	room := p.room()
-	a.reported, a.short = n, n > 0 && all > room && (n >= all/Bytes(max(holders, 1)) || all > room+room/4 && n > 4*granule)
-	if a.Spared {
-		a.short = n > p.Size
+	a.reported = own
+	switch {
+	case a.Spared:
+		a.short = own > p.Size
+	case own <= 0 || total <= room:
+		a.short = false
+	default:
+		average := total / Bytes(max(holders, 1))
+		isQuarterOver, isVerySmall := total > room+room/4, own <= 4*granule
+		a.short = own >= average || isQuarterOver && !isVerySmall
 	}
 }
 
