@@ -21,7 +21,8 @@ func isAlpha(r rune) bool {
 func isWord(r rune) bool { return r == '_' || IsAlnum(r) }
 
 func isSpace(r rune) bool {
-	return r >= '\t' && r <= '\r' || unicode.Is(unicode.Z, r) && r != 0xa0 && r != 0x2007 && r != 0x202f
+	isNoBreakSpace := r == 0xa0 || r == 0x2007 || r == 0x202f
+	return r >= '\t' && r <= '\r' || unicode.Is(unicode.Z, r) && !isNoBreakSpace
 }
 
 func isPrint(r rune) bool {

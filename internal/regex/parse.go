@@ -240,7 +240,11 @@ func (p *parser) closer() string {
 
 func (p *parser) branchEnds() bool {
 	p.skip()
-	return p.s == "" || p.s[0] == '|' && p.syntax != basic || p.depth > 0 && strings.HasPrefix(p.s, p.closer())
+	if p.s == "" {
+		return true
+	}
+	atAlternation := p.s[0] == '|' && p.syntax != basic
+	return atAlternation || p.depth > 0 && strings.HasPrefix(p.s, p.closer())
 }
 
 // branch reads a sequence. Its parts are what a match is divided among: a run of atoms without groups and of one preference is one part.
@@ -337,13 +341,22 @@ func (p *parser) bound() (least, most int, prefer traits) {
 			most = count()
 		}
 	}
+	areCountsValid := max(least, most) <= maxCount && (most == unbounded || least <= most)
 	switch {
 	case p.s == "":
 		p.fail("braces {} not balanced")
-	case max(least, most) > maxCount || most != unbounded && least > most || p.syntax == basic && !p.eat(`\`) || !p.eat("}"):
+	case !areCountsValid || !p.eatClosingBrace():
 		p.fail("invalid repetition count(s)")
 	}
 	return least, most, prefer
+}
+
+// eatClosingBrace reads the end of a bound, which the basic syntax writes as \}.
+func (p *parser) eatClosingBrace() bool {
+	if p.syntax == basic && !p.eat(`\`) {
+		return false
+	}
+	return p.eat("}")
 }
 
 // atom reads one atom or constraint. The basic syntax gives ^ and * their meaning by their place in the branch.
