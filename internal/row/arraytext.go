@@ -157,7 +157,9 @@ func (p *arrayParser) list(depth int) (Value, error) {
 			return Null, malformedArray(p.s, "Unexpected \"}\" character.")
 		}
 	}
-	if p.dims[depth] >= 0 && p.dims[depth] != len(elems) || !nested && len(elems) > 0 && len(p.dims) > depth+1 {
+	differsFromSiblings := p.dims[depth] >= 0 && p.dims[depth] != len(elems)
+	isTooShallow := !nested && len(elems) > 0 && len(p.dims) > depth+1
+	if differsFromSiblings || isTooShallow {
 		return Null, p.ragged()
 	}
 	p.dims[depth] = len(elems)

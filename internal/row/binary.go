@@ -153,9 +153,12 @@ func parseBinary(t Type, b []byte) (Value, error) {
 	return d.binary.parse(t, b)
 }
 
-// binarySize is the length of every value in the binary format; not positive: it varies. Of the texts only "char" is sent at its typlen.
+// binarySize is the length of every value in the binary format. It is not positive if the length varies.
 func (d *Descriptor) binarySize() int {
-	if d.Info == nil || d.Kind == KindNull || d.Kind == KindText && d.OID != Char {
+	if d.Info == nil || d.Kind == KindNull {
+		return 0
+	}
+	if d.Kind == KindText && d.OID != Char { // Of the text types, only "char" is sent with the length that typlen states.
 		return 0
 	}
 	return int(d.Info.Len)

@@ -101,17 +101,20 @@ func (p *timeReader) timeOfDay(s string) (got timeFields, fault timeFault) {
 		}
 		p.label = ""
 	}
-	if p.clock, fault = readClock(s, false); fault == timeOK && (p.clock.hour > math.MaxInt32 || !p.clockOnly && p.clock.exceedsDay()) {
-		fault = timeOverflow
+	if p.clock, fault = readClock(s, false); fault != timeOK {
+		return hasTime, fault
 	}
-	return hasTime, fault
+	if p.clock.hour > math.MaxInt32 || !p.clockOnly && p.clock.exceedsDay() {
+		return hasTime, timeOverflow
+	}
+	return hasTime, timeOK
 }
 
 // delimited reads a date, or else a time with an offset, or the name of a zone.
 func (p *timeReader) delimited(i int) (timeFields, timeFault) {
 	s, known, label := p.tokens[i].text, p.has, ""
 	if p.clockOnly {
-		if i == 0 && len(p.tokens) > 1 && (p.tokens[len(p.tokens)-1].shape == dateToken || p.tokens[1].shape == clockToken) {
+		if i == 0 && p.beginsWithDate() {
 			return p.date(s)
 		}
 		known |= hasDate
@@ -144,6 +147,16 @@ func (p *timeReader) delimited(i int) (timeFields, timeFault) {
 		got, fault := p.runTogether(s[:dash], known)
 		return got | hasZone, fault
 	}
+}
+
+// beginsWithDate reports whether the first token of a time is a date, given that it has delimiters. That is so if a time follows it, or
+// if the last token has delimiters too, as the name of a zone has.
+func (p *timeReader) beginsWithDate() bool {
+	if len(p.tokens) <= 1 {
+		return false
+	}
+	second, last := p.tokens[1], p.tokens[len(p.tokens)-1]
+	return second.shape == clockToken || last.shape == dateToken
 }
 
 func (p *timeReader) setDay(days int64) {
@@ -190,10 +203,12 @@ func (p *timeReader) date(s string) (got timeFields, fault timeFault) {
 func (p *timeReader) bareNumber(i int) (timeFields, timeFault) {
 	s := p.tokens[i].text
 	point := strings.IndexByte(s, '.')
+	lacksDate, lacksTime := p.has&hasDate == 0, p.has&hasTime == 0
+	hasSeveralFields := point > 2 || len(s) >= 6 && (lacksDate || lacksTime) // such as 040506.7 or 990108
 	switch {
-	case !p.clockOnly && point >= 0 && p.has&hasDate == 0:
+	case !p.clockOnly && point >= 0 && lacksDate:
 		return p.date(s)
-	case !p.clockOnly && (point > 2 || len(s) >= 6 && (p.has&hasDate == 0 || p.has&hasTime == 0)):
+	case !p.clockOnly && hasSeveralFields:
 		return p.runTogether(s, p.has)
 	case !p.clockOnly:
 		return p.number(s, p.has, p.namedMonth)
@@ -219,7 +234,9 @@ func (p *timeReader) number(s string, known timeFields, namedMonth bool) (got ti
 		}
 	}
 	n, long := int(whole), len(s) > 2
-	switch date := known & hasDate; {
+	date := known & hasDate
+	isFirstNumber := date == 0 || date == hasMonth && namedMonth
+	switch {
 	case date == hasDate:
 		return p.runTogether(s, known)
 	case date == hasYear|hasDay:
@@ -230,7 +247,7 @@ func (p *timeReader) number(s string, known timeFields, namedMonth bool) (got ti
 	case date == hasYear|hasMonth && namedMonth && long && p.shortYear: // what was taken for the year is the day
 		p.day, p.year, p.shortYear = p.year, n, false
 		return hasDay, timeOK
-	case date == hasMonth|hasDay, (date == 0 || date == hasMonth && namedMonth) && (long || p.f.Dates == YearMonthDay):
+	case date == hasMonth|hasDay, isFirstNumber && (long || p.f.Dates == YearMonthDay):
 		p.year, p.shortYear = n, !long
 		return hasYear, timeOK
 	case date&hasMonth != 0, date == 0 && p.f.Dates == DayMonthYear:
@@ -339,7 +356,10 @@ func (p *timeReader) word(i int) (timeFields, timeFault) {
 	case "now":
 		return p.now(), timeOK
 	case "t":
-		if !p.clockOnly && p.has&hasDate != hasDate || i+1 == len(p.tokens) || p.tokens[i+1].shape > clockToken {
+		// ISO 8601's T comes after a whole date, and before a time in any of its shapes.
+		lacksDate := !p.clockOnly && p.has&hasDate != hasDate
+		mayTimeFollow := i+1 < len(p.tokens) && p.tokens[i+1].shape <= clockToken
+		if lacksDate || !mayTimeFollow {
 			return 0, timeSyntax
 		}
 	}

@@ -67,7 +67,10 @@ func (f *Format) ParseISO(oid OID, s string) (Value, bool) {
 // ISONumber is ParseISO, but returns the days of a date or the microseconds of a timestamp.
 func (f *Format) ISONumber(oid OID, s string) (int64, bool) {
 	var c calendarFields
-	if f.Released || oid == Time || oid == TimeTZ || !c.fast(s) || c.m < 1 || c.m > 12 || c.d < 1 || c.d > DaysInMonth(c.y, c.m) {
+	if f.Released || oid == Time || oid == TimeTZ || !c.fast(s) {
+		return 0, false
+	}
+	if c.m < 1 || c.m > 12 || c.d < 1 || c.d > DaysInMonth(c.y, c.m) {
 		return 0, false
 	}
 	days := DateFromCivil(c.y, c.m, c.d)
@@ -173,8 +176,12 @@ func (p *timeReader) checkDate() timeFault {
 	if p.has&hasYearDay != 0 {
 		p.year, p.month, p.day = CivilFromDate(DateFromCivil(p.year, 1, p.day))
 	}
-	if p.has&hasMonth != 0 && (p.month < 1 || p.month > 12) || p.has&hasDay != 0 && (p.day < 1 || p.day > 31) ||
-		p.has&hasDate == hasDate && p.day > DaysInMonth(p.year, p.month) {
+	switch {
+	case p.has&hasMonth != 0 && (p.month < 1 || p.month > 12):
+		return timeOverflow
+	case p.has&hasDay != 0 && (p.day < 1 || p.day > 31):
+		return timeOverflow
+	case p.has&hasDate == hasDate && p.day > DaysInMonth(p.year, p.month):
 		return timeOverflow
 	}
 	return timeOK

@@ -103,7 +103,13 @@ func digitsToken(s string, i int) (tokenShape, int) {
 
 func lettersToken(s string, start int) (tokenShape, int) {
 	i := skipWhile(s, start, isLetter, "")
-	if i < len(s) && (strings.IndexByte("-/.", s[i]) >= 0 || (s[i] == '+' || isDigit(s[i])) && !isTimeKeyword(strings.ToLower(s[start:i]))) {
+	if i >= len(s) {
+		return wordToken, i
+	}
+	isDelimiter := strings.IndexByte("-/.", s[i]) >= 0
+	// A plus or a digit continues the name of a zone, as in utc+3, but begins a new token after a keyword, as in j2451187.
+	mayContinueZone := s[i] == '+' || isDigit(s[i])
+	if isDelimiter || mayContinueZone && !isTimeKeyword(strings.ToLower(s[start:i])) {
 		return dateToken, skipWhile(s, i, isAlnum, "+-/_.:")
 	}
 	return wordToken, i
@@ -172,10 +178,13 @@ func readClock(s string, minutesFirst bool) (c clockFields, fault timeFault) {
 	} else if s != "" || minutesFirst {
 		c = clockFields{minute: c.hour, second: c.minute}
 	}
-	if c.micros, fault = fractionMicros(s); fault == timeOK && (min(c.minute, c.second) < 0 || c.minute > 59 || c.second > 60) {
-		fault = timeOverflow
+	if c.micros, fault = fractionMicros(s); fault != timeOK {
+		return c, fault
 	}
-	return c, fault
+	if c.minute < 0 || c.minute > 59 || c.second < 0 || c.second > 60 {
+		return c, timeOverflow
+	}
+	return c, timeOK
 }
 
 // readOffset reads ±h, ±hhmm or ±h:m[:s] as seconds east.

@@ -202,7 +202,10 @@ func EnumText(t Type, v Value) (label string, ok bool) {
 // quoteType quotes a type's name where SQL needs it.
 func quoteType(name string) string {
 	for i := range len(name) {
-		if c := name[i]; !(c == '_' || c >= 'a' && c <= 'z' || i > 0 && (isDigit(c) || c == '$')) {
+		c := name[i]
+		mayBegin := c == '_' || c >= 'a' && c <= 'z'
+		mayContinue := i > 0 && (isDigit(c) || c == '$')
+		if !mayBegin && !mayContinue {
 			return `"` + strings.ReplaceAll(name, `"`, `""`) + `"`
 		}
 	}

@@ -66,8 +66,9 @@ func (g *Growth) Number(text string) error {
 
 // Parsed counts a value of type t that was parsed from some bytes. Errors: 54000.
 func (g *Growth) Parsed(t Type, v Value, input int) error {
-	if v.kind != KindList && (t.Mod != 0 || v.kind != KindNumeric && t.OID != JSONB) {
-		return nil // no larger than its input, or than its declaration
+	mayGrow := v.kind == KindList || t.Mod == 0 && (v.kind == KindNumeric || t.OID == JSONB)
+	if !mayGrow {
+		return nil // Any other value is no larger than its input, or than its declaration.
 	}
 	return g.add(max(textSize(v)-4*input, 0)) // two bytes of a binary numeric are four digits, and jsonb adds blanks
 }

@@ -80,8 +80,12 @@ func (p *intervalSum) grow(field *int64, n, scale int64) {
 	high, _ := bits.Mul64(absolute(n), uint64(scale))
 	product := n * scale
 	sum := *field + product
-	p.overflow = p.overflow || high != 0 || (product < 0) != (n < 0) || (*field^sum)&(product^sum) < 0 ||
-		field != &p.micros && (product != int64(int32(product)) || sum != int64(int32(sum)))
+	productOverflows := high != 0 || (product < 0) != (n < 0)
+	sumOverflows := (*field^sum)&(product^sum) < 0 // The sign of the sum differs from that of both operands.
+	exceeds32Bits := product != int64(int32(product)) || sum != int64(int32(sum))
+	if productOverflows || sumOverflows || exceeds32Bits && field != &p.micros { // Only the microseconds have 64 bits.
+		p.overflow = true
+	}
 	*field = sum
 }
 
@@ -128,8 +132,9 @@ func unitBits(units string) (set uint64) {
 // read goes through the tokens from the last, so that a unit is known before its number. In the standard's style, a leading minus
 // holds for all fields unless another has a sign.
 func (p *intervalSum) read(tokens []timeToken, fields int32, standard bool) timeFault {
-	negative := standard && len(tokens) > 0 && tokens[0].text[0] == '-' &&
-		!slices.ContainsFunc(tokens[1:], func(t timeToken) bool { return t.text[0] == '-' || t.text[0] == '+' })
+	isSigned := func(t timeToken) bool { return t.text[0] == '-' || t.text[0] == '+' }
+	hasLeadingMinus := standard && len(tokens) > 0 && tokens[0].text[0] == '-'
+	negative := hasLeadingMinus && !slices.ContainsFunc(tokens[1:], isSigned)
 	unit, ago := defaultIntervalUnit(fields), false
 	var seen uint64
 	for _, t := range slices.Backward(tokens) {
@@ -261,11 +266,12 @@ func (p *intervalSum) isoPart(s, designators, units string) timeFault {
 		if fault != timeOK {
 			return fault
 		}
+		isBeforeNextField := field != 2 && len(rest) > 1 && rest[:1] == delimiter
 		switch digits := strings.TrimPrefix(s, "-"); {
 		case field == 0 && rest != "" && strings.Contains(designators, rest[:1]):
 			p.add(whole, part, units[strings.Index(designators, rest[:1])])
 			designated = true
-		case designated || rest != "" && (field == 2 || rest[:1] != delimiter || len(rest) == 1):
+		case designated, rest != "" && !isBeforeNextField:
 			return timeSyntax
 		case field == 0 && rest == "" && skipWhile(digits, 0, isDigit, "") == width:
 			p.add(whole/10000, 0, order[0])

@@ -53,8 +53,8 @@ func (p *jsonParser) unexpected() error {
 		return p.fault("The input string ended unexpectedly.")
 	}
 	end := p.i + 1
-	if isLetter(p.s[p.i]) || isDigit(p.s[p.i]) {
-		for end < len(p.s) && (isLetter(p.s[end]) || isDigit(p.s[end]) || p.s[end] == '_' || p.s[end] >= 0x80) {
+	if isAlnum(p.s[p.i]) {
+		for end < len(p.s) && (isAlnum(p.s[end]) || p.s[end] == '_' || p.s[end] >= 0x80) {
 			end++
 		}
 	}
@@ -97,9 +97,12 @@ func (p *jsonParser) value() (jsonNode, error) {
 		return p.number()
 	}
 	for _, w := range [...]string{"true", "false", "null"} {
-		if len(p.s)-p.i >= len(w) && p.s[p.i:p.i+len(w)] == w &&
-			(p.i+len(w) == len(p.s) || !isLetter(p.s[p.i+len(w)]) && !isDigit(p.s[p.i+len(w)])) {
-			p.i += len(w)
+		end := p.i + len(w)
+		if end > len(p.s) || p.s[p.i:end] != w {
+			continue
+		}
+		if isWholeWord := end == len(p.s) || !isAlnum(p.s[end]); isWholeWord {
+			p.i = end
 			return jsonNode{kind: w[0], text: w}, nil
 		}
 	}
@@ -242,7 +245,8 @@ func (p *jsonParser) number() (jsonNode, error) {
 		}
 		ok = digits()
 	}
-	if !ok || p.i < len(p.s) && (isLetter(p.s[p.i]) || isDigit(p.s[p.i]) || p.s[p.i] == '_') {
+	hasTrailingJunk := p.i < len(p.s) && (isAlnum(p.s[p.i]) || p.s[p.i] == '_')
+	if !ok || hasTrailingJunk {
 		p.i = start
 		return jsonNode{}, p.unexpected()
 	}

@@ -65,7 +65,9 @@ const (
 
 // within writes the part as an operand of an operator of that binding.
 func (p pathPart) within(binding int) string {
-	if p.operator && (p.binding <= binding || p.accessors != "") || p.number && p.accessors != "" {
+	bindsLoosely := p.operator && p.binding <= binding
+	needsGroupForAccessors := p.accessors != "" && (p.operator || p.number) // as in (1 + 2).abs() and (1).abs()
+	if bindsLoosely || needsGroupForAccessors {
 		return "(" + p.head + ")" + p.accessors
 	}
 	return p.head + p.accessors
@@ -158,8 +160,12 @@ func (p *pathParser) keyword(word string) bool {
 func (p *pathParser) text() string {
 	var out []byte
 	var quoted bool
-	for p.s, quoted = strings.CutPrefix(p.s, `"`); p.s != "" && p.s[0] != '"' && (quoted || p.s[0] == '\\' || inPathName(p.s[0])); {
+	p.s, quoted = strings.CutPrefix(p.s, `"`)
+	for p.s != "" && p.s[0] != '"' {
 		c := p.s[0]
+		if !quoted && c != '\\' && !inPathName(c) {
+			break
+		}
 		p.s = p.s[1:]
 		if c != '\\' {
 			out = append(out, c)
@@ -244,7 +250,10 @@ func (p *pathParser) expression(binding int) pathPart {
 			break
 		}
 		right, logical := p.expression(binding+1), binding < bindsComparison
-		p.require(left.predicate == logical && right.predicate == logical && (op != "starts with" || !right.operator && right.accessors == "" && right.head != "$"))
+		p.require(left.predicate == logical && right.predicate == logical)
+		if op == "starts with" { // The prefix is a plain string or a named variable.
+			p.require(!right.operator && right.accessors == "" && right.head != "$")
+		}
 		op = strings.Replace(op, "<>", "!=", 1)
 		left = pathPart{node: pathOperator(op, left.node, right.node), head: left.within(binding) + " " + op + " " + right.within(binding),
 			binding: binding, operator: true, predicate: binding <= bindsComparison}

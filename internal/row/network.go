@@ -50,7 +50,10 @@ func appendAddress(dst []byte, a netip.Addr) []byte {
 }
 
 func validNetwork(s string) bool {
-	return (len(s) == 10 && s[0] == 4 && s[5] <= 32 || len(s) == 34 && s[0] == 16 && s[17] <= 128) && NewNetwork(Value{s: s}.Network()).s == s
+	// NewNetwork describes the bytes. The first is the length of the address, and the mask's length follows the network.
+	isIPv4 := len(s) == 10 && s[0] == 4 && s[5] <= 32
+	isIPv6 := len(s) == 34 && s[0] == 16 && s[17] <= 128
+	return (isIPv4 || isIPv6) && NewNetwork(Value{s: s}.Network()).s == s
 }
 
 func parseNetwork(_ Format, t Type, s string) (Value, error) {

@@ -167,7 +167,11 @@ func numericFromDigits(neg bool, digits []byte, scale int32) Value {
 	for len(digits) > 0 && digits[0] == '0' {
 		digits = digits[1:]
 	}
-	if len(digits) < 19 || len(digits) == 19 && (string(digits) <= "9223372036854775807" || neg && string(digits) == "9223372036854775808") {
+	fitsInt64 := len(digits) < 19
+	if len(digits) == 19 {
+		fitsInt64 = string(digits) <= "9223372036854775807" || neg && string(digits) == "9223372036854775808"
+	}
+	if fitsInt64 {
 		var u uint64
 		for _, c := range digits {
 			u = u*10 + uint64(c-'0')

@@ -105,8 +105,10 @@ func unquoteField(s string) (text string, end int) {
 	var out []byte
 	quoted := false
 	for i := 0; i < len(s); i++ {
-		switch c := s[i]; {
-		case i+1 < len(s) && (c == '\\' || quoted && c == '"' && s[i+1] == '"'):
+		c, hasNext := s[i], i+1 < len(s)
+		isDoubledQuote := quoted && c == '"' && hasNext && s[i+1] == '"'
+		switch {
+		case c == '\\' && hasNext, isDoubledQuote:
 			i++
 			out = append(out, s[i])
 		case c == '"':

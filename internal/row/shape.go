@@ -59,7 +59,7 @@ func intern(fields []Field, relation bool, composite compositeName) *shape {
 	for _, f := range fields {
 		text = fmt.Appendf(text, " %q %d %d %p %p %q", f.Name, f.Type.OID, f.Type.Mod, f.Type.enum, f.Type.shape, f.Collation)
 		s.depth = max(s.depth, f.Type.Nesting()+1)
-		s.enums = s.enums || f.Type.EnumOID() != 0 || f.Type.shape != nil && f.Type.shape.enums
+		s.enums = s.enums || f.Type.EnumOID() != 0 || f.Type.hasEnumField()
 		s.collated = s.collated || f.Collation != "" || f.Type.HasCollatedField()
 		s.open = s.open || f.Type.Open()
 	}
@@ -112,13 +112,21 @@ func (t Type) Nesting() int {
 // HasCollatedField reports whether a field, at any level, has a collation.
 func (t Type) HasCollatedField() bool { return t.shape != nil && t.shape.collated }
 
+// hasEnumField reports whether t has a field of an enum type, at any level.
+func (t Type) hasEnumField() bool { return t.shape != nil && t.shape.enums }
+
 // SameFields reports whether two types have the same fields, or both have none.
 func (t Type) SameFields(other Type) bool {
 	a, b := t.shape, other.shape
-	if a == b || a == nil || b == nil || (!a.enums || !b.enums) && a.composite.OID == 0 {
+	if a == b || a == nil || b == nil {
 		return a == b
 	}
-	return a.relation == b.relation && a.composite.OID == b.composite.OID && slices.EqualFunc(a.fields, b.fields, func(x, y Field) bool {
+	// Shapes are interned, so two of them can describe one type only through versions of an enum or of a named composite type.
+	mayBeVersions := a.enums && b.enums || a.composite.OID != 0
+	if !mayBeVersions || a.relation != b.relation || a.composite.OID != b.composite.OID {
+		return false
+	}
+	return slices.EqualFunc(a.fields, b.fields, func(x, y Field) bool {
 		return x.Name == y.Name && x.Collation == y.Collation && x.Type.Same(y.Type)
 	})
 }
@@ -128,7 +136,7 @@ func (t Type) MapEnums(f func(Type) Type) Type {
 	switch {
 	case t.EnumOID() != 0:
 		return f(t)
-	case t.shape == nil || !t.shape.enums:
+	case !t.hasEnumField():
 		return t
 	}
 	fields := slices.Clone(t.shape.fields)
@@ -144,7 +152,7 @@ func (t Type) AppendEnums(list []Type) []Type {
 	if t.EnumOID() != 0 {
 		return append(list, t)
 	}
-	if t.shape != nil && t.shape.enums {
+	if t.hasEnumField() {
 		for _, f := range t.shape.fields {
 			list = f.Type.AppendEnums(list)
 		}
@@ -154,7 +162,10 @@ func (t Type) AppendEnums(list []Type) []Type {
 
 // UsesEnum reports whether t is the enum or an array of it, or has such a field.
 func (t Type) UsesEnum(oid OID) bool {
-	return t.EnumOID() == oid || t.shape != nil && t.shape.enums && slices.ContainsFunc(t.shape.fields, func(f Field) bool { return f.Type.UsesEnum(oid) })
+	if t.EnumOID() == oid {
+		return true
+	}
+	return t.hasEnumField() && slices.ContainsFunc(t.shape.fields, func(f Field) bool { return f.Type.UsesEnum(oid) })
 }
 
 // WithOwnFields returns v, a record of type t, so that FieldsOf needs no type for it. That lasts as long as t is in use, in this process.

@@ -91,7 +91,8 @@ func parseChar(s string) (Value, error) {
 	if err := checkUTF8(s); err != nil {
 		return Null, err
 	}
-	if len(s) == 4 && s[0] == '\\' && isOctal(s[1], '3') && isOctal(s[2], '7') && isOctal(s[3], '7') {
+	isOctalEscape := len(s) == 4 && s[0] == '\\' && isOctal(s[1], '3') && isOctal(s[2], '7') && isOctal(s[3], '7') // \000 to \377
+	if isOctalEscape {
 		return NewText(string([]byte{(s[1]-'0')<<6 | (s[2]-'0')<<3 | (s[3] - '0')})), nil
 	}
 	return NewText(s[:min(len(s), 1)]), nil

@@ -152,6 +152,7 @@ func applyInterval(t Type, v Value) Value {
 
 // fitsNumeric reports whether a small numeric has the scale of its type already, and no more digits than that allows.
 func fitsNumeric(t Type, v *Value) bool {
-	p, s, ok := t.PrecisionScale()
-	return ok && v.kind == KindNumeric && v.s == "" && v.a == s && p < int32(len(pow10)) && absolute(v.n) < pow10[p]
+	precision, scale, ok := t.PrecisionScale()
+	// A small numeric has no text in v.s. Its coefficient is v.n, and its scale v.a.
+	return ok && v.kind == KindNumeric && v.s == "" && v.a == scale && precision < int32(len(pow10)) && absolute(v.n) < pow10[precision]
 }

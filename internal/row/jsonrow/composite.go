@@ -72,7 +72,8 @@ func appendComposite(dst []byte, t row.Type, v row.Value, quoteWide bool) []byte
 	dst = append(dst, '{')
 	for i, f := range row.FieldsOf(t, v) {
 		x := v.List()[i]
-		if !quoteWide && (f.Type.OID == row.JSON || f.Type.OID == row.JSONB) && strings.TrimSpace(x.Str()) == "null" {
+		isJSON := f.Type.OID == row.JSON || f.Type.OID == row.JSONB
+		if !quoteWide && isJSON && strings.TrimSpace(x.Str()) == "null" {
 			return appendString(dst[:from], t, v)
 		}
 		if i > 0 {

@@ -183,7 +183,10 @@ func (d *Decoder) Given() int { return d.given }
 // isEnvelope reports whether a record, in which no column is named, has the fields that change data capture writes around a row.
 func isEnvelope(record []byte) bool {
 	var e struct{ Op, After, Before *json.RawMessage }
-	return bytes.Contains(record, []byte(`"op"`)) && json.Unmarshal(record, &e) == nil && e.Op != nil && (e.After != nil || e.Before != nil)
+	if !bytes.Contains(record, []byte(`"op"`)) || json.Unmarshal(record, &e) != nil {
+		return false
+	}
+	return e.Op != nil && (e.After != nil || e.Before != nil)
 }
 
 func (d *Decoder) notNull(i int) error {

@@ -38,7 +38,7 @@ func (e *Encoder) AppendJSON(dst []byte, r row.Row) []byte { return e.append(dst
 // AppendJSONStrings is AppendJSON with int8 and numeric as strings: JavaScript's numbers end at 2^53. Arrays are always JSON's.
 func (e *Encoder) AppendJSONStrings(dst []byte, r row.Row) []byte { return e.append(dst, r, true) }
 
-func (e *Encoder) append(dst []byte, r row.Row, strings bool) []byte {
+func (e *Encoder) append(dst []byte, r row.Row, quoteWide bool) []byte {
 	if e.empty {
 		return append(dst, "{}"...)
 	}
@@ -48,11 +48,11 @@ func (e *Encoder) append(dst []byte, r row.Row, strings bool) []byte {
 		}
 		plain := false
 		dst = append(dst, name...)
-		if !strings {
+		if !quoteWide {
 			dst, plain = row.AppendPlainJSON(dst, e.schema.Columns[i].Type.OID, &r[i])
 		}
 		if !plain {
-			dst = appendValue(dst, e.schema.Columns[i].Type, r[i], strings)
+			dst = appendValue(dst, e.schema.Columns[i].Type, r[i], quoteWide)
 		}
 	}
 	return append(dst, '}')
@@ -86,7 +86,7 @@ func AppendJSONStrings(dst []byte, s *row.Schema, r row.Row) []byte {
 // AppendValue appends one value of type t as JSON.
 func AppendValue(dst []byte, t row.Type, v row.Value) []byte { return appendValue(dst, t, v, false) }
 
-func appendValue(dst []byte, t row.Type, v row.Value, strings bool) []byte {
+func appendValue(dst []byte, t row.Type, v row.Value, quoteWide bool) []byte {
 	if v.IsNull() {
 		return append(dst, "null"...)
 	}
@@ -95,14 +95,17 @@ func appendValue(dst []byte, t row.Type, v row.Value, strings bool) []byte {
 	case row.JSONBool:
 		return strconv.AppendBool(dst, v.Bool())
 	case row.JSONNumber, row.JSONWideNumber:
-		if strings && d.JSON == row.JSONWideNumber || v.Kind() != row.KindInt && (v.IsNaN() || v.IsInf() != 0) {
+		if quoteWide && d.JSON == row.JSONWideNumber {
+			return quoteText(dst, t, v)
+		}
+		if v.Kind() != row.KindInt && (v.IsNaN() || v.IsInf() != 0) { // JSON has no number for NaN or an infinity.
 			return quoteText(dst, t, v)
 		}
 		return row.AppendText(dst, t, v)
 	case row.JSONInline:
 		at := len(dst)
 		dst = append(dst, v.Str()...)
-		if strings { // for protocols that have a line for each object: breaks are only between tokens
+		if quoteWide { // for protocols that have a line for each object: breaks are only between tokens
 			for i, c := range dst[at:] {
 				if c == '\n' || c == '\r' {
 					dst[at+i] = ' '
@@ -114,10 +117,10 @@ func appendValue(dst []byte, t row.Type, v row.Value, strings bool) []byte {
 		return appendTimestamp(dst, t, v)
 	case row.JSONArray:
 		if t.OID == row.Record && t.Composite() != 0 {
-			return appendComposite(dst, t, v, strings)
+			return appendComposite(dst, t, v, quoteWide)
 		}
-		if strings || !ambiguous(t, v) {
-			return appendList(dst, t, v, strings)
+		if quoteWide || !ambiguous(t, v) {
+			return appendList(dst, t, v, quoteWide)
 		}
 	}
 	return appendString(dst, t, v)
@@ -175,7 +178,7 @@ func appendTimestamp(dst []byte, t row.Type, v row.Value) []byte {
 	return dst
 }
 
-func appendList(dst []byte, t row.Type, v row.Value, strings bool) []byte {
+func appendList(dst []byte, t row.Type, v row.Value, quoteWide bool) []byte {
 	e := t.Element()
 	var fields []row.Field
 	if v.Kind() == row.KindRecord {
@@ -187,18 +190,18 @@ func appendList(dst []byte, t row.Type, v row.Value, strings bool) []byte {
 			dst = append(dst, ',')
 		}
 		if fields != nil {
-			dst = appendValue(dst, fields[i].Type, x, strings)
+			dst = appendValue(dst, fields[i].Type, x, quoteWide)
 			continue
 		}
 		if x.Kind() == row.KindList {
-			dst = appendList(dst, t, x, strings)
+			dst = appendList(dst, t, x, quoteWide)
 			continue
 		}
 		et := e
 		if et.OID == 0 {
 			et = x.Type()
 		}
-		dst = appendValue(dst, et, x, strings)
+		dst = appendValue(dst, et, x, quoteWide)
 	}
 	return append(dst, ']')
 }

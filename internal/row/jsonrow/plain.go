@@ -99,7 +99,9 @@ func (d *Decoder) expectedFields(expect *int, given int) (_ *int, _ int, ended b
 			size, n := leadingDigits(wordAt(b, i+minus))
 			number = size * int64(1-2*minus)
 			end := i + minus + n
-			ok = n > 0 && end < len(b) && b[end]-'0' > 9 && (b[i+minus] != '0' || n == 1) && f.min <= number && number <= f.max
+			hasAllDigits := n > 0 && end < len(b) && b[end]-'0' > 9
+			// JSON allows no leading zero.
+			ok = hasAllDigits && (b[i+minus] != '0' || n == 1) && f.min <= number && number <= f.max
 			if ok {
 				i = end
 			} else {

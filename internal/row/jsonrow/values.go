@@ -139,7 +139,8 @@ func (d *Decoder) fromNumber(c *column) (row.Value, error) {
 		}
 	}
 	text, whole, err := d.number()
-	if err == nil && !whole && (c.kind == row.KindInt || c.kind == row.KindNumeric) {
+	isExactType := c.kind == row.KindInt || c.kind == row.KindNumeric
+	if err == nil && !whole && isExactType { // An exact type stores every digit that an exponent stands for.
 		err = d.format.Growth.Number(text)
 	}
 	if err != nil {

@@ -13,7 +13,8 @@ const maxConnectSchemas = 16
 // isConnect reports whether a record is what Kafka Connect's JsonConverter writes with schemas.enable=true.
 func isConnect(d *datum, s *matched) bool {
 	schema := s.get(markSchema)
-	return d.format == formatJSON && s.fields == 2 && s.get(markPayload).kind != kindAbsent && (schema.kind == kindRecord || schema.kind == kindNull)
+	hasSchema := schema.kind == kindRecord || schema.kind == kindNull
+	return d.format == formatJSON && s.fields == 2 && hasSchema && s.get(markPayload).kind != kindAbsent
 }
 
 // connectSchema is the schema part.

@@ -28,10 +28,12 @@ func (m *Mapper) enveloped(d *datum, s *matched) (Record, error) {
 			return Record{}, err
 		}
 	}
-	if op := operation(s); op != "" && (forced || s.own == 0 && !m.hasColumn("after") && !m.hasColumn("before")) {
+	if op := operation(s); op != "" && (forced || !m.storesEnvelope(s)) {
 		return m.change(op, s)
 	}
-	if deleted := s.get(markDeleted); deleted.kind != kindAbsent && len(m.schema.Key) > 0 && (forced || !m.hasColumn("__deleted")) {
+	deleted := s.get(markDeleted)
+	mayDelete := deleted.kind != kindAbsent && len(m.schema.Key) > 0
+	if mayDelete && (forced || !m.hasColumn("__deleted")) {
 		if deleted.oid == row.Bool && deleted.value.Bool() || text(deleted) == "true" {
 			return m.deletion(s)
 		}
@@ -43,6 +45,11 @@ func (m *Mapper) enveloped(d *datum, s *matched) (Record, error) {
 		return Record{}, err
 	}
 	return m.plain(s)
+}
+
+// storesEnvelope reports whether the relation's columns describe a change event itself, and not the row inside it.
+func (m *Mapper) storesEnvelope(s *matched) bool {
+	return s.own != 0 || m.hasColumn("after") || m.hasColumn("before")
 }
 
 // text returns a string datum's text, and "" for anything else.

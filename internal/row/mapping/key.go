@@ -159,7 +159,9 @@ func (k *Keys) bare(key []byte) (r Record, err error) {
 		r.Row, err = k.text.Decode(key)
 		return r, err
 	}
-	if id := bytes.TrimSpace(key); json.Valid(id) && utf8.Valid(id) && (id[0] == '"' || k.columns[0].kind != row.KindText && k.columns[0].kind != row.KindBytes) {
+	// For a column of text or bytes, only a quoted key is JSON: 12 and true are taken as they are written.
+	isStringColumn := k.columns[0].kind == row.KindText || k.columns[0].kind == row.KindBytes
+	if id := bytes.TrimSpace(key); json.Valid(id) && utf8.Valid(id) && (id[0] == '"' || !isStringColumn) {
 		return k.single(jsonDatum(id, formatJSON, nil))
 	}
 	return k.single(scalar(row.Text, row.NewText(view(key))))
@@ -208,7 +210,9 @@ func (k *Keys) connectStruct(key []byte) (Record, error) {
 	var names []string
 	var values [][]string
 	for piece := range strings.SplitSeq(string(key[len(structPrefix):len(key)-1]), ",") {
-		if name, value, ok := strings.Cut(piece, "="); ok && (k.hasColumn(name) || len(names) == 0 || strings.HasPrefix(name, "__dbz__")) {
+		name, value, ok := strings.Cut(piece, "=")
+		beginsField := ok && (k.hasColumn(name) || len(names) == 0 || strings.HasPrefix(name, "__dbz__"))
+		if beginsField {
 			names, values = append(names, name), append(values, []string{value})
 		} else if len(names) > 0 {
 			values[len(values)-1] = append(values[len(values)-1], piece)

@@ -200,7 +200,8 @@ func (m *Mapper) record(d datum) (Record, error) {
 // plain makes a row of a record's own fields.
 func (m *Mapper) plain(s *matched) (Record, error) {
 	// Where the primary key is all that a table has, the record's key can fill it, and nothing is blanked.
-	if s.fields > 0 && s.filled == 0 && (m.rowID || m.visible > len(m.schema.Key)) {
+	isAllKey := !m.rowID && m.visible <= len(m.schema.Key)
+	if s.fields > 0 && s.filled == 0 && !isAllKey {
 		return Record{}, errs.SQL(codes.UndefinedColumn, "none of the record's fields has a column")
 	}
 	for i := range m.columns {

@@ -82,10 +82,10 @@ func (c *protobufCompiler) message(md protoreflect.MessageDescriptor) *shape {
 
 // sameField tells a renamed field from a number that was used again. An integer may have become wider.
 func sameField(a, b protoreflect.FieldDescriptor) bool {
-	wide := func(fd protoreflect.FieldDescriptor) bool {
+	isInteger := func(fd protoreflect.FieldDescriptor) bool {
 		return protobufTypes[fd.Kind()].oid == row.Int4 || protobufTypes[fd.Kind()].oid == row.Int8
 	}
-	return a.IsList() == b.IsList() && (a.Kind() == b.Kind() || wide(a) && wide(b))
+	return a.IsList() == b.IsList() && (a.Kind() == b.Kind() || isInteger(a) && isInteger(b))
 }
 
 var protobufTypes = map[protoreflect.Kind]struct {
@@ -128,12 +128,17 @@ func (c *protobufCompiler) field(fd protoreflect.FieldDescriptor) field {
 			f.shape.kind = kindMap
 		}
 		f.absent = datum{kind: f.shape.kind, format: formatProtobuf, shape: f.shape}
-	case s.kind == kindScalar && (!fd.HasPresence() || fd.HasDefault() || fd.ContainingMessage().IsMapEntry()):
+	case s.kind == kindScalar && defaultsWhenAbsent(fd):
 		f.absent = protobufDefault(s, fd.Default())
 	case fd.ContainingMessage().IsMapEntry():
 		f.absent = datum{kind: kindRecord, format: formatProtobuf, shape: s}
 	}
 	return f
+}
+
+// defaultsWhenAbsent reports whether a scalar field that a message omits is read as its default value, and not as NULL.
+func defaultsWhenAbsent(fd protoreflect.FieldDescriptor) bool {
+	return !fd.HasPresence() || fd.HasDefault() || fd.ContainingMessage().IsMapEntry()
 }
 
 func protobufDefault(s *shape, v protoreflect.Value) datum {

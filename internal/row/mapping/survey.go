@@ -228,7 +228,8 @@ func wider(a, b row.Type) row.Type {
 			return row.T(row.Float8)
 		}
 	}
-	if a.OID == row.JSONB || b.OID == row.JSONB || row.IsArray(a.OID) || row.IsArray(b.OID) || a.OID == row.Bytea || b.OID == row.Bytea {
+	needsJSONB := func(oid row.OID) bool { return oid == row.JSONB || oid == row.Bytea || row.IsArray(oid) }
+	if needsJSONB(a.OID) || needsJSONB(b.OID) {
 		return row.T(row.JSONB)
 	}
 	return row.T(row.Text)
@@ -251,7 +252,7 @@ func shapeType(s *shape) (t row.Type) {
 	switch {
 	case s == nil || s.kind == kindNull:
 		return t
-	case s.meaning == decimal && s.precision > 0 && s.precision <= maxPrecision && s.scale >= 0 && s.scale <= s.precision:
+	case s.meaning == decimal && isNumericModifier(s.precision, s.scale):
 		return row.NumericType(s.precision, s.scale)
 	case s.as != 0:
 		return row.T(s.as)
@@ -270,6 +271,11 @@ func shapeType(s *shape) (t row.Type) {
 		}
 	}
 	return row.T(row.JSONB)
+}
+
+// isNumericModifier reports whether a decimal's precision and scale can be declared as numeric(precision, scale).
+func isNumericModifier(precision, scale int32) bool {
+	return precision > 0 && precision <= maxPrecision && scale >= 0 && scale <= precision
 }
 
 var stringTypes = []struct {

@@ -14,7 +14,8 @@ const maxJSON = 16 * limit.MiB
 
 // toJSON returns a datum as a value of a json or jsonb column.
 func (m *Mapper) toJSON(c *column, d *datum) (row.Value, error) {
-	holdsJSON := d.meaning() == jsonText && (m.conventions || d.isJSON()) || m.conventional(d)
+	isDeclaredJSON := d.meaning() == jsonText && (m.conventions || d.isJSON())
+	holdsJSON := isDeclaredJSON || m.conventional(d)
 	if c.jsonStrings == "parse" || c.jsonStrings == "" && holdsJSON {
 		if s := text(d); s != "" {
 			if v, err := m.format().ParseText(c.typ, s); err == nil || errs.Is(err, errs.Limit) {
@@ -50,7 +51,9 @@ func (m *Mapper) appendJSON(c *column, in *datum) (err error) {
 	if d.meaning() == anyMessage {
 		return m.appendAny(c, d)
 	}
-	if k := d.meaning(); k != plain && k != jsonText && k != money && !d.isNull() && (d.shape.standard || c.logical) {
+	meaning := d.meaning()
+	isConvertible := meaning != plain && meaning != jsonText && meaning != money
+	if isConvertible && !d.isNull() && (d.shape.standard || c.logical) {
 		if d, err = m.typed(&d); err != nil {
 			return err
 		}

@@ -88,7 +88,8 @@ func wireOf(fd protoreflect.FieldDescriptor) protowire.Type {
 
 // fits reports whether a value of a wire type can be the field's; others are passed over, as Protobuf asks.
 func (f *protoField) fits(w protowire.Type) bool {
-	return w == f.wire || f.isList && w == protowire.BytesType && f.wire != protowire.StartGroupType
+	isPackedList := f.isList && w == protowire.BytesType && f.wire != protowire.StartGroupType
+	return w == f.wire || isPackedList
 }
 
 // gather takes one occurrence of the field and gives the length of its value, negative when it is malformed.
