@@ -50,7 +50,11 @@ func lenient(v any, field bool) any {
 		if aliases, ok := x["aliases"].([]any); ok {
 			out["aliases"] = slices.DeleteFunc(slices.Clone(aliases), func(a any) bool {
 				name, isText := a.(string)
-				return isText && (!avroName.MatchString(name) || field && slices.Contains([]byte(name), '.'))
+				if !isText {
+					return false
+				}
+				isQualifiedField := field && slices.Contains([]byte(name), '.') // Only the name of a type has a namespace.
+				return isQualifiedField || !avroName.MatchString(name)
 			})
 		}
 		if value, has := x["default"]; has && field {

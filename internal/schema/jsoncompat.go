@@ -298,13 +298,22 @@ func bounds(r, w map[string]any) (faults []fault) {
 			tighter = -1
 		}
 		is, was := number(r, k), number(w, k)
-		if is != nil && (was == nil || is.Cmp(was) == tighter) && !(tighter == 1 && strings.HasPrefix(k, "min") && k != "minimum" && is.Sign() == 0) {
+		if is == nil {
+			continue
+		}
+		isMinimumSize := strings.HasPrefix(k, "min") && k != "minimum"
+		if isMinimumSize && is.Sign() == 0 {
+			continue // Every string, array and object has at least that size.
+		}
+		if was == nil || is.Cmp(was) == tighter {
 			faults = add(faults, here(k+" was added or is tighter"))
 		}
 	}
-	if is, was := number(r, "multipleOf"), number(w, "multipleOf"); is != nil && is.Sign() != 0 &&
-		(was == nil || !new(big.Rat).Quo(was, is).IsInt()) {
-		faults = add(faults, here("multipleOf was added or changed"))
+	if is, was := number(r, "multipleOf"), number(w, "multipleOf"); is != nil && is.Sign() != 0 {
+		dividesOld := was != nil && new(big.Rat).Quo(was, is).IsInt()
+		if !dividesOld {
+			faults = add(faults, here("multipleOf was added or changed"))
+		}
 	}
 	if r["uniqueItems"] == true && w["uniqueItems"] != true {
 		faults = add(faults, here("uniqueItems was added"))

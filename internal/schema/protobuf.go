@@ -144,8 +144,14 @@ func renameEntries(d *descriptorpb.FileDescriptorProto) {
 		for _, f := range m.Field {
 			name := f.GetTypeName()[strings.LastIndexByte(f.GetTypeName(), '.')+1:]
 			entry, want := entries[name], defaultJSONName(f)+"Entry"
-			if want = strings.ToUpper(want[:1]) + want[1:]; entry != nil && name != want && strings.EqualFold(name, want) &&
-				strings.HasSuffix("."+string(parent)+"."+name, "."+strings.TrimPrefix(f.GetTypeName(), ".")) {
+			want = strings.ToUpper(want[:1]) + want[1:]
+			differsInCase := name != want && strings.EqualFold(name, want)
+			if entry == nil || !differsInCase {
+				continue
+			}
+			// The field may refer to a type of the same name in another message.
+			isOwnEntry := strings.HasSuffix("."+string(parent)+"."+name, "."+strings.TrimPrefix(f.GetTypeName(), "."))
+			if isOwnEntry {
 				entry.Name, f.TypeName = &want, new(strings.TrimSuffix(f.GetTypeName(), name)+want)
 			}
 		}

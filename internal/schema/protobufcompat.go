@@ -101,7 +101,11 @@ func importedRead(c *comparison, reader, writer protoreflect.FieldDescriptor) []
 		reader, writer = reader.MapValue(), writer.MapValue()
 	}
 	r, w := reader.Message(), writer.Message()
-	if r == nil || r == w || r.ParentFile().Path() == mainFile && w.ParentFile().Path() == mainFile {
+	if r == nil || r == w {
+		return nil
+	}
+	isImported := r.ParentFile().Path() != mainFile || w.ParentFile().Path() != mainFile
+	if !isImported {
 		return nil
 	}
 	return c.once(pair{r, w}, func() []fault { return fieldsRead(c, r, w) })
