@@ -302,8 +302,13 @@ func (l *Log) applyTopicsLocked(gone []binding, rs []log.TopicRecord) ([]binding
 
 // addTailLocked keeps an entry in memory for readers at the end.
 func (l *Log) addTailLocked(o *ordered) {
-	for _, r := range o.commit.refs { // such an entry is read as on any node, which leaves out other shards
-		if t := l.mu.topics.ByID[r.partition.Topic]; t != nil && t.Sharded && o.entry != nil && (r.kind == refRange || r.count > 0 && !l.opts.Shard.Holds(r.partition.Index)) {
+	for _, r := range o.commit.refs {
+		t := l.mu.topics.ByID[r.partition.Topic]
+		if t == nil || !t.Sharded || o.entry == nil {
+			continue
+		}
+		// An entry with a range or with another shard's records is not kept. It is read as on any node, which leaves out other shards.
+		if r.kind == refRange || r.count > 0 && !l.opts.Shard.Holds(r.partition.Index) {
 			o.absent = true
 		}
 	}

@@ -77,7 +77,7 @@ func (r *commitReader) read(got fetched) (bool, error) {
 	var it record.Iterator
 	aborted := newAbortedSet(got.aborted)
 	for _, b := range batches {
-		r.hole = r.hole || b.BaseOffset > r.next || !b.Control() && b.Count < b.Offsets()
+		r.hole = r.hole || b.BaseOffset > r.next || isThinned(b)
 		if !aborted.has(b) && b.Transactional() && b.LastOffset() >= r.next {
 			for err = it.Reset(b); err == nil && it.Next(); {
 				err = r.log.visitCommit(it.Record(), source{producer: b.ProducerID, afterHole: r.hole}, r.visit)

@@ -92,7 +92,9 @@ func (w *writer) addToRun(ctx context.Context, c *scan, a arrival) error {
 		return err
 	}
 	r := &w.run
-	if r.scan != c || r.producer != of.ID || kind != refForeign || r.ref.kind != refForeign || len(r.data) >= runBytes || a.end-r.ref.base > runOffsets {
+	continuesRun := r.scan == c && r.producer == of.ID && kind == refForeign && r.ref.kind == refForeign
+	isRunFull := len(r.data) >= runBytes || a.end-r.ref.base > runOffsets
+	if !continuesRun || isRunFull {
 		w.flush(ctx)
 		*r = foreignRun{scan: c, producer: of.ID, ref: ref{kind: kind, partition: c.partition, base: a.base}}
 	}
@@ -191,7 +193,8 @@ func (w *writer) records(ctx context.Context, c *scan, producer, below int64) (o
 	var it record.Iterator
 	room := int(w.log.opts.TailBytes)
 	err = w.log.cluster.each(ctx, c.topic, c.partition.Index, t.first, below, func(b record.Batch) {
-		if room >= 0 && b.ProducerID == producer && b.Transactional() && !b.Control() && readable(&it, b) {
+		isOfTransaction := b.ProducerID == producer && b.Transactional() && !b.Control()
+		if room >= 0 && isOfTransaction && readable(&it, b) {
 			data, _ := cut(b, b.BaseOffset, b.LastOffset()+1, producerOf(b)) // a whole batch is only copied
 			out = append(out, log.PartitionBatch{Partition: c.partition, Batch: data, BaseOffset: b.BaseOffset, Records: b.Offsets()})
 			room -= len(data)
@@ -207,12 +210,14 @@ func (w *writer) records(ctx context.Context, c *scan, producer, below int64) (o
 func (w *writer) noteGap(c *scan, a arrival) {
 	from, name := max(a.base, c.next, c.adopted), c.topic.Name
 	topic, _ := w.log.TopicByID(c.partition.Topic)
+	// A gap without offsets is about the batch that begins at its end.
+	isBeforeAdoption := a.end < c.adopted || a.end == c.adopted && a.base < a.end
 	var text string
 	switch {
 	case a.what == arrivedTruncated:
 		text = fmt.Sprintf("partition %d of topic %s has lost its records from offset %d on; new ones below offset %d are not read", c.partition.Index, name, a.base, a.end)
-	case a.what == arrivedCompacted && (a.end < c.adopted || a.end == c.adopted && a.base < a.end), a.what == arrivedCut && a.end <= from:
-		return // of the time before the relation was declared
+	case a.what == arrivedCompacted && isBeforeAdoption, a.what == arrivedCut && a.end <= from:
+		return // The records are older than the relation, or were read already.
 	case c.afterOwn && a.end == c.next+1:
 		return // our marker
 	case a.what == arrivedCut:

@@ -169,7 +169,8 @@ func (d *decoder) ref(version byte) (r ref) {
 	for range d.CountOf(2) {
 		r.opens = append(r.opens, opening{d.Int(), d.offset()})
 	}
-	if r.kind > refRange || r.kind == refRange && version < rangeVersion || r.end() < r.base {
+	isKnownKind := r.kind < refRange || r.kind == refRange && version >= rangeVersion
+	if !isKnownKind || r.end() < r.base {
 		d.Fail()
 	}
 	return r

@@ -185,8 +185,12 @@ func (w *writer) waits(ctx context.Context, c *scan, a arrival) bool {
 		if w.log.scanner.get(needed.partition) != needed { // dropped
 			continue
 		}
+		if needed.next < goal {
+			return true
+		}
 		// The markers of one transaction reach its partitions one by one.
-		if needed.next < goal || a.Control() && needed.open[a.ProducerID] != nil && time.Since(h.since) < markerWait {
+		lacksMarker := a.Control() && needed.open[a.ProducerID] != nil
+		if lacksMarker && time.Since(h.since) < markerWait {
 			return true
 		}
 	}

@@ -99,9 +99,11 @@ func (l *Log) readRanges(ctx context.Context, e *log.Entry, refs []ref) error {
 		}
 		if err := l.fetchRanges(ctx, open); ctx.Err() != nil {
 			return canceled(ctx)
-		} else if err != nil && (!l.running.Load() || l.failed() != nil || errs.Is(err, errs.Corrupt)) {
-			return err
 		} else if err != nil {
+			mayRetry := l.running.Load() && l.failed() == nil && !errs.Is(err, errs.Corrupt)
+			if !mayRetry {
+				return err
+			}
 			l.cluster.forget()
 			clock.Sleep(ctx, retryPause*4)
 		}
@@ -243,7 +245,7 @@ func committedWindow(got fetched, from int64) (rangeWindow, error) {
 	batches, err := wholeBatches(got.data)
 	w, aborted := rangeWindow{from: from, to: from}, newAbortedSet(got.aborted)
 	for _, b := range batches {
-		if b.BaseOffset > w.to || !b.Control() && b.Count < b.Offsets() {
+		if b.BaseOffset > w.to || isThinned(b) {
 			w.hole = b.LastOffset() + 1
 		}
 		w.to = max(w.to, b.LastOffset()+1)

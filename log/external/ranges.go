@@ -324,8 +324,16 @@ func (l *Log) awaitRanges(ctx context.Context, goals map[log.Partition]int64, ba
 	for {
 		l.mu.RLock()
 		maps.DeleteFunc(goals, func(p log.Partition, goal int64) bool {
+			isTopicGone := l.mu.topics.ByID[p.Topic] == nil || l.mu.gone[p.Topic] != nil
+			if isTopicGone || goal == 0 {
+				return true
+			}
 			ps := l.mu.Partitions[p]
-			return l.mu.topics.ByID[p.Topic] == nil || l.mu.gone[p.Topic] != nil || goal == 0 || ps != nil && (ps.Ranged >= goal || !backlog && ps.Ranged < ps.Adopted)
+			if ps == nil {
+				return false
+			}
+			isInBacklog := ps.Ranged < ps.Adopted // Some records from before the topic's declaration are not named yet.
+			return ps.Ranged >= goal || isInBacklog && !backlog
 		})
 		changed, stopped := l.mu.changed, l.mu.stopped
 		l.mu.RUnlock()
@@ -365,7 +373,13 @@ func (r *ranger) settle(ends, stable map[log.Partition]int64, waited time.Durati
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for p, end := range ends {
-		if held, known := r.mu.held[p]; stable[p] < end && waited < markerWait && (!known || held != stable[p] || waited < 2*rangeEvery) {
+		if stable[p] >= end || waited >= markerWait {
+			continue
+		}
+		// A transaction that has outlasted an earlier wait gets only a short one.
+		held, known := r.mu.held[p]
+		hasOutlastedWait := known && held == stable[p]
+		if !hasOutlastedWait || waited < 2*rangeEvery {
 			return false
 		}
 	}

@@ -34,7 +34,10 @@ func (l *Log) fetchNamed(ctx context.Context, p log.Partition, offset int64, max
 			if err == nil && got.end <= offset {
 				err = kerr.OffsetNotAvailable // a new leader's high watermark may lag
 			}
-			if isUnknown(err) && l.lookAt(ctx, b) || l.failed() != nil && l.running.Load() && err != nil {
+			if isTopicGone := isUnknown(err) && l.lookAt(ctx, b); isTopicGone {
+				return finalError{err}
+			}
+			if hasLogFailed := l.failed() != nil && l.running.Load(); hasLogFailed && err != nil {
 				return finalError{err}
 			}
 			return err
@@ -75,7 +78,8 @@ func (l *Log) Read(ctx context.Context, p log.Partition, offset int64, lim log.R
 	if err != nil {
 		return nil, err
 	}
-	if lim.IncludeDeleted && offset <= ps.End && (!ps.Named || offset < ps.First) { // nothing below took effect
+	isBeforeFirst := !ps.Named || offset < ps.First // No append names such an offset, so its record never took effect.
+	if lim.IncludeDeleted && offset <= ps.End && isBeforeFirst {
 		offset = ps.First
 		if !ps.Named {
 			return nil, nil
@@ -312,7 +316,8 @@ func (h *history) add(ctx context.Context, e *log.Entry, r ref) error {
 	if r.kind == refCommit { // its records take effect now, also for a reader that had passed them
 		cut = h.log.start(r.partition) > r.first
 	}
-	lacks := countRecords(pb.Batch) < want || cut && (r.kind == refForeign || r.kind == refCommit)
+	isOfOtherProducer := r.kind == refForeign || r.kind == refCommit
+	lacks := countRecords(pb.Batch) < want || cut && isOfOtherProducer
 	if lacks && err == nil && h.log.isRanged(r.partition.Topic) {
 		err = h.log.lackOfSharded(ctx, e, r, !cut)
 	} else if lacks {
@@ -339,7 +344,7 @@ func (l *Log) ReportSkipped(e *log.Entry, topic log.TopicID) {
 
 // read returns the batches that a ref names.
 func (h *history) read(ctx context.Context, r ref, ps *partition) (out []byte, err error) {
-	w, marker := h.windows[r.partition], r.kind == refCommit || r.kind == refAbort
+	w := h.windows[r.partition]
 	for next := max(r.base, ps.Start); next < r.end(); {
 		for len(w.batches) > 0 && w.batches[0].LastOffset() < next {
 			w.from, w.batches = w.batches[0].LastOffset()+1, w.batches[1:]
@@ -360,7 +365,7 @@ func (h *history) read(ctx context.Context, r ref, ps *partition) (out []byte, e
 			continue
 		}
 		b := w.batches[0]
-		if b.BaseOffset < r.end() && b.Control() == marker && (marker || h.log.isOwn(ps, b) == r.own()) {
+		if b.BaseOffset < r.end() && h.isOfKind(r, ps, b) {
 			shown, err := show(b, r, next, r.end())
 			if err != nil {
 				return nil, err
@@ -370,4 +375,12 @@ func (h *history) read(ctx context.Context, r ref, ps *partition) (out []byte, e
 		next = b.LastOffset() + 1
 	}
 	return out, nil
+}
+
+// isOfKind reports whether a batch is of the kind that a ref names: a transaction's marker, our own records, or another producer's.
+func (h *history) isOfKind(r ref, ps *partition, b record.Batch) bool {
+	if r.kind == refCommit || r.kind == refAbort {
+		return b.Control()
+	}
+	return !b.Control() && h.log.isOwn(ps, b) == r.own()
 }

@@ -87,6 +87,18 @@ type arrival struct {
 	unread time.Duration
 }
 
+// isAheadOf reports whether a reader whose next offset is next has not passed the arrival. A truncation is never passed, because it is
+// about offsets that were read already.
+func (a *arrival) isAheadOf(next int64) bool {
+	switch {
+	case a.what == arrivedTruncated:
+		return true
+	case a.base == a.end: // It has no offsets, and tells of the batch that begins there.
+		return a.base >= next
+	}
+	return a.end > next
+}
+
 type arrivalKind byte
 
 const (
@@ -311,7 +323,7 @@ func (s *scanner) put(c *scan, from int64, got fetched, at time.Time) error {
 	news, answered := !c.seen || c.err != nil, time.Now()
 	c.seen, c.err, c.high = true, nil, max(c.high, got.end)
 	for _, a := range arrivals {
-		if a.end <= c.fetched && a.what != arrivedTruncated && (a.end > a.base || a.base < c.fetched) || c.bytes >= 2*s.room() {
+		if !a.isAheadOf(c.fetched) || c.bytes >= 2*s.room() {
 			continue
 		}
 		if a.Bytes != nil {
@@ -370,7 +382,7 @@ func (s *scanner) classify(c *scan, from int64, got fetched) (out []arrival, err
 		case c != s.log.commits && !readable(&it, b):
 			a.what = arrivedUnreadable
 		}
-		if a.base > from || a.what != arrivedOwn && !b.Control() && b.Count < b.Offsets() {
+		if a.base > from || a.what != arrivedOwn && isThinned(b) {
 			out = append(out, arrival{base: from, end: a.base, what: arrivedCompacted})
 		}
 		out, from = append(out, a), a.end
@@ -378,12 +390,15 @@ func (s *scanner) classify(c *scan, from int64, got fetched) (out []arrival, err
 	return out, err
 }
 
+// isThinned reports whether compaction has removed records from a batch, which then has fewer records than offsets.
+func isThinned(b record.Batch) bool { return !b.Control() && b.Count < b.Offsets() }
+
 // head returns a scan's first arrival that its cursor has not passed.
 func (s *scanner) head(c *scan) (a arrival, ok bool, in inbox) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for len(c.arrivals) > 0 {
-		if a = c.arrivals[0]; a.end > c.next || a.base == a.end && a.base >= c.next || a.what == arrivedTruncated {
+		if a = c.arrivals[0]; a.isAheadOf(c.next) {
 			return a, true, c.inbox
 		}
 		s.popLocked(c)
@@ -439,5 +454,6 @@ func (s *scanner) behind(p log.Partition) (bool, error) {
 	if err := s.log.unreadable(c.topic, in.err); err != nil {
 		return false, err
 	}
-	return in.err != nil || in.lagging() && in.high-in.fetched > 1 || c.hold != nil, nil
+	hasBacklog := in.lagging() && in.high-in.fetched > 1
+	return in.err != nil || hasBacklog || c.hold != nil, nil
 }

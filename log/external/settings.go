@@ -42,7 +42,9 @@ func keepHint(name string) string {
 // a sharded topic from its creation on.
 func (l *Log) config(t log.Topic, replicas int) map[string]string {
 	config := statedConfig(t, replicas)
-	if p := l.Properties(); p != nil && p.Values[retainedPrefix+t.ID.String()] != nil || t.Sharded && !l.opts.Shard.IsZero() {
+	p := l.Properties()
+	isRetained := p != nil && p.Values[retainedPrefix+t.ID.String()] != nil
+	if isRetained || t.Sharded && !l.opts.Shard.IsZero() {
 		config["retention.ms"] = "-1"
 	}
 	return config

@@ -85,7 +85,9 @@ func (l *Log) ensure(ctx context.Context, t log.Topic, written, vacant bool) (b 
 		return b, nil, err
 	}
 	replaces := l.made(b)
-	if b.Made = replaces || isInternal(b.Name) && !vacant || l.maker(ctx, b) == l.opts.Name; b.Made && !replaces && l.isEmpty(ctx, b, d.partitions) && l.remove(ctx, b) == nil {
+	b.Made = replaces || isInternal(b.Name) && !vacant || l.maker(ctx, b) == l.opts.Name
+	isLeftOver := b.Made && !replaces // The topic is this database's, but no binding records it.
+	if isLeftOver && l.isEmpty(ctx, b, d.partitions) && l.remove(ctx, b) == nil {
 		return l.ensure(ctx, t, written, vacant)
 	}
 	if vacant && !b.Made {
@@ -166,15 +168,20 @@ func (l *Log) create(ctx context.Context, name string, t log.Topic) (d described
 	tried := false
 	err = l.cluster.retry(ctx, func() error {
 		resp, err := l.cluster.admin.CreateTopic(ctx, t.Partitions, int16(replicas), config, name)
-		if (errors.Is(err, kerr.PolicyViolation) || errors.Is(err, kerr.InvalidConfig)) && isInternal(name) && config["max.message.bytes"] != nil {
+		isConfigRefused := errors.Is(err, kerr.PolicyViolation) || errors.Is(err, kerr.InvalidConfig)
+		if isConfigRefused && isInternal(name) && config["max.message.bytes"] != nil {
 			l.opts.Warn(fmt.Sprintf("topic %s gets the brokers' own limit on the size of a record: %s", name, resp.ErrMessage))
 			delete(config, "max.message.bytes")
 			resp, err = l.cluster.admin.CreateTopic(ctx, t.Partitions, int16(replicas), config, name)
 		}
 		switch {
-		case err == nil, errors.Is(err, kerr.TopicAlreadyExists) && (isInternal(name) || tried && l.hasSettings(ctx, name, config)):
+		case err == nil:
 			return nil
 		case errors.Is(err, kerr.TopicAlreadyExists):
+			// An earlier attempt may have created the topic, although its answer was lost.
+			if isOurs := isInternal(name) || tried && l.hasSettings(ctx, name, config); isOurs {
+				return nil
+			}
 			return errAppeared(name)
 		case errors.Is(err, kerr.TopicAuthorizationFailed):
 			return errs.New(errs.Denied, "the Kafka cluster denies creating topic %s", name).WithHint("Allow Create on it, or create it in the cluster first.")
