@@ -40,8 +40,11 @@ func encodeHeader(first int64) []byte {
 
 func validHeader(p []byte, first int64) bool {
 	be := binary.BigEndian
-	return len(p) >= headerSize && string(p[:8]) == fileMagic && be.Uint32(p[8:]) == version &&
-		be.Uint64(p[16:]) == uint64(first) && be.Uint32(p[12:]) == crc32.Checksum(p[16:headerSize], castagnoli)
+	if len(p) < headerSize || string(p[:8]) != fileMagic {
+		return false
+	}
+	storedVersion, checksum, storedFirst := be.Uint32(p[8:]), be.Uint32(p[12:]), be.Uint64(p[16:])
+	return storedVersion == version && storedFirst == uint64(first) && checksum == crc32.Checksum(p[16:headerSize], castagnoli)
 }
 
 func (t *Txn) append(p []byte) []byte {

@@ -131,13 +131,14 @@ func parseTarget(property string) (t Target, ok bool) {
 func (a ACL) Check() error {
 	_, target := resourceWords[a.Resource]
 	_, pattern := patternWords[a.Pattern]
+	namesCluster := a.Pattern == Literal && (a.Name == ClusterName || a.Name == wildcard)
 	kind, name, found := strings.Cut(a.Principal, ":")
 	switch {
 	case !target || !pattern:
 		return errs.New(errs.Invalid, "an ACL must apply to a topic, group, cluster or transactional id, by a literal or prefixed name")
 	case a.Name == "" || len(a.Name) > maxACLField:
 		return errs.New(errs.Invalid, "an ACL's resource name must have 1 to %d bytes", maxACLField)
-	case a.Resource == Cluster && (a.Pattern != Literal || a.Name != ClusterName && a.Name != wildcard):
+	case a.Resource == Cluster && !namesCluster:
 		return errs.New(errs.Invalid, "the cluster's name is %s, not %q", ClusterName, a.Name)
 	case !found || kind == "" || name == "" || len(a.Principal) > maxACLField:
 		return errs.New(errs.Invalid, "a principal must be TYPE:NAME, such as User:ann, not %q", a.Principal)
@@ -304,8 +305,13 @@ func (a *ACL) grants(op Operation) bool {
 	return a.Operation == All || a.Operation == op || slices.Contains(implied[op], a.Operation)
 }
 
-// MayAny reports whether there is any thing of a kind that a principal may do something with: one that an ACL allows, and
-// that none denies whole.
+// denies reports whether the ACL denies an operation. Unlike a grant, a denial implies no other operations.
+func (a *ACL) denies(op Operation) bool {
+	return a.Permission == Deny && (a.Operation == op || a.Operation == All)
+}
+
+// MayAny reports whether a principal may perform an operation on at least one resource of a kind. That is so if an ACL allows it on some
+// target, and no ACL denies it on all of that target.
 func (s *Snapshot) MayAny(p Policy, who Principal, host string, op Operation, r Resource) bool {
 	if slices.Contains(p.Super, who) {
 		return true
@@ -318,27 +324,33 @@ func (s *Snapshot) MayAny(p Policy, who Principal, host string, op Operation, r 
 	var denied []Target
 	for t, list := range s.acls.byTarget {
 		for i := range list {
-			if a := &list[i]; t.Resource == r && a.Permission == Deny && a.concerns(who, host) && (a.Operation == op || a.Operation == All) {
+			if a := &list[i]; t.Resource == r && a.denies(op) && a.concerns(who, host) {
 				denied = append(denied, t)
 			}
 		}
 	}
-	whole := func(t Target) bool {
-		return slices.ContainsFunc(denied, func(d Target) bool {
-			return d == t || d.Pattern == Literal && d.Name == wildcard || d.Pattern == Prefixed && strings.HasPrefix(t.Name, d.Name)
-		})
+	isAllDenied := func(t Target) bool {
+		return slices.ContainsFunc(denied, func(d Target) bool { return d.includes(t) })
 	}
 	if p.Everyone {
-		return !whole(Target{r, Literal, wildcard})
+		return !isAllDenied(Target{r, Literal, wildcard})
 	}
 	for t, list := range s.acls.byTarget {
 		for i := range list {
-			if a := &list[i]; t.Resource == r && a.Permission == Allow && a.concerns(who, host) && a.grants(op) && !whole(t) {
+			a := &list[i]
+			isAllowed := t.Resource == r && a.Permission == Allow && a.concerns(who, host) && a.grants(op)
+			if isAllowed && !isAllDenied(t) {
 				return true
 			}
 		}
 	}
 	return false
+}
+
+// includes reports whether t matches the names of another target of its kind.
+func (t *Target) includes(other Target) bool {
+	isWildcard := t.Pattern == Literal && t.Name == wildcard
+	return *t == other || isWildcard || t.Pattern == Prefixed && strings.HasPrefix(other.Name, t.Name)
 }
 
 // changeACLs returns the property of a target whose ACLs are those that keep leaves, and more; nil: none are left.

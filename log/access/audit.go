@@ -22,8 +22,8 @@ type Event struct {
 // maxDetail bounds an event's detail: a statement may have megabytes.
 const maxDetail = 8 << 10
 
-// Note has Audit hear of an event. Until a role has a password, only refusals, tokens and the setting of passwords are noted: all
-// other events are everybody's.
+// Note passes an event to Audit. Until a role has a password or the gate is Secure, it passes only refusals, tokens, erasures and the
+// setting of passwords, because anybody could have caused the other events.
 func (g *Gate) Note(e Event) {
 	if g.Audit == nil {
 		return
@@ -31,7 +31,9 @@ func (g *Gate) Note(e Event) {
 	if g.Store.Current().AnyPassword() {
 		g.guarded.Store(true)
 	}
-	if !g.Secure && !g.guarded.Load() && e.Kind != "refusal" && e.Kind != "token" && e.Kind != "erasure" && !setsPassword(e.Detail) {
+	notesAll := g.Secure || g.guarded.Load()
+	isAlwaysNoted := e.Kind == "refusal" || e.Kind == "token" || e.Kind == "erasure"
+	if !notesAll && !isAlwaysNoted && !setsPassword(e.Detail) {
 		return
 	}
 	e.Role, e.Detail = asText(e.Role, maxUserName), asText(Redact(e.Detail), maxDetail)

@@ -102,10 +102,15 @@ func (s *Snapshot) nobody(user string, m Mechanism) Credential {
 // plain checks the one token of PLAIN: authorization identity, NUL, user, NUL, password (RFC 4616).
 func (e *Exchange) plain(token string) (user string, ok bool) {
 	parts := strings.Split(token, "\x00")
-	if len(parts) != 3 || parts[1] == "" || parts[2] == "" || (parts[0] != "" && parts[0] != parts[1]) {
+	if len(parts) != 3 {
 		return "", false
 	}
-	return parts[1], e.users.proves(parts[1], parts[2], false)
+	identity, user, password := parts[0], parts[1], parts[2]
+	actsAsAnother := identity != "" && identity != user
+	if user == "" || password == "" || actsAsAnother {
+		return "", false
+	}
+	return user, e.users.proves(user, password, false)
 }
 
 // proves reports whether a password is a user's newest; everywhere asks for one that is valid in every protocol. It salts as often for users
@@ -124,7 +129,8 @@ func (s *Snapshot) proves(user, password string, everywhere bool) bool {
 		}
 		// Kafka's tools salt a password as it is.
 		prepared := Prepare(password)
-		if (c.matches(m, prepared) || prepared != password && c.matches(m, password)) && ok {
+		isMatch := c.matches(m, prepared) || prepared != password && c.matches(m, password)
+		if isMatch && ok { // The match is computed even without a credential, so the time taken does not reveal which users exist.
 			return true
 		}
 	}

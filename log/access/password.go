@@ -93,8 +93,9 @@ func parseVerifier(text string) (c Credential, ok bool) {
 	c.StoredKey, faults[2] = base64.StdEncoding.DecodeString(stored)
 	c.ServerKey, faults[3] = base64.StdEncoding.DecodeString(server)
 	size := c.Mechanism().hash()().Size()
-	return c, faults == [4]error{} && parts[0] == string(c.Mechanism()) && c.Iterations > 0 && len(c.Salt) > 0 &&
-		len(c.StoredKey) == size && len(c.ServerKey) == size
+	isDecoded := faults == [4]error{}
+	hasWholeKeys := len(c.StoredKey) == size && len(c.ServerKey) == size
+	return c, isDecoded && hasWholeKeys && parts[0] == string(c.Mechanism()) && c.Iterations > 0 && len(c.Salt) > 0
 }
 
 // maxForeignIterations bounds credentials that another server made: PLAIN and HTTP salt as often for each login.

@@ -82,18 +82,21 @@ func (s *scramServer) end(message string) (final string, ok bool) {
 	unproven := message[:at]
 	proof, err := base64.StdEncoding.DecodeString(message[at+len(",p="):])
 	fields := strings.Split(unproven, ",")
-	// librdkafka before 2.6.1 writes its own nonce once more before the whole, so the end only is asked for. All of
-	// it is under the proof.
+	if err != nil || len(proof) != s.mechanism.hash()().Size() || len(fields) < 2 {
+		return "", false
+	}
 	header := s.header
 	if s.bound {
 		header += string(s.binding)
 	}
-	if err != nil || len(proof) != s.mechanism.hash()().Size() || len(fields) < 2 ||
-		fields[0] != "c="+base64.StdEncoding.EncodeToString([]byte(header)) || !strings.HasPrefix(fields[1], "r=") || !strings.HasSuffix(fields[1], s.nonce) {
+	binding, nonce := fields[0], fields[1]
+	// librdkafka before 2.6.1 repeats its own nonce before the combined nonce, so only the end is compared. The proof covers all of it.
+	hasNonce := strings.HasPrefix(nonce, "r=") && strings.HasSuffix(nonce, s.nonce)
+	if binding != "c="+base64.StdEncoding.EncodeToString([]byte(header)) || !hasNonce {
 		return "", false
 	}
 	signed := s.first + "," + s.challenge + "," + unproven
-	// The proof is the client's key, hidden under a signature that only who has the stored key can make.
+	// The proof is the client's key, hidden under a signature that only a holder of the stored key can compute.
 	key := make([]byte, len(proof))
 	for _, k := range s.credential.keys() {
 		subtle.XORBytes(key, proof, keyed(s.mechanism, k.StoredKey, signed))

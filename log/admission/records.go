@@ -143,7 +143,9 @@ func (in *inspection) readBatch(b record.Batch) (recompressed []byte, err error)
 func (in *inspection) readWith(it *record.Iterator, b record.Batch) (recompressed []byte, err error) {
 	known := len(in.faults)
 	newest, err := in.readRecords(it, b)
-	if err == nil && len(in.faults) == known && newest == b.MaxTimestamp && (!in.hasCodec || in.codec == b.Codec()) {
+	isValid := err == nil && len(in.faults) == known
+	keepsCodec := !in.hasCodec || in.codec == b.Codec()
+	if isValid && keepsCodec && newest == b.MaxTimestamp {
 		return nil, nil
 	}
 	// A batch that was damaged in transit must be reported as corrupt, which a producer retries, and not as invalid.
@@ -154,7 +156,7 @@ func (in *inspection) readWith(it *record.Iterator, b record.Batch) (recompresse
 		return nil, err
 	}
 	record.SetMaxTimestamp(b.Bytes, newest)
-	if !in.hasCodec || in.codec == b.Codec() {
+	if keepsCodec {
 		return nil, nil
 	}
 	level := in.topic.Number("compression." + in.codec.String() + ".level") // 0 for a codec without levels
@@ -169,7 +171,7 @@ func (in *inspection) readRecords(it *record.Iterator, b record.Batch) (newest i
 	if err := it.ResetWithoutHeaders(b); errs.Is(err, errs.Limit) {
 		return 0, err
 	}
-	if s, ok := it.Skim(); ok && !(s.Keyless && in.compacted) && !in.tooLate(s.Newest) && s.Oldest >= 0 && !in.tooEarly(s.Oldest) {
+	if s, ok := it.Skim(); ok && in.acceptsAll(s) {
 		return s.Newest, nil
 	}
 	newest = math.MinInt64
@@ -192,6 +194,14 @@ func (in *inspection) readRecords(it *record.Iterator, b record.Batch) (newest i
 		in.refuse(min(index, max(int(b.Count)-1, 0)), "it cannot be read: "+err.Error())
 	}
 	return newest, nil
+}
+
+// acceptsAll reports whether a batch's summary proves that none of its records has a fault, so that they need not be read one by one.
+func (in *inspection) acceptsAll(s record.Summary) bool {
+	if s.Keyless && in.compacted {
+		return false
+	}
+	return !in.tooLate(s.Newest) && s.Oldest >= 0 && !in.tooEarly(s.Oldest)
 }
 
 func (in *inspection) tooLate(ms int64) bool {

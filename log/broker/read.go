@@ -37,8 +37,10 @@ func (b *Broker) Read(ctx context.Context, p log.Partition, offset int64, lim lo
 	d := b.durable
 	d.mu.RLock()
 	ps, v := d.mu.state.partitions[p], d.mu.partitions[p]
+	wantsDropped := ps == nil && lim.IncludeDeleted
 	switch {
-	case ps == nil && lim.IncludeDeleted && v != nil && (v.store != nil || v.find(offset) >= 0): // dropped, and kept by a pin
+	case wantsDropped && v != nil && (v.store != nil || v.find(offset) >= 0):
+		// A pin has kept the dropped partition's records, on disk or in the tail.
 	case ps == nil:
 		d.mu.RUnlock()
 		return nil, admission.UnknownPartition(p)

@@ -51,8 +51,9 @@ func (b *Broker) initTxn(ctx context.Context, id string, timeout time.Duration, 
 			t := s.txns[id]
 			claimsProducer := t != nil && current.ID >= 0
 			isRetry := claimsProducer && current == t.previous
+			isOutdated := claimsProducer && current != t.producer
 			switch {
-			case claimsProducer && current != t.producer && (!isRetry || t.status == log.TxnOngoing):
+			case isOutdated && (!isRetry || t.status == log.TxnOngoing):
 				return nil, nil, errs.New(errs.Conflict, "%w: %d is not the producer of %q", log.ErrProducerFenced, current.ID, id)
 			case isRetry:
 				next = t.producer // a retry, whose original may not be durable yet

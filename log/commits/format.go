@@ -55,8 +55,11 @@ func encodeFileHeader(first uint64) []byte {
 
 func validFileHeader(p []byte, first uint64) bool {
 	be := binary.BigEndian
-	return len(p) >= fileHeaderSize && string(p[:8]) == fileMagic && be.Uint32(p[8:]) == version &&
-		be.Uint64(p[16:]) == first && be.Uint32(p[12:]) == crc32.Checksum(p[16:fileHeaderSize], castagnoli)
+	if len(p) < fileHeaderSize || string(p[:8]) != fileMagic {
+		return false
+	}
+	storedVersion, checksum, storedFirst := be.Uint32(p[8:]), be.Uint32(p[12:]), be.Uint64(p[16:])
+	return storedVersion == version && storedFirst == first && checksum == crc32.Checksum(p[16:fileHeaderSize], castagnoli)
 }
 
 func (r Ref) encode(q []byte) {

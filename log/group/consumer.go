@@ -168,7 +168,9 @@ func (m *Machine) consumerBeats(in ConsumerHeartbeat) (ConsumerReply, *Fault) {
 		m.rebalance(g)
 	}
 	r := ConsumerReply{Member: c.id, Interval: cmp.Or(in.Interval, m.options.ConsumerHeartbeat)}
-	full := in.RebalanceTimeout > 0 && (in.Topics != nil || in.Regex != nil) && in.Owned != nil
+	// A member sends all fields when it joins or has lost a reply, and then needs its assignment even if that is unchanged (KIP-848).
+	hasSubscription := in.Topics != nil || in.Regex != nil
+	full := in.RebalanceTimeout > 0 && hasSubscription && in.Owned != nil
 	reconcile := m.reconcile
 	if in.Share {
 		reconcile, full = m.reconcileSharer, in.Topics != nil || in.Epoch != c.epoch
@@ -388,7 +390,8 @@ func (k *consumers) state(epoch int32) State {
 		return Stable // no member waits for another to release a partition
 	}
 	for _, c := range k.order {
-		if c.epoch != leaveStaticEpoch && (c.epoch != epoch || c.waiting || len(c.revoking) > 0) {
+		isReconciled := c.epoch == epoch && !c.waiting && len(c.revoking) == 0
+		if !isReconciled && c.epoch != leaveStaticEpoch {
 			return Reconciling
 		}
 	}

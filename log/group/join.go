@@ -116,9 +116,10 @@ func (m *Machine) newGroup(name string) *group {
 
 // compatible reports whether a joiner shares a protocol with all the other members.
 func (g *group) compatible(in Join) bool {
+	isJoiner := func(m *member) bool { return m.id == in.Member || in.Instance != "" && m.instance == in.Instance }
 	others := 0
 	for _, m := range g.members {
-		if m.id != in.Member && (in.Instance == "" || m.instance != in.Instance) {
+		if !isJoiner(m) {
 			others++
 		}
 	}
@@ -130,7 +131,7 @@ func (g *group) compatible(in Join) bool {
 	}
 	return slices.ContainsFunc(in.Protocols, func(p Protocol) bool {
 		for _, m := range g.members {
-			if m.id != in.Member && (in.Instance == "" || m.instance != in.Instance) && !m.supports(p.Name) {
+			if !isJoiner(m) && !m.supports(p.Name) {
 				return false
 			}
 		}

@@ -140,6 +140,9 @@ func (g *group) status() State {
 	return g.state
 }
 
+// hasMembers reports whether the group has a member of any protocol.
+func (g *group) hasMembers() bool { return len(g.members) > 0 || g.consumers.any() }
+
 // member is a member of a classic group.
 type member struct {
 	id, instance         string
@@ -212,7 +215,7 @@ func (m *Machine) touch(member *member) { member.expires = m.now.Add(member.sess
 
 // forget removes a group if it has no members, offsets or other state.
 func (m *Machine) forget(g *group) {
-	if len(g.members) == 0 && len(g.pending) == 0 && len(g.offsets) == 0 && !g.consumers.any() && !g.kept {
+	if !g.hasMembers() && len(g.pending) == 0 && len(g.offsets) == 0 && !g.kept {
 		delete(m.groups, g.name)
 	}
 }

@@ -73,7 +73,8 @@ func (m *Machine) mayCommit(in Commit) []Code {
 	switch {
 	case g != nil && g.shares():
 		code = groupIDNotFound // a share group has no committed offsets
-	case in.Generation < 0 && (g == nil || len(g.members) == 0 && !g.consumers.any()):
+	case in.Generation < 0 && (g == nil || !g.hasMembers()):
+		// An admin tool, or a consumer that assigns its own partitions, may commit while the group has no members.
 	case g == nil:
 		code = illegalGeneration
 	case g.consumers.any():

@@ -64,8 +64,11 @@ func (h fileHeader) encode(p []byte) {
 
 func decodeFileHeader(p []byte) (h fileHeader, ok bool) {
 	be := binary.BigEndian
-	if len(p) < fileHeaderSize || string(p[:8]) != fileMagic || be.Uint32(p[8:]) != fileVersion ||
-		be.Uint32(p[12:]) != crc32.Checksum(p[16:fileHeaderSize], castagnoli) {
+	if len(p) < fileHeaderSize || string(p[:8]) != fileMagic {
+		return h, false
+	}
+	storedVersion, checksum := be.Uint32(p[8:]), be.Uint32(p[12:])
+	if storedVersion != fileVersion || checksum != crc32.Checksum(p[16:fileHeaderSize], castagnoli) {
 		return h, false
 	}
 	return fileHeader{

@@ -38,11 +38,22 @@ func (s *Server) describeACLs(_ context.Context, _ *request, q *kmsg.DescribeACL
 func aclFilter(resource, pattern int8, name, principal, host *string, operation, permission int8) (access.Filter, error) {
 	f := access.Filter{Resource: access.Resource(resource), Pattern: access.Pattern(pattern), Name: name, Principal: principal, Host: host,
 		Operation: access.Operation(operation), Permission: access.Permission(permission)}
-	if resource < 1 || resource > 7 || pattern < 1 || pattern > 4 || operation < 1 || operation > 15 || permission < 1 || permission > 3 {
+	if !isEnumValue(resource, lastResourceType) || !isEnumValue(pattern, lastPatternType) ||
+		!isEnumValue(operation, lastOperation) || !isEnumValue(permission, lastPermissionType) {
 		return f, &codedError{kerr.InvalidRequest, "the filter has a resource type, pattern, operation or permission that is not known"}
 	}
 	return f, nil
 }
+
+// These are the highest values of Kafka's enums for ACLs, which have more resource types and operations than package access.
+const (
+	lastResourceType   = 7
+	lastPatternType    = 4
+	lastOperation      = 15
+	lastPermissionType = 3
+)
+
+func isEnumValue(value, last int8) bool { return value >= 1 && value <= last }
 
 // createACLs adds ACLs. An invalid ACL gets its own error, and does not prevent the others.
 func (s *Server) createACLs(ctx context.Context, _ *request, q *kmsg.CreateACLsRequest) answer {

@@ -163,8 +163,12 @@ func (o *Options) level() int {
 // isValidAssignment reports whether a client may assign a partition to these replicas. All voters hold it whatever the assignment says.
 func (s *Server) isValidAssignment(replicas []int32) bool {
 	voters := s.voters()
-	return len(replicas) > 0 && len(slices.Compact(slices.Sorted(slices.Values(replicas)))) == len(replicas) &&
-		!slices.ContainsFunc(replicas, func(id int32) bool { return !slices.Contains(voters, id) })
+	for i, id := range replicas {
+		if !slices.Contains(voters, id) || slices.Contains(replicas[:i], id) {
+			return false
+		}
+	}
+	return len(replicas) > 0
 }
 
 // checkLeaderEpoch returns the error code for a request about a partition, or 0. It checks that this node leads, and that the client's leader

@@ -18,7 +18,7 @@ func (s *Server) describeQuorum(_ context.Context, r *request, q *kmsg.DescribeQ
 	switch {
 	case !s.mayCluster(r):
 		a.ErrorCode = kerr.ClusterAuthorizationFailed.Code
-	case len(q.Topics) != 1 || q.Topics[0].Topic != quorumTopic || len(q.Topics[0].Partitions) != 1 || q.Topics[0].Partitions[0].Partition != 0:
+	case !asksForQuorumPartition(q):
 		a.ErrorCode = kerr.UnknownTopicOrPartition.Code
 	}
 	if a.ErrorCode != 0 {
@@ -58,6 +58,15 @@ func (s *Server) describeQuorum(_ context.Context, r *request, q *kmsg.DescribeQ
 			Listeners: []kmsg.DescribeQuorumResponseNodeListener{{Name: listener, Host: e.host, Port: uint16(e.port)}}})
 	}
 	return answer{response: a}
+}
+
+// asksForQuorumPartition reports whether a request names partition 0 of quorumTopic, and nothing else.
+func asksForQuorumPartition(q *kmsg.DescribeQuorumRequest) bool {
+	if len(q.Topics) != 1 {
+		return false
+	}
+	t := q.Topics[0]
+	return t.Topic == quorumTopic && len(t.Partitions) == 1 && t.Partitions[0].Partition == 0
 }
 
 // listPartitionReassignments returns an empty list, because every voter always has every partition (KIP-455).

@@ -248,13 +248,15 @@ func (c *fetchSessions) finishResponse(s *fetchSession, partitions []*sessionPar
 // taken, a smaller session that is older than sessionIdle.
 func (c *fetchSessions) makeRoom(n int) bool {
 	for len(c.mu.sessions) >= c.slots || c.mu.partitions+n > c.partitions {
-		long := c.clock.Now().Add(-sessionIdle)
+		cutoff := c.clock.Now().Add(-sessionIdle)
 		var stalest, smallest *fetchSession
 		for _, s := range c.mu.sessions {
-			if !s.used.After(long) && (stalest == nil || s.used.Before(stalest.used)) {
+			isIdle := !s.used.After(cutoff)
+			if isIdle && (stalest == nil || s.used.Before(stalest.used)) {
 				stalest = s
 			}
-			if !s.created.After(long) && len(s.order) < n && (smallest == nil || len(s.order) < len(smallest.order)) {
+			mayDisplace := !s.created.After(cutoff) && len(s.order) < n
+			if mayDisplace && (smallest == nil || len(s.order) < len(smallest.order)) {
 				smallest = s
 			}
 		}

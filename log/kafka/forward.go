@@ -110,7 +110,7 @@ var forwardable = []kmsg.Key{kmsg.Metadata, kmsg.CreateTopics, kmsg.DeleteTopics
 // Forwarded answers a request that a follower has forwarded. Errors: log.ErrNotLeader, Invalid.
 func (s *Server) Forwarded(ctx context.Context, message []byte) ([]byte, error) {
 	var e envelope
-	if json.Unmarshal(message, &e) != nil || !slices.Contains(forwardable, kmsg.Key(e.Key)) || e.Version < apis[e.Key].min || e.Version > apis[e.Key].max {
+	if json.Unmarshal(message, &e) != nil || !e.isSupported() {
 		return nil, errs.New(errs.Invalid, "kafka: this release does not support the forwarded request")
 	}
 	if s.options.Cluster == nil || !s.options.leads() {
@@ -127,6 +127,11 @@ func (s *Server) Forwarded(ctx context.Context, message []byte) ([]byte, error) 
 	}
 	a.response.SetVersion(e.Version)
 	return a.response.AppendTo(nil), nil
+}
+
+// isSupported reports whether this release accepts the request from a follower, in the version that the client has used.
+func (e *envelope) isSupported() bool {
+	return slices.Contains(forwardable, kmsg.Key(e.Key)) && e.Version >= apis[e.Key].min && e.Version <= apis[e.Key].max
 }
 
 // createOnLeader has the leader create a topic whose metadata a follower was asked for.

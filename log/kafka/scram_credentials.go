@@ -112,8 +112,10 @@ func (s *Server) alterScramCredentials(ctx context.Context, r *request, q *kmsg.
 // a super user may change such a password. While authentication is not required, anybody may, so that the first credentials can be set.
 func (s *Server) mayAlterUser(who access.Principal, user string) bool {
 	users := s.access.Current()
-	return !users.BecomesSuperuser(user) || !s.mustAuthenticate() || slices.Contains(s.options.SuperUsers, who) ||
-		users.BecomesSuperuser(strings.TrimPrefix(string(who), "User:"))
+	if isProtected := users.BecomesSuperuser(user) && s.mustAuthenticate(); !isProtected {
+		return true
+	}
+	return slices.Contains(s.options.SuperUsers, who) || users.BecomesSuperuser(strings.TrimPrefix(string(who), "User:"))
 }
 
 func (s *Server) auditCredential(r *request, c access.CredentialChange) {

@@ -294,12 +294,16 @@ func (s *Server) listTransactions(_ context.Context, r *request, q *kmsg.ListTra
 		a.ErrorCode = kerr.InvalidRegularExpression.Code
 		return answer{response: a}
 	}
+	filtersByDuration := r.version >= 1 && q.DurationFilterMillis >= 0
+	hasRunLongEnough := func(started time.Time) bool {
+		return !started.IsZero() && s.options.Clock.Now().Sub(started).Milliseconds() >= q.DurationFilterMillis
+	}
 	for _, t := range s.log.Txns() {
 		switch {
 		case s.checkTxnAccess(r, t.ID) != nil, !pattern.MatchString(t.ID),
 			len(q.StateFilters) > 0 && !slices.Contains(q.StateFilters, string(t.Status)),
 			len(q.ProducerIDFilters) > 0 && !slices.Contains(q.ProducerIDFilters, t.Producer.ID),
-			r.version >= 1 && q.DurationFilterMillis >= 0 && (t.Started.IsZero() || s.options.Clock.Now().Sub(t.Started).Milliseconds() < q.DurationFilterMillis):
+			filtersByDuration && !hasRunLongEnough(t.Started):
 			continue
 		}
 		one := kmsg.NewListTransactionsResponseTransactionState()

@@ -187,8 +187,10 @@ func (n *Node) persist(ctx context.Context, try func(*core) (done bool, err erro
 			deadline = c.now + leaderPatience*c.election
 		}
 		defer n.carryOut(c)
-		switch done, err := try(c); {
-		case done || err != nil && (!errs.Is(err, errs.Unavailable) || c.now > deadline):
+		done, err := try(c)
+		mayRetry := errs.Is(err, errs.Unavailable) && c.now <= deadline
+		switch {
+		case done, err != nil && !mayRetry:
 			return done, err
 		case c.now > deadline+c.election:
 			return false, notYet("the other members have not answered in time")
@@ -227,7 +229,9 @@ func (n *Node) command(parent context.Context, method string, id uint64, reached
 		var done, local bool
 		err := n.await(ctx, func(c *core) (bool, error) {
 			r, leader, local = request{c.cluster, c.vote.Term, id}, c.member(c.leader), c.leader == c.self.ID
-			if p := c.peers[c.leader]; !c.leads() && (p == nil || p.note == nil || !p.note.Leads || p.note.Term != r.Term) {
+			p := c.peers[c.leader]
+			peerLeads := p != nil && p.note != nil && p.note.Leads && p.note.Term == r.Term
+			if !c.leads() && !peerLeads {
 				return false, nil
 			}
 			done = reached(c)

@@ -132,7 +132,11 @@ func (c *core) judgeClocks() {
 		}
 		candidate, _ := c.offset(x.ID)
 		agreeing := 0 // each agreeing voter counts 2, and not being behind the log breaks ties with 1
-		if x.ID == c.self.ID && !c.report.Late || x.ID != c.self.ID && !c.peers[x.ID].note.Report.Late {
+		isLate := c.report.Late
+		if x.ID != c.self.ID {
+			isLate = c.peers[x.ID].note.Report.Late
+		}
+		if !isLate {
 			agreeing++
 		}
 		for _, other := range offsets {
@@ -175,7 +179,11 @@ func (c *core) majority(has func(id uint64) bool) bool {
 // have reserved for recovering, and finally hang.
 func (c *core) fullVoters() (ids []uint64) {
 	full := func(id uint64) bool {
-		return id != c.self.ID && c.live(id) && (c.peers[id].note.Report.Full || c.peers[id].note.Report.Unfit == fullDisk)
+		if id == c.self.ID || !c.live(id) {
+			return false
+		}
+		report := &c.peers[id].note.Report
+		return report.Full || report.Unfit == fullDisk
 	}
 	if c.majority(func(id uint64) bool { return c.live(id) && !full(id) }) {
 		return nil

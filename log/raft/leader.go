@@ -115,7 +115,12 @@ func (c *core) watchDisk() {
 	if len(c.writes) > 0 && c.commit > c.durable {
 		c.outrun++
 	}
-	if c.role != etcd.StateLeader || c.transferee() != 0 || c.outrun <= c.election && c.stalledFor() <= stallPatience*c.election {
+	if c.role != etcd.StateLeader || c.transferee() != 0 {
+		return
+	}
+	isSlowerThanFollowers := c.outrun > c.election
+	isStalled := c.stalledFor() > stallPatience*c.election
+	if !isSlowerThanFollowers && !isStalled {
 		return
 	}
 	if c.now >= c.handOverAt && c.transfer(0) == nil {

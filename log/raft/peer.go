@@ -97,8 +97,12 @@ func (p *peer) acknowledge(id journal.EntryID) {
 }
 
 func (c *core) live(id uint64) bool {
+	if id == c.self.ID {
+		return true
+	}
 	p := c.peers[id]
-	return id == c.self.ID || p != nil && p.note != nil && p.down == nil && c.now-p.heard <= c.election
+	hasReported := p != nil && p.note != nil
+	return hasReported && p.down == nil && c.now-p.heard <= c.election
 }
 
 // member returns a member with the addresses that it has last reported. Its record may be older, or not have arrived.

@@ -87,8 +87,11 @@ func (c *core) lag(id uint64) time.Duration {
 func (c *core) followerLag() (least time.Duration) {
 	first := true
 	for _, x := range c.members.Members {
-		if x.Voter && x.ID != c.self.ID && c.live(x.ID) && (first || c.lag(x.ID) < least) {
-			least, first = c.lag(x.ID), false
+		if !x.Voter || x.ID == c.self.ID || !c.live(x.ID) {
+			continue
+		}
+		if lag := c.lag(x.ID); first || lag < least {
+			least, first = lag, false
 		}
 	}
 	return least

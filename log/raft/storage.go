@@ -60,7 +60,10 @@ func (s *storage) id(index uint64) journal.EntryID {
 
 // has reports whether the log has, or has already compacted, a committed entry. Term 0 matches any term.
 func (s *storage) has(id journal.EntryID) bool {
-	return id.Index <= s.base().Index || id.Index <= s.last && (id.Term == 0 || id.Term == s.termOf(id.Index))
+	if isCompacted := id.Index <= s.base().Index; isCompacted {
+		return true
+	}
+	return id.Index <= s.last && (id.Term == 0 || id.Term == s.termOf(id.Index))
 }
 
 func (s *storage) firstCached() uint64 { return s.last + 1 - uint64(len(s.cache)) }

@@ -155,12 +155,13 @@ func ParseUnverified(p []byte) (b Batch, rest []byte, err error) {
 // ValidateProduced checks what the log requires of a new batch, beyond Parse: it has records, their offsets have no gaps, and the idempotent
 // producer's fields are consistent. Errors are ErrInvalidRecord.
 func (b *Batch) ValidateProduced() error {
+	isIdempotent := b.ProducerID >= 0 && !b.Control() // A transaction's marker has a producer, but no sequence.
 	switch {
 	case b.Count == 0:
 		return invalid("the batch is empty")
 	case b.Count != b.LastOffsetDelta+1:
 		return invalid("%d records take %d offsets", b.Count, b.LastOffsetDelta+1)
-	case b.ProducerID >= 0 && !b.Control() && (b.BaseSequence < 0 || b.ProducerEpoch < 0):
+	case isIdempotent && (b.BaseSequence < 0 || b.ProducerEpoch < 0):
 		return invalid("producer %d has epoch %d and sequence %d", b.ProducerID, b.ProducerEpoch, b.BaseSequence)
 	}
 	return nil

@@ -230,7 +230,7 @@ func (s *Store) register(ctx context.Context, name string, p Proposal) (out *Ver
 	if err != nil {
 		return nil, err
 	}
-	if out = b.same(x, false); out != nil && (p.ID == 0 || p.ID == out.ID && (p.Number <= 0 || p.Number == out.Number)) {
+	if out = b.same(x, false); out != nil && p.agreesWith(out) {
 		return out, nil // whatever the mode: producers register what they write when they start
 	}
 	if err := b.takes(name, &p); err != nil {
@@ -267,6 +267,14 @@ func (s *Store) register(ctx context.Context, name string, p Proposal) (out *Ver
 		return nil, err
 	}
 	return out, nil
+}
+
+// agreesWith reports whether a version has the id and the number that the proposal asks for. A number counts only together with an id.
+func (p *Proposal) agreesWith(v *Version) bool {
+	if p.ID == 0 {
+		return true
+	}
+	return p.ID == v.ID && (p.Number <= 0 || p.Number == v.Number)
 }
 
 // basis gathers what the topic says now.
@@ -310,8 +318,11 @@ func (s *state) propose(name string, p *Proposal, refs []Reference, x *schema.Sc
 	v := &Version{Subject: name, Number: number}
 	if p.ID == 0 {
 		v.Content = s.withID(x, refs)
-	} else if v.Content = s.contents[p.ID]; v.Content != nil && (!slices.Equal(v.References, refs) || v.Type != p.Type || v.Text != x.Text && !v.is(x)) {
-		return nil, refuse(CodeOperationNotPermitted, "Overwrite new schema with id %d is not permitted.", p.ID)
+	} else if v.Content = s.contents[p.ID]; v.Content != nil {
+		isSameSchema := slices.Equal(v.References, refs) && v.Type == p.Type && (v.Text == x.Text || v.is(x))
+		if !isSameSchema {
+			return nil, refuse(CodeOperationNotPermitted, "Overwrite new schema with id %d is not permitted.", p.ID)
+		}
 	}
 	if v.Content == nil {
 		v.Content = &Content{ID: cmp.Or(p.ID, s.nextID()), Type: p.Type, Text: x.Text, References: refs, Fingerprint: x.Fingerprint()}
@@ -443,8 +454,9 @@ func (s *state) live(name string, deleted bool) []*Version {
 
 // checkSubject refuses names that a registry cannot hold.
 func checkSubject(name string) error {
-	if name == "" || name == "__GLOBAL" || name == "__EMPTY" || len(name) > 1024 || strings.ContainsFunc(name, unicode.IsControl) ||
-		!utf8.ValidString(name) { // a record would hold it as another name
+	isReserved := name == "" || name == "__GLOBAL" || name == "__EMPTY"
+	// A record would hold a name that is not UTF-8 as another name.
+	if isReserved || len(name) > 1024 || strings.ContainsFunc(name, unicode.IsControl) || !utf8.ValidString(name) {
 		return refuse(CodeInvalidSubject, "The specified subject '%s' is not a valid subject.", name)
 	}
 	if strings.HasPrefix(name, ":") {

@@ -160,7 +160,7 @@ func (s *state) apply(key, value []byte, at log.Position) {
 		s.applySchema(name, k.Version, value, at)
 	case keyConfig:
 		v := configValue{}
-		if value != nil && (json.Unmarshal(value, &v) != nil || !v.Level.Known() && (v.Level != "" || v.Normalize == nil)) {
+		if value != nil && (json.Unmarshal(value, &v) != nil || !v.isValid()) {
 			return
 		}
 		if name == "" {
@@ -184,6 +184,11 @@ func (s *state) apply(key, value []byte, at log.Position) {
 	if x := s.subjects[name]; x != nil && len(x.versions) == 0 && x.level == "" && x.normalize == nil && x.mode == "" {
 		delete(s.subjects, name)
 	}
+}
+
+// isValid reports whether the value sets a known compatibility level, or sets only whether schemas are normalized.
+func (v *configValue) isValid() bool {
+	return v.Level.Known() || v.Level == "" && v.Normalize != nil
 }
 
 func (s *state) applySchema(name string, number int32, value []byte, at log.Position) {

@@ -16,8 +16,14 @@ type Which struct {
 	Deleted, DeletedOnly bool
 }
 
-func (w Which) has(v *Version) bool {
-	return v.Deleted && (w.Deleted || w.DeletedOnly) || !v.Deleted && !w.DeletedOnly
+func (w Which) has(v *Version) bool { return w.lists(v.Deleted) }
+
+// lists reports whether the listing has a version or a subject, by whether that is deleted.
+func (w Which) lists(isDeleted bool) bool {
+	if isDeleted {
+		return w.Deleted || w.DeletedOnly
+	}
+	return !w.DeletedOnly
 }
 
 // Subjects lists the subjects that begin with a prefix and have versions, by name.
@@ -33,8 +39,8 @@ func (s *Store) Subjects(ctx context.Context, prefix string, w Which) ([]string,
 			continue
 		}
 		vs := st.subjects[name].versions
-		gone := len(st.live(name, false)) == 0
-		if len(vs) > 0 && (gone && (w.Deleted || w.DeletedOnly) || !gone && !w.DeletedOnly) {
+		isDeleted := len(st.live(name, false)) == 0
+		if len(vs) > 0 && w.lists(isDeleted) {
 			names = append(names, name)
 		}
 	}

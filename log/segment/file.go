@@ -315,7 +315,8 @@ func (f *file) readIndexLocked() error {
 		return errs.New(errs.Corrupt, "bytes 0 to %d: no entries", indexHeaderSize) // a snapshot taken after earlier damage may name no entries
 	}
 	for i, e := range entries {
-		if i > 0 && (e.position <= entries[i-1].position || e.offset <= entries[i-1].offset) || int64(e.position) >= f.state.Size {
+		isAscending := i == 0 || e.position > entries[i-1].position && e.offset > entries[i-1].offset
+		if !isAscending || int64(e.position) >= f.state.Size {
 			at := indexHeaderSize + i*indexEntrySize
 			return errs.New(errs.Corrupt, "bytes %d to %d: entry %d is out of order", at, at+indexEntrySize, i)
 		}
@@ -389,8 +390,7 @@ func (e indexEntry) append(p []byte) []byte {
 // decodeIndex reads an index file: a header and whole entries.
 func decodeIndex(p []byte, base int64) ([]indexEntry, error) {
 	be := binary.BigEndian
-	if len(p) < indexHeaderSize || string(p[:8]) != indexMagic || be.Uint32(p[8:]) != indexVersion ||
-		be.Uint32(p[12:]) != crc32.Checksum(p[16:indexHeaderSize], castagnoli) || int64(be.Uint64(p[16:])) != base {
+	if !validIndexHeader(p, base) {
 		return nil, errs.New(errs.Corrupt, "bytes 0 to %d: no index header of segment %d", indexHeaderSize, base)
 	}
 	p = p[indexHeaderSize:]
@@ -403,4 +403,13 @@ func decodeIndex(p []byte, base int64) ([]indexEntry, error) {
 		entries = append(entries, indexEntry{be.Uint32(p[4:]), int64(be.Uint64(p[8:])), int64(be.Uint64(p[16:])), be.Uint64(p[24:])})
 	}
 	return entries, nil
+}
+
+func validIndexHeader(p []byte, base int64) bool {
+	if len(p) < indexHeaderSize || string(p[:8]) != indexMagic {
+		return false
+	}
+	be := binary.BigEndian
+	storedVersion, checksum, storedBase := be.Uint32(p[8:]), be.Uint32(p[12:]), int64(be.Uint64(p[16:]))
+	return storedVersion == indexVersion && checksum == crc32.Checksum(p[16:indexHeaderSize], castagnoli) && storedBase == base
 }

@@ -124,8 +124,7 @@ func (r *repairing) batchAt(at, next int64) (record.Batch, error) {
 	same := err == nil && r.original && r.file.state.Generation == 0
 	if err == nil && !same && damage != nil {
 		p, unread := r.file.readAt(nil, at, int64(len(theirs.Bytes)))
-		t := theirs.Bytes
-		same = unread == nil && bytes.Equal(p[:offsetEnd], t[:offsetEnd]) && (bytes.Equal(p[crcStart:crcEnd], t[crcStart:crcEnd]) || bytes.Equal(p[crcEnd:], t[crcEnd:]))
+		same = unread == nil && isDamagedCopy(p, theirs.Bytes)
 	} else if same && damage == nil { // only its offset or its epoch can be wrong
 		same = bytes.Equal(own.Bytes[crcStart:], theirs.Bytes[crcStart:]) && !bytes.Equal(own.Bytes[:stampEnd], theirs.Bytes[:stampEnd])
 	}
@@ -139,6 +138,15 @@ func (r *repairing) batchAt(at, next int64) (record.Batch, error) {
 		err = errs.New(errs.Conflict, "the replica has compacted offset %d differently", next)
 	}
 	return own, fmt.Errorf("segment %s: repairing byte %d: %w", r.file.name(), at, err)
+}
+
+// isDamagedCopy reports whether damaged bytes were once the intact batch. They must have its base offset, and either its CRC or the bytes
+// that the CRC covers.
+func isDamagedCopy(damaged, intact []byte) bool {
+	if !bytes.Equal(damaged[:offsetEnd], intact[:offsetEnd]) {
+		return false
+	}
+	return bytes.Equal(damaged[crcStart:crcEnd], intact[crcStart:crcEnd]) || bytes.Equal(damaged[crcEnd:], intact[crcEnd:])
 }
 
 func (r *repairing) readOwn(at int64) (record.Batch, error) {

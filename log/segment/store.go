@@ -168,8 +168,12 @@ func (s *Store) Append(b Batch) (Place, error) {
 
 // full reports whether b must begin a new file instead of going into f, which has size bytes.
 func (s *Store) full(f *file, size int64, b *Batch) bool {
-	room := cmp.Or(b.MaxBytes, int64(s.opts.SegmentSize))
-	return size > 0 && (s.mu.sealed || f.state.Generation > 0 || size+int64(len(b.Bytes)) > min(room, s.opts.largest) || f.old(b))
+	if size <= 0 {
+		return false
+	}
+	room := min(cmp.Or(b.MaxBytes, int64(s.opts.SegmentSize)), s.opts.largest)
+	isRewritten := f.state.Generation > 0
+	return s.mu.sealed || isRewritten || size+int64(len(b.Bytes)) > room || f.old(b)
 }
 
 // old reports whether a file is too old for b: by the time since its first append, or by the span of its records' timestamps. Kafka uses only

@@ -38,7 +38,8 @@ func (p *Partition) State() State {
 func Load(s State) (*Partition, error) {
 	p := New(s.Start)
 	for _, r := range s.Runs {
-		if r.First != p.end() || r.Last < r.First || r.Status != Available && !r.Status.done() || r.Deliveries < 0 {
+		isStoredStatus := r.Status == Available || r.Status.done()
+		if r.First != p.end() || r.Last < r.First || !isStoredStatus || r.Deliveries < 0 {
 			return nil, errs.New(errs.Corrupt, "share: run %+v of a place that has begun at %d", r, s.Start)
 		}
 		p.spans = append(p.spans, span{first: r.First, last: r.Last, status: r.Status, deliveries: r.Deliveries})
