@@ -46,7 +46,10 @@ func (c *Circuit) InheritGroups(old *Circuit, aggregate Wire, keep op.GroupFilte
 	isSame := func(a, b node) bool {
 		return a.label == b.label && a.relation == b.relation && slices.Equal(a.columns, b.columns) && slices.Equal(a.inputs, b.inputs)
 	}
-	if old.broken != nil || !slices.EqualFunc(c.nodes, old.nodes, isSame) || old.nodes[aggregate].usesDisk || c.signatures()[aggregate] == (xxh3.Uint128{}) {
+	if old.broken != nil || !slices.EqualFunc(c.nodes, old.nodes, isSame) || old.nodes[aggregate].usesDisk {
+		return
+	}
+	if canReplay := c.signatures()[aggregate] != (xxh3.Uint128{}); !canReplay {
 		return
 	}
 	n := &c.nodes[aggregate]

@@ -230,7 +230,9 @@ func (s *longStep) emitRanks(start rankBoundary) error {
 		if err := s.top.replace(was, is); err != nil {
 			return err
 		}
-		if wasInside == isInside && old.ranksBefore == now.ranksBefore && old.rows == now.rows && bytes.Compare(r.entry, lastChange) >= 0 {
+		// Once both walks agree and no change is left, all later rows keep their ranks.
+		doWalksAgree := wasInside == isInside && old.ranksBefore == now.ranksBefore && old.rows == now.rows
+		if doWalksAgree && bytes.Compare(r.entry, lastChange) >= 0 {
 			break
 		}
 	}

@@ -109,7 +109,13 @@ func (t *TopK) Replay(yield func(processors.Batch) error) error {
 
 // Monotone implements processors.Monotone.
 func (j *Join) Monotone(input int) bool {
-	return j.Replays() || input == 0 && (j.spec.Kind == Left || j.spec.Kind == Anti)
+	switch j.spec.Kind {
+	case Inner, Semi:
+		return true
+	case Left, Anti: // A new right row retracts the output of the left rows that had no match.
+		return input == 0
+	}
+	return false
 }
 
 // IsLinear reports whether the join is linear in exactly one input, which the arguments mark: the output is the sum of the outputs for each

@@ -340,8 +340,10 @@ func (r *Running) chooseRound(s *recomputation) {
 		covered++
 	}
 	// The changes of rows with equal sort keys (peers) are applied together, because each later part would recompute all the peers.
-	for r.spec.ByPeers && covered > 0 && covered < len(s.changes) && bytes.Equal(orderOf(s.changes[covered].entry), orderOf(s.changes[covered-1].entry)) {
-		covered++
+	if r.spec.ByPeers && covered > 0 {
+		for covered < len(s.changes) && bytes.Equal(orderOf(s.changes[covered].entry), orderOf(s.changes[covered-1].entry)) {
+			covered++
+		}
 	}
 	s.roundChanges, s.changes = s.changes[:covered], s.changes[covered:]
 }

@@ -226,20 +226,25 @@ func (a *Arrangement) Restore(r *Reader) {
 	}
 	// Walking the linked list of every key once proves that each entry is in the list of its own key, and that no list has a cycle.
 	seen := 0
-	for key, l := range a.heads {
+	for key, link := range a.heads {
 		prev := uint32(chainEnd)
-		for l >= linkOffset {
-			e := l - linkOffset
+		for link >= linkOffset {
+			e := link - linkOffset
 			seen++
-			if seen > a.rows.Len() || !a.rows.Has(e) || a.prev[e] != prev || len(a.rows.Key(e)) < RowPrefix ||
-				binary.LittleEndian.Uint32(a.rows.Key(e)) != uint32(key) {
+			isLinked := seen <= a.rows.Len() && a.rows.Has(e) && a.prev[e] == prev
+			if !isLinked || !hasKeyID(a.rows.Key(e), uint32(key)) {
 				r.fail("an arrangement's chain is broken")
 				return
 			}
-			prev, l = l, a.next[e]
+			prev, link = link, a.next[e]
 		}
 	}
 	if seen != a.rows.Len() {
 		r.fail("an arrangement has entries in no chain")
 	}
+}
+
+// hasKeyID reports whether a stored row begins with the id of a key.
+func hasKeyID(stored []byte, id uint32) bool {
+	return len(stored) >= RowPrefix && binary.LittleEndian.Uint32(stored) == id
 }

@@ -57,8 +57,8 @@ func (t *Table) keyEquals(id uint32, key []byte) bool {
 	if len(key) < entrySize {
 		return int(e[entrySize-1]) == len(key)+1 && string(e[:len(key)]) == string(key)
 	}
-	return e[entrySize-1] == inArena && int(binary.LittleEndian.Uint32(e[4:])) == len(key) &&
-		string(t.arena.At(Ref(binary.LittleEndian.Uint32(e)), len(key))) == string(key)
+	ref, length := Ref(binary.LittleEndian.Uint32(e)), int(binary.LittleEndian.Uint32(e[4:]))
+	return e[entrySize-1] == inArena && length == len(key) && string(t.arena.At(ref, len(key))) == string(key)
 }
 
 // Has reports whether id is in use.
@@ -343,7 +343,8 @@ func (t *Table) Restore(r *Reader) {
 			return
 		}
 	}
-	if seen != used || used+len(t.free) != t.IDs() || used > 0 && used >= len(t.slots) {
+	lacksEmptySlot := used > 0 && used >= len(t.slots) // Probing for an absent key ends only at an empty slot.
+	if seen != used || used+len(t.free) != t.IDs() || lacksEmptySlot {
 		r.fail("a table's slots, keys and free ids do not add up")
 	}
 }
