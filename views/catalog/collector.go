@@ -100,10 +100,11 @@ func (c *Collector) add(r *Record, at log.Position) error {
 // inputs alone. The replaced view can then be pruned.
 func (c *Collector) withoutPredecessor(r *Record) *Record {
 	rel := r.Relation
-	if rel == nil || rel.Kind != MaterializedView || rel.KeepsRows || rel.AppendOnly || rel.Final || rel.Temporal {
+	if rel == nil || rel.Kind != MaterializedView {
 		return r
 	}
-	if c.readsExpiring(rel.Replaces, map[*object]bool{}) {
+	dependsOnPast := rel.KeepsRows || rel.AppendOnly || rel.Final || rel.Temporal
+	if dependsOnPast || c.readsExpiring(rel.Replaces, map[*object]bool{}) {
 		return r
 	}
 	alone := *r

@@ -97,13 +97,14 @@ func (r *Relation) usesEnum(oid row.OID) bool {
 
 // mentions reports whether a stored expression contains a text.
 func (r *Relation) mentions(name string) bool {
-	names := func(k Check) bool { return strings.Contains(k.Expr, name) }
-	return slices.ContainsFunc(r.Checks, names) ||
-		slices.ContainsFunc(r.Exprs, func(x Expr) bool { return strings.Contains(x.Text, name) }) ||
-		slices.ContainsFunc(r.Triggers, func(t TriggerDef) bool { return strings.Contains(t.When, name) }) ||
-		slices.ContainsFunc(r.Columns, func(c Column) bool {
-			return strings.Contains(c.Expression(), name) || c.Domain != nil && slices.ContainsFunc(c.Domain.Checks, names)
-		})
+	inCheck := func(k Check) bool { return strings.Contains(k.Expr, name) }
+	inExpr := func(x Expr) bool { return strings.Contains(x.Text, name) }
+	inTrigger := func(t TriggerDef) bool { return strings.Contains(t.When, name) }
+	inColumn := func(c Column) bool {
+		return strings.Contains(c.Expression(), name) || c.Domain != nil && slices.ContainsFunc(c.Domain.Checks, inCheck)
+	}
+	return slices.ContainsFunc(r.Checks, inCheck) || slices.ContainsFunc(r.Exprs, inExpr) ||
+		slices.ContainsFunc(r.Triggers, inTrigger) || slices.ContainsFunc(r.Columns, inColumn)
 }
 
 // applyEnum binds the snapshot's definitions to a new version of an enum. Their own version numbers do not change.

@@ -71,7 +71,8 @@ func (h *history) note(old, s *Snapshot, id delta.RelationID, at log.Position) {
 	h.noteType(old.types[id], s.types[id], at)
 	before, after := old.byID.at(id), s.byID.at(id)
 	h.noteWidths(s, before, after)
-	moved := before == nil || after == nil || before.key() != after.key() || before.Kind != after.Kind || !slices.Equal(before.Key, after.Key)
+	isCreatedOrDropped := before == nil || after == nil
+	moved := isCreatedOrDropped || before.key() != after.key() || before.Kind != after.Kind || !slices.Equal(before.Key, after.Key)
 	if moved && before != nil && before.PartOf == 0 {
 		h.vacated[before.key()] = at
 		delete(h.taken, before.key())

@@ -57,7 +57,7 @@ const WhatHasChanges = "Only permanent tables, streams and materialized views ha
 
 // HasChanges reports whether the relation's changes can be followed.
 func (r *Relation) HasChanges() bool {
-	return (r.Kind == Table || r.Kind == Stream || r.Kind == MaterializedView) && !r.Temporary()
+	return (r.IsTableOrStream() || r.Kind == MaterializedView) && !r.Temporary()
 }
 
 // SameColumns reports whether two keys have the same columns, in any order.

@@ -79,7 +79,8 @@ func (r *Relation) SameRows(other *Relation) bool {
 	respelled := (r.Respelled != 0 || other.Respelled != 0) && cmp.Or(r.Respelled, r.Version) == cmp.Or(other.Respelled, other.Version)
 	// Two releases may list the relations of one query in different orders.
 	sameInputs := slices.Equal(slices.Sorted(slices.Values(r.DependsOn)), slices.Sorted(slices.Values(other.DependsOn)))
-	return (r.Query == other.Query || respelled) && sameInputs && r.Final == other.Final && r.DeclaredShardKey() == other.DeclaredShardKey() &&
+	sameQuery := r.Query == other.Query || respelled
+	return sameQuery && sameInputs && r.Final == other.Final && r.DeclaredShardKey() == other.DeclaredShardKey() &&
 		r.TimeZone == other.TimeZone && r.Semantics == other.Semantics && r.Generation == other.Generation
 }
 

@@ -243,7 +243,8 @@ func (d *dictionary) appendNumbers(dst []int32, values valueList) []int32 {
 	numbers := dst[first:]
 	for i, key := range keys {
 		// Most values are found in their home slot by their key alone.
-		if s := d.slots[d.homeSlot(key)]; s.key == key && s.number != 0 && (key < hashedKey || values.width == 8) {
+		isWholeValue := key < hashedKey || values.width == 8 // Any other key is a hash, which two values may share.
+		if s := d.slots[d.homeSlot(key)]; s.key == key && s.number != 0 && isWholeValue {
 			numbers[i] = s.number - 1
 		} else {
 			numbers[i] = d.findOrAdd(key, values.at(i))

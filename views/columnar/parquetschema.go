@@ -80,7 +80,8 @@ func leafNode(f arrow.Field, plain bool) (parquet.Node, error) {
 		return nil, errs.New(errs.Unsupported, "columnar: column %q of type %v cannot be stored", f.Name, f.Type)
 	}
 	// Earlier releases gave every fixed-length column and every interval a dictionary too.
-	if dictionary && (!plain || f.Type.ID() == arrow.FIXED_SIZE_BINARY || f.Type.ID() == arrow.INTERVAL_MONTH_DAY_NANO) {
+	keepsDictionary := f.Type.ID() == arrow.FIXED_SIZE_BINARY || f.Type.ID() == arrow.INTERVAL_MONTH_DAY_NANO
+	if dictionary && (!plain || keepsDictionary) {
 		node = parquet.Encoded(node, &parquet.RLEDictionary)
 	}
 	return node, nil

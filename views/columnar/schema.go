@@ -97,8 +97,9 @@ func decodeField(m manifestField, listAllowed bool) (f arrow.Field, err error) {
 	if keys != nil {
 		f.Metadata = arrow.NewMetadata(keys, values)
 	}
+	fitsDecimal128 := m.Precision > 0 && m.Precision <= 38 && m.Scale >= 0 && m.Scale <= m.Precision
 	switch {
-	case m.Type == "decimal" && m.Precision > 0 && m.Precision <= 38 && m.Scale >= 0 && m.Scale <= m.Precision:
+	case m.Type == "decimal" && fitsDecimal128:
 		f.Type = &arrow.Decimal128Type{Precision: m.Precision, Scale: m.Scale}
 	case m.Type == "fixed" && m.Width > 0 && m.Width <= 1<<20:
 		f.Type = &arrow.FixedSizeBinaryType{ByteWidth: m.Width}
