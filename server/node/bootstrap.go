@@ -15,8 +15,12 @@ func (n *Node) bootstrapUser(ctx context.Context) error {
 	if name == "" || users.Current().HasUsers() {
 		return nil
 	}
-	if r := users.Current().Role(name); r != nil && !r.Login && (r.Deletions == 0 || r.OID == access.BootstrapOID) {
-		return nil // an operator has disabled the role's login
+	if r := users.Current().Role(name); r != nil && !r.Login {
+		// Deleting a role's last credential through Kafka also ends its login, except for the bootstrap role.
+		isDisabledByOperator := r.Deletions == 0 || r.OID == access.BootstrapOID
+		if isDisabledByOperator {
+			return nil
+		}
 	}
 	password, err := access.NewPassword(n.config.BootstrapPassword)
 	if err != nil {

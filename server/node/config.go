@@ -208,11 +208,13 @@ func (l LLM) validate() error {
 		}
 		return nil
 	}
-	if u, err := url.Parse(l.URL); err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" {
+	if u, err := url.Parse(l.URL); err != nil || !isWebURL(u) {
 		return errs.New(errs.Invalid, "--llm-url %q is not an address such as http://127.0.0.1:11434/v1", l.URL)
 	}
 	return nil
 }
+
+func isWebURL(u *url.URL) bool { return (u.Scheme == "http" || u.Scheme == "https") && u.Host != "" }
 
 // security returns the node's SASL credentials. It leaves out TLS.
 func (c *Cluster) security() external.Security {

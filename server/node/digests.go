@@ -142,9 +142,11 @@ func dependsOnTicks(snap *catalog.Snapshot, rel *catalog.Relation, known map[del
 		return is
 	}
 	p, err := schemachange.InspectView(rel, snap)
-	known[rel.ID] = rel.Final || err != nil || p.Class == ivm.Recompute || slices.ContainsFunc(rel.DependsOn, func(id delta.RelationID) bool {
+	inputDepends := func(id delta.RelationID) bool {
 		in, ok := snap.ByID(id)
 		return ok && dependsOnTicks(snap, in, known)
-	})
+	}
+	mayBeRecomputed := err != nil || p.Class == ivm.Recompute
+	known[rel.ID] = rel.Final || mayBeRecomputed || slices.ContainsFunc(rel.DependsOn, inputDepends)
 	return known[rel.ID]
 }

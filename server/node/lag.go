@@ -24,7 +24,10 @@ import (
 func (n *Node) recoveryPatience() time.Duration {
 	forks := n.Log.History().Forks
 	restored := len(forks) > 0 && forks[len(forks)-1].Resumed.IsZero()
-	if !n.traits.Solitary || n.sandbox || restored || n.dir.Has(datadir.RebuildSignal) || n.rebuildsFromTables() || n.config.WithoutViews {
+	if !n.traits.Solitary || n.sandbox || n.config.WithoutViews {
+		return 0
+	}
+	if restored || n.dir.Has(datadir.RebuildSignal) || n.rebuildsFromTables() {
 		return 0
 	}
 	return cmp.Or(n.config.RecoveryPatience, 3*time.Second)

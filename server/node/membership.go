@@ -80,9 +80,10 @@ func isValidHost(host string) bool {
 	if a, err := netip.ParseAddr(host); err == nil {
 		return !a.IsUnspecified()
 	}
-	return host != "" && len(host) <= 253 && !strings.ContainsFunc(strings.ToLower(host), func(r rune) bool {
+	isForbidden := func(r rune) bool {
 		return (r < 'a' || r > 'z') && (r < '0' || r > '9') && !strings.ContainsRune(".-_", r)
-	})
+	}
+	return host != "" && len(host) <= 253 && !strings.ContainsFunc(strings.ToLower(host), isForbidden)
 }
 
 func isWildcard(host string) bool {

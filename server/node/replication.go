@@ -34,7 +34,9 @@ func (r replication) MayQuery(user string) error {
 		return nil
 	}
 	s, role := r.n.parts.RaftStatus(), r.n.gate.Store.Current().Role(user)
-	if s.Self != 0 && s.Leader == 0 && time.Since(r.n.runningSince) > r.MaxAge && role != nil && role.Superuser {
+	isLeaderless := s.Self != 0 && s.Leader == 0
+	isSuperuser := role != nil && role.Superuser
+	if isLeaderless && isSuperuser && time.Since(r.n.runningSince) > r.MaxAge {
 		return nil
 	}
 	return err

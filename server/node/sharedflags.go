@@ -73,8 +73,10 @@ func addFields(flags map[string]string, prefix string, v reflect.Value) {
 		field, value := v.Type().Field(i), v.Field(i)
 		path := prefix + field.Name
 		name := cmp.Or(flagOfField[path], "--"+strings.ToLower(wordEnd.ReplaceAllString(strings.ReplaceAll(path, ".", "-"), "$1$3-$2$4")))
-		switch _, known := flags[name]; {
-		case known || !field.IsExported() || slices.Contains(localFields, path) || value.Kind() == reflect.Func || value.Kind() == reflect.Interface:
+		_, known := flags[name]
+		isSetting := field.IsExported() && value.Kind() != reflect.Func && value.Kind() != reflect.Interface
+		switch {
+		case known, !isSetting, slices.Contains(localFields, path):
 		case value.Kind() == reflect.Struct:
 			addFields(flags, path+".", value)
 		default:
@@ -85,12 +87,13 @@ func addFields(flags map[string]string, prefix string, v reflect.Value) {
 
 // describeField returns a short text for a value, without its secrets.
 func describeField(name string, v reflect.Value) string {
-	switch kind := v.Kind(); {
-	case v.IsZero() || (kind == reflect.Slice || kind == reflect.Map) && v.Len() == 0:
+	isCollection := v.Kind() == reflect.Slice || v.Kind() == reflect.Map
+	switch {
+	case v.IsZero(), isCollection && v.Len() == 0:
 		return "unset"
 	case secretField.MatchString(name):
 		return "set"
-	case kind == reflect.Slice || kind == reflect.Map || kind == reflect.Pointer:
+	case isCollection, v.Kind() == reflect.Pointer:
 		content, _ := json.Marshal(v.Interface())
 		return fmt.Sprintf("set (checksum %08x)", crc32.ChecksumIEEE(content))
 	}

@@ -30,7 +30,8 @@ func (n *Node) listStorage() (all []pgcatalog.Stored) {
 	snap, byTopic := n.Catalog.Current(), map[log.TopicID]int{}
 	rest := n.dir.Size("tables", "views", "columnar")
 	for _, rel := range snap.Relations() {
-		if rel.Kind != catalog.Table && rel.Kind != catalog.Stream && rel.Kind != catalog.MaterializedView && rel.Kind != catalog.Rejected {
+		storesRows := rel.IsTableOrStream() || rel.Kind == catalog.MaterializedView || rel.Kind == catalog.Rejected
+		if !storesRows {
 			continue
 		}
 		if owner, ok := snap.ByTopic(rel.Topic); ok && owner.ID == rel.ID {

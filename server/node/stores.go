@@ -238,8 +238,10 @@ func (n *Node) checkForked() error {
 		return nil
 	}
 	at := l.ForkedAt()
-	if n.dir.Has("circuits") && !n.Tables.Position().Less(at) && !n.Views.Position().Less(at) && !n.Columnar.DurablePosition().Less(at) {
-		if saved, err := checkpoint.FindPosition(n.dir.FS, n.dir.Join("circuits")); err != nil || !saved.Less(at) {
+	reachesFork := func(p log.Position) bool { return !p.Less(at) }
+	if n.dir.Has("circuits") && reachesFork(n.Tables.Position()) && reachesFork(n.Views.Position()) &&
+		reachesFork(n.Columnar.DurablePosition()) {
+		if saved, err := checkpoint.FindPosition(n.dir.FS, n.dir.Join("circuits")); err != nil || reachesFork(saved) {
 			return err
 		}
 	}

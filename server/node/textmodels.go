@@ -25,7 +25,7 @@ func (m TextModels) validate() error {
 
 func validateModel(flag, place string) error {
 	if strings.Contains(place, "://") {
-		if u, err := url.Parse(place); err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || u.User != nil {
+		if u, err := url.Parse(place); err != nil || !isWebURL(u) || u.User != nil {
 			return errs.New(errs.Invalid, "%s must be a folder, or an http or https URL without a password", flag)
 		}
 		return nil

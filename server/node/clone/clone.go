@@ -161,8 +161,9 @@ func (r *cloneReceiver) take(message []byte) error {
 	if r.clone == nil {
 		return r.begin(message)
 	}
-	if r.file == nil || len(message) <= crc32.Size || int64(len(message)-crc32.Size) > r.left ||
-		binary.BigEndian.Uint32(message) != crc32.Checksum(message[crc32.Size:], castagnoli) {
+	size := int64(len(message) - crc32.Size) // A message is a checksum and a piece of the current file.
+	fitsFile := r.file != nil && size > 0 && size <= r.left
+	if !fitsFile || binary.BigEndian.Uint32(message) != crc32.Checksum(message[crc32.Size:], castagnoli) {
 		return errs.New(errs.Corrupt, "a piece of the clone is damaged")
 	}
 	written, err := r.file.Write(message[crc32.Size:])

@@ -278,8 +278,10 @@ func (d *Dir) FollowsCommits(id log.TopicID) error {
 // CheckShard refuses a directory that was made for another shard, before anything is opened.
 func (d *Dir) CheckShard(shard log.Shard) error {
 	switch was := d.Meta.Shard; {
-	case was == shard || was.IsZero() || !d.Has("tables") && !d.Has(backup.LogFolder):
+	case was == shard, was.IsZero():
 		return nil
+	case !d.Has("tables") && !d.Has(backup.LogFolder):
+		return nil // It has no data of the earlier shard.
 	case shard.IsZero() && d.Has(backup.LogFolder) && was.Whole():
 		return nil // a restored copy of everything
 	case shard.IsZero() && d.Has(backup.LogFolder):

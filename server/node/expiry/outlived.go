@@ -168,8 +168,11 @@ func (x *failureExpiry) findOutlived(snap *catalog.Snapshot, rel *catalog.Relati
 // findArrived returns the offsets below which the records of a relation arrived before a horizon.
 func (x *failureExpiry) findArrived(rel *catalog.Relation, topic log.Topic, horizon time.Time) map[int32]int64 {
 	at, err := x.Log.PositionAt(horizon)
+	if err != nil || at.IsZero() {
+		return nil
+	}
 	// The records that a topic had before its relation was declared count as having arrived with the declaration, as its rows do.
-	if err != nil || at.IsZero() || rel.Starts != nil && at.Less(x.Catalog.Reshaped(rel)) {
+	if rel.Starts != nil && at.Less(x.Catalog.Reshaped(rel)) {
 		return nil
 	}
 	ends := map[int32]int64{}

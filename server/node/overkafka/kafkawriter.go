@@ -66,8 +66,12 @@ func (w *kafkaWriter) Enter(ctx context.Context) (err error) {
 		return err
 	}
 	last, empty := f.external.LastWriter(), f.Log.End().IsZero()
-	if err := trial.Close(); err != nil || empty || last == w.Dir.Meta.Writer && !w.Dir.Meta.Rebuilding && w.Dir.Has("tables") {
+	if err := trial.Close(); err != nil || empty {
 		return err
+	}
+	wasLastWriter := last == w.Dir.Meta.Writer
+	if wasLastWriter && !w.Dir.Meta.Rebuilding && w.Dir.Has("tables") {
+		return nil
 	}
 	w.Dir.Meta.Rebuilding = true
 	if err := w.Dir.WriteMeta(); err != nil {

@@ -62,7 +62,8 @@ func (k *overKafka) noteLack(missing external.Lack) {
 	// Compaction removes a delete no sooner than Tombstones after the row's earlier records, which stores that began later never saw.
 	at := clock.OrSystem(k.Clock).Now()
 	age := at.Sub(k.Dir.Meta.Begun)
-	overdue := at.Sub(missing.Time) >= missing.Tombstones && age >= missing.Tombstones && (!k.Dir.Meta.Fresh || age >= rebuildGrace)
+	isInGrace := k.Dir.Meta.Fresh && age < rebuildGrace
+	overdue := at.Sub(missing.Time) >= missing.Tombstones && age >= missing.Tombstones && !isInGrace
 	now := datadir.Lack{Cut: before.Cut || !missing.Compacted, Deletes: before.Deletes || overdue, After: before.After, Time: missing.Time}
 	if after := (log.Position{Epoch: missing.Position.Epoch, Sequence: missing.Position.Sequence - 1}); !known || after.Less(now.After) {
 		now.After = after
@@ -223,9 +224,17 @@ func (k *overKafka) judgeLacks(ctx context.Context, lacking map[string]datadir.L
 		if dropped, ok := decided[rel.Topic]; ok && rel.Kind == catalog.Table {
 			why = fmt.Sprintf("has records that were checked without the dropped table %q, to which a foreign key connected it", dropped)
 		}
-		if _, sharded := rel.ShardKey(); err == nil && why != "" && rel.Kind == catalog.Stream && (sharded || k.stopsAnyStream) && !k.rebuilding() {
+		if err != nil {
+			return err
+		}
+		if why == "" {
+			continue
+		}
+		_, sharded := rel.ShardKey()
+		mayStop := rel.Kind == catalog.Stream && (sharded || k.stopsAnyStream)
+		if mayStop && !k.rebuilding() {
 			err = k.stopStream(rel.Topic, "it "+why)
-		} else if err == nil && why != "" {
+		} else {
 			lost = append(lost, fmt.Sprintf("%s %q %s", rel.Kind, rel.Name, why))
 			if !refuse {
 				err = k.external.RaiseLoss(ctx, rel.Topic, lost[len(lost)-1])

@@ -111,8 +111,12 @@ func (k *kafkaShard) Enter(ctx context.Context) error {
 func (k *kafkaShard) OpenLog(ctx context.Context) (mode.Parts, error) {
 	var lag peerset.LagMeter
 	mayWrite := func() bool {
-		return log.Recovering(k.Recovered) == nil && log.Recovering(k.Term().Ready) == nil && k.replica.MayLogIn() == nil &&
-			lag.Measure(time.Now(), k.Log.End(), k.Tables.Position()) < fitLag && !k.leavesWritingToOthers()
+		isReady := log.Recovering(k.Recovered) == nil && log.Recovering(k.Term().Ready) == nil
+		if !isReady || k.replica.MayLogIn() != nil {
+			return false
+		}
+		isUpToDate := lag.Measure(time.Now(), k.Log.End(), k.Tables.Position()) < fitLag
+		return isUpToDate && !k.leavesWritingToOthers()
 	}
 	err := k.openCluster(ctx, func(ctx context.Context, o external.Options) (_ mode.Log, _ *external.Log, err error) {
 		if k.member, err = external.OpenMember(ctx, o, k.set.Self(), mayWrite); err != nil {

@@ -194,8 +194,9 @@ func findConflict(c *catalog.Catalog, a, b log.Split) *catalog.Relation {
 	snap := c.Current()
 	for _, rel := range snap.WithInternal() {
 		inherits := func(s log.Split) bool { return s.Uneven && !s.At.Less(c.Created(rel)) }
-		if rel.Spread != nil && rel.Spread.Partitions == 0 && (inherits(a) || inherits(b)) &&
-			(rel.DefinedByPast() || snap.FindExpiringInput(rel) != nil) {
+		lacksShardKey := rel.Spread != nil && rel.Spread.Partitions == 0
+		isInherited := lacksShardKey && (inherits(a) || inherits(b))
+		if isInherited && (rel.DefinedByPast() || snap.FindExpiringInput(rel) != nil) {
 			return rel
 		}
 	}

@@ -84,7 +84,8 @@ func (p *Set) CheckCut(parent context.Context, hint string) (at log.Position, er
 		default:
 			err = p.Call(ctx, role.Leader, cutMethod, nil, &at)
 		}
-		if ctx.Err() == nil && !errors.Is(err, log.ErrNotLeader) && !errors.Is(err, log.ErrUndecided) && !errors.Is(err, peers.ErrUnreachable) {
+		isLeaderLost := errors.Is(err, log.ErrNotLeader) || errors.Is(err, log.ErrUndecided) || errors.Is(err, peers.ErrUnreachable)
+		if ctx.Err() == nil && !isLeaderLost {
 			return at, err
 		}
 	}

@@ -87,7 +87,9 @@ func (c *cloning) releaseHolds(members []raft.MemberStatus) {
 	defer c.mu.Unlock()
 	for id, h := range c.mu.holds {
 		i := slices.IndexFunc(members, func(m raft.MemberStatus) bool { return m.ID == id })
-		if i < 0 || time.Since(h.moved) > clone.Stall || members[i].Applied >= h.index && members[i].Reachable && members[i].Lag < time.Second {
+		isRemoved, isStalled := i < 0, time.Since(h.moved) > clone.Stall
+		hasCaughtUp := !isRemoved && members[i].Applied >= h.index && members[i].Reachable && members[i].Lag < time.Second
+		if isRemoved || isStalled || hasCaughtUp {
 			h.release()
 			delete(c.mu.holds, id)
 		} else if members[i].Applied > h.index {

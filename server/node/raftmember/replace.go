@@ -92,18 +92,21 @@ func (r *raftMember) lastingDamage(s raft.Status) error {
 // dispensable reports whether a fit member leads a majority without this member. Damaged members take turns in the order of their ids, so
 // those with a lower id do not count.
 func dispensable(s raft.Status) bool {
-	balance, led := 0, false
+	balance, hasFitLeader := 0, false
 	for _, m := range s.Members {
 		fitness := m.Verdict.Fitness
-		stays := m.ID != s.Self && m.Reachable && (fitness == raft.Fit || fitness == raft.Damaged && m.ID > s.Self)
-		led = led || stays && m.ID == s.Leader && fitness == raft.Fit
+		hasLaterTurn := fitness == raft.Damaged && m.ID > s.Self
+		stays := m.ID != s.Self && m.Reachable && (fitness == raft.Fit || hasLaterTurn)
+		if stays && m.ID == s.Leader && fitness == raft.Fit {
+			hasFitLeader = true
+		}
 		if m.Voter && stays {
 			balance++
 		} else if m.Voter {
 			balance--
 		}
 	}
-	return led && balance > 0
+	return hasFitLeader && balance > 0
 }
 
 // replaceData stages a clone for a member whose log is open and does not run. It returns mode.ErrReopen. Without a clone the data stays as it is.

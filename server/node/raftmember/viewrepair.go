@@ -133,6 +133,7 @@ func (r *raftMember) findStopped(ctx context.Context, at log.Position) (stoppedA
 // watchViews takes the steps above until ctx ends.
 func (r *raftMember) watchViews(ctx context.Context) error {
 	pauses := clock.Backoff{First: compareViewsEvery, Longest: longestReplacementPause}
+	isBroken := func(s version.Status) bool { return s.Broken != nil }
 	var nextCheck time.Time
 	for isWatching := false; clock.Sleep(ctx, compareViewsEvery); {
 		isWatching = r.repair.hasStopped.Swap(false) || isWatching
@@ -146,8 +147,7 @@ func (r *raftMember) watchViews(ctx context.Context) error {
 		}
 		r.repair.stopped.Store(r.compareStopped(ctx, own))
 		r.repair.hasCompared.Store(true)
-		isWatching = len(own.Stopped) > 0 || time.Now().Before(nextCheck) ||
-			slices.ContainsFunc(r.Runner.Status(), func(s version.Status) bool { return s.Broken != nil })
+		isWatching = len(own.Stopped) > 0 || time.Now().Before(nextCheck) || slices.ContainsFunc(r.Runner.Status(), isBroken)
 		if isWatching || !r.repair.mayDiffer.Swap(false) {
 			continue
 		}

@@ -183,7 +183,8 @@ func (r *Replica) watchCommits(ctx context.Context) {
 // follows reports whether the node is up to date as a follower, and is not about to lead.
 func (r *Replica) follows() bool {
 	role, _ := r.Log.Role()
-	return !role.Leads && (role.Self == 0 || role.Leader.ID != role.Self) && r.Age() <= r.MaxAge
+	isElected := role.Self != 0 && role.Leader.ID == role.Self
+	return !role.Leads && !isElected && r.Age() <= r.MaxAge
 }
 
 // Unready is why a follower is of no use to clients now; nil: it answers queries.

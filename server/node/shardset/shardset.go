@@ -155,7 +155,8 @@ func (s *Set) watchMembers(ctx context.Context) error {
 		known := map[uint64]heard{}
 		for _, m := range members {
 			h := r.mu.heard[m.ID]
-			if !h.asking && (h.fault != nil || !h.Serving || time.Since(h.at) >= ReportEvery) {
+			isDue := h.fault != nil || !h.Serving || time.Since(h.at) >= ReportEvery
+			if isDue && !h.asking {
 				h.asking = true
 				asking.Go(func() { s.askMember(ctx, m) })
 			}
@@ -235,6 +236,7 @@ func (s *Set) awaitsPublications(split log.Split) bool {
 	snap, first := s.o.Catalog.Current(), log.Position{Epoch: split.Until.Epoch, Sequence: split.Until.Sequence + 1}
 	return len(snap.Members(func(m *catalog.Member) bool {
 		rel, ok := snap.ByID(m.Relation)
-		return ok && rel.Spread != nil && rel.Spread.Partitions == 0 && m.Since.Less(first) && s.o.Publisher.Awaits(snap, rel.ID, first) != nil
+		lacksShardKey := ok && rel.Spread != nil && rel.Spread.Partitions == 0
+		return lacksShardKey && m.Since.Less(first) && s.o.Publisher.Awaits(snap, rel.ID, first) != nil
 	})) > 0
 }
