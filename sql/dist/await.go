@@ -46,8 +46,12 @@ func LastInput(l log.Log, snap *catalog.Snapshot, view *catalog.Relation) (last 
 func Behind(l log.Log, v *version.Version, relations []*catalog.Relation, needed log.Position) (*catalog.Relation, error) {
 	for _, view := range v.Catalog.ExchangedSources(relations...) {
 		p, err := version.ProgressOf(v.Catalog, v.Tables, view)
-		if err != nil || p.Paused || p.Through.Less(needed) && p.Through.Less(LastInput(l, v.Catalog, view)) {
+		if err != nil || p.Paused {
 			return view, err
+		}
+		// A view that has all input so far lacks nothing, even if its Position is lower than needed.
+		if p.Through.Less(needed) && p.Through.Less(LastInput(l, v.Catalog, view)) {
+			return view, nil
 		}
 	}
 	return nil, nil

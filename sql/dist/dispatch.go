@@ -254,7 +254,9 @@ func (cut *Cut) ask(sets []set) {
 				continue
 			}
 			for _, m := range s.replicas[shard] {
-				if h := cut.holds[m]; !c.mu.closed && (h == nil || h.err != nil && time.Since(h.failed) > holdAgain) {
+				h := cut.holds[m]
+				isRetryDue := h != nil && h.err != nil && time.Since(h.failed) > holdAgain
+				if !c.mu.closed && (h == nil || isRetryDue) {
 					h = &hold{}
 					cut.holds[m] = h
 					c.holding.Go(func() { cut.keep(m, h) })

@@ -22,8 +22,12 @@ func fuseMerges(n plan.Node) plan.Node {
 		coarse = over(substituted(coarse, p.Exprs))(p.Input).(*plan.Aggregate)
 	}
 	merge, ok := coarse.Input.(*plan.Aggregate)
-	if !ok || merge.Sets != nil || plan.ReadsFrom(len(merge.Groups), coarse.Groups) ||
-		!has(merge, func(s *plan.Scan) bool { return s.Relation.PartOf != 0 || s.Relation.Merged() }) {
+	if !ok || merge.Sets != nil {
+		return n
+	}
+	readsMergedCall := func(list ...expr.Expr) bool { return plan.ReadsFrom(len(merge.Groups), list) }
+	hasPartialResults := func(s *plan.Scan) bool { return s.Relation.PartOf != 0 || s.Relation.Merged() }
+	if readsMergedCall(coarse.Groups...) || !has(merge, hasPartialResults) {
 		return n
 	}
 	groups := func(e expr.Expr) expr.Expr {
@@ -34,7 +38,7 @@ func fuseMerges(n plan.Node) plan.Node {
 		fused.Groups = append(fused.Groups, groups(e))
 	}
 	for _, call := range coarse.Calls {
-		if call.Args = fusedArguments(call, merge); call.Args == nil || call.Filter != nil && plan.ReadsFrom(len(merge.Groups), []expr.Expr{call.Filter}) {
+		if call.Args = fusedArguments(call, merge); call.Args == nil || call.Filter != nil && readsMergedCall(call.Filter) {
 			return n
 		}
 		if call.Filter != nil {
@@ -62,7 +66,8 @@ func fusedArguments(call plan.AggregateCall, merge *plan.Aggregate) []expr.Expr 
 	}
 	if len(call.Args) == 2 { // first and last must go by the time of the same row
 		time := mergedCall(call.Args[1], merge)
-		if time == nil || time.Func.Name != map[string]string{"first": "min", "last": "max"}[call.Func.Name] || !plan.Same(time.Args[0], inner.Args[1]) {
+		extreme := map[string]string{"first": "min", "last": "max"}[call.Func.Name]
+		if time == nil || time.Func.Name != extreme || !plan.Same(time.Args[0], inner.Args[1]) {
 			return nil
 		}
 	}
@@ -84,7 +89,9 @@ func mergedCall(e expr.Expr, merge *plan.Aggregate) *plan.AggregateCall {
 		return nil
 	}
 	call := merge.Calls[column.Index-len(merge.Groups)]
-	if call.Distinct || call.Filter != nil || len(call.Args) == 0 || call.Args[0].Type().OID != result.OID || counts && call.Func.Name != "sum" {
+	takesAllRows := !call.Distinct && call.Filter == nil
+	keepsType := len(call.Args) > 0 && call.Args[0].Type().OID == result.OID
+	if !takesAllRows || !keepsType || counts && call.Func.Name != "sum" {
 		return nil
 	}
 	if counts {

@@ -139,10 +139,12 @@ func (g *gathered) fill(in *input) (more bool, err error) {
 	return err == nil, g.failed(in, err)
 }
 
-// failed tells the loss of a worker from an error of the query, which another replica would have too.
+// failed distinguishes the loss of a worker from an error of the query, which another replica would have too.
 func (g *gathered) failed(in *input, err error) error {
 	e, _ := errors.AsType[*errs.Error](err)
-	if e == nil || in.address == "" || g.ctx.Err() != nil || e.Kind != errs.Unavailable && e.Kind != errs.Canceled && e.Kind != errs.Corrupt {
+	isWorkerFault := e != nil && (e.Kind == errs.Unavailable || e.Kind == errs.Canceled || e.Kind == errs.Corrupt)
+	isRemote := in.address != ""
+	if !isWorkerFault || !isRemote || g.ctx.Err() != nil {
 		return err
 	}
 	g.cut.lose(in.member, err)

@@ -89,7 +89,11 @@ func (p *placer) place(n plan.Node, outer []placement) placement {
 			return in
 		}
 	case *plan.Match: // each shard of a view searches its own partitions, but a ticket cannot carry the operator
-		if in := p.evaluated(n, p.place(n.Input, outer), outer); p.values == nil && (in.site == Anywhere || in.site == Shards && p.relies(in.hasKey(n.PartitionBy))) {
+		in := p.evaluated(n, p.place(n.Input, outer), outer)
+		if p.values != nil {
+			break
+		}
+		if in.site == Anywhere || in.site == Shards && p.relies(in.hasKey(n.PartitionBy)) {
 			return in
 		}
 	}
@@ -109,7 +113,8 @@ func (p *placer) scan(n *plan.Scan) placement {
 
 // evaluated returns in if workers can evaluate the expressions of n over those rows.
 func (p *placer) evaluated(n plan.Node, in placement, outer []placement) placement {
-	if in.site == Coordinator || !p.portableCalls(n) || slices.ContainsFunc(plan.Exprs(n), func(e expr.Expr) bool { return !p.portable(e, in, outer) }) {
+	needsCoordinator := func(e expr.Expr) bool { return !p.portable(e, in, outer) }
+	if in.site == Coordinator || !p.portableCalls(n) || slices.ContainsFunc(plan.Exprs(n), needsCoordinator) {
 		return placement{}
 	}
 	return in
@@ -178,8 +183,10 @@ func boundToOuter(cond expr.Expr, in placement, outer []placement) bool {
 	for _, term := range expr.Conjuncts(cond) {
 		eq := expr.CallOf(term, "=")
 		for i := 0; eq != nil && i < len(outer); i++ {
-			o, depth, a, b := outer[i], len(outer)-i, eq.Args[0], eq.Args[1]
-			if o.partitions == in.partitions && (in.isKey(a, 0) && o.isKey(b, depth) || in.isKey(b, 0) && o.isKey(a, depth)) {
+			o, depth := outer[i], len(outer)-i
+			areKeys := func(own, other expr.Expr) bool { return in.isKey(own, 0) && o.isKey(other, depth) }
+			a, b := eq.Args[0], eq.Args[1]
+			if o.partitions == in.partitions && (areKeys(a, b) || areKeys(b, a)) {
 				return true
 			}
 		}
@@ -243,7 +250,8 @@ func together(n *plan.Join, left, right placement) bool {
 func withEqual(keys []int, eq *expr.Func, a, b expr.Expr) []int {
 	x, isColumn := withoutWidening(a).(*expr.Column)
 	y, alsoColumn := withoutWidening(b).(*expr.Column)
-	if !isColumn || !alsoColumn || x.Depth+y.Depth > 0 || eq.Name != "=" || keyClass(x.Typ) != keyClass(y.Typ) {
+	areOwnColumns := isColumn && alsoColumn && x.Depth == 0 && y.Depth == 0
+	if !areOwnColumns || eq.Name != "=" || keyClass(x.Typ) != keyClass(y.Typ) {
 		return keys
 	}
 	if slices.Contains(keys, x.Index) || slices.Contains(keys, y.Index) {
@@ -262,7 +270,9 @@ func (p *placer) setOperation(n *plan.SetOperation, left, right placement) place
 			out.keys = append(out.keys, k)
 		}
 	}
-	if out.site == Shards && (n.Kind != plan.Union || !n.All) && !p.relies(len(out.keys) > 0) {
+	// Every operation but UNION ALL compares rows, so equal rows must be in the same shard.
+	isUnionAll := n.Kind == plan.Union && n.All
+	if out.site == Shards && !isUnionAll && !p.relies(len(out.keys) > 0) {
 		return placement{}
 	}
 	return out

@@ -55,8 +55,12 @@ func sessionless(e expr.Expr) bool {
 		return !slices.ContainsFunc(types, namesObjects)
 	case *expr.Call:
 		f := e.Func
-		return slices.Contains(expr.Overloads(f.Name), f) && f.Volat != expr.Volatile && !f.NeedsSession() && f.Name != "format_type" &&
-			(f.IsOperator() && e.Typ.OID == row.Bool || !slices.ContainsFunc(types, namesObjects))
+		isBuiltIn := slices.Contains(expr.Overloads(f.Name), f)
+		if !isBuiltIn || f.Volat == expr.Volatile || f.NeedsSession() || f.Name == "format_type" {
+			return false
+		}
+		isComparison := f.IsOperator() && e.Typ.OID == row.Bool
+		return isComparison || !slices.ContainsFunc(types, namesObjects)
 	}
 	return true
 }

@@ -33,7 +33,9 @@ func (c splitting) isStream(n plan.Node) bool { return c.hasEventRows(n) && c.wh
 func (c splitting) reduce(n plan.Node) plan.Node {
 	switch n := n.(type) {
 	case *plan.Join:
-		if (n.Kind == plan.Semi || n.Kind == plan.Anti) && onKeysAlone(n) && len(n.RightKeys) > 0 && c.isStream(n.Right) {
+		// Such a join needs only the distinct keys of its right side, which each shard can reduce its events to.
+		onlyTestsKeys := (n.Kind == plan.Semi || n.Kind == plan.Anti) && onKeysAlone(n) && len(n.RightKeys) > 0
+		if onlyTestsKeys && c.isStream(n.Right) {
 			j := *n
 			j.Right = &plan.Distinct{Input: project(n.Right, n.RightKeys)}
 			j.RightKeys = plan.Identity(j.Right)
@@ -146,7 +148,11 @@ func (c splitting) branches(n plan.Node) []plan.Node {
 			return append(c.branches(n.Left), c.branches(n.Right)...)
 		}
 	case *plan.Join:
-		if n.Kind == plan.Left && onKeysAlone(n) && c.whole(n.Left).site == Anywhere && c.isStream(n.Right) && !c.small.within(n) {
+		if n.Kind != plan.Left || !onKeysAlone(n) {
+			break
+		}
+		joinsTableWithStream := c.whole(n.Left).site == Anywhere && c.isStream(n.Right)
+		if joinsTableWithStream && !c.small.within(n) {
 			pairs, alone := *n, *copied(n).(*plan.Join)
 			pairs.Kind, alone.Kind, alone.Cols = plan.Inner, plan.Anti, n.Left.Columns()
 			padded := &plan.Project{Output: n.Output, Input: &alone, Exprs: plan.Identity(&alone)}
@@ -241,7 +247,8 @@ func (c splitting) cheapest(n plan.Node) plan.Node {
 		trial.splitAll(copied(n))
 		return streams
 	}
-	if plan.Modifies(n) || plan.LockOf(n) != plan.NoLock || has(n, func(w *plan.With) bool { return slices.ContainsFunc(w.Bindings, isRecursive) }) {
+	hasRecursion := func(w *plan.With) bool { return slices.ContainsFunc(w.Bindings, isRecursive) }
+	if plan.Modifies(n) || plan.LockOf(n) != plan.NoLock || has(n, hasRecursion) {
 		return n
 	}
 	least, forms := cost(n), []func(plan.Node) plan.Node{c.withStreamsInlined}

@@ -88,7 +88,10 @@ func (p *placer) constant(e expr.Expr) (_ row.Value, ok bool) {
 		case *expr.Column, *expr.Subquery:
 			ok = false
 		case *expr.Call:
-			ok = ok && e.Func.Kind == expr.ScalarFunc && !e.Func.Queries && (e.Func.Routine == nil || e.Func.Volat != expr.Volatile)
+			isVolatileRoutine := e.Func.Routine != nil && e.Func.Volat == expr.Volatile
+			if e.Func.Kind != expr.ScalarFunc || e.Func.Queries || isVolatileRoutine {
+				ok = false
+			}
 		}
 		return ok
 	})

@@ -20,7 +20,7 @@ func (s smallResults) within(n plan.Node) bool {
 	return len(s) > 0 && has(n, func(v *plan.Values) bool { return s[v] != nil })
 }
 
-// isSmall reports whether a sub-plan is such a result.
+// isSmall reports whether a sub-plan belongs in smallResults: it has few rows, and only the coordinator can compute it.
 func (c splitting) isSmall(n plan.Node) bool {
 	switch n := n.(type) {
 	case *plan.Aggregate:
@@ -34,8 +34,11 @@ func (c splitting) isSmall(n plan.Node) bool {
 	default:
 		return false
 	}
-	return !plan.Outer(n) && !has[*plan.CTEScan](n, nil) && !has[*exec.Delegated](n, nil) && plan.LockOf(n) == plan.NoLock &&
-		!slices.ContainsFunc(n.OutputTypes(), localType) && c.whole(n).site == Coordinator
+	isSelfContained := !plan.Outer(n) && !has[*plan.CTEScan](n, nil) && !has[*exec.Delegated](n, nil)
+	if !isSelfContained || plan.LockOf(n) != plan.NoLock || slices.ContainsFunc(n.OutputTypes(), localType) {
+		return false
+	}
+	return c.whole(n).site == Coordinator
 }
 
 // withoutSmall replaces the highest small results below joins and in subqueries. beside says that n is in such a place.

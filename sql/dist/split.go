@@ -71,13 +71,16 @@ func (c splitting) delegate(n plan.Node, need []bool) plan.Node {
 	c.byKey = false
 	at := c.whole(n)
 	_, sorts := n.(*plan.Sort)
+	wouldBeStored := c.staging && at.site != Coordinator && len(n.Inputs()) > 0
 	switch {
 	case at.site == Anywhere && c.small.within(n):
 		return nil
 	case at.site == Anywhere && !(c.staging && has[*plan.Scan](n, nil)):
 		return n
-	case c.staging && (sorts || at.site != Coordinator && len(n.Inputs()) > 0 && (mayBeSorted(n) || holdsRecords(n, need))):
-		return nil // stored rows have no order
+	case c.staging && sorts, wouldBeStored && mayBeSorted(n):
+		return nil // Stored rows have no order.
+	case wouldBeStored && holdsRecords(n, need):
+		return nil
 	case at.site != Coordinator:
 		if c.staging && c.byKey && len(at.keys) > 0 { // the rows can then follow their keys into new shards
 			need = slices.Clone(need)
@@ -157,7 +160,9 @@ func (c splitting) withPortableBelow(f *plan.Filter) plan.Node {
 	in := c.whole(f.Input)
 	var below, above []expr.Expr
 	for _, term := range expr.Conjuncts(f.Cond) {
-		if in.site == Shards && c.portable(term, in, nil) && (above == nil || harmless(term)) {
+		isPortable := in.site == Shards && c.portable(term, in, nil)
+		// A term that can fail must not overtake an earlier term, which may guard it.
+		if isPortable && (above == nil || harmless(term)) {
 			below = append(below, term)
 		} else {
 			above = append(above, term)

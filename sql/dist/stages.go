@@ -78,8 +78,11 @@ func (s *Stages) Upper(source func(part int, columns []plan.Column) plan.Node) p
 
 // OnlyMerges reports whether the second stage does no more than merge the groups of one aggregate, filter them and compute columns.
 func (s *Stages) OnlyMerges() bool {
+	if len(s.Parts) != 1 || !s.Parts[0].partial {
+		return false
+	}
 	merges := 0
-	return len(s.Parts) == 1 && s.Parts[0].partial && !has(s.upper, func(n plan.Node) bool {
+	doesMore := func(n plan.Node) bool {
 		switch n.(type) {
 		case *plan.Values, *plan.Project, *plan.Filter, *plan.Sort:
 			return false
@@ -88,7 +91,8 @@ func (s *Stages) OnlyMerges() bool {
 			return merges > 1
 		}
 		return true
-	})
+	}
+	return !has(s.upper, doesMore)
 }
 
 // Obstacle says why the stages cannot be maintained; "": they can.

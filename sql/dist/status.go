@@ -91,7 +91,9 @@ func (n statusServer) answer(ctx context.Context, held Version, body []byte, sen
 	all, began := map[delta.RelationID]ViewStatus{}, time.Now()
 	for _, rel := range held.Value.Catalog.WithInternal() {
 		_, isNamed := slices.BinarySearch(request.Only, rel.ID)
-		if rel.Spread == nil && rel.PartOf == 0 || request.Only != nil && !isNamed {
+		isRequested := request.Only == nil || isNamed
+		isInShards := rel.Spread != nil || rel.PartOf != 0
+		if !isRequested || !isInShards {
 			continue
 		}
 		arrived, err := n.await(ctx, held, rel.ID, request.Patience, began)
