@@ -43,7 +43,8 @@ func (t *translator) noteBounds(f *plan.Filter) {
 		for side, arg := range call.Args {
 			column, isColumn := arg.(*expr.Column)
 			v, isConstant := t.constant(call.Args[1-side])
-			if !isColumn || column.Depth > 0 || !isConstant || v.IsNull() || !sameUnit(column.Typ, call.Args[1-side].Type()) {
+			isOwnColumn, hasValue := isColumn && column.Depth == 0, isConstant && !v.IsNull()
+			if !isOwnColumn || !hasValue || !sameUnit(column.Typ, call.Args[1-side].Type()) {
 				continue
 			}
 			b := Bound{column.Index, v.Int(), v.Int()}
@@ -65,7 +66,8 @@ func isComparison(c *expr.Call) bool {
 
 // sameUnit reports whether values of two types compare as their integers do.
 func sameUnit(a, b row.Type) bool {
-	return intBits[a.OID] > 0 && intBits[b.OID] > 0 || a.OID == b.OID && isMoment(a)
+	areIntegers := intBits[a.OID] > 0 && intBits[b.OID] > 0
+	return areIntegers || a.OID == b.OID && isMoment(a)
 }
 
 func isMoment(t row.Type) bool {
@@ -123,8 +125,11 @@ func foldTime(e expr.Expr, ectx *expr.Ctx) expr.Expr {
 func inColumnType(c *expr.Call, ectx *expr.Ctx) expr.Expr {
 	for side, constant := range c.Args {
 		from, to := constant.Type(), row.T(c.Args[1-side].Type().OID)
-		if !isFixed(constant) || !isMoment(from) || !isMoment(to) || from.OID == to.OID || to.OID == row.Date ||
-			from.OID == row.TimestampTZ && ectx.Location.String() != "UTC" {
+		if !isFixed(constant) || !isMoment(from) || !isMoment(to) || from.OID == to.OID {
+			continue
+		}
+		// A date would lose the time of day, and outside UTC two instants can have the same local time.
+		if to.OID == row.Date || from.OID == row.TimestampTZ && ectx.Location.String() != "UTC" {
 			continue
 		}
 		converted := foldTime(&expr.Cast{Arg: constant, To: to, Context: expr.Explicit}, ectx)

@@ -60,7 +60,8 @@ func (t *translator) buckets(typ row.OID, width expr.Expr, options ...expr.Expr)
 	for i, e := range append([]expr.Expr{width}, options...) {
 		v, ok := t.constant(e)
 		optional := i > 1 && values[1].Kind() == row.KindText // after a zone, NULL stands for the default
-		if !ok || v.IsNull() && !optional || v.Kind() == row.KindInterval && !usualConstant(v, e.Type()) {
+		isMissing := v.IsNull() && !optional
+		if !ok || isMissing || v.Kind() == row.KindInterval && !usualConstant(v, e.Type()) {
 			fail("buckets of a computed width, zone, origin or offset")
 		}
 		values = append(values, v)

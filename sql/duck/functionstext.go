@@ -136,7 +136,12 @@ func plainRegex(p string) bool {
 				return false
 			}
 		case c == '*' || c == '+' || c == '?':
-			if i == 0 || strings.IndexByte("(|^$*+?", p[i-1]) >= 0 && (i < 2 || p[i-2] != '\\') {
+			if i == 0 {
+				return false
+			}
+			followsOperator := strings.IndexByte("(|^$*+?", p[i-1]) >= 0
+			isOperatorEscaped := i >= 2 && p[i-2] == '\\'
+			if followsOperator && !isOperatorEscaped {
 				return false
 			}
 		case c == '[':

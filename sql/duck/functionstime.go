@@ -185,7 +185,8 @@ func extract(numeric bool) func(*translator, []value, []expr.Expr) value {
 	return func(t *translator, args []value, es []expr.Expr) value {
 		u := unit(t, es)
 		p, ok := extractParts[u]
-		if !ok || args[1].typ.OID == row.Date && (p.scale > 0 || u == "hour" || u == "minute" || u == "microseconds") && u != "epoch" {
+		isTimeOfDay := u != "epoch" && (p.scale > 0 || u == "hour" || u == "minute" || u == "microseconds")
+		if !ok || args[1].typ.OID == row.Date && isTimeOfDay {
 			fail("extract of %s from %s", u, args[1].typ)
 		}
 		if u == "epoch" && args[1].typ.OID == row.Date {

@@ -13,9 +13,10 @@ func (t *translator) noteEqualities(f *plan.Filter) {
 		return
 	}
 	scan := &t.scans[len(t.scans)-1]
+	isConstant := func(e expr.Expr) bool { return isFixed(withoutImplicitCast(e)) }
 	for _, term := range expr.Conjuncts(f.Cond) {
-		call, ok := term.(*expr.Call)
-		if !ok || call.Func.Name != "=" || !slices.ContainsFunc(call.Args, func(e expr.Expr) bool { return isFixed(withoutImplicitCast(e)) }) {
+		call := expr.CallOf(term, "=")
+		if call == nil || !slices.ContainsFunc(call.Args, isConstant) {
 			continue
 		}
 		for _, arg := range call.Args {

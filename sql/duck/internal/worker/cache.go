@@ -106,8 +106,12 @@ func (c *cache) sweep() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for key, el := range c.mu.entries {
+		e := el.Value.(*entry)
+		if e.users != 0 {
+			continue
+		}
 		path, isTail := strings.CutPrefix(key, "tail:")
-		if e := el.Value.(*entry); e.users == 0 && (time.Since(e.used) > hotFor || isTail && removed(path)) {
+		if time.Since(e.used) > hotFor || isTail && removed(path) {
 			c.drop(e)
 		}
 	}

@@ -161,7 +161,11 @@ func (c *composer) segments(b *strings.Builder, r wire.Relation, columns []int, 
 	places, release := c.columns.acquire(r, columns)
 	c.release = append(c.release, release)
 	continues := func(i int) bool {
-		return places[i].table == places[i-1].table && (places[i].table != nil || slices.Equal(r.Segments[i].Columns, r.Segments[i-1].Columns))
+		if places[i].table != places[i-1].table {
+			return false
+		}
+		isCached := places[i].table != nil
+		return isCached || slices.Equal(r.Segments[i].Columns, r.Segments[i-1].Columns)
 	}
 	for from, to := 0, 0; from < len(places) && err == nil; from = to {
 		for to++; to < len(places) && continues(to); {
