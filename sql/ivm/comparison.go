@@ -23,8 +23,8 @@ import (
 func (d *deriver) comparisonOf(n *plan.Join, need map[int]bool) *threshold {
 	width := len(n.Left.Columns())
 	call, isCall := n.Cond.(*expr.Call)
-	_, shown := sidesOf(need, width)
-	isFilter := (n.Kind == plan.Inner || n.Kind == plan.Semi) && len(n.LeftKeys) == 0 && len(shown) == 0
+	_, neededOfRight := sidesOf(need, width)
+	isFilter := (n.Kind == plan.Inner || n.Kind == plan.Semi) && len(n.LeftKeys) == 0 && len(neededOfRight) == 0
 	if !d.hasOrderedOperators || d.final || !isFilter {
 		return nil
 	}
@@ -38,8 +38,9 @@ func (d *deriver) comparisonOf(n *plan.Join, need map[int]bool) *threshold {
 	}
 	_, right := sidesOf(columnsOf(nil, t.value), width)
 	left, _ := sidesOf(columnsOf(nil, t.limit), width)
+	mixesSides := len(right) > 0 || len(left) > 0 // The value may read only the left row, and the limit only the subquery's.
 	typ, comparable := keyType(t.value.Type(), t.limit.Type())
-	if len(right) > 0 || len(left) > 0 || !comparable || !isNumberOrTime(typ) || anySubexpr(t.limit, mayFail) {
+	if mixesSides || !comparable || !isNumberOrTime(typ) || anySubexpr(t.limit, mayFail) {
 		return nil
 	}
 	t.value, t.limit = widenKey(t.value, typ), widenKey(shiftColumns(t.limit, -width), typ)

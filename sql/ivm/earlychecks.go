@@ -183,8 +183,11 @@ func (e *earlyChecker) check(rec arrow.Record, from, to int64) error {
 // isExempt reports whether the operator may never compute the expressions of one row. It may drop a row that is late or has no time.
 func (e *earlyChecker) isExempt(one arrow.Record) bool {
 	time := op.TimeAt(one.Column(e.time), 0)
-	return time < e.watermark.Old || time == op.Never || slices.ContainsFunc(e.exemptions, func(excuse *vector.Program) bool {
-		holds, err := excuse.Where(one)
+	if isLate := time < e.watermark.Old; isLate || time == op.Never {
+		return true
+	}
+	return slices.ContainsFunc(e.exemptions, func(exemption *vector.Program) bool {
+		holds, err := exemption.Where(one)
 		if err != nil {
 			return false
 		}

@@ -199,7 +199,11 @@ func (t *timedCircuit) noteEvents(node plan.Node, top *properties, o Options) {
 	t.isTumblingAggregate = t.finalWatermarks != nil && len(t.finalWatermarks.streams) == 1 && top.appendOnly() && isOneWindow(node)
 	visitNodes(node, func(n plan.Node) {
 		s, ok := n.(*plan.Scan)
-		if ok && s.Relation.OnlyAdds() && !s.Lookup && !slices.ContainsFunc(t.eventInputs, func(r *catalog.Relation) bool { return r.ID == s.Relation.ID }) {
+		if !ok || !s.Relation.OnlyAdds() || s.Lookup {
+			return
+		}
+		isListed := slices.ContainsFunc(t.eventInputs, func(r *catalog.Relation) bool { return r.ID == s.Relation.ID })
+		if !isListed {
 			t.eventInputs = append(t.eventInputs, s.Relation)
 		}
 	})

@@ -99,9 +99,7 @@ func nullUnless(cond, e expr.Expr) expr.Expr {
 // Computing them before the window makes a failure the fault of that row, and not of its partition.
 func windowArguments(calls []plan.WindowCall) (list []expr.Expr) {
 	for _, c := range calls {
-		starts := c.Frame.Start.Kind == plan.UnboundedPreceding || c.Frame.Start.Kind == plan.Preceding || c.Frame.Start.Kind == plan.CurrentRow
-		ends := c.Frame.End.Kind == plan.UnboundedFollowing || c.Frame.End.Kind == plan.Following || c.Frame.End.Kind == plan.CurrentRow
-		if c.Func.Kind != expr.AggregateFunc || !starts || !ends || c.Frame.Exclude != 0 {
+		if c.Func.Kind != expr.AggregateFunc || !includesCurrentRow(c.Frame) {
 			continue
 		}
 		for _, e := range append([]expr.Expr{expr.Bigint(0)}, c.Args...) {
@@ -111,6 +109,13 @@ func windowArguments(calls []plan.WindowCall) (list []expr.Expr) {
 		}
 	}
 	return list
+}
+
+// includesCurrentRow reports whether a frame is certain to contain the row for which it is computed.
+func includesCurrentRow(f plan.Frame) bool {
+	startsAtOrBefore := f.Start.Kind == plan.UnboundedPreceding || f.Start.Kind == plan.Preceding || f.Start.Kind == plan.CurrentRow
+	endsAtOrAfter := f.End.Kind == plan.UnboundedFollowing || f.End.Kind == plan.Following || f.End.Kind == plan.CurrentRow
+	return startsAtOrBefore && endsAtOrAfter && f.Exclude == 0
 }
 
 // rowArguments returns every argument that window functions may compute from a row, for the row's own result or for another row's. A final

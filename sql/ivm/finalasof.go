@@ -30,7 +30,11 @@ func (d *deriver) lookahead(n *optimize.NearestJoin) int64 {
 	least := op.Never
 	for _, cond := range n.Tolerance {
 		low, high, slack := timeComparison(cond)
-		if d.watermarkSemantics && low != nil && expr.Equal(high, n.Time) && expr.Equal(shiftColumns(low, -len(n.Left.Columns())), n.Order[0].Expr) {
+		if !d.watermarkSemantics || low == nil {
+			continue
+		}
+		// The condition must say that the partner's time is at most the left row's time plus slack.
+		if expr.Equal(high, n.Time) && expr.Equal(shiftColumns(low, -len(n.Left.Columns())), n.Order[0].Expr) {
 			least = min(least, max(slack, 0))
 		}
 	}

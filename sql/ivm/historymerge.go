@@ -129,7 +129,8 @@ func (c *continuation) ruleOf(column int) mergeRule {
 		}
 		at := slices.IndexFunc(c.columns, func(e expr.Expr) bool {
 			time := c.plainCall(e)
-			return time != nil && time.Func.Name == bound && plan.Same(time.Args[0], call.Args[1]) && describe(time.Filter) == describe(call.Filter)
+			isExtremeTime := time != nil && time.Func.Name == bound && plan.Same(time.Args[0], call.Args[1])
+			return isExtremeTime && describe(time.Filter) == describe(call.Filter)
 		})
 		if at >= 0 {
 			return extremeRule(column, sign, []int{at, column}, []row.Type{c.columns[at].Type(), t})

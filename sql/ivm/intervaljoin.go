@@ -83,9 +83,10 @@ func timeComparison(cond expr.Expr) (low, high *expr.Column, slack int64) {
 			if positive {
 				place = &low
 			}
-			free := *place == nil
+			isFirstWithSign := *place == nil
 			*place = e
-			return free && e.Depth == 0 && (e.Typ.OID == row.Timestamp || e.Typ.OID == row.TimestampTZ)
+			isTimestamp := e.Typ.OID == row.Timestamp || e.Typ.OID == row.TimestampTZ
+			return isFirstWithSign && isTimestamp && e.Depth == 0
 		case *expr.Const:
 			if e.Typ.OID != row.Interval || e.Value.IsNull() || hasMonths(e.Value) {
 				return false
@@ -107,7 +108,10 @@ func timeComparison(cond expr.Expr) (low, high *expr.Column, slack int64) {
 		return false
 	}
 	less := call.Func.Name[0] == '<'
-	if !add(call.Args[0], less) || !add(call.Args[1], !less) || low == nil || high == nil || low.Typ.OID != high.Typ.OID {
+	if !add(call.Args[0], less) || !add(call.Args[1], !less) {
+		return nil, nil, 0
+	}
+	if low == nil || high == nil || low.Typ.OID != high.Typ.OID {
 		return nil, nil, 0
 	}
 	return low, high, slack
@@ -160,7 +164,10 @@ var preservedSides = map[plan.JoinKind][]int{plan.Left: {0}, plan.Anti: {0}, pla
 // waitsForPartners reports whether an outer or anti join emits a row without a partner only when the watermark shows that none can come.
 func (d *deriver) waitsForPartners(n *plan.Join) bool {
 	sides := preservedSides[n.Kind]
-	if !d.mayAwaitWatermark() || len(sides) == 0 || isTemporalJoin(n) || !d.propertiesOf(n.Left).appendOnly() || !d.propertiesOf(n.Right).appendOnly() {
+	if !d.mayAwaitWatermark() || len(sides) == 0 || isTemporalJoin(n) {
+		return false
+	}
+	if !d.propertiesOf(n.Left).appendOnly() || !d.propertiesOf(n.Right).appendOnly() {
 		return false
 	}
 	bounds := d.joinBounds(n)

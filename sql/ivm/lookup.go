@@ -137,5 +137,8 @@ func (c *compiler) readLate(n *plan.Scan) error {
 
 // readsLateRows reports whether a view, whose Program may be nil, reads the late rows of a relation.
 func readsLateRows(p *Program, id delta.RelationID) bool {
-	return p != nil && p.timed.watermarks != nil && slices.ContainsFunc(p.timed.watermarks.streams, func(s *eventStream) bool { return s.id == id && s.readsLate })
+	if p == nil || p.timed.watermarks == nil {
+		return false
+	}
+	return slices.ContainsFunc(p.timed.watermarks.streams, func(s *eventStream) bool { return s.id == id && s.readsLate })
 }

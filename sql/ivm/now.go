@@ -37,8 +37,7 @@ func clockDelta(from, to int64) delta.Delta {
 }
 
 func isNow(e expr.Expr) bool {
-	c, ok := e.(*expr.Call)
-	return ok && (c.Func.Name == "now" || c.Func.Name == "transaction_timestamp" || c.Func.Name == "statement_timestamp")
+	return expr.CallOf(e, "now", "transaction_timestamp", "statement_timestamp") != nil
 }
 
 func anySubexpr(e expr.Expr, is func(expr.Expr) bool) (found bool) {
@@ -55,12 +54,14 @@ func isSubquery(e expr.Expr) bool { _, ok := e.(*expr.Subquery); return ok }
 
 // callsNow reports whether any part of a plan calls now() or another function of the current time.
 func callsNow(node plan.Node) (found bool) {
-	current := func(e expr.Expr) bool {
-		c, ok := e.(*expr.Call)
-		return ok && (isNow(c) || c.Func.Name == "clock_timestamp" || c.Func.Name == "age" && len(c.Args) == 1)
+	readsClock := func(e expr.Expr) bool {
+		if age := expr.CallOf(e, "age"); age != nil {
+			return len(age.Args) == 1 // With one argument, age subtracts from the current date.
+		}
+		return isNow(e) || expr.CallOf(e, "clock_timestamp") != nil
 	}
 	visitNodes(node, func(n plan.Node) {
-		found = found || slices.ContainsFunc(plan.Exprs(n), func(e expr.Expr) bool { return anySubexpr(e, current) })
+		found = found || slices.ContainsFunc(plan.Exprs(n), func(e expr.Expr) bool { return anySubexpr(e, readsClock) })
 	})
 	return found
 }

@@ -21,7 +21,8 @@ const maxFractions = 32
 // aggregate, and for a percentile that must read all values. types has the types of the fraction and the value.
 func (g *aggregateCompiler) byRank(c *plan.AggregateCall, codec *state.Codec, types []row.Type, direct []row.Value) *op.Ranked {
 	reads := map[string]int{"percentile_cont": 2, "percentile_disc": 1}[c.Func.Name] // for each fraction
-	if !g.c.derived.hasOrderedOperators || reads == 0 || c.Func.Routine != nil || c.Distinct || g.c.derived.closesGroups(g.node) {
+	isExactPercentile := reads != 0 && c.Func.Routine == nil
+	if !isExactPercentile || c.Distinct || !g.c.derived.hasOrderedOperators || g.c.derived.closesGroups(g.node) {
 		return nil
 	}
 	cursors := 1

@@ -330,7 +330,14 @@ func (d *deriver) isImplicitLookup(n *plan.Join) bool {
 // joinsAsOfEmit reports whether a join of events with table should use the table's values as of the time when each row of events is emitted. That
 // is so if events only adds rows and has waited for a watermark, while table may retract rows and has waited for none.
 func (d *deriver) joinsAsOfEmit(events, table plan.Node) bool {
-	return d.mayAwaitWatermark() && d.propertiesOf(events).appendOnly() && d.propertiesOf(events).awaitedWatermark && !d.propertiesOf(table).appendOnly() && !d.propertiesOf(table).awaitedWatermark
+	if !d.mayAwaitWatermark() {
+		return false
+	}
+	if p := d.propertiesOf(events); !p.appendOnly() || !p.awaitedWatermark {
+		return false
+	}
+	p := d.propertiesOf(table)
+	return !p.appendOnly() && !p.awaitedWatermark
 }
 
 func (d *deriver) lateral(n *plan.Join) properties {

@@ -47,7 +47,8 @@ func (s *eventStream) hadNoRecords() bool {
 // inferredTimeAt returns the event time that an input has inferred at the log time now, or op.Before if it infers none. An input does so
 // only while all its streams are silent, so now is capped at their first append.
 func (s *eventStream) inferredTimeAt(now int64) int64 {
-	if len(s.sources) == 0 || s.owner.isSharded || slices.ContainsFunc(s.sources, func(source *eventStream) bool { return !source.hadNoRecords() }) {
+	isNotSilent := func(source *eventStream) bool { return !source.hadNoRecords() }
+	if len(s.sources) == 0 || s.owner.isSharded || slices.ContainsFunc(s.sources, isNotSilent) {
 		return op.Before
 	}
 	for _, source := range s.sources {

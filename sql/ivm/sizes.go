@@ -42,7 +42,8 @@ func (p *Program) Partitioned() []*op.Partitioned { return p.graph.Partitioned()
 func (p *Program) HoldsFanOut() bool {
 	t := p.timed
 	mergesHistory := t.history != nil && t.history.shape != finalRows
-	return (t.holdsOutput() || t.tier != nil || mergesHistory) && p.graph.FansOut()
+	needsWholeOutput := t.holdsOutput() || t.tier != nil || mergesHistory
+	return needsWholeOutput && p.graph.FansOut()
 }
 
 // holdsOutput reports whether the graph's output for a step must be kept whole, because the view's change is computed from all of it.

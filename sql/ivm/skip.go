@@ -77,7 +77,12 @@ const (
 // tick that has Moment.EndsOutage or a TxnEvent of the view's streams.
 func (p *Program) Quiet(now time.Time) (quiet time.Duration) {
 	c := p.timed.watermarks
-	if c == nil || p.Clocked() || c.isSharded || slices.ContainsFunc(c.streams, func(s *eventStream) bool { return s.isSharded || len(s.sources) > 0 }) {
+	if c == nil || p.Clocked() {
+		return 0
+	}
+	// The watermark of such a stream depends on other shards or on other relations, so it cannot be predicted here.
+	dependsOnOthers := func(s *eventStream) bool { return s.isSharded || len(s.sources) > 0 }
+	if c.isSharded || slices.ContainsFunc(c.streams, dependsOnOthers) {
 		return 0
 	}
 	// Without rows a watermark only rises, so it stays where it is at all earlier times too.

@@ -51,8 +51,8 @@ func lessRemainder(e *expr.Call) expr.Expr {
 	if e.Func.Name != "-" || len(e.Args) != 2 {
 		return nil
 	}
-	rest, ok := e.Args[1].(*expr.Call)
-	if ok && (rest.Func.Name == "%" || rest.Func.Name == "mod") && !varies(rest.Args[1]) && expr.Equal(rest.Args[0], e.Args[0]) {
+	remainder := expr.CallOf(e.Args[1], "%", "mod")
+	if remainder != nil && !varies(remainder.Args[1]) && expr.Equal(remainder.Args[0], e.Args[0]) {
 		return e.Args[0]
 	}
 	return nil

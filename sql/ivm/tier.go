@@ -218,10 +218,15 @@ func (t *tier) forgettableBefore(in *keptInput) int64 {
 	case !t.canForget:
 	case t.appendOnly:
 		return t.horizon
-	case in != nil && in.finer != nil && t.timeline.direct && !t.timeline.approximate && t.timeline.column == in.finer.tier.column:
+	case in != nil && in.finer != nil && t.groupsBucketsOf(in.finer):
 		return max(t.forgottenBefore, min(t.horizon, t.firstOpenBucket(in.finer.tier.forgottenBefore)))
 	}
 	return t.forgottenBefore
+}
+
+// groupsBucketsOf reports whether each bucket of t is computed directly and exactly from the bucket column of a finer tier.
+func (t *tier) groupsBucketsOf(finer *timedCircuit) bool {
+	return t.timeline.direct && !t.timeline.approximate && t.timeline.column == finer.tier.column
 }
 
 // withoutExpired wraps a function that takes the view's rows, so that it gets no rows of expired buckets.

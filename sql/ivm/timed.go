@@ -196,7 +196,8 @@ func (t *timedCircuit) Inputs() []delta.RelationID {
 // Step implements processors.Circuit.
 func (t *timedCircuit) Step(ctx context.Context, deltas map[delta.RelationID]delta.Delta, to delta.Position) (delta.Delta, error) {
 	t.meter = processors.MeterOf(ctx)
-	if !t.readsClock && t.watermarks == nil && len(t.keptInputs) == 0 && t.history == nil && t.ownsRow == nil {
+	dependsOnTime := t.readsClock || t.watermarks != nil || len(t.keptInputs) > 0
+	if !dependsOnTime && t.history == nil && t.ownsRow == nil { // Nothing has to be done before or after the graph's step.
 		return t.stepGraph(ctx, deltas, to)
 	}
 	ctx = processors.WithOverflow(ctx, t.graphOverflow(processors.OverflowOf(ctx)))

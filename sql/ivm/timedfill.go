@@ -27,9 +27,13 @@ func (p *Program) FillsByTime() bool { return p.timed.hasSequence && p.AppendOnl
 
 // canFillByTime reports whether the watermarks may move during the fill. They must follow from the stored rows alone.
 func (t *timedCircuit) canFillByTime() bool {
-	closesAlone := t.program.AppendOnly && t.finalWatermarks != nil && !t.finalWatermarks.isSharded && t.arrivals == nil && t.ownsRow == nil
+	hasLocalWatermarks := t.finalWatermarks != nil && !t.finalWatermarks.isSharded && t.arrivals == nil
+	closesAlone := t.program.AppendOnly && hasLocalWatermarks && t.ownsRow == nil
+	if !closesAlone && !t.program.FillsByTime() {
+		return false
+	}
 	isInherited := func(n circuit.Node) bool { return n.Inherited }
-	return (closesAlone || t.program.FillsByTime()) && !t.moment.Ahead && !slices.ContainsFunc(t.Nodes(), isInherited)
+	return !t.moment.Ahead && !slices.ContainsFunc(t.Nodes(), isInherited)
 }
 
 // blockRows is the number of stored rows for which a fill by time remembers one earliest time.

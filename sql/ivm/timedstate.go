@@ -231,12 +231,24 @@ func (h *history) fields(f fieldCodec) error {
 // keepsExpiredSinceV2 reports whether the view keeps the expired rows of the input view k, although the release that wrote checkpoints of version 1
 // treated them as deletes.
 func (t *timedCircuit) keepsExpiredSinceV2(k *keptInput) bool {
-	return k.isView() && (t.tier == nil || t.tier.timeline.approximate || t.tier.timeline.relation.ID != k.relation.ID)
+	if !k.isView() {
+		return false
+	}
+	wasKeptInV1 := t.tier != nil && !t.tier.timeline.approximate && t.tier.timeline.relation.ID == k.relation.ID
+	return !wasKeptInV1
+}
+
+// hasStateBesideGraph reports whether a checkpoint must begin with the timed circuit's own fields.
+func (t *timedCircuit) hasStateBesideGraph() bool {
+	if t.readsClock || t.watermarks != nil || t.history != nil {
+		return true
+	}
+	return t.hasExpiredBuckets() || slices.ContainsFunc(t.keptInputs, t.keepsExpiredSinceV2)
 }
 
 // Checkpoint implements processors.Circuit.
 func (t *timedCircuit) Checkpoint(out io.Writer) error {
-	if t.readsClock || t.watermarks != nil || t.hasExpiredBuckets() || t.history != nil || slices.ContainsFunc(t.keptInputs, t.keepsExpiredSinceV2) {
+	if t.hasStateBesideGraph() {
 		if _, err := out.Write(append([]byte(timedMagic), t.version())); err != nil {
 			return err
 		}

@@ -74,8 +74,12 @@ func (d *deriver) endOfSession(n plan.Node) timeBase {
 // computesSessionEnd reports whether a node is the window function with which session() finds the last time of each session.
 func computesSessionEnd(n *plan.Window) bool {
 	sessions, call := sessionsOf(n.Input), &n.Calls[0]
-	return sessions != nil && call.Func.Name == "max" && call.Filter == nil && len(call.OrderBy) == 0 &&
-		len(call.PartitionBy) == len(sessions.PartitionBy)+1 && expr.Equal(call.Args[0], sessions.Args[0])
+	isPlainMax := call.Func.Name == "max" && call.Filter == nil && len(call.OrderBy) == 0
+	if sessions == nil || !isPlainMax {
+		return false
+	}
+	// The call partitions by the keys of the sessions and by the session itself, and reads the same time.
+	return len(call.PartitionBy) == len(sessions.PartitionBy)+1 && expr.Equal(call.Args[0], sessions.Args[0])
 }
 
 // sessionsWithEnd returns the final sessions below a node that only adds their last time, or nil. Their operator knows that time, while a window

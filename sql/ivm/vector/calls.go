@@ -3,7 +3,6 @@ package vector
 import (
 	"math"
 	"regexp"
-	"slices"
 	"strings"
 
 	"github.com/miracledb/miracledb/internal/row"
@@ -110,8 +109,13 @@ func remembering(f rowFunc, e expr.Expr, col int, t row.Type) rowFunc {
 
 func matchesRegexp(c *expr.Call) bool {
 	name := c.Func.Name
-	return strings.HasPrefix(name, "regexp_") || slices.Contains([]string{"~", "~*", "!~", "!~*"}, name) ||
-		name == "substring" && formOf(c.Args[1].Type()) == texts
+	switch name {
+	case "~", "~*", "!~", "!~*":
+		return true
+	case "substring": // Its second argument is a pattern or a position.
+		return formOf(c.Args[1].Type()) == texts
+	}
+	return strings.HasPrefix(name, "regexp_")
 }
 
 // fractions are to_char's patterns for parts of a second.

@@ -40,7 +40,9 @@ func (p *Program) compile(e expr.Expr) (node, error) {
 	case *expr.Coalesce:
 		return p.compileCoalesce(e)
 	case *expr.NullIf:
-		if c, ok := e.Right.(*expr.Const); ok && !c.Value.IsNull() && e.Eq.Routine == nil && formOf(c.Typ) == ints && comparable(e.Left.Type(), c.Typ) {
+		c, ok := e.Right.(*expr.Const)
+		isIntConstant := ok && !c.Value.IsNull() && formOf(c.Typ) == ints
+		if isIntConstant && e.Eq.Routine == nil && comparable(e.Left.Type(), c.Typ) {
 			return p.compileNullIf(e.Left, c.Value.Int())
 		}
 	case *expr.Call, *expr.Cast, *expr.AnyAll:

@@ -101,9 +101,15 @@ var comparisons = map[string][3]bool{"=": {false, true, false}, "<>": {true, fal
 
 // comparable reports whether values of the two types compare as their vectors' entries do.
 func comparable(l, r row.Type) bool {
-	integer := func(t row.Type) bool { return t.OID == row.Int2 || t.OID == row.Int4 || t.OID == row.Int8 }
 	f := formOf(l)
-	return f != values && f != numerics && f == formOf(r) && (f != ints || l.OID == r.OID || integer(l) && integer(r))
+	if f != formOf(r) || f == values || f == numerics {
+		return false
+	}
+	if f == ints { // This form also holds dates and times, whose units differ.
+		areIntegers := width(l.OID) > 0 && width(r.OID) > 0
+		return areIntegers || l.OID == r.OID
+	}
+	return true
 }
 
 func compareLoop(f form, accept [3]bool) binaryLoop {
@@ -344,7 +350,9 @@ const safeTime, safeShift = 2e17, 1e15
 func shiftOf(e *expr.Call) (micros int64, ok bool) {
 	c, ok := e.Args[1].(*expr.Const)
 	sign, typ := map[string]int64{"+": 1, "-": -1}[e.Func.Name], e.Args[0].Type().OID
-	if !ok || sign == 0 || c.Typ.OID != row.Interval || c.Value.IsNull() || typ != row.Timestamp && typ != row.TimestampTZ {
+	isConstantInterval := ok && c.Typ.OID == row.Interval && !c.Value.IsNull()
+	isTimestamp := typ == row.Timestamp || typ == row.TimestampTZ
+	if sign == 0 || !isTimestamp || !isConstantInterval {
 		return 0, false
 	}
 	months, days, micros := c.Value.Interval()
@@ -373,7 +381,8 @@ func (p *Program) compileShift(e *expr.Call, micros int64) (node, error) {
 func (p *Program) compileTruncation(e *expr.Call) (node, error) {
 	c, ok := e.Args[0].(*expr.Const)
 	typ := e.Args[1].Type().OID
-	if !ok || c.Value.IsNull() || typ != row.Timestamp && (typ != row.TimestampTZ || e.Func.Name != "time_bucket") {
+	ignoresZone := typ == row.Timestamp || typ == row.TimestampTZ && e.Func.Name == "time_bucket"
+	if !ok || c.Value.IsNull() || !ignoresZone {
 		return nil, nil
 	}
 	var step, origin int64
@@ -422,7 +431,8 @@ var truncations = map[string]int64{"second": microsPerSecond, "minute": 60 * mic
 func (p *Program) compileIn(e *expr.AnyAll) (node, error) {
 	list, ok := e.Array.(*expr.Array)
 	f := formOf(e.Left.Type())
-	if !ok || e.All || list.Nested || e.Op.Name != "=" || f != ints && f != texts {
+	isInList := ok && !list.Nested && !e.All && e.Op.Name == "="
+	if !isInList || f != ints && f != texts {
 		return nil, nil
 	}
 	numbers, strings := map[int64]bool{}, map[string]bool{}
