@@ -329,7 +329,7 @@ func readsOnlyOutside(e expr.Expr) bool {
 // removeLateral turns a lateral join into a plain join. That is possible if the right side depends on the left row
 // only by its conditions, or is an aggregate over rows that do.
 func removeLateral(j *plan.Join) plan.Node {
-	if !j.Lateral || j.Kind != plan.Inner && j.Kind != plan.Left || callsVolatile(j.Right) || locks(j.Right) {
+	if !j.Lateral || !isInnerOrLeft(j) || callsVolatile(j.Right) || locks(j.Right) {
 		return j
 	}
 	if n, ok := liftLateralConditions(j); ok {
@@ -343,6 +343,8 @@ func removeLateral(j *plan.Join) plan.Node {
 	conds := append(s.conds, substituteColumns(expr.Conjuncts(j.Cond), exprs)...)
 	return &plan.Project{Output: plan.Output{Cols: j.Cols}, Input: addFilter(s.node, conds), Exprs: exprs}
 }
+
+func isInnerOrLeft(j *plan.Join) bool { return j.Kind == plan.Inner || j.Kind == plan.Left }
 
 // liftLateralConditions moves the conditions by which the right side depends on the left row into the join.
 func liftLateralConditions(j *plan.Join) (plan.Node, bool) {

@@ -43,7 +43,11 @@ func AggregateBeforeJoins(agg *plan.Aggregate, large func(plan.Node) bool, group
 
 // mergesExactly reports whether a call reads at most a column, cannot fail on a row, and has the same value in two stages.
 func mergesExactly(c plan.AggregateCall) bool {
-	if c.Filter != nil || c.Growing || slices.ContainsFunc(c.Args, func(e expr.Expr) bool { _, plain := e.(*expr.Column); return !plain }) {
+	isComputed := func(e expr.Expr) bool {
+		_, isColumn := e.(*expr.Column)
+		return !isColumn
+	}
+	if c.Filter != nil || c.Growing || slices.ContainsFunc(c.Args, isComputed) {
 		return false
 	}
 	switch c.Func.Name {

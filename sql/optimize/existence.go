@@ -57,7 +57,7 @@ func classifyAccess(n plan.Node) reached {
 		return byScan
 	}
 	s, ok := f.Input.(*plan.Scan)
-	if !ok || s.Relation.Kind != catalog.Table && s.Relation.Kind != catalog.MaterializedView || len(s.Relation.Key) == 0 || s.Relation.OnlyAdds() {
+	if !ok || !isStoredByKey(s.Relation) {
 		return byScan
 	}
 	fixed := map[int]bool{}
@@ -94,6 +94,12 @@ func classifyAccess(n plan.Node) reached {
 		}
 	}
 	return best
+}
+
+// isStoredByKey reports whether a relation's rows are stored in the order of its key. Those of an append-only view are not.
+func isStoredByKey(rel *catalog.Relation) bool {
+	isTableOrView := rel.Kind == catalog.Table || rel.Kind == catalog.MaterializedView
+	return isTableOrView && rel.Keyed() && !rel.OnlyAdds()
 }
 
 // joinExistenceTest makes the join of a condition of a filter; nil when the condition has another form.
@@ -314,7 +320,8 @@ func isColumnNotNull(n plan.Node, i int) bool {
 		if i < width {
 			return n.Kind != plan.Right && n.Kind != plan.Full && isColumnNotNull(n.Left, i)
 		}
-		return (n.Kind == plan.Inner || n.Kind == plan.Right) && !n.Lateral && isColumnNotNull(n.Right, i-width)
+		alwaysHasRightRow := n.Kind == plan.Inner || n.Kind == plan.Right
+		return alwaysHasRightRow && !n.Lateral && isColumnNotNull(n.Right, i-width)
 	}
 	return false
 }

@@ -59,15 +59,18 @@ func matchFirstRows(n plan.Node) (f firstRows, ok bool) {
 		break
 	}
 	f.rows, f.conds, ok = detach(n)
-	return f, ok && f.count > 0 && !slices.ContainsFunc(f.conds, expr.HasSubquery) &&
-		!slices.ContainsFunc(f.order, func(k plan.SortKey) bool { return readsSurroundingRow(k.Expr) })
+	if !ok || f.count <= 0 || slices.ContainsFunc(f.conds, expr.HasSubquery) {
+		return f, false
+	}
+	isOrderCorrelated := slices.ContainsFunc(f.order, func(k plan.SortKey) bool { return readsSurroundingRow(k.Expr) })
+	return f, !isOrderCorrelated
 }
 
 // joinFirstRows rewrites a lateral join with the first rows of a key, or with the row nearest in time. Other joins are
 // returned unchanged.
 func joinFirstRows(j *plan.Join) plan.Node {
 	f, ok := matchFirstRows(j.Right)
-	if !ok || j.Kind != plan.Inner && j.Kind != plan.Left || plan.HasSubquery(j) {
+	if !ok || !isInnerOrLeft(j) || plan.HasSubquery(j) {
 		return j
 	}
 	width := len(j.Left.Columns())

@@ -12,7 +12,10 @@ var variances = []string{"stddev", "stddev_samp", "stddev_pop", "variance", "var
 
 // HasMoments reports whether a call is a variance or the average of intervals. Their states merge across shards, but not in panes or tiers.
 func HasMoments(c plan.AggregateCall) bool {
-	return !c.Distinct && len(c.OrderBy) == 0 && (slices.Contains(variances, c.Func.Name) || c.Func.Name == "avg" && c.Typ.OID == row.Interval)
+	if c.Distinct || len(c.OrderBy) > 0 {
+		return false
+	}
+	return slices.Contains(variances, c.Func.Name) || c.Func.Name == "avg" && c.Typ.OID == row.Interval
 }
 
 // splitMoments is splitIntoStages for the calls that HasMoments accepts.

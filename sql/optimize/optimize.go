@@ -254,7 +254,8 @@ func canMerge(above []expr.Expr, p *plan.Project) bool {
 		case *expr.Column, *expr.Const, *expr.Param:
 			continue
 		}
-		if uses[i] > 1 && !isRecordOfAggregates(e, p) || plan.Volatile(e) || uses[i] > 0 && expr.HasSubquery(e) {
+		wouldRepeatWork := uses[i] > 1 && !isRecordOfAggregates(e, p)
+		if wouldRepeatWork || plan.Volatile(e) || uses[i] > 0 && expr.HasSubquery(e) {
 			return false
 		}
 	}

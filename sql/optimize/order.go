@@ -187,14 +187,15 @@ func orderWindow(n *plan.Window) plan.Node {
 // orderPeers orders the peers of a window call by keys, where that changes neither its frames nor its ranks.
 func orderPeers(c plan.WindowCall, keys []plan.SortKey) plan.WindowCall {
 	name, f := c.Func.Name, c.Frame
+	dependsOnOrder := c.Func.Kind == expr.WindowFunc || collects(c.Func)
+	isUnbounded := f.Start.Kind == plan.UnboundedPreceding && f.End.Kind == plan.UnboundedFollowing
 	switch {
 	case name == "row_number" || name == "ntile" || name == "lag" || name == "lead":
 		c.Frame = plan.Frame{End: plan.Bound{Kind: plan.CurrentRow}}
 	case c.Func.Kind == expr.WindowFunc && !strings.HasSuffix(name, "_value"), f.Exclude == plan.ExcludeGroup, f.Exclude == plan.ExcludeTies:
 		return c
 	case f.Mode == plan.Rows:
-	case (c.Func.Kind == expr.WindowFunc || collects(c.Func)) &&
-		(len(c.OrderBy) == 0 || f.Start.Kind == plan.UnboundedPreceding && f.End.Kind == plan.UnboundedFollowing):
+	case dependsOnOrder && (isUnbounded || len(c.OrderBy) == 0): // The frame is the whole partition.
 		c.Frame = plan.Frame{Mode: plan.Rows, End: plan.Bound{Kind: plan.UnboundedFollowing}, Exclude: f.Exclude}
 	default:
 		return c

@@ -36,12 +36,14 @@ func pushJoin(ctx context.Context, j *plan.Join, conds []expr.Expr) plan.Node {
 		return pushInner(ctx, j, conds)
 	}
 	width := len(j.Left.Columns())
+	keepsUnmatchedRight := j.Kind == plan.Right || j.Kind == plan.Full // The left columns of such rows are NULL.
+	dropsUnmatchedLeft := j.Kind == plan.Right || j.Kind == plan.Inner || j.Kind == plan.Semi
 	var left, right, own, above []expr.Expr
 	for _, c := range conds { // over the join's output
 		switch s := findSides(c, width); {
 		case changesOverTime(c) && j.Temporal(): // an event is looked up once, when it arrives
 			above = append(above, c)
-		case (s == leftSided || s == neither) && j.Kind != plan.Right && j.Kind != plan.Full:
+		case (s == leftSided || s == neither) && !keepsUnmatchedRight:
 			left = append(left, c)
 		case s == rightSided && (j.Kind == plan.Right || j.Kind == plan.Inner):
 			right = append(right, c)
@@ -56,9 +58,9 @@ func pushJoin(ctx context.Context, j *plan.Join, conds []expr.Expr) plan.Node {
 		switch {
 		case plan.Volatile(c):
 			own = append(own, c)
-		case s == rightSided && j.Kind != plan.Right && j.Kind != plan.Full:
+		case s == rightSided && !keepsUnmatchedRight:
 			right = append(right, c)
-		case s == leftSided && (j.Kind == plan.Right || j.Kind == plan.Inner || j.Kind == plan.Semi):
+		case s == leftSided && dropsUnmatchedLeft:
 			left = append(left, c)
 		case isTrue(c):
 		default:

@@ -81,7 +81,8 @@ func narrowFirstOfEach(n plan.Node) plan.Node {
 		}
 	case *plan.Filter:
 		w, ok := n.Input.(*plan.Window)
-		if !ok || len(w.Calls) != 1 || w.Calls[0].Func.Name != "row_number" || len(w.Calls[0].OrderBy) == 0 || plan.Outer(n) || callsVolatile(n) {
+		onlyNumbersRows := ok && len(w.Calls) == 1 && w.Calls[0].Func.Name == "row_number"
+		if !onlyNumbersRows || len(w.Calls[0].OrderBy) == 0 || plan.Outer(n) || callsVolatile(n) {
 			return n
 		}
 		if op, rank := ComparedWith(n.Cond, lastColumn(w)); (op == "=" || op == "<=") && expr.FoldedValue(rank).Int() == 1 {

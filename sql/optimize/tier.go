@@ -16,8 +16,13 @@ import (
 
 // isTiered reports whether a tier keeps the partial state of an aggregate.
 func isTiered(c plan.AggregateCall) bool {
-	name := c.Func.Name
-	return name == "downsample" || (name == "approx_percentile" || name == "approx_count_distinct") && !c.Distinct && len(c.OrderBy) == 0
+	switch c.Func.Name {
+	case "downsample":
+		return true
+	case "approx_percentile", "approx_count_distinct":
+		return !c.Distinct && len(c.OrderBy) == 0
+	}
+	return false
 }
 
 var percentileMethod = regexp.MustCompile(`^p\d\d?(\.\d+)?$`)
@@ -149,7 +154,9 @@ func findBucketTime(e, width expr.Expr) *plan.Partial {
 	default:
 		return nil
 	}
-	if want, ok := expr.KnownValue(width); plan.Same(call.Args[0], width) || ok && own.Kind() == want.Kind() && row.Equal(own, want) {
+	want, isKnown := expr.KnownValue(width)
+	hasSameWidth := plan.Same(call.Args[0], width) || isKnown && own.Kind() == want.Kind() && row.Equal(own, want)
+	if hasSameWidth {
 		return &plan.Partial{State: slices.Clone(call.Args[1:2])}
 	}
 	return nil

@@ -60,7 +60,8 @@ func InTwoSteps(agg *plan.Aggregate, apart func(expr.Expr) bool) (partial *plan.
 // splitMergeable is splitIntoStages for a state that any grouping can merge.
 func splitMergeable(c plan.AggregateCall, apart func(expr.Expr) bool) *staged {
 	name := c.Func.Name
-	if c.Distinct && name == "count" && len(c.Args) == 1 && len(c.OrderBy) == 0 && apart(c.Args[0]) {
+	isCountDistinct := name == "count" && c.Distinct && len(c.Args) == 1 && len(c.OrderBy) == 0
+	if isCountDistinct && apart(c.Args[0]) {
 		return newStaged(nil, c)
 	}
 	switch {

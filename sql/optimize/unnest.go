@@ -90,8 +90,9 @@ func guardsSubquery(e expr.Expr) (found bool) {
 	switch e.(type) {
 	case *expr.Case, *expr.Coalesce, *expr.And, *expr.Or:
 		expr.Walk(e, func(e expr.Expr) bool {
-			s, ok := e.(*expr.Subquery)
-			found = found || ok && s.Kind == expr.Scalar && !isLimitedToOne(s.Plan.(plan.Node))
+			if s, ok := e.(*expr.Subquery); ok && s.Kind == expr.Scalar {
+				found = found || !isLimitedToOne(s.Plan.(plan.Node))
+			}
 			return !found
 		})
 	}
@@ -136,7 +137,11 @@ func makeTruthValue(b bool) expr.Expr {
 
 // isMembership reports whether a subquery is "value IN (a query that is the same for all rows)".
 func isMembership(s *expr.Subquery) bool {
-	return s.Kind == expr.AnyOf && !s.Correlated && len(s.Left) == 1 && s.Ops[0].Hashable() && !expr.HasSubquery(s.Left[0]) && s.Left[0].Type().OID != row.Record
+	if s.Kind != expr.AnyOf || s.Correlated || len(s.Left) != 1 {
+		return false
+	}
+	value := s.Left[0]
+	return s.Ops[0].Hashable() && !expr.HasSubquery(value) && value.Type().OID != row.Record
 }
 
 // joinMembership computes the three-valued result of IN by two joins. The first is with the subquery's distinct
