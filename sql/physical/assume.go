@@ -37,7 +37,9 @@ const tolerance, fewRows = 3, 8
 func (p *Plan) Holds(env Environment) bool {
 	for _, a := range p.assumptions {
 		now := a.measure(env)
-		if a.exact && now != a.was || now+fewRows > tolerance*(a.was+fewRows) || a.was+fewRows > tolerance*(now+fewRows) {
+		hasGrown := now+fewRows > tolerance*(a.was+fewRows)
+		hasShrunk := a.was+fewRows > tolerance*(now+fewRows)
+		if hasGrown || hasShrunk || a.exact && now != a.was {
 			return false
 		}
 	}
@@ -112,7 +114,9 @@ func compileEarlyValue(e expr.Expr, most expr.Volatility) early {
 		case *expr.Column, *expr.Subquery:
 			possible = false
 		case *expr.Call:
-			possible = possible && (e.Func.Volat == expr.Immutable || e.Func.Volat == most) && !e.Func.Queries && e.Func.Routine == nil && e.Func.Kind == expr.ScalarFunc
+			isVolatilityAllowed := e.Func.Volat == expr.Immutable || e.Func.Volat == most
+			isBuiltInScalar := e.Func.Kind == expr.ScalarFunc && e.Func.Routine == nil
+			possible = possible && isVolatilityAllowed && isBuiltInScalar && !e.Func.Queries
 		}
 		return possible
 	})

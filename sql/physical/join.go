@@ -14,7 +14,8 @@ func (p *planner) planJoin(j *plan.Join, w want) *option {
 		return o
 	}
 	best := p.planLeftFirst(j, w)
-	if p.env == nil || j.Lateral || !p.canAffordAlternative(j) || j.Kind != plan.Right && j.Kind != plan.Semi || !hasIndex(j.Left) {
+	mayStartFromRight := !j.Lateral && (j.Kind == plan.Right || j.Kind == plan.Semi)
+	if p.env == nil || !mayStartFromRight || !p.canAffordAlternative(j) || !hasIndex(j.Left) {
 		return best
 	}
 	var other plan.Node
@@ -60,7 +61,9 @@ func swapSides(j *plan.Join, kind plan.JoinKind, side plan.Node, columns int) pl
 
 // joinFromDistinctKeys turns a semi join into an inner join that starts from the distinct keys of its right side, or returns nil.
 func (p *planner) joinFromDistinctKeys(j *plan.Join) plan.Node {
-	if j.Cond != nil || len(j.RightKeys) == 0 || optimize.Presorted(j.Left) || slices.ContainsFunc(j.Eq, func(f *expr.Func) bool { return !f.Hashable() }) {
+	hasOnlyKeys := j.Cond == nil && len(j.RightKeys) > 0
+	isUnhashable := func(f *expr.Func) bool { return !f.Hashable() }
+	if !hasOnlyKeys || optimize.Presorted(j.Left) || slices.ContainsFunc(j.Eq, isUnhashable) {
 		return nil
 	}
 	keys := &plan.Project{Input: j.Right, Exprs: j.RightKeys}
@@ -76,7 +79,7 @@ func (p *planner) joinFromDistinctKeys(j *plan.Join) plan.Node {
 
 // planLeftFirst plans a join that reads its left side once, and for each of its rows a hash table of the right side or the right side itself.
 func (p *planner) planLeftFirst(j *plan.Join, w want) *option {
-	width, outer := len(j.Left.Columns()), j.Kind == plan.Right || j.Kind == plan.Full
+	width, keepsUnmatchedRight := len(j.Left.Columns()), j.Kind == plan.Right || j.Kind == plan.Full
 	needs := plan.InputNeeds(j, w.need)
 	lw := want{need: needs[0], fraction: w.fraction}
 	lw.order, lw.partial = mapOrder(w, func(column int) expr.Expr {
@@ -86,8 +89,12 @@ func (p *planner) planLeftFirst(j *plan.Join, w want) *option {
 		return nil
 	})
 	ordered := w.order != nil
-	if ordered && (len(lw.order) == 0 || outer || !j.Lateral && !isRepeatable(j.Right)) {
-		return nil
+	if ordered {
+		// Lookups keep the order of the left rows, but run the right side many times and never see its unmatched rows.
+		mayKeepOrder := len(lw.order) > 0 && !keepsUnmatchedRight && (j.Lateral || isRepeatable(j.Right))
+		if !mayKeepOrder {
+			return nil
+		}
 	}
 	left := p.plan(j.Left, lw)
 	if left == nil {
@@ -106,7 +113,7 @@ func (p *planner) planLeftFirst(j *plan.Join, w want) *option {
 	hash := p.placeOver(j, made, joinedCost, left, right)
 	hash.cost += build - right.cost + probes*estimateProbe(len(j.LeftKeys) > 0, p.estimateRows(j.Right))
 	hash.sorted = left.sorted
-	if outer || !ordered && !(hasIndex(j.Right) && p.canAffordAlternative(j.Right) && isRepeatable(j.Right)) {
+	if keepsUnmatchedRight || !ordered && !p.mayTryLookups(j.Right) {
 		return hash
 	}
 	lookups, each := p.planLookups(j, w.need, left, probes, made)
@@ -126,6 +133,11 @@ func (p *planner) planLeftFirst(j *plan.Join, w want) *option {
 	p.step(lookups.node).Rows, p.step(hash.node).Rows = p.estimateRows(j), p.estimateRows(j)
 	p.step(best.node).Adaptive = a
 	return best
+}
+
+// mayTryLookups reports whether it is possible and worthwhile to plan the right side of a join as a lookup for each left row.
+func (p *planner) mayTryLookups(right plan.Node) bool {
+	return hasIndex(right) && p.canAffordAlternative(right) && isRepeatable(right)
 }
 
 // estimateProbe returns the cost of finding one row's partners among rows in memory.

@@ -57,8 +57,9 @@ func (p *planner) reorderJoins(j *plan.Join, w want) (_ *option, chosen bool) {
 // readsCatalog reports whether a plan reads a relation whose size is not known.
 func readsCatalog(n plan.Node) (found bool) {
 	plan.Walk(n, func(n plan.Node) bool {
-		s, ok := n.(*plan.Scan)
-		found = found || ok && (s.Relation.Kind == catalog.System || s.Relation.Kind == catalog.Raw)
+		if s, ok := n.(*plan.Scan); ok && (s.Relation.Kind == catalog.System || s.Relation.Kind == catalog.Raw) {
+			found = true
+		}
 		return !found
 	})
 	return found

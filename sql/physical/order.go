@@ -121,7 +121,7 @@ func (p *planner) addSeek(sorted *plan.Sort, written *option) {
 
 // planMergedUnion provides the first rows of a UNION ALL in an order from the first rows of each side.
 func (p *planner) planMergedUnion(n *plan.SetOperation, w want) *option {
-	if w.top == nil || w.partial || slices.ContainsFunc(plan.SortExprs(w.order), func(e expr.Expr) bool { return plan.Volatile(e) || expr.HasSubquery(e) }) {
+	if w.top == nil || w.partial || slices.ContainsFunc(plan.SortExprs(w.order), isUnsafeToRepeat) {
 		return nil
 	}
 	first := func(side plan.Node) plan.Node {
@@ -132,6 +132,10 @@ func (p *planner) planMergedUnion(n *plan.SetOperation, w want) *option {
 	o.sorted = len(w.order)
 	return o
 }
+
+// isUnsafeToRepeat reports whether a plan must not evaluate an expression in a second place, because it may have another value there or
+// would run a subquery again.
+func isUnsafeToRepeat(e expr.Expr) bool { return plan.Volatile(e) || expr.HasSubquery(e) }
 
 // planInRuns plans a grouping over an input in the order of some of its keys, so that it returns groups before it has read all rows.
 func (p *planner) planInRuns(n plan.Node, w want, column func(int) expr.Expr, each float64) *option {
@@ -178,7 +182,8 @@ func selectExtremes(n *plan.Aggregate) (ends plan.Node) {
 	}
 	for _, call := range n.Calls {
 		desc := call.Func.Name == "max"
-		if !desc && call.Func.Name != "min" || len(call.Args) != 1 || call.Filter != nil || plan.Volatile(call.Args[0]) || expr.HasSubquery(call.Args[0]) {
+		isMinOrMax := desc || call.Func.Name == "min"
+		if !isMinOrMax || len(call.Args) != 1 || call.Filter != nil || isUnsafeToRepeat(call.Args[0]) {
 			return nil
 		}
 		if t := call.Args[0].Type(); !row.KeysInOrder(t) || row.KindOf(t.OID) == row.KindRecord {
@@ -229,7 +234,11 @@ func (p *planner) planSkipScan(n *plan.Distinct) *option {
 	keys[0].Desc = keys[1].Desc
 	for _, x := range listUsableIndexes(s.Relation) {
 		r := &Range{Index: x}
-		if r.sortBy(s.Relation, nil, keys) < len(keys) || len(r.Order) < 2 || !Uniform(r.Order, keys[0].Desc) || r.Bounded() || !p.isReadable(s.Relation, x) {
+		providesOrder := r.sortBy(s.Relation, nil, keys) >= len(keys)
+		if !providesOrder || len(r.Order) < 2 || !Uniform(r.Order, keys[0].Desc) {
+			continue
+		}
+		if r.Bounded() || !p.isReadable(s.Relation, x) {
 			continue
 		}
 		own, values := *s, p.estimateDistinct(s.Relation, first.Index)

@@ -158,7 +158,9 @@ func (r *Range) Key(rel *catalog.Relation) []int {
 
 // Bounded reports whether the range leaves out rows without reading them.
 func (r *Range) Bounded() bool {
-	return len(r.Equal)+len(r.Contains) > 0 || r.Places != nil || r.Low != nil || r.High != nil || r.Index != nil && r.Index.Where != 0
+	hasBounds := len(r.Equal) > 0 || r.Low != nil || r.High != nil
+	isPartialIndex := r.Index != nil && r.Index.Where != 0
+	return hasBounds || isPartialIndex || len(r.Contains) > 0 || r.Places != nil
 }
 
 // listIndexNames returns the names of the indexes that the path reads, the primary key among them. A plain scan has none.
@@ -181,9 +183,12 @@ func (p *Path) Whole() bool { return !p.Few && !p.Skip && !p.Ranges[0].Bounded()
 // OneRequest reports whether the path is one pass over one stretch of an index.
 func (p *Path) OneRequest() bool {
 	r := p.Ranges[0]
+	hasList := slices.ContainsFunc(r.Equal, func(m Match) bool { return m.List })
+	if len(p.Ranges) > 1 || p.Skip || r.Places != nil || hasList {
+		return false
+	}
 	order := r.Order[min(len(r.Equal), len(r.Order)):]
-	return len(p.Ranges) == 1 && !p.Skip && r.Places == nil && !slices.ContainsFunc(r.Equal, func(m Match) bool { return m.List }) &&
-		(len(order) == 0 || Uniform(order, order[0].Desc))
+	return len(order) == 0 || Uniform(order, order[0].Desc)
 }
 
 // Point reports whether the path reads one row by its primary key.
@@ -194,6 +199,11 @@ func (p *Path) Point() bool {
 
 // isUnique reports whether the range has at most one row.
 func (r *Range) isUnique(rel *catalog.Relation) bool {
-	return len(r.Equal) > 0 && len(r.Equal) == len(r.Key(rel)) && (r.Index == nil || r.Index.Unique && !r.Index.Deferrable) &&
-		!slices.ContainsFunc(r.Equal, func(m Match) bool { return m.List || m.Value == nil })
+	matchesWholeKey := len(r.Equal) > 0 && len(r.Equal) == len(r.Key(rel))
+	isListOrNull := func(m Match) bool { return m.List || m.Value == nil } // A unique index may have many NULLs.
+	return matchesWholeKey && r.hasUniqueKey() && !slices.ContainsFunc(r.Equal, isListOrNull)
 }
+
+// hasUniqueKey reports whether the range reads the primary key or an index that is unique at all times. A deferrable index may have
+// duplicates within a transaction.
+func (r *Range) hasUniqueKey() bool { return r.Index == nil || r.Index.Unique && !r.Index.Deferrable }

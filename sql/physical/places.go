@@ -29,7 +29,8 @@ func findPlaces(rel *catalog.Relation, cond expr.Expr) *Places {
 			return &Places{Match{Value: e.Array, List: true}, cond}
 		}
 	case *expr.Subquery:
-		if e.Kind == expr.AnyOf && !e.Correlated && len(e.Left) == 1 && e.Ops[0].Name == "=" && isPlace(rel, e.Left[0]) {
+		isIn := e.Kind == expr.AnyOf && len(e.Left) == 1 && e.Ops[0].Name == "="
+		if isIn && !e.Correlated && isPlace(rel, e.Left[0]) {
 			return &Places{Match{Value: e, List: true}, cond}
 		}
 	}
@@ -39,7 +40,10 @@ func findPlaces(rel *catalog.Relation, cond expr.Expr) *Places {
 // isPlace reports whether an expression is the ctid of a relation that has a key.
 func isPlace(rel *catalog.Relation, e expr.Expr) bool {
 	call, ok := e.(*expr.Call)
-	return ok && call.Func == expr.RowPlace() && isSearchable(rel) && !rel.OnlyAdds() && slices.EqualFunc(call.Args, rel.Key, func(arg expr.Expr, column int) bool {
+	if !ok || call.Func != expr.RowPlace() || !isSearchable(rel) || rel.OnlyAdds() {
+		return false
+	}
+	return slices.EqualFunc(call.Args, rel.Key, func(arg expr.Expr, column int) bool {
 		c, ok := arg.(*expr.Column)
 		return ok && c.Depth == 0 && c.Index == column
 	})

@@ -26,7 +26,12 @@ func pushBelowPolicies(f *plan.Filter) plan.Node {
 	conjuncts := expr.Conjuncts(f.Cond)
 	safe := slices.DeleteFunc(slices.Clone(conjuncts), func(c expr.Expr) bool {
 		bare := expr.Unguarded(c)
-		return !isLeakproof(s.Relation, bare) || bare != c && slices.ContainsFunc(expr.Conjuncts(policies.Cond), func(e expr.Expr) bool { return expr.Equal(e, bare) })
+		if !isLeakproof(s.Relation, bare) {
+			return true
+		}
+		// A guarded conjunct stays above the policies, so its copy may be below them already.
+		isBare := func(e expr.Expr) bool { return expr.Equal(e, bare) }
+		return bare != c && slices.ContainsFunc(expr.Conjuncts(policies.Cond), isBare)
 	})
 	if len(safe) == 0 {
 		return f

@@ -151,7 +151,11 @@ func (p *planner) estimateSpread(node plan.Node, e expr.Expr) spread {
 // fixes reports whether a condition gives e one value.
 func fixes(cond, e expr.Expr) bool {
 	call := expr.CallOf(cond, "=")
-	return call != nil && (expr.Equal(call.Args[0], e) && isFixed(call.Args[1]) || expr.Equal(call.Args[1], e) && isFixed(call.Args[0]))
+	if call == nil {
+		return false
+	}
+	left, right := call.Args[0], call.Args[1]
+	return expr.Equal(left, e) && isFixed(right) || expr.Equal(right, e) && isFixed(left)
 }
 
 // findOrigin returns the input of an operator that a column comes from, and the column over that input; nil if there is none.

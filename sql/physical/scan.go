@@ -12,7 +12,9 @@ import (
 
 // isSearchable reports whether a relation has a key or an index to read by. A materialized view may have indexes and no key.
 func isSearchable(rel *catalog.Relation) bool {
-	return (rel.Kind == catalog.Table || rel.Kind == catalog.MaterializedView) && rel.Keyed() && !rel.OnlyAdds() || len(rel.Indexes) > 0
+	isTableOrView := rel.Kind == catalog.Table || rel.Kind == catalog.MaterializedView
+	isStoredByKey := isTableOrView && rel.Keyed() && !rel.OnlyAdds()
+	return isStoredByKey || len(rel.Indexes) > 0
 }
 
 // access is a candidate for a scan's path.
@@ -168,7 +170,9 @@ func (p *planner) chooseRange(s *plan.Scan, conjuncts []expr.Expr, w want) (best
 		terms = collectTerms(s.Relation, conjuncts)
 	}
 	for _, x := range listUsableIndexes(s.Relation) {
-		if x != nil && !slices.ContainsFunc(terms, func(t term) bool { return t.place == x.Columns[0] }) && x.Where == 0 && w.order == nil {
+		// An index can help only if it is partial, if an order is wanted, or if a term bounds its first column.
+		boundsIndex := func(t term) bool { return t.place == x.Columns[0] }
+		if x != nil && x.Where == 0 && w.order == nil && !slices.ContainsFunc(terms, boundsIndex) {
 			continue
 		}
 		if x == nil || p.includes(s.Relation, x, conjuncts) {
@@ -206,7 +210,8 @@ func (p *planner) makeRange(rel *catalog.Relation, x *catalog.Index, terms []ter
 				use(low)
 				r.Low = &low.Bound
 			}
-			if high != nil && (high.Value != nil || place < 0 || !rel.Columns[place].NotNull) {
+			// A bound without a value excludes only NULLs, so it is of no use on a NOT NULL column.
+			if high != nil && (high.Value != nil || !isNotNullColumn(rel, place)) {
 				use(high)
 				r.High = &high.Bound
 			}
@@ -216,6 +221,11 @@ func (p *planner) makeRange(rel *catalog.Relation, x *catalog.Index, terms []ter
 		r.Equal, left = append(r.Equal, Match{t.Value, t.kind == among, t.column}), left*p.estimateMatchShare(rel, t)
 	}
 	return r, bounding, exact, passes
+}
+
+// isNotNullColumn reports whether a place is a NOT NULL column. A negative place is an indexed expression.
+func isNotNullColumn(rel *catalog.Relation, place int) bool {
+	return place >= 0 && rel.Columns[place].NotNull
 }
 
 // accessByIndex estimates a scan of one index, or of the relation itself.
@@ -295,9 +305,11 @@ func (r *Range) sortBy(rel *catalog.Relation, terms []term, keys []plan.SortKey)
 	}
 	index := r.Key(rel)
 	constant := func(place int) bool { return find(terms, place, equals) != nil }
-	unique := len(index) > 0 && (r.Index == nil || r.Index.Unique && !r.Index.Deferrable)
+	isNullTest := func(t term) bool { return t.kind == equals && t.Value == nil }
+	unique := len(index) > 0 && r.hasUniqueKey()
 	for i, k := range keys {
 		place, ok := findPlace(rel, k.Expr)
+		// A key needs no sorting if it has one value in the whole range, or if the order has it already.
 		if isFixed(k.Expr) || ok && (constant(place) || slices.Contains(index[:len(r.Order)], place)) {
 			continue
 		}
@@ -309,12 +321,12 @@ func (r *Range) sortBy(rel *catalog.Relation, terms []term, keys []plan.SortKey)
 		if !ok || at == len(index) || index[at] != place || !row.KeysInOrder(k.Expr.Type()) {
 			return i
 		}
-		d, notNull := Direction{k.Desc, k.NullsFirst}, place >= 0 && rel.Columns[place].NotNull
+		d, notNull := Direction{k.Desc, k.NullsFirst}, isNotNullColumn(rel, place)
 		if notNull || at == len(r.Equal) && (r.Low != nil || r.High != nil) {
 			d.NullsFirst = d.Desc
 		}
 		r.Order, unique = append(order, d), unique && (r.Index == nil || notNull)
-		if unique && len(r.Order) == len(index) && !slices.ContainsFunc(terms, func(t term) bool { return t.kind == equals && t.Value == nil }) {
+		if unique && len(r.Order) == len(index) && !slices.ContainsFunc(terms, isNullTest) {
 			break // no two rows are equal so far
 		}
 	}

@@ -168,12 +168,13 @@ func (p *planner) estimateRangeShare(rel *catalog.Relation, place int, low, high
 
 // findTightestBounds returns the most selective lower and upper bound on a place. Either may be nil.
 func (p *planner) findTightestBounds(rel *catalog.Relation, terms []term, place int) (low, high *term) {
+	share := func(from, to *term) float64 { return p.estimateRangeShare(rel, place, from, to) }
 	for i := range terms {
 		switch t := &terms[i]; {
 		case t.place != place:
-		case t.kind == above && (low == nil || p.estimateRangeShare(rel, place, t, nil) < p.estimateRangeShare(rel, place, low, nil)):
+		case t.kind == above && (low == nil || share(t, nil) < share(low, nil)):
 			low = t
-		case t.kind == below && (high == nil || high.Value == nil || p.estimateRangeShare(rel, place, nil, t) < p.estimateRangeShare(rel, place, nil, high)):
+		case t.kind == below && (high == nil || high.Value == nil || share(nil, t) < share(nil, high)):
 			high = t
 		}
 	}

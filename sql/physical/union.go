@@ -15,7 +15,8 @@ const maxSequence = 8
 // alternative has no bounds.
 func (p *planner) accessByUnion(s *plan.Scan, before []expr.Expr, or *expr.Or, after []expr.Expr, w want) *access {
 	branches := splitAlternatives(or)
-	if !s.Relation.Keyed() || plan.Volatile(or) || slices.ContainsFunc(branches, func(b []expr.Expr) bool { return collectTerms(s.Relation, b) == nil && !searches(s, b) }) {
+	isUnbounded := func(branch []expr.Expr) bool { return collectTerms(s.Relation, branch) == nil && !searches(s, branch) }
+	if !s.Relation.Keyed() || plan.Volatile(or) || slices.ContainsFunc(branches, isUnbounded) {
 		return nil
 	}
 	defer p.blindIf(len(branches) > manyBranches)()
@@ -95,10 +96,18 @@ func compareBranches(rel *catalog.Relation, a, b []term, order []plan.SortKey) i
 
 // compareWithEquality is 1 if the terms keep their rows above the value of an equality, -1 if below, and else 0.
 func compareWithEquality(terms []term, equality *term) int {
+	if equality == nil || equality.Value == nil {
+		return 0
+	}
 	for _, t := range terms {
-		if equality != nil && equality.Value != nil && t.place == equality.place && t.Exclusive && t.Value != nil && expr.Equal(t.Value, equality.Value) {
-			return 1 - 2*int(number(t.kind == below))
+		isStrictBound := t.place == equality.place && t.Exclusive && t.Value != nil
+		if !isStrictBound || !expr.Equal(t.Value, equality.Value) {
+			continue
 		}
+		if t.kind == below {
+			return -1
+		}
+		return 1
 	}
 	return 0
 }

@@ -34,7 +34,8 @@ func findPrefix(n *plan.Window) *prefix {
 			return nil
 		}
 	}
-	if f.peers && f.order == nil || slices.ContainsFunc(plan.SortExprs(f.order), func(e expr.Expr) bool { return plan.Volatile(e) || expr.HasSubquery(e) }) {
+	readsAllRows := f.peers && f.order == nil // Without an order, all rows are peers.
+	if readsAllRows || slices.ContainsFunc(plan.SortExprs(f.order), isUnsafeToRepeat) {
 		return nil
 	}
 	return f
@@ -123,8 +124,12 @@ func limitBelowRank(filter *plan.Filter) *plan.Filter {
 		return filter
 	}
 	f := findPrefix(n)
+	if f == nil {
+		return filter
+	}
 	for i, call := range n.Calls {
-		if f == nil || len(call.PartitionBy) > 0 || call.Func.Name != "row_number" && call.Func.Name != "rank" {
+		isRanking := call.Func.Name == "row_number" || call.Func.Name == "rank"
+		if !isRanking || len(call.PartitionBy) > 0 {
 			continue
 		}
 		for _, c := range expr.Conjuncts(filter.Cond) {
