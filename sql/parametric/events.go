@@ -109,7 +109,10 @@ func findEqual(column int, terms []expr.Expr) expr.Expr {
 		for side := 0; call != nil && side < len(call.Args); side++ {
 			operand, other := withoutKeyCast(call.Args[side]), withoutKeyCast(call.Args[1-side])
 			c, ok := operand.(*expr.Column)
-			if ok && c.Depth == 0 && c.Index == column && shareKeys(c.Typ, other.Type()) && (isParam(other) || !expr.FoldedValue(other).IsNull()) {
+			if !ok || c.Depth != 0 || c.Index != column || !shareKeys(c.Typ, other.Type()) {
+				continue
+			}
+			if isParam(other) || !expr.FoldedValue(other).IsNull() {
 				return other
 			}
 		}

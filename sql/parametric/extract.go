@@ -135,8 +135,12 @@ func dependence(e expr.Expr) (depends, fixed bool) {
 		case *expr.Param:
 			depends = true
 		case *expr.Call:
-			own := OfSubscriber(e.Func)
-			depends, fixed = depends || own, fixed && e.Func.Kind == expr.ScalarFunc && (own || e.Func.Volat == expr.Immutable && e.Func.Repeatable())
+			if OfSubscriber(e.Func) {
+				depends = true
+			} else {
+				fixed = fixed && e.Func.Volat == expr.Immutable && e.Func.Repeatable()
+			}
+			fixed = fixed && e.Func.Kind == expr.ScalarFunc
 		case *expr.Const, *expr.Cast, *expr.And, *expr.Or, *expr.Not, *expr.IsNull, *expr.Coalesce, *expr.NullIf, *expr.Case, *expr.Array, *expr.AnyAll, *expr.MinMax:
 		default:
 			fixed = false

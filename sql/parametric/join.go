@@ -163,13 +163,18 @@ func (j *joiner) filter(n *plan.Filter) plan.Node {
 	}
 	var joining, after []expr.Expr
 	for _, c := range expr.Conjuncts(n.Cond) {
-		if infallible(c) || readsArguments(c) && !expr.HasSubquery(c) && !readsClock(c) {
+		if infallible(c) || selectsSubscribers(c) {
 			joining = append(joining, bind(c, width(n)))
 		} else {
 			after = append(after, bind(c, width(n)))
 		}
 	}
 	return narrow(filter(j.withArguments(n.Input, joining...), after), width(n))
+}
+
+// selectsSubscribers reports whether a condition reads the arguments, and a circuit can compute it in the join with them.
+func selectsSubscribers(cond expr.Expr) bool {
+	return readsArguments(cond) && !expr.HasSubquery(cond) && !readsClock(cond)
 }
 
 // readsClock reports whether an expression calls now() or one of its kin, which a circuit cannot follow in the condition of a join.
@@ -248,7 +253,8 @@ func (j *joiner) join(n *plan.Join) plan.Node {
 
 // aggregate groups by the id too. An aggregate without groups has a row even without input, so each id gets an input row that no call counts.
 func (j *joiner) aggregate(n *plan.Aggregate) plan.Node {
-	j.failed = j.failed || n.Sets != nil || slices.ContainsFunc(n.Calls, func(c plan.AggregateCall) bool { return slices.ContainsFunc(c.Direct, readsArguments) })
+	variesBySubscriber := func(c plan.AggregateCall) bool { return slices.ContainsFunc(c.Direct, readsArguments) }
+	j.failed = j.failed || n.Sets != nil || slices.ContainsFunc(n.Calls, variesBySubscriber)
 	a, id := overLifted(j, n)
 	if len(n.Groups) == 0 {
 		var blank []expr.Expr

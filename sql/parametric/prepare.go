@@ -120,10 +120,11 @@ func splitAlternatives(n plan.Node) plan.Node {
 
 // unkeyed reports whether a filter would compare each row of its input with the arguments of every subscriber.
 func unkeyed(f *plan.Filter) bool {
-	return readsArguments(f.Cond) && !dependent(f.Input) && !slices.ContainsFunc(expr.Conjuncts(f.Cond), func(e expr.Expr) bool {
+	isKey := func(e expr.Expr) bool {
 		call := expr.CallOf(e, "=")
 		return call != nil && slices.ContainsFunc(call.Args, isParam)
-	})
+	}
+	return readsArguments(f.Cond) && !dependent(f.Input) && !slices.ContainsFunc(expr.Conjuncts(f.Cond), isKey)
 }
 
 func isParam(e expr.Expr) bool {

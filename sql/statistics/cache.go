@@ -104,8 +104,14 @@ func (c *Cache) committed(rel *catalog.Relation) *catalog.Relation {
 }
 
 func (t *table) outdated(now *catalog.Relation, size, written int64) bool {
+	isRedefined := now != t.rel
+	hasDoubledOrHalved := size > 2*t.rows || 2*size < t.rows
 	changes := written - t.written
-	return now != t.rel || size > 2*t.rows || 2*size < t.rows || changes > sampleRows+t.rows/2 || changes > 50+t.rows/10 && time.Now().After(t.rests)
+	if isRedefined || hasDoubledOrHalved || changes > sampleRows+t.rows/2 {
+		return true
+	}
+	// Fewer changes are worth a new sample only after a pause.
+	return changes > 50+t.rows/10 && time.Now().After(t.rests)
 }
 
 func (t *table) column(rel *catalog.Relation, place int) *Column {
@@ -113,7 +119,10 @@ func (t *table) column(rel *catalog.Relation, place int) *Column {
 		return nil
 	}
 	c := t.columns[place]
-	if c == nil || c.Type != rel.TypeOf(place) || place < 0 && t.rel.NameOf(place) != rel.NameOf(place) {
+	if c == nil || c.Type != rel.TypeOf(place) {
+		return nil
+	}
+	if isExpression := place < 0; isExpression && t.rel.NameOf(place) != rel.NameOf(place) {
 		return nil
 	}
 	return c
