@@ -279,7 +279,10 @@ func (r *tableRows) Names(p log.Partition, batch []byte, at log.Position, bySQL 
 
 // Alike implements log.Rows.
 func (r *tableRows) Alike(a, b log.Position) bool {
-	return r.findDefinition(a) == r.findDefinition(b) && r.isBeforeDeclaration(a) == r.isBeforeDeclaration(b) && (a == b || !r.registry)
+	if r.registry && a != b { // The registry's schemas may have changed between the two.
+		return false
+	}
+	return r.findDefinition(a) == r.findDefinition(b) && r.isBeforeDeclaration(a) == r.isBeforeDeclaration(b)
 }
 
 // Forgets implements log.Rows: it reports whether the cleaner may remove a deletion that took effect at a Position. That requires a single

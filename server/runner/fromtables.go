@@ -24,13 +24,13 @@ func RebuildFromTables(ctx context.Context, o Options) (_ tick.Rebuild, obstacle
 		if rel.Kind != catalog.MaterializedView {
 			continue
 		}
-		history := rel.Final || rel.Temporal || rel.KeepsRows || rel.Expires() || snap.FindExpiringInput(rel) != nil
-		// A publication may need changes that only the heap of views had.
-		published := len(snap.Members(func(m *catalog.Member) bool { return m.Relation == rel.ID })) > 0
-		if history {
+		if rel.DefinedByPast() || rel.Expires() || snap.FindExpiringInput(rel) != nil {
 			return tick.FromLog, fmt.Sprintf("the rows of materialized view %q are history", rel.Name), nil
 		}
-		if published && (o.Views.Position().IsZero() || rel.AppendOnly && o.Columnar.DurablePosition().IsZero()) {
+		// A publication may need changes that only the lost store had.
+		isPublished := len(snap.Members(func(m *catalog.Member) bool { return m.Relation == rel.ID })) > 0
+		hasLostStore := o.Views.Position().IsZero() || rel.AppendOnly && o.Columnar.DurablePosition().IsZero()
+		if isPublished && hasLostStore {
 			return tick.FromLog, fmt.Sprintf("materialized view %q is in a publication", rel.Name), nil
 		}
 	}

@@ -22,7 +22,7 @@ import (
 )
 
 // This file has the applier's work on one tick, which is the changes of a range of appends. The runner calls Next to read appends from the
-// log, Cut to choose how many of them form a tick, and Apply. Apply writes the changes of tables in one batch of their heap, and gathers
+// log, CountNextTick to choose how many of them form a tick, and Apply. Apply writes the changes of tables in one batch of their heap, and gathers
 // the rows of streams for the tick. In a replay the heap may have the appends already. There is then no batch, and the changes of tables
 // come from the heap's undo records.
 
@@ -187,7 +187,7 @@ func (a *Applier) CountNextTick(entries []log.Entry, records int64) int {
 // skipsTables reports whether replayed ticks omit the changes of tables, which the log and the undo records may no longer have.
 func (a *Applier) skipsTables() bool { return a.o.Rebuild == tick.ColumnsFromTables }
 
-// Apply applies entries, which Cut has chosen, to the heap of tables, and returns their tick.
+// Apply applies entries, which CountNextTick has chosen, to the heap of tables, and returns their tick.
 func (a *Applier) Apply(ctx context.Context, entries []log.Entry) (*tick.Tick, error) {
 	to := entries[len(entries)-1].Position
 	t := &tick.Tick{From: a.pos, To: to, Began: entries[0].Time, Deltas: map[delta.RelationID]delta.Delta{}, Edits: map[delta.RelationID][]heap.Edit{}}

@@ -198,10 +198,16 @@ func (s relationSet) add(snap *catalog.Snapshot, rel *catalog.Relation, connecte
 
 // mayConcern reports whether a record of the catalog may change how a table is written, or make another table read it.
 func (a *Applier) mayConcern(r *catalog.Record, table delta.RelationID) bool {
-	refers := r.Relation != nil && slices.ContainsFunc(r.Relation.ForeignKeys, func(fk catalog.ForeignKey) bool { return fk.Table == table })
+	refersToTable := func(fk catalog.ForeignKey) bool { return fk.Table == table }
+	if r.Relation != nil && slices.ContainsFunc(r.Relation.ForeignKeys, refersToTable) {
+		return true
+	}
 	snap := a.o.Catalog.Current()
-	mayBeUsed := (r.Type != nil || r.Routine != nil || r.Namespace != nil) && snap.Version(r.ID) > 0 // No table uses a new object yet.
-	return refers || mayBeUsed || snap.Changes(r, table)
+	isUsableByTables := r.Type != nil || r.Routine != nil || r.Namespace != nil
+	if isUsableByTables && snap.Version(r.ID) > 0 { // No table uses a new object yet.
+		return true
+	}
+	return snap.Changes(r, table)
 }
 
 func (s relationSet) overlaps(other relationSet) bool {

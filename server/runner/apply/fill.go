@@ -90,7 +90,10 @@ func (a *Applier) restoreEntries(u newUnique) error {
 	more := it.Next()
 	// restoreBefore handles the rows below key, and skips the row at key. With a nil key it handles all remaining rows.
 	restoreBefore := func(key []byte, _ int64) (err error) {
-		for ; more && err == nil && (key == nil || bytes.Compare(it.Key(), key) <= 0); more = it.Next() {
+		for ; more && err == nil; more = it.Next() {
+			if key != nil && bytes.Compare(it.Key(), key) > 0 {
+				break
+			}
 			if !bytes.Equal(it.Key(), key) {
 				err = a.restoreEntry(u, it.Key(), it.Value())
 			}

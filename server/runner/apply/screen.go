@@ -91,10 +91,11 @@ func (a *Applier) lookUp(l *lookups, cs []ingest.RecordChange, passes []bool) er
 	}
 	return a.batch.LookUp(l.table, l.index, l.keys, func(same []heap.SortKey, value []byte) {
 		isCertain := value != nil
-		if l.unique { // all these changes must be to the same row, which may have the entry already
+		if l.unique { // All these changes must be to the same row, which may have the entry already.
 			row := cs[l.changes[same[0].Index]].Key
-			isCertain = (value == nil || bytes.Equal(value, row)) &&
-				!slices.ContainsFunc(same[1:], func(k heap.SortKey) bool { return !bytes.Equal(cs[l.changes[k.Index]].Key, row) })
+			isEntryAvailable := value == nil || bytes.Equal(value, row)
+			changesOtherRow := func(k heap.SortKey) bool { return !bytes.Equal(cs[l.changes[k.Index]].Key, row) }
+			isCertain = isEntryAvailable && !slices.ContainsFunc(same[1:], changesOtherRow)
 		}
 		for i := 0; i < len(same) && !isCertain; i++ {
 			passes[l.changes[same[i].Index]] = false

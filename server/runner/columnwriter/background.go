@@ -115,8 +115,8 @@ func (c *Writer) needsAtOnce(t *tick.Tick, id delta.RelationID) bool {
 	return slices.ContainsFunc(t.Changed, func(d tick.Definition) bool { return isThisRelation(d.Before) })
 }
 
-// divideSlow moves the slow changes of streams and the applier's background job from a tick to new Rests, whose relations fall behind. It returns
-// the DeferredChanges of each of those relations.
+// divideSlow moves the slow changes of streams and the applier's background job from a tick to new DeferredChanges, whose relations fall
+// behind. It returns the DeferredChanges of each of those relations.
 func (c *Writer) divideSlow(t *tick.Tick) map[delta.RelationID]*DeferredChanges {
 	rests := map[delta.RelationID]*DeferredChanges{}
 	var r *DeferredChanges
@@ -152,8 +152,11 @@ func (c *Writer) isAffected(t *tick.Tick, rel *catalog.Relation) bool {
 		return t.Edits[rel.ID] != nil
 	}
 	_, expires := t.Orders.Expire[rel.ID]
-	return t.Streams[rel.ID] != nil || expires || t.Moment.EndsOutage || t.Catalog != c.catalog ||
-		slices.ContainsFunc(t.Moment.Appends, func(a ivm.Append) bool { return a.Relation == rel.ID })
+	if changesRows := t.Streams[rel.ID] != nil || expires; changesRows {
+		return true
+	}
+	mayMoveAllWatermarks := t.Moment.EndsOutage || t.Catalog != c.catalog
+	return mayMoveAllWatermarks || slices.ContainsFunc(t.Moment.Appends, func(a ivm.Append) bool { return a.Relation == rel.ID })
 }
 
 // move moves the changes of a relation from a tick to r.

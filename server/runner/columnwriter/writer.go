@@ -33,7 +33,7 @@ type Writer struct {
 	catalog    *catalog.Snapshot
 	queue      *workers.Queue[delta.RelationID]
 	background *columnar.Background
-	// unstarted are the Rests that Divide has returned and Start has not queued yet.
+	// unstarted are the DeferredChanges that Divide has returned and Start has not queued yet.
 	unstarted []*DeferredChanges
 	// lastSmallJob has, for a stream, its latest job without a large change, which takes about as long as a tick.
 	lastSmallJob map[delta.RelationID]*workers.Job

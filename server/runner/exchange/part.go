@@ -39,8 +39,12 @@ func (c *copier) copyPart(ctx context.Context, part *catalog.Relation, defined c
 // readPart calls fn with each shard's changes of a part after the Position from, each with its value for the table's column "key". Both
 // arguments are valid only during the call.
 func (c *copier) readPart(ctx context.Context, part *catalog.Relation, from log.Position, fn func(key []byte, change feed.ShardChange) error) (err error) {
+	shards := c.survey.Size()
+	if part.Spread == nil { // Every shard has all rows of such a part.
+		shards = min(shards, 1)
+	}
 	var key []byte
-	for shard := 0; shard < c.survey.Size() && (shard == 0 || part.Spread != nil) && err == nil; shard++ {
+	for shard := 0; shard < shards && err == nil; shard++ {
 		err = c.Feed.ShardChanges(ctx, c.survey.Team, shard, part, from, func(change feed.ShardChange) error {
 			key = appendKey(key[:0], shard, change)
 			return fn(key, change)

@@ -41,7 +41,10 @@ func (s *scheduler) widenGroup(after schedule.Tick) {
 		end, next := s.mu.boundaries[i], s.mu.boundaries[i+1]
 		both := end.group
 		isTarget := func(t *step) bool { return t.end == end }
-		if !both.extend(s.o, next.group, next.Moment.Now) || slices.ContainsFunc(s.mu.running, isTarget) || !s.mu.plan.DropBoundary(end.number) {
+		if !both.extend(s.o, next.group, next.Moment.Now) {
+			return
+		}
+		if slices.ContainsFunc(s.mu.running, isTarget) || !s.mu.plan.DropBoundary(end.number) {
 			return
 		}
 		next.group = both

@@ -90,7 +90,8 @@ func (s *scheduler) listBehind(id delta.RelationID) (holds []views.HistoryHold) 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for k := range s.eachAwake {
-		if k.Fill == nil && (id == 0 || id == k.id) && k.from.At.Less(s.mu.newest.At) {
+		isBackfill, isSelected := k.Fill != nil, id == 0 || id == k.id
+		if !isBackfill && isSelected && k.from.At.Less(s.mu.newest.At) {
 			holds = append(holds, views.HistoryHold{Relation: k.id, After: k.from.At})
 		}
 	}

@@ -55,7 +55,8 @@ func (r *Views) Link(ctx context.Context, to Folders) (from log.Position, err er
 func StoredVersion(o tick.Options, readCatalog func(end log.Position) error) (*version.Version, error) {
 	saved, err := checkpoint.FindNewest(o.FS, o.Dir)
 	end := o.Log.End()
-	if saved == nil || saved.Position() != end || o.Tables.Position() != end || o.Views.Complete() != end || o.Columnar.DurablePosition() != end {
+	areStoresAtEnd := o.Tables.Position() == end && o.Views.Complete() == end && o.Columnar.DurablePosition() == end
+	if saved == nil || saved.Position() != end || !areStoresAtEnd {
 		return nil, err
 	}
 	if err := readCatalog(end); err != nil {

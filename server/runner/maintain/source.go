@@ -432,7 +432,10 @@ func (c *source) publishTick(t *tick.Tick, tickVersion versionRef) error {
 			return err
 		}
 	}
-	if !isReadable || t.To.Less(o.ReplayEnd) || t.To == o.TablesAt && !o.MayFollow() {
+	if isInReplay := t.To.Less(o.ReplayEnd); isInReplay || !isReadable {
+		return nil
+	}
+	if t.To == o.TablesAt && !o.MayFollow() {
 		return nil
 	}
 	if t.Orders.Check {

@@ -105,7 +105,8 @@ func (c *source) sendHeartbeat(ctx context.Context) {
 	if c.o.MayFollow() || c.o.WithoutViews || c.pos != c.o.Log.End() {
 		return // A follower cannot append, and appends that wait will advance the time anyway.
 	}
-	expiresRows := (isIdle || c.time.wasExpiryPostponed) && !s.mustPostponeExpiry() && len(c.findExpirations(now)) > 0
+	isExpiryDue := isIdle || c.time.wasExpiryPostponed
+	expiresRows := isExpiryDue && !s.mustPostponeExpiry() && len(c.findExpirations(now)) > 0
 	freesSpace := expiresRows || isIdle && c.hasReclaimableSpace()
 	if freesSpace || isIdle && s.needsEmptyTick(now) {
 		c.markTime(ctx, freesSpace)

@@ -298,7 +298,10 @@ func (b *Backfill) MustComputeInStep(snap *catalog.Snapshot, same, old *Task) bo
 	if same != nil && (hasOrderedRows || len(same.Latest().Rel.Columns) != len(v.rel.Columns)) {
 		return true
 	}
-	if v.rel.Temporal || v.program.FillsByTime() || o.Replicated && v.readsExpiringTier(snap) {
+	if v.rel.Temporal || v.program.FillsByTime() {
+		return true
+	}
+	if o.Replicated && v.readsExpiringTier(snap) {
 		return true
 	}
 	if old == nil {

@@ -82,5 +82,9 @@ func (v *view) plausibleChangeSize() limit.Bytes {
 // needsSmallTicks reports whether only few appends should be merged into one step of this view. That is so if the step's memory grows with
 // the rows that joins and table functions produce, and running out of memory would stop the view, or a view that reads it, permanently.
 func (v *view) needsSmallTicks() bool {
-	return v.phase != stopped && (v.hasOrderedReader || v.isIrreplaceable()) && v.program.HoldsFanOut()
+	if v.phase == stopped {
+		return false
+	}
+	wouldStopForGood := v.hasOrderedReader || v.isIrreplaceable()
+	return wouldStopForGood && v.program.HoldsFanOut()
 }

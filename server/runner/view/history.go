@@ -68,7 +68,8 @@ func (k *Task) recompute(ctx context.Context, t *Step, from *viewstore.Reading) 
 	mayContinueWindows := v.rel.Final && !v.rel.Staged() && v.program.Continuable()
 	hasClosedWindows := mayContinueWindows && (v.rel.KeepsRows || keepsClosedWindows && hasRows)
 	if !hasClosedWindows && !k.hasResultsOfExpiredInput(from) {
-		v.lacksExpired = v.fillReason == stateLost && hasRows && v.dependsOnPast(k.catalog) && !v.rel.DefinedByPast() && v.program.LacksInput(from.Expiry)
+		replacesStoredRows := v.fillReason == stateLost && hasRows
+		v.lacksExpired = replacesStoredRows && !v.rel.DefinedByPast() && v.dependsOnPast(k.catalog) && v.program.LacksInput(from.Expiry)
 		return v.compare(ctx, from)
 	}
 	if !v.program.Continuable() {

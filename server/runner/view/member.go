@@ -49,7 +49,11 @@ func (v *view) keepsExpired(in *catalog.Relation) bool {
 // mustStopLast reports whether a view should be the last to be stopped for lack of memory, because it might never get its
 // rows back.
 func (k *Task) mustStopLast(v *view) bool {
-	return k.preservesHistory(v) || v.rel.KeepsRows || k.o.Replicated && v.dependsOnPast(k.catalog)
+	if k.preservesHistory(v) || v.rel.KeepsRows {
+		return true
+	}
+	// A member that computed such a view again would have other rows than the other members.
+	return k.o.Replicated && v.dependsOnPast(k.catalog)
 }
 
 // mayDiverge reports whether computing a view at the end of a tick may produce other rows than the other members have.

@@ -87,7 +87,8 @@ func (k *Task) handOverProgress(t *Step, old *view, b *viewstore.Batch) error {
 	if old.isRunning() && old.program.Resumable() {
 		p = &viewstore.Progress{Progress: ivm.Progress{Times: old.program.Times()}}
 	}
-	wasExact := v.stopCause == nil && v.program.Stateless && len(v.rel.EventTimes) == 0 && old.isRunning() && !v.hadFaults
+	mapsRowByRow := v.stopCause == nil && v.program.Stateless && len(v.rel.EventTimes) == 0
+	wasExact := mapsRowByRow && old.isRunning() && !v.hadFaults
 	isLegacy := v.rel.Semantics < catalog.WatermarkSemantics
 	keepsProgress := p != nil && (!isLegacy || old.hasSameRowsAs(v.rel) || wasExact)
 	if !keepsProgress {

@@ -147,8 +147,11 @@ func (k *Task) adaptToInputs(t *Step, b *viewstore.Batch) {
 
 // isReopenedBy reports whether adaptToInputs may empty the circuit.
 func (k *Task) isReopenedBy(t *Step) bool {
-	return k.losesInputRows(t) || k.isRetryDue(k.o.Clock.Now()) || t.readsUnrecorded(k.v) ||
-		slices.ContainsFunc(t.Inputs, func(in Input) bool { return in.filledAt(t) != nil })
+	if k.losesInputRows(t) || k.isRetryDue(k.o.Clock.Now()) || t.readsUnrecorded(k.v) {
+		return true
+	}
+	wasComputedAgain := func(in Input) bool { return in.filledAt(t) != nil }
+	return slices.ContainsFunc(t.Inputs, wasComputedAgain)
 }
 
 // classify updates the view's properties that depend on other relations, whenever the catalog has changed.

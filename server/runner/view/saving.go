@@ -44,8 +44,12 @@ func (k *Task) Restore(saved *checkpoint.Checkpoint) error {
 			err = read()
 		}
 	}
-	if errs.Is(err, errs.Conflict) && (v.rel.Final || k.catalog.FindExpiringInput(v.rel) != nil) && v.openLegacy() == nil {
-		err = read()
+	if errs.Is(err, errs.Conflict) {
+		// A view that cannot be computed again is worth running in the form that an earlier release has compiled.
+		needsItsState := v.rel.Final || k.catalog.FindExpiringInput(v.rel) != nil
+		if needsItsState && v.openLegacy() == nil {
+			err = read()
+		}
 	}
 	switch {
 	case err == nil:

@@ -115,7 +115,8 @@ func (o *Env) findHeirObstacle(v *view, inheritances map[delta.RelationID]inheri
 		if in.rel.Spread == nil || in.rel.AppendOnly || inheritances[id] == toHeir {
 			continue
 		}
-		if v.rel.Final || v.rel.Temporal || in.stopCause != nil || in.program.HoldsHidden() || in.rel.Growing() {
+		dependsOnArrival := v.rel.Final || v.rel.Temporal
+		if dependsOnArrival || in.stopCause != nil || in.program.HoldsHidden() || in.rel.Growing() {
 			return fmt.Sprintf("it has merged rows of %q that move to other shards", in.rel.Name)
 		}
 	}

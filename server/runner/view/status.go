@@ -128,7 +128,11 @@ func (k *Task) Describe() {
 // hasNewState reports whether the view has been computed, emptied or stopped since Describe.
 func (k *Task) hasNewState() bool {
 	last, v := k.status.snapshot.Load(), k.v
-	return last != nil && v != nil && (last.Backfilling != v.isEmpty() || (last.Broken == nil) != (v.stopCause == nil))
+	if last == nil || v == nil {
+		return false
+	}
+	wasStopped, isStopped := last.Broken != nil, v.stopCause != nil
+	return last.Backfilling != v.isEmpty() || wasStopped != isStopped
 }
 
 // measure sets the rate and the usage of the view, and returns those of each node of its circuit.

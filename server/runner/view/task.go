@@ -143,7 +143,10 @@ func (k *Task) advance(ctx context.Context, t *Step) (err error) {
 // step's end. writes says that the heap does not contain the step yet.
 func (k *Task) trySkip(t *Step, writes bool) (bool, error) {
 	v := k.v
-	if t.Definition != nil || k.splitBatch != nil || t.expires(v) || k.isReopenedBy(t) || k.mayChangeFailure(t) {
+	if t.Definition != nil || k.splitBatch != nil || t.expires(v) {
+		return false, nil
+	}
+	if mayChangePhase := k.isReopenedBy(t) || k.mayChangeFailure(t); mayChangePhase {
 		return false, nil
 	}
 	if writes && k.findGap(t) != k.openGap() {

@@ -112,5 +112,8 @@ func (k *Task) resetAfterInputFill(in *catalog.Relation, f *fillReport) {
 // needsCheckpoint reports whether the view might get other rows if a later start computed it from its inputs.
 func (k *Task) needsCheckpoint() bool {
 	v := k.v
-	return v != nil && v.stopCause == nil && (v.program.Windowed() || v.rel.DefinedByPast() || k.catalog.FindExpiringInput(v.rel) != nil)
+	if v == nil || v.stopCause != nil {
+		return false
+	}
+	return v.program.Windowed() || v.rel.DefinedByPast() || k.catalog.FindExpiringInput(v.rel) != nil
 }

@@ -153,10 +153,13 @@ func (v *view) step(ctx context.Context, deltas map[delta.RelationID]delta.Delta
 		return err
 	})
 	v.peak = v.account.Peak()
-	if v.stepErr == nil && !v.rel.AppendOnly {
+	if v.stepErr != nil {
+		return
+	}
+	if !v.rel.AppendOnly {
 		v.peak = max(v.peak, v.account.Work()+viewstore.EncodingBytes(v.out))
 	}
-	if v.stepErr == nil && (len(deltas) > 0 || v.out.Len() > 0 || v.program.Timed()) {
+	if mayHaveNewState := len(deltas) > 0 || v.out.Len() > 0 || v.program.Timed(); mayHaveNewState {
 		v.stateVersion++
 	}
 }

@@ -158,7 +158,10 @@ func (d *definitions) addRecord(r *catalog.Record) *supersession {
 	if !r.Dropped {
 		d.define(l, r.Relation)
 	}
-	if before == nil || before.Kind != catalog.MaterializedView || !r.Dropped && r.Relation.SameRows(before) {
+	if before == nil || before.Kind != catalog.MaterializedView {
+		return nil
+	}
+	if !r.Dropped && r.Relation.SameRows(before) {
 		return nil
 	}
 	s := &supersession{view: l, version: r.Version, patience: never}
