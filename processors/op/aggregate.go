@@ -56,9 +56,9 @@ type Aggregate struct {
 	spellings    spellings
 	oldSpellings map[uint32][]byte // during emit: the old form of each key whose form has changed, as from 1.00 to 1.0
 
-	lastTouched []uint32 // by group: the tick that touched it last
-	tick        uint32
-	touched     []uint32
+	// touched lists the groups that the current step has changed, and marks keeps a group from being listed twice.
+	touched []uint32
+	marks   marks
 
 	keys, outputKeyRows, results state.Rows
 	ids                          []uint32
@@ -160,7 +160,7 @@ func (a *Aggregate) Load(in []processors.Batch) error { return a.load(in, false)
 
 // load adds rows to their groups, and lists those groups in touched. emits is set if the caller computes the results next.
 func (a *Aggregate) load(in []processors.Batch, emits bool) error {
-	a.tick++
+	a.marks.beginPass()
 	a.touched = a.touched[:0]
 	if !a.started && len(a.spec.Keys) == 0 {
 		a.resolveGroups(nil, 0, 1, nil)
@@ -258,7 +258,7 @@ func (a *Aggregate) extendGroups() {
 	m := a.groups.IDs()
 	a.words = extend(a.words, m*a.stride)
 	a.emitted = extend(a.emitted, m)
-	a.lastTouched = extend(a.lastTouched, m)
+	a.marks.extendTo(m)
 	for i := range a.states {
 		a.states[i].words, a.states[i].stride = a.words, a.stride
 	}
@@ -271,8 +271,7 @@ func extend[T any](s []T, n int) []T { return state.Extend(s, n) }
 
 func (a *Aggregate) touch(ids []uint32) {
 	for _, g := range ids {
-		if a.lastTouched[g] != a.tick {
-			a.lastTouched[g] = a.tick
+		if a.marks.mark(g) {
 			a.touched = append(a.touched, g)
 		}
 	}
@@ -351,7 +350,7 @@ func keepWhereSet(weights []int64, of arrow.ArrayData, buffer, from int) {
 
 // Size implements processors.Stateful.
 func (a *Aggregate) Size() (int, limit.Bytes) {
-	m := a.groups.Memory() + a.store.memory() + a.bytes.Memory() + a.spellings.bytes + int64(cap(a.words))*8 + int64(cap(a.outputKeys)+cap(a.emitted))*8 + int64(cap(a.lastTouched))*4
+	m := a.groups.Memory() + a.store.memory() + a.bytes.Memory() + a.spellings.bytes + int64(cap(a.words))*8 + int64(cap(a.outputKeys)+cap(a.emitted))*8 + a.marks.memory()
 	for i, acc := range a.accs {
 		if h, ok := acc.(multisetAccumulator); ok {
 			m += h.set().Memory()
@@ -426,7 +425,7 @@ func (a *Aggregate) Restore(in io.Reader) error {
 			}
 		}
 	}
-	a.lastTouched, a.tick = make([]uint32, n), 0
+	a.marks = marks{lastPass: make([]uint32, n)}
 	a.store.afterRestore()
 	for i := range a.states { // a window may close before any row comes
 		a.states[i].words, a.states[i].stride = a.words, a.stride

@@ -27,7 +27,8 @@ func (j *Join) Evict() {
 		if s.rows.Memory() > 0 { // the left side of a Lookup has neither rows nor a place for them
 			s.rows.Evict()
 		}
-		s.lastTouched, s.touched, s.oldDegrees = nil, nil, nil
+		s.touched, s.oldDegrees = nil, nil
+		s.marks.release()
 	}
 }
 
@@ -128,7 +129,8 @@ func (a *Aggregate) freeGroup(g uint32) {
 
 func (a *Aggregate) clearGroups() {
 	a.groups, a.bytes, a.spellings = state.Table{}, state.Arena{}, spellings{}
-	a.words, a.outputKeys, a.emitted, a.lastTouched, a.touched = nil, nil, nil, nil, nil
+	a.words, a.outputKeys, a.emitted, a.touched = nil, nil, nil, nil
+	a.marks.release()
 	a.extendGroups()
 	for _, acc := range a.accs {
 		if h, ok := acc.(multisetAccumulator); ok {
@@ -213,7 +215,8 @@ func (m *Multiplicity) freeGroup(id uint32) {
 
 func (m *Multiplicity) clearGroups() {
 	m.rows, m.bytes, m.spellings = state.Table{}, state.Arena{}, spellings{}
-	m.counts, m.outputRows, m.lastTouched, m.touched = nil, nil, nil, nil
+	m.counts, m.outputRows, m.touched = nil, nil, nil
+	m.marks.release()
 }
 
 // Attach implements Evictor.

@@ -100,11 +100,9 @@ type side struct {
 	keepsNoRows bool
 	isRight     bool
 
-	// lastTouched has, for each stored row, the number of the pass that last changed its degree.
-	lastTouched []uint32
-	// tick is the number of the current pass. A step makes up to three passes: see Join.
-	tick uint32
-	// touched lists the stored rows whose degree the current pass has changed.
+	// marks has the stored rows whose degree the current pass has changed. A step makes up to three passes: see Join.
+	marks marks
+	// touched lists those rows.
 	touched []uint32
 	// oldDegrees has the degree that each row in touched had before the pass.
 	oldDegrees []int64
@@ -211,7 +209,7 @@ func (j *Join) finish(left processors.Batch, from int, right processors.Batch) (
 }
 
 func (s *side) begin() {
-	s.tick++
+	s.marks.beginPass()
 	s.touched, s.oldDegrees = s.touched[:0], s.oldDegrees[:0]
 }
 
@@ -433,10 +431,9 @@ func (j *Join) pairs(s, other *side, b processors.Batch) arrow.Record {
 
 // addDegree adds w to a stored row's degree (the weight of its matches), and notes the earlier degree for emitTransitions.
 func (s *side) addDegree(e uint32, w int64) {
-	s.lastTouched = extend(s.lastTouched, int(e)+1)
+	s.marks.extendTo(int(e) + 1)
 	d := s.rows.Degree(e)
-	if s.lastTouched[e] != s.tick {
-		s.lastTouched[e] = s.tick
+	if s.marks.mark(e) {
 		s.touched, s.oldDegrees = append(s.touched, e), append(s.oldDegrees, d)
 	}
 	s.rows.SetDegree(e, d+w)
@@ -533,7 +530,7 @@ func CheckJoinRows(n int) error {
 // Size implements processors.Stateful.
 func (j *Join) Size() (int, limit.Bytes) {
 	return j.left.rows.Len() + j.right.rows.Len(),
-		limit.Bytes(j.left.rows.Memory() + j.right.rows.Memory() + int64(cap(j.left.lastTouched)+cap(j.right.lastTouched))*4)
+		limit.Bytes(j.left.rows.Memory() + j.right.rows.Memory() + j.left.marks.memory() + j.right.marks.memory())
 }
 
 // Checkpoint implements processors.Stateful.
@@ -550,7 +547,7 @@ func (j *Join) Restore(in io.Reader) error {
 	j.left.rows.Restore(r)
 	j.right.rows.Restore(r)
 	for _, s := range []*side{&j.left, &j.right} {
-		s.lastTouched, s.tick = nil, 0
+		s.marks.release()
 	}
 	if err := r.Close(); err != nil {
 		return errs.New(errs.KindOf(err), "join: %w", err)

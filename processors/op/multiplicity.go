@@ -58,9 +58,9 @@ type Multiplicity struct {
 	spellings spellings
 	store     store
 
-	lastTouched []uint32
-	tick        uint32
-	touched     []uint32
+	// touched lists the rows that the current step has changed, and marks keeps a row from being listed twice.
+	touched []uint32
+	marks   marks
 
 	keys, encodedOutput state.Rows
 	ids                 []uint32
@@ -89,7 +89,7 @@ func (m *Multiplicity) Step(_ context.Context, _ delta.Position, in []processors
 
 // Load implements processors.Loader.
 func (m *Multiplicity) Load(in []processors.Batch) error {
-	m.tick++
+	m.marks.beginPass()
 	m.touched = m.touched[:0]
 	for i, b := range in {
 		for from := 0; from < b.Len(); from += chunkRows {
@@ -114,8 +114,7 @@ func (m *Multiplicity) add(input int, b processors.Batch, from, n int) {
 			m.spellings.add(id, string(row), b.Weight(from+i))
 		}
 		m.counts[int(id)*stride+input] += b.Weight(from + i)
-		if m.lastTouched[id] != m.tick {
-			m.lastTouched[id] = m.tick
+		if m.marks.mark(id) {
 			m.touched = append(m.touched, id)
 		}
 	}
@@ -126,7 +125,7 @@ func (m *Multiplicity) extendRows() {
 	n := m.rows.IDs()
 	m.counts = extend(m.counts, n*(m.spec.Inputs+1))
 	m.outputRows = extend(m.outputRows, n)
-	m.lastTouched = extend(m.lastTouched, n)
+	m.marks.extendTo(n)
 }
 
 // emit returns the change of the touched rows' multiplicities, retractions first, and removes the rows whose counts are all 0.
@@ -184,7 +183,7 @@ func (m *Multiplicity) emit() processors.Batch {
 
 // Size implements processors.Stateful.
 func (m *Multiplicity) Size() (int, limit.Bytes) {
-	return m.rows.Len(), limit.Bytes(m.rows.Memory() + m.bytes.Memory() + m.spellings.bytes + int64(cap(m.counts)+cap(m.outputRows))*8 + int64(cap(m.lastTouched))*4)
+	return m.rows.Len(), limit.Bytes(m.rows.Memory() + m.bytes.Memory() + m.spellings.bytes + int64(cap(m.counts)+cap(m.outputRows))*8 + m.marks.memory())
 }
 
 // Checkpoint implements processors.Stateful.
@@ -213,6 +212,6 @@ func (m *Multiplicity) Restore(in io.Reader) error {
 			r.Fail("a set operation's row is outside its arena")
 		}
 	}
-	m.lastTouched, m.tick = make([]uint32, n), 0
+	m.marks = marks{lastPass: make([]uint32, n)}
 	return r.Close()
 }

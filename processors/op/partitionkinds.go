@@ -121,7 +121,8 @@ func (j *Join) moveTo(targetOf func(hash uint64) *Join) {
 		s := j.side(i)
 		s.rows.Scatter(func(hash uint64) *state.Arrangement { return &targetOf(hash).side(i).rows })
 		s.rows = state.Arrangement{}
-		s.lastTouched, s.touched, s.oldDegrees = nil, nil, nil
+		s.touched, s.oldDegrees = nil, nil
+		s.marks.release()
 	}
 }
 
