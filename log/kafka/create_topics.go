@@ -82,7 +82,7 @@ func (s *Server) partitionCount(want *kmsg.CreateTopicsRequestTopic) (int32, err
 	n := want.NumPartitions
 	if len(want.ReplicaAssignment) > 0 {
 		if n != -1 || want.ReplicationFactor != -1 {
-			return 0, &codedError{kerr.InvalidRequest, "a replica assignment and a replication factor cannot be used together"}
+			return 0, &codedError{kerr.InvalidRequest, "a replica assignment cannot be used together with a number of partitions or a replication factor"}
 		}
 		seen := make([]bool, len(want.ReplicaAssignment))
 		for _, r := range want.ReplicaAssignment {
