@@ -349,9 +349,14 @@ func (s *Snapshot) MayAny(p Policy, who Principal, host string, op Operation, r 
 
 // includes reports whether t matches the names of another target of its kind.
 func (t *Target) includes(other Target) bool {
-	isWildcard := t.Pattern == Literal && t.Name == wildcard
-	return *t == other || isWildcard || t.Pattern == Prefixed && strings.HasPrefix(other.Name, t.Name)
+	if *t == other || t.isWildcard() {
+		return true
+	}
+	return t.Pattern == Prefixed && !other.isWildcard() && strings.HasPrefix(other.Name, t.Name)
 }
+
+// isWildcard reports whether t matches every name. In a prefix, an asterisk is an ordinary character.
+func (t *Target) isWildcard() bool { return t.Pattern == Literal && t.Name == wildcard }
 
 // changeACLs returns the property of a target whose ACLs are those that keep leaves, and more; nil: none are left.
 func changeACLs(p *log.Properties, t Target, keep func(*ACL) bool, more ...ACL) ([]byte, error) {

@@ -116,3 +116,17 @@ func TestHostsAreAddresses(t *testing.T) {
 		}
 	}
 }
+
+func TestAnAsteriskInAPrefixIsNoWildcard(t *testing.T) {
+	s := NewStore(&properties{})
+	err := s.AddACLs(context.Background(), []ACL{
+		{Target{Topic, Literal, "*"}, "User:ann", "*", Write, Allow},
+		{Target{Topic, Prefixed, "*"}, "User:ann", "*", Write, Deny},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if !s.Current().MayAny(Policy{}, User("ann"), "h", Write, Topic) {
+		t.Error("the denial of one prefix has denied all topics")
+	}
+}
