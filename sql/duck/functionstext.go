@@ -112,10 +112,13 @@ func regex(not string) func(*translator, []value, []expr.Expr) value {
 	}
 }
 
+// plainRegex reports whether a regular expression has only syntax that PostgreSQL and DuckDB's RE2 read alike.
 func plainRegex(p string) bool {
-	depth := 0
+	depth, mayRepeat := 0, false
 	for i := 0; i < len(p); i++ {
-		switch c := p[i]; {
+		c, followsAtom := p[i], mayRepeat
+		mayRepeat = strings.IndexByte("(|^$*+?", c) < 0
+		switch {
 		case c >= 0x80 || c < ' ':
 			return false
 		case c == '\\':
@@ -127,21 +130,13 @@ func plainRegex(p string) bool {
 			return false
 		case c == '(':
 			depth++
-			if i+1 < len(p) && (p[i+1] == '?' || p[i+1] == '*') {
-				return false
-			}
 		case c == ')':
 			depth--
 			if depth < 0 {
 				return false
 			}
 		case c == '*' || c == '+' || c == '?':
-			if i == 0 {
-				return false
-			}
-			followsOperator := strings.IndexByte("(|^$*+?", p[i-1]) >= 0
-			isOperatorEscaped := i >= 2 && p[i-2] == '\\'
-			if followsOperator && !isOperatorEscaped {
+			if !followsAtom {
 				return false
 			}
 		case c == '[':
