@@ -10,6 +10,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/expr/charset"
 	"github.com/miracledb/miracledb/sql/parse"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -36,9 +37,6 @@ func (a *checker) databaseStatement(n *pg.Node) (plan.Statement, error) {
 	return nil, nil
 }
 
-// utf8Names are the accepted spellings of the only encoding. 6 is its number in PostgreSQL.
-var utf8Names = []string{"utf8", "UTF8", "utf-8", "UTF-8", "unicode", "UNICODE", "6"}
-
 // createDatabase reads the options. Text is always UTF8, in the order of its bytes.
 func (a *checker) createDatabase(n *pg.CreatedbStmt) (plan.Statement, error) {
 	d := &plan.Database{What: plan.CreateDatabase, Name: n.Dbname}
@@ -50,7 +48,7 @@ func (a *checker) createDatabase(n *pg.CreatedbStmt) (plan.Statement, error) {
 		case "template":
 			d.Template = v
 		case "encoding":
-			if v != "" && !slices.Contains(utf8Names, v) {
+			if v != "" && !charset.IsUTF8(v) {
 				return nil, errs.SQL(codes.FeatureNotSupported, "encoding %q is not supported: text is always UTF8", v).At(a.pos(def.Location))
 			}
 		case "owner":

@@ -2,6 +2,7 @@ package charset
 
 import (
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
@@ -27,6 +28,12 @@ var (
 func findEncoding(name string) int {
 	name = encodingPunctuation.Replace(strings.ToUpper(name))
 	return slices.IndexFunc(encodings, func(e string) bool { return e == encodingAliases[name] || encodingPunctuation.Replace(e) == name })
+}
+
+// IsUTF8 reports whether a text is one of PostgreSQL's spellings of UTF8, or that encoding's number.
+func IsUTF8(name string) bool {
+	number := findEncoding("UTF8")
+	return findEncoding(name) == number || name == strconv.Itoa(number)
 }
 
 // Name is pg_encoding_to_char.
