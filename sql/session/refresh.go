@@ -55,7 +55,7 @@ func (s *Session) appendStaleViews(view *catalog.Relation, list []*catalog.Relat
 // canRunViewQuery reports whether the query of a materialized view gives the view's rows when this session runs it.
 func (s *Session) canRunViewQuery(view *catalog.Relation) bool {
 	snap := s.snapshot()
-	keepsOldRows := view.Final || view.KeepsRows || snap.FindExpiringInput(view) != nil
+	keepsOldRows := view.DefinedByPast() || snap.FindExpiringInput(view) != nil
 	omitsRows := view.SkipsFaults() || view.Expires()
 	if keepsOldRows || omitsRows {
 		return false

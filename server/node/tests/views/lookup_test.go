@@ -114,3 +114,17 @@ func TestReplacedTemporalJoin(t *testing.T) {
 	nodetest.Expect(t, c, "SELECT sum, count FROM f", "206|4")
 	nodetest.Eventually(t, c, "SELECT warning LIKE '%gap: %looked up again%' FROM miracledb_views WHERE name = 'f'", "t")
 }
+
+// Running the view's query in the transaction would join the old event with the new rate.
+func TestRefreshKeepsWhatEventsHaveLookedUp(t *testing.T) {
+	t.Parallel()
+	c := nodetest.StartWith(t, node.Config{}).Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE rates (k int PRIMARY KEY, rate int); INSERT INTO rates VALUES (1, 7)",
+		"CREATE TABLE s (k int) WITH (append_only)", "CREATE MATERIALIZED VIEW priced AS SELECT rate FROM s JOIN lookup(rates) USING (k)",
+		"CREATE MATERIALIZED VIEW total AS SELECT sum(rate) FROM priced", "INSERT INTO s VALUES (1)")
+	for _, view := range []string{"priced", "total"} {
+		nodetest.Exec(t, c, "BEGIN", "UPDATE rates SET rate = 8", "REFRESH MATERIALIZED VIEW "+view)
+		nodetest.Expect(t, c, "TABLE "+view, "7")
+		nodetest.Exec(t, c, "ROLLBACK")
+	}
+}
