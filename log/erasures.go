@@ -83,7 +83,8 @@ func RecordErasures(ctx context.Context, l PropertyStore, list []Erased, committ
 		changes := ListErasures(p.Values, list)
 		if len(changes) > 0 && !committed.IsZero() { // Erasures that a restore repeats are listed already.
 			known := p.Values[erasureIntervalsProperty]
-			kept := known[max(0, len(known)-(maxErasureIntervals-1)*binary.Size(erasureInterval{})):]
+			keptBytes := (maxErasureIntervals - 1) * binary.Size(erasureInterval{}) // The oldest interval makes room for the new one.
+			kept := known[max(0, len(known)-keptBytes):]
 			changes[erasureIntervalsProperty], _ = binary.Append(slices.Clip(kept), binary.BigEndian, erasureInterval{first.Time, committed.UnixNano()})
 		}
 		return changes, nil
@@ -100,7 +101,8 @@ const (
 	maxErasureIntervals = 1000
 )
 
-// FirstUncommittedErasure returns the lowest Erased.Time among the erasures that were not yet committed at the given time.
+// FirstUncommittedErasure returns the lowest Erased.Time among the erasures that were not yet committed at the given time. If there is
+// none, it returns the nanosecond after that time.
 func FirstUncommittedErasure(properties map[string][]byte, at time.Time) int64 {
 	value := properties[erasureIntervalsProperty]
 	list := make([]erasureInterval, len(value)/binary.Size(erasureInterval{}))

@@ -53,9 +53,9 @@ type StartMove struct {
 	Start     int64     `json:"start"`
 }
 
-// Fork is one restore. It begins a timeline.
+// Fork is one restore. It begins a timeline: the appends from this restore up to the next one.
 type Fork struct {
-	// Timeline is random: two restores of one backup open the same epoch.
+	// Timeline is a random id. The epoch cannot serve as the id, because two restores of one backup open the same epoch.
 	Timeline string `json:"timeline"`
 	// At is the moment that was restored.
 	At Stamp `json:"at"`
@@ -113,8 +113,10 @@ func (h *History) NoteMove(m StartMove) {
 func (h History) Until(at Stamp) History {
 	values := map[string][]byte{}
 	maps.Copy(values, h.Properties)
-	for ; len(h.Changes) > 0 && h.Changes[len(h.Changes)-1].Later(at); h.Changes = h.Changes[:len(h.Changes)-1] {
-		maps.Copy(values, h.Changes[len(h.Changes)-1].Before)
+	for len(h.Changes) > 0 && h.Changes[len(h.Changes)-1].Later(at) { // Undo the later changes, newest first.
+		newest := len(h.Changes) - 1
+		maps.Copy(values, h.Changes[newest].Before)
+		h.Changes = h.Changes[:newest]
 	}
 	maps.DeleteFunc(values, func(_ string, value []byte) bool { return value == nil })
 	h.Properties, h.Changes = values, slices.Clone(h.Changes)

@@ -9,7 +9,7 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 )
 
-// Position is the place of one append: see delta.Position. State at p has seen every append up to and including p.
+// Position is the (epoch, sequence) of one append. State at p has seen every append up to and including p.
 type Position = delta.Position
 
 // TopicID is the stable 16-byte id of one incarnation of a topic, like Kafka's topic id: a topic that is deleted and created again gets a new

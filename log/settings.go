@@ -33,6 +33,8 @@ const (
 
 // configs has every topic setting of Kafka 4.3, those that Kafka 3 had besides, and our own. docs/reference/kafka-settings.md is generated
 // from it. A value that a release has accepted must stay valid, because each change of a topic checks all its settings.
+//
+// An entry has the default, the type, the broker setting that supplies the default, the check of a value, the class and the note.
 var configs = map[string]ConfigDef{
 	"cleanup.policy": {"delete", ConfigList, "log.cleanup.policy", isPolicy, Honored,
 		"The topic of a table may only be compacted, or keep everything"},

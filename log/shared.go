@@ -48,7 +48,8 @@ type Turn struct {
 	First bool
 }
 
-// Need is what must happen before a SharedLog orders a produced batch. The zero Need requires nothing.
+// Need is what must happen before a SharedLog gives a Position to a batch that another program has produced to the cluster. The log asks the
+// server for it, because the batch's schema, or the parent row of a foreign key, must be ordered first. The zero Need requires nothing.
 type Need struct {
 	// Topics are read to their current ends first.
 	Topics []TopicID
@@ -58,10 +59,11 @@ type Need struct {
 	Marks Marks
 }
 
-// Marks are named, lasting facts about a topic's records. A mark that was given two different values has the value MixedMark.
+// Marks are named facts about a topic's records, which the log stores with the topic: for example, that a producer has deleted a row, or how
+// keys are encoded. A mark that was given two different values has the value MixedMark.
 type Marks map[string]string
 
-// Values of marks.
+// SetMark is the value of a mark that is only present or absent, and MixedMark that of a mark with conflicting values.
 const (
 	SetMark   = "\x01"
 	MixedMark = "mixed"

@@ -75,7 +75,7 @@ func (e *Entry) Effective() []PartitionBatch {
 		if ordinary(&e.Batches[i]) {
 			continue
 		}
-		var out []PartitionBatch
+		var out []PartitionBatch // The list is copied only if some batch must be left out.
 		for j := range e.Batches {
 			if ordinary(&e.Batches[j]) {
 				out = append(out, e.Batches[j])
