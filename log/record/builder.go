@@ -47,7 +47,7 @@ func appendRecord(p []byte, timestamp, offset int64, key, value []byte, headers 
 		size += varintSize(int64(len(h.Key))) + len(h.Key) + fieldSize(h.Value)
 	}
 	p = binary.AppendVarint(p, int64(size))
-	p = append(p, 0)
+	p = append(p, 0) // The attributes of a record are unused.
 	p = binary.AppendVarint(p, timestamp)
 	p = binary.AppendVarint(p, offset)
 	p = appendField(p, key)
@@ -93,7 +93,7 @@ func (b *Builder) Build() ([]byte, error) {
 	}
 	be := binary.BigEndian
 	be.PutUint32(p[atLength:], uint32(len(p)-overhead))
-	be.PutUint32(p[atLeaderEpoch:], ^uint32(0))
+	be.PutUint32(p[atLeaderEpoch:], ^uint32(0)) // -1, until the log sets it
 	p[atMagic] = 2
 	be.PutUint16(p[atAttributes:], uint16(b.Codec)|b.attributes)
 	be.PutUint32(p[atLastOffsetDelta:], uint32(b.count-1))
@@ -115,6 +115,7 @@ func (b *Builder) reset() {
 	b.body, b.count, b.producer, b.attributes = b.body[:0], 0, producer{}, 0
 }
 
+// varintSize returns the length of v as binary.AppendVarint writes it: zigzag-encoded, with seven bits in each byte.
 func varintSize(v int64) int {
 	return (bits.Len64(uint64(v<<1^v>>63)|1) + 6) / 7
 }

@@ -223,7 +223,8 @@ const lz4FastLevel = 9
 
 // compressAt is compress at one of Kafka's levels of the codec.
 func compressAt(dst []byte, c Codec, level int, p []byte) ([]byte, error) {
-	switch buffer := bytes.NewBuffer(dst); {
+	buffer := bytes.NewBuffer(dst)
+	switch {
 	case c == Gzip && level != gzip.DefaultCompression:
 		w, err := gzip.NewWriterLevel(buffer, level)
 		if err != nil {
@@ -232,7 +233,8 @@ func compressAt(dst []byte, c Codec, level int, p []byte) ([]byte, error) {
 		return writeAll(buffer, w, p)
 	case c == LZ4 && level > lz4FastLevel:
 		w := lz4.NewWriter(buffer)
-		if err := w.Apply(lz4.BlockSizeOption(lz4.Block64Kb), lz4.CompressionLevelOption(lz4.Level1<<(level-lz4FastLevel-1))); err != nil {
+		libraryLevel := lz4.Level1 << (level - lz4FastLevel - 1) // Kafka's level 10 is Level1, and each of the library's levels is one bit.
+		if err := w.Apply(lz4.BlockSizeOption(lz4.Block64Kb), lz4.CompressionLevelOption(libraryLevel)); err != nil {
 			return nil, err
 		}
 		return writeAll(buffer, w, p)
@@ -255,7 +257,7 @@ func compress(dst []byte, c Codec, p []byte) ([]byte, error) {
 		return writeAll(buffer, w, p)
 	case Snappy:
 		dst = append(dst, xerialMagic...)
-		dst = append(dst, 0, 0, 0, 1, 0, 0, 0, 1)
+		dst = append(dst, 0, 0, 0, 1, 0, 0, 0, 1) // the two version numbers
 		scratch := make([]byte, s2.MaxEncodedLen(min(len(p), xerialBlock)))
 		for len(p) > 0 {
 			n := min(len(p), xerialBlock)

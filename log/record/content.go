@@ -28,6 +28,7 @@ func NewContent(key, value []byte) (c Content) {
 	case !utf8.Valid(value):
 		c.ValueBinary = value
 	case json.Valid(value) && !bytes.ContainsAny(bytes.TrimLeft(value, " \t\r\n")[:1], `"n`):
+		// A JSON string or null is excluded by its first byte, because Bytes would take it for plain text or for a tombstone.
 		c.Value = value
 	default:
 		c.Value, _ = json.Marshal(string(value)) // a string always encodes

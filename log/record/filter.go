@@ -25,6 +25,7 @@ func Edit(b Batch, it *Iterator, edit func(*Record) (keep bool)) ([]byte, error)
 	return rewrite(b, it, 0, true, edit)
 }
 
+// rewrite implements Filter and Edit. edits says that keep may change records, so the batch is rebuilt even if all of them are kept.
 func rewrite(b Batch, it *Iterator, horizon int64, edits bool, keep func(*Record) bool) ([]byte, error) {
 	if err := it.Reset(b); err != nil {
 		return nil, err
@@ -56,7 +57,7 @@ func rewrite(b Batch, it *Iterator, horizon int64, edits bool, keep func(*Record
 	return b.rebuild(body, count, baseTimestamp, maxTimestamp, horizon != 0)
 }
 
-// rebuild replaces the records of b.
+// rebuild returns a copy of b whose records are the count records in body. If stamped is set, baseTimestamp is the delete horizon.
 func (b *Batch) rebuild(body []byte, count int32, baseTimestamp, maxTimestamp int64, stamped bool) ([]byte, error) {
 	p := make([]byte, HeaderSize, HeaderSize+len(body))
 	copy(p, b.Bytes[:HeaderSize])

@@ -11,7 +11,7 @@ import (
 // At returns the record at an offset, in memory that the caller owns. ok is false if compaction has removed it, or the offset has no data
 // record.
 func At(ctx context.Context, l log.Log, p log.Partition, offset int64) (r Record, ok bool, err error) {
-	data, err := l.Read(ctx, p, offset, log.ReadLimit{MaxBytes: 1})
+	data, err := l.Read(ctx, p, offset, log.ReadLimit{MaxBytes: 1}) // Read returns one whole batch, however low the limit.
 	if err != nil || len(data) == 0 {
 		return r, false, err
 	}

@@ -66,7 +66,7 @@ type Reader struct {
 	data      []byte
 	aborted   *AbortedCursor // nil if markers and aborted records are read too
 	upTo      int64          // the aborted transactions are known below this offset
-	givenUp   bool           // see log.ReadLimit
+	givenUp   bool           // records below the partition's start are read too
 	// hasSkipped says that records of the range were removed before they were read.
 	hasSkipped bool
 	it         Iterator
@@ -131,11 +131,13 @@ func (r *Reader) Next(ctx context.Context) bool {
 			break
 		}
 		if r.aborted != nil && b.BaseOffset >= r.upTo {
+			// The aborted transactions of this batch are not loaded yet. They must be loaded before the batch is read, so read it again.
 			r.next, r.data = b.BaseOffset, nil
 			continue
 		}
 		r.next = b.LastOffset() + 1
-		if aborted := false; r.aborted != nil {
+		if r.aborted != nil {
+			var aborted bool
 			if aborted, r.err = r.aborted.HasBatch(&b); r.err != nil {
 				break
 			}
@@ -172,8 +174,8 @@ func (r *Reader) read(ctx context.Context) error {
 			}
 			return nil
 		}
-		b, gone := r.log.Bounds(r.partition)
-		if gone != nil || b.Start <= r.next {
+		b, boundsErr := r.log.Bounds(r.partition)
+		if boundsErr != nil || b.Start <= r.next {
 			return err
 		}
 		r.from, r.next, r.hasSkipped = b.Start, b.Start, true

@@ -26,7 +26,7 @@ func (it *Iterator) Skim() (s Summary, ok bool) {
 		if at >= it.fetched {
 			it.prefetch(at)
 		}
-		var size, timestamp, delta, key, value, headers int64
+		var size, timestamp, delta, key, value, headers int64 // key and value are lengths, and headers is a count.
 		size, at = varintAt(p, at)
 		end := int64(at) + size
 		timestamp, at = varintAt(p, at+1) // behind the attributes
@@ -44,7 +44,8 @@ func (it *Iterator) Skim() (s Summary, ok bool) {
 		if int64(at) != end || at > len(p) || delta != i || headers != 0 {
 			return s, false
 		}
-		oldest, newest, s.Keyless = min(oldest, base+timestamp), max(newest, base+timestamp), s.Keyless || key < 0
+		oldest, newest = min(oldest, base+timestamp), max(newest, base+timestamp)
+		s.Keyless = s.Keyless || key < 0
 	}
 	s.Oldest, s.Newest = oldest, newest
 	if it.batch.LogAppendTime() {
@@ -56,7 +57,7 @@ func (it *Iterator) Skim() (s Summary, ok bool) {
 // varintAt decodes the varint at an index, and returns the index after it. For invalid input that index is beyond the end of p, and stays
 // there in later calls, so the caller can check once at the end.
 func varintAt(p []byte, at int) (int64, int) {
-	if at+1 < len(p) {
+	if at+1 < len(p) { // This is binary.Varint, with its zigzag decoding, unrolled for the common lengths of one and two bytes.
 		first, second := int64(p[at]), int64(p[at+1])
 		if first < 0x80 {
 			return first>>1 ^ -(first & 1), at + 1
