@@ -11,7 +11,8 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// Hooks has the admission hooks (log.AdmissionHook) by topic, and the hook of Kafka transactions. The zero Hooks has none.
+// Hooks has the admission hooks by topic, and the hook of Kafka transactions. A hook wraps the submission of a produced append, so that SQL
+// can refuse the append or order it among its own commits. The zero Hooks has none.
 type Hooks struct {
 	// Throttle, if set, precedes the hooks of every produced append. It is set before the log runs.
 	Throttle log.AdmissionHook
@@ -67,7 +68,7 @@ func (h *Hooks) Get(topic log.TopicID) log.AdmissionHook {
 	return h.mu.byTopic[topic].hook
 }
 
-// version returns the log.Append.HookVersion that includes all present hooks. It is never 0.
+// version returns the log.Append.HookVersion that includes all present hooks. It is never 0, which marks an append from outside Produce.
 func (h *Hooks) version() uint64 {
 	h.mu.RLock()
 	defer h.mu.RUnlock()
@@ -166,6 +167,7 @@ func (h *Hooks) prepare(l log.Log, a *log.Append) (hooks []log.AdmissionHook, _ 
 	return hooks, nil
 }
 
+// submitThrough nests the hooks around l.Submit, the last hook outermost, and submits a through them.
 func submitThrough(ctx context.Context, l log.Log, a log.Append, hooks []log.AdmissionHook) (*log.Ticket, error) {
 	if len(hooks) == 0 {
 		return l.Submit(ctx, a)

@@ -48,12 +48,14 @@ type inspection struct {
 }
 
 // inspect reads every record of the batches in p, and returns the batches as they are to be stored: with the true maximum timestamp, and
-// in the topic's compression. It may change p. arrived is log.Append.Arrived.
+// in the topic's compression. It may change p. arrived is when a Kafka client sent the batches, or zero if their timestamps are not limited.
+// hooked says that the topic has an admission hook.
 func inspect(t *log.Topic, p []byte, arrived time.Time, hooked bool) ([]byte, error) {
 	in := inspection{topic: *t, now: arrived.UnixMilli()}
 	_, in.compacted = t.Cleanup()
 	in.codec, in.hasCodec = codecs[t.Setting("compression.type")]
-	if in.limitsTime = !arrived.IsZero() && t.Setting("message.timestamp.type") != "LogAppendTime"; in.limitsTime {
+	in.limitsTime = !arrived.IsZero() && t.Setting("message.timestamp.type") != "LogAppendTime"
+	if in.limitsTime {
 		in.before, in.after = timeLimit(t, "message.timestamp.before.max.ms"), timeLimit(t, "message.timestamp.after.max.ms")
 	}
 	// Submit verifies the CRC. It must be verified earlier if a hook will see the records, or if recompression could hide damage under a new
@@ -96,7 +98,8 @@ func inspect(t *log.Topic, p []byte, arrived time.Time, hooked bool) ([]byte, er
 	return p, nil
 }
 
-// timeLimit returns one of the two limits on timestamps. Kafka before 4.0 has one setting for both directions.
+// timeLimit returns one of the two limits on timestamps. Kafka before 4.0 has one setting for both directions. That setting applies if
+// the topic sets it and not name, or if name is set nowhere.
 func timeLimit(t *log.Topic, name string) int64 {
 	const both = "message.timestamp.difference.max.ms"
 	if _, set := t.Config[name]; !set && t.Config[both] != "" || !t.IsSet(name) && t.IsSet(both) {
@@ -168,7 +171,7 @@ func (in *inspection) readWith(it *record.Iterator, b record.Batch) (recompresse
 
 // readRecords notes the faults of a batch's records, and returns their highest timestamp. Errors: ErrTooLarge.
 func (in *inspection) readRecords(it *record.Iterator, b record.Batch) (newest int64, err error) {
-	if err := it.ResetWithoutHeaders(b); errs.Is(err, errs.Limit) {
+	if err := it.ResetWithoutHeaders(b); errs.Is(err, errs.Limit) { // Any other error comes back from it.Err below.
 		return 0, err
 	}
 	if s, ok := it.Skim(); ok && in.acceptsAll(s) {
@@ -190,7 +193,7 @@ func (in *inspection) readRecords(it *record.Iterator, b record.Batch) (newest i
 			in.refuseTime(index, r.Timestamp, "before", in.before)
 		}
 	}
-	if err := it.Err(); err != nil && !in.names(index) {
+	if err := it.Err(); err != nil && !in.hasRefusedPrevious(index) {
 		in.refuse(min(index, max(int(b.Count)-1, 0)), "it cannot be read: "+err.Error())
 	}
 	return newest, nil
@@ -201,6 +204,7 @@ func (in *inspection) acceptsAll(s record.Summary) bool {
 	if s.Keyless && in.compacted {
 		return false
 	}
+	// A negative Oldest stands for a record without a timestamp, and hides the oldest real timestamp.
 	return !in.tooLate(s.Newest) && s.Oldest >= 0 && !in.tooEarly(s.Oldest)
 }
 
@@ -213,8 +217,8 @@ func (in *inspection) tooEarly(ms int64) bool {
 	return in.limitsTime && ms >= 0 && in.now-ms > in.before
 }
 
-// names reports whether the last fault is that of the last record before index. Clients expect each record to be named once.
-func (in *inspection) names(index int) bool {
+// hasRefusedPrevious reports whether the last fault is that of the last record before index. Clients expect each record to be named once.
+func (in *inspection) hasRefusedPrevious(index int) bool {
 	return len(in.faults) > 0 && in.faults[len(in.faults)-1].Index == in.records+index-1
 }
 
