@@ -16,9 +16,11 @@ import (
 )
 
 // To avoid writing a large batch twice, the broker can write and sync it at its future place in the segment before Append (WriteAhead). The
-// journal then stores only a reference, which recovery resolves with ReadAhead. A replay cannot destroy those bytes, even if it begins new
-// files at other offsets: a file that was never rewritten has consecutive batches from its base on, so only the same bytes can go to that
-// place.
+// journal then stores only a reference, which recovery resolves with ReadAhead.
+//
+// Recovery opens the Store as the last snapshot describes it, and appends the journal's later batches again. This replay may begin new files
+// at other offsets than before, and still cannot destroy the referenced bytes. A file holds consecutive batches from the offset in its name
+// on, so the replay can only overwrite a batch with the same batch.
 
 // WriteAhead writes and syncs batches after the end of the last file, as many as fit into that file, and returns their places. They become
 // part of the Store only with Append. The Store must be flushed. Errors: Unavailable after a failed sync, which is final.
@@ -28,7 +30,8 @@ func (s *Store) WriteAhead(batches []Batch) (places []Place, err error) {
 		if err := s.write(batches[i].Bytes, size); err != nil {
 			return nil, err
 		}
-		places, size = append(places, Place{f.state.Base, uint32(size)}), size+int64(len(batches[i].Bytes))
+		places = append(places, Place{f.state.Base, uint32(size)})
+		size += int64(len(batches[i].Bytes))
 	}
 	if len(places) == 0 {
 		return nil, nil
@@ -101,7 +104,8 @@ func (s *Store) SweepBeforeReplay() error {
 	paths := map[string]bool{}
 	for _, name := range names {
 		if base, err := strconv.ParseInt(strings.TrimSuffix(name, ".log"), 10, 64); err == nil && base >= s.end {
-			s.spared, paths[s.opts.FS.PathJoin(s.opts.Dir, name)] = append(s.spared, base), true
+			s.spared = append(s.spared, base)
+			paths[s.opts.FS.PathJoin(s.opts.Dir, name)] = true
 		}
 	}
 	return s.sweep(paths)
@@ -111,9 +115,10 @@ func (s *Store) SweepBeforeReplay() error {
 // The Store must be flushed.
 func (s *Store) EndReplay() (gone Retired, err error) {
 	for _, base := range s.spared {
-		switch f := (&file{opts: &s.opts, state: SegmentState{Base: base}}); {
-		case slices.ContainsFunc(s.mu.segments, func(own *file) bool { return own.state.Base == base }):
-		case base < s.end:
+		f := &file{opts: &s.opts, state: SegmentState{Base: base}}
+		switch {
+		case slices.ContainsFunc(s.mu.segments, func(own *file) bool { return own.state.Base == base }): // the replay has reused the file
+		case base < s.end: // the journal may refer to the file until the next snapshot
 			gone = append(gone, f)
 		default: // nothing refers to the file, and a later roll may need its name
 			err = errors.Join(err, f.remove())

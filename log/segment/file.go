@@ -29,10 +29,10 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // indexEntry points at a batch.
 type indexEntry struct {
-	position  uint32
-	offset    int64
-	maxBefore int64 // highest timestamp of the file's earlier batches, or noTimestamp
-	sequence  uint64
+	position  uint32 // in bytes from the start of the file
+	offset    int64  // the batch's base offset
+	maxBefore int64  // highest timestamp of the file's earlier batches, or noTimestamp
+	sequence  uint64 // of the append that wrote the batch
 }
 
 // file is one segment: a file of record batches and a file with their sparse index. The index is loaded, and the batches are opened, on first
@@ -44,18 +44,18 @@ type file struct {
 	refs atomic.Int32
 
 	// These fields belong to the appending goroutine.
-	dirty        bool
-	maxTimestamp int64 // of all batches appended
-	first        int64 // highest timestamp of the first batch, or noTimestamp if not read yet
-	last         uint64
-	stamps       Stamps
+	dirty        bool         // the file has writes that are not synced
+	maxTimestamp int64        // of all batches appended
+	first        int64        // highest timestamp of the first batch, or noTimestamp if not read yet
+	last         uint64       // sequence of the last append
+	stamps       Stamps       // checksum of the batches' offsets, lengths and leader epochs
 	written      atomic.Int64 // bytes whose writeback has been started
 
 	// These fields are what readers see. The Store's mutex guards them.
-	flushed   int64
-	published int64 // maxTimestamp of what is flushed
-	sequence  uint64
-	// flushedStamps is the checksum of the flushed batches' offsets, lengths and leader epochs.
+	flushed   int64  // bytes that may be read
+	published int64  // maxTimestamp of what is flushed
+	sequence  uint64 // of the last flushed append
+	// flushedStamps is stamps of what is flushed.
 	flushedStamps atomic.Uint64
 
 	// times is what is known of the records' timestamps. surveying is held while they are read.
@@ -198,6 +198,7 @@ func (f *file) firstTimestamp() int64 {
 	return f.first
 }
 
+// publish shows readers the first size bytes, which must be all that was appended.
 func (f *file) publish(size int64) {
 	f.flushed, f.published, f.sequence = size, f.maxTimestamp, f.last
 	f.flushedStamps.Store(uint64(f.stamps))

@@ -8,17 +8,18 @@ import (
 	"github.com/miracledb/miracledb/log/record"
 )
 
-// offsets checks the base offsets of a file's consecutive batches, which their CRCs do not cover.
+// offsets is a cursor over consecutive batches of a file that checks their base offsets, which their CRCs do not cover. The caller parses
+// each batch with batchAt, and then moves on with pass.
 type offsets struct {
 	store *Store
 	file  *file
-	size  int64
+	size  int64 // the bytes of the file that may be read
 	// next is the least offset that the next batch may have.
 	next int64
 }
 
-// batchAt is file.batchAt for the next batch, and also checks its offset. A gap before the batch may come from compaction or from a damaged
-// base offset, so the batch must then end before its successor begins.
+// batchAt decodes the header that begins p, which was read at the byte position at, and returns it with the batch's length. A gap in the
+// offsets before the batch may come from compaction or from damage, so the batch must then end before its successor begins.
 func (o *offsets) batchAt(p []byte, at int64) (record.Batch, int64, error) {
 	b, n, err := o.file.batchAt(p, at, o.size)
 	if err != nil || b.BaseOffset == o.next {

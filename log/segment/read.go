@@ -244,6 +244,7 @@ func (s *Store) ReadRange(base, next int64) ([]byte, error) {
 func (s *Store) Left(base int64) (left int64, ok bool, err error) {
 	for first := true; ; first = false {
 		f, size := s.find(base)
+		// A file that was never rewritten still has base, so it need not be read.
 		if f == nil || first && f.state.Generation == 0 {
 			if f != nil {
 				f.release()
@@ -274,6 +275,7 @@ func (s *Store) OffsetForTime(ms, start int64) (offset, timestamp int64, ok bool
 	var candidates []candidate
 	s.mu.RLock()
 	for _, f := range s.mu.segments {
+		// A file can be skipped only if the real timestamps of all its records are known, and are all below ms.
 		if v := f.surveyed(); v.Size < f.flushed || v.Size > 0 && v.Newest >= ms {
 			f.refs.Add(1)
 			candidates = append(candidates, candidate{f, f.flushed})
@@ -299,6 +301,7 @@ func (f *file) offsetForTime(ms, start, size int64) (offset, timestamp int64, ok
 		return 0, 0, false, err
 	}
 	// maxBefore never decreases, so the first batch that reaches ms lies between the last entry with maxBefore < ms and the next entry.
+	// In a Misdated file the headers, and so the index, understate the timestamps, and every batch from start on must be read.
 	at := int64(f.search(func(e indexEntry) bool { return e.offset <= start || !v.Misdated && e.maxBefore < ms }).position)
 	var header [record.HeaderSize]byte
 	for at < size {
@@ -314,6 +317,7 @@ func (f *file) offsetForTime(ms, start, size int64) (offset, timestamp int64, ok
 			if p, err = f.readAt(nil, at, n); err != nil {
 				return 0, 0, false, err
 			}
+			// An intact batch whose records cannot be decoded is skipped, unless its header claims to reach ms.
 			if offset, timestamp, ok, err = FirstAt(p, ms, start); err != nil && (b.MaxTimestamp >= ms || !isIntact(p)) {
 				return 0, 0, false, f.damage(at, at+n, err)
 			}

@@ -112,6 +112,7 @@ type repairing struct {
 // batchAt returns the batch at a position, after repairing it if necessary. next is the offset after the previous batch.
 func (r *repairing) batchAt(at, next int64) (record.Batch, error) {
 	own, damage := r.readOwn(at)
+	// The CRC covers neither the offset nor the leader epoch, so a valid batch is trusted only if both continue the previous batch.
 	sameEpoch := at > 0 && damage == nil && own.LeaderEpoch == r.epoch
 	if sameEpoch && own.BaseOffset == next {
 		return own, nil
@@ -121,10 +122,11 @@ func (r *repairing) batchAt(at, next int64) (record.Batch, error) {
 	if err == nil && at+int64(len(theirs.Bytes)) > r.size {
 		err = errs.New(errs.Conflict, "the replica's batch at offset %d does not fit into the file", theirs.BaseOffset)
 	}
+	// same says that the replica's batch is proven to be the one that belongs here. Without compaction on either side, it always is.
 	same := err == nil && r.original && r.file.state.Generation == 0
 	if err == nil && !same && damage != nil {
-		p, unread := r.file.readAt(nil, at, int64(len(theirs.Bytes)))
-		same = unread == nil && isDamagedCopy(p, theirs.Bytes)
+		p, readErr := r.file.readAt(nil, at, int64(len(theirs.Bytes)))
+		same = readErr == nil && isDamagedCopy(p, theirs.Bytes)
 	} else if same && damage == nil { // only its offset or its epoch can be wrong
 		same = bytes.Equal(own.Bytes[crcStart:], theirs.Bytes[crcStart:]) && !bytes.Equal(own.Bytes[:stampEnd], theirs.Bytes[:stampEnd])
 	}

@@ -13,10 +13,10 @@ import (
 type Info struct {
 	Base, Next   int64 // first offset, and that of the next file, or the end
 	Size         int64
-	MaxTimestamp int64 // milliseconds; math.MinInt64 if there is none
-	Created      int64 // Unix nanoseconds, or 0 if not known
-	Last         uint64
-	Generation   int64
+	MaxTimestamp int64  // milliseconds; math.MinInt64 if there is none
+	Created      int64  // Unix nanoseconds, or 0 if not known
+	Last         uint64 // sequence of the last append
+	Generation   int64  // how often the file was rewritten
 	// Surveyed is set when MaxTimestamp is the records' own, and not only what their headers claim: see Store.Survey.
 	Surveyed bool
 	// Closed is set when nothing will be appended to the file.
@@ -31,7 +31,9 @@ func (s *Store) Segments() (infos []Info, cleaned int64) {
 		one := Info{Base: f.state.Base, Next: s.mu.end, Size: f.flushed, MaxTimestamp: f.published, Created: f.state.Created,
 			Last: f.sequence, Generation: f.state.Generation}
 		v := f.surveyed()
-		if one.Surveyed = v.Size >= f.flushed; v.Size > 0 && (one.Surveyed || v.Newest > one.MaxTimestamp) {
+		one.Surveyed = v.Size >= f.flushed
+		// The records' real maximum replaces the headers' claim. If only some records were read, it can only raise that claim.
+		if v.Size > 0 && (one.Surveyed || v.Newest > one.MaxTimestamp) {
 			one.MaxTimestamp = v.Newest
 		}
 		if i+1 == len(s.mu.segments) {

@@ -49,18 +49,18 @@ type State struct {
 
 // SegmentState is the state of one file.
 type SegmentState struct {
-	Base         int64 // first offset
-	Size         int64 // bytes of batches
-	Indexed      int64 // index entries
-	MaxTimestamp int64 // of all batches
-	Sequence     uint64
+	Base         int64  // first offset
+	Size         int64  // bytes of batches
+	Indexed      int64  // index entries
+	MaxTimestamp int64  // of all batches
+	Sequence     uint64 // of the first append
 	// Last is the sequence of the last append, and Created the commit time of the first one. Each is 0 if it is not known.
 	Last    uint64
 	Created int64 // Unix nanoseconds
 	// Generation counts how often compaction or an erasure has rewritten the file.
 	Generation int64
-	Survey     Survey
-	Stamps     Stamps
+	Survey     Survey // what is known of the records' real timestamps
+	Stamps     Stamps // checksum of the header fields that the batches' CRCs do not cover
 }
 
 // Place is the location of a batch.
@@ -133,7 +133,7 @@ type Batch struct {
 	MaxAge   time.Duration
 	// Checked says that the headers of the batches have their records' highest timestamps.
 	Checked bool
-	// FromZero makes the partition's first file hold the unused offsets below Base too.
+	// FromZero makes the partition's first file begin at offset 0, so that a read below Base finds this batch.
 	FromZero bool
 	// Written is where WriteAhead has put the batches, or nil.
 	Written *Place
@@ -190,6 +190,7 @@ func (f *file) old(b *Batch) bool {
 	return first >= 0 && min(b.MaxTimestamp, b.Time/1e6)-first > b.MaxAge.Milliseconds()
 }
 
+// put buffers a small batch, and writes a large one directly after what is buffered.
 func (s *Store) put(p []byte) error {
 	large := len(p) >= writeBuffer/4
 	if large || len(s.buffer)+len(p) > writeBuffer {
@@ -245,7 +246,7 @@ func (s *Store) Flush() error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if f := s.current(); f.flushed != s.size { // a rewrite reads a sealed file without the lock
+	if f := s.current(); f.flushed != s.size { // An unchanged file is left alone, because Rewrite may read its fields without the lock.
 		f.publish(s.size)
 	}
 	s.mu.end = s.end
