@@ -76,7 +76,7 @@ type Journal struct {
 	failed    error // the error of a failed Sync, which is final
 	closed    bool
 
-	mu releasedFiles
+	mu releasedFiles // the files that recovery no longer needs, and their lock
 }
 
 func (o Options) name(number uint64) string {
@@ -156,9 +156,11 @@ func (j *Journal) put(h entryHeader, pieces iter.Seq[[]byte]) (crc uint32, err e
 		if _, err := j.file.WriteAt(p, at); err != nil {
 			return 0, err
 		}
-		if at += int64(len(p)); at < end {
+		at += int64(len(p))
+		hasSeveralPieces := int64(len(p)) < end-j.end.Offset
+		if at < end {
 			vfs.StartWriting(j.file, at-int64(len(p)), int64(len(p)))
-		} else if int64(len(p)) < end-j.end.Offset {
+		} else if hasSeveralPieces {
 			_, err = j.file.WriteAt(binary.BigEndian.AppendUint32(nil, crc), j.end.Offset)
 		}
 	}
@@ -193,6 +195,7 @@ func (j *Journal) preallocate(end int64) error {
 		return nil
 	}
 	if end-max(j.allocated, j.end.Offset) >= minUnfilledEntryBytes || end > int64(j.opts.FileSize) {
+		// One byte at the end extends the file without filling it.
 		if _, err := j.file.WriteAt([]byte{0}, end-1); err != nil {
 			return fmt.Errorf("journal %s: fill: %w", j.opts.name(j.header.number), err)
 		}

@@ -33,8 +33,8 @@ type entryEnd struct{ offset, chain uint32 }
 type locations struct {
 	base      EntryID // the entry before the first anchor
 	anchors   []anchor
-	last      uint64
-	start     Place      // after the last released entry
+	last      uint64     // the index of the last entry
+	start     Place      // where recovery starts: after the last entry that a checkpoint has
 	entryEnds []entryEnd // of the entries from start.Index on
 }
 
@@ -66,6 +66,7 @@ func (l *locations) term(index uint64) uint64 {
 	return l.base.Term
 }
 
+// placeAfter returns the place after an entry, which must not end before start.
 func (l *locations) placeAfter(index uint64) Place {
 	if index+1 == l.start.Index {
 		return l.start
@@ -102,6 +103,7 @@ func (l *locations) encodeOutline(index uint64) []byte {
 	return p
 }
 
+// restore resets l to a checkpoint. Its outline has two numbers for base, and then four for each anchor.
 func (l *locations) restore(from Start) error {
 	*l = locations{base: from.EntryID, last: from.Index, start: from.Place}
 	l.start.Index = from.Index + 1
@@ -110,8 +112,13 @@ func (l *locations) restore(from Start) error {
 	}
 	var numbers []uint64
 	p := from.Outline
-	for n, size := binary.Uvarint(p); size > 0; n, size = binary.Uvarint(p) {
-		numbers, p = append(numbers, n), p[size:]
+	for {
+		n, size := binary.Uvarint(p)
+		if size <= 0 {
+			break
+		}
+		numbers = append(numbers, n)
+		p = p[size:]
 	}
 	if len(p) > 0 || len(numbers)%4 != 2 {
 		return errs.New(errs.Corrupt, "the checkpoint's outline of the journal is damaged")

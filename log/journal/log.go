@@ -189,24 +189,26 @@ func (l *Log) StartAfter(index uint64) Start {
 	return Start{EntryID: EntryID{index, l.mu.term(index)}, Place: l.mu.placeAfter(index), Outline: l.mu.encodeOutline(index)}
 }
 
-// Release is Journal.Release for the files before the Start after an entry. It keeps the newest of them for members that lag, and those
-// that a Hold needs.
+// Release says that recovery will start after the entry with this index. The newest of the earlier files stay readable for members that lag,
+// and so do those that a Hold needs. The others are kept for recycling, or removed by the returned functions.
 func (l *Log) Release(index uint64) (remove []func() error) {
 	return l.journal.Release(Place{File: l.advanceStart(index, l.keepFiles)})
 }
 
 // Shed removes the files that neither recovery nor a Hold needs, to make room on a full disk.
 func (l *Log) Shed() (remove []func() error) {
-	return l.journal.release(l.advanceStart(0, 0), 0)
+	const noEntry, keptFiles, spares = 0, 0, 0
+	return l.journal.release(l.advanceStart(noEntry, keptFiles), spares)
 }
 
-// advanceStart moves the start after an entry, and returns the oldest file that stays readable.
+// advanceStart moves the start of recovery after an entry, but never back. It returns the oldest file that stays readable: up to keep files
+// before that start, or an older file that a Hold needs.
 func (l *Log) advanceStart(index, keep uint64) uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.mu.advance(index)
 	if retired := l.journal.retired.Load(); 0 < retired && retired < l.mu.start.File {
-		keep = min(keep, l.mu.start.File-retired-1)
+		keep = min(keep, l.mu.start.File-retired-1) // The files up to retired have erased data, and are not kept for members.
 	}
 	oldest := slices.Min(append([]uint64{l.mu.start.File - min(keep, l.mu.start.File)}, l.mu.holds...))
 	l.mu.dropBefore(oldest)

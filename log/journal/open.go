@@ -53,20 +53,23 @@ func Verify(opts Options, from Place, visit func(Entry) error) (end Place, err e
 	s := scan{opts: opts, place: from}
 	var uncommitted []Entry
 	_, err = s.run(func(h entryHeader, payload []byte, end Place) error {
+		// An entry of a Log replaces the earlier entries from its index on.
 		for h.takesIndex() && len(uncommitted) > 0 && uncommitted[len(uncommitted)-1].Index >= h.index {
 			uncommitted = uncommitted[:len(uncommitted)-1]
 		}
-		switch e := (Entry{Term: h.term, Index: h.index, Payload: payload, End: end}); {
-		case h.length > 0 && h.kind == 0:
+		e := Entry{Term: h.term, Index: h.index, Payload: payload, End: end}
+		switch {
+		case h.length > 0 && h.kind == 0: // A single node's entry needs no commit.
 			return visit(e)
 		case h.length > 0 && h.kind == KindData:
 			e.Payload = slices.Clone(payload)
 			uncommitted = append(uncommitted, e)
 		}
-		for ; len(uncommitted) > 0 && uncommitted[0].Index <= h.commit; uncommitted = uncommitted[1:] {
+		for len(uncommitted) > 0 && uncommitted[0].Index <= h.commit {
 			if err := visit(uncommitted[0]); err != nil {
 				return err
 			}
+			uncommitted = uncommitted[1:]
 		}
 		return nil
 	})
@@ -84,7 +87,7 @@ func (j *Journal) recover(from Place, visit visitor) error {
 	}
 	j.end, j.lastFile = s.place, s.last
 	j.mu.spares = s.spares
-	if !current {
+	if !current { // The journal has no usable file yet.
 		j.end.Index = max(j.end.Index, j.opts.FirstIndex, 1)
 		h := fileHeader{number: j.lastFile + 1, salt: newSalt(), firstIndex: j.end.Index, chain: j.end.Chain}
 		if j.file, j.allocated, err = j.startFile(h); err != nil {
@@ -289,7 +292,7 @@ func (s *scan) visitEntries(end int64, visit visitor) error {
 // bytes that a user has written from passing for an entry.
 func (s *scan) isProvenSynced(file uint64, offset int64) bool {
 	for at := aligned(max(offset, fileHeaderSize)); at+EntryHeaderSize <= s.size; at += alignment {
-		p := s.data[at:]
+		p := s.data[at:] // Single fields of entryHeader are tested first, so that few candidates need a CRC.
 		if binary.BigEndian.Uint16(p[8:]) != entryMagic {
 			continue
 		}
@@ -297,7 +300,7 @@ func (s *scan) isProvenSynced(file uint64, offset int64) bool {
 		if syncedFile != file || syncedOffset <= offset {
 			continue
 		}
-		if offset > 0 && binary.BigEndian.Uint64(p[16:]) != s.header.salt {
+		if offset > 0 && binary.BigEndian.Uint64(p[16:]) != s.header.salt { // At offset 0 the file's header is in doubt, so its salt is unknown.
 			continue
 		}
 		if _, _, ok := decodeEntry(p); ok {

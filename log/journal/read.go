@@ -20,7 +20,8 @@ var ErrReleased = errs.New(errs.NotFound, "the journal entry was released")
 // their payloads. None of them may be replaced meanwhile. Errors: ErrReleased, Corrupt, and that of opening a file.
 func (l *Log) Read(first, last uint64, size int) ([]Record, error) {
 	var records []Record
-	for next := first; next <= last && (size > 0 || next == first); next = first + uint64(len(records)) {
+	next := first
+	for next <= last && (size > 0 || next == first) {
 		a, end, err := l.locate(next)
 		if err == nil {
 			records, size, err = l.readAfter(a, next, min(last, end), records, size)
@@ -31,6 +32,7 @@ func (l *Log) Read(first, last uint64, size int) ([]Record, error) {
 			}
 			return nil, err
 		}
+		next = first + uint64(len(records))
 	}
 	return records, nil
 }

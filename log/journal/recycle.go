@@ -10,7 +10,8 @@ import (
 )
 
 // After a checkpoint, recovery no longer needs the older journal files, and Release turns them into spares. The next new file is a renamed
-// spare, whose blocks are already allocated, so its syncs write no metadata.
+// spare, whose blocks are already allocated, so its syncs write no metadata. A file whose number is at most Journal.retired has erased data,
+// and is removed instead of recycled.
 
 // releasedFiles holds the files that no recovery needs any more, oldest first.
 type releasedFiles struct {
@@ -48,6 +49,7 @@ func (j *Journal) Release(p Place) (remove []func() error) {
 	return j.release(p.File, cmp.Or(j.opts.Spares, defaultSpares))
 }
 
+// release turns the files before first into spares, and returns the functions that remove all but the newest spares of them.
 func (j *Journal) release(first uint64, spares int) (remove []func() error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
