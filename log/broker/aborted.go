@@ -50,7 +50,7 @@ func (d *durable) queryAborted(p log.Partition, from, to int64, room int) (txns 
 	}
 	d.mu.RUnlock()
 	if store != nil {
-		before := int64(math.MaxInt64)
+		before := int64(math.MaxInt64) // The aborted index is read only up to the first transaction in recent, so that none comes twice.
 		if len(recent) > 0 {
 			before = recent[0].Last
 		}
@@ -114,7 +114,7 @@ func (f *flusher) flushAborted(p log.Partition, store *segment.Store) error {
 	if n > 0 {
 		f.durable.dropAborted(p, txns[n-1].Last, rebuilt)
 	} else if rebuilt && err == nil {
-		f.durable.dropAborted(p, -1, rebuilt)
+		f.durable.dropAborted(p, -1, rebuilt) // This drops nothing, and only clears allAborted.
 	}
 	return err
 }

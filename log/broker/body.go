@@ -26,11 +26,11 @@ const (
 	kindEvent       = 6
 )
 
-// Sizes in bytes of an append's and a batch's fields before the batch's own bytes.
+// These are the sizes in bytes of the fixed fields that begin an append, a batch and an event.
 const (
-	appendFields = 1 + 4 + 8 + 8 + 8 + 4
-	batchFields  = 16 + 4 + 8 + 4 + 4
-	eventFields  = 1 + 1 + 4
+	appendFields = 1 + 4 + 8 + 8 + 8 + 4 // kind, epoch, sequence, time, SQL transaction, number of batches
+	batchFields  = 16 + 4 + 8 + 4 + 4    // topic, partition, base offset, records, length
+	eventFields  = 1 + 1 + 4             // kindEvent, eventKind, length
 )
 
 func encodedSize(it *item) int {
@@ -184,6 +184,7 @@ func splitAppend(it *item, room int) ([][]log.PartitionBatch, error) {
 		parts = append(parts, piece)
 	}
 	it.entry.Batches, it.parts = all, parts
+	// Every piece now fits an entry. Neighbors share an entry as far as they fit.
 	var groups [][]log.PartitionBatch
 	size, begin := 0, 0
 	for i := range all {
@@ -245,7 +246,7 @@ func (c *partialAppend) add(kind byte, e log.Entry) (log.Entry, bool) {
 		*c = partialAppend{}
 		return e, true
 	}
-	for i := range e.Batches {
+	for i := range e.Batches { // The bytes are copied, because they must outlive the entry's payload.
 		e.Batches[i].Batch = append([]byte(nil), e.Batches[i].Batch...)
 	}
 	switch {

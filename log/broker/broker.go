@@ -34,14 +34,14 @@ type brokerCore struct {
 	lock                io.Closer
 	journal             *journal.Journal // of a single node
 	member              *member          // nil on a single node
-	commits             *commits.Index
+	commits             *commits.Index   // where the batches of each append are in the segments
 	sequencer           *sequencer
 	durable             *durable
-	budget              *budget
+	budget              *budget // bounds the memory of appends that are not yet in segments
 	flusher             *flusher
 	notify              admission.Notifications
 	hooks               admission.Hooks
-	pins                *pins
+	pins                *pins // the Positions after which readers still need the log
 	cleaner             *cleaner
 	openTxns            openTxnLog
 	keys                *keyIndex
@@ -50,7 +50,7 @@ type brokerCore struct {
 	decoder             entryDecoder  // used by recovery, and then by a follower
 	replayed            int64         // bytes that recovery has not flushed
 	running             atomic.Bool
-	checkpointRequested atomic.Bool   // a checkpoint was requested
+	checkpointRequested atomic.Bool   // set from the request for a checkpoint until its state is frozen
 	ended               chan struct{} // closed when Run returns
 	checkpointRequests  chan struct{} // capacity 1: asks writeOutLoop to prepare that checkpoint
 	checkpointPrepared  atomic.Bool   // the checkpoint is prepared, and the committer may freeze the state for it
@@ -96,7 +96,8 @@ func (b *Broker) Submit(ctx context.Context, a log.Append) (*log.Ticket, error) 
 		}
 		b.member.throttle(ctx)
 	} else if b.member != nil && a.Txn != 0 { // a client's DROP; the server's own appends wait for room
-		if err := b.member.node.CheckRoom(true); err != nil {
+		const freesSpace = true
+		if err := b.member.node.CheckRoom(freesSpace); err != nil {
 			return nil, err
 		}
 	}
@@ -108,11 +109,11 @@ func (b *Broker) Submit(ctx context.Context, a log.Append) (*log.Ticket, error) 
 		return nil, err
 	}
 	ticket, fresh, err := b.sequencer.submit(b.leadership, it, &a)
-	if err != nil || !fresh {
+	if err != nil || !fresh { // Nothing was queued: the append was refused, or is a producer's retry.
 		b.budget.release(size)
 		return ticket, err
 	}
-	if it.size != size {
+	if it.size != size { // The sequencer has removed the batches that were retries.
 		b.budget.release(size - it.size)
 	}
 	return ticket, nil

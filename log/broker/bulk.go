@@ -90,7 +90,7 @@ func (k *bulk) Write(ctx context.Context, batches []log.PartitionBatch) error {
 			return err
 		}
 		record.SetProducer(batch, k.producer, k.next[p], true)
-		k.next[p] = (k.next[p] + h.Count) & 0x7fffffff
+		k.next[p] = (k.next[p] + h.Count) & 0x7fffffff // Kafka's sequences wrap at 2^31.
 	}
 	t, err := k.broker.Submit(ctx, log.Append{Batches: batches, JoinTxn: true, Bulk: true})
 	if err != nil {
@@ -108,10 +108,11 @@ func (k *bulk) Flush(ctx context.Context) error { return k.awaitAllBut(ctx, 0) }
 
 // awaitAllBut waits until all but the last n pieces are durable. A piece that has failed stays in written, so that Flush fails too.
 func (k *bulk) awaitAllBut(ctx context.Context, n int) error {
-	for ; len(k.written) > n; k.written = k.written[1:] {
+	for len(k.written) > n {
 		if err := k.written[0].Wait(ctx); err != nil {
 			return err
 		}
+		k.written = k.written[1:]
 	}
 	return nil
 }
@@ -135,7 +136,8 @@ func (k *bulk) Abort(ctx context.Context) error {
 		return nil
 	}
 	defer k.end()
-	_, _, err := k.broker.endTxn(ctx, k.id, k.producer, false, false)
+	const commit, bumpEpoch = false, false
+	_, _, err := k.broker.endTxn(ctx, k.id, k.producer, commit, bumpEpoch)
 	return err
 }
 
@@ -147,7 +149,7 @@ func (k *bulk) end() {
 // findAbandonedBulks returns the Kafka transactions of large SQL commits (log.Bulk) that the previous run of the program, or the previous leader,
 // left open.
 func (b *Broker) findAbandonedBulks() (left []log.Txn) {
-	for _, t := range b.txns(true) {
+	for _, t := range b.ongoingTxns() {
 		if strings.HasPrefix(t.ID, bulkPrefix) {
 			left = append(left, t)
 		}

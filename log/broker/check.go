@@ -138,7 +138,7 @@ func (r *Report) checkCommits(opts Options, dirs directories, snap *snapshot, st
 		return
 	}
 	defer index.Close()
-	next := map[log.Partition]int64{}
+	next := map[log.Partition]int64{}     // the offset after each partition's last append so far
 	through := map[log.Partition]uint64{} // the sequence of the append that last set next
 	thinned := uint64(0)                  // sequence of the newest append that was removed from the index
 	var last commits.Commit
@@ -156,6 +156,7 @@ func (r *Report) checkCommits(opts Options, dirs directories, snap *snapshot, st
 		restored := c.Position.Epoch < snap.state.epoch
 		for _, ref := range c.Refs {
 			at, seen := next[ref.Partition]
+			// A gap is also explained if an append since the partition's previous one was removed from the index.
 			isUnexplainedGap := ref.Base > at && thinned < through[ref.Partition] && !restored
 			if seen && (ref.Base < at || isUnexplainedGap) {
 				r.addFault(errs.New(errs.Corrupt, "commit index: append %v writes offset %d of %s partition %d, which ends at %d",

@@ -15,9 +15,11 @@ import (
 	"github.com/miracledb/miracledb/log/segment"
 )
 
-// This file has retention and DeleteRecords. Both advance a partition's start offset with a startMoved event, and the flusher removes the
-// segments below it at a later checkpoint. A pin (log.Log.Pin) is a Position after which its holder has yet to read the log. No file is
-// removed that a pin needs. Retention also stops at the pins, except at those of backups, and DeleteRecords stops at none. Broker.removableThrough
+// This file has retention and DeleteRecords. Both advance a partition's start offset with a startMoved event, which is written to the journal.
+// The flusher removes the segments below that offset at a later checkpoint.
+//
+// A pin (log.Log.Pin) is a Position after which its holder has yet to read the log, and no file is removed that a pin needs. A pin also keeps
+// retention from advancing the start offset, unless it belongs to a backup. DeleteRecords advances it regardless. Broker.removableThrough
 // turns the pins into the newest append whose records may be removed.
 
 // cleaner removes the records that topics no longer keep. It has its own goroutines, so producers never wait for it. Retention has a
@@ -58,14 +60,14 @@ func (c *cleaner) retentionPass(ctx context.Context) error {
 	if c.hasManyOpenFiles() || c.isIdleWithBacklog() {
 		c.broker.requestCheckpoint()
 	}
-	return c.applyRetention(ctx, false)
+	return c.applyRetention(ctx, ofUncompactedTopics)
 }
 
 // compactionPass looks once at every compacted partition. As in Kafka, retention of these partitions runs between two compactions, because it
 // would invalidate a compaction in progress. Afterwards it drops the aborted transactions that have no record left, and removes
 // such appends from the commit index.
 func (c *cleaner) compactionPass(ctx context.Context) error {
-	if err := c.applyRetention(ctx, true); err != nil {
+	if err := c.applyRetention(ctx, ofCompactedTopics); err != nil {
 		return err
 	}
 	if err := c.compact(ctx); err != nil {
@@ -84,6 +86,9 @@ func (c *cleaner) isIdleWithBacklog() bool {
 	return c.lastEnd == last && c.broker.replayBacklog.Load() >= int64(c.broker.opts.JournalFileSize)
 }
 
+// These are the values of applyRetention's argument compacted.
+const ofCompactedTopics, ofUncompactedTopics = true, false
+
 // applyRetention advances the start offsets of partitions past the segments that exceed retention. It handles either the compacted topics or the
 // others.
 func (c *cleaner) applyRetention(ctx context.Context, compacted bool) error {
@@ -100,11 +105,12 @@ func (c *cleaner) applyRetention(ctx context.Context, compacted bool) error {
 		return nil // a follower applies the start offsets that the leader sets
 	}
 	var moves []event
-	now, kept := c.clock.Now(), c.broker.removableThroughAt(c.broker.pins.lowestOf(false))
+	now := c.clock.Now()
+	kept := c.broker.removableThroughAt(c.broker.pins.lowestExceptBackups())
 	history := c.broker.History()
 	for _, t := range c.broker.Topics() {
 		deletes, compacts := t.Cleanup()
-		mayLoseSegments := deletes || c.broker.opts.Cut != nil
+		mayLoseSegments := deletes || c.broker.opts.Cut != nil // Cut removes old segments regardless of the cleanup policy.
 		if !mayLoseSegments || compacts != compacted || t.ID == log.CatalogTopicID {
 			continue
 		}
@@ -162,6 +168,7 @@ func (b *Broker) newStart(ctx context.Context, p log.Partition, expired func([]s
 	}
 	infos := stable()
 	start := expired(infos)
+	// The real timestamps are read only in the segments that seem expired. If any were read, they may keep some of those segments.
 	switch read, err := b.surveySegments(ctx, p, store, infos, start); {
 	case err != nil:
 		return -1 // the next pass continues
@@ -260,6 +267,9 @@ func (p *pins) lowestSequence() uint64 {
 // were open at its pin.
 func (b *Broker) removableThrough() uint64 { return b.removableThroughAt(b.pins.lowest()) }
 
+// settledAt returns the sequence of the newest append that a reader in log order no longer needs once it has reached a Position.
+func (b *Broker) settledAt(at log.Position) uint64 { return b.removableThroughAt(at, true) }
+
 // removableThroughAt returns the sequence of the newest append that a reader at the Position pin no longer needs, or the maximum if pinned is false.
 func (b *Broker) removableThroughAt(pin log.Position, pinned bool) uint64 {
 	if !pinned {
@@ -319,6 +329,7 @@ func (l *openTxnLog) before(sequence uint64) int {
 	return sort.Search(len(l.noted), func(i int) bool { return l.noted[i].sequence > sequence }) - 1
 }
 
+// note adds a note, and drops the older ones that no pin at or after the sequence pinned can need.
 func (l *openTxnLog) note(now openTxns, pinned uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

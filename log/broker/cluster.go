@@ -117,8 +117,8 @@ type Clone struct {
 	Holds map[string]log.Position
 }
 
-// Enlist turns a copy of another member's files (Broker.Link) in opts.Dir into a member's log. c has the receiver's checkpoint, from
-// raft.Admitted or Node.Adopt.
+// Enlist turns a copy of another member's files (Broker.Link) in opts.Dir into a member's log, by adding Raft's state to its snapshot. c has
+// that state for the receiving member, as raft.Admitted or Node.Adopt returns it.
 func Enlist(opts Options, c Clone) error {
 	opts = opts.withDefaults()
 	dirs := opts.directories()
@@ -140,6 +140,7 @@ func Reset(opts Options) (end log.Position, err error) {
 	if member, err := IsMember(opts); err != nil || !member {
 		return end, cmp.Or(err, error(errs.New(errs.Invalid, "the log in %s does not belong to a member of a cluster", opts.Dir)))
 	}
+	// The log is opened as a member that never runs, only to replay its whole journal.
 	opts.Cluster = &Cluster{Self: log.Member{Level: math.MaxInt}}
 	b, err := Open(opts)
 	if err != nil {

@@ -11,7 +11,8 @@ import (
 )
 
 // The committer is the goroutine that makes ordered appends durable, by group commit: it takes everything that the sequencer has queued and
-// passes it to a writer, and the next group gathers meanwhile. Durable items are then published to readers (publish).
+// passes it to a writer, and the next group gathers meanwhile. An item is one append or other change of the log's state. Durable items are
+// then published to readers (publish).
 //
 // A checkpoint bounds the replay after a restart. It has four steps: requestCheckpoint asks for it, writeOutLoop prepares it by starting the
 // writeback of segments, the committer freezes the durable state between two writes of the journal, and the flusher saves
@@ -36,7 +37,8 @@ func replayWork(e *log.Entry, size int64) int64 { return size + batchWork*int64(
 
 // writer makes what the committer has gathered durable: in the journal of a single node, or on a majority of members.
 type writer interface {
-	// write takes over the first n items, and ensures that each is published or refused. An error stops the log.
+	// write takes over the first n items, which were queued under the leadership l, and ensures that each is published or refused. An error
+	// stops the log.
 	write(items []*item, l *leadership) (n int, err error)
 	// idle is called once after each burst, and finish after the last write of a clean end.
 	idle() error
@@ -76,7 +78,9 @@ func (b *Broker) commitLoop(ctx context.Context, failed <-chan struct{}, w write
 
 // commitQueued writes the queued appends, as many at a time as fit, until the sequencer's queue is empty.
 func (b *Broker) commitQueued(w writer, failed <-chan struct{}) (wrote bool, err error) {
-	for items, l := b.sequencer.take(); len(items) > 0; wrote = true {
+	items, l := b.sequencer.take()
+	for len(items) > 0 {
+		wrote = true
 		n, err := w.write(items, l)
 		if err != nil {
 			return true, err

@@ -78,7 +78,7 @@ func (c *cleaner) compactPartition(ctx context.Context, t *log.Topic, p log.Part
 	if store == nil || !c.isCompacted(t) {
 		return nil
 	}
-	rows, known := c.broker.opts.Rows(ctx, *t)
+	rows, known := c.broker.opts.Rows(ctx, *t)               // rows is nil for a topic that is compacted by its keys.
 	if !known || rows == nil && t.ID == log.CatalogTopicID { // the keys of the catalog do not say which records replace others
 		return nil
 	}
@@ -106,8 +106,8 @@ func (c *cleaner) compactPartition(ctx context.Context, t *log.Topic, p log.Part
 		return err
 	}
 	kept := c.broker.removableThrough()
-	if t.ID == log.CatalogTopicID {
-		kept = min(kept, c.broker.removableThroughAt(c.broker.opts.Cut(t.ID), true), c.broker.durable.beforeDropped())
+	if t.ID == log.CatalogTopicID { // The catalog is compacted only up to the Position that Options.Cut returns.
+		kept = min(kept, c.broker.settledAt(c.broker.opts.Cut(t.ID)), c.broker.durable.beforeDropped())
 	}
 	if !r.chooseSegments(infos, cleaned, kept, bounds.Stable) {
 		return nil
@@ -131,7 +131,7 @@ func (c *cleaner) compactPartition(ctx context.Context, t *log.Topic, p log.Part
 	if err != nil {
 		return err
 	}
-	c.broker.durable.evictBelow(p, r.upTo)
+	c.broker.durable.evictBelow(p, r.upTo) // Readers would otherwise still get the removed records from memory.
 	groups := r.groups()
 	for i, group := range groups {
 		rewritten, err := c.rewrite(ctx, p, store, &r, group)
@@ -234,7 +234,8 @@ func (r *compaction) throttle(ctx context.Context) error {
 }
 
 // chooseSegments selects the closed segments that may be compacted, and reports whether min.cleanable.dirty.ratio or max.compaction.lag.ms makes
-// their compaction due.
+// their compaction due. cleaned is the clean offset, kept the sequence of the newest append that no pin needs, and stable the last
+// stable offset.
 func (r *compaction) chooseSegments(infos []segment.Info, cleaned int64, kept uint64, stable int64) bool {
 	lag, longest := r.topic.Number("min.compaction.lag.ms"), r.topic.Number("max.compaction.lag.ms")
 	now := r.now.UnixMilli()
@@ -339,7 +340,7 @@ func (r *compaction) groups() (groups [][]int64) {
 	room := min(r.topic.Number("segment.bytes"), maxMergedSegmentBytes)
 	size, first := int64(0), int64(0)
 	for i, s := range r.files {
-		if i == 0 || size+s.Size > room || s.Next-first > 1<<31-1 {
+		if i == 0 || size+s.Size > room || s.Next-first > math.MaxInt32 {
 			groups = append(groups, nil)
 			size, first = 0, s.Base
 		}
@@ -398,7 +399,7 @@ func (r *compaction) filterBatch(b record.Batch) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	if tombstones && !stamped {
+	if tombstones && !stamped { // Only the first pass could tell that a tombstone stays. A second pass writes the batch's delete horizon.
 		now := r.now.UnixMilli()
 		if p, err = record.Filter(b, &r.it, now+min(r.topic.Number("delete.retention.ms"), math.MaxInt64-now), keep); err != nil {
 			return nil, err
@@ -439,7 +440,8 @@ func (d *durable) lastWrites(p log.Partition) map[int64]lastWrite {
 	if ps := d.mu.state.partitions[p]; ps != nil {
 		for id, k := range ps.producers {
 			w := k.batches[len(k.batches)-1]
-			out[id] = lastWrite{w.offset + int64(uint32(w.last-w.first)&0x7fffffff), k.epoch}
+			lastOffsetDelta := uint32(w.last-w.first) & 0x7fffffff // Kafka's sequences wrap at 2^31.
+			out[id] = lastWrite{w.offset + int64(lastOffsetDelta), k.epoch}
 		}
 	}
 	return out

@@ -9,11 +9,14 @@ import (
 	"github.com/miracledb/miracledb/log/record"
 )
 
-// rowCompaction extends the compaction of one partition (compact.go) to a table's topic. Records are then identified by the
-// row that they change, whose name log.Rows supplies, instead of by their keys. As in Kafka, the dirty part is what no earlier compaction has
-// covered. Replaying the compacted partition must give the same rows, so it keeps each record that changes no row, and the record
-// of each row that took effect last. That need not be the record with the highest offset, because the records of a transaction take effect
-// with its commit marker.
+// rowCompaction extends the compaction of one partition (compact.go) to a table's topic. A record is identified by the name of the row that
+// it changes: bytes that log.Rows derives from the record, and that take the place of its key. The name may depend on the table's definition,
+// and so on the Position at which the record took effect. As in Kafka, the dirty part begins at the clean offset, where earlier
+// compactions ended.
+//
+// Replaying the compacted partition must give the same rows. So each record stays that changes no row, and so does the record of each row
+// that took effect last. That need not be the record with the highest offset, because a transaction's records take effect with its
+// commit marker.
 type rowCompaction struct {
 	broker     *Broker
 	compaction *compaction
@@ -43,9 +46,9 @@ type txnEffect struct {
 }
 
 func newRowCompaction(b *Broker, r *compaction, rows log.Rows, start int64) *rowCompaction {
-	return &rowCompaction{broker: b, compaction: r, rows: rows, start: start,
-		ignoresPosition: rows.Alike(log.Position{}, log.Position{Epoch: math.MaxUint32, Sequence: math.MaxUint64}),
-		open:            map[int64]int64{}, effects: map[int64][]txnEffect{}, bulks: map[int64]bool{}}
+	first, last := log.Position{}, log.Position{Epoch: math.MaxUint32, Sequence: math.MaxUint64}
+	return &rowCompaction{broker: b, compaction: r, rows: rows, start: start, ignoresPosition: rows.Alike(first, last),
+		open: map[int64]int64{}, effects: map[int64][]txnEffect{}, bulks: map[int64]bool{}}
 }
 
 // buildOffsetMap finds the record that took effect last for each row among the records not compacted before. It scans the compacted records too,
@@ -91,7 +94,7 @@ func (w *rowCompaction) buildOffsetMap(ctx context.Context) error {
 
 // handleMarker handles a transaction marker. If it commits, the records of its transaction take effect here. If their keys do not all fit, the
 // transaction stays unchanged in this compaction, and the next one begins with its marker. A transaction that is too large even for a
-// compaction of its own is skipped instead, after the records that fit have replaced older ones.
+// compaction of its own (alone) would block all progress. Its records that fit replace older ones, and the next compaction begins after it.
 func (w *rowCompaction) handleMarker(ctx context.Context, marker record.Batch, dirty bool) error {
 	first, begun := w.open[marker.ProducerID]
 	delete(w.open, marker.ProducerID)

@@ -10,7 +10,7 @@ import (
 // A backup that has the stores at some Position need not copy the segments whose records those stores already contain. Such segments are
 // called covered. This file finds them, and lets a restore open the log without them.
 
-// Prefix is the oldest segments of one partition in a copy of the log's files (Linked).
+// Prefix lists the covered segments of one partition, which are its oldest, in a copy of the log's files (Linked).
 type Prefix struct {
 	Partition log.Partition
 	// End is the offset after their last record.
@@ -21,7 +21,7 @@ type Prefix struct {
 // Covered returns, for each partition that has any, the segments whose records have all taken effect at or before a Position. A reader
 // in log order that has reached that Position never needs them.
 func (b *Broker) Covered(l *Linked, at log.Position) (prefixes []Prefix) {
-	settled := b.removableThroughAt(at, true)
+	settled := b.settledAt(at)
 	for p, files := range l.segments {
 		_, index := b.keys.get(p)
 		isIndexIncomplete := index != nil && !l.indexed[p]

@@ -49,7 +49,7 @@ func (e *tailEntry) memory() int64 {
 	return e.size + entryMemory + int64(len(e.entry.Batches))*batchMemory
 }
 
-// partitionView is where the records of a partition are.
+// partitionView has the two places from which a partition is read: its segments, and its batches in the tail.
 type partitionView struct {
 	store *segment.Store
 	tail  []tailBatch

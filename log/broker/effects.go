@@ -77,10 +77,10 @@ func (e *effectFinder) appendOf(offset int64) (log.Effect, error) {
 	} else if err != nil {
 		return log.Effect{}, err
 	}
-	header, err1 := e.broker.headerOf(at.Sequence)
-	following, err2 := e.broker.commits.Read(at.Sequence, segment.SequenceStride)
+	header, headerErr := e.broker.headerOf(at.Sequence)
+	following, readErr := e.broker.commits.Read(at.Sequence, segment.SequenceStride)
 	e.remember(following)
-	return log.Effect{Partition: e.partition, Position: at, BySQL: header.Txn != 0}, errors.Join(err1, err2)
+	return log.Effect{Partition: e.partition, Position: at, BySQL: header.Txn != 0}, errors.Join(headerErr, readErr)
 }
 
 func (e *effectFinder) remember(appends []commits.Commit) {

@@ -31,7 +31,8 @@ const (
 	eventEvicted    eventKind = 9 // from log.LevelChecked on
 )
 
-// producerIDsAllocated allocates all producer ids below it.
+// producerIDsAllocated allocates all producer ids below it. It has an item kind of its own in the journal (kindProducerIDs), which
+// encodeEvents writes, so it has no eventKind and encodes nothing itself.
 type producerIDsAllocated int64
 
 func (ids producerIDsAllocated) apply(s *state)    { s.producerIDs = max(s.producerIDs, int64(ids)) }

@@ -41,7 +41,8 @@ type recordExpect struct {
 	partition int32
 }
 
-// readKeys sets pt.read to the keys and conditions of the records in batches, if their topic has a key index or allows conditions.
+// readKeys sets pt.read to the keys and conditions of the records in batches, if their topic has a key index or allows conditions. indexed
+// asks for the keys even if the topic has turned its index off, because the index is dropped only later.
 func (pt *batchInfo) readKeys(t *log.Topic, indexed bool, batches []byte) error {
 	conditional := t.Enabled(log.ConfigConditional)
 	indexed = indexed || t.Enabled(log.ConfigKeyIndex)
@@ -62,8 +63,7 @@ func (pt *batchInfo) readKeys(t *log.Topic, indexed bool, batches []byte) error 
 		if err := it.Reset(b); err != nil {
 			return err
 		}
-		index := 0
-		for ; it.Next(); index++ {
+		for it.Next() {
 			r := it.Record()
 			delta := int32(base + r.Offset - b.BaseOffset)
 			if conditional && len(r.Headers) > 0 {
@@ -167,8 +167,8 @@ type unindexedKeys struct {
 	flushed func() uint64 // sequence up to which the index has everything
 	// broker has the aborted transactions that are durable; the sequencer's state has the others.
 	broker  *Broker
-	entries map[partitionKey][]keys.Entry
-	order   []pendingKey
+	entries map[partitionKey][]keys.Entry // oldest first
+	order   []pendingKey                  // one for each entry, in the order of the appends
 }
 
 type pendingKey struct {
@@ -328,7 +328,8 @@ func (q *sequencer) checkHeaders(o *topics.Overlay, it *item, unmet []log.Unmet)
 		topic log.TopicID
 		name  keys.Name
 	}
-	next, before := map[log.Partition]int64{}, map[topicKey]lastRecord{} // next offsets and last records after the parts checked so far
+	// These are the partitions' next offsets and the keys' last records, as the earlier records of this append would leave them.
+	next, before := map[log.Partition]int64{}, map[topicKey]lastRecord{}
 	for i := range it.parts {
 		pb, read := &it.entry.Batches[i], it.parts[i].read
 		base, again := next[pb.Partition]
@@ -344,9 +345,11 @@ func (q *sequencer) checkHeaders(o *topics.Overlay, it *item, unmet []log.Unmet)
 			before[topicKey{pb.Partition.Topic, k.name}] = lastRecord{partition: pb.Partition.Index, Entry: keys.Entry{Offset: base + int64(k.delta)}}
 		}
 		for _, e := range read.expect {
-			for ; len(rest) > 0 && rest[0].delta < e.delta; rest = rest[1:] {
+			for len(rest) > 0 && rest[0].delta < e.delta {
 				note(rest[0])
+				rest = rest[1:]
 			}
+			// u describes the condition, and is reported only if the condition does not hold.
 			u := log.Unmet{Expect: log.Expect{Partition: pb.Partition, NextOffset: e.want}, Record: int(e.delta), Index: i, Actual: base + int64(e.delta)}
 			holds, err := u.Actual == e.want, error(nil)
 			if e.key != nil {

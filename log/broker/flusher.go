@@ -69,10 +69,10 @@ type flusher struct {
 	// working guards the fields from here to obsolete. The committer holds it while it writes large batches (once.go).
 	working sync.Mutex
 	stores  map[log.Partition]*segment.Store
-	touched map[log.Partition]*segment.Store
+	touched map[log.Partition]*segment.Store // the stores that the next flush must visit
 	// unclaimed has the partition directories that recovery has found without a store. Their first batches came after the snapshot.
 	unclaimed map[string]bool
-	newDirs   bool
+	newDirs   bool // a partition's directory was created, and its parent is not synced yet
 	// wantsReferenceVersion asks for snapshots of referenceVersion, which keeps out releases that cannot read a journal with references to segments
 	// (once.go). hasReferenceVersion says that the last snapshot has that version.
 	wantsReferenceVersion, hasReferenceVersion bool
@@ -110,7 +110,7 @@ func (f *flusher) poke() {
 
 func (f *flusher) queueCheckpoint(c *checkpoint) {
 	f.mu.Lock()
-	// The new checkpoint replaces a queued one that the flusher has not begun.
+	// The flusher may be saving the first checkpoint in the queue. The new checkpoint replaces a second one.
 	if n := len(f.mu.checkpoints); n > 1 {
 		c.waiters = append(c.waiters, f.mu.checkpoints[n-1].waiters...)
 		f.mu.checkpoints = f.mu.checkpoints[:n-1]
@@ -217,6 +217,7 @@ func (f *flusher) run() error {
 	for {
 		f.runTasks()
 		c, ended, clean := f.nextCheckpoint()
+		// With little to flush, wait for more appends to gather.
 		if c == nil && !ended && f.budget.usedBytes() < min(flushBytes, f.budget.limit)/2 {
 			pace.Reset(flushInterval)
 			<-pace.C
@@ -244,7 +245,7 @@ func (f *flusher) run() error {
 		}
 		if ended {
 			if clean {
-				f.wantsReferenceVersion = false // no entry follows
+				f.wantsReferenceVersion = false // No journal entry follows this snapshot, so none can refer to a segment.
 				err := f.save(f.finalCheckpoint())
 				if err != nil && isOutOfResources(err) {
 					err = nil
@@ -317,6 +318,7 @@ func (f *flusher) write(entries []tailEntry) error {
 	return nil
 }
 
+// add appends the batches of one entry to their stores, and then the entry to the commit index. A retry skips the batches in f.refs.
 func (f *flusher) add(t *tailEntry) error {
 	e := &t.entry
 	for i := len(f.refs); i < len(e.Batches); i++ {
@@ -346,10 +348,11 @@ func (f *flusher) add(t *tailEntry) error {
 // segmentBatch describes batch i of an append.
 func (f *flusher) segmentBatch(e *log.Entry, parts []batchInfo, i int) segment.Batch {
 	pb, pt := &e.Batches[i], &parts[i]
-	roll := f.topicSettings[pb.Partition.Topic]
+	settings := f.topicSettings[pb.Partition.Topic]
 	return segment.Batch{
 		Bytes: pb.Batch, Base: pb.BaseOffset, Records: pb.Records, MaxTimestamp: pt.maxTimestamp, Sequence: e.Position.Sequence,
-		Time: e.Time.UnixNano(), MaxBytes: roll.bytes, MaxAge: roll.age, FromZero: pt.fromZero, Checked: pt.checked, Written: pt.written,
+		Time: e.Time.UnixNano(), MaxBytes: settings.bytes, MaxAge: settings.age,
+		FromZero: pt.fromZero, Checked: pt.checked, Written: pt.written,
 	}
 }
 
@@ -475,12 +478,11 @@ func (f *flusher) save(c *checkpoint) error {
 	return f.purge(gone)
 }
 
-// compactionProgress says that a partition has no trace of the aborted transactions that ended before the offset below, either in its
-// segments or in its key index. It is taken from a saved snapshot, so a restart cannot bring those records back. keys is nil without a key
-// index.
+// compactionProgress is how far a partition is compacted according to a saved snapshot, so that a restart cannot undo it.
 type compactionProgress struct {
+	// Neither the segments nor the key index has a record of an aborted transaction that ended before the offset below.
 	below int64
-	keys  *partitionKeyIndex
+	keys  *partitionKeyIndex // the key index to which that applies, or nil
 }
 
 // noteCleaned records how far each partition is compacted according to the snapshot that was just saved.

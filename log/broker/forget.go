@@ -18,7 +18,7 @@ func (c *cleaner) dropCompactedAborted() error {
 	b := c.broker
 	for p, one := range b.flusher.cleanedTo() {
 		below := min(one.below, b.durable.tailBegin(p))
-		known, _, err := b.abortedIn(p, 0, below, 1)
+		known, _, err := b.abortedIn(p, 0, below, 1) // The oldest transaction shows whether there is anything to drop.
 		if err != nil {
 			return err
 		}
@@ -47,7 +47,7 @@ func (c *cleaner) dropExpiredAborted() {
 // the start that the partition had at the lowest pin, not counting backups. The leader moves the start without regard to this member's
 // readers, which may lag, and a relation that was declared before the move still reads the records below it.
 func (b *Broker) startsAtLowestPin() map[log.Partition]int64 {
-	pin, pinned := b.pins.lowestOf(false)
+	pin, pinned := b.pins.lowestExceptBackups()
 	d := b.durable
 	d.mu.RLock()
 	defer d.mu.RUnlock()
@@ -60,6 +60,7 @@ func (b *Broker) startsAtLowestPin() map[log.Partition]int64 {
 	if b.member == nil || !pinned {
 		return starts
 	}
+	// Undo the moves after the pin, newest first. ahead has the partitions whose last move before the pin is still to be found.
 	ahead := map[log.Partition]bool{}
 	for _, m := range slices.Backward(d.mu.state.history.Moves) {
 		switch {

@@ -7,8 +7,8 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// frozenState is a copy-on-write snapshot of a state. It is taken under durable.mu, which all readers and writers need, and encoded without that
-// lock, because encoding takes half a second with 100,000 producers.
+// frozenState is a copy-on-write copy of the log's state, for a checkpoint. It is taken under durable.mu, which all readers and writers need.
+// It is encoded later, without that lock, because encoding takes half a second with 100,000 producers.
 type frozenState struct {
 	head       []byte // the encoded fields that precede the partitions
 	partitions []frozenPartition
@@ -17,7 +17,7 @@ type frozenState struct {
 	txns       int    // the number of ongoing and idle ids
 	properties *log.Properties
 	history    log.History
-	encoded    []byte
+	encoded    []byte // the result of encode, which then replaces all other fields
 }
 
 type frozenPartition struct {
@@ -55,6 +55,7 @@ func (p *partitionState) unshareMaps() {
 
 // clone returns an independent copy of the state. The sequencer gets one at startup, and whenever it is reverted to the durable state.
 func (s *state) clone() *state {
+	// The partitions are copied on write. Everything else is copied by encoding and decoding it.
 	f := s.freeze()
 	partitions := f.partitions
 	f.partitions = nil

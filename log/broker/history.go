@@ -60,7 +60,7 @@ func decodeTimedEvent(d *decoder) timedEvent {
 
 func (s *state) stamp(ns int64) log.Stamp { return log.Stamp{After: s.sequence, Time: unixNano(ns)} }
 
-// noteResumed dates the first append after a restore.
+// noteResumed records the current commit time in the last restore (log.Fork), if this is the first append after it.
 func (s *state) noteResumed() {
 	if n := len(s.history.Forks); n > 0 && s.history.Forks[n-1].Resumed.IsZero() {
 		s.history.Forks = slices.Clone(s.history.Forks) // readers may hold the list

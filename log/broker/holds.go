@@ -50,7 +50,7 @@ func (b *Broker) Holds() (holds []log.Hold) {
 	return holds
 }
 
-// heldBytes is the size of the segments that a pin keeps from being removed, as Usage counts them.
+// heldBytes is the size of the expired segments and dropped topics that a pin at a sequence keeps from being removed.
 func (b *Broker) heldBytes(pin uint64) (n int64) {
 	for _, u := range b.usage("", pin, pin) {
 		n += u.Held
@@ -136,6 +136,7 @@ func (m *member) changeHold(ctx context.Context, h holdChanged) error {
 	}
 }
 
+// orderHold runs on the leader. It decodes a holdChanged event, and returns once that is durable.
 func (m *member) orderHold(ctx context.Context, request []byte) ([]byte, error) {
 	if len(request) == 0 {
 		return nil, errBody

@@ -36,7 +36,7 @@ type batchInfo struct {
 	transactional bool
 	marker        marker
 	read          *parsedRecords // nil if the records' keys and headers are not needed
-	// checked says that maxTimestamp is known to match the records, because this release has admitted or built the batches.
+	// checked says that maxTimestamp is known to match the records. Earlier releases stored the client's claim without a check.
 	checked bool
 	// fromZero marks a restored first batch whose partition starts at offset 0.
 	fromZero bool
@@ -108,12 +108,14 @@ func recoverItem(e log.Entry) (*item, error) {
 func validateProduced(b *record.Batch) error { return b.ValidateProduced() }
 func skipValidation(*record.Batch) error     { return nil }
 
+// inspectBatch parses the record batches of it.entry.Batches[i], and fills in that element's Records and it.parts[i]. It adds their bytes to
+// it.size, and any changes of topics to it.topics.
 func (it *item) inspectBatch(i int, parse func([]byte) (record.Batch, []byte, error), validate func(*record.Batch) error) error {
 	pb, pt := &it.entry.Batches[i], &it.parts[i]
 	pt.producer.id = -1
 	it.size += int64(len(pb.Batch))
 	pb.Records = 0
-	first := true
+	first := true // The loop runs at least once, so that an empty batch fails to parse.
 	for rest := pb.Batch; len(rest) > 0 || first; first = false {
 		b, next, err := parse(rest)
 		if err == nil {
@@ -156,7 +158,7 @@ func (it *item) inspectBatch(i int, parse func([]byte) (record.Batch, []byte, er
 func (it *item) assignPosition(s *state, now int64) {
 	it.entry.Position = log.Position{Epoch: s.epoch, Sequence: s.sequence + 1}
 	it.entry.Time = time.Unix(0, now).UTC()
-	var placed map[log.Partition]int64
+	var placed map[log.Partition]int64 // the next offsets so far, because an append may name a partition several times
 	if len(it.entry.Batches) > 1 {
 		placed = make(map[log.Partition]int64, len(it.entry.Batches))
 	}

@@ -42,7 +42,7 @@ type keyIndex struct {
 
 // partitionKeyIndex is the state of one partition's key index.
 type partitionKeyIndex struct {
-	mark  keys.Mark
+	mark  keys.Mark     // the partition's start and clean offsets when the index was built or last trimmed
 	built chan struct{} // closed when the entries are complete
 	lost  bool          // the index was lost after records had expired, so it lacks their keys
 }
@@ -65,7 +65,8 @@ func newKeyIndex(fs vfs.FS, dir string) *keyIndex {
 // open opens the files, and replaces damaged ones with an empty index.
 func (k *keyIndex) open() error {
 	x, err := keys.Open(keys.Options{FS: k.fs, Dir: k.dir})
-	built, begun := map[log.Partition]keys.Mark(nil), map[log.Partition]bool(nil)
+	var built map[log.Partition]keys.Mark // the partitions whose entries are complete
+	var begun map[log.Partition]bool      // the partitions whose build has begun, each with its value of lost
 	if err == nil {
 		built, err = x.Built()
 	}
@@ -115,7 +116,8 @@ func (k *keyIndex) recover(s *state) error {
 	defer k.mu.Unlock()
 	for p, ps := range indexed {
 		if k.mu.partitions[p] == nil {
-			if err := k.beginLocked(p, ps.start > 0 || ps.clean > 0); err != nil {
+			hasLostRecords := ps.start > 0 || ps.clean > 0
+			if err := k.beginLocked(p, hasLostRecords); err != nil {
 				return err
 			}
 		}
@@ -133,7 +135,8 @@ func (k *keyIndex) beginLocked(p log.Partition, lost bool) error {
 	return nil
 }
 
-// get returns the index, or nil if it has no files, and the state of the partition, or nil if the partition is not indexed.
+// get returns the index, or nil if it has no files, and the state of the partition, or nil if the partition is not indexed. A caller that
+// needs only the index passes the zero Partition.
 func (k *keyIndex) get(p log.Partition) (*keys.Index, *partitionKeyIndex) {
 	k.mu.RLock()
 	defer k.mu.RUnlock()
@@ -280,7 +283,8 @@ func (b *Broker) buildPartition(ctx context.Context, p log.Partition, one *parti
 		return nil // dropped
 	}
 	// Wait until the records are in segments, because a copy of the index (Link) must have no entry that its snapshot's segments lack.
-	for durable := b.End().Sequence; bounds.Start < bounds.End && b.durable.flushedTo() < durable; {
+	durable := b.End().Sequence
+	for bounds.Start < bounds.End && b.durable.flushedTo() < durable {
 		clock.Sleep(ctx, flushInterval)
 		if ctx.Err() != nil {
 			return ctx.Err()
@@ -359,7 +363,8 @@ func (b *Broker) trimKeys(ctx context.Context) {
 			undone, err := b.durable.entryAborted(x, p, e)
 			return !undone, err
 		}
-		if x.Trim(p, bounds.Start, bounds.Clean, rows == nil, isEffective, ctx.Err) == nil { // after an error the next tick retries
+		isCompactedByKey := rows == nil
+		if x.Trim(p, bounds.Start, bounds.Clean, isCompactedByKey, isEffective, ctx.Err) == nil { // after an error the next tick retries
 			one.mark = keys.Mark{Start: bounds.Start, Clean: bounds.Clean}
 		}
 	}
@@ -449,7 +454,8 @@ func (b *Broker) keyOffsets(x *keys.Index, p log.Partition, name keys.Name, belo
 			return nil, err
 		}
 		if !aborted {
-			found, below = append(found, e.Offset), e.Offset
+			found = append(found, e.Offset)
+			below = e.Offset // newestFirst may yield this entry again
 		}
 	}
 	return found, nil

@@ -13,7 +13,8 @@ import (
 )
 
 // This file finds the last record of a key, for the conditions in expect.go. That is the record that was appended last, to any partition of
-// the topic, even if it has expired. Records of aborted transactions do not count.
+// the topic, even if it has expired. Records of aborted transactions do not count. The search covers the key index on disk, and the keys of
+// the newer appends, which the sequencer holds in unindexedKeys.
 
 // lastRecord is the last record of a key in one partition.
 type lastRecord struct {
@@ -171,6 +172,7 @@ func (b *Broker) warmKey(ctx context.Context, topic log.TopicID, name keys.Name)
 	return err
 }
 
+// warmEntries reads a key's entries in one partition, newest first, up to the first that is not aborted, as lastIn will.
 func (b *Broker) warmEntries(x *keys.Index, p log.Partition, name keys.Name) error {
 	for e, err := range x.Newest(p, name, math.MaxInt64) {
 		aborted := false
@@ -209,6 +211,7 @@ func (d *durable) entryAborted(x *keys.Index, p log.Partition, e keys.Entry) (bo
 		return false, nil
 	}
 	// The log's list is read first, because a transaction that leaves it meanwhile has been copied to the key index by then.
+	// The list answers nothing below abortedFloor, so the query reaches at least that far.
 	txns, _, err := d.abortedIn(p, e.Offset, max(e.Offset, d.abortedFloor(p))+1, math.MaxInt)
 	if err != nil || slices.ContainsFunc(txns, func(t log.AbortedTxn) bool { return t.Producer == e.Producer && t.First <= e.Offset }) {
 		return err == nil, err

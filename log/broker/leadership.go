@@ -9,7 +9,7 @@ import (
 
 // In a cluster only the Raft leader may write, and a write that was begun in one term must not slip into a later term. This file ties each
 // write to its term, and implements log.Replicated. It also keeps a follower's sequencer, the stage that checks appends and assigns their
-// offsets, up to date, so that the follower can lead at once.
+// offsets, up to date, so that the follower can lead at once. A handle is a Broker that shares the log's state, and writes under one term.
 
 // leadership is the state of one term in which this node leads. Every write names its leadership, and the sequencer accepts only the current
 // one. A single node has one leadership, which never ends. On a member, only the handles of terms (log.Role) have one that is ever current.
@@ -135,7 +135,7 @@ func (q *sequencer) applyReplicated(term uint64, items []*item) error {
 func (q *sequencer) readKeysLocked(it *item) {
 	o := &topics.Overlay{Set: q.mu.state.topics}
 	for i := range it.topics {
-		_ = o.Check(&it.topics[i])
+		_ = o.Check(&it.topics[i]) // Check adds the append's own changes of topics to o. The leader has validated them.
 	}
 	for i := range it.entry.Batches {
 		pb := &it.entry.Batches[i]

@@ -18,7 +18,7 @@ import (
 // Backups and new members of a cluster need a consistent copy of a running log. Link provides one: it waits for a checkpoint, and hard-links
 // that checkpoint's files into another directory before the flusher can change them.
 
-// waiter waits for a checkpoint that begins after it has asked.
+// waiter is a caller that waits for the next checkpoint to begin and become durable.
 type waiter struct {
 	// saved runs in the flusher once the checkpoint is durable, before any file changes again.
 	saved func(*checkpoint, *snapshot) error
@@ -123,7 +123,9 @@ func (b *Broker) Link(ctx context.Context, dir string) (l Linked, err error) {
 		l.Member = Clone{Checkpoint: saved.member.Checkpoint, Holds: maps.Clone(saved.pins)}
 		maps.DeleteFunc(l.Member.Holds, func(holder string, _ log.Position) bool { return !strings.HasPrefix(holder, log.HoldPrefix) })
 	}
-	saved.journal, saved.pins, saved.member, saved.allowsReferences = journal.Place{Index: saved.journal.Index}, nil, nil, false
+	// The copy gets a snapshot of its own: that of a single node without pins, whose journal has yet to be created.
+	saved.journal = journal.Place{Index: saved.journal.Index}
+	saved.pins, saved.member, saved.allowsReferences = nil, nil, false
 	data, dirs := saved.encode(s.freeze().encode()), to.directories()
 	l.Files = append(l.Files, vfs.Extent{Path: snapshotName(to.FS, dirs.state, 1), Size: int64(len(data))})
 	if err := to.FS.MkdirAll(dirs.state, 0o700); err != nil {

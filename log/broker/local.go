@@ -55,7 +55,7 @@ func (w *localWriter) writeGroup(term uint64, items []*item) (n int, err error) 
 			return j.Write(term, p)
 		})
 	}
-	if written := countWritten(items[:n]); written > 0 {
+	if written := countWritten(items[:n]); written > 0 { // The entry only refers to the batches that their segments have already (once.go).
 		p, err := encodeReferring(w.begin()[:journal.EntryHeaderSize], items[:n], written)
 		if err != nil {
 			return n, err

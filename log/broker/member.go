@@ -20,13 +20,16 @@ const (
 	undecidedTimeout = 5 * time.Second
 	// tolerableLag is how far the best follower's tables may lag before writers are slowed down. A failover would take that long.
 	tolerableLag = 5 * time.Second
-	// longestPause bounds that delay for each append, so that a stuck follower cannot stop the cluster.
+	// Each append waits for 1/lagPerPause of the lag beyond tolerableLag.
+	lagPerPause = 20
+	// longestPause bounds that delay, so that a stuck follower cannot stop the cluster.
 	longestPause = 500 * time.Millisecond
 )
 
 // member connects the log to Raft. It is Raft's state machine (raft.Machine), and also the committer's writer (proposals.go). When this node
-// becomes the leader, Changed creates a leadership and the handle through which it writes. Apply publishes committed entries to readers. A
-// follower applies them to the sequencer too, so that it can lead as soon as it is elected.
+// becomes the leader, Changed creates a leadership, which is the state of that term, and a handle: a Broker that writes only during that
+// term. Apply publishes committed entries to readers. A follower applies them to the sequencer too, so that it can lead as soon as it is
+// elected.
 type member struct {
 	broker *Broker // the log itself, not a handle
 	node   *raft.Node
@@ -81,7 +84,7 @@ func (m *member) run(ctx context.Context, flusherFailed <-chan struct{}) error {
 	err := m.broker.commitLoop(ctx, running.Done(), m)
 	stop()
 	wg.Wait()
-	m.Changed(raft.State{})
+	m.Changed(raft.State{}) // This ends the leadership, if there is one.
 	m.mu.Lock()
 	if m.mu.undecidedTimer != nil {
 		m.mu.undecidedTimer.Stop()
@@ -99,10 +102,13 @@ func (m *member) run(ctx context.Context, flusherFailed <-chan struct{}) error {
 func (m *member) watch(ctx, running context.Context, flusherFailed <-chan struct{}) {
 	ticker := time.NewTicker(quietPeriod)
 	defer ticker.Stop()
-	for ending, deadline := ctx.Done(), (<-chan time.Time)(nil); ; {
+	ending := ctx.Done()
+	var deadline <-chan time.Time
+	for {
 		select {
 		case <-ticker.C:
-			m.pause.Store(int64(min((m.node.FollowerLag()-tolerableLag)/20, longestPause)))
+			excessLag := m.node.FollowerLag() - tolerableLag
+			m.pause.Store(int64(min(excessLag/lagPerPause, longestPause)))
 			m.broker.clock.confirm(m.node.ClockConfirmed)
 		case <-ending:
 			ending, deadline = nil, time.After(stopTimeout)
@@ -144,7 +150,7 @@ func (m *member) Changed(s raft.State) {
 	}
 	role := &m.mu.role
 	role.Leads, role.Leader = s.Leads, log.Member{}
-	if s.Self != 0 {
+	if s.Self != 0 { // The zero State, with which run ends, leaves the last known term and members.
 		role.Term, role.Self, m.mu.members = s.Term, s.Self, s.Members
 		b.durable.damages.replicated.Store(len(s.Members) > 1)
 		b.clock.setClustered(len(s.Members) > 1)
@@ -204,6 +210,7 @@ func (m *member) apply(e *raft.Entry) error {
 	var items []*item
 	size := int64(0)
 	role, _ := m.role()
+	// The batches' maximum timestamps can be trusted only if the entry's leader is known to run a release that checks them.
 	checked := role.Term == e.Term && role.Leader.Level >= log.LevelChecked
 	err := b.decoder.decode(e.Term, e.Index, e.Payload, func(it *item) error {
 		for i := range it.parts {

@@ -15,9 +15,11 @@ import (
 )
 
 // Normally a batch is written twice: to the journal, and later to its segment. A single node writes large batches only once. It syncs them in
-// their segments first, and the journal entry then holds references instead of their bytes. The committer does the flusher's work meanwhile,
-// under flusher.working. It does so only while no checkpoint is pending, so any checkpoint that could remove such a segment also makes the
-// entry unnecessary. A member of a cluster keeps all bytes in its journal, from which Raft sends them.
+// their segments first, and the journal entry then holds references instead of their bytes. A member of a cluster keeps all bytes in its
+// journal, from which Raft sends them.
+//
+// Segments belong to the flusher, so the committer takes the lock flusher.working and does the flusher's work meanwhile. It does so only
+// while no checkpoint is pending. A checkpoint that removes such a segment therefore comes after the entry, which is then never replayed.
 
 const (
 	// referringVersion begins a payload with references. docs/internals/format/journal.md draws it.
@@ -78,7 +80,7 @@ func (w *localWriter) write(items []*item, _ *leadership) (n int, err error) {
 	f.working.Lock()
 	defer f.working.Unlock()
 	f.wantsReferenceVersion = true
-	if f.snapshotNumber > 0 && !f.hasReferenceVersion {
+	if f.snapshotNumber > 0 && !f.hasReferenceVersion { // First a snapshot must lock out the releases that cannot read references.
 		w.broker.requestCheckpoint()
 		return w.commit(items)
 	}
@@ -89,8 +91,8 @@ func (w *localWriter) write(items []*item, _ *leadership) (n int, err error) {
 	if n, err = w.commit(items); err != nil {
 		return n, err
 	}
-	err = f.catchUp() // The batches must be flushed before compaction or retention can close their segment.
-	for p := range large {
+	err = f.catchUp()      // The batches must be flushed before compaction or retention can close their segment.
+	for p := range large { // If the journal has refused the items, their bytes must leave the segments again.
 		if store := f.stores[p]; err == nil && store != nil && log.Failed(large[p][0].ticket) != nil {
 			err = store.DiscardAhead()
 		}
@@ -153,7 +155,8 @@ func countWritten(items []*item) (n int) {
 	return n
 }
 
-// encodeReferring appends the payload of items, with references for its written batches.
+// encodeReferring appends the payload of items: the number of references, their table, and an ordinary payload that lacks the bytes of the
+// written batches.
 func encodeReferring(p []byte, items []*item, written int) ([]byte, error) {
 	p = binary.BigEndian.AppendUint32(append(p, referringVersion), uint32(written))
 	refs, table := make([]reference, 0, written), len(p)
@@ -192,6 +195,7 @@ func (o Options) withResolvedReferences(visit func(journal.Entry) error) func(jo
 	}
 }
 
+// resolve turns p, which encodeReferring has written, back into an ordinary payload, and appends that to whole.
 func (o Options) resolve(whole, p []byte) ([]byte, error) {
 	if len(p) < 4 || int(binary.BigEndian.Uint32(p)) > len(p)/binary.Size(reference{}) {
 		return nil, errBody
@@ -206,7 +210,9 @@ func (o Options) resolve(whole, p []byte) ([]byte, error) {
 		if r.At < at || int(r.At) > len(rest) || len(whole)+int(r.Size) > int(limit.Journal) {
 			return nil, errBody
 		}
-		whole, at = append(append(whole, rest[at:r.At]...), make([]byte, r.Size)...), r.At
+		whole = append(whole, rest[at:r.At]...)
+		whole = append(whole, make([]byte, r.Size)...)
+		at = r.At
 		if err := segment.ReadAhead(o.segments(o.directories(), r.Partition), r.Place, whole[len(whole)-int(r.Size):], r.Sum); err != nil {
 			return nil, err
 		}

@@ -44,7 +44,7 @@ func Open(opts Options) (*Broker, error) {
 	b, err := recoverLog(opts, dirs)
 	if err == nil && opts.Cluster != nil && b.member == nil {
 		if err = b.bootstrapCluster(); err == nil {
-			b, err = recoverLog(opts, dirs)
+			b, err = recoverLog(opts, dirs) // The log has just become a member's, and is opened again as such.
 		}
 	}
 	if err != nil {
@@ -129,7 +129,8 @@ func recoverLog(opts Options, dirs directories) (_ *Broker, err error) {
 	if snap.member != nil {
 		err = b.openMember(snap.member)
 	} else {
-		b.journal, err = journal.Open(opts.journal(dirs), snap.journal, opts.withResolvedReferences(func(e journal.Entry) error { return b.replay(e.Term, e.Index, e.Payload) }))
+		replay := func(e journal.Entry) error { return b.replay(e.Term, e.Index, e.Payload) }
+		b.journal, err = journal.Open(opts.journal(dirs), snap.journal, opts.withResolvedReferences(replay))
 	}
 	if err != nil {
 		return nil, err
@@ -193,16 +194,34 @@ func checkNoPartitions(fs vfs.FS, dirs directories) error {
 
 // assemble builds a Broker and its components from the recovered state s, and starts nothing. held has the stored pins by name.
 func assemble(opts Options, dirs directories, s *state, held map[string]log.Position) *Broker {
-	b := &Broker{leadership: &leadership{}, brokerCore: &brokerCore{opts: opts, dirs: dirs, ended: make(chan struct{}), checkpointRequests: make(chan struct{}, 1),
-		durable: newDurable(s, int64(opts.TailBytes)/keptShare), budget: newBudget(int64(opts.TailBytes)), pins: newPins(held)}}
+	b := &Broker{leadership: &leadership{}, brokerCore: &brokerCore{
+		opts:               opts,
+		dirs:               dirs,
+		ended:              make(chan struct{}),
+		checkpointRequests: make(chan struct{}, 1),
+		durable:            newDurable(s, int64(opts.TailBytes)/keptShare),
+		budget:             newBudget(int64(opts.TailBytes)),
+		pins:               newPins(held),
+	}}
 	b.space.opts = &b.opts
 	b.clock, _ = opts.Clock.(*watchedClock)
 	b.keys = newKeyIndex(opts.FS, dirs.keys)
 	b.flusher = &flusher{
-		opts: opts, dirs: dirs, durable: b.durable, budget: b.budget, pins: b.pins,
-		wake: make(chan struct{}, 1), removing: make(chan struct{}, 1), stores: map[log.Partition]*segment.Store{}, touched: map[log.Partition]*segment.Store{},
-		appended: s.sequence, finalCheckpoint: b.freezeCheckpoint, removableThrough: b.removableThrough, keys: b.keys, removable: b.removableBelow,
-		release: func(c *checkpoint) []func() error { return b.journal.Release(c.place) },
+		opts:             opts,
+		dirs:             dirs,
+		durable:          b.durable,
+		budget:           b.budget,
+		pins:             b.pins,
+		keys:             b.keys,
+		wake:             make(chan struct{}, 1),
+		removing:         make(chan struct{}, 1),
+		stores:           map[log.Partition]*segment.Store{},
+		touched:          map[log.Partition]*segment.Store{},
+		appended:         s.sequence,
+		finalCheckpoint:  b.freezeCheckpoint,
+		removableThrough: b.removableThrough,
+		removable:        b.removableBelow,
+		release:          func(c *checkpoint) []func() error { return b.journal.Release(c.place) },
 	}
 	b.cleaner = &cleaner{broker: b, interval: opts.CleanInterval, clock: opts.Clock, damaged: map[log.Partition]bool{},
 		reported: map[log.Partition]string{}, fences: map[log.Partition]map[int64]lastWrite{}}

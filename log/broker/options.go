@@ -58,8 +58,9 @@ type Options struct {
 	// prevents the removal. Any goroutine may call it. It may be nil.
 	BeforeRemoval func(ctx context.Context, p log.Partition, below int64) error
 
-	// Cut returns the Position up to which an uncompacted topic loses its segments regardless of its retention, or zero for none. The catalog
-	// topic loses no segments, and is instead compacted up to its Position, as Rows says. Any goroutine may call Cut.
+	// Cut truncates topics whose old records the stores no longer need, such as those of tables. It returns the Position up to which an
+	// uncompacted topic loses its segments regardless of its retention, or zero for none. The catalog topic loses no segments, and is instead
+	// compacted up to its Position, as Rows says. Any goroutine may call Cut. It may be nil.
 	Cut func(log.TopicID) log.Position
 	// CutRoll bounds the age of the segments of the catalog, of log.TimeTopic and of topics without a cleanup policy, so that Cut finds
 	// closed segments.

@@ -20,8 +20,8 @@ const (
 type pauseDetector struct {
 	// mark returns the append that follows a pause, or nil.
 	mark  func(s *state, now int64) *item
-	last  int64
-	isDue bool
+	last  int64 // the last reading, in Unix nanoseconds
+	isDue bool  // a pause has ended, and its append is not queued yet
 }
 
 func (p *pauseDetector) note(now int64) {
@@ -37,11 +37,14 @@ func (b *Broker) watchPauses(ctx context.Context) {
 		return
 	}
 	q := b.sequencer
-	for runs := true; runs; runs = clock.Sleep(ctx, pauseCheckInterval) {
+	for {
 		q.mu.Lock()
 		q.mu.pauses.note(q.clock.Now().UnixNano())
-		q.mu.pauses.mark = b.markPause
+		q.mu.pauses.mark = b.markPause // It is set after the first reading, so that the start does not count as a pause.
 		q.mu.Unlock()
+		if !clock.Sleep(ctx, pauseCheckInterval) {
+			return
+		}
 	}
 }
 

@@ -67,6 +67,8 @@ func (m *member) write(items []*item, l *leadership) (int, error) {
 	return len(items), nil
 }
 
+// encodeProposals divides items among entries, and returns a proposal and a payload for each entry. An append above proposalSize gets an
+// entry of its own, and an append above most bytes is cut into several.
 func encodeProposals(items []*item, most int) (proposals []proposal, payloads [][]byte, err error) {
 	add := func(p []byte) error {
 		proposals, payloads = append(proposals, proposal{size: len(p)}), append(payloads, p)
@@ -145,7 +147,7 @@ func (m *member) applyOwn(e *raft.Entry) (own bool, err error) {
 	case e.Term != l.term:
 		m.supersede(l)
 		return false, nil
-	case len(e.Payload) == 0:
+	case len(e.Payload) == 0: // Raft's own entry neither begins nor completes an append.
 		m.advance(e, m.lastCompleteIndex == e.Index-1)
 		return true, nil
 	case len(l.proposed) == 0 || l.proposed[0].size != len(e.Payload):

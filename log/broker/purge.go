@@ -29,7 +29,8 @@ func (b *Broker) PurgeJournal(ctx context.Context) error {
 	if b.member != nil {
 		retire = b.member.node.RetireJournal
 	}
-	for gone := retire(); ; {
+	gone := retire()
+	for {
 		clock.Sleep(ctx, purgePause)
 		if done, err := gone(); done || err != nil {
 			return err
@@ -97,6 +98,7 @@ func (b *Broker) PurgeRecords(ctx context.Context, p log.Partition, below int64,
 // errErased stops the scan of a segment at the first batch that must be rewritten.
 var errErased = errors.New("the segment has an erased record")
 
+// purgeSegment rewrites one segment with edit. It scans the segment first, so that one without erased records is not rewritten.
 func (b *Broker) purgeSegment(ctx context.Context, store *segment.Store, base int64, edit func(record.Batch) ([]byte, error)) error {
 	err := store.Scan(base, func(batch record.Batch) error {
 		left, err := edit(batch)
@@ -112,7 +114,8 @@ func (b *Broker) purgeSegment(ctx context.Context, store *segment.Store, base in
 	if err != nil {
 		return err
 	}
-	ok, err := b.flusher.replace(ctx, store, rewritten, 0, func() bool { return true })
+	const cleaned = 0 // A purge does not advance the offset up to which the partition is compacted.
+	ok, err := b.flusher.replace(ctx, store, rewritten, cleaned, func() bool { return true })
 	if err == nil && !ok {
 		return errs.New(errs.Conflict, "a segment was replaced meanwhile")
 	}

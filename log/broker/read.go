@@ -262,8 +262,8 @@ type run struct {
 	base     int64
 	position uint32
 	length   int64
-	bytes    []byte
-	used     int64
+	bytes    []byte // nil if the original bytes are gone
+	used     int64  // how many bytes runs.next has returned
 }
 
 // runs merges the batches of many appends into few reads. It has the runs of each partition in order.
@@ -341,6 +341,7 @@ func (b *Broker) OffsetForTime(p log.Partition, ms int64) (offset, timestamp int
 	}
 	from := ps.start
 	d.mu.RUnlock()
+	// The segments are searched again before each batch of the tail, because batches may leave the tail during the search.
 	for {
 		if store := d.store(p); store != nil {
 			end := store.End()
@@ -434,6 +435,7 @@ func (b *Broker) positionOfOffset(p log.Partition, offset int64, includesDeleted
 	// A segment's index names a sequence within SequenceStride of the append. An index that was rebuilt after its file was lost may name an
 	// earlier one, so the search widens.
 	for count := segment.SequenceStride; ; count *= 16 {
+		// c is the last scanned append that wrote to p at or below offset. passed says that the scan has reached one above offset.
 		c, ok, passed, err := b.commits.LastFor(p, offset, sequence, count)
 		if err != nil {
 			return log.Position{}, err
@@ -465,7 +467,7 @@ func (b *Broker) positionOf(sequence uint64) (log.Position, error) {
 	return got[0].Position, nil
 }
 
-// EndAt: see log.Log. Positions rise with the offsets here.
+// EndAt implements log.Log with a binary search, which works because Positions never decrease along a partition's offsets.
 func (b *Broker) EndAt(p log.Partition, at log.Position) (int64, error) {
 	bounds, err := b.Bounds(p)
 	if err != nil || !at.Less(b.End()) {

@@ -54,6 +54,9 @@ func (p *pins) persistent() map[string]log.Position {
 // lowest is the lowest pin; ok is false when there is none.
 func (p *pins) lowest() (lowest log.Position, ok bool) { return p.lowestOf(true) }
 
+// lowestExceptBackups is lowest without the pins of backups.
+func (p *pins) lowestExceptBackups() (lowest log.Position, ok bool) { return p.lowestOf(false) }
+
 // lowestOf returns the lowest pin. It counts the pins of backups only if holds is set.
 func (p *pins) lowestOf(holds bool) (lowest log.Position, ok bool) {
 	p.mu.Lock()

@@ -9,10 +9,11 @@ import (
 	"github.com/miracledb/miracledb/log/record"
 )
 
-// A partition's aborted index (see aborted.go) is derived from its records, so the reader that finds it damaged rebuilds it. The rebuilt list
-// goes into the state in memory, which answers all queries until the flusher has written it to new files.
+// A partition's aborted index is the files that list its aborted transactions. It is derived from the records, so the reader that finds it
+// damaged rebuilds it. The rebuilt list goes into the state in memory, which answers all queries until the flusher has written it to new files.
 
-// abortedIn is durable.abortedIn, except that it repairs a damaged aborted index.
+// abortedIn lists about room aborted transactions with records in the offsets [from, to). Unlike durable.abortedIn, it repairs a damaged
+// aborted index.
 func (b *Broker) abortedIn(p log.Partition, from, to int64, room int) (txns []log.AbortedTxn, upTo int64, err error) {
 	if txns, upTo, err = b.durable.abortedIn(p, from, to, room); !errs.Is(err, errs.Corrupt) {
 		return txns, upTo, err
@@ -44,13 +45,14 @@ func (b *Broker) repairAborted(p log.Partition) error {
 			b.durable.mu.RUnlock()
 			return nil // dropped
 		}
-		start, now := ps.start, partitionState{next: ps.next, open: maps.Clone(ps.open)}
+		start := ps.start
+		rebuilt := partitionState{next: ps.next, open: maps.Clone(ps.open)} // a private copy, which receives the list
 		b.durable.mu.RUnlock()
-		if err := known.read(b, p, max(start, known.next), now.next); err != nil {
+		if err := known.read(b, p, max(start, known.next), rebuilt.next); err != nil {
 			return err
 		}
-		known.addTo(&now)
-		if b.durable.setAborted(p, &now) {
+		known.addTo(&rebuilt)
+		if b.durable.setAborted(p, &rebuilt) {
 			return nil
 		}
 	}

@@ -110,10 +110,10 @@ func (base *Base) load(opts Options, dirs directories) (*snapshot, error) {
 type restorer struct {
 	broker       *Broker
 	startsAtZero map[log.Partition]bool
-	begun        bool
-	index        uint64
-	producerIDs  int64
-	unflushed    int64
+	begun        bool   // the log has an append, which the next entry must continue
+	index        uint64 // the highest journal index so far
+	producerIDs  int64  // above every producer id so far
+	unflushed    int64  // bytes
 }
 
 func (r *restorer) add(e log.Entry) error {
@@ -138,7 +138,7 @@ func (r *restorer) add(e log.Entry) error {
 		return errs.New(errs.Invalid, "restore: append %v is at %v, earlier than the one before", p, e.Time)
 	}
 	s.term, r.index = max(s.term, e.Term), max(r.index, e.Index)
-	e.Batches = slices.Clone(e.Batches) // inspect fills in what it finds
+	e.Batches = slices.Clone(e.Batches) // inspectBatch changes their Records
 	it := &item{entry: e, parts: make([]batchInfo, len(e.Batches)), restored: true}
 	for i := range e.Batches {
 		if err := r.checkBatch(it, i); err != nil {
@@ -218,7 +218,8 @@ func (r *restorer) checkPartitions(it *item) error {
 	return nil
 }
 
-// finish opens the next epoch and makes everything durable. The journal continues at from, or is created if from is zero.
+// finish opens the next epoch, applies the properties and start offsets of h, and makes everything durable. The journal continues at from,
+// or is created if from is zero.
 func (r *restorer) finish(h log.History, from journal.Place) (log.Position, error) {
 	b, s := r.broker, r.broker.durable.mu.state
 	end := b.durable.end()

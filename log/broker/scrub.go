@@ -40,9 +40,14 @@ func (b *Broker) Verify(ctx context.Context) error {
 
 // scrub verifies all segments slowly and repeatedly, so that damage is found while other copies are still sound.
 func (b *Broker) scrub(ctx context.Context) {
-	for pause, read := firstScrub, 0; clock.Sleep(ctx, pause); pause = scrubPause {
+	pause := firstScrub
+	read := 0 // bytes since the last rest
+	for clock.Sleep(ctx, pause) {
+		pause = scrubPause
 		_ = b.verifyAll(ctx, func(size int) error { // Damages has what it finds
-			for read += size; read >= scrubChunkBytes; read -= scrubChunkBytes {
+			read += size
+			for read >= scrubChunkBytes {
+				read -= scrubChunkBytes
 				clock.Sleep(ctx, scrubSleep)
 			}
 			return ctx.Err()
@@ -92,7 +97,7 @@ func (b *Broker) serveBatches(_ context.Context, request []byte) ([]byte, error)
 	}
 	batches, err := store.Read(r.Offset, maxBatchesBytes, nil)
 	if errs.Is(b.durable.noteDamage(r.Partition, r.Offset, err), errs.Corrupt) { // the damage may be in a later batch
-		batches, err = store.Read(r.Offset, 1, nil)
+		batches, err = store.Read(r.Offset, 1, nil) // This limit returns the first batch alone.
 	}
 	if err != nil {
 		return nil, err

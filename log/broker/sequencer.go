@@ -64,7 +64,7 @@ func (q *sequencer) submit(l *leadership, it *item, a *log.Append) (ticket *log.
 		return nil, false, err
 	}
 	s := q.mu.state
-	o := &topics.Overlay{Set: s.topics}
+	o := &topics.Overlay{Set: s.topics} // the topics, with the changes that this append makes to them
 	if err := q.checkTargets(o, it); err != nil {
 		return nil, false, err
 	}
@@ -88,7 +88,7 @@ func (q *sequencer) submit(l *leadership, it *item, a *log.Append) (ticket *log.
 	it.encoded = encodeEvents(it.events)
 	it.assignPosition(s, now)
 	next := 0
-	for i := range offsets {
+	for i := range offsets { // The retried batches have their offsets already, and are no longer in it.entry.Batches.
 		if offsets[i] < 0 {
 			offsets[i] = it.entry.Batches[next].BaseOffset
 			next++
@@ -243,7 +243,7 @@ func (q *sequencer) checkTargets(o *topics.Overlay, it *item) error {
 // of such a batch, and to -1 for any other. last is the newest of the original writes.
 func (q *sequencer) dropDuplicates(it *item, offsets []int64) (last rememberedWrite, err error) {
 	kept := 0
-	numbered := map[log.Partition]bool(nil)
+	var numbered map[log.Partition]bool // the partitions that already have a batch of an idempotent producer
 	for i := range it.entry.Batches {
 		offsets[i] = -1
 		pr := it.parts[i].producer

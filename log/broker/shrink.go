@@ -33,6 +33,7 @@ func (c *cleaner) shrinkJournal(ctx context.Context) error {
 	if b.journal.Size() <= allowed {
 		return nil
 	}
+	// trim keeps as many spare files as the recent writes would fill. It runs after the checkpoint, which turns more files into spares.
 	trim := func() { b.flusher.removeLater(b.journal.Trim(int(recent / file))...) }
 	if isLowLoad {
 		trim() // so that the next file is a new one

@@ -45,14 +45,16 @@ type membership struct {
 }
 
 const (
-	snapshotMagic   = "MDBSTAT\n"
-	snapshotVersion = 8 // older ones are read too
+	snapshotMagic = "MDBSTAT\n"
+	// Older versions are read too. Version 2 added the fields of compaction, 3 transactions, 4 properties, 5 the generations of the commit
+	// index, 6 the files of aborted transactions, 7 their generation, and 8 the history.
+	snapshotVersion = 8
 	// memberVersion marks a snapshot that includes a membership, so that a release without replication refuses to open it.
 	memberVersion = 9
 	// referenceVersion has the format of snapshotVersion, and says that the journal after the snapshot may refer to segments (once.go). It keeps
 	// earlier releases out, which would delete the newer segments before finding that they cannot read the journal.
 	referenceVersion = 10
-	snapshotHeader   = 16
+	snapshotHeader   = 16 // bytes: the magic, the version at 8, and at 12 the CRC of all that follows
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -138,7 +140,13 @@ func decodePartitionState(d *decoder, version uint32) *partitionState {
 		id := d.Int()
 		k := &producer{epoch: int16(d.Int()), time: d.Int()}
 		for range d.Count() {
-			k.batches = append(k.batches, rememberedWrite{int32(d.Int()), int32(d.Int()), d.Int(), d.position(), d.Int()})
+			var w rememberedWrite
+			w.first = int32(d.Int())
+			w.last = int32(d.Int())
+			w.offset = d.Int()
+			w.position = d.position()
+			w.time = d.Int()
+			k.batches = append(k.batches, w)
 		}
 		if len(k.batches) == 0 {
 			d.Fail()

@@ -28,7 +28,8 @@ type diskMonitor struct {
 
 // run watches the disk until ctx ends.
 func (s *diskMonitor) run(ctx context.Context) {
-	for s.refresh(); clock.Sleep(ctx, diskCheckInterval); {
+	s.refresh()
+	for clock.Sleep(ctx, diskCheckInterval) {
 		s.refresh()
 	}
 }
@@ -75,7 +76,8 @@ func (b *Broker) CheckRoom() error {
 	if err := b.space.check(); err != nil || b.member == nil {
 		return err
 	}
-	return b.member.node.CheckRoom(false)
+	const freesSpace = false
+	return b.member.node.CheckRoom(freesSpace)
 }
 
 // resourceError returns the client's error for a full disk or a lack of file descriptors. format has one %w for err.

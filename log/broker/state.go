@@ -22,9 +22,9 @@ const (
 // other logged changes) applied so far, except that each node drops old aborted transactions on its own. There are two copies: the
 // sequencer's, which includes the items in flight, and the durable one.
 type state struct {
-	epoch    uint32
+	epoch    uint32 // of the next append's Position; each restore begins a new one
 	epochs   []epochStart
-	term     uint64
+	term     uint64 // the Raft term, and Kafka's leader epoch
 	sequence uint64 // of the last append
 	time     int64  // its commit time, Unix nanoseconds
 	// producerIDs is the first producer id not yet allocated.
@@ -57,6 +57,7 @@ type droppedTopic struct {
 }
 
 type partitionState struct {
+	// start is the first offset that is kept, and next the offset of the next record. A restored partition lacks records below clean.
 	start, next, clean int64
 	producers          map[int64]*producer
 	open               map[int64]int64 // first offset of the transactions that have not ended, by producer
@@ -114,7 +115,7 @@ func (s *state) apply(it *item) {
 	}
 	e := &it.entry
 	if e.Time.UnixNano()/expiryInterval != s.time/expiryInterval {
-		defer s.expire()
+		defer s.expire() // It needs the time of this append, which is set below.
 	}
 	s.sequence, s.time = e.Position.Sequence, e.Time.UnixNano()
 	s.noteResumed()

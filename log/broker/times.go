@@ -44,7 +44,7 @@ func encodeSurveys(e *encoder, segments map[log.Partition]segment.State) {
 	for p, st := range segments {
 		e.partition(p)
 		for _, one := range st.Segments {
-			size := uint64(one.Survey.Size) << 1
+			size := uint64(one.Survey.Size) << 1 // The lowest bit is Misdated.
 			if one.Survey.Misdated {
 				size |= 1
 			}

@@ -44,7 +44,8 @@ func (b *Broker) initTxn(ctx context.Context, id string, timeout time.Duration, 
 	if id == "" || len(id) > maxTxnID {
 		return log.NoProducer, errs.New(errs.Invalid, "a transactional id must have 1 to %d bytes", maxTxnID)
 	}
-	fresh, level := int64(-1), log.ClusterLevel(b.Members())
+	fresh := int64(-1) // a new producer id, which is allocated only after an attempt has asked for one
+	level := log.ClusterLevel(b.Members())
 	for {
 		_, err = b.transact(ctx, func(s *state, now int64) ([]log.PartitionBatch, []event, error) {
 			next = log.NoProducer
@@ -159,7 +160,7 @@ func (b *Broker) endTxn(ctx context.Context, id string, p log.TxnProducer, commi
 		switch {
 		case err == nil:
 			for i := range end.offsets {
-				end.offsets[i].At = ticket.Offsets[len(ticket.Offsets)-1] + int64(i)
+				end.offsets[i].At = ticket.Offsets[len(ticket.Offsets)-1] + int64(i) // The offsets are the append's last batch.
 			}
 			return end.next, end.offsets, nil
 		case !errors.Is(err, errNeedsID):
@@ -189,6 +190,8 @@ func (e *endTxnCall) status() log.TxnStatus {
 	return log.TxnAborted
 }
 
+// decide returns the markers, the offsets and the event that end the transaction, and sets e.next and e.offsets. A retry with bump is
+// recognized first, because it presents the producer's previous epoch, which would otherwise be fenced.
 func (e *endTxnCall) decide(s *state, now int64) (batches []log.PartitionBatch, events []event, err error) {
 	e.next, e.offsets = e.producer, nil
 	if t := s.txns[e.id]; t != nil && e.bump && t.previous == e.producer && t.status != log.TxnOngoing {
@@ -237,6 +240,7 @@ func (e *endTxnCall) decide(s *state, now int64) (batches []log.PartitionBatch, 
 	return batches, []event{txnChanged{h}}, nil
 }
 
+// offsetBatch encodes the consumer offsets that t commits as batches of log.OffsetsTopic, and lists them in e.offsets in the same order.
 func (e *endTxnCall) offsetBatch(s *state, t *txn, now int64) (pb log.PartitionBatch, err error) {
 	topic, ok := s.topics.Names[log.OffsetsTopic]
 	if !ok {
@@ -328,7 +332,7 @@ func (b *Broker) admitEnd(ctx context.Context, e *endTxnCall, submit func() (*lo
 		return nil, err
 	}
 	batches, err := b.readTxn(ctx, ranges)
-	if err == errLargeTxn {
+	if err == errLargeTxn { // The hook then gets only the partitions, each as a batch without bytes.
 		batches, err = nil, nil
 		for _, r := range ranges {
 			batches = append(batches, log.PartitionBatch{Partition: r.Partition})
@@ -385,6 +389,7 @@ func (b *Broker) hookedRanges(id string) (ranges []log.TxnRange, written *log.Ti
 			ranges = append(ranges, log.TxnRange{Partition: p, Producer: t.producer.ID, First: max(first, ps.start)})
 		}
 	}
+	// The ticket of a retry is done when the append that it names is durable. Here that is the transaction's last append.
 	return ranges, q.retryLocked(rememberedWrite{position: log.Position{Sequence: t.last}}, nil)
 }
 
@@ -402,7 +407,7 @@ func (b *Broker) expireTxns(ctx context.Context) {
 		}
 		now, before := b.opts.Clock.Now(), firstSeen
 		firstSeen = make(map[txnInstance]time.Time, len(before))
-		for _, t := range b.txns(true) {
+		for _, t := range b.ongoingTxns() {
 			if strings.HasPrefix(t.ID, bulkPrefix) {
 				continue // a large SQL commit has no timeout, and ends with the process
 			}
@@ -458,6 +463,8 @@ func (b *Broker) Txns() []log.Txn {
 	slices.SortFunc(out, func(a, b log.Txn) int { return strings.Compare(a.ID, b.ID) })
 	return out
 }
+
+func (b *Broker) ongoingTxns() []log.Txn { return b.txns(true) }
 
 // txns returns the transactional ids, or only those that have a transaction under way.
 func (b *Broker) txns(ongoing bool) (out []log.Txn) {

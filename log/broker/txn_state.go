@@ -191,7 +191,7 @@ type abortedTxn struct {
 type marker struct {
 	isMarker, commit bool
 	producer         int64
-	first            int64
+	first            int64 // the offset of the transaction's first record in the partition
 }
 
 // trackTxn updates a partition's open and aborted transactions for the transactional batch or the marker at offset.
@@ -311,7 +311,7 @@ func (s *state) joinTxns(it *item, now int64) (events []event, err error) {
 			return nil, errs.New(errs.Conflict, "%w: producer %d has no transactional id", log.ErrTxnState, pt.producer.id)
 		case t.producer.Epoch != pt.producer.epoch:
 			return nil, errs.New(errs.Conflict, "%w: producer %d of %q has epoch %d, not %d", log.ErrProducerFenced, pt.producer.id, t.id, t.producer.Epoch, pt.producer.epoch)
-		case t.status == log.TxnOngoing && t.partitions[p]:
+		case t.status == log.TxnOngoing && t.partitions[p]: // The partition has joined already.
 		case !it.join:
 			return nil, errs.New(errs.Conflict, "%w: the partition is not in an ongoing transaction of %q", log.ErrTxnState, t.id)
 		default:
@@ -320,8 +320,9 @@ func (s *state) joinTxns(it *item, now int64) (events []event, err error) {
 				events = append(events, t.begin(now)...)
 				events = append(events, txnJoined{id: t.id})
 			}
-			last := &events[len(events)-1]
-			*last = txnJoined{t.id, append((*last).(txnJoined).partitions, p)}
+			joined := events[len(events)-1].(txnJoined)
+			joined.partitions = append(joined.partitions, p)
+			events[len(events)-1] = joined
 		}
 	}
 	return events, nil
@@ -333,6 +334,7 @@ func (t *txn) encode(e *encoder) {
 	txnOffsets{t.id, slices.Collect(maps.Values(t.offsets))}.encode(e)
 }
 
+// decodeTxns reads what txn.encode wrote for each transactional id: the three events that recreate it.
 func (s *state) decodeTxns(d *decoder) {
 	for range d.Count() {
 		for _, ev := range []event{txnChanged{decodeTxnHeader(d)}, decodeTxnJoined(d), decodeTxnOffsets(d)} {

@@ -27,10 +27,10 @@ func (b *Broker) expiryFunc(t *log.Topic, now time.Time, history *log.History, k
 		h.Jumped = time.Time{}
 	}
 	if since := h.RetentionSuspendedSince(); !since.IsZero() && now.Sub(since).Milliseconds() < age {
-		age = -1
+		age = -1 // No segment expires by age.
 	}
 	if b.opts.Cut != nil && !compacts {
-		cut = min(kept, b.removableThroughAt(b.opts.Cut(t.ID), true))
+		cut = min(kept, b.settledAt(b.opts.Cut(t.ID)))
 	}
 	return func(infos []segment.Info) int64 {
 		start := int64(-1)
@@ -38,7 +38,8 @@ func (b *Broker) expiryFunc(t *log.Topic, now time.Time, history *log.History, k
 			start = b.firstRetainedOffset(age, size, infos, now, kept)
 		}
 		if cut > 0 {
-			start = max(start, b.firstRetainedOffset(-1, 0, infos, now, cut))
+			const anyAge, noBytes = -1, 0 // With these limits every segment has expired, and only cut stops the removal.
+			start = max(start, b.firstRetainedOffset(anyAge, noBytes, infos, now, cut))
 		}
 		return start
 	}
@@ -70,7 +71,8 @@ func (b *Broker) Usage() []Usage {
 func (b *Broker) usage(holder string, kept, pinned uint64) (all []Usage) {
 	now, history := b.opts.Clock.Now(), b.History()
 	for _, t := range b.Topics() {
-		u, expired := Usage{Topic: t}, b.expiryFunc(&t, now, &history, math.MaxUint64)
+		u := Usage{Topic: t}
+		expired := b.expiryFunc(&t, now, &history, math.MaxUint64) // what would expire without any pin
 		for i := range t.Partitions {
 			p := log.Partition{Topic: t.ID, Index: i}
 			store := b.durable.store(p)

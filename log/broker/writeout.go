@@ -21,6 +21,7 @@ const (
 func (b *Broker) writeOutLoop(ctx context.Context) {
 	ticker := time.NewTicker(quietPeriod)
 	defer ticker.Stop()
+	// b.replayBacklog grows with the bytes appended since the last checkpoint, so its differences measure the load.
 	var seen, written int64 // b.replayBacklog at the last tick and at the last write-out
 	var end uint64          // the log's end at the last tick
 	for {
@@ -37,9 +38,11 @@ func (b *Broker) writeOutLoop(ctx context.Context) {
 			b.sequencer.poke()
 		case <-ticker.C:
 			now := b.replayBacklog.Load()
-			if now < seen { // a checkpoint has begun
+			isQuiet := now-seen < maxQuietBytes
+			hasEnoughToWrite := now-written >= maxQuietBytes
+			if now < seen { // a checkpoint has begun, and has reset the backlog
 				written = 0
-			} else if now-seen < maxQuietBytes && now-written >= maxQuietBytes && b.durable.flushedTo() >= end {
+			} else if isQuiet && hasEnoughToWrite && b.durable.flushedTo() >= end {
 				b.writeOut()
 				written = now
 			}
