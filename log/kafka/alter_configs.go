@@ -20,6 +20,7 @@ func (s *Server) alterConfigs(ctx context.Context, r *request, q *kmsg.AlterConf
 		want := &q.Resources[i]
 		res := kmsg.NewAlterConfigsResponseResource()
 		res.ResourceType, res.ResourceName = want.ResourceType, want.ResourceName
+		// During a rolling upgrade, the client may have read the settings that it writes back from a member that reports them incompletely.
 		refused := want.ResourceType == kmsg.ConfigResourceTypeBroker && s.options.level() < log.LevelOwnSettings
 		err := s.alterResource(ctx, r, want.ResourceType, want.ResourceName, q.ValidateOnly, func(config map[string]string) error {
 			if refused {
@@ -83,6 +84,7 @@ func alterEach(config map[string]string, changes []kmsg.IncrementalAlterConfigsR
 		case def.Kind != log.ConfigList || !ofTopic:
 			return &codedError{kerr.InvalidConfig, "config " + c.Name + " is not a list: it can be set, not appended to"}
 		}
+		// The operation appends to a list or subtracts from it. A list that is not set starts as its default.
 		topic := log.Topic{Config: config}
 		list := strings.FieldsFunc(topic.Setting(c.Name), func(r rune) bool { return r == ',' || r == ' ' })
 		for one := range strings.SplitSeq(*c.Value, ",") {

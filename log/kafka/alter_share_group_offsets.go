@@ -27,7 +27,7 @@ func (s *Server) alterShareGroupOffsets(ctx context.Context, r *request, q *kmsg
 			}
 			p.ErrorCode, p.ErrorMessage = errorCode(fault), message(fault)
 			if fault == nil {
-				to[log.Partition{Topic: topic.ID, Index: one.Partition}] = max(-1, one.StartOffset)
+				to[log.Partition{Topic: topic.ID, Index: one.Partition}] = max(-1, one.StartOffset) // -1 removes the group's offset.
 			}
 			t.Partitions = append(t.Partitions, p)
 		}

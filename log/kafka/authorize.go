@@ -24,7 +24,7 @@ type rule struct {
 // rules has the required operations of every API key that is served. A few checks go beyond the table. InitProducerId without a
 // transactional id requires IdempotentWrite, or Write on any topic. Creating a topic requires Create, and dropping it Delete, on the topic
 // or the cluster. A broker's settings require the same operation on the cluster as a topic's settings do on the topic. Lists omit what the
-// client may not describe.
+// client may not describe. The keys 32, 33 and 44 are DescribeConfigs, AlterConfigs and IncrementalAlterConfigs.
 var rules = map[int16]rule{
 	produceKey:          {topic: access.Write, txn: access.Write},
 	fetchKey:            {topic: access.Read},

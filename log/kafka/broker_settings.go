@@ -71,7 +71,7 @@ var brokerSettings = func() []*brokerSetting {
 		fixed("offsets.retention.minutes", strconv.Itoa(int(offsetsRetention/time.Minute)), kmsg.ConfigTypeInt, "It is set by `--offsets-retention-minutes`",
 			func(s *Server) string { return strconv.Itoa(int(s.options.OffsetsRetention / time.Minute)) }),
 	}
-	for _, name := range log.ConfigNames() {
+	for _, name := range log.ConfigNames() { // def.Node is the broker setting that supplies the default of a topic setting.
 		switch def, _ := log.Config(name); {
 		case log.Inheritable(name):
 			all = append(all, &brokerSetting{name: def.Node, value: def.Default, kind: configTypes[def.Kind], class: def.Class,
@@ -145,8 +145,8 @@ func (s *Server) isBroker(node string) bool {
 	return slices.ContainsFunc(s.options.Cluster.Members(), func(m log.Member) bool { return node == strconv.FormatUint(m.ID, 10) })
 }
 
-// alterBrokerSettings lets change edit one of the brokerLevels, and stores the result. It edits the defaults if node is "", and otherwise
-// the per-broker settings.
+// alterBrokerSettings lets change edit the cluster-wide defaults if node is "", and otherwise the per-broker settings, which all members
+// share. It stores the result unless validateOnly is set.
 func (s *Server) alterBrokerSettings(ctx context.Context, node string, validateOnly bool, change func(map[string]string) error) error {
 	if node != "" && !s.isBroker(node) {
 		return &codedError{kerr.InvalidRequest, fmt.Sprintf("there is no broker %s: name one of %v, or the default", node, s.voters())}
@@ -179,6 +179,7 @@ func (s *Server) alterBrokerSettings(ctx context.Context, node string, validateO
 			return nil, err
 		}
 		after := p.With(changes)
+		// The highest limit ever is stored too, because lowering the limit ends no open transaction.
 		if longest := after.TxnTimeoutLimit(); longest > p.LongestTxn() {
 			changes[log.LongestTxnProperty] = strconv.AppendInt(nil, longest.Milliseconds(), 10)
 		}

@@ -56,7 +56,7 @@ func (b *bufferLease) releaseFrom(keep int) {
 	b.buffers = b.buffers[:keep]
 }
 
-// maxWastedBytes is the unused space, beyond the size of the data itself, above which fit copies data out of its buffers.
+// maxWastedBytes is the unused space, beyond the size of the data itself, above which shrinkToFit copies data out of its buffers.
 const maxWastedBytes = 4 << 10
 
 // shrinkToFit keeps a small read from holding large buffers. p was read into the buffers after the first keep. If those are much larger than p, it

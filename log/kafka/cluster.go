@@ -15,7 +15,8 @@ import (
 )
 
 // Cluster makes a Server one of several brokers. A single broker, the leader, leads every partition and coordinates every group and
-// transaction. A Server acts as the leader only while its Log is the handle of the current leadership term, and otherwise as a follower.
+// transaction. The log has a separate handle for writing in each Raft term (log.Role.Log). A Server acts as the leader only while its Log is
+// the handle of the current term, and otherwise as a follower.
 type Cluster struct {
 	log.Replicated
 	// Forward calls Server.Forwarded on the leader.
@@ -171,13 +172,16 @@ func (s *Server) isValidAssignment(replicas []int32) bool {
 	return len(replicas) > 0
 }
 
+// noLeaderEpoch stands for the leader epoch of a request that has none.
+const noLeaderEpoch = -1
+
 // checkLeaderEpoch returns the error code for a request about a partition, or 0. It checks that this node leads, and that the client's leader
-// epoch is current. A client that sends -1 has no epoch to check.
+// epoch, if it has one, is current.
 func (s *Server) checkLeaderEpoch(client int32) int16 {
 	switch ours := s.log.LeaderEpoch(); {
 	case !s.options.leads():
 		return kerr.NotLeaderForPartition.Code
-	case client == -1 || client == ours:
+	case client == noLeaderEpoch || client == ours:
 		return 0
 	case client < ours:
 		return kerr.FencedLeaderEpoch.Code

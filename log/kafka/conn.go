@@ -188,7 +188,7 @@ func (c *conn) read(ctx context.Context) {
 	var quiet time.Time // until when nothing is read after a Produce over its quota
 	for !c.stopping() {
 		in.maximum, in.until = int64(limit.KafkaRequest), c.authenticationDeadline()
-		if !in.until.IsZero() {
+		if !in.until.IsZero() { // The client has yet to authenticate.
 			in.maximum = maxUnauthenticatedRequest
 		}
 		next := in.next
@@ -258,7 +258,7 @@ func (c *conn) enqueue(ctx context.Context, r *request) (queued bool) {
 	if r.key == produceKey {
 		// A producer is charged on arrival, so that the reader can pause at once. Its further requests would otherwise wait in memory that
 		// other clients need.
-		r.throttled = c.server.throttle(r, 0)
+		r.throttled = c.server.throttle(r, 0) // No bytes of an answer have been sent.
 	}
 	select {
 	case c.queue <- pendingRequest{r, finish}:
@@ -330,7 +330,7 @@ func (c *conn) answer(ctx, serving context.Context, p pendingRequest) error {
 		during = serving
 	}
 	a, err := p.finish(during)
-	if !blockingKeys[p.request.key] {
+	if !blockingKeys[p.request.key] { // The quota on request time does not count waits for the disk or for other clients.
 		p.request.busy += clock.System{}.Now().Sub(began)
 	}
 	if err == nil {
@@ -350,7 +350,7 @@ func (c *conn) answer(ctx, serving context.Context, p pendingRequest) error {
 	wait := p.request.throttled
 	if p.request.key != produceKey {
 		if wait = c.server.throttle(p.request, a.bytes()); wait > 0 {
-			defer c.mute(wait)
+			defer c.mute(wait) // The client gets this answer at once, and is not served for a while afterwards (KIP-219).
 		}
 	}
 	if wait > 0 {

@@ -17,10 +17,21 @@ func (s *Server) consumerGroupHeartbeat(ctx context.Context, r *request, q *kmsg
 		a.ErrorCode, a.ErrorMessage = kerr.InvalidRequest.Code, &fault
 		return answer{response: a}
 	}
-	in := group.ConsumerHeartbeat{Group: q.Group, Member: q.MemberID, Epoch: q.MemberEpoch, Instance: stringOrEmpty(q.InstanceID), Rack: stringOrEmpty(q.RackID),
-		ClientID: r.clientID, ClientHost: r.conn.clientHost(), Viewer: group.Viewer{Principal: string(r.principal), Host: r.conn.host()}, Topics: q.SubscribedTopicNames, Regex: q.SubscribedTopicRegex,
-		Assignor: stringOrEmpty(q.ServerAssignor), RebalanceTimeout: max(0, milliseconds(q.RebalanceTimeoutMillis))}
-	if q.Topics != nil {
+	in := group.ConsumerHeartbeat{
+		Group:            q.Group,
+		Member:           q.MemberID,
+		Epoch:            q.MemberEpoch,
+		Instance:         stringOrEmpty(q.InstanceID),
+		Rack:             stringOrEmpty(q.RackID),
+		ClientID:         r.clientID,
+		ClientHost:       r.conn.clientHost(),
+		Viewer:           group.Viewer{Principal: string(r.principal), Host: r.conn.host()},
+		Topics:           q.SubscribedTopicNames,
+		Regex:            q.SubscribedTopicRegex,
+		Assignor:         stringOrEmpty(q.ServerAssignor),
+		RebalanceTimeout: max(0, milliseconds(q.RebalanceTimeoutMillis)),
+	}
+	if q.Topics != nil { // A null list means that the owned partitions are unchanged, and an empty one that there are none.
 		in.Owned = []group.TopicPartition{}
 	}
 	for _, t := range q.Topics {
@@ -61,6 +72,7 @@ func (s *Server) submitHeartbeat(ctx context.Context, in group.ConsumerHeartbeat
 }
 
 // checkConsumerHeartbeat checks what can be checked without the group's state. It returns an error message, or "" if the request is valid.
+// A MemberEpoch of 0 joins the group, -1 leaves it, and -2 says that a static member leaves for a while.
 func checkConsumerHeartbeat(version int16, q *kmsg.ConsumerGroupHeartbeatRequest) string {
 	empty := func(s *string) bool { return s != nil && *s == "" }
 	switch {

@@ -36,7 +36,7 @@ type coordinator struct {
 	log     log.Log
 	catalog Catalog
 	options *Options
-	// timeline is the value of timelineHeader.
+	// timeline identifies the log's last restore from a backup. It is saved with the members, so that a restored copy can discard them.
 	timeline []byte
 	clock    clock.Clock
 	// retention is how long unused offsets are kept.
@@ -239,7 +239,7 @@ func (c *coordinator) commit(ctx context.Context, in group.Commit) []group.Code 
 	}
 	reply, store, ticket, err := c.submit(ctx, topic, in)
 	if ticket == nil && err == nil {
-		return (<-reply).(group.CommitReply).Codes // refused
+		return (<-reply).(group.CommitReply).Codes // The machine has nothing to store, and has replied already.
 	}
 	if err == nil {
 		err = ticket.Wait(ctx)
@@ -371,7 +371,7 @@ func (c *coordinator) mayFetch(want *kmsg.OffsetFetchRequestGroup) int16 {
 	return int16(c.mu.machine.MayFetch(want.Group, stringOrEmpty(want.MemberID), want.MemberEpoch))
 }
 
-// retainGroup makes the machine retain a share group that has state in some partition, even without members. releaseFetch undoes that.
+// retainGroup makes the machine retain a share group that has state in some partition, even without members. releaseGroup undoes that.
 func (c *coordinator) retainGroup(name string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -34,7 +34,7 @@ func (s *Server) deleteRecords(ctx context.Context, r *request, q *kmsg.DeleteRe
 			p.Partition, p.LowWatermark = want.Partition, -1
 			if !known || want.Partition < 0 || want.Partition >= topic.Partitions {
 				p.ErrorCode = missingCode
-			} else if p.ErrorCode = s.checkLeaderEpoch(-1); p.ErrorCode == 0 {
+			} else if p.ErrorCode = s.checkLeaderEpoch(noLeaderEpoch); p.ErrorCode == 0 {
 				start, err := s.deleteBefore(ctx, topic, want.Partition, offset)
 				p.ErrorCode = errorCode(err)
 				if err == nil {
@@ -53,7 +53,7 @@ func (s *Server) deleteBefore(ctx context.Context, topic log.Topic, partition in
 		return -1, kerr.InvalidTopicException
 	}
 	// As in Kafka, records can be deleted only if the topic's cleanup.policy includes delete.
-	if cut, _ := topic.Cleanup(); !cut {
+	if deletes, _ := topic.Cleanup(); !deletes {
 		return -1, kerr.PolicyViolation
 	}
 	return s.log.DeleteRecords(ctx, log.Partition{Topic: topic.ID, Index: partition}, before)

@@ -13,14 +13,14 @@ import (
 func (s *Server) deleteShareGroupOffsets(ctx context.Context, r *request, q *kmsg.DeleteShareGroupOffsetsRequest) answer {
 	a := kmsg.NewPtrDeleteShareGroupOffsetsResponse()
 	err := s.shares.checkCanSetOffsets(q.GroupID)
-	gone := map[log.Partition]int64{}
-	places := s.shares.offsets(q.GroupID)
+	gone := map[log.Partition]int64{} // setOffsets removes the offsets that are set to -1.
+	offsets := s.shares.offsets(q.GroupID)
 	for _, want := range q.Topics {
 		t := kmsg.NewDeleteShareGroupOffsetsResponseTopic()
 		topic, fault := s.findTopic(r, want.Topic)
 		t.Topic, t.TopicID = want.Topic, topic.ID
 		before := len(gone)
-		for _, o := range places {
+		for _, o := range offsets {
 			if fault == nil && o.partition.Topic == topic.ID {
 				gone[o.partition] = -1
 			}

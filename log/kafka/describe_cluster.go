@@ -7,13 +7,16 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
+// brokerEndpoints is the EndpointType that asks for the brokers.
+const brokerEndpoints = 1
+
 // describeCluster lists the brokers (KIP-700). It refuses a request for the controllers' endpoints (KIP-919), because there are no separate
 // controllers.
 func (s *Server) describeCluster(_ context.Context, r *request, q *kmsg.DescribeClusterRequest) answer {
 	a := kmsg.NewPtrDescribeClusterResponse()
 	l := s.layout(r.conn)
 	a.ClusterID, a.ControllerID = s.options.ClusterID, s.controller(&l)
-	if r.version >= 1 && q.EndpointType != 1 {
+	if r.version >= 1 && q.EndpointType != brokerEndpoints {
 		a.ErrorCode, a.ErrorMessage = kerr.UnsupportedEndpointType.Code, message(kerr.UnsupportedEndpointType)
 		return answer{response: a}
 	}

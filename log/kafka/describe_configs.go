@@ -139,7 +139,7 @@ func (s *Server) topicSources(levels brokerLevels, t *log.Topic, name string) (a
 	switch {
 	case own:
 		all = append(all, newSynonym(name, t.Setting(name), kmsg.ConfigSourceDynamicTopicConfig))
-	case (name == "retention.ms" || name == "retention.bytes") && s.log.Keeps(t.ID):
+	case (name == "retention.ms" || name == "retention.bytes") && s.log.Keeps(t.ID): // No default retention applies to this topic.
 		return []synonym{newSynonym(name, "-1", kmsg.ConfigSourceDefaultConfig)}
 	}
 	if inherits {

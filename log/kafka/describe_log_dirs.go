@@ -52,7 +52,7 @@ func (s *Server) describeProducers(_ context.Context, r *request, q *kmsg.Descri
 				p.ErrorCode = kerr.InvalidTopicException.Code
 			} else if !known || index < 0 || index >= topic.Partitions {
 				p.ErrorCode = missingCode
-			} else if p.ErrorCode = s.checkLeaderEpoch(-1); p.ErrorCode == 0 {
+			} else if p.ErrorCode = s.checkLeaderEpoch(noLeaderEpoch); p.ErrorCode == 0 {
 				for _, one := range s.log.Producers(log.Partition{Topic: topic.ID, Index: index}) {
 					active := kmsg.NewDescribeProducersResponseTopicPartitionActiveProducer()
 					active.ProducerID, active.ProducerEpoch, active.LastSequence = one.ID, int32(one.Epoch), one.LastSequence

@@ -11,7 +11,7 @@ import (
 // response lists such partitions only if the request names them.
 func (s *Server) electLeaders(_ context.Context, _ *request, q *kmsg.ElectLeadersRequest) answer {
 	a := kmsg.NewPtrElectLeadersResponse()
-	if q.ElectionType < 0 || q.ElectionType > 1 {
+	if q.ElectionType < 0 || q.ElectionType > 1 { // The types are 0 for a preferred and 1 for an unclean election.
 		refuseElection(q, a, kerr.InvalidRequest.Code, message(kerr.InvalidRequest))
 		return answer{response: a}
 	}

@@ -27,7 +27,8 @@ func (s *Server) fetch(ctx context.Context, r *request, q *kmsg.FetchRequest) an
 	if !knownIsolation(q.IsolationLevel) {
 		return f.refuse(kerr.UnknownServerError.Code)
 	}
-	if f.session, f.cached, f.code = s.sessions.begin(q); f.code != 0 {
+	f.session, f.cached, f.code = s.sessions.begin(q) // This expands an incremental request into a full one.
+	if f.code != 0 {
 		q.Topics = nil
 		return f.encode(r.version)
 	}
@@ -81,7 +82,7 @@ type fetchCall struct {
 type partitionResult struct {
 	part        // its records
 	meter       *topicMeter
-	known       bool
+	known       bool // the partition exists, and the client may read it
 	unchanged   bool // nothing has changed since the session's last answer, so the partition is omitted
 	code        int16
 	bounds      log.Bounds
@@ -197,7 +198,7 @@ func (f *fetchCall) read(ctx context.Context) {
 		for j := range f.request.Topics[i].Partitions {
 			p := &f.partitions[next]
 			next++
-			if j == 0 {
+			if j == 0 { // One check covers all partitions of the topic.
 				revoked = f.server.isAccessRevoked(f.frame, p.partition.Topic)
 			}
 			if revoked {
@@ -251,7 +252,7 @@ func (f *fetchCall) end(b log.Bounds) int64 {
 // readOne reads about room bytes of one partition into p, and sets p's bounds and error code.
 func (f *fetchCall) readOne(ctx context.Context, p *partitionResult, want *kmsg.FetchRequestTopicPartition, room int) {
 	p.records, p.file, p.aborted, p.diverging = nil, nil, nil, nil
-	p.code = f.server.checkLeaderEpoch(max(-1, want.CurrentLeaderEpoch))
+	p.code = f.server.checkLeaderEpoch(max(noLeaderEpoch, want.CurrentLeaderEpoch))
 	if p.code == 0 && want.LastFetchedEpoch >= 0 {
 		f.checkDivergence(ctx, p, want)
 	}
@@ -299,19 +300,21 @@ func (f *fetchCall) checkDivergence(ctx context.Context, p *partitionResult, wan
 // recordReader reads records for a request, within the server's budget.
 type recordReader struct {
 	server *Server
-	frame  *request
+	frame  *request // holds the memory and the file sections of the reads until the answer is sent
 }
 
 // readRecords reads about room bytes of a partition, and at least one batch. It returns no records if the memory budget has no room for them in
 // addition to what the answer holds already.
 func (f *recordReader) readRecords(ctx context.Context, p log.Partition, offset int64, room int) ([]byte, error) {
-	for need := room; ; {
+	need := room
+	for {
 		before, keep := f.frame.fetchReserved, len(f.frame.lease.buffers)
 		if !f.reserve(ctx, need) {
 			return nil, nil
 		}
 		records, err := f.server.log.Read(ctx, p, offset, log.ReadLimit{MaxBytes: room, Memory: f.frame.lease.take})
 		records = f.frame.lease.shrinkToFit(keep, records)
+		// Adjust the reservation (took) to what the records occupy (size).
 		took := f.frame.fetchReserved - before
 		size := min(int64(len(records)), f.server.fetchBudget.size)
 		if size <= took || f.server.fetchBudget.free.TryAcquire(size-took) {

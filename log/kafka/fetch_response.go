@@ -70,14 +70,15 @@ func (f *fetchCall) countIncluded() (topics int, partitions []int) {
 // fetchEncoder builds the body of a Fetch or ShareFetch response as a list of parts, in which protocol bytes alternate with records.
 type fetchEncoder struct {
 	conn    *conn
-	seen    *layout
-	encoder        // what is being written
-	out     answer // what is complete
+	seen    *layout // the cached result of layout
+	encoder         // what is being written
+	out     answer  // what is complete
 	server  *Server
 	version int16
 	leader  bool // the answer includes the leader's endpoint
 }
 
+// records writes the length of a partition's records, and adds the records to the answer as a part of their own, without a copy.
 func (e *fetchEncoder) records(p part) {
 	e.length(p.size())
 	if p.size() > 0 {
@@ -110,13 +111,14 @@ func (e *fetchEncoder) partition(index int32, p *partitionResult) {
 	e.records(p.part)
 	switch {
 	case p.diverging != nil:
-		e.b = append(e.b, 1, 0, 4+8+1) // one tagged field, with tag 0 and its length
+		e.b = append(e.b, 1, 0, 4+8+1) // one tagged field, DivergingEpoch: its tag 0 and its length
 		e.int32(p.diverging.epoch)
 		e.int64(p.diverging.end)
 		e.tags()
 	case e.version >= 16 && (p.code == kerr.NotLeaderForPartition.Code || p.code == kerr.FencedLeaderEpoch.Code):
-		e.leader = e.leader || p.code == kerr.FencedLeaderEpoch.Code || e.server.options.Cluster != nil // replicas know where nodes are
-		e.b = append(e.b, 1, 1, 4+4+1)
+		// The leader's endpoint follows at the end of the answer, except after NOT_LEADER_OR_FOLLOWER from a single node.
+		e.leader = e.leader || p.code == kerr.FencedLeaderEpoch.Code || e.server.options.Cluster != nil
+		e.b = append(e.b, 1, 1, 4+4+1) // one tagged field, CurrentLeader: its tag 1 and its length
 		e.int32(e.layout().leader.id)
 		e.int32(e.layout().epoch)
 		e.tags()
@@ -143,7 +145,7 @@ func (e *fetchEncoder) endpoint(leader endpoint) {
 	field.int32(leader.port)
 	field.b = append(field.b, 0) // no rack
 	field.tags()
-	e.b = append(e.b, 1, 0)
+	e.b = append(e.b, 1, 0) // one tagged field, NodeEndpoints, with tag 0
 	e.b = append(binary.AppendUvarint(e.b, uint64(len(field.b))), field.b...)
 }
 

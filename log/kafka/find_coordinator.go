@@ -7,12 +7,19 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// findCoordinator names the leader as the coordinator of every group and transactional id; many keys at once from version 4 on (KIP-699).
+// These are the values of CoordinatorType that are served.
+const (
+	groupCoordinatorType = 0
+	txnCoordinatorType   = 1
+)
+
+// findCoordinator names the leader as the coordinator of every group and transactional id. From version 4 on, a request may have many keys
+// (KIP-699).
 func (s *Server) findCoordinator(_ context.Context, r *request, q *kmsg.FindCoordinatorRequest) answer {
 	a := kmsg.NewPtrFindCoordinatorResponse()
 	err := error(nil)
 	switch q.CoordinatorType {
-	case 0, 1:
+	case groupCoordinatorType, txnCoordinatorType:
 	default:
 		err = &codedError{kerr.InvalidRequest, "only consumer groups and transactions have a coordinator"}
 	}
@@ -21,9 +28,9 @@ func (s *Server) findCoordinator(_ context.Context, r *request, q *kmsg.FindCoor
 		switch {
 		case err != nil:
 			return -1, "", -1, err
-		case q.CoordinatorType == 0 && !s.mayGroup(r, key):
+		case q.CoordinatorType == groupCoordinatorType && !s.mayGroup(r, key):
 			return -1, "", -1, kerr.GroupAuthorizationFailed
-		case q.CoordinatorType == 1 && !s.mayTxn(r, key):
+		case q.CoordinatorType == txnCoordinatorType && !s.mayTxn(r, key):
 			return -1, "", -1, kerr.TransactionalIDAuthorizationFailed
 		case leader.id == noNode:
 			return -1, "", -1, kerr.CoordinatorNotAvailable

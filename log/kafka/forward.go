@@ -77,14 +77,16 @@ func (s *Server) forward(ctx context.Context, r *request, q kmsg.Request) (kmsg.
 	}
 	ctx, cancel := context.WithTimeout(ctx, forwardTimeout)
 	defer cancel()
-	for ; ctx.Err() == nil && !r.conn.stopping(); clock.Sleep(ctx, forwardPause) {
+	for ctx.Err() == nil && !r.conn.stopping() {
 		role, _ := s.options.Cluster.Role()
-		if role.Leader.ID == 0 || role.Leader.ID == role.Self {
+		if role.Leader.ID == 0 || role.Leader.ID == role.Self { // There is no other member to forward to.
+			clock.Sleep(ctx, forwardPause)
 			continue
 		}
 		body, err := s.options.Cluster.Forward(ctx, role.Leader, request)
 		if errors.Is(err, log.ErrNotLeader) || errors.Is(err, peers.ErrUnreachable) {
-			continue // it was not carried out
+			clock.Sleep(ctx, forwardPause)
+			continue // The request was not carried out, so it may be sent again.
 		} else if err != nil {
 			return nil, err
 		}

@@ -88,9 +88,9 @@ type frameReader struct {
 	conn     net.Conn
 	budget   *budget
 	idle     time.Duration // until a frame begins
-	stall    time.Duration // in the midst of one
-	maximum  int64
-	until    time.Time // no read lasts beyond this time, unless it is zero
+	stall    time.Duration // within a frame
+	maximum  int64         // the largest frame that is accepted
+	until    time.Time     // no read lasts beyond this time, unless it is zero
 	stopping <-chan struct{}
 }
 
@@ -196,7 +196,8 @@ func (f *frameReader) body(ctx context.Context, size int) (body []byte, held int
 	left := f.stall + time.Duration(size>>20)*time.Second // the whole body must arrive at 1 MiB/s or more
 	for len(body) < size {
 		if len(body) == cap(body) {
-			next := size // the last step is the largest, so that little is copied
+			// The next capacity is found by dividing down from size, so that the last step is the largest and little is copied.
+			next := size
 			for next > max(firstChunk, bufferGrowthFactor*cap(body)) {
 				next = (next + bufferGrowthFactor - 1) / bufferGrowthFactor
 			}

@@ -27,9 +27,11 @@ type api struct {
 }
 
 // apis are the keys that we serve: Kafka 3.9's highest versions, and Kafka 4's where transactions (KIP-890) and consumer groups (KIP-848)
-// need them. The lowest version is 0 wherever an old client looks for an exact old version in its feature table: librdkafka before 2.12
-// compresses only if Produce 0 is offered, and speaks the group protocol only if JoinGroup 0 is. Produce 0 to 2 (message formats 0 and 1)
-// are offered for that alone and refused per partition, as Kafka 4 does (KAFKA-18659).
+// need them. The three numbers of an entry are the lowest, the highest and the first flexible version.
+//
+// Some old clients detect a feature by looking for version 0 of a key. librdkafka before 2.12 compresses only if Produce 0 is offered, and
+// speaks the group protocol only if JoinGroup 0 is. Produce 0 to 2 (message formats 0 and 1) are offered for that alone and refused per
+// partition, as Kafka 4 does (KAFKA-18659).
 var apis map[int16]api
 
 func init() {

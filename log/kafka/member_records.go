@@ -46,7 +46,7 @@ func parseMemberKey(key []byte) (name, member string, ok bool) {
 	return string(rest[:size]), string(rest[size:]), true
 }
 
-// timeline names the last restore or reset that the log descends from.
+// timeline returns the id of the last restore from a backup, or reset of a cluster, that the log descends from. It is empty without one.
 func timeline(l log.Log) []byte {
 	if forks := l.History().Forks; len(forks) > 0 {
 		return []byte(forks[len(forks)-1].Timeline)
@@ -72,7 +72,7 @@ func (c *coordinator) restoreMembers(ctx context.Context) error {
 		case len(r.Headers) == 1 && bytes.Equal(r.Headers[0].Value, c.timeline):
 			groups[name][member] = bytes.Clone(r.Value)
 		default:
-			groups[name][member] = []byte{} // not valid, so the machine removes it
+			groups[name][member] = []byte{} // The member is from before a restore. An empty value is invalid, so the machine removes it.
 		}
 		return nil
 	})

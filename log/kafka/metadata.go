@@ -95,6 +95,7 @@ func (s *Server) autoCreateTopic(ctx context.Context, r *request, name string) (
 	if !r.forwarded && !s.options.leads() {
 		return s.createOnLeader(ctx, r, name)
 	}
+	// If a CreateTopics for this name was refused, the topic gets that request's valid settings instead of the defaults.
 	config := maps.Clone(s.refusedTopics.settings(name))
 	maps.DeleteFunc(config, func(setting, value string) bool { return !s.options.allMembersAccept(setting, value) })
 	topic, err := s.options.Catalog.CreateTopic(ctx, name, int32(s.brokerNumber(numPartitions)), config)

@@ -59,6 +59,8 @@ func refusedOffset(partition int32, code int16) kmsg.OffsetFetchResponseGroupTop
 	return kmsg.OffsetFetchResponseGroupTopicPartition{Partition: partition, Offset: -1, LeaderEpoch: -1, ErrorCode: code}
 }
 
+// groupOffsets answers for one group: with the named partitions, or with all its offsets if want.Topics is nil. If stable is set, an offset
+// that a transaction may be about to change gets an error instead.
 func (s *Server) groupOffsets(r *request, want *kmsg.OffsetFetchRequestGroup, stable bool) kmsg.OffsetFetchResponseGroup {
 	g := kmsg.NewOffsetFetchResponseGroup()
 	g.Group = want.Group
@@ -84,7 +86,8 @@ func (s *Server) groupOffsets(r *request, want *kmsg.OffsetFetchRequestGroup, st
 			g.Topics = append(g.Topics, t)
 		}
 		t := &g.Topics[len(g.Topics)-1]
-		t.Partitions = append(t.Partitions, storedOffset(o.Partition, o, true, unstable(o.Topic, o.Partition)))
+		const isCommitted = true
+		t.Partitions = append(t.Partitions, storedOffset(o.Partition, o, isCommitted, unstable(o.Topic, o.Partition)))
 	}
 	for _, w := range want.Topics {
 		t := kmsg.NewOffsetFetchResponseGroupTopic()

@@ -52,7 +52,7 @@ func (s *Server) epochEnd(ctx context.Context, p log.Partition, epoch int32) (in
 	found, low, high := epoch, bounds.Start, bounds.End // all records below low have at most the requested epoch
 	for low < high {
 		middle := low + (high-low)/2
-		chunk, err := s.log.Read(ctx, p, middle, log.ReadLimit{MaxBytes: 1})
+		chunk, err := s.log.Read(ctx, p, middle, log.ReadLimit{MaxBytes: 1}) // Read returns one whole batch, however low the limit.
 		if err != nil || len(chunk) == 0 {
 			return -1, -1, err
 		}

@@ -49,8 +49,10 @@ func (s *Server) beginProduce(ctx context.Context, r *request) (finisher, error)
 	if r.version >= 3 {
 		txn = w.text(flexible) // only for authorization; the log finds the transaction by the producer id
 	}
-	join := r.version >= 12
-	p := &produceCall{acks: w.int16(), timeout: time.Duration(w.int32()) * time.Millisecond, response: kmsg.NewPtrProduceResponse()}
+	join := r.version >= 12 // A partition joins the transaction without AddPartitionsToTxn (KIP-890).
+	p := &produceCall{response: kmsg.NewPtrProduceResponse()}
+	p.acks = w.int16()
+	p.timeout = milliseconds(w.int32())
 	refusal, producer := error(nil), s.transactionOf(txn)
 	switch {
 	case r.version < 3:

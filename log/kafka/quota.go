@@ -7,6 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/log/access"
 )
@@ -26,7 +28,16 @@ const (
 )
 
 // blockingKeys are the API keys whose answers wait for other clients or for the disk. That wait does not count as request time.
-var blockingKeys = map[int16]bool{produceKey: true, fetchKey: true, 11: true, 14: true, 68: true, 76: true, shareFetchKey: true, 79: true}
+var blockingKeys = map[int16]bool{
+	produceKey:                         true,
+	fetchKey:                           true,
+	int16(kmsg.JoinGroup):              true,
+	int16(kmsg.SyncGroup):              true,
+	int16(kmsg.ConsumerGroupHeartbeat): true,
+	int16(kmsg.ShareGroupHeartbeat):    true,
+	shareFetchKey:                      true,
+	int16(kmsg.ShareAcknowledge):       true,
+}
 
 // rates tracks the recent usage of the clients that have quotas.
 type rates struct {
@@ -71,7 +82,7 @@ func (r *rate) charge(used, limit float64, now time.Time) time.Duration {
 	if window < r.until-1 { // concurrent callers may be one window apart
 		*r = rate{} // The clock was set back. The old usage would otherwise count until the clock has caught up.
 	}
-	for w := max(r.until+1, window-quotaWindows+1); w <= window; w++ {
+	for w := max(r.until+1, window-quotaWindows+1); w <= window; w++ { // used is a ring, in which new windows replace the oldest.
 		r.used[w%quotaWindows] = 0
 	}
 	r.until = max(r.until, window)
@@ -101,6 +112,7 @@ func (s *Server) throttle(r *request, sent int) (wait time.Duration) {
 		return wait
 	}
 	now := s.options.Clock.Now()
+	// unit converts a quota into the unit of used per second: 1 for bytes, and 0.01 for a percentage of time.
 	charge := func(key string, used, unit float64, longest time.Duration) {
 		if limit, shared, ok := users.Quota(key, user, r.clientID); ok {
 			wait = max(wait, min(longest, s.rates.charge(rateKey{key, shared}, used, limit*unit, now)))

@@ -138,7 +138,7 @@ func (s *Server) beginSASLHandshake(ctx context.Context, r *request) (finisher, 
 			a.SupportedMechanisms = append(a.SupportedMechanisms, string(m))
 		}
 		i := &r.conn.identity
-		again := i.bySASL != ""
+		again := i.bySASL != "" // The client authenticates again (KIP-368).
 		exchange, err := s.access.Current().Begin(access.Mechanism(q.Mechanism))
 		switch {
 		case i.mechanism != "", again && s.options.SessionLifetime == 0:
@@ -199,7 +199,7 @@ func (c *conn) stepSASL(ctx context.Context, token []byte) (reply []byte, err er
 	v.Renews = i.bySASL != "" && access.User(v.Name) == i.principal
 	step := func() (err error) {
 		if i.mechanism == access.Plain {
-			done, err := gate.Salting(ctx, v)
+			done, err := gate.Salting(ctx, v) // Checking a plain password takes milliseconds of a processor, so such checks are queued.
 			if err != nil {
 				return err
 			}

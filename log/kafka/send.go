@@ -19,10 +19,12 @@ import (
 	"github.com/miracledb/miracledb/log/record"
 )
 
-// This file writes responses. Its problem is a client that reads a large fetch response slowly, and would so hold memory that other fetches
-// need. send first writes for at most slowReaderTimeout. If the client has not read everything by then, send notes the offsets of the unsent records
-// and frees their memory. It then reads them from the log again, a piece at a time, whenever the socket has room. The response's length has
-// already been sent, so the connection is closed if the records have changed meanwhile.
+// This file writes responses. The body of a fetch response is a list of parts: protocol bytes, records in memory, or a range of a file.
+//
+// A client that reads a large response slowly must not hold memory that other fetches need. send therefore first writes for at most
+// slowReaderTimeout. If the client has not read everything by then, send notes the offsets of the unsent records and frees their memory. It
+// then reads them from the log again, a piece at a time, whenever the socket has room. The response's length has already been sent, so the
+// connection is closed if the records have changed meanwhile.
 
 const (
 	// slowReaderTimeout is how long the records of an answer stay in memory while the client does not read them.
@@ -65,7 +67,7 @@ func (c *conn) send(ctx context.Context, r *request, a answer) error {
 	if err != nil {
 		return err
 	}
-	a.body, rest = nil, nil
+	a.body, rest = nil, nil // Nothing may refer to the records once their memory is released.
 	r.releaseRecords()
 	ctx, cancel := context.WithDeadline(ctx, end)
 	defer cancel()
@@ -86,7 +88,7 @@ func (r *request) releaseFetch() {
 	r.files = r.files[:0]
 }
 
-// releaseFrom releases the memory of the records that a fetch has read.
+// releaseRecords releases the memory of the records that a fetch has read.
 func (r *request) releaseRecords() {
 	r.conn.server.fetchBudget.release(r.fetchReserved)
 	r.fetchReserved = 0
@@ -95,7 +97,7 @@ func (r *request) releaseRecords() {
 
 // unsentPart describes the unsent rest of a part of an answer: protocol bytes, records in a file, or records that must be read again.
 type unsentPart struct {
-	own       []byte
+	own       []byte // protocol bytes
 	file      *log.Section
 	partition log.Partition
 	bytes     int   // the number of unsent bytes of records
@@ -134,7 +136,8 @@ func describeUnsent(parts []part, sent int) ([]unsentPart, error) {
 // advance advances l after a write. p has the records from the start of l's current batch, and its first n bytes have now been sent.
 func (l *unsentPart) advance(p []byte, n int) error {
 	l.bytes -= n - l.skip
-	for l.skip = n; ; {
+	l.skip = n
+	for {
 		b, err := record.ParseHeader(p)
 		if err != nil {
 			return err

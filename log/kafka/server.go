@@ -166,9 +166,17 @@ func Open(ctx context.Context, o Options) (*Server, error) {
 		return nil, errs.New(errs.Invalid, "kafka: Log, Catalog and ClusterID are needed")
 	}
 	o = o.withDefaults()
-	s := &Server{options: o, log: o.Log, access: access.NewStore(o.Log), requestBudget: newBudget(int64(o.InflightBytes)), fetchBudget: newBudget(int64(o.InflightBytes)),
-		decodeBudget: newBudget(decodeFactor * maxNonProduceRequest), meters: newMeters(), shutdownGrace: shutdownGrace,
-		stopping: make(chan struct{})}
+	s := &Server{
+		options:       o,
+		log:           o.Log,
+		access:        access.NewStore(o.Log),
+		requestBudget: newBudget(int64(o.InflightBytes)),
+		fetchBudget:   newBudget(int64(o.InflightBytes)),
+		decodeBudget:  newBudget(decodeFactor * maxNonProduceRequest),
+		meters:        newMeters(),
+		shutdownGrace: shutdownGrace,
+		stopping:      make(chan struct{}),
+	}
 	s.logins = o.Gate
 	if o.Gate == nil {
 		s.logins = access.NewGate(s.access, nil)

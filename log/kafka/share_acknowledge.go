@@ -15,10 +15,11 @@ import (
 func (s *Server) shareAcknowledge(ctx context.Context, r *request, q *kmsg.ShareAcknowledgeRequest) answer {
 	a := kmsg.NewPtrShareAcknowledgeResponse()
 	who := shareMemberID{stringOrEmpty(q.GroupID), stringOrEmpty(q.MemberID)}
-	if q.ShareSessionEpoch == firstEpoch {
+	if q.ShareSessionEpoch == firstEpoch { // Only a ShareFetch can open a session.
 		a.ErrorCode, a.ErrorMessage = kerr.InvalidShareSessionEpoch.Code, message(kerr.InvalidShareSessionEpoch)
 		return answer{response: a}
 	}
+	// The request adds and forgets no partitions. If it closes the session, ended has the partitions whose records must be released.
 	_, ended, err := s.shareSessions.begin(who, r.conn, q.ShareSessionEpoch, nil, nil)
 	if err != nil {
 		a.ErrorCode, a.ErrorMessage = errorCode(err), message(err)

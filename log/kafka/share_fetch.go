@@ -26,12 +26,21 @@ const (
 	maxShareReadBytes = 1 << 20
 )
 
+// recordLimitMode is the ShareAcquireMode in which a member gets at most MaxRecords records, instead of whole batches.
+const recordLimitMode = 1
+
 // shareFetch applies a member's acknowledgements, and acquires further records for it. If there are none, it waits for at most MaxWait
 // (KIP-932). It ignores MinBytes, because the acquired records would stay locked while the answer waits for more.
 func (s *Server) shareFetch(ctx context.Context, r *request, q *kmsg.ShareFetchRequest) answer {
 	who := shareMemberID{stringOrEmpty(q.GroupID), stringOrEmpty(q.MemberID)}
-	f := shareFetchCall{recordReader: recordReader{s, r}, who: who, settings: s.shares.settings(who.group), opensSession: q.ShareSessionEpoch == firstEpoch,
-		want: share.Want{Member: who.member, Records: int(q.MaxRecords), Exact: q.ShareAcquireMode == 1}, bytesLeft: min(maxFetchBytes, max(1, int(q.MaxBytes)))}
+	f := shareFetchCall{
+		recordReader: recordReader{s, r},
+		who:          who,
+		settings:     s.shares.settings(who.group),
+		opensSession: q.ShareSessionEpoch == firstEpoch,
+		want:         share.Want{Member: who.member, Records: int(q.MaxRecords), Exact: q.ShareAcquireMode == recordLimitMode},
+		bytesLeft:    min(maxFetchBytes, max(1, int(q.MaxBytes))),
+	}
 	named, forgotten := f.parse(q)
 	acksWithoutSession := f.opensSession && len(f.acked) > 0
 	renewsAndFetches := q.IsRenewAck && (q.MaxWaitMillis|q.MinBytes|q.MaxBytes|q.MaxRecords) != 0
@@ -79,7 +88,7 @@ type shareFetchCall struct {
 	opensSession bool // the request opens its session, so the answer lists all partitions
 	acked        map[log.Partition]*partitionAcks
 	want         share.Want
-	bytesLeft    int // bytes
+	bytesLeft    int // the room for records in the answer
 	results      []*shareResult
 }
 
@@ -214,7 +223,8 @@ func (f *shareFetchCall) find(ctx context.Context, p log.Partition, from, end in
 	if f.settings.committed {
 		aborted = record.NewAbortedCursor(f.server.log, p, end)
 	}
-	for upTo := end; ; {
+	upTo := end // The aborted transactions are known below this offset.
+	for {
 		if aborted != nil {
 			// The aborted transactions are read before the records, because the log removes them together with their records.
 			if upTo, err = aborted.From(from); err != nil {

@@ -37,6 +37,7 @@ func (s *Server) shareGroupHeartbeat(ctx context.Context, r *request, q *kmsg.Sh
 }
 
 // checkShareHeartbeat checks what can be checked without the group's state. It returns an error message, or "" if the request is valid.
+// A MemberEpoch of 0 joins the group, and -1 leaves it.
 func checkShareHeartbeat(q *kmsg.ShareGroupHeartbeatRequest) string {
 	switch {
 	case q.GroupID == "":

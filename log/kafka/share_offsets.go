@@ -12,8 +12,8 @@ import (
 	"github.com/miracledb/miracledb/log/group"
 )
 
-// This file lets administrators read, reset and delete the offsets of share groups. A share-partition is the state of one group in one partition: see
-// share_partitions.go.
+// This file lets administrators read, reset and delete the offsets of share groups. A share-partition is the state of one group in one
+// partition: its start offset, and which later records are locked or finished.
 
 // shareOffset is a share group's progress in a partition: its start offset, and the number of records that are not finished yet.
 type shareOffset struct {
@@ -86,6 +86,7 @@ func (s *shareCoordinator) setOffsets(ctx context.Context, name string, to map[l
 		return changed
 	})
 	s.mu.Lock()
+	// Undo the change in memory if saving has failed. If ctx has ended, the change may still become durable, and stays.
 	for partition, p := range before {
 		if err == nil || ctx.Err() != nil {
 			break

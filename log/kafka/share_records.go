@@ -68,9 +68,9 @@ func parseShareSnapshot(value []byte) (s share.State, err error) {
 	if version := w.int16(); version != snapshotValueVersion {
 		return s, errs.New(errs.Unsupported, "kafka: version %d of a share group's snapshot", version)
 	}
-	w.span(3 * 4)
+	w.span(3 * 4) // the three epochs
 	s.Start = w.int64()
-	w.span(2 * 8)
+	w.span(2 * 8) // the two times
 	for n := w.length(true); n > 0 && !w.bad; n-- {
 		r := share.Run{First: w.int64(), Last: w.int64()}
 		if status := w.span(1); status != nil {

@@ -110,8 +110,8 @@ func (s *Server) addPartitionsToTxn(ctx context.Context, r *request, q *kmsg.Add
 	return answer{response: a}
 }
 
-// addOffsetsToTxn announces a group whose offsets a transaction is going to commit. There is nothing to prepare: groups and
-// transactions have one coordinator.
+// addOffsetsToTxn announces a group whose offsets a transaction is going to commit. Groups and transactions have one coordinator, so it
+// only begins the transaction, by adding no partitions.
 func (s *Server) addOffsetsToTxn(ctx context.Context, r *request, q *kmsg.AddOffsetsToTxnRequest) answer {
 	a := kmsg.NewPtrAddOffsetsToTxnResponse()
 	a.ErrorCode = txnCode(s.log.AddTxnPartitions(ctx, q.TransactionalID, log.TxnProducer{ID: q.ProducerID, Epoch: q.ProducerEpoch}, nil), r.version >= 2)
@@ -122,7 +122,8 @@ func (s *Server) addOffsetsToTxn(ctx context.Context, r *request, q *kmsg.AddOff
 func (s *Server) endTxn(ctx context.Context, r *request, q *kmsg.EndTxnRequest) answer {
 	a := kmsg.NewPtrEndTxnResponse()
 	a.ProducerID, a.ProducerEpoch = -1, -1
-	p, err := s.coordinator.endTxn(ctx, s.log, q, r.version >= 5)
+	bumpsEpoch := r.version >= 5
+	p, err := s.coordinator.endTxn(ctx, s.log, q, bumpsEpoch)
 	a.ErrorCode = txnCode(err, r.version >= 2)
 	if err == nil {
 		a.ProducerID, a.ProducerEpoch = p.ID, p.Epoch
@@ -208,6 +209,8 @@ func (s *Server) txnOffsetCommit(ctx context.Context, r *request, q *kmsg.TxnOff
 	return answer{response: a}
 }
 
+// commitInTxn adds the offsets that the group accepts to the transaction of an id, and returns an error code for each offset. If join is set,
+// it begins the transaction without a prior AddOffsetsToTxn (KIP-890).
 func (c *coordinator) commitInTxn(ctx context.Context, l Transactions, id string, p log.TxnProducer, join bool, in group.Commit) []group.Code {
 	if _, err := internalTopic(ctx, c.log, c.catalog, log.OffsetsTopic); err != nil {
 		return repeatCode(len(in.Offsets), group.Code(kerr.CoordinatorNotAvailable.Code))
@@ -225,7 +228,8 @@ func (c *coordinator) commitInTxn(ctx context.Context, l Transactions, id string
 	if len(offsets) == 0 {
 		return codes
 	}
-	code := group.Code(txnCode(l.AddTxnOffsets(ctx, id, p, join, offsets), false))
+	const knowsProducerFenced = false // TxnOffsetCommit reports INVALID_PRODUCER_EPOCH in every version.
+	code := group.Code(txnCode(l.AddTxnOffsets(ctx, id, p, join, offsets), knowsProducerFenced))
 	for i := range codes {
 		if codes[i] == 0 {
 			codes[i] = code
