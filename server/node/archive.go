@@ -90,8 +90,8 @@ func (n *Node) runArchive(ctx context.Context) error {
 	}
 	o := backup.ArchiveOptions{Backup: n.backupOptions(backup.CreateOptions{Store: store, Key: n.archive.key}), Keep: c.Keep, MaxLag: int64(c.MaxLag),
 		Every: cmp.Or(c.Every, defaultArchiveEvery), SnapshotEvery: cmp.Or(c.SnapshotEvery, defaultSnapshotEvery), ReadBackEvery: c.ReadBackEvery}
-	if watched, ok := n.Log.(clock.Clock); ok {
-		o.Backup.Clock = watched
+	if logClock, ok := n.Log.(clock.Clock); ok { // In a cluster this clock ignores a jump until a majority has confirmed it.
+		o.Backup.Clock = logClock
 	}
 	o.Notice = func(text string) { n.slog.Warn(text) }
 	confirm := n.confirmTerm(n.term())
@@ -195,7 +195,8 @@ func (n *Node) healthOfArchive(v httpapi.Viewer, raise func(severity, message, h
 	return h
 }
 
-// raiseTimelineAlarm raises an alarm unless this server's timeline is the only one in use in its repository.
+// raiseTimelineAlarm raises an alarm unless this server's timeline is the only one in use in its repository. A timeline is the
+// history of a database since its creation or its last restore, so a restored server and its original have different ones.
 func raiseTimelineAlarm(s backup.Standing, raise func(severity, message, hint string)) {
 	const retire = "`miracledb backup retire --timeline %s`"
 	switch {
@@ -252,7 +253,7 @@ func (n *Node) findTruncationPoint(topic log.TopicID) (upTo log.Position) {
 	if err != nil || n.Log.History().RetentionSuspendedSince().After(before) {
 		return upTo
 	}
-	if n.archive.store == nil || topic == log.CatalogTopicID && !n.term().Leads { // each member compacts its own copy
+	if n.archive.store == nil || topic == log.CatalogTopicID && !n.term().Leads { // A follower compacts its own copy of the catalog.
 		return old
 	}
 	if a := n.archiver(); a != nil {

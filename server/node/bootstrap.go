@@ -16,7 +16,8 @@ func (n *Node) bootstrapUser(ctx context.Context) error {
 		return nil
 	}
 	if r := users.Current().Role(name); r != nil && !r.Login {
-		// Deleting a role's last credential through Kafka also ends its login, except for the bootstrap role.
+		// A role also loses its login when its last credential is deleted through Kafka, which Deletions counts. The bootstrap role keeps
+		// its login then, so only an operator can have disabled it.
 		isDisabledByOperator := r.Deletions == 0 || r.OID == access.BootstrapOID
 		if isDisabledByOperator {
 			return nil

@@ -13,7 +13,7 @@ const LeastMemory = memory.LeastTotal
 // budgetPerTickRecord is how many bytes of the memory budget are needed for each record of a tick that is held in memory.
 const budgetPerTickRecord = 10_000
 
-// divideMemory sets the sizes that the configuration leaves open.
+// divideMemory sets the sizes that the configuration leaves open. Fraction(n, most) is 1/n of the budget, but no more than most.
 func (n *Node) divideMemory() {
 	c, b := &n.config, memory.NewBudget(n.config.Memory)
 	n.budget = b
@@ -24,5 +24,6 @@ func (n *Node) divideMemory() {
 	c.Log.TailBytes = cmp.Or(c.Log.TailBytes, b.Fraction(24, 128*limit.MiB))
 }
 
-// LimitHeap is memory.Budget.LimitHeap. It applies to the whole process, so the program calls it and not Open.
+// LimitHeap makes Go's garbage collector keep the process within the memory budget. It applies to the whole process, so the program calls
+// it and not Open.
 func (c Config) LimitHeap() { memory.NewBudget(c.Memory).LimitHeap() }

@@ -17,14 +17,36 @@ import (
 // openChanges opens the change feed, and the two components that use it: the bus, which serves the SQL function changes(), and the
 // publisher, which runs the publications. It must precede the runner, which asks the publisher what history it needs.
 func (n *Node) openChanges() (err error) {
-	changes := feed.New(feed.Options{Log: n.Log, Catalog: n.Catalog, Tables: n.Tables, Views: n.Views, Versions: n.Versions, Codec: n.codec, Query: n.planLiveQuery,
-		Shards: n.shards, Frozen: n.traits.Frozen, Split: n.dir.Meta.Split,
-		Tally: n.spill.NewTally, Spill: n.spill, Memory: n.budget.Subscribers(),
-		Caller: func(user string) (sql.Caller, error) { return n.term().Database.Caller(user) }})
+	changes := feed.New(feed.Options{
+		Log:      n.Log,
+		Catalog:  n.Catalog,
+		Tables:   n.Tables,
+		Views:    n.Views,
+		Versions: n.Versions,
+		Codec:    n.codec,
+		Query:    n.planLiveQuery,
+		Shards:   n.shards,
+		Frozen:   n.traits.Frozen,
+		Split:    n.dir.Meta.Split,
+		Tally:    n.spill.NewTally,
+		Spill:    n.spill,
+		Memory:   n.budget.Subscribers(),
+		Caller:   func(user string) (sql.Caller, error) { return n.term().Database.Caller(user) },
+	})
 	n.openLogins()
 	n.Bus = &bus.Bus{Feed: changes, Log: n.Log, Versions: n.Versions}
-	n.Publisher, err = publish.Open(publish.Options{Log: n.Log, Catalog: n.Catalog, Views: n.Views, Bus: n.Bus, Schemas: n.Schemas, Hosts: n.config.WebhookHosts, Logger: n.slog,
-		Iceberg: n.config.Iceberg, ExportDir: filepath.Join(n.dir.Path, "iceberg"), Shards: n.shards, Paused: n.dir.Paused,
+	n.Publisher, err = publish.Open(publish.Options{
+		Log:       n.Log,
+		Catalog:   n.Catalog,
+		Views:     n.Views,
+		Bus:       n.Bus,
+		Schemas:   n.Schemas,
+		Hosts:     n.config.WebhookHosts,
+		Logger:    n.slog,
+		Iceberg:   n.config.Iceberg,
+		ExportDir: filepath.Join(n.dir.Path, "iceberg"),
+		Shards:    n.shards,
+		Paused:    n.dir.Paused,
 		Route: func(ctx context.Context, records *schemachange.Records, topic string) error {
 			return n.term().Database.RouteTopic(ctx, records, topic)
 		},
@@ -33,7 +55,8 @@ func (n *Node) openChanges() (err error) {
 				return n.term().Database.MayFollow(role, rel)
 			}
 			return n.term().Database.MayPublish(role, rel, topic)
-		}})
+		},
+	})
 	n.registerHolders()
 	return err
 }

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net"
@@ -82,7 +83,7 @@ type Config struct {
 	TableLogRetention time.Duration
 	// SuperUsers may do everything, as with Kafka's super.users. The default is the user miracledb.
 	SuperUsers []access.Principal
-	// EveryoneWithoutACL is as in kafka.Options.
+	// EveryoneWithoutACL is Kafka's allow.everyone.if.no.acl.found. For the default, see kafka.Options.
 	EveryoneWithoutACL *bool
 	// BootstrapUser is created at the start, with BootstrapPassword, if there are no users.
 	BootstrapUser, BootstrapPassword string
@@ -153,7 +154,7 @@ type Config struct {
 	// WarmEngine starts that process together with the node, instead of at the first query that needs it.
 	WarmEngine bool
 
-	// replacement is set by Serve.
+	// replacement tracks the replacement of a member's damaged data by a copy from another member. It outlasts the Node, so Serve sets it.
 	replacement *raftmember.Replacement
 	// VerifyReplacedRows stops the node if the old row that a commit carries differs from the row in the heap. It is for tests.
 	VerifyReplacedRows bool
@@ -251,15 +252,9 @@ func (c Config) withDefaults() Config {
 	if c.SuperUsers == nil && len(c.Brokers) == 0 {
 		c.SuperUsers = []access.Principal{DefaultSuperUser}
 	}
-	for _, d := range []struct {
-		a    *Address
-		def  string
-		name string
-	}{{&c.Kafka, DefaultKafka, "kafka"}, {&c.PG, DefaultPG, "pg"}, {&c.HTTP, DefaultHTTP, "http"}} {
-		if d.a.HostPort == "" {
-			d.a.HostPort = d.def
-		}
-	}
+	c.Kafka.HostPort = cmp.Or(c.Kafka.HostPort, DefaultKafka)
+	c.PG.HostPort = cmp.Or(c.PG.HostPort, DefaultPG)
+	c.HTTP.HostPort = cmp.Or(c.HTTP.HostPort, DefaultHTTP)
 	return c
 }
 
@@ -323,9 +318,16 @@ func (c Config) validateCluster() error {
 	for _, f := range []struct {
 		name string
 		set  bool
-	}{{"--kafka-tls", c.KafkaTLS.HostPort != ""}, {"--kafka-auth", c.KafkaAuth != "" && c.KafkaAuth != kafka.AuthenticateWithUsers},
-		{"--kafka-session", c.KafkaSession != 0}, {"--offsets-retention-minutes", c.OffsetsRetention != 0}, {"--super-users", c.SuperUsers != nil}, {"--allow-everyone-without-acl", c.EveryoneWithoutACL != nil},
-		{"--bootstrap-user", c.BootstrapUser != "" && !c.Secure}, {"--tls-client-ca", c.TLS.ClientCA != ""}} {
+	}{
+		{"--kafka-tls", c.KafkaTLS.HostPort != ""},
+		{"--kafka-auth", c.KafkaAuth != "" && c.KafkaAuth != kafka.AuthenticateWithUsers},
+		{"--kafka-session", c.KafkaSession != 0},
+		{"--offsets-retention-minutes", c.OffsetsRetention != 0},
+		{"--super-users", c.SuperUsers != nil},
+		{"--allow-everyone-without-acl", c.EveryoneWithoutACL != nil},
+		{"--bootstrap-user", c.BootstrapUser != "" && !c.Secure},
+		{"--tls-client-ca", c.TLS.ClientCA != ""},
+	} {
 		if f.set {
 			conflicting = append(conflicting, f.name)
 		}

@@ -19,7 +19,8 @@ import (
 
 // coverage says up to where the history of tables (their log records and undo records) is needed by no store or publication any more.
 type coverage struct {
-	at, undo log.Position      // see backup.Covered
+	// The stores have all log records up to at. undo is at, or earlier if a publication still needs older undo records.
+	at, undo log.Position
 	catalog  *catalog.Snapshot // as of at
 }
 
@@ -32,7 +33,7 @@ func (n *Node) findCoverage(ctx context.Context) (coverage, error) {
 	waitCtx, cancel := context.WithTimeout(ctx, snapshotCatchUpTimeout)
 	defer cancel()
 	held, err := n.Versions.Acquire(waitCtx, n.Log.End())
-	if err != nil && ctx.Err() == nil {
+	if err != nil && ctx.Err() == nil { // The stores are behind, so take the newest version that there is.
 		held, err = n.Versions.Acquire(ctx, log.Position{})
 	}
 	if err != nil {

@@ -45,6 +45,7 @@ func (n *Node) computeDigests(ctx context.Context, from log.Position) (_ log.Pos
 	}
 	defer func() { err = errors.Join(err, held.Release()) }()
 	v := held.Value
+	// A digest is reused if the catalog is the same, and a view has no newer change, or a table's or stream's topic has no newer record.
 	unchanged, ends := map[delta.RelationID]inspect.Digest{}, map[delta.RelationID]int64{}
 	for _, rel := range v.Catalog.Relations() {
 		same := rel.Kind == catalog.MaterializedView && !c.at.Less(v.View(rel.ID).Changed)

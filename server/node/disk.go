@@ -210,8 +210,8 @@ func (d *disk) FindDamagedStore() string {
 	return ""
 }
 
-// Remedy returns the hint for damage. In a cluster it is the repair from the other members, which have the data. A node without other
-// members gets the hint that the caller passes in alone.
+// Remedy returns the hint for damage. In a cluster it is the repair from the other members, which have the data. For a node without other
+// members it is the argument.
 func (d *disk) Remedy(alone string) string {
 	if !d.n.traits.ExternalLog && len(d.n.roles.Members()) > 1 {
 		return broker.RepairHint

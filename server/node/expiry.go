@@ -7,11 +7,13 @@ import (
 	"github.com/miracledb/miracledb/server/node/expiry"
 )
 
+// expireFailures runs on the leader. It appends the orders by which old rejected records and old faults of views are removed.
 func (n *Node) expireFailures(ctx context.Context, t *term) error {
 	return expiry.ExpireFailures(ctx, expiry.FailureOptions{Log: n.Log, Writer: t.Log, Catalog: n.Catalog, Tables: n.Tables, Views: n.Views, Runner: n.Runner,
 		Clock: clock.OrSystem(n.config.Log.Clock), Shard: n.config.Shard, TableLogRetention: n.config.TableLogRetention, WithoutViews: n.config.WithoutViews})
 }
 
+// pruneCatalog runs on the leader. It appends the records (prunes) that let the catalog's topic give up dropped definitions.
 func (n *Node) pruneCatalog(ctx context.Context, t *term) error {
 	return expiry.PruneCatalog(ctx, expiry.PruneOptions{Log: n.Log, Writer: t.Log, Catalog: n.Catalog, Runner: n.Runner,
 		Clock: clock.OrSystem(n.config.Log.Clock), Logger: n.slog, History: n.config.History, MayWrite: n.mayPrune})

@@ -32,7 +32,7 @@ const (
 	viewLagAlarmAfter = time.Minute
 )
 
-// describeFlow returns the class, throughput and resource use of a materialized view.
+// describeFlow returns the class, throughput and resource use of a materialized view. Its durations are in milliseconds.
 func (n *Node) describeFlow(id delta.RelationID) (httpapi.Flow, bool) {
 	for _, f := range n.Runner.Status() {
 		if f.Relation.ID == id {

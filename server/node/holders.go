@@ -18,7 +18,7 @@ func (n *Node) registerHolders() {
 }
 
 // listUncopiedParts returns, for each internal view that a shard computes (a part of a user's view), the Position up to which its rows have
-// been copied to the table of partial results. Later rows must not expire before they are copied.
+// been copied to the table of partial results. Later rows must not expire before they are copied. The id 0 asks for all parts.
 func (n *Node) listUncopiedParts(id delta.RelationID) (holds []views.HistoryHold) {
 	snap := n.Catalog.Current()
 	var candidates []*catalog.Relation
@@ -39,7 +39,7 @@ func (n *Node) listUncopiedParts(id delta.RelationID) (holds []views.HistoryHold
 // historyHolds lists who keeps old data from being removed, and from which Position. The log itself stores the holds of backups, because
 // they outlive the process.
 func (n *Node) historyHolds() (list []pgcatalog.HistoryHold) {
-	holds := n.holders.Find("", 0)
+	holds := n.holders.Find("", 0) // all kinds of history, of all relations
 	if backups, ok := n.Log.(log.Holder); ok {
 		for _, h := range backups.Holds() {
 			holds = append(holds, views.HistoryHold{Holder: "backups", Name: h.Repo, Keeps: views.LogRecords, After: h.After})

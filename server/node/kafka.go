@@ -20,11 +20,27 @@ func (n *Node) serveKafka(t *term, parts *tasks.Group) error {
 	role, _ := n.role()
 	plainHost, plainPort := n.advertisedKafka(n.listeners.kafka)
 	tlsHost, tlsPort := n.advertisedKafka(n.listeners.kafkaTLS)
-	ks, err := kafka.Open(parts.Context(), kafka.Options{Log: l, Catalog: t.Database, ClusterID: n.dir.Meta.ClusterID, NodeID: int32(role.Self), Cluster: n.parts.KafkaCluster,
-		AdvertisedHost: plainHost, AdvertisedPort: int32(plainPort), AdvertisedTLSHost: tlsHost, AdvertisedTLSPort: int32(tlsPort), Report: n.logConnectionError, Gate: n.gate,
-		MaxConnections: connectionLimit(maxKafka), InflightBytes: n.budget.KafkaRequests(),
-		Authentication: n.config.kafkaAuthentication(), SessionLifetime: n.config.KafkaSession, OffsetsRetention: n.config.OffsetsRetention,
-		SuperUsers: n.config.SuperUsers, EveryoneWithoutACL: n.config.EveryoneWithoutACL, Judge: t.Database.Guard().Topic})
+	ks, err := kafka.Open(parts.Context(), kafka.Options{
+		Log:                l,
+		Catalog:            t.Database,
+		ClusterID:          n.dir.Meta.ClusterID,
+		NodeID:             int32(role.Self),
+		Cluster:            n.parts.KafkaCluster,
+		AdvertisedHost:     plainHost,
+		AdvertisedPort:     int32(plainPort),
+		AdvertisedTLSHost:  tlsHost,
+		AdvertisedTLSPort:  int32(tlsPort),
+		Report:             n.logConnectionError,
+		Gate:               n.gate,
+		MaxConnections:     connectionLimit(maxKafka),
+		InflightBytes:      n.budget.KafkaRequests(),
+		Authentication:     n.config.kafkaAuthentication(),
+		SessionLifetime:    n.config.KafkaSession,
+		OffsetsRetention:   n.config.OffsetsRetention,
+		SuperUsers:         n.config.SuperUsers,
+		EveryoneWithoutACL: n.config.EveryoneWithoutACL,
+		Judge:              t.Database.Guard().Topic,
+	})
 	if err != nil {
 		return err
 	}

@@ -56,6 +56,7 @@ func (n *Node) awaitBehind(ctx context.Context, records []*catalog.Record, writt
 // are computed from those relations. No producer waits for any other relation.
 func (n *Node) newThrottle() log.AdmissionHook {
 	var throttles sync.Map // by relation
+	// admit takes an append through the throttle of each of its relations in turn, and then submits it.
 	var admit func(context.Context, []delta.RelationID, log.Append, func(log.Append) (*log.Ticket, error)) (*log.Ticket, error)
 	admit = func(ctx context.Context, ids []delta.RelationID, a log.Append, submit func(log.Append) (*log.Ticket, error)) (*log.Ticket, error) {
 		if len(ids) == 0 || n.config.MaxViewLag == 0 {

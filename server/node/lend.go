@@ -35,7 +35,7 @@ func (l *termListener) Accept() (net.Conn, error) {
 func (l *termListener) Close() error {
 	l.once.Do(func() {
 		l.closed.Store(true)
-		_ = l.SetDeadline(time.Unix(1, 0))
+		_ = l.SetDeadline(time.Unix(1, 0)) // A deadline in the past interrupts Accept.
 	})
 	return nil
 }

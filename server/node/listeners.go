@@ -64,7 +64,9 @@ func (n *Node) newHandler(t *term) http.Handler {
 	if !t.Leads {
 		o.Admit = func(next http.Handler) http.Handler { return httpapi.OnFollower(n.replication(), next) }
 	}
-	h := studio.Handler(httpapi.CrossOrigin(n.config.HTTPHosts, websocket.Reconnecting(httpapi.AfterRecovery(t.Ready, identity.New(o, n.newRoutes(t))))))
+	authenticated := identity.New(o, n.newRoutes(t))
+	api := websocket.Reconnecting(httpapi.AfterRecovery(t.Ready, authenticated))
+	h := studio.Handler(httpapi.CrossOrigin(n.config.HTTPHosts, api))
 	if !t.Leads {
 		h = httpapi.KeepHeader(h)
 	}
@@ -76,14 +78,31 @@ func (n *Node) newHandler(t *term) http.Handler {
 
 func (n *Node) newRoutes(t *term) http.Handler {
 	d := t.Database
-	return httpapi.New(httpapi.Options{Database: d, Catalog: n.Catalog, Metrics: n.metrics.registry, Ready: t.Ready, Unready: n.checkReady,
-		Backup: n.backupFor, Branch: n.Branch, Flow: n.describeFlow, Health: n.health, Log: t.Log, Versions: n.Versions, Size: d.Size, Visible: n.awaitVisible,
-		Guard: d.Guard(), Caller: d.Caller, May: d.May, Cluster: n.parts.Operator,
+	return httpapi.New(httpapi.Options{
+		Database:      d,
+		Catalog:       n.Catalog,
+		Metrics:       n.metrics.registry,
+		Ready:         t.Ready,
+		Unready:       n.checkReady,
+		Backup:        n.backupFor,
+		Branch:        n.Branch,
+		Flow:          n.describeFlow,
+		Health:        n.health,
+		Log:           t.Log,
+		Versions:      n.Versions,
+		Size:          d.Size,
+		Visible:       n.awaitVisible,
+		Guard:         d.Guard(),
+		Caller:        d.Caller,
+		May:           d.May,
+		Cluster:       n.parts.Operator,
 		AppendHistory: func(ctx context.Context, batch []byte) error { return n.appendOwn(ctx, httpapi.HistoryTopic, batch) },
 		Registry:      registry.Authorize(registry.New(n.Schemas, n.dir.Meta.ClusterID), d, n.Log),
 		MCP:           func(api http.Handler) http.Handler { return mcp.Handler(api, n.config.MCPWrites, n.config.MCPTools) },
-		Schemas:       n.Schemas, LoadSchemas: n.parts.LoadSchemas,
-		Subscribe: websocket.Handler(n.Bus.Feed, t.hub)})
+		Schemas:       n.Schemas,
+		LoadSchemas:   n.parts.LoadSchemas,
+		Subscribe:     websocket.Handler(n.Bus.Feed, t.hub),
+	})
 }
 
 // checkReady returns the reason why the node should get no requests now, or nil. With leader, being a follower is such a reason.

@@ -32,7 +32,7 @@ func newSQLMeter(r *prometheus.Registry) *sqlMeter {
 			Help: "Time of the commit that follows statements outside a transaction block."}),
 		errors: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "miracledb_sql_errors_total",
 			Help: "Errors of SQL statements, by the first two characters of their SQLSTATE."}, []string{"class"})}
-	for _, class := range []string{"53", "58", "XX"} { // alerts need a series before its first error
+	for _, class := range []string{"53", "58", "XX"} { // Alerts on resource, system and internal errors need a series before the first.
 		m.errors.WithLabelValues(class)
 	}
 	r.MustRegister(m.statements, m.commits, m.errors)

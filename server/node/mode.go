@@ -107,29 +107,62 @@ func (n *Node) findHistoryStart() time.Time {
 
 func (n *Node) newPeerSet() *peerset.Set {
 	c := n.config
-	return peerset.New(peerset.Options{Env: n.env(), TLS: c.ClusterTLS, Dial: c.ClusterDial, SharedFlags: sync.OnceValue(c.sharedFlags), WithoutViews: c.WithoutViews,
-		TakeForwarded: n.takeForwarded, AcceptTunnel: n.acceptTunnel,
-		Listen: func() (net.Listener, error) { return c.Host.Listen(c.ClusterAddress) },
+	return peerset.New(peerset.Options{
+		Env:           n.env(),
+		TLS:           c.ClusterTLS,
+		Dial:          c.ClusterDial,
+		SharedFlags:   sync.OnceValue(c.sharedFlags),
+		WithoutViews:  c.WithoutViews,
+		TakeForwarded: n.takeForwarded,
+		AcceptTunnel:  n.acceptTunnel,
+		Listen:        func() (net.Listener, error) { return c.Host.Listen(c.ClusterAddress) },
 		Self: func() log.Member {
 			return log.Member{Addresses: n.addresses(), Follow: c.Follow, Version: c.Version, Level: log.Level}
 		},
-		Purges: func() []admin.PurgeProgress { return n.purger.Own() }})
+		Purges: func() []admin.PurgeProgress { return n.purger.Own() },
+	})
 }
 
 func (n *Node) raftOptions() raftmember.Options {
 	c := n.config
-	return raftmember.Options{Env: n.env(), Join: c.Join, Follow: c.Follow, WithoutViews: c.WithoutViews, Keep: c.ClusterKeep, PlainLog: c.Log, Replacement: c.replacement,
-		Disk: n.disk, Metrics: n.metrics.registry, Snapshot: n.Snapshot, SaveCounters: n.saveCounters, Kafka: n.kafka.Load,
-		RefuseClients: n.closeAllButHTTP, TakeFormerLeader: n.takeFormerLeader, BeginWait: n.beginWait,
-		Audit: func(ctx context.Context, detail string) { n.gate.NoteRequest(ctx, identity.Door, "cluster", detail) }}
+	return raftmember.Options{
+		Env:              n.env(),
+		Join:             c.Join,
+		Follow:           c.Follow,
+		WithoutViews:     c.WithoutViews,
+		Keep:             c.ClusterKeep,
+		PlainLog:         c.Log,
+		Replacement:      c.replacement,
+		Disk:             n.disk,
+		Metrics:          n.metrics.registry,
+		Snapshot:         n.Snapshot,
+		SaveCounters:     n.saveCounters,
+		Kafka:            n.kafka.Load,
+		RefuseClients:    n.closeAllButHTTP,
+		TakeFormerLeader: n.takeFormerLeader,
+		BeginWait:        n.beginWait,
+		Audit:            func(ctx context.Context, detail string) { n.gate.NoteRequest(ctx, identity.Door, "cluster", detail) },
+	}
 }
 
 func (n *Node) kafkaOptions() overkafka.Options {
 	c := n.config
-	return overkafka.Options{Env: n.env(), Connection: c.Cluster.options, Brokers: c.Brokers, Registry: c.Registry, Shard: c.Shard, Follow: c.Follow,
-		Version: c.Version, Clock: c.Log.Clock, TailBytes: c.Log.TailBytes / 2,
-		AcceptsLoss: n.acceptsLoss, AnnounceLosses: n.announceLosses, RaiseExchangeFault: n.raiseExchangeFault, Fatal: n.fatal,
-		MakeRoom: func() { n.disk.removeBallast() }}
+	return overkafka.Options{
+		Env:                n.env(),
+		Connection:         c.Cluster.options,
+		Brokers:            c.Brokers,
+		Registry:           c.Registry,
+		Shard:              c.Shard,
+		Follow:             c.Follow,
+		Version:            c.Version,
+		Clock:              c.Log.Clock,
+		TailBytes:          c.Log.TailBytes / 2,
+		AcceptsLoss:        n.acceptsLoss,
+		AnnounceLosses:     n.announceLosses,
+		RaiseExchangeFault: n.raiseExchangeFault,
+		Fatal:              n.fatal,
+		MakeRoom:           func() { n.disk.removeBallast() },
+	}
 }
 
 func (n *Node) shardOptions() overkafka.ShardOptions {
@@ -137,8 +170,8 @@ func (n *Node) shardOptions() overkafka.ShardOptions {
 		IsBackingUp: func() bool { return n.backups.running.Load() > 0 }}
 }
 
-// newTrial returns a second Node that only follows the Kafka cluster's log. It uses the directory and the listeners of n, which is to write
-// that log but has not opened it yet.
+// newTrial prepares a second Node that only follows the Kafka cluster's log, and returns the functions that open, run and close it. It uses
+// the directory and the listeners of n, which is to write that log but has not opened it yet.
 func (n *Node) newTrial() overkafka.Trial {
 	c := n.config
 	c.Follow = true

@@ -35,17 +35,16 @@ import (
 	"github.com/miracledb/miracledb/sql/dist"
 	"github.com/miracledb/miracledb/sql/duck"
 	"github.com/miracledb/miracledb/sql/expr"
-	"github.com/miracledb/miracledb/sql/ingest"
-	"github.com/miracledb/miracledb/sql/ivm"
-	"github.com/miracledb/miracledb/sql/schemachange"
 	"github.com/miracledb/miracledb/sql/temporary"
-	"github.com/miracledb/miracledb/sql/write"
 	"github.com/miracledb/miracledb/views"
-	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/columnar"
 	"github.com/miracledb/miracledb/views/heap"
 	"github.com/miracledb/miracledb/views/version"
 )
+
+// This file has the Node and its lifecycle: Open opens the components in the order of their dependencies, Run runs them, and Close closes
+// them in reverse. A node keeps its log in one of several modes (mode.go), and runs as a sequence of terms, in each of which it either
+// leads or follows (roles.go).
 
 // Node is one server.
 type Node struct {
@@ -57,6 +56,9 @@ type Node struct {
 	// sandbox says that the node is only opened to be read, and does not run its analytical engine.
 	sandbox bool
 
+	// mode is the way in which the node keeps its log. traits are facts about the mode, which all other code tests instead of the flags:
+	// for example that the node may be a follower (FailsOver), or that its log is in a Kafka cluster (ExternalLog). parts are the
+	// components and callbacks that the mode supplies.
 	mode   mode.Mode
 	traits mode.Traits
 	parts  mode.Parts
@@ -66,9 +68,11 @@ type Node struct {
 	shards *dist.Cluster
 
 	Log Log
+	// Stores has the components that the mode uses too, such as the catalog, the heap of tables, the versions and the runner.
 	mode.Stores
-	Views      *heap.Store
-	Columnar   *columnar.Store
+	Views    *heap.Store
+	Columnar *columnar.Store
+	// Mirrors is a second column store. A mirror is a copy by column of a view in the heap, which the analytical engine reads.
 	Mirrors    *columnar.Store
 	rebuild    tick.Rebuild // how this start rebuilds missing stores
 	compaction *runner.Compaction
@@ -101,8 +105,8 @@ type Node struct {
 	tls          struct{ kafka, pg, http *certs.Files }                     // nil without TLS
 	certificates []certificate
 	recovered    chan struct{} // closed when sessions and appends are admitted
-	ready        chan struct{}
-	failed       chan error
+	ready        chan struct{} // see Ready
+	failed       chan error    // receives the fatal errors of the stores
 	closers      []func() error
 
 	sessions *identity.Sessions
@@ -157,7 +161,17 @@ func open(ctx context.Context, c Config, l *slog.Logger) (_ *Node, err error) {
 
 // newNode returns a node that has opened nothing. It neither opens nor closes dir.
 func newNode(c Config, l *slog.Logger, dir *datadir.Dir) *Node {
-	n := &Node{config: c, slog: l, dir: dir, recovered: make(chan struct{}), ready: make(chan struct{}), failed: make(chan error, 8), auditQueue: make(chan access.Event, maxPendingAudits), metrics: newMetrics(), started: time.Now()}
+	n := &Node{
+		config:     c,
+		slog:       l,
+		dir:        dir,
+		recovered:  make(chan struct{}),
+		ready:      make(chan struct{}),
+		failed:     make(chan error, 8),
+		auditQueue: make(chan access.Event, maxPendingAudits),
+		metrics:    newMetrics(),
+		started:    time.Now(),
+	}
 	n.divideMemory()
 	n.disk, n.parts = &disk{n: n}, mode.NewParts(nil, dir)
 	n.useMode(n.chooseMode())
@@ -166,6 +180,7 @@ func newNode(c Config, l *slog.Logger, dir *datadir.Dir) *Node {
 
 func (n *Node) onClose(f func() error) { n.closers = append(n.closers, f) }
 
+// listen opens the sockets for clients. Nothing accepts on them yet.
 func (n *Node) listen() error {
 	var plain, encrypted Address
 	if n.traits.ServesKafka {
@@ -201,34 +216,6 @@ func (n *Node) listen() error {
 	return nil
 }
 
-// openTLS loads the certificates. A PostgreSQL client may present its own certificate instead of a password, but never has to.
-func (n *Node) openTLS() (err error) {
-	if o := n.config.ClusterTLS; o.Enabled() {
-		files, err := certs.Open(o)
-		if err != nil {
-			return err
-		}
-		n.certificates = append(n.certificates, certificate{"cluster-tls-cert", files})
-	}
-	o := n.config.TLS
-	if !o.Enabled() {
-		return nil
-	}
-	o.Report = n.logConnectionError
-	if n.tls.kafka, err = certs.Open(o); err != nil {
-		return err
-	}
-	if n.tls.http, err = certs.Open(certs.Options{Cert: o.Cert, Key: o.Key, Report: o.Report}); err != nil {
-		return err
-	}
-	n.certificates = append(n.certificates, certificate{"tls-cert", n.tls.http})
-	if o.ClientCA != "" && o.ClientAuth != certs.ClientNone {
-		o.ClientAuth = certs.ClientOffered
-	}
-	n.tls.pg, err = certs.Open(o)
-	return err
-}
-
 // openSpill opens an empty directory for temporary data, and removes the directory in which earlier releases kept large transactions.
 func (n *Node) openSpill() (err error) {
 	if err := n.dir.FS.RemoveAll(n.dir.Join("transactions")); err != nil {
@@ -239,6 +226,7 @@ func (n *Node) openSpill() (err error) {
 	return err
 }
 
+// openStores opens the log, the stores that are computed from it, and the analytical engine.
 func (n *Node) openStores(ctx context.Context) (err error) {
 	if err := n.openSpill(); err != nil {
 		return err
@@ -265,7 +253,8 @@ func (n *Node) openStores(ctx context.Context) (err error) {
 		return err
 	}
 	// Checkpoints flush the mirrors. A mirror that is flushed between checkpoints does not survive a crash, so the timed flush is rare.
-	if n.Mirrors, err = columnar.Open(n.budget.Columns(columnar.Options{FS: n.dir.FS, Dir: n.dir.Join("columnar/views"), TolerateDamage: true, FlushEvery: time.Hour})); err != nil {
+	mirrors := columnar.Options{FS: n.dir.FS, Dir: n.dir.Join("columnar/views"), TolerateDamage: true, FlushEvery: time.Hour}
+	if n.Mirrors, err = columnar.Open(n.budget.Columns(mirrors)); err != nil {
 		return err
 	}
 	n.onClose(n.Mirrors.Close)
@@ -288,6 +277,7 @@ func (n *Node) openEngine() (err error) {
 	return nil
 }
 
+// openSQL opens everything above the stores: the catalog, the schema registry, the change feed, the runner and the first term.
 func (n *Node) openSQL() (err error) {
 	n.Catalog = mode.NewCatalog()
 	n.Schemas = schemas.New(schemas.Options{Log: termWriter{n.Log, n}, Clock: clock.System{}, ReadOnly: n.parts.SchemasReadOnly,
@@ -308,116 +298,28 @@ func (n *Node) openSQL() (err error) {
 	n.onClose(n.temporaries.Close)
 	n.Versions.Asked = func() { n.Runner.NoteReader() }
 	n.compaction = runner.NewCompaction(n.Log, n.codec)
-	markTime := n.markTime
-	if n.traits.FailsOver {
-		markTime = nil // a leader's runner appends through its term's log instead: see leadViews
-	}
-	n.Runner, err = runner.Open(runner.Options{Replicated: n.traits.SharedTicks,
-		ChangeMemory: n.config.Spill.Changes, BeforeStep: n.config.BeforeStep, EvictAlways: n.config.Spill.State, Frozen: n.traits.Frozen, LargeTick: n.config.Spill.Tick, FS: n.dir.FS, Dir: n.dir.Join("circuits"), Log: n.Log, Catalog: n.Catalog,
-		Tables: n.Tables, Views: n.Views, Columnar: n.Columnar, Mirrors: n.Mirrors, Versions: n.Versions, Clock: n.config.Log.Clock, Window: n.config.History, MarkTime: markTime,
-		Codec: n.codec, Compile: n.compile, Applied: func(p log.Position) { n.term().Sequencer.Applied(p) }, Defined: n.onDefinitionChanged,
-		ResumePositions: n.Publisher.Cuts(), Holders: &n.holders, Memory: n.budget.Views, Spill: n.spill, WithoutViews: n.config.WithoutViews,
-		Rejected: n.noteRejected, Broken: n.onViewStopped, Delayed: n.logDelay, Pace: n.config.Pace, Rebuild: n.rebuild, Shard: n.dir.Meta.Shard, Split: n.dir.Meta.Split,
-		OlderMembers:      func() bool { return log.LevelOf(n.Log) < log.LevelOwnSettings },
-		AreCutsAwaited:    n.parts.AreCutsAwaited,
-		CheckpointRecords: n.config.Spill.Checkpoint, CheckpointInterval: n.config.Spill.CheckpointInterval,
-		Sizes: n.config.Spill.Circuit, SlowRows: n.config.Spill.Commit, Damaged: n.disk.noteCheckpointDamage, RecoveryPatience: n.recoveryPatience()})
-	if err != nil {
+	if n.Runner, err = runner.Open(n.runnerOptions()); err != nil {
 		return err
 	}
-	table := func(id log.TopicID) *catalog.Relation {
-		rel, _ := n.Catalog.Current().ByTopic(id)
-		return rel
-	}
-	n.Log.AdmitTxns(func(ctx context.Context, batches []log.PartitionBatch, submit func() (*log.Ticket, error)) (*log.Ticket, error) {
-		if !n.traits.ExternalLog { // There the hook runs after Kafka has answered the producer.
-			defer n.beginWait(ctx)()
-		}
-		return n.term().Sequencer.AdmitTxn(table)(ctx, batches, submit)
+	n.setTxnHook()
+	n.purger = purge.New(purge.Options{
+		Dir:       n.dir,
+		Log:       n.Log,
+		Catalog:   n.Catalog,
+		Tables:    n.Tables,
+		Views:     n.Views,
+		Columnar:  n.Columnar,
+		Mirrors:   n.Mirrors,
+		Runner:    n.Runner,
+		Publisher: n.Publisher,
+		Codec:     n.codec,
+		MarkTime:  n.markTime,
+		Holds:     n.parts.Files.Holds,
+		Solitary:  n.traits.Solitary,
+		Members:   n.parts.AskPurges,
 	})
-	n.purger = purge.New(purge.Options{Dir: n.dir, Log: n.Log, Catalog: n.Catalog, Tables: n.Tables, Views: n.Views, Columnar: n.Columnar, Mirrors: n.Mirrors,
-		Runner: n.Runner, Publisher: n.Publisher, Codec: n.codec, MarkTime: n.markTime, Holds: n.parts.Files.Holds, Solitary: n.traits.Solitary, Members: n.parts.AskPurges})
 	n.openTerm()
 	return nil
-}
-
-// markTime appends an event with the current time to the time topic. Until the node serves clients in its current role, the event also says
-// that producers are being kept waiting, so that their streams do not count as idle: see waits.go.
-func (n *Node) markTime(ctx context.Context, freesSpace bool) error {
-	t, key := n.term(), "tick"
-	if log.Recovering(t.Ready) != nil {
-		key = catalog.WaitKey
-	}
-	mark := t.Database.MarkTime
-	if freesSpace {
-		mark = t.Database.MarkTimeInReserve
-	}
-	_, err := mark(ctx, key)
-	return err
-}
-
-func (n *Node) codec(rel *catalog.Relation) (*ingest.Codec, error) {
-	rules, err := write.Rules(rel)
-	if err != nil {
-		return nil, err
-	}
-	return ingest.New(rel, rules, n.Schemas)
-}
-
-// compile compiles a view against the catalog as it was when the view was made.
-func (n *Node) compile(rel *catalog.Relation, snap *catalog.Snapshot, query ivm.Query) (*ivm.Program, error) {
-	return schemachange.CompileStored(rel, snap, query)
-}
-
-// onDefinitionChanged is runner.Options.Defined. It keeps the admission hook of a relation's topic in line with the definition: batches
-// for a table, a keyed stream or a relation with on_fault = 'refuse' pass the sequencer, which orders them among SQL's commits, and
-// batches for a topic that validates schemas pass the schema registry.
-func (n *Node) onDefinitionChanged(before, after *catalog.Relation) {
-	if after == nil {
-		n.disk.removeBallast() // The session of a DROP does this only on the node that writes.
-		if _, owned := n.Catalog.Current().ByTopic(before.Topic); !owned && !before.Topic.IsZero() {
-			n.Log.Admit(before.Topic, nil)
-		}
-		return
-	}
-	n.parts.RelationDefined(before, after)
-	n.setHook(after, after.AsTable().Kind == catalog.Table || after.Options["on_fault"] == "refuse")
-}
-
-// orderStream makes the batches of a stream's topic pass the sequencer, which orders them among SQL's commits, until the stream's next
-// definition: see txn.Options.OrderStream.
-func (n *Node) orderStream(ctx context.Context, stream *catalog.Relation) error {
-	n.setHook(stream, true)
-	barrier, err := n.term().Database.MarkTime(ctx, "tick")
-	if err != nil {
-		return err
-	}
-	return barrier.Wait(ctx)
-}
-
-// setHook sets the admission hook of a relation's topic. With ordered, produced batches pass the sequencer.
-func (n *Node) setHook(rel *catalog.Relation, ordered bool) {
-	var hook log.AdmissionHook
-	if ordered {
-		id := rel.ID
-		current := func() *catalog.Relation {
-			rel, _ := n.Catalog.Current().ByID(id)
-			return rel
-		}
-		hook = func(ctx context.Context, a log.Append, submit func(log.Append) (*log.Ticket, error)) (*log.Ticket, error) {
-			return n.term().Sequencer.Admit(current)(ctx, a, submit)
-		}
-	}
-	if t, ok := n.Log.TopicByID(rel.Topic); ok {
-		if schemas.Validates(&t) {
-			hook = n.Schemas.Admit(t.ID, hook)
-		}
-		n.Log.Admit(t.ID, hook)
-	}
-}
-
-func (n *Node) logDelay(err error) {
-	n.slog.Warn("the views are waiting for system resources, and will retry", "error", err)
 }
 
 // Addresses returns the addresses of the listeners.
@@ -461,7 +363,7 @@ func (n *Node) Run(ctx context.Context) error {
 	stores.Run("column store", n.Columnar.Run)
 	stores.Run("mirrors of views", n.Mirrors.Run)
 	stores.Run("views", n.Runner.Run)
-	if n.traits.SharedTicks && !n.traits.Frozen {
+	if isMemberOfLiveCluster := n.traits.SharedTicks && !n.traits.Frozen; isMemberOfLiveCluster {
 		stores.Run("features", func(ctx context.Context) error {
 			expr.RunMembers(ctx, n.Log, n.dir.Join(datadir.FeaturesFolder))
 			return nil

@@ -24,8 +24,20 @@ import (
 func (n *Node) Replay(ctx context.Context, to log.Position, dir string) (_ map[delta.RelationID]inspect.Digest, err error) {
 	var opened Node // used only for its list of closers
 	defer func() { err = errors.Join(err, opened.Close()) }()
-	o := runner.Options{Replicated: n.Runner.Replicated(), FS: n.dir.FS, Dir: filepath.Join(dir, "circuits"), Log: logPrefix{n.Log, to}, Catalog: mode.NewCatalog(), LargeTick: n.config.Spill.Tick,
-		Versions: &views.Latest[*version.Version]{}, Spill: n.spill, Codec: n.codec, Compile: n.compile, Memory: memory.NewBudget(n.config.Memory).Views, MarkTime: func(context.Context, bool) error { return nil }}
+	o := runner.Options{
+		Replicated: n.Runner.Replicated(),
+		FS:         n.dir.FS,
+		Dir:        filepath.Join(dir, "circuits"),
+		Log:        logPrefix{n.Log, to},
+		Catalog:    mode.NewCatalog(),
+		LargeTick:  n.config.Spill.Tick,
+		Versions:   &views.Latest[*version.Version]{},
+		Spill:      n.spill,
+		Codec:      n.codec,
+		Compile:    n.compile,
+		Memory:     memory.NewBudget(n.config.Memory).Views,
+		MarkTime:   func(context.Context, bool) error { return nil },
+	}
 	for name, store := range map[string]**heap.Store{"tables": &o.Tables, "views": &o.Views} {
 		if *store, err = heap.Open(heap.Options{FS: n.dir.FS, Dir: filepath.Join(dir, name), Spill: n.spill, Fatal: n.fatal}); err != nil {
 			return nil, err

@@ -95,7 +95,7 @@ func (n *Node) confirmTerm(t *term) func(context.Context) error {
 		_, err := n.roles.Confirm(ctx)
 		return err
 	}
-	if n.parts.Replica != nil && n.parts.Replica.ConfirmCommits != nil { // it does not wait for the records of producers
+	if n.parts.Replica != nil && n.parts.Replica.ConfirmCommits != nil { // Unlike Confirm, it does not wait for the records of producers.
 		confirm = n.parts.Replica.ConfirmCommits
 	}
 	return func(ctx context.Context) error {
@@ -121,18 +121,75 @@ func (n *Node) openTerm() *term {
 	if n.traits.ExternalLog {
 		hurry = nil // the Kafka cluster's clients write to tables without passing the sequencer
 	}
-	t.Sequencer = txn.New(txn.Options{Log: t.Log, Rows: tables, Heap: n.Tables, Catalog: n.Catalog, Codec: n.codec, Space: n.spill, Spill: n.config.Spill.Transaction,
-		Memory: n.budget.Statements, Hurry: hurry, WaitApplied: n.Runner.WaitApplied, AwaitTable: n.Tables.Await, AwaitBehind: n.awaitBehind,
-		SlowRows: n.config.Spill.Commit, OrderStream: n.orderStream, DiskFull: n.disk.isExhausted})
-	o := session.Options{Log: t.Log, Catalog: n.Catalog, Tables: tables, Temporary: n.temporaries, Views: n.Views,
-		Versions: n.Versions, Sequencer: t.Sequencer, Engine: n.Engine, MaxTransaction: n.config.MaxTransaction, Codec: n.codec, WaitApplied: n.Runner.WaitApplied, Circuits: n.Runner, Filling: n.Runner.Filling,
-		HistoryHolds: n.historyHolds, HistoryStart: n.Runner.HistoryStart,
+	t.Sequencer = txn.New(txn.Options{
+		Log:         t.Log,
+		Rows:        tables,
+		Heap:        n.Tables,
+		Catalog:     n.Catalog,
+		Codec:       n.codec,
+		Space:       n.spill,
+		Spill:       n.config.Spill.Transaction,
+		Memory:      n.budget.Statements,
+		Hurry:       hurry,
+		WaitApplied: n.Runner.WaitApplied,
+		AwaitTable:  n.Tables.Await,
+		AwaitBehind: n.awaitBehind,
+		SlowRows:    n.config.Spill.Commit,
+		OrderStream: n.orderStream,
+		DiskFull:    n.disk.isExhausted,
+	})
+	t.Database = session.New(n.sessionOptions(t, tables))
+	t.hub = n.newHub(t.Database)
+	if t.Leads {
+		t.subscriber = postgres.New(postgres.Options{Database: t.Database, Catalog: n.Catalog, Secrets: t.Log, Paused: n.dir.Paused, Dir: n.dir.Join("subscriptions"), Logger: n.slog,
+			Confirm: n.confirmTerm(t)})
+		t.Database.SetSubscriber(t.subscriber)
+	}
+	n.currentTerm.Store(t)
+	return t
+}
+
+// sessionOptions returns the options of the SQL database of a term, whose sequencer must exist.
+func (n *Node) sessionOptions(t *term, tables *temporary.Tables) session.Options {
+	o := session.Options{
+		Log:            t.Log,
+		Catalog:        n.Catalog,
+		Tables:         tables,
+		Temporary:      n.temporaries,
+		Views:          n.Views,
+		Versions:       n.Versions,
+		Sequencer:      t.Sequencer,
+		Engine:         n.Engine,
+		MaxTransaction: n.config.MaxTransaction,
+		Codec:          n.codec,
+		WaitApplied:    n.Runner.WaitApplied,
+		Circuits:       n.Runner,
+		Filling:        n.Runner.Filling,
+		HistoryHolds:   n.historyHolds,
+		HistoryStart:   n.Runner.HistoryStart,
 		StageIndex: func(rel *catalog.Relation, x *catalog.Index) schemachange.StagedIndex {
 			return n.Runner.StageIndex(rel, x)
 		},
-		Publisher: n.Publisher, Purges: n.purger, Storage: n.listStorage, Changes: n.readChanges, Disk: n.disk, Recovered: n.recovered, Standby: !t.Leads, Shard: n.config.Shard, Shards: n.shards, Frozen: n.traits.Frozen || n.sandbox,
-		QueryMemory: n.config.Spill.Query, Memory: n.budget.Statements, Spill: n.spill,
-		Features: n.dir.Join("features"), Audit: n.auditStatement, Slow: n.logSlow, Settings: n.config.TextModels.addTo(n.config.LLM.settings()), MaxSessions: maxSessions(), Meter: n.metrics.sql}
+		Publisher:   n.Publisher,
+		Purges:      n.purger,
+		Storage:     n.listStorage,
+		Changes:     n.readChanges,
+		Disk:        n.disk,
+		Recovered:   n.recovered,
+		Standby:     !t.Leads,
+		Shard:       n.config.Shard,
+		Shards:      n.shards,
+		Frozen:      n.traits.Frozen || n.sandbox,
+		QueryMemory: n.config.Spill.Query,
+		Memory:      n.budget.Statements,
+		Spill:       n.spill,
+		Features:    n.dir.Join("features"),
+		Audit:       n.auditStatement,
+		Slow:        n.logSlow,
+		Settings:    n.config.TextModels.addTo(n.config.LLM.settings()),
+		MaxSessions: maxSessions(),
+		Meter:       n.metrics.sql,
+	}
 	o.Settings["max_connections"] = strconv.Itoa(o.MaxSessions)
 	if n.tls.pg != nil {
 		o.Settings["ssl"] = "on"
@@ -148,24 +205,14 @@ func (n *Node) openTerm() *term {
 		o.Replication = n.replication()
 		o.Settings["miracledb.max_age"] = strconv.FormatInt(n.parts.Replica.MaxAge.Milliseconds(), 10)
 	}
-	t.Database = session.New(o)
-	t.hub = n.newHub(t.Database)
-	if t.Leads {
-		t.subscriber = postgres.New(postgres.Options{Database: t.Database, Catalog: n.Catalog, Secrets: t.Log, Paused: n.dir.Paused, Dir: n.dir.Join("subscriptions"), Logger: n.slog,
-			Confirm: n.confirmTerm(t)})
-		t.Database.SetSubscriber(t.subscriber)
-	}
-	n.currentTerm.Store(t)
-	return t
+	return o
 }
 
 // serveTerms serves one term after another until ctx ends. fail stops the node.
 func (n *Node) serveTerms(ctx context.Context, fail func(error)) {
-	for t := n.term(); ; t = n.openTerm() {
-		n.serveTerm(ctx, t, fail)
-		if ctx.Err() != nil {
-			return
-		}
+	n.serveTerm(ctx, n.term(), fail)
+	for ctx.Err() == nil {
+		n.serveTerm(ctx, n.openTerm(), fail)
 	}
 }
 
@@ -189,7 +236,7 @@ func (n *Node) serveTerm(ctx context.Context, t *term, fail func(error)) {
 		end(errRoleChanged)
 	})
 	failed := func(err error) {
-		if t.Leads {
+		if t.Leads { // The failure may only mean that this leader was replaced, which it learns within FenceDelay.
 			clock.Sleep(termCtx, n.traits.FenceDelay)
 		}
 		// The log may refuse a write before it announces the next role.

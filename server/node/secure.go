@@ -5,16 +5,14 @@ import (
 	"fmt"
 	"net"
 	"strings"
-	"time"
 
 	httpapi "github.com/miracledb/miracledb/connectors/http"
-	"github.com/miracledb/miracledb/internal/certs"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log/kafka"
 )
 
 // This file enforces --secure, which requires TLS and credentials on every listener. Without that flag it lists what a client can do
-// without them, for the alarms. It also raises the alarms about certificates that expire.
+// without them, for the alarms.
 
 // ValidateSecure returns an error for each setting that contradicts Secure.
 func (c Config) ValidateSecure() error {
@@ -101,9 +99,9 @@ func (n *Node) findInsecureAccess() (open []httpapi.Alarm, shared bool) {
 	if needsNoCertificate && needsNoPassword {
 		warn("Create a user and leave --kafka-auth at auto, or start with --secure.", "Kafka clients need no credentials")
 	}
-	for name, ln := range []net.Listener{l.kafka, l.pg, l.pgLeader, l.http} {
+	for i, ln := range []net.Listener{l.kafka, l.pg, l.pgLeader, l.http} {
 		if isPublic(ln) {
-			unencrypted = append(unencrypted, []string{"Kafka", "PostgreSQL", "--pg-leader", "HTTP"}[name])
+			unencrypted = append(unencrypted, []string{"Kafka", "PostgreSQL", "--pg-leader", "HTTP"}[i])
 		}
 	}
 	if len(unencrypted) > 0 {
@@ -124,31 +122,4 @@ func (n *Node) healthOfAccess(h *httpapi.Health, v httpapi.Viewer) {
 	if shared {
 		h.Alarms = append(h.Alarms, open...)
 	}
-}
-
-// certificateWarningPeriod is how long before its expiry a certificate raises an alarm.
-const certificateWarningPeriod = 14 * 24 * time.Hour
-
-// certificate is a certificate that the node presents, with the flag that names its file.
-type certificate struct {
-	flag  string
-	files *certs.Files
-}
-
-func (n *Node) certificateAlarms() (alarms []httpapi.Alarm) {
-	for _, c := range n.certificates {
-		at := c.files.Expires()
-		a := httpapi.Alarm{Severity: "warning", Message: fmt.Sprintf("the certificate of --%s expires at %s", c.flag, at.UTC().Format(time.RFC3339)),
-			Hint: "Replace its files; no restart is needed."}
-		switch left, begins := time.Until(at), c.files.Begins(); {
-		case time.Until(begins) > 0:
-			a.Severity, a.Message = "error", fmt.Sprintf("the certificate of --%s is not valid before %s", c.flag, begins.UTC().Format(time.RFC3339))
-		case left > certificateWarningPeriod:
-			continue
-		case left < 0:
-			a.Severity, a.Message = "error", strings.Replace(a.Message, "expires", "has expired", 1)
-		}
-		alarms = append(alarms, a)
-	}
-	return alarms
 }

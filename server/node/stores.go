@@ -28,7 +28,7 @@ import (
 
 // openRowStores opens the stores that are computed from the log. If a missing store cannot be rebuilt alone, it empties all of them.
 func (n *Node) openRowStores() error {
-	before := len(n.closers)
+	earlierClosers := len(n.closers)
 	if err := n.dropUnfinishedColumns(); err != nil {
 		return err
 	}
@@ -55,7 +55,7 @@ func (n *Node) openRowStores() error {
 		return err
 	}
 	n.slog.Warn("a store is missing and cannot be rebuilt alone, so all stores are rebuilt from the log")
-	if err := n.closeFrom(before); err != nil {
+	if err := n.closeFrom(earlierClosers); err != nil {
 		return err
 	}
 	if err := n.dir.RemoveStores("circuits", "views", "columnar", "tables"); err != nil {

@@ -6,8 +6,8 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// announceLosses makes reads fail wherever the data directory lacks rows. Every program that queries a directory calls it, so none can
-// mistake one shard for the whole database.
+// announceLosses makes reads fail wherever the data directory lacks rows: the directory has recorded that records were lost, or it has one
+// shard and the node runs without the others. Every opening of a node calls it, so no query can mistake one shard for the whole database.
 func (n *Node) announceLosses() {
 	var alone log.Shard
 	if n.shards == nil {

@@ -29,7 +29,8 @@ func (n *Node) beginWait(ctx context.Context) (end func()) {
 	done := make(chan struct{})
 	timer := time.AfterFunc(waitMarkEvery, func() {
 		defer close(done)
-		for waits := true; waits; waits = clock.Sleep(ctx, waitMarkEvery) {
+		n.markWait(ctx)
+		for clock.Sleep(ctx, waitMarkEvery) {
 			n.markWait(ctx)
 		}
 	})
@@ -53,8 +54,8 @@ func (n *Node) markWait(ctx context.Context) {
 	}
 }
 
-// withWaitMarks returns the first hook of every produced append, which records a wait in the log for as long as the append is held back.
-// throttle follows it.
+// withWaitMarks wraps throttle, the first hook of every produced append, so that a wait is recorded in the log for as long as the append is
+// held back.
 func (n *Node) withWaitMarks(throttle log.AdmissionHook) log.AdmissionHook {
 	return func(ctx context.Context, a log.Append, submit func(log.Append) (*log.Ticket, error)) (*log.Ticket, error) {
 		defer n.beginWait(ctx)()
@@ -83,4 +84,20 @@ func (n *Node) takeFormerLeader() *log.Member {
 		return nil
 	}
 	return former
+}
+
+// markTime appends an event with the current time to the time topic. Until the node serves clients in its current role, the event also says
+// that producers are being kept waiting, so that their streams do not count as idle. With freesSpace the event may use the reserve of a
+// full disk.
+func (n *Node) markTime(ctx context.Context, freesSpace bool) error {
+	t, key := n.term(), "tick"
+	if log.Recovering(t.Ready) != nil {
+		key = catalog.WaitKey
+	}
+	mark := t.Database.MarkTime
+	if freesSpace {
+		mark = t.Database.MarkTimeInReserve
+	}
+	_, err := mark(ctx, key)
+	return err
 }

@@ -1,0 +1,76 @@
+package node
+
+import (
+	"context"
+
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/schemas"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// An admission hook is a function that the log calls before it appends a Kafka producer's batch, and that may delay or refuse the batch.
+// This file sets the hooks that take batches through the sequencer (package txn), which orders them among SQL's commits, and through the
+// schema registry. The hooks outlive a change of the leader, so each call looks up the sequencer of the current term.
+
+// setTxnHook makes the commits of Kafka transactions pass the sequencer. The time that they spend there is recorded in the log as a wait of
+// the producers (waits.go).
+func (n *Node) setTxnHook() {
+	table := func(id log.TopicID) *catalog.Relation {
+		rel, _ := n.Catalog.Current().ByTopic(id)
+		return rel
+	}
+	n.Log.AdmitTxns(func(ctx context.Context, batches []log.PartitionBatch, submit func() (*log.Ticket, error)) (*log.Ticket, error) {
+		if !n.traits.ExternalLog { // With a Kafka cluster no producer waits, because the cluster has answered it already.
+			defer n.beginWait(ctx)()
+		}
+		return n.term().Sequencer.AdmitTxn(table)(ctx, batches, submit)
+	})
+}
+
+// onDefinitionChanged is runner.Options.Defined. It keeps the admission hook of a relation's topic in line with the definition: batches
+// for a table, a keyed stream or a relation with on_fault = 'refuse' pass the sequencer, which orders them among SQL's commits, and
+// batches for a topic that validates schemas pass the schema registry.
+func (n *Node) onDefinitionChanged(before, after *catalog.Relation) {
+	if after == nil {
+		n.disk.removeBallast() // The session of a DROP does this only on the node that writes.
+		if _, owned := n.Catalog.Current().ByTopic(before.Topic); !owned && !before.Topic.IsZero() {
+			n.Log.Admit(before.Topic, nil)
+		}
+		return
+	}
+	n.parts.RelationDefined(before, after)
+	ordered := after.AsTable().Kind == catalog.Table || after.Options["on_fault"] == "refuse"
+	n.setHook(after, ordered)
+}
+
+// orderStream makes the batches of a stream's topic pass the sequencer, which orders them among SQL's commits, until the stream's next
+// definition. It then appends an event and waits for it, so that all batches which were appended without the hook are durable.
+func (n *Node) orderStream(ctx context.Context, stream *catalog.Relation) error {
+	n.setHook(stream, true)
+	barrier, err := n.term().Database.MarkTime(ctx, "tick")
+	if err != nil {
+		return err
+	}
+	return barrier.Wait(ctx)
+}
+
+// setHook sets the admission hook of a relation's topic. With ordered, produced batches pass the sequencer.
+func (n *Node) setHook(rel *catalog.Relation, ordered bool) {
+	var hook log.AdmissionHook
+	if ordered {
+		id := rel.ID
+		current := func() *catalog.Relation {
+			rel, _ := n.Catalog.Current().ByID(id)
+			return rel
+		}
+		hook = func(ctx context.Context, a log.Append, submit func(log.Append) (*log.Ticket, error)) (*log.Ticket, error) {
+			return n.term().Sequencer.Admit(current)(ctx, a, submit)
+		}
+	}
+	if t, ok := n.Log.TopicByID(rel.Topic); ok {
+		if schemas.Validates(&t) {
+			hook = n.Schemas.Admit(t.ID, hook)
+		}
+		n.Log.Admit(t.ID, hook)
+	}
+}
