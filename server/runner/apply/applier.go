@@ -63,8 +63,9 @@ type Applier struct {
 	// Moment.Appends for the current append.
 	attributedRows map[delta.RelationID]int
 	arrivals       []ivm.Append
-	temporal       temporalTopics
-	common         commonEnds
+	// temporal and common have the topics whose appends decide where a tick must end.
+	temporal temporalTopics
+	common   commonEnds
 	// timeTopic is the id of catalog.TimeTopic, once the log has it.
 	timeTopic log.TopicID
 	// lastTime is the time of the last append, or zero before the first.
@@ -152,9 +153,9 @@ func (a *Applier) CountNextTick(entries []log.Entry, records int64) int {
 	a.temporal.refresh(a.o.Catalog.Current())
 	a.common.refresh(a.o)
 	hasTemporalEvents := false
-	room := int64(a.o.Memory.Limit() / tickShare)
+	room := int64(a.o.Memory.Limit() / tickShare) // bytes of decoded rows that the tick may still take
 	for i := range entries {
-		records -= sumRecords(&entries[i], func(log.TopicID) int64 { return 1 })
+		records -= countRecords(&entries[i])
 		room -= sumRecords(&entries[i], a.widths.of)
 		if isFull := min(room, records) < 0; isFull && i > 0 {
 			return i
@@ -175,7 +176,7 @@ func (a *Applier) CountNextTick(entries []log.Entry, records int64) int {
 		hasTemporalEvents = hasTemporalEvents || writesAnyOf(&entries[i], a.temporal.events)
 		until = a.findTickDeadline(&entries[i], until)
 		if a.standsAlone(&entries[i]) || isUnbounded(&entries[i]) || a.isSlow(&entries[i]) {
-			return max(i, 1)
+			return max(i, 1) // The tick is this append alone, or ends before it.
 		}
 		if a.endsTick(&entries[i]) {
 			return i + 1
@@ -217,6 +218,7 @@ func (a *Applier) buildTick(ctx context.Context, t *tick.Tick, entries []log.Ent
 	if err := a.write(ctx, t, entries, replaying); err != nil {
 		return err
 	}
+	// A node that may follow cannot append in order to get its first version, so it takes that version from the replay.
 	if !replaying || a.o.MayFollow() && a.o.Tables.Position() == t.To {
 		if t.Tables, err = a.o.Tables.Snapshot(); err != nil {
 			return err

@@ -92,7 +92,7 @@ func (a *Applier) findJob(e *log.Entry) *workers.Job {
 // chooseBehind chooses the tables whose changes a tick leaves to the background. The tick's definitions are applied already, so a table that
 // it creates or rewrites falls behind like any other.
 func (a *Applier) chooseBehind(t *tick.Tick, entries []log.Entry) error {
-	left, indexed := a.findSlow(a.derived)
+	left, indexed := a.findSlow(a.derived) // left grows into the set of all relations that are left to the background
 	hasSlowWork := a.size.isSlow || len(left)+len(indexed) > 0
 	usesBackground := len(a.behind) > 0 || hasSlowWork && a.mayFallBehind(entries[0].Position)
 	if !usesBackground {
@@ -107,7 +107,7 @@ func (a *Applier) chooseBehind(t *tick.Tick, entries []log.Entry) error {
 	maps.DeleteFunc(indexed, func(id delta.RelationID, _ *catalog.Relation) bool { return left[id] != nil })
 	maps.Copy(left, indexed)
 	for id := range left {
-		if t.NeedsAtOnce(id) {
+		if t.NeedsAtOnce(id) { // This Applier then writes the whole tick, after the earlier jobs of these relations.
 			return a.catchUp(a.background.queue.Find(func(id delta.RelationID) bool { return left[id] != nil }))
 		}
 	}
@@ -242,39 +242,39 @@ func (a *Applier) commitAndDefer(ctx context.Context, t *tick.Tick, entries []lo
 			ids = append(ids, x.index.ID)
 		}
 	}
-	left := a.batch.DeferToBackground(ids)
+	omitted := a.batch.DeferToBackground(ids)
 	if err := a.commit(); err != nil {
-		left.End(err)
+		omitted.End(err)
 		return err
 	}
 	entries = slices.Clone(entries)
-	rest := &tick.DeferredWrite{Relations: slices.Collect(maps.Keys(changed)), Bytes: tick.Overhead, Written: left, Release: left.Hold()}
-	rest.Declared = len(a.derived.declared) > 0
+	write := &tick.DeferredWrite{Relations: slices.Collect(maps.Keys(changed)), Bytes: tick.Overhead, Written: omitted, Release: omitted.Hold()}
+	write.Declared = len(a.derived.declared) > 0
 	for i := range entries {
 		entries[i].Attachment = a.keepAttachment(entries[i].Attachment)
 		hasRowsOnDisk := (a.size.isSlow || a.size.isLargeAppend()) && len(entries[i].Commits) > 0
 		if !hasRowsOnDisk {
-			rest.Bytes += sumRecords(&entries[i], a.widths.of)
+			write.Bytes += sumRecords(&entries[i], a.widths.of)
 		}
 	}
 	second := a.newBackgroundApplier()
-	rest.Keys = slices.Collect(maps.Keys(a.deferred))
-	rest.Job = a.background.queue.Add(rest.Keys, rest.Bytes, t.IsLong, func() error {
+	write.Keys = slices.Collect(maps.Keys(a.deferred))
+	write.Job = a.background.queue.Add(write.Keys, write.Bytes, t.IsLong, func() error {
 		if a.o.BeforeStep != nil {
-			a.o.BeforeStep(ctx, slices.Min(left.IDs))
+			a.o.BeforeStep(ctx, slices.Min(omitted.IDs))
 		}
-		err := second.writeOmitted(ctx, left.Omission, entries)
-		if err == nil && rest.Declared {
+		err := second.writeOmitted(ctx, omitted.Omission, entries)
+		if err == nil && write.Declared {
 			err = a.o.IgnoreShortage(a.o.Tables.Flush())
 		}
 		a.widths.learnEdits(a.o.Catalog.Current(), second.edits)
-		rest.Edits, rest.Large = second.edits, slices.Collect(maps.Values(second.touched))
-		if len(rest.Large) == 0 {
-			rest.Release()
+		write.Edits, write.Large = second.edits, slices.Collect(maps.Values(second.touched))
+		if len(write.Large) == 0 {
+			write.Release()
 		}
 		return err
-	}, left.End)
-	t.Deferred = rest
+	}, omitted.End)
+	t.Deferred = write
 	return nil
 }
 

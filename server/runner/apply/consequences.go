@@ -38,6 +38,7 @@ func newViolationError(at, reason string) error { return violationError{&violati
 // applyReferentialActions applies the changes that a producer's change of a row causes in referencing rows. If a constraint forbids the change, it
 // applies none and returns the violation.
 func (a *Applier) applyReferentialActions(c *ingest.RecordChange) (*violation, error) {
+	// Only a deletion removes a primary key, whereas an update too may remove a referenced value of a unique index (fk.Index).
 	referred := false
 	for _, fk := range rows.Referring(a.o.Catalog.Current(), c.Relation) {
 		referred = referred || c.Row == nil || fk.Index != 0
@@ -75,7 +76,7 @@ func (e *effects) find() error {
 			return err
 		}
 	}
-	if e.written == 0 {
+	if e.written == 0 { // The actions have only deleted rows, so there is no new row to check.
 		return nil
 	}
 	if err := e.eachCaused(e.checkRow); err != nil {
@@ -328,7 +329,8 @@ func (e *effects) removes(to rows.Reference) (bool, error) {
 	return e.hasUnique(uniqueVacated, to)
 }
 
-// hasUnique reports whether a referenced unique value is in a group of effectList.index. All effects must be known.
+// hasUnique reports whether the effects free (group is uniqueVacated) or take (uniqueSupplied) a referenced unique value. All effects
+// must be known.
 func (e *effects) hasUnique(group uint32, to rows.Reference) (bool, error) {
 	if !e.knowsUnique {
 		e.knowsUnique = true

@@ -98,7 +98,7 @@ func (a *Applier) retryChange(l *waitList, i int) error {
 
 // tryProduced applies a producer's change of a row, or returns the violation of a constraint that blocks it.
 func (a *Applier) tryProduced(c *ingest.RecordChange) (_ *violation, err error) {
-	if c.Row != nil && len(c.Row) == 0 {
+	if isOnlyEncoded := c.Row != nil && len(c.Row) == 0; isOnlyEncoded {
 		c = new(*c) // a copy, because the sequencer shares the original
 		if c.Row, err = rows.Decode(c.Relation, c.Encoded); err != nil {
 			return nil, err

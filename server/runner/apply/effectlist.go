@@ -17,8 +17,8 @@ import (
 )
 
 // effect is the change of one row: a producer's own change, or one that it causes through a foreign key, as by ON DELETE CASCADE. old is
-// the row that it replaces, and now is the row to which references to old should point afterwards, or nil. Row is now, or nil if the change
-// deletes its key.
+// the row before the change. now is the row that references to old must follow afterwards, or nil if the row is deleted. Row normally equals
+// now. A change of the primary key is two effects: the first has now but no Row, and deletes the old key; the second inserts the new key.
 type effect struct {
 	ingest.RecordChange
 	old, now row.Row

@@ -45,7 +45,8 @@ func (a *Applier) applyKeyedStreamBatch(rel *catalog.Relation, b log.PartitionBa
 // storeEvent writes an event and its index entries to the heap, or removes an erased event. An erasure removes all events of a key, so the
 // entry with the key's newest revision (Events.Heads) is deleted too.
 func (a *Applier) storeEvent(c *ingest.RecordChange) (err error) {
-	table, event, write := c.Relation, c.Row, a.batch.SetIndex
+	table, event := c.Relation, c.Row
+	write := a.batch.SetIndex // For an erased event it is replaced by a function that deletes the same entries.
 	if event != nil {
 		c.OldKnown = true // each revision has a new key, so there is no old row
 		err = a.gather(c)
@@ -60,7 +61,7 @@ func (a *Applier) storeEvent(c *ingest.RecordChange) (err error) {
 	if err != nil {
 		return err
 	}
-	e := table.Events
+	e := table.Events // Heads has the newest revision of each key, and Arrivals has the events of each tag by Position.
 	err = write(e.Heads, rows.HeadEntry(table, event), rows.EncodeRevision(event[e.Revision].Int()))
 	for x := range table.IndexesWithEntries() {
 		for _, entry := range rows.Entries(table, x, event, c.Key) {

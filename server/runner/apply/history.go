@@ -129,7 +129,7 @@ func (p *historyReader) currentWithout(ctx context.Context, erased *ingest.Erase
 	if erased.Last.IsZero() || erased.Last.Less(p.at) {
 		return left, nil
 	}
-	if p.effect.Position != p.at {
+	if p.effect.Position != p.at { // Read the batch's append, to learn whether SQL or a producer wrote it.
 		p.effect = log.Effect{Partition: p.partition, Position: p.at}
 		for epoch := p.at.Epoch; epoch > 0; epoch-- { // the previous append may be in an epoch from before a restore
 			entries, err := p.log.ReadFrom(ctx, log.Position{Epoch: epoch, Sequence: p.at.Sequence - 1}, 1)
@@ -148,6 +148,8 @@ func (p *historyReader) currentWithout(ctx context.Context, erased *ingest.Erase
 	return left, err
 }
 
+// advance moves current to the next batch that has taken effect before the Position until. The batches of a Kafka transaction come at its
+// commit marker.
 func (p *historyReader) advance(ctx context.Context) error {
 	p.current = nil
 	for {

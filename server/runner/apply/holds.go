@@ -25,9 +25,10 @@ func (a *Applier) findPreviousTime() time.Time {
 	return a.lastTime
 }
 
+// loadForks returns the restores in the log's history.
 func (a *Applier) loadForks() []log.Fork {
 	if a.forks == nil {
-		a.forks = append([]log.Fork{}, a.o.Log.History().Forks...)
+		a.forks = append([]log.Fork{}, a.o.Log.History().Forks...) // not nil, so that a log without forks is asked only once
 	}
 	return a.forks
 }
@@ -48,7 +49,7 @@ func (a *Applier) appendAbandoned(parts []ivm.Append, e *log.Entry) []ivm.Append
 
 // appendTxnEvents appends what an append does to the Kafka transactions in streams with a watermark.
 func appendTxnEvents(parts []ivm.Append, snap *catalog.Snapshot, e *log.Entry) []ivm.Append {
-	if len(e.Effective()) == len(e.Batches) {
+	if len(e.Effective()) == len(e.Batches) { // No batch belongs to a transaction.
 		return parts
 	}
 	for _, pb := range e.Batches {

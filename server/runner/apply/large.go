@@ -49,7 +49,7 @@ func isUnbounded(e *log.Entry) bool {
 
 // isLarge reports whether the number of an append's records alone shows that its changes do not fit in memory.
 func (a *Applier) isLarge(e *log.Entry) bool {
-	return sumRecords(e, func(log.TopicID) int64 { return 1 }) > a.o.LargeTick
+	return countRecords(e) > a.o.LargeTick
 }
 
 // A row that goes to the heap takes about as long to apply as heapCost rows of a stream without a key.

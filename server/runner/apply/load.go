@@ -95,7 +95,7 @@ func (a *Applier) applyAttachedRows(cs []ingest.RecordChange) error {
 // applyAttachedColumns applies the rows of a stream that COPY has attached as columns. It leaves them to be decoded if they are spread over
 // partitions, or if a comment, a privilege or an enum has changed meanwhile. d may be nil.
 func (a *Applier) applyAttachedColumns(e *log.Entry, d *ingest.Decoded) (done bool, err error) {
-	if d == nil || len(d.Columns) == 0 || len(e.Batches) != 1 || a.background == nil {
+	if d == nil || len(d.Columns) == 0 || len(e.Batches) != 1 || a.background == nil { // The background takes no rows of streams.
 		return false, nil
 	}
 	if now, _ := a.o.Catalog.Current().ByID(d.Stream.ID); now != d.Stream {

@@ -129,7 +129,7 @@ func (a *Applier) readEffects(ctx context.Context, e *log.Entry, wanted func(log
 // slow transaction to the tick's readers, and what the heap needs of them to the background.
 func (a *Applier) beginStream(rel *catalog.Relation, e *log.Entry) (decodes bool) {
 	mayReject := !a.fromSQL
-	if a.background == nil {
+	if runsInBackground := a.background == nil; runsInBackground {
 		return (mayReject || rel.Events != nil) && a.owns(rel.ID)
 	}
 	isSlowSQL := a.fromSQL && a.size.isSlow

@@ -37,7 +37,8 @@ func (a *Applier) removeRetried(rel *catalog.Relation, copies []ingest.Retried) 
 			continue
 		}
 		r, err := rows.Decode(rejected, encoded)
-		if err == nil && r[1] == ingest.Readable(c.Key) && r[2] == ingest.Readable(c.Value) {
+		const keyColumn, valueColumn = 1, 2 // in catalog.RejectedColumns
+		if err == nil && r[keyColumn] == ingest.Readable(c.Key) && r[valueColumn] == ingest.Readable(c.Value) {
 			err = a.writeRow(&ingest.RecordChange{Relation: rejected, Key: key})
 		}
 		if err != nil {

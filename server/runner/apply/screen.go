@@ -75,7 +75,9 @@ func (a *Applier) canScreen(cs []ingest.RecordChange) bool {
 		}
 	}
 	for i := range cs {
-		if r := cs[i].Row; len(r) == 0 && (r != nil || referred) {
+		isDeletion := cs[i].Row == nil
+		isOnlyEncoded := !isDeletion && len(cs[i].Row) == 0
+		if isOnlyEncoded || isDeletion && referred {
 			return false
 		}
 	}

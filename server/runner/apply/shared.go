@@ -17,8 +17,9 @@ import (
 // This file finds the appends at which every member must end a tick, and reads the decisions that the leader has recorded in them.
 
 // commonEnds finds the appends at which all members of a replicated database must end a tick, so that their views agree. These are the
-// shared cuts, which the leader appends to catalog.TimeTopic for that purpose, and the appends to a stream that is among the
-// ivm.Program.Triggers of a view. Appends to the table of the shards' partial results count too, if a view takes its rows as events.
+// shared cuts, which the leader appends to catalog.TimeTopic for that purpose, and the appends to the triggers of a view. A trigger is a
+// stream whose events make the view emit rows that are never revised, and that depend on its other inputs or on the clock. Appends to the
+// table of the shards' partial results count too, if a view takes its rows as events.
 type commonEnds struct {
 	snap      *catalog.Snapshot
 	timeTopic log.TopicID

@@ -25,7 +25,7 @@ func (a *Applier) endsTick(e *log.Entry) bool {
 	return writesAnyOf(e, a.common.topics) || len(a.tickEnds) > 0 && !e.Position.Less(a.tickEnds[0])
 }
 
-// spanOf returns the tick.Span of a tick, which lets the views merge ticks by the same rules as Cut.
+// spanOf returns the tick.Span of a tick, which lets the views merge ticks by the same rules as CountNextTick.
 func (a *Applier) spanOf(t *tick.Tick, entries []log.Entry) (s tick.Span) {
 	isUnboundedInBackground := a.size.isUnbounded && t.Deferred != nil
 	inParts := a.size.isLarge || t.Parts != nil || isUnboundedInBackground

@@ -11,6 +11,9 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
+// A shard is split by starting each new shard from a copy of the old shard's stores. The copied heap of tables has the rejected records and
+// the partial results of views for all partitions of the old shard. This file removes those of the partitions that the new shard lacks.
+
 // isSplitting reports whether splitHeap may have work at an append.
 func (a *Applier) isSplitting(at log.Position) bool {
 	return !a.o.Split.At.IsZero() && at.Sequence <= a.o.Split.Until.Sequence+1
@@ -39,7 +42,7 @@ func (a *Applier) splitHeap(at log.Position) error {
 
 // removeOtherShards deletes the rejected records or partial results that are in the partitions of other shards.
 func (a *Applier) removeOtherShards(rel *catalog.Relation) (err error) {
-	partition, isTable := rel.ShardKey()
+	partition, isTable := rel.ShardKey() // the column that has a row's partition
 	if !isTable {
 		partition = catalog.RejectedKey[0]
 	}

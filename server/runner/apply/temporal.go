@@ -7,15 +7,20 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// A tick does not record the order of its changes, and a temporal join processes the changes of its table before its events. So a tick must
-// end between an event and a later change of the table. This file finds the topics to which that rule applies.
+// A temporal join joins each event with a table as it was when the event arrived. A tick does not record the order of its changes, and the
+// join processes the changes of its table before its events. So a tick must end between an event and a later change of the table. This file
+// finds the topics to which that rule applies.
+//
+// An input supplies events if it OnlyAdds, which holds for a stream and for an append-only materialized view. AppendOnly holds for such a
+// view alone. Every other input counts as a table.
 
 // temporalTopics are the topics of the streams and tables that temporal joins and views with emit = 'on_window_close' read, also through
 // other views. Their rows depend on whether an event came before or after a change of a table.
 type temporalTopics struct {
-	snap           *catalog.Snapshot
+	snap *catalog.Snapshot
+	// events are the topics from which the events come, and tables those from which the joined tables are computed.
 	events, tables map[log.TopicID]bool
-	// merged are the streams behind a view that merges watermarks. Each append to them is a tick of its own.
+	// merged are the topics of the streams from which a view is computed that mergesWatermarks. Each append to them is a tick of its own.
 	merged map[log.TopicID]bool
 }
 
@@ -46,20 +51,23 @@ func (t *temporalTopics) inputsOf(view *catalog.Relation) (inputs []*catalog.Rel
 	return inputs
 }
 
-// mergesWatermarks reports whether a view passes on late rows, with a watermark that depends on a view and another input. Within a tick,
-// the rows of a view have no order among those of the other input.
+// mergesWatermarks reports whether view has a watermark that combines those of several inputs with events, at least one of which is an
+// append-only view. Within a tick, the rows of that input have no order among the rows of the other inputs, so which rows are late would
+// depend on where ticks end. A view with emit = 'on_window_close' does not count, because it passes on no late rows.
 func (t *temporalTopics) mergesWatermarks(view *catalog.Relation) bool {
 	if view.Final || len(view.EventTimes) == 0 {
 		return false
 	}
-	inputs := slices.DeleteFunc(t.inputsOf(view), func(in *catalog.Relation) bool { return !in.OnlyAdds() })
-	return len(inputs) > 1 && slices.ContainsFunc(inputs, func(in *catalog.Relation) bool { return in.AppendOnly })
+	eventInputs := slices.DeleteFunc(t.inputsOf(view), func(in *catalog.Relation) bool { return !in.OnlyAdds() })
+	isAppendOnlyView := func(in *catalog.Relation) bool { return in.AppendOnly }
+	return len(eventInputs) > 1 && slices.ContainsFunc(eventInputs, isAppendOnlyView)
 }
 
-// add adds the topics behind an input of a temporal join. events says that the input's rows are events.
+// add adds the topics of an input, and of all relations from which it is computed. events says that the input's rows are events. Otherwise
+// the input counts as a table, and so do the streams from which it is computed.
 func (t *temporalTopics) add(rel *catalog.Relation, events bool) {
 	for _, in := range t.snap.WithSources(rel) {
-		for _, partials := range t.snap.PartialsOf(in) {
+		for _, partials := range t.snap.PartialsOf(in) { // A view over sharded streams reads the shards' results from these tables.
 			t.addTable(partials)
 		}
 		if t.mergesWatermarks(in) {
@@ -79,6 +87,7 @@ func (t *temporalTopics) add(rel *catalog.Relation, events bool) {
 	}
 }
 
+// addTable adds the topic of a table, and those of the tables that it references. It ignores any other kind of relation.
 func (t *temporalTopics) addTable(rel *catalog.Relation) {
 	if rel.Kind != catalog.Table || t.tables[rel.Topic] {
 		return

@@ -13,7 +13,7 @@ import (
 // applyCycles applies the waiting changes of one append that are blocked only by each other, because their references form a cycle. It assumes
 // at first that all waiting rows exist, then repeatedly excludes the rows that would still violate a constraint, and applies the rest.
 func (a *Applier) applyCycles(l *waitList) error {
-	in := make([]bool, len(l.entries))
+	in := make([]bool, len(l.entries)) // whether each change is still assumed to be applied
 	var queue []int
 	for i := range in {
 		var err error

@@ -206,7 +206,7 @@ func (l *waitList) takeUnblocked() (unblocked []int, _ error) {
 		for i := last; i >= 0; i = int(l.entries[i].earlier) - 1 {
 			unblocked = append(unblocked, i)
 		}
-		l.set(byViolation, string(at), -1)
+		l.set(byViolation, string(at), -1) // No change waits for it any more.
 		if err := l.numbers.MakeRoom(); err != nil {
 			return nil, err
 		}

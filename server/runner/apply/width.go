@@ -33,6 +33,9 @@ func (w *widths) of(topic log.TopicID) int64 {
 	return unknownWidth
 }
 
+// countRecords returns the number of records that take effect with an append.
+func countRecords(e *log.Entry) int64 { return sumRecords(e, func(log.TopicID) int64 { return 1 }) }
+
 // sumRecords adds up the records that take effect with an append, each with the weight of its topic.
 func sumRecords(e *log.Entry, weight func(log.TopicID) int64) (n int64) {
 	for i := range e.Batches {
@@ -44,6 +47,7 @@ func sumRecords(e *log.Entry, weight func(log.TopicID) int64) (n int64) {
 	return n
 }
 
+// learnEdits updates the widths from the changes of tables.
 func (w *widths) learnEdits(snap *catalog.Snapshot, all map[delta.RelationID][]heap.Edit) {
 	for id, edits := range all {
 		if rel, ok := snap.ByID(id); ok { // a NULL takes one byte in an edit, and more in a delta
