@@ -24,7 +24,7 @@ type awaitedPartitions struct {
 	// hasArrived says that awaited records have arrived, so the shards must next be asked at a new Position (a shared cut) that includes
 	// them.
 	hasArrived bool
-	// hasEarlier says that offsets has got the records that were produced while there was no writer.
+	// hasEarlier says that the cluster has been asked once for the records that were produced while there was no writer.
 	hasEarlier bool
 }
 

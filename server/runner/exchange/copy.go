@@ -24,7 +24,8 @@ import (
 // partial results in one transaction. The same transaction stores the view's Progress, which says how far it has been copied.
 
 // copyViews brings the partial results of some groups of views up to the Position at which s has asked the shards, in one transaction. If
-// that fails, it copies each view in its own transaction, so that a view whose rows the log refuses fails alone.
+// that fails, it copies each view in its own transaction, so that a view whose rows the log refuses fails alone. through has, by
+// version.ProgressPart, the Position up to which each view's partial results reflect its input.
 func (e *exchange) copyViews(ctx context.Context, s *survey, groups []group, through map[int64]log.Position) error {
 	partials, ok := s.Version.Catalog.Partials()
 	if !ok {
@@ -45,7 +46,7 @@ func (e *exchange) copyViews(ctx context.Context, s *survey, groups []group, thr
 		err := commit(all[i : i+1])
 		if err != nil && !isTransient(err) {
 			e.refused[version.ProgressPart(view)] = newRefusal(err)
-			err = commit(all[i : i+1])
+			err = commit(all[i : i+1]) // This commit has no rows, and stores the refusal in the view's Progress.
 		}
 		if err != nil {
 			return err
@@ -138,6 +139,7 @@ func (c *copier) copyView(ctx context.Context, view *catalog.Relation) error {
 	if view.Repartitioned() && c.tx.Count() > written {
 		now.Copied = c.survey.Version.At
 	}
+	// Through advances only if the view has had input since, so that an idle exchange writes nothing.
 	if before.Through.Less(c.through[id]) && before.Through.Less(dist.LastInput(c.Log, c.Catalog.Current(), view)) {
 		now.Through = c.through[id]
 	}

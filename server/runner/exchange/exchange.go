@@ -93,7 +93,8 @@ func Run(ctx context.Context, o Options) error {
 	e.awaited.offsets = map[log.Partition]int64{}
 	defer e.releasePendingSurveys()
 	var snap *catalog.Snapshot
-	for needed := false; ctx.Err() == nil; {
+	needed := false // Some view of snap needs the shards' partial results or watermarks.
+	for ctx.Err() == nil {
 		if now := o.Catalog.Current(); now != snap {
 			snap = now
 			needed = slices.ContainsFunc(now.Relations(), func(r *catalog.Relation) bool {
@@ -205,7 +206,7 @@ func (e *exchange) findThrough(v *version.Version) (map[int64]log.Position, erro
 			continue
 		}
 		through := v.At
-		for _, in := range v.Catalog.ExchangedSources(view)[1:] {
+		for _, in := range v.Catalog.ExchangedSources(view)[1:] { // The first is the view itself.
 			p, err := version.ProgressOf(v.Catalog, v.Tables, in)
 			if err != nil {
 				return nil, err

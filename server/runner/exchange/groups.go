@@ -21,7 +21,7 @@ func (g group) overlaps(other group) bool {
 // findGroups divides the views that the shards maintain into groups. Exchanged views are in one group if they have a sharded source or a
 // reader in common.
 func findGroups(snap *catalog.Snapshot) (groups []group) {
-	joined := map[delta.RelationID]delta.RelationID{}
+	joined := map[delta.RelationID]delta.RelationID{} // a union-find forest: each relation's parent, or 0 for a root
 	root := func(id delta.RelationID) delta.RelationID {
 		for joined[id] != 0 {
 			id = joined[id]

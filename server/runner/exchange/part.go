@@ -149,7 +149,8 @@ func appendEntry(entry []byte, p partialRow) []byte {
 	return append(entry, p.row...)
 }
 
-// putDifference writes the new rows among the sorted entries of a part, and deletes the old rows that none of them replaces.
+// putDifference writes the new rows among the sorted entries of a part, and deletes the old rows that none of them replaces. An entry
+// with a positive sum is a new row, and one with a negative sum is an old row. of supplies the table and the part.
 func (c *copier) putDifference(of partialRow, each func(func(entry []byte, sum int64) error) error) error {
 	// pending is the row for the current key. It is written after the last entry of that key.
 	var pending *partialRow

@@ -21,9 +21,13 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// This file reads the rows that the tables of partial results already have: from the local heap for the unsharded table, and from the
-// shards for the sharded table. The exchange compares them with the shards' current results (the rows of a part, an internal view that each
-// shard computes), and deletes the rows of dropped views.
+// A view over sharded streams is divided into parts. A part is an internal view that each shard computes from its own partitions, and its
+// rows are committed to a table of partial results. That table's first column, "part", has the part's id. Negative values in that column
+// belong to whole views, and mark the rows that record their progress. There are two such tables: every node stores all of the unsharded
+// one, and each shard stores its share of the sharded one.
+//
+// This file reads the rows that these tables already have, from the local heap or from the shards. The exchange needs them to compare them
+// with the shards' current results, and to delete the rows of dropped views.
 
 // messageBytes is the size at which a shard sends the stored rows that it has gathered.
 const messageBytes = 256 << 10
@@ -67,6 +71,7 @@ func (c *copier) scanParts(ctx context.Context, table *catalog.Relation, parts [
 	return scanRanges(c.Tables, table, parts, func(p partialRow, _ []byte) error { return fn(p) })
 }
 
+// askShards calls fn with the rows that each shard stores for some parts. The shards answer with sendStored.
 func (c *copier) askShards(ctx context.Context, table *catalog.Relation, parts []partRange, fn func(partialRow) error) error {
 	request, _ := json.Marshal(parts) // cannot fail for numbers
 	for shard := range c.survey.Size() {
@@ -104,6 +109,7 @@ func StoredRows(shard log.Shard) dist.Stream {
 	}}
 }
 
+// sendStored sends a shard's rows for some parts, in messages that have each row after its length.
 func sendStored(ctx context.Context, v *version.Version, shard log.Shard, parts []partRange, send func([]byte) error) error {
 	table, ok := v.Catalog.ShardedPartials()
 	if !ok {
@@ -135,11 +141,13 @@ func sendStored(ctx context.Context, v *version.Version, shard log.Shard, parts 
 	return send(message)
 }
 
-// removeDropped deletes the rows of dropped parts and views, once for each catalog.
+// removeDropped deletes the rows of dropped parts and views. It searches in every round until a search finds nothing, which proves that the
+// deletions have committed. It then remembers the catalog in c.cleanedCatalog, and does nothing until the catalog changes.
 func (c *copier) removeDropped(ctx context.Context) error {
 	v := c.survey.Version
 	snap := v.Catalog
-	if c.cleanedCatalog == snap || v.At != c.at { // An older catalog lacks the newest views, whose rows would be deleted.
+	isOlderSurvey := v.At != c.at // Its catalog may lack the newest views, whose rows would be deleted.
+	if c.cleanedCatalog == snap || isOlderSurvey {
 		return nil
 	}
 	maps.DeleteFunc(c.copiedAt, func(id delta.RelationID, _ log.Position) bool {
@@ -164,7 +172,8 @@ func (c *copier) removeDropped(ctx context.Context) error {
 	return nil
 }
 
-// findDropped returns the ranges of values of the column "part" that belong to no part or view in a catalog.
+// findDropped returns the ranges of values of the column "part" that belong to no part or view in a catalog: the gaps between the
+// values that are in use.
 func findDropped(snap *catalog.Snapshot) (dropped []partRange) {
 	liveIDs := []int64{math.MinInt64, math.MaxInt64}
 	for _, rel := range snap.WithInternal() {

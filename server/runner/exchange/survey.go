@@ -59,7 +59,7 @@ func (e *exchange) resume(ctx context.Context) error {
 			s.Release()
 			continue
 		}
-		if err := e.advance(ctx, s, time.Nanosecond); err != nil {
+		if err := e.advance(ctx, s, time.Nanosecond); err != nil { // The shards answer at once. With 0 they would wait for every view.
 			return err
 		}
 	}
@@ -72,6 +72,7 @@ func (e *exchange) isBehind(g group) bool {
 }
 
 // advance exchanges the views of a survey that have reached its cut in all shards. It keeps the survey for the others, or releases it.
+// timeout is the lag from which a shard does not wait for a view.
 func (e *exchange) advance(ctx context.Context, s *survey, timeout time.Duration) error {
 	ready, err := s.takeReady(ctx, e.Catalog, timeout)
 	if err == nil {
