@@ -48,7 +48,7 @@ func (s *Span) Extend(next Span, now time.Time) bool {
 	return true
 }
 
-// JoinStreams moves Streams into Deltas.
+// JoinStreams concatenates the Arrow records (pieces) of each stream in Streams, and moves the result to Deltas.
 func (t *Tick) JoinStreams() error {
 	for id, pieces := range t.Streams {
 		rec, err := concatenate(pieces)
@@ -101,6 +101,7 @@ func (c *Changes) AddPiece(rec arrow.Record) {
 	}
 }
 
+// endPiece moves the rows in the builder to a finished record, so that the next piece follows them.
 func (c *Changes) endPiece() {
 	if c.Rows.Len() > 0 {
 		c.rowsInPieces += c.Rows.Len()
@@ -118,7 +119,7 @@ func (t *Tick) TakeStream(c *Changes) {
 	c.pieces, c.rowsInPieces, c.Appends = nil, 0, nil
 }
 
-// TakePart removes the rows that a stream has received so far from one append. The delta has no Positions.
+// TakePart removes and returns the rows that a stream has received so far from one append. The delta has no Positions.
 func (c *Changes) TakePart() (delta.Delta, error) {
 	c.endPiece()
 	rec, err := concatenate(c.pieces)

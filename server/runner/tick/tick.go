@@ -58,7 +58,8 @@ type Tick struct {
 	// Merged says that the rows come from several appends.
 	Merged bool
 	// Began is the time of the first append.
-	Began  time.Time
+	Began time.Time
+	// Span says whether a view may merge the tick with its neighbors. Moment has the tick's time, and what the views' watermarks need.
 	Span   Span
 	Moment ivm.Moment
 	// Orders are the decisions that the log's writer has recorded in the tick's last append, such as which rows expire.
