@@ -138,9 +138,10 @@ func Concatenate(records []arrow.Record) (arrow.Record, error) {
 	var err error
 	if rows >= parallelRows {
 		err = workers.Each(len(columns), copyColumn)
-	}
-	for c := 0; rows < parallelRows && c < len(columns) && err == nil; c++ {
-		err = copyColumn(c)
+	} else {
+		for c := 0; c < len(columns) && err == nil; c++ {
+			err = copyColumn(c)
+		}
 	}
 	if err != nil {
 		return nil, err
