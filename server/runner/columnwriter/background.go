@@ -59,12 +59,12 @@ func (c *Writer) Divide(ctx context.Context, t *tick.Tick) ([]*DeferredChanges, 
 	if t.Deferred == nil && len(c.behind) == 0 && !c.mayDeferStreams(t) {
 		return nil, nil
 	}
-	rests := c.divideSlow(t)
+	slow := c.divideSlow(t)
 	for id, rel := range c.behind {
-		if r := rests[id]; r != nil {
+		if r := slow[id]; r != nil {
 			c.move(t, rel, r)
 		} else if c.isAffected(t, rel) {
-			c.move(t, rel, c.addRest(t))
+			c.move(t, rel, c.addDeferred(t))
 		}
 	}
 	for _, r := range c.unstarted {
@@ -73,8 +73,8 @@ func (c *Writer) Divide(ctx context.Context, t *tick.Tick) ([]*DeferredChanges, 
 	return c.unstarted, nil
 }
 
-// addRest begins the empty DeferredChanges of a tick.
-func (c *Writer) addRest(t *tick.Tick) *DeferredChanges {
+// addDeferred begins the empty DeferredChanges of a tick.
+func (c *Writer) addDeferred(t *tick.Tick) *DeferredChanges {
 	r := &DeferredChanges{bytes: tick.Overhead, streams: map[delta.RelationID]*ivm.DeferredTick{}}
 	r.tick = tick.Tick{From: t.From, To: t.To, IsLong: t.IsLong, Catalog: t.Catalog, Moment: t.Moment, Edits: map[delta.RelationID][]heap.Edit{},
 		Deltas: map[delta.RelationID]delta.Delta{}, Streams: map[delta.RelationID][]arrow.Record{}, Appends: map[delta.RelationID][]columnar.Append{}}
@@ -118,32 +118,32 @@ func (c *Writer) needsAtOnce(t *tick.Tick, id delta.RelationID) bool {
 // divideSlow moves the slow changes of streams and the applier's background job from a tick to new DeferredChanges, whose relations fall
 // behind. It returns the DeferredChanges of each of those relations.
 func (c *Writer) divideSlow(t *tick.Tick) map[delta.RelationID]*DeferredChanges {
-	rests := map[delta.RelationID]*DeferredChanges{}
+	byRelation := map[delta.RelationID]*DeferredChanges{}
 	var r *DeferredChanges
 	if c.mayDeferStreams(t) {
-		r = c.addRest(t)
+		r = c.addDeferred(t)
 		r.tick.Parts, t.Parts = t.Parts, nil
 		r.bytes += t.PartsBytes
 		r.hasSlowStreams = true
 		r.tick.Erasures = t.Erasures
 		for _, rel := range listSlowStreams(t) {
-			c.behind[rel.ID], rests[rel.ID] = rel, r
+			c.behind[rel.ID], byRelation[rel.ID] = rel, r
 		}
 	}
 	if t.Deferred == nil {
-		return rests
+		return byRelation
 	}
 	if r == nil || !t.Deferred.Declared { // A declared stream becomes visible only when both stores have saved it.
-		r = c.addRest(t)
+		r = c.addDeferred(t)
 	}
 	r.tick.Deferred, t.Deferred = t.Deferred, nil
 	r.bytes += r.tick.Deferred.Bytes
 	for _, id := range r.tick.Deferred.Relations {
 		if rel, _ := t.Catalog.ByID(id); rel.Kind != catalog.Stream { // Of a stream, the applier has put off only what the heap stores.
-			c.behind[id], rests[id] = rel, r
+			c.behind[id], byRelation[id] = rel, r
 		}
 	}
-	return rests
+	return byRelation
 }
 
 // isAffected reports whether a tick changes the rows of a relation, or may change a stream's watermark.
@@ -197,7 +197,7 @@ func (c *Writer) blockColumnReaders(r *DeferredChanges) {
 // Relations returns the tables and streams that the DeferredChanges may change.
 func (r *DeferredChanges) Relations() []delta.RelationID { return r.relations }
 
-// End releases the DeferredChanges and its readers. After a failure it is called instead of Start.
+// End releases the DeferredChanges, and wakes the readers that wait for its relations. After a failure it is called instead of Start.
 func (r *DeferredChanges) End(failure error) {
 	if r.tick.Deferred != nil {
 		r.tick.Deferred.Release()
@@ -218,7 +218,7 @@ func (c *Writer) Start(ctx context.Context, r *DeferredChanges, readers Readers,
 		keys = slices.Concat(keys, r.tick.Deferred.Keys)
 	}
 	isLong := r.tick.IsLong && !isSmall || len(r.tick.Erasures) > 0
-	job := c.queue.Add(keys, r.bytes, isLong, func() error { return jobWriter.applyRest(ctx, r) }, func(err error) {
+	job := c.queue.Add(keys, r.bytes, isLong, func() error { return jobWriter.applyDeferred(ctx, r) }, func(err error) {
 		r.End(err)
 		end(err)
 	})
@@ -236,7 +236,8 @@ func (c *Writer) NeedsBackpressure(id delta.RelationID) bool {
 	return c.queue.Waiting() > c.o.QueueBytes()/backpressureShare && c.queue.Last(id) != nil
 }
 
-func (c *Writer) applyRest(ctx context.Context, r *DeferredChanges) error {
+// applyDeferred is the work of a job: it applies the streams, waits until the applier's job has written the heap, and applies the tables.
+func (c *Writer) applyDeferred(ctx context.Context, r *DeferredChanges) error {
 	if err := c.applyStreamsInBackground(ctx, r); err != nil {
 		return err
 	}

@@ -32,7 +32,8 @@ func (c *Writer) applyParts(ctx context.Context, t *tick.Tick) error {
 	})
 }
 
-// applyTableParts applies the changes of the tables in t.Large, which it reads from the heap's undo records a part at a time.
+// applyTableParts applies the changes of the tables in t.Large, which it reads from the heap's undo records a part at a time. If tables is
+// nil, it takes a snapshot of its own.
 func (c *Writer) applyTableParts(ctx context.Context, t *tick.Tick, tables *heap.Snapshot) error {
 	if len(t.Large) == 0 {
 		return nil
@@ -66,7 +67,7 @@ func (c *Writer) applyTableParts(ctx context.Context, t *tick.Tick, tables *heap
 // eachPart calls fn with the changes that a tick has made to a table, in parts that are never empty. Another goroutine
 // reads the next part meanwhile. fn may keep only the last part.
 func (c *Writer) eachPart(tables *heap.Snapshot, rel *catalog.Relation, t *tick.Tick, fn func(edits []heap.Edit, last bool) error) error {
-	var edits, spare []heap.Edit
+	var edits, spare []heap.Edit // The reader fills edits while fn has spare.
 	parts, stop := make(chan []heap.Edit), make(chan struct{})
 	rows, size := 0, 0
 	padding := tick.PaddingBytes(rel)
