@@ -41,6 +41,7 @@ func (r *Views) Backfill(ctx context.Context, rel *catalog.Relation, snap *catal
 		return release, err
 	}
 	return release, r.Try(ctx, old, func(ctx context.Context) error {
+		// The version is acquired only to wait until the source and the view old have reached the end of the log.
 		current, err := r.o.Versions.AcquireFor(ctx, views.Need{At: r.o.Log.End(), Views: []delta.RelationID{old}})
 		if err != nil {
 			return err
@@ -98,6 +99,7 @@ func (r *Views) release(k *task) {
 // view must be computed in the step of its definition instead.
 func (c *source) startBackfill(fill *view.Backfill, old delta.RelationID) (*task, error) {
 	s := c.o.scheduler
+	// current maintains the view that has this id now, and donor the view whose state may be reused. They may be one task, or nil.
 	current, donor := s.find(fill.Rel.ID), s.find(old)
 	if fill.MustComputeInStep(c.catalog, s.Find(fill.Rel.ID), s.Find(old)) {
 		return nil, nil
@@ -120,6 +122,7 @@ func (c *source) startBackfill(fill *view.Backfill, old delta.RelationID) (*task
 		inputs = append(inputs, schedule.Input[*task]{Relation: old, Producer: donor.scheduled, Held: true})
 	}
 	if current != nil && current.Task != inherited {
+		// The backfill subtracts the changes of the view that it replaces.
 		inputs = append(inputs, schedule.Input[*task]{Relation: fill.Rel.ID, Producer: current.scheduled})
 	}
 	fill.Begin(s.ctx, k.Task, inherited, s.mu.newestVersion.Retain(), current != nil)
@@ -180,7 +183,8 @@ func (s *scheduler) abandon(k *task) error {
 	return err
 }
 
-// FindStop implements schemachange.Circuits.
+// FindStop returns the Position after which a view has stopped, which the record of its replacement stores. It implements
+// schemachange.Circuits.
 func (r *Views) FindStop(id delta.RelationID) (log.Position, error) { return r.o.FindStop(id) }
 
 // Try calls wait, which may wait for the views, on behalf of a transaction that replaces the view old. Only that

@@ -37,16 +37,16 @@ func (d *delivery) PassOn(id delta.RelationID, deltas changes.Deltas, appends in
 
 // startDeferred applies, in the background, the changes that the newest tick has put off, and then lets the readers of those relations
 // take the tick.
-func (c *source) startDeferred(ctx context.Context, rest *columnwriter.DeferredChanges) {
+func (c *source) startDeferred(ctx context.Context, job *columnwriter.DeferredChanges) {
 	s := c.o.scheduler
-	c.columns.Start(ctx, rest, &delivery{o: c.o, number: c.pending.number}, func(err error) {
+	c.columns.Start(ctx, job, &delivery{o: c.o, number: c.pending.number}, func(err error) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		if err != nil {
 			s.fail(err)
 			return
 		}
-		s.mu.plan.Supply(rest.Relations())
+		s.mu.plan.Supply(job.Relations())
 		s.dispatch()
 	})
 }

@@ -47,7 +47,7 @@ func (s *scheduler) findSlowViews(interval time.Duration) (slow []slowView, bloc
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for k := range s.eachAwake {
-		step := k.lastStepTimes[1]
+		step := k.lastStepTimes[1] // the latest
 		if slices.Contains(s.mu.running, &k.step) {
 			step = max(step, time.Since(k.step.began))
 		}

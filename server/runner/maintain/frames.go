@@ -247,7 +247,7 @@ func (s *scheduler) prepare(ticks schedule.Step[*task]) *step {
 	t.visitDue, k.visitDue = k.visitDue, nil
 	t.Step = view.Step{Ticks: view.Ticks{From: ticks.From, To: ticks.To}, Frame: &end.Frame, From: k.from.At, To: end.At, Inputs: t.Inputs[:0],
 		Records: end.records - k.from.records, IsSlow: ticks.Slow, HasWritten: k.wroteAt >= ticks.To}
-	if end.version == s.mu.candidateVersion {
+	if end.version == s.mu.candidateVersion { // The step takes over the reference that findStop has acquired.
 		t.Version, s.mu.candidateVersion = s.mu.candidateVersion, nil
 	}
 	for in := range s.mu.plan.InputsOf(ticks) {
@@ -309,8 +309,9 @@ func (s *scheduler) complete(t *step) (unused []versionRef) {
 	if !k.scheduled.Awake() {
 		unused = append(unused, k.dropVersions()...)
 	}
-	for ; len(k.pins) > 0 && k.pins[0].until <= t.Ticks.To; k.pins = k.pins[1:] {
+	for len(k.pins) > 0 && k.pins[0].until <= t.Ticks.To {
 		unused = append(unused, k.pins[0].held)
+		k.pins = k.pins[1:]
 	}
 	k.passVisit(t.Ticks.To)
 	return unused

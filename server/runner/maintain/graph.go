@@ -19,7 +19,7 @@ import (
 // own definitions change. The caller holds the mutex, as for all methods in this file.
 func (s *scheduler) redefine(t *tick.Tick, earlier *catalog.Snapshot) (wanted, defined []*task) {
 	next := s.mu.plan.Newest() + 1
-	var ids []delta.RelationID
+	var ids []delta.RelationID // the materialized views that the tick creates, changes or drops
 	for _, d := range t.Changed {
 		rel := cmp.Or(d.After, d.Before)
 		for reader := range s.mu.plan.Readers(rel.ID) {
@@ -81,6 +81,7 @@ func (s *scheduler) connect(tasks []*task, snap *catalog.Snapshot, from schedule
 		done[k] = true
 		rel, _ := snap.ByID(k.id)
 		inputs := s.inputsOf(rel, snap, view.AppendDefinitionsRead(nil, rel, snap))
+		// A view that adopts a backfill in this tick takes over the backfill's circuit, so it also depends on that task.
 		if n := len(k.definitions); n > 0 && k.definitions[n-1].tick == from && k.definitions[n-1].Fill != nil {
 			inputs = append(inputs, schedule.Input[*task]{Producer: k.definitions[n-1].backfillTask.scheduled, Held: true})
 		}
@@ -152,7 +153,7 @@ func (s *scheduler) inputsOf(rel *catalog.Relation, snap *catalog.Snapshot, read
 	return inputs
 }
 
-// addTask adds a task to s.tasks, and delist removes it.
+// addTask adds a task to s.tasks, and removeTask removes it.
 func (s *scheduler) addTask(k *task) { s.tasks.Store(new(append(slices.Clip(*s.tasks.Load()), k))) }
 
 func (s *scheduler) removeTask(k *task) {

@@ -31,7 +31,8 @@ func (r *Views) Mirror(ctx context.Context, id delta.RelationID) error {
 	release(current)
 	s := r.o.scheduler
 	var fill viewstore.MirrorFill
-	for k := s.find(id); k != nil && !done; {
+	k := s.find(id)
+	for k != nil && !done {
 		waiting, cancel := context.WithTimeoutCause(ctx, minTurnWait+time.Duration(r.o.Views.Stats(id).Rows)*turnWaitPerRow, errBusy)
 		err := s.claim(waiting, k)
 		cancel()

@@ -152,7 +152,7 @@ func (s *scheduler) evictLargest(self *task) bool {
 	return slices.ContainsFunc(s.byEvictable(), func(k *task) bool { return s.withTask(k, self, k.Evict) })
 }
 
-// EvictIdle implements view.Neighbours.
+// EvictIdle evicts or suspends one view that is not in use, and reports whether there was one. It implements view.Neighbours.
 func (s *scheduler) EvictIdle() bool {
 	if s.evictLargest(nil) {
 		return true
@@ -186,7 +186,7 @@ func (s *scheduler) chooseVictim(all limit.Bytes) *task {
 		sizes[k] = limit.Bytes(k.Memory.State.Load())
 	}
 	slices.SortStableFunc(largest, func(a, b *task) int { return cmp.Compare(sizes[b], sizes[a]) })
-	var last *task
+	var last *task // the Spared view that is stopped if no other can be
 	for _, k := range largest {
 		state, loaded := sizes[k], limit.Bytes(k.Memory.Loaded.Load())
 		isLarge := state > pool.Size/smallShare
@@ -202,7 +202,8 @@ func (s *scheduler) chooseVictim(all limit.Bytes) *task {
 	return last
 }
 
-// AwaitOtherStep implements view.Neighbours.
+// AwaitOtherStep waits for up to memoryWaitTimeout until another step ends, which may free memory. It returns isLast at once if all other
+// steps are waiting too. inStep says that the caller is one of the running steps. It implements view.Neighbours.
 func (s *scheduler) AwaitOtherStep(ctx context.Context, inStep bool) (ended, isLast bool) {
 	own := 0
 	if inStep {

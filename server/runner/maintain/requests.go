@@ -35,7 +35,9 @@ const firstCatchUpTimeout = 100 * time.Millisecond
 // time limit.
 func (r *Views) runWhenCaughtUp(ctx context.Context, request func() error) error {
 	s := r.o.scheduler
-	for timeLimit, ran := firstCatchUpTimeout, false; ; timeLimit *= 2 {
+	ran := false
+	for timeLimit := firstCatchUpTimeout; ; timeLimit *= 2 {
+		// The version is acquired only to wait until all views have reached the newest published tick.
 		complete, err := r.o.Versions.Acquire(ctx, r.Published())
 		if err != nil {
 			return err

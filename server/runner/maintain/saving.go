@@ -243,7 +243,7 @@ func (c *source) beginCheckpoint() error {
 	s := &checkpointRun{o: c.o, requests: k.requests}
 	k.inProgress, k.requests = s, nil
 	switch c.pos {
-	case k.at:
+	case k.at: // Nothing has happened since the last checkpoint or the start, so nothing is written.
 	case k.newest.Position():
 		s.reached = k.newest
 	default:
@@ -251,7 +251,7 @@ func (c *source) beginCheckpoint() error {
 	}
 	switch {
 	case s.mu.err != nil:
-		s.atTick = ^schedule.Tick(0)
+		s.atTick = ^schedule.Tick(0) // the highest tick, so that endCheckpoint lets the inputs of all views expire again
 		return c.endCheckpoint()
 	case s.writer != nil && c.o.scheduler.gainsFromImages():
 		s.done, _ = c.visit(func(k *task) { k.NameOperators(s.writer) })
@@ -276,7 +276,7 @@ func (s *scheduler) gainsFromImages() bool {
 // the tick at which they do it.
 func (c *source) visit(do func(*task)) (<-chan struct{}, schedule.Tick) {
 	s := c.o.scheduler
-	if c.isClosed {
+	if c.isClosed { // No step runs any more, so do is called here, and the channel is closed already.
 		for _, k := range c.closed {
 			do(k)
 		}
@@ -356,7 +356,9 @@ func (s *checkpointRun) saveView(k *task) {
 
 // commit is the last phase, which makes the stores and then the checkpoint durable.
 func (s *checkpointRun) commit(ctx context.Context) (err error) {
-	s.o.Store.FlushMirrors() // first, because the next change of a mirror removes its mark
+	// The mirrors, which are copies of views by column, come first. saveView has marked each as valid at the checkpoint's Position, and the
+	// next change of a mirror removes that mark.
+	s.o.Store.FlushMirrors()
 	if s.writer == nil && s.reached == nil {
 		return nil
 	}

@@ -23,6 +23,7 @@ func (c *source) findExpirableInShards(rel *catalog.Relation, until int64, now t
 		return c.o.Columnar.Expirable(rel.ID, until, now.UnixMicro())
 	}
 	last := c.lastArrival(rel)
+	// Rows that arrived after the Position held are still needed, and any shard may have some.
 	if held := c.o.Columnar.Held(rel.ID); held.Less(last) {
 		read, err := c.o.Log.TimeOf(held)
 		if err != nil {
@@ -31,11 +32,14 @@ func (c *source) findExpirableInShards(rel *catalog.Relation, until int64, now t
 		until = min(until, read.UnixMicro()-1)
 	}
 	until, due = c.o.Columnar.Expirable(rel.ID, until, now.UnixMicro())
-	step, ordered := max(time.Second, rel.Retention/expirySteps).Microseconds(), c.cuts.expiredUntil[rel.ID]
+	step := max(time.Second, rel.Retention/expirySteps).Microseconds()
+	ordered := c.cuts.expiredUntil[rel.ID] // the instant of the last order
 	if due || until < ordered+step {
 		return until, due
 	}
-	written, err := c.o.Log.TimeOf(last) // the stores round the instant of an expiration down by a fraction of its age
+	// This shard has nothing to expire, but another may, until an order has passed the last write. The order must pass it by a margin,
+	// because the stores round the instant of an expiration down by a fraction of its age.
+	written, err := c.o.Log.TimeOf(last)
 	return until, err == nil && ordered < written.Add(max(rel.Retention, 5*time.Second)).UnixMicro()
 }
 

@@ -185,24 +185,24 @@ func (c *source) applyTick(ctx context.Context, t *tick.Tick) error {
 	if readsExistingTopic := t.Declared || t.Deferred != nil && t.Deferred.Declared; readsExistingTopic {
 		c.checkpoints.isWanted = true
 	}
-	rests, err := c.columns.Divide(ctx, t)
+	jobs, err := c.columns.Divide(ctx, t)
 	if err != nil {
 		return err
 	}
 	var deferred []delta.RelationID
-	for _, rest := range rests {
-		deferred = append(deferred, rest.Relations()...)
+	for _, job := range jobs {
+		deferred = append(deferred, job.Relations()...)
 	}
 	tickVersion, err := c.advance(ctx, t, size, deferred)
 	if err != nil {
-		for _, rest := range rests {
-			rest.End(err)
+		for _, job := range jobs {
+			job.End(err)
 		}
 		return err
 	}
 	defer release(tickVersion)
-	for _, rest := range rests {
-		c.startDeferred(ctx, rest)
+	for _, job := range jobs {
+		c.startDeferred(ctx, job)
 	}
 	c.o.Changes.RemoveFiles()
 	c.pos = t.To
@@ -326,7 +326,7 @@ func (c *source) addFrame(t *tick.Tick, wanted, defined []*task) (tickVersion ve
 		changed = append(changed, id)
 	}
 	for _, a := range t.Moment.Appends {
-		if a.Txn != 0 {
+		if a.Txn != 0 { // The begin or end of a Kafka transaction brings no rows, but concerns the stream's watermark.
 			changed = append(changed, a.Relation)
 		}
 	}
@@ -370,7 +370,8 @@ func (c *source) addFrame(t *tick.Tick, wanted, defined []*task) (tickVersion ve
 	for _, k := range defined {
 		k.pin(f, s.mu.newestVersion)
 	}
-	if t.Span.EndsMerge || !t.Span.IsMergeable || len(f.Expirations) > 0 || !o.ReplayEnd.Less(t.From) {
+	beginsInReplay := !o.ReplayEnd.Less(t.From)
+	if t.Span.EndsMerge || !t.Span.IsMergeable || len(f.Expirations) > 0 || beginsInReplay { // No step may merge this tick with the next.
 		var exemptTasks []*task
 		if o.ReplayEnd.Less(t.To) { // In a replay the view may have its stored rows at the cut.
 			exemptTasks = s.findExemptTasks(t.Orders.Exempt)
@@ -435,7 +436,7 @@ func (c *source) publishTick(t *tick.Tick, tickVersion versionRef) error {
 	if isInReplay := t.To.Less(o.ReplayEnd); isInReplay || !isReadable {
 		return nil
 	}
-	if t.To == o.TablesAt && !o.MayFollow() {
+	if t.To == o.TablesAt && !o.MayFollow() { // A node that writes the log appends an event at its start, and publishes that tick first.
 		return nil
 	}
 	if t.Orders.Check {

@@ -108,7 +108,7 @@ type step struct {
 // run runs the step in a worker, after any work for a checkpoint that is due. An error stops all views.
 func (t *step) run(ctx context.Context) error {
 	k := t.planned.Task.Value
-	if t.Definition != nil || k.Fill != nil {
+	if t.Definition != nil || k.Fill != nil { // Both calls give Go spare threads if the step computes for long, the first one sooner.
 		defer workers.BeginRare()()
 	} else if t.IsSlow {
 		defer workers.BeginLong()()
@@ -145,6 +145,7 @@ func (t *step) restore(k *task) error {
 	return k.SettleStart(&t.Step)
 }
 
+// NoteCompiled, LetGo and IsNewest implement view.Place.
 func (k *task) NoteCompiled(isRecomputed bool) {
 	k.s.mu.Lock()
 	defer k.s.mu.Unlock()
@@ -152,6 +153,7 @@ func (k *task) NoteCompiled(isRecomputed bool) {
 	k.isRecomputed = isRecomputed
 }
 
+// LetGo lets the input views whose state the task has inspected take their next steps.
 func (k *task) LetGo() {
 	k.s.mu.Lock()
 	defer k.s.mu.Unlock()

@@ -114,8 +114,8 @@ func (c *source) sendHeartbeat(ctx context.Context) {
 }
 
 func (c *source) markTime(ctx context.Context, freesSpace bool) {
-	c.time.lastExpiryCheck = time.Time{}
-	_ = c.o.MarkTime(ctx, freesSpace) // a log that refuses appends has reported why, and the next heartbeat tries again
+	c.time.lastExpiryCheck = time.Time{} // so that the event's tick looks for expired rows
+	_ = c.o.MarkTime(ctx, freesSpace)    // a log that refuses appends has reported why, and the next heartbeat tries again
 }
 
 // isLogIdle reports whether the log's time has stood still for heartbeatInterval.
@@ -180,7 +180,7 @@ func (a *alarms) appendDue(due []*task, m *ivm.Moment) []*task {
 	if len(a.until) == 0 || !m.EndsOutage && !m.Now.After(a.earliest) {
 		return due
 	}
-	a.earliest = m.Now.Add(time.Hour)
+	a.earliest = m.Now.Add(time.Hour) // Any later time will do, because the loop lowers it to the first remaining alarm.
 	for k, until := range a.until {
 		if m.EndsOutage || m.Now.After(until) {
 			due = append(due, k)

@@ -73,6 +73,8 @@ func Open(with tick.Options) (r *Views, err error) {
 	if r.saved, err = checkpoint.FindNewest(vfs.Patient(o.FS, o.Stopping.Done()), o.Dir); err != nil {
 		return nil, err
 	}
+	// stores has every Position at which a store, or one relation in it, may be. The replay starts at the lowest durable Position, and ends
+	// a tick at each of these.
 	stores := slices.AppendSeq(append(o.Columnar.Positions(), o.Views.Complete(), o.Views.Position()), maps.Values(o.Views.Ahead()))
 	if r.saved != nil {
 		r.start = r.saved.Position()
@@ -88,7 +90,7 @@ func Open(with tick.Options) (r *Views, err error) {
 	}
 	r.start = slices.MinFunc([]log.Position{r.start, o.TablesAt, o.Columnar.DurablePosition(), cmp.Or(o.Views.Complete(), r.emptyViewsAt())}, log.Position.Compare)
 	o.StoresAlignedAt = slices.MaxFunc(stores, log.Position.Compare)
-	for _, omitted := range o.Tables.Omissions() {
+	for _, omitted := range o.Tables.Omissions() { // These background writes of tables were interrupted, and must be repeated.
 		stores = append(stores, omitted.From, omitted.To)
 		if omitted.From.Less(r.start) {
 			r.start = omitted.From
@@ -305,7 +307,8 @@ func (s *scheduler) addStored(snap *catalog.Snapshot, at log.Position) []*task {
 			s.mu.plan.SetTimed(k.scheduled, true)
 		}
 	}
-	s.connect(tasks, snap, 1)
+	const firstTick = 1
+	s.connect(tasks, snap, firstTick)
 	s.tasks.Store(&tasks)
 	s.mu.newest.Ordered = s.findOrdered(snap)
 	s.endGroup()

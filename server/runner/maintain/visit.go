@@ -27,7 +27,7 @@ func (v *visit) countDown() {
 
 // beginVisit adds a frame at which the task of each view calls do. The previous visit must have ended. The caller holds the mutex.
 func (s *scheduler) beginVisit(do func(*task)) *visit {
-	v := &visit{do: do, remaining: 1, done: make(chan struct{})}
+	v := &visit{do: do, remaining: 1, done: make(chan struct{})} // This call counts too, so that done is closed even without views.
 	defer v.countDown()
 	s.repeatFrame(v, nil)
 	v.tick = s.mu.plan.Newest()
