@@ -165,7 +165,7 @@ func (b *Backfill) fill(t *Step) error {
 		return err
 	}
 	v.program.DetachFinerTiers()
-	b.task.scheduler.LetGo()
+	b.task.scheduler.LetGo() // The donor and the input views need not wait for the long computation.
 	v.updateAccount()
 	v.failsOnFault = !b.Rel.SkipsFaults() // a failing row makes the statement that creates the view fail
 	defer func() { v.failsOnFault = false }()

@@ -87,7 +87,7 @@ func (k *Task) takeResult(ctx context.Context, t *Step, b *viewstore.Batch) erro
 		defer d.Release()
 		return k.fail(ctx, errs.Guard(func() error { return v.pending.Add(d, 1) }))
 	}
-	t.addOutput(t.watermarkRuns.TakeFirst(v.rel.ID, 0, true))
+	t.addOutput(t.watermarkRuns.TakeFirst(v.rel.ID, 0, true)) // all of the step's watermarks
 	return k.emit(ctx, d, t, b)
 }
 

@@ -81,7 +81,8 @@ func (k *Task) openWith(earlier []*catalog.Relation) (err error) {
 		}
 		r.Version = version // keep the old version number, so that the next checkpoint saves this definition too
 	}
-	v.open(k.o, &source, snap).rel = current
+	v.open(k.o, &source, snap)
+	v.rel = current
 	return v.stopCause
 }
 

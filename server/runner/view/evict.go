@@ -138,7 +138,7 @@ func (s retryingStore) resume() error {
 	return s.v.awaitSpace(s.store.Resume)
 }
 
-// write calls do. A write that meets a full disk stays in the Map's batch, so only the commit is repeated.
+// write resumes the store and calls do. A write that meets a full disk stays in the Map's batch, so only the commit is repeated.
 func (s retryingStore) write(do func() error) error {
 	if err := s.resume(); err != nil {
 		return err

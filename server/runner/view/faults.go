@@ -60,10 +60,13 @@ func (v *view) writeFaults(b *viewstore.Batch) (unknown bool, err error) {
 	if v.faults.replacesStored {
 		err = viewstore.RemoveFaults(b, v.rel.ID, func(key []byte) bool { return key[0] != byte(version.IndexFault) })
 	}
-	negative := 0
+	negative := 0 // the number of faults whose count this call has made negative
 	// Write retractions before insertions: when a fault's message has changed, the details that are written last are
 	// kept.
-	for sign := int64(-1); sign <= 1 && err == nil && v.faults.changes != nil; sign += 2 {
+	for _, sign := range []int64{-1, 1} {
+		if err != nil || v.faults.changes == nil {
+			break
+		}
 		err = v.faults.changes.Each(func(entry []byte, weight int64) error {
 			if weight*sign < 0 {
 				return nil
@@ -112,6 +115,7 @@ func (k *Task) expireFaults(t *Step, b *viewstore.Batch) error {
 		if isDated && isResult && !program.HasOutlived(k.v.rel, f.Seen, now) {
 			return nil
 		}
+		// Remove the fault. If it has no date yet, store it again with one.
 		_, _, err := b.AddWeight(version.FaultsOf(id), key, nil, -f.Count)
 		if err != nil || isDated {
 			return err

@@ -83,6 +83,8 @@ func (k *Task) recompute(ctx context.Context, t *Step, from *viewstore.Reading) 
 		return err
 	}
 	v.pending = v.newDifference()
+	// The stored watermarks say exactly which input the rows reflect, unless the view has emitted rows beyond them. Otherwise the circuit is
+	// shown each stored row, and decides whether to keep it.
 	if progress != nil && progress.Beyond == 0 {
 		return k.resume(ctx, t, from, progress, v.pending.AddResult)
 	}
@@ -167,12 +169,13 @@ func (k *Task) inheritsRows(d *Definition, old *view) bool {
 // preservesHistory reports whether the view rel, compiled as own, keeps results that its inputs can no longer produce (ivm.Preserves). The
 // answer depends only on the catalog snap, and not on the Positions that other views have reached.
 func (o *Env) preservesHistory(rel *catalog.Relation, own *ivm.Program, snap *catalog.Snapshot) bool {
-	return nil != ivm.Preserves(rel, snap, func(other *catalog.Relation) *ivm.Program {
+	programOf := func(other *catalog.Relation) *ivm.Program {
 		if other.ID == rel.ID {
 			return own
 		}
 		return o.findProgram(other, snap)
-	})
+	}
+	return ivm.Preserves(rel, snap, programOf) != nil
 }
 
 // findProgram returns the compiled program of a materialized view, or nil if rel is another kind of relation or does not compile. Another
@@ -207,8 +210,8 @@ func (k *Task) inheritRows(ctx context.Context, t *Step, old *catalog.Relation, 
 	r, size := make(row.Row, len(v.rel.Columns)), int64(0)
 	return viewstore.ReadViews(&k.o.Options, snap, func(from *viewstore.Reading) error {
 		err := from.EachStored(ctx, old, func(was row.Row, weight int64) error {
-			for to, from := range places {
-				r[to] = was[from]
+			for column, oldColumn := range places {
+				r[column] = was[oldColumn]
 			}
 			pending.Add(r, weight)
 			if pending.Rows.Len() < k.o.PieceRows() && size < int64(k.o.PieceBytes()) {

@@ -200,7 +200,7 @@ func (t *Step) feedParts(v *view, inputs []changedInput, part func(changes.Delta
 			if in.rel.OnlyAdds() != events {
 				continue
 			}
-			first := 0
+			first := 0 // how many chunks are passed on here
 			if eventsInParts && !events && (v.rel.Temporal || v.rel.Final) {
 				first = len(in.chunks)
 			} else if in.isLarge {

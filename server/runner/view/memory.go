@@ -92,7 +92,7 @@ func (v *view) tryFreeMemory(ctx context.Context) (again bool) {
 // the other steps would otherwise get their memory only when that step fails.
 func (v *view) tryExceedPool(isLast bool) bool {
 	a := &v.account
-	room := a.Pool.Size - a.Pool.MaxState() - min(a.Pool.Excess(), 0)
+	room := a.Pool.Size - a.Pool.MaxState() - min(a.Pool.Excess(), 0) // what the views' state leaves for working memory
 	if a.Spared || a.Work() >= room {
 		return false
 	}

@@ -37,6 +37,7 @@ func (m *mergeLimiter) start(pool *limit.Pool) {
 	}
 }
 
+// Limit returns the number of records that one step may merge.
 func (m *mergeLimiter) Limit() int64 {
 	records := m.records.Load()
 	if m.smallStepViews.Load() > 0 {
@@ -45,6 +46,7 @@ func (m *mergeLimiter) Limit() int64 {
 	return max(records, minMergedRecords)
 }
 
+// Grow raises the limit by an eighth. It is called whenever all views have passed another tick.
 func (m *mergeLimiter) Grow() { m.records.Store(min(m.Limit()+m.Limit()/8, math.MaxInt32)) }
 
 // countSmall counts one more view that needs small steps, or one fewer.
@@ -63,7 +65,8 @@ func (m *mergeLimiter) noteStep(pool *limit.Pool, work limit.Bytes, records int6
 	}
 }
 
-// noteBatch lowers the limit if necessary, given the heap.Batch.Fullness of a step. A batch that overflows is written twice.
+// noteBatch lowers the limit if necessary, given how full a step's batch of the heap was, where 1 is full. A batch that overflows is
+// written twice.
 func (m *mergeLimiter) noteBatch(fullness float64, records int64) {
 	const bestFullness = 0.8
 	if fullness > bestFullness/2 {
@@ -79,7 +82,7 @@ func (k *Task) recoverFromMerge(t *Step) bool {
 	if !t.isMerged() || !exec.OutOfMemory(v.stepErr) || v.isRecomputed() || k.o.Replicated {
 		return false
 	}
-	k.o.Merging.records.Store(0)
+	k.o.Merging.records.Store(0) // The next steps merge only minMergedRecords.
 	if v.isIrreplaceable() || v.hasOrderedReader && !t.isReadable() {
 		return false
 	}

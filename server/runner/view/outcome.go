@@ -60,7 +60,7 @@ func (k *Task) reportResult(t *Step) error {
 	if err != nil {
 		return err
 	}
-	if last := *k.Latest(); last.Tick != 0 {
+	if last := *k.Latest(); last.Tick != 0 { // Compare the outcomes apart from their ticks, and their errors by text.
 		last.Tick = o.Tick
 		if last.Broken != nil && o.Broken != nil && last.Broken.Error() == o.Broken.Error() {
 			o.Broken = last.Broken
@@ -111,7 +111,7 @@ func (k *Task) describeOutcome(t *Step) (*Outcome, error) {
 	if uncomputed {
 		o.Broken = errNotComputed
 	}
-	hidden := false
+	hidden := false // Some stopped input must not be read.
 	for _, id := range v.inputs {
 		if in := t.outcomeOf(id); in != nil && in.Broken != nil {
 			hidden = hidden || !in.readable

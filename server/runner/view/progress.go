@@ -40,7 +40,7 @@ func (k *Task) saveProgress(t *Step, b *viewstore.Batch) error {
 			return err
 		}
 	}
-	if t.resumedFrom != nil && v.sharedFillAt == t.To {
+	if t.resumedFrom != nil && v.sharedFillAt == t.To { // Keep a copy, so that a replay of this definition resumes from the same progress.
 		if err := t.resumedFrom.WriteTimes(b, id, t.To); err != nil {
 			return err
 		}
@@ -119,7 +119,7 @@ func (k *Task) findProgress(ctx context.Context, t *Step, from *viewstore.Readin
 		return nil, nil
 	}
 	source, at := from.RowsOf(v.rel.ID), currentProgress
-	if !k.o.Views.PositionOf(v.rel.ID).Less(t.To) {
+	if !k.o.Views.PositionOf(v.rel.ID).Less(t.To) { // A replay takes the copy of the progress that the original step has kept.
 		source, at = k.o.Views, t.To
 	}
 	p, err := viewstore.ReadTimes(source, v.rel.ID, at)

@@ -85,6 +85,7 @@ func (v *view) load(s checkpoint.State, fits bool) error {
 	d.EvictsRestored = !fits || v.o.EvictAlways
 	err := errs.Guard(func() error {
 		v.program.SetSizes(v.o.circuitSizes())
+		// The disk is set before Restore, which may evict, and again afterwards to attach the state that the checkpoint has on disk.
 		if err := v.program.UseDisk(d, false); err != nil {
 			return err
 		}

@@ -68,7 +68,7 @@ func (o *Env) planSplit(from *viewstore.Reading) (map[delta.RelationID]inheritan
 			why = "it is not running"
 		case slices.ContainsFunc(from.Catalog.WithSources(v.rel), func(in *catalog.Relation) bool { return in.Kind == catalog.Rejected }):
 			why = "it reads rejected records"
-		case v.rel.Spread.Partitions > 0:
+		case v.rel.Spread.Partitions > 0: // The rows have the shard key as a column.
 		case v.rel.Spread.ByKey:
 			why = "it groups or joins by the shard key, and its rows do not show that key"
 		default:
@@ -97,7 +97,8 @@ func followsFromStoredInputs(v *view, from *viewstore.Reading) bool {
 func lacksEvents(v *view, from *viewstore.Reading) bool {
 	return v.program.LacksInput(from.Expiry) || slices.ContainsFunc(v.inputs, func(id delta.RelationID) (hasExpired bool) {
 		if in, ok := from.Catalog.ByID(id); ok && in.Expires() && in.OnlyAdds() {
-			_, hasExpired = from.Expiry(in, -1)
+			const noColumn = -1
+			_, hasExpired = from.Expiry(in, noColumn)
 		}
 		return hasExpired
 	})
@@ -201,6 +202,7 @@ func (d *Division) Divide(ctx context.Context, k *Task, t *Step) error {
 	return nil
 }
 
+// keepsAll reports whether this shard is the heir of the view's whole state.
 func (d *Division) keepsAll(v *view) bool {
 	return d.inheritances[v.rel.ID] == toHeir && d.o.Split.Heir(d.o.Shard)
 }
@@ -313,6 +315,7 @@ func (o *Env) owns(rel *catalog.Relation) func(key row.Value) bool {
 	}
 }
 
+// splitStreams removes the events of other shards' keys from the column store.
 func (o *Env) splitStreams(ctx context.Context, from *viewstore.Reading) error {
 	for _, rel := range from.Catalog.Relations() {
 		if key, sharded := rel.ShardKey(); sharded {

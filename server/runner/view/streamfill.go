@@ -57,7 +57,7 @@ func (k *Task) fillStream(ctx context.Context, t *Step, b *viewstore.Batch) erro
 // computes all rows, and matches them against the stored rows so that only new rows are appended.
 func (k *Task) computeStream(ctx context.Context, t *Step, from *viewstore.Reading, result *viewstore.Sequence) (replace bool, err error) {
 	v := k.v
-	h, err := from.HeadOf(v.rel.ID)
+	h, err := from.HeadOf(v.rel.ID) // The view numbers its rows in order, and has those in [h.First, h.Next).
 	if err != nil {
 		return false, err
 	}
@@ -87,6 +87,7 @@ func (k *Task) computeStream(ctx context.Context, t *Step, from *viewstore.Readi
 		if err := k.resume(ctx, t, from, progress, result.Add); err != nil || progress.Beyond == 0 {
 			return false, err
 		}
+		// The last progress.Beyond stored rows were emitted after the progress was recorded, and must not be appended twice.
 		_, err := result.Match(ctx, from, h.Next-h.First-progress.Beyond)
 		return false, err
 	case progress != nil && !progress.lost && isFinalWithoutRows && v.program.IsCoveredBy(progress.Progress.Progress):
@@ -94,7 +95,7 @@ func (k *Task) computeStream(ctx context.Context, t *Step, from *viewstore.Readi
 		return false, k.resume(ctx, t, from, progress, result.Add)
 	case keepsStored:
 		return false, k.continueStream(ctx, t, from, result)
-	case h.First >= h.Next || incomplete:
+	case h.First >= h.Next || incomplete: // There are no stored rows to match.
 		return incomplete, v.compute(ctx, from, result.Add)
 	}
 	result.PrepareMatch()

@@ -190,7 +190,7 @@ func (k *Task) apply(ctx context.Context, t *Step, b *viewstore.Batch) error {
 			return err
 		}
 	}
-	for again := true; again; {
+	for again := true; again; { // flushFaults may empty the circuit, which must then be computed again.
 		if err := k.compute(ctx, t, b); err != nil {
 			return err
 		}
@@ -229,12 +229,13 @@ func (k *Task) findGap(t *Step) (gap heap.Cause) {
 	}
 	for _, in := range t.Inputs {
 		if in.Outcome != nil && slices.Contains(k.v.inputs, in.Relation) {
-			gap = max(gap, min(in.Outcome.gap, heap.Stale))
+			gap = max(gap, min(in.Outcome.gap, heap.Stale)) // A greater Cause is worse. An input that is Lost makes this view only Stale.
 		}
 	}
 	return gap
 }
 
+// openGap returns the cause for which the heap marks the view's rows as out of date at present, or 0.
 func (k *Task) openGap() heap.Cause {
 	if k.gapInterval == nil {
 		return 0
@@ -272,6 +273,7 @@ func (k *Task) noteGap(t *Step, b *viewstore.Batch) error {
 	return nil
 }
 
+// beginBatch returns the step's batch of the heap of views. If the step gives the view a new id, the batch also covers the old one.
 func (k *Task) beginBatch(t *Step) (_ *viewstore.Batch, err error) {
 	b := k.splitBatch
 	k.splitBatch = nil

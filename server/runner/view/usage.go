@@ -13,6 +13,8 @@ import (
 	"github.com/miracledb/miracledb/processors/circuit"
 )
 
+// This file measures the CPU time and the duration of a view's steps, for its status. A running step can be measured from other goroutines.
+
 // threadTime returns the CPU time of the calling thread.
 func threadTime() time.Duration { return readClock(unix.CLOCK_THREAD_CPUTIME_ID) }
 
