@@ -54,6 +54,7 @@ func (a *appendedRows) beginChange(at log.Position) {
 	a.columns.isBehind = true
 }
 
+// Define implements Rows. It also creates, rewrites or removes the copy of the rows in the heap, which exists while the view has indexes.
 func (a *appendedRows) Define(ctx context.Context, b *Batch, before, after *catalog.Relation) error {
 	old := a.indexedRows
 	a.rel, a.schema = after, after.RowSchema()
@@ -125,6 +126,7 @@ func (a *appendedRows) Write(ctx context.Context, b *Batch, d delta.Delta) error
 	return a.write(ctx, b, d, nil)
 }
 
+// writeJournal appends rows to the journal, in entries of about chunkBytes, and advances the head.
 func (a *appendedRows) writeJournal(b *Batch, rec arrow.Record) (err error) {
 	reader, chunk := newRowReader(rec, a.schema), chunks.Get().(*[]byte)
 	defer chunks.Put(chunk)
@@ -191,7 +193,7 @@ func (a *appendedRows) Filter(ctx context.Context, b *Batch, keep func(arrow.Rec
 	if err != nil {
 		return err
 	}
-	a.head.First = a.head.Next
+	a.head.First = a.head.Next // The kept rows get new ordinals.
 	a.head.Next += kept
 	a.columns.copiedUntil = a.head.Next
 	if err := a.head.write(b, a.rel.ID); err != nil {
@@ -294,6 +296,7 @@ func (a *appendedRows) Changes(from, to log.Position, yield func(delta.Delta) er
 	return flushChanges(c, yield)
 }
 
+// Checkpoint implements Rows. Its cleanup removes from the journal the rows that the column store had at the time of the call.
 func (a *appendedRows) Checkpoint(log.Position) func() error {
 	id, copied := a.rel.ID, a.columns.copiedUntil
 	return func() error {

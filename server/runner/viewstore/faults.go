@@ -19,11 +19,12 @@ func RemoveFaults(b *Batch, view delta.RelationID, which func(key []byte) bool) 
 
 // VisitFaults calls visit, which may write the batch, for the faults of a view whose keys the filter accepts.
 func VisitFaults(b *Batch, view delta.RelationID, which func(key []byte) bool, visit func(key []byte, f version.Fault) error) error {
-	const atOnce = 4096 // the batch must not be written while it is scanned
-	for from := []byte{}; from != nil; {
+	const atOnce = 4096                  // the batch must not be written while it is scanned
+	for from := []byte{}; from != nil; { // from is the key at which the next scan begins, or nil after the last fault
 		var found []heap.Edit
 		it := b.Scan(version.FaultsOf(view), from, nil, false)
-		for from = nil; it.Next(); {
+		from = nil
+		for it.Next() {
 			if len(found) == atOnce {
 				from = bytes.Clone(it.Key())
 				break

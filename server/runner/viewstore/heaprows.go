@@ -81,6 +81,7 @@ func (h *heapRows) Resume() {
 
 func (h *heapRows) Publish(context.Context) (bool, error) { return false, nil }
 
+// Snapshot implements Rows. In a replay the stored rows may be ahead of at, and are then read through their undo records.
 func (h *heapRows) Snapshot(at log.Position, to *version.Version) (*heap.Snapshot, *columnar.Snapshot, error) {
 	if !at.Less(h.o.Views.PositionOf(h.rel.ID)) {
 		now, err := h.o.Views.SnapshotAt(at)

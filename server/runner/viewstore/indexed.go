@@ -92,7 +92,8 @@ func (r *indexedRows) dropIndexes(b *Batch, before *catalog.Relation) error {
 		if err := dropEntries(b, x); err != nil {
 			return err
 		}
-		prefix := version.FaultKey(version.IndexFault, uint32(x.ID), [16]byte{})[:5]
+		const classAndSourceBytes = 1 + 4
+		prefix := version.FaultKey(version.IndexFault, uint32(x.ID), [16]byte{})[:classAndSourceBytes]
 		if err := RemoveFaults(b, r.rel.ID, func(key []byte) bool { return bytes.HasPrefix(key, prefix) }); err != nil {
 			return err
 		}

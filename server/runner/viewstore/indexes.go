@@ -23,6 +23,12 @@ import (
 // unique index is a fault of the view, and so is a row on which an index expression fails. Such a fault is stored, and queries of the view
 // fail while it lasts.
 
+// The first byte of a fault's identity says what kind of fault it is.
+const (
+	failedExpression = 0
+	duplicateValue   = 1
+)
+
 // countsOf returns the id under which the heap counts the rows of each value of a unique index.
 func countsOf(index delta.RelationID) delta.RelationID { return version.FaultsOf(index) }
 
@@ -43,6 +49,7 @@ type indexWriter struct {
 	indexes []*catalog.Index
 }
 
+// edit updates all indexes for an edit that the batch already has. A view without a key stores each row under its own encoding.
 func (w *indexWriter) edit(e *heap.Edit) error {
 	switch {
 	case !w.rel.Keyed():
@@ -91,7 +98,7 @@ func (w *indexWriter) update(x *catalog.Index, key []byte, old, now row.Row) err
 // CheckExpressions evaluates an index's predicate and expressions on a row of a view, and returns the first error.
 func CheckExpressions(rel *catalog.Relation, x *catalog.Index, r row.Row) error {
 	return errs.Guard(func() (err error) {
-		try := func(place int) {
+		try := func(place int) { // A place is a column's number or, if it is negative, refers to rel.Exprs[-1-place].
 			if place < 0 && err == nil {
 				_, err = plan.ProgramOf(rel).Try(-1-place, r)
 			}
@@ -121,7 +128,7 @@ func (w *indexWriter) put(x *catalog.Index, key []byte, r row.Row, weight int64,
 		shown = []int{0}
 	}
 	fault := version.Fault{State: string(cause.State), Message: fmt.Sprintf("index %q: %v", x.Name, failure), Row: w.describe(shown, r)}
-	return w.addFault(x, append([]byte{0}, key...), fault, weight)
+	return w.addFault(x, append([]byte{failedExpression}, key...), fault, weight)
 }
 
 // write sets or removes entries of a row, and counts its value in a unique index.
@@ -155,12 +162,12 @@ func (w *indexWriter) count(x *catalog.Index, r row.Row, value []byte, weight in
 	} else {
 		err = w.b.SetIndex(countsOf(x.ID), value, binary.AppendVarint(nil, before+weight))
 	}
-	more := max(before+weight, 1) - max(before, 1)
+	more := max(before+weight, 1) - max(before, 1) // the change in the number of duplicates
 	if err != nil || more == 0 {
 		return err
 	}
 	fault := version.Fault{State: string(codes.UniqueViolation), Message: fmt.Sprintf("duplicate key value violates unique constraint %q", x.Name), Row: w.describe(x.Columns, r)}
-	return w.addFault(x, append([]byte{1}, value...), fault, more)
+	return w.addFault(x, append([]byte{duplicateValue}, value...), fault, more)
 }
 
 func (w *indexWriter) addFault(x *catalog.Index, identity []byte, f version.Fault, weight int64) error {

@@ -44,7 +44,7 @@ type mirror struct {
 	nextKey     []byte
 	nextOrdinal int64
 	complete    atomic.Bool
-	savedAt     log.Position
+	savedAt     log.Position // the Position with which the mirror was last marked as valid for a checkpoint
 	// wasRead is set by each query that reads the mirror. That renews changeBudget, the number of changes that may still be
 	// applied before the mirror is dropped as unread.
 	wasRead      atomic.Bool
@@ -108,7 +108,8 @@ func (m *mirror) apply(enc *encoder, d delta.Delta, b *Batch) error {
 		}
 		now, encoded, err := m.split(value)
 		if err == nil {
-			err = m.setRowCount(e.Key, min(now-e.Weight, filled), min(now, filled), len(encoded), func() { m.rows.AppendRow(Peek(d.Rows, enc.origins[i], enc.schema, values)) })
+			appendRow := func() { m.rows.AppendRow(Peek(d.Rows, enc.origins[i], enc.schema, values)) }
+			err = m.setRowCount(e.Key, min(now-e.Weight, filled), min(now, filled), len(encoded), appendRow)
 		}
 		if err != nil {
 			return err
@@ -137,7 +138,8 @@ func (m *mirror) fill(from heap.Reader) error {
 		m.filling = false
 		_ = it.Close()
 	}()
-	for room := int64(min(mirrorRows, m.o.PieceRows())); it.Next(); {
+	room := int64(min(mirrorRows, m.o.PieceRows())) // how many rows this call may still copy
+	for it.Next() {
 		count, err := m.decode(it.Value())
 		if err != nil {
 			return err

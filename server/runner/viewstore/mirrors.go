@@ -142,9 +142,9 @@ func (ms *mirrors) flush() {
 	}
 }
 
-// findSaved returns, for each mirror in the store, the Position at which a checkpoint has marked it as valid.
+// findSaved returns, for the given mirrors or else for all in the store, the Position at which a checkpoint has marked each as valid.
 func (ms *mirrors) findSaved(ids ...delta.RelationID) (map[delta.RelationID]log.Position, error) {
-	if err := ms.write(); err != nil {
+	if err := ms.write(); err != nil { // Without changes this only brings all relations of the store to one Position.
 		return nil, err
 	}
 	saved, err := ms.o.Mirrors.Snapshot()

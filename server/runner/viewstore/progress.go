@@ -39,11 +39,11 @@ type Stop struct {
 
 // The first byte of an entry says what it is.
 const (
-	latePointEntry = 'c'
-	definedEntry   = 'd'
-	failedEntry    = 'f'
-	gapStartEntry  = 'l'
-	newestEntry    = 'n'
+	latePointEntry = 'c' // the watermarks at a point where late rows arrived
+	definedEntry   = 'd' // the Stop and the watermarks from which a new definition resumed
+	failedEntry    = 'f' // an event on which the query has failed
+	gapStartEntry  = 'l' // see ReadGapStart
+	newestEntry    = 'n' // the current Stop and watermarks
 )
 
 // progressIndex returns the id of the index that has a view's Progress. No id of the catalog has these high bits.

@@ -60,6 +60,7 @@ func (r *Reading) scanAppended(ctx context.Context, rel *catalog.Relation, colum
 	}
 	schema = &row.Schema{Columns: pick(nil, schema.Columns, columns)}
 	next := h.First
+	// yieldRange yields the rows of rec from the ordinal next up to the head's end. first is the ordinal of rec's first row.
 	yieldRange := func(rec arrow.Record, first int64) (err error) {
 		for end := min(first+rec.NumRows(), h.Next); max(next, first) < end && err == nil; {
 			from := max(next, first)

@@ -15,6 +15,12 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+const (
+	chunkPrefixBytes = 8  // see Sequence.chunks
+	rowLengthBytes   = 4  // the length that precedes each row in a chunk
+	hashBytes        = 16 // the length of a result of hashRow
+)
+
 // Sequence collects, in order, the result of an append-only view that is computed within one tick. It spills to disk when it is large.
 // Match compares it with the stored rows, so that only the new rows need to be written.
 type Sequence struct {
@@ -35,7 +41,7 @@ type Sequence struct {
 
 // NewSequence returns an empty Sequence of a view.
 func NewSequence(o *tick.Options, rel *catalog.Relation, space *spill.Space) *Sequence {
-	return &Sequence{o: o, rel: rel, schema: rel.RowSchema(), space: space, chunks: space.NewTally(), openChunk: make([]byte, 8)}
+	return &Sequence{o: o, rel: rel, schema: rel.RowSchema(), space: space, chunks: space.NewTally(), openChunk: make([]byte, chunkPrefixBytes)}
 }
 
 // PrepareMatch must precede the first row of a sequence that Match will compare.
@@ -77,7 +83,7 @@ func (s *Sequence) Add(d delta.Delta) error {
 		start := len(s.openChunk)
 		s.openChunk = appendRow(s.openChunk, Peek(d.Rows, i, s.schema, r))
 		if s.hashes != nil {
-			err = s.hashes.Add(binary.BigEndian.AppendUint64(hashRow(s.openChunk[start+4:]), s.rows), 1)
+			err = s.hashes.Add(binary.BigEndian.AppendUint64(hashRow(s.openChunk[start+rowLengthBytes:]), s.rows), 1)
 		}
 		s.rows++
 		if err == nil && len(s.openChunk) >= chunkBytes {
@@ -88,12 +94,12 @@ func (s *Sequence) Add(d delta.Delta) error {
 }
 
 func (s *Sequence) endChunk() error {
-	if len(s.openChunk) == 8 {
+	if len(s.openChunk) == chunkPrefixBytes {
 		return nil
 	}
 	binary.BigEndian.PutUint64(s.openChunk, s.rows)
 	err := s.chunks.Add(s.openChunk, 1)
-	s.openChunk = s.openChunk[:8]
+	s.openChunk = s.openChunk[:chunkPrefixBytes]
 	return err
 }
 
@@ -114,16 +120,16 @@ func (s *Sequence) Match(ctx context.Context, from *Reading, skip int64) (hasExt
 	}
 	unmatched := int64(0)
 	err = s.hashes.Each(func(entry []byte, weight int64) error {
-		if !bytes.Equal(entry[:16], current) {
+		if !bytes.Equal(entry[:hashBytes], current) {
 			hasExtraRows = hasExtraRows || unmatched > 0
 			unmatched = 0
-			current = append(current[:0], entry[:16]...)
+			current = append(current[:0], entry[:hashBytes]...)
 		}
-		if len(entry) == 16 {
+		if len(entry) == hashBytes { // stored rows, which sort before the computed rows with the same hash
 			unmatched = weight
 		} else if unmatched > 0 {
 			unmatched--
-			s.stored.Add(binary.BigEndian.Uint64(entry[16:]))
+			s.stored.Add(binary.BigEndian.Uint64(entry[hashBytes:]))
 		}
 		return nil
 	})
@@ -146,7 +152,7 @@ func (s *Sequence) EmitPieces(fn func(piece delta.Delta, last bool) error) error
 			size = 0
 		}
 		size += len(entry)
-		return eachInChunk(s.rel, entry[8:], func(r row.Row) error {
+		return eachInChunk(s.rel, entry[chunkPrefixBytes:], func(r row.Row) error {
 			number++
 			if !s.stored.Contains(number - 1) {
 				b.AppendRow(r)
