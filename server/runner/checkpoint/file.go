@@ -48,7 +48,7 @@ type storeFile struct {
 // circuitFile is a view's file of a checkpoint that is being written.
 type circuitFile struct {
 	program *ivm.Program
-	edition int64
+	edition int64 // the Circuit.StateVersion that is saved
 	path    string
 	// previous is the view's file in the last checkpoint. unchanged says that the state is the same, so the new file is a link to previous.
 	previous  savedFile

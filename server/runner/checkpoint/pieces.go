@@ -68,9 +68,9 @@ type pieceWriter struct {
 	previous   string
 	known      map[[2]uint64]piece
 	pack       vfs.File // nil before the first new piece, and after finish
-	name       string
-	size       int64
-	unfinished []byte // the bytes of the unfinished piece
+	name       string   // of the new pack
+	size       int64    // of the new pack
+	unfinished []byte   // the bytes of the unfinished piece
 	hash       uint64
 	// syncsEarly makes the writer sync its pack as it goes, because each sync of the log also waits for all that is in the disk's write cache.
 	// It is set only while no view waits for the writer. synced is the pack's size at the last such sync.
@@ -140,7 +140,8 @@ func (w *pieceWriter) writeToPack(b []byte) (err error) {
 	return w.pack.SyncData()
 }
 
-// Store implements processors.Splicer.
+// Store stores what write produces as pieces, without adding them to the checkpoint, and returns their checksums. Splice adds them later.
+// It implements processors.Splicer, as do Has and Splice.
 func (w *pieceWriter) Store(write func(io.Writer) error) (processors.Saved, error) {
 	if err := w.endPiece(); err != nil {
 		return nil, err
@@ -175,10 +176,10 @@ func (w *pieceWriter) find(name processors.Saved) (stored []piece) {
 	return stored
 }
 
-// Has implements processors.Splicer.
+// Has reports whether all pieces of a result of Store are still available.
 func (w *pieceWriter) Has(s processors.Saved) bool { return w.find(s) != nil }
 
-// Splice implements processors.Splicer.
+// Splice adds the pieces of a result of Store to the checkpoint, without writing them again.
 func (w *pieceWriter) Splice(s processors.Saved) error {
 	err := w.endPiece()
 	w.list = append(w.list, w.find(s)...)
