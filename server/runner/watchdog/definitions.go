@@ -23,7 +23,7 @@ import (
 // The decision is made from the records up to the superseding one, and later records can only shorten the time. A replay thus never waits
 // for a step that the original run has canceled.
 
-// never is the patience for a step that must not be canceled.
+// A step's patience is how long it may run before it is canceled. never is the patience for a step that must not be canceled.
 const never = time.Duration(math.MaxInt64)
 
 // definitions is what the catalog's topic says about the relations, including its records that have not been applied yet.
@@ -219,7 +219,7 @@ func (l *lineage) findPresent() *catalog.Relation {
 
 // findPatience applies the rules at the top of this file to a view.
 func (l *lineage) findPatience() (patience time.Duration) {
-	versions := reach((*lineage).successors, l)
+	versions := reach((*lineage).successors, l) // the view itself and its replacements
 	affected := reach(func(v *lineage) []*lineage { return slices.Concat(v.readers, v.successors()) }, l)
 	for v := range affected {
 		switch {

@@ -21,6 +21,7 @@ const (
 	StallTimeout = 30 * time.Second
 )
 
+// ErrBlocking stops a view whose step holds up the writes of tables and streams.
 var ErrBlocking = errs.SQL(codes.ConfigurationLimitExceeded, "one change took more than %v to compute, and writes were waiting for it", StallTimeout)
 
 // ErrSuperseded stops a view whose rows nobody will read again.
@@ -89,6 +90,7 @@ func (s *Step) Pause() (resume func()) {
 	}
 }
 
+// check runs on the step's timer. It cancels the step if its view is superseded and its time is up, and otherwise lists it as slow.
 func (s *Step) check() {
 	s.w.mu.Lock()
 	defer s.w.mu.Unlock()
