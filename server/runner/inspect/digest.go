@@ -117,7 +117,7 @@ func (d *digester) add(r row.Row, weight int64) {
 	}
 	d.buf = row.EncodeRow(d.buf[:0], r)
 	h := xxh3.Hash128(d.buf)
-	high, low := bits.Mul64(h.Lo, uint64(weight))
+	high, low := bits.Mul64(h.Lo, uint64(weight)) // These lines add h times weight to the sum, in 128 bits.
 	var carry uint64
 	d.sum.Lo, carry = bits.Add64(d.sum.Lo, low, 0)
 	d.sum.Hi += high + h.Hi*uint64(weight) + carry
