@@ -44,5 +44,6 @@ func (c catalogRows) Names(_ log.Partition, batch []byte, _ log.Position, _ bool
 	return names, nil
 }
 
+// Alike and Forgets implement log.Rows. A record's name does not depend on its Position, and the newest record of a name always stays.
 func (catalogRows) Alike(_, _ log.Position) bool { return true }
 func (catalogRows) Forgets(log.Position) bool    { return false }

@@ -70,7 +70,7 @@ func (c *Compaction) Rows(ctx context.Context, t log.Topic) (rows log.Rows, ok b
 	if err := c.advanceLocked(ctx); err != nil {
 		return nil, false
 	}
-	if t.ID == log.CatalogTopicID { // The drops that this pass of the cleaner removes have been read.
+	if t.ID == log.CatalogTopicID { // The topic was read first, because this pass of the cleaner may remove records of drops.
 		return catalogRows{catalog.Pruned{}}, true
 	}
 	table := c.mu.topics[t.ID]
@@ -277,7 +277,7 @@ func (r *tableRows) Names(p log.Partition, batch []byte, at log.Position, bySQL 
 	return names, nil
 }
 
-// Alike implements log.Rows.
+// Alike implements log.Rows: it reports whether a record has the same name whether it took effect at a or at b.
 func (r *tableRows) Alike(a, b log.Position) bool {
 	if r.registry && a != b { // The registry's schemas may have changed between the two.
 		return false

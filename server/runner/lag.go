@@ -71,7 +71,8 @@ func (t *Throttle) reserve(records int64, now time.Time) bool {
 	defer s.Unlock()
 	for len(s.waiting) > 0 && s.waiting[0].ticket.IsSettledAt(published) {
 		// After a pause of the producers it is unknown when the views processed the append. Assume that they took no longer than the lag.
-		done := admittedAppend{records: s.waiting[0].records, at: slices.MinFunc([]time.Time{now, s.waiting[0].at.Add(t.lag)}, time.Time.Compare)}
+		takenAt := slices.MinFunc([]time.Time{now, s.waiting[0].at.Add(t.lag)}, time.Time.Compare)
+		done := admittedAppend{records: s.waiting[0].records, at: takenAt}
 		s.waiting = s.waiting[1:]
 		s.waitingRecords -= done.records
 		s.taken = append(s.taken, done)

@@ -49,7 +49,7 @@ func (r *Runner) pause(ctx context.Context, applied []log.Entry) {
 
 // mayGather reports whether an append is a SQL commit, or has only records of user topics without a schema, which enter no store.
 func (r *Runner) mayGather(e *log.Entry) bool {
-	if e.Txn != 0 && e.Attachment != nil {
+	if isSQLCommit := e.Txn != 0 && e.Attachment != nil; isSQLCommit {
 		return true
 	}
 	for _, b := range e.Batches {

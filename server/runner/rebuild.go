@@ -70,6 +70,7 @@ func CheckAges(ctx context.Context, o Options) error {
 		return err
 	}
 	old := map[string]log.Position{"tables": o.Tables.Position(), "views": o.Views.Position(), "columnar": o.Columnar.DurablePosition(), "circuits": saved}
+	// keepBefore leaves in old only the stores that exist and are behind p.
 	keepBefore := func(p log.Position) {
 		maps.DeleteFunc(old, func(_ string, at log.Position) bool { return at.IsZero() || !at.Less(p) })
 	}
@@ -137,7 +138,8 @@ func (c *lineage) markInputs(view *catalog.Relation, marked map[delta.RelationID
 	}
 }
 
-// check is CheckRebuild. Unless all is set, it checks only the relations that materialized views read.
+// check returns ErrIncompleteLog, with a list of the losses, if a replay would not produce the current rows. Unless all is set, it checks
+// only the relations that materialized views read.
 func (c *lineage) check(ctx context.Context, now time.Time, all bool) error {
 	untimed, err := c.findUntimed(ctx)
 	if err != nil {
@@ -201,7 +203,7 @@ type lineage struct {
 // topicInfo is the topic of a table or stream.
 type topicInfo struct {
 	name       string
-	starts     []int64 // see catalog.Relation
+	starts     []int64 // the offset in each partition at which the relation's rows begin; nil for 0
 	partitions int32
 }
 
@@ -258,7 +260,7 @@ func (c *lineage) define(r *catalog.Record) bool {
 
 // updateForeignKeys notes which foreign keys exist after the append at.
 func (c *lineage) updateForeignKeys(at log.Position) {
-	for _, k := range c.foreignKeys {
+	for _, k := range c.foreignKeys { // End all periods. The next loop reopens those of the keys that still exist.
 		if k.to.IsZero() {
 			k.to = at
 		}
@@ -396,7 +398,8 @@ func (c *lineage) scan(ctx context.Context, from, to log.Position, match func(*l
 			return false, err
 		}
 		for i := range entries {
-			if from = entries[i].Position; !to.Less(from) && match(&entries[i]) {
+			from = entries[i].Position
+			if !to.Less(from) && match(&entries[i]) {
 				return true, nil
 			}
 		}
