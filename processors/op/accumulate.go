@@ -54,7 +54,16 @@ type intSum struct {
 	out          *arrow.Decimal128Type
 }
 
-func (*intSum) words() int { return 4 }
+// These are the words of an intSum.
+const (
+	lowWord = iota
+	highWord
+	valuesWord
+	decimalNaNsWord
+	intSumWords
+)
+
+func (*intSum) words() int { return intSumWords }
 
 func (a *intSum) add(s *accumulatorState, groups []uint32, col arrow.Array, from int, weights []int64) error {
 	switch c := col.(type) {
@@ -75,14 +84,14 @@ func (a *intSum) add(s *accumulatorState, groups []uint32, col arrow.Array, from
 				continue
 			}
 			words := s.ofGroup(g)
-			words[2] += w
+			words[valuesWord] += w
 			if row.IsDecimalNaN(v) {
-				words[3] += w
+				words[decimalNaNsWord] += w
 				continue
 			}
 			hi, lo := bits.Mul64(v.LowBits(), uint64(w))
 			hi += uint64(v.HighBits()) * uint64(w)
-			if w < 0 {
+			if w < 0 { // uint64(w) is then too large by 2^64.
 				hi -= v.LowBits()
 			}
 			add128(words, hi, lo)
@@ -96,10 +105,12 @@ func addInts[T int16 | int32 | int64](s *accumulatorState, groups []uint32, valu
 	values = values[:len(groups)]
 	if weights == nil {
 		for i, g := range groups {
-			p := words[int(g)*stride+at:][:3]
+			p := words[int(g)*stride+at:][:valuesWord+1]
 			v := int64(values[i])
-			lo, carry := bits.Add64(uint64(p[0]), uint64(v), 0)
-			p[0], p[1], p[2] = int64(lo), p[1]+v>>63+int64(carry), p[2]+1
+			lo, carry := bits.Add64(uint64(p[lowWord]), uint64(v), 0)
+			p[lowWord] = int64(lo)
+			p[highWord] += v>>63 + int64(carry) // v>>63 is the high half of v as a 128-bit number.
+			p[valuesWord]++
 		}
 		return
 	}
@@ -108,18 +119,18 @@ func addInts[T int16 | int32 | int64](s *accumulatorState, groups []uint32, valu
 		if w == 0 {
 			continue
 		}
-		p := words[int(g)*stride+at:][:3]
+		p := words[int(g)*stride+at:][:valuesWord+1]
 		v := int64(values[i])
 		hi, lo := bits.Mul64(uint64(v), uint64(w))
-		hi -= uint64(v>>63)&uint64(w) + uint64(w>>63)&uint64(v)
+		hi -= uint64(v>>63)&uint64(w) + uint64(w>>63)&uint64(v) // This turns the unsigned product into the signed product.
 		add128(p, hi, lo)
-		p[2] += w
+		p[valuesWord] += w
 	}
 }
 
 func add128(words []int64, hi, lo uint64) {
-	sum, carry := bits.Add64(uint64(words[0]), lo, 0)
-	words[0], words[1] = int64(sum), int64(uint64(words[1])+hi+carry)
+	sum, carry := bits.Add64(uint64(words[lowWord]), lo, 0)
+	words[lowWord], words[highWord] = int64(sum), int64(uint64(words[highWord])+hi+carry)
 }
 
 func (a *intSum) result(s *accumulatorState, groups []uint32) (arrow.Array, error) {
@@ -128,12 +139,12 @@ func (a *intSum) result(s *accumulatorState, groups []uint32) (arrow.Array, erro
 		defer b.Release()
 		for _, g := range groups {
 			switch w := s.ofGroup(g); {
-			case w[2] == 0:
+			case w[valuesWord] == 0:
 				b.AppendNull()
-			case w[1] != w[0]>>63:
+			case w[highWord] != w[lowWord]>>63:
 				return nil, errs.SQL(codes.NumericValueOutOfRange, "bigint out of range")
 			default:
-				b.Append(w[0])
+				b.Append(w[lowWord])
 			}
 		}
 		return b.NewArray(), nil
@@ -142,12 +153,12 @@ func (a *intSum) result(s *accumulatorState, groups []uint32) (arrow.Array, erro
 	defer b.Release()
 	for _, g := range groups {
 		switch w := s.ofGroup(g); {
-		case w[2] == 0:
+		case w[valuesWord] == 0:
 			b.AppendNull()
-		case w[3] != 0:
-			b.Append(decimal128.New(math.MinInt64, 0))
+		case w[decimalNaNsWord] != 0:
+			b.Append(decimal128.New(math.MinInt64, 0)) // This value stands for NaN.
 		default:
-			b.Append(decimal128.New(w[1], uint64(w[0])))
+			b.Append(decimal128.New(w[highWord], uint64(w[lowWord])))
 		}
 	}
 	return b.NewArray(), nil

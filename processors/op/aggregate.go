@@ -31,35 +31,41 @@ type AggregateSpec struct {
 //
 // A step has two phases: load adds the input to the accumulators of the groups, and emit (emit.go) computes the results of the touched
 // groups. A group is identified by its id in the table groups, which indexes the slices that are marked "by group".
+//
+// Each aggregate call has an accumulator, whose state for a group is a fixed number of int64s, called words. A state that is larger, such
+// as all values of min(x), is stored elsewhere, and the words only locate it.
 type Aggregate struct {
 	faults
 	spec   AggregateSpec
 	input  *arrow.Schema
 	schema *arrow.Schema
-	accs   []accumulator
-	states []accumulatorState
-	stride int
+	accs   []accumulator      // by call
+	states []accumulatorState // by call: where the accumulator finds its part of words
+	stride int                // the number of words of one group
 
 	keyCodec       *state.Codec
 	outputKeyCodec *state.Codec // nil if the output shows the keys themselves
 	outCodec       *state.Codec // of the calls' results
 
 	groups     state.Table
-	words      []int64     // by group: the number of rows, then the state of each accumulator
-	outputKeys []arenaSpan // by group, in bytes
-	emitted    []arenaSpan // by group: the results last emitted, in the arena bytes; zero or failedResult if there is no row
-	distinct   []*distinctSet
-	bytes      state.Arena
-	started    bool
-	store      store
+	words      []int64        // by group: the number of rows, then the state of each accumulator
+	outputKeys []arenaSpan    // by group: the key as the output shows it; unused without outputKeyCodec
+	emitted    []arenaSpan    // by group: the results last emitted; zero or failedResult if there is no row
+	distinct   []*distinctSet // by call; nil for a call without DISTINCT
+	bytes      state.Arena    // holds the bytes of outputKeys and emitted, and the large sums of floats
+	started    bool           // set by the first step
+	// store moves groups to disk when memory is short, and back when a row needs them. In a windowed aggregate it also has timers, which
+	// order the groups by the event time at which they are due.
+	store store
 
-	spellings    spellings
+	spellings    spellings         // counts the other forms in which a group's rows write its key
 	oldSpellings map[uint32][]byte // during emit: the old form of each key whose form has changed, as from 1.00 to 1.0
 
 	// touched lists the groups that the current step has changed, and marks keeps a group from being listed twice.
 	touched []uint32
 	marks   marks
 
+	// These buffers are reused for each chunk of rows.
 	keys, outputKeyRows, results state.Rows
 	ids                          []uint32
 	weights                      []int64
@@ -71,6 +77,7 @@ type arenaSpan struct {
 	length uint32
 }
 
+// word packs the span into one number, and spanOf unpacks it.
 func (p arenaSpan) word() uint64 { return uint64(p.ref)<<32 | uint64(p.length) }
 
 func spanOf(word uint64) arenaSpan { return arenaSpan{state.Ref(word >> 32), uint32(word)} }
@@ -119,6 +126,7 @@ func NewAggregate(schema *arrow.Schema, spec AggregateSpec) (*Aggregate, error) 
 	return a, err
 }
 
+// pick returns the schema of the given columns.
 func pick(s *arrow.Schema, cols []int) *arrow.Schema {
 	fields := make([]arrow.Field, len(cols))
 	for i, c := range cols {
@@ -147,6 +155,7 @@ func (a *Aggregate) Step(_ context.Context, _ delta.Position, in []processors.Ba
 	return a.emit()
 }
 
+// sweepDistinct forgets the arguments of DISTINCT calls that no row of their group has any more.
 func (a *Aggregate) sweepDistinct() {
 	for _, d := range a.distinct {
 		if d != nil {
@@ -163,7 +172,7 @@ func (a *Aggregate) load(in []processors.Batch, emits bool) error {
 	a.marks.beginPass()
 	a.touched = a.touched[:0]
 	if !a.started && len(a.spec.Keys) == 0 {
-		a.resolveGroups(nil, 0, 1, nil)
+		a.resolveGroups(nil, 0, 1, nil) // This creates the single group, which has a result even if no row ever comes.
 		a.touch(a.ids)
 	}
 	a.started = true
@@ -181,14 +190,17 @@ func (a *Aggregate) load(in []processors.Batch, emits bool) error {
 		if err := a.update(b.Rows, from, n, weights); err != nil {
 			return err
 		}
+		// An aggregate whose values arrive sorted adds each chunk to its running state and drops the values, which bounds its memory. The
+		// last chunk is left to emit, which does the same when it computes the results.
 		if emits && from+n == b.Len() {
 			break
 		}
-		if err := a.foldAhead(); err != nil {
+		if err := a.foldSortedValues(); err != nil {
 			return err
 		}
 	}
-	a.groups.Touch(a.touched...) // The journal must learn of the group without keys too, which skips Upsert.
+	// Touch marks the groups for the next incremental checkpoint. Upsert does that too, but is not called for the group without keys.
+	a.groups.Touch(a.touched...)
 	a.store.updateTimers(a.touched)
 	return nil
 }
@@ -243,6 +255,7 @@ func (a *Aggregate) resolveGroups(rec arrow.Record, from, n int, weights []int64
 	if a.outputKeyCodec == nil || rec == nil {
 		return
 	}
+	// A new group shows its key as its first row writes it. Other forms are counted, so that emit can choose among them.
 	a.outputKeyCodec.Encode(columns(rec, a.spec.Show), from, from+n, &a.outputKeyRows)
 	for i, g := range a.ids {
 		if b, p := a.outputKeyRows.Row(i), a.outputKeys[g]; p.ref == 0 {
@@ -259,11 +272,16 @@ func (a *Aggregate) extendGroups() {
 	a.words = extend(a.words, m*a.stride)
 	a.emitted = extend(a.emitted, m)
 	a.marks.extendTo(m)
-	for i := range a.states {
-		a.states[i].words, a.states[i].stride = a.words, a.stride
-	}
+	a.shareWords()
 	if a.outputKeyCodec != nil {
 		a.outputKeys = extend(a.outputKeys, m)
+	}
+}
+
+// shareWords gives the accumulators a.words. It must be called whenever that slice has been replaced.
+func (a *Aggregate) shareWords() {
+	for i := range a.states {
+		a.states[i].words, a.states[i].stride = a.words, a.stride
 	}
 }
 
@@ -281,7 +299,7 @@ func (a *Aggregate) touch(ids []uint32) {
 func (a *Aggregate) update(rec arrow.Record, from, n int, weights []int64) error {
 	a.resolveGroups(rec, from, n, weights)
 	a.touch(a.ids)
-	rows := accumulatorState{words: a.words, stride: a.stride}
+	rows := accumulatorState{words: a.words, stride: a.stride} // The first word of a group is its count(*).
 	if err := (counter{}).add(&rows, a.ids, nil, 0, weights); err != nil {
 		return err
 	}
@@ -320,9 +338,9 @@ func (a *Aggregate) callWeights(c *Call, rec arrow.Record, from, n int, weights 
 	}
 	if c.Filter >= 0 {
 		f := rec.Column(c.Filter).(*array.Boolean)
-		keepWhereSet(a.weights, f.Data(), 1, from)
+		keepWhereSet(a.weights, f.Data(), valuesBuffer, from)
 		if f.NullN() > 0 {
-			keepWhereSet(a.weights, f.Data(), 0, from)
+			keepWhereSet(a.weights, f.Data(), validityBuffer, from)
 		}
 	}
 	if arg != nil {
@@ -335,7 +353,8 @@ func (a *Aggregate) callWeights(c *Call, rec arrow.Record, from, n int, weights 
 	return a.weights
 }
 
-// keepWhereSet zeroes the weights of the rows whose bit in a buffer of an array is not set. It has no branch, because filters are hard to predict.
+// keepWhereSet zeroes the weights of the rows whose bit is not set in one of a boolean array's two bitmaps. weights[0] belongs to row from.
+// The loop has no branch, because filters are hard to predict.
 func keepWhereSet(weights []int64, of arrow.ArrayData, buffer, from int) {
 	bits, first := bytesOf(of, buffer), uint(of.Offset()+from)
 	if len(bits) == 0 { // an array of nulls may lack its buffers
@@ -350,7 +369,8 @@ func keepWhereSet(weights []int64, of arrow.ArrayData, buffer, from int) {
 
 // Size implements processors.Stateful.
 func (a *Aggregate) Size() (int, limit.Bytes) {
-	m := a.groups.Memory() + a.store.memory() + a.bytes.Memory() + a.spellings.bytes + int64(cap(a.words))*8 + int64(cap(a.outputKeys)+cap(a.emitted))*8 + a.marks.memory()
+	m := a.groups.Memory() + a.store.memory() + a.bytes.Memory() + a.spellings.bytes + a.marks.memory()
+	m += int64(cap(a.words)+cap(a.outputKeys)+cap(a.emitted)) * 8
 	for i, acc := range a.accs {
 		if h, ok := acc.(multisetAccumulator); ok {
 			m += h.set().Memory()
@@ -389,7 +409,8 @@ func (a *Aggregate) Restore(in io.Reader) error {
 	a.started = r.Bool()
 	a.groups.Restore(r)
 	a.words = state.ReadWords[int64](r, maxWords)
-	a.outputKeys, a.emitted = a.spellings.restore(r), readSpans(r)
+	a.outputKeys = a.spellings.restore(r)
+	a.emitted = readSpans(r)
 	a.bytes.Restore(r)
 	n := a.groups.IDs()
 	if len(a.words) != n*a.stride || len(a.emitted) != n || a.outputKeyCodec != nil && len(a.outputKeys) != n {
@@ -400,39 +421,43 @@ func (a *Aggregate) Restore(in io.Reader) error {
 			r.Fail("an aggregate's row is outside its arena")
 		}
 	}
-	for i, acc := range a.accs {
-		if h, ok := acc.(multisetAccumulator); ok {
-			h.set().Restore(r)
-			for g := 0; r.Err() == nil && g < n; g++ {
-				if w := a.words[g*a.stride+a.states[i].offset]; w != int64(uint32(w)) || !h.set().Valid(uint32(w)) {
-					r.Fail("an aggregate's values are outside their set")
-				}
-			}
-		}
-		if _, ok := acc.(floatSum); ok {
-			for g := 0; r.Err() == nil && g < n; g++ {
-				w := a.words[g*a.stride+a.states[i].offset:]
-				if p := spanOf(uint64(w[1])); w[0] == wideSum && !a.bytes.Valid(p.ref, int(p.length)) {
-					r.Fail("an aggregate's sum is outside its arena")
-				}
-			}
-		}
-		if d := a.distinct[i]; d != nil {
-			d.values.Restore(r)
-			d.counts = state.ReadWords[int64](r, maxWords)
-			if len(d.counts) != d.values.IDs() {
-				r.Fail("an aggregate's distinct values have no counts")
-			}
-		}
+	a.shareWords()
+	for i := range a.accs {
+		a.restoreCall(r, i)
 	}
 	a.marks = marks{lastPass: make([]uint32, n)}
 	a.store.afterRestore()
-	for i := range a.states { // a window may close before any row comes
-		a.states[i].words, a.states[i].stride = a.words, a.stride
-	}
 	return r.Close()
 }
 
+// restoreCall reads what aggregate call i stores outside the groups' words, and checks that the words of every group point into it.
+func (a *Aggregate) restoreCall(r *state.Reader, i int) {
+	n := uint32(a.groups.IDs())
+	switch acc := a.accs[i].(type) {
+	case multisetAccumulator: // Its first word is the root node of the group's sorted values.
+		acc.set().Restore(r)
+		for g := uint32(0); r.Err() == nil && g < n; g++ {
+			if root := a.states[i].ofGroup(g)[0]; root != int64(uint32(root)) || !acc.set().Valid(uint32(root)) {
+				r.Fail("an aggregate's values are outside their set")
+			}
+		}
+	case floatSum: // A sum that does not fit in its words is in the arena.
+		for g := uint32(0); r.Err() == nil && g < n; g++ {
+			if p, isWide := wideSpanOf(a.states[i].ofGroup(g)); isWide && !a.bytes.Valid(p.ref, int(p.length)) {
+				r.Fail("an aggregate's sum is outside its arena")
+			}
+		}
+	}
+	if d := a.distinct[i]; d != nil {
+		d.values.Restore(r)
+		d.counts = state.ReadWords[int64](r, maxWords)
+		if len(d.counts) != d.values.IDs() {
+			r.Fail("an aggregate's distinct values have no counts")
+		}
+	}
+}
+
+// maxWords bounds the length of a list in a checkpoint. A greater length is taken for damage.
 const maxWords = 1 << 36
 
 func writeSpans(w *state.Writer, ps []arenaSpan) {

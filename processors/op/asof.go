@@ -14,11 +14,14 @@ import (
 // AsOf joins each left row with the first right row of its group that follows it in the order, or with nulls if there is none. That right
 // row is the left row's partner. The sort keys of both inputs are comparable, and no left key equals a right key. A change costs one search
 // plus the left rows whose partner changes.
+//
+// Each input keeps the rows of a group in a sorted set. An entry of that set is a row's sort key followed by the encoded row.
 type AsOf struct {
 	sortedGroups
 	schema *arrow.Schema
 	nulls  []byte // the right row of a left row without a partner
 
+	// These fields collect the output: encoded pairs of rows, their weights and their size.
 	lefts, rights [][]byte
 	weights       []int64
 	bytes         int
@@ -59,11 +62,11 @@ func (a *AsOf) Step(ctx context.Context, _ delta.Position, in []processors.Batch
 	if err := processors.MeterOf(ctx).Take(a.bytes); err != nil {
 		return processors.Batch{}, err
 	}
-	defer a.endTick(true)
+	defer a.endTick(dropEmptyGroups)
 	return a.batch(), nil
 }
 
-// batch removes the output so far.
+// batch returns the output so far, and clears it.
 func (a *AsOf) batch() processors.Batch {
 	if len(a.weights) == 0 {
 		return processors.Batch{}
@@ -97,6 +100,7 @@ func (a *AsOf) changeRight(g uint32, changes []change, emitter *rangeEmitter) er
 		old[i] = a.partner(g, c.entry)
 	}
 	right.apply(g, changes)
+	// from is where the left rows that a change affects begin: at the previous change or the preceding right row, whichever is later.
 	var from []byte
 	for i, c := range changes {
 		right.rows.DescendBelow(right.roots[g], c.entry, func(n uint32, _ int64) bool {
@@ -108,7 +112,7 @@ func (a *AsOf) changeRight(g uint32, changes []change, emitter *rangeEmitter) er
 		if now := a.partner(g, c.entry); !bytes.Equal(now, old[i]) {
 			err := emitter.ascend(left.roots[g], from, func(entry []byte, count int64) int {
 				if bytes.Compare(entry, c.entry) > 0 {
-					return 0
+					return 0 // This ends the scan. Any other result is the size of the added output.
 				}
 				a.put(entry, old[i], -count)
 				a.put(entry, now, count)

@@ -17,7 +17,7 @@ type Buckets struct {
 	*Aggregate
 	// time is the index of the time among the keys.
 	time   int
-	timers *timers
+	timers *timers // finds the groups of a range of times, in memory and on disk
 	// toRetract lists the groups whose rows the next Step retracts.
 	toRetract []uint32
 	// retractCursor is the key on disk at which the next RetractPart continues, or nil before the first part.
@@ -42,12 +42,13 @@ func (b *Buckets) Step(ctx context.Context, to delta.Position, in []processors.B
 	return out, err
 }
 
+// retractions returns the rows that some groups have last emitted, with the weight -1. It changes no group.
 func (b *Buckets) retractions(groups []uint32) processors.Batch {
-	b.mute() // the groups stay, and so do the faults of their rows
+	b.mute() // The groups stay, so the faults that later operators have reported for their rows must stay too.
 	groups = slices.DeleteFunc(groups, func(g uint32) bool { return b.emitted[g] == failedResult })
-	cols := b.outCodec.DecodeRows(nil)
-	defer newRecord(b.outCodec.Schema(), cols, 0).Release()
-	return b.buildOutput(groups, nil, nil, cols)
+	noResults := b.outCodec.DecodeRows(nil) // buildOutput needs the columns of the new results even if they are empty.
+	defer newRecord(b.outCodec.Schema(), noResults, 0).Release()
+	return b.buildOutput(groups, nil, nil, noResults)
 }
 
 // Restore implements processors.Stateful.
@@ -120,6 +121,7 @@ func (b *Buckets) Forget(before int64) {
 	}
 }
 
+// forget removes groups that are in memory, and the values of their DISTINCT calls. It skips the ids that are already free.
 func (b *Buckets) forget(groups []uint32) {
 	if len(groups) == 0 {
 		return
@@ -130,7 +132,7 @@ func (b *Buckets) forget(groups []uint32) {
 			d.cold.DropCounters(b.store.keysOf(alive))
 		}
 	}
-	b.storeEmitted(alive, nil, nil, alive)
+	b.storeEmitted(alive, nil, nil, alive) // This frees their emitted rows and deletes the groups.
 	b.store.updateTimers(groups)
 	for _, d := range b.distinct {
 		if d != nil {

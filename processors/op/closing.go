@@ -45,11 +45,12 @@ type Window struct {
 	parts *Partitioned
 }
 
-// Step implements processors.Operator.
+// Step implements processors.Operator. It adds the rows to their groups, and leaves all output to Release.
 func (c *Closing) Step(_ context.Context, _ delta.Position, in []processors.Batch) (processors.Batch, error) {
 	b, rows := c.Windows[0], in[0]
 	for _, w := range c.Windows {
-		if all, open := rows, w.Open(w.Watermark.Old); !c.KeepLate {
+		all, open := rows, w.Open(w.Watermark.Old)
+		if !c.KeepLate {
 			rows = Where(all, func(i int) bool { return TimeAt(all.Rows.Column(w.spec.Keys[w.time]), i) >= open })
 			defer rows.Release()
 		}
@@ -74,7 +75,7 @@ func (c *Closing) releaseBefore(_ context.Context, until int64, size int) (out p
 	}
 	b := c.Windows[0]
 	closed, later := b.chooseEarliest(closed, size)
-	b.touched = slices.Clone(closed)
+	b.touched = slices.Clone(closed) // emit computes the results of the groups in this list.
 	if out, err = b.emit(); err != nil {
 		return out, false, err
 	}
@@ -109,7 +110,7 @@ func (c *Closing) Faults() *Faults { return c.Windows[0].Faults() }
 
 // Attach implements Evictor.
 func (c *Closing) Attach(d Disk) {
-	c.Windows[0].parts = nil
+	c.Windows[0].parts = nil // An operator with state on disk is not partitioned.
 	c.Windows[0].Attach(d)
 }
 

@@ -39,7 +39,7 @@ func (c *Consolidator) Consolidate(b processors.Batch) processors.Batch {
 	}
 	c.rows.Free()
 	weights := make([]int64, table.IDs())
-	first := make([]int32, table.IDs())
+	first := make([]int32, table.IDs()) // by id: the index in b of one copy of the row
 	for i, id := range ids {
 		if weights[id] == 0 {
 			first[id] = int32(i)

@@ -30,7 +30,8 @@ func copyGroups(from groupedOperator, groups []uint32, targetOf func(key []byte)
 	return ids
 }
 
-// copyTo is copyGroups with the distinct values of the groups. Each target is an Aggregate.
+// copyTo copies some groups, and the values that their DISTINCT calls have counted, to other Aggregates. Each such value begins with the id
+// of its group, which is replaced by the group's id in the target.
 func (a *Aggregate) copyTo(groups []uint32, targetOf func(key []byte) groupedOperator) {
 	ids := copyGroups(a, groups, targetOf)
 	var value state.Rows

@@ -30,9 +30,12 @@ type Derivations struct {
 	ids     []uint32
 }
 
+// These are the words of a row. The first two have the same numbers as the inputs that they count.
 const (
-	emittedWord     = 2
-	derivationWords = 3
+	baseWord = iota
+	derivedWord
+	emittedWord
+	derivationWords
 )
 
 // NewDerivations makes a Derivations of rows with a schema.
@@ -71,13 +74,13 @@ func (d *Derivations) take(input int, b processors.Batch) processors.Batch {
 	var out weightedRows
 	for i, id := range d.ids {
 		words, weight := d.wordsOf(id), int64(0)
-		if input < emittedWord {
+		if input == baseWord || input == derivedWord {
 			weight = b.Weight(i)
 			words[input] += weight
 		}
 		// A retraction removes a derived row even if derivations remain, because they may depend on the row itself.
-		hasBaseRow := words[0] > 0
-		isDerived := words[1] > 0 && weight >= 0
+		hasBaseRow := words[baseWord] > 0
+		isDerived := words[derivedWord] > 0 && weight >= 0
 		shown := b2i(hasBaseRow || isDerived)
 		if shown != words[emittedWord] {
 			out.add(d.encoded.Row(i), shown-words[emittedWord])

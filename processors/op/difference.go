@@ -149,8 +149,8 @@ func (d *difference) emit(to processors.Overflow, note func(row []byte, count in
 // streamedBytes bounds the batches in which rows stream through a computation.
 const streamedBytes = 128 << 10
 
-// inBatches returns the rows of some entries of a sortedRows, each as often as it occurs, in batches of about size bytes. A batch is valid
-// until the next one.
+// inBatches takes entries (rows with their sort keys) and their counts. It returns the rows, each as often as it occurs, in batches of about
+// size bytes. A batch is valid until the next one.
 func inBatches(entries iter.Seq2[[]byte, int64], size int) iter.Seq[[][]byte] {
 	return func(yield func([][]byte) bool) {
 		var rows [][]byte

@@ -11,7 +11,7 @@ import (
 // directory entries at once would mean random writes, so the entries stay, without a group, until a sweep removes them.
 type directory struct {
 	state.Cold
-	// The next sweep starts at cursor, and may examine at most credit entries.
+	// The next sweep starts at cursor, and may examine at most sweepBudget entries.
 	cursor      []byte
 	sweepBudget int
 }

@@ -13,14 +13,14 @@ import (
 type distinctSet struct {
 	codec   *state.Codec
 	values  state.Table // group id and value
-	counts  []int64
+	counts  []int64     // by id in values
 	rows    state.Rows
 	ids     []uint32
 	weights []int64
 	// zero lists the values whose count has reached 0. The method sweep removes them at the end of the step.
 	zero    []uint32
-	counted []int32 // the rows of a chunk whose weight is not 0
-	cold    state.Cold
+	counted []int32    // the rows of a chunk whose weight is not 0
+	cold    state.Cold // the counts that were evicted to disk
 }
 
 func newDistinctSet(schema *arrow.Schema, col int) (*distinctSet, error) {
@@ -31,6 +31,7 @@ func newDistinctSet(schema *arrow.Schema, col int) (*distinctSet, error) {
 	return &distinctSet{codec: c}, nil
 }
 
+// groupPrefix is the length of the group's id, with which each key of distinctSet.values begins.
 const groupPrefix = 4
 
 // distinctWeights counts a chunk's values, and returns the weight that the accumulator gets for each row: 1 if the row's value is new in its group,

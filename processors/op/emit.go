@@ -35,6 +35,7 @@ func (a *Aggregate) countFitting(groups []uint32, size int) int {
 
 // emit puts out the touched groups' changes and removes the groups that are empty.
 func (a *Aggregate) emit() (processors.Batch, error) {
+	// present lists the groups that have a result, and gone those without rows. The first word of a group counts its rows.
 	var present, gone []uint32
 	a.groups.Touch(a.touched...)
 	for _, g := range a.touched {
@@ -43,13 +44,14 @@ func (a *Aggregate) emit() (processors.Batch, error) {
 		} else {
 			gone = append(gone, g)
 		}
-		if a.emitted[g] == failedResult {
+		if a.emitted[g] == failedResult { // The old fault is retracted, and reported again below if the group still fails.
 			a.emitted[g] = arenaSpan{}
 			if err := a.report(processors.Fault{Weight: -1}, a.groups.Key(g), nil); err != nil {
 				return processors.Batch{}, err
 			}
 		}
 	}
+	// A key that its rows write in several ways, such as 1.0 and 1.00, may now have to be shown in another of them.
 	a.oldSpellings = a.spellings.choose(present, a.outputKeys, &a.bytes, func(g uint32) int64 { return a.words[int(g)*a.stride] })
 	defer func() { a.oldSpellings = nil }()
 	var failed []uint32
@@ -186,7 +188,7 @@ func (a *Aggregate) buildOutput(old, present []uint32, changed []int32, cols []a
 	return b
 }
 
-// storeEmitted remembers what was put out, and forgets the groups that are gone.
+// storeEmitted remembers what buildOutput has emitted for the same arguments, and deletes the groups in gone.
 func (a *Aggregate) storeEmitted(old, present []uint32, changed []int32, gone []uint32) {
 	for _, g := range old {
 		freeSpan(&a.bytes, &a.emitted[g])

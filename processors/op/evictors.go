@@ -7,7 +7,7 @@ import (
 )
 
 // This file lets joins, aggregates, set operations and the operators with sorted rows move their state to disk when memory is short
-// (Evictor). All but the join use a store for that, and implement its interface grouped: appendGroup encodes the state of one key (a
+// (Evictor). All but the join use a store for that, and implement groupedOperator: appendGroup encodes the state of one key (a
 // group), readGroup decodes it, and freeGroup and clearGroups free the memory of one group and of all groups.
 
 // Attach implements Evictor.
@@ -74,8 +74,8 @@ func (a *Aggregate) appendGroup(dst []byte, g uint32) []byte {
 		case multisetAccumulator:
 			dst = acc.set().AppendSet(dst, uint32(own[0]))
 		case floatSum:
-			if own[0] == wideSum {
-				dst = appendSpan(dst, &a.bytes, spanOf(uint64(own[1])))
+			if p, isWide := wideSpanOf(own); isWide {
+				dst = appendSpan(dst, &a.bytes, p)
 			}
 		}
 	}
@@ -186,6 +186,7 @@ func (m *Multiplicity) Evict() { m.store.evict() }
 
 func (m *Multiplicity) table() *state.Table { return &m.rows }
 
+// countsOf returns how often a row occurs in each input, followed by how often it was emitted.
 func (m *Multiplicity) countsOf(id uint32) []int64 {
 	return m.counts[int(id)*(m.spec.Inputs+1):][:m.spec.Inputs+1]
 }
@@ -244,7 +245,7 @@ func (s *sortedGroups) readGroup(g uint32, r *recordReader) {
 		in.roots = extend(in.roots, s.groups.IDs())
 		in.roots[g] = r.set(&in.rows)
 	}
-	if r.int() == 0 {
+	if isFailing := r.int() != 0; !isFailing {
 		return
 	}
 	if s.failing == nil {

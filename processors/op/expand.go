@@ -25,6 +25,7 @@ type Expand struct {
 
 // Step implements processors.Operator.
 func (e *Expand) Step(ctx context.Context, _ delta.Position, in []processors.Batch) (processors.Batch, error) {
+	// F does not say which input row each result comes from, so each call gets rows of only one weight.
 	byWeight := map[int64][]int32{}
 	for i := range in[0].Len() {
 		w := in[0].Weight(i)
@@ -62,6 +63,7 @@ func (e *Expand) Step(ctx context.Context, _ delta.Position, in []processors.Bat
 			out = append(out, b)
 			total += b.Len()
 			held += b.Footprint()
+			// The next slice is sized by this slice's output, or by half of the working memory of F if that is more.
 			used := max(b.Footprint(), (meter.Taken()-taken)/2)
 			meter.Reset(taken)
 			if overflow.Take != nil {
@@ -69,9 +71,10 @@ func (e *Expand) Step(ctx context.Context, _ delta.Position, in []processors.Bat
 			}
 			if overflow.Take == nil || held < overflow.Bytes {
 				err = meterOutput(meter, b)
-			} else { // From now on every result is passed on at once.
-				for ; len(out) > 0 && err == nil; out = out[1:] {
+			} else { // held is never reset, so every later result is passed on at once too.
+				for len(out) > 0 && err == nil {
 					err = yieldAndRelease(out[0], overflow.Take)
+					out = out[1:]
 				}
 			}
 			if err := cmp.Or(CheckJoinRows(total), err); err != nil {

@@ -112,7 +112,7 @@ func (j *ExpiringJoin) Release(ctx context.Context, _ int) (_ processors.Batch, 
 		if x.isWorthSweeping(s, limit) {
 			x.sweep(s, limit)
 		}
-		if !x.evicted.nonEmpty || x.evicted.oldest >= limit {
+		if !x.evicted.nonEmpty || x.evicted.oldest >= limit { // No row on disk has expired.
 			x.sweepBudget = 0
 		} else if x.sweepBudget >= minSweepRows || x.evicted.isBefore(limit) {
 			x.sweepEvicted(s, limit)
@@ -156,7 +156,8 @@ func (x *Expiry) sweep(s *side, limit int64) (left []int64) {
 		return nil
 	})
 	s.rows.Sweep()
-	if x.rowsAfterSweep = len(left); x.rowsAfterSweep > 0 {
+	x.rowsAfterSweep = len(left)
+	if x.rowsAfterSweep > 0 {
 		slices.Sort(left)
 		x.medianTime = left[(x.rowsAfterSweep-1)/2]
 	}
@@ -203,7 +204,7 @@ func (j *ExpiringJoin) Attach(d Disk) {
 	j.parts = nil
 	j.Join.Attach(d)
 	for x, s := range j.eachSide {
-		x.evicted = timeRange{Before, Never, s.rows.HasEvicted()}
+		x.evicted = timeRange{oldest: Before, newest: Never, nonEmpty: s.rows.HasEvicted()} // The times on disk are unknown.
 	}
 }
 

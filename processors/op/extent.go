@@ -4,6 +4,8 @@ package op
 // frame. For ROWS frames they are the next margin rows. With RANGE frames they are the rows whose sort keys are near that of the change
 // (RegroupSpec.Near), then margin further rows, and then the rows that are near the last of these. That suffices for a result that reads
 // both a number of rows and a range of values.
+//
+// An entry is a stored row with its sort key, which orderOf returns.
 type extent struct {
 	margin int64
 	near   func(a, b []byte) bool // nil if the function reads no range of values
@@ -23,8 +25,8 @@ func (e *extent) take(entry []byte, count int64) (taken int64, more bool) {
 		return taken, e.remaining > 0
 	}
 	switch order := orderOf(entry); {
-	case (e.remaining == e.margin || e.remaining == 0) && e.near(e.anchor, order):
-	case e.remaining > 0:
+	case (e.remaining == e.margin || e.remaining == 0) && e.near(e.anchor, order): // The entry is in the range before or after the margin.
+	case e.remaining > 0: // The entry is in the margin.
 		e.anchor, e.remaining = order, max(e.remaining-count, 0)
 	default:
 		return 0, false

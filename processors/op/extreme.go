@@ -55,6 +55,7 @@ func (o orderedForm) word(src []byte, i int) uint64 {
 	default:
 		raw = binary.LittleEndian.Uint64(src[i*8:])
 	}
+	// Flipping the sign bit puts negative numbers first. The bits of a negative float grow with its magnitude, so all are flipped.
 	if !o.float {
 		return raw ^ 1<<63
 	}
@@ -93,6 +94,7 @@ func (o orderedForm) put(dst []byte, word uint64) {
 	}
 }
 
+// newExtreme returns the accumulator of a Min or Max call, or nil if it cannot compare values of type t.
 func newExtreme(c *Call, t arrow.DataType) accumulator {
 	o, ok := newOrderedForm(t)
 	switch {
@@ -115,14 +117,15 @@ type appendOnlyExtreme struct {
 func (*appendOnlyExtreme) words() int { return 2 }
 
 func (p *appendOnlyExtreme) add(s *accumulatorState, groups []uint32, col arrow.Array, from int, weights []int64) error {
-	src := bytesOf(col.Data(), 1)
+	src := bytesOf(col.Data(), valuesBuffer)
 	from += col.Data().Offset()
 	for i, g := range groups {
 		if weights != nil && weights[i] <= 0 {
 			continue
 		}
 		v, words := p.word(src, from+i), s.ofGroup(g)[:2]
-		if words[1] == 0 || p.max == (v > uint64(words[0])) && v != uint64(words[0]) {
+		current, isFirst := uint64(words[0]), words[1] == 0
+		if isFirst || p.max && v > current || !p.max && v < current {
 			words[0], words[1] = int64(v), 1
 		}
 	}
@@ -175,7 +178,7 @@ func (e *extreme) add(s *accumulatorState, groups []uint32, col arrow.Array, fro
 	var src []byte
 	at := from
 	if e.width > 0 {
-		src, at = bytesOf(col.Data(), 1), from+col.Data().Offset()
+		src, at = bytesOf(col.Data(), valuesBuffer), from+col.Data().Offset()
 	}
 	var buf [8]byte
 	for i, g := range groups {
@@ -218,8 +221,8 @@ func (e *extreme) replace(root uint32, key []byte) uint32 {
 }
 
 func stringAt(col arrow.Array, i int) []byte {
-	ends := arrow.Int32Traits.CastFromBytes(bytesOf(col.Data(), 1))[col.Data().Offset()+i:]
-	return bytesOf(col.Data(), 2)[ends[0]:ends[1]]
+	ends := arrow.Int32Traits.CastFromBytes(bytesOf(col.Data(), offsetsBuffer))[col.Data().Offset()+i:]
+	return bytesOf(col.Data(), bytesBuffer)[ends[0]:ends[1]]
 }
 
 func (e *extreme) result(s *accumulatorState, groups []uint32) (arrow.Array, error) {

@@ -27,15 +27,29 @@ const (
 	leastExponent = -1074
 )
 
-func (floatSum) words() int { return 7 }
+// These are the words that follow the three words of the sum.
+const (
+	finitesWord = 3 + iota
+	nansWord
+	infinitiesWord
+	negativeInfinitiesWord
+	floatSumWords
+)
+
+func (floatSum) words() int { return floatSumWords }
+
+// wideSpanOf reports whether a sum is a wide integer and, if so, where that integer is in the arena.
+func wideSpanOf(words []int64) (_ arenaSpan, isWide bool) {
+	return spanOf(uint64(words[1])), words[0] == wideSum
+}
 
 func (floatSum) add(s *accumulatorState, groups []uint32, col arrow.Array, from int, weights []int64) error {
-	var wide []float64
+	var values []float64
 	if c, ok := col.(*array.Float64); ok {
-		wide = c.Float64Values()[from:]
+		values = c.Float64Values()[from:]
 	} else {
 		for _, f := range col.(*array.Float32).Float32Values()[from : from+len(groups)] {
-			wide = append(wide, float64(f))
+			values = append(values, float64(f))
 		}
 	}
 	for i, g := range groups {
@@ -44,28 +58,29 @@ func (floatSum) add(s *accumulatorState, groups []uint32, col arrow.Array, from 
 			w = weights[i]
 		}
 		if w != 0 {
-			addFloat(s.bytes, s.ofGroup(g), wide[i], w)
+			addFloat(s.bytes, s.ofGroup(g), values[i], w)
 		}
 	}
 	return nil
 }
 
+// addFloat adds v to a sum w times. It uses floats if they give the exact result, and big integers otherwise.
 func addFloat(arena *state.Arena, words []int64, v float64, w int64) {
 	switch {
 	case math.IsNaN(v):
-		words[4] += w
+		words[nansWord] += w
 		return
 	case math.IsInf(v, 1):
-		words[5] += w
+		words[infinitiesWord] += w
 		return
 	case math.IsInf(v, -1):
-		words[6] += w
+		words[negativeInfinitiesWord] += w
 		return
 	}
-	words[3] += w
+	words[finitesWord] += w
 	product := float64(v * float64(w)) // the conversion forbids a fused operation
 	parts, exact := addPart(partsOf(words), product)
-	if exact && w != 1 && w != -1 {
+	if exact && w != 1 && w != -1 { // The product may have been rounded, and FMA computes what it has lost.
 		parts, exact = addPart(parts, math.FMA(v, float64(w), -product))
 		exact = exact && int64(float64(w)) == w
 	}
@@ -156,8 +171,7 @@ func storeSum(arena *state.Arena, words []int64, sum *big.Int) {
 }
 
 func clearSum(arena *state.Arena, words []int64) {
-	if words[0] == wideSum {
-		p := spanOf(uint64(words[1]))
+	if p, isWide := wideSpanOf(words); isWide {
 		arena.Remove(p.ref, int(p.length))
 	}
 	clear(words[:3])
@@ -168,7 +182,7 @@ func (floatSum) result(s *accumulatorState, groups []uint32) (arrow.Array, error
 	defer b.Release()
 	for _, g := range groups {
 		w := s.ofGroup(g)
-		if w[3] == 0 { // A sum that an earlier release has saved may be inexact, and leave a remainder although no finite value is left.
+		if w[finitesWord] == 0 { // A sum that an earlier release has saved may be inexact, and leave a remainder although no finite value is left.
 			clearSum(s.bytes, w)
 		}
 		parts := partsOf(w)
@@ -177,13 +191,13 @@ func (floatSum) result(s *accumulatorState, groups []uint32) (arrow.Array, error
 			f = nearestFloat(exactSum(s.bytes, w))
 		}
 		switch {
-		case w[3]|w[4]|w[5]|w[6] == 0:
+		case w[finitesWord]|w[nansWord]|w[infinitiesWord]|w[negativeInfinitiesWord] == 0:
 			b.AppendNull()
-		case w[4] != 0 || w[5] != 0 && w[6] != 0:
+		case w[nansWord] != 0 || w[infinitiesWord] != 0 && w[negativeInfinitiesWord] != 0:
 			b.Append(math.NaN())
-		case w[5] != 0:
+		case w[infinitiesWord] != 0:
 			b.Append(math.Inf(1))
-		case w[6] != 0:
+		case w[negativeInfinitiesWord] != 0:
 			b.Append(math.Inf(-1))
 		case math.IsInf(f, 0) || math.IsNaN(f):
 			return nil, errs.SQL(codes.NumericValueOutOfRange, "value out of range: overflow")

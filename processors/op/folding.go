@@ -13,10 +13,13 @@ import (
 // marks the groups as stale, and Release computes each stale group once, after the last call.
 type Folding struct {
 	*Aggregate
-	// isStale marks the groups that have changed since they were emitted. The timers in stale find them: such a group is due at time 0.
+	// isStale marks the groups that have changed since they were emitted. The timers in stale find them, also on disk: a stale group is due
+	// at staleTime, and any other group never.
 	isStale []bool
 	stale   *timers
 }
+
+const staleTime = 0
 
 // NewFolding makes a Folding of an Aggregate that has not stepped.
 func NewFolding(a *Aggregate) *Folding {
@@ -24,7 +27,7 @@ func NewFolding(a *Aggregate) *Folding {
 	a.store.operator = f
 	f.stale = a.store.addTimers(timers{ofGroup: func(g uint32) int64 {
 		if int(g) < len(f.isStale) && f.isStale[g] {
-			return 0
+			return staleTime
 		}
 		return Never
 	}})
@@ -49,9 +52,9 @@ func (f *Folding) Step(_ context.Context, _ delta.Position, in []processors.Batc
 
 // Release implements Waiting.
 func (f *Folding) Release(_ context.Context, size int) (out processors.Batch, more bool, err error) {
-	due, _, more := f.stale.earliestDue(1, size)
+	due, _, more := f.stale.earliestDue(staleTime+1, size)
 	groups := due[:f.countFitting(due, size)]
-	f.touched = slices.Clone(groups)
+	f.touched = slices.Clone(groups) // emit computes the results of the groups in this list.
 	if len(groups) > 0 {
 		out, err = f.emit()
 	}
@@ -62,8 +65,9 @@ func (f *Folding) Release(_ context.Context, size int) (out processors.Batch, mo
 	return out, more || len(groups) < len(due), err
 }
 
+// appendGroup encodes a group for the disk. Its last byte says whether the group is stale.
 func (f *Folding) appendGroup(dst []byte, g uint32) []byte {
-	return append(f.Aggregate.appendGroup(dst, g), byte(b2i(f.stale.ofGroup(g) == 0)))
+	return append(f.Aggregate.appendGroup(dst, g), byte(b2i(f.stale.ofGroup(g) == staleTime)))
 }
 
 func (f *Folding) readGroup(g uint32, r *recordReader) {

@@ -56,7 +56,7 @@ type JoinSpec struct {
 // the other side as the earlier passes have left it. So every pair that a tick forms existed before the tick or exists after it. A pair on
 // which the condition fails becomes a fault, and does not match.
 type Join struct {
-	origins *origins // nil except in a step of a Lookup
+	origins *origins // records the left row of each output row; nil except in a step of a Lookup
 	faults
 	spec            JoinSpec
 	left, right     side
@@ -65,8 +65,8 @@ type Join struct {
 	outConsolidator *Consolidator
 
 	meter processors.Meter
-	out   []processors.Batch
-	rows  int
+	out   []processors.Batch // the step's output that has not been passed on
+	rows  int                // the number of rows that the step has emitted
 	// overflow receives the batches in out early, once they are large. outBytes is their footprint, and chargedBytes is how much the meter has
 	// charged for them.
 	overflow               processors.Overflow
@@ -96,7 +96,7 @@ type side struct {
 	// preserved is set if the side emits its rows that lack a partner or, in a semi join, that have one. Each of its stored rows then has a
 	// degree: the total weight of the rows that it matches.
 	preserved bool
-	// keepsNoRows says that the side keeps no rows.
+	// keepsNoRows is set for the left side of a lookup join, whose rows are joined once and never stored.
 	keepsNoRows bool
 	isRight     bool
 
@@ -176,7 +176,7 @@ func (j *Join) Step(ctx context.Context, _ delta.Position, in []processors.Batch
 		defer right.Release()
 	}
 	if right.Len() > 0 && Retracts(left) {
-		retracted := 0
+		retracted := 0 // Consolidate has put the retractions first.
 		for retracted < left.Len() && left.Weights[retracted] < 0 {
 			retracted++
 		}
@@ -205,7 +205,8 @@ func (j *Join) finish(left processors.Batch, from int, right processors.Batch) (
 		return out, err
 	}
 	defer out.Release()
-	return j.outConsolidator.Consolidate(out), nil // a right row may have lacked a partner between two passes only
+	// A right row that had no partner only between two passes was emitted with nulls and then retracted. Those two rows cancel here.
+	return j.outConsolidator.Consolidate(out), nil
 }
 
 func (s *side) begin() {
@@ -248,6 +249,7 @@ func (j *Join) changeChunk(s, other *side, b processors.Batch) error {
 	}
 	s.keyCodec.Encode(columns(b.Rows, s.keys), 0, n, &s.keyRows)
 	s.ids = extend(s.ids[:0], n)
+	// Probe sets s.ids to the other side's ids of the keys. large are the keys that have too many rows there to be read from disk at once.
 	large := other.rows.Probe(&s.keyRows, s.ids)
 	j.matchWeights = extend(j.matchWeights[:0], n)
 	clear(j.matchWeights)
@@ -261,7 +263,7 @@ func (j *Join) changeChunk(s, other *side, b processors.Batch) error {
 		}
 	}
 	if !s.keepsNoRows {
-		s.rows.Update(&s.keyRows, &s.encoded, b.Weights, s.ids)
+		s.rows.Update(&s.keyRows, &s.encoded, b.Weights, s.ids) // s.ids now has the ids of the stored rows.
 	}
 	if !s.preserved {
 		return nil
@@ -271,7 +273,7 @@ func (j *Join) changeChunk(s, other *side, b processors.Batch) error {
 		if !s.keepsNoRows {
 			s.rows.SetDegree(e, j.matchWeights[i])
 		}
-		if (j.matchWeights[i] > 0) == (j.spec.Kind == Semi) {
+		if (j.matchWeights[i] > 0) == (j.spec.Kind == Semi) { // A semi join emits the rows with a match, and other joins those without.
 			unpaired = append(unpaired, int32(i))
 		}
 	}
@@ -347,7 +349,7 @@ func (j *Join) match(s, other *side, b processors.Batch) error {
 	return j.flush(s, other, b)
 }
 
-// matchEvicted is match for a key whose entries on the other side stay on disk.
+// matchEvicted joins the rows of b that have a key with the other side's rows on disk, one block of those at a time.
 func (j *Join) matchEvicted(s, other *side, b processors.Batch, key []byte) error {
 	return other.rows.EachBlock(key, func(block *state.Arrangement) error {
 		part := &side{rowCodec: other.rowCodec, rows: *block, preserved: other.preserved, isRight: other.isRight}
@@ -449,7 +451,7 @@ func (j *Join) emitTransitions(s *side) error {
 		if had == has || w == 0 {
 			continue
 		}
-		if has != (j.spec.Kind == Semi) {
+		if has != (j.spec.Kind == Semi) { // A first match retracts the row, except in a semi join, where the loss of the last does.
 			w = -w
 		}
 		entries, weights = append(entries, e), append(weights, w)

@@ -19,6 +19,8 @@ import (
 //  2. The changes are applied. If a large change comes in chunks, the group stays open until a chunk has a later group or is empty.
 //     The group is therefore computed only twice, however many chunks change it.
 //  3. The new rows stream through the same function, and the new results minus the old results are emitted.
+//
+// An entry is a stored row with its sort key. A difference sums the old results, with the weight -1, and the new results on disk.
 
 // StreamFunc is a GroupFunc for one group, which may be larger than memory. It may read each input several times, and keep the records. It
 // must yield the rows that the GroupFunc returns, and fail if that fails.
@@ -88,7 +90,7 @@ func (r *Regroup) isLarge(g uint32, changes [][]change) bool {
 	return false
 }
 
-// stepLarge changes a large group. No group may be open.
+// stepLarge opens the large group g, computes its old results, and applies its changes. No other group may be open.
 func (r *Regroup) stepLarge(ctx context.Context, g uint32, changes [][]change) error {
 	r.open = &openGroup{bytes.Clone(r.groups.Key(g)), newDifference(r.faults.Step.Spilling, r.outCodec)}
 	if len(r.inputs) > 1 && !hasChanges(changes[1:]) {
@@ -113,7 +115,7 @@ func (r *Regroup) continueOpen(ctx context.Context) error {
 	var changes [][]change
 	if slot := slices.Index(r.changed, g); slot >= 0 {
 		changes = r.changesOf(slot)
-		defer clear(changes)
+		defer clear(changes) // This keeps the rest of the step from applying them again.
 	}
 	return r.changeOpen(ctx, g, changes)
 }
@@ -167,7 +169,7 @@ func (r *Regroup) streamGroup(ctx context.Context, g uint32, sign int64) error {
 	}
 	err := r.attempt(ctx, g, sign, r.recordsOf(0, g))
 	if r.isFault(err) {
-		for first := range r.recordsOf(0, g) {
+		for first := range r.recordsOf(0, g) { // The fault describes the group by its first row.
 			return r.reportGroup(g, sign, first, err)
 		}
 	}

@@ -9,6 +9,8 @@ import (
 // A Sequence stores the rows of each partition until the watermark has passed them. With a RankBound, as for row_number() <= k, it needs
 // only the leading rows. This file removes the other rows as they arrive, so that they take no state while the partition waits for the
 // watermark.
+//
+// s.rows has the rows of partition g in a sorted set. An entry of that set is a row's sort key followed by the encoded row.
 
 // RankBound says that only the rows of a partition up to a rank are wanted.
 type RankBound struct {

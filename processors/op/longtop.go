@@ -13,6 +13,9 @@ import (
 // A TopK stores a group's output as a list of rows only while that list is short. For a long output, as with LIMIT 100000, it stores two
 // positions in the group's sorted rows instead, called boundaries: the end of the OFFSET and the end of the LIMIT. A step then reads the
 // changed rows and the rows that a boundary moves over, so the other rows can stay on disk.
+//
+// An entry is a stored row with its sort key, and peers are rows with equal sort keys. A boundary points to the "unit" that has the last
+// row before it: one entry for row_number(), and otherwise a set of peers (rankboundary.go).
 
 // boundaries mark where a group's OFFSET ends (index 0) and where its LIMIT ends (index 1). The output is the rows between them.
 type boundaries [2]rankBoundary
@@ -29,6 +32,7 @@ func (s *boundaries) countInOutput(entry []byte, count int64) int64 {
 	return s[1].countInside(entry, count) - s[0].countInside(entry, count)
 }
 
+// isLong reports whether the stored output of a group has the form of boundaries.
 func (t *TopK) isLong(emitted arenaSpan) bool {
 	return emitted.ref != 0 && t.bytes.At(emitted.ref, int(emitted.length))[0] == boundariesTag
 }
@@ -57,14 +61,18 @@ func (t *TopK) storeBoundaries(g uint32, s boundaries) {
 // makeLong replaces the list of a group, which is in t.old, by boundaries.
 func (t *TopK) makeLong(g uint32) {
 	in := t.inputs[0]
-	if t.spec.AppendOnly {
+	if t.spec.AppendOnly { // So far the list has been the only copy of the group's rows.
 		for _, r := range t.old.list {
 			in.roots[g] = in.rows.Add(in.roots[g], r.entry, r.count)
 		}
 	}
 	s := t.newBoundaries()
 	for i := range s {
-		in.scan(g)(s[i].advance)
+		for entry, count := range in.scan(g) {
+			if !s[i].advance(entry, count) {
+				break
+			}
+		}
 	}
 	t.storeBoundaries(g, s)
 }
@@ -132,6 +140,7 @@ func (s *longStep) apply(c change) {
 	}
 }
 
+// hasOrder reports whether the group has a row with the sort key order.
 func (s *longStep) hasOrder(order []byte) bool {
 	for entry := range s.rows.Scan(*s.root, order) {
 		return bytes.HasPrefix(entry, order)
@@ -143,14 +152,15 @@ func (s *longStep) findChange(entry []byte) (index int, found bool) {
 	return slices.BinarySearchFunc(s.changed, entry, func(r countChange, entry []byte) int { return bytes.Compare(r.entry, entry) })
 }
 
+// emit emits the change of the group's output. If the output has ranks, it reads only the rows whose ranks may have changed.
 func (s *longStep) emit() error {
 	old, now := &s.old[1], &s.now[1]
 	switch {
 	case len(s.changed) == 0:
 		return nil
 	case !s.top.spec.Numbered:
-		return s.emitCounts(0)
-	case old.compare(s.changed[0].entry) < 0:
+		return s.emitCounts(0) // The rank is not shown.
+	case old.compare(s.changed[0].entry) < 0: // A row before the LIMIT's unit has changed, so the walk begins at the first row.
 		return s.emitRanks(s.top.newBoundaries()[1])
 	case old.ranking != RowNumber && bytes.Equal(old.unit, now.unit):
 		// Only the rows that tie for the last rank have changed. They may be many, so they are not all read.
@@ -183,7 +193,7 @@ func (s *longStep) emitCounts(rank int64) error {
 
 // entriesMovedOver yields each entry between the old and the new place of a boundary once.
 func (s *longStep) entriesMovedOver(yield func(entry []byte, count int64) bool) {
-	var done []byte
+	var done []byte // The entries before this key were yielded for the previous boundary.
 	for i := range s.old {
 		low, high := &s.old[i], &s.now[i]
 		order := bytes.Compare(low.unit, high.unit)
@@ -256,7 +266,11 @@ func (s *longStep) countChanges(from []byte) iter.Seq[countChange] {
 				return
 			}
 		}
-		slices.Values(changed)(yield)
+		for _, r := range changed {
+			if !yield(r) {
+				return
+			}
+		}
 	}
 }
 

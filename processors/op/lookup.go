@@ -23,6 +23,7 @@ func (l *Lookup) Step(ctx context.Context, to delta.Position, in []processors.Ba
 		return l.stepBuffered(ctx, to, in)
 	}
 	ctx = processors.WithOverflow(ctx, processors.Overflow{}) // Output that a Join passes on early has no order.
+	// The right rows are stored first. That emits nothing, because no left row is kept.
 	none, err := l.Join.Step(ctx, to, []processors.Batch{{}, in[1]})
 	none.Release()
 	if err != nil || in[0].Len() == 0 {
@@ -71,7 +72,8 @@ func (l *Lookup) stepBuffered(ctx context.Context, to delta.Position, in []proce
 // bytes. The result is at least 1.
 func (l *Lookup) countFitting(b processors.Batch, bytes int) int {
 	s, partners, own := &l.left, &l.right.rows, b.Footprint()/b.Len()
-	for from, size := 0, FirstSlice; from < b.Len(); from, size = from+size, min(2*size, chunkRows) {
+	// Probe reads evicted partners back from disk, so the rows are probed in slices that begin small and double.
+	for from, size := 0, FirstSlice; from < b.Len(); {
 		s.keyCodec.Encode(columns(b.Rows, s.keys), from, min(from+size, b.Len()), &s.keyRows)
 		s.ids = extend(s.ids[:0], s.keyRows.Len())
 		large := partners.Probe(&s.keyRows, s.ids)
@@ -89,6 +91,8 @@ func (l *Lookup) countFitting(b processors.Batch, bytes int) int {
 				return max(from+i, 1)
 			}
 		}
+		from += size
+		size = min(2*size, chunkRows)
 	}
 	return b.Len()
 }

@@ -35,7 +35,7 @@ func (r *Running) hasManyPeers(s *recomputation, large int) bool {
 		total += collectedBytes(entry, count)
 		if position := r.positionOf(entry); !bytes.Equal(position, r.position) {
 			r.position = append(r.position[:0], position...)
-			count--
+			count-- // The first row of a position is not counted as a peer.
 		}
 		ofPeers += collectedBytes(entry, count)
 		return total > large && ofPeers > total/2
@@ -84,7 +84,7 @@ func (r *Running) streamRound(ctx context.Context, s *recomputation) (more bool,
 		s.streamed.oldCarry = bytes.Clone(old[len(old)-1].Carry)
 	}
 	r.rows.apply(s.g, s.roundChanges)
-	if s.mayPause && len(s.changes) == 0 && len(s.roundChanges) > 0 {
+	if s.mayPause && len(s.changes) == 0 && len(s.roundChanges) > 0 { // The next chunk may change this range too.
 		r.keepOpen(s)
 		return false, nil
 	}
@@ -139,7 +139,8 @@ func (s *recomputation) discardStreamed() {
 func (r *Running) streamRange(ctx context.Context, s *recomputation, carry []byte, sign int64) ([]Block, error) {
 	blocks, first := []Block{{Carry: carry}}, 0
 	s.starts = nil
-	for position, ok := r.findPosition(s, s.from, false); ok; position, ok = r.findPosition(s, position, true) {
+	position, ok := r.findPosition(s, s.from, false)
+	for ok {
 		if last := blocks[len(blocks)-1]; s.starts == nil {
 			s.starts = [][]byte{s.from}
 		} else if last.End-first >= blockRows {
@@ -147,7 +148,7 @@ func (r *Running) streamRange(ctx context.Context, s *recomputation, carry []byt
 			blocks = append(blocks, last)
 		}
 		block, peers := &blocks[len(blocks)-1], r.scanPosition(s.g, position)
-		final, err := r.streamPeers(ctx, peers, block.Carry, nil, nil)
+		final, err := r.streamPeers(ctx, peers, block.Carry, nil, nil) // The first pass only finds the carry after the last peer.
 		if err != nil {
 			return nil, err
 		}
@@ -161,6 +162,7 @@ func (r *Running) streamRange(ctx context.Context, s *recomputation, carry []byt
 		if err != nil {
 			return nil, err
 		}
+		position, ok = r.findPosition(s, position, true)
 	}
 	return blocks, nil
 }
@@ -186,7 +188,8 @@ func (r *Running) scanPosition(g uint32, position []byte) iter.Seq2[[]byte, int6
 	}
 }
 
-// streamPeers passes a set of peers through the function once, and returns the carry after them. take may be nil.
+// streamPeers passes a set of peers through the function once, and returns the carry after them. In the first pass final and take are nil.
+// In the second pass final is the result of the first, and take receives the output.
 func (r *Running) streamPeers(ctx context.Context, peers iter.Seq2[[]byte, int64], carry, final []byte,
 	take func(part *Runs, out arrow.Record, faults []RowFault) error) ([]byte, error) {
 	meter, divided := processors.MeterOf(ctx), &DividedPeers{Final: final}

@@ -51,12 +51,12 @@ type Multiplicity struct {
 	outputCodec   *state.Codec
 
 	rows       state.Table
-	counts     []int64 // by row: one per input, then the count that was put out
-	outputRows []arenaSpan
+	counts     []int64     // by row: one per input, then the count that was put out
+	outputRows []arenaSpan // by row: where bytes has the row as the output shows it
 	bytes      state.Arena
 
-	spellings spellings
-	store     store
+	spellings spellings // counts the other forms in which the inputs write a row
+	store     store     // moves rows to disk when memory is short, and back when they are needed
 
 	// touched lists the rows that the current step has changed, and marks keeps a row from being listed twice.
 	touched []uint32
@@ -142,18 +142,18 @@ func (m *Multiplicity) emit() processors.Batch {
 	})
 	for _, id := range m.touched {
 		counts := m.counts[int(id)*stride:][:stride]
-		now := m.spec.F(counts[:stride-1])
-		if oldSpellings[id] != nil && counts[stride-1] > 0 {
+		now, emitted := m.spec.F(counts[:m.spec.Inputs]), counts[m.spec.Inputs]
+		if oldSpellings[id] != nil && emitted > 0 { // The row is now shown in another form, so all its copies are replaced.
 			retracted = append(retracted, id)
-			weights = append(weights, -counts[stride-1])
-			counts[stride-1] = 0
+			weights = append(weights, -emitted)
+			emitted = 0
 		}
-		if d := now - counts[stride-1]; d < 0 {
+		if d := now - emitted; d < 0 {
 			retracted, weights = append(retracted, id), append(weights, d)
 		} else if d > 0 {
 			inserted, insertedWeights = append(inserted, id), append(insertedWeights, d)
 		}
-		counts[stride-1] = now
+		counts[m.spec.Inputs] = now
 	}
 	ids := append(retracted, inserted...)
 	var out processors.Batch

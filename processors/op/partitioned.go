@@ -81,7 +81,7 @@ func NewPartitioned(whole processors.Operator) (_ *Partitioned, err error) {
 		}
 	}
 	p.original.scatter(p)
-	return p, p.each(func(*partition) error { return nil })
+	return p, p.each(func(*partition) error { return nil }) // each records the size of every partition.
 }
 
 func (p *Partitioned) operatorOf(key []byte) partitionable {
@@ -129,7 +129,7 @@ func (p *Partitioned) partitionRows(in *keyedInput, b processors.Batch) (rows [P
 		c.NullN() // An array caches its null count at the first call, which would be a data race among the workers.
 	}
 	for i := range rows {
-		rows[i] = make([]int32, 0, b.Len()/(Partitions-2))
+		rows[i] = make([]int32, 0, b.Len()/(Partitions-2)) // This is a little more than an even share.
 	}
 	for from := 0; from < b.Len(); from += chunkRows {
 		in.keyCodec.Encode(columns(b.Rows, in.keys), from, min(from+chunkRows, b.Len()), &p.keys)
@@ -179,7 +179,7 @@ func (p *Partitioned) runOnPartition(ctx context.Context, part *partition, do fu
 	return part.change(func(*partition) error { return do(ctx, part) })
 }
 
-// change calls do while the partition is not being saved.
+// change calls do while the partition is not being saved, and then records its size.
 func (part *partition) change(do func(*partition) error) error {
 	part.Lock()
 	defer part.Unlock()
@@ -227,8 +227,8 @@ func (p *Partitioned) Attach(d Disk) {
 	})
 }
 
-// Evict implements Evictor. Partitions that share the disk cannot run in parallel, so the caller must then replace p by Whole, and attach
-// that operator.
+// Evict implements Evictor. Partitions that share the disk cannot run in parallel, so the caller must then replace p by Original, and
+// attach that operator.
 func (p *Partitioned) Evict() {
 	_ = p.each(func(part *partition) error {
 		part.operator.Evict()

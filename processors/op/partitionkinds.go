@@ -29,7 +29,7 @@ func CanPartition(o processors.Operator) bool {
 	switch o := o.(type) {
 	case *Aggregate:
 		return len(o.spec.Keys) > 0
-	case *Closing:
+	case *Closing: // It needs a key beside its window.
 		return len(o.Windows) == 1 && len(o.Windows[0].spec.Keys) > 1
 	case *Join:
 		return len(o.spec.LeftKeys) > 0
@@ -64,6 +64,7 @@ func (p *Partitioned) withLock(f func(int64) int64) func(int64) int64 {
 
 func (a *Aggregate) newPartition(p *Partitioned) (partitionable, error) {
 	p.inputs = []keyedInput{{schema: a.input, keys: a.spec.Keys}}
+	// These calls run functions of the plan, which the partitions share and no lock guards.
 	p.sequential = slices.ContainsFunc(a.spec.Calls, func(c Call) bool { return c.Kind == Fold || c.Kind == Additive || c.Check != nil })
 	return NewAggregate(a.input, a.spec)
 }

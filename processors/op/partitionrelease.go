@@ -87,7 +87,7 @@ func (c *Closing) findDue(size int) (count int, until int64) {
 	if !more {
 		until = Never
 	}
-	if w.countFitting(groups, size) < len(groups) { // Only then must they be sorted here.
+	if w.countFitting(groups, size) < len(groups) { // Not all results fit, so the partition gets only as far as the first group left over.
 		if _, later := w.chooseEarliest(groups, size); len(later) > 0 {
 			until = min(until, w.timeOf(later[0])+1)
 		}

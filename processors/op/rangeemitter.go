@@ -11,11 +11,11 @@ import (
 
 // rangeEmitter emits a range of stored rows again when one change alters the results of all of them. For example, a new exchange rate changes
 // the later trades in an AsOf, and an earlier first event changes the start of a whole session. The range may be larger than memory, so the
-// output is passed on in pieces.
+// output is passed on in pieces. An entry is a stored row with its sort key.
 type rangeEmitter struct {
 	rows     *state.Ordered
 	overflow processors.Overflow
-	// takeOutput removes the operator's output so far.
+	// takeOutput returns the operator's output so far, and clears it.
 	takeOutput func() (processors.Batch, error)
 	// minPieceBytes is the size up to which a piece grows even if the step wants smaller ones.
 	minPieceBytes int

@@ -32,6 +32,7 @@ func (c *rangeResults) compute(ctx context.Context, groups []Groups, sign int64)
 	}
 	r, bounded, meter := c.regroup, ctx, processors.MeterOf(ctx)
 	if r.spillThreshold > 0 {
+		// The function gives up with errOversized once its result exceeds this size.
 		bounded = context.WithValue(ctx, ceilingKey{}, ceilingFactor*r.spillThreshold)
 	}
 	taken := meter.Taken()
@@ -81,9 +82,10 @@ func (c *rangeResults) moveToDisk() error {
 	return nil
 }
 
+// stream computes the ranges one at a time, and adds their results to c.spilled. After a failure the sum ignores all of them.
 func (c *rangeResults) stream(ctx context.Context, groups []Groups, sign int64) (err error) {
-	for cut := 0; cut < len(groups[0].Ends) && err == nil; cut++ {
-		one := sliceGroups(groups, cut, cut+1)
+	for i := 0; i < len(groups[0].Ends) && err == nil; i++ {
+		one := sliceGroups(groups, i, i+1)
 		if one[0].Rows.NumRows() == 0 {
 			continue
 		}

@@ -10,6 +10,8 @@ import (
 // rankBoundary marks where a LIMIT or an OFFSET ends in a group's sorted rows. The rows up to that point are "inside" it.
 // It points to the unit that has the last row inside. With RowNumber a unit is one distinct row with its duplicates, and otherwise it is
 // all rows with the same sort key. After deletions the unit may be empty, but only if no row follows it.
+//
+// An entry is a row's sort key followed by the encoded row, and its count is the number of duplicates.
 type rankBoundary struct {
 	ranking Ranking
 	// maxRank is the greatest rank inside the boundary.
@@ -89,6 +91,7 @@ func (b *rankBoundary) retreat(entry []byte, count int64) (moved bool) {
 
 // restoreRank moves the boundary forwards or backwards to the rank b.maxRank, after insertions or deletions have shifted the ranks.
 func (b *rankBoundary) restoreRank(rows *state.Ordered, root uint32) {
+	// Each scan is called with retreat or advance as its loop body, so it ends when the boundary stops moving.
 	switch {
 	case b.maxRank == 0:
 	case b.ranksBefore >= b.maxRank:

@@ -22,7 +22,8 @@ type Ranked struct {
 //
 // A group's values are in an ordered multiset. Its int64 words of state are that multiset's root, the number of its values, and for each
 // cursor the number of values before it. A cursor is stored as one more key of the multiset: progressTag, the cursor's index, and the key
-// of the value that it points to. A cursor without such a key is before all values.
+// of the value that it points to. A cursor without such a key is before all values. The key of a value begins with valueTag, which
+// sorts after progressTag.
 type rankedFold struct {
 	fold
 	*Ranked
@@ -55,7 +56,7 @@ func (f *rankedFold) readCursors(root uint32) {
 }
 
 func (f *rankedFold) add(s *accumulatorState, groups []uint32, col arrow.Array, from int, weights []int64) error {
-	read := -1
+	read := -1 // the group whose cursors are in f.cursors
 	for i, g := range groups {
 		words, w := s.ofGroup(g), int64(1)
 		if weights != nil {
@@ -125,5 +126,5 @@ func (f *rankedFold) move(words []int64, cursor int, rank int64) []byte {
 		words[0] = int64(f.values.Add(root, f.key, 1))
 		f.cursors[cursor] = append(old[:0], f.key...)
 	}
-	return f.key[cursorHead+1:]
+	return f.key[cursorHead+1:] // The value follows its valueTag.
 }

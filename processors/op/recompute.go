@@ -30,11 +30,11 @@ type Recompute struct {
 	codec   *state.Codec
 	rows    state.Table
 	counts  []int64 // two for each row: its counts in the last result and in the new result
-	started bool
-	failing bool
+	started bool    // the query has run
+	failing bool    // its last run has failed
 	encoded state.Rows
 	ids     []uint32
-	cold    state.Cold
+	cold    state.Cold // the last result, if it is on disk
 	// spilled has the new result during a step in which the last result is on disk. It is nil otherwise.
 	spilled *difference
 }
@@ -76,7 +76,7 @@ func (q *Recompute) Step(ctx context.Context, to delta.Position, in []processors
 			memory.SetWork(0)
 			return q.moveToDisk()
 		}
-		memory.SetWork(2 * limit.Bytes(q.rows.Memory()-before)) // New rows are kept, and put out.
+		memory.SetWork(2 * limit.Bytes(q.rows.Memory()-before)) // Each new row is in memory twice: stored, and in the output.
 		return memory.Err
 	})
 	if err := q.noteFailure(failure); err != nil {
@@ -118,7 +118,7 @@ func (q *Recompute) replaceOnDisk(overflow processors.Overflow) (_ processors.Ba
 	var row []byte
 	q.cold.Peek(nil, nil, func(key, value []byte) bool {
 		head, tail := recordReader{key}, recordReader{value}
-		length, count := head.int(), tail.int()
+		length, count := head.int(), tail.int() // The key has the row's length and first bytes, and the value its count and the rest.
 		row = append(append(row[:0], head.next(min(length, keyedRowBytes))...), tail.rest...)
 		err = q.spilled.add(row, -count)
 		return err == nil
@@ -186,7 +186,8 @@ func (q *Recompute) noteFailure(cause error) error {
 			return err
 		}
 	}
-	if q.failing = cause != nil; !q.failing {
+	q.failing = cause != nil
+	if !q.failing {
 		return nil
 	}
 	for id := range uint32(q.rows.IDs()) {
@@ -198,6 +199,7 @@ func (q *Recompute) noteFailure(cause error) error {
 	return q.report(processors.Fault{Whole: true, Weight: 1}, nil, cause)
 }
 
+// difference returns the change from the last result to the new result, both in memory, and makes the new result the last.
 func (q *Recompute) difference() processors.Batch {
 	var retracted, inserted []uint32
 	var weights, insertedWeights []int64
@@ -231,7 +233,7 @@ func (q *Recompute) Size() (int, limit.Bytes) {
 // Checkpoint implements processors.Stateful.
 func (q *Recompute) Checkpoint(out io.Writer) error {
 	w := state.NewWriter(out)
-	w.Uint(uint64(b2i(q.started) + b2i(q.failing)))
+	w.Uint(uint64(b2i(q.started) + b2i(q.failing))) // 0 before the first run, 1 after a success, 2 after a failure
 	q.rows.Checkpoint(w)
 	state.WriteWords(w, q.counts)
 	return w.Close()

@@ -56,6 +56,9 @@ type RegroupSpec struct {
 //
 // If the function fails on a group, the group becomes a fault and has no rows. With several inputs, only the failing row of the first input
 // becomes a fault.
+//
+// Each input keeps the rows of a group in a sorted set. An entry of that set is a row's sort key followed by the encoded row, and a change
+// is an entry with a weight. A group's set is empty if its root node (roots[g]) is 0.
 type Regroup struct {
 	faults
 	sortedGroups
@@ -166,7 +169,7 @@ func (r *Regroup) Step(ctx context.Context, _ delta.Position, in []processors.Ba
 	if err != nil {
 		return processors.Batch{}, err
 	}
-	r.endTick(true)
+	r.endTick(dropEmptyGroups)
 	return concat(r.out)
 }
 
@@ -212,7 +215,7 @@ func (r *Regroup) eachChanged(ctx context.Context, step func(g uint32, changes [
 			return err
 		}
 	}
-	return r.flush(ctx, 1)
+	return r.flush(ctx, anyRows)
 }
 
 // mayHaveResult reports whether the first input has rows of a group, before or after some changes.
@@ -335,7 +338,7 @@ func (r *Regroup) flushPartialGroup(ctx context.Context, g uint32) (processors.B
 	meter := processors.MeterOf(ctx)
 	defer meter.Reset(meter.Taken())
 	r.endRange(g)
-	if err := r.flush(ctx, 1); err != nil {
+	if err := r.flush(ctx, anyRows); err != nil {
 		return processors.Batch{}, err
 	}
 	for c, open := range others {
@@ -356,6 +359,7 @@ func (r *Regroup) collectRange(i int, g uint32, changes []change, margin int64) 
 	if margin != WholeGroup {
 		start, reach.near = changes[0].entry, r.spec.Near
 		reach.restart(start)
+		// The rows before the first change are found backwards, and are the same before and after it.
 		at, bytes := len(before.rows), before.bytes
 		in.rows.DescendBelow(in.roots[g], start, func(n uint32, count int64) bool {
 			entry := in.entry(n)
@@ -401,6 +405,9 @@ func (r *Regroup) endRange(g uint32) {
 	}
 }
 
+// anyRows is the argument with which flush computes whatever has been collected.
+const anyRows = 1
+
 // flush runs the function on the rows collected in r.before and r.after, and emits the difference. It does nothing while they have fewer
 // than least rows and take little memory.
 func (r *Regroup) flush(ctx context.Context, least int) error {
@@ -425,10 +432,11 @@ func (r *Regroup) flush(ctx context.Context, least int) error {
 	}
 	results := &rangeResults{regroup: r}
 	defer func() { results.spilled.close() }()
-	for side, inputs := range [][]rowRanges{r.before, r.after} {
-		if err := r.run(ctx, inputs, int64(2*side-1), results); err != nil {
-			return err
-		}
+	if err := r.run(ctx, r.before, -1, results); err != nil {
+		return err
+	}
+	if err := r.run(ctx, r.after, 1, results); err != nil {
+		return err
 	}
 	r.rangeGroups = r.rangeGroups[:0]
 	meter.Reset(taken)
@@ -456,12 +464,14 @@ func (r *Regroup) run(ctx context.Context, inputs []rowRanges, sign int64, resul
 	if err == nil || r.onlyNearbyRows {
 		return err
 	}
-	return r.isolate(0, len(r.rangeGroups), err, func(from, to int) error { return compute(sliceGroups(all, from, to)) }, func(cut int, cause error) error {
-		g, one, start := r.rangeGroups[cut], sliceGroups(all, cut, cut+1), all[0].start(cut)
+	// isolate finds the failing ranges by computing ever fewer at once. With several inputs, a second search finds the failing outer rows.
+	tryRanges := func(from, to int) error { return compute(sliceGroups(all, from, to)) }
+	return r.isolate(0, len(r.rangeGroups), err, tryRanges, func(failed int, cause error) error {
+		g, one, start := r.rangeGroups[failed], sliceGroups(all, failed, failed+1), all[0].start(failed)
 		if len(all) == 1 {
 			return r.reportGroup(g, sign, one[0].Rows, cause)
 		}
-		return r.isolate(start, all[0].Ends[cut], cause, func(from, to int) error {
+		return r.isolate(start, all[0].Ends[failed], cause, func(from, to int) error {
 			one[0] = Groups{all[0].Rows.NewSlice(int64(from), int64(to)), []int{to - from}}
 			return compute(one)
 		}, func(i int, cause error) error {

@@ -57,9 +57,6 @@ func (a *Aggregate) Replay(yield func(processors.Batch) error) error {
 				freeSpan(&a.bytes, &a.emitted[g])
 			}
 		}
-		for i := range a.states { // a restored operator has not set them yet
-			a.states[i].words, a.states[i].stride = a.words, a.stride
-		}
 		a.touched = append(a.touched[:0], groups...)
 		out, err := a.emit()
 		if err != nil {
@@ -72,7 +69,7 @@ func (a *Aggregate) Replay(yield func(processors.Batch) error) error {
 // Replays implements processors.Replayer.
 func (m *Multiplicity) Replays() bool { return true }
 
-// Replay implements processors.Replayer.
+// Replay implements processors.Replayer. It zeroes each row's last count, which says how often the row was emitted, and emits it again.
 func (m *Multiplicity) Replay(yield func(processors.Batch) error) error {
 	all := func(ids []uint32) int { return len(ids) }
 	return m.store.replay(all, func(ids []uint32, first bool) error {
@@ -102,7 +99,7 @@ func (t *TopK) Replay(yield func(processors.Batch) error) error {
 		}
 		out := t.takeOutput()
 		t.dropOutput()
-		t.endTick(false)
+		t.endTick(keepEmptyGroups)
 		return yieldAndRelease(out, yield)
 	})
 }
@@ -127,7 +124,8 @@ func (j *Join) IsLinear(left, right bool) bool {
 // Replays implements processors.Replayer. Outer and anti joins put out rows with a null key, which they do not keep.
 func (j *Join) Replays() bool { return j.spec.Kind == Inner || j.spec.Kind == Semi }
 
-// Replay implements processors.Replayer.
+// Replay implements processors.Replayer. It joins the stored left rows with the stored right rows. A semi join emits the left rows whose
+// degree, the weight of their matches, is positive.
 func (j *Join) Replay(yield func(processors.Batch) error) error {
 	l, r := &j.left, &j.right
 	var left, right []uint32
@@ -150,6 +148,7 @@ func (j *Join) Replay(yield func(processors.Batch) error) error {
 	}
 	shown := func(e uint32) bool { return l.rows.Weight(e) != 0 && (!j.isSemiOrAnti() || l.rows.Degree(e) > 0) }
 	return inChunks(l.rows.Entries(), shown, func(entries []uint32) error {
+		// Decoding and encoding the keys gives them the hashes that Lookup needs.
 		keys := l.keyCodec.Decode(len(entries), func(i int) []byte { return l.rows.Key(entries[i]) })
 		l.keyCodec.Encode(keys, 0, len(entries), &l.keyRows)
 		l.ids = extend(l.ids[:0], len(entries))
@@ -162,7 +161,8 @@ func (j *Join) Replay(yield func(processors.Batch) error) error {
 					left = append(left, e)
 					right = append(right, p)
 					weights = append(weights, l.rows.Weight(e)*r.rows.Weight(p))
-					if bytes += len(l.rows.Row(e)) + len(r.rows.Row(p)); bytes >= chunkBytes {
+					bytes += len(l.rows.Row(e)) + len(r.rows.Row(p))
+					if bytes >= chunkBytes {
 						if err := flush(); err != nil {
 							return err
 						}

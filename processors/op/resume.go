@@ -27,7 +27,7 @@ type resumingFold struct {
 	// inOrder is Call.InOrder. The folded values are then dropped, and the last folded key is a bare valueTag, which precedes all values.
 	inOrder    bool
 	key, first []byte
-	// failing has the groups that foldAhead has failed on. They keep their values, and their result reports the error.
+	// failing has the groups that foldSortedValues has failed on. They keep their values, and their result reports the error.
 	failing map[uint32]bool
 }
 
@@ -43,8 +43,9 @@ func (f *resumingFold) progress(root uint32) (last, folded []byte) {
 	if f.first, ok = f.values.First(root, f.first[:0]); !ok || f.first[0] != progressTag {
 		return nil, nil
 	}
-	end := 5 + binary.BigEndian.Uint32(f.first[1:])
-	return f.first[5:end], f.first[end:]
+	const head = 1 + 4 // the tag and the length
+	end := head + binary.BigEndian.Uint32(f.first[1:])
+	return f.first[head:end], f.first[end:]
 }
 
 func (f *resumingFold) add(s *accumulatorState, groups []uint32, col arrow.Array, from int, weights []int64) error {
@@ -58,7 +59,7 @@ func (f *resumingFold) add(s *accumulatorState, groups []uint32, col arrow.Array
 		}
 		f.key = append(append(f.key[:0], valueTag), stringAt(col, from+i)...)
 		if last, _ := f.progress(root); bytes.Compare(f.key, last) <= 0 {
-			root = f.values.Add(root, f.first, -1)
+			root = f.values.Add(root, f.first, -1) // The change is among the folded values, so the saved progress is discarded.
 		}
 		s.ofGroup(g)[0] = int64(f.values.Add(root, f.key, w))
 	}
@@ -83,6 +84,7 @@ func (f *resumingFold) advance(s *accumulatorState, g uint32, b array.Builder) e
 	last, folded := f.progress(root)
 	f.key = f.key[:0]
 	folded, err := f.resume(b, folded, func(yield func([]byte, int64) bool) {
+		// Appending a zero gives the least key after last. f.key ends up as the last key that was folded.
 		for key, count := range f.values.Scan(root, append(slices.Clip(last), 0)) {
 			f.key = append(f.key[:0], key...)
 			if !yield(key[1:], count) {
@@ -107,9 +109,9 @@ func (f *resumingFold) advance(s *accumulatorState, g uint32, b array.Builder) e
 	return nil
 }
 
-// foldAhead adds the values of the last chunk of input to the saved state of each aggregate whose values arrive sorted (Call.InOrder), and
-// drops them, so that a backfill or a large change never stores more than one chunk's values.
-func (a *Aggregate) foldAhead() error {
+// foldSortedValues adds the values of the last chunk of input to the saved state of each aggregate whose values arrive sorted
+// (Call.InOrder), and drops them, so that a backfill or a large change never stores more than one chunk's values.
+func (a *Aggregate) foldSortedValues() error {
 	for i, acc := range a.accs {
 		f, ok := acc.(*resumingFold)
 		if !ok || !f.inOrder {

@@ -55,6 +55,8 @@ type Block struct {
 //
 // The work on one group in a step is a recomputation, which proceeds in rounds between saved carries. In a round, beginRound
 // applies the changes and collects the rows, compute runs the function for the rounds of many groups at once, and endRound saves the new carries.
+//
+// An entry is a stored row with its sort key. Peers are rows with equal sort keys. A position locates a row in its group: see positionOf.
 type Running struct {
 	faults
 	sortedGroups
@@ -178,13 +180,14 @@ func (r *Running) listRecomputations() (list []*recomputation) {
 // Step implements processors.Operator.
 func (r *Running) Step(ctx context.Context, _ delta.Position, in []processors.Batch) (processors.Batch, error) {
 	r.stage(in)
-	defer r.endTick(true)
+	defer r.endTick(dropEmptyGroups)
 	waiting := r.listRecomputations()
 	var out []processors.Batch
 	defer func() { releaseAll(out) }()
 	overflow, meter, held := processors.OverflowOf(ctx), processors.MeterOf(ctx), 0
 	_, resident := r.Size()
 	for len(waiting) > 0 {
+		// The rounds read state back from disk. It is evicted again whenever it has grown by overflow.Bytes.
 		if _, size := r.Size(); overflow.Take != nil && r.store.Used() && int(size-resident) > overflow.Bytes {
 			r.evictBetweenRounds(waiting)
 			_, resident = r.Size()
@@ -201,8 +204,9 @@ func (r *Running) Step(ctx context.Context, _ delta.Position, in []processors.Ba
 		}
 		// streamRound passes its output on at once, and may retract rows that are still in out, so out is passed on first.
 		emitsEarly := overflow.Take != nil && (held >= overflow.Bytes || large != nil)
-		for ; emitsEarly && len(out) > 0 && err == nil; out = out[1:] {
+		for emitsEarly && len(out) > 0 && err == nil {
 			err = yieldAndRelease(out[0], overflow.Take)
+			out = out[1:]
 		}
 		more := false
 		if large != nil && err == nil {
@@ -265,6 +269,7 @@ func (r *Running) positionOf(entry []byte) []byte {
 	return entry
 }
 
+// carryOf returns the carry in an entry of savedCarries, which follows the position and a zero.
 func carryOf(savedCarry []byte) []byte { return rowOf(savedCarry)[1:] }
 
 // findStart chooses where the recomputation of a group continues: at the last saved state before its next change, or where the
@@ -276,6 +281,7 @@ func (r *Running) findStart(s *recomputation) {
 		return
 	}
 	s.from, s.oldCarry, s.blocks = nil, nil, 1
+	// A saved carry has a zero after its position, so a 1 there makes the search include a carry at the change's own position.
 	behind := append(slices.Clip(r.positionOf(s.changes[0].entry)), 1)
 	r.savedCarries.rows.DescendBelow(r.savedCarries.roots[s.g], behind, func(n uint32, _ int64) bool {
 		savedCarry := r.savedCarries.entry(n)
@@ -402,7 +408,7 @@ func (r *Running) compute(ctx context.Context) (processors.Batch, error) {
 	var results [2]processors.Batch
 	defer releaseAll(results[:])
 	for i, side := range []*encodedRuns{&r.old, &r.now} {
-		weight := int64(2*i - 1)
+		weight := int64(2*i - 1) // -1 for the old rows, +1 for the new rows
 		side.Rows = decodeRows(r.rows.rowCodec, side.rows)
 		defer side.Rows.Release()
 		rec, faults, err := r.spec.F.callInParallel(ctx, &side.Runs)
@@ -445,14 +451,20 @@ func (r *Running) endRound(s *recomputation, oldCarry []byte, blocks []Block, bl
 		s.oldCarry, s.resumeAt = s.resumeAt.oldCarry, nil
 	}
 	isDone := len(s.changes) == 0 && s.resumeAt == nil
-	if s.to == nil || bytes.Equal(s.oldCarry, s.newCarry) {
+	if s.to == nil || bytes.Equal(s.oldCarry, s.newCarry) { // The changes so far affect no later row.
 		s.blocks = 0
 		return !isDone
 	}
 	if isDone && s.mayPause {
-		r.paused = &resumePoint{key: bytes.Clone(r.groups.Key(s.g)), position: bytes.Clone(s.to), oldCarry: bytes.Clone(s.oldCarry), newCarry: bytes.Clone(s.newCarry)}
+		r.paused = &resumePoint{
+			key:      bytes.Clone(r.groups.Key(s.g)),
+			position: bytes.Clone(s.to),
+			oldCarry: bytes.Clone(s.oldCarry),
+			newCarry: bytes.Clone(s.newCarry),
+		}
 		return false
 	}
+	// The change reaches further, so the next round covers twice as many blocks, within the limits of one batch.
 	s.blocks = min(2*s.blocks, chunkRows/blockRows, 1+roundBytes/(1+blockBytes))
 	return true
 }
@@ -465,6 +477,6 @@ func (r *Running) evictBetweenRounds(waiting []*recomputation) {
 		}
 	}
 	r.rows.scratch, r.savedCarries.scratch = scratch{}, scratch{} // The waiting groups' changes still refer to the old bytes.
-	r.endTick(true)
+	r.endTick(dropEmptyGroups)
 	r.Evict()
 }

@@ -18,8 +18,7 @@ import (
 // journaledMagic begins an image with a journal. An image without a journal begins with a small number.
 const journaledMagic = "MIRACLEJ"
 
-// The journal of the changes since an operator's last full image may cost 1/journalShare of its operator's memory, or minJournalBytes bytes if
-// that is more.
+// A journal may cost 1/journalShare of its operator's memory, or minJournalBytes if that is more.
 const (
 	journalShare    = 4
 	minJournalBytes = 16 << 10
@@ -61,7 +60,7 @@ func (s *Saver) Checkpoint(operator processors.Stateful, out io.Writer) (err err
 		return err
 	}
 	w := state.NewWriter(to)
-	w.Bytes(s.image)
+	w.Bytes(s.image) // The handle lets the checkpoints after a restart reuse the image.
 	o.journals().Checkpoint(w)
 	return w.Close()
 }
@@ -116,7 +115,9 @@ func (p *Partitioned) SaveImages(ctx context.Context, to processors.Splicer) err
 			image = *bytes.NewBuffer(make([]byte, 0, size+size/8))
 			// Touching each page now takes the page faults outside the partition's lock, so no step waits for them. One large clear could
 			// not be preempted, and would prolong the garbage collector's pauses.
-			for room, at := image.AvailableBuffer()[:image.Cap()], 0; at < len(room); at += 4096 {
+			const pageBytes = 4096
+			room := image.AvailableBuffer()[:image.Cap()]
+			for at := 0; at < len(room); at += pageBytes {
 				room[at] = 0
 			}
 		}
@@ -134,7 +135,8 @@ func (p *Partitioned) SaveImages(ctx context.Context, to processors.Splicer) err
 	})
 }
 
-// outdatedSize returns about the size of the partition's image, or 0 if it needs no new image.
+// outdatedSize returns about the size of the partition's image, or 0 if it needs no new image. It asks for an image once the journal is three
+// quarters full, so that the next Checkpoint rarely has to write one.
 func (part *partition) outdatedSize(to processors.Splicer) int {
 	part.Lock()
 	defer part.Unlock()

@@ -74,11 +74,13 @@ type RowFault struct {
 type Sequence struct {
 	faults
 	sortedGroups
-	spec                SequenceSpec
+	spec SequenceSpec
+	// Both have a sorted set for each partition. An entry of rows is a sort key, which begins with the row's time, followed by the encoded
+	// row. machineStates has at most one entry: an encoded machineState.
 	rows, machineStates *sortedRows
 	// due has, for each partition, the time that the watermark must pass before the Machine is called for it again.
 	due      *timers
-	arrivals uint64
+	arrivals uint64 // counts the rows, for SequenceSpec.ByArrival
 	// span is the range of event time that the last Release has covered if it stopped short of its target, and otherwise 0. The next
 	// Release tries at most twice that range.
 	span uint64
@@ -113,7 +115,7 @@ func (s *Sequence) Step(_ context.Context, _ delta.Position, in []processors.Bat
 			s.dropBeyondBound(g)
 		}
 	}
-	s.endTick(true)
+	s.endTick(dropEmptyGroups)
 	return processors.Batch{}, nil
 }
 
@@ -163,7 +165,7 @@ func (s *Sequence) Release(ctx context.Context, size int) (_ processors.Batch, m
 		s.span = 0
 		return processors.Batch{}, more, nil
 	}
-	defer s.endTick(true)
+	defer s.endTick(dropEmptyGroups)
 	earliest, watermark := s.due.index.times[due[0]], until
 	if s.span > 0 && uint64(until-earliest)/2 > s.span {
 		watermark = earliest + int64(2*s.span)
@@ -171,7 +173,8 @@ func (s *Sequence) Release(ctx context.Context, size int) (_ processors.Batch, m
 	s.groups.SortIDs(due)
 	for {
 		due = s.due.keepBefore(due, watermark)
-		r, whole := s.gather(due, watermark, size, watermark == earliest+1)
+		isMinWatermark := watermark == earliest+1
+		r, whole := s.gather(due, watermark, size, isMinWatermark)
 		if !whole {
 			watermark = max(r.medianTime(), earliest+1)
 			continue
@@ -299,9 +302,9 @@ func (s *Sequence) machineStateOf(g uint32) machineState {
 	n := machineState{seenBefore: Before, wake: Never}
 	s.machineStates.rows.Ascend(s.machineStates.roots[g], func(node uint32, _ int64) bool {
 		entry := s.machineStates.entry(node)
-		n.seenBefore, n.wake = timeOf(entry), timeOf(entry[8:])
-		if len(entry) > 16 {
-			n.carry = entry[16:]
+		n.seenBefore, n.wake = timeOf(entry), timeOf(entry[timeBytes:])
+		if len(entry) > 2*timeBytes {
+			n.carry = entry[2*timeBytes:]
 		}
 		return false
 	})
@@ -313,7 +316,7 @@ func (s *Sequence) machineStateOf(g uint32) machineState {
 func (s *Sequence) nextTurn(g uint32) int64 {
 	last := s.machineStateOf(g)
 	next := max(last.wake, last.seenBefore)
-	var from [8]byte
+	var from [timeBytes]byte
 	s.rows.rows.AscendFrom(s.rows.roots[g], AppendTime(from[:0], last.seenBefore), func(n uint32, _ int64) bool {
 		next = min(next, timeOf(s.rows.entry(n)))
 		return false

@@ -33,14 +33,16 @@ type SessionsSpec struct {
 // their session is split, is merged with an earlier session, or gets a new first row.
 type Sessions struct {
 	sortedGroups
-	spec         SessionsSpec
-	schema       *arrow.Schema
+	spec   SessionsSpec
+	schema *arrow.Schema
+	// Both have a sorted set for each group. An entry of rows is a time followed by the encoded row, and an entry of starts is only a time.
 	rows, starts *sortedRows
 	// ends has the last time of each group's first session. It is nil without a watermark.
 	ends *timers
 	// parts holds the state while it is divided by key for parallel steps, and is otherwise nil.
 	parts *Partitioned
 
+	// These fields collect the output until batch returns it.
 	out        [][]byte
 	outStarts  []arrow.Timestamp
 	outLasts   []arrow.Timestamp
@@ -56,7 +58,9 @@ func NewSessions(schema *arrow.Schema, spec SessionsSpec) (*Sessions, error) {
 	}
 	s := &Sessions{spec: spec, schema: pick(schema, shown)}
 	ordered := arrow.NewSchema(append(schema.Fields(), arrow.Field{Name: "order", Type: arrow.BinaryTypes.Binary}), nil)
-	if err := s.init(SortedInput{Schema: ordered, Keys: spec.Keys, Order: schema.NumFields(), Columns: spec.Columns}, SortedInput{Schema: schema}); err != nil {
+	rows := SortedInput{Schema: ordered, Keys: spec.Keys, Order: schema.NumFields(), Columns: spec.Columns}
+	starts := SortedInput{Schema: schema}
+	if err := s.init(rows, starts); err != nil {
 		return nil, err
 	}
 	s.rows, s.starts = s.inputs[0], s.inputs[1]
@@ -85,10 +89,11 @@ func (s *Sessions) Step(ctx context.Context, _ delta.Position, in []processors.B
 			return processors.Batch{}, err
 		}
 	}
-	defer s.endTick(true)
+	defer s.endTick(dropEmptyGroups)
 	return s.batch(), nil
 }
 
+// withOrder returns b with one more column: each row's time, in bytes that sort as the times do.
 func (s *Sessions) withOrder(b processors.Batch) processors.Batch {
 	if b.Len() == 0 {
 		return processors.Batch{}
@@ -125,6 +130,7 @@ func (s *Sessions) timeAt(set *sortedRows, n uint32) int64 {
 	return timeOf(s.key)
 }
 
+// startOf returns the last start of a session at or before t.
 func (s *Sessions) startOf(g uint32, t int64) int64 { return s.timeBefore(s.starts, g, t+1) }
 
 // startChange is a time that has become the start of a session, or has ceased to be a start. oldStart is the start of the session to which that
@@ -178,7 +184,7 @@ func (s *Sessions) update(g uint32, changes []change, emitter *rangeEmitter) err
 		}
 		err := emitter.ascend(s.rows.roots[g], AppendTime(nil, b.at), func(entry []byte, count int64) int {
 			if timeOf(entry) >= end {
-				return 0
+				return 0 // This ends the scan. Any other result is the size of the added output.
 			}
 			count = countUnchanged(entry, count, changes)
 			s.put(entry, b.oldStart, -count)
@@ -217,7 +223,7 @@ func (s *Sessions) Release(_ context.Context, size int) (_ processors.Batch, mor
 			size = s.closeFirstSession(g, end, size)
 		}
 	}
-	defer s.endTick(true)
+	defer s.endTick(dropEmptyGroups)
 	return s.batch(), more || size <= 0, nil
 }
 
@@ -230,8 +236,10 @@ func (s *Sessions) closeFirstSession(g uint32, end int64, size int) int {
 		if timeOf(entry) > end {
 			return false
 		}
-		if whole = size > 0; whole {
-			rows, size = append(rows, change{entry: entry, weight: -count}), size-len(entry)-rowOverheadBytes
+		whole = size > 0
+		if whole {
+			rows = append(rows, change{entry: entry, weight: -count})
+			size -= len(entry) + rowOverheadBytes
 		}
 		return whole
 	})
@@ -285,7 +293,7 @@ func (s *Sessions) batch() processors.Batch {
 
 // minOpenTime returns the least time that the last row of a session must have for the session to be still open at a watermark.
 func (s *Sessions) minOpenTime(watermark int64) int64 {
-	return max(watermark, Before+s.spec.Gap) - s.spec.Gap + 1
+	return max(watermark, Before+s.spec.Gap) - s.spec.Gap + 1 // max keeps the subtraction from overflowing.
 }
 
 // Due reports whether a watermark may close a session.

@@ -65,6 +65,7 @@ type change struct {
 	slot   uint32
 }
 
+// orderOf returns the sort key of an entry, and rowOf its encoded row.
 func orderOf(entry []byte) []byte { return entry[:binary.BigEndian.Uint32(entry[len(entry)-4:])] }
 
 func rowOf(entry []byte) []byte { return entry[len(orderOf(entry)) : len(entry)-4] }
@@ -84,7 +85,7 @@ func (s *sortedGroups) init(inputs ...SortedInput) (err error) {
 	return nil
 }
 
-// stage finds the touched groups and gathers the changes of each.
+// stage finds the touched groups, and orders the changes of each input by slot with a counting sort.
 func (s *sortedGroups) stage(in []processors.Batch) {
 	for i, b := range in {
 		for from := 0; from < b.Len(); from += chunkRows {
@@ -119,7 +120,8 @@ func (s *sortedGroups) stageChunk(r *sortedRows, b processors.Batch, from, to in
 		s.touch(g)
 		order, row := stringAt(orders, from+i), s.encoded.Row(i)
 		entry := append(append(r.scratch.take(len(order)+len(row)+4), order...), row...)
-		r.arrived = append(r.arrived, change{binary.BigEndian.AppendUint32(entry, uint32(len(order))), b.Weight(from + i), s.slots[g] - 1})
+		entry = binary.BigEndian.AppendUint32(entry, uint32(len(order)))
+		r.arrived = append(r.arrived, change{entry: entry, weight: b.Weight(from + i), slot: s.slots[g] - 1})
 	}
 }
 
@@ -175,6 +177,9 @@ func (s *sortedGroups) fetchGroup(key []byte) uint32 {
 	return id[0]
 }
 
+// These are the arguments of endTick.
+const dropEmptyGroups, keepEmptyGroups = true, false
+
 // endTick ends a tick, and updates the timers. With sweep it forgets the groups that have no rows.
 func (s *sortedGroups) endTick(sweep bool) {
 	s.groups.Touch(s.touched...)
@@ -188,7 +193,7 @@ func (s *sortedGroups) endTick(sweep bool) {
 	s.touched = s.touched[:0]
 	for _, r := range s.inputs {
 		r.arrived = r.arrived[:0]
-		if !r.scratch.reset() {
+		if !r.scratch.reset() { // The old changes point into the freed block, and would keep it alive.
 			r.arrived, r.staged = nil, nil
 		}
 	}
@@ -238,7 +243,7 @@ func (s *sortedGroups) Restore(in io.Reader) error {
 // afterRestore checks what was read, and drops the changes that a failed tick has gathered.
 func (s *sortedGroups) afterRestore(r *state.Reader) {
 	s.store.afterRestore()
-	s.endTick(false)
+	s.endTick(keepEmptyGroups)
 	for _, input := range s.inputs {
 		if len(input.roots) != s.groups.IDs() || slices.ContainsFunc(input.roots, func(root uint32) bool { return !input.rows.Valid(root) }) {
 			r.Fail("a group's rows are outside their set")
@@ -264,7 +269,8 @@ func (s *scratch) take(n int) []byte {
 
 // reset frees all bytes, and reports whether their memory is kept.
 func (s *scratch) reset() bool {
-	if s.block = s.block[:0]; cap(s.block) > maxKeptScratch {
+	s.block = s.block[:0]
+	if cap(s.block) > maxKeptScratch {
 		s.block = nil
 	}
 	return s.block != nil
@@ -276,12 +282,12 @@ func decodeRows(codec *state.Codec, rows [][]byte) arrow.Record {
 }
 
 // Sorting says in which order an operator should get the chunks of a large change of one input. In any other order, every chunk could
-// change the same results again. A row's place is its sort key in that order (see Places).
+// change the same results again. SortKeyEncoder computes a row's sort key in that order.
 type Sorting struct {
 	input SortedInput
 	// ByGroup says that the operator reads each touched group whole, so that the order within a group does not matter.
 	ByGroup bool
-	// Together says that a change of one row makes the operator compute all rows with the same sort key (place), so the changes of those
+	// Together says that a change of one row makes the operator compute all rows with the same sort key, so the changes of those
 	// rows belong in one chunk.
 	Together bool
 	// Causal says that the result of a row depends on no row with a later sort key.

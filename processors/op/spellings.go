@@ -49,6 +49,7 @@ func (s *spellings) choose(touched []uint32, shown []arenaSpan, arena *state.Are
 	}
 	replaced = map[uint32][]byte{}
 	for _, g := range touched {
+		// own ends up as the number of rows with the shown spelling, and least as the least of the other spellings.
 		own, least, found := rows(g), "", false
 		for spelling, count := range s.others[g] {
 			own -= count
@@ -61,6 +62,7 @@ func (s *spellings) choose(touched []uint32, shown []arenaSpan, arena *state.Are
 			continue
 		}
 		replaced[g] = slices.Clone(current)
+		// The two spellings change places: the old one is counted from now on, and the new one is not.
 		s.add(g, string(current), own)
 		s.add(g, least, -s.others[g][least])
 		arena.Remove(shown[g].ref, int(shown[g].length))
@@ -100,7 +102,9 @@ func (s *spellings) restore(r *state.Reader) (shown []arenaSpan) {
 	for range r.Uint(uint64(len(shown))) {
 		g := uint32(r.Uint(uint64(len(shown) - 1)))
 		for n := r.Uint(maxWords); n > 0 && r.Err() == nil; n-- {
-			s.add(g, string(r.Bytes(math.MaxInt32)), r.Int())
+			spelling := string(r.Bytes(math.MaxInt32))
+			count := r.Int()
+			s.add(g, spelling, count)
 		}
 	}
 	return shown

@@ -72,7 +72,7 @@ type groupedOperator interface {
 	clearGroups()
 }
 
-// store keeps the groups of an operator in memory or on disk, and finds those that are due.
+// store keeps the groups of an operator in memory or on disk, and finds those that are due. The embedded Cold has the groups on disk.
 type store struct {
 	state.Cold
 	operator groupedOperator
@@ -94,6 +94,8 @@ func (c *store) isByTime() bool {
 	return c.directory != nil || len(c.timers) > 0 && c.timers[0].ofKeys != nil
 }
 
+// attach opens the key ranges on disk of the groups and of their timers. If the groups are stored by time, the first timers share their
+// range. Groups that are already stored by key stay that way, so a directory is used only if there are none.
 func (c *store) attach(d Disk) {
 	c.Cold = d.Part(groupsPart)
 	if len(c.timers) > 0 && c.timers[0].followsWatermark && !c.Used() {
@@ -107,7 +109,7 @@ func (c *store) attach(d Disk) {
 		if i > 0 || !c.isByTime() {
 			t.cold = new(d.Part(firstTimersPart + i))
 		}
-		if t.cold.Used() {
+		if t.cold.Used() { // The earliest timer on disk is unknown, so the first search begins before all times.
 			t.next = AppendTime(nil, Before)
 		}
 	}
@@ -196,12 +198,13 @@ func (c *store) noteTaken(groups []uint32, taken *timers) {
 		}
 	}
 	if c.directory != nil {
-		c.directory.sweepBudget += sweptPerGroup * len(groups)
+		c.directory.sweepBudget += sweptPerGroup * len(groups) // The directory entries of these groups have become stale.
 	}
 	c.Commit()
 	c.updateTimers(groups)
 }
 
+// install adds a group to the operator from its key and its record b, and returns its id.
 func (c *store) install(key, b []byte) uint32 {
 	var id [1]uint32
 	c.operator.table().Upsert(c.keyBuffer.Set(key), id[:])
@@ -220,7 +223,7 @@ func (c *store) evict() {
 		c.Put(key, record)
 	}
 	for _, t := range c.timers {
-		if t.cold == &c.Cold {
+		if t.cold == &c.Cold { // The keys of the groups themselves serve as these timers.
 			continue
 		}
 		t.eachInOrder(groups, func(_ uint32, key []byte) {
@@ -250,7 +253,7 @@ func (c *store) sweepDirectory() {
 	next := c.timers[0].next
 	switch {
 	case c.directory == nil || c.directory.sweepBudget == 0:
-	case timeOf(next) == Never && !c.Any(next, nil):
+	case timeOf(next) == Never && !c.Any(next, nil): // No group is left on disk.
 		c.directory.Clear()
 		*c.directory = directory{Cold: c.directory.Cold}
 	default:
@@ -269,6 +272,7 @@ func (c *store) evictSingleGroup() {
 	c.updateTimers([]uint32{c.install(key, b)})
 }
 
+// clear ends an eviction: it commits the writes, and frees the groups in memory.
 func (c *store) clear() {
 	c.Commit()
 	c.operator.clearGroups()
@@ -307,6 +311,7 @@ func (c *store) replay(fitting func(groups []uint32) int, emit func(groups []uin
 	return c.replayEvicted(fitting, emit)
 }
 
+// replayEvicted is the part of replay that reads the groups on disk back into memory, replayGroups at a time.
 func (c *store) replayEvicted(fitting func(groups []uint32) int, emit func(groups []uint32, first bool) error) (err error) {
 	var keys state.Rows
 	// emitSome emits as many of the groups in keys as fit in one batch. It remembers the others by key, because an eviction during emit
@@ -361,6 +366,7 @@ func (r *recordReader) next(n int64) []byte {
 }
 
 // appendSpan appends the bytes that a span refers to in an arena. A span without bytes keeps its length, which its owner may use as a flag.
+// That length is written as a negative number.
 func appendSpan(dst []byte, arena *state.Arena, p arenaSpan) []byte {
 	if p.ref == 0 {
 		return binary.AppendVarint(dst, -1-int64(p.length))

@@ -10,6 +10,16 @@ import (
 	"github.com/miracledb/miracledb/processors"
 )
 
+// This file selects rows of Arrow arrays by their indexes. It works directly on the buffers of the arrays.
+
+// These are the indexes of an Arrow array's buffers. A string or binary array has offsets and bytes instead of values.
+const (
+	validityBuffer = 0
+	valuesBuffer   = 1
+	offsetsBuffer  = 1
+	bytesBuffer    = 2
+)
+
 // TakeRecord returns the rows of rec with the given indexes, in that order.
 func TakeRecord(rec arrow.Record, rows []int32) arrow.Record {
 	cols := make([]arrow.Array, rec.NumCols())
@@ -26,18 +36,19 @@ func Take(a arrow.Array, rows []int32) arrow.Array {
 	buffers := []*memory.Buffer{valid, nil}
 	switch t := a.DataType().(type) {
 	case *arrow.BooleanType:
-		buffers[1] = memory.NewBufferBytes(takeBits(d, rows))
+		buffers[valuesBuffer] = memory.NewBufferBytes(takeBits(d, rows))
 	case *arrow.StringType, *arrow.BinaryType:
 		ends, data := takeBytes(a, rows)
 		buffers = []*memory.Buffer{valid, ends, data}
 	case arrow.FixedWidthDataType:
-		buffers[1] = memory.NewBufferBytes(takeFixed(d, t.BitWidth()/8, rows))
+		buffers[valuesBuffer] = memory.NewBufferBytes(takeFixed(d, t.BitWidth()/8, rows))
 	}
 	out := array.NewData(a.DataType(), len(rows), buffers, nil, nulls, 0)
 	defer out.Release()
 	return array.MakeFromData(out)
 }
 
+// takeNulls returns the validity bitmap of the selected rows, or nil if none is null, and the number of nulls.
 func takeNulls(a arrow.Array, rows []int32) (*memory.Buffer, int) {
 	var bits []byte
 	nulls := 0
@@ -69,7 +80,7 @@ func bytesOf(d arrow.ArrayData, i int) []byte {
 }
 
 func takeBits(d arrow.ArrayData, rows []int32) []byte {
-	src, from := bytesOf(d, 1), d.Offset()
+	src, from := bytesOf(d, valuesBuffer), d.Offset()
 	out := make([]byte, (len(rows)+7)/8)
 	for i, r := range rows {
 		if r >= 0 && bitutil.BitIsSet(src, from+int(r)) {
@@ -80,7 +91,7 @@ func takeBits(d arrow.ArrayData, rows []int32) []byte {
 }
 
 func takeFixed(d arrow.ArrayData, w int, rows []int32) []byte {
-	src := bytesOf(d, 1)
+	src := bytesOf(d, valuesBuffer)
 	out := make([]byte, len(rows)*w)
 	switch w {
 	case 8:
@@ -113,8 +124,8 @@ func takeBytes(a arrow.Array, rows []int32) (ends, data *memory.Buffer) {
 	offsets := make([]int32, len(rows)+1)
 	var out []byte
 	if d.Len() > 0 {
-		src := bytesOf(d, 2)
-		places := arrow.Int32Traits.CastFromBytes(bytesOf(d, 1))[d.Offset():]
+		src := bytesOf(d, bytesBuffer)
+		places := arrow.Int32Traits.CastFromBytes(bytesOf(d, offsetsBuffer))[d.Offset():]
 		size := 0
 		for _, r := range rows {
 			if r >= 0 {

@@ -20,12 +20,12 @@ type ThresholdSpec struct {
 	// Order is a binary column that orders the rows; Columns are put out.
 	Order   int
 	Columns []int
-	// LimitKeyAt returns the sort key that divides the rows when the clock is at now. The rows at or above the limit key pass the filter, or with Below
-	// the rows below it.
+	// LimitKeyAt returns the limit key, which is the sort key that divides the rows, when the clock is at now. The rows at or above it pass
+	// the filter, or with Below the rows below it.
 	LimitKeyAt func(now int64) ([]byte, error)
 	Below      bool
-	// LimitKeyOf replaces LimitKeyAt if the second input is a subquery rather than the clock. It returns the limit key for that input's row. None is the limit key
-	// while that input has no row.
+	// LimitKeyOf replaces LimitKeyAt if the second input is a subquery rather than the clock. It returns the limit key for that input's row.
+	// None is the limit key while that input has no row.
 	LimitKeyOf func(rec arrow.Record, i int) []byte
 	None       []byte
 	// Rising promises that the dividing sort key never moves down, so the rows below it are not kept.
@@ -42,7 +42,7 @@ type Threshold struct {
 	spec     ThresholdSpec
 	codec    *state.Codec
 	limitKey []byte
-	rows     state.Ordered // entries as those of sortedRows
+	rows     state.Ordered // each entry is a row's sort key, the encoded row, and the length of the sort key in 4 bytes
 	root     uint32
 	disk     Disk
 	// floor is the last result of ThresholdSpec.Floor. After a Restore it is nil until the clock moves, so all rows are kept until then.
@@ -104,7 +104,8 @@ func (t *Threshold) Step(ctx context.Context, _ delta.Position, in []processors.
 				out.add(t.encoded.Row(i), b.Weight(i))
 			}
 			if t.mustStore(order) {
-				t.entry = binary.BigEndian.AppendUint32(append(append(t.entry[:0], order...), t.encoded.Row(i)...), uint32(len(order)))
+				t.entry = append(append(t.entry[:0], order...), t.encoded.Row(i)...)
+				t.entry = binary.BigEndian.AppendUint32(t.entry, uint32(len(order)))
 				t.root = t.rows.Add(t.root, t.entry, b.Weight(i))
 			}
 		}
@@ -236,7 +237,7 @@ func (t *Threshold) move(meter processors.Meter, out *weightedRows, size int) (m
 	} else {
 		t.pendingMove = nil
 		t.dropBelowFloor(meter)
-		t.rows.OpenAround(t.root, t.limitKey) // Due can then answer without a step.
+		t.rows.OpenAround(t.root, t.limitKey) // This reads the rows around the limit key from disk, which Due cannot do itself.
 	}
 	return more
 }
@@ -254,7 +255,8 @@ func (t *Threshold) dropPassed(stored []change) {
 // limit would fall, as at a change of the clocks, and remain if no step ran during that fall, as when the server was stopped.
 func (t *Threshold) dropBelowFloor(meter processors.Meter) {
 	const rowsAtOnce = 64
-	for taken := meter.Taken(); t.floor != nil; meter.Reset(taken) {
+	taken := meter.Taken()
+	for t.floor != nil {
 		var passed []change
 		for entry, count := range t.rows.Scan(t.root, nil) {
 			if t.mustStore(orderOf(entry)) || len(passed) == rowsAtOnce {
@@ -266,6 +268,7 @@ func (t *Threshold) dropBelowFloor(meter processors.Meter) {
 			return
 		}
 		t.dropPassed(passed)
+		meter.Reset(taken)
 	}
 }
 
@@ -286,7 +289,7 @@ func (t *Threshold) Attach(d Disk) {
 	t.rows.Attach(d.pages)
 }
 
-// Evict implements Evictor.
+// Evict implements Evictor. AppendSet writes most rows of a large set to disk, and returns the rest, from which the set is built again.
 func (t *Threshold) Evict() {
 	kept := t.rows.AppendSet(nil, t.root)
 	t.disk.Commit()
@@ -309,7 +312,8 @@ func (t *Threshold) Checkpoint(out io.Writer) error {
 // Restore implements processors.Stateful.
 func (t *Threshold) Restore(in io.Reader) error {
 	r := state.NewReader(in)
-	t.limitKey, t.root = r.Bytes(int(limit.GiB)), uint32(r.Uint(state.None))
+	t.limitKey = r.Bytes(int(limit.GiB))
+	t.root = uint32(r.Uint(math.MaxUint32))
 	t.rows.Restore(r)
 	if !t.rows.Valid(t.root) {
 		r.Fail("a threshold's rows are outside their set")

@@ -49,7 +49,7 @@ func (x *timeIndex) remove(g uint32) {
 	}
 	l := x.links[g]
 	x.links[l.previous].next, x.links[l.next].previous = l.next, l.previous
-	if l.isFirst {
+	if l.isFirst { // The time's count becomes the next group's id plus 1, or 0 if the ring is empty, which removes the time.
 		change := -int64(g) - 1
 		if l.next != g {
 			x.links[l.next].isFirst = true
@@ -62,7 +62,7 @@ func (x *timeIndex) remove(g uint32) {
 
 // memory is what the index takes; x may be nil.
 func (x *timeIndex) memory() int64 {
-	const groupBytes = 8 + 12
+	const groupBytes = 8 + 12 // a time and a ringLink
 	if x == nil {
 		return 0
 	}

@@ -65,6 +65,7 @@ func (c *store) addTimers(t timers) *timers {
 	return &t
 }
 
+// withTimes returns the keys that timers have on disk: each time, followed by the key of its group.
 func withTimes(times []int64, keys [][]byte) [][]byte {
 	out := make([][]byte, len(keys))
 	var block scratch
@@ -94,7 +95,7 @@ func (t *timers) update(groups []uint32) {
 	for _, g := range groups {
 		if !t.store.operator.table().Has(g) {
 			t.index.remove(g)
-		} else if t.ofKeys == nil || !t.index.has(g) {
+		} else if t.ofKeys == nil || !t.index.has(g) { // A time that follows from the key never changes.
 			changed = append(changed, g)
 		}
 	}
@@ -147,7 +148,7 @@ func (t *timers) load(from []byte, to int64, size int) []byte {
 		var keys [][]byte
 		from = t.cold.TakeRange(from, AppendTime(nil, to), func(key, record []byte) bool {
 			size -= dueGroupBytes + len(key) + len(record)
-			if t.cold == &c.Cold {
+			if t.cold == &c.Cold { // The groups are stored under their timers' keys, so this record is the group itself.
 				groups = append(groups, c.install(key[timeBytes:], record))
 			} else {
 				keys = append(keys, slices.Clone(key[timeBytes:]))
@@ -190,7 +191,7 @@ func (t *timers) dueBetween(from, to int64) []uint32 {
 
 // hasDue reports whether a group may be due in [from, to). It moves nothing into memory, so it may be called between steps.
 func (t *timers) hasDue(from, to int64) bool {
-	if t.index == nil && t.ofKeys == nil { // ofGroup may read pages
+	if t.index == nil && t.ofKeys == nil { // Building the index would call ofGroup, which may read from disk.
 		return true
 	}
 	return len(t.inMemory(from, to, 1)) > 0 || t.hasEvicted(from, to)
@@ -210,6 +211,7 @@ const dueGroupBytes = 128
 // further groups may be due before the given time.
 func (t *timers) earliestDue(before int64, size int) (groups []uint32, until int64, more bool) {
 	most := max(size/dueGroupBytes, 1)
+	// Groups in memory count only up to the first timer on disk. One more group than fits shows where this call must stop.
 	groups = t.inMemory(Before, min(before, timeOf(t.next)), most+1)
 	if len(groups) <= most && timeOf(t.next) < before {
 		t.next = t.load(t.next, before, size)

@@ -48,7 +48,7 @@ type TopKSpec struct {
 
 // TopK maintains the first rows of each group in an order, for LIMIT, DISTINCT ON and row_number() <= k. It stores each group's output as a
 // list, and emits the difference between the old and the new list. For a long output it stores only where the output begins and ends among
-// the group's sorted rows (longtop.go).
+// the group's sorted rows (longtop.go). An entry is a stored row: its sort key, which orderOf returns, followed by the encoded row.
 type TopK struct {
 	sortedGroups
 	spec    TopKSpec
@@ -57,9 +57,9 @@ type TopK struct {
 	emitted []arenaSpan // by group: what was put out; for each entry its uvarint length, itself and its uvarint count
 	bytes   state.Arena
 
-	old, now            leadingRows
-	retracted, inserted []rankedRow
-	list                []byte
+	old, now            leadingRows // the output of the current group before and after the step
+	retracted, inserted []rankedRow // the step's output so far
+	list                []byte      // a buffer for an element of emitted
 	// copies has the rows that put has added to retracted and inserted, and copiedBytes is their size.
 	copies      scratch
 	copiedBytes int
@@ -78,7 +78,8 @@ type rankedRow struct {
 
 // leadingRows collects the first rows of a group from its entries in order.
 type leadingRows struct {
-	list             []rankedRow
+	list []rankedRow
+	// skip is what is left of the OFFSET, rows counts the rows in list, and rank is that of the last entry.
 	skip, rows, rank int64
 	// bytesLeft is how many more bytes the rows may take. If it is negative, the list is incomplete.
 	bytesLeft int64
@@ -95,7 +96,7 @@ func (l *leadingRows) add(spec *TopKSpec, entry []byte, count int64) bool {
 	switch {
 	case spec.Ranking == RowNumber:
 		l.rank, count = l.rows+1, min(count, spec.Limit-l.rows)
-	case len(l.list) > 0 && bytes.Equal(orderOf(entry), orderOf(l.list[len(l.list)-1].entry)):
+	case len(l.list) > 0 && bytes.Equal(orderOf(entry), orderOf(l.list[len(l.list)-1].entry)): // A tie keeps the rank.
 	case spec.Ranking == Rank:
 		l.rank = l.rows + 1
 	default:
@@ -163,7 +164,7 @@ func (t *TopK) Step(ctx context.Context, _ delta.Position, batches []processors.
 		}
 	}
 	out := t.takeOutput()
-	t.endTick(!t.spec.AppendOnly)
+	t.endTick(!t.spec.AppendOnly) // An append-only group with a list has its rows only there, so it would be deleted as empty.
 	return out, nil
 }
 
@@ -194,7 +195,7 @@ func (t *TopK) stepList(g uint32, changes []change) bool {
 	if fits && t.diff() {
 		t.storeTopRows(g)
 	}
-	if !fits && !t.spec.AppendOnly {
+	if !fits && !t.spec.AppendOnly { // The changes are undone, because stepLong applies them itself.
 		for _, c := range changes {
 			in.roots[g] = in.rows.Add(in.roots[g], c.entry, -c.weight)
 		}
@@ -228,7 +229,9 @@ func (t *TopK) loadTopRows(g uint32) {
 	if e.ref == 0 {
 		return
 	}
-	for b := append(t.inputs[0].scratch.take(int(e.length)), t.bytes.At(e.ref, int(e.length))...); len(b) > 0; {
+	// The list is copied, because the step's output still refers to its entries after storeList has freed it.
+	b := append(t.inputs[0].scratch.take(int(e.length)), t.bytes.At(e.ref, int(e.length))...)
+	for len(b) > 0 {
 		length, n := binary.Uvarint(b)
 		end := n + int(length)
 		count, m := binary.Uvarint(b[end:])
@@ -355,7 +358,7 @@ func (t *TopK) Restore(in io.Reader) error {
 	t.groups.Restore(r)
 	t.inputs[0].roots = state.ReadWords[uint32](r, maxWords)
 	t.emitted = readSpans(r)
-	if n := t.groups.IDs(); len(t.emitted) == n+1 {
+	if n := t.groups.IDs(); len(t.emitted) == n+1 { // Checkpoint has added the extra entry.
 		t.emitted = t.emitted[:n]
 	}
 	t.inputs[0].rows.Restore(r)
