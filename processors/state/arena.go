@@ -2,6 +2,7 @@ package state
 
 import (
 	"encoding/binary"
+	"math"
 	"math/bits"
 
 	"github.com/miracledb/miracledb/internal/errs"
@@ -32,7 +33,7 @@ type Arena struct {
 	// current is the index of the chunk that is being filled, and used is the number of its bytes in use.
 	current, used int
 	free          [sizeClasses]Ref
-	live          int64
+	live          int64 // the bytes reserved for the strings that are not freed
 }
 
 // sizeClass returns the free list and the reserved bytes of a string of n bytes.
@@ -149,15 +150,21 @@ func (a *Arena) Checkpoint(w *Writer) {
 	}
 }
 
+// Restore takes a size above these bounds for damage: that of one byte string in a checkpoint, and that of all strings of an Arena.
+const maxStoredBytes, maxLiveBytes = 1 << 40, 1 << 50
+
 // Restore reads what Checkpoint wrote.
 func (a *Arena) Restore(r *Reader) {
-	*a = Arena{current: int(r.Uint(maxChunks)), used: int(r.Uint(1 << 40)), live: int64(r.Uint(1 << 50))}
+	*a = Arena{}
+	a.current = int(r.Uint(maxChunks))
+	a.used = int(r.Uint(maxStoredBytes))
+	a.live = int64(r.Uint(maxLiveBytes))
 	for i := range a.free {
-		a.free[i] = Ref(r.Uint(1<<32 - 1))
+		a.free[i] = Ref(r.Uint(math.MaxUint32))
 	}
 	n := int(r.Uint(maxChunks))
 	for range n {
-		size := int(r.Uint(1 << 40))
+		size := int(r.Uint(maxStoredBytes))
 		c := r.Bytes(size)
 		if r.Err() != nil {
 			return

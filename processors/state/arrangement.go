@@ -25,7 +25,7 @@ type Arrangement struct {
 
 	keyIDs []uint32
 
-	cold    Cold
+	cold    Cold  // the entries that were evicted to disk
 	fetched Table // the keys that were read back from disk; cold has no entry of them, unless they are in largeKeys
 	// largeKeys has the keys with too many evicted entries to read at once (see Probe).
 	largeKeys map[string]bool
@@ -115,7 +115,7 @@ func (a *Arrangement) Degree(e uint32) int64 { return a.degrees[e] }
 // SetDegree sets the value that Degree returns for entry e.
 func (a *Arrangement) SetDegree(e uint32, d int64) {
 	a.degrees[e] = d
-	a.rows.Touch(e)
+	a.rows.Touch(e) // The next incremental checkpoint must include the entry.
 }
 
 // Sweep removes the entries that were left with weight zero.

@@ -78,7 +78,7 @@ func newField(t arrow.DataType) (field, error) {
 		return field{width: 8, float: 8}, nil
 	case *arrow.StringType, *arrow.BinaryType:
 		return field{}, nil
-	case *arrow.DictionaryType: // its width is that of the index
+	case *arrow.DictionaryType: // It would pass for fixed-width, but only its indexes are, so it is refused.
 	case arrow.FixedWidthDataType:
 		return field{width: dt.BitWidth() / 8}, nil
 	}
@@ -105,13 +105,16 @@ func (c *Codec) Encode(cols []arrow.Array, from, to int, dst *Rows) {
 	}
 }
 
+// These are the indexes of an Arrow array's buffers. A String or Binary array has offsets and bytes instead of values.
+const valuesBuffer, offsetsBuffer, bytesBuffer = 1, 1, 2
+
 // valueOffsets are the offsets of a String or Binary column, from its first row.
 func valueOffsets(a arrow.Array) []int32 {
 	d := a.Data()
-	if d.Buffers()[1] == nil || d.Len() == 0 {
+	if d.Buffers()[offsetsBuffer] == nil || d.Len() == 0 {
 		return make([]int32, d.Len()+1)
 	}
-	return arrow.Int32Traits.CastFromBytes(d.Buffers()[1].Bytes())[d.Offset() : d.Offset()+d.Len()+1]
+	return arrow.Int32Traits.CastFromBytes(d.Buffers()[offsetsBuffer].Bytes())[d.Offset() : d.Offset()+d.Len()+1]
 }
 
 func bufferBytes(a arrow.Array, i int) []byte {
@@ -134,11 +137,11 @@ func (c *Codec) encodeNulls(i int, a arrow.Array, from int, dst *Rows) {
 }
 
 // encode writes a fixed-width column.
-func (f *field) encode(a arrow.Array, from, n int, dst *Rows, keys bool) {
+func (f *field) encode(a arrow.Array, from, n int, dst *Rows, normalizesFloats bool) {
 	data, offsets, at := dst.Data, dst.Offsets[:n], uint32(f.at)
 	nulls := a.NullN() > 0
 	from += a.Data().Offset()
-	src := bufferBytes(a, 1)
+	src := bufferBytes(a, valuesBuffer)
 	switch {
 	case f.bool:
 		for i, o := range offsets {
@@ -163,7 +166,7 @@ func (f *field) encode(a arrow.Array, from, n int, dst *Rows, keys bool) {
 			copy(data[o+at:], src[(from+i)*w:(from+i+1)*w])
 		}
 	}
-	if keys && f.float > 0 {
+	if normalizesFloats && f.float > 0 {
 		f.normalizeFloats(data, offsets)
 	}
 	if nulls {
@@ -214,7 +217,7 @@ func (c *Codec) encodeVarying(cols []arrow.Array, from, n int, dst *Rows) {
 	columns, most := make([]varyingColumn, 0, 4), n*c.fixedSize+shortValue
 	for _, v := range c.varying {
 		ends := valueOffsets(cols[v])[from:][:n+1]
-		column := varyingColumn{ends: ends, bytes: bufferBytes(cols[v], 2)[:ends[n]]}
+		column := varyingColumn{ends: ends, bytes: bufferBytes(cols[v], bytesBuffer)[:ends[n]]}
 		if cols[v].NullN() > 0 {
 			column.nullable = cols[v]
 		}
@@ -278,7 +281,7 @@ func (c *Codec) DecodeRows(rows [][]byte) []arrow.Array {
 		}
 	}
 	cols := make([]arrow.Array, len(c.fields))
-	cursors := make([]int, 0)
+	cursors := make([]int, 0) // by row: the offset of its next column without a fixed width
 	if len(c.varying) > 0 {
 		cursors = make([]int, n)
 		for i := range cursors {
@@ -357,7 +360,8 @@ func (f *field) decode(rows [][]byte) []byte {
 	return b
 }
 
-// decodeVarying reads the lengths first, so that the bytes are allocated once.
+// decodeVarying builds a String or Binary column from the value at each row's cursor, and advances the cursors. It reads the lengths first,
+// so that the bytes are allocated once.
 func decodeVarying(rows [][]byte, cursors []int) (ends, data *memory.Buffer) {
 	offsets := make([]int32, len(rows)+1)
 	size := 0

@@ -56,7 +56,7 @@ type Cold struct {
 }
 
 // PartPrefix is the number of leading bytes that the Backing's keys of one Part share.
-const PartPrefix = 4 + 2
+const PartPrefix = 4 + 2 // the operator's index and the part's number
 
 // GroupedParts is the first of 256 part numbers for the sides of joins. All counters of one join key are read together, so the Backing's
 // Bloom filters hold that key without the names of its counters.
@@ -65,7 +65,7 @@ const GroupedParts = 0xe000
 // GroupPrefix returns the length of the prefix that all evicted rows of one join key share, given the full key of such a row. It returns 0
 // for a key outside the GroupedParts.
 func GroupPrefix(full []byte) int {
-	if len(full) <= PartPrefix || full[PartPrefix-2] != GroupedParts>>8 {
+	if len(full) <= PartPrefix || full[PartPrefix-2] != GroupedParts>>8 { // That is the high byte of the part's number.
 		return 0
 	}
 	length, n := binary.Uvarint(full[PartPrefix:])
@@ -75,7 +75,8 @@ func GroupPrefix(full []byte) int {
 	return PartPrefix + n + int(length)
 }
 
-// NewCold returns the evicted state of the operator with an index in its circuit.
+// NewCold returns the evicted state of the operator with an index in its circuit. large is the result of Large, and take is called with
+// the size of whatever is read back into memory.
 func NewCold(b Backing, operator, large int, take func(bytes int) error) Cold {
 	return Cold{backing: b, takeMemory: take, largeKeyBytes: large, prefix: binary.BigEndian.AppendUint32(nil, uint32(operator))}
 }
@@ -158,7 +159,7 @@ func (c *Cold) Delete(key []byte) { must(c.backing.Delete(c.fullKey(key))) }
 func (c *Cold) Add(key, name []byte, a, b int64) {
 	full := c.counterKey(key, name)
 	c.used = true
-	if a < 0 { // a counter that reaches zero must go
+	if a < 0 { // A counter whose first sum reaches zero is deleted, which only a read can tell.
 		value, err := c.backing.Get(full)
 		must(err)
 		if stored, _ := sumsOf(value); stored+a == 0 {
@@ -194,7 +195,7 @@ func (c *Cold) DeleteRange(from, to []byte) {
 	c.Commit()
 }
 
-// Take is Find that removes the records.
+// Take removes and yields the records of those keys that exist.
 func (c *Cold) Take(keys [][]byte, yield func(key, record []byte)) {
 	c.Find(keys, func(key, record []byte) {
 		c.chargeMemory(len(key) + len(record))

@@ -73,7 +73,7 @@ func (a *Arrangement) fetch(keys *Rows, ids []uint32) {
 			in.add(c)
 			return true
 		})
-		ranges = ranges[done:]
+		ranges = ranges[done:] // A large key ends the scan, and another scan continues after that key.
 	}
 	a.cold.Commit()
 }
@@ -93,15 +93,17 @@ type loader struct {
 }
 
 func (l *loader) add(c storedCounter) {
-	if c.a == 0 {
+	weight, weightTimesDegree := c.a, c.b
+	if weight == 0 {
 		return
 	}
 	var entry [1]uint32
 	l.buffer = appendPrefixed(l.buffer[:0], c.name)
-	l.to.Update(l.key.Set(c.key), l.row.Set(l.buffer), []int64{c.a}, entry[:])
-	l.to.degrees[entry[0]] = c.b / c.a
+	l.to.Update(l.key.Set(c.key), l.row.Set(l.buffer), []int64{weight}, entry[:])
+	l.to.degrees[entry[0]] = weightTimesDegree / weight
 }
 
+// appendPrefixed appends a row after RowPrefix bytes of room for its key's id.
 func appendPrefixed(dst, row []byte) []byte {
 	return append(binary.LittleEndian.AppendUint32(dst, 0), row...)
 }
@@ -130,6 +132,7 @@ func (a *Arrangement) Probe(keys *Rows, ids []uint32) (large [][]byte) {
 		if id == None {
 			continue
 		}
+		// EachBlock reads only the disk, so the key's entries in memory move there.
 		a.write(id, nil)
 		for e := a.First(id); e != None; e = a.Next(e) {
 			a.Drop(e)
@@ -182,6 +185,7 @@ func (a *Arrangement) FilterEvicted(cursor []byte, most int, keep func(keys, row
 			next = slices.Clone(c.fullKey[len(a.cold.prefix):])
 			return false
 		}
+		// The slices of c are borrowed. One copy holds the full key, which contains the join key, and then the row.
 		both := appendPrefixed(append(make([]byte, 0, len(c.fullKey)+RowPrefix+len(c.name)), c.fullKey...), c.name)
 		keyEnd := len(c.fullKey) - len(c.name)
 		stored = append(stored, both[:len(c.fullKey)])

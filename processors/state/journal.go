@@ -96,7 +96,8 @@ func (r Records) update(room int) int {
 	j := r.journal
 	var record []byte
 	for i := range j.changed {
-		for word := &j.changed[i]; *word != 0 && room >= 0; *word &= *word - 1 {
+		word := &j.changed[i]
+		for *word != 0 && room >= 0 {
 			id, before := uint32(64*i+bits.TrailingZeros64(*word)), len(j.entries)
 			if r.Has(id) {
 				var fits bool
@@ -109,6 +110,7 @@ func (r Records) update(room int) int {
 			}
 			j.count++
 			room -= len(j.entries) - before + entryCost
+			*word &= *word - 1 // This clears the lowest set bit, which is that of id.
 		}
 	}
 	return room
@@ -134,7 +136,7 @@ func (all Journals) Checkpoint(w *Writer) {
 func (all Journals) Restore(in *Reader) error {
 	journals := make([][]byte, len(all))
 	for i := range all {
-		journals[i] = in.Bytes(1 << 40)
+		journals[i] = in.Bytes(maxStoredBytes)
 	}
 	if err := in.Close(); err != nil {
 		return err
@@ -192,6 +194,7 @@ func (r Records) apply(entries []byte) error {
 	var last []int // by id: where its last entry begins, plus 1
 	for rest := entries; len(rest) > 0; {
 		e, next := decodeJournalEntry(rest)
+		// Each id beyond the image has an entry of its own, so the length of the journal bounds the ids.
 		if next == nil || e.id >= uint64(min(r.IDs()+len(entries), maxIDs)) {
 			return errs.New(errs.Corrupt, "checkpoint: an entry of a journal is malformed")
 		}

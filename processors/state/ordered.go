@@ -10,7 +10,10 @@ import (
 // empty. The zero Ordered is empty and ready.
 //
 // Each multiset is a treap whose priorities are a hash of the node's index: expected depth is logarithmic, and the same calls give the same
-// tree. A string's first eight bytes are stored in its node, so numbers need no arena. Parts of a multiset may be on disk: see paging.go.
+// tree. A string's first eight bytes are stored in its node, so numbers need no arena.
+//
+// Runs of a large multiset may be on disk, as pages (paging.go). A page is represented by one node, its stub, which has the page's first key.
+// loadPage replaces a stub by its page, and OpenAround loads the pages that may contain a key.
 type Ordered struct {
 	nodes []node // 0 is unused
 	free  []uint32
@@ -38,6 +41,7 @@ func prefixOf(key []byte) uint64 {
 	return binary.BigEndian.Uint64(b[:])
 }
 
+// priority hashes a node's index. A node of the treap has a higher priority than its children.
 func priority(n uint32) uint32 {
 	x := uint64(n) * 0x9e3779b97f4a7c15
 	return uint32((x ^ x>>29) * 0xbf58476d1ce4e5b9 >> 32)
@@ -215,6 +219,7 @@ func (o *Ordered) First(root uint32, dst []byte) (key []byte, ok bool) {
 
 // Last appends the greatest key with a positive count to dst.
 func (o *Ordered) Last(root uint32, dst []byte) (key []byte, ok bool) {
+	// Usually the answer is the rightmost node. The traversal below is for a stub or a negative count there.
 	for t := root; t != 0; t = o.nodes[t].right {
 		if o.nodes[t].right == 0 && o.nodes[t].count > 0 {
 			return o.AppendKey(dst, t), true
@@ -296,7 +301,7 @@ func (o *Ordered) descend(t uint32, f func(n uint32, count int64) bool) bool {
 // descendAt visits a node and its left subtree.
 func (o *Ordered) descendAt(t uint32, f func(n uint32, count int64) bool) bool {
 	for o.isStub(t) {
-		if !o.descend(o.loadPage(t), f) {
+		if !o.descend(o.loadPage(t), f) { // The page's other entries are greater than t, so they come first.
 			return false
 		}
 	}
@@ -333,9 +338,13 @@ func (o *Ordered) Restore(r *Reader) {
 	*o = Ordered{live: int(r.Uint(maxIDs)), pages: o.pages}
 	n := int(r.Uint(maxIDs))
 	for range n {
-		x := node{prefix: uint64(r.Int()), count: r.Int()}
-		children, place := uint64(r.Int()), uint64(r.Int())
-		x.left, x.right, x.rest, x.length = uint32(children>>32), uint32(children), Ref(place>>32), uint32(place)
+		var x node
+		x.prefix = uint64(r.Int())
+		x.count = r.Int()
+		children := uint64(r.Int())
+		x.left, x.right = uint32(children>>32), uint32(children)
+		place := uint64(r.Int())
+		x.rest, x.length = Ref(place>>32), uint32(place)
 		if r.Err() != nil {
 			return
 		}

@@ -84,7 +84,7 @@ func (p *Pages) read(stub int64) []byte {
 	return page
 }
 
-// take is read that deletes the page.
+// take reads a page and deletes it.
 func (p *Pages) take(stub int64) []byte {
 	page := p.read(stub)
 	p.cold.Delete(pageKey(stub))
@@ -140,6 +140,7 @@ func (p *Pages) pack(entries []byte, level int) (packed []byte, left int) {
 			ends = append(ends, end)
 			continue
 		}
+		// A stub that is already at this level or above ends the run. As a run of its own, it is kept unchanged.
 		endRun()
 		ends = append(ends, end)
 		endRun()
@@ -172,7 +173,7 @@ func (o *Ordered) AppendSet(dst []byte, root uint32) []byte {
 	// The lowest pages of a very large multiset are written during the traversal, so that the multiset is not in memory twice.
 	const unpackedPages = 256
 	start, count := len(dst), 0
-	unpacked, packedCount := start, 0
+	unpacked, packedCount := start, 0 // The first packedCount entries, which end at dst[unpacked], have been packed.
 	o.each(root, func(n uint32) {
 		dst = o.AppendKey(appendEntryHead(dst, o.nodes[n].count, o.KeyLen(n)), n)
 		count++

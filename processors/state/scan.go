@@ -69,12 +69,13 @@ func (s *scan) visitNode(n uint32) bool {
 
 // visit yields an entry, or all entries of its page if it is a stub.
 func (s *scan) visit(key []byte, count int64) bool {
-	if count >= stubsBelow || s.pages == nil {
+	if count >= stubsBelow || s.pages == nil { // It is not a stub.
 		return count <= 0 || s.yield(key, count)
 	}
 	entries := make([][]byte, 0, 8*pageEntries)
-	for rest := s.pages.read(count); len(rest) > 0; _, _, rest = decodeEntry(rest) {
+	for rest := s.pages.read(count); len(rest) > 0; {
 		entries = append(entries, rest)
+		_, _, rest = decodeEntry(rest)
 	}
 	if s.isBackwards {
 		slices.Reverse(entries)

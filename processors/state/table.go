@@ -272,6 +272,7 @@ func (t *Table) Delete(id uint32) {
 	for uint32(t.slots[at]) != id+1 {
 		at = (at + 1) & mask
 	}
+	// A later key moves into the emptied slot if the search for it, which starts at its home, would otherwise end there.
 	for next := (at + 1) & mask; t.slots[next] != 0; next = (next + 1) & mask {
 		home := uint32(t.slots[next]>>32) & mask
 		if (next-home)&mask >= (next-at)&mask {
@@ -298,7 +299,8 @@ func (t *Table) Checkpoint(w *Writer) {
 
 // Restore reads what Checkpoint wrote, and checks that every reference in it is within bounds.
 func (t *Table) Restore(r *Reader) {
-	*t = Table{slots: ReadWords[uint64](r, 1<<33)}
+	const maxSlots = 1 << 33 // enough for maxIDs keys
+	*t = Table{slots: ReadWords[uint64](r, maxSlots)}
 	t.entries = r.Bytes(maxIDs * entrySize)
 	t.free = ReadWords[uint32](r, maxIDs)
 	t.arena.Restore(r)
