@@ -135,8 +135,11 @@ func (a *accumulator) spill(open func() Tally) error {
 	return err
 }
 
+// anySign makes accumulator.each yield both insertions and retractions.
+const anySign = 0
+
 // each passes the net change to yield in chunks, which are valid only during the call. It selects the rows whose weight has the given sign,
-// or all rows if sign is 0. A chunk has about size bytes, or accumulatedRows rows if size is 0. Without sort keys, the rows of an
+// or all rows for anySign. A chunk has about size bytes, or accumulatedRows rows if size is 0. Without sort keys, the rows of an
 // accumulator that has never spilled or lost a row are in the order of their arrival.
 func (a *accumulator) each(sign int64, size limit.Bytes, yield func(processors.Batch) error) error {
 	var c chunk
@@ -170,7 +173,7 @@ func (a *accumulator) each(sign int64, size limit.Bytes, yield func(processors.B
 	var err error
 	if a.spilled == nil {
 		err = a.eachInMemory(take)
-	} else if err = a.spill(nil); err == nil {
+	} else if err = a.spill(nil); err == nil { // The Tally is already open, and takes the rest of the rows.
 		err = a.spilled.Each(take)
 	}
 	if err != nil || len(c.ends) == 0 {

@@ -109,7 +109,7 @@ func (c *Circuit) Restore(in io.Reader) error {
 	if err != nil {
 		return err
 	}
-	c.broken = errs.New(errs.Unavailable, "the circuit is half restored")
+	c.broken = errs.New(errs.Unavailable, "the circuit is half restored") // This stays set if an operator cannot be read.
 	for i, n := range c.nodes {
 		if _, ok := n.operator.(processors.Stateful); ok {
 			c.nodes[i].stepping = false

@@ -37,7 +37,7 @@ type node struct {
 	key                 *key                // the primary key of an input's relation, or nil
 	width               rowWidth            // the width of an input's rows after its maps
 	inputs              []Wire
-	readers             int
+	readers             int // how often its output is an input of a node, plus 1 for the circuit's output
 	label               string
 	rows                int64       // the number of rows emitted in all steps
 	usage               Usage       // the time taken in all steps
@@ -46,7 +46,7 @@ type node struct {
 	usesDisk            bool        // it has a store on disk, and may have evicted state there
 	diskBytesRead       int         // the bytes that it has read from disk
 	memoryAfterEviction limit.Bytes // what stayed in memory at the last eviction
-	saver               op.Saver
+	saver               op.Saver    // writes its checkpoints incrementally
 	// firstRow is the index of the first row being processed, while the operator takes a batch of input a few rows at a time: see
 	// stepInSlices.
 	firstRow int
@@ -103,16 +103,16 @@ type Circuit struct {
 	schema       *arrow.Schema
 	planHash     uint64
 	position     delta.Position
-	broken       error
+	broken       error // the failure after which the state is undefined, or nil
 	consolidator *op.Consolidator
-	step         op.Reporting
-	memory       limit.Bytes // the size of the state of all nodes
+	step         op.Reporting // the fault sink and the memory meter of the running step
+	memory       limit.Bytes  // the size of the state of all nodes
 	disk         Disk
-	filling      bool
+	filling      bool // set during Fill
 	sizes        Sizes
-	outputPiece  limit.Bytes // the Piece that SetSizes was given
-	accumulated  accumulation
-	tail         tail
+	outputPiece  limit.Bytes  // the Piece that SetSizes was given, which sizes.Piece may exceed
+	accumulated  accumulation // the inputs of operators that wait until a change is complete
+	tail         tail         // the maps and filters with which the circuit ends
 }
 
 // New returns an empty circuit for a view. The view's rows are the output of the node output, and have the given schema.

@@ -58,6 +58,7 @@ func (n *node) evictor() op.Evictor {
 	return e
 }
 
+// attach connects node i to its evicted state, once.
 func (c *Circuit) attach(i int) error {
 	n := &c.nodes[i]
 	if n.usesDisk {
@@ -133,7 +134,7 @@ func (c *Circuit) Movable() (sum limit.Bytes) {
 	return sum
 }
 
-// Evictable is Movable, or 0 when that is not worth a store on disk.
+// Evictable returns about how much memory Evict frees, or 0 if that is less than Disk.Least and so not worth an eviction.
 func (c *Circuit) Evictable() limit.Bytes {
 	if sum := c.Movable(); sum >= c.disk.Least {
 		return sum
@@ -168,6 +169,7 @@ func (c *Circuit) Evict() error {
 	return err
 }
 
+// evict moves the state of node i to disk.
 func (c *Circuit) evict(i int) error {
 	if err := c.attach(i); err != nil {
 		return err
@@ -177,6 +179,7 @@ func (c *Circuit) evict(i int) error {
 	}
 	n := &c.nodes[i]
 	n.evictor().Evict()
+	// Partitions that share the disk cannot run in parallel, so the original operator takes over their state there, and is attached below.
 	if p, ok := n.operator.(*op.Partitioned); ok {
 		n.operator, n.usesDisk = p.Original(), false
 	}

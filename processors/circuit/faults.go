@@ -161,7 +161,8 @@ func (c *Circuit) findOrigin(w Wire) Wire {
 	}
 }
 
-// followBack follows a row of a wire's current batch back through maps and filters.
+// followBack follows a row of a wire's current batch back through maps and filters. It returns the node before them, and the row's index in
+// that node's output.
 func (c *Circuit) followBack(w Wire, row int) (*node, int) {
 	for ; ; w = c.nodes[w].inputs[0] {
 		switch o := c.nodes[w].operator.(type) {
@@ -194,7 +195,7 @@ func (c *Circuit) locate(operator, row int) processors.InputRow {
 		return processors.InputRow{Rows: c.tail.rows.Rows, Index: row}
 	}
 	for _, i := range c.order[:max(slices.Index(c.order, operator), 0)] {
-		if c.nodes[i].defersOutput() {
+		if c.nodes[i].defersOutput() { // It may already have acted on the step's new watermarks.
 			return processors.InputRow{}
 		}
 	}

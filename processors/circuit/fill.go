@@ -14,6 +14,9 @@ import (
 
 // This file is the backfill of a new circuit: it computes the operators' state and the view's first rows from the rows that the inputs
 // already have. Those may exceed memory, so they pass through the circuit in batches of a bounded size, called pieces.
+//
+// A node is "inherited" if its state was copied from the circuit that this one replaces. It takes no input, and reproduces its output from
+// that state.
 
 // heldPieceBytes bounds the size of the batches in which Fill passes on output that it has held back until it could no longer be retracted.
 const heldPieceBytes = 256 * limit.KiB
@@ -39,8 +42,19 @@ func (c *Circuit) Fill(ctx context.Context, at delta.Position, read Source, yiel
 		c.position, c.broken, c.filling = at, err, false
 	}()
 	c.filling = true
-	f := &filler{Circuit: c, at: at, read: read, yield: yield, meter: processors.MeterOf(ctx), needed: c.findNeededNodes(), done: make([]bool, len(c.nodes)),
-		takesSeveralSteps: make([]bool, len(c.nodes)), heldOutput: map[Wire]*accumulator{}, collectedInput: map[Wire]*pieces{}, sliceRows: map[inputOf]int{}}
+	f := &filler{
+		Circuit:           c,
+		at:                at,
+		read:              read,
+		yield:             yield,
+		meter:             processors.MeterOf(ctx),
+		needed:            c.findNeededNodes(),
+		done:              make([]bool, len(c.nodes)),
+		takesSeveralSteps: make([]bool, len(c.nodes)),
+		heldOutput:        map[Wire]*accumulator{},
+		collectedInput:    map[Wire]*pieces{},
+		sliceRows:         map[inputOf]int{},
+	}
 	defer func() { closeAll(slices.Collect(maps.Values(f.heldOutput))) }()
 	defer c.accumulated.close()
 	c.beginStep(ctx)
@@ -126,10 +140,10 @@ func (f *filler) complete(ctx context.Context, w Wire) error {
 			return err
 		}
 	}
-	if _, ends := n.operator.(loopEnd); ends {
+	if _, ends := n.operator.(loopEnd); ends { // This is the last node of a recursive query.
 		return f.fillLoop(ctx, w)
 	}
-	if _, loaded := n.operator.(processors.Loader); loaded || n.inherited {
+	if _, loaded := n.operator.(processors.Loader); loaded || n.inherited { // It has emitted nothing so far.
 		taken := f.meter.Taken()
 		if err := n.operator.(processors.Replayer).Replay(func(b processors.Batch) error {
 			f.meter.Reset(taken) // what the operator has read from disk is state now
@@ -145,7 +159,7 @@ func (f *filler) complete(ctx context.Context, w Wire) error {
 	if held := f.heldOutput[w]; held != nil {
 		delete(f.heldOutput, w)
 		defer held.close()
-		return held.each(0, min(f.sizes.Piece, heldPieceBytes), push)
+		return held.each(anySign, min(f.sizes.Piece, heldPieceBytes), push)
 	}
 	return nil
 }
@@ -165,6 +179,7 @@ func (f *filler) feedRest(ctx context.Context, w Wire) error {
 	return nil
 }
 
+// feedSorted steps an operator with the rows that have accumulated for one of its inputs, in sorted chunks.
 func (f *filler) feedSorted(ctx context.Context, w Wire, input int) error {
 	sorted, in := f.takeWaiting(w, input), make([]processors.Batch, len(f.nodes[w].inputs))
 	if sorted == nil {
@@ -173,7 +188,7 @@ func (f *filler) feedSorted(ctx context.Context, w Wire, input int) error {
 	defer sorted.close()
 	if len(in) > 1 {
 		// This is a correlated subquery. Each outer row may read the subquery's rows from disk, so the rows are fed a few at a time.
-		return sorted.each(0, f.sizes.Piece, func(chunk processors.Batch) error {
+		return sorted.each(anySign, f.sizes.Piece, func(chunk processors.Batch) error {
 			in[input] = chunk
 			return f.stepInSlices(ctx, w, in)
 		})
@@ -182,14 +197,15 @@ func (f *filler) feedSorted(ctx context.Context, w Wire, input int) error {
 	chunked.BeginChunks()
 	defer chunked.EndChunks()
 	step := func(chunk processors.Batch) error {
+		// A chunk's output is final only if no result depends on later rows, and the chunk does not end among equal sort keys.
 		f.takesSeveralSteps[w] = !sorted.sorting.Causal || sorted.splitsSortKey
 		_, err := f.stepRows(ctx, w, []processors.Batch{chunk}, 0, chunk.Len())
 		return err
 	}
-	if err := sorted.each(0, f.sizes.Piece, step); err != nil {
+	if err := sorted.each(anySign, f.sizes.Piece, step); err != nil {
 		return err
 	}
-	return step(processors.Batch{})
+	return step(processors.Batch{}) // The empty step makes the operator finish the work that it has deferred.
 }
 
 // push gives one piece of a node's output to its readers.
@@ -267,6 +283,7 @@ func (f *filler) feed(ctx context.Context, w Wire, in []processors.Batch) error 
 		_, err := f.step(ctx, w, in)
 		return err
 	}
+	// The collected rows may touch more evicted state than fits in memory, so they are fed in slices, one input at a time.
 	f.takesSeveralSteps[w] = true
 	for k, b := range slices.Backward(in) {
 		one := make([]processors.Batch, len(in))
@@ -278,7 +295,7 @@ func (f *filler) feed(ctx context.Context, w Wire, in []processors.Batch) error 
 	return nil
 }
 
-// step runs an operator, and returns the size of its output in bytes.
+// step runs an operator, and returns the size of its output in bytes. A row counts as at least 8 bytes, even if it has no columns.
 func (f *filler) step(ctx context.Context, w Wire, in []processors.Batch) (_ int, err error) {
 	taken := f.meter.Taken()
 	defer f.meter.Reset(taken)

@@ -79,7 +79,7 @@ func (c *Circuit) signatures() []xxh3.Uint128 {
 func copyState(to *node, from processors.Stateful) error {
 	next, stop := iter.Pull(func(yield func([]byte) bool) {
 		w := bufio.NewWriterSize(pipeWriter(yield), 64<<10)
-		if from.Checkpoint(w) == nil { // else Restore fails on what is missing
+		if from.Checkpoint(w) == nil { // An error needs no report, because restore then fails on the truncated checkpoint.
 			_ = w.Flush()
 		}
 	})
@@ -87,7 +87,7 @@ func copyState(to *node, from processors.Stateful) error {
 	return to.restore(bufio.NewReader(&pipeReader{next: next}))
 }
 
-// yielder and puller are the two ends of a pipe between coroutines.
+// pipeWriter and pipeReader are the two ends of a pipe between coroutines.
 type (
 	pipeWriter func([]byte) bool
 	pipeReader struct {

@@ -67,7 +67,7 @@ func (c *Circuit) isOutside(n *node, input int) bool { return c.nodes[n.inputs[i
 
 func (c *Circuit) headOf(end Wire) Wire { return c.nodes[end].inputs[resultRows] }
 
-// takeWaiting removes the rows that wait at an input of a node. The result may be nil, and the caller closes it.
+// takeWaiting removes and returns the rows that wait at an input of a node. The result may be nil, and the caller closes it.
 func (c *Circuit) takeWaiting(w Wire, input int) *accumulator {
 	inputs := c.accumulated.inputs[int(w)]
 	if inputs == nil || inputs[input] == nil {
@@ -96,8 +96,8 @@ var ErrEndless = errs.New(errs.Limit, "%w", errs.SQL(codes.StatementTooComplex, 
 // iterate feeds the rows that the recursive term has derived back into the recursion, until an iteration derives none.
 func (c *Circuit) iterate(end Wire, feedHead func(input int, b processors.Batch) error) error {
 	var deepRows, deepBytes int
-	var earlier uint64
-	_, keepsAll := c.nodes[c.headOf(end)].operator.(op.Union)
+	var earlier uint64 // the digest of an earlier frontier
+	_, isUnionAll := c.nodes[c.headOf(end)].operator.(op.Union)
 	for iteration := 1; ; iteration++ {
 		frontier := c.takeWaiting(end, derivedRows)
 		if frontier == nil {
@@ -106,7 +106,7 @@ func (c *Circuit) iterate(end Wire, feedHead func(input int, b processors.Batch)
 		// Under UNION ALL the next iteration's rows depend only on this iteration's rows (the frontier), so a frontier that repeats will
 		// repeat for ever. Comparing each with the frontier of the last iteration that was a power of two finds a cycle of any length
 		// (Brent, 1980).
-		if keepsAll && iteration > freeIterations && frontier.spilled == nil {
+		if isUnionAll && iteration > freeIterations && frontier.spilled == nil {
 			digest := frontier.digest()
 			if digest != 0 && digest == earlier {
 				return ErrEndless
@@ -115,7 +115,7 @@ func (c *Circuit) iterate(end Wire, feedHead func(input int, b processors.Batch)
 				earlier = digest
 			}
 		}
-		err := frontier.each(0, c.sizes.Piece, func(b processors.Batch) error {
+		err := frontier.each(anySign, c.sizes.Piece, func(b processors.Batch) error {
 			if iteration > freeIterations {
 				deepRows, deepBytes = deepRows+b.Len(), deepBytes+b.Bytes()
 			}
@@ -196,7 +196,8 @@ func (s *stepper) rederive(end Wire, feedHead func(input int, b processors.Batch
 		return nil
 	}
 	defer gone.close()
-	return gone.each(0, s.sizes.Piece, func(b processors.Batch) error {
+	return gone.each(anySign, s.sizes.Piece, func(b processors.Batch) error {
+		// The retractions are put back, because they are still part of the result's change.
 		if err := s.accumulate(int(end), []processors.Batch{resultRows: b}); err != nil {
 			return err
 		}
@@ -246,7 +247,7 @@ func (f *filler) fillLoop(ctx context.Context, end Wire) error {
 	}
 	if base := f.takeWaiting(end, baseRows); base != nil {
 		defer base.close()
-		if err := base.each(0, f.sizes.Piece, func(b processors.Batch) error { return feedHead(baseRows, b) }); err != nil {
+		if err := base.each(anySign, f.sizes.Piece, func(b processors.Batch) error { return feedHead(baseRows, b) }); err != nil {
 			return err
 		}
 	}

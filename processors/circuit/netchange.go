@@ -79,7 +79,7 @@ func (c *Circuit) findWaiting(changeOf func(delta.RelationID) Change) []bool {
 			changes[i] = Retracts
 			continue
 		}
-		sides, retractsOnInsert := 0, false
+		sides, retractsOnInsert := 0, false // sides counts the inputs that change.
 		for k, w := range n.inputs {
 			if changes[w] != Unchanged {
 				sides++
@@ -100,6 +100,7 @@ func (c *Circuit) findWaiting(changeOf func(delta.RelationID) Change) []bool {
 			waits[i] = sides > 0
 		}
 		waits[i] = waits[i] && !n.needsSingleBatch
+		// So far changes[i] describes the node's inputs. From here on it describes its output.
 		if retractsOnInsert {
 			changes[i] = Transient
 		} else if waits[i] {
@@ -194,7 +195,7 @@ func (s *stepper) sortsSmallChange(n *node, in []processors.Batch) bool {
 	if !s.sortsInput(n) || !s.mayEmitPieces(n) {
 		return false
 	}
-	const oneUpdate = 2
+	const oneUpdate = 2 // a retraction and an insertion
 	isLarge := n.usesDisk || n.memory > s.sizes.Piece
 	for k, b := range in {
 		sorting, _ := op.SortingOf(n.operator, k)
@@ -207,7 +208,7 @@ func (s *stepper) sortsSmallChange(n *node, in []processors.Batch) bool {
 	return false
 }
 
-// drainPass selects the accumulated rows of one input whose weights have the given sign, or all its rows if sign is 0.
+// drainPass selects the accumulated rows of one input whose weights have the given sign, or all its rows for anySign.
 type drainPass struct {
 	input int
 	sign  int64
@@ -229,7 +230,7 @@ func (s *stepper) drain(ctx context.Context, i int) error {
 		freed += int(a.memory())
 		switch {
 		case passes == nil && a.encodeSortKeys != nil:
-			passes = []drainPass{{k, 0}}
+			passes = []drainPass{{k, anySign}}
 		case passes == nil && s.nodes[i].retractsOnInsert(k): // Insertions first, so that an update never leaves a row of an outer join unmatched.
 			passes = []drainPass{{k, 1}, {k, -1}}
 		default:
@@ -281,7 +282,7 @@ func (s *stepper) drainSorted(ctx context.Context, i int, a *accumulator, t drai
 	}
 	err := a.each(t.sign, s.sizes.Piece, step)
 	if err == nil && a.lastUnits > 0 {
-		err = step(processors.Batch{})
+		err = step(processors.Batch{}) // The empty step makes the operator finish the work that it has deferred.
 	}
 	return err
 }

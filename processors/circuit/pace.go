@@ -41,8 +41,10 @@ func (f *filler) stepInSlices(ctx context.Context, w Wire, in []processors.Batch
 		if err != nil {
 			return err
 		}
-		next := node.nextSliceRows(n, node.diskBytesRead-read, output, min(sliceTargetBytes, cmp.Or(int(f.sizes.Piece), sliceTargetBytes)))
-		if n == f.sliceRows[input] || next < 2*n { // A short slice at the end of a batch says nothing about the limit.
+		wanted := min(sliceTargetBytes, cmp.Or(int(f.sizes.Piece), sliceTargetBytes))
+		next := node.nextSliceRows(n, node.diskBytesRead-read, output, wanted)
+		// A slice that the end of the batch has cut short counts only if it was too costly to be doubled.
+		if n == f.sliceRows[input] || next < 2*n {
 			f.sliceRows[input] = next
 		}
 		from += n

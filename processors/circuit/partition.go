@@ -22,7 +22,8 @@ type Sizes struct {
 	KeepsOrder bool
 }
 
-// SetSizes sets the sizes for the following steps.
+// SetSizes sets the sizes for the following steps. With KeepsOrder a window function gets its input unsorted, and may compute a group again
+// for each piece, so the pieces are made larger.
 func (c *Circuit) SetSizes(s Sizes) {
 	c.sizes, c.outputPiece = s, s.Piece
 	for i := range c.nodes {

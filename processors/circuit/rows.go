@@ -31,7 +31,7 @@ func (r *Rows) Each(yield func(processors.Batch) error) error {
 	if r == nil || r.sums == nil {
 		return nil
 	}
-	return r.sums.each(0, heldPieceBytes, yield)
+	return r.sums.each(anySign, heldPieceBytes, yield)
 }
 
 // Close frees the rows. r may be nil.

@@ -44,7 +44,7 @@ func (c *Circuit) Step(ctx context.Context, inputs map[delta.RelationID]delta.De
 		return delta.Delta{}, errs.New(errs.Invalid, "a tick to %s, but the view is at %s already", to, c.position)
 	}
 	s := &stepper{Circuit: c, to: to, inputs: inputs, meter: processors.MeterOf(ctx), overflow: processors.OverflowOf(ctx)}
-	if s.overflow.Take != nil { // it is for the circuit's output, not for that of an operator
+	if s.overflow.Take != nil { // The caller's Overflow takes the circuit's output, so the operators must not see it.
 		ctx = processors.WithOverflow(ctx, processors.Overflow{})
 	}
 	c.beginStep(ctx)
@@ -184,18 +184,19 @@ func (s *stepper) stepOperator(ctx context.Context, i int, wires []processors.Ba
 	for k, w := range n.inputs {
 		in[k] = wires[w]
 	}
-	if Wire(i) == s.tail.first {
+	if Wire(i) == s.tail.first { // The circuit's last maps and filters begin here, and may be limited to some rows (SelectResults).
 		in[0] = s.tail.enter(in[0])
 		defer in[0].Release()
 	}
 	if takesRightFirst(n.operator) && (isMainPass || in[0].Len() > 0) {
+		// A lookup join or a threshold needs the whole change of its right input with its first left rows, and must get it only once.
 		in[1] = s.wires[n.inputs[1]]
 		if n.hasRightInput {
 			in[1] = processors.Batch{}
 		}
 		n.hasRightInput = !isMainPass
 	}
-	if n.loop != 0 {
+	if n.loop != 0 { // The node belongs to a recursive query, which runs when the main pass reaches its last node, n.loop.
 		steps, err := s.feedLoop(i, in)
 		if err == nil && isMainPass && n.loop == Wire(i) && !s.awaitsParts(n) {
 			return s.runLoop(ctx, n.loop)
@@ -314,8 +315,9 @@ func (s *stepper) releaseDue(ctx context.Context, i int, first processors.Batch)
 		if !s.mayEmitPieces(n) {
 			err = s.chargeMemory(i, out.Bytes())
 		}
-		for ; s.mayEmitPieces(n) && len(outputs) > 0 && err == nil; outputs = outputs[1:] {
+		for s.mayEmitPieces(n) && len(outputs) > 0 && err == nil {
 			err = s.chargeAndPush(ctx, i, outputs[0])
+			outputs = outputs[1:]
 		}
 		if err != nil {
 			return processors.Batch{}, err
@@ -375,7 +377,7 @@ func (s *stepper) push(ctx context.Context, i int, piece processors.Batch, timer
 		return err
 	}
 	s.meter.Reset(max(taken+s.retainedBytes(), 0))
-	return s.meter.Take(0)
+	return s.meter.Take(0) // This fails if the step was canceled, or if what it retains does not fit.
 }
 
 // fitState counts the state between two pieces, and evicts it if it does not fit. State that cannot be evicted may exceed its share until
@@ -386,7 +388,8 @@ func (s *stepper) fitState() error {
 			return err
 		}
 	}
-	if err := s.meter.Keep(s.memory); s.memory > s.meter.Pool().Limit() {
+	err := s.meter.Keep(s.memory)
+	if s.memory > s.meter.Pool().Limit() {
 		return err
 	}
 	return nil
@@ -401,7 +404,8 @@ func (s *stepper) compactOutput() error {
 	if err != nil {
 		return err
 	}
-	if s.compactedBytes = b.Footprint(); s.overflow.Take != nil && s.compactedBytes >= s.overflow.Bytes {
+	s.compactedBytes = b.Footprint()
+	if s.overflow.Take != nil && s.compactedBytes >= s.overflow.Bytes {
 		defer b.Release()
 		s.compactedBytes = 0
 		return s.overflow.Take(b)
