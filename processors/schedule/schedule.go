@@ -9,6 +9,10 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 )
 
+// The log reaches the views as numbered ticks, and each view is a task that takes those ticks in steps. A task is awake while it has ticks to
+// take. An idle task counts as being at the newest tick. The tasks that a task reads are its producers, and it is their reader. The driver is
+// the caller of the Schedule, which runs the steps. doc.go has the rules by which a step ends.
+
 // Tick numbers the ticks from 1.
 type Tick uint64
 
@@ -96,7 +100,7 @@ type Schedule[T any] struct {
 	newest, completed Tick
 	boundaries        []Tick
 	awake             map[*Task[T]]struct{}
-	timed             map[*Task[T]]struct{}
+	timed             map[*Task[T]]struct{} // the tasks that every tick wakes
 	readers           map[delta.RelationID][]*edge[T]
 	// ready are the tasks whose next step has yet to be examined, and slow those whose step is expected to be slow.
 	ready, slow []*Task[T]
@@ -110,8 +114,14 @@ type Schedule[T any] struct {
 
 // New returns a Schedule without tasks.
 func New[T any](o Options[T]) *Schedule[T] {
-	return &Schedule[T]{options: o, awake: map[*Task[T]]struct{}{}, timed: map[*Task[T]]struct{}{}, readers: map[delta.RelationID][]*edge[T]{},
-		pendingTicks: map[delta.RelationID][]Tick{}, withheldFrom: never}
+	return &Schedule[T]{
+		options:      o,
+		awake:        map[*Task[T]]struct{}{},
+		timed:        map[*Task[T]]struct{}{},
+		readers:      map[delta.RelationID][]*edge[T]{},
+		pendingTicks: map[delta.RelationID][]Tick{},
+		withheldFrom: never,
+	}
 }
 
 // NewTask returns an idle task without inputs.
@@ -233,7 +243,7 @@ func (s *Schedule[T]) Advance(changed []delta.RelationID, wanted []*Task[T], rel
 	for _, id := range changed {
 		wakeReaders(id)
 	}
-	for i := 0; i < len(woken); i++ {
+	for i := 0; i < len(woken); i++ { // wakeReaders appends to woken.
 		wakeReaders(relationOf(woken[i].Value))
 		s.enqueue(woken[i])
 	}
@@ -328,7 +338,7 @@ func (s *Schedule[T]) findEnd(t *Task[T]) Tick {
 		if passedUntil == 0 {
 			return preferred
 		}
-		after = passedUntil - 1
+		after = passedUntil - 1 // The end of the producer's step may itself be a preferred end.
 	}
 }
 
