@@ -86,8 +86,9 @@ func (m Meter) Take(n int) error {
 	}
 	err := m.account.Take(limit.Bytes(n))
 	for err != nil && m.tryFreeMemory() {
+		// The failed Take has counted n, so all working memory is given back and taken again, which asks the pool again.
 		work := m.account.Work()
-		m.account.SetWork(0) // so that the pool is asked again
+		m.account.SetWork(0)
 		err = m.account.Take(work)
 	}
 	return err
