@@ -4,8 +4,6 @@ import (
 	"errors"
 	"maps"
 
-	"github.com/cockroachdb/pebble/v2"
-
 	"github.com/miracledb/miracledb/internal/delta"
 )
 
@@ -15,6 +13,8 @@ import (
 //   - A relation's own Position, which a batch of BeginFor writes together with the relation's rows.
 //
 // A relation is at the later of its own Position and the complete Position, so a relation that does not change needs no write.
+//
+// Pebble has these three under the keys metaNewest, metaPosition and metaAhead. undoFiles.committing is the lock that serializes commits.
 
 func maxPosition(a, b delta.Position) delta.Position {
 	if a.Less(b) {
@@ -211,7 +211,7 @@ func (s *Store) loadAhead() error {
 
 // loadRelationPositions raises the relations' Positions in memory to those stored under the key prefix name.
 func (s *Store) loadRelationPositions(name []byte) error {
-	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: name, UpperBound: []byte{spaceMeta, name[1] + 1}})
+	it, err := s.db.NewIter(metaBounds(name))
 	if err != nil {
 		return wrap("open", err)
 	}

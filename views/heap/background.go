@@ -8,8 +8,6 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/cockroachdb/pebble/v2"
-
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 )
@@ -55,7 +53,7 @@ func decodeOmission(key, value []byte) (o Omission, err error) {
 }
 
 func (s *Store) loadOmissions() error {
-	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: metaOmission, UpperBound: []byte{spaceMeta, metaOmission[1] + 1}})
+	it, err := s.db.NewIter(metaBounds(metaOmission))
 	if err != nil {
 		return wrap("open", err)
 	}
@@ -102,6 +100,7 @@ func (b *Batch) DeferToBackground(ids []delta.RelationID) *Background {
 // BeginOmitted starts the background batch for the appends from first through last. It writes the changes that an earlier batch has left
 // out (DeferToBackground). The appends must be the first of o, which must be the earliest Omission of its relations.
 func (s *Store) BeginOmitted(o Omission, first, last delta.Position) (*Batch, error) {
+	// An empty list of owners, unlike nil, gives a batch that moves no Position: neither a relation's nor the store's.
 	b, err := s.BeginFor(first, []delta.RelationID{}...)
 	if err != nil {
 		return nil, err
@@ -188,10 +187,10 @@ func (s *Store) Await(ctx context.Context, id delta.RelationID) error {
 	return s.lastBackground(id).await(ctx)
 }
 
-// IsBehind is Store.IsBehind for a snapshot.
+// IsBehind reports whether a read of a relation or an index through the snapshot has to wait.
 func (s *Snapshot) IsBehind(id delta.RelationID) bool { return s.background[id].isRunning() }
 
-// Await is Store.Await for a snapshot.
+// Await waits until a relation or an index has reached the snapshot's Position.
 func (s *Snapshot) Await(ctx context.Context, id delta.RelationID) error {
 	return s.background[id].await(ctx)
 }

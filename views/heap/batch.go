@@ -89,9 +89,15 @@ type undoBuffers struct{ block, frames []byte }
 func (s *Store) newBatch(pos delta.Position) *Batch {
 	buffers := s.buffers.Get().(*undoBuffers)
 	return &Batch{
-		store: s, b: s.db.NewBatch(pebble.WithMaxRetainedSizeBytes(int(s.opts.Batch / 2))), pos: pos, runs: map[delta.RelationID][]rowRun{},
-		overlay: map[string]*overlayEntry{}, stats: map[delta.RelationID]*batchStats{}, undoRelations: map[delta.RelationID][]byte{},
-		buffers: buffers, frames: buffers.frames,
+		store:         s,
+		b:             s.db.NewBatch(pebble.WithMaxRetainedSizeBytes(int(s.opts.Batch / 2))),
+		pos:           pos,
+		runs:          map[delta.RelationID][]rowRun{},
+		overlay:       map[string]*overlayEntry{},
+		stats:         map[delta.RelationID]*batchStats{},
+		undoRelations: map[delta.RelationID][]byte{},
+		buffers:       buffers,
+		frames:        buffers.frames,
 	}
 }
 
@@ -216,7 +222,7 @@ func (b *Batch) Drop(rel delta.RelationID) error {
 			return err
 		}
 	}
-	b.stats[rel] = &batchStats{before: b.store.Stats(rel)}
+	b.stats[rel] = &batchStats{before: b.store.Stats(rel)} // The commit deletes statistics that are zero.
 	return nil
 }
 
@@ -237,7 +243,7 @@ func (b *Batch) Commit() error {
 	defer b.end()
 	var err error
 	if b.owners == nil {
-		s.committedPosition.Store(nil)
+		s.committedPosition.Store(nil) // Until the commit has ended, a snapshot must read its Position from Pebble.
 	}
 	if b.spilled != nil { // sorting the files takes long, and must not hold up other batches
 		err = b.writeMetadata()
@@ -282,6 +288,7 @@ func (b *Batch) Commit() error {
 	return nil
 }
 
+// applyInMemory commits a batch that has not spilled. floor is the Position up to which undo records are removed.
 func (b *Batch) applyInMemory(floor delta.Position) error {
 	if err := b.writeMetadata(); err != nil {
 		return err
@@ -337,19 +344,19 @@ func (b *Batch) replace(rel delta.RelationID, key, old []byte, w *overlayEntry, 
 		return nil
 	}
 	pebbleKey := b.fullKey(spaceRow, rel, key)
-	undone := w != nil && w.undoAt == b.pos
+	hasUndoRecord := w != nil && w.undoAt == b.pos
 	if w == nil && b.spilled != nil {
-		_, undone, err = b.spilled.Get(appendUndoKey(nil, rel, b.pos, key))
+		_, hasUndoRecord, err = b.spilled.Get(appendUndoKey(nil, rel, b.pos, key))
 		if err != nil {
 			return err
 		}
 	}
-	if !undone {
+	if !hasUndoRecord {
 		undo := b.b.SetDeferred(undoSize+len(key), 1+len(old))
 		appendUndoKey(undo.Key[:0], rel, b.pos, key)
-		undo.Value[0] = 0
+		undo.Value[0] = undoAbsentTag
 		if old != nil {
-			undo.Value[0] = 1
+			undo.Value[0] = undoRowTag
 			copy(undo.Value[1:], old)
 		}
 		if err := b.fail(undo.Finish()); err != nil {

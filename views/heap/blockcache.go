@@ -8,8 +8,8 @@ import (
 	"github.com/miracledb/miracledb/internal/limit"
 )
 
-// This file lets the size of Pebble's block cache follow the server's needs. Lend adds spare memory to the cache (a loan), and FreezeCacheSize keeps
-// the cache from growing during a large scan whose blocks will not be read again.
+// This file lets the size of Pebble's block cache follow the server's needs. SetExtraCache adds spare memory to the cache (a loan), and
+// FreezeCacheSize keeps the cache from growing during a large scan whose blocks will not be read again.
 
 // minFrozenCacheSize is the size to which the block cache may still grow under Store.FreezeCacheSize.
 const minFrozenCacheSize = 64 * limit.MiB
@@ -69,4 +69,7 @@ func (s *Store) SetExtraCache(loan limit.Bytes) {
 }
 
 // EmptyCache evicts all blocks. Evicting only some would free few whole pages of memory, because the other blocks lie scattered among them.
-func (s *Store) EmptyCache() { s.cache.Reserve(int(s.cache.MaxSize()))() }
+func (s *Store) EmptyCache() {
+	unreserve := s.cache.Reserve(int(s.cache.MaxSize())) // Reserving the whole cache evicts every block.
+	unreserve()
+}

@@ -89,7 +89,7 @@ func (c *rowCache) lock(key []byte) (*cacheShard, uint32, cacheEntry) {
 	shard, h := cacheHash(key)
 	s := &c.shards[shard]
 	s.Lock()
-	if place := s.slots.get(h); place != 0 {
+	if place := s.slots.get(h); place != 0 { // place-1 is the entry's chunk times cacheChunk, plus its offset.
 		if e := cacheEntry(s.chunks[(place-1)/cacheChunk][(place-1)%cacheChunk:]); bytes.Equal(e.key(), key) {
 			return s, h, e
 		}
@@ -194,7 +194,7 @@ func (c *rowCache) write(b *pebble.Batch, apply func() error) error {
 	if c.limit == 0 {
 		return apply()
 	}
-	next := c.epoch.Add(1) + 1
+	next := c.epoch.Add(1) + 1 // The epoch is odd until the write has ended, and is then next.
 	defer c.epoch.Add(1)
 	if b == nil || b.Count() > maxHiddenKeys || !c.hide(b) {
 		c.clear()
@@ -277,7 +277,8 @@ func (s *Store) getCached(snap *Snapshot, dst []byte, space byte, id delta.Relat
 	if absent {
 		return nil, false, nil
 	}
-	switch value, found, err = get(from, dst, bytes.Clone(pebbleKey)); { // without the clone, the array would escape to the Go heap
+	value, found, err = get(from, dst, bytes.Clone(pebbleKey)) // Without the clone, stack would escape to the Go heap.
+	switch {
 	case err != nil:
 	case found:
 		hasRoom := s.rowCache.add(readEpoch, pebbleKey, value[len(dst):])

@@ -54,6 +54,7 @@ var errOldRowsTooLarge = errors.New("the old rows do not fit in memory")
 // done gets the edits in their order, each with its Old row, and may keep them. If the old rows take more than maxOld bytes, the run is
 // written in parts, and done is called after each.
 func (b *Batch) Write(rel delta.RelationID, r *Run, maxOld int, done func([]Edit) error) error {
+	// afterWrite spills a batch that earlier runs have filled, because writeInMemory cannot.
 	if err := b.afterWrite(nil); err != nil || len(r.Edits) == 0 {
 		return err
 	}
@@ -111,7 +112,7 @@ func (b *Batch) writeInMemory(rel delta.RelationID, r *Run) error {
 			err = w.flush()
 		}
 	}
-	if cap(w.block) <= 4*undoBlockBytes {
+	if cap(w.block) <= maxKeptBlockBytes {
 		b.buffers.block = w.block
 	}
 	return b.fail(err)
@@ -167,7 +168,8 @@ func (b *Batch) readOld(rel delta.RelationID, r *Run, maxOld int) (size int, err
 // writeRows writes the last row of each key of a sorted run. For each append it returns the edits that need an undo record, in key order.
 func (b *Batch) writeRows(rel delta.RelationID, r *Run) (undo [][]int32, err error) {
 	undo = make([][]int32, len(r.appends))
-	_, again := b.undoRelations[rel]
+	_, again := b.undoRelations[rel] // The batch has written to rel before, so a key may already have an undo record.
+	// written locates these rows in the Pebble batch, so that a later read can add them to b.overlay.
 	written := rowRun{from: b.b.Len(), each: make([]delta.Position, 0, len(r.Edits))}
 	var sum batchStats
 	for entries := range groupByKey(r.order, r.Edits) {

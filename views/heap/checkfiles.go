@@ -19,7 +19,10 @@ func CheckFiles(ctx context.Context, fs vfs.FS, dir string, wanted func(path str
 	s := &Store{opts: Options{FS: fs, Dir: dir}}
 	s.opts.defaults()
 	o := s.pebbleOptions()
-	o.ReadOnly, o.DisableTableStats, o.CacheSize, o.MemTableSize = true, true, 1<<20, 1<<20
+	o.ReadOnly = true
+	o.DisableTableStats = true
+	o.CacheSize = 1 << 20
+	o.MemTableSize = 1 << 20
 	db, err := lsm.Open(dir, lsm.Options{Pebble: o, Impatient: true})
 	if errors.Is(err, pebble.ErrDBDoesNotExist) {
 		return nil
@@ -42,6 +45,7 @@ func CheckFiles(ctx context.Context, fs vfs.FS, dir string, wanted func(path str
 	if err != nil {
 		return err
 	}
+	// Large blocks of undo records are in files outside Pebble. Each such file is a sequence of frames, whose checksums readFrame verifies.
 	extents, err := s.listUndoFiles()
 	for id, extent := range extents {
 		for offset := int64(0); offset < extent.Size && err == nil && wanted(s.undoPath(id)); {

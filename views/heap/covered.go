@@ -28,7 +28,7 @@ func (s *Store) UndoFiles(floor delta.Position) ([]string, error) {
 	for name := range spans {
 		names = append(names, name)
 	}
-	for id, extent := range s.sealUndo() {
+	for id, extent := range s.sealUndo() { // These are the undo files, which hold large blocks of undo records outside Pebble.
 		if !floor.Less(extent.Last) {
 			names = append(names, id.name())
 		}
@@ -68,7 +68,9 @@ func DropUndo(fs vfs.FS, dir string, floor delta.Position, missing map[string]in
 	s := &Store{opts: Options{FS: fs, Dir: dir}, undoRelations: map[delta.RelationID]struct{}{}}
 	s.opts.defaults()
 	o := s.pebbleOptions()
-	o.DisableAutomaticCompactions, o.DisableTableStats, o.ErrorIfNotExists = true, true, true
+	o.DisableAutomaticCompactions = true // Nothing must read the empty files that were created above.
+	o.DisableTableStats = true
+	o.ErrorIfNotExists = true
 	if s.db, err = lsm.Open(dir, lsm.Options{Pebble: o, Impatient: true}); err != nil {
 		return wrap("open "+dir, err)
 	}
@@ -103,7 +105,7 @@ func (s *Store) exciseUndo(floor delta.Position, missing map[string]int64) error
 	excised := map[string]bool{}
 	var files []undoFileID
 	for name := range missing {
-		if id, err := strconv.ParseUint(strings.TrimSuffix(name, undoSuffix), 16, 64); err == nil {
+		if id, err := strconv.ParseUint(strings.TrimSuffix(name, undoSuffix), 16, 64); err == nil { // It is an undo file, and not a Pebble table.
 			files = append(files, undoFileID(id))
 			continue
 		}

@@ -5,8 +5,6 @@ import (
 	"encoding/binary"
 	"errors"
 
-	"github.com/cockroachdb/pebble/v2"
-
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/spill"
@@ -72,12 +70,12 @@ func (s *Store) isUnchanged(rel delta.RelationID, from, to delta.Position) bool 
 	return isValidRange && isTracked && !from.Less(s.mu.lastChange[rel])
 }
 
-// Changes is Store.Changes up to the snapshot's Position.
+// Changes is like Store.Changes, but to must not be above the snapshot's Position.
 func (s *Snapshot) Changes(rel delta.RelationID, from, to delta.Position, fn func(Difference) error) error {
 	return s.Writes(rel, from, to, OnlyChanged(fn))
 }
 
-// Writes is Store.Writes up to the snapshot's Position.
+// Writes is like Store.Writes, but to must not be above the snapshot's Position.
 func (s *Snapshot) Writes(rel delta.RelationID, from, to delta.Position, fn func(Difference) error) error {
 	s, err := s.snapshotFor(rel)
 	if err != nil {
@@ -138,7 +136,7 @@ func (s *Snapshot) RowsAt(rel delta.RelationID, at delta.Position, fn func(key, 
 			if more && bytes.Equal(it.Key(), key) {
 				more = it.Next()
 			}
-			if it.Err() != nil || then[0] == 0 {
+			if it.Err() != nil || then[0] == undoAbsentTag {
 				return it.Err()
 			}
 			return fn(key, then[1:])
@@ -156,7 +154,7 @@ func (s *Snapshot) eachChangedKey(rel delta.RelationID, from, to delta.Position,
 	store := s.state.store
 	sorted := store.opts.Spill.NewSorter(spill.SorterOptions{Memory: store.opts.Batch, Combine: keepEarliest})
 	defer sorted.Close()
-	it, err := s.s.NewIter(&pebble.IterOptions{LowerBound: appendUndoKey(nil, rel, nextPosition(from), nil), UpperBound: appendUndoKey(nil, rel, nextPosition(s.pos), nil)})
+	it, err := s.s.NewIter(undoBounds(rel, from, s.pos))
 	if err != nil {
 		return wrap("read undo", err)
 	}
@@ -165,9 +163,9 @@ func (s *Snapshot) eachChangedKey(rel delta.RelationID, from, to delta.Position,
 	err = store.scanUndo(it, func(pos delta.Position, key, old []byte) error {
 		record = appendUndoValue(record[:0], old)
 		switch {
-		case !to.Less(pos):
+		case !to.Less(pos): // The record is a candidate for the row at from. Those after to are candidates for the row at to.
 			pair = appendPair(pair[:0], record, nil)
-		case pair == nil:
+		case pair == nil: // The first record is already after to.
 			return errUnchanged
 		default:
 			pair = appendPair(pair[:0], nil, record)
@@ -191,7 +189,7 @@ func (s *Snapshot) eachChangedKey(rel delta.RelationID, from, to delta.Position,
 	}
 	return sorted.Sorted(nil).Each(func(key, pair []byte) error {
 		atFrom, atTo, _ := decodePair(pair)
-		if len(atFrom) == 0 {
+		if len(atFrom) == 0 { // The key has changed only after to.
 			return nil
 		}
 		return fn(key, atFrom, atTo)
@@ -216,7 +214,7 @@ func appendPair(dst, first, second []byte) []byte {
 
 // cloneUndoRow returns a copy of the row in a value of appendUndoValue, or nil if the key was absent.
 func cloneUndoRow(value []byte) []byte {
-	if value[0] == 0 {
+	if value[0] == undoAbsentTag {
 		return nil
 	}
 	return bytes.Clone(value[1:])

@@ -5,8 +5,6 @@ import (
 	"encoding/binary"
 	"errors"
 
-	"github.com/cockroachdb/pebble/v2"
-
 	"github.com/miracledb/miracledb/internal/delta"
 )
 
@@ -51,6 +49,7 @@ func (b *Batch) Rewrite(rel delta.RelationID, edits []Edit) error {
 	if len(edits) == 0 {
 		return nil
 	}
+	// highest is the greatest key that earlier calls have written, or nil if the batch has written to rel in another way.
 	if highest, again := b.undoRelations[rel]; again && (highest == nil || bytes.Compare(edits[0].Key, highest) <= 0) {
 		return b.Edit(rel, edits)
 	}
@@ -98,7 +97,7 @@ func (b *Batch) rewrite(rel delta.RelationID, edits []Edit) error {
 			from = b.b.Len()
 		}
 	}
-	if from < b.b.Len() {
+	if from < b.b.Len() { // The rows are not in b.overlay yet. The run locates them in the Pebble batch, in case they are read.
 		b.runs[rel] = append(b.runs[rel], rowRun{from: from, to: b.b.Len(), at: b.pos})
 	}
 	b.addStats(rel, total, grown)
@@ -138,7 +137,7 @@ func (s *Store) Stage(rel delta.RelationID, since delta.Position, edits []Edit) 
 			err = out.Delete(pebbleKey, nil)
 		} else {
 			stats.Bytes += int64(len(e.Key) + len(value))
-			err = errors.Join(out.Set(pebbleKey, value, nil), out.Set(undo, []byte{0}, nil))
+			err = errors.Join(out.Set(pebbleKey, value, nil), out.Set(undo, []byte{undoAbsentTag}, nil))
 		}
 		if err != nil {
 			return wrap("stage", err)
@@ -180,7 +179,7 @@ func (e *Edit) applyTo(buf, old []byte) (value []byte, rows int64, err error) {
 // Adopt takes over the rows that Store.Stage has written ahead of a relation's definition. They become ordinary rows when the batch
 // commits.
 func (b *Batch) Adopt(rel delta.RelationID) error {
-	b.undoRelations[rel] = nil
+	b.undoRelations[rel] = nil // Stage has written undo records, which must be removed in time like any others.
 	return b.fail(b.b.Delete(metaKey(metaStage, rel), nil))
 }
 
@@ -209,7 +208,7 @@ func (s *Store) UnstageAll() error {
 }
 
 func (s *Store) unstageEach(mark []byte, unstage func(delta.RelationID) error) error {
-	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: mark, UpperBound: []byte{spaceMeta, mark[1] + 1}})
+	it, err := s.db.NewIter(metaBounds(mark))
 	if err != nil {
 		return wrap("unstage", err)
 	}

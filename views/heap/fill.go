@@ -111,7 +111,7 @@ func (b *Batch) Fill(index, rel delta.RelationID, entries func(key, row []byte) 
 		return err
 	}
 	if found {
-		from = append(bytes.Clone(from), 0)
+		from = append(bytes.Clone(from), 0) // The marker has the last key that was indexed, and this is the least key after it.
 	}
 	it := b.StoredRows(rel, from)
 	defer func() { _ = it.Close() }()

@@ -28,7 +28,7 @@ func (s *Store) History(snap *Snapshot, rel delta.RelationID, from delta.Positio
 	if err := snap.checkNotErased(metaChangesFrom, rel, from); err != nil || !from.Less(snap.pos) {
 		return err
 	}
-	it, err := snap.s.NewIter(&pebble.IterOptions{LowerBound: appendUndoKey(nil, rel, nextPosition(from), nil), UpperBound: appendUndoKey(nil, rel, nextPosition(snap.pos), nil)})
+	it, err := snap.s.NewIter(undoBounds(rel, from, snap.pos))
 	if err != nil {
 		return wrap("read undo", err)
 	}
@@ -75,7 +75,7 @@ func (n *successors) link(it *pebble.Iterator) error {
 	if !it.First() {
 		return wrap("read undo", it.Error())
 	}
-	first := bytes.Clone(it.Key()[:min(undoSize, len(it.Key()))])
+	first := bytes.Clone(it.Key()[:min(undoSize, len(it.Key()))]) // The keys of the earliest append begin with this.
 	if it.Last() && bytes.HasPrefix(it.Key(), first) {
 		return nil // all records are of one append, which has one record per row
 	}
@@ -87,7 +87,7 @@ func (n *successors) link(it *pebble.Iterator) error {
 			undoKey = append(append(undoKey[:0], it.Key()[:undoSize]...), key...)
 			err = n.put(undoKey, later)
 		}
-		if err == nil && !bytes.HasPrefix(it.Key(), first) {
+		if err == nil && !bytes.HasPrefix(it.Key(), first) { // A record of the earliest append is the successor of none.
 			err = n.put(rowKey, appendUndoValue(nil, old))
 		}
 		return err

@@ -23,7 +23,7 @@ import (
 //
 // It belongs to one goroutine. Key and Value are valid until the next call of Next.
 type Iterator struct {
-	base    walker
+	base    walker // reads the entries that Pebble stores
 	started bool
 	reverse bool
 	onBase  bool // the current entry is base's own

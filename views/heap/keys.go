@@ -3,6 +3,8 @@ package heap
 import (
 	"encoding/binary"
 
+	"github.com/cockroachdb/pebble/v2"
+
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 )
@@ -12,27 +14,46 @@ const (
 	spaceRow   = 'd' // d relation key           -> row
 	spaceIndex = 'i' // i index entry            -> primary key
 	spaceMeta  = 'm' // m name -> metadata of the store
-	spaceUndo  = 'u' // u relation position key  -> 0 (was absent) or 1 row, 2 block, or 3 reference; relation 0: see Mark
+	spaceUndo  = 'u' // u relation position key  -> an undo record, which has the key's row before the append at that position
+)
+
+// The value of a single undo record begins with one of these bytes. The other first bytes are undoBlockTag and undoReferenceTag.
+const (
+	undoAbsentTag = 0 // The key had no row.
+	undoRowTag    = 1 // The previous row follows.
 )
 
 const (
-	prefixSize = 1 + 4
-	undoSize   = prefixSize + delta.PositionSize
+	prefixSize = 1 + 4                           // the keyspace and the id of a relation or index
+	undoSize   = prefixSize + delta.PositionSize // what precedes the row's key in the key of an undo record
 )
 
 var (
 	metaFormat   = []byte{spaceMeta, 'f'}
-	metaPosition = []byte{spaceMeta, 'p'}
+	metaPosition = []byte{spaceMeta, 'p'} // the Position that all relations have reached
 	metaNewest   = []byte{spaceMeta, 'n'} // the Position, if not all relations have reached it: see ahead.go
 	metaAhead    = []byte{spaceMeta, 'a'} // + relation -> its own Position
 	metaReached  = []byte{spaceMeta, 'l'} // + relation -> a Position that it has reached without a write
 	metaOmission = []byte{spaceMeta, 'o'} // + Omission.To -> its From and IDs
-	metaFloor    = []byte{spaceMeta, 'u'}
+	metaFloor    = []byte{spaceMeta, 'u'} // the Position up to which undo records have been removed
 	metaStats    = []byte{spaceMeta, 's'} // + relation -> rows, bytes
 	metaFill     = []byte{spaceMeta, 'i'} // + index -> the key of the last row indexed so far, while the index is filled
 	// metaStagedIndex + index says that the index has entries but no definition yet.
 	metaStagedIndex = []byte{spaceMeta, 'x'}
 )
+
+// metaBounds returns the bounds of an iterator over the keys that begin with one of these names.
+func metaBounds(name []byte) *pebble.IterOptions {
+	return &pebble.IterOptions{LowerBound: name, UpperBound: []byte{spaceMeta, name[1] + 1}}
+}
+
+// undoBounds returns the bounds of an iterator over a relation's undo records for the appends in (from, to].
+func undoBounds(rel delta.RelationID, from, to delta.Position) *pebble.IterOptions {
+	return &pebble.IterOptions{
+		LowerBound: appendUndoKey(nil, rel, nextPosition(from), nil),
+		UpperBound: appendUndoKey(nil, rel, nextPosition(to), nil),
+	}
+}
 
 // formatVersion is the first byte of the format record.
 const formatVersion = 1
@@ -88,10 +109,16 @@ func splitUndo(k, v []byte) (pos delta.Position, key, old []byte, err error) {
 	if err != nil {
 		return pos, nil, nil, err
 	}
-	if v[0] == 1 {
+	if v[0] == undoRowTag {
 		old = v[1:]
 	}
 	return pos, k[undoSize:], old, nil
+}
+
+// undoPosition returns the Position in the key of an undo record.
+func undoPosition(k []byte) (delta.Position, error) {
+	pos, _, _, err := splitUndo(k, []byte{undoAbsentTag})
+	return pos, err
 }
 
 // SplitWeight takes apart the value of a relation written by AddWeight.

@@ -18,6 +18,7 @@ type SortKey struct {
 // SortByKey returns the order of edits by their keys. Edits of one key keep their order. It reuses the memory of an earlier result, which may be nil.
 func SortByKey(earlier []SortKey, edits []Edit) []SortKey {
 	n, sorted := len(edits), true
+	// The second half of the capacity is the spare memory of radixSort.
 	order := slices.Grow(earlier[:0], 2*n)[:n]
 	for i := range edits {
 		order[i] = SortKey{Index: i}
@@ -65,10 +66,12 @@ func radixSort(order, spare []SortKey, edits []Edit) {
 			if a.head == b.head {
 				return cmp.Or(bytes.Compare(edits[a.Index].Key, edits[b.Index].Key), a.Index-b.Index)
 			}
+			// The factor 2 lets the first eight bytes decide unless they are equal.
 			return 2*cmp.Compare(be.Uint64(a.head[:]), be.Uint64(b.head[:])) + cmp.Compare(be.Uint64(a.head[8:]), be.Uint64(b.head[8:]))
 		})
 		return
 	}
+	// A counting sort by the byte at, the first in which the heads differ. next[b] is where the next key with the byte b goes.
 	var next [257]int
 	for i := range order {
 		next[int(order[i].head[at])+1]++

@@ -31,6 +31,7 @@ func (b *Batch) spill() error {
 			return b.fail(err)
 		}
 	}
+	// Blocks of undo records that were meant for an undo file join the other writes.
 	if err := b.writeBlocksToPebble(); err != nil {
 		return b.fail(err)
 	}
@@ -46,7 +47,7 @@ func (b *Batch) spill() error {
 		}
 		switch kind {
 		case pebble.InternalKeyKindSet:
-			if isUndoBlock(key, v) {
+			if isUndoBlock(key, v) { // The map stores each undo record by itself, so that the batch can look it up.
 				if err := b.spillUndoBlock(key, v); err != nil {
 					return b.fail(err)
 				}

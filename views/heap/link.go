@@ -12,6 +12,7 @@ func (s *Store) Link(dir string) error {
 	if err := s.Damage(); err != nil {
 		return err
 	}
+	// Undo files hold large blocks of undo records outside Pebble. sealUndo makes the open file final, and returns all that are in use.
 	// Obsolete undo files are linked too, because the deletion of the keys that name them may not be flushed yet. The copy would then fail
 	// to open without them.
 	obsolete := &s.undoFiles.obsolete

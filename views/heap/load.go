@@ -28,7 +28,7 @@ type Loader struct {
 
 // Load calls fill with a Loader for rel. The batch must not read or write rows of rel in any other way, before or afterwards.
 func (b *Batch) Load(rel delta.RelationID, fill func(*Loader) error) error {
-	if err := b.spill(); err != nil {
+	if err := b.spill(); err != nil { // Only a batch that has spilled to disk is committed by ingesting files.
 		return err
 	}
 	lo, hi := bounds(spaceRow, rel, nil, nil)
@@ -128,7 +128,7 @@ func (q *sortedQueue) put(key, value []byte) error {
 		length = len(value) + 1
 	}
 	if len(p.pairs) >= minPartBytes/4 && cap(p.pairs) < q.size {
-		p.pairs = slices.Grow(p.pairs, q.size)
+		p.pairs = slices.Grow(p.pairs, q.size) // The part is likely to fill up, so it grows to its full size at once.
 	}
 	p.pairs = binary.AppendUvarint(binary.AppendUvarint(p.pairs, uint64(len(key))), uint64(length))
 	p.pairs = append(append(p.pairs, key...), value...)

@@ -26,7 +26,7 @@ type Mark struct {
 	Stale []delta.RelationID
 }
 
-// The second byte of an encoded mark, if it has one, says what the ids that follow mean.
+// The zero Mark is encoded as the byte 0. Any other is the byte 1, one of these kinds, and the ids in four bytes each.
 const (
 	markStale = iota
 	markLocal
@@ -75,7 +75,8 @@ func (b *Batch) Mark(m Mark) error {
 	return b.fail(b.b.Set(appendUndoKey(nil, marksRelation, b.pos, nil), m.encode(), nil))
 }
 
-// Marked returns the mark at pos. found is false if there is no mark, or if it has been removed with the undo records.
+// Marked returns the mark at pos. found is false if there is no mark, or if it has been removed with the undo records. The zero Position,
+// before the first append, always counts as marked.
 func (s *Store) Marked(pos delta.Position) (m Mark, found bool, err error) {
 	b, found, err := get(s.db, nil, appendUndoKey(nil, marksRelation, pos, nil))
 	if found {
@@ -102,8 +103,10 @@ func (s *Snapshot) NextMark(pos delta.Position) (delta.Position, Mark, error) {
 	return s.findMark(pos, s.pos, false)
 }
 
+// findMark returns the first mark in [from, to] that is not Local, or the last if last is set. at is zero if there is none.
 func (s *Snapshot) findMark(from, to delta.Position, last bool) (at delta.Position, m Mark, err error) {
-	it, err := s.s.NewIter(&pebble.IterOptions{LowerBound: appendUndoKey(nil, marksRelation, from, nil), UpperBound: appendUndoKey(nil, marksRelation, nextPosition(to), nil)})
+	lo, hi := appendUndoKey(nil, marksRelation, from, nil), appendUndoKey(nil, marksRelation, nextPosition(to), nil)
+	it, err := s.s.NewIter(&pebble.IterOptions{LowerBound: lo, UpperBound: hi})
 	if err != nil {
 		return at, m, wrap("read marks", err)
 	}
@@ -117,7 +120,7 @@ func (s *Snapshot) findMark(from, to delta.Position, last bool) (at delta.Positi
 			return at, m, err
 		}
 		if !m.Local {
-			at, _, _, err = splitUndo(it.Key(), []byte{0})
+			at, err = undoPosition(it.Key())
 			return at, m, err
 		}
 	}

@@ -104,7 +104,7 @@ func (p *past) relation(rel delta.RelationID) (rows earlierRows, _ error) {
 // pastMemory is the memory of one earlierRows.disk. It is small and outside the pool of temporary data, because a cursor may keep it open.
 const pastMemory = 4 * limit.MiB
 
-// spillEarlierRows returns earlierRows.disk for a Position.
+// spillEarlierRows returns a map on disk with the rows at a Position of the keys that have changed since.
 func (s *Snapshot) spillEarlierRows(rel delta.RelationID, at delta.Position) (*spill.Map, error) {
 	rows, err := s.state.store.opts.Spill.NewMapOf(pastMemory)
 	if err != nil {
@@ -113,7 +113,7 @@ func (s *Snapshot) spillEarlierRows(rel delta.RelationID, at delta.Position) (*s
 	var pebbleKey []byte
 	err = s.eachChangedKey(rel, at, s.pos, func(key, then, _ []byte) error {
 		pebbleKey = appendKey(pebbleKey[:0], spaceRow, rel, key)
-		return rows.Put(pebbleKey, then) // Its first byte is opDelete or opSet.
+		return rows.Put(pebbleKey, then) // An undo value has the form of a spilled write: its tags equal opDelete and opSet.
 	})
 	if err == nil {
 		err = rows.Commit()

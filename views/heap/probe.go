@@ -16,7 +16,7 @@ func (s *Store) AnyRow(rel delta.RelationID, keys [][]byte) (bool, error) {
 	return s.anyStored(spaceRow, rel, keys)
 }
 
-// AnyEntry is AnyRow for the entries of an index.
+// AnyEntry reports whether an index has any of entries, which are in ascending order.
 func (s *Store) AnyEntry(index delta.RelationID, entries [][]byte) (bool, error) {
 	return s.anyStored(spaceIndex, index, entries)
 }

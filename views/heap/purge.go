@@ -19,6 +19,7 @@ import (
 // Purge implements views.Store. It does not remove undo records; EraseUndo does.
 func (s *Store) Purge(ctx context.Context) error {
 	s.rowCache.clear() // The row cache may have the bytes of a deleted key, in an entry that marks the key as absent.
+	// The undo files outside Pebble may have erased bytes too, so their live blocks move into Pebble, and the files are removed.
 	files, err := s.drainUndoFiles(ctx)
 	if err == nil {
 		err = s.retireUndo(files, func() error { return s.db.Purge(ctx) })
@@ -48,6 +49,7 @@ func (s *Store) EraseUndo(rel delta.RelationID, through delta.Position, erased f
 	b := s.db.NewBatch()
 	defer func() { _ = b.Close() }()
 	var last delta.Position
+	// Without a selection, one range deletion removes all records. Otherwise the loop below rewrites the entries one by one.
 	if erased == nil && it.Last() {
 		last, err = delta.DecodePosition(it.Key()[prefixSize:])
 		if err == nil {

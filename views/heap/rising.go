@@ -65,8 +65,8 @@ func (r *ascendingReader) close() error {
 	return r.probe.close()
 }
 
-// LookUp is GetIndex for the keys of many edits, or Get if index is 0. It calls fn once for each key, in key order, with the edits that have the key.
-// value is nil if the key is absent.
+// LookUp reads the keys of many edits in an index, or among the rows of rel if index is 0. It calls fn once for each key, in key order, with
+// the edits that have the key. value is nil if the key is absent.
 func (b *Batch) LookUp(rel, index delta.RelationID, edits []Edit, fn func(same []SortKey, value []byte)) error {
 	space := byte(spaceRow)
 	if index != 0 {

@@ -98,13 +98,14 @@ func (m *sampler) sampleRange(lo, hi []byte, n int) {
 	}
 	last := bytes.Clone(m.it.Key())
 	middle := midpoint(first, last)
-	if bytes.Compare(first, middle) >= 0 || bytes.Compare(middle, last) > 0 {
+	if bytes.Compare(first, middle) >= 0 || bytes.Compare(middle, last) > 0 { // The range cannot be divided.
 		m.sampleRange(first, hi, sampleRun)
 		return
 	}
 	below, err := m.db.EstimateDiskUsage(first, middle)
 	above, err2 := m.db.EstimateDiskUsage(middle, last)
 	if m.err = errors.Join(err, err2); m.err == nil {
+		// Adding a random fraction rounds without bias. The ones keep the share defined if no file has either half.
 		share := int(float64(n)*float64(below+1)/float64(below+above+2) + m.random.Float64())
 		m.sampleRange(first, middle, share)
 		m.sampleRange(middle, hi, n-share)

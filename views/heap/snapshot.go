@@ -219,8 +219,7 @@ func (s *Snapshot) Count(rel delta.RelationID) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	key := appendPrefix(nil, 's', rel)
-	b, found, err := get(s.s, nil, append([]byte{spaceMeta}, key...))
+	b, found, err := get(s.s, nil, metaKey(metaStats, rel))
 	if err != nil || !found {
 		return 0, err
 	}
@@ -252,7 +251,7 @@ func (b *Batch) iterator(space byte, id delta.RelationID, lower, upper []byte, r
 	if b.spilled == nil {
 		return newIterator(b.store.newestState(), space, id, lower, upper, reverse, b.collectWrites(space, id))
 	}
-	if err := b.spill(); err != nil {
+	if err := b.spill(); err != nil { // This moves the remaining writes to disk, so that one map has them all.
 		return &Iterator{err: err}
 	}
 	it := newIterator(b.store.newestState(), space, id, lower, upper, reverse, nil)

@@ -73,7 +73,7 @@ func (w *sstableWriter) ensureFileFor(key []byte) error {
 		return err
 	}
 	w.paths = append(w.paths, path)
-	w.size, w.prefix = 0, []byte{spaceMeta}
+	w.size, w.prefix = 0, []byte{spaceMeta} // The keys of metadata have no relation's id after their keyspace, and share one file.
 	if key[0] != spaceMeta {
 		w.prefix = bytes.Clone(key[:prefixSize])
 	}

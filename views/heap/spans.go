@@ -11,8 +11,8 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 )
 
-// HistoryInSpans is History at a coarser grain. It divides the Positions into spans, and reports one net change per key and span. end
-// returns the last Position of the span that contains a given Position, and fn receives that last Position.
+// HistoryInSpans calls fn with the changes of rel after from, as History does. But it divides the Positions into spans, and reports one net
+// change per key and span. end returns the last Position of the span that contains a given Position, and fn receives that last Position.
 func (s *Store) HistoryInSpans(snap *Snapshot, rel delta.RelationID, from delta.Position, end func(delta.Position) (delta.Position, error),
 	fn func(delta.Position, Difference) error) (err error) {
 	var until delta.Position
@@ -54,7 +54,7 @@ func (s *Store) HistoryInSpans(snap *Snapshot, rel delta.RelationID, from delta.
 type netChanges struct{ spillingMap }
 
 func (n *netChanges) add(d Difference) error {
-	key := append([]byte{spaceRow}, d.Key...) // a key may be empty
+	key := append([]byte{spaceRow}, d.Key...) // The prefix keeps the map's key from being empty.
 	earlier, found, err := n.get(key)
 	if err != nil {
 		return err

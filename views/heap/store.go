@@ -89,14 +89,15 @@ type Store struct {
 	db        *lsm.DB
 	cache     *blockCache
 	rowCache  rowCache
-	gaps      gaps
-	undoFiles undoFiles
+	gaps      gaps      // the ranges of deleted keys that scans jump over
+	undoFiles undoFiles // the files that hold large blocks of undo records outside Pebble
 
 	writing atomic.Bool // a batch is open
 	// committedPosition is the Position of the last batch in Pebble, so that a snapshot need not read it. It is nil during a commit, and before the
 	// first commit.
 	committedPosition atomic.Pointer[delta.Position]
-	// lastBackgrounds has the last batch of each relation in mu.background, for readers that take no lock.
+	// A background batch writes large changes that an earlier batch has left out (background.go). lastBackgrounds has the last such batch of
+	// each relation, for readers that take no lock. omissions lists the batches that were unfinished at Open.
 	lastBackgrounds atomic.Pointer[backgrounds]
 	omissions       []Omission
 
@@ -107,7 +108,7 @@ type Store struct {
 		complete delta.Position
 		ahead    map[delta.RelationID]delta.Position
 		stats    map[delta.RelationID]Stats
-		written  map[delta.RelationID]int64
+		written  map[delta.RelationID]int64 // the number of changed rows since Open
 		// lastChange has the Position of each relation's newest undo record, if that was written since Open. openedAt is the store's Position at
 		// Open.
 		lastChange map[delta.RelationID]delta.Position
@@ -202,7 +203,9 @@ func (s *Store) pebbleOptions() *pebble.Options {
 	}
 	if s.opts.WriteHeavy {
 		// A merge waits for 12 sublevels, which is half of this threshold. Some are small, because each checkpoint flushes the memtable.
-		o.L0CompactionThreshold, o.L0StopWritesThreshold, o.LBaseMaxBytes = 24, 36, 4*o.LBaseMaxBytes
+		o.L0CompactionThreshold = 24
+		o.L0StopWritesThreshold = 36
+		o.LBaseMaxBytes *= 4
 	}
 	o.ApplyCompressionSettings(func() pebble.DBCompressionSettings { return pebble.DBCompressionFastest })
 	return o
@@ -224,7 +227,12 @@ func (s *Store) load() error {
 	if len(format) != 1 || format[0] != formatVersion {
 		return errs.New(errs.Corrupt, "heap: %s has format %x, this program reads %d", s.opts.Dir, format, formatVersion)
 	}
-	for key, p := range map[string]*delta.Position{string(metaPosition): &s.mu.complete, string(metaNewest): &s.mu.position, string(metaFloor): &s.mu.floor} {
+	positions := map[string]*delta.Position{
+		string(metaPosition): &s.mu.complete,
+		string(metaNewest):   &s.mu.position,
+		string(metaFloor):    &s.mu.floor,
+	}
+	for key, p := range positions {
 		b, found, err := s.get(nil, []byte(key))
 		if err != nil {
 			return err
@@ -240,7 +248,7 @@ func (s *Store) load() error {
 	if err := errors.Join(s.loadAhead(), s.loadOmissions()); err != nil {
 		return err
 	}
-	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: metaStats, UpperBound: []byte{spaceMeta, 's' + 1}})
+	it, err := s.db.NewIter(metaBounds(metaStats))
 	if err != nil {
 		return wrap("open", err)
 	}
@@ -313,7 +321,7 @@ func (s *Store) DurablePosition() delta.Position {
 }
 
 // Flush makes every committed batch durable. It gives up if the disk keeps refusing writes; recovery then replays the unflushed batches
-// from the log.
+// from the log. It also removes the undo files whose records have all expired.
 func (s *Store) Flush() error { return wrap("flush", s.retireUndo(s.findExpiredUndo(), s.db.Flush)) }
 
 // Close flushes and closes. Snapshots, iterators and batches must be closed before.

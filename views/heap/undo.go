@@ -58,6 +58,7 @@ func (b *Batch) pruneUndo() (floor delta.Position, err error) {
 	// stay until the next burst.
 	manyWritten := s.undoWritten >= s.opts.UndoBatch
 	leftoversExpired := !s.leftoverUndoThrough.IsZero() && !wanted.Less(s.leftoverUndoThrough)
+	// Only a batch of Begin that is still in memory removes records. A spilled batch has already entered Pebble at this point.
 	if b.spilled != nil || b.owners != nil || !floor.Less(wanted) {
 		return floor, nil
 	}
@@ -67,7 +68,7 @@ func (b *Batch) pruneUndo() (floor delta.Position, err error) {
 	}
 	for rel := range s.undoRelations {
 		lo, kept := appendPrefix(nil, spaceUndo, rel), nextPosition(wanted)
-		if rel == marksRelation { // the state at the floor can still be read
+		if rel == marksRelation { // The state at the floor can still be read, so the Mark that says so is kept.
 			kept = wanted
 		}
 		if err := b.b.DeleteRange(lo, appendUndoKey(nil, rel, kept, nil), nil); err != nil {
@@ -109,7 +110,8 @@ func (s *Snapshot) Appends(rel delta.RelationID, fn func(pos delta.Position, row
 	if err != nil {
 		return err
 	}
-	it, err := s.s.NewIter(&pebble.IterOptions{LowerBound: appendUndoKey(nil, rel, delta.Position{}, nil), UpperBound: appendUndoKey(nil, rel, nextPosition(s.pos), nil)})
+	lo, hi := appendUndoKey(nil, rel, delta.Position{}, nil), appendUndoKey(nil, rel, nextPosition(s.pos), nil)
+	it, err := s.s.NewIter(&pebble.IterOptions{LowerBound: lo, UpperBound: hi})
 	if err != nil {
 		return wrap("read undo", err)
 	}
@@ -150,7 +152,7 @@ func (s *Snapshot) WritesAt(rel delta.RelationID, pos delta.Position, fn func(Di
 	if err != nil {
 		return err
 	}
-	var later map[string][]byte
+	var later map[string][]byte // the rows at pos of the keys that have changed since
 	if pos.Less(s.pos) {
 		later, err = s.readEarlierRows(rel, pos, s.pos, s.state.store.opts.Batch)
 	}
@@ -159,7 +161,8 @@ func (s *Snapshot) WritesAt(rel delta.RelationID, pos delta.Position, fn func(Di
 	} else if err != nil {
 		return err
 	}
-	undone, err := s.s.NewIter(&pebble.IterOptions{LowerBound: appendUndoKey(nil, rel, pos, nil), UpperBound: appendUndoKey(nil, rel, nextPosition(pos), nil)})
+	first, end := appendUndoKey(nil, rel, pos, nil), appendUndoKey(nil, rel, nextPosition(pos), nil)
+	undone, err := s.s.NewIter(&pebble.IterOptions{LowerBound: first, UpperBound: end})
 	if err != nil {
 		return wrap("read undo", err)
 	}
@@ -245,10 +248,7 @@ var errUndoTooLarge = errors.New("the undo records do not fit in memory")
 // readEarlierRows maps the Pebble key of each row that changed in (from, to] to the row at from, which is nil if the key was absent. It fails with
 // errUndoTooLarge if that takes more than room.
 func (s *Snapshot) readEarlierRows(rel delta.RelationID, from, to delta.Position, room limit.Bytes) (map[string][]byte, error) {
-	it, err := s.s.NewIter(&pebble.IterOptions{
-		LowerBound: appendUndoKey(nil, rel, nextPosition(from), nil),
-		UpperBound: appendUndoKey(nil, rel, nextPosition(to), nil),
-	})
+	it, err := s.s.NewIter(undoBounds(rel, from, to))
 	if err != nil {
 		return nil, wrap("read undo", err)
 	}

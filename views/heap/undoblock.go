@@ -18,6 +18,8 @@ const (
 	undoBlockTag = 2
 	// undoBlockBytes is the size at which a block ends.
 	undoBlockBytes = 32 << 10
+	// maxKeptBlockBytes bounds the buffer for blocks that is kept for reuse.
+	maxKeptBlockBytes = 4 * undoBlockBytes
 )
 
 // undoWriter gathers the undo records of rising keys of one relation and append into blocks.
@@ -28,7 +30,7 @@ type undoWriter struct {
 	put        func(key, value []byte) error
 	key, block []byte
 	records    int
-	singly     bool // see Options.SingleUndo
+	singly     bool // forbids blocks, which earlier releases cannot read
 }
 
 // newUndoWriter returns a writer for the batch's current append. It builds its blocks in buffer, which may be nil.
@@ -63,19 +65,20 @@ func (w *undoWriter) flush() error {
 	return w.put(w.key, value)
 }
 
+// appendUndoValue appends the value of an undo record. old is the previous row, or nil if the key was absent.
 func appendUndoValue(b, old []byte) []byte {
 	if old == nil {
-		return append(b, 0)
+		return append(b, undoAbsentTag)
 	}
-	return append(append(b, 1), old...)
+	return append(append(b, undoRowTag), old...)
 }
 
-// isUndoValue reports whether v has the form that appendUndoValue writes: a lone 0, or a 1 followed by the previous row.
+// isUndoValue reports whether v has the form that appendUndoValue writes.
 func isUndoValue(v []byte) bool {
-	if len(v) == 1 && v[0] == 0 {
+	if len(v) == 1 && v[0] == undoAbsentTag {
 		return true
 	}
-	return len(v) > 0 && v[0] == 1
+	return len(v) > 0 && v[0] == undoRowTag
 }
 
 // writeUndo writes the undo records of edits, which are in the order of their keys.
@@ -86,7 +89,7 @@ func (b *Batch) writeUndo(rel delta.RelationID, edits []Edit) error {
 			return err
 		}
 	}
-	if cap(w.block) <= 4*undoBlockBytes {
+	if cap(w.block) <= maxKeptBlockBytes {
 		b.buffers.block = w.block
 	}
 	return w.flush()
@@ -134,7 +137,7 @@ func (c *undoCursor) advance() error {
 		return errs.New(errs.Corrupt, "heap: a block of undo records at %v is damaged", c.pos)
 	}
 	c.key, c.old, c.rest = key, nil, rest
-	if value[0] == 1 {
+	if value[0] == undoRowTag {
 		c.old = value[1:]
 	}
 	return nil

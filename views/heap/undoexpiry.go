@@ -23,7 +23,7 @@ import (
 
 // listUndoFiles returns the undo files that have a key. Errors: Corrupt if one is missing or too short.
 func (s *Store) listUndoFiles() (map[undoFileID]undoExtent, error) {
-	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: metaUndoFile, UpperBound: []byte{spaceMeta, metaUndoFile[1] + 1}})
+	it, err := s.db.NewIter(metaBounds(metaUndoFile))
 	if err != nil {
 		return nil, wrap("open", err)
 	}
@@ -92,7 +92,7 @@ func (s *Store) retireUndo(files map[undoFileID]undoExtent, flush func() error) 
 		}
 	}
 	f.mu.Unlock()
-	flushed := maps.Clone(f.obsolete.since)
+	flushed := maps.Clone(f.obsolete.since) // The flush makes only these deletions durable for certain, and not later ones.
 	f.obsolete.Unlock()
 	if err := flush(); err != nil || len(flushed) == 0 {
 		return err
@@ -156,10 +156,12 @@ func (s *Store) inlineUndo(files map[undoFileID]undoExtent, from []byte) (next [
 	}
 	b := s.db.NewBatch()
 	defer func() { err = errors.Join(err, it.Close(), b.Close()) }()
-	for n, ok := 0, it.First(); ok; n, ok = n+1, it.Next() {
-		if n == entriesAtOnce || b.Len() > bytesAtOnce {
+	visited := 0
+	for ok := it.First(); ok; ok = it.Next() {
+		if visited == entriesAtOnce || b.Len() > bytesAtOnce {
 			return bytes.Clone(it.Key()), s.apply(b)
 		}
+		visited++
 		if ref, ok := referenceIn(it.Value()); ok && files[ref.File].Size > 0 {
 			block, err := s.undoValue(it)
 			if err == nil {

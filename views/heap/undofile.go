@@ -59,7 +59,8 @@ type undoReference struct {
 
 // undoFiles are the undo files of a store.
 type undoFiles struct {
-	// committing keeps commits out while references are replaced. sealing is held until a sealed file is durable.
+	// committing serializes the store's commits, and keeps them out while references are replaced.
+	// sealing is held until a sealed file is durable.
 	committing, sealing iolock.Mutex
 	// obsolete has, for each file whose key is deleted, the sequence number of the deletion. No file is removed while its mutex is held.
 	obsolete struct {
@@ -93,6 +94,7 @@ func (b *Batch) putUndo(key, value []byte) error {
 	start := len(b.frames)
 	b.pendingBlocks = append(b.pendingBlocks, framedBlock{append([]byte{}, key...), start})
 	b.pendingBlockBytes += len(value)
+	// The frame is a checksum of all that follows it, the compressed length in four bytes, and the compressed block.
 	b.frames = append(b.frames, make([]byte, frameHeader+s2.MaxEncodedLen(len(value)))...)
 	size := len(s2.Encode(b.frames[start+frameHeader:], value))
 	b.frames = b.frames[:start+frameHeader+size]
@@ -137,7 +139,8 @@ func (b *Batch) writeBlocksToUndoFile(floor delta.Position) error {
 	err := set(id.key(), extent)
 	for _, f := range b.pendingBlocks {
 		if err == nil {
-			err = set(f.key, undoReference{undoReferenceTag, id, extent.Size - int64(len(b.frames)-f.offset)})
+			offset := extent.Size - int64(len(b.frames)-f.offset) // The batch's frames are the last bytes of the extent.
+			err = set(f.key, undoReference{undoReferenceTag, id, offset})
 		}
 	}
 	if cap(b.frames) <= int(b.store.opts.Batch/8) {

@@ -17,9 +17,10 @@ import (
 // unknown there. Each interval is stored as an undo record of a pseudo-relation, under the Position of the interval's end, so that it is
 // removed with the other undo records of that time.
 
+// unknownIntervalsOf returns the id of the pseudo-relation that has the intervals of rel.
 func unknownIntervalsOf(rel delta.RelationID) delta.RelationID { return rel | 1<<29 }
 
-// openEnd is the end of an interval that still lasts.
+// openEnd is the end of an interval that still lasts. It is later than any append, so the removal of old undo records never reaches it.
 var openEnd = delta.Position{Epoch: math.MaxUint32, Sequence: math.MaxUint64 - 1}
 
 // Unknown is an interval in which the undo records do not give a relation's rows.
@@ -42,7 +43,10 @@ const (
 	Lost
 )
 
-func (u Unknown) encode() []byte { return append(u.After.AppendBinary([]byte{1}), byte(u.Cause)) }
+// encode begins with undoRowTag, so that the record has the form of an undo record.
+func (u Unknown) encode() []byte {
+	return append(u.After.AppendBinary([]byte{undoRowTag}), byte(u.Cause))
+}
 
 func decodeUnknown(b []byte) (u Unknown, err error) {
 	if len(b) != delta.PositionSize+2 {
@@ -147,7 +151,7 @@ func (s *Store) MarksAfter(pos delta.Position) (list []delta.Position, err error
 		return nil, wrap("read marks", err)
 	}
 	for ok := it.First(); ok && err == nil; ok = it.Next() {
-		pos, _, _, err = splitUndo(it.Key(), []byte{0})
+		pos, err = undoPosition(it.Key())
 		list = append(list, pos)
 	}
 	return list, errors.Join(err, wrap("read marks", it.Close()))

@@ -94,8 +94,10 @@ func (w *walker) move() {
 	}
 }
 
+// forward moves to the first key of rest, and reports whether there is one. It lets Pebble search only up to the next gap, and then seeks
+// past that gap. backward does the same from the other end.
 func (w *walker) forward() bool {
-	for from := w.rest.lo; bytes.Compare(from, w.rest.hi) < 0; w.stepping = false {
+	for from := w.rest.lo; bytes.Compare(from, w.rest.hi) < 0; {
 		next := w.gapAbove(from)
 		if next.lo == nil || bytes.Compare(from, next.lo) < 0 {
 			var reached pebble.IterValidityState
@@ -109,7 +111,7 @@ func (w *walker) forward() bool {
 				return reached == pebble.IterValid
 			}
 		}
-		from = next.hi
+		from, w.stepping = next.hi, false
 		w.jumps++
 	}
 	return false
