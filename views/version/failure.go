@@ -96,7 +96,7 @@ func (v *Version) Failure(view *catalog.Relation) error {
 	if err != nil {
 		return err
 	}
-	if failing.Origin == 0 {
+	if failing.Origin == 0 { // This node has no fault that concerns the view, but another shard may have one.
 		return v.exchangedFailure(view)
 	}
 	f := &Failure{View: view, catalog: v.Catalog}
@@ -110,7 +110,7 @@ func (v *Version) Failure(view *catalog.Relation) error {
 		return errs.SQL(codes.ObjectNotInPrerequisiteState, "materialized view %q had an error at position %v", view.Name, v.At)
 	}
 	f.Fault = first[0]
-	if v.Of == nil {
+	if v.Of == nil { // The heap has no row counts for the past.
 		f.Count, err = faults.Count(FaultsOf(failing.Origin))
 	}
 	return cmp.Or[error](err, f)
@@ -137,7 +137,7 @@ func (f *Failure) For(reads ReadsAll) *errs.Error {
 	case WholeFault:
 		return e.WithHint("Correct the data or replace the view. It then resumes by itself.")
 	}
-	// Such a view cannot be replaced, because of its closed windows.
+	// A view that combines final results from several shards cannot be replaced, because of its closed windows.
 	if f.Origin.Final && (f.Origin.Staged() || f.Origin.Merged()) {
 		return e.WithHint("To set such rows aside, run ALTER MATERIALIZED VIEW %q SET (on_fault = 'skip').", f.Origin.Name)
 	}

@@ -31,7 +31,7 @@ const (
 )
 
 // FaultKeySize is the length of a FaultKey.
-const FaultKeySize = 21
+const FaultKeySize = 1 + 4 + 16
 
 // FaultKey returns the key of a fault. source is the operator or the index in which the fault occurred.
 func FaultKey(class FaultClass, source uint32, identity [16]byte) []byte {
@@ -72,13 +72,14 @@ func DecodeFault(view delta.RelationID, key, value []byte) (Fault, error) {
 	if err != nil {
 		return Fault{}, err
 	}
-	r, n, err := row.DecodeRow(append([]byte(nil), details...), make(row.Row, 5), nil)
-	if err != nil || n < 4 || len(key) != FaultKeySize {
+	const required = 4 // AppendDetails writes these values, and then Seen unless it is 0.
+	r, n, err := row.DecodeRow(append([]byte(nil), details...), make(row.Row, required+1), nil)
+	if err != nil || n < required || len(key) != FaultKeySize {
 		return Fault{}, errs.New(errs.Corrupt, "a fault of view %d is damaged", view)
 	}
 	f := Fault{Class: FaultClass(key[0]), Count: count, State: r[0].Str(), Message: r[1].Str(), Row: r[2].Str(), Relation: delta.RelationID(r[3].Int())}
-	if n > 4 {
-		f.Seen = r[4].Int()
+	if n > required {
+		f.Seen = r[required].Int()
 	}
 	return f, nil
 }
@@ -111,7 +112,7 @@ func FailingKey(view delta.RelationID) []byte {
 	return binary.BigEndian.AppendUint32(nil, uint32(view))
 }
 
-// Encode returns the row.
+// Encode returns the row: Origin in four bytes, and Own in one.
 func (f Failing) Encode() []byte {
 	b := append(FailingKey(f.Origin), 0)
 	if f.Own {

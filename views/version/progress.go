@@ -67,9 +67,9 @@ func (v *Version) TroubleOf(view *catalog.Relation) Trouble {
 	return Trouble{}
 }
 
-// ProgressPart returns the value of the key column "part" under which the table of partial results stores a view's Progress. If internal
-// views (parts) compute the view in the shards, the value derives from the first part's id, so a view that gets new parts begins without a
-// Progress.
+// ProgressPart returns the value of the key column "part" under which the table of partial results stores a view's Progress. It is the
+// negated id of the view. If internal views, called parts, compute the view in the shards, it is the negated id of the first part, so a
+// view that gets new parts begins without a Progress.
 func ProgressPart(view *catalog.Relation) int64 {
 	if view.Stage != nil {
 		return -int64(view.Stage.Parts[0].ID)
@@ -83,7 +83,9 @@ func ProgressOf(snap *catalog.Snapshot, tables heap.Reader, view *catalog.Relati
 	if !ok {
 		return p, nil
 	}
-	encoded, found, err := tables.Get(partials.ID, rows.KeyOf(nil, partials, []row.Value{row.NewInt(ProgressPart(view)), row.NewBytes(nil)}))
+	// The table has the columns (part, key, row). A Progress has an empty key, and JSON as its row.
+	key := rows.KeyOf(nil, partials, []row.Value{row.NewInt(ProgressPart(view)), row.NewBytes(nil)})
+	encoded, found, err := tables.Get(partials.ID, key)
 	if err != nil || !found {
 		return p, err
 	}

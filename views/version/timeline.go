@@ -13,7 +13,8 @@ import (
 )
 
 // A token is the text from which a client resumes reading: a Position, followed by optional suffixes, called marks. Two restores of one
-// backup assign the same Positions to different appends, so the tokens of a restored database have a mark that names its timeline.
+// backup assign the same Positions to different appends, so the tokens of a restored database have a mark that names its timeline. As in
+// PostgreSQL, a timeline is the history that begins with one restore; a log.Fork records that beginning.
 
 // MarkSeparator begins each of the marks that may follow the Position in a token.
 const MarkSeparator = "~"

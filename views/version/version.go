@@ -38,6 +38,7 @@ type Version struct {
 		sync.Mutex
 		// arrived has the Missing views that Add has added since. In a version of the past, it caches the results of pastView.
 		arrived map[delta.RelationID]View
+		// mirrors has the copies by column of views that are stored by row.
 		mirrors map[delta.RelationID]mirror
 		// owned are the further snapshots that Close closes.
 		owned []views.Snapshot
@@ -115,7 +116,7 @@ func (v *Version) Close() error {
 	return errors.Join(v.heap.Close(), v.columns.Close(), v.Discard())
 }
 
-// Discard is Close for a version whose Stores were never set.
+// Discard closes all snapshots except those in Stores. It replaces Close for a version whose Stores were never set.
 func (v *Version) Discard() error {
 	err := v.Tables.Close()
 	for _, s := range v.mu.owned {
