@@ -11,7 +11,7 @@ import (
 // a numeric, for example.
 func decodablePrefix(rel *catalog.Relation, key []int) []int {
 	for i, place := range key {
-		if place < 0 {
+		if place < 0 { // A negative number stands for an indexed expression.
 			return key[:i]
 		}
 		switch rel.Columns[place].Type.OID {
@@ -33,7 +33,7 @@ func Covers(rel *catalog.Relation, x *catalog.Index, want []int) bool {
 	return !slices.ContainsFunc(want, func(column int) bool { return !slices.Contains(entry, column) && !slices.Contains(key, column) })
 }
 
-// DecodeCovered is DecodeWanted from an index entry and a primary key, for columns that they cover.
+// DecodeCovered builds a row from an index entry and its primary key, which must cover the wanted columns. The other columns may be NULL.
 func DecodeCovered(rel *catalog.Relation, x *catalog.Index, entry, key []byte, want []int) (r row.Row, err error) {
 	r = make(row.Row, len(rel.Columns))
 	for i, places := range [][]int{x.Columns, rel.Key} {

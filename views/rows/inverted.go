@@ -78,9 +78,9 @@ func distinct(hashes []uint64) []uint64 {
 	return slices.Compact(hashes)
 }
 
-// invertedEntries is Entries for an inverted index.
+// invertedEntries returns a row's entries in an inverted index: each term of the indexed columns, followed by the row's key or its digest.
 func invertedEntries(rel *catalog.Relation, x *catalog.Index, r row.Row, key []byte) (entries [][]byte) {
-	if !rel.In(x, r) {
+	if !rel.In(x, r) { // A partial index excludes the row.
 		return nil
 	}
 	if Digested(rel) {

@@ -31,7 +31,7 @@ func AppendOrderedKey(dst []byte, rel *catalog.Relation, columns []int, r row.Ro
 		dst = make([]byte, 0, 9*len(columns)) // enough for integers
 	}
 	for _, i := range columns {
-		if i < 0 {
+		if i < 0 { // A negative number stands for an indexed expression.
 			dst = row.AppendKey(dst, rel.TypeOf(i), rel.Value(i, r), false)
 			continue
 		}
@@ -170,7 +170,8 @@ func NewID() row.Value {
 	}
 	var id [16]byte
 	_, _ = rand.Read(id[8:])
+	// The first half has the milliseconds in 48 bits, the version in 4 bits, and the fraction in 12 bits.
 	binary.BigEndian.PutUint64(id[:8], uint64(at>>12<<16|at&0xfff|0x7000))
-	id[8] = id[8]&0x3f | 0x80
+	id[8] = id[8]&0x3f | 0x80 // the variant
 	return row.NewUUID(id)
 }
