@@ -195,7 +195,8 @@ func (h *Held[V]) Has(views ...delta.RelationID) bool {
 	return h.missingViewSignal(Need{Views: views}, false) == nil
 }
 
-// AcquireAt is AcquireFor that prefers the version at exactly the need's Position, if that is still open.
+// AcquireAt returns the version at exactly the need's Position if that is still open, and otherwise the newest version. It waits until the
+// Position is published, and then for the views. The caller releases the result.
 func (l *Latest[V]) AcquireAt(ctx context.Context, n Need) (*Held[V], error) {
 	newest, err := l.AcquireFor(ctx, Need{At: n.At, Shared: n.Shared})
 	if err != nil {

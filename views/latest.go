@@ -91,7 +91,7 @@ func (l *Latest[V]) Publish(h *Held[V], shared bool, exempt ...delta.RelationID)
 	if shared {
 		old = l.retireShared(old)
 		l.mu.shared = h
-		h.refs++
+		h.refs++ // mu.shared has a hold of its own, beside that of mu.current.
 	}
 	notify(&l.mu.next)
 	if len(h.missing) == 0 {
