@@ -41,7 +41,7 @@ type Buffer struct {
 	redefined   []redefinition
 	snapshots   []*Snapshot
 	orders      orders
-	// watched is the end of the records at the last call of Watch.
+	// watched is the end of the records at the last call of Watch. revised says that a record below it has been replaced, undone or redefined.
 	watched int64
 	revised bool
 }
@@ -91,6 +91,8 @@ func (b *Buffer) WriteUnused(c *Change, stored Stored, locks Locks) error {
 	return b.write(c, stored, entry{nowhere, locks})
 }
 
+// write appends the record of a change, whose key has the index entry e. The first change of a row keeps the heap's bytes as its old row if
+// they are known, so that the commit can pass them on (Replaced).
 func (b *Buffer) write(c *Change, stored Stored, e entry) error {
 	kind, owner := byte(plainChange), b.definitionOf(c.Relation)
 	if stored.Known && e.last == nowhere && (stored.Row == nil) == (c.Old == nil) {
@@ -182,7 +184,7 @@ func (b *Buffer) Rollback(to Mark) error {
 		return err
 	}
 	for r, err := range b.scan(to.offset, b.records.End()) {
-		if err == nil && r.previous < to.offset {
+		if err == nil && r.previous < to.offset { // Only the first undone record of a key points to the record that remains.
 			err = b.unindex(&r)
 		}
 		if err != nil {

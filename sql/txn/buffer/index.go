@@ -4,7 +4,8 @@ import "github.com/miracledb/miracledb/internal/delta"
 
 // A transaction's Buffer stores its changes as a sequence of records. This file is the index that finds the last record of a key. The same
 // entry also has the transaction's lock modes on that key, so that a huge number of row locks can move to disk with the index. Both are
-// packed into 64 bits: the record's offset plus one, above lockBits bits of modes.
+// packed into 64 bits: the record's offset plus one, above lockBits bits of modes. Subtracting nowhere (-1) adds that one, so a missing
+// entry, which reads as 0, means no record and no lock.
 
 // Locks is a set of lock modes.
 type Locks uint16

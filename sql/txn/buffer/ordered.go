@@ -34,11 +34,10 @@ func (o order) id() delta.RelationID {
 // difference returns the entries that a change removes and adds, as rows.ChangedEntries does. Every entry ends with the row's key, even in a
 // unique index, because a deferred constraint lets rows share a value.
 func (o order) difference(before, after row.Row, key []byte) (gone, come [][]byte) {
-	switch {
-	case o.index != nil:
-	case after == nil:
-		return [][]byte{key}, nil
-	default:
+	if o.index == nil { // The only entry of a row is its key.
+		if after == nil {
+			return [][]byte{key}, nil
+		}
 		return nil, [][]byte{key}
 	}
 	gone, come = rows.ChangedEntries(o.rel, o.index, before, after, key)
@@ -188,8 +187,11 @@ func (b *Buffer) memoryOrder(by order, end int64) (*memoryOrder, error) {
 		all.inMemory = append(all.inMemory, &memoryOrder{order: by, end: start, tree: btreemap.New[[]byte, []byte](treeDegree, bytes.Compare)})
 	}
 	o := all.inMemory[i]
-	return o, b.move(o, max(o.end, end), len(b.snapshots) > 1)
+	return o, b.move(o, max(o.end, end), b.hasOtherSnapshots())
 }
+
+// hasOtherSnapshots reports, during the scan of a Snapshot, whether another one is open. That one may need the entries of older versions.
+func (b *Buffer) hasOtherSnapshots() bool { return len(b.snapshots) > 1 }
 
 // diskOrder has the entries of the changes on disk up to the offset end. They are stored in orders.entries under prefix. A removed entry
 // stays there with an empty value. Every change that has removed an entry begins below the offset removed.
@@ -217,7 +219,7 @@ func (b *Buffer) diskOrder(by order, end int64) (_ *diskOrder, err error) {
 	o.order = by
 	for r, err := range b.scan(o.end, b.records.Spilled()) {
 		if err == nil && r.changes(by.rel.ID) {
-			err = b.addEntries(o, &r, len(b.snapshots) > 1 || r.offset >= end)
+			err = b.addEntries(o, &r, b.hasOtherSnapshots() || r.offset >= end)
 		}
 		if err != nil {
 			return nil, err
@@ -293,7 +295,7 @@ func (s *Snapshot) Entries(rel *catalog.Relation, x *catalog.Index, lower, upper
 	}
 	most := len(found) + n
 	err = s.b.orders.entries.Range(slices.Concat(o.prefix, lower), slices.Concat(o.prefix, upper), reverse, func(entry, key []byte) bool {
-		if len(key) == 0 {
+		if len(key) == 0 { // The entry has been removed.
 			return true
 		}
 		found = append(found, rows.Pair{Entry: bytes.Clone(entry[len(o.prefix):]), Key: bytes.Clone(key)})

@@ -56,7 +56,8 @@ func (b *Buffer) startsBefore(number int) int {
 func (b *Buffer) Batch(from, to int, fn func(Record) error) (next int, _ error) {
 	to = min(to, from+BatchChanges)
 	size := 0
-	for r, err := range b.scan(b.starts[b.startsBefore(from+1)-1].offset, b.records.End()) {
+	nearest := b.starts[b.startsBefore(from+1)-1] // This is the last change up to from whose offset is known.
+	for r, err := range b.scan(nearest.offset, b.records.End()) {
 		if err != nil {
 			return from, err
 		}

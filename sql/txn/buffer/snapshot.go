@@ -106,6 +106,7 @@ func (r *Reader) Next() (changes []Change, err error) {
 	return changes, err
 }
 
+// isLast reports whether a change is the last one of its row in the Snapshot, which lacks the Buffer's later changes.
 func (s *Snapshot) isLast(r *Record) (bool, error) {
 	if last, err := s.b.IsLast(r); last || err != nil || s.end.number == s.b.count {
 		return last, err

@@ -21,8 +21,9 @@ type Sorted struct {
 	others *spill.Sorter
 }
 
-// maxRunGap bounds the bytes of the Buffer that are scanned for each row of a table that is read in place because its keys ascend. Without
-// it, each of many interleaved tables would scan all records.
+// maxRunGap is the greatest average distance in bytes between the records of a table at which its sorted run is still read in place. Such a
+// read also scans the records of other tables in between, so many interleaved tables would each scan the whole Buffer. A table whose
+// records are further apart goes through the sorter instead.
 const maxRunGap = 2 << 10
 
 // NewSorted returns a Sorted that Sort has yet to fill. The caller closes it.
@@ -33,7 +34,7 @@ func (b *Buffer) NewSorted() *Sorted {
 // Sort sorts the tables that need it. It only reads the Buffer, so other goroutines may read that meanwhile.
 func (s *Sorted) Sort(ctx context.Context) error {
 	b := s.b
-	versions := map[delta.RelationID]int{}
+	versions := map[delta.RelationID]int{} // It counts the definitions under which each relation was written.
 	for rel := range b.Relations {
 		versions[rel.ID]++
 	}
@@ -44,7 +45,7 @@ func (s *Sorted) Sort(ctx context.Context) error {
 		end := min(d.end, b.records.End())
 		isDense := len(versions) == 1 || end-d.first.offset <= int64(d.count)*maxRunGap
 		switch {
-		case d.dropped || !d.rel.Keyed() || d.rel.Events != nil:
+		case d.dropped || !d.rel.Keyed() || d.rel.Events != nil: // Dropped relations and streams are not sorted.
 		case !d.unsorted && versions[d.rel.ID] == 1 && isDense: // Its rows can be read in place.
 			s.runs[d.rel.ID] = d
 		default:
