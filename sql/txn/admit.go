@@ -176,7 +176,7 @@ func (in *admission) order(a log.Append) (*log.Ticket, error) {
 	a.Attachment = nil
 	if len(a.Batches) > 1 {
 		a.Attachment = admittedMarker{}
-	} else if in.batches[0].rowsAreFinal && !in.applied.Less(s.mu.lastWrite[0]) && s.cachesProduced() {
+	} else if in.batches[0].rowsAreFinal && !in.applied.Less(s.mu.lastWrite[wholeCatalog]) && s.cachesProduced() {
 		a.Attachment = in.batches[0].rows
 	}
 	t, err := in.submit(a)
@@ -223,6 +223,7 @@ func isTransactional(a log.Append) bool {
 // transactions whose locks they violate. The caller holds mu.
 func (s *Sequencer) noteProducedRows(r *catalog.Relation, decoded *ingest.Decoded, t *log.Ticket) {
 	changes := decoded.Changes
+	// note keeps a changed row in memory or, if there is no room, only marks its table or index as having unapplied changes.
 	keeps, note := s.cachesProduced(), s.setUncached
 	if keeps {
 		note = s.setPending
@@ -311,7 +312,7 @@ func (s *Sequencer) abortConflicting(r *catalog.Relation, c *ingest.RecordChange
 			continue
 		}
 		id := to.Index
-		if id == 0 {
+		if id == 0 { // The foreign key refers to the primary key.
 			id = to.Parent.KeyID
 		}
 		for _, h := range s.mu.locks.holders(Resource{id, string(to.Key)}) {

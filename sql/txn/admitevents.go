@@ -35,8 +35,8 @@ func (in *admission) admitEvents(ctx context.Context) (*log.Ticket, error) {
 	if err == errYield {
 		return nil, errAdmitAgain
 	}
-	if err == errAdmitAgain {
-		return nil, cmp.Or(in.seq.AwaitRelation(ctx, 0), err)
+	if err == errAdmitAgain { // The next attempt must find any new definition in the catalog.
+		return nil, cmp.Or(in.seq.AwaitRelation(ctx, wholeCatalog), err)
 	}
 	e, ok := errors.AsType[*errs.Error](err)
 	if !ok {
@@ -53,6 +53,8 @@ func (in *admission) admitEvents(ctx context.Context) (*log.Ticket, error) {
 	return nil, err
 }
 
+// appendEvents locks the keys of the events in tx, writes their revisions into the batches, and submits the append. A caller that has attached
+// ingest.Receipts to the append has sent its events as one command, and gets the outcome of each event in that map.
 func (in *admission) appendEvents(ctx context.Context, tx *Tx) (*log.Ticket, error) {
 	if err := in.lockKeys(ctx, tx); err != nil {
 		return nil, err

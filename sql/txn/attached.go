@@ -28,7 +28,7 @@ func (tx *Tx) noteLocked(res Resource, intent Intent, v *Version) {
 func (tx *Tx) discardStaleOldRows(d *ingest.Decoded) {
 	s := tx.seq
 	hasOtherWriters := s.o.Hurry == nil // Not every write of a table passes this sequencer.
-	catalogChanged := len(tx.catalogRecords) > 0 || tx.began.Less(s.mu.lastWrite[0])
+	catalogChanged := len(tx.catalogRecords) > 0 || tx.began.Less(s.mu.lastWrite[wholeCatalog])
 	if hasOtherWriters || catalogChanged || tx.began.Less(s.mu.producedAt) {
 		for i := range d.Changes {
 			d.Changes[i].OldKnown = false

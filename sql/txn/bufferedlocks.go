@@ -42,8 +42,13 @@ func (tx *Tx) bufferedModes(res Resource) (modes, error) {
 	return modes(locks), err
 }
 
-// takenHeader is the size of an item without its key: the mark, the relation, the modes and the key's length.
-const takenHeader = 8 + 4 + 2 + 4
+// An item begins with its LockMark, in 8 bytes. These are the offsets of its other fields. The key follows the header.
+const (
+	takenRelation  = 8
+	takenModes     = takenRelation + 4
+	takenKeyLength = takenModes + 2
+	takenHeader    = takenKeyLength + 4
+)
 
 // note adds locks to the list.
 func (f *bufferedLocks) note(list []takenLock) {
@@ -73,13 +78,15 @@ func (f *bufferedLocks) takeSince(since LockMark) (list []heldLock, err error) {
 	if err != nil {
 		return nil, err
 	}
-	for b, chunk.size = b[:chunk.size], 0; len(b) > 0; {
-		size := takenHeader + int(binary.BigEndian.Uint32(b[14:]))
+	b = b[:chunk.size]
+	chunk.size = 0 // The loop adds the sizes of the items that stay.
+	for len(b) > 0 {
+		size := takenHeader + int(binary.BigEndian.Uint32(b[takenKeyLength:]))
 		if mark := LockMark(binary.BigEndian.Uint64(b)); mark < since {
 			chunk.size, chunk.last = chunk.size+size, mark
 		} else {
-			res := Resource{delta.RelationID(binary.BigEndian.Uint32(b[8:])), string(b[takenHeader:size])}
-			list = append(list, heldLock{res, modes(binary.BigEndian.Uint16(b[12:]))})
+			res := Resource{delta.RelationID(binary.BigEndian.Uint32(b[takenRelation:])), string(b[takenHeader:size])}
+			list = append(list, heldLock{res, modes(binary.BigEndian.Uint16(b[takenModes:]))})
 		}
 		b = b[size:]
 	}
@@ -98,6 +105,7 @@ func (tx *Tx) bufferLocks() error {
 		tx.taken.list = slices.DeleteFunc(tx.taken.list, takenLock.isRow)
 		return nil
 	}
+	// A rollback to a savepoint must release only the modes that the buffer does not have from before.
 	var gained []takenLock
 	for _, l := range tx.taken.list {
 		older, err := tx.bufferedModes(l.Resource)

@@ -99,7 +99,7 @@ func (p *piece) encodeTyped() error {
 			p.records.Replaces(bytes.Clone(p.stored[i].Row))
 		}
 		if hasEntries(c.Relation) {
-			scratch = nil
+			scratch = nil // The commit needs this row's values, so the next row must not overwrite them.
 		}
 	}
 	round, decoded, err := p.records.Finish()

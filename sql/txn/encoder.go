@@ -58,12 +58,14 @@ func (tx *Tx) encodeAhead() {
 		tx.dropLoadEncoder()
 		tx.loadEncoder = tx.newLoadEncoder()
 	}
-	for e := tx.loadEncoder; tx.Count()-e.next >= buffer.BatchChanges; tx.changes.Watch() {
+	e := tx.loadEncoder
+	for tx.Count()-e.next >= buffer.BatchChanges {
 		if e.start(false) != nil {
 			tx.dropLoadEncoder()
-			tx.CommitTime = time.Time{}
+			tx.CommitTime = time.Time{} // This prevents another attempt.
 			return
 		}
+		tx.changes.Watch() // Revised will report it if a change that is being encoded is replaced or undone.
 	}
 }
 
@@ -114,7 +116,8 @@ func (e *encoder) isCurrent() bool {
 	return true
 }
 
-// start begins to encode the next run of changes. If finishing is set, the last run is encoded on the caller's goroutine.
+// start begins to encode the next run of changes. If finishing is set, the last run is encoded on the caller's goroutine. If too many
+// pieces are running, start first waits for the oldest, and reuses its memory.
 func (e *encoder) start(finishing bool) (err error) {
 	p := &piece{}
 	if n := len(e.running); n > 0 && n >= min(2*workers.Cores(), maxPieces) {

@@ -86,7 +86,7 @@ func (tx *Tx) assignRevision(ctx context.Context, table *catalog.Relation, event
 	if err := checkTags(rows.Tags(table, event)); err != nil {
 		return ingest.Receipt{}, err
 	}
-	var stored []byte
+	var stored []byte // This is the heap key of the event that has the id already: its key, as in head, followed by its revision.
 	last, err := tx.lockNewestEntry(ctx, e.Heads, head, timeout)
 	if err == nil && id != nil {
 		stored, err = tx.lockNewestEntry(ctx, e.IDs, id, timeout)
@@ -95,7 +95,7 @@ func (tx *Tx) assignRevision(ctx context.Context, table *catalog.Relation, event
 	switch {
 	case err != nil:
 		return ingest.Receipt{}, err
-	case bytes.HasPrefix(stored, head):
+	case bytes.HasPrefix(stored, head): // An event of the same key has the id, so this one is a duplicate.
 		repeated, err := tx.isRepeated(ctx, table, stored, event)
 		if err != nil {
 			return ingest.Receipt{}, err

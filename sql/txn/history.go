@@ -43,7 +43,12 @@ type pastVersion struct {
 	at  log.Position
 }
 
-func (v *pastVersion) size() limit.Bytes { return limit.Bytes(len(v.res.Key) + len(v.row) + 160) }
+// versionOverhead is about the memory that a pastVersion takes beside its key and its row.
+const versionOverhead = 160
+
+func (v *pastVersion) size() limit.Bytes {
+	return limit.Bytes(len(v.res.Key) + len(v.row) + versionOverhead)
+}
 
 // snapshot is the state that a REPEATABLE READ or SERIALIZABLE transaction reads.
 type snapshot struct {
@@ -110,7 +115,8 @@ func (h *history) add(res Resource, encoded []byte, at log.Position) {
 	v := pastVersion{res, encoded, at}
 	h.versions = append(h.versions, v)
 	h.latest[res] = at
-	for h.bytes += v.size(); h.bytes > maxHistory; {
+	h.bytes += v.size()
+	for h.bytes > maxHistory {
 		h.dropFirst()
 	}
 }

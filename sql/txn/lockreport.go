@@ -125,7 +125,7 @@ func (t *lockTable) reportWait(w *waiter) ReportedLock {
 			}
 		}
 	}
-	if l.Kind != TransactionLock {
+	if l.Kind != TransactionLock { // The weakest mode of the request is reported. A mode that PostgreSQL lacks becomes AccessExclusive.
 		l.Resource, l.Mode = w.res, min(Mode(bits.TrailingZeros16(uint16(w.modes))), AccessExclusive)
 	}
 	return l

@@ -44,7 +44,7 @@ func (h holder) conflictsWith(other holder) bool {
 	if h.tx.party == other.tx.party {
 		return false
 	}
-	for rest := uint16(h.modes); rest != 0; rest &= rest - 1 {
+	for rest := uint16(h.modes); rest != 0; rest &= rest - 1 { // Each mode is one bit, and each iteration clears the lowest.
 		if conflicts[bits.TrailingZeros16(rest)]&other.modes != 0 {
 			return true
 		}

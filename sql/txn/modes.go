@@ -6,7 +6,7 @@ import "github.com/miracledb/miracledb/sql/plan"
 type Mode uint8
 
 // The modes of relations, weakest first (PostgreSQL 13.3.1). Statements take the first three implicitly, and those never conflict with each
-// other.
+// other. They are numbered after the strengths of row locks, so that one bit set (modes) can hold both kinds.
 const (
 	AccessShare Mode = iota + Mode(plan.ForUpdate) + 1
 	RowShare

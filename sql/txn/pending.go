@@ -23,7 +23,7 @@ import (
 // applied, and the time that a scan waits for the heap.
 const (
 	maxEarlyAckBytes = 64 << 10 // of one transaction, by Tx.Size
-	maxEarlyAckLag   = 2048     // by which the commit may be ahead of the heap
+	maxEarlyAckLag   = 2048     // appends by which the commit may be ahead of the heap
 )
 
 // pendingRow is one version of a row, or of a unique index's entry, that is ordered and not yet in the heap.

@@ -113,7 +113,7 @@ func (c *producedCheck) checkDurable(ctx context.Context) error {
 func (c *producedCheck) checkLast(ctx context.Context, pending []log.Entry) error {
 	err := c.checkDurable(ctx)
 	for i := 0; err == nil && i < len(pending); i++ {
-		if e := pending[i]; e.Txn == 0 && c.checked.Less(e.Position) {
+		if e := pending[i]; e.Txn == 0 && c.checked.Less(e.Position) { // Only SQL's commits have a Txn.
 			e.Commits = nil // checkKafkaCommit reads their records, which may not be durable either
 			err = c.checkAppend(ctx, &e)
 			for _, b := range e.Batches {

@@ -23,7 +23,7 @@ func (tx *Tx) HoldProducers(ctx context.Context, rel delta.RelationID) error {
 	if tx.strongLocks[rel]&blockProducers.set() != 0 {
 		return nil
 	}
-	if _, err := tx.lock(ctx, Resource{ID: rel}, blockProducers.set(), 0); err != nil {
+	if _, err := tx.lock(ctx, Resource{ID: rel}, blockProducers.set(), noTimeout); err != nil {
 		return err
 	}
 	tx.strongLocks[rel] |= blockProducers.set()
@@ -88,7 +88,8 @@ func (tx *Tx) holdsProducers() bool {
 	return false
 }
 
-// SetWorking tells whether the session runs a statement or a commit. Only its own goroutine calls it.
+// SetWorking records whether the session runs a statement or a commit. Each change advances p.activity, which is odd while it does, so
+// awaitTurn can tell that a session has stayed idle between two checks. Only the session's own goroutine calls it.
 func (p *LockOwner) SetWorking(on bool) {
 	if working := p.activity.Load()&1 == 1; working != on {
 		p.activity.Add(1)
@@ -119,6 +120,7 @@ func (s *Sequencer) awaitTurn(ctx context.Context, turn *Tx, rel *catalog.Relati
 	const checks = 10 // per Options.ProducerTimeout
 	ticker := time.NewTicker(s.o.ProducerTimeout / checks)
 	defer ticker.Stop()
+	// A stall has a holder's LockOwner.activity at the last check, and the number of consecutive checks that have found it idle or blocked.
 	type stall struct {
 		activity uint64
 		checks   int

@@ -79,7 +79,7 @@ func (tx *Tx) TryLock(ctx context.Context, rel *catalog.Relation, key []byte, in
 			return nil, err
 		}
 	}
-	added, err := tx.lock(ctx, res, modes(intent), -1)
+	added, err := tx.lock(ctx, res, modes(intent), noWait)
 	if err != nil {
 		return nil, nil // Lock reports the reason, if the statement gets that far
 	}
@@ -140,6 +140,7 @@ func (tx *Tx) lockedVersion(ctx context.Context, rel *catalog.Relation, key []by
 	if err = tx.CheckVisible(rel, key, &v); err != ErrChanged || intent != ToRead(plan.ForKeyShare) || !v.Exists {
 		return v, err
 	}
+	// The row has changed since the snapshot, but FOR KEY SHARE accepts the snapshot's version if the keys are the same.
 	old := Version{}
 	if old.encoded, old.Exists, err = tx.snapshot.rows.Get(rel.ID, key); err != nil || !old.Exists {
 		return v, cmp.Or(err, error(ErrChanged))
@@ -191,8 +192,9 @@ type ReadState struct {
 // CurrentReadState returns the log's end and the number of own changes: a state that is no older than anything that the transaction has read.
 func (tx *Tx) CurrentReadState() ReadState { return ReadState{tx.seq.o.Log.End(), tx.Count()} }
 
-// LockSeen is Lock for a row that a statement has read with the values seen. It follows the row if an UPDATE has changed its key meanwhile,
-// and never mistakes another row at the same key for it. It fails with ErrChanged if it cannot tell where the row is.
+// LockSeen is Lock for a row that a statement has read with the values seen, in the state sight. Since then, a commit may have deleted the row
+// or changed its key, which the sequencer records as a departure. LockSeen follows the departures from key to key, and so never mistakes
+// another row at the same key for this one. It fails with ErrChanged if it cannot tell where the row is.
 func (tx *Tx) LockSeen(ctx context.Context, rel *catalog.Relation, key []byte, seen row.Row, sight ReadState, intent Intent, timeout time.Duration) (Locked, error) {
 	for at, followed := sight.At, false; ; {
 		res := Resource{rel.ID, string(key)}

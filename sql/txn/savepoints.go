@@ -32,10 +32,15 @@ func (tx *Tx) Savepoint(name string) {
 
 // SavepointKeepingLocks is Savepoint for a statement that may start again: the locks stay, so that the next attempt need not wait for them.
 func (tx *Tx) SavepointKeepingLocks(name string) {
-	sp := savepoint{name: name, changes: tx.changes.Mark(), records: len(tx.catalogRecords), truncated: len(tx.truncated), boundaries: len(tx.boundaries)}
-	sp.command = tx.command
-	sp.forbidden = len(tx.forbidden)
-	tx.savepoints = append(tx.savepoints, sp)
+	tx.savepoints = append(tx.savepoints, savepoint{
+		name:       name,
+		changes:    tx.changes.Mark(),
+		records:    len(tx.catalogRecords),
+		truncated:  len(tx.truncated),
+		boundaries: len(tx.boundaries),
+		forbidden:  len(tx.forbidden),
+		command:    tx.command,
+	})
 }
 
 // Savepoints returns the number of savepoints.

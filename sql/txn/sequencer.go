@@ -63,6 +63,9 @@ type Options struct {
 	ProducerTimeout time.Duration
 }
 
+// wholeCatalog stands for the catalog among the ids of relations, in Sequencer.mu.lastWrite and for AwaitRelation.
+const wholeCatalog delta.RelationID = 0
+
 // Sequencer orders the writes to tables on one node: SQL's commits and produced batches. Each is submitted to the log under mu, so their
 // order in the log is the order in which they took mu. mu also guards the lock table, and everything that describes the appends which the
 // applier has not yet written to the heap, which stores the tables. The applier reports its progress through Applied.
@@ -81,7 +84,7 @@ type Sequencer struct {
 		attached         []attachment                         // in order of position
 		backlog          backlog                              // the size of the unapplied rows that clients have produced
 		producedAt       log.Position                         // of the last record that a client has produced into a table
-		lastWrite        map[delta.RelationID]log.Position    // last change of each relation since the start; key 0 is the catalog
+		lastWrite        map[delta.RelationID]log.Position    // last change of each relation since the start, and of wholeCatalog
 		applied          log.Position                         // what the heap has
 		definedVersions  map[delta.RelationID]uint64          // the last version of each relation defined since the start
 		minWriteVersions map[delta.RelationID]uint64          // the last of those versions that writers had to wait for
@@ -157,7 +160,7 @@ func (s *Sequencer) AwaitRelation(ctx context.Context, rel delta.RelationID) err
 // forgetPruned forgets the dropped objects whose definitions the catalog has removed for good (pruned) since the last call. It does nothing
 // until the catalog has every ordered definition, and keeps the objects that a snapshot may still ask about. The caller holds mu.
 func (s *Sequencer) forgetPruned() {
-	if len(s.mu.definedVersions) == 0 || s.mu.applied.Less(s.mu.lastWrite[0]) {
+	if len(s.mu.definedVersions) == 0 || s.mu.applied.Less(s.mu.lastWrite[wholeCatalog]) {
 		return
 	}
 	snap := s.o.Catalog.Current()

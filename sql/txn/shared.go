@@ -46,6 +46,8 @@ func (tx *Tx) order(ctx context.Context, a log.Append, submit func(log.Append) (
 	if s.o.Log.Shared() == nil {
 		return take(ctx, a, submit)
 	}
+	// The log calls Check, and later Take. A transaction that has SERIALIZABLE reads or holds producers back goes first, because an append
+	// that is ordered between the two calls could make it fail.
 	a.Turn = log.Turn{Take: take, First: len(tx.reads) > 0 || tx.holdsProducers(), Check: func() error {
 		s.mu.Lock()
 		defer s.mu.Unlock()

@@ -40,8 +40,8 @@ type tableLock struct {
 	mode Mode
 }
 
-// note reports whether the lock is held. If it is not in the list, note adds it, provided that a stronger lock covers it, or that free
-// reports that no strong lock can conflict. Of the covered locks only ROW SHARE is added, because LocksRows looks for it.
+// note tries to take a weak lock by adding it to the list. held is false if the lock table must decide instead, because free reports that a
+// strong lock may conflict. A lock that a listed one covers is held already. It is added only if it is ROW SHARE, which LocksRows looks for.
 func (t *fastPathLocks) note(id delta.RelationID, mode Mode, free func() bool) (held, added bool) {
 	t.Lock()
 	defer t.Unlock()
@@ -62,8 +62,8 @@ func (t *fastPathLocks) forget(id delta.RelationID, released modes) {
 	t.list = slices.DeleteFunc(t.list, func(l tableLock) bool { return l.id == id && l.mode.set()&released != 0 })
 }
 
-// LockTable locks a whole relation until the transaction ends. timeout is that of Lock. A lock above ROW EXCLUSIVE is released only once
-// the commit is applied, so whoever waited for it sees the holder's rows and definitions.
+// LockTable locks a whole relation until the transaction ends. A lock above ROW EXCLUSIVE is released only once the commit is applied, so
+// the next holder sees its rows and definitions. A timeout of 0 waits as long as ctx, and a negative one not at all.
 func (tx *Tx) LockTable(ctx context.Context, rel delta.RelationID, mode Mode, timeout time.Duration) error {
 	if mode > RowExclusive {
 		return tx.lockStrongly(ctx, TableLock{rel, mode}, timeout, false)
@@ -190,7 +190,7 @@ func (s *Sequencer) MayHaveStrongLock(rel delta.RelationID) bool {
 	return s.strongLockCounts[rel%strongBuckets].Load() > 0
 }
 
-// addActive and leave maintain the list of the transactions that may hold locks. The caller holds mu.
+// addActive adds tx to the list of the transactions that may hold locks. The caller holds mu.
 func (s *Sequencer) addActive(tx *Tx) {
 	if tx.nextActive = s.mu.active; tx.nextActive != nil {
 		tx.nextActive.prevActive = tx
@@ -198,6 +198,8 @@ func (s *Sequencer) addActive(tx *Tx) {
 	s.mu.active, tx.isActive = tx, true
 }
 
+// removeActive takes tx out of that list, and gives up its memory account, its counts of strong locks and its place among the readers of the
+// history. The caller holds mu.
 func (s *Sequencer) removeActive(tx *Tx) {
 	tx.memory.Close()
 	if !tx.isActive {

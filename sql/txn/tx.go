@@ -196,6 +196,7 @@ func (tx *Tx) Commit(ctx context.Context, now time.Time) (log.Position, error) {
 		defer tx.Rollback()
 	}
 	a, decoded, err := tx.encode(now)
+	// A view's past can be read only at the ends of ticks, so this commit must not share a tick with the session's last write to a view's input.
 	if viewed := tx.party.lastViewInputCommit; err == nil && !viewed.IsZero() {
 		err = tx.seq.o.WaitApplied(ctx, minPosition(viewed, tx.seq.o.Log.End()))
 		tx.party.lastViewInputCommit = log.Position{}
@@ -287,6 +288,8 @@ func (tx *Tx) partitions() func(log.TopicID) int32 {
 	}
 }
 
+// submit hands the append to the log. Under the same hold of the sequencer's mutex, it makes the rows and index entries visible to later
+// writers, and releases the locks unless keepsLocks. decoded has the append's rows.
 func (tx *Tx) submit(ctx context.Context, a log.Append, decoded *ingest.Decoded) (*log.Ticket, error) {
 	s := tx.seq
 	departures, err := tx.listDepartures()
@@ -295,7 +298,7 @@ func (tx *Tx) submit(ctx context.Context, a log.Append, decoded *ingest.Decoded)
 		return nil, err
 	}
 	t, err := tx.order(ctx, a, func(a log.Append) (*log.Ticket, error) { return s.o.Log.Submit(ctx, a) }, func(t *log.Ticket) {
-		for rest := decoded.Changes; len(rest) > 0; {
+		for rest := decoded.Changes; len(rest) > 0; { // Each iteration takes consecutive changes of one relation.
 			n := 1
 			for n < len(rest) && rest[n].Relation == rest[0].Relation {
 				n++
@@ -364,7 +367,7 @@ func (tx *Tx) noteOrdered(t *log.Ticket) {
 	}
 	for _, r := range tx.catalogRecords {
 		s.mu.definedVersions[r.ID] = r.Version
-		s.mu.lastWrite[0], s.mu.lastDefinition = t.Position, t
+		s.mu.lastWrite[wholeCatalog], s.mu.lastDefinition = t.Position, t
 		if tx.ExcludesWriters(r.ID) {
 			s.mu.minWriteVersions[r.ID] = r.Version
 		}
@@ -382,10 +385,11 @@ func (tx *Tx) noteOrdered(t *log.Ticket) {
 func (tx *Tx) setRowsPending(changes []ingest.RecordChange, t *log.Ticket) {
 	s, rel := tx.seq, changes[0].Relation
 	s.mu.lastWrite[rel.ID] = t.Position
+	// Nobody needs the rows by key yet if queries wait until this commit is applied (it is the barrier), and no snapshot is open.
 	hasNoReaders := s.mu.barrier == t.Position && len(s.mu.history.readers) == 0
 	switch {
 	case rel.Keyed() && len(changes) >= buffer.BatchChanges && hasNoReaders:
-		s.mu.unindexed[rel.ID] = append(s.mu.unindexed[rel.ID], unindexedRows{changes, t}) // Queries wait until this is applied.
+		s.mu.unindexed[rel.ID] = append(s.mu.unindexed[rel.ID], unindexedRows{changes, t})
 	case rel.Keyed():
 		for i := range changes {
 			s.noteRowVersion(&pendingRow{res: Resource{rel.ID, string(changes[i].Key)}, row: changes[i].Encoded, ticket: t})

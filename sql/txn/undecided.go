@@ -72,7 +72,8 @@ func (tx *Tx) awaitOrDetach(ctx context.Context, t *log.Ticket) bool {
 // applier may be waiting for disk space.
 func (tx *Tx) awaitApplied(ctx context.Context, t *log.Ticket) error {
 	err := tx.awaitHeap(ctx, t)
-	for canceled := ctx.Err() != nil; err != nil && canceled; {
+	canceled := ctx.Err() != nil
+	for err != nil && canceled { // The wait goes on for one grace period at a time, with a check of the disk after each.
 		graceCtx, cancel := WithGrace(ctx)
 		err = tx.awaitHeap(graceCtx, t)
 		canceled = graceCtx.Err() != nil
@@ -101,7 +102,7 @@ func (tx *Tx) awaitHeap(ctx context.Context, t *log.Ticket) error {
 		}
 	}
 	for _, r := range tx.catalogRecords {
-		if r.Relation == nil || r.Version <= 1 {
+		if r.Relation == nil || r.Version <= 1 { // Version 1 is a new relation.
 			continue
 		}
 		for x := range r.Relation.IndexesWithEntries() {

@@ -14,7 +14,10 @@ import (
 )
 
 // This file has the waits for locks. Deadlocks are detected at once, when a request is queued, by a search of the wait-for graph between
-// parties (sessions). As in PostgreSQL, a cycle that exists only because of the order of a queue is resolved by reordering, without an error.
+// sessions (Tx.party). As in PostgreSQL, a cycle that exists only because of the order of a queue is resolved by reordering, without an error.
+//
+// Most waiters want to hold the lock. A passive waiter only waits until the conflicting holders are gone, and then continues without the lock
+// (awaitFree). For example, an INSERT waits in this way for the transaction that is writing the same key, in order to see its outcome.
 
 // waiter is one transaction in the queue of a lock. done is closed when the wait is over.
 type waiter struct {
@@ -24,7 +27,7 @@ type waiter struct {
 	since time.Time
 	// err is set before done is closed if the waiter has not got what it waited for.
 	err error
-	// passive says that it only waits until the lock could be granted. It takes nothing, and nobody queues behind it.
+	// passive says that the waiter will not take the lock. So it neither queues behind other requests nor makes them wait.
 	passive bool
 	// onlyHolders, if it is not nil, limits the holders that a passive waiter waits for.
 	onlyHolders []*Tx
@@ -94,7 +97,7 @@ func (t *lockTable) enqueue(w *waiter) {
 		if cycle == nil {
 			return
 		}
-		if queuedWaiter != nil {
+		if queuedWaiter != nil { // The cycle passes through a queue. It is a deadlock only if there is also a cycle through holders alone.
 			if cycle, _ = t.findCycle(w, false); cycle == nil {
 				queuedWaiter.skipsQueue = true
 				t.wakeWaiters(t.locks.at(queuedWaiter.res), queuedWaiter.res)
@@ -173,7 +176,13 @@ func (t *lockTable) wakeWaiters(l *lock, res Resource) {
 // ErrLocked is the error of a request that may not wait, for a lock that is not free.
 var ErrLocked = errs.SQL(codes.LockNotAvailable, "could not obtain lock")
 
-// lock takes a lock and returns the modes that tx did not hold before. A timeout of 0 waits as long as ctx, and a negative one not at all.
+// These are the special timeouts of a lock request.
+const (
+	noTimeout time.Duration = 0  // waits as long as its context
+	noWait    time.Duration = -1 // fails with ErrLocked instead of waiting, as any negative timeout does
+)
+
+// lock takes a lock and returns the modes that tx did not hold before.
 func (tx *Tx) lock(ctx context.Context, res Resource, want modes, timeout time.Duration) (added modes, err error) {
 	return tx.requestLock(ctx, res, want, timeout, tx.yieldsOnDeadlock)
 }
@@ -202,7 +211,8 @@ func (tx *Tx) requestLock(ctx context.Context, res Resource, want modes, timeout
 	return added, nil
 }
 
-// awaitFree waits until a lock could be granted, and does not take it. If currentHoldersOnly is set, it waits only for the current holders.
+// awaitFree waits until no holder of a lock conflicts with want, and does not take the lock. If currentHoldersOnly is set, it ignores the
+// transactions that get the lock during the wait.
 func (tx *Tx) awaitFree(ctx context.Context, res Resource, want modes, currentHoldersOnly bool, timeout time.Duration) error {
 	s, w := tx.seq, &waiter{holder: holder{tx, want}, res: res, passive: true}
 	s.mu.Lock()
@@ -237,7 +247,7 @@ func (tx *Tx) wait(ctx context.Context, w *waiter, timeout time.Duration) (err e
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.mu.locks.removeWaiter(w) {
+	if s.mu.locks.removeWaiter(w) { // Otherwise the lock table has ended the wait first, and its outcome counts.
 		return err
 	}
 	return cmp.Or(w.err, tx.abortErr)
