@@ -170,7 +170,7 @@ func (s *Statement) actBy(ctx context.Context, ref reference, changes []txn.Chan
 	if s.triggers != nil && (child.Fires() || setsDefault) {
 		defer s.triggers.BeginAction(ref.child)()
 	}
-	for _, c := range keys {
+	for _, c := range keys { // The child's statement-level triggers fire even if no child row is found.
 		if a := action(ref.fk, c.New); a == catalog.Cascade && c.New == nil {
 			err = child.Announce(catalog.OnDelete, nil)
 		} else if a != catalog.Restrict {
@@ -240,7 +240,7 @@ func (t *Table) follow(ctx context.Context, ref reference, key []byte, c txn.Cha
 		err = t.Update(ctx, key, r, next)
 	}
 	if err == nil && t.Fires() { // a trigger must not leave the row without its parent
-		if t.Skipped > skipped {
+		if t.Skipped > skipped { // A BEFORE trigger has canceled the change.
 			next = r
 		}
 		if next != nil && action(ref.fk, c.New) != catalog.SetDefault {

@@ -60,7 +60,7 @@ func Checks(rel *catalog.Relation) ([]ingest.Check, error) {
 
 // TryIndexes fails if an index cannot compute its condition for a row, or the keys of a row that meets the condition. For a table from an
 // earlier release, which lacks LazyIndexes, it fails if any index expression does. That must hold for SQL too, because a replay checks its
-// rows again.
+// rows again. An index refers to the expression rel.Exprs[i] by the negative number -1-i, in Where and in Columns.
 func TryIndexes(rel *catalog.Relation, p *plan.IndexProgram, r row.Row) error {
 	if !rel.LazyIndexes {
 		for i := range rel.Exprs {
@@ -145,7 +145,8 @@ const compiledTables = 4096
 
 // rules returns the Rules for SQL's rows of a relation, from a cache.
 func (d *Database) rules(rel *catalog.Relation) (*ingest.Rules, error) {
-	if len(rel.Checks)+len(rel.Exprs) == 0 && !slices.ContainsFunc(rel.Columns, func(c catalog.Column) bool { return c.Generated != "" || c.Domain != nil || c.Options != nil }) {
+	mayHaveRule := func(c catalog.Column) bool { return c.Generated != "" || c.Domain != nil || c.Options != nil }
+	if len(rel.Checks)+len(rel.Exprs) == 0 && !slices.ContainsFunc(rel.Columns, mayHaveRule) {
 		return noRules, nil
 	}
 	d.mu.Lock()

@@ -32,7 +32,7 @@ func (s *Statement) End(ctx context.Context) error {
 		defer s.noteEnded()
 	}
 	if s.removes {
-		if err := s.db.o.Sequencer.AwaitRelation(ctx, 0); err != nil { // the catalog must have any new foreign key to the removed rows
+		if err := s.awaitDefinitions(ctx); err != nil {
 			return err
 		}
 	}
@@ -43,6 +43,13 @@ func (s *Statement) End(ctx context.Context) error {
 		}
 	}
 	return s.fireAll()
+}
+
+// awaitDefinitions waits until the catalog has all DDL that has been submitted to the log. A statement that has removed rows could otherwise
+// overlook a new foreign key that refers to them.
+func (s *Statement) awaitDefinitions(ctx context.Context) error {
+	const wholeCatalog = 0
+	return s.db.o.Sequencer.AwaitRelation(ctx, wholeCatalog)
 }
 
 // isImmediate reports whether a constraint is checked at the end of the statement. It also records whether any constraint was deferred.
@@ -76,7 +83,7 @@ func (s *Statement) fireAll() error {
 // enforce performs the ON DELETE and ON UPDATE actions that the statement's changes cause, and checks their constraints. It also runs the
 // triggers that are due before the last change.
 func (e *ending) enforce(ctx context.Context) error {
-	e.unsettled++
+	e.unsettled++ // Meanwhile a row may lack its parent, because its cascade is still to come.
 	err := e.tx.Since(e.before, func(changes []txn.Change) error { return e.advance(ctx, changes) })
 	e.unsettled--
 	if err != nil {
@@ -147,6 +154,7 @@ func (t *Transaction) Rewind() {
 	}
 }
 
+// noteEnded adds the statement's range of changes to s.ended, and merges it with the ranges that it contains or adjoins.
 func (s *Statement) noteEnded() {
 	own, n := span{s.before, s.tx.Count()}, len(s.ended)
 	for ; n > 0 && s.ended[n-1].to >= own.from; n-- {
@@ -162,6 +170,7 @@ func (s *Statement) withoutEnded(changes []txn.Change, first int) (own []txn.Cha
 		return changes
 	}
 	for i, c := range changes {
+		// Only the first range that ends after the change can contain it.
 		at, _ := slices.BinarySearchFunc(s.ended, first+i+1, func(x span, to int) int { return x.to - to })
 		if at == len(s.ended) || s.ended[at].from > first+i {
 			own = append(own, c)

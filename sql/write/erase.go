@@ -19,13 +19,14 @@ import (
 // erasure at its start. No constraint may refuse that second erasure.
 
 // Erase deletes the rows or events whose heap keys begin with prefix and satisfy erased. The transaction must hold a lock that excludes other
-// writers.
+// writers. Erase makes two passes: over the rows that the transaction itself has written, and then over the other rows in the heap.
 func (t *Table) Erase(ctx context.Context, prefix []byte, erased func(key []byte) bool) error {
 	table := t.Relation.AsTable()
 	remove := func(key []byte, old row.Row) error {
-		if table.Events != nil {
+		if table.Events != nil { // The relation is a keyed stream.
 			return t.write(txn.Change{Relation: table, Key: key, Old: old})
 		}
+		// Current takes the row's lock, which Delete requires. Its result is not needed, because no other writer can have changed the row.
 		if _, _, err := t.Current(ctx, key, plan.ForUpdate); err != nil {
 			return err
 		}
@@ -37,6 +38,7 @@ func (t *Table) Erase(ctx context.Context, prefix []byte, erased func(key []byte
 		}
 		return remove(c.Key, c.New)
 	})
+	// The heap's rows do not count after a TRUNCATE, and neither do those that the transaction has replaced or deleted.
 	it := t.db.o.Tables.Scan(table.ID, prefix, nil, false)
 	for err == nil && !t.tx.Truncated(table.ID) && it.Next() && bytes.HasPrefix(it.Key(), prefix) {
 		if _, own := t.tx.Own(table.ID, it.Key()); !own && erased(it.Key()) {
@@ -51,18 +53,18 @@ func (t *Table) Erase(ctx context.Context, prefix []byte, erased func(key []byte
 	return cmp.Or(err, closeErr)
 }
 
-// EndErasure is End for an erasure that is repeated after a restore, and so must not fail. The restore may have brought back rows that refer
-// to the erased key. Each gets the ON DELETE action of its foreign key, or stays as it is if a constraint forbids that.
+// EndErasure replaces Statement.End for an erasure that is repeated after a restore, and so must not fail. The restore may have brought back
+// rows that refer to the erased key. Each gets the ON DELETE action of its foreign key, or stays as it is if a constraint forbids that.
 func (t *Table) EndErasure(ctx context.Context) error {
-	if err := t.db.o.Sequencer.AwaitRelation(ctx, 0); err != nil {
+	if err := t.awaitDefinitions(ctx); err != nil {
 		return err
 	}
-	t.lenient = true
+	t.lenient = true // act then passes each referring row to followIfAllowed.
 	return t.tx.Since(t.before, func(changes []txn.Change) error { return t.act(ctx, changes) })
 }
 
-// followIfAllowed applies a foreign key's action, such as CASCADE, to a child row for an erasure that must not fail. It checks the changed
-// row at once, and takes the change back if it is refused.
+// followIfAllowed applies a foreign key's action, such as CASCADE, to the referring row at key, for an erasure that must not fail. c is the
+// change of the referenced row. It checks the referring row at once, and takes the action back if it is refused.
 func (t *Table) followIfAllowed(ctx context.Context, ref reference, key []byte, c txn.Change) error {
 	if action(ref.fk, c.New) == catalog.Restrict {
 		return nil
@@ -103,6 +105,7 @@ func (s *Statement) judgeChangedRow(ctx context.Context) error {
 	})
 }
 
+// judgeNewValues checks the foreign keys in which r differs from its previous version old, and the table's deferrable unique constraints.
 func (s *Statement) judgeNewValues(ctx context.Context, rel *catalog.Relation, old, r row.Row) error {
 	for i := range rel.ForeignKeys {
 		if fk := &rel.ForeignKeys[i]; !keepsReference(fk, old, r) {

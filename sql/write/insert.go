@@ -14,6 +14,7 @@ import (
 
 // This file inserts one row, with or without ON CONFLICT. The row's primary key and unique values are locked before they are looked up, so
 // the answer holds until the commit. After a wait for a lock, the conflicting row may have changed, and the upsert starts over.
+// Each write passes its error through fireAfter, which queues the row's AFTER triggers if that error is nil.
 
 // insert adds a row that has passed validate.
 func (t *Table) insert(ctx context.Context, r row.Row, conflict *Conflict) (row.Row, error) {
@@ -63,8 +64,9 @@ func (t *Table) lockFreeKey(ctx context.Context, key []byte, r row.Row) error {
 // occupant returns the row at a key. If there is none, the key is locked. It waits for a transaction that is writing the row, but not for one
 // that has only locked it.
 func (t *Table) occupant(ctx context.Context, key []byte) (txn.Version, error) {
+	const noWait = -1
 	intent := txn.ToWrite(plan.ForNoKeyUpdate)
-	v, err := t.tx.LockNewest(ctx, t.Relation.ID, key, intent, -1)
+	v, err := t.tx.LockNewest(ctx, t.Relation.ID, key, intent, noWait)
 	if err != txn.ErrLocked {
 		return v, err
 	}
@@ -78,7 +80,7 @@ func (t *Table) occupant(ctx context.Context, key []byte) (txn.Version, error) {
 func (t *Table) upsert(ctx context.Context, key []byte, r row.Row, c *Conflict) (_ row.Row, settled bool, err error) {
 	mark := t.tx.MarkLocks()
 	defer t.tx.ForgetMark()
-	byKey := c.takes(t.Relation.Key)
+	byKey := c.takes(t.Relation.Key) // The clause applies to a conflict on the primary key.
 	var there txn.Version
 	if byKey && c.Resolve != nil {
 		there, err = t.tx.LockNewest(ctx, t.Relation.ID, key, txn.ToWrite(plan.ForNoKeyUpdate), t.wait)
@@ -164,7 +166,7 @@ func (t *Table) resolve(ctx context.Context, c *Conflict, key []byte, there *txn
 	}
 	skipped := t.Skipped
 	err = t.Update(ctx, key, old, next)
-	if t.Skipped > skipped {
+	if t.Skipped > skipped { // A BEFORE trigger has canceled the update.
 		next = nil
 	}
 	return next, true, err

@@ -20,7 +20,7 @@ import (
 // EndWithoutActions is End without triggers and without the ON DELETE and ON UPDATE actions of foreign keys: a row that refers to a removed
 // row is always a violation. No constraint is deferred.
 func (s *Statement) EndWithoutActions(ctx context.Context) error {
-	if err := s.db.o.Sequencer.AwaitRelation(ctx, 0); err != nil || !s.related() {
+	if err := s.awaitDefinitions(ctx); err != nil || !s.related() {
 		return err
 	}
 	s.withoutActions = true
@@ -270,7 +270,7 @@ func (s *Statement) checkUnreferenced(ctx context.Context, changes []txn.Change,
 
 // parentHasKey reports whether some row of the parent now has a key that a changed row has lost.
 func (s *Statement) parentHasKey(ctx context.Context, ref reference, key []byte) (bool, error) {
-	if ref.fk.Index == 0 {
+	if ref.fk.Index == 0 { // It is a primary key, which only this transaction can have reused, because it holds the row's lock.
 		r, _ := s.tx.Own(ref.parent.ID, key)
 		return r != nil, nil
 	}

@@ -19,6 +19,7 @@ import (
 // This file has the lookups and locks behind foreign keys. The parent is the referenced table, and the child the referencing one. A writer of
 // a child row finds its parent row and locks it FOR KEY SHARE (checkParent). A writer that removes a key from the parent, by a delete or an
 // update, locks that key, waits until the heap has all earlier child rows, and then finds the rows that refer to it (eachChild).
+// A foreign key refers to a unique index of the parent, or to its primary key if Index is 0.
 
 // reference is a foreign key between two tables.
 type reference struct {
@@ -199,6 +200,8 @@ func (s *Statement) eachReference(ctx context.Context, changes []txn.Change, fn 
 }
 
 // lockChildren locks the tables that may refer to a key which the changes remove from parent, and returns the catalog as of those locks.
+// A child gets ROW EXCLUSIVE if an action may change its rows, and ROW SHARE if they are only checked. The loop starts over if the catalog
+// has changed meanwhile, because it may have another foreign key.
 func (s *Statement) lockChildren(ctx context.Context, changes []txn.Change, parent *catalog.Relation) (*catalog.Snapshot, error) {
 	for {
 		snap := s.o.Catalog()
@@ -213,7 +216,7 @@ func (s *Statement) lockChildren(ctx context.Context, changes []txn.Change, pare
 					mode = txn.RowExclusive
 				}
 			}
-			if mode == 0 {
+			if mode == 0 { // No key of this foreign key is removed.
 				continue
 			}
 			if err := s.o.Lock(ctx, child, mode); err != nil {

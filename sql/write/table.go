@@ -26,7 +26,8 @@ func (t *Table) Current(ctx context.Context, key []byte, strength plan.LockStren
 	return r, v.Exists, err
 }
 
-// LockSeen is Current for a row that a statement has read with the values seen: see txn.Tx.LockSeen.
+// LockSeen locks a row that a statement has read with the values seen, in order to change it. Unlike Current, it follows the row if a
+// concurrent UPDATE has changed its primary key, and reports whether the row differs from seen.
 func (t *Table) LockSeen(ctx context.Context, key []byte, seen row.Row, sight txn.ReadState, strength plan.LockStrength) (txn.Locked, error) {
 	return t.tx.LockSeen(ctx, t.Relation, key, seen, sight, txn.ToWrite(strength), t.wait)
 }
@@ -118,7 +119,7 @@ func (t *Table) update(ctx context.Context, key []byte, old, r row.Row) error {
 		return err
 	}
 	next := rows.Key(nil, t.Relation, r)
-	if !bytes.Equal(next, key) {
+	if !bytes.Equal(next, key) { // A change of the primary key is a delete at the old key and an insert at the new one.
 		if err := t.lockToRemove(ctx, key); err != nil {
 			return err
 		}
@@ -147,6 +148,7 @@ func (t *Table) Delete(ctx context.Context, key []byte, old row.Row) error {
 	return t.fireAfter(old, nil, t.remove(ctx, txn.Change{Relation: t.Relation, Key: key, Old: old}))
 }
 
+// remove records a delete, after it has locked the row's values in unique indexes.
 func (t *Table) remove(ctx context.Context, c txn.Change) error {
 	for x, entry := range rows.Unique(t.Relation, c.Old) { // other writers of the value wait for this transaction's end
 		if err := t.tx.LockEntry(ctx, x.ID, entry, t.wait); err != nil {

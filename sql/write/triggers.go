@@ -133,6 +133,7 @@ func (t *Table) insertFiring(ctx context.Context, rs []row.Row) (n int, err erro
 		}
 		return n, nil
 	}
+	// kept has the rows that no BEFORE trigger has skipped, and places has their indexes in rs.
 	kept, places := make([]row.Row, 0, len(rs)), make([]int, 0, len(rs))
 	var invalid error // reported last, because an earlier row may fail on a duplicate key
 	for ; n < len(rs); n++ {
