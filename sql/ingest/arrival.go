@@ -74,9 +74,10 @@ func compileRecordTime(defaultSQL string, to row.Type) (func(ms int64) row.Value
 
 // recordTimeAs returns a record's timestamp as a date for that type, and otherwise as a timestamp.
 func recordTimeAs(t row.Type, ms int64) row.Value {
+	const msPerDay = 86_400_000
 	if t.OID == row.Date {
-		day := ms / 86_400_000
-		if ms%86_400_000 < 0 {
+		day := ms / msPerDay
+		if ms%msPerDay < 0 {
 			day--
 		}
 		return row.NewDate(day)

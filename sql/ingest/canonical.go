@@ -12,7 +12,7 @@ import (
 // accept only the key bytes and the partition that SQL would write for the row. Only a replay of old records encounters such a definition.
 // A row whose id was generated from its offset has no key to compare.
 func (c *Codec) canonicalKeyFault(r row.Row, key []byte, at Place) string {
-	n := c.Relation.CanonicalKeys
+	n := c.Relation.CanonicalKeys // This is the number of partitions over which the keys are spread, or 0.
 	if n == 0 || c.generatedRowID {
 		return ""
 	}

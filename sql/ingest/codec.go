@@ -180,7 +180,7 @@ func New(rel *catalog.Relation, rules *Rules, w Writers) (*Codec, error) {
 		}
 	}
 	switch rel.Mapping {
-	case 0:
+	case catalog.ReleasedSemantics:
 		c.legacy = newLegacyDecoder(c, opts, w)
 	case catalog.RecordSemantics, catalog.TextSemantics, catalog.LocaleSemantics, catalog.ReferenceSemantics, catalog.WatermarkSemantics:
 		c.decoder = newMappingDecoder(c, opts.Defaults, w)
@@ -228,6 +228,7 @@ func (c *Codec) Final(d *Decoded) bool {
 	if c.DependsOnOffset() || d.provisional {
 		return false
 	}
+	// A fault may be due to a schema that is not registered yet, unless neither the value nor the key is read with a schema.
 	needsNoSchema := c.format == "" && !c.Relation.Keyed()
 	return len(d.Faults) == 0 || needsNoSchema
 }
@@ -268,7 +269,7 @@ func (c *Codec) DecodeWithin(batches []byte, at Place, maxBytes limit.Bytes) (*D
 		if effect == writesRow {
 			ch.Row, ch.Encoded = row, rows.Encode(row)
 			if c.scratchRow != nil {
-				ch.Row = c.scratchRow[:0:0]
+				ch.Row = c.scratchRow[:0:0] // The next record overwrites the values. The row stays non-nil, because nil is a delete.
 			}
 			size += valueBytes(row) // a replay decodes it
 		}
@@ -409,9 +410,9 @@ func rowIDFromOffset(at Place, offset int64) row.Value {
 	var id [16]byte
 	copy(id[:4], at.Topic[:4])
 	binary.BigEndian.PutUint16(id[4:], uint16(at.Partition))
-	id[6] = 0x80
+	id[6] = 0x80 // This is the UUID's version.
 	binary.BigEndian.PutUint64(id[8:], uint64(offset))
-	id[8] = id[8]&0x3f | 0x80
+	id[8] = id[8]&0x3f | 0x80 // This is its variant.
 	return row.NewUUID(id)
 }
 

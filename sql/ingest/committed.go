@@ -55,6 +55,7 @@ func NewCommitted(rel *catalog.Relation) *Committed {
 	c := &Committed{Relation: rel, fullDecoder: jsonrow.NewVerbatimDecoder(text, opts), headerColumns: headerColumnsOf(text), placement: placementOf(rel),
 		metadata: MetadataOf(rel), system: systemColumnsOf(rel)}
 	if len(c.headerColumns) > 0 {
+		// partialDecoder reads the header columns as json, so that it accepts any value there, such as a label that has been renamed.
 		beside := &row.Schema{Columns: slices.Clone(text.Columns)}
 		for _, i := range c.headerColumns {
 			beside.Columns[i].Type = row.T(row.JSON)
@@ -158,6 +159,7 @@ func (c *Committed) decodeValuesHeader(r record.Record) (_ row.Row, err error) {
 	return nil, nil
 }
 
+// decodeValue decodes a record's JSON. carried is the decoded valuesHeader, or nil. Its values replace those of the header columns.
 func (c *Committed) decodeValue(r record.Record, carried row.Row) (row.Row, error) {
 	if c.partialDecoder == nil {
 		carried = nil

@@ -197,6 +197,7 @@ func (e *Encoder) Record(rel *catalog.Relation, old, r row.Row) (index int32, er
 	} else if rel == RawRecords {
 		return e.addRaw(r)
 	}
+	// A transaction writes a keyed stream under its AsTable definition, whose field Stream leads back to the stream.
 	if rel = cmp.Or(rel.Stream, rel); e.layout == nil || e.layout.rel != rel {
 		e.layout, e.partitionCount = recordLayoutOf(rel), e.partitions(rel.Topic)
 	}
@@ -221,7 +222,7 @@ func (e *Encoder) Record(rel *catalog.Relation, old, r row.Row) (index int32, er
 	if s.shardKey >= 0 && r != nil {
 		e.key = AppendShardKey(e.key[:0], s.schema.Columns[s.shardKey].Type, r[s.shardKey])
 		recordKey, p.Index = e.key, PartitionBy(rel.Partitioner, e.key, s.shardPartitions)
-	} else if rel.Partitioner == catalog.ByPartition && rel.Kind == catalog.Table {
+	} else if rel.Partitioner == catalog.ByPartition && rel.Kind == catalog.Table { // The shard key is the number of the partition.
 		column, _ := rel.ShardKey()
 		p.Index = int32(src[column].Int())
 	} else if rel.Partitioner == catalog.ByPartition {
@@ -257,7 +258,7 @@ func (e *Encoder) Finish() ([]log.PartitionBatch, *Decoded, error) {
 		}
 		batches = append(batches, log.PartitionBatch{Partition: p, Batch: join(s.batches)})
 		delete(e.writers, p)
-		if e.size <= batchBytes {
+		if e.size <= batchBytes { // The pool must not keep large buffers.
 			s.batches, s.records = nil, 0
 			writerPool.Put(s)
 		}

@@ -16,9 +16,10 @@ import (
 // decodes a record as the applier did: under the definition of the record's time, and with Committed or a Codec according to who wrote it. A
 // rejected record may hold personal data too, so its key is searched for more leniently. One goroutine uses a KeyFinder at a time.
 type KeyFinder struct {
-	rel     *catalog.Relation
+	rel *catalog.Relation
+	// layouts are the relation's past definitions, oldest first. Each applies from the Position From on.
 	layouts []catalog.Layout
-	// readers has an element for each of the relation's past definitions in layouts, which is nil until it is needed.
+	// readers has an element for each of layouts, which is nil until it is needed.
 	readers []*keyReader
 	compile func(*catalog.Relation) (*Codec, error)
 	ends    map[log.Effect]int64
@@ -45,6 +46,7 @@ func (f *KeyFinder) Digest(r record.Record, effect log.Effect) log.KeyDigest {
 		i--
 	}
 	then, key := f.layouts[i].Relation, f.rel.ErasableKey()
+	// The record has no such key if it is from before the key's columns existed, or from a time (era) when a key named another row.
 	if f.err != nil || then.KeyEra != f.rel.KeyEra || slices.Max(key) >= len(then.Columns) {
 		return log.KeyDigest{}
 	}
@@ -72,8 +74,10 @@ func (f *KeyFinder) DigestsOfRejected(l log.Log, rejected row.Row) (ofValue, ofK
 		}
 		return record.Unreadable(v.Str())
 	}
-	r := record.Record{Key: original(rejected[1]), Value: original(rejected[2]), Offset: rejected[4].Int()}
-	effect := log.Effect{Partition: log.Partition{Topic: f.rel.Topic, Index: int32(rejected[3].Int())}, Position: l.End()}
+	const key, value, partition, offset = 1, 2, 3, 4 // These are indexes in catalog.RejectedColumns.
+	r := record.Record{Key: original(rejected[key]), Value: original(rejected[value]), Offset: rejected[offset].Int()}
+	effect := log.Effect{Partition: log.Partition{Topic: f.rel.Topic, Index: int32(rejected[partition].Int())}, Position: l.End()}
+	// The row lacks the record's Position. Its offset shows under which definition it was appended, and any Position of that definition serves.
 	for _, later := range slices.Backward(f.layouts[1:]) {
 		before := log.Position{Epoch: later.From.Epoch, Sequence: later.From.Sequence - 1}
 		if r.Offset >= f.endAt(l, log.Effect{Partition: effect.Partition, Position: before}) {

@@ -65,7 +65,7 @@ func (c *Codec) MarkKeys(marks log.Marks, b log.PartitionBatch, n int32) {
 			marks.Set(KeysRespelled)
 			return nil
 		}
-		form := "own"
+		form := "own" // The key is exactly what SQL would write.
 		if !c.isKeyInFormat(own, into, r.Key) {
 			form = c.formOf(into, r.Key)
 		}

@@ -60,7 +60,7 @@ func appendKey(dst []byte, s *row.Schema, format string, r row.Row) ([]byte, err
 	}
 	t := s.Columns[s.Key[0]].Type
 	switch v := jsonrow.Canonical(t, r[s.Key[0]]); {
-	case len(s.Key) > 1:
+	case len(s.Key) > 1: // The remaining formats take one column, so this is an error.
 	case format == "string" || v.Kind() == row.KindText:
 		return row.AppendText(dst, t, v), nil
 	case t.OID == row.Int2:
@@ -133,7 +133,7 @@ func KeyOptions(ctx context.Context, l log.Log, topic log.Topic, rel *catalog.Re
 	if err != nil || !c.readsRecordKeys() {
 		return nil, nil, err
 	}
-	// The first candidate is the table's own.
+	// Each option has three candidate values, of which the first is the table's own. fitting counts the sampled keys that each one explains.
 	candidates := map[string][]string{mapping.KeyFormat: {writtenFormat(rel), "json", "binary"}, mapping.Partitioner: {rel.Options[mapping.Partitioner], "crc32", "fnv1a"}}
 	keys := 0
 	fitting := map[string]*[3]int{mapping.KeyFormat: {}, mapping.Partitioner: {}}

@@ -41,7 +41,7 @@ func FindLost(ctx context.Context, l log.Log, c *Codec, rejected map[int32][]int
 		if err != nil {
 			return nil, err
 		}
-		first.Sequence--
+		first.Sequence-- // ReadFrom returns the appends after a Position.
 		if first.Less(at) {
 			at = first
 		}

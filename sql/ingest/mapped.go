@@ -17,7 +17,8 @@ import (
 // This file decodes one produced record under the current mapping rules. internal/row/mapping maps the value's fields to columns. This file
 // adds the rest: the primary key from the record's key, tombstones, defaults, row ids, generated columns and constraints.
 //
-// A record that is older than the relation declared over its topic is called history. It is read more leniently (see predatesRelation).
+// A relation may be declared over a topic that has records already (predatesRelation). Those records are read more leniently, because SQL may
+// have written them for an earlier table: JSON is accepted in any format, and any UUID as a row id.
 
 // mappingDecoder decodes records under the mapping rules from version 1 on: see docs/guides/records.md.
 type mappingDecoder struct {
@@ -81,7 +82,7 @@ func newMappingDecoder(c *Codec, defaults row.Row, w Writers) *mappingDecoder {
 	return m
 }
 
-// predatesRelation reports whether records are history: older than the declaration that reads them.
+// predatesRelation reports whether the records of an append are older than the declaration that reads them.
 func (m *mappingDecoder) predatesRelation(at Place) bool {
 	return !at.Position.IsZero() && at.Position.Less(m.Relation.Since)
 }
@@ -172,7 +173,7 @@ func (m *mappingDecoder) decodeFast(r *record.Record, at Place) (row.Row, string
 
 // decode reads one record. It returns its row, with only the key columns for a delete, or the reason why it is rejected.
 func (m *mappingDecoder) decode(r record.Record, at Place) (_ row.Row, _ outcome, reason string) {
-	original, retried := m.retriedFrom(r)
+	original, retried := m.retriedFrom(r) // retried says that r is a copy of a rejected record, which Retry has appended.
 	if retried && m.predatesRelation(at) {
 		if m.keys == nil || !hasHeader(r, rewrittenHeader) {
 			return nil, skipsRecord, "" // The relation reads the original too, so this copy would be a duplicate.
@@ -309,7 +310,7 @@ func (m *mappingDecoder) fillPrimaryKey(into row.Row, key []byte) string {
 	return ""
 }
 
-// keyValues reads a key with or without a schema.
+// keyValues reads a key with or without a schema. guessed says that its encoding was inferred from its bytes, so it may have been misread.
 func (m *mappingDecoder) keyValues(keys *mapping.Keys, key []byte) (values row.Row, guessed bool, err error) {
 	if _, _, framed := schema.Frame(key); !framed || keys.Format != "auto" {
 		return keys.Decode(key)

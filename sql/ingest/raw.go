@@ -18,6 +18,16 @@ var RawRecords = &catalog.Relation{ID: Rejections.ID, Name: "raw records", Kind:
 	{Name: "timestamp", Type: row.T(row.Int8)},        // Unix milliseconds
 }}
 
+// These are the indexes of the columns of RawRecords.
+const (
+	rawTopic = iota
+	rawPartition
+	rawKey
+	rawValue
+	rawHeaders
+	rawTimestamp
+)
+
 // RawRecord makes a row of RawRecords from copies of its arguments. The topic must not be a table's.
 func RawRecord(p log.Partition, timestamp int64, key, value []byte, headers []record.Header) row.Row {
 	var list []row.Value
@@ -44,8 +54,9 @@ func nullableBytes(v row.Value) []byte {
 func (e *Encoder) addRaw(r row.Row) (index int32, err error) {
 	e.decoded.Incomplete = true
 	var headers []record.Header
-	for list := r[4].List(); len(list) > 0; list = list[2:] {
+	for list := r[rawHeaders].List(); len(list) > 0; list = list[2:] {
 		headers = append(headers, record.Header{Key: nullableBytes(list[0]), Value: nullableBytes(list[1])})
 	}
-	return e.addAt(r[5].Int(), log.Partition{Topic: log.TopicID([]byte(r[0].Str())), Index: int32(r[1].Int())}, nullableBytes(r[2]), nullableBytes(r[3]), headers...)
+	p := log.Partition{Topic: log.TopicID([]byte(r[rawTopic].Str())), Index: int32(r[rawPartition].Int())}
+	return e.addAt(r[rawTimestamp].Int(), p, nullableBytes(r[rawKey]), nullableBytes(r[rawValue]), headers...)
 }

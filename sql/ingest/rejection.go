@@ -19,6 +19,16 @@ var Rejections = &catalog.Relation{ID: 1, Name: "rejections", Kind: catalog.Reje
 	{Name: "revision", Type: row.T(row.Int8)}, // NULL unless it is an event
 }}
 
+// These are the indexes of the columns of Rejections.
+const (
+	rejectionTopic = iota
+	rejectionReason
+	rejectionKey
+	rejectionValue
+	rejectionPartition
+	rejectionRevision
+)
+
 // Rejection makes a row of Rejections for a record that cannot enter table.
 func Rejection(table *catalog.Relation, reason string, key, value []byte) row.Row {
 	return row.Row{row.NewBytes(table.Topic[:]), row.NewText(reason), row.NewBytes(key), row.NewBytes(value), row.NewInt(0), row.Null}
@@ -33,18 +43,19 @@ func RejectedEvent(stream *catalog.Relation, event row.Row, receipt Receipt, n i
 		return nil, err
 	}
 	r := Rejection(stream, reusedIDReason(receipt), key, s.json.AppendJSON(nil, event))
-	r[4] = row.NewInt(int64(PartitionBy(s.partitioner, s.metadata.partitioningKey(stream, event, key), n)))
-	r[5] = row.NewInt(receipt.Revision)
+	r[rejectionPartition] = row.NewInt(int64(PartitionBy(s.partitioner, s.metadata.partitioningKey(stream, event, key), n)))
+	r[rejectionRevision] = row.NewInt(receipt.Revision)
 	return r, nil
 }
 
 func (e *Encoder) addRejection(r row.Row) (index int32, err error) {
 	e.decoded.Incomplete = true
-	headers := withRejection(nil, r[1].Str())
-	if !r[5].IsNull() {
-		headers = withRevision(headers, r[5].Int())
+	headers := withRejection(nil, r[rejectionReason].Str())
+	if !r[rejectionRevision].IsNull() {
+		headers = withRevision(headers, r[rejectionRevision].Int())
 	}
-	return e.add(log.Partition{Topic: log.TopicID([]byte(r[0].Str())), Index: int32(r[4].Int())}, []byte(r[2].Str()), []byte(r[3].Str()), headers...)
+	p := log.Partition{Topic: log.TopicID([]byte(r[rejectionTopic].Str())), Index: int32(r[rejectionPartition].Int())}
+	return e.add(p, []byte(r[rejectionKey].Str()), []byte(r[rejectionValue].Str()), headers...)
 }
 
 func withRejection(headers []record.Header, reason string) []record.Header {

@@ -56,7 +56,7 @@ func Retry(ctx context.Context, l log.Log, c *Codec, rejected map[int32][]int64,
 		if err := r.gather(ctx); err != nil || len(r.candidates) == 0 {
 			return r.counts, err
 		}
-		for list := r.candidates; len(list) > 0; {
+		for list := r.candidates; len(list) > 0; { // Each append takes candidates of one partition, up to retryBatch bytes.
 			n, size := 0, 0
 			for ; n < len(list) && list[n].partition == list[0].partition; n++ {
 				if n > 0 && size+list[n].size >= retryBatch {
@@ -72,6 +72,7 @@ func Retry(ctx context.Context, l log.Log, c *Codec, rejected map[int32][]int64,
 	}
 }
 
+// retry is the state of one call of Retry. copied has, by partition, the offsets of a table's rejected records that it has copied so far.
 type retry struct {
 	log       log.Log
 	codec     *Codec
@@ -229,7 +230,7 @@ func (r *retry) newCandidate(o recordOrder, rec record.Record, key []byte) candi
 	}
 	c.record.Headers = append(c.record.Headers, retryOf(r.codec.Relation.Topic, o.partition, o.offset))
 	if c.rowKey != "" {
-		r.newest[c.rowKey] = recordOrder{}
+		r.newest[c.rowKey] = recordOrder{} // The entry makes search look for this row.
 	}
 	if o.at.Less(r.oldest) {
 		r.oldest = o.at

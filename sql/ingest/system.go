@@ -74,7 +74,7 @@ func (s *systemColumns) fill(into row.Row, r *record.Record, at Place) (reason s
 	if r.Timestamp < 0 || r.Timestamp > maxTimestamp {
 		set(s.timestamp, row.KindNull, 0)
 	}
-	if s.revision < 0 || at.Position.IsZero() {
+	if s.revision < 0 || at.Position.IsZero() { // Before its append, a record has no revision yet.
 		return ""
 	}
 	revision, err := strconv.ParseInt(string(lastHeader(r.Headers, revisionHeader)), 10, 64)
@@ -87,7 +87,7 @@ func (s *systemColumns) fill(into row.Row, r *record.Record, at Place) (reason s
 
 // WithPlaces returns the blocks of a COPY into a stream with their hidden columns filled. batches has one record for each row, in the same order.
 func WithPlaces(rel *catalog.Relation, blocks []arrow.Record, batches []byte, at Place) ([]arrow.Record, error) {
-	all := systemColumns{-1, 0, 1, 2, 3} // in the order of catalog.PlaceColumns
+	all := systemColumns{revision: -1, partition: 0, offset: 1, timestamp: 2, position: 3} // in the order of catalog.PlaceColumns
 	places := row.NewBuilder(nil, (&catalog.Relation{Columns: catalog.PlaceColumns}).RowSchema())
 	one := make(row.Row, len(catalog.PlaceColumns))
 	defer places.Release()
