@@ -75,7 +75,8 @@ func (c *compiler) aggregate(n *plan.Aggregate, ofTier bool) (*nodeOutput, error
 	return out, nil
 }
 
-// addGroupingSet adds the operator for one grouping set and the projection to the plan's columns.
+// addGroupingSet adds the operator for one grouping set and the projection to the plan's columns. set has the indexes of its GROUP BY
+// expressions. mask says that the query has GROUPING SETS, so that a last column must have a bit for each expression that is not in set.
 func (g *aggregateCompiler) addGroupingSet(set []int, mask bool) (*nodeOutput, error) {
 	spec := op.AggregateSpec{Calls: slices.Clone(g.calls)}
 	inexact := false
@@ -84,7 +85,7 @@ func (g *aggregateCompiler) addGroupingSet(set []int, mask bool) (*nodeOutput, e
 		spec.Show = append(spec.Show, g.valueColumns[i])
 		inexact = inexact || g.keys[i] != g.valueColumns[i]
 	}
-	if !inexact {
+	if !inexact { // Each key is its own normal form, so no separate value needs to be shown.
 		spec.Show = nil
 	}
 	a, err := op.NewAggregate(g.in.schema, spec)
@@ -145,6 +146,7 @@ func (g *aggregateCompiler) addOperator(a *op.Aggregate, set []int, label string
 	return s, err
 }
 
+// readsWholeGroup reports whether a call must be computed from all values of a group whenever the group changes.
 func readsWholeGroup(c op.Call) bool {
 	return c.Kind == op.Fold && c.Ranked == nil && c.Elements == nil && !c.InOrder
 }

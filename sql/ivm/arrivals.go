@@ -35,17 +35,18 @@ func Arrived(part *catalog.Relation) *catalog.Relation {
 func decodeArrived(part *catalog.Relation, changes processors.Batch) (_ processors.Batch, watermarks map[int]int64, err error) {
 	b := row.NewBuilder(nil, part.RowSchema())
 	defer b.Release()
+	const idField, keyField, rowField = 0, 1, 2
 	value := func(column, i int) string {
 		return row.PeekArrow(changes.Rows.Column(column), i, row.T(row.Bytea)).Str()
 	}
 	for i := 0; i < changes.Len() && err == nil; i++ {
 		var one row.Row
 		switch {
-		case changes.Weight(i) <= 0 || row.PeekArrow(changes.Rows.Column(0), i, row.T(row.Int8)).Int() != int64(part.ID&^arrivedBit):
-		case value(1, i) == catalog.WatermarksKey:
-			err = json.Unmarshal([]byte(value(2, i)), &watermarks)
+		case changes.Weight(i) <= 0 || row.PeekArrow(changes.Rows.Column(idField), i, row.T(row.Int8)).Int() != int64(part.ID&^arrivedBit):
+		case value(keyField, i) == catalog.WatermarksKey:
+			err = json.Unmarshal([]byte(value(rowField, i)), &watermarks)
 		default:
-			if one, _, err = row.DecodeRow([]byte(value(2, i)), nil, nil); err == nil {
+			if one, _, err = row.DecodeRow([]byte(value(rowField, i)), nil, nil); err == nil {
 				b.AppendRow(one)
 			}
 		}
@@ -62,8 +63,8 @@ func (a *Arrivals) unpack(changes delta.Delta) (map[delta.RelationID]delta.Delta
 		if err != nil {
 			return deltas, err
 		}
-		// A run is a row count followed by pairs of a column and its watermark. The new rows come first, and an empty run then advances the
-		// watermarks.
+		// Watermarks are passed on as runs, each of which is a row count followed by pairs of a column and its watermark. The first run has
+		// the new rows, and does not move the watermarks. A second, empty run then advances them.
 		before, after := row.Row{row.NewInt(int64(added.Len()))}, row.Row{row.NewInt(0)}
 		for column, at := range watermarks {
 			before = append(before, row.NewInt(int64(column)), row.NewInt(op.Before))

@@ -78,6 +78,7 @@ func leastFrom(shift expr.Evaluator) func(*expr.Ctx, []row.Value) (row.Value, er
 			}
 			return op.Never
 		}
+		// The clocks have been set back if the value rises by less than its argument. The least value follows directly after that change.
 		fallen := func(micros int) bool { return after(micros) < addSaturating(now.Int(), int64(micros)) }
 		if span := int(maxClockChange.Microseconds()); fallen(span) {
 			return row.NewTimestamp(min(now.Int(), after(sort.Search(span, fallen)))), nil

@@ -345,10 +345,12 @@ func (c *compiler) multiplicity(name string, f func([]int64) int64, cols int, in
 		}
 		ins[i], keys, wires = s, k, append(wires, s.wire)
 	}
+	// Equal values may be written differently, as 1.0 and 1.00 are. Spelling is the number of inputs whose least form is shown, and with 0
+	// the first form seen stays.
 	spec := op.MultiplicitySpec{Inputs: len(ins), Keys: keys, Show: indexes(cols), F: f, Spelling: 1}
 	if name == "union" {
 		spec.Spelling = len(ins)
-	} else if len(ins) == 1 && ins[0].appendOnly { // Showing another of several equal values, such as 1.0 for 1.00, would retract a row.
+	} else if len(ins) == 1 && ins[0].appendOnly { // Changing to another form would retract a row.
 		spec.Spelling = 0
 	}
 	m, err := op.NewMultiplicity(ins[0].schema, spec)

@@ -37,7 +37,7 @@ func (t *StreamTracker) Defer(snap *catalog.Snapshot, now time.Time, stream delt
 		return nil
 	}
 	l, isDeferred := t.deferred[stream]
-	if !isDeferred {
+	if !isDeferred { // The stream's state moves to a tracker of its own.
 		own := map[delta.RelationID]*trackedStream{stream: t.streams[stream]}
 		l.tracker = &StreamTracker{catalog: t.catalog, onlyStream: stream, streams: own, last: Streams{t.last[i]}}
 		delete(t.streams, stream)

@@ -76,6 +76,7 @@ func argumentsOf(n plan.Node) (list []expr.Expr) {
 	case *plan.Aggregate:
 		list = slices.Clone(n.Groups)
 		for _, call := range n.Calls {
+			// The constant makes the FILTER condition be computed even for a call without arguments.
 			for _, e := range append([]expr.Expr{expr.Bigint(0)}, call.Args...) {
 				list = append(list, nullUnless(call.Filter, e))
 			}
@@ -124,7 +125,7 @@ func (c *compiler) checkEarly(s *nodeOutput, check earlyCheck, time int, waterma
 	checker := &earlyChecker{time: time, watermark: watermark}
 	var computed []expr.Expr
 	for _, e := range check.computed {
-		computed = append(computed, &expr.IsNull{Arg: s.remap(e)})
+		computed = append(computed, &expr.IsNull{Arg: s.remap(e)}) // Only an error matters, so the value is reduced to a Boolean.
 	}
 	if checker.computed, err = c.compileExprs(computed, make([]string, len(computed)), s); err != nil {
 		return nil, err
@@ -154,11 +155,11 @@ func (e *earlyChecker) keep(rec arrow.Record) (*array.Boolean, error) {
 	if err := e.check(rec, 0, rec.NumRows()); err != nil {
 		return nil, err
 	}
-	all := slices.Repeat([]byte{0xff}, int(rec.NumRows()+7)/8)
+	all := slices.Repeat([]byte{0xff}, int(rec.NumRows()+7)/8) // Arrow has one bit for each row.
 	return array.NewBoolean(int(rec.NumRows()), memory.NewBufferBytes(all), nil, 0), nil
 }
 
-// check returns the error of the first row in [from, to) that fails.
+// check returns the error of the first row in [from, to) that fails and is not exempt. It finds that row by bisection.
 func (e *earlyChecker) check(rec arrow.Record, from, to int64) error {
 	part := rec.NewSlice(from, to)
 	defer part.Release()

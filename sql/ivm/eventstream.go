@@ -41,8 +41,12 @@ type streamRules struct {
 }
 
 func rulesOf(r *catalog.Relation) streamRules {
-	rules := streamRules{partitions: int64(max(r.Partitions, 1)), maxFuture: plan.TimeOption(r, "max_future", defaultMaxFuture).Microseconds(),
-		partitionTimeout: plan.TimeOption(r, "idle_timeout", defaultPartitionTimeout).Microseconds(), streamTimeout: plan.TimeOption(r, "idle_timeout", 0).Microseconds()}
+	rules := streamRules{
+		partitions:       int64(max(r.Partitions, 1)),
+		maxFuture:        plan.TimeOption(r, "max_future", defaultMaxFuture).Microseconds(),
+		partitionTimeout: plan.TimeOption(r, "idle_timeout", defaultPartitionTimeout).Microseconds(),
+		streamTimeout:    plan.TimeOption(r, "idle_timeout", 0).Microseconds(),
+	}
 	if r.Mapping < catalog.RecordSemantics {
 		// Earlier releases treated all partitions as one, and a replay must close the same windows as they did.
 		rules.partitions = 0
@@ -149,9 +153,24 @@ func newEventStream(rel *catalog.Relation, column int) *eventStream {
 	if column >= 0 && rel.Columns[column].Type.OID == row.Date {
 		unit = microsPerDay
 	}
-	return &eventStream{relation: rel, id: rel.ID, name: rel.Name, column: column, delay: delay.Microseconds(), rules: rulesOf(rel), isView: rel.Kind != catalog.Stream,
-		unit: unit, earliestFailure: op.Never, consumed: rowsRead{last: op.Before}, recordedWatermark: op.Before, floor: op.Before,
-		watermark: op.Watermark{Old: op.Before, New: op.Before}, streamState: noState, reached: op.Before, announced: op.Before}
+	return &eventStream{
+		relation:          rel,
+		id:                rel.ID,
+		name:              rel.Name,
+		column:            column,
+		delay:             delay.Microseconds(),
+		rules:             rulesOf(rel),
+		isView:            rel.Kind != catalog.Stream,
+		unit:              unit,
+		earliestFailure:   op.Never,
+		consumed:          rowsRead{last: op.Before},
+		recordedWatermark: op.Before,
+		floor:             op.Before,
+		watermark:         op.Watermark{Old: op.Before, New: op.Before},
+		streamState:       noState,
+		reached:           op.Before,
+		announced:         op.Before,
+	}
 }
 
 // updateRules adopts the stream's options from a catalog, which apply from now on. No time passes while the view is filling.
@@ -181,7 +200,8 @@ func (s *eventStream) updateRules(snap *catalog.Snapshot, now int64, filling boo
 // silentTimeAt returns the event time that silent partitions count as having reached at a time of the log. It also returns how many of the
 // samples in s.samples are older than the idle timeout by then.
 func (s *eventStream) silentTimeAt(now int64) (settled int64, samples int) {
-	for settled = s.silentTime; samples < len(s.samples) && s.samples[samples].activeAt+s.rules.partitionTimeout <= now; samples++ {
+	settled = s.silentTime
+	for ; samples < len(s.samples) && s.samples[samples].activeAt+s.rules.partitionTimeout <= now; samples++ {
 		settled = max(settled, s.samples[samples].newest)
 	}
 	return settled, samples
@@ -306,6 +326,7 @@ func (s *eventStream) commit(now int64) {
 		s.overall = timeProgress{max(s.overall.newest, t.newest), now}
 		p := s.partition(t.partition)
 		*p = timeProgress{max(p.newest, t.newest), now}
+		// The sample's time is rounded up to a fraction of the timeout, so that the appends of that interval share one sample.
 		step := max(s.rules.partitionTimeout/samplesPerTimeout, 1)
 		mark := timeProgress{s.overall.newest, (now/step + 1) * step}
 		if last := len(s.samples) - 1; last >= 0 && s.samples[last].activeAt >= mark.activeAt {
@@ -326,7 +347,8 @@ func (s *eventStream) commit(now int64) {
 // maxFutureTimes bounds futureTimes.
 const maxFutureTimes = 1 << 16
 
-// observeStored reads the times of rows that are older than the view. None of them is late.
+// observeStored reads the times of rows that are older than the view. None of them is late. Until initProgress, silentTime holds the newest
+// plausible time among them.
 func (s *eventStream) observeStored(times arrow.Array, now int64) {
 	if s.isView {
 		return

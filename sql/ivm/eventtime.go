@@ -90,6 +90,7 @@ func (t *eventTimes) find(n plan.Node, e expr.Expr) (eventTime, bool) {
 	if len(t.columns) == 0 || !isTime(e.Type()) {
 		return eventTime{}, false
 	}
+	// The substitute scan stops the tracing at the columns of n, so line says of which column e is a rising function.
 	line := timelineOf(&plan.Scan{Output: plan.Output{Cols: n.Columns()}}, e)
 	if line == nil || line.approximate {
 		return eventTime{}, false
@@ -117,7 +118,7 @@ func (t *eventTimes) frontierOf(n plan.Node, e expr.Expr) *frontier {
 }
 
 func (t *eventTimes) frontierAt(time eventTime) *frontier {
-	if columnOf(time.lowerBound) == 0 {
+	if columnOf(time.lowerBound) == 0 { // The time is its base itself, and no function of it.
 		return t.bases[time.base].frontier
 	}
 	return &frontier{inputs: []*frontier{t.bases[time.base].frontier}, lowerBound: time.lowerBound}
@@ -249,7 +250,7 @@ func joinedTimes(n *plan.Join, l, r *properties, bounds [2]*joinBound) eventTime
 	if n.Kind == plan.Semi || n.Kind == plan.Anti {
 		return times[0]
 	}
-	first := [2]int{0, len(times[0].bases)}
+	first := [2]int{0, len(times[0].bases)} // This is where each side's bases begin among those of the join.
 	out := eventTimes{columns: map[int]eventTime{}}
 	for side, shift := range []int{0, len(n.Left.Columns())} {
 		for column, time := range times[side].columns {

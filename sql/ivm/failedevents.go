@@ -77,7 +77,7 @@ func (t *timedCircuit) stepGraph(ctx context.Context, inputs map[delta.RelationI
 	out, err := t.Circuit.Step(processors.WithFaults(ctx, func(f processors.Fault) error {
 		switch {
 		case f.Weight <= 0:
-		case t.isRowByRow:
+		case t.isRowByRow: // findFailed identifies the events after the step.
 			failed = true
 		case t.isTumblingAggregate && f.Input.Relation != 0 && t.finalWatermarks.hasClosed(f.Input):
 			return nil
@@ -95,13 +95,13 @@ func (t *timedCircuit) stepGraph(ctx context.Context, inputs map[delta.RelationI
 // noteFault records what a corrected query needs in order to repair a fault, in a view that has state.
 func (t *timedCircuit) noteFault(f processors.Fault) {
 	in := f.Input
-	if in.Relation == 0 && in.Rows != nil {
+	if in.Relation == 0 && in.Rows != nil { // The failing row is a computed result, and not an event of an input.
 		t.noteFailed(idOfResult(in.Rows, in.Index), f.Weight)
 		return
 	}
 	held := t.finalWatermarks.holdAt(in)
 	switch {
-	case held && t.delaysAllEvents, t.isTumblingAggregate && in.Relation != 0:
+	case held && t.delaysAllEvents, t.isTumblingAggregate && in.Relation != 0: // No id is needed: the replay of all events computes it.
 	case held && t.scanCounts[in.Relation] == 1 && t.finalWatermarks.replayEnd == nil: // A second scan may have emitted rows of the event.
 		i := slices.IndexFunc(t.eventInputs, func(rel *catalog.Relation) bool { return rel.ID == in.Relation })
 		t.noteFailed(idOf(t.eventInputs[i], in.Rows, in.Index), 1)

@@ -25,6 +25,7 @@ func (p *Program) FindResultOperators(hasResults func(delta.RelationID) bool) ma
 // all of those rows have expired. It is later than now if the view has time buckets in the future.
 func (p *Program) DateResults(now time.Time) int64 {
 	t, date := p.timed.tier, now.UnixMicro()
+	// The date moves ahead, twice as far each time, until the view has no later bucket.
 	for lead := time.Second; t != nil && lead < maxBucketLead; lead *= 2 {
 		if !t.buckets.Has(t.bucketAt(date)+1, op.Never) {
 			break
@@ -43,4 +44,4 @@ func (p *Program) HasOutlived(view *catalog.Relation, date int64, now time.Time)
 }
 
 // bucketAt is the earliest bucket that has not ended at a time in Unix microseconds.
-func (t *tier) bucketAt(micros int64) int64 { return t.firstOpenBucket(t.timeline.inUnit(micros)) }
+func (tr *tier) bucketAt(micros int64) int64 { return tr.firstOpenBucket(tr.timeline.inUnit(micros)) }

@@ -102,6 +102,7 @@ func windowArguments(calls []plan.WindowCall) (list []expr.Expr) {
 		if c.Func.Kind != expr.AggregateFunc || !includesCurrentRow(c.Frame) {
 			continue
 		}
+		// The constant makes the FILTER condition be computed even for a call without arguments.
 		for _, e := range append([]expr.Expr{expr.Bigint(0)}, c.Args...) {
 			if e = nullUnless(c.Filter, e); len(expr.Children(e)) > 0 {
 				list = append(list, &expr.IsNull{Arg: e})
@@ -122,6 +123,7 @@ func includesCurrentRow(f plan.Frame) bool {
 // view has already emitted a row when a later row reads it, so the row must fail before it enters the window.
 func rowArguments(calls []plan.WindowCall) (list []expr.Expr) {
 	for _, c := range calls {
+		// The constant serves the FILTER condition, as in windowArguments.
 		args := append([]expr.Expr{expr.Bigint(0)}, c.Args...)
 		if c.Func.Kind != expr.AggregateFunc { // the offset and the default of lag are computed for the row's own result
 			args = args[:min(len(args), 2)]

@@ -68,9 +68,16 @@ func (m *mergedSides) union(n plan.Node) plan.Node {
 // finalAsOf compiles an as-of join as a state machine over the rows of both sides in time order.
 func (c *compiler) finalAsOf(n *optimize.NearestJoin, keys joinParts, need map[int]bool) (*nodeOutput, error) {
 	var both mergedSides
+	// The join looks back if n.Order[0] is descending, and otherwise ahead.
 	j := &asOfMachine{width: len(n.Left.Columns()), places: map[int]int{}, columns: len(n.Cols), lookahead: c.derived.lookahead(n)}
-	q := machineSpec{label: fmt.Sprintf("as-of join; earlier %v strict %v", n.Order[0].Desc, n.Strict), read: map[int]bool{}, output: n.Cols, need: need, run: j.joinNext,
-		eventLifetime: op.Never}
+	q := machineSpec{
+		label:         fmt.Sprintf("as-of join; earlier %v strict %v", n.Order[0].Desc, n.Strict),
+		read:          map[int]bool{},
+		output:        n.Cols,
+		need:          need,
+		run:           j.joinNext,
+		eventLifetime: op.Never,
+	}
 	for _, column := range sortedColumns(need) {
 		name, typ := n.Cols[column].Name, n.Cols[column].Type
 		if column < j.width {

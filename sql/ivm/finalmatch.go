@@ -116,11 +116,24 @@ func (c *compiler) finalMatch(n *plan.Match, read, need map[int]bool) (*nodeOutp
 	if err != nil {
 		return nil, err
 	}
+	// The label describes the pattern alone, without the plan below it.
 	alone := n.WithInputs([]plan.Node{&plan.Values{Output: plan.Output{Cols: n.Input.Columns()}}})
 	numbered, zone := n.Uses(n.NumberColumn()), cmp.Or(c.timed.zone, time.UTC)
-	return c.sequence(machineSpec{label: "match_recognize; " + describeNode(alone), waitsFor: "a match within " + n.Within.String(),
-		input: n.Input, partitionBy: n.PartitionBy, time: n.OrderBy[0].Expr,
-		order: n.OrderBy[1:], read: read, output: n.Cols, need: need, carryWidth: 3, early: checkOfMatch(n), eventLifetime: op.Never,
+	// A partition keeps three values between calls (its carry): Start, Covered and Matches of the search's exec.MatchProgress. They stay NULL
+	// while all are zero, so that a partition without rows takes no memory.
+	return c.sequence(machineSpec{
+		label:         "match_recognize; " + describeNode(alone),
+		waitsFor:      "a match within " + n.Within.String(),
+		input:         n.Input,
+		partitionBy:   n.PartitionBy,
+		time:          n.OrderBy[0].Expr,
+		order:         n.OrderBy[1:],
+		read:          read,
+		output:        n.Cols,
+		need:          need,
+		carryWidth:    3,
+		early:         checkOfMatch(n),
+		eventLifetime: op.Never,
 		run: func(ctx context.Context, p *partition) (err error) {
 			progress := exec.MatchProgress{Start: int(p.carry[0].Int()), Covered: int(p.carry[1].Int()), Matches: p.carry[2].Int()}
 			env := expr.InZone(zone)
@@ -141,5 +154,6 @@ func (c *compiler) finalMatch(n *plan.Match, read, need map[int]bool) (*nodeOutp
 				copy(p.carry, row.Row{row.NewInt(int64(progress.Start)), row.NewInt(int64(progress.Covered)), row.NewInt(progress.Matches)})
 			}
 			return nil
-		}})
+		},
+	})
 }

@@ -275,6 +275,7 @@ func (m *windowMachine) run(ctx context.Context, p *partition) error {
 // row and reports it as a fault. done is the number of leading rows that have been emitted, and the result is that number after the
 // removals.
 func (m *windowMachine) rejectFramed(ctx context.Context, p *partition, done int) (int, error) {
+	// The first good rows are known not to fail, and more is the number of further rows to try. Only the error of computeFramed is needed.
 	for good, more := 0, 1; good < len(p.rows); {
 		more = min(more, len(p.rows)-good)
 		_, err := m.computeFramed(ctx, p.rows[:good+more], 0, 0)
@@ -353,7 +354,7 @@ func (m *windowMachine) computeFramed(ctx context.Context, rows []row.Row, from,
 	if len(m.framedColumns) == 0 {
 		return out, nil
 	}
-	next := -from
+	next := -from // This is the index in out of the next result. The executor returns results for the rows before from too.
 	return out, m.framed.each(ctx, &groupSource{[][]row.Row{rows}}, exec.Spill{}, func(results []row.Row) error {
 		for _, r := range results { // they keep their order, which is that of the window
 			if next >= 0 && next < len(out) {

@@ -161,7 +161,7 @@ func (f *foldRun) addRepeated(args []row.Value, count int64) error {
 		if err := f.acc.Add(f.env, args); err != nil {
 			return err
 		}
-		f.repeats += min(n, 1)
+		f.repeats += min(n, 1) // The first occurrence is not a repetition.
 		if f.repeats == repeatsMetered {
 			f.repeats = 0
 			if err := f.charge(repeatsMetered * row.ValueBytes); err != nil {

@@ -16,7 +16,7 @@ import (
 // corrected, so the warning is stored as a part of the Progress.
 func (r *resumer) noteGaps() error {
 	t, h := r.timed, newHistory(r.timed.program)
-	h.keys, h.floors = nil, nil
+	h.keys, h.floors = nil, nil // This history keeps no rows. It only carries the warnings: resumedAt and inexactChanges.
 	if !r.Empty {
 		h.resumedAt, h.inexactChanges = r.stored.resumedAt, r.stored.inexactChanges
 	}

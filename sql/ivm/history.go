@@ -151,13 +151,14 @@ func (p *Program) Continue(expiry Expiry, gap time.Time) error {
 		h.resumedAt = gap.UnixMicro()
 	}
 	newest, _ := p.findExpiredInput(expiry, h.timeline)
-	if newest == op.Never {
+	if newest == op.Never { // Any group may lack input, so all stored rows are kept.
 		return nil
 	}
 	if newest == op.Before { // all that has expired was without a time
 		h.lacksInput = func(r row.Row) bool { return r[h.bucket].IsNull() }
 		return nil
 	}
+	// The groups lack input up to the last bucket that contains the newest expired time.
 	last := *h.timeline
 	last.lowerBound = lastBucket(last.lowerBound)
 	bucket, err := last.bucketFunc(p.timed.zone)
@@ -359,7 +360,7 @@ func (t *timedCircuit) mergeWithHistory(b processors.Batch, err error) (processo
 // groupChange is the old and the new row that the graph has computed for a stored group.
 type groupChange struct {
 	stored *historyRow
-	rows   [2]row.Row
+	rows   [2]row.Row // the old row and the new row; all NULL for one that does not exist
 }
 
 // mergeAll returns b with the changes of stored groups replaced by the changes of their stored rows.
@@ -376,7 +377,10 @@ func (h *history) mergeAll(b processors.Batch) (processors.Batch, error) {
 			change = &groupChange{stored, [2]row.Row{make(row.Row, len(h.schema.Columns)), make(row.Row, len(h.schema.Columns))}}
 			changes, byGroup[stored] = append(changes, change), change
 		}
-		r := change.rows[min(max(b.Weight(i), 0), 1)]
+		r := change.rows[0]
+		if b.Weight(i) > 0 {
+			r = change.rows[1]
+		}
 		for c := range r {
 			r[c] = row.FromArrow(b.Rows.Column(c), i, h.schema.Columns[c].Type)
 		}

@@ -44,7 +44,7 @@ func newMerger(c *continuation, p *Program) *merger {
 		if slices.Contains(known, i) {
 			continue
 		}
-		hidden := false
+		hidden := false // The column needs a value that the view does not store.
 		e = rewrite(e, func(x expr.Expr) expr.Expr {
 			if at := slices.IndexFunc(known, func(k int) bool { return expr.Equal(c.columns[k], x) }); at >= 0 {
 				return &expr.Column{Index: known[at], Typ: x.Type()}
@@ -110,6 +110,8 @@ func scaleOf(t row.Type) int32 {
 	return math.MaxInt32
 }
 
+// ruleOf returns the rule by which a column of the view is merged, or nil if it has none. first and last have one only if the view also shows
+// the minimum or maximum of their time.
 func (c *continuation) ruleOf(column int) mergeRule {
 	call, t := c.plainCall(c.columns[column]), c.columns[column].Type()
 	if call == nil || call.Distinct || len(call.OrderBy) > 0 {
@@ -193,6 +195,7 @@ func histogramRule(column int) mergeRule {
 	states := rollup.Func.NewAccumulator(typesOf(rollup.Args), rollup.Typ).(expr.Mergeable)
 	return func(_ *merger, stored, old, now row.Row) (row.Value, error) {
 		counts := map[uint64]int64{}
+		// The first two entries compute the gain of each bin. The last, marked by sign 0, adds the stored counts to the positive gains.
 		for _, r := range []struct {
 			state row.Value
 			sign  int64

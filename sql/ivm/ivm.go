@@ -248,8 +248,19 @@ func compileIncremental(ctx context.Context, node plan.Node, o Options) (*Progra
 		return nil, err
 	}
 	c.timed.keptInputs = keptInputs(node, c.timed.tier)
-	p := &Program{Circuit: c.timed.attachGraph(g), timed: c.timed, graph: g, Output: node.Columns(), Schema: out.schema, node: node,
-		Key: top.key(), AppendOnly: top.appendOnly(), EventTimes: eventTimes, Interleaved: !top.ordered, Stateless: top.rowByRow && len(c.timed.lookupStreams) == 0}
+	p := &Program{
+		Circuit:     c.timed.attachGraph(g),
+		timed:       c.timed,
+		graph:       g,
+		Output:      node.Columns(),
+		Schema:      out.schema,
+		node:        node,
+		Key:         top.key(),
+		AppendOnly:  top.appendOnly(),
+		EventTimes:  eventTimes,
+		Interleaved: !top.ordered,
+		Stateless:   top.rowByRow && len(c.timed.lookupStreams) == 0,
+	}
 	c.timed.noteEvents(node, top, o)
 	c.timed.program = p
 	if c.derived.mayAwaitWatermark() && !top.appendOnly() {
@@ -257,7 +268,7 @@ func compileIncremental(ctx context.Context, node plan.Node, o Options) (*Progra
 	}
 	p.Selections = c.completeSelections()
 	p.Inputs = slices.DeleteFunc(c.inputs, func(in Input) bool { return in.Relation == clock.ID })
-	p.ChangesWithClock = len(p.Inputs) < len(c.inputs)
+	p.ChangesWithClock = len(p.Inputs) < len(c.inputs) // The clock was among the scanned relations.
 	p.Unbounded = warningsOf(node, o, nil)
 	if t := c.timed.tier; t != nil {
 		p.unboundedRetained = warningsOf(node, o, t.node)

@@ -24,7 +24,9 @@ import (
 // ExpiredOf returns the id of the delta that has the changes to a tier's hidden rows, which are those that its retention has removed. A
 // coarser tier adds this delta to the tier's own changes. It therefore loses nothing when a bucket expires, and gets the late rows of expired
 // buckets.
-func ExpiredOf(view delta.RelationID) delta.RelationID { return view | clock.ID }
+func ExpiredOf(view delta.RelationID) delta.RelationID {
+	return view | clock.ID // The clock's id is one high bit, which the id of no real relation has.
+}
 
 // keptInput is a relation that a view reads only to put its time into buckets. What expires from it stays in the view.
 type keptInput struct {
@@ -54,6 +56,7 @@ func keptInputs(node plan.Node, of *tier) (kept []*keptInput) {
 			}
 		}
 	})
+	// A relation is left out if any of its scans does not feed a bucket. done has those relations, and then also the listed ones.
 	done := map[delta.RelationID]bool{}
 	for _, s := range scans {
 		if !slices.Contains(bucketed, s) && (of == nil || of.timeline.relation.ID != s.Relation.ID) {
@@ -191,7 +194,7 @@ func (t *timedCircuit) retractHidden(ctx context.Context, take func(processors.B
 		return err
 	}
 	takeSelected := func() error {
-		computed, err := t.stepper(ctx, t.Position())(nil)
+		computed, err := t.stepper(ctx, t.Position())(nil) // A step without input emits the buckets that Retract has selected.
 		if err != nil {
 			return err
 		}

@@ -102,6 +102,7 @@ func (d *deriver) splitWindows(n *plan.Window) plan.Node {
 		}
 		return w
 	}
+	// delay ranks a window by how long it holds rows back. A window that no watermark makes final ranks last.
 	delay := func(calls []int) int {
 		switch w := d.finalWindow(over(n.Input, calls)); {
 		case w == nil:

@@ -28,6 +28,7 @@ func (p *Program) TakeMissed(missed map[delta.RelationID]int) { p.timed.history.
 
 // fillWithMissed is the Fill after TakeMissed. It yields retractions too.
 func (t *timedCircuit) fillWithMissed(ctx context.Context, at delta.Position, read circuit.Source, yield func(processors.Batch) error) error {
+	// covered has, for each input, the number of its first rows that the view had read before it stopped.
 	missed, covered := t.history.missed, map[delta.RelationID]int{}
 	t.history.missed = nil
 	for id, count := range missed {

@@ -56,23 +56,24 @@ func (p *Program) bucketOf(column int) *timeline {
 
 // nests reports whether each coarse bucket begins with a fine one. Coarse buckets that never merge two fine ones only rename them.
 func nests(fine *timeline, fineZone *time.Location, coarse *timeline, coarseZone *time.Location) bool {
-	f, err1 := fine.bucketFunc(fineZone)
-	g, err2 := coarse.bucketFunc(coarseZone)
+	fineOf, err1 := fine.bucketFunc(fineZone)
+	coarseOf, err2 := coarse.bucketFunc(coarseZone)
 	if err1 != nil || err2 != nil || len(columnsOf(nil, coarse.lowerBound)) != 1 {
 		return true
 	}
 	merges, splits := false, false
 	for i := range nestingSamples {
 		t := fine.inUnit(firstSample.Add(time.Duration(i) * nestingStride).UnixMicro())
-		first, next := f(t), f(nextChange(f, t))
+		first, next := fineOf(t), fineOf(nextChange(fineOf, t))
 		isTimeValue := first.Kind() == row.KindTimestamp || first.Kind() == row.KindDate
 		if first.IsNull() || next.IsNull() || !isTimeValue {
 			return true
 		}
-		merges = merges || row.Equal(g(first.Int()), g(next.Int()))
-		bound := nextChange(g, first.Int())
-		reaching := t + leastStep(func(d int64) bool { v := f(t + d); return v.IsNull() || v.Int() >= bound })
-		if next = f(reaching); bound-first.Int() < longestBucket && !next.IsNull() {
+		merges = merges || row.Equal(coarseOf(first.Int()), coarseOf(next.Int()))
+		// The next coarse bucket begins at bound. The first fine bucket from there on must begin exactly there too.
+		bound := nextChange(coarseOf, first.Int())
+		reaching := t + leastStep(func(d int64) bool { v := fineOf(t + d); return v.IsNull() || v.Int() >= bound })
+		if next = fineOf(reaching); bound-first.Int() < longestBucket && !next.IsNull() {
 			early := next.Int() - bound
 			isAligned := early == 0 || (coarse.approximate && early == roundedSecond)
 			splits = splits || !isAligned

@@ -242,7 +242,8 @@ func (t *threshold) floorKeyFunc(zone *time.Location) (func(int64) ([]byte, erro
 	return (&threshold{t.value, least, t.operator}).limitKeyFunc(zone)
 }
 
-// limitKey returns the byte string that divides the rows' sort keys, as keyColumn encodes them, into those below and above a limit.
+// limitKey returns the byte string that divides the rows' sort keys into those below and above a limit. Such a key is the byte 1 followed by
+// the encoded value, so nil is below all keys and 0xff above them.
 func (t *threshold) limitKey(limit row.Value) []byte {
 	switch {
 	case limit.IsNull() && t.operator[0] == '<': // no row passes a NULL limit

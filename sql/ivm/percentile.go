@@ -37,8 +37,9 @@ func (g *aggregateCompiler) byRank(c *plan.AggregateCall, codec *state.Codec, ty
 			}
 		}
 		v, err := acc.(expr.Collector).ResultOf(env, int(n), func(rank, _ int) row.Value {
-			element := at(calls/reads%cursors, int64(rank))
+			element := at(calls/reads%cursors, int64(rank)) // Each fraction reads through its own cursor, as far as there are enough.
 			calls++
+			// An element is a sort key, the encoded value, and the length of the key in four bytes.
 			end := len(element) - 4
 			col := codec.DecodeRows([][]byte{slices.Clone(element[binary.BigEndian.Uint32(element[end:]):end])})[0]
 			defer col.Release()

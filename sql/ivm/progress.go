@@ -106,7 +106,7 @@ func (c *watermarkTracker) currentPoint() latePoint {
 func (c *watermarkTracker) noteLate(id delta.RelationID) {
 	moved := false
 	for _, s := range c.streams {
-		if s.id == id || !c.dropsLate {
+		if s.id == id || !c.dropsLate { // A row that is dropped before the graph meets only the watermarks of its own relation.
 			moved = moved || s.recordedWatermark != s.watermark.New
 			s.recordedWatermark = s.watermark.New
 		}
@@ -131,7 +131,7 @@ func (c *watermarkTracker) recordLatePoint() {
 // storedTimes is the decoded form of Progress.Times.
 type storedTimes struct {
 	clock, lateRows, firstLatePoint int64
-	// resumedAt and skipFailure are those of history: when the view resumed after missing rows, and how many changes it could not apply.
+	// resumedAt is when the view resumed after missing rows, and inexactChanges counts the changes that it could not apply exactly.
 	resumedAt, inexactChanges int64
 	end                       latePoint
 	// streams has the state of each input in end.inputs.

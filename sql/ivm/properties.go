@@ -60,9 +60,15 @@ type deriver struct {
 }
 
 func newDeriver(o Options) *deriver {
-	return &deriver{final: o.Final, streamSemantics: o.Semantics >= catalog.StreamSemantics, hasTimeZone: o.Zone != nil,
-		watermarkSemantics: o.Semantics >= catalog.WatermarkSemantics, hasOrderedOperators: o.Semantics >= catalog.WatermarkSemantics,
-		cache: map[plan.Node]*properties{}, lowered: map[plan.Node]plan.Node{}}
+	return &deriver{
+		final:               o.Final,
+		streamSemantics:     o.Semantics >= catalog.StreamSemantics,
+		hasTimeZone:         o.Zone != nil,
+		watermarkSemantics:  o.Semantics >= catalog.WatermarkSemantics,
+		hasOrderedOperators: o.Semantics >= catalog.WatermarkSemantics,
+		cache:               map[plan.Node]*properties{},
+		lowered:             map[plan.Node]plan.Node{},
+	}
 }
 
 // mayAwaitWatermark reports whether operators may hold rows back until the watermarks of their inputs have passed them.

@@ -143,7 +143,9 @@ func inline(a *plan.Aggregate, p *plan.Project) *plan.Aggregate {
 func pushBelow(a *plan.Aggregate, j *plan.Join, rules catalog.Semantics) plan.Node {
 	width := len(j.Left.Columns())
 	var left, right []expr.Expr // over each side's own columns
+	// texts maps the text of each pushed call to its side and its index in left or right.
 	texts := map[string][2]int{}
+	// side returns 0 if an expression reads only the left side, 1 if it reads only the right side, and otherwise -1.
 	side := func(e expr.Expr) int {
 		set := map[int]bool{}
 		vector.Columns(e, set)

@@ -113,7 +113,13 @@ func (r *resumer) replayRange(ctx context.Context, s replayRange) error {
 	if err := r.timed.feedStored(ctx, r.at, r.inputs, s, r.yieldReplayed); err != nil {
 		return err
 	}
-	return r.timed.stepStored(ctx, r.at, 0, processors.Batch{}, s.maxWatermark, r.yieldReplayed)
+	return r.raiseWatermarks(ctx, s.maxWatermark)
+}
+
+// raiseWatermarks steps the graph without rows, to move its watermarks.
+func (r *resumer) raiseWatermarks(ctx context.Context, to func(*eventStream) int64) error {
+	const noInput = 0
+	return r.timed.stepStored(ctx, r.at, noInput, processors.Batch{}, to, r.yieldReplayed)
 }
 
 // indexAt returns how many stored rows of an input precede the point that x records. It counts from the end, because the oldest rows may
@@ -139,6 +145,7 @@ func (r *resumer) keepValid(latePoints []latePoint) ([]latePoint, error) {
 		var valid []latePoint
 		s := in.streams[0]
 		_, hasExpired := r.Expiry(s.relation, s.column)
+		// A point before the first stored row has no row to compare. The others are compared with the time of the row that precedes them.
 		for ; len(latePoints) > 0 && r.indexAt(&latePoints[0], in) <= 0; latePoints = latePoints[1:] {
 			if x := latePoints[0]; hasExpired || x.inputs[x.find(s)].last == op.Before {
 				valid = append(valid, x)
@@ -209,9 +216,10 @@ func (r *resumer) replayClockJump(ctx context.Context, jump replayRange) error {
 		return err
 	}
 	isDue := func(time int64) bool { return r.watermarks.isDueAt(r.watermarks.computeFrontiers(upTo(time))) }
+	// Each iteration moves to the earliest time at which an operator has work. The start is halved so that until-time cannot overflow.
 	for time := op.Before / 2; isDue(until) && time < until; {
 		time += int64(sort.Search(int(until-time), func(ahead int) bool { return isDue(time + int64(ahead)) }))
-		if err := r.timed.stepStored(ctx, r.at, 0, processors.Batch{}, upTo(time), r.yieldReplayed); err != nil {
+		if err := r.raiseWatermarks(ctx, upTo(time)); err != nil {
 			return err
 		}
 		if isDue(time) { // an operator may report work that it does not have

@@ -84,13 +84,24 @@ type resumer struct {
 
 func discard(processors.Batch) error { return nil }
 
+// resume is the Fill after Program.Resume. It loads the inputs other than events, such as tables, as an ordinary backfill does, and then
+// runs the two phases over the events.
 func (t *timedCircuit) resume(ctx context.Context, at delta.Position, read circuit.Source, yield func(processors.Batch) error) error {
 	stored, latePoints, err := t.resumption.decode()
 	if err != nil {
 		return err
 	}
-	r := &resumer{Resumption: *t.resumption, timed: t, watermarks: cmp.Or(t.watermarks, &watermarkTracker{}), at: at, now: t.moment.Now.UnixMicro(), read: t.withHiddenRows(read),
-		stored: stored, watermarkOf: stored.end.watermarksFor(t.streams()), wrongClocks: map[*eventStream]int64{}}
+	r := &resumer{
+		Resumption:  *t.resumption,
+		timed:       t,
+		watermarks:  cmp.Or(t.watermarks, &watermarkTracker{}),
+		at:          at,
+		now:         t.moment.Now.UnixMicro(),
+		read:        t.withHiddenRows(read),
+		stored:      stored,
+		watermarkOf: stored.end.watermarksFor(t.streams()),
+		wrongClocks: map[*eventStream]int64{},
+	}
 	t.resumption = nil
 	t.meter = processors.MeterOf(ctx)
 	t.now = r.now

@@ -80,6 +80,7 @@ func runningLag(call *plan.WindowCall) *runningFunction {
 	if !ok || last < 1 || last > maxLagOffset {
 		return nil
 	}
+	// Each row shifts the values by one place and puts its own at state[last]. state[last+1] counts the rows, up to last+1.
 	r := &runningFunction{call: *call}
 	for i := range last {
 		r.updates = append(r.updates, func(_ *expr.Ctx, state row.Row, _ row.Value, _ bool) (row.Value, error) { return state[i+1], nil })
@@ -180,7 +181,8 @@ func (w *runningWindow) run(ctx context.Context, runs *op.Runs) (_ arrow.Record,
 		}
 		for next < block.End {
 			first := next
-			for next++; next < block.End && (runs.Peers[next] || runs.Divided != nil); {
+			next++
+			for next < block.End && (runs.Peers[next] || runs.Divided != nil) { // Rows with equal sort keys (peers) are computed together.
 				next++
 			}
 			peers, err := reader.read(meter, runs.Rows, first, next)

@@ -42,6 +42,7 @@ func (p *Program) SeenTimes(now time.Time) (seen version.Closing) {
 		if s.isView {
 			continue
 		}
+		// Whole and each element of Partitions are pairs of the newest event time and the log's time of the last activity.
 		t := version.EventTime{Stream: s.id, Reached: s.reached, Whole: [2]int64{s.overall.newest, s.overall.activeAt}}
 		// Settled is the event time that silent partitions count as having reached.
 		t.Settled, _ = s.silentTimeAt(now.UnixMicro())

@@ -17,7 +17,7 @@ import (
 func (p *Program) Skip(m *Moment, to delta.Position) bool {
 	t := p.timed
 	last := &t.moment
-	hasSameRules := last.Catalog == m.Catalog && last.RetentionGraceStart.Equal(m.RetentionGraceStart) // A reprieve suspends retention.
+	hasSameRules := last.Catalog == m.Catalog && last.RetentionGraceStart.Equal(m.RetentionGraceStart)
 	if p.needsAnyTick() || !hasSameRules {
 		return false
 	}
@@ -106,6 +106,7 @@ func (t *timedCircuit) isTierUnchanged(m *Moment) bool {
 	if tier.horizon == op.Before { // No bucket has expired.
 		return true
 	}
+	// In a cluster, a step may have put off the removal from the state, because other members did not end a tick there (isLocalTick).
 	return !t.moment.isLocalTick() && tier.forgettableBefore(t.keptInput(tier.timeline.relation.ID)) == tier.forgottenBefore
 }
 

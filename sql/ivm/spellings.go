@@ -92,7 +92,7 @@ func isMonotonicIn(e *expr.Call, at int) (rises, buckets bool) {
 	return false, false
 }
 
-// monotonicFormat matches the formats of to_char, in lower case, that name fields from the year down.
+// monotonicFormat matches the formats of to_char, in lower case, that name fields from the year down. Each _ stands for any separators.
 var monotonicFormat = regexp.MustCompile(strings.ReplaceAll(`^_(yyyy_(mm_(dd_(hh24_(mi_(ss_)?)?)?)?|(q|ww|ddd)_)?|iyyy_(iw_)?)$`, "_", `([^a-z"]|t|"[^"]*")*`))
 
 // labelTimeline follows an expression that names a bucket in no order, such as to_char(ts, 'Mon YYYY') or make_date(year, month, 1):

@@ -76,16 +76,17 @@ func (p *Program) TakeRuns() (runs Runs) {
 // TakeFirst removes the runs that describe the view's next rows, of which there are rows, and returns them as the delta that accompanies those
 // rows. It divides a run if necessary. If all is set, it removes every run.
 func (r *Runs) TakeFirst(view delta.RelationID, rows int64, all bool) delta.Delta {
+	countOf := func(run row.Row) int64 { return run[0].Int() }
 	n := 0
-	for ; n < len(*r) && (all || (*r)[n][0].Int() <= rows); n++ {
-		rows -= (*r)[n][0].Int()
+	for ; n < len(*r) && (all || countOf((*r)[n]) <= rows); n++ {
+		rows -= countOf((*r)[n])
 	}
 	cut := (*r)[:n:n]
 	*r = (*r)[n:]
 	if len(*r) > 0 && rows > 0 {
 		divided := (*r)[0]
 		cut = append(cut, append(row.Row{row.NewInt(rows)}, divided[1:]...))
-		divided[0] = row.NewInt(divided[0].Int() - rows)
+		divided[0] = row.NewInt(countOf(divided) - rows)
 	}
 	if len(cut) == 0 {
 		return delta.Delta{}

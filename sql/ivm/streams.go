@@ -112,7 +112,8 @@ func (t *StreamTracker) applyCatalog(snap *catalog.Snapshot, now int64) {
 		}
 		s := before[rel.ID]
 		if s == nil || s.column != rel.EventTime() {
-			s = &trackedStream{eventStream: newEventStream(rel, rel.EventTime()), incomplete: t.catalog == nil || t.catalog.Version(rel.ID) != 0}
+			mayHaveEvents := t.catalog == nil || t.catalog.Version(rel.ID) != 0 // The stream may have existed before this catalog.
+			s = &trackedStream{eventStream: newEventStream(rel, rel.EventTime()), incomplete: mayHaveEvents}
 		}
 		if delay, _ := plan.Watermark(rel); delay.Microseconds() > s.delay {
 			// A checkpoint does not store reached, so the floor must not depend on it, or it would differ after a restart.
@@ -204,7 +205,7 @@ func (t *StreamTracker) Take(snap *catalog.Snapshot, m *Moment, deltas map[delta
 		}
 		uncommitted = uncommitted[:0]
 	}
-	for id := range deltas {
+	for id := range deltas { // This reads the rows that m.Appends does not describe.
 		t.TakePart(snap, m.Now, id, deltas)
 	}
 	for _, s := range t.changed {

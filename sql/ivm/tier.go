@@ -16,6 +16,11 @@ import (
 
 // A tier is a view that downsamples its input into time buckets, such as totals by hour, and that may have a retention. A coarser tier,
 // such as totals by day, may read it. This file removes the buckets that the retention has expired.
+//
+// A timedCircuit is the running view, and its graph is the network of operators. To expire buckets, it selects them with op.Buckets.Retract.
+// The next step of the graph, which must have no input, then emits the retractions of their rows.
+// The view may also have a history: stored rows that it has kept from an earlier computation, because their input has expired. They replace
+// the graph's rows for the same groups, and expire with their buckets too.
 
 // tier implements the retention of a view that groups by a time bucket and has that bucket as a column. Expired buckets are first hidden:
 // they are retracted from the view, but their groups stay in the state. They are forgotten, which removes them from the state, once the
@@ -24,7 +29,8 @@ import (
 type tier struct {
 	node *plan.Aggregate
 	// key is the bucket's place among the groups, column its place in the view.
-	key, column     int
+	key, column int
+	// timeline says from which time column of which relation the bucket is computed, and by what function.
 	timeline        *timeline
 	firstOpenBucket func(int64) int64 // maps a time to the earliest bucket that has not ended then
 	buckets         *op.Buckets
@@ -34,7 +40,7 @@ type tier struct {
 
 	// The buckets before horizon are hidden, and the groups of those before forgottenBefore are gone.
 	horizon, forgottenBefore int64
-	retentionGraceStart      time.Time // see Moment
+	retentionGraceStart      time.Time // nothing expires for one retention period from then on
 	// expired is the last step's change of the hidden rows.
 	expired processors.Batch
 	// hiddenRowsMu is held while a coarser tier copies this tier's expired rows (TakeHidden). This tier takes no tick meanwhile, but several
@@ -45,16 +51,18 @@ type tier struct {
 // tierOf returns the tier of a view whose rows come from an Aggregate by time bucket, through stateless operators alone. It returns nil for
 // any other view.
 func tierOf(n plan.Node) *tier {
+	// shown has, for each column of the view, the column of n that it shows unchanged, or -1.
 	shown := indexes(len(n.Columns()))
 	for !plan.HasSubquery(n) {
 		switch n := n.(type) {
 		case *plan.Aggregate:
-			fits := func(group int, t *timeline) bool {
-				return slices.Contains(shown, group) && t.relation != clock && !t.unordered && isTime(n.Groups[group].Type())
+			// A bucket can expire if the view shows it, it is not computed from now(), and it is a time that rises with the input's time.
+			fits := func(group int, line *timeline) bool {
+				return slices.Contains(shown, group) && line.relation != clock && !line.unordered && isTime(n.Groups[group].Type())
 			}
 			// A bucket that never falls as time rises (not timeline.approximate) is preferred, because existing checkpoints record the expiry of
 			// the first such bucket.
-			key, line := windowKey(n, func(group int, t *timeline) bool { return fits(group, t) && !t.approximate })
+			key, line := windowKey(n, func(group int, line *timeline) bool { return fits(group, line) && !line.approximate })
 			if line == nil {
 				key, line = windowKey(n, fits)
 			}
@@ -81,20 +89,20 @@ func tierOf(n plan.Node) *tier {
 	return nil
 }
 
-// operator makes the tier's Aggregate one whose buckets can expire.
-func (t *tier) operator(a *op.Aggregate, appendOnly bool, zone *time.Location) (_ processors.Operator, err error) {
-	t.buckets, t.appendOnly = op.NewBuckets(a, t.key), appendOnly
-	t.canForget = !slices.ContainsFunc(t.node.Calls, func(c plan.AggregateCall) bool { return c.Distinct })
-	t.firstOpenBucket, err = compileMonotonic(t.timeline.lowerBound, zone)
-	return t.buckets, err
+// operator wraps the tier's aggregate in an operator whose buckets can expire.
+func (tr *tier) operator(a *op.Aggregate, appendOnly bool, zone *time.Location) (_ processors.Operator, err error) {
+	tr.buckets, tr.appendOnly = op.NewBuckets(a, tr.key), appendOnly
+	tr.canForget = !slices.ContainsFunc(tr.node.Calls, func(c plan.AggregateCall) bool { return c.Distinct })
+	tr.firstOpenBucket, err = compileMonotonic(tr.timeline.lowerBound, zone)
+	return tr.buckets, err
 }
 
 // horizonAt is the earliest bucket that has not expired at a time.
-func (t *tier) horizonAt(timing catalog.Timing, now time.Time) int64 {
-	if !timing.Expires() || timing.IsExpirySuspended(t.retentionGraceStart, now) {
-		return t.horizon
+func (tr *tier) horizonAt(timing catalog.Timing, now time.Time) int64 {
+	if !timing.Expires() || timing.IsExpirySuspended(tr.retentionGraceStart, now) {
+		return tr.horizon
 	}
-	return max(t.horizon, t.bucketAt(timing.Horizon(now)))
+	return max(tr.horizon, tr.bucketAt(timing.Horizon(now)))
 }
 
 // hasRowsToExpire reports whether rows of a tier expire at a time.
@@ -109,7 +117,7 @@ func (t *timedCircuit) retractions(from, to int64, step stepper) (processors.Bat
 		return processors.Batch{}, nil
 	}
 	t.tier.buckets.Retract(from, to)
-	computed, err := step(nil)
+	computed, err := step(nil) // This step without input emits the retractions.
 	if err != nil || t.history == nil {
 		return computed, err
 	}
@@ -126,15 +134,15 @@ func negateWeights(b processors.Batch) processors.Batch {
 }
 
 // selectRows returns the rows of b whose buckets have expired, or, if hidden is false, the other rows.
-func (t *tier) selectRows(b processors.Batch, hidden bool) processors.Batch {
+func (tr *tier) selectRows(b processors.Batch, hidden bool) processors.Batch {
 	return op.Where(b, func(i int) bool {
-		isExpired := op.TimeAt(b.Rows.Column(t.column), i) < t.horizon
+		isExpired := op.TimeAt(b.Rows.Column(tr.column), i) < tr.horizon
 		return isExpired == hidden
 	})
 }
 
-// ExpiresInParts reports whether groups on disk expire at the moment of At. They may not fit into memory together, so the tick must begin
-// with Expiring steps for as long as this holds.
+// ExpiresInParts reports whether groups on disk expire at the time that Program.At has set. They may not fit into memory together, so the
+// tick must begin with steps that have Moment.Expiring, each of which retracts some of them, for as long as this holds.
 func (p *Program) ExpiresInParts() bool {
 	t := p.timed
 	if t.tier == nil {
@@ -170,14 +178,15 @@ func (t *timedCircuit) retractPart(step stepper) (processors.Batch, error) {
 	if more := tier.buckets.RetractPart(from, until, int(t.pieceBytes)); !more {
 		tier.horizon = until
 	}
-	gone, err := step(nil)
+	gone, err := step(nil) // This step without input emits the retractions.
 	if err != nil || t.history == nil {
 		return gone, err
 	}
 	return t.history.retractions(gone, from, tier.horizon)
 }
 
-// stepTier retracts the buckets that have expired, and then takes the tick's rows.
+// stepTier retracts the buckets that have expired, and then takes the tick's rows. It returns the change of the view. The change of the hidden
+// rows goes to tier.expired, for coarser tiers: the rows that have just expired, and the tick's changes to expired buckets.
 func (t *timedCircuit) stepTier(inputs map[delta.RelationID]delta.Delta, step stepper) (processors.Batch, error) {
 	tier, horizon := t.tier, t.tier.horizonAt(t.timing, t.moment.Now)
 	gone, err := t.retractions(tier.horizon, horizon, step)
@@ -204,35 +213,36 @@ func (t *timedCircuit) stepTier(inputs map[delta.RelationID]delta.Delta, step st
 }
 
 // forget removes from the state the expired groups that no retraction can reach.
-func (t *tier) forget(in *keptInput) {
+func (tr *tier) forget(in *keptInput) {
 	// The field is written only when it changes, because a coarser tier may read it concurrently if this tier has no retention.
-	if before := t.forgettableBefore(in); before != t.forgottenBefore {
-		t.forgottenBefore = before
+	if before := tr.forgettableBefore(in); before != tr.forgottenBefore {
+		tr.forgottenBefore = before
 	}
-	t.buckets.Forget(t.forgottenBefore)
+	tr.buckets.Forget(tr.forgottenBefore)
 }
 
-// forgettableBefore returns the bucket before which no retraction can reach an expired group.
-func (t *tier) forgettableBefore(in *keptInput) int64 {
+// forgettableBefore returns the bucket before which no retraction can reach an expired group. in is the input whose time is bucketed, and
+// in.finer is its circuit if it is a tier too. Such an input retracts no row of a bucket that it has forgotten itself.
+func (tr *tier) forgettableBefore(in *keptInput) int64 {
 	switch {
-	case !t.canForget:
-	case t.appendOnly:
-		return t.horizon
-	case in != nil && in.finer != nil && t.groupsBucketsOf(in.finer):
-		return max(t.forgottenBefore, min(t.horizon, t.firstOpenBucket(in.finer.tier.forgottenBefore)))
+	case !tr.canForget:
+	case tr.appendOnly:
+		return tr.horizon
+	case in != nil && in.finer != nil && tr.groupsBucketsOf(in.finer):
+		return max(tr.forgottenBefore, min(tr.horizon, tr.firstOpenBucket(in.finer.tier.forgottenBefore)))
 	}
-	return t.forgottenBefore
+	return tr.forgottenBefore
 }
 
-// groupsBucketsOf reports whether each bucket of t is computed directly and exactly from the bucket column of a finer tier.
-func (t *tier) groupsBucketsOf(finer *timedCircuit) bool {
-	return t.timeline.direct && !t.timeline.approximate && t.timeline.column == finer.tier.column
+// groupsBucketsOf reports whether each bucket of the tier is computed directly and exactly from the bucket column of a finer tier.
+func (tr *tier) groupsBucketsOf(finer *timedCircuit) bool {
+	return tr.timeline.direct && !tr.timeline.approximate && tr.timeline.column == finer.tier.column
 }
 
 // withoutExpired wraps a function that takes the view's rows, so that it gets no rows of expired buckets.
-func (t *tier) withoutExpired(yield func(processors.Batch) error) func(processors.Batch) error {
+func (tr *tier) withoutExpired(yield func(processors.Batch) error) func(processors.Batch) error {
 	return func(b processors.Batch) error {
-		shown := t.selectRows(b, false)
+		shown := tr.selectRows(b, false)
 		defer shown.Release()
 		if shown.Len() == 0 {
 			return nil
@@ -252,10 +262,10 @@ func (p *Program) Tier() (of delta.RelationID, ok bool) {
 // Expired returns the changes that the last Step made to the rows of expired buckets, as the delta that ExpiredOf names. The caller owns
 // it.
 func (p *Program) Expired() (d delta.Delta) {
-	if t := p.timed.tier; t != nil {
-		t.expired = p.timed.filterOwned(t.expired)
-		d = delta.Delta{Relation: ExpiredOf(p.graph.View()), Rows: t.expired.Rows, Weights: t.expired.Weights}
-		t.expired = processors.Batch{}
+	if tr := p.timed.tier; tr != nil {
+		tr.expired = p.timed.filterOwned(tr.expired)
+		d = delta.Delta{Relation: ExpiredOf(p.graph.View()), Rows: tr.expired.Rows, Weights: tr.expired.Weights}
+		tr.expired = processors.Batch{}
 	}
 	return d
 }

@@ -260,7 +260,7 @@ func (t *timedCircuit) Step(ctx context.Context, deltas map[delta.RelationID]del
 	return out, err
 }
 
-// stepper steps the graph.
+// stepper takes one step of the graph with the given input deltas, which may be nil, and returns the graph's output.
 type stepper func(map[delta.RelationID]delta.Delta) (processors.Batch, error)
 
 func (t *timedCircuit) stepper(ctx context.Context, to delta.Position) stepper {

@@ -39,7 +39,7 @@ func (t *timedCircuit) canFillByTime() bool {
 // blockRows is the number of stored rows for which a fill by time remembers one earliest time.
 const blockRows = 1024
 
-// noteStored takes the next stored times of a stream.
+// noteStored records in s.earliest the earliest time of each block of stored rows. times are those of the rows from the index first on.
 func (s *eventStream) noteStored(times arrow.Array, first int) {
 	for i := range times.Len() {
 		if (first+i)/blockRows == len(s.earliest) {
@@ -87,7 +87,7 @@ func (t *timedCircuit) openStored(id delta.RelationID, columns []int, read circu
 		if err != nil {
 			return nil, err
 		}
-		for i := len(s.earliest) - 2; i >= 0; i-- {
+		for i := len(s.earliest) - 2; i >= 0; i-- { // Each block's time becomes the earliest from that block on.
 			s.earliest[i] = min(s.earliest[i], s.earliest[i+1])
 		}
 	}
@@ -161,7 +161,7 @@ func (in *storedRows) earliestLeft(s *eventStream) int64 {
 	return s.earliest[in.consumed/blockRows]
 }
 
-// widen puts the columns that were read at their places in the relation. The graph reads no other column.
+// widen puts the columns that were read at their places in the relation. The graph reads no other column, so the first array fills the gaps.
 func (in *storedRows) widen(rec arrow.Record) arrow.Record {
 	width := in.columns[len(in.columns)-1] + 1
 	fields, arrays := slices.Repeat(rec.Schema().Fields()[:1], width), slices.Repeat(rec.Columns()[:1], width)
@@ -212,6 +212,7 @@ func (t *timedCircuit) feedStored(ctx context.Context, at delta.Position, inputs
 		return !isDone(in) && slices.ContainsFunc(in.streams, func(s *eventStream) bool { return in.earliestLeft(s) < s.watermark.New })
 	}
 	for left := slices.DeleteFunc(slices.Clone(inputs), isDone); len(left) > 0; left = slices.DeleteFunc(left, isDone) {
+		// The input with the lowest watermark goes next. At equal watermarks, an input that has none goes first.
 		in := slices.MinFunc(left, func(a, b *storedRows) int {
 			return cmp.Or(cmp.Compare(a.watermark(), b.watermark()), cmp.Compare(min(len(a.streams), 1), min(len(b.streams), 1)))
 		})

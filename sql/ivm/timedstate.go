@@ -103,7 +103,7 @@ func (f fieldCodec) progress(list *[]timeProgress) {
 }
 
 // checkpointLayout returns the numbers that determine the layout of a checkpoint's times section: whether the view has time buckets that can expire,
-// the number of inputs whose expired rows it keeps, and the number of its watermarks.
+// the number of inputs whose expired rows it keeps, and the number of its watermarks, or -1 if it follows none.
 func (t *timedCircuit) checkpointLayout() [3]int64 {
 	outline := [3]int64{0, int64(len(t.keptInputs)), -1}
 	if t.tier != nil {
@@ -160,7 +160,7 @@ func (t *timedCircuit) version() byte {
 func (t *timedCircuit) fields(f fieldCodec, version byte) error {
 	outline := t.checkpointLayout()
 	f.int64s(&outline[0], &outline[1], &outline[2])
-	if outline != t.checkpointLayout() {
+	if outline != t.checkpointLayout() { // Reading has overwritten outline with the stored numbers.
 		return errs.New(errs.Conflict, "the checkpoint belongs to another plan of the view")
 	}
 	f.int64s(&t.now)
@@ -175,23 +175,23 @@ func (t *timedCircuit) fields(f fieldCodec, version byte) error {
 		for _, s := range c.streams {
 			f.int64s(&s.rules.partitions, &s.rules.maxFuture, &s.rules.partitionTimeout, &s.rules.streamTimeout, &s.watermark.New, &s.reached)
 			s.partitionFields(f)
-			s.relation = nil
+			s.relation = nil // The next updateRules then compares these rules with the catalog's.
 		}
 		if version > versionWithoutTxns {
 			c.fields(f)
 		}
 	}
-	has := 0
+	histories := 0 // The history is stored as a list of at most one element.
 	if t.history != nil {
-		has = 1
+		histories = 1
 	}
-	if f.count(has, 1) == 0 {
+	if f.count(histories, 1) == 0 {
 		return nil
 	}
-	if f.w == nil {
+	if f.isDecoding() {
 		t.history = newHistory(t.program)
 	}
-	if f.w == nil && version == versionWithEvictedRows {
+	if f.isDecoding() && version == versionWithEvictedRows {
 		if err := t.history.rows.attach(); err != nil {
 			return err
 		}
@@ -222,7 +222,7 @@ func (h *history) fields(f fieldCodec) error {
 			return err
 		}
 	}
-	if f.w == nil {
+	if f.isDecoding() {
 		h.rows.commit()
 	}
 	return nil
@@ -299,6 +299,7 @@ func (t *timedCircuit) Restore(in io.Reader) error {
 // restoreFirstVersion reads version 1 of a checkpoint's times section. It has a single newest time for each stream, and no fields for a
 // tier whose bucket expression that release did not recognize.
 func (t *timedCircuit) restoreFirstVersion(f fieldCodec, ahead *bufio.Reader) {
+	// If the graph's checkpoint follows directly after the clock and the section's checksum, the tier's fields are absent.
 	const clockAndSum = 16
 	next, _ := ahead.Peek(clockAndSum + len(graphMagic))
 	onlyClock := len(next) > clockAndSum && string(next[clockAndSum:]) == graphMagic

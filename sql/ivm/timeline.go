@@ -51,7 +51,7 @@ func monotonicArg(e expr.Expr) (arg expr.Expr, buckets bool) {
 			return e.Arg, e.To.OID == row.Date
 		}
 	case *expr.Call:
-		at := 0
+		at := 0 // This is the index of the argument that is the time. All others must be constants.
 		switch e.Func.Name {
 		case "time_bucket", "date_bin", "date_trunc":
 			at, buckets = 1, true
@@ -148,6 +148,7 @@ func lastBucket(least expr.Expr) expr.Expr {
 	})
 }
 
+// columnTimeline is timelineOf for column i of a node.
 func columnTimeline(n plan.Node, i int) (t *timeline) {
 	switch n := n.(type) {
 	case *plan.Scan:

@@ -27,7 +27,8 @@ type watermarkWait struct {
 // be written in many ways, so the watermarks that the operators wait for are compared by their values at sample times that are spread over
 // many years. In the samples, each input in turn is far behind the others.
 func (c *watermarkTracker) hasWaitsOf(old *watermarkTracker) bool {
-	const samples, stride = 256, 3_141_592_653_589
+	const samples = 256
+	const stride = 3_141_592_653_589 // This is about 36 days in microseconds, and not a multiple of a usual window width.
 	points := make([]latePoint, samples+len(old.streams))
 	for sample := range points {
 		points[sample] = old.currentPoint()

@@ -249,6 +249,7 @@ func (c *watermarkTracker) beginTick(m *Moment, inputs map[delta.RelationID]delt
 		} else if part := partAppends(s.id, m.Now, inputs); part != nil { // A transaction's rows precede the event of its commit.
 			appends = append(part, appends...)
 		}
+		// A last Append takes any rows that the others leave out.
 		appends = append(appends, Append{Relation: s.id, Partition: AllPartitions, End: s.rows.Len(), Time: m.Now, More: true})
 		delete(inputs, watermarksOf(s.id))
 	}
@@ -312,7 +313,7 @@ func (c *watermarkTracker) hasWatermarkMoved() bool {
 
 // stepGraph steps the graph with the rows that have been seen since the last step, any other inputs, and the new watermarks.
 func (c *watermarkTracker) stepGraph(inputs map[delta.RelationID]delta.Delta, step stepper) (processors.Batch, error) {
-	defer clear(inputs)
+	defer clear(inputs) // A later step of the same tick must not get the other inputs again.
 	for _, s := range c.streams {
 		s.watermark = op.Watermark{Old: s.watermark.New, New: max(s.watermark.New, s.floor, s.watermarkFor(s.reached))}
 	}
