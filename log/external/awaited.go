@@ -11,9 +11,11 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// UpdateAwaited keeps, for the partitions of some sharded topics, an offset that the cluster has and that no append names yet. It adds the first
-// offset of each open transaction of another producer, and with committed also the last committed offset. It reports whether it has removed
-// an offset, because an append names it now. After an error some offsets may be missing.
+// UpdateAwaited tracks the partitions of sharded topics that have records in the cluster which are not in the log yet. Watermarks must not
+// treat such a partition as idle. awaited has the offset of one such record for each of them.
+//
+// The call adds the first offset of each open transaction of another producer and, if committed is set, the last committed offset. It then
+// removes the offsets that have reached the log, and reports whether there were any. After an error some offsets may be missing.
 func (l *Log) UpdateAwaited(ctx context.Context, topics []log.TopicID, awaited map[log.Partition]int64, committed bool) (arrived bool, fault error) {
 	ctx, cancel := context.WithTimeout(ctx, answerTime)
 	defer cancel()
@@ -49,8 +51,8 @@ func (l *Log) UpdateAwaited(ctx context.Context, topics []log.TopicID, awaited m
 	return len(awaited) < before, fault
 }
 
-// awaitCommitted adds the last committed offsets, and gives the writer a moment to name them. They may be those of its own records, and
-// an INSERT must not make its partition hold up the windows that it closes.
+// awaitCommitted adds the last committed offsets to awaited, and waits briefly for them to reach the log. Such an offset may belong to an
+// INSERT of this database, which must not hold up the windows that it closes.
 func (l *Log) awaitCommitted(ctx context.Context, topics []log.TopicID, awaited map[log.Partition]int64) (fault error) {
 	const patience = 3 * time.Second
 	goals := map[log.Partition]int64{}
@@ -66,6 +68,6 @@ func (l *Log) awaitCommitted(ctx context.Context, topics []log.TopicID, awaited 
 	}
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	_ = l.awaitRanges(ctx, goals, true) // What takes longer is a backlog, and stays awaited.
+	_ = l.awaitRanges(ctx, goals, withBacklog) // What takes longer is a backlog, and stays awaited.
 	return fault
 }

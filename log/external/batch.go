@@ -8,10 +8,13 @@ import (
 	"github.com/miracledb/miracledb/log/record"
 )
 
+// This file converts record batches in both directions. On the way out, a packer repacks the submitted batches of waiting appends (items)
+// into batches for the cluster (sendings). On the way in, cut and its neighbors turn the cluster's batches into those that readers get.
+
 // recordOverhead is the most that a batch of one record takes beside the record's key, value and headers.
 const recordOverhead = record.HeaderSize + 32
 
-// span is records of one batch that was submitted, on their way in one batch for the cluster.
+// span is a run of records in a sending that all come from one submitted batch.
 type span struct {
 	item  *item
 	batch int // index in the item's batches
@@ -25,7 +28,7 @@ type sending struct {
 	batch     []byte
 	spans     []span
 	count     int64
-	base      int64 // once it is there
+	base      int64 // the first offset, once the cluster has assigned it
 	piece     bool  // it has a Position of its own
 }
 
@@ -64,7 +67,7 @@ type packer struct {
 	at        place
 	partition log.Partition
 	most      int  // bytes of a batch; a record that is larger goes alone
-	shared    bool // by several items; else a compressed or large batch goes as it is
+	shared    bool // the records come from several items, and must end up in one batch
 	out       []*sending
 	builder   record.Builder
 	spans     []span
@@ -84,6 +87,7 @@ func (k *packer) add(it *item, index int, batches []byte) error {
 	return nil
 }
 
+// records adds one batch. Unless the packer is shared, a compressed or large batch that fits is sent as it is.
 func (k *packer) records(it *item, index int, b record.Batch) error {
 	if n := len(b.Bytes); !k.shared && n <= k.most && (b.Codec() != record.None || n > k.most/2) {
 		if err := k.flush(); err != nil {
@@ -139,8 +143,8 @@ func (k *packer) emit(batch []byte, spans []span) {
 	k.out = append(k.out, s)
 }
 
-// cut returns a batch's records from one offset to before another, as readers see them: in the transaction of a producer, or
-// without a producer.
+// cut returns the records of b with offsets in [from, to), as batches for readers. They appear in a transaction of the producer of, or
+// outside any transaction if of is log.NoProducer.
 func cut(b record.Batch, from, to int64, of log.TxnProducer) (out []byte, err error) {
 	finish := func(p []byte, sequence int32) {
 		if of.ID < 0 {

@@ -104,7 +104,7 @@ func (t *transaction) sendBulk(ctx context.Context, k *bulk) error {
 		}
 		for _, s := range t.sendings {
 			if t.last[s.partition] == nil {
-				t.fence(s.partition, s.base)
+				t.fence(s.partition, s.base) // Foreign records behind our first batch must not be ordered before it.
 			}
 		}
 		for _, s := range t.sendings {

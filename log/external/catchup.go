@@ -10,12 +10,14 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// CatchUp: see log.SharedLog. Without topics, one that cannot be read is left to its alarm.
+// CatchUp waits until the records that other producers have written to the topics so far have Positions. Without arguments it covers all
+// topics, and skips those that cannot be read, since they have an alarm.
 func (l *Log) CatchUp(ctx context.Context, topics ...log.TopicID) error {
-	if err := l.catchUpWith(ctx, l.scanner.of(topics...), len(topics) > 0); err != nil {
+	strict := len(topics) > 0
+	if err := l.catchUpWith(ctx, l.scanner.of(topics...), strict); err != nil {
 		return err
 	}
-	return l.catchUpRanges(ctx, l.ranged(topics...), len(topics) > 0, true)
+	return l.catchUpRanges(ctx, l.ranged(topics...), strict, withBacklog)
 }
 
 // catchUpWith is CatchUp for partitions. With strict, an unreadable partition is an error.
@@ -23,7 +25,8 @@ func (l *Log) catchUpWith(ctx context.Context, scans []*scan, strict bool) error
 	if err := l.catchUp(ctx, scans, strict); err != nil {
 		return err
 	}
-	// The cluster acknowledges a commit before it has written the markers.
+	// The cluster acknowledges a commit before it has written the markers. So the open transactions that are committing get time to
+	// finish, and the partitions are then read a second time.
 	var open []int64
 	l.mu.RLock()
 	for _, c := range scans {
@@ -48,10 +51,11 @@ func (l *Log) catchUpWith(ctx context.Context, scans []*scan, strict bool) error
 	return l.catchUp(ctx, scans, strict)
 }
 
+// catchUp learns where the partitions end now, and waits until they are ordered that far. It retries the faults that may pass.
 func (l *Log) catchUp(ctx context.Context, scans []*scan, strict bool) error {
 	goals := map[log.Partition]int64{}
 	for left := scans; len(left) > 0; {
-		_ = l.scanner.poll(ctx, left)
+		_ = l.scanner.poll(ctx, left) // Each scan keeps its own error.
 		if ctx.Err() != nil {
 			return canceled(ctx)
 		}
@@ -94,7 +98,7 @@ func (l *Log) awaitScanned(ctx context.Context, goals map[log.Partition]int64) e
 		}
 		select {
 		case <-changed:
-		case <-again: // what is left may be the writer's own
+		case <-again: // The rest may be markers or aborted records of the writer, which a follower passes only by fetching them.
 			again = nil
 			_ = l.scanner.poll(ctx, slices.DeleteFunc(l.scanner.of(), func(c *scan) bool { return goals[c.partition] == 0 }))
 		case <-ctx.Done():

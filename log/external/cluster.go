@@ -54,7 +54,8 @@ const (
 	// fetchBytes limits one fetch of a partition, and responseBytes the whole response.
 	fetchBytes    = 4 << 20
 	responseBytes = 16 << 20
-	fetchByID     = 13
+	// fetchByID is the first version of Fetch that names topics by id.
+	fetchByID = 13
 )
 
 // connect reaches the cluster and learns what it can do. Errors: Unavailable, Denied.
@@ -76,6 +77,7 @@ func connect(ctx context.Context, brokers []string, security Security) (*cluster
 	for _, f := range resp.FinalizedFeatures {
 		c.implicit = c.implicit || f.Name == "transaction.version" && f.MaxVersionLevel >= transactionVersion
 	}
+	// The highest request versions to use. Produce 12 and EndTxn 5 switch on the implicit transactions.
 	produce, end, fetch := int16(11), int16(4), int16(fetchByID-1)
 	for _, k := range resp.ApiKeys {
 		if k.ApiKey == int16(kmsg.Fetch) && k.MaxVersion >= fetchByID {

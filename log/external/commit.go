@@ -30,7 +30,9 @@ const (
 	tailEntries = 8192
 )
 
-// commit writes what is ordered to __commits and ends the Kafka transaction. It waits through an outage of any length.
+// commit writes the records that the round has ordered to __commits, and commits the Kafka transaction. It waits through an outage of any
+// length. After a fault it finds out whether the transaction has committed. If not, it tries again, unless the round had records of ours:
+// those were aborted with the transaction, so their appends fail.
 func (w *writer) commit(ctx context.Context) error {
 	commits := make([]commit, len(w.ordered))
 	for i, o := range w.ordered {
@@ -130,7 +132,8 @@ func (w *writer) awaitMarkers() {
 	}
 }
 
-// takeOver claims the log at a start. The writer before may take the transactional id back until it has read a claim, so a try can fail.
+// takeOver makes this node the writer at a start: it takes the transactional id, and writes a record with a random id (its claim) to
+// __commits. The previous writer may take the transactional id back until it has read that claim, so a try can fail.
 func (w *writer) takeOver(ctx context.Context) error {
 	for until := time.Now().Add(requestTimeout); ; {
 		w.id, w.producer.who = rand.Uint64()|1, log.NoProducer
@@ -147,7 +150,8 @@ func (w *writer) takeOver(ctx context.Context) error {
 	}
 }
 
-// resumption is the claim of any writer after a fault. It ends no other writer: its own stops at the start's claim of a later one.
+// resumption is the id in the claim that a writer repeats after a fault. The ids of starts are odd, so they never equal it. Reading a
+// resumption stops no writer: if a deposed writer wrote it, that writer stops when it reads the claim with which its successor started.
 const resumption = 2
 
 // claim takes the transactional id and records that in __commits. Afterwards, everything committed earlier is below w.offset.
@@ -177,7 +181,7 @@ func (w *writer) resume(ctx context.Context, doubt []commit) (committed bool, er
 					break
 				}
 				if time.Now().After(until) {
-					w.producer.who = log.NoProducer
+					w.producer.who = log.NoProducer // No rival has appeared, so the next claim takes the id unconditionally.
 					break
 				}
 			}
@@ -192,8 +196,8 @@ func (w *writer) resume(ctx context.Context, doubt []commit) (committed bool, er
 	return false, context.Cause(ctx)
 }
 
-// readOwn reads __commits from an offset on, at least up to another. It expects resumptions and the records in doubt, and reports
-// whether those are there. Errors: ErrProducerFenced (there is another writer's).
+// readOwn reads __commits from the offset from to its end, which must be at least to. It reports whether it finds the records in doubt.
+// Any other record but a resumption comes from another writer. Errors: ErrProducerFenced (there is such a record).
 func (w *writer) readOwn(ctx context.Context, from, to int64, doubt []commit) (found bool, err error) {
 	_, err = w.log.readCommits(ctx, from, to, func(c *commit, _ source) error {
 		switch {
@@ -277,7 +281,7 @@ func (w *writer) publish(ctx context.Context) error {
 	return err
 }
 
-// applyTopicsLocked takes changes of topics in, and adds the dropped ones to gone.
+// applyTopicsLocked applies catalog records to the set of topics, and appends the bindings of dropped topics to gone.
 func (l *Log) applyTopicsLocked(gone []binding, rs []log.TopicRecord) ([]binding, error) {
 	for _, r := range rs {
 		before := l.mu.topics.Apply(r)

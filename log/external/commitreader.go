@@ -19,17 +19,17 @@ type source struct {
 	producer int64
 	// afterHole is set if compaction has removed records before it.
 	afterHole bool
-	// damaged is the offset of a record that a writer of this log has written and that cannot be read; 0: it can. The first record is a claim.
+	// damaged is the record's offset if a writer of this log wrote it and it cannot be decoded. Otherwise it is 0.
 	damaged int64
 }
 
-// readCommits visits the committed records of __commits from an offset on, at least up to another, and returns the offset after them. It skips
-// records that no writer of a log can have written.
+// readCommits visits the committed records of __commits from the offset from to its end, and returns the offset after them. It retries
+// while that end is below to. It skips records that no writer of a log can have written.
 func (l *Log) readCommits(ctx context.Context, from, to int64, visit func(*commit, source) error) (next int64, err error) {
 	r := commitReader{log: l, next: from, visit: visit}
 	for more := true; more && err == nil; {
 		err = l.cluster.retry(ctx, func() error {
-			got, err := l.cluster.fetchOne(ctx, ask{l.commits.topic, 0, r.next, fetchBytes}, true)
+			got, err := l.cluster.fetchOne(ctx, ask{l.commits.topic, 0, r.next, fetchBytes}, readCommitted)
 			if err = cmp.Or(l.explainCommits(got, r.next), err); err != nil {
 				return err
 			}
@@ -93,7 +93,8 @@ func (r *commitReader) read(got fetched) (bool, error) {
 
 func (l *Log) visitCommit(r record.Record, from source, visit func(*commit, source) error) error {
 	c, err := decodeCommit(r.Value)
-	keyed := (len(r.Key) == 8 || len(r.Key) == 16) && r.Key[0] == 0 // no key that SQL wrote begins so
+	// Our key is the sequence in 8 big-endian bytes, and a note's has 8 random bytes more. No key that SQL wrote begins with a zero byte.
+	keyed := (len(r.Key) == 8 || len(r.Key) == 16) && r.Key[0] == 0
 	if errs.Is(err, errs.Corrupt) && keyed && l.isProducer(from.producer) {
 		from.damaged = r.Offset
 		return visit(&c, from)

@@ -14,6 +14,9 @@ import (
 	"github.com/miracledb/miracledb/log/record"
 )
 
+// A follower learns of appends only by reading __commits. This file lets it wait until it has everything that was acknowledged before a
+// call, by the writer to its sessions or by the cluster to producers, so that a read on the follower misses no completed write.
+
 const (
 	// probeBytes is how much a follower fetches of a partition beyond what is ordered, to pass the writer's markers and aborted records.
 	probeBytes = 4 << 10
@@ -27,12 +30,14 @@ func (f *Follower) Confirm(ctx context.Context) (log.Position, error) {
 	if err := f.ConfirmCommits(ctx); err != nil {
 		return log.Position{}, err
 	}
-	err := f.catchUpWith(ctx, slices.DeleteFunc(f.scanner.of(), func(c *scan) bool {
+	const strict = false // A topic that cannot be read is skipped.
+	scans := slices.DeleteFunc(f.scanner.of(), func(c *scan) bool {
 		ps, _, _ := f.state(c.partition)
-		return ps.Mark < ps.Adopted
-	}), false)
+		return ps.Mark < ps.Adopted // Records from before the declaration are still being ordered.
+	})
+	err := f.catchUpWith(ctx, scans, strict)
 	if err == nil {
-		err = f.catchUpRanges(ctx, f.ranged(), false, false)
+		err = f.catchUpRanges(ctx, f.ranged(), strict, withoutBacklog)
 	}
 	return f.End(), err
 }
@@ -109,7 +114,8 @@ func (l *Log) stableCommits(ctx context.Context) (int64, error) {
 	return stable.Offset, err
 }
 
-// probed takes in a follower's fetch from an offset. It keeps no records: those of the writer are passed, and the others wait for it.
+// probed handles a follower's fetch from an offset, and keeps none of its records. It moves the scan past the writer's own batches, and
+// stops at the first batch of another producer, which only the writer can order.
 func (s *scanner) probed(c *scan, from int64, got fetched) error {
 	if got.err != nil && !errors.Is(got.err, kerr.OffsetOutOfRange) {
 		return got.err

@@ -32,7 +32,7 @@ const (
 // groupID is the consumer group of a database's nodes.
 func (o *Options) groupID() string { return DefaultName + "." + o.Name }
 
-// candidacy is the user data of a member's metadata: see docs/internals/format/external.md.
+// candidacy is what a member tells the group when it joins, as the user data of its metadata: see docs/internals/format/external.md.
 type candidacy struct {
 	log.ShardMember
 	// Fit is set if the member could become the writer. Term is the newest term that it knows, and Chosen is set if it is that term's writer.
@@ -43,7 +43,7 @@ type candidacy struct {
 	Revision uint64 `json:"revision,omitempty"`
 }
 
-// verdict is the user data of an assignment.
+// verdict is the result of an election, which each member gets as the user data of its assignment. Term rises with each new writer.
 type verdict struct {
 	Term   uint64     `json:"term"`
 	Writer log.Member `json:"writer"` // id 0: nobody is fit
@@ -84,7 +84,8 @@ type election struct {
 		sync.Mutex
 		said    candidacy // at the last join
 		verdict verdict
-		// verdicts counts them. chosen is set if the last one names this node, and fresh until the node has lost the log after it.
+		// verdicts counts the verdicts received. chosen is set if the last one names this node. fresh is set unless lost was called since
+		// the join that led to that verdict.
 		verdicts      uint64
 		chosen, fresh bool
 		revision      uint64
@@ -192,19 +193,30 @@ func (e *election) lost(unfit bool) {
 func (e *election) run(ctx context.Context) error {
 	alive, kill := context.WithCancel(context.Background())
 	defer kill()
-	client, err := kgo.NewClient(append(slices.Clone(e.log.cluster.client.Opts()), kgo.WithContext(alive), kgo.ConsumerGroup(e.log.opts.groupID()),
-		kgo.ConsumeTopics(e.log.commits.topic.Name), kgo.Balancers(e), kgo.WithHooks(e), kgo.DisableAutoCommit(), kgo.SessionTimeout(sessionTimeout),
-		kgo.HeartbeatInterval(heartbeatEvery), kgo.RebalanceTimeout(rebalanceTimeout))...)
+	client, err := kgo.NewClient(append(slices.Clone(e.log.cluster.client.Opts()),
+		kgo.WithContext(alive),
+		kgo.ConsumerGroup(e.log.opts.groupID()),
+		kgo.ConsumeTopics(e.log.commits.topic.Name),
+		kgo.Balancers(e),
+		kgo.WithHooks(e),
+		kgo.DisableAutoCommit(),
+		kgo.SessionTimeout(sessionTimeout),
+		kgo.HeartbeatInterval(heartbeatEvery),
+		kgo.RebalanceTimeout(rebalanceTimeout),
+	)...)
 	if err != nil {
 		return err
 	}
 	tick := time.NewTicker(electEvery)
 	defer tick.Stop()
-	for listed, asked := uint64(0), (candidacy{}); ctx.Err() == nil; <-tick.C {
+	var listed uint64   // the number of verdicts when the members were last listed
+	var asked candidacy // the candidacy for which a rebalance was requested
+	for ; ctx.Err() == nil; <-tick.C {
 		now := e.candidacy()
 		e.mu.Lock()
 		said, verdicts, vacant := e.mu.said, e.mu.verdicts, e.mu.verdict.Writer.ID == 0
 		e.mu.Unlock()
+		// The group must vote again if this node has lost the log since it joined, or has become fit while there is no writer.
 		if stale := now.Revision != said.Revision || vacant && now.Fit && !said.Fit; !stale {
 			asked = candidacy{}
 		} else if verdicts > 0 && now != asked {

@@ -21,15 +21,15 @@ import (
 // CommitsTopic has one record for each append: its order is the order of Positions.
 const CommitsTopic = "__commits"
 
-// epoch is the first one. Each fork begins another.
+// epoch is the epoch of a new log's Positions. Each fork, a log that continues a restored backup, begins the next one.
 const epoch = 1
 
 // Options configure a Log. All but Brokers have defaults.
 type Options struct {
 	// Brokers are addresses (host:port) of some of the cluster's brokers.
 	Brokers []string
-	// Name is the database's in the cluster: two logs with one name fence each other, those with different names share a cluster,
-	// as the names of their internal topics and their transactional ids end with it. Default DefaultName.
+	// Name is the database's name in the cluster, with which its internal topics and its transactional id end. Two logs with the same name
+	// fence each other, and logs with different names can share a cluster. Default DefaultName.
 	Name string
 	// Dir holds the index of __commits. Default: it is in memory, and each Open reads the whole topic.
 	Dir string
@@ -42,7 +42,7 @@ type Options struct {
 	// Follow is called with the cluster's id and the topic id of __commits, before anything is changed in the cluster. If the topic is missing,
 	// its id is zero, and Follow is called again once it exists. Open returns its error.
 	Follow func(clusterID string, commits log.TopicID) error
-	// Needs is called before produced records are ordered. Every append waits for it.
+	// Needs says what must happen before records of other producers are ordered, which gives them a Position. Every append waits for it.
 	Needs func(context.Context, Produced) log.Need
 	// Grown is called for a topic that has gained partitions in the cluster. They are read once an append has raised the partition count.
 	Grown func(ctx context.Context, t log.Topic, partitions int32) error
@@ -138,7 +138,7 @@ type Log struct {
 		tailBytes int64
 		changed   chan struct{} // closed when the end moves, or a scan
 		stopped   error         // why it will not move again
-		torn      bool          // the summary has a part of a fetch, and must not be saved
+		torn      bool          // an error left a fetch of __commits half applied, so the summary must not be saved
 	}
 }
 
@@ -248,8 +248,8 @@ func (l *Log) Close() error {
 	return errors.Join(err, l.index.db.Close())
 }
 
-// Admit: see log.Log. Records that clients produce to the cluster pass the hook too, before they are ordered; they are
-// acknowledged already, so that a hook that refuses them is not heard.
+// Admit: see log.Log. Records that clients produce to the cluster pass the hook too, before they are ordered. The cluster has
+// acknowledged them already, so the hook's refusal is ignored.
 func (l *Log) Admit(topic log.TopicID, hook log.AdmissionHook) { l.hooks.Set(topic, hook) }
 
 // AdmitTxns sets the hook of foreign transactions: see log/broker.
@@ -319,7 +319,7 @@ func (l *Log) bindingLocked(id log.TopicID) binding {
 	return b
 }
 
-// binding returns that of a partition's topic. Errors: ErrUnknownPartition.
+// binding returns the cluster topic that a partition's topic maps to. Errors: ErrUnknownPartition.
 func (l *Log) binding(p log.Partition) (binding, error) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -358,7 +358,8 @@ func (l *Log) Pin(_ string, p log.Position) error { return l.checkEpoch(p) }
 // Unpin: see Pin.
 func (l *Log) Unpin(string) {}
 
-// checkEpoch fails for a Position of another timeline. The Position before an epoch's first append may have either epoch.
+// checkEpoch fails for a Position that a restore has undone, whose sequence has another epoch in this log. The Position before an epoch's
+// first append may have either epoch.
 func (l *Log) checkEpoch(p log.Position) error {
 	if p.Sequence != 0 && p != l.position(p.Sequence) && p.Epoch != l.position(p.Sequence+1).Epoch {
 		return errs.New(errs.NotFound, "%w: position %v is not in this log's history", log.ErrHistoryRemoved, p)

@@ -16,6 +16,12 @@ import (
 // errSilent is the fault of a request that a broker has not answered in time.
 var errSilent = errors.New("the broker does not answer")
 
+// The isolation levels of a fetch, as values of the parameter committed.
+const (
+	readCommitted   = true
+	readUncommitted = false
+)
+
 // brokers is the client that carries a fetch.
 type brokers = *kgo.Client
 
@@ -31,7 +37,7 @@ type ask struct {
 type fetched struct {
 	data       []byte // record batches; the last one may be cut short
 	start, end int64  // the first offset kept, the high watermark
-	// diverged is where the partition stops being what was read of it, if that is below the offset; -1: it does not.
+	// diverged is the offset from which the broker has lost records that were read earlier, as after an unclean election; -1: none.
 	diverged int64
 	aborted  []kmsg.FetchResponseTopicPartitionAbortedTransaction
 	err      error
@@ -56,10 +62,12 @@ func (c *cluster) fetchAfter(ctx context.Context, via brokers, broker int32, ask
 	}
 	out, asked, topics := make([]fetched, len(asks)), map[key]int{}, map[binding]int{}
 	for i, a := range asks {
-		k, err := key{place: place{a.topic.Name, a.partition}}, error(nil)
-		out[i].err = errSilent
+		out[i].err = errSilent // This stays if the response omits the partition.
+		k := key{place: place{a.topic.Name, a.partition}}
+		var err error
 		if c.byID {
-			if k = (key{a.topic.Cluster, place{"", a.partition}}); k.id.IsZero() {
+			k.id, k.topic = a.topic.Cluster, ""
+			if k.id.IsZero() {
 				k.id, err = c.idOf(ctx, a.topic.Name)
 			}
 		}
@@ -154,7 +162,7 @@ func (c *cluster) each(ctx context.Context, topic binding, partition int32, from
 		var got fetched
 		var batches []record.Batch
 		err := c.retry(ctx, func() (err error) {
-			if got, err = c.fetchOne(ctx, ask{topic, partition, from, fetchBytes}, false); err != nil {
+			if got, err = c.fetchOne(ctx, ask{topic, partition, from, fetchBytes}, readUncommitted); err != nil {
 				return err
 			}
 			if batches, err = wholeBatches(got.data); err == nil && len(batches) == 0 && got.end < to {

@@ -46,7 +46,8 @@ func OpenFollower(ctx context.Context, o Options) (*Follower, error) {
 	return &Follower{l}, nil
 }
 
-// recoverAsFollower reads what is committed in the topics that own finds. Writes fail with refusal.
+// recoverAsFollower opens a log that does not write, and reads what is committed. The function own finds __commits and __catalog.
+// Writes then fail with refusal.
 func (l *Log) recoverAsFollower(ctx context.Context, own func(context.Context) (commits, catalog binding, err error), refusal error) error {
 	l.follows.Store(true)
 	l.queue.close(refusal)
@@ -166,7 +167,7 @@ func (l *Log) advance(ctx context.Context) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	got, err := l.cluster.fetch(ctx, l.cluster.poller, broker, []ask{{l.commits.topic, 0, from, followBytes}}, true, followWait)
+	got, err := l.cluster.fetch(ctx, l.cluster.poller, broker, []ask{{l.commits.topic, 0, from, followBytes}}, readCommitted, followWait)
 	if err == nil {
 		err = l.explainCommits(got[0], from)
 	}
@@ -175,7 +176,7 @@ func (l *Log) advance(ctx context.Context) (int, error) {
 	}
 	var all []followed
 	r := commitReader{log: l, next: from, visit: func(c *commit, from source) error {
-		l.noteProducer(from.producer) // the catalog's records are known by it
+		l.noteProducer(from.producer) // readTopics recognizes the writer's records by their producer id.
 		all = append(all, followed{commit: *c, from: from})
 		return nil
 	}}

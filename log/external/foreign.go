@@ -10,6 +10,10 @@ import (
 	"github.com/miracledb/miracledb/log/record"
 )
 
+// This file gives Positions to ("orders") foreign records, those that other Kafka clients have produced. The writer takes each fetched
+// batch or gap (an arrival) from the scan of its partition. Consecutive batches are gathered into a run, which becomes one append, and the
+// marker that ends a foreign transaction is an append of its own. A note is a record of __commits that has no Position.
+
 const (
 	// runBytes and runOffsets bound the foreign batches of one append.
 	runBytes   = int(2 * limit.MiB)
@@ -31,11 +35,11 @@ type foreignRun struct {
 // openTxn is a foreign transaction that has not ended in a partition.
 type openTxn struct {
 	first   int64
-	batches []log.PartitionBatch // nil unless these are all
+	batches []log.PartitionBatch // all its batches so far, or nil if they are not kept in memory
 	bytes   int64
 }
 
-// take orders a scan's first arrival. After an error it is still there.
+// take orders a scan's first arrival and removes it. After an error the arrival stays in the scan.
 func (w *writer) take(ctx context.Context, c *scan, a arrival) (err error) {
 	switch {
 	case a.Bytes == nil:
@@ -65,7 +69,7 @@ func (w *writer) take(ctx context.Context, c *scan, a arrival) (err error) {
 	return nil
 }
 
-// noteMarker stores where the marker of our pieces is.
+// noteMarker stores where the cluster has put the commit marker of a write of ours that was ordered batch by batch (refPiece).
 func (w *writer) noteMarker(ctx context.Context, c *scan, a arrival) {
 	w.flush(ctx)
 	w.log.mu.RLock()
@@ -200,7 +204,7 @@ func (w *writer) records(ctx context.Context, c *scan, producer, below int64) (o
 			room -= len(data)
 		}
 	})
-	if room < 0 {
+	if room < 0 { // A batch without bytes tells the hook that the transaction does not fit in memory.
 		out = []log.PartitionBatch{{Partition: c.partition}}
 	}
 	return out, err

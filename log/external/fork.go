@@ -111,7 +111,7 @@ func (f *forker) run(ctx context.Context) error {
 		switch state, err = f.readState(ctx); {
 		case err != nil || state.Done == state.Shards:
 			return err
-		case state.Done == f.opts.Shard.Index-1:
+		case state.Done == f.opts.Shard.Index-1: // Shards are numbered from 1.
 			err = f.takeTurn(ctx)
 		case awaited != state.Done:
 			awaited = state.Done
@@ -144,6 +144,8 @@ func (f *forker) readState(ctx context.Context) (state forkState, err error) {
 	return forkState{forkPoint: f.point}, nil
 }
 
+// takeTurn does this shard's part as the fork's writer. The first shard also copies the properties, the appends and the topics that are not
+// sharded. Every shard states where its own partitions of the sharded topics begin.
 func (f *forker) takeTurn(ctx context.Context) error {
 	if err := f.awaitOriginal(ctx); err != nil {
 		return err

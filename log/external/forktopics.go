@@ -19,7 +19,7 @@ import (
 const (
 	// fillerBytes is the most that such a record takes in a batch.
 	fillerBytes = 10
-	// mostFillers bounds those of one transaction, and all that a partition gets unless they are deleted again.
+	// mostFillers bounds the empty records of one transaction. It also bounds those of a partition in a topic that the fork did not create.
 	mostFillers = 1 << 20
 )
 
@@ -52,13 +52,15 @@ func (f *forker) continueTopic(ctx context.Context, t log.Topic) error {
 		if !created && end < restored { // the topic was created again, so none of its records is in the backup
 			skipped += end - starts[index]
 		}
-		for skipped += max(end-restored-1, 0); end < restored && err == nil; { // a marker follows our own last record
+		skipped += max(end-restored-1, 0) // One offset is the marker that follows our own last record.
+		for end < restored && err == nil {
 			end, err = f.fill(ctx, place{b.Name, index}, min(restored-end, mostFillers), discards)
 		}
 		if err != nil {
 			return err
 		}
 		ends[index] = end
+		// A refForeign without offsets says that the partition begins at its base.
 		note.refs = append(note.refs, ref{kind: refForeign, partition: p, base: end}, ref{kind: refAdopted, partition: p, base: end})
 	}
 	if !t.Sharded {

@@ -10,6 +10,11 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
+// This file encodes the records of the topic __commits. Kafka orders records only within a partition, so __commits supplies the total
+// order: it has one record for each append, with its Position and the ranges of offsets (refs) that belong to it. To "order" records is to
+// give them a Position in this way, and an append "names" the offsets in its refs. Records are "own" if this log produced them, and
+// "foreign" if another Kafka client did.
+
 // formatVersion is the first byte of a value of __commits: see docs/internals/format/external.md.
 // Only a record with a refRange has rangeVersion, so that earlier releases read every database without sharded topics.
 const (
@@ -17,23 +22,34 @@ const (
 	rangeVersion  = 3
 )
 
-// refKind is the kind of a ref.
+// These are lower bounds on the size of an element of each list. The decoder refuses a count for which the record is too short.
+const (
+	minRefBytes      = 22 // the kind, the topic's id and at least five varints
+	minBindingBytes  = 33 // two ids and the length of the name
+	minOpeningBytes  = 2
+	minPropertyBytes = 2
+)
+
+// refKind says what the offsets of a ref hold. Its values are stored.
 type refKind byte
 
 const (
-	// refOwn is records that this log wrote. refOwnAhead is the same from version 1, where records below them may get a later Position.
+	// refOwnAhead is own records in version 1, where foreign records with lower offsets may get a later Position.
 	refOwnAhead refKind = iota
+	// refOwn is own records.
 	refOwn
-	// refForeign is a range of offsets in which all records of other producers are ordered; those of a transaction
-	// take effect with its end. Without offsets it says where the partition begins.
+	// refForeign orders all foreign records in its offsets. Records of a transaction take effect only with its refCommit. With a count of
+	// 0, the ref says that the partition begins at base.
 	refForeign
 	// refCommit and refAbort are the marker that ends a transaction of another producer.
 	refCommit
 	refAbort
-	// refPiece is a range of our records that take effect with a later append, which has a refPiecesEnd after the last of them. refPiecesMarker is
-	// the offset where the cluster has put the marker.
+	// refPiece is one batch (a piece) of a write of ours that is very large, or has foreign records between its batches. Each piece has a
+	// Position of its own, and readers see it as part of an open transaction.
 	refPiece
+	// refPiecesEnd commits the pieces of a partition. It stands for a commit marker directly after the last piece.
 	refPiecesEnd
+	// refPiecesMarker is the offset at which the cluster has really put that marker, which is known only later.
 	refPiecesMarker
 	// refUnreadable is a batch of another producer whose records cannot be read.
 	refUnreadable
@@ -41,8 +57,8 @@ const (
 	refScanned
 	// refAdopted is where the partition ended when its topic was declared. Our own records below it count as another producer's.
 	refAdopted
-	// refRange is offsets of a sharded topic below the stable one. All committed records of other producers in them take effect. An append
-	// with one has no other kind.
+	// refRange is offsets of a sharded topic below its last stable offset, which the writer orders without reading them. All committed
+	// foreign records in them take effect. An append with a refRange has no ref of another kind.
 	refRange
 )
 
@@ -50,11 +66,11 @@ const (
 type ref struct {
 	kind      refKind
 	partition log.Partition
-	base      int64 // first offset
-	count     int64 // offsets
-	records   int64 // that a foreign range had when it was ordered; 0: not known
-	producer  int64 // of pieces and markers, with the first offset of their transaction
-	first     int64
+	base      int64     // first offset
+	count     int64     // number of offsets
+	records   int64     // how many records a refForeign had when it was ordered; 0: not known
+	producer  int64     // the producer id of a piece or marker
+	first     int64     // for a marker, the first offset of its transaction
 	opens     []opening // transactions that begin in the range
 }
 
@@ -69,7 +85,7 @@ type binding struct {
 	ID      log.TopicID
 	Cluster log.TopicID // zero where the cluster has no ids
 	Name    string
-	Made    bool // by this database
+	Made    bool // this database created the topic
 }
 
 // commit is one record of __commits: an append, or a note (sequence 0), which has no records.
@@ -81,9 +97,10 @@ type commit struct {
 	refs       []ref
 	bindings   []binding
 	properties map[string][]byte // nil value: removed
-	writer     uint64            // of the note by which a writer claims the log
+	writer     uint64            // not 0 in a claim, the note by which a node announces that it is the writer
 }
 
+// ranges reports whether the append consists of refRanges.
 func (c *commit) ranges() bool { return len(c.refs) > 0 && c.refs[0].kind == refRange }
 
 func (c *commit) encode(p []byte) []byte {
@@ -148,6 +165,7 @@ type decoder struct{ varint.Decoder }
 
 func newDecoder(p []byte) *decoder { return &decoder{varint.NewDecoder(p)} }
 
+// offset reads an offset or a count. It clears the sign bit, so that damaged input gives no negative number.
 func (d *decoder) offset() int64 { return int64(d.Uint() &^ (1 << 63)) }
 
 func (d *decoder) id() (id log.TopicID) {
@@ -166,7 +184,7 @@ func (d *decoder) ref(version byte) (r ref) {
 		r.records = d.offset()
 	}
 	r.producer, r.first = d.Int(), d.offset()
-	for range d.CountOf(2) {
+	for range d.CountOf(minOpeningBytes) {
 		r.opens = append(r.opens, opening{d.Int(), d.offset()})
 	}
 	isKnownKind := r.kind < refRange || r.kind == refRange && version >= rangeVersion
@@ -176,9 +194,17 @@ func (d *decoder) ref(version byte) (r ref) {
 	return r
 }
 
+func (d *decoder) binding(version byte) (b binding) {
+	b.ID = d.id()
+	b.Cluster = d.id()
+	b.Name = string(d.Bytes())
+	b.Made = version == 1 || d.Uint() == 1 // Version 1 has no flag, and binds only the topics that it created.
+	return b
+}
+
 // decodeCommit reads a value of __commits. Errors: Unsupported (a newer release wrote it), Corrupt.
 func decodeCommit(p []byte) (c commit, err error) {
-	if len(p) == 0 || p[0] == 0 || p[0] >= ' ' { // no version looks like text
+	if len(p) == 0 || p[0] == 0 || p[0] >= ' ' { // A printable first byte is text from another program, not a version.
 		return c, errs.New(errs.Corrupt, "a record of %s has no version", CommitsTopic)
 	}
 	if c.version = p[0]; c.version > rangeVersion {
@@ -188,13 +214,13 @@ func decodeCommit(p []byte) (c commit, err error) {
 	d := newDecoder(p[1:])
 	c.position = log.Position{Epoch: uint32(d.Uint()), Sequence: d.Uint()}
 	c.time, c.txn = d.Int(), d.Uint()
-	for range d.CountOf(22) {
+	for range d.CountOf(minRefBytes) {
 		c.refs = append(c.refs, d.ref(c.version))
 	}
-	for range d.CountOf(33) {
-		c.bindings = append(c.bindings, binding{d.id(), d.id(), string(d.Bytes()), c.version == 1 || d.Uint() == 1})
+	for range d.CountOf(minBindingBytes) {
+		c.bindings = append(c.bindings, d.binding(c.version))
 	}
-	for range d.CountOf(2) {
+	for range d.CountOf(minPropertyBytes) {
 		name := string(d.Bytes())
 		if c.properties == nil {
 			c.properties = map[string][]byte{}

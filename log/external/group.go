@@ -20,8 +20,9 @@ const (
 	recordGrowth = 16
 )
 
-// pick takes the next appends that can be written together: they share one batch in each partition, so no foreign record comes between
-// two of them. It answers notes, and appends that cannot be written.
+// pick takes from the queue the next group: the appends that are written in one Kafka transaction. They share one batch in each partition,
+// so no record of another producer comes between two of them. On the way it refuses the appends that cannot be written, and handles the
+// notes, which are items that only write a record to __commits.
 func (w *writer) pick(ctx context.Context) (group []*item) {
 	sizes := map[log.Partition]int{}
 	for _, it := range w.log.queue.waiting() {
@@ -63,7 +64,8 @@ func (w *writer) pick(ctx context.Context) (group []*item) {
 func (w *writer) fits(it *item, sizes map[log.Partition]int) bool {
 	for _, b := range it.append.Batches {
 		at := w.log.placeFor(it, b.Partition)
-		if sizes[b.Partition] += len(b.Batch) + int(b.Records)*recordGrowth; sizes[b.Partition]+recordOverhead > min(maxBatch, w.log.batchLimit(at.topic)) {
+		sizes[b.Partition] += len(b.Batch) + int(b.Records)*recordGrowth
+		if sizes[b.Partition]+recordOverhead > min(maxBatch, w.log.batchLimit(at.topic)) {
 			return false
 		}
 	}
@@ -82,7 +84,7 @@ func (it *item) partitions() (out []log.Partition) {
 }
 
 // prepare checks an item against the topics, and creates or changes those that it declares. It is not ready while one of its partitions
-// has a backlog, which must be ordered first.
+// has a backlog of other producers' records, which must get their Positions first.
 func (w *writer) prepare(ctx context.Context, it *item) (ready bool, err error) {
 	l := w.log
 	o := topics.Overlay{Set: l.mu.topics} // only the writer changes them
@@ -153,8 +155,9 @@ func (l *Log) checkSizes(ctx context.Context, topic string, p []byte) error {
 		return err
 	}
 	if largest > l.batchLimit(topic) {
-		if all, _ := l.describe(ctx, topic); all[topic].largest == 0 { // it may have been raised
-			return nil // the cluster will say
+		// The limit may have been raised, so describe reads it again.
+		if all, _ := l.describe(ctx, topic); all[topic].largest == 0 {
+			return nil // The limit is not known, so the cluster decides.
 		}
 	}
 	if most := l.batchLimit(topic); largest > most {

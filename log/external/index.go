@@ -30,7 +30,8 @@ const (
 	spacePartition = 'p'
 )
 
-// class follows the partition in a key. Ranges of one class do not overlap, but a foreign range may contain ours.
+// class groups the refs (ranges of offsets) of a partition by what they hold: our records, those of other producers, or transaction
+// markers. It follows the partition in a key. Ranges of one class do not overlap, but a foreign range may contain ours.
 type class byte
 
 const (
@@ -115,7 +116,7 @@ func partitionKey(p log.Partition, c class, n int64) []byte {
 	return binary.BigEndian.AppendUint64(key, uint64(n))
 }
 
-// stretch is a ref of the append with a sequence.
+// stretch is the value of a partition's key: a ref, with the sequence of the append that it belongs to.
 type stretch struct {
 	ref
 	sequence uint64

@@ -8,12 +8,13 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// markPrefix begins the properties that say something lasting about a topic's records. Its id, a slash and the mark follow.
+// A mark is a named, lasting fact about a topic's records, such as that their keys are not known. Each is stored as a property of the log,
+// whose name is markPrefix, the topic's id, a slash and the mark's name.
 const markPrefix = "kafka/mark/"
 
 func markName(topic log.TopicID, mark string) string { return markPrefix + topic.String() + "/" + mark }
 
-// markNote returns the note that adds marks to a topic; nil: they change nothing.
+// markNote returns the record of __commits that adds marks to a topic, or nil if they change nothing.
 func markNote(p *log.Properties, topic log.TopicID, marks log.Marks) *commit {
 	changes := map[string][]byte{}
 	for mark, value := range marks {

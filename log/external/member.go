@@ -47,7 +47,7 @@ func OpenMember(ctx context.Context, o Options, self log.Member, fit func() bool
 	m.role.changed = make(chan struct{})
 	m.election = &election{log: l, self: log.ShardMember{Member: self, Shard: o.Shard}, fit: fit, news: func() {
 		signal(m.news)
-		m.changeRole(func() {})
+		m.changeRole(func() {}) // This wakes the callers of Role, whose leader may have changed.
 	}}
 	return m, nil
 }
@@ -93,7 +93,7 @@ func (m *Member) Run(ctx context.Context) (err error) {
 	return cmp.Or(err, unjoined)
 }
 
-// while runs f with a context that ends once the group's choice of this node differs from writes.
+// while runs f, and cancels its context once the role that the group gives this node changes. writes says whether f is the writer's role.
 func (m *Member) while(ctx context.Context, writes bool, f func(context.Context) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
@@ -243,7 +243,7 @@ func (m *Member) GroupFault() error {
 // termKey holds, in the context of a write, the term in which it may be queued.
 type termKey struct{}
 
-// handle is a Member for one term; 0: one in which it follows.
+// handle is the log that Role returns. Its writes fail once the term of that Role has ended. term is 0 if the node was not the writer.
 type handle struct {
 	*Member
 	term uint64

@@ -11,6 +11,10 @@ import (
 	"github.com/miracledb/miracledb/log/record"
 )
 
+// This file decides in which order the writer gives Positions to ("orders") the records of other producers. Each partition has a scan with
+// a queue of fetched batches (arrivals), and the writer merges these queues by timestamp. An arrival may need something first, such as its
+// schema or its parent rows in another topic (Options.Needs). Its partition is then on hold until that is ordered.
+
 const (
 	// roundBytes and roundAppends bound what one round orders of a backlog. reachBytes bounds it with what lies below an append of ours.
 	roundBytes   = int64(8 * limit.MiB)
@@ -22,24 +26,24 @@ const (
 
 // cursor is how far the writer has ordered a partition.
 type cursor struct {
-	next      int64
-	noted     int64 // how far a start would know that nothing is left
-	published int64
+	next      int64 // the first offset that is not ordered
+	noted     int64 // how far __commits records this progress, so that a restart knows it
+	published int64 // the value of next that waiting readers were last told
 	afterOwn  bool  // a record of ours ends at next, so our marker is still to come
-	awaits    bool  // see partition.Awaited
+	awaits    bool  // the marker after our pieces (refPiece) is still to be found
 	fence     int64 // the offset of a batch of ours that is not ordered yet
 	open      map[int64]*openTxn
 	recent    recent
 	hold      *hold
 	met       int64  // the end of the last arrival whose needs are met
 	picked    uint64 // when it had its last turn
-	reaching  bool
+	reaching  bool   // reach is working on it, which keeps partitions that need each other from recursing for ever
 }
 
 func newCursor(ps *partition) cursor {
 	c := cursor{next: ps.Mark, noted: ps.Mark, afterOwn: ps.AfterOwn, awaits: ps.Awaited != nil, fence: noFence, open: map[int64]*openTxn{}}
 	if ps.AfterOwn {
-		c.noted++
+		c.noted++ // The marker after our record needs no note.
 	}
 	for producer, first := range ps.Open {
 		c.open[producer] = &openTxn{first: first}
@@ -50,7 +54,7 @@ func newCursor(ps *partition) cursor {
 // hold is why a partition's first arrival waits.
 type hold struct {
 	ready <-chan struct{}
-	// needed are read to their ends, which are in goals once they are known.
+	// needed are the partitions that must be ordered to their ends first. goals has those ends, once they are known.
 	needed []*scan
 	goals  map[*scan]int64
 	since  time.Time
@@ -281,7 +285,7 @@ func (w *writer) meet(ctx context.Context, c *scan, a arrival) error {
 	return nil
 }
 
-// commits reports whether a control batch commits its transaction.
+// commits reports whether a control batch commits its transaction. Its key is a version and a type, two bytes each, and type 1 is commit.
 func commits(b record.Batch) bool {
 	var it record.Iterator
 	return it.Reset(b) == nil && it.Next() && len(it.Record().Key) >= 4 && it.Record().Key[3] == 1

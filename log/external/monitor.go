@@ -41,7 +41,7 @@ func (l *Log) monitor(ctx context.Context) {
 				cancel()
 			}
 		}
-		if l.follows.Load() { // it learns where partitions begin, and whether they may be read
+		if l.follows.Load() { // A follower has no running scanner, so it learns here where partitions begin, and whether they may be read
 			_ = l.scanner.poll(ctx, l.scanner.of())
 		}
 		if err := l.Outage(); err != nil && !told {
@@ -76,7 +76,7 @@ func (l *Log) lookAtAll(ctx context.Context, settings bool) (grown map[log.Topic
 		return nil
 	}
 	if settings {
-		_, _ = l.describe(ctx, names...) // the last ones stay
+		_, _ = l.describe(ctx, names...) // After an error the settings that were last seen stay.
 	}
 	l.mu.Lock()
 	for name, d := range all {
@@ -100,7 +100,8 @@ func (l *Log) lookAt(ctx context.Context, b binding) bool {
 	return err == nil && l.compare(ctx, b, all[b.Name])
 }
 
-// compare notes whether what the cluster describes is still the topic that is bound, and reports whether it is gone.
+// compare reports whether the topic b is gone: by the metadata d, it was deleted, or created again with another id. It keeps l.mu.gone up
+// to date, and warns when a topic goes.
 func (l *Log) compare(ctx context.Context, b binding, d described) bool {
 	verdict := func() error {
 		switch {

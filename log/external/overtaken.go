@@ -9,6 +9,10 @@ import (
 	"github.com/miracledb/miracledb/log/record"
 )
 
+// A producer's transaction takes effect in a table at its commit, but compaction keeps the record with the highest offset of each key. If
+// another write of the same key lies between the transaction's record and its commit, the transaction is "overtaken": the table has its
+// value, while compaction keeps the other. This file detects that, and stores a lasting flag (a mark) with the topic.
+
 // Marks that the log sets on the topics of tables. Their names are stored.
 const (
 	// OvertakenMark means that a transaction has taken effect after a record with the same key and a higher offset. Compaction keeps that one.
@@ -39,7 +43,7 @@ func (w *writer) remember(c *scan, b record.Batch) {
 	if len(c.open) == 0 && len(r.batches) == 0 {
 		return
 	}
-	from := int64(noFence)
+	from := int64(noFence) // Batches below from are dropped. noFence is above every offset.
 	for _, t := range c.open {
 		from = min(from, t.first)
 	}

@@ -14,6 +14,9 @@ import (
 	"github.com/miracledb/miracledb/log/record"
 )
 
+// This file looks after the topics that a database owns in the cluster. Several databases may share a cluster, and each may configure and
+// delete only the topics that it created. So each lists those in a compacted topic of its own (claimsTopic), which the others read.
+
 // ensureOwn finds or creates __commits and __catalog, and makes sure that the cluster keeps their records.
 func (l *Log) ensureOwn(ctx context.Context) (commits, catalog binding, err error) {
 	id, err := l.cluster.id(ctx)
@@ -105,7 +108,7 @@ func (l *Log) claims(ctx context.Context, topic string) (map[string][]byte, erro
 	return out, err
 }
 
-// maker returns the database that has created a topic; "": none that this one may ask.
+// maker returns the database that has created a topic, or "" if no claimsTopic that can be read lists it.
 func (l *Log) maker(ctx context.Context, b binding) string {
 	all, _ := l.cluster.metadata(ctx)
 	for topic := range all {

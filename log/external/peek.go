@@ -45,7 +45,8 @@ func (l *Log) Undeclared(ctx context.Context) ([]log.ClusterTopic, error) {
 	return out, nil
 }
 
-// peeked is the log with a topic of the cluster that it does not follow, as far as that was committed when Peek was called.
+// peeked is a log.Log for reading one topic of the cluster that the database has not declared. It shows the records that were committed when
+// Peek was called. They have no Positions.
 type peeked struct {
 	*Log
 	topic  binding
@@ -105,7 +106,7 @@ func (k *peeked) Read(ctx context.Context, p log.Partition, offset int64, lim lo
 	for err == nil && len(out) == 0 && offset < bounds.End {
 		var got fetched
 		err = k.cluster.retry(ctx, func() (err error) {
-			got, err = k.cluster.fetchOne(ctx, ask{k.topic, p.Index, offset, int32(min(max(lim.MaxBytes, leastScan), fetchBytes))}, true)
+			got, err = k.cluster.fetchOne(ctx, ask{k.topic, p.Index, offset, int32(min(max(lim.MaxBytes, leastScan), fetchBytes))}, readCommitted)
 			return err
 		})
 		if errors.Is(err, kerr.OffsetOutOfRange) && got.start > offset {

@@ -11,7 +11,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// polls lets all that wait for one broker share its next fetch.
+// A poll is an immediate fetch of some partitions (scans), for a caller that must know where they end now. The scanner's background
+// fetches cannot tell, because they may have begun earlier.
+
+// polls lets the concurrent polls of one broker share its next fetch.
 type polls struct {
 	turn    chan struct{}  // capacity 1: full while a fetch is on its way
 	waiting map[*scan]bool // guarded by the scanner
@@ -66,7 +69,7 @@ func (s *scanner) pollBroker(ctx context.Context, broker int32, scans []*scan, s
 	}
 }
 
-// takeWaiting returns the scans of the next fetch; none if another caller's fetch has served these since a time.
+// takeWaiting returns the scans of all waiting callers, for one fetch. It returns nil if the caller's scans were all polled after since.
 func (s *scanner) takeWaiting(q *polls, scans []*scan, since time.Time) []*scan {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -118,7 +121,7 @@ func (c *cluster) checkEnds(ctx context.Context, broker int32, places []place) m
 			topics[at.topic], req.Topics = len(req.Topics), append(req.Topics, kmsg.ListOffsetsRequestTopic{Topic: at.topic})
 		}
 		p, t := kmsg.NewListOffsetsRequestTopicPartition(), &req.Topics[topics[at.topic]]
-		p.Partition, p.Timestamp = at.partition, -1
+		p.Partition, p.Timestamp = at.partition, -1 // -1 asks for the latest offset.
 		if faults[at] == nil {
 			t.Partitions, faults[at] = append(t.Partitions, p), errSilent
 		}

@@ -55,7 +55,7 @@ func (l *Log) Aborted(p log.Partition, from, to int64) (out []log.AbortedTxn, up
 	return out, to, err
 }
 
-// position adds the epoch to a sequence of a log with some forks.
+// position returns the Position of a sequence. Its epoch rises by one with each restore (fork) before that sequence.
 func position(sequence uint64, forks ...log.Fork) log.Position {
 	if sequence == 0 {
 		return log.Position{}
@@ -132,7 +132,8 @@ func (l *Log) OffsetForTime(p log.Partition, ms int64) (offset, timestamp int64,
 	return l.cluster.offsetForTime(l, b.Name, p, ms)
 }
 
-// offsetForTime asks the cluster where to begin looking in l: what it counts may be no record there.
+// offsetForTime returns the first record of l with a timestamp of at least ms, or -1. The cluster's answer is only where the search begins,
+// because it may be a marker or a record that l does not show.
 func (c *cluster) offsetForTime(l log.Log, topic string, p log.Partition, ms int64) (offset, timestamp int64, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
 	defer cancel()

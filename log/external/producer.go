@@ -35,9 +35,8 @@ func fencedError(id string) error {
 		WithHint("Only one node can be the writer of a database: stop one of the two. Another database on this cluster needs a name of its own: --brokers-name.")
 }
 
-// begin takes the transactional id, and fences and ends what its last holder left: all that it committed can be read when
-// this returns. A producer that begins again keeps the id only when nobody has taken it since. Errors: errEpoch,
-// Denied, Unavailable.
+// begin takes the transactional id, which fences its last holder and ends that holder's open transaction. Afterwards everything that the
+// holder committed can be read. A repeated call succeeds only if nobody has taken the id since. Errors: errEpoch, Denied, Unavailable.
 func (p *producer) begin(ctx context.Context) error {
 	req := kmsg.NewPtrInitProducerIDRequest()
 	req.TransactionalID, req.TransactionTimeoutMillis = &p.id, int32(transactionTimeout.Milliseconds())
@@ -63,8 +62,7 @@ func (p *producer) begin(ctx context.Context) error {
 	return err
 }
 
-// join adds partitions to the transaction, where the cluster wants that said.
-// It notes in out what is wrong with each.
+// join adds the partitions of batches to the transaction, unless the cluster does that implicitly. It stores each one's error in out.
 func (p *producer) join(ctx context.Context, batches map[place][]byte, out map[place]produced) error {
 	if p.cluster.implicit {
 		return nil

@@ -11,7 +11,8 @@ import (
 	"github.com/miracledb/miracledb/log/topics"
 )
 
-// item is an append, or a note, that waits for its Position.
+// item is a submitted append that waits for the writer to order it, which gives it a Position. It may also be a note: a record of
+// __commits that has no Position, such as a change of properties.
 type item struct {
 	ctx    context.Context
 	append log.Append
@@ -20,7 +21,7 @@ type item struct {
 	// note builds the record of an item that is not an append. A nil record means that there is nothing to write.
 	note func(*log.Properties) (*commit, error)
 
-	// The writer's.
+	// Only the writer uses these fields once the item is queued.
 	prepared bool
 	bindings []binding
 	begins   []ref // where the topics begin that it declares
@@ -75,7 +76,7 @@ func (it *item) check() bool {
 	return !done && err == nil
 }
 
-// checkAgainst refuses the item if its log.Append.Check fails behind what is ordered and not yet committed.
+// checkAgainst calls the item's log.Append.Check with the entries that are ordered and not yet committed, and refuses the item if it fails.
 func (it *item) checkAgainst(uncommitted []*ordered) {
 	if it.append.Check == nil {
 		return
@@ -97,7 +98,7 @@ func (it *item) checkAgainst(uncommitted []*ordered) {
 	}
 }
 
-// queue holds the items whose writers wait, so their number bounds it.
+// queue holds the items that wait for the writer. It needs no limit, because the caller of each item is blocked.
 type queue struct {
 	wake chan struct{} // capacity 1: the writer has something to do
 	mu   struct {
@@ -135,7 +136,7 @@ func (q *queue) close(cause error) {
 	}
 }
 
-// open takes the items of a Member's new term.
+// open lets a closed queue accept items again, for a Member's new term as the writer.
 func (q *queue) open(term uint64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

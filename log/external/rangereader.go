@@ -17,6 +17,9 @@ import (
 	"github.com/miracledb/miracledb/log/record"
 )
 
+// An append of a sharded topic holds only ranges of offsets, which the writer has not read. This file fetches the committed records in
+// those ranges from the cluster, for the partitions of this node's shard.
+
 // aheadBytes bounds what is kept of fetches beyond the ranges that were read.
 const aheadBytes = 2 * scanBytes
 
@@ -121,10 +124,10 @@ func (l *Log) readRanges(ctx context.Context, e *log.Entry, refs []ref) error {
 	return nil
 }
 
-// advanceRange takes what a range's window has of it.
+// advanceRange moves r.next as far as it can without a fetch, and moves the batches that it passes from r.window to r.out.
 func (l *Log) advanceRange(r *rangeRead) error {
 	w := &r.window
-	if r.topic.Name == "" {
+	if r.topic.Name == "" { // The topic was dropped.
 		r.next = r.end()
 	}
 	if r.next < r.end() && r.next >= w.to && l.start(r.partition) >= r.end() { // a new shard passes many such ranges, and need not ask for each
@@ -150,7 +153,8 @@ func (l *Log) advanceRange(r *rangeRead) error {
 		}
 		var shown []byte
 		var err error
-		if !l.isOwn(&ps, b) { // only now is it known: a fetch may run ahead of the record of __commits that has the writer's new producer id
+		// Our own batches are not filtered out at the fetch, which may run ahead of the record of __commits with the writer's producer id.
+		if !l.isOwn(&ps, b) {
 			shown, err = showCommitted(b, r.next, to)
 		}
 		for one, damage := range record.Batches(shown) {
@@ -205,7 +209,7 @@ func (l *Log) fetchRanges(ctx context.Context, reads []*rangeRead) (fault error)
 			for n, r := range some {
 				asks[n] = ask{r.topic, r.partition.Index, r.next, size}
 			}
-			got, err := l.cluster.fetch(ctx, l.cluster.client, broker, asks, true, 0)
+			got, err := l.cluster.fetch(ctx, l.cluster.client, broker, asks, readCommitted, 0)
 			moved := false
 			for n := range got {
 				takeFetchErr := l.takeFetch(ctx, some[n], got[n])
@@ -330,7 +334,7 @@ func (l *Log) readSharded(ctx context.Context, p log.Partition, offset, end int6
 		var got fetched
 		var w rangeWindow
 		err = l.cluster.retry(ctx, func() (err error) {
-			got, err = l.cluster.fetchOne(ctx, ask{b, p.Index, offset, int32(min(maxBytes, fetchBytes))}, true)
+			got, err = l.cluster.fetchOne(ctx, ask{b, p.Index, offset, int32(min(maxBytes, fetchBytes))}, readCommitted)
 			return err
 		})
 		l.cut(p, got.start)

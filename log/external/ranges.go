@@ -37,9 +37,9 @@ const (
 
 // ranger holds the stable offsets of sharded topics for the writer.
 type ranger struct {
-	// read is the highest sequence after which a reader has requested appends.
+	// read is how far this node has read the log: the highest sequence that was passed to ReadFrom.
 	read atomic.Uint64
-	// waits is set while the writer waits for that.
+	// waits is set while the writer is rangesAhead appends ahead, and waits for read to rise.
 	waits atomic.Bool
 	// awaited counts the statements of this node that wait for ranges, and so end a longer pause.
 	awaited atomic.Int32
@@ -246,7 +246,8 @@ func (l *Log) takeRanges() (refs []ref, more bool) {
 	r, shards := &l.ranger, max(l.opts.Shard.Count, 1)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	load, most := map[log.Shard]float64{}, 1.0 // in appends
+	// load is how many appends each shard's new offsets would fill, and most is the highest load. Every range is divided by most.
+	load, most := map[log.Shard]float64{}, 1.0
 	for p, stable := range r.mu.stable {
 		ps, _, err := l.state(p)
 		if err != nil || stable <= ps.Ranged {
@@ -292,8 +293,14 @@ func (w *writer) orderRanges() bool {
 	return true
 }
 
+// These are the values of the parameter backlog. It says whether to wait for a partition that is still reading the records from before
+// its topic was declared.
+const (
+	withBacklog    = true
+	withoutBacklog = false
+)
+
 // catchUpRanges waits until appends name what producers have committed to sharded topics. With strict, an unreadable topic is an error.
-// backlog also waits for the records from before a topic was declared.
 func (l *Log) catchUpRanges(ctx context.Context, topics []log.Topic, strict, backlog bool) error {
 	goals := map[log.Partition]int64{}
 	for _, t := range topics {
@@ -348,8 +355,8 @@ func (l *Log) awaitRanges(ctx context.Context, goals map[log.Partition]int64, ba
 	}
 }
 
-// rangeGoals returns stable offsets that cover what is acknowledged. A transaction that is about to end, as the writer's own are, keeps
-// them below that, so it is waited for once.
+// rangeGoals returns the offsets that a topic's partitions must reach to have all acknowledged records. An open transaction keeps the stable
+// offset below a partition's end. It may be about to commit, as the writer's own are, so rangeGoals waits for it for up to markerWait.
 func (l *Log) rangeGoals(ctx context.Context, t log.Topic) (map[log.Partition]int64, error) {
 	ends, err := l.listOffsets(ctx, t, l.cluster.admin.ListEndOffsets)
 	if err != nil {

@@ -14,6 +14,10 @@ import (
 	"github.com/miracledb/miracledb/log/record"
 )
 
+// This file reads the log by offset (Read) and by Position (ReadFrom). The newest appends are in memory, in the tail. For older ones the
+// index says which offsets an append has (its refs "name" them), and the records are fetched from the cluster. A batch that no append
+// names is not shown.
+
 const (
 	defaultReadBytes = 1 << 20
 	// historyEntries bounds the appends that one ReadFrom takes from the cluster.
@@ -30,7 +34,7 @@ func (l *Log) fetchNamed(ctx context.Context, p log.Partition, offset int64, max
 		}
 		var got fetched
 		err = l.cluster.retry(ctx, func() (err error) {
-			got, err = l.cluster.fetchOne(ctx, ask{b, p.Index, offset, int32(min(maxBytes, responseBytes))}, false)
+			got, err = l.cluster.fetchOne(ctx, ask{b, p.Index, offset, int32(min(maxBytes, responseBytes))}, readUncommitted)
 			if err == nil && got.end <= offset {
 				err = kerr.OffsetNotAvailable // a new leader's high watermark may lag
 			}
@@ -167,6 +171,7 @@ func (l *Log) ReadFrom(ctx context.Context, after log.Position, maxBytes int) ([
 	if err := l.checkEpoch(after); err != nil {
 		return nil, err
 	}
+	// The writer stays only a few appends of sharded topics ahead of this node's reader, and may be waiting for this progress.
 	if before := l.ranger.read.Load(); after.Sequence > before && l.ranger.read.CompareAndSwap(before, after.Sequence) && l.ranger.waits.Load() {
 		signal(l.queue.wake)
 	}
@@ -248,7 +253,7 @@ func (l *Log) readHistory(ctx context.Context, commits []commit, maxBytes int) (
 	for i := range commits {
 		c := &commits[i]
 		e := log.Entry{Position: c.position, Term: 1, Index: c.position.Sequence, Time: unixNano(c.time), Txn: c.txn}
-		if !forked.Less(c.position) {
+		if !forked.Less(c.position) { // An append that was copied from a restored log has only its catalog records.
 			e.Thinned, e.Lacking = true, h.allButCatalog()
 		}
 		if err := h.fill(ctx, &e, c); err != nil {
@@ -325,7 +330,7 @@ func (h *history) add(ctx context.Context, e *log.Entry, r ref) error {
 		b, _ := h.log.binding(r.partition)
 		if !cut && !slices.Contains(h.described, b.Name) { // delete.retention.ms may have been lowered just now
 			h.described = append(h.described, b.Name)
-			_, _ = h.log.describe(ctx, b.Name) // the last ones stay
+			_, _ = h.log.describe(ctx, b.Name) // After an error the settings that were last seen stay.
 		}
 		h.log.opts.Lacks(Lack{Topic: r.partition.Topic, Position: e.Position, Time: e.Time, Compacted: !cut, Tombstones: h.log.settingsOf(b.Name).tombstones})
 	}

@@ -100,7 +100,7 @@ func (l *Log) openIndex(commits log.TopicID) (err error) {
 	return err
 }
 
-// readIndex brings the index up to the writer's claim.
+// readIndex brings the index up to the record by which this writer has claimed the log. A later record of another writer fences this one.
 func (l *Log) readIndex(ctx context.Context) error {
 	w, claimed := l.writer, false
 	next, err := l.readCommits(ctx, l.mu.Offset, w.offset, func(c *commit, from source) error {
@@ -156,7 +156,8 @@ func (l *Log) recoverTopics(ctx context.Context) (gone []binding, err error) {
 	return gone, nil
 }
 
-// checkCommits refuses an unfinished fork, and a __commits that has lost records, unless that was accepted. It returns the properties that accept it now.
+// checkCommits fails if a restore into this log (a fork) is unfinished, or if __commits has lost records and the operator has not accepted
+// that. With Options.AcceptLoss it returns the properties that record the acceptance for later starts.
 func (l *Log) checkCommits() (accepted map[string][]byte, err error) {
 	if err := forkStateOf(l.mu.properties.Values).check(); err != nil {
 		return nil, err
@@ -179,7 +180,8 @@ func (l *Log) checkCommits() (accepted map[string][]byte, err error) {
 	return accepted, nil
 }
 
-// noteAtStart stores the cluster's ids of the topics that lack one, and what Options.AcceptLoss accepts.
+// noteAtStart adds one record to the writer's round. It stores what Options.AcceptLoss accepts, and the cluster's ids of topics that lack
+// one. It removes the marks and loss alarms of dropped topics, and with AcceptLoss all loss alarms.
 func (l *Log) noteAtStart(ctx context.Context) error {
 	accepted, err := l.checkCommits()
 	if err != nil {

@@ -19,7 +19,7 @@ import (
 // retainedPrefix begins the properties that mark the topics whose retention is suspended. The topic's id follows.
 const retainedPrefix = "kafka/retained/"
 
-// Retention is the retention.ms that a topic states which this log created; 0: for ever, or the topic is compacted or another program's.
+// Retention returns a topic's declared retention.ms. It is 0 if that is unlimited, the topic is compacted, or this log did not create it.
 func (l *Log) Retention(id log.TopicID) time.Duration {
 	t, _ := l.TopicByID(id)
 	b, _ := l.binding(log.Partition{Topic: id})
@@ -70,7 +70,7 @@ func (l *Log) retain(ctx context.Context, id log.TopicID, retained bool) error {
 	return mark(nil)
 }
 
-// DeleteUpTo deletes the records of a topic that the appends up to a Position have, as far as a replay from stored does not read them.
+// DeleteUpTo deletes the records of a topic that belong to the appends up to at. It keeps those that a replay from stored would read.
 func (l *Log) DeleteUpTo(ctx context.Context, id log.TopicID, at, stored log.Position) error {
 	t, _ := l.TopicByID(id)
 	b, _ := l.binding(log.Partition{Topic: id})

@@ -27,10 +27,12 @@ const (
 	leastScan = int(64 * limit.KiB)
 	// faultPause is the time between two fetches of a partition that fails.
 	faultPause = 250 * time.Millisecond
-	noFence    = math.MaxInt64
+	// noFence is cursor.fence while no batch of ours waits for its Position.
+	noFence = math.MaxInt64
 )
 
-// scanner fetches the partitions that other clients may write, for the writer to order.
+// scanner fetches the partitions that other clients may write, so that the writer can give their records Positions ("order" them). It also
+// watches __commits, for the records of a rival writer and for the markers of our own transactions.
 type scanner struct {
 	log  *Log
 	wake chan struct{} // capacity 1: there may be more to fetch
@@ -46,14 +48,15 @@ type scanner struct {
 	}
 }
 
-// scan is one partition between the cluster and the writer.
+// scan is the state of reading one partition. It is a queue between two goroutines: the scanner puts fetched batches into the inbox, and
+// the writer takes them out, gives them Positions, and keeps its progress in the cursor.
 type scan struct {
 	partition log.Partition
 	topic     binding
-	adopted   int64
-	probe     bool // it is a follower's, and keeps no records
-	inbox          // guarded by the scanner
-	cursor         // the writer's
+	adopted   int64 // the partition's end when its topic was declared; our own records below it count as another producer's
+	probe     bool  // the node is a follower, which only learns where the partition ends and keeps no records
+	inbox           // guarded by scanner.mu
+	cursor          // used by the writer alone
 }
 
 // inbox holds the fetched batches of a partition.
@@ -132,7 +135,7 @@ func (s *scanner) follow() {
 	signal(s.wake)
 }
 
-// reset begins again at what is durable.
+// reset drops all scans with their fetched batches, and starts them again at the offsets that __commits has recorded.
 func (s *scanner) reset() {
 	s.mu.Lock()
 	s.mu.scans = nil
@@ -168,7 +171,7 @@ func (s *scanner) state(c *scan) inbox {
 	return c.inbox
 }
 
-// watched is how far __commits has records.
+// watched returns the offset after the last record that the scanner has seen in __commits, markers aside.
 func (s *scanner) watched() int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -286,7 +289,7 @@ func (s *scanner) fetch(ctx context.Context, via brokers, broker int32, scans []
 	}
 	s.mu.Unlock()
 	at := time.Now()
-	got, err := s.log.cluster.fetchAfter(ctx, via, broker, asks, epochs, false, wait)
+	got, err := s.log.cluster.fetchAfter(ctx, via, broker, asks, epochs, readUncommitted, wait)
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
@@ -422,7 +425,8 @@ func (s *scanner) popLocked(c *scan) {
 	}
 }
 
-// passed advances a partition's cursor past our ordered records. awaits is set if their marker needs a note.
+// passed advances a partition's cursor past our ordered records. awaits is set if they were pieces (refPiece), whose marker must be
+// recorded in __commits when it is found.
 func (s *scanner) passed(p log.Partition, end int64, awaits bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -19,7 +19,7 @@ type Security struct {
 	TLS *tls.Config
 	// User and Password are the SASL credentials. If User is empty, the client is anonymous or identified by its TLS certificate.
 	User, Password string
-	// Mechanism is the way, by SASL's name; "": SCRAM-SHA-256.
+	// Mechanism is the name of the SASL mechanism. The default is SCRAM-SHA-256.
 	Mechanism string
 }
 

@@ -38,8 +38,8 @@ func keepHint(name string) string {
 	return "kafka-configs.sh --alter --entity-type topics --entity-name " + name + " --add-config cleanup.policy=delete,retention.ms=-1,retention.bytes=-1"
 }
 
-// config is statedConfig, but without a retention while that is suspended: see Retain. A member of a sharded cluster suspends that of
-// a sharded topic from its creation on.
+// config is statedConfig, but with an unlimited retention while Retain has suspended the topic's. In a sharded cluster, the retention of a
+// sharded topic is suspended from its creation on.
 func (l *Log) config(t log.Topic, replicas int) map[string]string {
 	config := statedConfig(t, replicas)
 	p := l.Properties()
@@ -50,7 +50,8 @@ func (l *Log) config(t log.Topic, replicas int) map[string]string {
 	return config
 }
 
-// statedConfig is the settings of a topic that this log creates: none that matters is left to the brokers' defaults.
+// statedConfig is the settings of a topic that this log creates: none that matters is left to the brokers' defaults. If replicas is 0,
+// min.insync.replicas is not derived.
 func statedConfig(t log.Topic, replicas int) map[string]string {
 	config := maps.Clone(keeping)
 	config["unclean.leader.election.enable"] = "false"
@@ -185,7 +186,7 @@ func (l *Log) checkReplicas(names []string) {
 
 // settings are those of a topic of the cluster that matter here.
 type settings struct {
-	cut        string // how it is cut by time and size, "" when it is not
+	cut        string // its retention settings as text, such as "retention.ms=1000"; "" if retention removes nothing
 	compact    bool
 	tombstones time.Duration // delete.retention.ms
 	insync     int           // min.insync.replicas

@@ -13,15 +13,16 @@ import (
 // maxEnded bounds the producers whose last transaction is remembered for Txns.
 const maxEnded = 1000
 
-// summary is what the records of __commits up to an offset add up to. Its size does not depend on their number. The index stores
-// its exported fields.
+// summary is the log's state after the records of __commits up to an offset: its last Position, its properties, and how far each
+// partition's records have Positions ("are ordered"). Its size does not depend on the number of records. The index stores its exported
+// fields, so that a start reads only the rest of __commits.
 type summary struct {
 	Commits    log.TopicID // the cluster's id of __commits
-	Offset     int64       // the next one there
+	Offset     int64       // the next offset to read in __commits
 	Sequence   uint64
 	Time       int64  // of the last append
 	Claimed    bool   // there was a record of version 2 or later
-	Writer     uint64 // the claim of the last start
+	Writer     uint64 // the random id with which the last writer has claimed the log
 	Thinned    bool   // records of version 1 were compacted
 	Damaged    int64  // the offset of the last record of ours that cannot be read; 0: none
 	Partitions map[log.Partition]*partition
@@ -44,7 +45,7 @@ type partition struct {
 	Mark     int64
 	AfterOwn bool
 	Ranged   int64           // replaces Mark in a sharded topic, where only the records of other producers move it
-	Adopted  int64           // see refAdopted
+	Adopted  int64           // the partition's end when its topic was declared
 	Open     map[int64]int64 // first offset of the transactions that have not ended, by producer
 	Awaited  *awaited
 
@@ -52,7 +53,7 @@ type partition struct {
 	scanned int64
 }
 
-// awaited is a transaction of pieces whose marker the scanner has yet to find.
+// awaited is a committed write of ours that was ordered batch by batch (refPiece), and whose marker the scanner has yet to find.
 type awaited struct {
 	Producer, First int64
 	Sequence        uint64
@@ -92,7 +93,7 @@ func (s *summary) partition(p log.Partition) *partition {
 	return ps
 }
 
-// apply takes in all of a record but its refs.
+// apply updates the summary with a record of __commits, except for its refs, which place handles.
 func (s *summary) apply(c *commit) {
 	s.Claimed = s.Claimed || c.version != 1
 	if c.position.Sequence > 0 {
@@ -119,7 +120,7 @@ func (s *summary) apply(c *commit) {
 	}
 }
 
-// place takes in one ref.
+// place updates the state of a partition with one ref.
 func (s *summary) place(r *stretch) {
 	p := s.partition(r.partition)
 	if r.kind != refScanned {

@@ -27,7 +27,7 @@ func (l *Log) ensureAll(ctx context.Context, it *item) (bindings []binding, begi
 	l.mu.RLock()
 	after := l.mu.topics.Clone()
 	l.mu.RUnlock()
-	last := map[string]log.TopicRecord{}
+	last := map[string]log.TopicRecord{} // Only the last record of each topic counts.
 	for _, r := range it.topics {
 		after.Apply(r)
 		r.Vacant = r.Vacant || last[r.ID].Vacant
@@ -67,8 +67,8 @@ func (l *Log) ensureAll(ctx context.Context, it *item) (bindings []binding, begi
 	return bindings, begins, nil
 }
 
-// ensure creates a topic in the cluster, or adopts the existing one. written is set if its declaration comes with records. vacant: see
-// log.TopicRecord.
+// ensure creates a topic in the cluster, or adopts the existing one. written is set if its declaration comes with records. vacant is set if
+// no other program had a topic of that name when the declaration was checked; one that has appeared since is then a conflict.
 func (l *Log) ensure(ctx context.Context, t log.Topic, written, vacant bool) (b binding, begins []ref, err error) {
 	b = binding{ID: t.ID, Name: l.opts.clusterTopic(t.Name), Made: true}
 	d, err := l.cluster.find(ctx, b.Name)
@@ -84,7 +84,7 @@ func (l *Log) ensure(ctx context.Context, t log.Topic, written, vacant bool) (b 
 		}
 		return b, nil, err
 	}
-	replaces := l.made(b)
+	replaces := l.made(b) // The cluster's topic belonged to an earlier topic of this log, whose records the new one skips.
 	b.Made = replaces || isInternal(b.Name) && !vacant || l.maker(ctx, b) == l.opts.Name
 	isLeftOver := b.Made && !replaces // The topic is this database's, but no binding records it.
 	if isLeftOver && l.isEmpty(ctx, b, d.partitions) && l.remove(ctx, b) == nil {
@@ -117,7 +117,8 @@ func (l *Log) ensure(ctx context.Context, t log.Topic, written, vacant bool) (b 
 		}
 		return b, begins, l.configure(ctx, b.Name, l.config(t, d.replicas), nil)
 	}
-	if _, err := l.cluster.fetchOne(ctx, ask{b, 0, ends[0], 1}, false); errors.Is(err, kerr.TopicAuthorizationFailed) {
+	// This fetch only tests the privilege to read the topic.
+	if _, err := l.cluster.fetchOne(ctx, ask{b, 0, ends[0], 1}, readUncommitted); errors.Is(err, kerr.TopicAuthorizationFailed) {
 		return b, nil, deniedError(b.Name)
 	}
 	return b, begins, l.adopt(ctx, t, b.Name)
@@ -131,7 +132,7 @@ func errAppeared(topic string) error {
 func (l *Log) isEmpty(ctx context.Context, b binding, partitions int32) bool {
 	for i := range partitions {
 		for next := int64(0); ; {
-			got, err := l.cluster.fetchOne(ctx, ask{b, i, next, fetchBytes}, true)
+			got, err := l.cluster.fetchOne(ctx, ask{b, i, next, fetchBytes}, readCommitted)
 			batches, damage := wholeBatches(got.data)
 			if err != nil || damage != nil || len(batches) == 0 && next < got.end {
 				return false
@@ -206,7 +207,7 @@ func (l *Log) create(ctx context.Context, name string, t log.Topic) (d described
 		}
 		return err
 	})
-	_, _ = l.describe(ctx, name) // without them the defaults are assumed
+	_, _ = l.describe(ctx, name) // This remembers the topic's settings. After an error the defaults are assumed.
 	return d, err
 }
 

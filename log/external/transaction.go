@@ -15,7 +15,12 @@ import (
 	"github.com/miracledb/miracledb/log/record"
 )
 
-// maxTries is how often an append is written after more foreign records than a round can order, before it fails.
+// This file writes a group of our appends (items) in one Kafka transaction. Their records are produced first, which reveals their offsets.
+// Except in sharded topics, Positions must rise with a partition's offsets. So the records of other producers ("foreign") with lower offsets
+// get their Positions ("are ordered") next, and the group last. If foreign records lie between the batches of one append, each batch gets a
+// Position of its own as a "piece", and the append itself commits the pieces.
+
+// maxTries is how often an append may meet errBehind before it fails.
 const maxTries = 10
 
 // requestBytes bounds the batches that are sent together. A broker answers a request that is too large only by closing the connection, so
@@ -30,14 +35,14 @@ var (
 	errBehind = fmt.Errorf("%w: records of other producers must be read first", errWithdrawn)
 )
 
-// transaction is one group of ours on its way.
+// transaction is the state of writing one group. A sending is one batch for the cluster.
 type transaction struct {
 	*writer
 	items    []*item
 	sendings []*sending
 	// last is the newest sending of each partition.
 	last map[log.Partition]*sending
-	// pieces are the transactions, by partition, of an append that is ordered piece by piece.
+	// pieces has a refPiecesEnd for each partition in which the append has pieces.
 	pieces []ref
 	fenced []*scan
 }
@@ -386,8 +391,8 @@ func (t *transaction) take(ctx context.Context, it *item, refs []ref, batches []
 	})
 }
 
-// checkOpenKeys refuses appends that write a key of a table which an open foreign transaction has written: that one would take
-// effect later, although compaction keeps ours.
+// checkOpenKeys refuses appends that write a key of a table which an open foreign transaction has written. That transaction would take
+// effect after ours, but compaction would keep our record, which has the higher offset.
 func (t *transaction) checkOpenKeys(ctx context.Context, s *sending) error {
 	scan := t.log.scanner.get(s.partition)
 	if scan == nil || len(scan.open) == 0 || t.log.hooks.Get(s.partition.Topic) == nil {

@@ -7,6 +7,8 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
+// This file has the methods of log.Log for which a Kafka cluster offers less than the built-in log does.
+
 // KeyOffsets: see log.KeyReader. A cluster has no key index. Errors: Invalid.
 func (l *Log) KeyOffsets(context.Context, log.Partition, []byte, int64, int) ([]int64, error) {
 	return nil, errs.New(errs.Invalid, "topics on a Kafka cluster have no key index")

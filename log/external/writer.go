@@ -13,11 +13,12 @@ import (
 // stopGrace is how long a stop waits for the cluster to take what was submitted.
 const stopGrace = 5 * time.Second
 
-// writer assigns Positions and writes __commits, one Kafka transaction in each round. It belongs to one goroutine.
+// writer assigns Positions and writes __commits, one Kafka transaction in each round. It belongs to one goroutine. To "order" records is
+// to give them the next Position, which becomes durable when the round commits. Records of other producers are "foreign".
 type writer struct {
 	log       *Log
 	producer  *producer
-	id        uint64    // in the claim of its start; odd
+	id        uint64    // random and odd; its first record in __commits (its claim) has it
 	offset    int64     // the next one of __commits
 	committed time.Time // when the last Kafka transaction ended
 
@@ -29,9 +30,9 @@ type writer struct {
 	properties *log.Properties
 	run        foreignRun
 	notedAt    time.Time
-	picks      uint64   // see cursor.picked
+	picks      uint64   // counts the foreign batches taken, so that partitions with equal timestamps take turns
 	kept       int64    // bytes of open foreign transactions in memory
-	recent     int64    // bytes in the cursors' recent
+	recent     int64    // bytes of the batches that all cursors keep in their field recent
 	backlog    []uint64 // sequences of the unread appends that had only a part of the new ranges
 	unsaved    int      // records of __commits since the index was saved
 }
@@ -82,7 +83,8 @@ func (w *writer) work(ctx context.Context) error {
 	}
 }
 
-// round orders what others have produced, then one group of ours, and commits both. An error ends the log.
+// round orders what others have produced, then one group of our appends, and commits both. scanning is false during a stop, which only
+// finishes what was submitted. An error ends the log.
 func (w *writer) round(ctx context.Context, scanning bool) (busy bool, err error) {
 	w.awaitMarkers()
 	if w.log.scanner.watched() > w.offset {
