@@ -201,7 +201,10 @@ func (n *Node) persist(ctx context.Context, try func(*core) (done bool, err erro
 
 // serve carries out a request on the leader. A transfer that succeeds ends with log.ErrNotLeader.
 func (n *Node) serve(ctx context.Context, method string, r request) error {
-	if s := n.State(); s.Leads && n.opts.Resigning != nil && (method == methodRemove) == (r.Member == s.Self) {
+	s := n.State()
+	removesSelf := method == methodRemove && r.Member == s.Self
+	transfersToOther := method != methodRemove && r.Member != s.Self
+	if s.Leads && n.opts.Resigning != nil && (removesSelf || transfersToOther) {
 		n.opts.Resigning(ctx)
 	}
 	return n.persist(ctx, func(c *core) (bool, error) {

@@ -123,10 +123,24 @@ func (c *core) start() (err error) {
 	s.initial = &pb.HardState{Term: new(c.vote.Term), Vote: new(c.vote.For), Commit: new(c.commit)}
 	s.members = c.members.confState()
 	c.raft, err = etcd.NewRawNode(&etcd.Config{
-		ID: c.self.ID, ElectionTick: c.election, HeartbeatTick: c.heartbeat, Storage: s, Applied: c.decided, Logger: quiet{},
-		MaxSizePerMsg: maxMessageEntries, MaxCommittedSizePerReady: maxApplyBytes, MaxInflightMsgs: maxInflightMessages, MaxInflightBytes: maxInflightBytes,
-		AsyncStorageWrites: true, PreVote: true, CheckQuorum: true, DisableProposalForwarding: true, StepDownOnRemoval: true, ReadOnlyOption: etcd.ReadOnlySafe,
+		ID:                        c.self.ID,
+		ElectionTick:              c.election,
+		HeartbeatTick:             c.heartbeat,
+		Storage:                   s,
+		Applied:                   c.decided,
+		Logger:                    quiet{},
+		MaxSizePerMsg:             maxMessageEntries,
+		MaxCommittedSizePerReady:  maxApplyBytes,
+		MaxInflightMsgs:           maxInflightMessages,
+		MaxInflightBytes:          maxInflightBytes,
+		AsyncStorageWrites:        true,
+		PreVote:                   true,
+		CheckQuorum:               true,
+		DisableProposalForwarding: true,
+		StepDownOnRemoval:         true,
+		ReadOnlyOption:            etcd.ReadOnlySafe,
 	})
+	// The only voter of a cluster need not wait for an election timeout.
 	switch {
 	case err != nil || !slices.Equal(s.members.Voters, []uint64{c.self.ID}):
 	case c.members.HighestID == 1: // A founder campaigns late, because it may be a member whose directory was wiped.
@@ -179,9 +193,11 @@ func (c *core) propose(term uint64, payloads [][]byte) (taken bool, err error) {
 
 // advance lets Raft work until it waits, and returns the effects.
 func (c *core) advance() effects {
-	for c.requestRead(); c.failure == nil && c.raft.HasReady(); c.requestRead() {
+	c.requestRead()
+	for c.failure == nil && c.raft.HasReady() {
 		c.ready(c.raft.Ready())
 		c.checkStorage()
+		c.requestRead()
 	}
 	c.storage.evict(c.applied, cachedApplied)
 	c.storage.evict(c.appliable(), cachedUnapplied)
@@ -193,6 +209,7 @@ func (c *core) advance() effects {
 	return e
 }
 
+// ready turns one Ready of Raft into effects: at most one write, with the messages that must wait for it, and the messages to send at once.
 func (c *core) ready(rd etcd.Ready) {
 	w := &write{}
 	if rd.HardState != nil {

@@ -27,10 +27,10 @@ type disk struct {
 	// voted and appended are the progress of the first write in the queue, so that a retry repeats nothing.
 	voted    bool
 	appended int
-	done     int // writes that wait for the sync
-	commit   uint64
-	unsynced bool
-	unmarked bool
+	done     int    // writes that wait for the sync
+	commit   uint64 // the commit index of the last write
+	unsynced bool   // something was written since the last sync
+	unmarked bool   // a sync or a higher commit index is not recorded in the journal yet
 }
 
 // flush writes the queue. After an error for lack of space or descriptors it may be called again.

@@ -130,7 +130,7 @@ func (n *Node) makeRoom(cause error) {
 	var remove []func() error
 	if !vfs.NoDescriptors(cause) {
 		remove = n.log.Shed()
-		n.released(0)
+		n.released(0) // The core learns where the journal begins now. Index 0 leaves its checkpoint as it is.
 	}
 	for _, f := range remove {
 		cause = errors.Join(cause, f())
@@ -162,7 +162,7 @@ func (n *Node) applyLoop(ctx context.Context) error {
 				return err
 			}
 		}
-		if entries[len(entries)-1].GetTerm() > n.notifier.term() {
+		if entries[len(entries)-1].GetTerm() > n.notifier.term() { // The Machine must learn of a term before it gets its entries.
 			n.notify()
 		}
 		if last, err = apply(n.opts.Machine, entries); err != nil {
@@ -170,7 +170,7 @@ func (n *Node) applyLoop(ctx context.Context) error {
 		}
 		n.locked(func(c *core) {
 			c.applied = last
-			n.stepLocked(func(*core) {})
+			n.stepLocked(func(*core) {}) // The empty step retries the calls that wait for these entries.
 		})
 	}
 	return nil

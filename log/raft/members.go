@@ -27,7 +27,7 @@ const (
 
 type member struct {
 	log.Member
-	// Nonce identifies the request that has admitted a member, until that has started.
+	// Nonce identifies the join request by which the member was admitted. It is cleared once the member has started.
 	Nonce string `json:"nonce,omitempty"`
 }
 
@@ -73,6 +73,7 @@ func (m membership) others(id uint64) []member {
 	return slices.DeleteFunc(slices.Clone(m.Members), func(x member) bool { return x.ID == id })
 }
 
+// leveled raises Level to the lowest level of any member. It never lowers it.
 func (m membership) leveled() membership {
 	m.Level = max(m.Level, slices.MinFunc(m.Members, func(a, b member) int { return cmp.Compare(a.Level, b.Level) }).Level)
 	return m

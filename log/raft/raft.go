@@ -47,7 +47,8 @@ type Report struct {
 	// Position is what the member's tables have applied, and Lag how far they are behind its log.
 	Position log.Position  `json:"position"`
 	Lag      time.Duration `json:"lag,omitempty"`
-	Age      time.Duration `json:"age,omitempty"`
+	// Age is the time since the member's tables were last known to have every append.
+	Age time.Duration `json:"age,omitempty"`
 	// End is the end of the member's log. Members that run an older release (log.Level 1) do not send it.
 	End log.Position `json:"end,omitzero"`
 	// Full says that the member's free space is below its reserve, and Damage describes a file that fails its checksum.

@@ -20,7 +20,8 @@ const (
 // sharedPayload is the size from which a payload is sent as a separate part instead of being copied.
 const sharedPayload = 4 << 10
 
-// encode returns the parts of a message. It leaves out sender and receiver, which the connection identifies.
+// encode returns a message as byte slices to be sent in a row. It leaves out sender and receiver, which the connection identifies. The
+// format is the acknowledged entry, the kind, and then either a note as JSON, or Raft's message as protobuf followed by its entries.
 func (m message) encode() [][]byte {
 	p := binary.AppendUvarint(binary.AppendUvarint(make([]byte, 0, 128), m.acknowledged.Index), m.acknowledged.Term)
 	if m.note != nil {
@@ -57,8 +58,10 @@ func decodeMessage(from, to uint64, p []byte) (m message, err error) {
 	case wireRaft:
 		m.raft = &pb.Message{}
 		valid = proto.Unmarshal(d.Bytes(), m.raft) == nil
-		for m.raft.To = &to; len(d.Rest()) > 0; {
-			kind, id := pb.EntryType(d.Uint()), [2]uint64{d.Uint(), d.Uint()}
+		m.raft.To = &to
+		for len(d.Rest()) > 0 {
+			kind := pb.EntryType(d.Uint())
+			id := [2]uint64{d.Uint(), d.Uint()} // term and index
 			m.raft.Entries = append(m.raft.Entries, &pb.Entry{Type: &kind, Term: &id[0], Index: &id[1], Data: d.Bytes()})
 		}
 		valid = valid && wellFormed(m.raft)
