@@ -15,7 +15,8 @@ const (
 	remindEvery    = time.Minute
 )
 
-// awaitCluster connects to a Kafka cluster. A directory that has followed one waits through an outage; a new one may have the wrong address.
+// awaitCluster connects to a Kafka cluster. If the data directory has used a cluster before, it waits through an outage. With a new
+// directory it fails at once, because the address may be wrong.
 func (k *overKafka) awaitCluster(ctx context.Context, o external.Options, connect connector) error {
 	try := func() error {
 		l, inner, err := connect(ctx, o)
@@ -32,7 +33,8 @@ func (k *overKafka) awaitCluster(ctx context.Context, o external.Options, connec
 	}
 	defer k.AnswerWhileOpening(ctx, errs.New(errs.Unavailable, "the Kafka cluster is not available").
 		WithHint("The server starts when the cluster is back. Its log has the cause."))()
-	for told := (time.Time{}); errs.Is(err, errs.Unavailable); err = try() {
+	var told time.Time
+	for errs.Is(err, errs.Unavailable) {
 		if time.Since(told) >= remindEvery {
 			told = time.Now()
 			k.Logger.Warn("startup is waiting for the Kafka cluster", "error", err)
@@ -40,6 +42,7 @@ func (k *overKafka) awaitCluster(ctx context.Context, o external.Options, connec
 		if !clock.Sleep(ctx, reconnectPause) {
 			break
 		}
+		err = try()
 	}
 	return err
 }

@@ -14,7 +14,8 @@ import (
 )
 
 // Retention and compaction remove records between two backups, so a shard's repository may restore no other time than that of a snapshot.
-// The backups of a set therefore wait for each other's snapshots, and each copies the log up to the last snapshot.
+// Backups of all shards that are taken under one name (a set) therefore wait for each other's snapshots, and each copies the log up to
+// the last snapshot.
 const (
 	// backupSetMethod answers the name of a set with the Position of the member's snapshot for it; zero: it has none.
 	backupSetMethod = "node.BackupSet"
@@ -32,7 +33,8 @@ func (k *kafkaShard) answerBackupSet(_ context.Context, body []byte) ([]byte, er
 	return json.Marshal(at)
 }
 
-// awaitBackupSet is backup.CreateOptions.Join.
+// awaitBackupSet announces this shard's snapshot, and waits until every shard has one for the set. It returns the time of the last
+// snapshot, to which all of them can be restored, and the Position up to which the backup must copy the log.
 func (k *kafkaShard) awaitBackupSet(ctx context.Context, set string, snapshot log.Position) (common time.Time, end log.Position, err error) {
 	if _, used := k.backupSets.LoadOrStore(set, snapshot); used { // the other shards may have ended before this snapshot
 		return common, end, errs.New(errs.Conflict, "shard %v has taken a snapshot for the set of backups %q already", k.Shard, set).

@@ -33,8 +33,9 @@ type latestCatalog struct {
 	time time.Time
 }
 
-// expired is external.Options.Expired. Before the stores pass records that they need, it stops the stream, or a node that is still
-// being built. The node's own catalog cannot tell: it is as far behind as the stores.
+// expired is called when the cluster has removed records of a sharded stream before this node has read them. That is harmless if their rows
+// have expired and nothing depends on them. Otherwise it stops the stream or, if the node is still rebuilding its stores, fails.
+// It decides by the catalog at the log's end, because the node's own catalog is as far behind as the stores.
 func (k *overKafka) expired(missing external.Lack, cause *errs.Error) error {
 	if k.Runner == nil || k.Runner.HasApplied(missing.Position) || k.acceptsExpiry() {
 		return nil
@@ -88,7 +89,7 @@ func materializedOver(snap *catalog.Snapshot, rel *catalog.Relation) *catalog.Re
 // shard has read them. The writer deletes records by offset once their rows have expired and every member has stored them.
 func (k *kafkaShard) trimStreams(ctx context.Context) error {
 	defer k.trimFault.Store(nil)
-	var retained map[log.TopicID]bool // nil: not known
+	var retained map[log.TopicID]bool // the topics whose retention in Kafka is suspended; nil: not known
 	for trimmed := time.Now(); ctx.Err() == nil; clock.Sleep(ctx, retainEvery) {
 		snap, wanted := k.Catalog.Current(), map[log.TopicID]bool{}
 		streams := k.expiringStreams(snap)
@@ -96,8 +97,10 @@ func (k *kafkaShard) trimStreams(ctx context.Context) error {
 			wanted[rel.Topic] = true
 		}
 		var err error
-		switch due := time.Since(trimmed) >= trimEvery; {
-		case retained == nil && (due || k.trimFault.Load() == nil), retained != nil && !maps.Equal(wanted, retained):
+		due := time.Since(trimmed) >= trimEvery
+		isFirstTry := k.trimFault.Load() == nil
+		switch {
+		case retained == nil && (due || isFirstTry), retained != nil && !maps.Equal(wanted, retained):
 			if retained, err = wanted, k.external.Retain(ctx, wanted); err != nil {
 				retained = nil
 			}
@@ -144,8 +147,8 @@ func (k *kafkaShard) deleteExpired(ctx context.Context, snap *catalog.Snapshot, 
 	return err
 }
 
-// storedEverywhere returns the Position that every member has in a checkpoint. It is zero while a member does not answer, or the set of any
-// member lacks a shard, whose node may return.
+// storedEverywhere returns the Position that every member has in a checkpoint. It is zero while a member does not answer. It is also zero
+// while some shard has no sound member, because that shard's node may return and need the records.
 func (k *kafkaShard) storedEverywhere(ctx context.Context) log.Position {
 	members := k.set.Members()
 	for i, m := range members { // a replica that is down may be the only one with the rows that this member has lost

@@ -16,7 +16,8 @@ type kafkaWriter struct {
 	newTrial func() Trial
 }
 
-// Trial is a second node on a writer's data directory, which serves no clients.
+// Trial is a temporary node on the writer's data directory, which serves no clients. Enter runs it as a follower, to find out whether the
+// stores can catch up before the server takes the log over.
 type Trial struct {
 	// Follower is its mode, from NewFollower.
 	Follower mode.Mode
@@ -109,7 +110,8 @@ func (f *kafkaFollower) OpenLog(ctx context.Context) (mode.Parts, error) {
 	return f.parts(), nil
 }
 
-// catchUpAndJudge applies what the writer has ordered, without serving clients. The lacks stay, for the start that also sees the producers' backlog.
+// catchUpAndJudge applies the log to its end, and fails if the cluster has removed records that the stores need. It leaves the list of
+// missed records (Meta.Lacks) in place: the real start judges it again, when it has also read what producers have written meanwhile.
 func (f *kafkaFollower) catchUpAndJudge(ctx context.Context) error {
 	err := f.Runner.WaitApplied(ctx, f.Log.End())
 	f.lacks.Lock()

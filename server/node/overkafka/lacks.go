@@ -24,6 +24,10 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
+// A Kafka cluster may remove records, by retention or compaction, before this node's stores have applied them. Such missed records are a
+// "lack", and are noted for each topic in the data directory. They are judged later, because many lacks are harmless: the rows may have
+// expired, or a later record of the same key may have replaced them. A harmful lack raises an alarm, stops a stream, or refuses the start.
+
 const (
 	// droppedTopics is the key in datadir.Meta.Lacks for all topics that were dropped.
 	droppedTopics = "dropped"
@@ -37,7 +41,7 @@ const (
 type lacks struct {
 	sync.Mutex
 	noted chan struct{} // capacity 1
-	// needed says why a table needs all records of its topic, by the id of either: see noteDefinition.
+	// needed says why a table needs all records of its topic, even those that compaction removes. A key is a topic's or a table's id.
 	needed sync.Map
 	// latest is the catalog by which a node that is behind judges what is missing.
 	latest atomic.Pointer[latestCatalog]
@@ -80,8 +84,9 @@ func (k *overKafka) noteLack(missing external.Lack) {
 	}
 }
 
-// beforeDrop checkpoints the stores before a table goes whose foreign keys have judged records of others, since a replay could not
-// judge them again. A crash before the next checkpoint raises an alarm for those that came in between.
+// beforeDrop checkpoints the stores before a table with foreign keys, from or to it, is dropped. Its rows have decided which records of
+// other tables were rejected, and a replay could not repeat that without its topic. If records arrive between this checkpoint and the
+// drop, a crash before the next checkpoint raises an alarm.
 func (k *overKafka) beforeDrop(ctx context.Context, topic log.TopicID) {
 	snap := k.Catalog.Current()
 	if rel, ok := snap.ByTopic(topic); !ok || len(rel.ForeignKeys) == 0 && !snap.IsReferredTo(rel.ID) {
@@ -116,8 +121,8 @@ func (k *overKafka) watchLacks(ctx context.Context) error {
 	}
 }
 
-// awaitReplacements waits until the tables have the log, and the records by which compaction may have replaced the missing ones. A follower
-// also learns of the DROP for which a topic was deleted.
+// awaitReplacements waits until the tables have applied their compacted topics to the end, where the records are that replaced the missing
+// ones. For any other lack it catches up with the catalog's topic, so that a follower learns of a DROP that has deleted the topic.
 func (k *overKafka) awaitReplacements(ctx context.Context, lacking map[string]datadir.Lack) error {
 	shared := k.shared
 	for key, missed := range lacking {
@@ -132,8 +137,9 @@ func (k *overKafka) awaitReplacements(ctx context.Context, lacking map[string]da
 	return k.Runner.WaitApplied(ctx, shared.End())
 }
 
-// settleLacks judges what the stores have missed, unless the operator has accepted it. Stores that were rebuilt are refused, and so are a
-// follower's. A writer's others cannot be had in a better state, and get alarms. Errors: Corrupt (refused).
+// settleLacks judges the noted lacks, unless the operator has accepted them, and then clears them. A harmful lack is an error if the stores
+// were just rebuilt or the node can be a follower. The only writer's existing stores are the best copy there is, so they only get alarms.
+// Errors: Corrupt.
 func (k *overKafka) settleLacks(ctx context.Context, accepted bool) error {
 	k.lacks.Lock()
 	lacking, rebuilt := maps.Clone(k.Dir.Meta.Lacks), k.Dir.Meta.Rebuilding
@@ -159,7 +165,8 @@ func (k *overKafka) settleLacks(ctx context.Context, accepted bool) error {
 	return k.Dir.WriteMeta()
 }
 
-// noteGaps ends the past of the tables that have missed records at their newest record, which may be the one that replaced them. The caller holds k.lacks.
+// noteGaps records, for each table with a lack, the Position of its newest record. Only from there on are its rows known to be right,
+// because that record may be the one that replaced a missed one. The caller holds k.lacks.
 func (k *overKafka) noteGaps(lacking map[string]datadir.Lack) error {
 	gaps := map[string]log.Position{}
 	for _, t := range k.Log.Topics() {
@@ -187,7 +194,7 @@ func (k *overKafka) noteGaps(lacking map[string]datadir.Lack) error {
 	return nil
 }
 
-// announceGaps tells the readers of the past about datadir.Meta.Gaps.
+// announceGaps passes the Positions that noteGaps has stored to the catalog, for the queries that read a table's past.
 func (k *overKafka) announceGaps() {
 	for key, until := range k.Dir.Meta.Gaps {
 		if id, err := catalog.ParseTopicID(key); err == nil {
@@ -251,7 +258,7 @@ func (k *overKafka) judgeLacks(ctx context.Context, lacking map[string]datadir.L
 	return nil
 }
 
-// findUntimed is runner.FindUntimed if the stores have missed events of the time.
+// findUntimed returns the streams whose watermarks cannot be replayed, if the stores have missed clock events in log.TimeTopic.
 func (k *overKafka) findUntimed(ctx context.Context, lacking map[string]datadir.Lack) ([]delta.RelationID, error) {
 	topic, _ := k.Log.Topic(log.TimeTopic)
 	if _, missed := lacking[topic.ID.String()]; !missed {
@@ -260,7 +267,8 @@ func (k *overKafka) findUntimed(ctx context.Context, lacking map[string]datadir.
 	return runner.FindUntimed(ctx, k.Log)
 }
 
-// decidedByDropped is runner.DecidedByDropped from the first missing record of a topic that the log does not have any more.
+// decidedByDropped returns the topics of the tables whose rows may be wrong because the stores have missed records of a dropped table, to
+// which a foreign key connected them. Each has the name of that dropped table.
 func (k *overKafka) decidedByDropped(ctx context.Context, lacking map[string]datadir.Lack) (map[log.TopicID]string, error) {
 	var first *log.Position
 	for key, missed := range lacking {
@@ -281,7 +289,8 @@ func (k *overKafka) incomplete(ctx context.Context, rel *catalog.Relation, lacki
 		return "", nil
 	}
 	if registry, ok := k.Log.Topic(log.SchemasTopic); ok && lacking[registry.ID.String()] != (datadir.Lack{}) {
-		if unknown, err := k.rejects(rel, func(r row.Row) bool { return strings.Contains(r[0].Str(), "is not registered") }); unknown || err != nil {
+		lacksSchema := func(r row.Row) bool { return strings.Contains(r[rejectedReason].Str(), "is not registered") }
+		if unknown, err := k.rejects(rel, lacksSchema); unknown || err != nil {
 			return "has rejected records whose schemas the cluster may have removed from topic " + log.SchemasTopic, err
 		}
 	}
@@ -305,6 +314,12 @@ func (k *overKafka) incomplete(ctx context.Context, rel *catalog.Relation, lacki
 	}
 	return why, err
 }
+
+// The indexes of two of catalog.RejectedColumns.
+const (
+	rejectedReason = 0
+	rejectedKey    = 1
+)
 
 // rejects reports whether a relation has a rejected record that matches.
 func (k *overKafka) rejects(rel *catalog.Relation, match func(row.Row) bool) (found bool, err error) {
@@ -332,7 +347,7 @@ func (k *overKafka) stopStream(topic log.TopicID, what string) error {
 	maps.Copy(lost, before)
 	k.Dir.Meta.Lost = lost
 	if err := k.Dir.WriteMeta(); err != nil {
-		k.Dir.Meta.Lost = before // or a second attempt would take the loss for stored
+		k.Dir.Meta.Lost = before // Otherwise a second attempt would assume that the loss is stored.
 		return err
 	}
 	k.AnnounceLosses()

@@ -19,8 +19,8 @@ import (
 // schemaPause is the time between two tries to get schemas that records wait for.
 const schemaPause = time.Second
 
-// needs reports what must come before records that were produced to a Kafka cluster: the definitions that judge them, their schemas, and
-// their parents. Only the log's writer calls it.
+// needs reports what must be applied before records that a client produced to the Kafka cluster get a Position: the latest definitions,
+// the records' schemas, and the parent rows of their foreign keys. Only the log's writer calls it.
 func (k *overKafka) needs(ctx context.Context, p external.Produced) (need log.Need) {
 	if log.Recovering(k.Recovered) != nil {
 		return log.Need{Ready: k.Recovered}
@@ -61,7 +61,7 @@ func (k *overKafka) needs(ctx context.Context, p external.Produced) (need log.Ne
 	return need
 }
 
-// after returns the Need for a function to have run.
+// after runs f in a goroutine, and returns a Need that makes the log ask again when f has returned.
 func after(f func()) log.Need {
 	done := make(chan struct{})
 	go func() {
@@ -71,7 +71,7 @@ func after(f func()) log.Need {
 	return log.Need{Ready: done}
 }
 
-// markKeys returns the marks of records for a table.
+// markKeys returns facts about how the Kafka keys of a table's records relate to its rows. They decide later whether compaction is harmless.
 func (k *overKafka) markKeys(rel *catalog.Relation, batches []log.PartitionBatch) log.Marks {
 	if rel.Kind != catalog.Table {
 		return nil
@@ -115,7 +115,7 @@ func (k *overKafka) mayAdoptSchemas(ctx context.Context) bool {
 // fetchSchemas copies schemas from --registry, or else reads the topic of a registry in the cluster to its end.
 func (k *overKafka) fetchSchemas(ctx context.Context, ids []int32) error {
 	if !k.Term().Leads {
-		return nil // it has those that the writer has needed
+		return nil // A follower finds the schemas in the log, where the writer has put them.
 	}
 	if k.remote != nil {
 		return k.remote.Copy(ctx, ids)
@@ -136,7 +136,8 @@ func (k *overKafka) fetchSchemas(ctx context.Context, ids []int32) error {
 	return shared.CatchUp(ctx, t.ID)
 }
 
-// beforeRanges is external.Options.Ranging. The writer does not see which schemas the records name, so it reads all that are registered by now.
+// beforeRanges is needs for a sharded topic, whose records get Positions without being read by the writer. The writer cannot see which
+// schemas they name, so it reads all that are registered by now.
 func (k *overKafka) beforeRanges(ctx context.Context, topic log.TopicID, defined log.Position) error {
 	for log.Recovering(k.Recovered) != nil || !k.admits() {
 		if !clock.Sleep(ctx, admitPause) {

@@ -35,7 +35,7 @@ const (
 // keeps older shards from starting. Members of a Raft cluster have log.Level.
 const level = 3
 
-// levelOfStages is the level of views over shards, of partitioners and of splits.
+// levelOfStages is the level that added views over shards, partitioners, and shards that start from a larger shard's stores.
 const levelOfStages = 2
 
 // Options are what a node gives to each mode over Kafka.
@@ -84,7 +84,7 @@ type overKafka struct {
 	incompleteLogHint string
 	// writesAlone says that the node is, or is about to become, the database's only writer.
 	writesAlone bool
-	// stopsAnyStream says that missing records stop a stream that is not sharded too, and not the node.
+	// stopsAnyStream says that missing records of any stream stop only that stream. Otherwise this holds for sharded streams alone.
 	stopsAnyStream bool
 	// admits reports whether the sequencer belongs to the log's present writer, so that produced records may be ordered.
 	admits func() bool
@@ -139,7 +139,8 @@ func (k *overKafka) parts() mode.Parts {
 
 func (k *overKafka) Attach() (*dist.Cluster, error) { return nil, k.attach() }
 
-// attach forgets the losses that the operator accepts, and connects to the registry of --registry.
+// attach connects to the schema registry of --registry. Before that, if the server was started with --brokers-accept-loss, it clears
+// Meta.Lost, the list of streams that were stopped for missing records, so that they can be read again.
 func (k *overKafka) attach() (err error) {
 	k.announceGaps()
 	if k.AcceptsLoss() && k.Dir.Meta.Lost != nil {
@@ -162,7 +163,7 @@ func (k *overKafka) attach() (err error) {
 func (k *overKafka) Run(_, _ *tasks.Group) {}
 
 func (k *overKafka) BeginTerm(ctx context.Context, t *mode.Term) error {
-	if log.Recovering(k.Recovered) == nil {
+	if log.Recovering(k.Recovered) == nil { // The rest is for the first term only.
 		return nil
 	}
 	if t.Leads {
@@ -252,7 +253,7 @@ func (k *overKafka) storeIdentity(ctx context.Context) error {
 	if err := k.adoptSigningKey(); err != nil { // This node may have started before the first writer had stored the key.
 		return err
 	}
-	if _, err := merkle.OpenKey(k.Dir.Join(datadir.SigningKey)); err != nil {
+	if _, err := merkle.OpenKey(k.Dir.Join(datadir.SigningKey)); err != nil { // This creates the key if it is missing.
 		return err
 	}
 	key, err := vfs.ReadFile(k.Dir.FS, k.Dir.Join(datadir.SigningKey))
@@ -267,7 +268,7 @@ func (k *overKafka) storeIdentity(ctx context.Context) error {
 	})
 }
 
-// grown takes in partitions that were added in the cluster.
+// grown raises a topic's number of partitions in the catalog, after somebody has added partitions in the cluster.
 func (k *overKafka) grown(ctx context.Context, t log.Topic, partitions int32) error {
 	if log.Recovering(k.Recovered) != nil || !k.admits() {
 		return nil // the log asks again

@@ -13,7 +13,7 @@ import (
 )
 
 // With --brokers-resume, restored shards become a new database in a Kafka cluster. Each node replays its restored log into a checkpoint,
-// takes its turn in external.Fork, and then follows that fork like any other log.
+// and does its part of external.Fork, which creates a new log that continues the restored ones. It then follows that log like any other.
 
 // Replay is a restored shard that follows its own log, and serves no clients.
 type Replay struct {

@@ -27,9 +27,14 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// A "set" of shards is all nodes with the same number of shards, such as 1/4 to 4/4. It is complete if each of its shards is served. Several
+// sets may run beside each other, as while the database is resharded.
+
 const (
 	// shardedProperty marks a database that a sharded cluster writes. It has the level that a member needs.
 	shardedProperty = "kafka/sharded"
+	// firstLevel is the value of shardedProperty that admits every release with shards.
+	firstLevel = 1
 	// fitLag is how far behind a member may be to become the writer.
 	fitLag = 5 * time.Second
 	// admitPause is how long produced records wait for a new writer's start before it is asked again.
@@ -56,7 +61,7 @@ type kafkaShard struct {
 	ShardOptions
 	set    *shardset.Set
 	member *external.Member
-	// split is that of the data directory, and splits are those of this shard's children.
+	// split says from which larger shard's snapshot this node's stores began. splits are the snapshots that it keeps for smaller shards.
 	split  log.Split
 	splits keptSplits
 	// backupSets has the Position of this node's snapshot for each recent set of backups, by its name.
@@ -164,7 +169,7 @@ func (k *kafkaShard) Run(ground, stores *tasks.Group) {
 
 func (k *kafkaShard) BeginTerm(ctx context.Context, t *mode.Term) error {
 	if t.Leads {
-		if err := k.markSharded(ctx, 1); err != nil {
+		if err := k.markSharded(ctx, firstLevel); err != nil {
 			return err
 		}
 		if err := k.storeIdentity(ctx); err != nil {
@@ -193,7 +198,7 @@ func (k *kafkaShard) leavesWritingToOthers() bool {
 		})
 }
 
-// watchOwnSet gives up the writer's role once leavesWritingToOthers has held for longer than a report counts.
+// watchOwnSet gives up the writer's role once leavesWritingToOthers has held for longer than a member's status report stays valid.
 func (k *kafkaShard) watchOwnSet(ctx context.Context) error {
 	for since := time.Now(); clock.Sleep(ctx, shardset.ReportEvery); {
 		if !k.leavesWritingToOthers() {
@@ -283,8 +288,8 @@ func (k *kafkaShard) raiseLevel(ctx context.Context) error {
 	return nil
 }
 
-// cloneShard fills an empty directory from a running replica of its shard, or else from a parent. It also replaces stores that began
-// empty and have never caught up, so that a start which was refused can be repeated.
+// cloneShard fills an empty directory from a running replica of its shard, or else from a larger shard that contains it. It also replaces
+// stores that began empty and have never caught up, so that a start which was refused can be repeated.
 func (k *kafkaShard) cloneShard(ctx context.Context) error {
 	if k.Dir.Has("tables") && !k.Dir.Meta.Fresh || k.Log.End().IsZero() {
 		return nil
@@ -319,17 +324,19 @@ func (k *kafkaShard) cloneShard(ctx context.Context) error {
 }
 
 // install makes a clone the node's stores, and reads the log's index up to the clone's Position.
-func (k *kafkaShard) install(ctx context.Context, c *datadir.Clone) (err error) {
+func (k *kafkaShard) install(ctx context.Context, c *datadir.Clone) error {
 	if err := k.Dir.CompleteClone(c); err != nil {
 		return err
 	}
 	if err := k.Dir.InstallClone(); err != nil {
 		return err
 	}
-	for err = k.external.ReadCommitted(ctx); err == nil && k.Log.End().Less(c.At); err = k.external.ReadCommitted(ctx) {
+	for {
+		if err := k.external.ReadCommitted(ctx); err != nil || !k.Log.End().Less(c.At) {
+			return err
+		}
 		clock.Sleep(ctx, admitPause) // the markers of the sender's last append are on their way
 	}
-	return err
 }
 
 // neededLevel returns the level that a member needs to read a catalog; 0 if any will do.

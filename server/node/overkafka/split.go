@@ -25,7 +25,8 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// A shard of a larger set starts from a snapshot of its parent, the shard that has all its partitions, and the runner divides the stores.
+// To reshard, the operator starts a second set of nodes with more shards. Each new shard (a child) starts from a snapshot of its parent,
+// the old shard that has all its partitions, and the runner divides the stores. A log.Split identifies that snapshot.
 // State that belongs to no partition goes to one of the parent's children, so all children must start from the same snapshot. The parent
 // keeps that snapshot for them, and a property of the log says which one counts.
 const (
@@ -40,7 +41,7 @@ const (
 	recordPatience = time.Minute
 )
 
-// splitRequest names a set of shards, and the Split that it must have; zero: any.
+// splitRequest names the new set by its number of shards, and the snapshot that the child wants. A zero Split accepts any snapshot.
 type splitRequest struct {
 	Count int32     `json:"count"`
 	Split log.Split `json:"split,omitzero"`
@@ -158,7 +159,8 @@ func (k *kafkaShard) recordedSplit() log.Split {
 	return log.Split{}
 }
 
-// recordSplit answers recordSplitMethod. The shared cut lets the child pass log.Split.Until before it publishes a version.
+// recordSplit stores a child's Split in the log, in place of those that overlap it. It then appends a shared cut, a Position at which all
+// members compute their views, and returns it. That lets the child pass log.Split.Until before it publishes a version.
 func (k *kafkaShard) recordSplit(ctx context.Context, body []byte) ([]byte, error) {
 	var r splitRequest
 	if err := json.Unmarshal(body, &r); err != nil {
@@ -241,7 +243,7 @@ func (k *kafkaShard) latestCatalog() (*catalog.Catalog, error) {
 	return mode.ReadCatalog(k.Log, k.Log.End())
 }
 
-// settleSplit follows cloneShard, before the stores open.
+// settleSplit loads the Split from which the stores began, and fails if it conflicts with the log's. It runs before the stores open.
 func (k *kafkaShard) settleSplit() error {
 	k.split = k.Dir.Meta.Split
 	if splitsOf(k.Log.Properties(), k.Shard.Count) == nil {
@@ -283,6 +285,7 @@ func (k *kafkaShard) splitFromParent(ctx context.Context, others []log.ShardMemb
 	}
 	log.SortShardMembers(parents) // siblings that start together ask the same node
 	var failure error
+	// The snapshot from which the siblings have started is tried first, and then any.
 	for _, split := range slices.Compact([]log.Split{k.recordedSplit(), {}}) {
 		request, _ := json.Marshal(splitRequest{own.Count, split}) // numbers
 		for _, parent := range parents {
@@ -308,7 +311,7 @@ func (k *kafkaShard) installSplit(ctx context.Context, c *datadir.Clone) (err er
 	for began := time.Now(); time.Since(began) < recordPatience && ctx.Err() == nil; clock.Sleep(ctx, shardset.ReportEvery) {
 		var others []log.ShardMember
 		others, err = k.member.Others(ctx)
-		for _, m := range others { // only the writer can
+		for _, m := range others { // Only the writer can record the Split, so the call fails on the others.
 			asking, cancel := context.WithTimeout(ctx, recordPatience/4)
 			err = k.set.Call(asking, m.Member, recordSplitMethod, splitRequest{k.Shard.Count, c.Split}, &c.At)
 			cancel()

@@ -12,6 +12,10 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// Compaction keeps only the last record of each Kafka key. That is enough to rebuild a table if each row has exactly one key and nothing
+// depends on its earlier values. This file finds the reasons why it may not be enough. Some are marks: facts about a topic's records that
+// the log stored while the records were still there.
+
 // regrownMark marks a topic that has got more partitions, so that a key may be in two of them.
 const regrownMark = "added-partitions"
 
@@ -68,7 +72,8 @@ func (k *overKafka) uncompactable(ctx context.Context, rel *catalog.Relation) (s
 			return "SQL and producers give a row different keys or partitions", err
 		}
 	}
-	if replaced, err := k.rejects(rel, func(r row.Row) bool { return !r[1].IsNull() }); replaced || err != nil || marks.Has(external.UnreadableMark) {
+	hasKey := func(r row.Row) bool { return !r[rejectedKey].IsNull() }
+	if replaced, err := k.rejects(rel, hasKey); replaced || err != nil || marks.Has(external.UnreadableMark) {
 		return "a rejected record may have replaced one with the same key", err
 	}
 	return "", nil
