@@ -21,7 +21,10 @@ import (
 	"github.com/miracledb/miracledb/server/node/replica"
 )
 
-// clonePause lies between two tries.
+// A clone is a copy of another member's data directory. A member pulls one when it joins, when the leader's journal lacks the entries that
+// it needs, or when its data is damaged. The sender keeps its journal until the receiver has caught up from the clone.
+
+// clonePause is the time between two tries to pull a clone.
 const clonePause = 2 * time.Second
 
 // cloning is a member's state as the receiver and the sender of clones.
@@ -40,7 +43,8 @@ func (r *raftMember) sendClone(ctx context.Context, request []byte, send func([]
 	if err := log.Recovering(r.Recovered); err != nil {
 		return err
 	}
-	// A follower may not have the receiver's admission yet. A damaged voter also gets a clone without a leader, which may need its vote.
+	// Confirm makes sure that the clone has the entry that admitted the receiver. It fails without a leader. A voter gets its clone even
+	// then, because electing a leader may need its vote.
 	voter := slices.ContainsFunc(r.broker.Members(), func(m log.Member) bool { return m.ID == receiver && m.Voter })
 	confirming, cancel := context.WithTimeout(ctx, replica.ConfirmWithin)
 	defer cancel()
@@ -172,7 +176,8 @@ func (r *raftMember) watchClones(ctx context.Context) error {
 	}
 }
 
-// adoptClone completes a staged clone, once Raft has stopped, unless the member's own journal has caught up meanwhile.
+// adoptClone marks the clone that watchClones has pulled as complete, so that the next open installs it. It runs once Raft has stopped, and
+// does nothing if the member's own journal has caught up meanwhile.
 func (r *raftMember) adoptClone() error {
 	c := r.cloning.staged
 	if c == nil {

@@ -19,8 +19,8 @@ const (
 	pingEvery    = 250 * time.Millisecond
 )
 
-// awaitFormerLeader marks a wait while the former leader neither answers nor refuses a call. Its producers learn of the failover only when
-// their requests time out.
+// awaitFormerLeader holds watermarks back while the former leader hangs, so that it neither answers nor refuses a call. Its producers learn
+// of the failover only when their requests time out, and the records that they then send again must not count as late.
 func (r *raftMember) awaitFormerLeader(ctx context.Context) {
 	former := r.TakeFormerLeader()
 	if former == nil {

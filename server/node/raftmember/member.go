@@ -160,7 +160,8 @@ func (r *raftMember) RunTerm(t *mode.Term, parts *tasks.Group) {
 	}
 }
 
-// raiseWatermarks follows the members' releases until ctx ends. A rolling upgrade ends with the former leader, and so without a new term.
+// raiseWatermarks gives streams the newest watermark rules that all members support, and repeats that at each change of the members. Once
+// for each term would not do: a rolling upgrade restarts the former leader last, which begins no new term.
 func (r *raftMember) raiseWatermarks(ctx context.Context, t *mode.Term) error {
 	for ctx.Err() == nil {
 		_, changed := r.broker.Role()
@@ -246,8 +247,8 @@ func (r *raftMember) clusterOptions() *broker.Cluster {
 		}}
 }
 
-// storeDamage is raft.Report.Damage. The log adds its own. A checkpoint of the circuits counts too: a view over expired rows cannot be
-// computed again.
+// storeDamage describes the damage in this member's stores, or returns "". The log reports its own damage separately. A damaged checkpoint
+// of the circuits counts too, because a view over expired rows cannot be computed again.
 func (r *raftMember) storeDamage() string {
 	if folder := r.Disk.FindDamagedStore(); folder != "" {
 		return "the store " + folder
@@ -283,12 +284,14 @@ func (r *raftMember) transferLead(ctx context.Context) {
 	if !slices.ContainsFunc(s.Members, func(m raft.MemberStatus) bool { return m.Voter && m.Reachable && m.ID != s.Self }) {
 		return
 	}
-	if err := r.raft.Transfer(ctx, 0); err != nil {
+	const anyVoter = 0 // Raft chooses the successor.
+	if err := r.raft.Transfer(ctx, anyVoter); err != nil {
 		r.Logger.Warn("the leadership was not handed over", "error", cmp.Or(context.Cause(ctx), err))
 	}
 }
 
-// passOnIfUnfit hands over when another member may be able to continue a publication that this one cannot. It does so once, since none may be.
+// passOnIfUnfit hands the leadership over if this member cannot continue a publication and another one might. It does so only once until
+// it is fit again, because the others may be unable too and would hand it back for ever.
 func (r *raftMember) passOnIfUnfit(ctx context.Context) {
 	switch unfit := r.Publisher.Unfit(ctx); {
 	case ctx.Err() != nil:

@@ -23,7 +23,7 @@ import (
 // raftOperator implements httpapi.Cluster for a Raft cluster, and collects its metrics.
 type raftOperator struct{ *raftMember }
 
-// Status: see httpapi.Cluster.
+// Status describes each member as of its last report to this one, and lists the warnings.
 func (o raftOperator) Status(ctx context.Context) (httpapi.ClusterStatus, error) {
 	s, err := o.raft.Status(ctx)
 	out := httpapi.ClusterStatus{Leader: s.Leader, Term: s.Term, Self: s.Self, Warnings: []httpapi.Alarm{}}
@@ -32,6 +32,7 @@ func (o raftOperator) Status(ctx context.Context) (httpapi.ClusterStatus, error)
 		if m.Heard {
 			member.Position, member.Lag = m.Report.Position.String(), new(m.Lag.Round(time.Millisecond).Seconds())
 		}
+		// Age is the time since the member's tables were last known to be current. The report itself is m.Contact old.
 		if m.Heard && m.Report.Age < session.UnknownAge {
 			member.Age = new((m.Report.Age + m.Contact).Round(time.Millisecond).Seconds())
 		}
@@ -42,22 +43,24 @@ func (o raftOperator) Status(ctx context.Context) (httpapi.ClusterStatus, error)
 		raise("error", "the cluster has no leader that this member knows, so it accepts no writes", raft.MajorityHint)
 	}
 	RaiseWarnings(s, raise)
+	// RaiseWarnings advises removing a member that is lost. If it is the last one with the old release, its removal ends a rolling upgrade,
+	// and no member can go back to that release. The operator is warned of that too.
 	for _, m := range out.Members {
-		if warning, ends := out.UpgradeEndsWithout(m.ID); ends && !m.Reachable { // its other warning advises the removal
+		if warning, ends := out.UpgradeEndsWithout(m.ID); ends && !m.Reachable {
 			out.Warnings = append(out.Warnings, warning)
 		}
 	}
 	return out, err
 }
 
-// fitnessHints say what to do about a member that is not fit.
+// fitnessHints has an entry for each reason why a member is not fit to lead, with what to do about it.
 var fitnessHints = map[raft.Fitness]string{
 	raft.Damaged: "It repairs itself from the others. If this warning stays: " + broker.MemberRemedy,
 	raft.Unable:  "",
 	raft.Skewed:  raft.ClockHint,
 }
 
-// ArchiveStopped reports whether a member has --archive, and the leader, which alone archives, has not.
+// ArchiveStopped reports whether some member runs with --archive while the leader does not. Only the leader archives.
 func ArchiveStopped(s raft.Status) bool {
 	has := func(m raft.MemberStatus) bool { return cmp.Or(m.Report.Notes["--archive"], "unset") != "unset" }
 	return slices.ContainsFunc(s.Members, has) &&
@@ -88,10 +91,11 @@ func RaiseWarnings(s raft.Status, raise func(severity, message, hint string)) {
 		if !m.Reachable {
 			continue
 		}
-		if hint, unfit := fitnessHints[m.Verdict.Fitness]; unfit && (!m.Follow || m.Verdict.Fitness != raft.Unable) {
+		isUnableByChoice := m.Follow && m.Verdict.Fitness == raft.Unable // A member with --follow is not meant to lead.
+		if hint, unfit := fitnessHints[m.Verdict.Fitness]; unfit && !isUnableByChoice {
 			warn(hint, "should not lead: %s", m.Verdict.Reason)
 		}
-		if m.Report.Damage != "" && m.Verdict.Fitness != raft.Damaged {
+		if m.Report.Damage != "" && m.Verdict.Fitness != raft.Damaged { // The verdict names only the worst problem.
 			warn(fitnessHints[raft.Damaged], "has damaged data: %s", m.Report.Damage)
 		}
 		if m.Skew.Abs() >= raft.WarnSkew {
@@ -176,7 +180,11 @@ func (o raftOperator) Collect(c chan<- prometheus.Metric) {
 	for _, m := range s.Members {
 		id := strconv.FormatUint(m.ID, 10)
 		roles[m.Role]++
-		gauge(upDesc, map[bool]float64{true: 1}[m.Reachable], id)
+		up := 0.0
+		if m.Reachable {
+			up = 1
+		}
+		gauge(upDesc, up, id)
 		if m.Heard {
 			gauge(lagDesc, m.Lag.Seconds(), id)
 			gauge(skewDesc, m.Skew.Seconds(), id)
@@ -187,16 +195,18 @@ func (o raftOperator) Collect(c chan<- prometheus.Metric) {
 	}
 }
 
-// Check: see httpapi.Cluster.
+// Check compares the data of all members. The leader appends a Position for the check, and each member computes a digest of every
+// relation there. A member whose views differ from the majority's is told so, and repairs itself.
 func (o raftOperator) Check(ctx context.Context) (c httpapi.ClusterCheck, err error) {
 	at, err := o.set.CheckCut(ctx, raft.MajorityHint)
 	if err != nil {
 		return c, err
 	}
-	// A leader that finds damage hands over at once, which may end this request's role. The answers that have arrived still tell the damage.
 	members := o.broker.Members()
 	results := o.set.GatherDigests(ctx, at, members)
 	o.reportDiffering(ctx, members, results)
+	// A leader that finds damage in its own files hands over at once, which may cancel ctx. The answers that report damage are kept, and
+	// the other errors are replaced by one that explains the interruption.
 	for i := range results {
 		if r := &results[i]; ctx.Err() != nil && r.Err != nil && !errs.Is(r.Err, errs.Corrupt) {
 			r.Err = errs.New(errs.Unavailable, "the check was interrupted by a stop or a change of leader, which follows when a leader finds damage: run the check again")

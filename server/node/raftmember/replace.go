@@ -32,8 +32,9 @@ const (
 	storeScrubBytesPerSecond         = 64 << 20
 )
 
-// Replacement is the state of replacing a damaged member's data by a clone, which outlasts the Node. The member keeps its id and its vote.
-// It is stopped meanwhile, because the clone must have every entry that the member has acknowledged.
+// Replacement is the state of replacing a damaged member's data by a copy of another member's (a clone). The node is closed and opened again
+// for that, and this state outlasts it. The member keeps its id and its vote. It is stopped meanwhile, because the clone must have every
+// entry that the member has acknowledged.
 type Replacement struct {
 	// due says that the next open replaces the data, and failed that the last attempt got no clone.
 	due, failed bool
@@ -89,8 +90,8 @@ func (r *raftMember) lastingDamage(s raft.Status) error {
 	return errs.New(errs.Corrupt, "cannot be repaired in place: %s", what)
 }
 
-// dispensable reports whether a fit member leads a majority without this member. Damaged members take turns in the order of their ids, so
-// those with a lower id do not count.
+// dispensable reports whether the cluster keeps a fit leader and a majority while this member is stopped. Damaged members stop in the order
+// of their ids, so a damaged member with a lower id does not count towards that majority.
 func dispensable(s raft.Status) bool {
 	balance, hasFitLeader := 0, false
 	for _, m := range s.Members {

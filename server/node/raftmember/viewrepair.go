@@ -22,7 +22,8 @@ import (
 // A view can stop on one member alone, as for a lack of memory. The members then repair it in three steps:
 //
 //  1. The member asks the others whether the view runs there, at a Position at which it has stopped here. If so, the member should not lead.
-//  2. If the view has a past that no computation gives back, that counts as damage, and the member takes a clone from one of those others.
+//  2. If the view "has a past", which is state that computing it again would not restore, that counts as damage. The member then replaces
+//     its data by a copy (a clone) from one of those others.
 //  3. If such a view was replaced before that, it may have other rows here. The member then runs a check of the cluster, and every check
 //     tells the members whose views differ from the majority's to take a clone.
 
