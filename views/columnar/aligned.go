@@ -16,7 +16,8 @@ const (
 	// finestCell is the size of the smallest cell as a power of two of microseconds: 131 ms.
 	finestCell = 17
 	// A row outlives its retention by at most 1/expiryCells of it, or by the finest cell.
-	expiryCells  = 16
+	expiryCells = 16
+	// Arrivals are joined within cells of at most 1/arrivalCells of their age, which is less than the cells of expiry may have.
 	arrivalCells = expiryCells + 1
 )
 

@@ -83,7 +83,7 @@ func historyOf(m *manifestRelation) History {
 	}
 	h := History{Unplaced: m.Position}
 	if m.Unfinished > 0 {
-		h.Unplaced.Sequence++
+		h.Unplaced.Sequence++ // The entry also has some rows of the next append.
 	}
 	return h
 }
@@ -125,7 +125,8 @@ type appendsFile struct {
 	Moved bool `json:"moved,omitempty"`
 }
 
-// appendsHeader is the magic, the version and three zero bytes.
+// appendsHeader is the magic, the version and three zero bytes. Four varints follow for each run: its epoch, the difference of its sequence
+// from the previous run's, its skip and its number of rows.
 const appendsHeader = "MDBA\x01\x00\x00\x00"
 
 // writeAppends writes the file that says which append brought each row of a flush's new segment.

@@ -54,12 +54,12 @@ type RelationChange struct {
 // Unavailable if there is no file descriptor or disk space; the caller then applies the same tick again. After an error in the middle of
 // the changes the store is Stopped, and must be reopened.
 func (s *Store) Apply(pos delta.Position, changes ...RelationChange) error {
-	full, err := s.applyTick(pos, true, changes)
+	full, err := s.applyTick(pos, lastPart, changes)
 	if err != nil || !full {
 		return err
 	}
 	// The unflushed rows take twice their budget of memory, so Run is behind or is not running.
-	return s.flush(false)
+	return s.flush(overBudgetOnly)
 }
 
 // ApplyPart applies some of the changes up to pos, because a tick may be larger than memory. Rows without keys must belong to a tick of
@@ -68,15 +68,21 @@ func (s *Store) Apply(pos delta.Position, changes ...RelationChange) error {
 func (s *Store) ApplyPart(pos delta.Position, changes ...RelationChange) error {
 	// The flush comes first. If it failed after the changes were applied, the caller would retry, and the store could not tell the repeated
 	// part from the next part.
-	full, err := s.applyTick(pos, false, nil)
+	full, err := s.applyTick(pos, earlierPart, nil) // Without changes, this only asks whether the memory is full.
 	if full {
-		err = s.flush(false)
+		err = s.flush(overBudgetOnly)
 	}
 	if err == nil {
-		_, err = s.applyTick(pos, false, changes)
+		_, err = s.applyTick(pos, earlierPart, changes)
 	}
 	return err
 }
+
+// These are the values of applyTick's parameter last.
+const (
+	lastPart    = true
+	earlierPart = false
+)
 
 // applyTick applies changes, and publishes the tick if they are its last part. full reports that the unflushed rows take twice their budget
 // of memory.
@@ -259,7 +265,7 @@ func (s *Store) applyChange(pos delta.Position, c *RelationChange, tails newTail
 		}
 	}
 	if c.Drop {
-		if !s.apply.durable.Less(pos) {
+		if !s.apply.durable.Less(pos) { // This is a replay, whose later ticks may fill the relation again and must not be skipped.
 			s.apply.droppedFrom[c.Relation] = s.savedPosition(c.Relation)
 		} else {
 			delete(s.apply.droppedFrom, c.Relation)
@@ -296,7 +302,7 @@ func (s *Store) applyChange(pos delta.Position, c *RelationChange, tails newTail
 	return s.addRows(pos, r, c, tails)
 }
 
-// addRows is the part of change for Rows and Edits.
+// addRows adds the Rows or Edits of a change to the relation's tail or backlog.
 func (s *Store) addRows(pos delta.Position, r *relation, c *RelationChange, tails newTails) error {
 	if !r.schema.Equal(c.Rows.Schema()) {
 		if err := s.widen(r, c.Rows.Schema(), tails); err != nil {

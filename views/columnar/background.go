@@ -74,7 +74,7 @@ func (g *Background) apply(isLast bool, changes ...RelationChange) error {
 	}
 	s.apply.Unlock()
 	if needsFlush {
-		if err := s.flush(false); err != nil {
+		if err := s.flush(overBudgetOnly); err != nil {
 			return err
 		}
 	}

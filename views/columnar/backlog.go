@@ -47,7 +47,10 @@ type waitingEdit struct {
 	isNew    bool
 }
 
-func (b *backlog) memory() int64 { return int64(len(b.rows) + 40*len(b.edits)) }
+// waitingEditBytes is the memory of a waitingEdit.
+const waitingEditBytes = 40
+
+func (b *backlog) memory() int64 { return int64(len(b.rows) + waitingEditBytes*len(b.edits)) }
 
 // pendingChanges describes the changes that a published Relation still lacks. Usually they are the undecoded changes in
 // source.backlog.edits[:edits]. A reader calls Relation.resolve, which returns a copy that includes the changes.
@@ -122,7 +125,7 @@ func (s *Store) applyEdits(r *relation, edits []waitingEdit) error {
 		encoded := r.backlog.rows[e.from:e.to]
 		if !e.isNew {
 			if at, ok := t.liveRow(e.hash); ok && at >= first && len(encoded) > 0 {
-				rows[at-first] = encoded
+				rows[at-first] = encoded // An earlier one of these edits added the key, and its row is not decoded yet.
 				continue
 			}
 			r.markDead(e.hash)

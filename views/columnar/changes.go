@@ -111,11 +111,13 @@ func (r *Relation) visit(ctx context.Context, from, through delta.Position, skip
 		}
 	}()
 	order := func(a, b run) int { return cmp.Or(a.at.Compare(b.at), cmp.Compare(a.skip, b.skip)) }
-	for unplaced := int64(0); len(waiting)+len(open) > 0; {
+	var unplaced int64 // Rows that have no Position are numbered in the order of their visit.
+	for len(waiting)+len(open) > 0 {
 		var c *cursor
 		if len(open) > 0 {
 			c = slices.MinFunc(open, func(a, b *cursor) int { return order(a.runs[0], b.runs[0]) })
 		}
+		// A cursor is opened only when the merge reaches its lowest Position.
 		if len(waiting) > 0 && (c == nil || !c.runs[0].at.Less(waiting[0].lowest)) {
 			c, waiting = waiting[0], waiting[1:]
 			if c.segment != nil {
@@ -167,6 +169,7 @@ func newCursors(r *Relation, from, through delta.Position) (list []*cursor) {
 	return list
 }
 
+// visit calls fn for the live rows of one run. It passes over *skip rows first, and lowers *skip by as many.
 func (c *cursor) visit(ctx context.Context, r *Relation, of run, skip *int64, fn Visitor) error {
 	if c.dead == nil && *skip >= int64(of.rows) {
 		*skip -= int64(of.rows)
@@ -196,7 +199,7 @@ func (c *cursor) visit(ctx context.Context, r *Relation, of run, skip *int64, fn
 	return nil
 }
 
-// seek makes the piece that has a row the current one.
+// seek sets c.padded to the slice that has a row.
 func (c *cursor) seek(r *Relation, row int64) error {
 	if !c.stored.has(row) {
 		if err := c.read(r, row); err != nil {

@@ -25,7 +25,7 @@ func (want fileSum) verify(fs vfs.FS, path string) error {
 	}
 	defer f.Close()
 	h := xxh3.New()
-	n, err := io.CopyBuffer(h, struct{ io.Reader }{f}, make([]byte, 256<<10))
+	n, err := io.CopyBuffer(h, struct{ io.Reader }{f}, make([]byte, checksumBufferBytes)) // Hiding WriteTo makes it use the buffer.
 	if err != nil {
 		return damageError(path, err)
 	}

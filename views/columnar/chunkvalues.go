@@ -99,7 +99,7 @@ func isConverted(t arrow.DataType) bool {
 func (l *valueList) borrow(a arrow.Array, from, to int) valueList {
 	l.data = l.data[:0]
 	switch a := a.(type) {
-	case interface{ ValueOffsets() []int32 }:
+	case interface{ ValueOffsets() []int32 }: // Strings and binaries have their bytes in buffer 2. Other types have their values in buffer 1.
 		return valueList{data: a.(arrow.Array).Data().Buffers()[2].Bytes(), offsets: a.ValueOffsets()[from : to+1]}
 	case *array.Boolean:
 		for i := from; i < to; i++ {
@@ -160,7 +160,7 @@ type dictionarySlot struct {
 func (d *dictionary) reset(width int) {
 	d.values.reset(width)
 	d.keys, d.factor = d.keys[:0], rand.Uint64()|1
-	d.resize(10)
+	d.resize(10) // 1,024 slots
 }
 
 func (d *dictionary) resize(bits uint) {
@@ -272,7 +272,7 @@ func (d *dictionary) findOrAdd(key uint64, value []byte) int32 {
 	d.keys = append(d.keys, key)
 	*s = dictionarySlot{key, int32(len(d.keys))}
 	if 2*len(d.keys) > len(d.slots) {
-		d.resize(64 - d.shift + 2)
+		d.resize(64 - d.shift + 2) // four times as many slots
 	}
 	return int32(len(d.keys) - 1)
 }

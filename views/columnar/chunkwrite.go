@@ -170,7 +170,7 @@ func (e *chunkEncoder) addLists(list *array.List, from, to int) {
 	}
 }
 
-// addScalars adds each run of values, and the null after it.
+// addScalars adds the rows [from, to) of an array. Each pass of its loop takes consecutive values that are not null, and the null after them.
 func (e *chunkEncoder) addScalars(a arrow.Array, from, to int, mayBeNull bool) {
 	level := byte(e.leaf.MaxDefinitionLevel)
 	for end := to; from < to; from = end + 1 {
@@ -198,6 +198,7 @@ func (e *chunkEncoder) addScalars(a arrow.Array, from, to int, mayBeNull bool) {
 	}
 }
 
+// appendRepeated appends n copies of level. It doubles what it has appended, and cuts off the excess.
 func appendRepeated(dst []byte, level byte, n int) []byte {
 	start := len(dst)
 	for dst = append(dst, level); len(dst) < start+n; {

@@ -75,7 +75,7 @@ func (s *Store) Extend(e Extension) error {
 	if err != nil || !full {
 		return err
 	}
-	return s.flush(false)
+	return s.flush(overBudgetOnly)
 }
 
 func (s *Store) extend(e Extension) (full bool, err error) {
@@ -209,7 +209,8 @@ func (s *Store) ExpiredBefore(id delta.RelationID, until, now int64) int64 {
 	} else {
 		held = s.expiryHold(id)
 	}
-	before, counted := r.firstOrdinal(), map[*deadRows]int64{}
+	before := r.firstOrdinal()
+	counted := map[*deadRows]int64{} // the row up to which each segment or tail has been counted
 	r.eachArrival(func(dead *deadRows, from int64, a arrival) bool {
 		if a.Last > until || held.Less(a.Through) {
 			return false

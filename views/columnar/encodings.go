@@ -45,6 +45,7 @@ func distributionOf(records []arrow.Record, column int) distribution {
 		a.Release()
 	}
 	distinct, n := float64(seen.count()), float64(values)
+	// These are the bits per value with a dictionary: the value's number in it, and its share of the entries.
 	dictionaryBits := 1 + math.Log2(distinct) + dictionaryEntryBits*distinct/n
 	switch {
 	case values >= minClusteredValues && float64(8*packed)/n < min(dictionaryBits, float64(width)*3/4):

@@ -153,8 +153,8 @@ func (r *relation) expireArrival(dead *deadRows, from int64, a arrival) {
 	h := &r.history
 	h.Untimed = h.hasUnknownTimes() || a.Newest == nil
 	h.Expired, h.Newest = maxPosition(h.Expired, a.Through), h.Newest.mergedWith(a.Newest)
-	r.live += dead.count()
-	dead.add(uint32(from))
+	r.live += dead.count() // Some of the rows may be dead already, so live falls by the growth of the bitmap.
+	dead.add(uint32(from)) // This creates the bitmap if necessary, and invalidates its shared copy.
 	dead.rows.AddRange(uint64(from), uint64(a.End))
 	r.live -= dead.count()
 }
@@ -163,6 +163,7 @@ func (g *segmentState) lacksArrivalTimes() bool {
 	return len(g.arrivals) == 0 || g.arrivals[len(g.arrivals)-1].End < g.rows
 }
 
+// hasAll reports whether all rows in [from, to) are dead.
 func (d *deadRows) hasAll(from, to int64) bool {
 	return d.has(uint32(from)) && int64(d.rows.Rank(uint32(to-1))-d.rows.Rank(uint32(from))) == to-from-1
 }

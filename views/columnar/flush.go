@@ -99,7 +99,7 @@ func (s *Store) flush(all bool) error {
 // Flush makes everything applied so far durable.
 func (s *Store) Flush() error {
 	s.flushTicker.Reset(s.opts.FlushEvery)
-	return s.flush(true)
+	return s.flush(allChanged)
 }
 
 // freeze freezes the tails of the relations to flush, and begins the manifest for the current Position. m is nil if there is nothing to do.
@@ -123,7 +123,7 @@ func (s *Store) freeze(all bool) (jobs []*flushJob, m *manifest, old []*refCount
 	for _, r := range a.relations {
 		r.isInManifest = true
 		isOverBudget := r.memory() >= least
-		isAhead := s.positionOf(r).Less(s.savedPosition(r.id))
+		isAhead := s.positionOf(r).Less(s.savedPosition(r.id)) // A replay has not reached what the relation has on disk.
 		isDue := all || (isOverBudget && !isAhead)
 		switch {
 		case r.dirty && isDue, all && slices.ContainsFunc(r.segments, (*segmentState).needsRewrite):
@@ -133,7 +133,7 @@ func (s *Store) freeze(all bool) (jobs []*flushJob, m *manifest, old []*refCount
 				return nil, nil, nil, err
 			}
 			jobs = append(jobs, j)
-		case r.saved.Schemas != nil:
+		case r.saved.Schemas != nil: // The relation keeps its entry. If it is unchanged, that entry holds for the current Position too.
 			entry := r.saved
 			if !r.dirty && !isAhead {
 				entry.Position = s.positionOf(r)
@@ -197,8 +197,9 @@ func (s *Store) freezeRelation(r *relation, all bool) (*flushJob, error) {
 		return nil, err
 	}
 	r.backlog = backlog{} // its buffers may hold erased rows
-	j := &flushJob{r: r, isLowPriority: all, schema: r.schema, entry: manifestRelation{ID: r.id, Keyed: r.keyed, Position: s.positionOf(r), Unfinished: r.partialTick.rows, Mark: r.mark,
-		History: r.savedHistory(), Derived: r.copyDerived()}}
+	j := &flushJob{r: r, isLowPriority: all, schema: r.schema}
+	j.entry = manifestRelation{ID: r.id, Keyed: r.keyed, Position: s.positionOf(r), Unfinished: r.partialTick.rows, Mark: r.mark,
+		History: r.savedHistory(), Derived: r.copyDerived()}
 	if r.tail != nil {
 		if err := r.tail.seal(); err != nil {
 			return nil, err

@@ -54,7 +54,8 @@ const (
 	keyEntrySize  = 16
 )
 
-// sortedByHash returns the entries in order. Hashes are spread evenly, so their first bits put each entry nearly in its place.
+// sortedByHash returns the entries in order. Hashes are spread evenly, so a counting sort by their first bits leaves buckets of a few
+// entries, which are then sorted one by one.
 func sortedByHash(entries []keyEntry) []keyEntry {
 	width := bits.Len(uint(len(entries) / 4))
 	next, sorted := make([]uint32, 1<<width+1), make([]keyEntry, len(entries))
@@ -174,10 +175,11 @@ func (k *keyIndex) search(h keyHash) keySearch {
 // findAll completes searches. Hashes are spread evenly, so a few steps of interpolation search find a key. Later steps bisect, so that a
 // crafted file costs no more than a binary search. The searches advance in lockstep, so that their cache misses overlap.
 func findAll(searches []keySearch) {
+	const interpolationRounds = 8
 	for round, open := 0, true; open; round++ {
 		for i := range searches {
 			if s := &searches[i]; s.lo < s.hi {
-				s.guess(round < 8)
+				s.guess(round < interpolationRounds)
 			}
 		}
 		for i := range searches {

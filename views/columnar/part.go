@@ -24,6 +24,7 @@ func (u *partialTick) skipReplayed(rec arrow.Record) arrow.Record {
 func (s *Store) endTick() {
 	for id := range s.apply.unfinished {
 		if r := s.apply.relations[id]; r != nil && r.partialTick.rows > 0 {
+			// The partial rows belong to a later tick that the replay has not reached, or to a Background that still runs.
 			if !r.saved.Position.Less(s.apply.position) || len(r.background) > 0 {
 				continue
 			}

@@ -270,7 +270,8 @@ func appendDictionaryPage(b array.Builder, page parquet.Page, dict parquet.Dicti
 	return eachLevel(b, page, func(i int) { lookup(int(indexes[i])) })
 }
 
-// appendListPage adds a page of lists. chunkEncoder.addLists describes the definition levels.
+// appendListPage adds a page of lists. Repetition level 0 begins a row. The definition levels are 0 for a null list, 1 for an empty list, 2
+// for a null element and 3 for an element.
 func appendListPage(b *array.ListBuilder, page parquet.Page) error {
 	elems := b.ValueBuilder()
 	values := page.Values()

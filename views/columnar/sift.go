@@ -64,7 +64,8 @@ func (s *Store) replaceWithEmpty(id delta.RelationID) (ages arrivals) {
 	s.apply.Lock()
 	defer s.apply.Unlock()
 	old := s.apply.relations[id]
-	ordinal, counted := old.firstOrdinal(), map[*deadRows]int64{}
+	ordinal := old.firstOrdinal()
+	counted := map[*deadRows]int64{} // the row up to which each segment or tail has been counted
 	old.eachArrival(func(dead *deadRows, from int64, a arrival) bool {
 		ordinal += a.End - max(from, counted[dead])
 		counted[dead], a.End = a.End, ordinal

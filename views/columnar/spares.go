@@ -54,7 +54,7 @@ func (s *objectPool[T]) put(value *T) {
 func (s *objectPool[T]) awaitCollection() {
 	s.mu.isAging = len(s.mu.unused) > 0
 	if s.mu.isAging {
-		runtime.AddCleanup(new(*byte), (*objectPool[T]).age, s)
+		runtime.AddCleanup(new(*byte), (*objectPool[T]).age, s) // Nothing refers to the new object, so the next collection frees it.
 	}
 }
 

@@ -6,8 +6,9 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 )
 
-// Remove erases the selected rows of a relation without keys between two ticks, so that the next Snapshot lacks them. No replay repeats
-// that: the caller must discard the store if it crashes before a Flush.
+// Remove erases the selected rows of a relation without keys between two ticks, so that the next Snapshot lacks them. A shard that starts
+// from a larger shard's store uses it to drop the other shards' rows. No replay repeats that: the caller must discard the store if it
+// crashes before a Flush.
 func (s *Store) Remove(ctx context.Context, id delta.RelationID, selected Selection) error {
 	if err := s.erase(ctx, id, selected); err != nil {
 		return err
@@ -18,7 +19,7 @@ func (s *Store) Remove(ctx context.Context, id delta.RelationID, selected Select
 	return nil
 }
 
-// Held returns the Position after which a relation's rows must not expire: see Hold.
+// Held returns the Position up to which all readers have read a relation. Rows of later appends must not expire yet.
 func (s *Store) Held(id delta.RelationID) delta.Position {
 	s.apply.Lock()
 	defer s.apply.Unlock()

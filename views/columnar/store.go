@@ -141,6 +141,12 @@ type Store struct {
 	}
 }
 
+// These are the values of Store.flush's parameter all.
+const (
+	allChanged     = true
+	overBudgetOnly = false
+)
+
 type relationSet map[delta.RelationID]bool
 
 // fileError gives an error of the file system a kind and says which file.
@@ -445,7 +451,7 @@ func (s *Store) Verify(ctx context.Context) error {
 func (s *Store) Close() error {
 	err := s.Stopped()
 	if err == nil {
-		err = s.flush(true)
+		err = s.flush(allChanged)
 	}
 	s.published.replace(nil)
 	s.closeSegments()

@@ -174,7 +174,7 @@ func recordBytes(rec arrow.Record) (n int64) {
 }
 
 func arrayBytes(a arrow.Array) int64 {
-	n := int64(a.Len()) / 8
+	n := int64(a.Len()) / 8 // the bitmap of nulls; values of variable width also take 4 bytes each for an offset
 	switch a := a.(type) {
 	case *array.String:
 		return n + int64(a.Len())*4 + int64(len(a.ValueBytes()))

@@ -30,7 +30,8 @@ type tailFile struct {
 	}
 }
 
-// write makes the file hold the first batches of its tail, and returns where they end.
+// write makes the file hold batches, which are the first batches of its tail, and returns the offset at which they end. It encodes only
+// those that earlier calls have not, and first writes what a failed call has left in buf.
 func (f *tailFile) write(schema *arrow.Schema, batches []arrow.Record) (end int64, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
