@@ -54,7 +54,8 @@ func New(system ...*Relation) *Catalog {
 		acrossRoutines: &sync.Map{},
 		enums:          Enums{committed: new(sync.Map)},
 	}
-	for id, n := range map[delta.RelationID]string{PublicID: "public", 11: "pg_catalog", 13000: "information_schema"} {
+	const pgCatalogID, informationSchemaID = 11, 13000
+	for id, n := range map[delta.RelationID]string{PublicID: "public", pgCatalogID: "pg_catalog", informationSchemaID: "information_schema"} {
 		s.namespaces[qualifiedName{schema: n}] = (&Namespace{ID: id, Name: n}).withBuiltinPrivileges()
 	}
 	s.namespaces[qualifiedName{schema: "public"}].Comment = "standard public schema"
@@ -104,11 +105,11 @@ func (c *Catalog) ApplyAll(p log.Position, records ...*Record) (changes []Change
 		}
 		if before, after := old.byID.at(r.ID), s.byID.at(r.ID); before != after {
 			changes = append(changes, Change{before, after})
-			for _, id := range partIDs(before, after) {
+			for _, id := range partIDs(before, after) { // A view over shards has internal views (parts), which change with it.
 				changes = append(changes, Change{old.byID.at(id), s.byID.at(id)})
 			}
 		}
-		if r.Type != nil {
+		if r.Type != nil { // A new version of an enum replaces the definitions that use it.
 			for before, after := range s.ReboundSince(old) {
 				c.noteLayout(r, after, p)
 				changes = append(changes, Change{before, after})
@@ -202,7 +203,7 @@ type Snapshot struct {
 	// builtinTriggers is set once a relation has had a trigger that needs no routine.
 	builtinTriggers bool
 
-	acrossRoutines *sync.Map // see DerivedAcrossRoutines
+	acrossRoutines *sync.Map // like cache, but passed on to the next snapshot if that only creates a routine or changes its body
 
 	routines  persistentMap[delta.RelationID, *Routine]
 	overloads persistentMap[qualifiedName, []*Routine]

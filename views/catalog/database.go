@@ -109,6 +109,8 @@ func (r *Relation) key() qualifiedName { return nameIn(r.Database, r.Schema, r.N
 
 func (n *Namespace) key() qualifiedName { return nameIn(n.Database, n.Name, "") }
 
+// nameIn returns the key of a relation, or of a schema if relation is empty. All databases share the system schemas. They also share the
+// definition of the schema public, but each has its own relations in it.
 func nameIn(database delta.RelationID, schema, relation string) qualifiedName {
 	isPublicSchemaItself := relation == "" && schema == "public"
 	if isSharedSchema(schema) || isPublicSchemaItself {

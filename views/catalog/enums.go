@@ -16,7 +16,7 @@ import (
 // definition reads and writes the labels of that snapshot. A dropped enum stays until it is pruned, because a dropped column keeps its type.
 type Enums struct {
 	byOID persistentMap[row.OID, *row.Enum]
-	// committed has each enum's row.Enum.Committed. All snapshots of a Catalog share it, those of transactions too.
+	// committed has, by OID, a pointer to each enum's newest committed version. All snapshots of a Catalog share it, those of transactions too.
 	committed *sync.Map
 	// snapshot resolves the routines and composite types that stored expressions name. It is nil in a definition without such names, so
 	// that the definition does not keep the snapshot alive.
@@ -45,7 +45,7 @@ func (e Enums) bind(t row.Type) row.Type {
 		return t
 	case enum.OID == t.OID:
 		return enum.Type()
-	default:
+	default: // t is the enum's array type.
 		return enum.Type().Array()
 	}
 }
@@ -63,7 +63,7 @@ func (e *Enums) define(t *UserType, version uint64) *row.Enum {
 // older definition may share them.
 func (e Enums) BindRelation(r *Relation) {
 	r.Enums = e
-	if !r.mentions(`"`+routineQualifier) && !r.mentions(`"1`) {
+	if !r.mentions(`"`+routineQualifier) && !r.mentions(userTypeStart) {
 		r.Enums.snapshot = nil
 	}
 	if slices.ContainsFunc(r.Columns, func(c Column) bool { return c.Type != e.Bind(c.Type) }) {

@@ -75,7 +75,7 @@ func (e *Events) IndexIDs() []delta.RelationID {
 	return []delta.RelationID{e.Heads, e.IDs, e.Terms, e.Arrivals}
 }
 
-// eventTables caches the results of AsTable by relation id.
+// eventTables caches the results of AsTable by relation id, modulo its size. A collision only replaces an entry.
 var eventTables [1021]atomic.Pointer[Relation]
 
 // AsTable returns a keyed stream as the heap stores it: as a table with the same id, whose primary key is the key and the revision.

@@ -58,7 +58,8 @@ func (s *Snapshot) InitialACL(role uint32, schema string, c Class) ACL {
 			acl = c.Default(role)
 		}
 		for _, g := range d.ACL {
-			acl = acl.Give(g.To, g.By, g.Rights&^g.Options, false).Give(g.To, g.By, g.Options, true)
+			acl = acl.Give(g.To, g.By, g.Rights&^g.Options, false) // without the grant option
+			acl = acl.Give(g.To, g.By, g.Options, true)            // with it
 		}
 	}
 	return acl

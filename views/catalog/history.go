@@ -40,6 +40,7 @@ func newHistory() history {
 	}
 }
 
+// noteWidths keeps widths up to date for a relation whose definition changes from before to after. Either may be nil.
 func (h *history) noteWidths(s *Snapshot, before, after *Relation) {
 	switch {
 	case after == nil || after.Canonical:
@@ -162,7 +163,7 @@ func (c *Catalog) Created(r *Relation) log.Position {
 
 // Reshaped returns the last Position at which a relation's name, key or columns changed. Its stored rows have had one form since then.
 func (c *Catalog) Reshaped(r *Relation) log.Position {
-	last := c.Redefined([]*Relation{r}, nil, nil)
+	last := c.Redefined([]*Relation{r}, nil, nil) // as for a query of r alone, without a search path or result types
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if taken := c.mu.history.taken[r.key()]; last.Less(taken) {

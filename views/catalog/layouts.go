@@ -41,7 +41,7 @@ func (c *Catalog) noteLayout(r *Record, rel *Relation, at log.Position) {
 	list := c.mu.layouts[rel.Topic]
 	continues := len(list) > 0 && list[len(list)-1].ID == rel.ID
 	if !continues || r.Type != nil || !rel.ReadsAlike(list[len(list)-1].Relation) {
-		c.mu.layouts[rel.Topic] = append(list, Layout{rel, at, !continues && rel.Replaces == 0})
+		c.mu.layouts[rel.Topic] = append(list, Layout{Relation: rel, From: at, declares: !continues && rel.Replaces == 0})
 	}
 }
 

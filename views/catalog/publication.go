@@ -83,9 +83,24 @@ func (p *Publication) NamesColumns() bool {
 	return slices.ContainsFunc(RecordOptions, func(name string) bool { return p.Options[name] != "" })
 }
 
-var publicationDefaults = map[string]string{"format": "json", "publish": "insert, update, delete, truncate", "copy_data": "true", "enabled": "true",
-	"tombstones": "true", "partitions": "1", "batch_size": "1", "max_attempts": "15", "backoff": "1 second", "timeout": "15 seconds",
-	"types": "json", "schemas": "false", "decimals": "precise", "commit_every": "1 minute", "on_unsupported": "error", "on_fault": FailOnFault}
+var publicationDefaults = map[string]string{
+	"format":         "json",
+	"publish":        "insert, update, delete, truncate",
+	"copy_data":      "true",
+	"enabled":        "true",
+	"tombstones":     "true",
+	"partitions":     "1",
+	"batch_size":     "1",
+	"max_attempts":   "15",
+	"backoff":        "1 second",
+	"timeout":        "15 seconds",
+	"types":          "json",
+	"schemas":        "false",
+	"decimals":       "precise",
+	"commit_every":   "1 minute",
+	"on_unsupported": "error",
+	"on_fault":       FailOnFault,
+}
 
 // Option is the value of an option, or its default.
 func (p *Publication) Option(name string) string {
@@ -138,9 +153,9 @@ func (s *Snapshot) StaleEndpoint(property string) bool {
 		return false
 	}
 	if p := s.publications[id]; p != nil {
-		return p.Endpoint != property && version <= s.versions.at(id)
+		return p.Endpoint != property && version <= s.versions.at(id) // A later version may belong to an open transaction.
 	}
-	return id < s.nextID
+	return id < s.nextID // An id that is not assigned yet may belong to an open transaction.
 }
 
 // Member is one relation of one publication. A new topic or format creates a new member, which starts from the beginning unless it takes

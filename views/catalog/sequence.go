@@ -92,6 +92,9 @@ func (c *Column) Uses() (ids []delta.RelationID) {
 // userTypePattern matches a user-defined type in a stored expression, which names it by its OID.
 var userTypePattern = regexp.MustCompile(`"(1[0-9]{9})"`)
 
+// userTypeStart is how every match of userTypePattern begins. Looking for it is a quick test that may also match other text.
+const userTypeStart = `"1`
+
 // Readable returns a stored expression with names in place of ids. relation and userType look up the names.
 func Readable(text string, relation, userType func(id delta.RelationID) (string, bool)) string {
 	replace := func(in *regexp.Regexp, name func(delta.RelationID) (string, bool), format func(string) string) {
@@ -106,7 +109,7 @@ func Readable(text string, relation, userType func(id delta.RelationID) (string,
 	if strings.Contains(text, "::regclass") {
 		replace(regclassPattern, relation, func(n string) string { return "'" + strings.ReplaceAll(n, "'", "''") + "'::regclass" })
 	}
-	if strings.Contains(text, `"1`) {
+	if strings.Contains(text, userTypeStart) {
 		replace(userTypePattern, userType, func(n string) string { return n })
 	}
 	return text

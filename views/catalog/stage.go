@@ -8,8 +8,9 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 )
 
-// Stage describes a materialized view that is computed in two stages. The shards maintain its parts, which are internal views. The node
-// that writes the log copies their rows into the tables of partial results, and every node computes the view from its rows of those tables.
+// Stage describes a materialized view over sharded streams that is computed in two stages, like a partial and a final aggregate. First each
+// shard maintains the view's parts, which are internal views over its own partitions. The node that writes the log copies their rows into
+// the tables of partial results. In the second stage every node computes the view from its rows of those tables.
 // See sql/dist/DESIGN.md.
 type Stage struct {
 	Parts []ViewPart `json:"parts"`

@@ -17,11 +17,12 @@ type use struct {
 type useKind uint32
 
 const (
-	inQuery useKind = iota
-	asRejected
-	inForeignKey
-	asOwner
-	inDefault
+	inQuery      useKind = iota // a view's query reads it
+	asRejected                  // a Rejected relation holds its rejected records
+	inForeignKey                // a foreign key refers to it
+	asOwner                     // a column owns it, a sequence
+	inDefault                   // a column's default names it
+	// These two kinds use no relation, so their use.of is 0.
 	usesPolicies
 	usesTime
 )
