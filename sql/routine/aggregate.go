@@ -11,7 +11,7 @@ import (
 type Fold struct {
 	// Initial computes the first state. Step reads a row of the state and the arguments, and Final a row of the state.
 	Initial, Step, Final expr.Evaluator
-	// Strict is that of the transition function. Rows with a NULL are then skipped, and the first value replaces an initial NULL.
+	// Strict says that the transition function is strict. Rows with a NULL are then skipped, and the first value replaces an initial NULL.
 	Strict bool
 }
 

@@ -12,6 +12,10 @@ import (
 	"github.com/miracledb/miracledb/sql/plpgsql"
 )
 
+// This file assigns to variables, and to their elements and fields. A variable is named by its slot, which is its index in frame.vars and in
+// frame.ctx.Params. Values are normally immutable, so changing an element would copy the whole array. To keep loops linear, an array that
+// nothing else refers to (variable.elements) is changed in place.
+
 const arraySubscriptError codes.Code = "2202E"
 
 func (f *frame) assignExpression(t plpgsql.Target, q *plpgsql.SQL) error {
@@ -26,7 +30,8 @@ func (f *frame) assignExpression(t plpgsql.Target, q *plpgsql.SQL) error {
 		}
 	}
 	appendsToTarget := c.appended != nil && c.appendsTo == t.Slot && len(t.Path) == 0
-	// The steps of a call without a session decide which records are rejected, so such a call keeps the cost of a copy.
+	// A call without a session is limited in steps, and that limit decides which records are rejected. Such a call therefore always copies
+	// the array, and counts the steps of the copy.
 	countsSteps := f.stack.MaxSteps != 0
 	if appendsToTarget && !countsSteps && f.growsInPlace(t.Slot) {
 		if done, err := f.appendInPlace(c); done || err != nil {
@@ -46,7 +51,8 @@ func (f *frame) takesInteger(slot int, from row.OID) bool {
 	return v.Check == nil && v.OID != row.Bool && widens(from, v.OID)
 }
 
-// compileAppend compiles the element or array of an expression without effects that appends it to a variable, and returns that variable's slot.
+// compileAppend recognizes a || x, array_append(a, x) and array_cat(a, x) without side effects, where a is an array variable. It returns the
+// compiled x and the slot of a, or nil for any other expression.
 func compileAppend(e expr.Expr) (element expr.Evaluator, slot int) {
 	call, ok := e.(*expr.Call)
 	if !ok || call.Func.Routine != nil || len(call.Args) != 2 {
@@ -76,7 +82,8 @@ func (f *frame) growsInPlace(slot int) bool {
 	return row.IsArray(v.OID) && v.Check == nil && !nested(f.ctx.Params[slot])
 }
 
-// appendInPlace is a := a || x without a copy of the array. It leaves to the operator what depends on the dimensions.
+// appendInPlace runs a := a || x without a copy of the array. done is false if x is an array and the result depends on the dimensions of
+// both, which the caller leaves to the operator ||.
 func (f *frame) appendInPlace(c *compiled) (done bool, _ error) {
 	value, err := c.appended(&f.ctx, nil)
 	if err != nil {
@@ -131,11 +138,12 @@ func (f *frame) assignRow(targets []plpgsql.Target, r row.Row, t row.Type) (err 
 	return err
 }
 
+// nested reports whether an array has several dimensions.
 func nested(array row.Value) bool {
 	return len(array.List()) > 0 && array.List()[0].Kind() == row.KindList
 }
 
-// index computes a subscript of an array of n elements, counted from 0.
+// index evaluates a subscript of an array of n elements, and returns it as an index that counts from 0.
 func (f *frame) index(q *plpgsql.SQL, n int) (int, error) {
 	i, err := f.evaluateAs(q, row.Int4)
 	if err != nil {
@@ -227,7 +235,7 @@ func (a assignment) into(whole row.Value, t row.Type, path []plpgsql.Step) (row.
 	return row.NewList(list), err
 }
 
-// intoJSON is into for jsonb.
+// intoJSON returns a copy of the jsonb value whole, with the assigned value at a path of subscripts.
 func (a assignment) intoJSON(whole row.Value, path []plpgsql.Step) (row.Value, error) {
 	if a.stack.MaxSteps > 0 { // Earlier releases rejected the records that came here, and a replay must reject them too.
 		return row.Null, errs.SQL(codes.FeatureNotSupported, "assignment to a subscript of jsonb is not supported").WithHint("Use jsonb_set.")

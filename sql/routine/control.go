@@ -10,7 +10,7 @@ import (
 	"github.com/miracledb/miracledb/sql/plpgsql"
 )
 
-// outcome is how a statement has ended.
+// outcome is how a statement has ended: normally, or by an EXIT, CONTINUE or RETURN that the enclosing statements must pass on.
 type outcome uint8
 
 const (
@@ -23,12 +23,15 @@ const (
 // checkEvery is after how many steps a call looks whether it has been canceled.
 const checkEvery = 256
 
+// step counts one statement or one iteration of a loop. At intervals it fails if the call was canceled or has used up Stack.MaxSteps.
 func (f *frame) step() error {
 	s := f.stack
-	if s.steps, s.operand = s.steps+1, 0; s.steps < s.nextCheck {
+	s.steps++
+	s.operand = 0
+	if s.steps < s.nextCheck {
 		return nil
 	}
-	err := s.Spend(0)
+	err := s.Spend(0) // The step is counted already, so this only checks the limit.
 	if err == nil && f.ctx.Check != nil {
 		err = f.ctx.Check()
 	}
@@ -138,11 +141,11 @@ func (f *frame) block(b *plpgsql.Block) (how outcome, err error) {
 type looping struct {
 	*frame
 	*plpgsql.Loop
-	how outcome
-	ran bool
+	how outcome // what the loop passes on: a RETURN, or an EXIT or CONTINUE of an outer label
+	ran bool    // the body has run at least once
 }
 
-// round runs the body once, unless err is set. It returns ErrEnough when the body leaves the loop.
+// round runs the body once, and returns ErrEnough if the body leaves the loop. err is that of assigning the loop variable, and ends the loop.
 func (l *looping) round(err error) error {
 	if err != nil {
 		return err
@@ -219,7 +222,7 @@ func (l *looping) overQuery(q *plpgsql.Query) error {
 	if err != nil {
 		return err
 	}
-	_, err = l.run(c, slices.Clone(args), true, func(r row.Row) error { return l.round(l.assignRow(l.Into, r, c.record)) })
+	_, err = l.run(c, slices.Clone(args), isInterleaved, func(r row.Row) error { return l.round(l.assignRow(l.Into, r, c.record)) })
 	if err == nil && !l.ran {
 		err = l.assignRow(l.Into, nil, c.record)
 	}

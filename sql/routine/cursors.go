@@ -11,7 +11,8 @@ import (
 	"github.com/miracledb/miracledb/sql/plpgsql"
 )
 
-// performInSession runs the statements about cursors and transactions.
+// performInSession runs OPEN, FETCH, MOVE, CLOSE, COMMIT and ROLLBACK, which fail on a host that is not a session. The session owns the
+// cursors, and a cursor variable holds only the name of its cursor.
 func (f *frame) performInSession(action any) error {
 	s, ok := f.host.(Session)
 	if !ok {
@@ -23,14 +24,10 @@ func (f *frame) performInSession(action any) error {
 	case *plpgsql.Fetch:
 		return f.fetch(s, x)
 	case *plpgsql.Close:
-		name, err := f.cursorName(x.Cursor)
-		if err == nil {
-			_, err = s.Run(s.Control(&plan.CloseCursor{Name: name}), nil, false, nil)
-		}
-		return err
+		return f.closeCursor(s, x.Cursor)
 	case *plpgsql.EndTransaction:
 		endTransactionErr := s.EndTransaction(x.Commit, x.Chain)
-		refreshErr := f.refresh()
+		refreshErr := f.refresh() // A new transaction has begun even after a failed COMMIT, with its own settings and now().
 		return cmp.Or(endTransactionErr, refreshErr)
 	}
 	return errs.New(errs.Internal, "a statement of kind %T", action)
@@ -43,6 +40,8 @@ func (f *frame) cursorName(slot int) (string, error) {
 	return "", errs.SQL(codes.NullValueNotAllowed, "cursor variable %q is null", f.program.Vars[slot].Name)
 }
 
+// open runs OPEN. It first assigns the arguments of a cursor that was declared with parameters. If the cursor variable is NULL, the session
+// chooses a name, which the variable receives.
 func (f *frame) open(s Session, x *plpgsql.Open) error {
 	v := f.program.Vars[x.Cursor]
 	if f.vars[x.Cursor].OID != row.RefCursor {
@@ -80,13 +79,18 @@ func (f *frame) fetch(s Session, x *plpgsql.Fetch) (err error) {
 		if err != nil {
 			return err
 		}
-		if how.Count = n.Int(); how.Count < 0 && how.Direction <= plan.Backward {
-			how.Direction, how.Count = plan.Forward+plan.Backward-how.Direction, -how.Count
+		how.Count = n.Int()
+		// plan.Fetch takes no negative count for these directions: FORWARD -2 is BACKWARD 2.
+		switch {
+		case how.Count < 0 && how.Direction == plan.Forward:
+			how.Direction, how.Count = plan.Backward, -how.Count
+		case how.Count < 0 && how.Direction == plan.Backward:
+			how.Direction, how.Count = plan.Forward, -how.Count
 		}
 	}
 	var fetched row.Row
 	st := s.Control(&how)
-	f.rowCount, err = s.Run(st, nil, false, func(r row.Row) error {
+	f.rowCount, err = s.Run(st, nil, notInterleaved, func(r row.Row) error {
 		fetched = r
 		return nil
 	})
@@ -97,20 +101,37 @@ func (f *frame) fetch(s Session, x *plpgsql.Fetch) (err error) {
 	return f.assignRow(x.Into, fetched, recordOf(st))
 }
 
+func (f *frame) closeCursor(s Session, slot int) error {
+	name, err := f.cursorName(slot)
+	if err != nil {
+		return err
+	}
+	st := s.Control(&plan.CloseCursor{Name: name})
+	_, err = s.Run(st, nil, notInterleaved, nil) // CLOSE has no arguments and returns no rows.
+	return err
+}
+
+// overCursor runs FOR ... IN cursor: it opens the cursor, runs the body for each row, and closes the cursor. The cursor variable then gets
+// its earlier value back, because OPEN may have stored a generated name in it.
 func (l *looping) overCursor(x *plpgsql.Open) error {
-	name := l.ctx.Params[x.Cursor]
+	earlier := l.ctx.Params[x.Cursor]
 	err := l.performInSession(x)
 	if err == nil {
-		l.host.(Session).Pin(l.ctx.Params[x.Cursor].Str())
+		l.host.(Session).Pin(l.ctx.Params[x.Cursor].Str()) // The cursor must stay open if the body runs COMMIT.
 	}
-	for next := (&plpgsql.Fetch{Cursor: x.Cursor, How: plan.Fetch{Count: 1}, Into: l.Into}); err == nil; err = l.round(err) {
-		if err = l.performInSession(next); err == nil && l.rowCount == 0 {
+	fetchNext := &plpgsql.Fetch{Cursor: x.Cursor, How: plan.Fetch{Direction: plan.Forward, Count: 1}, Into: l.Into}
+	for err == nil {
+		err = l.performInSession(fetchNext)
+		if err == nil && l.rowCount == 0 {
 			err = ErrEnough
 		}
+		if err == nil {
+			err = l.round(nil)
+		}
 	}
-	if err == ErrEnough {
+	if err == ErrEnough { // The rows have ended, or the body has left the loop.
 		err = l.performInSession(&plpgsql.Close{Cursor: x.Cursor})
 	}
-	l.ctx.Params[x.Cursor] = name
+	l.ctx.Params[x.Cursor] = earlier
 	return err
 }

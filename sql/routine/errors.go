@@ -73,7 +73,8 @@ func ForClient(err error) error {
 	return err
 }
 
-// locate adds the innermost running statement to the context of an error.
+// locate adds the running statement to the context of an error. The error passes through the enclosing statements too, so f.located keeps
+// them from adding a line each.
 func (f *frame) locate(err error) error {
 	if sqlError(err) != f.located {
 		err = withContext(err, f.place())
@@ -123,6 +124,7 @@ func (f *frame) try(b *plpgsql.Block) (how outcome, err error) {
 		if err := f.refresh(); err != nil {
 			return completed, err
 		}
+		// These two variables are SQLSTATE and SQLERRM.
 		f.ctx.Params[b.State], f.ctx.Params[b.State+1] = row.NewText(string(e.State)), row.NewText(e.Message)
 		outer := f.caught
 		f.caught = e

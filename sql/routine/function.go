@@ -79,6 +79,7 @@ func (fn *Function) Fire(ctx *expr.Ctx, event *Firing) (row.Value, error) {
 	return f.result, err
 }
 
+// host returns the caller's host: the sealed host or the session in which ctx is evaluated, or else a new sealed host.
 func (fn *Function) host(ctx *expr.Ctx) Host {
 	if h, ok := ctx.Sealed.(Host); ok {
 		return h
@@ -143,6 +144,7 @@ func (f *frame) call(caller *expr.Ctx, args []row.Value) (err error) {
 		return err
 	}
 	f.stack.frames = append(f.stack.frames, f)
+	// The value that the calling statement has computed stays in memory during this call, so it counts towards the limit.
 	defer f.leave(f.stack.operand)
 	if err := f.hold(f.stack.operand); err != nil {
 		return err
@@ -158,6 +160,7 @@ func (f *frame) call(caller *expr.Ctx, args []row.Value) (err error) {
 	}
 	how, err := f.execute(&f.program.Body)
 	switch {
+	// This is the outermost call without a session, and only the text of its error will be kept.
 	case err != nil && f.stack.MaxSteps > 0 && f.stack.Depth() == 1:
 		return withPlaceAsCause(err)
 	case err != nil, f.def.Set:
@@ -176,7 +179,8 @@ func (f *frame) call(caller *expr.Ctx, args []row.Value) (err error) {
 	return nil
 }
 
-// leave ends a call. operand is that of the calling statement, which gets the result as another.
+// leave ends a call, and releases its memory. operand is the value that Stack.operand had before the call. It is restored for the calling
+// statement, and raised to the size of the result.
 func (f *frame) leave(operand int64) {
 	last := len(f.stack.frames) - 1
 	f.stack.operand = 0
@@ -196,7 +200,8 @@ func (f *frame) hold(bytes int64) error {
 	return f.stack.Hold(bytes)
 }
 
-// refresh follows whatever may have changed a setting or a definition.
+// refresh updates the frame's context and plans from the host. It must be called after anything that may have changed a setting or a
+// definition.
 func (f *frame) refresh() (err error) {
 	if scope := f.host.Refresh(&f.ctx); scope != f.scope {
 		key := instanceKey{routine: f.def, collation: f.fn.Collation}
@@ -209,6 +214,8 @@ func (f *frame) refresh() (err error) {
 	return err
 }
 
+// bindArguments creates the variables of a call. Their slots are in this order: the parameters, FOUND, the variables of a trigger function
+// (plpgsql.TriggerVars) or the $0 of a function with a polymorphic result, and then the declared variables.
 func (f *frame) bindArguments(args []row.Value) error {
 	n := len(f.program.Vars)
 	f.ctx.Params, f.vars = slices.Grow(f.ctx.Params, n)[:n], slices.Grow(f.vars, n)[:n]

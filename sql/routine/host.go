@@ -24,10 +24,11 @@ import (
 // TypeName is a type as a body spells it.
 type TypeName = pg.TypeName
 
-// Host is where a routine runs.
+// Host runs the SQL of a routine, which the interpreter cannot do itself. It is a client's session, or the sealed host, which has no tables,
+// clock or settings and so computes the same result on every replica.
 type Host interface {
 	// Enter begins a call. It returns the host of the body, which the caller must Leave, and the routine's current definition.
-	// sealed is Function.Seals.
+	// sealed says that the body runs on the sealed host even if the caller is a session.
 	Enter(r *catalog.Routine, sealed bool) (Host, *catalog.Routine, error)
 	Leave()
 	Stack() *Stack
@@ -35,12 +36,19 @@ type Host interface {
 	Refresh(ctx *expr.Ctx) *Scope
 	Type(name *TypeName) (Type, error)
 	Prepare(st *parse.Statement, vars *Variables) (Statement, error)
-	// Run runs a statement and counts its rows. each may return ErrEnough. interleaved says that each runs further statements.
+	// Run runs a statement, passes its rows to each, and counts them. each may return ErrEnough to stop early. interleaved says that
+	// each runs further statements between the rows, as the body of a FOR loop does.
 	Run(st Statement, args []row.Value, interleaved bool, each func(row.Row) error) (count int64, err error)
 	// Try runs body, and undoes its effects if it fails. undone is false after an error that must not be caught.
 	Try(body func() error) (undone bool, err error)
 	Notice(n sql.Notice)
 }
+
+// The values of the argument interleaved of Host.Run.
+const (
+	isInterleaved  = true
+	notInterleaved = false
+)
 
 // Session is a Host with cursors and transactions.
 type Session interface {
@@ -111,11 +119,11 @@ func (s *Scope) instance(key instanceKey) (*instance, error) {
 // MaxDepth bounds the calls and triggers that run inside each other.
 const MaxDepth = 1000
 
-// Stack is what the calls share that run inside each other.
+// Stack is the state that nested calls share: their frames, and the count of their work and memory.
 type Stack struct {
 	// MaxSteps bounds their work, unless it is 0. A step is a statement or a round of a loop, and a large value costs several.
 	MaxSteps int64
-	// MaxBytes bounds their variables and results, which Account has too.
+	// MaxBytes bounds the memory of their variables and results. That memory is also charged to Account.
 	MaxBytes limit.Bytes
 	Account  limit.Account
 
@@ -133,7 +141,7 @@ func (s *Stack) Depth() int { return len(s.frames) }
 // StatementTime is that of the outermost running call.
 func (s *Stack) StatementTime() time.Time { return s.frames[0].ctx.StatementTime }
 
-// Spend counts steps. Once it has failed it always does, so no handler can go on.
+// Spend counts steps, and fails beyond MaxSteps. Once it has failed it always fails, so no exception handler can continue the call.
 func (s *Stack) Spend(steps int64) error {
 	if s.steps += steps; s.MaxSteps == 0 || s.steps <= s.MaxSteps {
 		return nil
@@ -150,7 +158,7 @@ func (s *Stack) Computed(bytes int64) error {
 	return s.Spend(bytes / stepBytes)
 }
 
-// Hold counts more memory, or less. It counts also when it fails.
+// Hold adds bytes, which may be negative, to the memory in use. It fails if that grows beyond a limit, and the bytes are added even then.
 func (s *Stack) Hold(bytes int64) error {
 	s.bytes += bytes
 	if short := s.Account.SetWork(limit.Bytes(s.bytes)); bytes <= 0 || !short && s.bytes <= int64(s.MaxBytes) {

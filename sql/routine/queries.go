@@ -53,6 +53,7 @@ func (f *frame) compile(q *plpgsql.SQL) (*compiled, error) {
 	return c, err
 }
 
+// fits reports whether the variables that a statement uses still have the types for which it was planned.
 func (f *frame) fits(vars *Variables) bool {
 	for _, slot := range vars.used {
 		if vars.types[slot] != f.vars[slot].Type.Type {
@@ -117,14 +118,16 @@ func recordOf(st Statement) row.Type {
 	return row.RecordOf(fields)
 }
 
-// share notes that something else may refer to the arrays that a statement reads.
+// share notes that a statement may keep a reference to the arrays that it reads. The next assignment to an element then copies the array
+// instead of changing it in place.
 func (f *frame) share(c *compiled) {
 	for _, slot := range c.vars.used {
 		f.vars[slot].elements = nil
 	}
 }
 
-// arguments returns the parameters of a statement. They are the variables themselves if the statement has ended before the next assignment.
+// arguments returns the parameters of a statement: the values of all variables, followed by the transition tables. A query or a write ends
+// before the next assignment, so it gets the frame's own slice. Any other statement, such as DECLARE, gets a copy.
 func (f *frame) arguments(c *compiled) []row.Value {
 	f.share(c)
 	switch c.Plan().(type) {
@@ -173,7 +176,7 @@ func (f *frame) queryValue(c *compiled) (v row.Value, err error) {
 		return v, errs.SQL(codes.Syntax, "query returned %d columns", n)
 	}
 	seen := false
-	_, err = f.run(c, f.arguments(c), false, func(r row.Row) error {
+	_, err = f.run(c, f.arguments(c), notInterleaved, func(r row.Row) error {
 		if seen {
 			return errs.SQL(codes.CardinalityViolation, "query returned more than one row")
 		}
@@ -236,7 +239,7 @@ func (f *frame) run(c *compiled, args []row.Value, interleaved bool, each func(r
 }
 
 // bindQuery returns the plan and the parameters of a query. Of a dynamic text with several statements, it runs all but the last.
-// The plan is nil for an empty text.
+// The plan is nil for an empty text. prefix is put before a dynamic text, to make it the DECLARE of a cursor.
 func (f *frame) bindQuery(q *plpgsql.Query, prefix string) (c *compiled, args []row.Value, err error) {
 	if !q.Dynamic {
 		if c, err = f.compile(q.SQL); err != nil {
@@ -259,7 +262,7 @@ func (f *frame) bindQuery(q *plpgsql.Query, prefix string) (c *compiled, args []
 	}
 	for i := 0; i < len(list) && err == nil; i++ {
 		if c, err = f.prepare(list[i], &Variables{types: types}); err == nil && i < len(list)-1 {
-			_, err = f.run(c, args, false, func(row.Row) error { return nil })
+			_, err = f.run(c, args, notInterleaved, func(row.Row) error { return nil })
 		}
 	}
 	return c, args, err
@@ -274,7 +277,7 @@ func (f *frame) bindRows(q *plpgsql.Query) (*compiled, []row.Value, error) {
 	return c, args, err
 }
 
-// executeSQL is a SQL statement, PERFORM or EXECUTE.
+// executeSQL runs a SQL statement, PERFORM or EXECUTE, and assigns the first row to the targets of INTO, if there are any.
 func (f *frame) executeSQL(x *plpgsql.Execute) error {
 	c, args, err := f.bindQuery(&x.Query, "")
 	if err != nil || c == nil {
@@ -293,8 +296,8 @@ func (f *frame) executeSQL(x *plpgsql.Execute) error {
 		return errs.SQL(codes.Syntax, "query has no destination for result data").WithHint("If you want to discard the results of a SELECT, use PERFORM instead.")
 	}
 	var first row.Row
-	single := x.Strict || modifies && !x.Dynamic
-	f.rowCount, err = f.run(c, args, false, func(r row.Row) error {
+	single := x.Strict || modifies && !x.Dynamic // A second row is an error.
+	f.rowCount, err = f.run(c, args, notInterleaved, func(r row.Row) error {
 		switch {
 		case into == nil:
 		case first == nil:
@@ -334,7 +337,7 @@ func (f *frame) callProcedure(c *compiled, args []row.Value, call *plan.Call) er
 		}
 		slots[i] = p.N - 1
 	}
-	_, err := f.run(c, args, false, func(r row.Row) (err error) {
+	_, err := f.run(c, args, notInterleaved, func(r row.Row) (err error) {
 		for i := 0; i < len(slots) && err == nil; i++ {
 			err = f.set(slots[i], r[i], call.Columns[i].Type)
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// returnStatement runs RETURN, RETURN NEXT and RETURN QUERY. The last two add rows to the result, and the function continues after them.
 func (f *frame) returnStatement(x *plpgsql.Return) (how outcome, err error) {
 	if !f.def.Set {
 		how = returned
@@ -95,7 +96,7 @@ func (f *frame) returnQuery(q *plpgsql.Query) error {
 			return err
 		}
 	}
-	f.rowCount, err = f.run(c, args, false, func(r row.Row) error { return f.yieldRow(c, r, asRecord) })
+	f.rowCount, err = f.run(c, args, notInterleaved, func(r row.Row) error { return f.yieldRow(c, r, asRecord) })
 	f.setFound(f.rowCount > 0)
 	return err
 }
@@ -154,7 +155,7 @@ func (f *frame) finalQuery(q *plpgsql.SQL) error {
 		}
 		return f.yieldRow(c, row.Row{v}, asRecord)
 	}
-	_, err = f.run(c, f.arguments(c), false, func(r row.Row) error {
+	_, err = f.run(c, f.arguments(c), notInterleaved, func(r row.Row) error {
 		if err := f.yieldRow(c, r, asRecord); err != nil || f.def.Set {
 			return err
 		}

@@ -31,7 +31,7 @@ type Variables struct {
 	// Collation is that of the variables of text types. Resolved says that the statement calls routines only by their stored names.
 	Collation string
 	Resolved  bool
-	// Into is plpgsql.SQL.Into.
+	// Into says that the statement has INTO, which takes its first row and at most asks whether there is a second.
 	Into bool
 	// Owner is the role that owns the routine.
 	Owner uint32
@@ -41,7 +41,8 @@ type Variables struct {
 	types    []row.Type
 	// tables has the slots of the transition tables.
 	tables map[string]int
-	used   []int
+	// used has the slots of the variables that the statement names.
+	used []int
 }
 
 // Variables returns what a statement of the body sees of the parameters.
@@ -248,6 +249,8 @@ func (f *frame) convert(v row.Value, from, to row.Type) (_ row.Value, err error)
 // maxReturnedTypes bounds Stack.returned.
 const maxReturnedTypes = 4096
 
+// withOwnFields returns a record that carries the fields of its type t, for a place that is only declared as record. The value does not keep
+// t alive, so the Stack does.
 func (f *frame) withOwnFields(t row.Type, v row.Value) row.Value {
 	if s := f.stack; s.returned == nil || len(s.returned) > maxReturnedTypes {
 		s.returned = map[row.Type]bool{}
