@@ -50,7 +50,7 @@ type advisoryHold struct {
 // take acquires a lock, or counts it once more if it is held. It fails with 40P01, 55P03, or the error that has ended the statement.
 func (l *advisoryLocks) take(ctx context.Context, s *Session, h advisoryHold, timeout time.Duration) error {
 	if l.holder == nil {
-		l.holder, l.held = s.db.o.Sequencer.Begin(txn.ReadCommitted).WithOwner(s.party), map[advisoryHold]int{}
+		l.holder, l.held = s.db.o.Sequencer.Begin(txn.ReadCommitted).WithOwner(s.lockOwner), map[advisoryHold]int{}
 	}
 	if l.held[h] == 0 {
 		if err := l.holder.LockKey(ctx, h.key.resource(), h.mode, timeout); err != nil {
@@ -58,6 +58,7 @@ func (l *advisoryLocks) take(ctx context.Context, s *Session, h advisoryHold, ti
 		}
 	}
 	l.held[h]++
+	// notifyState has an entry for each open savepoint of the transaction, so its length serves as their count.
 	if l == &s.txAdvisory && len(s.notifyState.savepoints) > 0 {
 		l.inSavepoints = append(l.inSavepoints, savepointHold{h, len(s.notifyState.savepoints)})
 	}
@@ -95,7 +96,7 @@ func (l *advisoryLocks) restore(ctx context.Context, s *Session, earlier map[adv
 	}
 	for h, count := range earlier {
 		for range count - l.held[h] {
-			_ = l.take(ctx, s, h, -1)
+			_ = l.take(ctx, s, h, noWait)
 		}
 	}
 }
@@ -142,7 +143,7 @@ func (s *Session) callAdvisory(function string, args []row.Value) (row.Value, er
 	case s.db.o.Standby: // the lock would exclude nobody on other nodes
 		return row.Null, s.db.refuseOnStandby(function + "()")
 	case strings.HasPrefix(function, "pg_try_"):
-		err := locks.take(s.statementContext(), s, h, -1)
+		err := locks.take(s.statementContext(), s, h, noWait)
 		if err == txn.ErrLocked {
 			return row.NewBool(false), nil
 		}

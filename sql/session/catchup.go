@@ -37,6 +37,7 @@ func (s *Session) catchUp(ctx context.Context, p plan.Statement) error {
 			changed = append(changed, snap.Referring(changed[i].ID)...)
 		}
 	}
+	// The checks of foreign keys read the referenced tables.
 	for _, rel := range changed {
 		if rel == nil {
 			continue

@@ -43,7 +43,7 @@ func (d *Database) MayFollow(role uint32, rel *catalog.Relation) error {
 	return schemachange.MayFollow(snap, d.roleCache.current().Who(role, database), rel)
 }
 
-// Changes opens changes(): see exec.ChangeSource.
+// Changes opens a call of changes(), and implements exec.ChangeSource. args are the arguments of that call.
 func (s routeAdapter) Changes(ctx context.Context, args row.Row, columns []row.Type) (exec.Iterator, error) {
 	rel, ok := s.db.o.Catalog.Current().ByID(delta.RelationID(args[plan.ChangesRelation].Int()))
 	switch {
@@ -154,12 +154,14 @@ type endlessRows struct {
 func newEndlessRows(s *Session, rows batches) *endlessRows {
 	e := &endlessRows{s: s, rows: rows}
 	e.next, e.stop = iter.Pull2(func(yield func([]row.Row, error) bool) {
-		for e.yield = yield; yield(rows.Next(context.Background())); {
+		e.yield = yield
+		for yield(rows.Next(context.Background())) {
 		}
 	})
 	return e
 }
 
+// Next resumes the query. Where the query would wait for a commit, it calls onWait, which suspends it again with errCaughtUp.
 func (e *endlessRows) Next(context.Context) ([]row.Row, error) {
 	defer func(before func() error) { e.s.onWait, e.s.fetching = before, false }(e.s.onWait)
 	e.s.fetching = true

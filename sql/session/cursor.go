@@ -71,7 +71,7 @@ func (s *frame) declare(ctx context.Context, p *prepared, st *plan.DeclareCursor
 	// The cursor outlives this statement's context: it ends with the transaction.
 	query, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer cancelWith(ctx, cancel)()
-	endless := plan.Follows(st.Query)
+	endless := plan.Follows(st.Query) // The query reads a changes() that waits for further commits.
 	if !endless && !locksRows(st.Query) {
 		s.reads.ReadAt(s.moment)
 	}
@@ -238,7 +238,7 @@ func (f *fetchIterator) Next(ctx context.Context) ([]row.Row, error) {
 
 func (f *fetchIterator) Close() error { return nil }
 
-// start returns the iterator of a FETCH. As in PostgreSQL, a negative count moves the other way, and a count of 0 returns the current row.
+// start returns the iterator of a FETCH. As in PostgreSQL, a negative ABSOLUTE counts from the end, and a count of 0 returns the current row.
 func (c *cursor) start(ctx context.Context, st *plan.Fetch) (*fetchIterator, error) {
 	f := &fetchIterator{c: c, step: 1, left: st.Count}
 	back := false
@@ -334,6 +334,7 @@ func (s *frame) currentOfCursor(ctx context.Context, name string, rel *catalog.R
 	if err != nil {
 		return nil, err
 	}
+	// A leaf is an entry in the FROM of the cursor's query. Its columns are hidden in the cursor's rows, from l.At on.
 	locks := slices.ContainsFunc(c.st.Leaves, func(l *plan.Leaf) bool { return l.Lock != 0 })
 	reads := func(l *plan.Leaf) bool {
 		scansTable := l.Relation != nil && l.Relation.ID == rel.ID
@@ -352,6 +353,7 @@ func (s *frame) currentOfCursor(ctx context.Context, name string, rel *catalog.R
 	l := c.st.Leaves[i]
 	seen := c.current[l.At : l.At+l.Width]
 	key := make([]row.Value, len(rel.Key))
+	// The leaf has either all columns of the table, or only those of the key, in the table's order.
 	for j, column := range rel.Key {
 		if l.Width > len(rel.Key) {
 			key[j] = seen[column]
@@ -359,6 +361,7 @@ func (s *frame) currentOfCursor(ctx context.Context, name string, rel *catalog.R
 			key[j] = seen[slices.Index(slices.Sorted(slices.Values(rel.Key)), column)]
 		}
 	}
+	// The transaction may have changed the row's key, or deleted the row, since the cursor was declared.
 	if key, err = s.tx.Follow(rel, key, c.changes); key == nil {
 		return nil, err
 	}

@@ -152,16 +152,52 @@ func New(o Options) *Database {
 	}
 	writes := write.New(write.Options{Catalog: o.Catalog, Sequencer: o.Sequencer, Tables: o.Tables, MaxTransaction: o.MaxTransaction})
 	d := &Database{o: o, plans: newPlanCache(o.Memory.Limit()), writes: writes, started: o.Clock.Now()}
-	d.stores = route.New(route.Options{Log: o.Log, Catalog: o.Catalog, Tables: o.Tables, Temporary: o.Temporary, Views: o.Views, Versions: o.Versions,
-		Sequencer: o.Sequencer, Circuits: o.Circuits, Engine: o.Engine, Clock: o.Clock, Codec: o.Codec, WaitApplied: o.WaitApplied, Indexed: writes.Indexed,
-		QueryMemory: o.QueryMemory, Spill: o.Spill, Memory: o.Memory, Shards: o.Shards, Standby: o.Standby, ViewQuery: schemachange.ViewQuery,
-		MergedQuery: schemachange.MergedQuery, Frozen: o.Frozen, AwaitStores: d.awaitStores, HistoryStart: o.HistoryStart})
+	d.stores = route.New(route.Options{
+		Log:          o.Log,
+		Catalog:      o.Catalog,
+		Tables:       o.Tables,
+		Temporary:    o.Temporary,
+		Views:        o.Views,
+		Versions:     o.Versions,
+		Sequencer:    o.Sequencer,
+		Circuits:     o.Circuits,
+		Engine:       o.Engine,
+		Clock:        o.Clock,
+		Codec:        o.Codec,
+		WaitApplied:  o.WaitApplied,
+		Indexed:      writes.Indexed,
+		QueryMemory:  o.QueryMemory,
+		Spill:        o.Spill,
+		Memory:       o.Memory,
+		Shards:       o.Shards,
+		Standby:      o.Standby,
+		ViewQuery:    schemachange.ViewQuery,
+		MergedQuery:  schemachange.MergedQuery,
+		Frozen:       o.Frozen,
+		AwaitStores:  d.awaitStores,
+		HistoryStart: o.HistoryStart,
+	})
 	d.statistics.reset(pgcatalog.StatementKey{}, d.started)
 	d.mu.sessions = map[int32]*Session{}
 	d.roleCache.store = access.NewStore(o.Log)
-	d.definitions = schemachange.New(schemachange.Options{Log: o.Log, Catalog: o.Catalog, Temporary: o.Temporary, Versions: o.Versions, Sequencer: o.Sequencer,
-		Clock: o.Clock, Circuits: o.Circuits, Publisher: o.Publisher, Access: d.roleCache.store, Roles: d.roleCache.current, Guard: d.Guard(),
-		Estimate: d.stores.Estimate, LastValue: d.lastValue, MaxTransaction: o.MaxTransaction, StageIndex: o.StageIndex, Room: d.room})
+	d.definitions = schemachange.New(schemachange.Options{
+		Log:            o.Log,
+		Catalog:        o.Catalog,
+		Temporary:      o.Temporary,
+		Versions:       o.Versions,
+		Sequencer:      o.Sequencer,
+		Clock:          o.Clock,
+		Circuits:       o.Circuits,
+		Publisher:      o.Publisher,
+		Access:         d.roleCache.store,
+		Roles:          d.roleCache.current,
+		Guard:          d.Guard(),
+		Estimate:       d.stores.Estimate,
+		LastValue:      d.lastValue,
+		MaxTransaction: o.MaxTransaction,
+		StageIndex:     o.StageIndex,
+		Room:           d.room,
+	})
 	return d
 }
 
@@ -195,7 +231,7 @@ func (d *Database) Activities() []pgcatalog.Activity {
 	for _, s := range sessions {
 		a := s.activity()
 		if a.State == "active" {
-			if wait, waits := d.o.Sequencer.Waiting(s.party); waits {
+			if wait, waits := d.o.Sequencer.Waiting(s.lockOwner); waits {
 				a.WaitType, a.Wait = "Lock", string(wait.Kind)
 			}
 		}

@@ -59,11 +59,12 @@ func (s *Session) deferTrigger(function *routine.Function, e *routine.Firing) er
 	return nil
 }
 
-// fireDeferred runs the deferred triggers that no longer wait, or all of them before a commit.
+// fireDeferred runs the triggers that SET CONSTRAINTS has made immediate, or with all every deferred trigger, before a commit. A trigger
+// may defer further triggers, so it repeats until none is due.
 func (s *Session) fireDeferred(ctx context.Context, all bool) error {
-	if len(s.deferred.events) > 0 && s.statementContext().Done() == nil { // an implicit commit comes after its statement
+	if len(s.deferred.events) > 0 && !s.isStatementRunning() { // an implicit commit comes after its statement
 		_, done := s.beginActivity(ctx, "COMMIT")
-		defer s.party.SetWorking(true)
+		defer s.lockOwner.SetWorking(true) // done marks the session as idle, but the commit continues.
 		defer done()
 	}
 	due := func(d deferredTrigger) bool { return all || !s.writes.Defers(d.event.Trigger) }
@@ -73,7 +74,7 @@ func (s *Session) fireDeferred(ctx context.Context, all bool) error {
 		for _, d := range now {
 			rel := s.snapshot().RelationOfType(d.function.Result.Composite())
 			if rel != nil && !slices.ContainsFunc(rel.Triggers, func(t catalog.TriggerDef) bool { return t.ID == d.event.Trigger.ID }) {
-				continue
+				continue // The transaction has dropped the trigger since.
 			}
 			if _, err := s.fire(s.expression(nil), d.function, d.event); err != nil {
 				return err

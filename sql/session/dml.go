@@ -154,6 +154,7 @@ func (s *frame) insertRows(ctx context.Context, p *prepared, st *plan.Insert, c 
 	if err := s.fireBeforeStatement(w, st); err != nil {
 		return 0, err
 	}
+	// Generated columns and BEFORE triggers change a row while it is written, and row security must check the final row.
 	checksAfterWrite := changesOnWrite(st.Table)
 	inspectsEachRow := conflict != nil || c.returning != nil || len(c.checks)+len(c.policies) > 0
 	canBatch := !inspectsEachRow && len(p.calls.Routines) == 0 && !c.callsRoutines
@@ -168,7 +169,7 @@ func (s *frame) insertRows(ctx context.Context, p *prepared, st *plan.Insert, c 
 			return err
 		}
 		if !checksAfterWrite {
-			if err := s.checkPolicies(ctx, st.Table, c.policies, ectx, r, false); err != nil {
+			if err := s.checkPolicies(ctx, st.Table, c.policies, ectx, r, forNewRow); err != nil {
 				return err
 			}
 		}
@@ -181,7 +182,7 @@ func (s *frame) insertRows(ctx context.Context, p *prepared, st *plan.Insert, c 
 			if updated && w.Fires() {
 				policies = c.conflict.policies
 			}
-			if err := s.checkPolicies(ctx, st.Table, policies, ectx, r, false); err != nil {
+			if err := s.checkPolicies(ctx, st.Table, policies, ectx, r, forNewRow); err != nil {
 				return err
 			}
 		}
@@ -190,6 +191,7 @@ func (s *frame) insertRows(ctx context.Context, p *prepared, st *plan.Insert, c 
 		}
 		n++
 		if conflict != nil && c.returning != nil {
+			// An extra column says whether the row was updated, for xmax in RETURNING.
 			r = append(r[:len(r):len(r)], row.NewBool(updated))
 		}
 		return ret.add(r)
@@ -303,11 +305,11 @@ func (s *frame) update(ctx context.Context, p *prepared, st *plan.Update, args [
 			}
 			next[set.Column] = v
 		}
-		if s.tx.Count() > w.changesAtRow && s.tx.Touched(st.Table.ID, key, w.changesAtRow) { // by a function in SET
+		if s.tx.Count() > w.changesAtRow && s.tx.Touched(st.Table.ID, key, w.changesAtRow) { // A function in SET has changed this row.
 			return nil, write.ErrTriggeredChange
 		}
 		if !changesOnWrite(st.Table) {
-			if err := s.checkPolicies(ctx, st.Table, c.policies, w.ectx, next, false); err != nil {
+			if err := s.checkPolicies(ctx, st.Table, c.policies, w.ectx, next, forNewRow); err != nil {
 				return nil, err
 			}
 		}
@@ -316,7 +318,7 @@ func (s *frame) update(ctx context.Context, p *prepared, st *plan.Update, args [
 			return nil, err
 		}
 		if changesOnWrite(st.Table) {
-			if err := s.checkPolicies(ctx, st.Table, c.policies, w.ectx, next, false); err != nil {
+			if err := s.checkPolicies(ctx, st.Table, c.policies, w.ectx, next, forNewRow); err != nil {
 				return nil, err
 			}
 		}
@@ -360,7 +362,7 @@ func (s *frame) changeRows(ctx context.Context, p *prepared, c *compiledWrite, t
 	if !table.Keyed() {
 		return nil, errs.SQL(codes.FeatureNotSupported, "cannot change rows of append-only relation %q", table.Name)
 	}
-	n := int64(1)
+	n := int64(1) // The fast path, lockByKey, changes exactly one row.
 	key, now, err := s.lockByKey(ctx, p, c, w, args)
 	if now != nil {
 		if err = s.fireBeforeStatement(w, p.plan); err == nil {
@@ -486,6 +488,7 @@ func (s *frame) eachLockedRow(ctx context.Context, p *prepared, w *writer, c *co
 				done[string(key)] = true
 			}
 		}
+		// A trigger or function that this statement has called has changed the row already.
 		if s.routines.writes > nestedWrites && s.tx.Touched(w.Relation.ID, key, before) {
 			return write.ErrTriggeredChange
 		}
@@ -494,7 +497,7 @@ func (s *frame) eachLockedRow(ctx context.Context, p *prepared, w *writer, c *co
 			return err
 		}
 		if now.Row == nil {
-			return s.tx.AwaitSeen(ctx)
+			return s.tx.AwaitSeen(ctx) // The row is skipped, so the commit that is the reason for that must be durable.
 		}
 		if now.Changed && now.Own && s.tx.Touched(w.Relation.ID, now.Key, before) {
 			return nil // Its key has changed to that of a row which this statement has changed already.

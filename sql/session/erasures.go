@@ -16,6 +16,7 @@ import (
 // restore to an earlier time the properties have erasures that the catalog lacks, and those keys are erased again. After a crash right
 // after an erasure's commit, the properties lack that erasure.
 func (d *Database) ReconcileErasures(ctx context.Context) error {
+	// unlisted ends with the erasures that only the catalog has, and missing with those that only the properties have.
 	unlisted, missing := map[log.Erased]bool{}, map[*catalog.Relation][]*catalog.Erasure{}
 	for _, e := range slices.Concat(d.o.Catalog.Erasures(), d.o.Catalog.SkippedErasures()) {
 		for _, entry := range e.Listed() {

@@ -97,6 +97,7 @@ func (s *Session) changeCount() int {
 
 // runCurrent runs a statement with a plan of the catalog as it is now.
 func (s *Session) runCurrent(ctx context.Context, p *prepared, args []row.Value) (_ *result, err error) {
+	// An Unbound plan is DDL that did not fit the catalog. runDefinition plans it again, after waiting for concurrent DDL.
 	if _, unbound := p.plan.(*plan.Unbound); !unbound {
 		if p, err = s.currentPlan(ctx, p); err != nil {
 			return nil, err

@@ -43,6 +43,7 @@ func (s *frame) run(ctx context.Context, p *prepared, args []row.Value) (*result
 			_ = r.Close()
 		}
 	}
+	// The client may learn of the newest rows of a table from this result or error, so its later reads of views must include them.
 	if s.hasTriedWrites && (err != nil || revealsRows(p)) {
 		s.reader.AdvanceReadPosition(s.db.o.Log.End())
 	}

@@ -23,6 +23,9 @@ func (s *Session) statementContext() context.Context {
 	return s.running.ctx
 }
 
+// isStatementRunning reports whether beginActivity has registered a statement, which the client can then cancel.
+func (s *Session) isStatementRunning() bool { return s.statementContext().Done() != nil }
+
 // callBuiltin implements the built-in functions that need the session, by name. ok is false for any other function.
 func (s *Session) callBuiltin(function string, args []row.Value) (v row.Value, ok bool, err error) {
 	switch function {

@@ -40,14 +40,14 @@ type Live struct {
 	path  []string
 	// computed are the types of the query's expressions.
 	computed []row.Type
-	key      []int
+	key      []int // the result's columns that show the relation's key, or nil
 	// eventKey is NULL unless the query selects the events of one key.
 	eventKey row.Value
 	// sorted computes the result's columns and then the keys of order. It is nil without ORDER BY.
 	sorted *Live
 	order  []plan.SortKey
-	owner  string
-	grant  liveGrant
+	owner  string    // identifies the role if the result depends on it, and is "" otherwise
+	grant  liveGrant // lets Check repeat the check of privileges
 }
 
 // liveStep is a condition or a projection.
@@ -96,7 +96,7 @@ func (l *Live) Row(r row.Row) (_ row.Row, ok bool, err error) {
 	return r, true, nil
 }
 
-// Sort returns the parametric.SortText of the result's row that Row makes of a row, or "" if the query has no ORDER BY.
+// Sort returns the sort key, as a text, of the result's row for the relation's row r. It returns "" if the query has no ORDER BY.
 func (l *Live) Sort(r row.Row) (string, error) {
 	if l.sorted == nil {
 		return "", nil
@@ -135,6 +135,8 @@ func (d *Database) LiveWith(ctx context.Context, r StandingRequest) (*Live, erro
 
 func (d *Database) openUnlisted(o sql.Options) (sql.Session, error) { return d.newUnlistedSession(o) }
 
+// live plans a request in a session that open starts and that ends before live returns. It also records the query's meaning: a text that
+// Live.Check compares with that of a new plan, to notice that definitions or policies have changed the query.
 func (d *Database) live(ctx context.Context, r StandingRequest, open func(sql.Options) (sql.Session, error)) (_ *Live, err error) {
 	roles, snap := d.roleCache.current(), d.o.Catalog.Current()
 	opened, err := open(r.sessionOptions())

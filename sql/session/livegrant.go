@@ -25,7 +25,7 @@ type liveGrant struct {
 	request StandingRequest
 	login   uint32 // a new role of the same name is another user
 	role    uint32 // under which the query was planned
-	meaning string
+	meaning string // describes what the plan depends on; the subscription ends if a new plan has another meaning
 
 	// mu has the roles and the catalog under which the query was last planned.
 	mu struct {

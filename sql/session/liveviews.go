@@ -82,13 +82,13 @@ func (s *Session) backfill(ctx context.Context, defined []*catalog.Record) (star
 		}
 		old := findPredecessor(committed, rel)
 		watched, done := s.beginActivity(ctx, s.activity().Query)
-		first, err := []*catalog.Relation{rel}, error(nil)
+		toFill, err := []*catalog.Relation{rel}, error(nil)
 		if rel.Staged() { // each shard computes partial results, which are merged later
-			first = snap.PartsOf(rel)
+			toFill = snap.PartsOf(rel)
 		}
-		for i := 0; i < len(first) && err == nil; i++ {
+		for i := 0; i < len(toFill) && err == nil; i++ {
 			err = s.db.awaitStores(watched, func(ctx context.Context) error {
-				release, err := s.db.o.Circuits.Backfill(ctx, first[i], snap, old.ID)
+				release, err := s.db.o.Circuits.Backfill(ctx, toFill[i], snap, old.ID)
 				started = append(started, release)
 				return err
 			})

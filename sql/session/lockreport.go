@@ -9,23 +9,23 @@ import (
 	"github.com/miracledb/miracledb/sql/txn"
 )
 
-// Locks implements pgcatalog.Monitor.
+// Locks returns the rows of pg_locks. It implements pgcatalog.Monitor.
 func (e *environment) Locks() (list []pgcatalog.Lock) {
 	d := e.s.db
-	var parties []*txn.LockOwner
+	var owners []*txn.LockOwner
 	databases := map[int32]delta.RelationID{}
 	d.mu.Lock()
 	for pid, s := range d.mu.sessions {
-		parties = append(parties, s.party)
+		owners = append(owners, s.lockOwner)
 		databases[pid] = s.database
 	}
 	d.mu.Unlock()
-	for _, l := range d.o.Sequencer.Locks(parties) {
+	for _, l := range d.o.Sequencer.Locks(owners) {
 		out := pgcatalog.Lock{PID: l.PID, Type: string(l.Kind), Mode: l.Mode.String(), Transaction: l.Transaction, WaitStart: l.Since}
 		switch key := l.Resource.Key; {
 		case l.Kind == txn.RelationLock:
 			out.Database, out.Relation = databases[l.PID], l.Resource.ID
-		case l.Kind == txn.AdvisoryLock && len(key) > 8: // see advisoryKey.resource
+		case l.Kind == txn.AdvisoryLock && len(key) > 8: // The key begins with 8 bytes of the number and 1 of its form (advisoryKey.resource).
 			out.Database, out.Key, out.KeyForm = databases[l.PID], int64(binary.BigEndian.Uint64([]byte(key))), int(key[8])
 		}
 		list = append(list, out)
@@ -37,7 +37,7 @@ func (e *environment) Locks() (list []pgcatalog.Lock) {
 func (s *Session) blockingPIDs(pid int64) row.Value {
 	list := []row.Value{}
 	if other := s.backend(pid); other != nil {
-		wait, _ := s.db.o.Sequencer.Waiting(other.party)
+		wait, _ := s.db.o.Sequencer.Waiting(other.lockOwner)
 		for _, blocker := range wait.Blockers {
 			list = append(list, row.NewInt(int64(blocker)))
 		}

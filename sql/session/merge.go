@@ -89,6 +89,7 @@ func (s *frame) mergeOnce(ctx context.Context, p *prepared, w *writer, c *compil
 				n++
 				return err
 			}
+			// The target row is gone: try again with NULL in its columns.
 			width := len(w.Relation.Columns)
 			r = append(make(row.Row, width, len(r)), r[width:]...)
 		}
@@ -152,7 +153,7 @@ func (s *frame) mergeRow(ctx context.Context, w *writer, m *mergeAction, r row.R
 		return write.ErrTriggeredChange
 	}
 	if locked.Row == nil {
-		return cmp.Or(s.tx.AwaitSeen(ctx), errTargetDeleted)
+		return cmp.Or(s.tx.AwaitSeen(ctx), errTargetDeleted) // The deletion must be durable before the statement relies on it.
 	}
 	if locked.Changed {
 		return txn.ErrChanged

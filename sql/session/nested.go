@@ -84,9 +84,10 @@ func (s *Session) prepareNested(text string, params []string) (*prepared, []row.
 		return nil, nil, err
 	}
 	for _, r := range p.calls.Routines {
+		// Only routines that compute from their arguments alone (sealed) are allowed, because even a stable one can call a volatile one.
 		if p.calls.Stable || !bind.ReachOf(p.catalog, r).Sealed() {
 			return nil, nil, readOnlyError("%s()", r.Name)
-		} // even a stable function can call a volatile one
+		}
 	}
 	if len(params) != len(p.params) {
 		return nil, nil, errs.SQL(codes.ProtocolViolation, "the query has %d parameters, not %d", len(p.params), len(params))

@@ -74,7 +74,7 @@ func (d *Database) newUnlistedSession(o sql.Options) (*Session, error) {
 	var secret [4]byte
 	_, _ = rand.Read(secret[:])
 	s.secret, s.pid = binary.BigEndian.Uint32(secret[:]), d.nextPID.Add(1)
-	s.party.PID = s.pid
+	s.lockOwner.PID = s.pid
 	s.remote, s.accessMode, s.closeConnection, s.onWait = o.Remote, o.Mode, o.End, o.Waiting
 	s.statements, s.cursors = map[string]namedStatement{}, map[string]*cursor{}
 	s.running.activity.State, s.running.activity.User = "idle", role.Role.Name
@@ -87,7 +87,7 @@ func (d *Database) newUnlistedSession(o sql.Options) (*Session, error) {
 
 // blankSession returns a session without a user.
 func (d *Database) blankSession(database delta.RelationID) *Session {
-	s := &Session{db: d, party: &txn.LockOwner{}, database: database, settings: settings.New(), started: d.o.Clock.Now()}
+	s := &Session{db: d, lockOwner: &txn.LockOwner{}, database: database, settings: settings.New(), started: d.o.Clock.Now()}
 	s.reader, s.changer = d.stores.Reader(routeAdapter{s}), d.definitions.Changer(ddlAdapter{routeAdapter{s}})
 	return s
 }

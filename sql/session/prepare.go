@@ -40,7 +40,7 @@ type prepared struct {
 	refreshed      int
 	// modifiesInWith says that it has a data-modifying WITH.
 	modifiesInWith bool
-	views          func() []*catalog.Relation // see viewsIn
+	views          func() []*catalog.Relation // lists the materialized views that the statement reads
 	// variables are those of the routine that the statement is part of, or nil. calls are the routines that it calls.
 	variables *routine.Variables
 	calls     bind.Calls
@@ -101,6 +101,7 @@ func (s *Session) Prepare(ctx context.Context, st sql.Statement, types []row.Typ
 		}
 		return s.prepare(ctx, ps, types)
 	})
+	// Another transaction may be about to make this DDL valid, so it is analyzed again when it runs (runDefinition).
 	if err != nil && len(types) == 0 && ps.Shape == nil && ddl.MayFitLater(ps, err) {
 		return &prepared{statement: ps, queryID: ps.QueryID(), plan: &plan.Unbound{}}, nil
 	}

@@ -125,7 +125,7 @@ func (s *Session) runDefinition(ctx context.Context, p *prepared, args []row.Val
 	tx, notices := s.begin(), len(s.notices)
 	tx.SavepointKeepingLocks(statementStart)
 	s.changer.Savepoint(statementStart)
-	outer := s.changer.Planned(nil)
+	outer := s.changer.Planned(nil) // This statement may run inside another, whose catalog is put back afterwards.
 	defer func() {
 		s.changer.Planned(outer)
 		s.changer.Release(statementStart)

@@ -53,6 +53,8 @@ func (s *Session) routineStack() *routine.Stack {
 	return stack
 }
 
+// Enter begins a call, and returns the host of its body with the routine's current definition. It applies SECURITY DEFINER and the routine's
+// SET clauses, which Leave undoes. A sealed routine, which computes from its arguments alone, gets a host without a session.
 func (h *host) Enter(called *catalog.Routine, sealed bool) (routine.Host, *catalog.Routine, error) {
 	s, r := h.s, called
 	if snap := s.snapshot(); r.ID != 0 {
@@ -153,6 +155,8 @@ func (h *host) Control(st plan.Statement) routine.Statement {
 	return &prepared{plan: st, columns: h.s.resultColumns(st)}
 }
 
+// Run runs a statement of a routine, passes its rows to each, and returns how many rows it has returned or changed. interleaved says that
+// each is the body of a loop, which runs further statements.
 func (h *host) Run(st routine.Statement, args []row.Value, interleaved bool, each func(row.Row) error) (n int64, err error) {
 	ctx := h.s.statementContext()
 	r, err := h.start(ctx, st.(*prepared), args)
@@ -178,7 +182,7 @@ func (h *host) Run(st routine.Statement, args []row.Value, interleaved bool, eac
 	if err != nil && err != routine.ErrEnough {
 		return n, h.s.clientError(ctx, err)
 	}
-	if r.tag != "" {
+	if r.tag != "" { // A tag such as "UPDATE 3" ends with the count.
 		n, _ = strconv.ParseInt(r.tag[strings.LastIndexByte(r.tag, ' ')+1:], 10, 64)
 	}
 	return n, nil
@@ -187,7 +191,7 @@ func (h *host) Run(st routine.Statement, args []row.Value, interleaved bool, eac
 // start runs a statement up to its first row.
 func (h *host) start(ctx context.Context, p *prepared, args []row.Value) (r *result, err error) {
 	s := h.s
-	if p.statement == nil {
+	if p.statement == nil { // It is a FETCH or CLOSE from Control.
 		return s.newFrame().execute(ctx, p, nil)
 	}
 	if err := h.fixMoment(ctx); err != nil {
@@ -297,6 +301,8 @@ func (h *host) Open(name string, declare routine.Statement, args []row.Value) (s
 	return name, err
 }
 
+// Pin keeps the cursor of a FOR loop open across COMMIT, by making it WITH HOLD until Leave. It forgets the pinned cursors that have been
+// closed.
 func (h *host) Pin(name string) {
 	if c := h.s.cursors[name]; h.mayCommit {
 		h.pinned = append(slices.DeleteFunc(h.pinned, func(old *cursor) bool { return h.s.cursors[old.st.Name] != old }), c)

@@ -35,9 +35,10 @@ type routines struct {
 	// writingLoops counts the running loops over statements that change rows.
 	writingLoops int
 	// writeTargets are the relations that running statements change, and writes counts the statements of routines that have changed rows.
-	writeTargets         []*catalog.Relation
-	writes               int
-	triggerDepth         int64
+	writeTargets []*catalog.Relation
+	writes       int
+	triggerDepth int64
+	// portals numbers the cursors that routines open without a name. noticeBytes is the size of their notices that are not sent yet.
 	portals, noticeBytes int
 }
 
@@ -86,6 +87,8 @@ func (s *Session) routineScope() *routineScope {
 func (s *Session) runWithRoutines(ctx context.Context, p *prepared, args []row.Value) (r *result, err error) {
 	f := s.newFrame()
 	f.triggers = &triggerRunner{s: s}
+	// Stable functions must read the state in which their statement began. A statement of a routine may inherit that state from the routine,
+	// and any other fixes its own.
 	var own *route.Moment
 	if h := s.routines.caller; h != nil {
 		f.nested, f.moment = h.nested, h.moment

@@ -40,6 +40,12 @@ func (s *Session) compilePolicies(rel *catalog.Relation, list []plan.RowPolicy) 
 	return out, nil
 }
 
+// The values of the argument existing of checkPolicies.
+const (
+	forNewRow      = false
+	forExistingRow = true
+)
+
 // checkPolicies fails with 42501 if a row security policy forbids writing r. If existing is set, it checks only the policies for the existing row
 // that ON CONFLICT has found, and otherwise only those for new rows.
 func (s *frame) checkPolicies(ctx context.Context, rel *catalog.Relation, list []rowPolicy, ectx *expr.Ctx, r row.Row, existing bool) error {

@@ -104,7 +104,7 @@ func (s *Session) callCounter(ctx context.Context, function string, rel *catalog
 			return row.Null, err
 		}
 		if called {
-			s.noteSequenceValue(rel.ID, n, false)
+			s.noteSequenceValue(rel.ID, n, false) // setval affects currval, and does not change which sequence lastval reads.
 		}
 		return row.NewInt(n), nil
 	}

@@ -68,8 +68,8 @@ type Session struct {
 
 	// sessionAdvisory and txAdvisory are the advisory locks of the session and of its transaction.
 	sessionAdvisory, txAdvisory advisoryLocks
-	// party represents the session in lock waits. The transaction and both sets of advisory locks hold their locks for this party.
-	party *txn.LockOwner
+	// lockOwner represents the session in lock waits. The transaction and both sets of advisory locks hold their locks for it.
+	lockOwner *txn.LockOwner
 
 	statements     map[string]namedStatement
 	preparations   int // counts PREPARE and DEALLOCATE
@@ -166,9 +166,12 @@ func (s *Session) parsedSettings() *cachedSettings {
 		if err != nil {
 			loc = time.UTC
 		}
-		s.cachedSettings = cachedSettings{generation: g, readOnly: s.settings.Value("default_transaction_read_only") == "on", Modes: route.Modes{Location: loc,
-			AsOf: s.settings.Value("miracledb.as_of"), Route: s.settings.Value("miracledb.route"),
-			Latest: s.settings.Value("miracledb.read") != "session"}}
+		s.cachedSettings = cachedSettings{generation: g}
+		s.cachedSettings.Location = loc
+		s.cachedSettings.AsOf = s.settings.Value("miracledb.as_of")
+		s.cachedSettings.Route = s.settings.Value("miracledb.route")
+		s.cachedSettings.Latest = s.settings.Value("miracledb.read") != "session"
+		s.cachedSettings.readOnly = s.settings.Value("default_transaction_read_only") == "on"
 		s.cachedSettings.slowThreshold = s.settings.Milliseconds("log_min_duration_statement")
 		s.cachedSettings.statementTimeout = s.settings.Milliseconds("statement_timeout")
 		s.cachedSettings.lockTimeout = s.settings.Milliseconds("lock_timeout")
@@ -228,10 +231,10 @@ func (s *Session) beginActivityWithTimeout(ctx context.Context, query string, ti
 		a.TxStarted = a.QueryStarted
 	}
 	s.running.Unlock()
-	s.party.SetWorking(true)
+	s.lockOwner.SetWorking(true)
 	return ctx, func() {
 		stop()
-		s.party.SetWorking(false)
+		s.lockOwner.SetWorking(false)
 		s.running.Lock()
 		s.running.cancel, s.running.ctx = nil, nil
 		switch a := &s.running.activity; {
@@ -305,7 +308,7 @@ func (s *Session) commit(ctx context.Context) error {
 		s.endTx(false)
 		return nil
 	}
-	s.party.SetWorking(true)
+	s.lockOwner.SetWorking(true)
 	if err := s.runDeferredChecks(ctx); err != nil {
 		s.endTx(false)
 		return err
@@ -318,8 +321,8 @@ func (s *Session) commit(ctx context.Context) error {
 		s.endTx(false)
 		return err
 	}
-	own := s.takeTemporary()
-	if err := s.checkTemporaryRoom(own); err != nil {
+	temporary := s.takeTemporary()
+	if err := s.checkTemporaryRoom(temporary); err != nil {
 		s.endTx(false)
 		return err
 	}
@@ -358,8 +361,8 @@ func (s *Session) commit(ctx context.Context) error {
 		undo()
 	}
 	if err == nil {
-		s.hasTriedWrites = s.hasTriedWrites && pos.IsZero()
-		err = s.keepTemporary(own)
+		s.hasTriedWrites = s.hasTriedWrites && pos.IsZero() // An append raises the read position below, so endTx need not.
+		err = s.keepTemporary(temporary)
 		s.runNotifyCommands()
 	}
 	s.endTx(err == nil)
@@ -370,7 +373,7 @@ func (s *Session) commit(ctx context.Context) error {
 	if len(indexes) > 0 {
 		_ = s.db.o.WaitApplied(ctx, pos) // If the wait fails, the applier fills the indexes itself.
 	}
-	if len(awaited) > 0 && s.statementContext().Done() == nil {
+	if len(awaited) > 0 && !s.isStatementRunning() {
 		var done func()
 		watched, done = s.beginActivity(ctx, s.activity().Query)
 		defer done()
@@ -385,7 +388,7 @@ func (s *Session) commitNeedsActivity(tx *txn.Tx) bool {
 		return true
 	}
 	mayWait := tx.MayWait() || s.changer.Roles() != nil
-	return mayWait && s.statementContext().Done() == nil
+	return mayWait && !s.isStatementRunning()
 }
 
 // runDeferredChecks runs the triggers and constraint checks that have waited for the commit.
@@ -412,7 +415,7 @@ func (s *Session) completeChanges(ctx context.Context) error {
 	if err := s.deleteTruncated(ctx); err != nil {
 		return err
 	}
-	s.party.SetWorking(true) // deleteTruncated may have reset this.
+	s.lockOwner.SetWorking(true) // deleteTruncated may have reset this.
 	if err := s.checkMailboxes(); err != nil {
 		return err
 	}
@@ -434,7 +437,7 @@ func (s *Session) append(ctx context.Context) (log.Position, error) {
 	return s.tx.Commit(ctx, s.txStart)
 }
 
-// endTx forgets the transaction.
+// endTx ends the transaction in the session, and rolls it back unless it has committed. Only cursors WITH HOLD stay open.
 func (s *Session) endTx(committed bool) {
 	if s.tx != nil && !committed {
 		s.tx.Rollback()

@@ -31,8 +31,9 @@ func (s *Session) prepareShaped(ctx context.Context, st *parse.Statement, types 
 	return s.prepare(ctx, list[0], types)
 }
 
-// sameForAllValues reports whether a statement inserts a row, or finds its row by primary key. An UPDATE must assign to columns that
-// take any integer: a constant that does not fit may be an error although no row is found.
+// sameForAllValues reports whether one plan suits all values of a shape's literals: the statement inserts a row, or finds its row by primary
+// key. An UPDATE must also assign only to columns that take any integer, since a constant that does not fit may be an error even if no row
+// is found.
 func sameForAllValues(st plan.Statement, shape *parse.Shape) bool {
 	switch st := st.(type) {
 	case *plan.Insert:

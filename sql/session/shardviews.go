@@ -63,7 +63,7 @@ func (e *environment) addShardStatus(snap *catalog.Snapshot, list []version.Stat
 			if !known || v.Broken != nil {
 				continue
 			}
-			if rel == v.Relation {
+			if rel == v.Relation { // The total of all shards includes this node's own faults.
 				v.Faults = 0
 			}
 			late += all.Late

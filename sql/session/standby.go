@@ -37,7 +37,7 @@ type Replication interface {
 	Replayed() (log.Position, time.Time)
 	// Standbys lists the other members that are reachable.
 	Standbys() []pgcatalog.Standby
-	// Remedy returns the hint for damage on this node, given the hint for a node without other members.
+	// Remedy returns the hint for an error about damaged data on this node. alone is the hint that a node without a cluster would give.
 	Remedy(alone string) string
 }
 

@@ -41,7 +41,7 @@ func (d *Database) Start(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if d.o.Replication != nil && log.Recovering(d.o.Recovered) == nil {
+	if d.o.Replication != nil && log.Recovering(d.o.Recovered) == nil { // a promoted follower
 		return d.o.WaitApplied(ctx, ticket.Position)
 	}
 	timeoutCtx := ctx

@@ -166,7 +166,7 @@ func (s *Session) logSlow(took time.Duration, id int64, query string, err error)
 
 // affected is the number of rows that a finished statement has returned or changed.
 func (r *result) affected() int64 {
-	if last := len(r.tag) - 1; last < 0 || r.tag[last] > '9' {
+	if last := len(r.tag) - 1; last < 0 || r.tag[last] > '9' { // The tag does not end with a count.
 		return r.count
 	}
 	n, _ := strconv.ParseInt(r.tag[strings.LastIndexByte(r.tag, ' ')+1:], 10, 64)

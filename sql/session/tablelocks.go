@@ -12,18 +12,21 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// noWait is the timeout with which a request for a lock fails at once, with txn.ErrLocked, instead of waiting.
+const noWait time.Duration = -1
+
 // lockTables is LOCK TABLE.
 func (s *Session) lockTables(ctx context.Context, st *plan.Lock) error {
 	if !s.inBlock() {
 		return errs.SQL(codes.NoActiveSQLTransaction, "LOCK TABLE can only be used in transaction blocks")
 	}
-	mode := txn.AccessShare + txn.Mode(st.Mode)
+	mode := txn.AccessShare + txn.Mode(st.Mode) // Both list PostgreSQL's modes in the same order, and st.Mode counts from ACCESS SHARE.
 	if err := s.db.refuseOnStandby("LOCK TABLE"); err != nil && mode > txn.RowExclusive {
 		return err
 	}
 	timeout := s.lockTimeout()
 	if st.NoWait {
-		timeout = -1
+		timeout = noWait
 	}
 	return s.lockAll(ctx, st.Tables, mode, timeout, map[*catalog.Relation]bool{})
 }
@@ -80,7 +83,7 @@ func (s *Session) lockRelation(ctx context.Context, rel *catalog.Relation, mode 
 	if !s.db.o.Sequencer.MayHaveStrongLock(rel.ID) {
 		return nil
 	}
-	tx := s.db.o.Sequencer.Begin(txn.ReadCommitted).WithOwner(s.party)
+	tx := s.db.o.Sequencer.Begin(txn.ReadCommitted).WithOwner(s.lockOwner)
 	defer tx.Rollback()
 	return tx.LockTable(ctx, rel.ID, mode, s.lockTimeout())
 }

@@ -95,7 +95,7 @@ func (s *Session) takeTemporary() temporaryPart {
 // keepTemporary applies the temporary part of a transaction once the transaction has committed.
 func (s *Session) keepTemporary(p temporaryPart) error {
 	t, store := &s.temporaries, s.db.o.Temporary
-	t.base = nil
+	t.base = nil            // overlay must apply the records again.
 	if len(p.changed) > 0 { // first, because the rows from before may not fit a new unique index
 		if err := store.Write(p.changed); err != nil {
 			return err

@@ -59,7 +59,7 @@ func (s *Session) hasUncommittedWrites() bool { return s.tx != nil && s.tx.Dirty
 func (s *Session) begin() *txn.Tx {
 	if s.tx == nil {
 		s.level = s.parsedSettings().isolation
-		s.tx = s.db.o.Sequencer.Begin(isolation(s.level)).WithOwner(s.party)
+		s.tx = s.db.o.Sequencer.Begin(isolation(s.level)).WithOwner(s.lockOwner)
 		s.txStart = s.db.o.Clock.Now()
 		s.readOnly, s.deferrable = s.parsedSettings().readOnly, s.parsedSettings().deferrable
 		s.settings.Begin()

@@ -72,7 +72,8 @@ func (q *triggerQueue) close() {
 	*q = triggerQueue{}
 }
 
-// After queues the AFTER triggers of a row, and adds the row to the transition tables.
+// After queues the AFTER triggers of a row, and adds the row to the transition tables. The transaction's changes for that row have the
+// numbers in [from, to).
 func (f *triggerRunner) After(rel *catalog.Relation, assigned []int, old, next row.Row, from, to int) error {
 	c := rowChange(assigned, old, next)
 	on := f.find(rel, c.event)

@@ -183,6 +183,7 @@ func (f *triggerRunner) eachDue(on *triggerEvent, timing catalog.TriggerTiming, 
 		t := &on.list[i]
 		due := t.Timing == timing && t.isEnabled(f.replica) && t.matches(&c)
 		if due && t.when != nil {
+			// WHEN reads one row: OLD as a record, OLD's columns, NEW as a record, and NEW's columns.
 			half := 1 + len(on.rel.Columns)
 			both := make(row.Row, 2*half)
 			both[0], both[half] = on.record(c.old), on.record(c.next)
@@ -220,9 +221,10 @@ func (t *trigger) matches(c *triggerChange) bool {
 	return slices.ContainsFunc(c.assigned, func(column int) bool { return slices.Contains(t.columns, column) })
 }
 
+// run fires trigger i of an event and returns its result, or sets the trigger aside if it is deferred.
 func (f *triggerRunner) run(on *triggerEvent, i int, old, next row.Value) (row.Value, error) {
 	t := &on.list[i]
-	if t.Function == catalog.SuppressUpdates {
+	if t.Function == catalog.SuppressUpdates { // the built-in suppress_redundant_updates_trigger
 		if bytes.Equal(row.EncodeRow(nil, old.List()), row.EncodeRow(nil, next.List())) {
 			return row.Null, nil
 		}
@@ -286,7 +288,8 @@ func (f *triggerRunner) BeginAction(rel *catalog.Relation) (end func()) {
 	}
 }
 
-// Before runs the BEFORE triggers of a row, or for a view its INSTEAD OF triggers.
+// Before runs the BEFORE triggers of a row, or for a view its INSTEAD OF triggers. They may change next. It reports false if a trigger
+// returns NULL, which skips the row.
 func (f *triggerRunner) Before(rel *catalog.Relation, assigned []int, old, next row.Row) (bool, error) {
 	c, timing := rowChange(assigned, old, next), catalog.Before
 	on := f.find(rel, c.event)

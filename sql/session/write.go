@@ -33,7 +33,7 @@ func (s *Session) writeTx() *write.Transaction {
 		}
 		s.writes = s.db.writes.Transaction(tx, s.writeSettings)
 		if s.parsedSettings().Route != "row" {
-			tx.CommitTime = s.txStart
+			tx.CommitTime = s.txStart // With the time known, bulk inserts can encode their records before the commit.
 		}
 	}
 	return s.writes
@@ -124,7 +124,7 @@ func (c *onConflict) toConflict(ctx context.Context, s *frame, rel *catalog.Rela
 		return &write.Conflict{Columns: c.st.Columns}
 	}
 	return &write.Conflict{Columns: c.st.Columns, Resolve: func(old, excluded row.Row) (row.Row, error) {
-		if err := s.checkPolicies(ctx, rel, c.policies, ectx, old, true); err != nil {
+		if err := s.checkPolicies(ctx, rel, c.policies, ectx, old, forExistingRow); err != nil {
 			return nil, err
 		}
 		both := append(append(row.Row{}, old...), excluded...)
@@ -144,8 +144,8 @@ func (c *onConflict) toConflict(ctx context.Context, s *frame, rel *catalog.Rela
 		}
 		*updated = true
 		if rel.HasTrigger(catalog.Before, catalog.OnUpdate) {
-			return next, nil
-		} // insertRows checks what the trigger makes of it
-		return next, s.checkPolicies(ctx, rel, c.policies, ectx, next, false)
+			return next, nil // The trigger may still change the row, so insertRows checks the policies afterwards.
+		}
+		return next, s.checkPolicies(ctx, rel, c.policies, ectx, next, forNewRow)
 	}}
 }
