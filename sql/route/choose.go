@@ -60,6 +60,8 @@ type choice struct {
 	distributed bool
 }
 
+// choose picks the executor for one run. It first handles the cases that leave no choice, then compares costs, and finally tries to
+// translate the plan for the analytical engine.
 func (s *Frame) choose(r *Route, args []row.Value) (choice, error) {
 	forced := s.session.Modes().Route
 	switch {
@@ -107,6 +109,7 @@ func (s *Frame) choose(r *Route, args []row.Value) (choice, error) {
 	case rel.Events != nil: // The engine may reorder events, and reloading a dump assigns revisions in the order of its rows.
 		return choice{reason: "each key's events are returned in their order"}, nil
 	}
+	// The engine prefers the correlated form of the plan. If that does not translate, the row executor's form is tried.
 	d := s.newDelegation(r, r.correlated, args)
 	t, err := duck.Translate(d.plan, d.context)
 	if err != nil && r.correlated != r.optimized {

@@ -21,6 +21,7 @@ type Deferred struct {
 
 // PrepareDeferred compiles expressions over a row, which may read the statement's WITH.
 func PrepareDeferred(with []*plan.Binding, exprs []expr.Expr) (_ *Deferred, err error) {
+	// The expressions are planned as one row of VALUES, which reads the written row as an outer row, one level up.
 	values := &plan.Values{Rows: make([][]expr.Expr, 1)}
 	for _, e := range exprs {
 		values.Cols = append(values.Cols, plan.Column{Type: e.Type()})
@@ -48,7 +49,8 @@ func (s *Frame) OpenDeferred(ctx context.Context, d *Deferred, args []row.Value)
 			return nil, nil, err
 		}
 	}
-	rows, err := s.runChoice(ctx, d.route, choice{}, args, false) // its evaluators are compiled, so no part of it can go to the shards
+	// The zero choice is the row executor alone. The evaluators are compiled already, so no part of the plan can go to the shards.
+	rows, err := s.runChoice(ctx, d.route, choice{}, args, skipDefinitionCheck)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -124,8 +124,8 @@ func (d *delegation) newLeaf(part plan.Node, t *duck.Translated, byRows plan.Nod
 	return &exec.Delegated{Node: part, Executor: analyticalEngine, MayDeclineLate: t.FailsLate,
 		Start: func(ctx context.Context) (exec.Rows, error) { return d.start(ctx, t) },
 		Fallback: func() plan.Node {
-			d.rows.engine = routeName(choice{})
-			if t.Fallible {
+			d.rows.engine = rowExecutor
+			if t.Fallible { // A value may have caused the refusal, so the engine still gets the sub-plans that no value can fail.
 				return d.delegateParts(byRows, true)
 			}
 			return byRows

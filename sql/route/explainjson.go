@@ -139,6 +139,7 @@ func (s *step) foldIntoInput() *step {
 	return &in
 }
 
+// node returns a step and its inputs as a plan node. relationship is its "Parent Relationship", or "" for the root.
 func (e *Explanation) node(s *step, relationship string) jsonObject {
 	s = s.foldIntoInput()
 	o := s.identity()

@@ -123,6 +123,8 @@ func otherMethod(run *explainedRun, n plan.Node, d plan.Display) *plan.Step {
 	return s
 }
 
+// annotate adds estimates, counts and executors to a step and its inputs. executor is that of the parent. s.Replaces has the delegated
+// leaves in whose place the step is shown.
 func (e *Explanation) annotate(run *explainedRun, s *plan.Step, d plan.Display, executor string) *step {
 	out := &step{Step: s, executor: executor, hasCounts: e.options.Analyze && executor == rowExecutor}
 	if s.Modify != nil {

@@ -95,7 +95,7 @@ func (s *Frame) Open(ctx context.Context, r *Route, args []row.Value) (*Rows, er
 	if err != nil {
 		return nil, err
 	}
-	return s.runChoice(ctx, r, c, args, true)
+	return s.runChoice(ctx, r, c, args, checkDefinitions)
 }
 
 // OpenByRow runs a part of a statement that has begun, in the row executor alone.
@@ -104,8 +104,14 @@ func (s *Frame) OpenByRow(ctx context.Context, r *Route, args []row.Value) (*Row
 	if err != nil {
 		return nil, err
 	}
-	return s.runChoice(ctx, r, choice{distributed: s.isDistributed(r)}, args, false)
+	return s.runChoice(ctx, r, choice{distributed: s.isDistributed(r)}, args, skipDefinitionCheck)
 }
+
+// The values of the argument check of runChoice.
+const (
+	checkDefinitions    = true
+	skipDefinitionCheck = false
+)
 
 // runChoice runs a route in the row executor, which takes the rows of delegated sub-plans from the analytical engine or the shards. With
 // check, it fails when the plan is older than the state that it reads.
@@ -164,6 +170,7 @@ func (s *Frame) runChoice(ctx context.Context, r *Route, c choice, args []row.Va
 	if err := s.start(ctx, r, program, args, rows); err != nil {
 		return nil, errors.Join(err, src.close())
 	}
+	// The definitions are checked after the one read. It happens now, while the caller can still plan the statement again.
 	if src.needsDefinitionCheck {
 		rows.prefetched = true
 		if rows.first, rows.firstErr = rows.rows.Next(); errors.Is(rows.firstErr, ErrRedefined) {
@@ -188,7 +195,7 @@ func (s *Frame) start(ctx context.Context, r *Route, program *exec.Prepared, arg
 	if rows.profile != nil {
 		from = profiledSource{src, rows.profile}
 	}
-	if src.cut == nil || plan.Modifies(r.node) {
+	if src.cut == nil || plan.Modifies(r.node) { // Only a query across shards that changes nothing may start again.
 		rows.rows, err = program.Run(ctx, from, ectx, o)
 	} else {
 		rows.rows, err = startRestartable(func() (exec.Rows, error) { return program.Run(ctx, from, ectx, o) })
@@ -196,7 +203,7 @@ func (s *Frame) start(ctx context.Context, r *Route, program *exec.Prepared, arg
 	return err
 }
 
-// acquireVersion acquires the version that a statement must read, and fails if one of its views cannot be read (see Following). A version is the
+// acquireVersion acquires the version that a statement must read, and fails if one of its views has stopped or has faults. A version is the
 // state of all stores at one Position. It returns nil if the newest rows of tables are enough. In that case, with miracledb.read = latest,
 // it first waits until the tables have everything that was durable when the statement began.
 func (s *Frame) acquireVersion(ctx context.Context, r *Route) (Version, error) {

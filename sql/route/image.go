@@ -53,7 +53,7 @@ type imageCache struct {
 // image has a relation's rows as of its last change, which was at the Position changed.
 type image struct {
 	duck.Inline
-	nan      []int // see duck.Source.NaNColumns
+	nan      []int // the decimal columns that have a NaN, which DuckDB cannot represent
 	changed  log.Position
 	size     limit.Bytes
 	lastUsed time.Time // guarded by images.mu
@@ -97,9 +97,12 @@ func (im *imageCache) keep(id delta.RelationID, used *image) {
 		return
 	}
 	byUse := func(a, b delta.RelationID) int { return im.mu.byID[a].lastUsed.Compare(im.mu.byID[b].lastUsed) }
-	for ids := slices.SortedFunc(maps.Keys(im.mu.byID), byUse); total > keptImages*im.maxImageBytes; ids = ids[1:] {
-		total -= im.mu.byID[ids[0]].size
-		delete(im.mu.byID, ids[0])
+	for _, oldest := range slices.SortedFunc(maps.Keys(im.mu.byID), byUse) {
+		if total <= keptImages*im.maxImageBytes {
+			break
+		}
+		total -= im.mu.byID[oldest].size
+		delete(im.mu.byID, oldest)
 	}
 }
 
@@ -117,7 +120,7 @@ func (m *image) read(ctx context.Context, r heap.Reader, rel *catalog.Relation, 
 	it := r.Scan(rel.ID, nil, nil, false)
 	for err == nil && it.Next() {
 		times, encoded := int64(1), it.Value()
-		if !rel.Keyed() {
+		if !rel.Keyed() { // Equal rows are stored once, with their number.
 			times, encoded, err = heap.SplitWeight(encoded)
 		}
 		if err == nil {

@@ -89,7 +89,7 @@ func (o *sortingIterator) fill(it exec.Iterator, q *exec.ScanRequest) error {
 		for _, r := range batch {
 			serial++
 			key = binary.BigEndian.AppendUint64(rows.AppendOrderedKey(key[:0], q.Relation, q.Index.Columns, r), serial)
-			for i := 0; q.Reverse && i < len(key); i++ {
+			for i := 0; q.Reverse && i < len(key); i++ { // Inverted bytes sort in the opposite order.
 				key[i] = ^key[i]
 			}
 			value = row.EncodeRow(value[:0], r)
@@ -188,6 +188,7 @@ func (c *ownRowsFirst) Close() error { return c.second.Close() }
 // truncatedReader is the heap for a scan of a table that the transaction has truncated.
 type truncatedReader struct{ heap.Reader }
 
+// noKeys is used as both bounds of a scan, which makes its range empty.
 var noKeys = []byte{0}
 
 // Get hides the candidates of an inverted index, whose scan sets its own bounds.

@@ -120,7 +120,7 @@ func (s *Reader) acquirePast(ctx context.Context, r *Route) (_ Version, err erro
 }
 
 // endOfTick returns the last Position up to asked at which the rows of views are known. In a cluster, that is one at which all members end
-// a tick.
+// a tick. It fails where that earlier state could be mistaken for the state at asked: across a restore, a skipped commit or a long tick.
 func (s *Reader) endOfTick(v *version.Version, r *Route, asked log.Position) (log.Position, error) {
 	at, stopped, err := findCommonStepEnd(v, r.relations, asked)
 	if err != nil {
@@ -184,7 +184,7 @@ func findCommonStepEnd(v *version.Version, relations []*catalog.Relation, asked 
 		if err != nil {
 			return at, nil, err
 		}
-		if unknown != nil && unknown.Cause == heap.Passed {
+		if unknown != nil && unknown.Cause == heap.Passed { // One step of the view spans this mark, so try before that step.
 			return findCommonStepEnd(v, relations, unknown.After)
 		} else if unknown != nil {
 			stopped = rel

@@ -77,6 +77,7 @@ func (e *plannerEnvironment) catchUp() {
 	}
 }
 
+// Rows estimates the number of rows of a relation. The transaction's count of changes stands in for the rows that it has added.
 func (e *plannerEnvironment) Rows(rel *catalog.Relation) (float64, bool) {
 	if e.planning {
 		e.catchUp()
@@ -108,6 +109,8 @@ func (e *plannerEnvironment) Column(rel *catalog.Relation, place int) *statistic
 	return nil
 }
 
+// Indexed reports whether a plan may use an index: it must exist in the state that the statement reads, or belong to a table that the
+// transaction has redefined, for which it is built on demand (newindex.go). The past has no indexes.
 func (e *plannerEnvironment) Indexed(rel *catalog.Relation, index *catalog.Index) bool {
 	if hasUncommittedDefinition(rel) && !rel.AppendOnly && e.frame.session.Modes().AsOf == "" {
 		return true

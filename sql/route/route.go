@@ -144,7 +144,11 @@ func (r *Route) Pinned() *Route {
 
 // isChainOverScan reports whether a plan is a chain of operators over a scan. A scan in a join or a subquery may be read many times.
 func isChainOverScan(n plan.Node) bool {
-	for _, locks := n.(*plan.LockRows); locks || len(n.Inputs()) == 1; _, locks = n.(*plan.LockRows) {
+	for {
+		_, locks := n.(*plan.LockRows) // Its second input only computes a changed row again.
+		if !locks && len(n.Inputs()) != 1 {
+			break
+		}
 		n = n.Inputs()[0]
 	}
 	_, ok := n.(*plan.Scan)

@@ -84,7 +84,7 @@ type openResults struct {
 	}
 }
 
-// resize records the size of one result's batch. It fails with 53200 if open results hold too much.
+// resize sets *held, the size of one result's batch, to size. It fails with 53200 if the open results hold too much.
 func (o *openResults) resize(held *limit.Bytes, size limit.Bytes) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -108,6 +108,7 @@ func (s *Reader) acquireSnapshot(ctx context.Context) (Version, error) {
 	return h, err
 }
 
+// holdEverywhere makes all shards keep their versions at the Position of v until the transaction ends.
 func (s *Reader) holdEverywhere(v Version) {
 	if s.anySharded() {
 		cut := s.o.Shards.At(v.Value.At)
@@ -120,6 +121,7 @@ func (s *Reader) holdEverywhere(v Version) {
 func (s *Reader) acquireCut(ctx context.Context, withViews bool, relations ...*catalog.Relation) (h Version, err error) {
 	need := views.Need{Views: version.IDs(relations...), Shared: true}
 	least, wanted := s.minReadPosition(true), s.minReadPosition(withViews)
+	// A follower waits only briefly for the end of the log, and then settles for the session's own Position.
 	if s.o.Standby && least.Less(wanted) {
 		timeoutCtx, cancel := context.WithTimeout(ctx, sharedCutTimeout)
 		need.At = wanted
@@ -195,6 +197,7 @@ func (s *Frame) split(r *Route, args []row.Value, src *source) *distributedRun {
 	g.task.Route, g.task.TempFileLimit = s.session.Modes().Route, int64(s.session.Modes().TempFileLimit)
 	now := s.o.Catalog.Current()
 	for _, rel := range r.relations {
+		// A worker knows no roles. It is told which sources the role may read whole, because the error of a view may quote their rows.
 		for _, source := range now.WithSources(rel)[1:] {
 			if s.session.ReadsAll(source) {
 				g.task.Disclosed = append(g.task.Disclosed, source.ID)

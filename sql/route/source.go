@@ -166,6 +166,7 @@ func (s *source) Get(ctx context.Context, rel *catalog.Relation, key []row.Value
 	if s.own.Truncated(rel.ID) {
 		return nil, false, nil
 	}
+	// The heap may lack an acknowledged commit of this row. The Sequencer has that version, so the read need not wait for the heap.
 	if s.readsLiveHeap() && lock == plan.NoLock {
 		var stack [96]byte
 		encoded, pending, err := s.frame.o.Sequencer.Acknowledged(ctx, rel, rows.KeyOf(stack[:0], rel, key))
@@ -250,7 +251,8 @@ func (s *source) scan(ctx context.Context, q *exec.ScanRequest) (exec.Iterator, 
 			return nil, err
 		}
 	}
-	s.singleRead = s.singleRead && q.Index == nil && !s.needsDefinitionCheck // an index's entries could be removed before they are read
+	// Without singleRead the scan takes a snapshot. An index scan needs that, since its entries could be removed before they are read.
+	s.singleRead = s.singleRead && q.Index == nil && !s.needsDefinitionCheck
 	h, err := s.heapSource(rel, q.Lock)
 	if err == nil && q.Index != nil {
 		err = s.await(h.Reader, q.Index.ID)

@@ -61,6 +61,7 @@ func (s *Frame) withViewsMergedAtRead(ctx context.Context, r *Route) (*Route, er
 	if plan.Modifies(r.node) || len(s.cteRows) > 0 || s.session.Modes().AsOf != "" {
 		return r, nil
 	}
+	// A statement with a fixed version cannot wait for the exchange, and one that could notice the lag must not see it.
 	exact := s.outerVersion != nil || s.needsSnapshot() || mayObserveLag(snap, r.relations)
 	if !exact {
 		if view, err := s.findBehind(ctx, r); view == nil || err != nil {

@@ -212,7 +212,8 @@ func sizeOf(data arrow.ArrayData) (size limit.Bytes) {
 	return size
 }
 
-// scanThroughFile holds a row group only while it copies the group to a file, and never while it waits for its reader.
+// scanThroughFile scans when memory is short. In turns it copies some row groups to a temporary file and yields the rows from there, so it
+// never holds a decoded group while it waits for its reader.
 func (c *columnIterator) scanThroughFile(ctx context.Context) error {
 	file := c.reader.o.Spill.NewFile("scan")
 	defer file.Close()

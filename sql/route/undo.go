@@ -51,6 +51,7 @@ func (s *Reader) Transaction(ctx context.Context, v *version.Version, at log.Pos
 		return nil, nil, at, errs.SQL(errs.SnapshotTooOld, "the transaction at position %v wrote to a table that was dropped, or its records have been removed", at).WithHint(restoreHint)
 	}
 	seen := map[log.TopicID]bool{}
+	// note adds a topic to tables or others, once, and reports whether the topic still exists.
 	note := func(topic log.TopicID) bool {
 		rel, ok := v.Catalog.ByTopic(topic)
 		_, exists := s.o.Log.TopicByID(topic)

@@ -37,12 +37,12 @@ func (d *Stores) Work(ctx context.Context, v Version, task *dist.Task) (dist.Row
 		return nil, err
 	}
 	c, err := s.choose(r, task.Params)
-	if errs.Is(err, errs.Unsupported) { // miracledb.route = analytic holds for the parts that DuckDB can run
+	if errs.Is(err, errs.Unsupported) { // miracledb.route = analytic does not refuse a task that DuckDB cannot run.
 		w.modes.Route = "auto"
 		c, err = s.choose(r, task.Params)
 	}
 	if err == nil {
-		w.rows, err = s.runChoice(ctx, r, c, task.Params, false)
+		w.rows, err = s.runChoice(ctx, r, c, task.Params, skipDefinitionCheck)
 	}
 	if err != nil {
 		return nil, err
@@ -57,7 +57,7 @@ type workerTask struct {
 	catalog   *catalog.Snapshot
 	modes     Modes
 	rows      *Rows
-	disclosed []delta.RelationID
+	disclosed []delta.RelationID // the relations that the coordinator's role may read whole
 	effort    dist.Effort
 }
 
