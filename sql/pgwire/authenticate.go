@@ -47,7 +47,7 @@ func (c *conn) authenticate(ctx context.Context, name string) (*access.Role, err
 		gate.Failed(v, access.ErrClear)
 		return nil, c.fatal(access.ErrClear)
 	}
-	role, open := gate.Who(v)
+	role, open := gate.Who(v) // open says that this client needs no password.
 	audited := false
 	isTrusted := open && !c.untrusted
 	hasCertificate := role != nil && c.certificateName == role.Name

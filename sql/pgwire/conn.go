@@ -98,7 +98,7 @@ func (c *conn) run(ctx context.Context) {
 	c.watcher = newDisconnectWatcher(c.termination.socket, cancel)
 	defer c.watcher.end()
 	defer c.idle.delivering.Wait()
-	defer cancel()
+	defer cancel() // This runs before the Wait above, and ends the goroutine that delivers notifications.
 	c.idle.Lock()
 	defer c.idle.Unlock()
 	c.idle.readyForQuery = true
@@ -111,7 +111,7 @@ func (c *conn) run(ctx context.Context) {
 		if err != nil {
 			return
 		}
-		c.idle.readyForQuery = tag == 'Q' || tag == 'S'
+		c.idle.readyForQuery = tag == 'Q' || tag == 'S' // Query and Sync are answered with ReadyForQuery.
 		c.format = c.session.Format()
 		c.watcher.begin()
 		err = c.handleMessage(ctx, tag, body)
@@ -130,25 +130,25 @@ func (c *conn) run(ctx context.Context) {
 // handleMessage handles one message; an error ends the connection.
 func (c *conn) handleMessage(ctx context.Context, tag byte, body []byte) error {
 	switch tag {
-	case 'X':
+	case 'X': // Terminate
 		_ = c.flush()
 		return io.EOF
-	case 'S':
+	case 'S': // Sync
 		c.handleSync(ctx)
 		return nil
-	case 'H':
+	case 'H': // Flush
 		if c.skipUntilSync {
 			return nil
 		}
 		return c.flush()
-	case 'Q':
+	case 'Q': // Query
 		if c.skipUntilSync {
 			return nil
 		}
 		return c.handleQuery(ctx, body)
-	case 'd', 'c', 'f': // the rest of a COPY that has failed
+	case 'd', 'c', 'f': // CopyData, CopyDone and CopyFail: the rest of a COPY that has failed
 		return nil
-	case 'p', 'F':
+	case 'p', 'F': // PasswordMessage and FunctionCall
 		return c.fatal(errs.SQL(codes.ProtocolViolation, "unexpected message %q", tag))
 	}
 	var handle func(context.Context) error
@@ -263,7 +263,7 @@ func (c *conn) runStatements(ctx context.Context, text string) error {
 		return err
 	}
 	if len(list) == 0 {
-		c.writeEmpty('I')
+		c.writeEmpty('I') // EmptyQueryResponse
 		return nil
 	}
 	if len(list) > 1 {
@@ -365,7 +365,7 @@ func (c *conn) handleParse(ctx context.Context) error {
 	} else if err := c.session.Keep(m.Name, st.prepared); err != nil {
 		return err
 	}
-	c.writeEmpty('1')
+	c.writeEmpty('1') // ParseComplete
 	return nil
 }
 
@@ -406,7 +406,7 @@ func (c *conn) handleBind(context.Context) error {
 		}
 	}
 	c.portals[m.DestinationPortal] = p
-	c.writeEmpty('2')
+	c.writeEmpty('2') // BindComplete
 	return nil
 }
 
@@ -424,7 +424,7 @@ func (c *conn) decodeArguments(p *portal, m *pgproto3.Bind) error {
 		return errs.SQL(codes.ProtocolViolation, "bind message has %d result formats but query has %d columns", n, len(p.st.prepared.Columns()))
 	}
 	for _, f := range append(append(make([]int16, 0, 32), m.ParameterFormatCodes...), p.formats...) {
-		if f != 0 && f != 1 {
+		if f != textFormat && f != binaryFormat {
 			return errs.SQL(codes.InvalidParameterValue, "unsupported format code: %d", f)
 		}
 	}
@@ -439,7 +439,7 @@ func (c *conn) decodeArguments(p *portal, m *pgproto3.Bind) error {
 			continue
 		}
 		var err error
-		if formatOf(m.ParameterFormatCodes, i) == 1 {
+		if formatOf(m.ParameterFormatCodes, i) == binaryFormat {
 			p.args[i], err = row.ParseBinary(c.session.Bind(types[i]), b)
 		} else {
 			p.args[i], err = c.format.ParseText(c.session.Bind(types[i]), string(b))
@@ -467,7 +467,7 @@ func (c *conn) handleDescribe(context.Context) error {
 		if st.prepared != nil {
 			params = st.prepared.Params()
 		}
-		c.begin('t')
+		c.begin('t') // ParameterDescription
 		c.int16(int16(len(params)))
 		for _, t := range params {
 			c.int32(int32(t.CatalogOID()))
@@ -485,7 +485,7 @@ func (c *conn) handleDescribe(context.Context) error {
 		st, formats = p.st, p.formats
 	}
 	if st.prepared == nil || st.prepared.Columns() == nil {
-		c.writeEmpty('n')
+		c.writeEmpty('n') // NoData
 		return nil
 	}
 	c.writeRowDescription(st.prepared.Columns(), formats)
@@ -499,7 +499,7 @@ func (c *conn) handleExecute(ctx context.Context) error {
 		return errs.SQL(codes.InvalidCursorName, "portal %q does not exist", m.Portal)
 	}
 	if p.st.prepared == nil {
-		c.writeEmpty('I')
+		c.writeEmpty('I') // EmptyQueryResponse
 		return nil
 	}
 	if p.result != nil && c.session.Status() == sql.FailedTx {
@@ -509,7 +509,7 @@ func (c *conn) handleExecute(ctx context.Context) error {
 		return errs.SQL(codes.ObjectNotInPrerequisiteState, "portal %q cannot be run", m.Portal)
 	}
 	if p.result == nil {
-		more := !c.syncFollows()
+		more := !c.syncFollows() // Further statements may share this one's implicit transaction.
 		if err := c.applyRateLimit(ctx, more, p.st.prepared.Statement()); err != nil {
 			return err
 		}
@@ -586,6 +586,6 @@ func (c *conn) handleClose(context.Context) error {
 	} else if p := c.portals[m.Name]; p != nil {
 		c.dropPortal(m.Name, p)
 	}
-	c.writeEmpty('3')
+	c.writeEmpty('3') // CloseComplete
 	return nil
 }

@@ -31,9 +31,9 @@ func copyReader(cp *sql.Copy) rowReader {
 
 func copyFormatCode(cp *sql.Copy) int16 {
 	if cp.Format.Format == "binary" {
-		return 1
+		return binaryFormat
 	}
-	return 0
+	return textFormat
 }
 
 // writeCopyResponse writes CopyInResponse or CopyOutResponse.
@@ -63,7 +63,7 @@ func (c *conn) copyIn(ctx context.Context, cp *sql.Copy) error {
 			return connectionError{fail(err)}
 		}
 		switch tag {
-		case 'd', 'c':
+		case 'd', 'c': // CopyData and CopyDone
 			if tag == 'c' {
 				body = nil
 			}
@@ -76,7 +76,7 @@ func (c *conn) copyIn(ctx context.Context, cp *sql.Copy) error {
 			if tag == 'c' {
 				return cp.Done(ctx)
 			}
-		case 'f':
+		case 'f': // CopyFail
 			reason, _ := cString(body)
 			return fail(errs.SQL(codes.QueryCanceled, "COPY from stdin failed: %s", reason))
 		case 'H', 'S': // Flush and Sync are allowed during COPY, and ignored
@@ -113,7 +113,7 @@ func (c *conn) copyOut(ctx context.Context, r sql.Result, cp *sql.Copy) error {
 		}
 	}
 	w.trailer()
-	c.writeEmpty('c')
+	c.writeEmpty('c') // CopyDone
 	return nil
 }
 

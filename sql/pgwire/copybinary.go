@@ -37,7 +37,7 @@ func (r *binaryReader) feed(to *copyBatch, b []byte, end bool) error {
 	}
 	for !r.ended && len(data) >= 2 {
 		n := int16(binary.BigEndian.Uint16(data))
-		if n == -1 {
+		if n == -1 { // The trailer is a field count of -1.
 			r.ended = true
 			data = data[2:]
 			break
@@ -95,7 +95,7 @@ func (r *binaryReader) tuple(data []byte, n int) (out row.Row, used int, err err
 		}
 		size := int64(int32(binary.BigEndian.Uint32(data[used:])))
 		used += 4
-		if size == -1 {
+		if size == -1 { // NULL
 			continue
 		}
 		if size < 0 || size > int64(limit.PGMessage) {

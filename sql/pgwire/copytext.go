@@ -75,9 +75,7 @@ func (l *lineReader) checkEncoding(line []byte) error {
 	if l.line == 0 && (hasUTF16Mark || bad[0] == 0) {
 		err = err.WithHint("The data looks like UTF-16: convert it first, as with iconv -f UTF-16 -t UTF-8.")
 	}
-	c := *l
-	c.line++
-	return c.withLineNumber(err)
+	return atLine(err, l.line+1) // The line has not been counted yet.
 }
 
 // checkHeader takes the header line; with MATCH its names must be those of the columns.

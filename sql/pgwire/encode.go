@@ -159,10 +159,16 @@ func (c *conn) writeRowDescription(cols []sql.Column, formats []int16) {
 	c.end()
 }
 
+// The format codes of parameters and result columns.
+const (
+	textFormat   = 0
+	binaryFormat = 1
+)
+
 func formatOf(formats []int16, i int) int16 {
 	switch len(formats) {
 	case 0:
-		return 0
+		return textFormat
 	case 1:
 		return formats[0]
 	}
@@ -179,9 +185,9 @@ func (c *conn) writeDataRow(r row.Row, cols []sql.Column, formats []int16) {
 			c.int32(-1)
 			continue
 		}
-		c.int32(0)
+		c.int32(0) // The length is filled in after the value.
 		at := len(c.out)
-		if formatOf(formats, i) == 1 {
+		if formatOf(formats, i) == binaryFormat {
 			c.out = row.AppendBinary(c.out, cols[i].Type, v)
 		} else {
 			c.out = c.format.AppendText(c.out, cols[i].Type, v)

@@ -31,7 +31,7 @@ func (c *conn) startup(ctx context.Context) error {
 			return err
 		}
 	}
-	for range 3 {
+	for range 3 { // A GSSENCRequest and an SSLRequest may precede the startup message.
 		code, body, err := c.readStartup()
 		if err != nil {
 			return err
@@ -43,7 +43,7 @@ func (c *conn) startup(ctx context.Context) error {
 			}
 			continue
 		case code == codeSSL || code == codeGSS:
-			c.out = append(c.out, 'N')
+			c.out = append(c.out, 'N') // The request is declined, and the client may continue without encryption.
 			if err := c.flush(); err != nil {
 				return err
 			}
@@ -127,7 +127,7 @@ func (c *conn) handleStartupMessage(ctx context.Context, code uint32, body []byt
 	c.end()
 	c.writeParameterStatus()
 	pid, secret := s.Key()
-	c.begin('K')
+	c.begin('K') // BackendKeyData
 	c.int32(pid)
 	c.int32(int32(secret))
 	c.end()

@@ -46,6 +46,7 @@ func (w *disconnectWatcher) begin() {
 
 func (w *disconnectWatcher) end() { w.busy.Store(false) }
 
+// check runs on the timer's goroutine. It looks at the socket only if the same message was running at the previous check.
 func (w *disconnectWatcher) check() {
 	w.armed.Store(false)
 	if !w.busy.Load() {
