@@ -8,7 +8,8 @@ import (
 	"github.com/miracledb/miracledb/sql/physical"
 )
 
-// adaptiveOp joins its first left rows by lookups, and the others by a hash table: see physical.Adaptive.
+// adaptiveOp is a join that changes its method while it runs. It begins with an index lookup for each left row, which is cheap for few rows.
+// Once the lookups have cost patience (in the units of physical.LookupCost), it builds a hash table of the right side for the remaining rows.
 type adaptiveOp struct {
 	lookups, hash *joinOp
 	patience      float64
@@ -58,6 +59,7 @@ func (c *adaptiveCursor) next() (rows []row.Row, err error) {
 			return rows, err
 		}
 		c.join.close()
+		// The join switches only once. If the hash table does not fit, it continues with lookups to the end.
 		l.impatient, l.patience, l.size = false, math.Inf(1), batchRows
 		if c.join, err = c.op.hash.over(l.x, l); errors.Is(err, errNoRoom) {
 			c.join, err = c.op.lookups.over(l.x, l)
@@ -79,7 +81,7 @@ type meteredLeft struct {
 	x    *execution
 	in   cursor
 	rest []row.Row
-	size int
+	size int // of the next batch; it starts at 1 and doubles, so that the cost is checked early
 	// given counts the left rows that were passed on.
 	// read counts the rows that their lookups have read.
 	// mark is the value of shared.read from which further reads have yet to be added to read.

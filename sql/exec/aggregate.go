@@ -19,7 +19,7 @@ type aggCall struct {
 	order    *sortKeys
 	distinct bool
 	nulls    bool // rows with NULL arguments count
-	direct   int
+	direct   int  // the number of direct arguments, such as the fraction of percentile_cont
 	// isSized says that the call's accumulators are expr.Sized.
 	isSized bool
 }
@@ -294,6 +294,7 @@ func (op *aggregateOp) start() []aggState {
 	return states
 }
 
+// addRow adds the input row r to its group in one grouping set. all has the values of all group expressions for r.
 func (op *aggregateOp) addRow(x *execution, g *grouping, all row.Row, r row.Row) error {
 	entry := 0
 	if len(g.set) > 0 {

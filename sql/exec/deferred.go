@@ -6,8 +6,9 @@ import (
 	"github.com/miracledb/miracledb/sql/expr"
 )
 
-// Deferred takes apart a plan that is one row of VALUES, with or without WITH. It returns the plan without that row, and the row's
-// expressions as functions of the row at Depth 1. They can be called any number of times while the plan runs, with its ContextOf.
+// Deferred lets a caller evaluate expressions with subqueries for rows of its own, as RETURNING does. p must be one row of VALUES, with or
+// without WITH, whose expressions read the caller's row as their outer row. Deferred returns the plan without that row, and an evaluator for
+// each expression. The caller runs the plan, and may call the evaluators with its ContextOf until it is closed.
 func (p *Prepared) Deferred() (*Prepared, []expr.Evaluator, error) {
 	rest, body := *p, unwrapped(p.root)
 	rest.root = &valuesOp{}

@@ -11,6 +11,9 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
+// This file computes the values that gap_fill, locf and interpolate put into the rows which gapfill.go adds. A series is the rows of one
+// group in the order of time, with a row for each time bucket.
+
 const microsPerDay = 86_400_000_000
 
 // fillCall is a compiled plan.Fill.
@@ -66,22 +69,23 @@ func (f *filler) begin(ectx *expr.Ctx, of *fillCall, gap row.Row, rows *spool, b
 	if err != nil {
 		return err
 	}
-	*f = filler{fillCall: of, constant: options[0], before: anchor{math.MinInt64, options[2]}, rows: rows, bucket: bucket}
-	if f.maxGap, err = gapLength(options[1]); err != nil {
+	constant, maxGap, prev, next := options[0], options[1], options[2], options[3]
+	*f = filler{fillCall: of, constant: constant, before: anchor{math.MinInt64, prev}, rows: rows, bucket: bucket}
+	if f.maxGap, err = gapLength(maxGap); err != nil {
 		return err
 	}
 	if f.Method == plan.FillLinear {
-		if f.before, err = f.outside(options[2]); err != nil {
+		if f.before, err = f.outside(prev); err != nil {
 			return err
 		}
-		if f.beyond, err = f.outside(options[3]); err != nil {
+		if f.beyond, err = f.outside(next); err != nil {
 			return err
 		}
 	}
 	return f.findAnchor(ectx)
 }
 
-// findAnchor moves after to the next anchor.
+// findAnchor sets f.after to the next row of the series that has a value, or to f.beyond if there is none.
 func (f *filler) findAnchor(ectx *expr.Ctx) error {
 	for f.after, f.ahead = f.beyond, false; !f.ahead && f.searched < f.rows.count; f.searched++ {
 		r, err := f.rows.at(f.searched)
@@ -131,7 +135,7 @@ func (f *filler) outside(record row.Value) (anchor, error) {
 	return anchor{expr.Point(fields[0]), fields[1]}, nil
 }
 
-// valueOf is the column's value in the series' next row.
+// valueOf returns the column's value in the series' next row r: its own value if r is an anchor, and otherwise the filled value or NULL.
 func (f *filler) valueOf(ectx *expr.Ctx, r row.Row, bucket row.Value) (row.Value, error) {
 	if !onTimeLine(bucket) {
 		return f.value(ectx, r)

@@ -18,7 +18,7 @@ type setCall struct {
 	series  func(ctx *expr.Ctx, args []row.Value) (expr.Series, error)
 	scalar  expr.Evaluator
 	strict  bool
-	spread  bool
+	spread  bool // the last argument is a VARIADIC array, whose elements become arguments
 	columns int
 }
 

@@ -15,7 +15,9 @@ import (
 // maxBuckets bounds the buckets of one series: a mistaken width or bound fails at once instead of sending rows for hours.
 const maxBuckets = 10_000_000
 
-// gapFillOp sorts its input by series and bucket, and adds the missing rows while it sends them.
+// gapFillOp implements time_bucket_gapfill. A series is the rows of one group, which are equal in the columns node.Series. The operator sorts
+// its input by series and time bucket, and adds a row for each bucket that a series lacks. Times are handled as points (expr.Point), which
+// are integers.
 type gapFillOp struct {
 	node   *plan.GapFill
 	input  operator
@@ -166,11 +168,12 @@ func (c *gapFillCursor) beginSeries(head row.Row) error {
 	return c.beginRange(first, last)
 }
 
+// onTimeLine reports whether a time is neither NULL nor infinite.
 func onTimeLine(bucket row.Value) bool { return !bucket.IsNull() && bucket.IsInf() == 0 }
 
 // beginRange finds the buckets that a series must have.
 func (c *gapFillCursor) beginRange(first, last int64) (err error) {
-	c.at, c.until = math.MaxInt64, 0
+	c.at, c.until = math.MaxInt64, 0 // an empty range
 	if first == math.MinInt64 || last == math.MaxInt64 || first > last {
 		return nil
 	}

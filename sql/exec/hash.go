@@ -13,6 +13,7 @@ type table struct {
 
 func newTable(types []row.Type) *table { return &table{types: types, heads: map[uint64]int32{}} }
 
+// hash combines the hashes of a key's values, with the constants of FNV-1a.
 func (t *table) hash(key row.Row) uint64 {
 	h := uint64(14695981039346656037)
 	for i := range key {

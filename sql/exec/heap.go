@@ -99,6 +99,7 @@ func (q *ScanRequest) keyBounds() (lower, upper []byte) {
 	for i, v := range q.Equal {
 		prefix = row.AppendKey(prefix, typ(i), v, false)
 	}
+	// at returns the first key whose next column is v, or with above the first key after all of those.
 	at := func(v row.Value, above bool) []byte {
 		out := row.AppendKey(append([]byte(nil), prefix...), typ(len(q.Equal)), v, false)
 		if above {

@@ -13,10 +13,14 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
+// This file scans an inverted (GIN) index, which lists for each term, such as a word or an array element, the keys of the rows that have it.
+// A condition becomes groups of terms, and a row can match only if it has a term of every group. The scan therefore intersects the unions of
+// the groups' lists. The index of a materialized view lists digests of keys instead of keys.
+
 // bufferedKeys bounds the keys that one scan of an inverted index holds for all its terms, beyond fewEntries for each.
 const bufferedKeys = 1 << 16
 
-// terms returns the groups of terms of all matches: see rows.Match.Terms.
+// terms returns the groups of terms for all of the request's conditions.
 func (q *ScanRequest) terms() (groups [][]rows.Term) {
 	for _, m := range q.Matches {
 		groups = append(groups, m.Terms(q.Relation, q.Index)...)
@@ -61,7 +65,7 @@ func (c *candidates) next() (hit, bool, error) {
 			}
 		}
 		h, changed := hit{key: c.from}, false
-		c.from = append(slices.Clip(c.from), 0)
+		c.from = append(slices.Clip(c.from), 0) // the least key after this one
 		if rows.Digested(c.q.Relation) {
 			return c.locate(h.key)
 		}

@@ -108,7 +108,7 @@ func (op *joinOp) over(x *execution, left cursor) (cursor, error) {
 		return nil, err
 	}
 	rows, ended, err := readWhileRoom(right, &c.mem, op.entryBytes())
-	if !ended && op.ordered {
+	if !ended && op.ordered { // Without ended, the right side does not fit in memory.
 		right.close()
 		c.close()
 		return nil, errNoRoom
@@ -264,7 +264,8 @@ func (c *joinCursor) join(l, r row.Row) row.Row {
 
 // joinRow appends what one left row gives.
 func (c *joinCursor) joinRow(out []row.Row, l row.Row) ([]row.Row, error) {
-	found := c.paused != nil
+	found := c.paused != nil // A lateral right side pauses only after it has matched.
+	// try joins l with the right row r, which is c.rows[index], if they match. more is false if no further right row is needed.
 	try := func(r row.Row, index int) (more bool, err error) {
 		for i := range c.op.unhashed {
 			if ok, err := c.op.unhashed[i].holds(c.x.ectx, l, r); err != nil || !ok {

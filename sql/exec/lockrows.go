@@ -24,7 +24,7 @@ type RowLocker interface {
 // lockRowsOp implements FOR UPDATE and FOR SHARE. It locks the table rows from which each input row was computed.
 type lockRowsOp struct {
 	node         *plan.LockRows
-	input, again operator
+	input, again operator // again computes a result row from the newest versions of its table rows
 }
 
 func (c *compiler) lockRows(n *plan.LockRows) (operator, error) {
@@ -37,7 +37,8 @@ func (c *compiler) lockRows(n *plan.LockRows) (operator, error) {
 	return op, err
 }
 
-// lockedPoint gives a query that locks one row, found by its key, in the form of a point read.
+// lockedPoint recognizes SELECT ... FOR UPDATE over one filtered table. It returns the query without its LockRows node, and the strength of
+// the lock, so that a pointPlan can read and lock the row. Any other plan is returned unchanged, with NoLock.
 func lockedPoint(n plan.Node) (plan.Node, plan.LockStrength) {
 	top, ok := n.(*plan.Project)
 	if !ok {

@@ -10,6 +10,10 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
+// This file compiles MATCH_RECOGNIZE and runs it as an operator; search.go does the matching. The pattern is a program of steps, like that of
+// a backtracking regular expression. A match maps each of its rows to a pattern variable. A read is a value that a condition (DEFINE) or a
+// measure takes from the rows mapped to a set of variables, such as LAST(A.price) or sum(B.amount).
+
 // Matcher is a compiled MATCH_RECOGNIZE. Queries and all kinds of materialized views find their matches with it. It is immutable.
 type Matcher struct {
 	node  *plan.Match
@@ -148,6 +152,8 @@ func (m *Matcher) readsCurrentRow(read, variable int) bool {
 	return r.aggregate == nil && !r.First && r.Offset == 0 && slices.Contains(m.setsOf[variable], r.Set)
 }
 
+// findMemoizedSteps computes Matcher.memoized. A step depends on the rows mapped so far if its condition reads any of them, and so does
+// every step from which such a step can be reached.
 func (m *Matcher) findMemoizedSteps() []bool {
 	steps := m.node.Steps
 	memoized, before := slices.Repeat([]bool{true}, len(steps)), make([][]int, len(steps)+1)
@@ -278,7 +284,7 @@ func (c *matchCursor) readRows() error {
 	} else {
 		s.rows, s.MatchProgress = s.rows[:0], MatchProgress{}
 	}
-	for want := 2*len(s.rows) + batchRows; len(s.rows) < want; c.waiting.take() {
+	for want := 2*len(s.rows) + batchRows; len(s.rows) < want; {
 		r, ok, err := c.waiting.peek()
 		if err != nil {
 			return err
@@ -289,10 +295,13 @@ func (c *matchCursor) readRows() error {
 				return err
 			}
 		}
-		if s.open = ok && (!s.open || c.op.partition.compare(c.key, key) == 0); !s.open {
+		// The first row of a partition opens it. The end of the input, or a row with another key, closes it.
+		s.open = ok && (!s.open || c.op.partition.compare(c.key, key) == 0)
+		if !s.open {
 			break
 		}
 		s.rows, c.key = append(s.rows, r), key
+		c.waiting.take()
 	}
 	s.failed = nil
 	bytes := int64(0)

@@ -25,7 +25,8 @@ func hashableIn(s *expr.Subquery) bool {
 	return s.Kind == expr.AnyOf
 }
 
-// in is expr.Ctx.In.
+// in answers "values IN (subquery)" from a hash table, for expr.Ctx.In. known is false if the caller must compare the subquery's rows itself.
+// Without an equal row, the result is NULL if a row with NULLs might be equal, and otherwise false.
 func (s *shared) in(p expr.Subplan, values row.Row) (_ row.Value, known bool, _ error) {
 	sub := s.plans[p]
 	all := s.results[sub]
@@ -34,7 +35,7 @@ func (s *shared) in(p expr.Subplan, values row.Row) (_ row.Value, known bool, _ 
 	}
 	m := &all.members
 	if anyNull(values) {
-		return row.Null, len(values) == 1 && all.count > 0, nil
+		return row.Null, len(values) == 1 && all.count > 0, nil // NULL IN (any rows) is NULL.
 	}
 	m.asked++
 	if m.asked < scansBeforeHash {

@@ -89,8 +89,9 @@ func (o *overlaidRows) next() (_ hit, _ bool, err error) {
 		if err := o.refill(); err != nil {
 			return hit{}, false, err
 		}
+		ownComesFirst := len(o.entries) > 0 && (!o.has || (bytes.Compare(o.entries[0].Entry, o.stored.it.Key()) < 0) != o.q.Reverse)
 		switch {
-		case len(o.entries) > 0 && (!o.has || bytes.Compare(o.entries[0].Entry, o.stored.it.Key()) < 0 != o.q.Reverse):
+		case ownComesFirst:
 			e := o.entries[0]
 			o.entries = o.entries[1:]
 			if r, _ := o.own.Row(e.Key); r != nil && o.current(e, r) {
@@ -124,7 +125,7 @@ func (o *overlaidRows) refill() (err error) {
 	if last := o.entries[o.take-1].Entry; o.q.Reverse {
 		o.upper = last
 	} else {
-		o.lower = append(slices.Clip(last), 0)
+		o.lower = append(slices.Clip(last), 0) // the least entry after last
 	}
 	o.take = min(2*o.take, manyEntries)
 	return nil

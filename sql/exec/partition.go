@@ -12,7 +12,7 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// peerRow is a row of a partition with its order key and the number of its peer group.
+// peerRow is a row of a window's partition, with its order key and the number of its peer group. Peers are rows with equal order keys.
 type peerRow struct {
 	in, keys row.Row
 	group    int
@@ -256,6 +256,7 @@ func (p *partition) frame(i int) ([]span, error) {
 	return whole, nil
 }
 
+// without returns the spans of list with the rows of cut removed.
 func without(list []span, cut span) []span {
 	var out []span
 	for _, s := range list {
@@ -344,6 +345,7 @@ func (p *partition) rangeEdge(preceding bool, offset row.Value, end bool) (int, 
 	if negative(offset) || isNaN(offset) {
 		return 0, errs.SQL(codes.InvalidWindowFrameOffset, "invalid preceding or following size in window function")
 	}
+	// The bound is the key plus the offset, or minus the offset for PRECEDING in ascending order and FOLLOWING in descending order.
 	move, near := p.call.more, p.edges.from
 	if end {
 		move, near = p.call.moreEnd, p.edges.to
@@ -384,7 +386,7 @@ func (p *partition) rangeEdge(preceding bool, offset row.Value, end bool) (int, 
 	bound := row.Row{limit}
 	return p.search(near, func(r *peerRow) bool {
 		c := p.call.order.compare(r.keys, bound)
-		if c == 0 {
+		if c == 0 { // The row equals the rounded bound, so the rounding tells on which side of the exact bound it is.
 			c = rounding
 		}
 		return c > 0 || c == 0 && !end

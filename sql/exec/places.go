@@ -7,7 +7,9 @@ import (
 	"github.com/miracledb/miracledb/sql/expr"
 )
 
-// startPlaces prepares one request for each ctid of the range, or one for the whole relation if the key of a ctid is not known.
+// startPlaces begins a scan for WHERE ctid = ... A ctid, or place, is a hash of a row's key, and the session remembers the keys of the ctids
+// that it has computed recently. startPlaces prepares a request for each such key. If one key is not known, it prepares a single request for
+// the whole relation, whose rows are then tested.
 func (p *passes) startPlaces() error {
 	places, err := p.valuesOf(p.op.Places.Match, p.op.places)
 	if err != nil {

@@ -17,11 +17,11 @@ import (
 // Prepared is a compiled plan; it may be run by many sessions at once.
 type Prepared struct {
 	root     operator
-	point    *pointPlan
+	point    *pointPlan // replaces root for a read of one row by its primary key
 	subplans map[expr.Subplan]*subplan
 	columns  []plan.Column
 	plan     *physical.Plan
-	singly   bool
+	singly   bool // operators pass one row at a time, because the plan has side effects
 }
 
 // Plan is what the planner has decided.
@@ -221,7 +221,7 @@ func (c *compiler) recursing(n plan.Node) (found bool) {
 	return found
 }
 
-// runSubplan is expr.Ctx.Run.
+// runSubplan runs a subquery for expr.Ctx.Run. It passes the rows to emit until that returns false.
 func (s *shared) runSubplan(ectx *expr.Ctx, p expr.Subplan, emit func(row.Row) (bool, error)) error {
 	sub, ok := s.plans[p]
 	if !ok {

@@ -8,8 +8,8 @@ import (
 // presortedOp runs a sort or a grouping over an input that is in the order of its first keys already, for one run of equal keys at a time.
 type presortedOp struct {
 	input operator
-	first *sortKeys
-	over  func(run operator) operator
+	first *sortKeys                   // the keys by which the input is sorted already
+	over  func(run operator) operator // builds the sort or grouping of one run
 	// sorts says that a run of one row is its own result.
 	sorts bool
 }

@@ -112,7 +112,7 @@ func below(n plan.Node, matches func(plan.Node) bool) plan.Node {
 	return nil
 }
 
-// enter makes n the current node and returns the one before.
+// enter makes n the current node and returns the one before. So defer p.enter(p.enter(n)) makes n current until the function returns.
 func (p *Profile) enter(n plan.Node) (outer plan.Node) {
 	outer, p.current = p.current, n
 	return outer

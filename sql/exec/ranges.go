@@ -9,7 +9,8 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// rangeOp is a compiled physical.Range.
+// rangeOp is a compiled physical.Range: a part of the primary key or of an index. Equal has values for the leading columns, and Low and High
+// bound the next column. For an inverted index Contains takes their place, and for a search by ctid Places does.
 type rangeOp struct {
 	*physical.Range
 	// equal has nil for IS NULL and for a subquery.
@@ -124,6 +125,8 @@ func (p *passes) start(x *execution, op *rangeOp, base ScanRequest) error {
 	return nil
 }
 
+// limit evaluates one bound of the range. empty says that no row can match. A Loose bound is left out if it cannot be computed, because the
+// exact condition is checked for each row anyway.
 func (p *passes) limit(b *physical.Bound, value expr.Evaluator) (_ *Bound, empty bool, _ error) {
 	if b == nil {
 		return nil, false, nil

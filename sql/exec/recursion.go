@@ -34,6 +34,7 @@ func newRecursion(of *cteRows) *recursion {
 // round makes the next rows; ended says that there are none.
 func (r *recursion) round() error {
 	x, c := r.of.x, r.of.cte
+	// The first round runs the non-recursive term, and each later round the recursive term. from is the index of the round's first row.
 	term, add, from := c.query, r.rows.add, r.rows.count
 	if r.begun {
 		term, r.running = c.recursive, true

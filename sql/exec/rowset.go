@@ -46,7 +46,7 @@ func (s *rowSet) add(r row.Row) error {
 	}
 	s.mem.grow(tableEntryBytes)
 	if s.rows.disk != nil {
-		s.mem.grow(r.Bytes())
+		s.mem.grow(r.Bytes()) // The spool has written the row to disk, but the table still refers to it.
 	}
 	if s.mem.full() && s.mem.s.canSpill() {
 		return s.spill()
@@ -83,7 +83,7 @@ func (s *rowSet) spill() error {
 	}
 	s.table = newTable(s.table.types)
 	s.mem.release()
-	s.index = newHashFile(s.mem.s, bits.Len(uint(len(slots)))+2)
+	s.index = newHashFile(s.mem.s, bits.Len(uint(len(slots)))+2) // The file starts at most a quarter full.
 	if err := s.index.append(slots); err != nil {
 		return err
 	}
@@ -120,7 +120,7 @@ func (e slot) appendTo(b []byte) []byte {
 type hashFile struct {
 	s    *shared
 	file *spill.File
-	bits int
+	bits int // the table has 1<<bits slots
 	// size is that of the slots in the file. The offsets of slots leave out the headers of its blocks.
 	size int64
 	// buffer has the block that was read last, or the one that is being built.

@@ -157,7 +157,7 @@ type cursor interface {
 	close()
 }
 
-// shared is what all parts of one execution have in common.
+// shared is the state of one run of a plan, which its operators and subqueries have in common.
 type shared struct {
 	ctx    context.Context
 	src    Source
@@ -173,8 +173,8 @@ type shared struct {
 	spill           Spill
 	space           *spill.Space // nil until the statement spills
 	temporaries     map[temporary]struct{}
-	delegated       []Rows
-	fetched         map[*Delegated]*spool
+	delegated       []Rows                // the queries that other executors run for this one
+	fetched         map[*Delegated]*spool // the kept rows of Repeated leaves
 	ctes            map[*plan.Binding]*cteRows
 	results         map[*subplan]*subplanRows
 	// leaves has one row of each table while a result row is computed again after locking: see lockRowsCursor.lock.
@@ -247,7 +247,7 @@ func (s *shared) canceled(err error) error {
 	return errs.SQL(codes.QueryCanceled, "canceling statement due to user request")
 }
 
-// noteScanned counts rows that were read from the source.
+// noteScanned counts rows that were read from the source. A long scan regularly tells package workers, which then gives Go spare threads.
 func (s *shared) noteScanned(rows int) {
 	const longScan, noteEvery = 100_000, 32 << 10
 	if s.scanned >= longScan && (s.scanned+rows)/noteEvery > s.scanned/noteEvery {

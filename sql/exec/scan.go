@@ -12,7 +12,8 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// scanOp reads the ranges of a path, and keeps the rows that pass their conditions.
+// scanOp reads a relation along the path that the planner has chosen. A path is a list of ranges of the primary key or of indexes, each with
+// a condition for what its bounds do not cover.
 type scanOp struct {
 	path   *physical.Path
 	ranges []*rangeOp
@@ -96,10 +97,11 @@ func (c *scanCursor) next() (rows []row.Row, err error) {
 // start begins the next request, if there is one. A request for a whole primary key needs no iterator, so start returns its row directly.
 func (c *scanCursor) start() (rows []row.Row, more bool, err error) {
 	q, ok, err := c.passes.next()
-	for ; !ok && err == nil && len(c.ranges) > 0; c.ranges = c.ranges[1:] {
+	for !ok && err == nil && len(c.ranges) > 0 {
 		if err = c.passes.start(c.x, c.ranges[0], c.base); err == nil {
 			q, ok, err = c.passes.next()
 		}
+		c.ranges = c.ranges[1:]
 	}
 	if !ok || err != nil {
 		return nil, false, err
@@ -117,6 +119,8 @@ func (c *scanCursor) start() (rows []row.Row, more bool, err error) {
 	return rows, err == nil, err
 }
 
+// keep returns the rows that pass the range's condition, without those that an earlier, overlapping range has returned. The keys of the
+// last range need not be remembered.
 func (c *scanCursor) keep(in []row.Row) (_ []row.Row, err error) {
 	cond := c.passes.cond
 	if cond == nil && c.seen == nil {

@@ -47,8 +47,10 @@ type MatchProgress struct {
 	Mapped int
 }
 
-// search finds the matches in one partition by backtracking. It tries alternatives in the order of preference, so the first match that it finds
-// from a row is the right one, and a match is undecided exactly when the search first needs a row that has not arrived.
+// search finds the matches of MATCH_RECOGNIZE in one partition. An attempt runs the pattern's program from one row, and maps each row that
+// it takes to a pattern variable. A position is an index in rows. The search backtracks and tries alternatives in the order of preference,
+// so the first match that it finds from a row is the right one. A match is undecided exactly when the search first needs a row that has not
+// arrived.
 type search struct {
 	*Matcher
 	MatchProgress
@@ -122,7 +124,7 @@ func (s *search) advance(out []row.Row) (_ []row.Row, decided bool, _ error) {
 	return all, true, err
 }
 
-// dropPassedRows returns how many leading rows the search will never read again, and counts positions from behind them.
+// dropPassedRows returns how many leading rows the search will never read again. It shifts its positions, so the caller must drop the rows.
 func (s *search) dropPassedRows() int {
 	n := max(s.Start-s.lookback, 0)
 	s.Start, s.Covered = s.Start-n, max(s.Covered-n, 0)
@@ -145,16 +147,18 @@ func (s *search) attempt() (found bool, err error) {
 		case plan.StepRow:
 			ok, err = s.mapRow(at)
 		case plan.StepSplit:
-			if ok = !s.memoized[at] || s.failed[[2]int{at, position / 64}]&(1<<(position%64)) == 0; ok {
+			hasFailedBefore := s.memoized[at] && s.failed[[2]int{at, position / 64}]&(1<<(position%64)) != 0
+			ok = !hasFailedBefore
+			if ok {
 				s.choices, next = append(s.choices, choice{step: int32(at), position: int32(position)}), step.To
 			}
 		case plan.StepJump:
 			next = step.To
-		case plan.StepEnter:
+		case plan.StepEnter: // This entry is no alternative: it lets backtrack restore s.entered.
 			s.choices = append(s.choices, choice{step: int32(at), position: int32(s.entered[at])})
 			s.entered[at] = position
 		case plan.StepLeave:
-			if s.entered[step.Else] == position {
+			if s.entered[step.Else] == position { // The iteration has matched no row, so the loop ends.
 				next = step.To
 			}
 		case plan.StepStart:

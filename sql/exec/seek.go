@@ -11,16 +11,18 @@ import (
 	"github.com/miracledb/miracledb/sql/physical"
 )
 
-// seekOp is the sorted input of a correlated LIMIT for which no index has the order (optimize.Seek). The first surrounding rows run
-// the query as it is written. When more follow, the rows are read and sorted once, and each surrounding row searches them.
+// seekOp speeds up a correlated ORDER BY ... LIMIT that no index serves, such as the right side of an as-of join. For the first outer rows it
+// runs the query as it is written. If more follow, it reads and sorts the rows once, and each outer row then finds its rows by binary search.
 type seekOp struct {
 	written operator
 	// patience is the number of outer rows for which the original query (written) runs, before the rows are sorted for searching.
-	patience          int
-	rows              operator
-	keys, probes      []expr.Evaluator
-	keyTypes          []row.Type
-	order             *sortKeys
+	patience int
+	// rows is the query without the conditions on the outer row. A row belongs to an outer row if its keys equal that row's probes.
+	rows         operator
+	keys, probes []expr.Evaluator
+	keyTypes     []row.Type
+	order        *sortKeys
+	// In that order, from holds from some row on, and until holds up to some row. rest has the other conditions.
 	from, until, rest expr.Predicate
 	outputs           []expr.Evaluator
 }

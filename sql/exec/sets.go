@@ -169,6 +169,7 @@ func (op *setOp) open(x *execution) (cursor, error) {
 // that have a right one, EXCEPT those that have none; ALL uses each right row once.
 func (op *setOp) combine(s *sorter) rowReader {
 	var current row.Row
+	// rights counts the unused right rows that equal current, and given says that such a row has been returned.
 	begun, given, rights := false, false, 0
 	return func() (row.Row, bool, error) {
 		for {

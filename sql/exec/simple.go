@@ -207,6 +207,7 @@ type limitOp struct {
 func (c *compiler) limit(n *plan.Limit) (operator, error) {
 	op := &limitOp{}
 	var err error
+	// A sort directly below the limit needs to keep only the first rows.
 	if s, ok := n.Input.(*plan.Sort); ok && !n.WithTies && n.Count != nil {
 		op.input, err = c.profile.measure(s, func() (operator, error) { return c.sort(s, op) })
 	} else {

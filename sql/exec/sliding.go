@@ -58,7 +58,8 @@ func (s *sliding) moveTo(frame []span) (v row.Value, ok bool, err error) {
 	for ; s.frame.from < min(frame[0].from, s.frame.to) && err == nil; s.frame.from++ {
 		err = s.add(s.frame.from, -1)
 	}
-	for s.frame = (span{frame[0].from, max(frame[0].from, s.frame.to)}); s.frame.to < frame[0].to && err == nil; s.frame.to++ {
+	s.frame = span{frame[0].from, max(frame[0].from, s.frame.to)} // The new frame may begin after the end of the old one.
+	for ; s.frame.to < frame[0].to && err == nil; s.frame.to++ {
 		err = s.add(s.frame.to, 1)
 	}
 	if err != nil {

@@ -77,7 +77,8 @@ func (k *sortKeys) appendKey(dst []byte, keys row.Row) []byte {
 	return dst
 }
 
-// appendOrdered is row.AppendKey in the order of row.CompareTyped for arrays of several dimensions too, even inside a record.
+// appendOrdered appends bytes that sort as row.CompareTyped orders the values. Unlike row.AppendKey, it does so for arrays of several
+// dimensions too, even inside a record: they compare by their elements, and then by their dimensions.
 func appendOrdered(dst []byte, t row.Type, v row.Value) []byte {
 	const end, begin = 0, 1 // Both are below the first byte of a NULL.
 	switch v.Kind() {

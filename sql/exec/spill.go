@@ -229,6 +229,7 @@ func (s *shared) newPartitions(file *spill.File, level int) *partitions {
 	return p
 }
 
+// add appends a row to its partition. Each level uses other bits of the hash, so that partitioning a partition again divides it.
 func (p *partitions) add(hash uint64, r row.Row) error {
 	return p.runs[hash>>(p.level*partitionBits)%uint64(len(p.runs))].add(r)
 }

@@ -140,7 +140,7 @@ var errWideResults = errors.New("the results of a window do not fit in memory")
 
 // compute replaces each row by one with its results, unless it fails.
 func (op *windowOp) compute(x *execution, rows []row.Row, mem *reservation) (err error) {
-	mayRepeat := x.canSpill() && !x.singly
+	mayRepeat := x.canSpill() && !x.singly // Starting again on disk would repeat the side effects of a plan that has any.
 	list := make(windowRows, len(rows))
 	for i, r := range rows {
 		out := make(row.Row, op.width+len(op.calls))
