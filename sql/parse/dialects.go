@@ -20,7 +20,7 @@ var dialectHints = map[string]string{
 const emitHint = "To follow a query, subscribe to it at /v1/subscribe?snapshot=true&query=..., or create a materialized view of it and run COPY (SELECT * FROM changes('name')) TO STDOUT. " +
 	"A view WITH (emit = 'on_window_close') has only final results."
 
-// withDialectHint adds a hint to the syntax error of such a statement.
+// withDialectHint adds a hint to a syntax error that the syntax of another streaming database has caused, such as CREATE STREAM or EMIT.
 func withDialectHint(sql string, err error) error {
 	e, ok := errors.AsType[*errs.Error](err)
 	if !ok || e.Position == 0 {
@@ -28,7 +28,8 @@ func withDialectHint(sql string, err error) error {
 	}
 	z := scanner{s: sql}
 	var before token
-	for t, chars, counted := z.next(), 0, 0; t.kind != end && chars < e.Position; before, t = t, z.next() {
+	chars, counted := 0, 0 // The first counted bytes of sql are chars characters, the unit of e.Position.
+	for t := z.next(); t.kind != end && chars < e.Position; before, t = t, z.next() {
 		chars += utf8.RuneCountInString(sql[counted:t.start])
 		counted = t.start
 		if chars+1 != e.Position {

@@ -19,7 +19,8 @@ func (s *Statement) FirstWords() string {
 		if strings.Trim(w, "ABCDEFGHIJKLMNOPQRSTUVWXYZ") != "" {
 			break
 		}
-		if out = append(out, w); len(out) == 2 || !twoWords[out[0]] {
+		out = append(out, w)
+		if len(out) == 2 || !twoWords[out[0]] {
 			break
 		}
 	}

@@ -21,16 +21,17 @@ var nesting = map[string]bool{
 // longestNesting is the length of the longest word in nesting.
 const longestNesting = 9
 
-// level counts within one pair of brackets.
+// level has the counts of Check within one pair of brackets.
 type level struct {
 	current int // nesting of the element since the last comma, its own brackets' included
 	deepest int // the most of the elements before
 }
 
-// Check refuses text that the C parser must not see. It takes one pass.
+// Check refuses text that could overflow the stack of the C parser, or that C would read differently. It takes one pass.
 //
-// The measure of an element (what stands between two commas of one bracket) is its operators plus the measure of each
-// bracket in it; the C code's recursion on a tree is bounded by the sum over the brackets that enclose it.
+// An element is the text between two commas in one pair of brackets. Its measure is the number of its operators, plus the measure of the
+// deepest element of each bracket in it. total is the sum of the measures of the elements that enclose the current token, and it bounds the
+// depth of the parser's recursion.
 func Check(sql string) error {
 	if limit.Bytes(len(sql)) > limit.SQLText {
 		return errs.SQL(codes.StatementTooComplex, "statement of %d bytes is over the limit of %s", len(sql), limit.SQLText)
@@ -99,8 +100,8 @@ func lower(s string) string {
 	return s
 }
 
-// Fingerprint returns a key under which equal statements meet: comments dropped, spaces made one, words in lower case.
-// Literals and quoted names are kept, so texts of one fingerprint mean the same.
+// Fingerprint returns a key that is equal for texts which differ only in comments, spaces and the case of unquoted words. Literals and
+// quoted names are kept, so texts with the same fingerprint mean the same.
 func Fingerprint(sql string) string {
 	z := scanner{s: sql}
 	b := make([]byte, 0, len(sql))
@@ -115,7 +116,7 @@ func Fingerprint(sql string) string {
 		if t.kind == word {
 			for _, c := range []byte(sql[t.start:t.end]) {
 				if c >= 'A' && c <= 'Z' {
-					c += 32
+					c += 'a' - 'A'
 				}
 				b = append(b, c)
 			}

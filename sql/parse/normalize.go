@@ -28,7 +28,8 @@ func (s *Statement) QueryID() int64 {
 		default:
 			buf = append(buf, piece...)
 		}
-		if buf = append(buf, ' '); len(buf) > 400 {
+		buf = append(buf, ' ')
+		if len(buf) > 400 { // Flushing early keeps the buffer within its capacity for all but long tokens.
 			h.Write(buf)
 			buf = buf[:0]
 		}
@@ -46,7 +47,7 @@ func (s *Statement) Normalized() string {
 			sql, parsed = normal, true
 		}
 	}
-	last := 0
+	last := 0 // The highest $n in the text. The remaining constants are numbered after it.
 	for z := (scanner{s: sql}); z.pos < min(len(sql), maxNormalized); {
 		if t := z.next(); t.kind == number && sql[t.start] == '$' {
 			n, _ := strconv.Atoi(sql[t.start+1 : t.end])

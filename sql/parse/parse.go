@@ -132,7 +132,8 @@ func bounds(text string, from, to int) (int, int) {
 	return first.start, last.end
 }
 
-// withoutReplace blanks OR REPLACE in CREATE OR REPLACE MATERIALIZED VIEW and tells where it stood.
+// withoutReplace overwrites OR REPLACE in each CREATE OR REPLACE MATERIALIZED VIEW with spaces, so that the grammar accepts the statement
+// and all locations stay the same. It also returns the offsets of those statements.
 func withoutReplace(sql string) (string, []int) {
 	if !containsFold(sql, "materialized") || !containsFold(sql, "replace") {
 		return sql, nil

@@ -69,8 +69,10 @@ func (t *Pattern) String() string {
 }
 
 func (t *Pattern) quantifier() string {
-	text := map[[2]int]string{{0, Unlimited}: "*", {1, Unlimited}: "+", {0, 1}: "?"}[[2]int{t.Min, t.Max}]
+	symbols := map[[2]int]string{{0, Unlimited}: "*", {1, Unlimited}: "+", {0, 1}: "?"}
+	text := symbols[[2]int{t.Min, t.Max}]
 	if text == "" {
+		// An unlimited Max is left out, as in {2,}.
 		text = strings.Replace(fmt.Sprintf("{%d,%d}", t.Min, t.Max), strconv.Itoa(Unlimited), "", 1)
 	}
 	if t.Reluctant {

@@ -37,8 +37,8 @@ type Recognize struct {
 	// Final has an entry for each call after RUNNING (false) or FINAL (true), by the call's location.
 	Final map[int32]bool
 
-	// arguments are where the arguments of the rewritten call belong, and inputStart is the location of the parenthesis that encloses the
-	// end of the input, or -1.
+	// arguments has one function for each argument of the rewritten call after the 0. It stores the parsed argument in this struct. If a
+	// closing parenthesis precedes the clause, inputStart is the location of the matching opening one. Otherwise it is -1.
 	arguments  []func(*pg.Node)
 	inputStart int
 }
@@ -145,7 +145,7 @@ func attachClauses(tree *pg.ParseResult, clauses map[int32]*Recognize, sql strin
 		}
 		c.Input, c.Alias, c.OrderBy = j.Larg, function.Alias, call.AggOrder
 		for i, set := range c.arguments {
-			set(call.Args[i+1])
+			set(call.Args[i+1]) // Args[0] is the placeholder 0.
 		}
 	}
 	return nil
@@ -272,6 +272,7 @@ func (p *clauseParser) parseClause() {
 		p.refuse("MATCH_RECOGNIZE without ORDER BY")
 		return
 	}
+	// ORDER BY is only skipped here. It must come last in the rewritten call, so it is copied at the end of this function.
 	order := p.at
 	for more := p.accept("order", "by"); more; more = p.accept(",") {
 		p.at = p.endOfKey()

@@ -24,7 +24,8 @@ type Shape struct {
 	Equal []string
 }
 
-// Shapes spares clients that put values into their text the parser, for the simplest statements: see simple. The zero value is ready.
+// Shapes caches parse trees by Shape, so that a client which writes its values into the text does not pay for the parser each time. Only
+// the statements that Shape.simple accepts are cached. The zero value is ready to use.
 type Shapes struct {
 	mu struct {
 		sync.RWMutex
@@ -44,6 +45,7 @@ func (c *Shapes) Parse(text string) ([]*Statement, error) {
 	shape := c.mu.known[string(key)]
 	c.mu.RUnlock()
 	if shape != nil {
+		// Both texts have the same bytes before their first token and after their last.
 		end := len(text) - (len(shape.Source) - shape.End)
 		return []*Statement{{Source: text, Offset: shape.Offset, End: end, Tree: shape.Tree, Shape: shape, Args: args}}, nil
 	}
@@ -95,7 +97,10 @@ func shapeOf(key []byte, sql string) (_ []byte, args []int32, ok bool) {
 			return nil, nil, false
 		}
 		args = append(args, int32(n))
-		key, done = strconv.AppendInt(append(append(key, sql[done:start]...), '$'), int64(len(args)), 10), t.end
+		key = append(key, sql[done:start]...)
+		key = append(key, '$')
+		key = strconv.AppendInt(key, int64(len(args)), 10)
+		done = t.end
 	}
 	return append(key, sql[done:]...), args, true
 }
@@ -153,6 +158,7 @@ func simpleInsert(i *pg.InsertStmt) bool {
 	return proto.Equal(q, withoutOtherClauses)
 }
 
+// equalities reports whether a condition is a conjunction of "column = integer", and adds the columns to s.Equal.
 func (s *Shape) equalities(n *pg.Node) bool {
 	if b := n.GetBoolExpr(); b != nil {
 		return b.Boolop == pg.BoolExprType_AND_EXPR && all(b.Args, s.equalities)

@@ -173,7 +173,7 @@ func (z *scanner) word(c byte) kind {
 	return word
 }
 
-// quoted reads a string that stands at its opening quote, with the pieces that continue it on further lines.
+// quoted reads a string from its opening quote. With escapes, a backslash escapes the next byte, as in E'...'.
 func (z *scanner) quoted(escapes bool) {
 	z.pos++
 	for z.pos < len(z.s) {
@@ -190,7 +190,8 @@ func (z *scanner) quoted(escapes bool) {
 	}
 }
 
-// continued passes white space with a newline in it and the quote of a continuing piece.
+// continued reports whether a string goes on after a closing quote, and then moves past the next opening quote. SQL joins two string
+// constants if the white space between them has a newline.
 func (z *scanner) continued() bool {
 	p, newline := scanner{z.s, z.pos}, false
 	for p.pos < len(p.s) {
