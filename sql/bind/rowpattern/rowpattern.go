@@ -112,6 +112,8 @@ func (c *patternCompiler) compilePermutations(chosen, rest []*parse.Pattern) {
 	})
 }
 
+// compileRepetition writes out the required copies of the body, and then the optional copies or a loop. A split before each optional copy
+// either enters it or leaves the repetition, and a reluctant quantifier prefers to leave.
 func (c *patternCompiler) compileRepetition(t *parse.Pattern) {
 	body := t.Parts[0]
 	for i := 0; i < t.Min && !c.tooLarge(); i++ {
@@ -127,7 +129,7 @@ func (c *patternCompiler) compileRepetition(t *parse.Pattern) {
 		if matchesNoRows(body) {
 			enter := c.add(plan.StepEnter)
 			c.compile(body)
-			c.steps = append(c.steps, plan.PatternStep{Kind: plan.StepLeave, Else: enter, To: len(c.steps) + 2})
+			c.steps = append(c.steps, plan.PatternStep{Kind: plan.StepLeave, Else: enter, To: len(c.steps) + 2}) // To is past the jump below.
 		} else {
 			c.compile(body)
 		}
