@@ -46,7 +46,7 @@ func (t *Editor) Dotted(at int32) (first, last *pg.ScanToken) {
 		return nil, nil
 	}
 	first = t.Tokens[i]
-	for i+2 < len(t.Tokens) && t.Tokens[i+1].Token == pg.Token_ASCII_46 {
+	for i+2 < len(t.Tokens) && t.Tokens[i+1].Token == pg.Token_ASCII_46 { // a dot
 		i += 2
 	}
 	return first, t.Tokens[i]
@@ -58,9 +58,9 @@ func (t *Editor) Closing(at int32) *pg.ScanToken {
 	depth := 0
 	for _, k := range t.Tokens[i:] {
 		switch k.Token {
-		case pg.Token_ASCII_40:
+		case pg.Token_ASCII_40: // (
 			depth++
-		case pg.Token_ASCII_41:
+		case pg.Token_ASCII_41: // )
 			depth--
 			if depth == 0 {
 				return k
