@@ -18,6 +18,7 @@ import (
 )
 
 func (a *checker) createAggregate(n *pg.DefineStmt) (plan.Statement, error) {
+	// The parser's Args are the parameters, and then the number of arguments before ORDER BY, which is -1 without an ORDER BY.
 	if n.Oldstyle || n.Args[1].GetInteger().GetIval() >= 0 {
 		return nil, errs.SQL(codes.FeatureNotSupported, "CREATE AGGREGATE with BASETYPE or ORDER BY is not supported")
 	}
@@ -78,7 +79,7 @@ func (a *checker) foldType(ref catalog.TypeRef) row.Type {
 	return a.o.Catalog.ResolveType(ref)
 }
 
-// resolveFold gives the functions of an aggregate their stored names, and the aggregate its result type.
+// resolveFold resolves the transition, combine and final functions of an aggregate (its Fold), and sets its result type.
 func (a *checker) resolveFold(r *catalog.Routine) error {
 	fold, types := &r.Fold, []row.Type{a.foldType(r.Fold.State)}
 	for _, p := range r.Params {
@@ -120,6 +121,7 @@ func (a *checker) resolveFold(r *catalog.Routine) error {
 	return nil
 }
 
+// supportFunction resolves a function of an aggregate. For a user's routine it replaces *name by the name that stored texts use.
 func (a *checker) supportFunction(name *string, args ...row.Type) (*expr.Call, error) {
 	call, err := bind.SupportCall(*name, args, "", a.o)
 	if err == nil && call.Func.Routine != nil {

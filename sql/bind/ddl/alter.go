@@ -156,7 +156,7 @@ func copyOf(r *catalog.Relation) *catalog.Relation {
 	return &c
 }
 
-// alteration is one ALTER statement on its way.
+// alteration is the state of one ALTER TABLE. Its subcommands change rel, a copy of the relation, and note in out what the rows need.
 type alteration struct {
 	definition
 	out *plan.Alter
@@ -351,7 +351,7 @@ func (x *alteration) addConstraint(c *pg.Constraint) error {
 	return x.constraint(c, nil)
 }
 
-// validate is VALIDATE CONSTRAINT: the rows from before a NOT VALID constraint are held against it.
+// validate is VALIDATE CONSTRAINT, which checks the existing rows against a NOT VALID constraint.
 func (x *alteration) validate(name string) (bool, error) {
 	for i := range x.rel.Checks {
 		if c := &x.rel.Checks[i]; c.Name == name && c.NotValid {
@@ -456,7 +456,7 @@ func (x *alteration) finishAlter() error {
 		return err
 	}
 	x.out.Sequences = x.sequences
-	x.drawn()
+	x.fillFromSequences()
 	for i, c := range x.rel.Columns {
 		if c.NotNull && !notNull[i] {
 			x.out.CheckNotNull = append(x.out.CheckNotNull, i)
@@ -466,12 +466,14 @@ func (x *alteration) finishAlter() error {
 		x.out.CheckUnique = append(x.out.CheckUnique, i)
 	}
 	for i := checks; i < len(x.rel.Checks); i++ {
-		if x.rel.Checks[i].NotValid = x.checks[i-checks].SkipValidation; !x.rel.Checks[i].NotValid {
+		x.rel.Checks[i].NotValid = x.checks[i-checks].SkipValidation
+		if !x.rel.Checks[i].NotValid {
 			x.out.CheckRows = append(x.out.CheckRows, i)
 		}
 	}
 	for i := foreign; i < len(x.rel.ForeignKeys); i++ {
-		if x.rel.ForeignKeys[i].NotValid = x.foreign[i-foreign].SkipValidation; !x.rel.ForeignKeys[i].NotValid {
+		x.rel.ForeignKeys[i].NotValid = x.foreign[i-foreign].SkipValidation
+		if !x.rel.ForeignKeys[i].NotValid {
 			x.out.CheckReferences = append(x.out.CheckReferences, i)
 		}
 	}
@@ -493,7 +495,7 @@ func (x *alteration) finishAlter() error {
 	return parse.WithoutPosition(eventTime(x.rel))
 }
 
-// rekey gives a table that has lost its primary key the hidden one, and takes that from one that has got a key.
+// rekey adds the hidden key column to a table that has lost its primary key, and drops that column from a table that has gained one.
 func (x *alteration) rekey() error {
 	r, old := x.rel, x.out.Old
 	if r.Kind != catalog.Table {
@@ -534,7 +536,7 @@ func (x *alteration) checkAll(checks, foreign int) {
 	}
 }
 
-// comparable fails when a foreign key could not be followed between the types that its columns have now.
+// comparable fails if a foreign key from or to the table cannot compare its columns in their new types.
 func (x *alteration) comparable() error {
 	for i := range x.rel.ForeignKeys {
 		k := &x.rel.ForeignKeys[i]
@@ -561,8 +563,8 @@ func (x *alteration) comparable() error {
 	return nil
 }
 
-// drawn has new serial and identity columns filled from their sequences, which are there when the rows are computed.
-func (x *alteration) drawn() {
+// fillFromSequences has the existing rows take the values of new serial and identity columns from their sequences.
+func (x *alteration) fillFromSequences() {
 	for _, n := range x.sequences {
 		if n.Column >= len(x.out.Old.Columns) {
 			x.out.Compute = append(x.out.Compute, plan.SetColumn{Column: n.Column})

@@ -16,8 +16,8 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// addColumn appends a column. Rows that are there have its default: a constant is kept with the definition, what differs from row to row
-// is computed for each.
+// addColumn appends a column, in which the existing rows get its default. A constant default is only stored in the definition
+// (Column.Before), while a volatile one is computed for each row.
 func (x *alteration) addColumn(c *pg.AlterTableCmd) (bool, error) {
 	def := c.Def.GetColumnDef()
 	if err := x.freeSystemName(def.Colname); err != nil {
@@ -43,7 +43,8 @@ func (x *alteration) addColumn(c *pg.AlterTableCmd) (bool, error) {
 		return true, x.computedDefault(i)
 	}
 	if n := len(x.generated); n > 0 && x.generated[n-1].column == i {
-		if err := x.compute(i, &expr.Const{Value: row.Null, Typ: col.Type}); err != nil { // whatever is written gets its generated values
+		// NULL only forces a rewrite of the rows, and every write computes the generated columns.
+		if err := x.compute(i, &expr.Const{Value: row.Null, Typ: col.Type}); err != nil {
 			return false, err
 		}
 	}
@@ -53,7 +54,7 @@ func (x *alteration) addColumn(c *pg.AlterTableCmd) (bool, error) {
 	return true, nil
 }
 
-// computedDefault gives a new column its default where the rows are: now() is one value for all, a random one is not.
+// computedDefault fills a new column in the existing rows. A default such as now() is computed once, and a volatile one for each row.
 func (x *alteration) computedDefault(i int) error {
 	e, err := bind.Default(x.rel, i)
 	if err != nil {
@@ -132,7 +133,7 @@ func (x *alteration) dropColumnAt(i int, c *pg.AlterTableCmd) (bool, error) {
 	return true, nil
 }
 
-// along notes what CASCADE drops, or fails.
+// along adds the dependents in d to what CASCADE drops. Without CASCADE it fails if there are any.
 func (x *alteration) along(d *dependency, what string, behavior pg.DropBehavior) error {
 	if behavior != pg.DropBehavior_DROP_CASCADE {
 		return d.restrict(what)
@@ -149,7 +150,7 @@ func (x *alteration) along(d *dependency, what string, behavior pg.DropBehavior)
 	return nil
 }
 
-// dropped takes a column out of sight.
+// dropped marks a column as dropped. It keeps its index and its type, because stored rows still have its values.
 func dropped(r *catalog.Relation, i int) {
 	r.Columns[i] = catalog.Column{Name: fmt.Sprintf("........pg.dropped.%d........", i+1), Type: r.Columns[i].Type, Before: r.Columns[i].Before,
 		Hidden: true, Dropped: true, Options: droppedOptions(r, &r.Columns[i])}
@@ -181,8 +182,8 @@ func (x *alteration) dropIndexes(column int) {
 			names := false
 			plan.EachColumn(e, func(c *expr.Column) { names = names || c.Index == column })
 			if names {
-				gone = append(gone, -1-n)
-				x.rel.Exprs[n].Text = "NULL" // its place stays taken
+				gone = append(gone, -1-n)    // Indexes refer to expression n by this number.
+				x.rel.Exprs[n].Text = "NULL" // The entry stays, so that later expressions keep their numbers.
 			}
 		}
 	}
@@ -210,7 +211,8 @@ func (x *alteration) dropKey() {
 	x.rel.Key, x.rel.KeyName, x.rel.KeyID, x.rel.KeyInclude = nil, "", 0, nil
 }
 
-// columnType changes a column's type. Where its values are kept alike it is a matter of the definition alone, else every row is computed.
+// columnType changes a column's type. If the stored values are valid in the new type, only the definition changes. Otherwise every row is
+// rewritten.
 func (x *alteration) columnType(c *pg.AlterTableCmd) error {
 	i, err := x.find(c.Name)
 	if err != nil {
@@ -372,8 +374,8 @@ func (x *alteration) retypeDefault(col *catalog.Column, t row.Type) error {
 	return nil
 }
 
-// usingIndex takes up ADD CONSTRAINT ... USING INDEX: a unique index becomes the constraint, or makes room for the primary key, whose
-// columns it gives.
+// usingIndex checks ADD CONSTRAINT ... USING INDEX, and returns the columns of the index. For UNIQUE the index becomes the constraint. For
+// PRIMARY KEY it is dropped, because rows are stored by their key.
 func (d *definition) usingIndex(c *pg.Constraint) (columns, include []string, err error) {
 	r := d.rel
 	i := slices.IndexFunc(r.Indexes, func(x catalog.Index) bool { return x.Name == c.Indexname })

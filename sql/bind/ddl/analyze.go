@@ -106,7 +106,7 @@ func MayFitLater(st *parse.Statement, err error) bool {
 		case *pg.ParamRef:
 			exempt = true
 		case *pg.RangeVar:
-			exempt = exempt || n.Relpersistence == "t"
+			exempt = exempt || n.Relpersistence == "t" // temporary
 		}
 	})
 	verb, _, _ := strings.Cut(st.FirstWords(), " ")

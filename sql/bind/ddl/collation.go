@@ -102,6 +102,7 @@ func (a *checker) dropCollations(out *plan.Drop, n *pg.DropStmt) error {
 		path := parse.Names(names)
 		switch u := a.UserCollation(path); {
 		case u == nil:
+			// A name that resolves all the same is that of a built-in collation, which no role may drop.
 			if _, err := a.Collation(names, -1, row.T(row.Text)); err == nil {
 				return notOwner("collation", path[len(path)-1])
 			} else if !n.MissingOk {

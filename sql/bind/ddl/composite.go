@@ -64,7 +64,8 @@ func (a *checker) addField(u *catalog.UserType, at int, name string, d *pg.Colum
 		return errs.SQL(codes.InvalidTableDefinition, "composite type %s cannot be made a member of itself", u.Name)
 	}
 	f.Collation, err = a.ColumnCollation(d, f.Type)
-	if u.Fields = slices.Insert(u.Fields, at, f); countFields(u.Fields) > maxFields || f.Type.Nesting()+1 >= row.MaxNesting {
+	u.Fields = slices.Insert(u.Fields, at, f)
+	if countFields(u.Fields) > maxFields || f.Type.Nesting()+1 >= row.MaxNesting {
 		return errs.SQL(codes.TooManyColumns, "a composite type can have at most %d fields in %d levels", maxFields, row.MaxNesting-1)
 	}
 	if err != nil {
@@ -108,7 +109,7 @@ func (a *checker) alterComposite(n *pg.AlterTableStmt) (plan.Statement, error) {
 		switch at, d := fieldIndex(u, c.Name), c.Def.GetColumnDef(); {
 		case c.Subtype == pg.AlterTableType_AT_AddColumn:
 			err = a.addField(u, len(u.Fields), d.Colname, d)
-		case at >= 0:
+		case at >= 0: // DROP ATTRIBUTE removes the field, and ALTER ATTRIBUTE ... TYPE adds it again at the same index.
 			u.Fields = slices.Delete(u.Fields, at, at+1)
 			if c.Subtype == pg.AlterTableType_AT_AlterColumnType {
 				err = a.addField(u, at, c.Name, d)

@@ -311,7 +311,7 @@ func (d *definition) foreignKey(c *pg.Constraint) error {
 		return errs.SQL(codes.DuplicateObject, "constraint %q for relation %q already exists", fk.Name, d.rel.Name)
 	}
 	index, key, _ := parent.UniqueKey(fk.Referred)
-	fk.Index = index // of the table itself, it may have no id yet
+	fk.Index = index // If the table refers to itself, its index may have no id yet.
 	for _, k := range key {
 		fk.Key = append(fk.Key, fk.Columns[slices.Index(fk.Referred, k)])
 	}
@@ -367,9 +367,9 @@ func (d *definition) plainForeignKey(c *pg.Constraint) error {
 		return errs.SQL(codes.FeatureNotSupported, "REFERENCES is not supported on a stream").At(a.pos(c.Location))
 	}
 	switch c.FkMatchtype {
-	case "f":
+	case "f": // MATCH FULL
 		if len(c.FkAttrs) == 1 {
-			return nil // a single column is NULL or not
+			return nil // For one column it is the same as MATCH SIMPLE.
 		}
 		return errs.SQL(codes.FeatureNotSupported, "MATCH FULL is not supported").At(a.pos(c.Location))
 	case "p":
@@ -438,8 +438,8 @@ func referredColumns(parent *catalog.Relation, c *pg.Constraint) ([]int, error) 
 	return nil, errs.SQL(codes.InvalidForeignKey, "there is no unique constraint matching given keys for referenced table %q", parent.Name)
 }
 
-// sameFamily fails when values of the two columns of a foreign key are not kept alike: the referring value is looked up
-// as it is.
+// sameFamily fails unless equal values of the two columns of a foreign key are encoded alike, because the referring value is looked up
+// without a cast.
 func (d *definition) sameFamily(fk *catalog.ForeignKey, child, parent catalog.Column) error {
 	if child.Type.OID == parent.Type.OID || keyFamily(child.Type) != 0 && keyFamily(child.Type) == keyFamily(parent.Type) {
 		return nil
@@ -452,7 +452,7 @@ func (d *definition) sameFamily(fk *catalog.ForeignKey, child, parent catalog.Co
 		WithHint("Give column %q the type %s.", child.Name, expr.BaseName(parent.Type))
 }
 
-// keyFamily groups the types whose equal values have equal keys; 0: only with itself.
+// keyFamily returns the same number for types whose equal values have equal keys, and 0 for a type that matches only itself.
 func keyFamily(t row.Type) int {
 	if t.OID == row.BPChar { // its keys have no padding
 		return family(row.T(row.Text))
@@ -460,7 +460,7 @@ func keyFamily(t row.Type) int {
 	return family(t)
 }
 
-// family groups the types whose values are kept alike; 0: only with itself.
+// family returns the same number for types whose values are stored alike, and 0 for a type that matches only itself.
 func family(t row.Type) int {
 	switch t.OID {
 	case row.Int2, row.Int4, row.Int8:

@@ -241,6 +241,7 @@ func (a *checker) routineSetting(r *catalog.Routine, n *pg.VariableSetStmt) erro
 	} else {
 		set = st.(*plan.Set)
 	}
+	// An empty name is RESET ALL, which removes every setting.
 	prefix := strings.ToLower(set.Name) + "="
 	r.Settings = slices.DeleteFunc(slices.Clone(r.Settings), func(s string) bool { return set.Name == "" || strings.HasPrefix(s, prefix) })
 	if !set.Default {
@@ -318,11 +319,13 @@ func (a *checker) defineRoutine(r *catalog.Routine, replace bool) (plan.Statemen
 		}
 	}
 	r.ID, r.Access, r.Comment = old.ID, old.Access, old.Comment
-	for needs, i := r.DeclaredCalls(), 0; i < len(needs); i++ {
+	needs := r.DeclaredCalls() // The list grows by the routines that each of its entries calls in turn.
+	for i := 0; i < len(needs); i++ {
 		if needs[i] == r.ID {
 			return nil, invalidRoutine("the default of a parameter cannot call its own function")
 		}
-		needs = append(needs, slices.DeleteFunc(a.o.Catalog.Routine(needs[i]).DeclaredCalls(), func(id delta.RelationID) bool { return slices.Contains(needs, id) })...)
+		calls := a.o.Catalog.Routine(needs[i]).DeclaredCalls()
+		needs = append(needs, slices.DeleteFunc(calls, func(id delta.RelationID) bool { return slices.Contains(needs, id) })...)
 	}
 	return st, nil
 }

@@ -69,7 +69,7 @@ func onCommit(schema string, action pg.OnCommitAction) (catalog.OnCommit, error)
 		pg.OnCommitAction_ONCOMMIT_DROP: catalog.OnCommitDrop}[action], nil
 }
 
-// plainTable refuses the forms of CREATE TABLE that there are none of.
+// plainTable refuses the forms of CREATE TABLE that are not supported.
 func (a *checker) plainTable(n *pg.CreateStmt) error {
 	switch {
 	case n.Partspec != nil:
@@ -85,7 +85,7 @@ func (a *checker) plainTable(n *pg.CreateStmt) error {
 	return a.defaultStorage(n.AccessMethod, n.Tablespacename)
 }
 
-// defaultStorage refuses storage that is not the only one there is.
+// defaultStorage refuses any access method but heap, and any tablespace but pg_default.
 func (a *checker) defaultStorage(method, tablespace string) error {
 	if method != "" && method != "heap" {
 		return errs.SQL(codes.UndefinedObject, "access method %q does not exist", method)
@@ -118,7 +118,7 @@ func (a *checker) newTable(schema, name string, options []*pg.Node) (*catalog.Re
 	return rel, a.freeName(schema, name)
 }
 
-// freeName fails when an index has the name; another relation of the name is the session's matter (IF NOT EXISTS).
+// freeName fails if an index or a type has the name. A relation of that name is found when the statement runs, because of IF NOT EXISTS.
 func (a *checker) freeName(schema, name string) error {
 	if _, taken := a.findIndex(schema, name); taken {
 		return errs.SQL(codes.DuplicateRelation, "relation %q already exists", name)
@@ -150,7 +150,7 @@ func (a *checker) complete(rel *catalog.Relation) error {
 	if err := putInForce(rel, rel.Options); err != nil {
 		return err
 	}
-	if i, ok := rel.ShardKey(); ok { // as a primary key's
+	if i, ok := rel.ShardKey(); ok { // A shard key implies NOT NULL, as a primary key does.
 		rel.Columns[i].NotNull = true
 	}
 	if err := shardKey(rel); err != nil {
@@ -168,7 +168,7 @@ type definition struct {
 	rel *catalog.Relation
 	// creating is set for CREATE TABLE: a foreign key may then refer to the table itself, which has no id yet.
 	creating bool
-	// old is the table that is altered, whose names are free that rel has no more.
+	// old is the table before an ALTER, or nil. The names of its constraints and indexes that rel lacks can be used again.
 	old     *catalog.Relation
 	keys    []keyDefinition
 	checks  []*pg.Constraint
@@ -178,7 +178,7 @@ type definition struct {
 	sequences []plan.NewSequence
 	// generated are the generated columns whose expressions are not checked yet.
 	generated []generatedColumn
-	// last is the constraint that a following DEFERRABLE is about; said is what has been said of it.
+	// last is the constraint to which a following DEFERRABLE or INITIALLY applies, and said has which of the two it has had.
 	last   *pg.Constraint
 	said   struct{ deferrable, initially bool }
 	copied []plan.IndexRef // by LIKE
@@ -481,7 +481,7 @@ func (d *definition) key(c *pg.Constraint, on []string) error {
 	return nil
 }
 
-// placed is an error of an expression: PostgreSQL no longer knows the text when ALTER checks it.
+// placed removes the position from an error in ALTER TABLE, where PostgreSQL reports none.
 func (d *definition) placed(err error) error {
 	if d.creating {
 		return err
@@ -489,7 +489,8 @@ func (d *definition) placed(err error) error {
 	return parse.WithoutPosition(err)
 }
 
-// primaryColumns looks first, as ALTER does, whether the columns of a new primary key are there.
+// primaryColumns fails in ALTER TABLE if a column of a new primary key is missing. PostgreSQL words that error differently than in CREATE
+// TABLE.
 func (d *definition) primaryColumns(k keyDefinition) error {
 	for _, name := range k.columns {
 		if i := d.rel.ColumnIndex(name); !d.creating && (i < 0 || d.rel.Columns[i].Hidden) {

@@ -36,7 +36,7 @@ func (a *checker) createView(n *pg.ViewStmt) (plan.Statement, error) {
 	return &plan.CreateRelation{Relation: rel, Replace: n.Replace, Query: q}, a.freeName(schema, rel.Name)
 }
 
-// sooner gives the error of a query, which PostgreSQL meets before that of the place where its rows are to go.
+// sooner returns the error of the query if it has one, and else err. PostgreSQL checks the query before the name of the new relation.
 func (a *checker) sooner(sel *pg.SelectStmt, err error) error {
 	if sel != nil && parse.IntoOf(sel) == nil {
 		if _, first := a.Query(sel); first != nil {
@@ -46,7 +46,7 @@ func (a *checker) sooner(sel *pg.SelectStmt, err error) error {
 	return parse.WithoutPosition(err)
 }
 
-// checkedView notes WITH CHECK OPTION, which needs a view that rows are written through.
+// checkedView notes WITH CHECK OPTION, which only an automatically updatable view can have.
 func (a *checker) checkedView(rel *catalog.Relation, n *pg.ViewStmt) error {
 	option := map[pg.ViewCheckOption]string{pg.ViewCheckOption_LOCAL_CHECK_OPTION: "local", pg.ViewCheckOption_CASCADED_CHECK_OPTION: "cascaded"}[n.WithCheckOption]
 	if option != "" {
@@ -151,7 +151,7 @@ func (a *checker) sessionless(view *catalog.Relation, q plan.Node) error {
 	return nil
 }
 
-// timeZoneOption is the option that says catalog.Relation.TimeZone.
+// timeZoneOption is the option that sets the time zone in which a materialized view computes.
 const timeZoneOption = "time_zone"
 
 // viewQuery checks a view's query and notes its text, its columns and what it reads with the relation.

@@ -65,7 +65,7 @@ func (a *checker) createDatabase(n *pg.CreatedbStmt) (plan.Statement, error) {
 	}
 	order := cmp.Or(locales["icu_locale"], locales["lc_collate"], locales["locale"])
 	if language, _, _ := strings.Cut(order, "."); language != "C" && language != "POSIX" {
-		d.Unsorted = order
+		d.Unsorted = order // The locale is accepted, but texts are not sorted by it.
 	}
 	return d, nil
 }

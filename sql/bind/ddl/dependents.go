@@ -15,10 +15,11 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// dependency gathers what depends on dropped things, each once, what is nearest first.
+// dependency gathers the objects that depend on what a statement drops. Each is listed once, before the objects that depend on it in turn.
+// The parameter on of its methods describes, for messages, the object on which they depend.
 type dependency struct {
 	a    *checker
-	gone []*catalog.Relation // dropped anyway, or listed
+	gone []*catalog.Relation // the relations that the statement drops itself, or that are in list already
 	list []plan.Dependent
 }
 

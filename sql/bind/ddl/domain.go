@@ -124,18 +124,18 @@ func (a *checker) alterDomain(n *pg.AlterDomainStmt) (plan.Statement, error) {
 	at := slices.IndexFunc(domain.Checks, func(k catalog.Check) bool { return k.Name == n.Name })
 	missing := errs.SQL(codes.UndefinedObject, "constraint %q of domain %q does not exist", n.Name, u.Name)
 	switch n.Subtype {
-	case "T":
+	case "T": // SET DEFAULT or DROP DEFAULT
 		return out, parse.WithoutPosition(a.domainDefault(&next, n.Def))
-	case "O":
+	case "O": // SET NOT NULL
 		domain.NotNull, domain.InheritsNotNull = true, false
 		if !u.Domain.NotNull {
 			out.Validate = &catalog.ColumnDomain{NotNull: true}
 		}
-	case "N":
+	case "N": // DROP NOT NULL, which leaves the NOT NULL of a base domain in force
 		under, isDerived := a.o.Catalog.TypeByID(row.OID(domain.Of))
 		domain.NotNull = domain.NotNull && isDerived && under.Domain.NotNull
 		domain.InheritsNotNull = domain.NotNull
-	case "C":
+	case "C": // ADD CONSTRAINT
 		c := n.Def.GetConstraint()
 		if err := a.domainConstraint(&next, c, &columnState{}); err != nil {
 			return nil, parse.WithoutPosition(err)
@@ -143,12 +143,12 @@ func (a *checker) alterDomain(n *pg.AlterDomainStmt) (plan.Statement, error) {
 		if !c.SkipValidation {
 			out.Validate = &catalog.ColumnDomain{NotNull: domain.NotNull, Checks: domain.Checks[len(u.Domain.Checks):]}
 		}
-	case "V":
+	case "V": // VALIDATE CONSTRAINT
 		if at < 0 {
 			return nil, missing
 		}
 		out.Validate = &catalog.ColumnDomain{Checks: domain.Checks[at : at+1]}
-	case "X":
+	case "X": // DROP CONSTRAINT
 		if at < 0 {
 			if n.MissingOk {
 				out.Notice = "constraint \"" + n.Name + "\" of domain \"" + u.Name + "\" does not exist, skipping"
@@ -197,7 +197,8 @@ func InDomain(c *catalog.Column, u *catalog.UserType) {
 	}
 }
 
-// domainDefaultOf follows a change of a column's own default, which given says that it has. Without one, its domain's applies.
+// domainDefaultOf is called after a column's default has changed, and gives a column without one the default of its domain. given says that
+// the column has a DEFAULT clause. DEFAULT NULL overrides the domain's default too.
 func (a *checker) domainDefaultOf(c *catalog.Column, given bool) {
 	if c.Domain == nil {
 		return

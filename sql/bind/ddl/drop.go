@@ -47,7 +47,7 @@ func (a *checker) drop(n *pg.DropStmt) (plan.Statement, error) {
 	return out, a.along(out)
 }
 
-// along finds what depends on the dropped objects: it goes with them, or they stay.
+// along finds what depends on the dropped objects. CASCADE drops it too, and otherwise the statement fails.
 func (a *checker) along(out *plan.Drop) error {
 	d := &dependency{a: a, gone: slices.Clone(out.Relations)}
 	what := severalObjects

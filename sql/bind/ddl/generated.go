@@ -10,7 +10,7 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// generatedColumn is a column on its way whose expression is checked when all columns are known.
+// generatedColumn is a new generated column, whose expression is checked once all columns are known.
 type generatedColumn struct {
 	column int
 	expr   *pg.Node

@@ -85,7 +85,7 @@ func distinctNames(list []string) []string {
 	return out
 }
 
-// plainIndex refuses the relations and forms that there are no indexes for.
+// plainIndex refuses the kinds of relation and the forms of CREATE INDEX that are not supported.
 func (a *checker) plainIndex(r *catalog.Relation, n *pg.IndexStmt) error {
 	switch r.Kind {
 	case catalog.Table, catalog.MaterializedView:
@@ -131,7 +131,8 @@ func knownIndexOptions(list []*pg.Node) error {
 // indexOptions are PostgreSQL's storage parameters of indexes. No answer depends on them.
 var indexOptions = []string{"fillfactor", "deduplicate_items", "fastupdate", "gin_pending_list_limit", "buffering", "pages_per_range", "autosummarize"}
 
-// indexKey adds one key to an index and gives the name that the index takes from it.
+// indexKey adds key n to an index, and returns the word that the key contributes to a generated index name. The lists of collations, orders
+// and classes end at the last key that has one, so each is padded up to n before it is appended to.
 func (a *checker) indexKey(r *catalog.Relation, x *catalog.Index, n int, el *pg.IndexElem) (name string, err error) {
 	place := 0
 	if el.Expr != nil {
@@ -191,6 +192,12 @@ func (a *checker) indexKey(r *catalog.Relation, x *catalog.Index, n int, el *pg.
 	return name, nil
 }
 
+// The bits of catalog.Index.Order, which are those of pg_index.indoption.
+const (
+	indexDesc       = 1
+	indexNullsFirst = 2
+)
+
 // keyOrder notes DESC and NULLS FIRST.
 func keyOrder(x *catalog.Index, n int, el *pg.IndexElem) error {
 	desc := el.Ordering == pg.SortByDir_SORTBY_DESC
@@ -200,10 +207,10 @@ func keyOrder(x *catalog.Index, n int, el *pg.IndexElem) error {
 	}
 	option := int16(0)
 	if desc {
-		option = 1
+		option = indexDesc
 	}
 	if first {
-		option |= 2
+		option |= indexNullsFirst
 	}
 	if option == 0 {
 		return nil
@@ -243,7 +250,8 @@ func (a *checker) includedColumn(r *catalog.Relation, el *pg.IndexElem) (int, er
 	return i, nil
 }
 
-// place gives the negative place of an expression among a relation's: that of an equal one, or a new one.
+// place checks an expression of an index, and returns the number by which the index refers to it: -1-i for r.Exprs[i]. It adds the
+// expression to r.Exprs unless an equal one is there.
 func (a *checker) place(r *catalog.Relation, n *pg.Node, kind bind.ExprKind) (int, expr.Expr, error) {
 	e, err := a.Expression(n, r, kind)
 	if err != nil {

@@ -10,8 +10,8 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// relationLevels has the level that introduced an option of relations, by its name or by "name=value". A test fails for a new option that is
-// missing here.
+// relationLevels has the cluster level that introduced an option of relations, by its name or by "name=value". Every member must have that
+// level to read a definition with the option. A test fails for a new option that is missing here.
 var relationLevels = map[string]int{
 	catalog.KeyOption: log.LevelChecked, catalog.EventIDOption: log.LevelChecked, catalog.TagsOption: log.LevelChecked,
 	catalog.SystemColumnsOption + "=true": log.LevelChecked, mapping.Delimiter: log.LevelChecked,

@@ -59,7 +59,7 @@ func (d *definition) like(n *pg.TableLikeClause) error {
 		if n.Options&likeComments == 0 {
 			c.Comment = ""
 		}
-		if d.rel.Kind != catalog.Stream && mapping.SourceOf(c.Options).Part != "" {
+		if d.rel.Kind != catalog.Stream && mapping.SourceOf(c.Options).Part != "" { // Only a stream fills columns from a record's metadata.
 			c.Options = nil
 		}
 		d.rel.Columns = append(d.rel.Columns, c)
@@ -141,6 +141,7 @@ func fitsKeyDefinition(x catalog.Index) bool {
 // copyIndexes gives the table the indexes of others that are more than a list of columns.
 func (d *definition) copyIndexes() {
 	for _, ref := range d.copied {
+		// place translates a column of the source to the new table. A negative number -1-i is the expression Exprs[i], which is copied.
 		place := func(at int) int {
 			if at >= 0 {
 				return d.rel.ColumnIndex(ref.Table.Columns[at].Name)

@@ -11,7 +11,7 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// utility accepts the statements that have nothing to do here, and refuses all others by name.
+// utility checks the remaining statements, of which most are accepted and do nothing. It refuses any unknown statement by name.
 func (a *checker) utility(n *pg.Node) (plan.Statement, error) {
 	switch t := n.Node.(type) {
 	case *pg.Node_VacuumStmt:

@@ -81,7 +81,7 @@ const nameBytes = 63
 
 // objectName joins names and a label as PostgreSQL's makeObjectName does, cutting the longer one until it fits.
 func objectName(name1, name2, label string) string {
-	over := 0
+	over := 0 // the bytes of the label and the underscores
 	if name2 != "" {
 		over++
 	}
@@ -175,7 +175,7 @@ func constraintOf(r *catalog.Relation, name string) bool {
 	return false
 }
 
-// objectWord is an object type as a command tag names it; "" for those that there are none of.
+// objectWord returns an object type as a command tag names it, or "" for any type but relations, indexes and schemas.
 func objectWord(t pg.ObjectType) string {
 	switch t {
 	case pg.ObjectType_OBJECT_TABLE:

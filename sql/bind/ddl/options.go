@@ -72,7 +72,7 @@ var relationOptions = withMapping(map[string]option{
 	"fillfactor":                {kind: optionIgnored, kinds: stored},
 	catalog.CheckOption:         {kind: optionText, values: []string{"local", "cascaded"}, kinds: []catalog.Kind{catalog.View}},
 	"row_security":              {kind: optionText, values: []string{"on", "off"}, kinds: []catalog.Kind{catalog.MaterializedView}},
-	// About what users may see: there are none to hide rows from.
+
 	"security_barrier": {kind: optionBool, kinds: []catalog.Kind{catalog.View}},
 	"security_invoker": {kind: optionBool, kinds: []catalog.Kind{catalog.View}},
 })

@@ -32,7 +32,7 @@ func (a *checker) ownerStatement(n *pg.Node) (plan.Statement, error) {
 	return nil, nil
 }
 
-// setOwner checks ALTER ... OWNER TO of what is no relation.
+// setOwner checks ALTER ... OWNER TO of a collation, schema, database, type or domain.
 func (a *checker) setOwner(s *pg.AlterOwnerStmt) (plan.Statement, error) {
 	if s.ObjectType == pg.ObjectType_OBJECT_COLLATION {
 		return a.collationOwner(s)

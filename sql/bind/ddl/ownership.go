@@ -11,7 +11,8 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// mayTakeName is auth.Who.MayTakeOver when a topic without a schema has a name.
+// mayTakeName checks a new name for a relation. If the name is that of a raw topic, which no table describes, the role must be allowed to
+// take that topic over.
 func (a *checker) mayTakeName(schema, name string) error {
 	if r, ok := a.o.Catalog.Lookup(schema, name); ok && r.Kind == catalog.Raw && a.o.As != nil {
 		return a.o.As.MayTakeOver(a.o.Catalog, r.TopicName, r)
@@ -33,7 +34,7 @@ func notOwner(kind, name string) error {
 
 func (a *checker) mayChange(of *catalog.Access) bool { return a.o.As == nil || a.o.As.Owns(of) }
 
-// ownedIn is owned for what the owner of its schema may drop too.
+// ownedIn reports whether the role owns an object or its schema. Either owner may drop the object.
 func (a *checker) ownedIn(schema string, of *catalog.Access) bool {
 	if a.mayChange(of) {
 		return true
@@ -42,7 +43,7 @@ func (a *checker) ownedIn(schema string, of *catalog.Access) bool {
 	return ok && a.o.As.Owns(&ns.Access)
 }
 
-// databaseAllows fails, as format says of the database's name, when the role has no right on it.
+// databaseAllows fails if the role lacks a privilege on the current database. format is the message, and takes the database's name.
 func (a *checker) databaseAllows(right catalog.Right, format string) error {
 	if d := a.o.Catalog.OwnDatabase(); a.o.As != nil && !a.o.As.Super && d != nil && !a.o.As.May(&d.Access, catalog.ClassDatabase, right) {
 		return errs.SQL(codes.InsufficientPrivilege, format, d.Name)
@@ -50,7 +51,7 @@ func (a *checker) databaseAllows(right catalog.Right, format string) error {
 	return nil
 }
 
-// roleSpec is a role as a statement names it; "" is PUBLIC.
+// roleSpec converts a role as a statement names it.
 func roleSpec(r *pg.RoleSpec) plan.RoleName {
 	switch r.GetRoletype() {
 	case pg.RoleSpecType_ROLESPEC_CURRENT_ROLE, pg.RoleSpecType_ROLESPEC_CURRENT_USER:

@@ -182,6 +182,7 @@ func (a *checker) selection(t *pg.PublicationTable, r *catalog.Relation) (_ *cat
 		return s, nil
 	}
 	if _, err := a.Expression(t.WhereClause, r, bind.FilterExpr); err != nil {
+		// A row filter is bound like a CHECK constraint, so the message is reworded.
 		if e, ok := err.(*errs.Error); ok {
 			e.Message = strings.NewReplacer("check constraints", "publication WHERE expressions", "check constraint", "publication WHERE expression",
 				"CHECK", "PUBLICATION WHERE").Replace(e.Message)

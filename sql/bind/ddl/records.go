@@ -13,7 +13,7 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// withMapping adds the options that say how records become rows.
+// withMapping adds the options that say how the records of a relation's Kafka topic become rows.
 func withMapping(options map[string]option) map[string]option {
 	for _, list := range []map[string][]string{mapping.ColumnOptions, mapping.RelationOptions} {
 		for name, values := range list {
@@ -43,7 +43,7 @@ func setColumnOptions(col *catalog.Column, list []*pg.Node, reset bool) error {
 		case reset:
 			delete(options, d.Defname)
 			continue
-		case fromRecord: // it replaces the others, and checkRecords checks the type
+		case fromRecord: // A column has one source, so this option replaces any other. checkRecords checks the column's type.
 			maps.DeleteFunc(options, func(name, _ string) bool { _, is := mapping.MetadataOptions[name]; return is })
 		case !mapping.Applies(d.Defname, col.Type):
 			return errs.SQL(codes.InvalidParameterValue, "parameter %q does not apply to column %q of type %s", d.Defname, col.Name, col.Type)
@@ -97,7 +97,7 @@ func checkRecords(rel *catalog.Relation) error {
 		col := &rel.Columns[i]
 		source := mapping.SourceOf(col.Options)
 		if col.Generated != "" && source.Default {
-			col.Options, source = nil, mapping.Source{} // only its name has asked for that
+			col.Options, source = nil, mapping.Source{} // The source came from defaultByName, and not from the user.
 		}
 		switch {
 		case col.Hidden:

@@ -96,7 +96,7 @@ func (a *checker) renameColumn(n *pg.RenameStmt) (plan.Statement, error) {
 	return a.renamed(r, x.rel, tag)
 }
 
-// renameIn gives a column another name. Records may go on using the old one.
+// renameIn gives a column another name. The old name is kept in Former, because producers may go on using it in their records.
 func renameIn(r *catalog.Relation, i int, name string) {
 	c := &r.Columns[i]
 	for _, option := range []string{"event_time", catalog.ShardKeyOption, catalog.KeyOption, catalog.EventIDOption, catalog.TagsOption} {
@@ -124,7 +124,7 @@ func (a *checker) renameConstraint(n *pg.RenameStmt) (plan.Statement, error) {
 	return &plan.Alter{Old: r, New: renamedConstraint(r, n.Subname, n.Newname), What: "ALTER TABLE"}, nil
 }
 
-// renamedConstraint returns the constraint or index of a name another one.
+// renamedConstraint returns a copy of a relation in which a constraint or an index has another name.
 func renamedConstraint(r *catalog.Relation, from, to string) *catalog.Relation {
 	next := copyOf(r)
 	for _, kind := range []string{"index ", "constraint "} {

@@ -10,8 +10,8 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// roleStatement checks a statement about roles; nil for another one. Who there is, and who may, is decided when it runs: roles are no part of the
-// catalog that plans are made against.
+// roleStatement checks a statement about roles, and returns nil for any other. Roles are not in the catalog, so their existence and the
+// privileges to change them are checked when the statement runs.
 func (a *checker) roleStatement(n *pg.Node) (plan.Statement, error) {
 	switch t := n.Node.(type) {
 	case *pg.Node_CreateRoleStmt:
@@ -80,7 +80,7 @@ func (a *checker) grantRole(n *pg.GrantRoleStmt) (plan.Statement, error) {
 			return nil, errs.SQL(codes.FeatureNotSupported, "GRANT ... WITH %s is not supported", strings.ToUpper(d.Defname)).At(a.pos(d.Location)).
 				WithHint("ALTER ROLE ... INHERIT decides whether a role has the privileges of the roles that it is a member of.")
 		}
-		out.Admin = n.IsGrant && d.Arg.GetBoolean().GetBoolval() || !n.IsGrant
+		out.Admin = !n.IsGrant || d.Arg.GetBoolean().GetBoolval() // A REVOKE has this option only as ADMIN OPTION FOR.
 	}
 	if n.Grantor != nil {
 		by := roleSpec(n.Grantor)

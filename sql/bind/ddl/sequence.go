@@ -47,7 +47,7 @@ func (a *checker) alterSequence(n *pg.AlterSeqStmt) (plan.Statement, error) {
 	return out, err
 }
 
-// given are the options of a sequence by name (42601 for one that stands twice).
+// givenOptions returns the options of a sequence by name. It fails with 42601 for an option that is given twice.
 func (a *checker) givenOptions(list []*pg.Node) (map[string]*pg.DefElem, error) {
 	out := map[string]*pg.DefElem{}
 	for _, n := range list {
@@ -60,7 +60,8 @@ func (a *checker) givenOptions(list []*pg.Node) (map[string]*pg.DefElem, error) 
 	return out, nil
 }
 
-// sequenceOptions applies the options of a statement to r's sequence, as PostgreSQL's init_params does.
+// sequenceOptions applies the options of a statement to r's sequence, as PostgreSQL's init_params does. fresh says that the sequence is
+// new, so that omitted options get their defaults.
 func (a *checker) sequenceOptions(r *catalog.Relation, list []*pg.Node, fresh bool) (restart bool, owner *plan.ColumnOf, err error) {
 	given, err := a.givenOptions(list)
 	if err != nil {
@@ -172,12 +173,12 @@ func within(what string, n int64, info *catalog.SequenceInfo) error {
 	return nil
 }
 
-// optionValue reads an option's value; absent: the option is not there, or has none.
+// optionValue returns the value of an option, or absent if the option is missing or has no value.
 func optionValue(e *pg.DefElem, absent int64) (int64, error) {
 	if e == nil || e.Arg == nil {
 		return absent, nil
 	}
-	if f := e.Arg.GetFloat(); f != nil {
+	if f := e.Arg.GetFloat(); f != nil { // The parser takes an integer beyond 32 bits for a float.
 		n, err := strconv.ParseInt(f.Fval, 10, 64)
 		if err != nil {
 			return 0, errs.SQL(codes.NumericValueOutOfRange, "value \"%s\" is out of range for type bigint", f.Fval)
@@ -334,7 +335,7 @@ func (x *alteration) setIdentity(i int, list []*pg.Node) error {
 	var options []*pg.Node
 	for _, n := range list {
 		if e := n.GetDefElem(); e.Defname == "generated" {
-			col.Identity = string(rune(e.Arg.GetInteger().GetIval()))
+			col.Identity = string(rune(e.Arg.GetInteger().GetIval())) // 'a' for ALWAYS, or 'd' for BY DEFAULT
 		} else {
 			options = append(options, n)
 		}

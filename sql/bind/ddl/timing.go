@@ -10,8 +10,8 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// putInForce checks the options about time that a statement gives, and notes them in the relation's Timing. An empty value is
-// an option that is reset.
+// putInForce checks the given options about time, row security and emission, and copies retention, row_security and emit into fields of the
+// relation. An empty value is an option that is reset.
 func putInForce(r *catalog.Relation, given map[string]string) error {
 	invalid := func(name, least string) error {
 		return errs.SQL(codes.InvalidParameterValue, "invalid value for parameter %q: %q", name, given[name]).

@@ -83,8 +83,18 @@ func (a *checker) createTrigger(n *pg.CreateTrigStmt) (plan.Statement, error) {
 		return nil, parse.WithoutPosition(err)
 	}
 	a.Require(r, catalog.Trigger)
-	t := catalog.TriggerDef{Name: n.Trigname, Timing: triggerTimings[n.Timing], Events: catalog.Event(n.Events), PerRow: n.Row, Columns: parse.Names(n.Columns),
-		Args: parse.Names(n.Args), Enabled: "O", Constraint: n.Isconstraint, Deferrable: n.Deferrable, Deferred: n.Initdeferred}
+	t := catalog.TriggerDef{
+		Name:       n.Trigname,
+		Timing:     triggerTimings[n.Timing],
+		Events:     catalog.Event(n.Events),
+		PerRow:     n.Row,
+		Columns:    parse.Names(n.Columns),
+		Args:       parse.Names(n.Args),
+		Enabled:    "O", // the default of pg_trigger.tgenabled
+		Constraint: n.Isconstraint,
+		Deferrable: n.Deferrable,
+		Deferred:   n.Initdeferred,
+	}
 	if err := r.System(); err != nil {
 		return nil, err
 	}
@@ -182,7 +192,7 @@ func transitionTables(t *catalog.TriggerDef, r *catalog.Relation, list []*pg.Nod
 	return nil
 }
 
-// triggerCondition stores WHEN as an expression over catalog.Relation.TriggerRows.
+// triggerCondition stores WHEN as an expression over one row that has the old and the new columns (catalog.Relation.TriggerRows).
 func (a *checker) triggerCondition(t *catalog.TriggerDef, r *catalog.Relation, when *pg.Node) (err error) {
 	if when == nil {
 		return nil
@@ -205,8 +215,9 @@ func (a *checker) triggerCondition(t *catalog.TriggerDef, r *catalog.Relation, w
 	return err
 }
 
+// numberTriggerColumn checks a reference to OLD or NEW in WHEN, and rewrites it to name its column by number, which survives a rename.
 func numberTriggerColumn(t *catalog.TriggerDef, r *catalog.Relation, ref *pg.ColumnRef) error {
-	names := append(parse.Names(ref.Fields), "")
+	names := append(parse.Names(ref.Fields), "") // For a whole row, names[1] is "" and place is -1.
 	side, place := names[0], r.ColumnIndex(names[1])
 	generated := func(c catalog.Column) bool { return c.Generated != "" && (place < 0 || c.Name == names[1]) }
 	switch {
@@ -242,6 +253,7 @@ func (x *alteration) dropTriggersOf(c *pg.AlterTableCmd) {
 	}
 }
 
+// triggerModes are the values of pg_trigger.tgenabled: A for ALWAYS, R for REPLICA and D for disabled. A plain ENABLE is O.
 var triggerModes = map[pg.AlterTableType]string{pg.AlterTableType_AT_EnableAlwaysTrig: "A", pg.AlterTableType_AT_EnableReplicaTrig: "R",
 	pg.AlterTableType_AT_DisableTrig: "D", pg.AlterTableType_AT_DisableTrigAll: "D", pg.AlterTableType_AT_DisableTrigUser: "D"}
 

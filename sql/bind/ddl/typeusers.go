@@ -11,8 +11,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// respell adds the definitions that spell a renamed type or label to its statement. A materialized view that holds a renamed label as text
-// is computed again. Other stored results that do so refuse the rename.
+// respell rewrites the stored texts that spell a renamed type or label, and adds their definitions to st. label says that a label is
+// renamed, which changes any result that has the label as text. A materialized view with such a result is computed again, and a result that
+// cannot be computed again makes the rename fail.
 func (a *checker) respell(st *plan.AlterType, label bool) error {
 	change := bind.TypeChange{Catalog: a.o.Catalog, New: st.New}
 	for _, r := range a.o.Catalog.Relations() {

@@ -120,7 +120,7 @@ func (a *checker) alterEnum(n *pg.AlterEnumStmt) (plan.Statement, error) {
 		return nil, errs.SQL(codes.DependentObjectsStillExist, "enum label \"%s\" may still mean \"%s\" in stored rows and definitions", n.NewVal, u.Labels[i].Name).
 			WithDetail("An earlier release renamed it without rewriting them.").WithHint("Choose another label.")
 	}
-	if n.OldVal != "" {
+	if n.OldVal != "" { // This is RENAME VALUE, and the rest of the function is ADD VALUE.
 		at := labelIndex(u, n.OldVal)
 		switch {
 		case at < 0:
@@ -233,7 +233,7 @@ func (a *checker) storedText(n *pg.Node) (string, error) {
 	return parse.ExprText(numbered)
 }
 
-// number writes the relations and types that an expression names by their ids.
+// number rewrites a tree so that it names relations, users' types and users' collations by their ids.
 func (a *checker) number(n *pg.Node) error {
 	if c := n.GetTypeCast(); c != nil && len(c.TypeName.GetNames()) > 0 {
 		if u := a.UserType(parse.Names(c.TypeName.Names)); u != nil {
