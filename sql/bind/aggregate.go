@@ -64,6 +64,7 @@ func (c *calling) withinGroup() (expr.Expr, error) {
 		return nil, err
 	}
 	for i := range order {
+		// A key that no collation has wrapped becomes the argument as resolve has coerced it.
 		if order[i].Expr == values[i] {
 			order[i].Expr = c.args[direct+i]
 		}
@@ -106,13 +107,15 @@ func (c *calling) finish(call *plan.AggregateCall) (expr.Expr, error) {
 		return nil, err
 	}
 	ref := &aggregateRef{call: call, pos: c.a.pos(c.fc.Location), level: levelOf(call)}
+	// The columns of the call must be relative to the query level that computes it.
 	for range ref.level {
 		mapCall(call, plan.Lower)
 	}
 	return ref, nil
 }
 
-// levelOf is how far out an aggregate is computed: in the innermost query whose columns it reads, its own when it reads none.
+// levelOf returns how many query levels further out an aggregate is computed. It belongs to the innermost query whose columns it reads, or
+// to the query in which it is written if it reads none.
 func levelOf(call *plan.AggregateCall) int {
 	level := -1
 	mapCall(call, func(root expr.Expr) expr.Expr {
@@ -152,7 +155,7 @@ func (c *calling) filter() (expr.Expr, error) {
 	return c.a.condition(c.s, c.fc.AggFilter, inFilter, "argument of FILTER")
 }
 
-// checkDistinct: the arguments must have "=", and ORDER BY may only name them.
+// checkDistinct checks an aggregate with DISTINCT: its arguments need an equality operator, and its ORDER BY may name only them.
 func (c *calling) checkDistinct(call *plan.AggregateCall) error {
 	for i, e := range call.Args {
 		if _, _, err := expr.Equality(e.Type(), e.Type()); err != nil {
@@ -160,6 +163,7 @@ func (c *calling) checkDistinct(call *plan.AggregateCall) error {
 		}
 	}
 	for i, k := range call.OrderBy {
+		// A collation wraps the key in expr.OrderKey, and may cast it for that.
 		value := expr.OrderedValue(k.Expr)
 		if cast, ok := value.(*expr.Cast); ok && value != k.Expr && !containsExpr(call.Args, value) {
 			value = cast.Arg
@@ -172,6 +176,7 @@ func (c *calling) checkDistinct(call *plan.AggregateCall) error {
 	return c.orderDistinct(call)
 }
 
+// containsExpr reports whether a list has e, or an implicit cast of e.
 func containsExpr(list []expr.Expr, e expr.Expr) bool {
 	for _, x := range list {
 		if expr.Equal(x, e) {

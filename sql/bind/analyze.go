@@ -23,7 +23,8 @@ type Options struct {
 	Context    context.Context
 	Catalog    *catalog.Snapshot
 	SearchPath []string
-	// Before is the catalog without what the transaction has defined itself; nil: nothing. Its new materialized views have no rows before it ends.
+	// Before is the catalog without the transaction's own definitions, or nil if it has none. A materialized view that the transaction has
+	// defined has no rows yet, so it is read by running its query.
 	Before *catalog.Snapshot
 	// ParamTypes are the types that the client declared for $1...; the zero Type (or a missing one): infer.
 	ParamTypes []row.Type
@@ -31,13 +32,14 @@ type Options struct {
 	As *auth.Who
 	// reader is the role that runs the statement while As is the owner of a view, and else nil.
 	reader *auth.Who
-	// sealed is set for the body of a sealed routine, which As does not run.
+	// sealed is set for the body of a sealed routine, which computes from its arguments alone. As is then a superuser, and not the caller.
 	sealed bool
 	// Unfiltered refuses the statement where row security would hide rows from it (row_security = off).
 	Unfiltered bool
 	// Stored is set for a text from the catalog. An earlier release may have renamed a label without rewriting the text.
 	Stored bool
-	// GuardsComparisons is that of the materialized view whose stored query is bound.
+	// GuardsComparisons makes the plan fail when it compares an encrypted value. It is set for the stored query of a materialized view that
+	// was created with this check.
 	GuardsComparisons bool
 	// Literals reads literals by a session's settings; nil: they are read when the statement runs.
 	Literals *Literals
@@ -73,8 +75,10 @@ func Analyze(st *parse.Statement, o Options) (plan.Statement, []row.Type, error)
 	if err != nil {
 		return nil, nil, err
 	}
+	// A statement that could reveal the hidden rows of a view with security_barrier is bound a second time, with those views fenced.
 	if c := a.o.Calls; c.needsFences(s) {
-		*c, o.Calls = Calls{barriers: barriers{fenced: true}}, c
+		*c = Calls{barriers: barriers{fenced: true}}
+		o.Calls = c
 		return Analyze(st, o)
 	}
 	if a.undecided != nil {
@@ -121,10 +125,11 @@ type analyzer struct {
 
 	st     *parse.Statement
 	o      Options
-	params []row.Type  // by number-1; zero: not known yet
-	growth *row.Growth // of its constants
-	// locations are where leaves stand that are looked at again later: untyped constants and parameters when they get their
-	// type, columns when grouping finds them.
+	params []row.Type // by number-1; zero: not known yet
+	// growth bounds the total size of the values that are parsed from the statement's constants.
+	growth *row.Growth
+	// locations has the location of each untyped constant, parameter and column. Errors about them arise later, when a constant or a
+	// parameter gets its type, or when a column turns out not to be grouped.
 	locations map[expr.Expr]int32
 	// collations are those of checked expressions: see collationOf. collating is set once one of them is not the default.
 	collations map[expr.Expr]collation
@@ -132,12 +137,13 @@ type analyzer struct {
 	ascii      *asciiCase
 	// comparisonsOnly lets collations decide only the comparisons of two texts: see catalog.Expr.Collated.
 	comparisonsOnly bool
-	// hasBytes and exempted are for checkEncrypted.
+	// hasBytes says that the statement has a bytea value, which may be encrypted. exempted are the plans and columns for which a comparison
+	// of encrypted values is not refused.
 	hasBytes bool
 	exempted []any
 	// wholeRows are the columns of each reference to a whole row.
 	wholeRows map[expr.Expr]rowColumns
-	// undecided is the error of a parameter that was to be text and something else.
+	// undecided is set when settle had to make a parameter text, but another use had given it a different type.
 	undecided error
 	// trace records what the names of a stored text mean; nil for other statements.
 	trace *trace
@@ -159,17 +165,19 @@ type analyzer struct {
 	// view is the view whose query is being checked, nil outside; nesting counts views inside views.
 	view    *catalog.Relation
 	nesting int
-	// marked is the query of DECLARE CURSOR, whose rows can be changed through it; cursorLeaves are the entries of its FROM.
-	marked       *pg.SelectStmt
+	// cursorQuery is the query of DECLARE CURSOR. cursorLeaves are the entries of its FROM, whose rows WHERE CURRENT OF can change.
+	cursorQuery  *pg.SelectStmt
 	cursorLeaves []*plan.Leaf
 	// expanded counts the views that the statement reads, shared by the analyzers of their queries.
 	expanded *int
-	// demands are what the statement needs, shared as well; wants is that of the relation that it writes.
+	// demands are the privileges that the statement needs, and the analyzers of its views add to the same list. wants is the entry for the
+	// relation that the statement writes.
 	demands *[]*need
 	wants   *need
 	// writing are the rights that a statement needs on what it writes through a view.
 	writing catalog.Right
-	// hides are the commands whose policies hide rows of the target; locking says that those of UPDATE hide rows from the query, too.
+	// hides are the commands, such as UPDATE and SELECT, whose policies filter the rows of the written relation. locking is set in a query
+	// with FOR UPDATE or the like, whose rows the policies of UPDATE filter too.
 	hides   []string
 	locking bool
 	// guarding are the relations whose policies are being checked.
@@ -179,7 +187,7 @@ type analyzer struct {
 	// called has the routines that the text calls, by location. keepsCalls says that none is inlined.
 	called     map[int32]*catalog.Routine
 	keepsCalls bool
-	// checking is set while a check is bound: see PureReachOf.
+	// checking is set while a CHECK constraint is bound, whose functions need not be marked IMMUTABLE.
 	checking bool
 }
 
@@ -203,8 +211,20 @@ func newAnalyzer(st *parse.Statement, o Options) *analyzer {
 		growth = row.StatementGrowth(len(st.Text()))
 	}
 	ascii := asciiCaseOf(o.Catalog)
-	return &analyzer{st: st, o: o, ascii: ascii, collating: ascii != nil, enums: enums, growth: &growth, params: params, locations: map[expr.Expr]int32{},
-		wholeRows: map[expr.Expr]rowColumns{}, collations: map[expr.Expr]collation{}, expanded: new(int), demands: new([]*need)}
+	return &analyzer{
+		st:         st,
+		o:          o,
+		ascii:      ascii,
+		collating:  ascii != nil,
+		enums:      enums,
+		growth:     &growth,
+		params:     params,
+		locations:  map[expr.Expr]int32{},
+		wholeRows:  map[expr.Expr]rowColumns{},
+		collations: map[expr.Expr]collation{},
+		expanded:   new(int),
+		demands:    new([]*need),
+	}
 }
 
 func (a *analyzer) at(location int32, err error) error { return a.st.At(location, err) }
@@ -296,17 +316,17 @@ type itemColumn struct {
 	expr expr.Expr
 	// system columns (_rowid) and columns merged away by USING are found by their qualified name, not by *.
 	unlisted bool
-	// yields is catalog.Relation.IsShadowable.
+	// yields is set for a system column of a stream that gives way to a user's column or alias of the same name.
 	yields bool
 	// dropped columns keep their place in the row, and no name finds them.
 	dropped bool
-	// merged columns stand in for this one in unqualified lookup.
+	// merged is set for the one column that USING or NATURAL makes of a column of each side.
 	merged bool
 	// own columns are those of a relation that the query names itself, not what a subquery makes of one.
 	own bool
 	// entry is the number of the item in the trace.
 	entry int
-	// need is told when the column is read; nil: everybody may.
+	// need records that the column is read, for the check of privileges. It is nil if no check is needed.
 	need *need
 }
 

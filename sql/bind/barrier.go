@@ -8,10 +8,12 @@ import (
 )
 
 // A user's function can show its arguments, and an error can quote them. Neither may see a row that a view with security_barrier hides.
-// A fence costs the view its indexes, so a statement is bound without fences first, and again with them if it could reveal a row.
+// A fence is an OFFSET 0 above the view's query, which keeps the statement's conditions from being pushed into it. It costs the view its
+// indexes, so a statement is bound without fences first, and again with them if it could reveal a row.
 
 // barriers is what the binder notes about the views with security_barrier that a statement reads.
 type barriers struct {
+	// read counts those views.
 	read int
 	// hidesLate says that one of them does more than filter one relation, so that a condition which is pushed into it can run before its own.
 	hidesLate bool
@@ -39,7 +41,7 @@ func (a *analyzer) fenced(query plan.Node, view *catalog.Relation, readBefore in
 	if b.own == nil {
 		b.own = map[expr.Expr]bool{}
 	}
-	if b.read == readBefore {
+	if b.read == readBefore { // The query reads no other view with a barrier.
 		plan.WalkAll(query, func(e expr.Expr, _ int) { b.own[e] = true })
 	}
 	b.read++
@@ -64,6 +66,7 @@ func (c *Calls) needsFences(s plan.Statement) (needs bool) {
 	if !b.hidesLate || !selects || plan.Modifies(query.Query) {
 		return b.hidesLate
 	}
+	// Columns, constants, logic and plain comparisons are taken to reveal nothing. Any other expression from outside the views may.
 	plan.WalkAll(query.Query, func(e expr.Expr, _ int) {
 		switch e.(type) {
 		case *expr.Column, *expr.Const, *expr.Param, *expr.And, *expr.Or, *expr.Not, *expr.IsNull:

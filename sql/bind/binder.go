@@ -109,7 +109,7 @@ func (b *Binder) Expression(n *pg.Node, over *catalog.Relation, kind ExprKind) (
 	case PolicyExpr:
 		before := len(*a.demands)
 		e, err = a.condition(s, n, inPolicy, "argument of POLICY")
-		*a.demands = (*a.demands)[:before] // the role that reads the table needs these privileges
+		*a.demands = (*a.demands)[:before] // The table's readers need these privileges, and the policy's author does not.
 	case IndexExpr, PredicateExpr:
 		e, err = a.indexExpr(s, n, place(kind))
 	default:
@@ -189,7 +189,9 @@ func (b *Binder) Query(n *pg.SelectStmt) (plan.Node, error) {
 // ViewQuery checks the query of a view, and stores its text and dependencies in the view.
 func (b *Binder) ViewQuery(view *catalog.Relation, n *pg.Node) (plan.Node, error) {
 	a := b.a
-	a.trace, a.spelled, a.defining, a.o.Unlocked = newTrace(), map[int32]string{}, true, view.Kind == catalog.MaterializedView
+	a.trace, a.spelled = newTrace(), map[int32]string{}
+	a.defining = true
+	a.o.Unlocked = view.Kind == catalog.MaterializedView
 	q, err := a.query(n.GetSelectStmt(), nil, nil)
 	if err == nil {
 		err = a.noParams(n)
@@ -207,6 +209,7 @@ func (b *Binder) ViewQuery(view *catalog.Relation, n *pg.Node) (plan.Node, error
 		return nil, err
 	}
 	view.DependsOn, view.Canonical = a.dependencies(n), true
+	// The rewritten text is what readers will bind, so it must bind by itself.
 	stored, err := Text{SQL: &view.Query, Of: view}.Bind(a.o.Catalog)
 	if err != nil {
 		return nil, errs.SQL(codes.FeatureNotSupported, "the query of view %q cannot be stored", view.Name).WithDetail("%v", err).
@@ -215,6 +218,7 @@ func (b *Binder) ViewQuery(view *catalog.Relation, n *pg.Node) (plan.Node, error
 	if view.Schema == catalog.TemporarySchema || slices.ContainsFunc(view.DependsOn, catalog.IsTemporary) {
 		view.Query = qualifiedQuery(stored) // the DDL of other sessions cannot rewrite it
 	}
+	// A new materialized view checks for encrypted values if its plan compares any bytes. GuardsOrder is the check of earlier releases.
 	view.GuardsOrder = false
 	view.GuardsComparisons = view.Kind == catalog.MaterializedView && a.hasBytes && expr.HasEncryption() && stored.a.guardComparisons(stored.query)
 	plan.EachNode(q, func(n plan.Node) {

@@ -67,7 +67,7 @@ func (c *calling) resolved() (expr.Expr, error) {
 		a.calls(c.f)
 	}
 	switch {
-	case c.f == nil:
+	case c.f == nil: // The name is that of a type, so the call is a cast, as in date('2020-01-01').
 		if err := c.onlyPlain(); err != nil {
 			return nil, err
 		}
@@ -98,7 +98,7 @@ func (c *calling) resolved() (expr.Expr, error) {
 	return call, nil
 }
 
-// calling is a call as it is checked.
+// calling is the state of one function call while it is checked. locs are the locations of args, and resolve sets f and result.
 type calling struct {
 	a      *analyzer
 	s      *scope
@@ -223,7 +223,7 @@ var parameterNames = map[string][]parameter{
 // namedArguments adds the named arguments to the positional ones; parameters that are left out before one that is given take
 // their defaults.
 func (a *analyzer) namedArguments(s *scope, name string, fc *pg.FuncCall, args []expr.Expr, locs []int32, byName map[string]*pg.Node, in place) ([]expr.Expr, []int32, error) {
-	var missing []expr.Expr
+	var missing []expr.Expr // The defaults of the parameters since the last given one. A parameter without a default is nil.
 	for i, p := range parameterNames[name] {
 		n := byName[p.name]
 		switch {

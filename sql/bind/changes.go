@@ -48,6 +48,7 @@ func (a *analyzer) changes(rf *pg.RangeFunction, l *queryLevel, around *scope) (
 		return nil, a.at(fc.Location, err)
 	}
 	call := &expr.Call{Func: plan.ChangesFunc, Typ: row.T(row.Record), Pos: a.pos(fc.Location)}
+	// The presets are the relation's id, and the defaults of since, snapshot and follow.
 	for i, preset := range []row.Value{row.NewInt(int64(r.ID)), row.Null, row.NewBool(false), row.NewBool(true)} {
 		t := row.T(plan.ChangesFunc.Args[i])
 		var e expr.Expr = &expr.Const{Value: preset, Typ: t}

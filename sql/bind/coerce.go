@@ -79,7 +79,7 @@ func (a *analyzer) literal(c *expr.Const, to row.Type, ctx expr.CastContext, loc
 	}
 	base := to.WithoutMod()
 	if to.OID == row.Interval {
-		base = to
+		base = to // The modifier of an interval says what a bare number means.
 	}
 	if to.Enum() != nil {
 		v, err := row.Format{Former: a.o.Stored || a.view != nil}.ParseText(to, c.Value.Str())
@@ -127,7 +127,8 @@ func (a *analyzer) traceRecord(text string, to row.Type, loc int32) {
 	}
 }
 
-// moments are sessions that differ in all that a literal may depend on.
+// moments are three sessions that differ in all that a literal may depend on: the time, the time zone, DateStyle and IntervalStyle. A
+// literal that has the same value in each of them is taken to be independent of the session.
 var moments = [3]expr.Ctx{
 	*expr.At(time.Date(2001, 2, 3, 4, 5, 6, 0, time.UTC), time.UTC),
 	*expr.At(time.Date(2010, 11, 12, 13, 14, 15, 0, time.UTC), time.FixedZone("", 5*3600+45*60)).WithStyle(row.DayMonthYear, row.Style{}),
@@ -146,7 +147,7 @@ func parseLiteral(text row.Value, to row.Type) (v row.Value, fixed bool, err err
 		return row.Null, false, err
 	case cast == nil:
 		return text, true, nil
-	case to.OID == row.Interval: // whose fields say what a number means
+	case to.OID == row.Interval: // It is parsed with its modifier, and depends on IntervalStyle alone.
 		v, err = row.ParseText(to, text.Str())
 		standard, _ := row.Format{Style: row.Style{Interval: row.IntervalStandard}}.ParseText(to, text.Str())
 		return v, v.Str() == standard.Str(), err
@@ -213,7 +214,7 @@ func (a *analyzer) settle(e expr.Expr) expr.Expr {
 	return e
 }
 
-// common coerces expressions to their CommonType; what as in expr.CommonType.
+// common coerces expressions to their common type. what names the construct in an error, such as "CASE" or "UNION".
 func (a *analyzer) common(es []expr.Expr, locs []int32, what string) ([]expr.Expr, row.Type, error) {
 	types := make([]row.Type, len(es))
 	for i, e := range es {
@@ -221,6 +222,7 @@ func (a *analyzer) common(es []expr.Expr, locs []int32, what string) ([]expr.Exp
 	}
 	t, err := expr.CommonType(types, what)
 	if err != nil {
+		// The error points at the first expression that does not fit the earlier ones.
 		at := len(es) - 1
 		for n := 2; n < len(es); n++ {
 			if _, short := expr.CommonType(types[:n], what); state(short) == state(err) {

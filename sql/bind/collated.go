@@ -27,9 +27,11 @@ var needCollation = func() map[string]string {
 	return needs
 }()
 
+// orders reports whether an operator compares by order, and not by equality.
 func orders(op *expr.Func) bool { return slices.Contains([]string{"<", "<=", ">", ">="}, op.Name) }
 
-// collated derives the collations of the new parts of a checked expression, and rewrites those whose result depends on theirs.
+// collated derives the collation of each part of an expression that has none noted yet. It rewrites a part whose result depends on the
+// collation: a comparison then compares sort keys, and upper, lower and ILIKE map case by the collation's locale.
 func (a *analyzer) collated(e expr.Expr) (_ expr.Expr, err error) {
 	if _, done := a.collations[e]; done || !a.collating {
 		return e, nil
@@ -87,7 +89,8 @@ func (a *analyzer) collatedCall(e *expr.Call, input collation) (expr.Expr, error
 	}
 	t := e.Args[0].Type()
 	name, err := a.required(input, t, operation)
-	switch name = a.ascii.collation(e.Func, name); {
+	name = a.ascii.collation(e.Func, name)
+	switch {
 	case err != nil:
 		return nil, err
 	case a.comparisonsOnly && (!orders(e.Func) || row.KindOf(t.OID) != row.KindText):
@@ -98,9 +101,9 @@ func (a *analyzer) collatedCall(e *expr.Call, input collation) (expr.Expr, error
 	case e.Func.Name == "width_bucket" && expr.Reorders(t, name):
 		return &expr.Call{Func: e.Func, Args: []expr.Expr{expr.OrderKey(e.Args[0], name), expr.OrderKeys(e.Args[1], name)}, Typ: e.Typ}, nil
 	case !expr.MapsCaseDifferently(name):
-	case strings.HasSuffix(operation, "function"):
+	case strings.HasSuffix(operation, "function"): // upper, lower and initcap
 		return expr.CollatedCase(e.Func.Name, e.Args[0], name), nil
-	case strings.HasSuffix(e.Func.Name, "~~*"):
+	case strings.HasSuffix(e.Func.Name, "~~*"): // ILIKE becomes LIKE of both operands in lower case.
 		return expr.Apply(strings.TrimSuffix(e.Func.Name, "*"), expr.CollatedCase("lower", e.Args[0], name), expr.CollatedCase("lower", e.Args[1], name)), nil
 	}
 	return e, nil
@@ -124,7 +127,8 @@ func (a *analyzer) collatedAnyAll(e *expr.AnyAll, input collation) (expr.Expr, e
 	}
 	t := e.Left.Type()
 	name, err := a.required(input, t, operation)
-	switch name = a.ascii.collation(e.Op, name); {
+	name = a.ascii.collation(e.Op, name)
+	switch {
 	case err != nil || a.comparisonsOnly:
 	case orders(e.Op) && expr.Reorders(t, name):
 		keys := expr.OrderKeys(withFieldsOf(e.Array, t.Array()), name)

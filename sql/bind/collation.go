@@ -153,7 +153,7 @@ func (a *analyzer) withCollation(e expr.Expr, name string) expr.Expr {
 	return e
 }
 
-// keepCollation returns a literal or parameter that has got its type the COLLATE of the untyped one, and returns it.
+// keepCollation copies an explicit COLLATE from an untyped literal or parameter to its typed replacement, and returns the replacement.
 func (a *analyzer) keepCollation(typed, untyped expr.Expr) expr.Expr {
 	if c, ok := a.collations[untyped]; ok && c.derivation == explicit && typed != nil && expr.Collatable(typed.Type()) {
 		a.collations[typed] = c
@@ -200,7 +200,8 @@ func (a *analyzer) collationAmong(parts ...expr.Expr) (found collation, err erro
 	return found, err
 }
 
-// combined is the collation where two meet.
+// combined returns the collation of an operation on two operands. The firmer derivation wins, and any implicit collation wins over the
+// default. Two different implicit collations conflict, and two different explicit ones are an error.
 func (a *analyzer) combined(x, y collation) (collation, error) {
 	switch {
 	case y.derivation > x.derivation, y.derivation == implicit && x == collation{derivation: implicit}:

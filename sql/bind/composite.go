@@ -117,6 +117,7 @@ func withDomain(in *catalog.Snapshot, t row.Type, ref catalog.TypeRef) (out rout
 // wholeAssignments rewrites the assignments to attributes in a SET list: h.city = x becomes h = ROW(x, (t.h).zip). The first entry of the
 // scope is the target. Any other assignment to a part of a column stays as it is.
 func (a *analyzer) wholeAssignments(s *scope, list []*pg.Node) (out []*pg.Node, _ error) {
+	// wholes has the new entry of each column, and built has the nodes that are already a ROW(…) of attributes.
 	wholes, built := map[string]*pg.ResTarget{}, map[*pg.Node]bool{}
 	for _, n := range list {
 		t := n.GetResTarget()

@@ -65,7 +65,7 @@ func (a *analyzer) onConflict(n *pg.InsertStmt, r *catalog.Relation, outer *scop
 	return out, nil
 }
 
-// conflictPolicies notes what DO UPDATE demands: the row that is there must be one that the role may see and change, and so must what it becomes.
+// conflictPolicies adds the policies of DO UPDATE. The role must be allowed to see and to update both the existing row and its new version.
 func (a *analyzer) conflictPolicies(out *plan.OnConflict, r *catalog.Relation) error {
 	on, err := a.secured(r)
 	if !on {
@@ -103,7 +103,7 @@ func (a *analyzer) arbiter(r *catalog.Relation, infer *pg.InferClause, outer *sc
 		return nil, errs.SQL(codes.UndefinedObject, "constraint %q for table %q does not exist", infer.Conname, r.Name)
 	}
 	var columns []int
-	known := true
+	known := true // Each expression of the target is one that some index has.
 	for _, n := range infer.IndexElems {
 		el := n.GetIndexElem()
 		if el.Expr != nil {
@@ -160,10 +160,12 @@ func (a *analyzer) arbiter(r *catalog.Relation, infer *pg.InferClause, outer *sc
 	return nil, errs.SQL(codes.InvalidColumnReference, "there is no unique or exclusion constraint matching the ON CONFLICT specification")
 }
 
-// indexPlace is the place of an expression that an index has, or 0. It also finds one that is not catalog.Expr.Collated.
+// indexPlace returns the negative number by which indexes refer to an expression (-1-i for r.Exprs[i]), or 0 if no index has it. Earlier
+// releases applied collations only to comparisons, so the expression is bound a second time in that way to find their indexes.
 func (a *analyzer) indexPlace(r *catalog.Relation, n *pg.Node, outer *scope) (place int, err error) {
 	defer func() { a.comparisonsOnly = false }()
-	for _, a.comparisonsOnly = range []bool{false, true} {
+	for _, comparisonsOnly := range []bool{false, true} {
+		a.comparisonsOnly = comparisonsOnly
 		e, err := a.expression(relationScope(r, r.Name, outer), n, inIndex)
 		if err != nil {
 			return 0, err

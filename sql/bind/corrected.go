@@ -14,7 +14,8 @@ import (
 // pathVariable matches a variable of a jsonpath. It may also match within a string.
 var pathVariable = regexp.MustCompile(`\$["\w[:^ascii:]]`)
 
-// CorrectionsOfSQL returns the level from which on all releases compute the same values for a stored query or expression.
+// CorrectionsOfSQL returns the lowest cluster level at which all members compute the same values for a stored query or expression. The
+// results of a few functions were corrected in a release, so members from before and after it would disagree on a text that calls them.
 func CorrectionsOfSQL(stored string) (need Need) {
 	walkStored(stored, func(m protoreflect.Message) { need.Raise(correctionOf(m)) })
 	return need

@@ -11,7 +11,7 @@ import (
 
 // asciiCase is the state of a statement in a database whose LC_CTYPE is C, where the default collation maps the case of ASCII letters only.
 type asciiCase struct {
-	// applied is set when that has decided a call, until note sees its place in the text.
+	// applied is set when collation has chosen "C" for a call. note then adds the call's location to at, and clears applied.
 	applied bool
 	at      map[int32]bool
 }
@@ -40,7 +40,7 @@ func (c *asciiCase) collation(f *expr.Func, name string) string {
 	return name
 }
 
-// note follows the check of an expression.
+// note is called after each expression is checked. It records the location of n if collation has just chosen "C" for it.
 func (c *asciiCase) note(n *pg.Node) {
 	if c == nil || !c.applied {
 		return

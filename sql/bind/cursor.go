@@ -32,7 +32,7 @@ func (a *analyzer) declareCursor(n *pg.DeclareCursorStmt) (plan.Statement, error
 	if into := parse.IntoOf(sel); into != nil {
 		return nil, errs.SQL(codes.Syntax, "SELECT INTO is not allowed here").At(a.pos(into.Rel.Location))
 	}
-	a.marked = sel
+	a.cursorQuery = sel
 	q, err := a.query(sel, nil, nil)
 	if err != nil {
 		return nil, err
@@ -44,6 +44,7 @@ func (a *analyzer) declareCursor(n *pg.DeclareCursorStmt) (plan.Statement, error
 		Scroll: n.Options&cursorScroll != 0, NoScroll: n.Options&cursorNoScroll != 0}, nil
 }
 
+// width returns the number of columns that a cursor's query has behind its SELECT list, for WHERE CURRENT OF.
 func width(leaves []*plan.Leaf) (n int) {
 	for _, l := range leaves {
 		n += l.Width
@@ -62,15 +63,20 @@ func (a *analyzer) fetch(n *pg.FetchStmt) (plan.Statement, error) {
 	case pg.FetchDirection_FETCH_RELATIVE:
 		out.Direction = plan.Relative
 	}
-	if out.Count < 0 && out.Direction <= plan.Backward {
-		out.Direction, out.Count = plan.Forward+plan.Backward-out.Direction, -max(out.Count, -math.MaxInt64)
+	if out.Count < 0 && (out.Direction == plan.Forward || out.Direction == plan.Backward) { // A negative count reverses the direction.
+		out.Count = -max(out.Count, -math.MaxInt64) // The least int64 cannot be negated.
+		if out.Direction == plan.Forward {
+			out.Direction = plan.Backward
+		} else {
+			out.Direction = plan.Forward
+		}
 	}
 	return out, nil
 }
 
 // lock checks LOCK TABLE.
 func (a *analyzer) lock(n *pg.LockStmt) (plan.Statement, error) {
-	out := &plan.Lock{Mode: int(n.Mode) - 1, NoWait: n.Nowait}
+	out := &plan.Lock{Mode: int(n.Mode) - 1, NoWait: n.Nowait} // The parser counts the modes from 1, and the plan from 0.
 	for _, o := range n.Relations {
 		r, err := a.relation(o.GetRangeVar())
 		if err != nil {

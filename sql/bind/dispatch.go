@@ -27,6 +27,7 @@ func (a *analyzer) statement(n *pg.Node) (plan.Statement, error) {
 	case *pg.Node_DoStmt:
 		return a.do(t.DoStmt)
 	case *pg.Node_CallStmt:
+		// A call of the built-in procedure retry_rejected goes on to definition, unless a user's procedure of that name fits it.
 		if fc := t.CallStmt.Funccall; builtinName(fc) != retryRejected || a.fitsRoutine(nil, fc, inWhere) {
 			return a.procedureCall(fc)
 		}

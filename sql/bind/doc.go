@@ -6,7 +6,10 @@
 //
 // dispatch.go starts at a statement, query.go at a query, and expression.go at an expression. coerce.go gives values their
 // types, place.go says what is allowed where, and rights.go collects the privileges that a statement needs. text.go binds
-// the expressions that the catalog stores as text; viewtext.go and viewedit.go write and rewrite the stored queries of views.
+// the expressions that the catalog stores as text; viewtext.go and follow.go write and rewrite the stored queries of views.
+//
+// To "check" a part of a statement is to bind it: to resolve its names and types, and to return its plan or an error. A location (loc) is
+// a byte offset in the text, or -1 if it is unknown. A position (pos) counts characters, as errors do.
 //
 // What needs no scope and no catalog is in the packages outputname, rowpattern and textedit below this one.
 //

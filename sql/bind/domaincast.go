@@ -9,7 +9,7 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// ToDomain is a cast to a domain, whose base e has been cast to.
+// ToDomain wraps e, which already has the domain's base type, in a call that checks the domain's constraints.
 func ToDomain(e expr.Expr, u *catalog.UserType, enums catalog.Enums) (expr.Expr, error) {
 	base := u.Domain.Base
 	check, _, err := DomainCheck(&catalog.ColumnDomain{ID: u.ID, Name: u.Name, NotNull: u.Domain.NotNull, Checks: u.Domain.Checks}, base, enums)
@@ -21,8 +21,8 @@ func ToDomain(e expr.Expr, u *catalog.UserType, enums catalog.Enums) (expr.Expr,
 	return &expr.Call{Func: f, Args: []expr.Expr{e}, Typ: base}, nil
 }
 
-// DomainCheck makes what holds a value of a domain to its rules. Errors of it: 23502, 23514. local says that the
-// rules depend on the settings of a session.
+// DomainCheck compiles the constraints of a domain into a function that fails with 23502 or 23514 for a value that violates them. local
+// says that the constraints depend on the settings of a session.
 func DomainCheck(d *catalog.ColumnDomain, base row.Type, enums catalog.Enums) (_ func(*expr.Ctx, row.Value) error, local bool, _ error) {
 	rel := DomainRelation(d.Name, base, enums)
 	holds := make([]expr.Evaluator, len(d.Checks))

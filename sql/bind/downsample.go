@@ -22,7 +22,7 @@ func (c *calling) checkTiered(call *plan.AggregateCall) error {
 		if v, ok := expr.KnownValue(call.Args[1]); ok {
 			return c.a.at(c.locs[1], expr.CheckFraction(v.Float()))
 		}
-	case "downsample":
+	case "downsample": // Its third argument is the method.
 		if call.Distinct || len(call.OrderBy) > 0 {
 			return c.errorf(codes.FeatureNotSupported, "downsample takes neither DISTINCT nor ORDER BY")
 		}

@@ -12,6 +12,9 @@ import (
 // Encrypted integers are of type bytea, and comparing their bytes returns chance results. This file follows them through a bound plan, so
 // that no executor is given such a comparison. One that is known to be of an encrypted value is refused. Where a stored column may hold
 // one, the statement checks each value. A stored view is never refused, because earlier releases accepted it: its values are checked.
+//
+// The lineage of a value says whether it is plain, may be encrypted or is encrypted, and is nil for a plain value. To guard an expression
+// is to wrap it in expr.NotEncrypted, which fails at run time on an encrypted value.
 
 // inputRows are the lineages of the input row's columns at each query level, the innermost last.
 type inputRows [][]lineage
@@ -25,13 +28,15 @@ type cipherCheck struct {
 	guards bool
 	// stored is set inside a stored definition.
 	stored bool
-	// byValue ignores what definitions declare about their columns. orderOnly is set for GuardOrder, and guarded once the plan was changed.
+	// byValue ignores what definitions declare about their columns, so that every stored bytea may be encrypted. orderOnly checks only sort
+	// keys. guarded is set once the plan has been changed.
 	byValue, orderOnly, guarded bool
 	bindings                    map[*plan.Binding][]lineage
 	err                         error
 }
 
-// exempt notes a stored view's plan, or a column that is grouped only because it depends on a key.
+// exempt notes a part of the plan that must not be refused for comparing encrypted values: the plan of a stored view, or a column that is
+// grouped only because it depends on a key.
 func (a *analyzer) exempt(part any) {
 	if expr.HasEncryption() {
 		a.exempted = append(a.exempted, part)
@@ -43,7 +48,8 @@ func (a *analyzer) noteBytes(t row.Type) { a.hasBytes = a.hasBytes || isBytes(t)
 
 func isBytes(t row.Type) bool { return t.OID == row.Bytea || row.ElementOf(t.OID) == row.Bytea }
 
-// checkEncrypted calls walk unless the statement cannot have an encrypted value, and returns the first fault.
+// checkEncrypted calls walk unless the statement cannot have an encrypted value, and returns the first error. guards lets walk add run-time
+// checks to the plan.
 func (a *analyzer) checkEncrypted(guards bool, walk func(*cipherCheck)) error {
 	if !a.hasBytes || a.o.Stored || !expr.HasEncryption() {
 		return nil
@@ -98,7 +104,10 @@ const sorting = "sort by"
 // use checks an operand whose bytes an operation compares.
 func (c *cipherCheck) use(e *expr.Expr, from lineage, operation string) {
 	switch {
-	case c.stored && !c.guards, c.err != nil, c.orderOnly && operation != sorting, from.secrecy() == plainValue:
+	case c.err != nil:
+	case c.stored && !c.guards: // The operand can be neither refused nor guarded.
+	case c.orderOnly && operation != sorting:
+	case from.secrecy() == plainValue:
 	case from.secrecy() == encrypted && !c.stored:
 		c.err = expr.ErrEncrypted(operation)
 	case c.guards:
@@ -232,6 +241,7 @@ func (c *cipherCheck) overInput(n plan.Node, in inputRows) []lineage {
 	case *plan.Match:
 		c.operands(n.PartitionBy, in, "group by")
 		c.keys(n.OrderBy[:len(n.OrderBy)-n.TieBreakers], in)
+		// The input's columns are followed by the classifier and the match number, which are plain, and then by one column for each read.
 		outer, columns := in[:len(in)-1:len(in)-1], append(out, nil, nil)
 		for _, read := range n.Reads {
 			if call, over := read.Aggregate, outer.with(columns); call == nil {
@@ -265,6 +275,7 @@ func either(a, b []lineage) []lineage {
 	return a
 }
 
+// ifBytes returns o if a value of the type is or may contain a bytea, and else nil.
 func ifBytes(o lineage, t row.Type) lineage {
 	if isBytes(t) || t.OID == row.Record || row.ElementOf(t.OID) == row.Record {
 		return o

@@ -42,7 +42,7 @@ func (a *analyzer) expression(s *scope, n *pg.Node, in place) (expr.Expr, error)
 	return e, nil
 }
 
-// uncollated checks an expression, but for what collations decide at its top.
+// uncollated checks an expression. Collations are applied to its operands, but not yet to its top node.
 func (a *analyzer) uncollated(s *scope, n *pg.Node, in place) (expr.Expr, error) {
 	if s != nil && s.pattern != nil {
 		if e, err := s.pattern.checkNode(n); e != nil || err != nil {
@@ -414,7 +414,7 @@ func (a *analyzer) minMax(s *scope, m *pg.MinMaxExpr, in place) (expr.Expr, erro
 	return &expr.MinMax{Args: args, Least: least, Typ: t}, nil
 }
 
-// separate checks a list of which each stands for itself.
+// separate checks each expression of a list. Unlike expressions, it does not expand t.* into columns.
 func (a *analyzer) separate(s *scope, list []*pg.Node, in place) ([]expr.Expr, error) {
 	out := make([]expr.Expr, len(list))
 	for i, n := range list {

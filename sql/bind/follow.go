@@ -14,6 +14,10 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// Views, policies and constraints are stored as SQL text. This file rewrites such a text when a relation that it names is renamed or gets
+// other columns, so that each name keeps its meaning. The text is first bound with a trace, which lists each read of a column (a use) with
+// its location and its item of FROM (an entry).
+
 // Change is a new definition of a relation, which may have another name, other columns or another key. Columns keep their places.
 type Change struct {
 	Old, New *catalog.Relation
@@ -58,7 +62,7 @@ func (c Change) Follow(b *Bound) (_ string, err error) {
 	return "", first
 }
 
-// MeansThe fails unless the names of another text resolve in a catalog to the same columns.
+// MeansThe fails unless another text, bound in the catalog in, reads the same columns as b.
 func (b *Bound) MeansThe(same Text, in *catalog.Snapshot) error {
 	other, err := same.Bind(in)
 	if err == nil && !slices.Equal(b.resolved(), other.resolved()) {
@@ -67,7 +71,8 @@ func (b *Bound) MeansThe(same Text, in *catalog.Snapshot) error {
 	return err
 }
 
-// resolved lists the columns that the text spells, without what a Change may change.
+// resolved lists the columns that the text reads by name, or through a * that cannot be written out. A column of a relation is listed by
+// its number, which no Change affects.
 func (b *Bound) resolved() (list []use) {
 	for _, u := range b.a.trace.uses {
 		switch {
@@ -83,11 +88,12 @@ func (b *Bound) resolved() (list []use) {
 
 func (c Change) moved() bool { return c.Old.Schema != c.New.Schema || c.Old.Name != c.New.Name }
 
+// respell adds the edits of one spelling to t: first for the relation in FROM, and then for columns, regclass literals and output names.
 func (c Change) respell(b *Bound, t *textedit.Editor, how spelling) {
 	is := func(n *pg.RangeVar) bool { return n != nil && n.Schemaname == c.Old.Schema && n.Relname == c.Old.Name }
-	listed := map[int32]bool{} // the entries with a list of the old names
-	bare := map[int32]bool{}   // those inside a time window, where a relation has no alias
-	var unnamed []*pg.ColumnRef
+	listed := map[int32]bool{}  // the entries with a list of the old names
+	bare := map[int32]bool{}    // those inside a time window, where a relation has no alias
+	var unnamed []*pg.ColumnRef // the columns that are in a SELECT list without AS
 	b.walk(func(m protoreflect.Message) {
 		switch n := m.Interface().(type) {
 		case *pg.RangeVar:
@@ -116,6 +122,7 @@ func (c Change) respell(b *Bound, t *textedit.Editor, how spelling) {
 			name = c.New.Columns[u.place()].Name
 		}
 		q := qualifier{text: parse.QuoteName(in.alias), wanted: how == qualified && in.alias != ""}
+		// Entry 0 is the relation that a stored expression belongs to. Like a relation in a time window, it has no alias.
 		if own := u.entry == 0 && u.column > 0; own || bare[in.at] {
 			of := b.text.Of
 			if u.of(c.Old) {
@@ -162,7 +169,7 @@ func (b *Bound) respellColumn(t *textedit.Editor, u use, q qualifier, name strin
 	case b.named(u) && name != u.name:
 		t.Replace(last.Start, last.End, parse.QuoteName(name))
 	case b.named(u):
-	case last.Token != pg.Token_ASCII_42 && q.changed: // a whole row
+	case last.Token != pg.Token_ASCII_42 && q.changed: // The name does not end in * (ASCII 42), so it is a whole row.
 		t.Name(u.at, q.text)
 	case len(b.refs[u.at].Fields) > 1 && q.wanted:
 		t.Name(u.at, q.text+".*")
@@ -205,7 +212,7 @@ func (c Change) relation(t *textedit.Editor, n *pg.RangeVar, how spelling) {
 // columns get names that the text does not contain.
 func (c Change) oldNames(text string, given []string) string {
 	var names []string
-	needed := 0
+	needed := 0 // The list can end at the last column that it renames.
 	for i, col := range c.New.Columns {
 		name := col.Name
 		if i >= len(c.Old.Columns) {

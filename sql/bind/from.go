@@ -49,7 +49,8 @@ func (a *analyzer) from(list []*pg.Node, of proto.Message, outer *scope) (plan.N
 	return left.node, s, nil
 }
 
-// right checks the right side of a join (left is nil for the first item of FROM) and tells whether it is lateral.
+// right checks the right side of a join, and reports whether it is lateral. left is nil for the first item of FROM. The right side is bound
+// one query level further in, where it can read the left side's row. If it does not read that row, the level is removed again.
 func (a *analyzer) right(n *pg.Node, left *source, l *queryLevel, outer *scope, kind leftSide) (*source, bool, error) {
 	around := a.inside(outer)
 	if left != nil {
@@ -66,7 +67,7 @@ func (a *analyzer) right(n *pg.Node, left *source, l *queryLevel, outer *scope, 
 	return src, false, nil
 }
 
-// inside is the scope around a query that is part of another one, whose scope around may be none.
+// inside returns outer, or if that is nil a scope that has only the names of WITH. A nested query thus always has an outer scope.
 func (a *analyzer) inside(outer *scope) *scope {
 	if outer == nil {
 		return &scope{outer: a.base, namesOnly: true}
@@ -223,6 +224,7 @@ func (a *analyzer) rangeVar(rv *pg.RangeVar, l *queryLevel, around *scope) (*sou
 		return nil, err
 	}
 	it := relationItem(r, alias)
+	// A materialized view needs its query too if this transaction has changed it, or if shards store only partial results of it.
 	if r.Kind == catalog.View || a.unfilled(r) || r.Merged() {
 		n, err := a.expandView(r, it.alias)
 		if err == nil {
@@ -267,7 +269,7 @@ func (a *analyzer) rangeFunction(rf *pg.RangeFunction, l *queryLevel, around *sc
 	if err != nil {
 		return nil, err
 	}
-	records := map[int]row.Type{}
+	records := map[int]row.Type{} // the columns of f that are records, and are replaced by their fields
 	for _, call := range calls {
 		defs := rf.Coldeflist
 		if len(call.defs) > 0 {

@@ -16,7 +16,7 @@ import (
 // The gap-filling functions are checked as scalar calls with all their arguments, NULL standing for an absent one. When the
 // query's groups are known, gapFilled replaces the calls by a GapFill.
 
-// marker makes such a call.
+// marker returns the scalar call that stands for a gap-filling function until gapFilled replaces it.
 func (c *calling) marker(args ...expr.Expr) (expr.Expr, error) {
 	if !c.in.allowsAggregates() && c.in != inGroupBy {
 		return nil, c.errorf(codes.FeatureNotSupported, "%s is not allowed in %s", c.name, placeNames[c.in])
@@ -174,6 +174,7 @@ func takeBuckets(g *plan.GapFill, agg *plan.Aggregate) error {
 			g.Series = append(g.Series, i)
 		}
 	}
+	// The arguments are those of time_bucket (the width, the time and perhaps a zone), and then start and finish.
 	plain := len(call.Args) - 2
 	agg.Groups = slices.Clone(agg.Groups)
 	agg.Groups[g.Bucket] = &expr.Call{Func: expr.Lookup("time_bucket", call.Func.Args[:plain]...), Args: call.Args[:plain], Typ: call.Typ, Pos: call.Pos}
@@ -201,7 +202,7 @@ func timeBounds(from plan.Node, ts expr.Expr, side byte) (bounds []plan.TimeBoun
 	if !ok {
 		return nil
 	}
-	line := row.T(row.Timestamp)
+	line := row.T(row.Timestamp) // the type to which the bounds are cast
 	if isInteger(ts) {
 		line = row.T(row.Int8)
 	} else if ts.Type().OID == row.TimestampTZ {

@@ -17,13 +17,15 @@ import (
 type grouping struct {
 	a *analyzer
 	s *scope
-	// groups are the group expressions; behind the first own ones stand columns that depend on them.
+	// groups[:own] are the expressions of GROUP BY. The rest are ungrouped columns that the query may read because their table's primary
+	// key is grouped.
 	groups []expr.Expr
 	own    int
 	sets   [][]int // nil: one set of all
 	calls  []plan.AggregateCall
-	// constants are the targets, all constants, that GROUP BY names: a grouping set without them gives NULL, while other
-	// constants of the same value stay. So are the second targets of groupOf.
+	// constants maps an entry of the SELECT list to its group where the entry's expression cannot identify the group. That is so for a
+	// constant that GROUP BY names, and for an entry that repeats the expression of another group. Such an entry is NULL in a grouping set
+	// that lacks its group, while equal expressions elsewhere keep their value.
 	constants map[int]int
 	namedBy   map[int]int // the first target that names each group
 	err       error
@@ -193,7 +195,7 @@ func (q *selection) grouped(n plan.Node, exprs []expr.Expr) (plan.Node, []expr.E
 	return n, out, nil
 }
 
-// over returns e over the Aggregate.
+// over rewrites e, which reads the query's input, to read the columns of the Aggregate.
 func (g *grouping) over(e expr.Expr) (expr.Expr, error) {
 	out := expr.RewriteDown(e, g.replace)
 	err := g.err
@@ -387,6 +389,7 @@ func (g *grouping) groupingOf(e *groupingRef) expr.Expr {
 	if g.sets == nil {
 		return &expr.Const{Value: row.NewInt(0), Typ: t}
 	}
+	// The Aggregate's last column has one bit for each group, with the first group in the highest bit.
 	mask := expr.Expr(&expr.Column{Index: len(g.groups) + len(g.calls), Typ: t, Name: "grouping"})
 	whole := len(places) == len(g.groups)
 	for i, at := range places {

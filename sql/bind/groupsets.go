@@ -14,8 +14,8 @@ import (
 // maxSets is PostgreSQL's limit of grouping sets.
 const maxSets = 4096
 
-// groupSets checks the list of GROUP BY: the group expressions go into g; the sets are the product of those that each
-// item gives. plain is set when there is but the one set of all.
+// groupSets checks the list of GROUP BY, and adds its expressions to g.groups. A grouping set is a list of indexes into g.groups, and the
+// result is the product of the sets of each item. plain says that the query has ordinary groups, and no grouping sets.
 func (q *selection) groupSets(g *grouping) (sets [][]int, plain bool, err error) {
 	sets, plain = [][]int{{}}, true
 	for _, n := range q.sel.GroupClause {
@@ -154,8 +154,8 @@ func (q *selection) groupElement(g *grouping, n *pg.Node) ([]int, error) {
 	return []int{at}, nil
 }
 
-// groupOf returns the place of a group expression, which GROUP BY names by a target unless that is -1. In grouping sets, a second target
-// with the same expression is a group of its own: a set may have one of them without the other.
+// groupOf returns the index of an expression in g.groups. target is the entry of the SELECT list by which GROUP BY names it, or -1. With
+// grouping sets, a second entry with the same expression is a group of its own, because a set may have one without the other.
 func (q *selection) groupOf(g *grouping, e expr.Expr, target int) (at int, second bool) {
 	if at, ok := g.constants[target]; ok {
 		return at, false
@@ -175,7 +175,7 @@ func (q *selection) groupOf(g *grouping, e expr.Expr, target int) (at int, secon
 	return at, false
 }
 
-// groupExpr is an expression of GROUP BY and the target that it names; it needs no place in the SELECT list (-1).
+// groupExpr checks an expression of GROUP BY. target is the entry of the SELECT list that it names, or -1 if the list does not have it.
 func (q *selection) groupExpr(n *pg.Node) (e expr.Expr, target int, err error) {
 	before := len(q.targets)
 	i, err := q.find(n, "GROUP BY", inGroupBy)
@@ -183,7 +183,7 @@ func (q *selection) groupExpr(n *pg.Node) (e expr.Expr, target int, err error) {
 		return nil, 0, err
 	}
 	e = q.targets[i].expr
-	q.targets = q.targets[:max(before, 0)]
+	q.targets = q.targets[:max(before, 0)] // find may have added a junk target, which a group does not need.
 	if err := hasEquality(e.Type()); err != nil {
 		return nil, 0, q.a.at(parse.Location(n), err)
 	}

@@ -57,7 +57,8 @@ type guess struct {
 	firstName, secondName string
 }
 
-// scan compares an item's columns; true: one has exactly the name, and is merely out of sight.
+// scan considers each column of an item, and reports whether one has exactly the name, and so is only out of scope. penalty is the distance
+// between the item's alias and the relation that the user wrote.
 func (g *guess) scan(it *item, penalty int) bool {
 	exact := false
 	for i := range it.columns {

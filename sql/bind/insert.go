@@ -119,7 +119,8 @@ func (a *analyzer) insert(n *pg.InsertStmt, outer *scope) (*plan.Insert, error) 
 			return nil, err
 		}
 	}
-	if out.Policies, err = a.guard().written(out.Table, catalog.PolicyInsert, namesColumns(n.ReturningList...) || out.Conflict != nil && len(out.Conflict.Columns) > 0); err != nil {
+	readsRow := namesColumns(n.ReturningList...) || out.Conflict != nil && len(out.Conflict.Columns) > 0
+	if out.Policies, err = a.guard().written(out.Table, catalog.PolicyInsert, readsRow); err != nil {
 		return nil, err
 	}
 	s := a.writtenScope(out.Table, n.Relation, outer)
@@ -417,7 +418,7 @@ func notAssigned(c *catalog.Column, in place) error {
 	return e.WithDetail("Column %q is a generated column.", c.Name)
 }
 
-// always is the identity of a column that only its sequence fills.
+// always is catalog.Column.Identity for GENERATED ALWAYS AS IDENTITY.
 const always = "a"
 
 // generatedAlways is the SQLSTATE of a value for such a column (ERRCODE_GENERATED_ALWAYS).

@@ -189,6 +189,7 @@ func (a *analyzer) mergedColumn(kind plan.JoinKind, l, r itemColumn) (itemColumn
 	case plan.Full:
 		c.expr, from = &expr.Coalesce{Args: es, Typ: t}, nil
 	case plan.Inner:
+		// Both sides have the same value, so the side that needs no cast is preferred.
 		if es[0] != l.expr && es[1] == r.expr {
 			c.expr, from = es[1], &r
 		}

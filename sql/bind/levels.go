@@ -15,8 +15,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// Need is the log.Level that every member of a cluster must have to read a definition, and what in it asks for that level. The zero value
-// is for a definition that every release with clusters reads.
+// Need is the level that every member of a cluster must have to read a definition, and the part of the definition that requires it. A level
+// numbers what a release can read, so that a cluster can be upgraded one member at a time. The zero Need is for a definition that every
+// release reads.
 type Need struct {
 	Level int
 	What  string

@@ -18,9 +18,9 @@ const (
 	encrypted
 )
 
-// provenance is where a value comes from.
+// provenance says whether a value of a plan is encrypted, and how to check that at run time if the binder cannot know.
 type provenance struct {
-	// secrecy is computed when the value is compared, since that may bind a definition.
+	// compute is called only when the value is compared, because it may have to bind a definition. known keeps its result.
 	compute func() secrecy
 	known   *secrecy
 	// wrap, unless nil, puts expr.NotEncrypted around the stored bytes from which the value is computed.
@@ -52,6 +52,7 @@ func (o *provenance) guard() {
 func lazily(compute func() secrecy) lineage { return &provenance{compute: compute} }
 func fixedLineage(s secrecy) lineage        { return &provenance{known: &s} }
 
+// anyOf returns the lineage of a value that may be, or may contain, any of the listed values.
 func anyOf(list ...lineage) lineage {
 	if list = slices.DeleteFunc(slices.Clone(list), func(o lineage) bool { return o == nil }); len(list) == 0 {
 		return nil

@@ -43,6 +43,7 @@ func (a *analyzer) sessionLiteral(text row.Value, to row.Type, loc int32) (v row
 	if v, err = cast(l.Session, text); err != nil {
 		return row.Null, false, err
 	}
+	// A literal such as 'today' depends on the clock, which shows if it has another value at a later time.
 	later := *l.Session
 	later.Now = later.Now.Add(200*24*time.Hour + time.Minute) // in another season, too
 	if other, err := cast(&later, text); err != nil || v.Text(to) != other.Text(to) {

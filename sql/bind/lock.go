@@ -12,6 +12,10 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// This file binds FOR UPDATE and the other locking clauses. A leaf is one entry of FROM in the plan: a table, or a subquery or the like.
+// The columns of each leaf are carried as junk targets up to a plan.LockRows, which locks the rows of tables behind each result row. The
+// query of a cursor carries the keys of its tables in the same way, for WHERE CURRENT OF.
+
 var lockStrengths = map[pg.LockClauseStrength]struct {
 	strength plan.LockStrength
 	name     string
@@ -32,8 +36,8 @@ func (q *selection) lock() error {
 	if len(q.sel.LockingClause) > 0 {
 		q.lockNeeds()
 	}
-	marked := q.a.marked == q.sel && q.merges() == ""
-	if len(q.sel.LockingClause) == 0 && !marked {
+	isUpdatableCursor := q.a.cursorQuery == q.sel && q.merges() == ""
+	if len(q.sel.LockingClause) == 0 && !isUpdatableCursor {
 		return nil
 	}
 	leaves := leavesOf(q.node)
@@ -63,7 +67,7 @@ func (q *selection) lock() error {
 		l.At = len(q.targets)
 		for i, c := range l.node.Columns() {
 			if len(q.sel.LockingClause) == 0 && (l.Relation == nil || !slices.Contains(l.Relation.Key, i)) {
-				continue // a cursor's user needs the key alone
+				continue // WHERE CURRENT OF needs only the key.
 			}
 			q.targets = append(q.targets, target{expr: &expr.Column{Index: l.from + i, Typ: c.Type, Name: c.Name}, col: c, junk: true})
 		}
@@ -73,7 +77,7 @@ func (q *selection) lock() error {
 	return nil
 }
 
-// lockNeeds notes that who locks rows must have the right to change them.
+// lockNeeds notes that the role needs the UPDATE privilege on each relation whose rows it locks.
 func (q *selection) lockNeeds() {
 	for _, c := range q.sel.LockingClause {
 		rels := c.GetLockingClause().LockedRels
@@ -86,7 +90,7 @@ func (q *selection) lockNeeds() {
 	}
 }
 
-// leaf is a Leaf and where it stands in the FROM clause's plan.
+// leaf is a plan.Leaf with its operator. from is the index of its first column in the row of the FROM clause.
 type leaf struct {
 	*plan.Leaf
 	node plan.Node
@@ -126,7 +130,8 @@ func leavesOf(n plan.Node) (leaves []leaf) {
 	return []leaf{{Leaf: &plan.Leaf{}, node: n}}
 }
 
-// withGivenRows returns a copy of a plan that reads one given row of each leaf.
+// withGivenRows returns a copy of a plan that reads one given row of each leaf. LockRows runs the copy to compute a result row again if a
+// row has changed before its lock was granted.
 func withGivenRows(n plan.Node, leaves []leaf) plan.Node {
 	if i := slices.IndexFunc(leaves, func(l leaf) bool { return l.node == n }); i >= 0 {
 		return &plan.Given{Output: plan.Output{Cols: n.Columns()}, Leaf: leaves[i].Leaf}
@@ -155,7 +160,7 @@ func lockRows(input plan.Node, leaves []leaf, again plan.Node) *plan.LockRows {
 	return out
 }
 
-// merges names what makes rows of which nobody can tell the rows of tables behind them; "": nothing does.
+// merges names the clause that keeps a result row from being traced to rows of tables, or returns "" if the query has none.
 func (q *selection) merges() string {
 	what := ""
 	switch {
@@ -198,7 +203,7 @@ func (q *selection) lockOf(c *pg.LockingClause, rv *pg.RangeVar, leaves []leaf, 
 	return errs.SQL(codes.UndefinedTable, "relation %q in %s clause not found in FROM clause", rv.Relname, lockName(c)).At(q.a.pos(rv.Location))
 }
 
-// lockLeaves sets the lock of leaves. Of several clauses the strongest lock holds, and the least patience.
+// lockLeaves sets the lock of leaves. If several clauses name a leaf, the strongest lock applies, and the policy that waits least.
 func lockLeaves(leaves []leaf, strength plan.LockStrength, wait plan.WaitPolicy) {
 	for _, l := range leaves {
 		l.Lock, l.Wait = max(l.Lock, strength), max(l.Wait, wait)

@@ -9,7 +9,8 @@ import (
 )
 
 // A locking read of a view or subquery locks only the rows of tables behind the rows that it returns. The subquery therefore passes those
-// rows on, after its own columns. The plans are changed in place: they belong to the query that is being bound.
+// rows on, after its own columns. A leaf is an entry of FROM, and to open it is to replace it by the leaves of its own FROM in this way.
+// The plans are changed in place: they belong to the query that is being bound.
 
 // openLeaves replaces each locked leaf of n that is a subquery by the leaves inside it. The plan that it returns begins with the columns of n.
 func openLeaves(n plan.Node, leaves []leaf) (_ plan.Node, opened []leaf) {
@@ -91,6 +92,7 @@ func openJoin(n *plan.Join, leaves []leaf) (plan.Node, []leaf) {
 	}
 	ordered := &plan.Project{Output: plan.Output{Cols: slices.Concat(n.Cols, gained)}, Input: n}
 	n.Cols = slices.Insert(n.Cols, leftWidth, gained...)
+	// The join's row is now (left, gained, right), and ordered turns it into (left, right, gained).
 	all, end := plan.Identity(n), leftWidth+len(gained)
 	ordered.Exprs = slices.Concat(all[:leftWidth], all[end:], all[leftWidth:end])
 	if n.Cond != nil {

@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// lookupFunction is the function of FROM that makes a join temporal.
+	// lookupFunction is the function of FROM that joins each event with a table as it was when the event arrived.
 	lookupFunction = "lookup"
 	// lateRowsFunction is the function of FROM that reads the rows of a stream that arrive behind its watermark.
 	lateRowsFunction = "late_rows"
@@ -47,7 +47,7 @@ func (a *analyzer) markedScan(rf *pg.RangeFunction, l *queryLevel, around *scope
 	}
 	scan, ok := src.node.(*plan.Scan)
 	switch {
-	case plan.HasSecured(src.node): // the view is refused for that
+	case plan.HasSecured(src.node): // Row security hides rows, for which CREATE MATERIALIZED VIEW reports its own error.
 	case ok && name == lookupFunction && hasChangingRows(scan.Relation):
 		scan.Lookup = true
 	case ok && name == lateRowsFunction && scan.Relation.OnlyAdds():

@@ -36,14 +36,14 @@ func (a *analyzer) mergeInto(n *pg.MergeStmt, outer *scope) (*plan.Merge, error)
 			WithHint("Use INSERT ... ON CONFLICT, UPDATE and DELETE.")
 	}
 	if a.wants != nil {
-		a.wants.rights = 0
+		a.wants.rights = 0 // writable has asked for UPDATE, but each WHEN clause adds only the privilege of its own action.
 	}
 	defer func() { a.wants = nil }()
 	both, alone, err := a.mergeSource(out, n, outer)
 	if err != nil {
 		return nil, err
 	}
-	last := map[bool]bool{}
+	last := map[bool]bool{} // For MATCHED (true) and NOT MATCHED (false): a clause without a condition has been seen.
 	for _, w := range n.MergeWhenClauses {
 		c := w.GetMergeWhenClause()
 		matched := c.MatchKind == pg.MergeMatchKind_MERGE_WHEN_MATCHED
@@ -67,7 +67,8 @@ func (a *analyzer) mergeInto(n *pg.MergeStmt, outer *scope) (*plan.Merge, error)
 	return out, nil
 }
 
-// mergeSource joins what is merged with the table. It gives the scopes of rows that match and of those that do not, which see no row of the table.
+// mergeSource joins the target with the source of MERGE. both is the scope of WHEN MATCHED. alone is the scope of WHEN NOT MATCHED, which
+// has only the source's columns.
 func (a *analyzer) mergeSource(out *plan.Merge, n *pg.MergeStmt, outer *scope) (both, alone *scope, err error) {
 	l := &queryLevel{text: n}
 	a.target = a.pastBindings(n.Relation, outer)

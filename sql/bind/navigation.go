@@ -15,8 +15,10 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// This file checks the expressions of DEFINE and MEASURES. Each column reference, navigation and aggregate in them becomes a
-// plan.PatternRead.
+// This file checks the expressions of DEFINE and MEASURES in MATCH_RECOGNIZE. A navigation picks one row of a match: FIRST and LAST are
+// logical, and count the rows of a pattern variable, while PREV and NEXT are physical, and count the rows of the partition. Each column
+// reference, navigation and aggregate becomes a read (plan.PatternRead), whose value the expression gets as a column. A set is a pattern
+// variable or a SUBSET, by its index in r.names. The index len(r.names) is the set of all variables.
 
 // checkOverReads checks a condition or a measure.
 func (r *recognizer) checkOverReads(n *pg.Node) (expr.Expr, error) {
@@ -31,7 +33,7 @@ func (r *recognizer) checkOverReads(n *pg.Node) (expr.Expr, error) {
 		return nil, r.errorf(parse.Location(n), codes.FeatureNotSupported, "this aggregate is not supported in MATCH_RECOGNIZE")
 	}
 	plan.EachColumn(e, func(c *expr.Column) {
-		if c.Index < r.node.ReadColumn(0) {
+		if c.Index < r.node.ReadColumn(0) { // Only a * reaches a column of the input without a read.
 			err = r.errorf(parse.Location(n), codes.FeatureNotSupported, "row expansion via \"*\" is not supported in MATCH_RECOGNIZE")
 		}
 	})
@@ -140,7 +142,8 @@ func (r *recognizer) checkNavigation(fc *pg.FuncCall, read plan.PatternRead) (ex
 		}
 	}
 	if logical {
-		if read.First, read.Offset, read.Final = name == "first", offset, r.clause.Final[fc.Location]; read.Final && r.defining {
+		read.First, read.Offset, read.Final = name == "first", offset, r.clause.Final[fc.Location]
+		if read.Final && r.defining {
 			return nil, r.errorf(fc.Location, codes.Syntax, "FINAL is not allowed in DEFINE")
 		}
 		return r.checkValue(fc.Args[0], read)
@@ -205,7 +208,10 @@ func (r *recognizer) checkArgument(written *pg.Node, check func() (expr.Expr, er
 	if len(sets) > 1 {
 		return nil, 0, r.errorf(parse.Location(written), codes.Syntax, "all columns in a navigation or an aggregate must have the same pattern variable")
 	}
-	return e, append(sets, len(r.names))[0], nil
+	if len(sets) == 0 {
+		return e, len(r.names), nil
+	}
+	return e, sets[0], nil
 }
 
 // setsNamed adds the sets whose rows a tree reads to a list. A column without a pattern variable reads the set of all variables.

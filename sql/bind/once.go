@@ -22,6 +22,7 @@ func callsVolatileRoutine(e expr.Expr) (found bool) {
 
 // withEachOnce returns the expression that build makes of some operands, and computes each operand once however often build uses it.
 func (a *analyzer) withEachOnce(operands []expr.Expr, build func([]expr.Expr) (expr.Expr, error)) (expr.Expr, error) {
+	// The operands become the arguments of a call, and the built expression reads them as the columns of a row.
 	call, columns := &expr.Call{}, slices.Clone(operands)
 	for i, e := range operands {
 		if !untyped(e) {

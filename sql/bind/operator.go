@@ -246,8 +246,8 @@ func (a *analyzer) quantified(s *scope, x *pg.A_Expr, in place) (expr.Expr, erro
 	return &expr.AnyAll{Op: f, Left: left, Array: right, All: x.Kind == pg.A_Expr_Kind_AEXPR_OP_ALL}, nil
 }
 
-// inList is "left [NOT] IN (list)": one search of an array for what needs no columns and has a common type, "=" for the
-// rest.
+// inList checks "left [NOT] IN (list)". The elements that read no columns become one search of an array, if there are several and they have
+// a common type. Each other element is compared by itself.
 func (a *analyzer) inList(s *scope, x *pg.A_Expr, in place) (expr.Expr, error) {
 	left, err := a.expression(s, x.Lexpr, in)
 	if err != nil {
@@ -278,7 +278,7 @@ func (a *analyzer) inList(s *scope, x *pg.A_Expr, in place) (expr.Expr, error) {
 			tests = append(tests, test)
 		}
 	}
-	if tests == nil {
+	if tests == nil { // There is no array, so every element is compared by itself.
 		others = others[:0]
 		for i := range list {
 			others = append(others, i)
@@ -393,6 +393,7 @@ func (a *analyzer) compareRows(op string, left, right []expr.Expr, x *pg.A_Expr)
 			return a.compareRows(op, once[:len(left)], once[len(left):], x)
 		})
 	}
+	// (a, b) <= (c, d) becomes a < c OR a = c AND b <= d.
 	result := tests[len(tests)-1]
 	for i := len(left) - 2; i >= 0; i-- {
 		decided, err := pair(strict, i)

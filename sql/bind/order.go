@@ -14,7 +14,8 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// ordering is one key of ORDER BY: a target.
+// ordering is one key of ORDER BY. target is its index among the targets: the entries of the SELECT list, followed by junk targets, which
+// the query computes but does not return.
 type ordering struct {
 	target int
 	key    plan.SortKey // its Expr is not used
@@ -165,7 +166,7 @@ func (q *selection) distinctBy() error {
 	if len(list) == 0 {
 		return nil
 	}
-	if len(list) == 1 && list[0].GetNode() == nil {
+	if len(list) == 1 && list[0].GetNode() == nil { // This is the parser's form of DISTINCT without ON.
 		return q.distinctAll()
 	}
 	var on []int
@@ -185,7 +186,7 @@ func (q *selection) distinctBy() error {
 	mismatch := func(loc int32) error {
 		return errs.SQL(codes.InvalidColumnReference, "SELECT DISTINCT ON expressions must match initial ORDER BY expressions").At(q.a.pos(loc))
 	}
-	skipped := false
+	skipped := false // ORDER BY has had a key that is not in DISTINCT ON, and no key of DISTINCT ON may follow it.
 	for _, o := range q.order {
 		at := slices.Index(on, o.target)
 		switch {

@@ -65,10 +65,11 @@ func (b *Binder) Routines(path []string) ([]*catalog.Routine, error) { return b.
 type overload struct {
 	*catalog.Routine
 	in *catalog.Snapshot
-	// places has the parameter of each argument, and declared its type.
+	// For each argument of the call, places has the index of its parameter, and declared has the type that the parameter asks of it.
 	places   []int
 	declared []row.OID
-	// spread says that the last arguments become the elements of a variadic parameter.
+	// spread says that the last arguments become the elements of a variadic parameter. ambiguous says that another routine of the same
+	// schema takes the call with the same types.
 	spread, ambiguous bool
 }
 
@@ -76,7 +77,7 @@ var elementOfPolymorphic = map[row.OID]row.OID{row.AnyArray: expr.AnyElement, ex
 
 // match assigns the arguments of a call to parameters, and reports whether they fit in number, names and composite types.
 func (o *overload) match(c *calling) bool {
-	var open []int
+	var open []int // the parameters that take an argument
 	for i, p := range o.Params {
 		if p.IsInput() || o.Kind == catalog.Procedure {
 			open = append(open, i)
@@ -142,6 +143,7 @@ func (c *calling) choose(list []*catalog.Routine) (_ *overload, err error) {
 		if !o.match(c) {
 			continue
 		}
+		// Of two routines that take the same types, the one in the earlier schema wins, and then the one that spreads no arguments.
 		switch i := slices.IndexFunc(fitting, func(other *overload) bool { return slices.Equal(other.declared, o.declared) }); {
 		case i < 0:
 			fitting, funcs = append(fitting, o), append(funcs, &expr.Func{Name: r.Name, Args: o.declared, Ret: row.Void})
@@ -152,7 +154,7 @@ func (c *calling) choose(list []*catalog.Routine) (_ *overload, err error) {
 			fitting[i] = o
 		}
 	}
-	hiding := 0
+	hiding := 0 // The first hiding routines come before pg_catalog in the search path, and so hide built-in functions.
 	for hiding < len(fitting) && BeforeCatalog(fitting[hiding].Schema, c.a.o.SearchPath) {
 		hiding++
 	}
@@ -232,7 +234,8 @@ func (c *calling) complete(o *overload) (fn *routine.Function, args []expr.Expr,
 		if err != nil {
 			return nil, nil, parse.WithoutPosition(err)
 		}
-		c.args, c.locs, o.places, o.declared = append(c.args, e), append(c.locs, -1), append(o.places, i), append(o.declared, p.Type)
+		c.args, c.locs = append(c.args, e), append(c.locs, -1)
+		o.places, o.declared = append(o.places, i), append(o.declared, p.Type)
 	}
 	if fn, err = o.function(typesOfExprs(c.args)); err != nil {
 		return nil, nil, err

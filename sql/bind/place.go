@@ -53,7 +53,7 @@ var noSubquery = map[place]string{
 	inPattern:    "MATCH_RECOGNIZE",
 }
 
-// allows says which calls may stand in a place beside scalar functions.
+// allowsAggregates reports whether an expression in this part of a statement may call an aggregate.
 func (p place) allowsAggregates() bool {
 	switch p {
 	case inTarget, inHaving, inOrderBy, inDistinctOn, inWindow, inAggregate, inPattern:

@@ -15,7 +15,7 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// secured reports whether policies hold for the role on a relation (42501 when the statement is to see all rows or fail).
+// secured reports whether row-level security applies to the role on a relation. With row_security = off it fails with 42501 instead.
 func (a *analyzer) secured(r *catalog.Relation) (bool, error) {
 	if !r.Security.Enabled || a.o.As == nil || a.o.As.Bypasses(r) {
 		return false, nil
@@ -30,7 +30,7 @@ func (a *analyzer) secured(r *catalog.Relation) (bool, error) {
 	return true, nil
 }
 
-// shown is a relation's scan with the rows alone that policies show for some commands.
+// shown filters the scan of a relation by the USING conditions of the policies of each command.
 func (a *analyzer) shown(r *catalog.Relation, scan plan.Node, commands ...string) (plan.Node, error) {
 	if on, err := a.secured(r); !on {
 		return scan, err
@@ -48,7 +48,8 @@ func (a *analyzer) shown(r *catalog.Relation, scan plan.Node, commands ...string
 	return &plan.Secured{Input: &plan.Filter{Input: scan, Cond: expr.Conjunction(all)}}, nil
 }
 
-// written are the policies that a row must meet which a command writes.
+// written returns the conditions that a row must meet which a command writes. If the statement also reads the row, as RETURNING does, the
+// policies of SELECT apply too.
 func (a *analyzer) written(r *catalog.Relation, command string, read bool) ([]plan.RowPolicy, error) {
 	if on, err := a.secured(r); !on {
 		return nil, err
@@ -61,8 +62,8 @@ func (a *analyzer) written(r *catalog.Relation, command string, read bool) ([]pl
 	return append(out, more...), err
 }
 
-// policies are those of a command that hold for the role: the permissive ones as one condition, of which one part is enough, then each restrictive
-// one. check takes their WITH CHECK.
+// policies returns the conditions of the role's policies for a command: first the OR of the permissive policies, and then each restrictive
+// one. With check, a policy's WITH CHECK takes the place of its USING.
 func (a *analyzer) policies(r *catalog.Relation, command string, check bool) ([]plan.RowPolicy, error) {
 	if slices.Contains(a.guarding, r.ID) {
 		return nil, errs.SQL(codes.InvalidObjectDefinition, "infinite recursion detected in policy for relation %q", r.Name)
@@ -105,7 +106,7 @@ func (a *analyzer) policies(r *catalog.Relation, command string, check bool) ([]
 	return append([]plan.RowPolicy{first}, out...), nil
 }
 
-// policyCondition checks a policy's text, in the name of who runs the statement.
+// policyCondition binds the text of a policy, with the privileges of the role to which the policy applies.
 func (a *analyzer) policyCondition(r *catalog.Relation, p *catalog.Policy, text string) (expr.Expr, error) {
 	e, err := analyzeText(text, a.o.Catalog.Enums(), relationScope(r, "", nil), func(own *analyzer, s *scope, n *pg.Node) (expr.Expr, error) {
 		own.o, own.demands, own.expanded = a.o, a.demands, a.expanded
@@ -119,7 +120,8 @@ func (a *analyzer) policyCondition(r *catalog.Relation, p *catalog.Policy, text 
 	return e, nil
 }
 
-// guard is the analyzer in whose name the statement's table is written: that of the view's owner when it is written through one.
+// guard returns the analyzer whose role decides the policies of the written table. For a write through a view, that is the analyzer of the
+// view's query.
 func (a *analyzer) guard() *analyzer {
 	if a.into != nil {
 		return a.into.own
@@ -127,7 +129,7 @@ func (a *analyzer) guard() *analyzer {
 	return a
 }
 
-// hidingCommands are those whose policies hide rows of an entry of FROM.
+// hidingCommands returns the commands whose policies filter an entry of FROM.
 func (a *analyzer) hidingCommands(rv *pg.RangeVar) []string {
 	switch {
 	case rv == a.target && a.hides != nil:
@@ -138,7 +140,7 @@ func (a *analyzer) hidingCommands(rv *pg.RangeVar) []string {
 	return []string{catalog.PolicySelect}
 }
 
-// hiding are the commands whose policies hide rows from an UPDATE or DELETE: who names columns must be allowed to see the row.
+// hiding returns the commands whose policies filter the target of an UPDATE or DELETE. SELECT is one if the statement reads columns.
 func hiding(command string, read bool) []string {
 	if read {
 		return []string{command, catalog.PolicySelect}

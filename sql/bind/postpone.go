@@ -11,7 +11,8 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// postponed are the entries of a SELECT list that are computed after ORDER BY, by their places. They read columns behind the list.
+// postponed has the entries of a SELECT list that are computed after ORDER BY, by their indexes in the list. They read extra columns that
+// are carried through the sort, behind the list.
 type postponed map[int]expr.Expr
 
 // postpone takes the volatile entries that are not sort keys out of a list. As in PostgreSQL, nextval then numbers the rows in their order,
@@ -32,7 +33,8 @@ func (q *selection) postpone(exprs []expr.Expr) ([]expr.Expr, postponed) {
 	if sets && (!sorts || q.sortsSets(exprs)) {
 		return exprs, nil
 	}
-	list, late, carried := slices.Clone(exprs), postponed{}, map[int]int{}
+	list, late := slices.Clone(exprs), postponed{}
+	carried := map[int]int{} // the index in list of each input column that a postponed entry reads
 	for i, e := range exprs {
 		if !plan.Volatile(e) && !expr.HasSet(e) || slices.ContainsFunc(q.order, func(o ordering) bool { return o.target == i }) {
 			continue
@@ -58,6 +60,7 @@ func (q *selection) computedLate(n plan.Node, late postponed) (plan.Node, error)
 		exprs[i] = e
 	}
 	count := q.count
+	// The first count + offset rows are taken before the entries are computed, and the offset is skipped afterwards.
 	if count != nil && !hasSets(exprs) {
 		n = q.limited(n, rowsThrough(count, q.offset), nil)
 		if q.offset == nil || q.sel.LimitOption == pg.LimitOption_LIMIT_OPTION_WITH_TIES {

@@ -18,13 +18,15 @@ import (
 // A call means what it would mean in PostgreSQL. The built-in functions that PostgreSQL lacks are considered only when no routine fits, so
 // adding one never changes what an application calls. In a stored text, a name without a routine's qualifier is always a built-in function.
 //
-// A routine runs with the privileges of its caller, however. So where an administrator calls a built-in function, as the manual shows it, a
-// routine of that name Yields unless its owner has those privileges already.
+// A routine runs with the privileges of its caller, however, so a role could gain privileges by defining a routine with the name of a
+// built-in function that an administrator calls. Such a routine yields: the built-in function takes the call. It does not yield if its
+// owner has the caller's privileges already.
 
 // retryRejected is the one built-in procedure.
 const retryRejected = "retry_rejected"
 
-// Yields reports whether a built-in function of a routine's name takes all unqualified calls of a role that fit it.
+// Yields reports whether a routine gives way to the built-in function of its name, in each unqualified call by caller that fits the
+// built-in function.
 func Yields(r *catalog.Routine, caller *auth.Who, in *catalog.Snapshot) bool {
 	if !isAdministrative(r.Name) && !(isAdministrator(caller) && isOurs(r.Name)) {
 		return false
@@ -34,8 +36,8 @@ func Yields(r *catalog.Routine, caller *auth.Who, in *catalog.Snapshot) bool {
 
 func isAdministrator(who *auth.Who) bool { return who.BecomesSuperuser() || who.Role.CreateRole }
 
-// yieldsAlways reports whether a routine that Yields does so for any arguments. A slip in an administrator's arguments must give an error,
-// and not run the code of another role. So must a call of changes outside FROM.
+// yieldsAlways reports whether a routine yields even if the call does not fit the built-in function. A mistake in an administrator's
+// arguments, or a call of changes outside FROM, must give an error and not run the code of another role.
 func (a *analyzer) yieldsAlways(fc *pg.FuncCall) bool {
 	if a.o.As == nil || !isAdministrator(a.o.As) {
 		return false
@@ -100,7 +102,7 @@ func (a *analyzer) fitsRoutine(s *scope, fc *pg.FuncCall, in place) bool {
 	if len(list) == 0 {
 		return false
 	}
-	o, _ := (&calling{a: a, s: s, fc: fc, in: in}).choose(list) // the name of a relation is no valid argument
+	o, _ := (&calling{a: a, s: s, fc: fc, in: in}).choose(list) // An error means no fit: a relation's name does not bind as an argument.
 	return o != nil
 }
 

@@ -33,6 +33,7 @@ func PrintedQuery(view *catalog.Relation, in *catalog.Snapshot) string {
 	if sql := b.withOutputNames(names); sql != "" && b.MeansThe(text.with(sql, view), in) == nil {
 		return sql
 	}
+	// The names cannot be changed in place, so an outer query renames the columns.
 	for i := range names {
 		names[i] = parse.QuoteName(names[i])
 	}

@@ -14,7 +14,7 @@ import (
 // A stored text calls a routine by its id, and a dump by its name. An overload that was created later may fit the arguments better, so
 // the printed text spells the conversions of the arguments.
 
-// noteConverted traces argument i of a call, whose parameter has the type to.
+// noteConverted records in the trace that argument i of a call is implicitly converted to the type to, if the routine has overloads.
 func (c *calling) noteConverted(o *overload, i int, to row.Type) {
 	if c.a.trace == nil || i >= len(c.fc.Args) || len(o.in.Overloads(o.Schema, o.Name)) < 2 {
 		return
@@ -27,7 +27,8 @@ func (c *calling) noteConverted(o *overload, i int, to row.Type) {
 	}
 }
 
-// withConversions changes the traced tree to have those casts, and returns its text; "" if it needs none or has no text.
+// withConversions adds a cast to each argument that noteConverted has recorded, and returns the statement's new text. It returns "" if
+// there is no such argument, or if the tree cannot be written as text.
 func (a *analyzer) withConversions() string {
 	if len(a.trace.converted) == 0 || parse.HasRecognize(a.st.Tree) {
 		return ""

@@ -16,7 +16,7 @@ func hasSets(es []expr.Expr) bool {
 
 // expandSets projects expressions some of which contain set-returning calls.
 func (a *analyzer) expandSets(n plan.Node, exprs []expr.Expr, cols []plan.Column) (plan.Node, error) {
-	flat := true // every call stands for itself and has plain arguments
+	flat := true // Each set-returning call is a whole expression, and has no such call in its arguments.
 	for _, e := range exprs {
 		if c := expr.SetCallOf(e); c != nil {
 			flat = flat && !hasSets(c.Args)

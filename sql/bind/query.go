@@ -13,14 +13,14 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// outputs is a checked query whose columns may still have to take another type: an untyped literal the one that a set
-// operation or an INSERT wants.
+// outputs is a checked query whose operators are not built yet, because its columns may still change their types. A set operation or an
+// INSERT around the query decides the type of an untyped literal, and may need a cast of any other column.
 type outputs struct {
 	a     *analyzer
 	exprs []expr.Expr
 	cols  []plan.Column
 	locs  []int32
-	// types are what the columns are to become; the zero Type: what they are.
+	// types are the types to which finish casts the columns. The zero Type leaves a column as it is.
 	types []row.Type
 	// leaves are the columns of the queries that a set operation combines.
 	leaves [][]plan.Column
@@ -35,7 +35,7 @@ func (o *outputs) location(i int) int32 {
 	return -1
 }
 
-// take gives output i the type of e, which is output i converted.
+// take makes output i have the type of e, which is that output after a coercion.
 func (o *outputs) take(i int, e expr.Expr) {
 	if untyped(o.exprs[i]) {
 		o.exprs[i] = e
@@ -136,7 +136,7 @@ type target struct {
 	junk bool
 }
 
-// selection is a SELECT in the making.
+// selection is the state of one SELECT while it is checked. node is the plan of its FROM and WHERE.
 type selection struct {
 	a       *analyzer
 	sel     *pg.SelectStmt
@@ -153,7 +153,7 @@ type selection struct {
 	distinct      bool
 	on            []int
 	count, offset expr.Expr
-	// marks are the entries of FROM whose rows the query locks, or lets a cursor's user change; their columns are junk targets.
+	// marks are the entries of FROM whose rows the query locks, or WHERE CURRENT OF may change. Their columns are junk targets.
 	marks []leaf
 }
 
@@ -246,6 +246,7 @@ func (q *selection) build(outputs []expr.Expr) (plan.Node, error) {
 		return nil, err
 	}
 	n, exprs = windowed(n, exprs)
+	// DISTINCT ON is applied before set-returning calls are expanded, unless the query sorts by one of them.
 	early := q.on != nil && len(q.sel.SortClause) > 0 && hasSets(exprs) && !q.sortsSets(exprs)
 	if early {
 		n = q.sortedFirst(n, exprs)
@@ -270,7 +271,7 @@ func (q *selection) build(outputs []expr.Expr) (plan.Node, error) {
 	} else if n, err = q.computedLate(n, late); err != nil {
 		return nil, err
 	}
-	if q.a.marked == q.sel {
+	if q.a.cursorQuery == q.sel {
 		return q.withMarks(n, width), nil
 	}
 	if width < len(n.Columns()) {
@@ -291,7 +292,7 @@ func (q *selection) limited(n plan.Node, count, offset expr.Expr) plan.Node {
 	return l
 }
 
-// withMarks leaves the columns of the rows behind those of the list, the keys of the order out.
+// withMarks projects the query of a cursor to its SELECT list, followed by the columns of q.marks. The other junk targets are dropped.
 func (q *selection) withMarks(n plan.Node, width int) plan.Node {
 	p := &plan.Project{Input: n}
 	q.a.cursorLeaves = nil
@@ -409,7 +410,7 @@ func (a *analyzer) values(sel *pg.SelectStmt, outer *scope, want []row.Type) (*o
 	return q.clauses()
 }
 
-// valuesColumn returns a column of VALUES its type.
+// valuesColumn coerces column j of VALUES to one type: want[j] if all its values are untyped, and else their common type.
 func (a *analyzer) valuesColumn(es []expr.Expr, locs []int32, j int, want []row.Type) ([]expr.Expr, row.Type, error) {
 	open := j < len(want)
 	for _, e := range es {

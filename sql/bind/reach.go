@@ -32,11 +32,14 @@ type Reach struct {
 	Functions, Types map[[2]string]bool
 	// Catches says that a body has an exception handler, and so can tell which labels an enum lacks.
 	Catches bool
-	// Need is what a member of a cluster needs to compute the reach, and Corrections is CorrectionsOfSQL for it.
+	// Need is the cluster level at which every member can run these routines, and Corrections is the level at which all members compute the
+	// same results with them.
 	Need, Corrections Need
 
+	// ignoresMarks accepts routines that are not marked IMMUTABLE.
 	ignoresMarks bool
-	builtins     map[*catalog.Routine][]*expr.Func
+	// builtins are the built-in functions that each routine may call.
+	builtins map[*catalog.Routine][]*expr.Func
 	// searches are the unqualified names in the bodies that have no SET search_path.
 	searches []search
 	// relation is one whose row type, or the type of whose column, is used; nil: none.
@@ -52,7 +55,8 @@ func ReachOf(in *catalog.Snapshot, r *catalog.Routine) *Reach {
 	return reachOf(in, reachKey{routine: r})
 }
 
-// PureReachOf is ReachOf whatever the routines are marked as. It is for checks, whose functions need no IMMUTABLE in PostgreSQL.
+// PureReachOf is ReachOf, but does not require that the routines are marked IMMUTABLE. It is for CHECK constraints, whose functions need no
+// such mark in PostgreSQL.
 func PureReachOf(in *catalog.Snapshot, r *catalog.Routine) *Reach {
 	if x := ReachOf(in, r); x.Sealed() {
 		return x
@@ -76,8 +80,14 @@ func (a *analyzer) reach(in *catalog.Snapshot, r *catalog.Routine) *Reach {
 func reachOf(in *catalog.Snapshot, key reachKey) *Reach {
 	r := key.routine
 	return catalog.Derived(in, key, func() *Reach {
-		x := &Reach{ignoresMarks: key.ignoresMarks, Callees: map[*catalog.Routine][]*catalog.Routine{}, Functions: map[[2]string]bool{}, Types: map[[2]string]bool{},
-			builtins: map[*catalog.Routine][]*expr.Func{}, in: in.In(max(r.Database, catalog.DatabaseID))}
+		x := &Reach{
+			ignoresMarks: key.ignoresMarks,
+			Callees:      map[*catalog.Routine][]*catalog.Routine{},
+			Functions:    map[[2]string]bool{},
+			Types:        map[[2]string]bool{},
+			builtins:     map[*catalog.Routine][]*expr.Func{},
+			in:           in.In(max(r.Database, catalog.DatabaseID)), // The default database is recorded as 0.
+		}
 		x.add(nil, r)
 		return x
 	})
@@ -188,6 +198,7 @@ func (x *Reach) add(caller, r *catalog.Routine) {
 		x.addBody(r)
 		return
 	}
+	// An aggregate reaches its transition and final functions. They are visited as calls with the right number of dummy arguments.
 	x.addStored(r, r.Fold.Step+"(0"+strings.Repeat(", 0", len(r.Params))+")")
 	x.addStored(r, r.Fold.Final+"(0)")
 }

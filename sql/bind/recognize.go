@@ -134,14 +134,16 @@ func (r *recognizer) checkPattern() error {
 	if n.WithUnmatched && slices.ContainsFunc(steps, func(s plan.PatternStep) bool { return s.Excluded }) {
 		return r.errorf(r.clause.Location, codes.Syntax, "a pattern cannot exclude rows under ALL ROWS PER MATCH WITH UNMATCHED ROWS")
 	}
-	r.names, n.Steps, n.Pattern, n.Define = variables, steps, r.clause.Pattern.String(), make([]expr.Expr, len(variables))
+	r.names = variables
+	n.Steps, n.Pattern = steps, r.clause.Pattern.String()
+	n.Define = make([]expr.Expr, len(variables))
 	for i, v := range variables {
 		n.Variables, n.Sets = append(n.Variables, v.Label), append(n.Sets, []int{i})
 	}
 	return nil
 }
 
-// variable returns the index of a variable that the pattern has, or if subsets is set, that of a subset too.
+// variable returns the index in r.names of a pattern variable. If subsets is true, the name may also be that of a SUBSET.
 func (r *recognizer) variable(name parse.Name, subsets bool) (int, error) {
 	i := rowpattern.IndexOfName(r.names, name.Text)
 	if i < 0 || !subsets && i >= len(r.node.Variables) {
@@ -171,7 +173,7 @@ func (r *recognizer) checkSubsets() error {
 		slices.Sort(members)
 		r.names, n.Sets = append(r.names, subset.Name), append(n.Sets, slices.Compact(members))
 	}
-	n.Sets = append(n.Sets, slices.Concat(n.Sets[:len(n.Variables)]...))
+	n.Sets = append(n.Sets, slices.Concat(n.Sets[:len(n.Variables)]...)) // the set of all variables
 	input := *r.input
 	if rowpattern.IndexOfName(r.names, input.alias) >= 0 { // the variable hides the name of the input
 		input.alias = ""
@@ -259,7 +261,7 @@ func (r *recognizer) breakTies() {
 // outputColumns lists the columns in the standard's order: those of PARTITION BY and the measures, and for ALL ROWS PER MATCH also those of
 // ORDER BY before the measures and the remaining columns behind them.
 func (r *recognizer) outputColumns() (out []itemColumn, _ error) {
-	shown := map[int]bool{-1: true}
+	shown := map[int]bool{-1: true} // inputColumn returns -1 for a key that is not a column.
 	show := func(i int) {
 		if !shown[i] {
 			shown[i], out = true, append(out, r.input.columns[i])
@@ -271,7 +273,7 @@ func (r *recognizer) outputColumns() (out []itemColumn, _ error) {
 	for i := 0; r.clause.AllRows && i < len(r.clause.OrderBy); i++ {
 		show(r.inputColumn(r.clause.OrderBy[i].GetSortBy().Node))
 	}
-	out = append(out, namedColumns(r.node.Cols)[r.node.ClassifierColumn():]...)
+	out = append(out, namedColumns(r.node.Cols)[r.node.ClassifierColumn():]...) // the measures, which follow the input's columns
 	for i := 0; r.clause.AllRows && i < len(r.input.columns); i++ {
 		show(i)
 	}

@@ -50,7 +50,7 @@ func recordOf(columns []plan.Column) row.Type {
 	return row.RecordOf(fields)
 }
 
-// withFieldsOf converts records to those of t, if they have other fields.
+// withFieldsOf casts a record, or an array of records, to t if its fields differ from those of t. It returns any other e unchanged.
 func withFieldsOf(e expr.Expr, t row.Type) expr.Expr {
 	if from := e.Type(); from.OID != t.OID || from.SameFields(t) {
 		return e

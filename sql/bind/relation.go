@@ -148,8 +148,8 @@ func (a *analyzer) mergedView(r *catalog.Relation, alias string, inner *analyzer
 	return a.named(dist.Padded(n, r), r)
 }
 
-// named gives a view's query the view's column names. Columns that were added to a table since belong to no view: a query
-// has at least as many columns as its view.
+// named gives the columns of a view's query the view's names. The query may have more columns than the view, if a table has gained columns
+// since the view was created. Those are dropped.
 func (a *analyzer) named(n plan.Node, r *catalog.Relation) (plan.Node, error) {
 	cols := n.Columns()
 	if len(cols) < len(r.Columns) {

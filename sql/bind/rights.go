@@ -14,18 +14,19 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// need is what a statement does with one relation, in whose name. Superusers have none: their plans cost nothing more.
+// need is the privileges that a role must have on one relation for a statement to run. A superuser's statement has no needs, and the
+// methods that add to a need do nothing on nil.
 //
-// Needs are collected while names are resolved and checked at the end of Analyze, so that a statement that means nothing says so first, as in
-// PostgreSQL (ExecCheckRTPerms). There is no plan of a statement whose needs are not met.
+// Needs are collected while names are resolved and checked at the end of Analyze, so that an invalid statement reports its own error first,
+// as in PostgreSQL (ExecCheckRTPerms).
 type need struct {
 	who      *auth.Who
 	relation *catalog.Relation
-	access   *catalog.Access // nil: nobody but who is refused nothing
+	access   *catalog.Access // the grants that decide; nil refuses the role
 	rights   catalog.Right
 	// any is set when one of the rights is enough.
 	any bool
-	// refused is why it cannot be met; nil: it may be.
+	// refused, unless nil, is the error to report whatever the role has been granted.
 	refused error
 	// whole asks for the rights on all columns when there is none on the relation.
 	whole bool
@@ -39,7 +40,8 @@ func (a *analyzer) needs(r *catalog.Relation, rights catalog.Right) *need {
 		return nil
 	}
 	n := &need{who: a.o.As, relation: r, access: &r.Access, rights: rights}
-	if r.Kind == catalog.Rejected { // what may be read of a table may be of its rejected records, unless some of its rows are hidden
+	// Rejected records have the grants of their table, unless row security hides rows of that table from the role.
+	if r.Kind == catalog.Rejected {
 		n.access = nil
 		if of, ok := a.o.Catalog.ByID(r.Of); ok && a.o.As.Bypasses(of) {
 			n.access = &of.Access
@@ -73,14 +75,14 @@ func (n *need) updates(columns []int) {
 	}
 }
 
-// and notes that more is done with the relation.
+// and adds privileges to the need.
 func (n *need) and(rights catalog.Right) {
 	if n != nil {
 		n.rights |= rights
 	}
 }
 
-// of makes reads of the item's columns needs.
+// of makes n record each read of the item's columns, and returns the item.
 func (it *item) of(n *need) *item {
 	if n != nil {
 		for i := range it.columns {
@@ -90,7 +92,7 @@ func (it *item) of(n *need) *item {
 	return it
 }
 
-// through is the need on what a view is written through to, in the name of the view's owner.
+// through notes the privileges that a write through a view needs on the relation below the view. a is the analyzer of the view's query.
 func (a *analyzer) through(r *catalog.Relation) {
 	if n := a.needs(r, a.writing|catalog.Select); n != nil {
 		n.whole = true
@@ -128,8 +130,8 @@ func (a *analyzer) calls(f *expr.Func) {
 	}
 }
 
-// follows notes what a materialized view reads: its owner must still be allowed to, for the view goes on showing it. The same holds for the
-// materialized views among its inputs, which its owner could not read otherwise.
+// follows notes that the owner of a materialized view must still be allowed to read its inputs, because the view keeps showing their new
+// rows. The same holds for each materialized view among those inputs.
 func (a *analyzer) follows(v *catalog.Relation) error {
 	if a.o.As == nil || v.Kind != catalog.MaterializedView || v.Owner == 0 {
 		return nil
@@ -215,8 +217,11 @@ func (n *need) met() bool {
 		return false
 	}
 	missing := n.rights &^ n.who.HeldOn(n.relation, n.access, n.rights)
-	if missing == 0 || n.any {
-		return missing == 0 || missing != n.rights
+	if missing == 0 {
+		return true
+	}
+	if n.any {
+		return missing != n.rights
 	}
 	if missing&^(catalog.Select|catalog.Insert|catalog.Update) != 0 {
 		return false
@@ -265,7 +270,7 @@ func (a *analyzer) schemaAllows(name string, right catalog.Right) error {
 	return nil
 }
 
-// inTheNameOf gives an analyzer of a view's query, which runs with the rights of the view's owner unless the view says otherwise.
+// inTheNameOf switches the analyzer to the role of a view's owner, unless the view has security_invoker.
 func (a *analyzer) inTheNameOf(v *catalog.Relation) error {
 	if a.o.As == nil || a.o.Stored { // a stored text is bound for its meaning, without roles
 		return nil
@@ -285,7 +290,7 @@ func (a *analyzer) inTheNameOf(v *catalog.Relation) error {
 	return nil
 }
 
-// lockRights are those of which LOCK TABLE wants one (LockTableAclCheck).
+// lockRights returns the privileges of which LOCK TABLE needs any one (LockTableAclCheck).
 func lockRights(mode int) catalog.Right {
 	const accessShare, rowExclusive = 0, 2
 	switch mode {

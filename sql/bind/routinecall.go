@@ -88,7 +88,8 @@ func (a *analyzer) needsRulesOf(r *catalog.Relation) {
 	}
 }
 
-// needsExecute notes the privilege to call a routine. A sealed routine is bound without a role, so its own calls are checked here too.
+// needsExecute notes the privilege to call a routine. The body of a sealed routine, which computes from its arguments alone, is bound
+// without a role. So the calls in it, which reach lists, are checked here too.
 func (a *analyzer) needsExecute(who *auth.Who, r *catalog.Routine, reach *Reach, seen map[*catalog.Routine]bool) {
 	if who == nil || !who.May(&r.Access, catalog.ClassFunction, catalog.Execute) {
 		*a.demands = append(*a.demands, &need{refused: errs.SQL(codes.InsufficientPrivilege, "permission denied for %s %s", r.Kind, r.Name)})
@@ -118,6 +119,7 @@ func (a *analyzer) routineCall(s *scope, fc *pg.FuncCall, in place, list []*cata
 		return a.builtinCall(s, fc, in)
 	}
 	c := &calling{a: a, s: s, fc: fc, in: in}
+	// A routine that yields to a built-in function of its name (precedence.go) is tried last, if no built-in function fits the call.
 	first := a.withoutYielding(fc, list)
 	o, err := c.choose(first)
 	if o == nil && err == nil && len(first) < len(list) && !a.yieldsAlways(fc) {
@@ -161,8 +163,9 @@ func (a *analyzer) routineCall(s *scope, fc *pg.FuncCall, in place, list []*cata
 		}
 		a.o.Calls.Sets[c.f.Routine] = fn
 	}
-	c.f.Routine.CallsVolatile = c.f.Volat != expr.Volatile && !c.f.Routine.Sealed && callsVolatile(o.in, o.Routine)
-	a.o.Calls.Stable = a.o.Calls.Stable || c.f.Volat != expr.Volatile && !c.f.Routine.Sealed
+	isStable := c.f.Volat != expr.Volatile && !c.f.Routine.Sealed // It may read tables, whether it is marked STABLE or IMMUTABLE.
+	c.f.Routine.CallsVolatile = isStable && callsVolatile(o.in, o.Routine)
+	a.o.Calls.Stable = a.o.Calls.Stable || isStable
 	return e, err
 }
 
@@ -370,13 +373,14 @@ func CheckBody(r *catalog.Routine, o Options) error {
 	var columns []plan.Column
 	for _, q := range p.SQL {
 		if !takesVariables(q.Statement.Tree) || q.Statement.Tree.GetCreateTableAsStmt() != nil {
-			return nil
-		} // later statements may use what it defines
+			return nil // Later statements may use what this one defines, so they cannot be checked yet.
+		}
 		o.Variables = fn.Variables(p, q)
 		st, _, err := Analyze(q.Statement, o)
+		// A missing privilege is no error here, because the routine's caller needs it, and not its author.
 		if err != nil && (st == nil || state(err) != codes.InsufficientPrivilege) {
 			return parse.WithoutPosition(err)
-		} // the caller needs the privileges
+		}
 		columns = st.ResultColumns()
 	}
 	if r.Result != row.Void {

@@ -14,11 +14,16 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// leftSide says what a scope of a join's left side is to the right side.
+// This file resolves the names of columns. A scope has the items of FROM that an expression may name, and points to the scope around it.
+// The right side of a join is bound inside a scope that has the left side, so one query level can have several scopes. A column that
+// "yields" is a system column of a stream, which gives way to any other meaning of its name.
+
+// leftSide says whether a scope holds the left side of a join, and whether the right side may then refer to it.
 type leftSide uint8
 
 const (
 	notLeft leftSide = iota
+	// leftOpen can be referenced.
 	leftOpen
 	// leftClosed cannot be referenced: the right side is not lateral.
 	leftClosed
@@ -168,7 +173,7 @@ func (s *scope) nearest(name string) (found *itemColumn) {
 	return found
 }
 
-// reference is the item column as an expression from depth levels further in. It notes where it stands.
+// reference returns the expression that reads a column from depth query levels further in. It notes the read and its location.
 func (a *analyzer) reference(c *itemColumn, depth int, loc int32) expr.Expr {
 	a.noteUse(c, loc)
 	return a.withCollation(expr.Rewrite(c.expr, func(e expr.Expr) expr.Expr {

@@ -32,7 +32,8 @@ const (
 	batchSteps = 64
 )
 
-// sealedHost runs routines that compute from their arguments alone. It refuses any statement that could do more, whatever Reach has found.
+// sealedHost runs the SQL of sealed routines: those that compute from their arguments alone, and so need no session. Reach decides from a
+// routine's text whether it is sealed, but the host checks each statement again and refuses one that could do more.
 type sealedHost struct {
 	in    *catalog.Snapshot
 	stack *routine.Stack
@@ -55,6 +56,7 @@ func sealedOptions(in *catalog.Snapshot, r *catalog.Routine) Options {
 }
 
 func (h *sealedHost) Enter(r *catalog.Routine, sealed bool) (routine.Host, *catalog.Routine, error) {
+	// Only the outermost call is checked, because the reach of a routine includes its callees.
 	if h.def == nil && h.session == nil {
 		if x := ReachOf(h.in, r); !x.Sealed() && !(sealed && PureReachOf(h.in, r).Sealed()) {
 			return nil, nil, errs.SQL(codes.FeatureNotSupported, "%s %s cannot be called here: %s", r.Kind, r.Name, x.Obstacle)
@@ -117,7 +119,8 @@ func (h *sealedHost) Prepare(st *parse.Statement, vars *routine.Variables) (rout
 	if !ok || !repeatable(sel.Query) {
 		return nil, errs.SQL(codes.FeatureNotSupported, "immutable function %s depends on more than its arguments", h.def.Name)
 	}
-	q := &sealedQuery{sel, []sql.Column{}, sync.OnceValues(func() (*exec.Prepared, error) { return exec.Prepare(optimize.Optimize(sel.Query)) })}
+	program := sync.OnceValues(func() (*exec.Prepared, error) { return exec.Prepare(optimize.Optimize(sel.Query)) })
+	q := &sealedQuery{query: sel, columns: []sql.Column{}, program: program}
 	for _, c := range sel.ResultColumns() {
 		q.columns = append(q.columns, sql.Column{Name: c.Name, Type: c.Type})
 	}
@@ -169,8 +172,9 @@ func (h *sealedHost) Run(st routine.Statement, args []row.Value, _ bool, each fu
 	for err == nil {
 		var batch []row.Row
 		batch, err = rows.Next()
-		for i := 0; i < len(batch) && err == nil; i, n = i+1, n+1 {
+		for i := 0; i < len(batch) && err == nil; i++ {
 			err = each(batch[i])
+			n++
 		}
 	}
 	if err == io.EOF || err == routine.ErrEnough {

@@ -8,6 +8,9 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
+// This file binds the time-series aggregates. given has the arguments of a call by the names of their parameters, and c.as resolves another
+// function with the FILTER and OVER of that call.
+
 // formula writes a function in terms of others, which every executor already has. It keeps the first error.
 type formula struct {
 	c   *calling
@@ -56,6 +59,7 @@ func (c *calling) movingAverage(given map[string]expr.Expr) (expr.Expr, error) {
 	if k, ok := expr.Fold(n).(*expr.Const); ok && k.Value.Int() <= 0 {
 		return nil, c.errorf(codes.InvalidParameterValue, "the number of rows of moving_avg must be greater than zero")
 	}
+	// A window without a frame clause has the frame RANGE UNBOUNDED PRECEDING.
 	if !sameFrame(mean.(*windowRef).call.Frame, plan.Frame{End: plan.Bound{Kind: plan.CurrentRow}}) {
 		return nil, c.errorf(codes.Windowing, "the window of moving_avg cannot have a frame clause")
 	}
@@ -69,6 +73,7 @@ func (c *calling) movingAverage(given map[string]expr.Expr) (expr.Expr, error) {
 
 // delta is the last value minus the first.
 func (c *calling) delta(given map[string]expr.Expr) (expr.Expr, error) {
+	// The function itself is resolved only to check the types of the arguments.
 	if _, err := c.as(c.name, given["value"], given["ts"]); err != nil {
 		return nil, err
 	}
@@ -80,6 +85,7 @@ func (c *calling) delta(given map[string]expr.Expr) (expr.Expr, error) {
 
 // candlestick is a record of aggregates over the rows that have a time and a price.
 func (c *calling) candlestick(given map[string]expr.Expr) (expr.Expr, error) {
+	// The function itself is resolved only to check the types of the arguments.
 	if _, err := c.as(c.name, given["ts"], given["price"], given["volume"]); err != nil {
 		return nil, err
 	}
@@ -113,7 +119,7 @@ func (c *calling) timeWeight(given map[string]expr.Expr) (expr.Expr, error) {
 	if err := c.fixed(given, "method"); err != nil {
 		return e, err
 	}
-	return e, c.checkOption(e, 0)
+	return e, c.checkOption(e, 0) // the method
 }
 
 func (c *calling) lttb(given map[string]expr.Expr) (expr.Expr, error) {
@@ -124,7 +130,7 @@ func (c *calling) lttb(given map[string]expr.Expr) (expr.Expr, error) {
 	if err := c.fixed(given, "resolution"); err != nil {
 		return e, err
 	}
-	return e, c.checkOption(e, 2)
+	return e, c.checkOption(e, 2) // the resolution
 }
 
 // checkOption tries the constant argument i of an aggregate on a row of NULLs, so that a bad one is refused before there are rows.

@@ -78,7 +78,8 @@ func (c *calling) byName(required, optional []string) (map[string]expr.Expr, err
 	return given, nil
 }
 
-// passesOver reports whether a positional argument belongs to a later parameter. A literal without a type is judged by its text.
+// passesOver reports whether a positional argument skips an optional parameter, because its type fits only a later one. The third argument
+// of time_bucket may be a time zone, an origin or an offset. A literal without a type is judged by its text.
 func passesOver(parameter string, e expr.Expr) bool {
 	parsesAs := func(as row.OID) bool {
 		k, ok := e.(*expr.Const)
@@ -130,6 +131,7 @@ func (c *calling) typed(given map[string]expr.Expr, to row.OID, names ...string)
 
 // bucketTypes gives types to the untyped arguments of time_bucket and time_bucket_gapfill.
 func (c *calling) bucketTypes(given map[string]expr.Expr) error {
+	// point is the type of a time, and length is the type of a distance between two times.
 	point, length := given["ts"].Type().OID, row.Interval
 	switch {
 	case isInteger(given["ts"]):
@@ -168,7 +170,7 @@ func (c *calling) timeBucket(given map[string]expr.Expr) (expr.Expr, error) {
 	return e, c.checkBuckets(args[0], args[2:]...)
 }
 
-// checkBuckets refuses constant arguments that every row would fail on, so that no view is made of them.
+// checkBuckets refuses constant arguments on which every row would fail, so that no view can be created with them.
 func (c *calling) checkBuckets(width expr.Expr, options ...expr.Expr) error {
 	w := expr.FoldedValue(width)
 	if w.IsNull() {

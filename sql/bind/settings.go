@@ -64,7 +64,7 @@ func (m transactionModes) settings(prefix string) plan.Statement {
 	return out
 }
 
-// lists are the settings that take several values; those of names are quoted.
+// lists has the settings that take several values. The entry is true if the values are names, which must be quoted.
 var lists = map[string]bool{"search_path": true, "datestyle": false, "temp_tablespaces": true, "session_preload_libraries": true,
 	"local_preload_libraries": true}
 

@@ -14,8 +14,8 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// ResolveBody binds the names in a RETURN or BEGIN ATOMIC body for good, as those of a view. It rewrites r.Body in its canonical form,
-// with one statement on each line, and fills r.Uses.
+// ResolveBody resolves the names in a RETURN or BEGIN ATOMIC body when the routine is created, as for the query of a view. It rewrites
+// r.Body in its canonical form, with one statement on each line, and fills r.Uses.
 func ResolveBody(r *catalog.Routine, o Options) error {
 	text, err := textedit.New(r.Body)
 	if err != nil {

@@ -62,6 +62,7 @@ func Texts(r *catalog.Relation) (*catalog.Relation, []Text) {
 	list = appendChecks(list, CheckPart, next.Checks, r)
 	for i := range next.Exprs {
 		t := Text{Part: IndexPart, SQL: &next.Exprs[i].Text, Of: r}
+		// An index refers to r.Exprs[i] by the number -1-i.
 		if x := slices.IndexFunc(r.Indexes, func(x catalog.Index) bool { return x.Where == -1-i || slices.Contains(x.Columns, -1-i) }); x >= 0 {
 			t.Name = r.Indexes[x].Name
 		}
@@ -172,7 +173,7 @@ func (b *Bound) bindExpr(o Options) error {
 	b.a = binder.a
 	o.Calls = b.a.o.Calls
 	b.a.o, b.a.trace, b.a.keepsCalls = o, newTrace(), true
-	b.value, err = b.a.expression(relationScope(b.text.Of, "", nil), n, inPolicy) // which allows the most
+	b.value, err = b.a.expression(relationScope(b.text.Of, "", nil), n, inPolicy) // A policy may have all that the other parts may have.
 	if err == nil && b.text.into != nil {
 		b.value, err = b.a.assign(b.value, b.text.into, parse.Location(n))
 	}
@@ -181,7 +182,7 @@ func (b *Bound) bindExpr(o Options) error {
 
 func (b *Bound) walk(visit func(protoreflect.Message)) { parse.Walk(b.a.st.Tree.ProtoReflect(), visit) }
 
-// named reports whether the text spells the column of a use, and does not read it through a * or a whole row.
+// named reports whether the text spells the name of a column that it reads, and does not read it through a * or a whole row.
 func (b *Bound) named(u use) bool {
 	ref := b.refs[u.at]
 	if ref == nil {
@@ -268,5 +269,5 @@ func (b *Bound) edited(change func(*textedit.Editor)) (string, error) {
 		return "", err
 	}
 	change(t)
-	return t.Apply(len(t.Source)-len(*b.text.SQL), len(t.Source)), nil
+	return t.Apply(len(t.Source)-len(*b.text.SQL), len(t.Source)), nil // An expression was parsed behind storedPrefix.
 }

@@ -121,7 +121,7 @@ func (a *analyzer) quantifiedSubquery(s *scope, x *pg.SubLink, e *expr.Subquery,
 	if len(fields) > 1 {
 		switch op {
 		case "=":
-		case "<>": // some column differs, which is not that all are equal
+		case "<>": // x <> ANY (q) is NOT (x = ALL (q)), and x <> ALL (q) is NOT (x = ANY (q)).
 			op, negate = "=", true
 			e.Kind = map[expr.SubqueryKind]expr.SubqueryKind{expr.AnyOf: expr.AllOf, expr.AllOf: expr.AnyOf}[e.Kind]
 		default:

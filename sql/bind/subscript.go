@@ -137,7 +137,7 @@ func (a *analyzer) subscript(s *scope, e expr.Expr, list []*pg.A_Indices, loc in
 		if err != nil {
 			return nil, err
 		}
-		if a.variables.ZeroBased(e) {
+		if a.variables.ZeroBased(e) { // TG_ARGV counts from 0.
 			lower, upper = plusOne(lower), plusOne(upper)
 		}
 		switch {

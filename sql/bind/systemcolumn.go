@@ -29,6 +29,7 @@ func (a *analyzer) systemColumn(it *item, name string, depth int, loc int32) exp
 	case "cmin", "cmax":
 		return number(0, row.CID)
 	}
+	// Rows store neither ctid nor xmin. ctid is computed from the key, or from all columns if there is no key, and xmin from both.
 	var args []expr.Expr
 	add := func(i int) { args = append(args, a.reference(&it.columns[i], depth, loc)) }
 	for _, i := range r.Key {

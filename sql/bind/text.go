@@ -100,7 +100,7 @@ func (a *analyzer) defaultOf(r *catalog.Relation, c *catalog.Column) (expr.Expr,
 	return e, nil
 }
 
-// NextValue is the default of a column that takes it from a sequence by our own text; nil: it is another default.
+// NextValue returns the default of a column if it is exactly the nextval call of catalog.NextValue, as in a serial column, and else nil.
 func NextValue(c *catalog.Column) expr.Expr {
 	uses := c.Uses()
 	if len(uses) != 1 || c.Default != catalog.NextValue(uses[0]) {

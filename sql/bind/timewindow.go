@@ -78,11 +78,11 @@ func (a *analyzer) timeWindow(rf *pg.RangeFunction, l *queryLevel, around *scope
 	if name == lookupFunction || name == lateRowsFunction {
 		return a.markedScan(rf, l, around)
 	}
-	fixed := 2 + len(timeWindows[name].lengths)
+	fixed := 2 + len(timeWindows[name].lengths) // the relation, the time column and the lengths
 	misuse := errs.SQL(codes.UndefinedFunction, "function %s does not take these arguments", name).At(a.pos(fc.Location)).
 		WithHint("Write %s. The relation is a name or a subquery in parentheses.", timeWindows[name].usage)
 	if name == deduplicateFunction {
-		fixed++
+		fixed++ // It needs at least one id.
 	}
 	takesKeys := name == "session" || name == deduplicateFunction
 	countFits := len(fc.Args) == fixed || takesKeys && len(fc.Args) > fixed
@@ -211,18 +211,36 @@ func finiteTime(ts expr.Expr) expr.Expr {
 // sessions finds the start of each row's session, and then the last time among the rows with that start.
 func sessions(n plan.Node, ts expr.Expr, gap int64, keys []expr.Expr) plan.Node {
 	t, width := row.T(ts.Type().OID), len(n.Columns())
-	n = &plan.Window{Output: plan.WithColumn(n, "window_start", t), Input: n, Calls: []plan.WindowCall{{Func: expr.SessionStart, Args: []expr.Expr{ts, expr.Bigint(gap)},
-		PartitionBy: keys, OrderBy: []plan.SortKey{{Expr: ts}}, Frame: plan.Frame{Mode: plan.Rows, End: plan.Bound{Kind: plan.CurrentRow}}, Typ: t}}}
+	n = &plan.Window{Output: plan.WithColumn(n, "window_start", t), Input: n, Calls: []plan.WindowCall{{
+		Func:        expr.SessionStart,
+		Args:        []expr.Expr{ts, expr.Bigint(gap)},
+		PartitionBy: keys,
+		OrderBy:     []plan.SortKey{{Expr: ts}},
+		Frame:       plan.Frame{Mode: plan.Rows, End: plan.Bound{Kind: plan.CurrentRow}},
+		Typ:         t,
+	}}}
 	start := plan.Identity(n)[width]
-	n = &plan.Window{Output: plan.WithColumn(n, "max", t), Input: n, Calls: []plan.WindowCall{{Func: expr.Lookup("max", t.OID), Args: []expr.Expr{ts},
-		PartitionBy: append(slices.Clone(keys), start), Frame: plan.Frame{End: plan.Bound{Kind: plan.UnboundedFollowing}}, Typ: t}}}
+	n = &plan.Window{Output: plan.WithColumn(n, "max", t), Input: n, Calls: []plan.WindowCall{{
+		Func:        expr.Lookup("max", t.OID),
+		Args:        []expr.Expr{ts},
+		PartitionBy: append(slices.Clone(keys), start),
+		Frame:       plan.Frame{End: plan.Bound{Kind: plan.UnboundedFollowing}},
+		Typ:         t,
+	}}}
 	return plan.WithBounds(n, width, start, plan.ShiftedBy(plan.Identity(n)[width+1], gap))
 }
 
 // deduplicated keeps the first row of each id, and then the first row that is at least span later than the last row that it has kept.
 func deduplicated(n plan.Node, ts expr.Expr, span int64, ids []expr.Expr) plan.Node {
 	boolean := row.T(row.Bool)
-	w := &plan.Window{Output: plan.WithColumn(n, "first", boolean), Input: n, Calls: []plan.WindowCall{{Func: expr.StartsSpan, Args: []expr.Expr{ts, expr.Bigint(span)},
-		PartitionBy: ids, OrderBy: []plan.SortKey{{Expr: ts}}, Frame: plan.Frame{Mode: plan.Rows, End: plan.Bound{Kind: plan.CurrentRow}}, Typ: boolean}}}
-	return &plan.Project{Output: plan.Output{Cols: n.Columns()}, Input: &plan.Filter{Input: w, Cond: plan.ColumnAt(w, len(n.Columns()))}, Exprs: plan.Identity(n)}
+	w := &plan.Window{Output: plan.WithColumn(n, "first", boolean), Input: n, Calls: []plan.WindowCall{{
+		Func:        expr.StartsSpan,
+		Args:        []expr.Expr{ts, expr.Bigint(span)},
+		PartitionBy: ids,
+		OrderBy:     []plan.SortKey{{Expr: ts}},
+		Frame:       plan.Frame{Mode: plan.Rows, End: plan.Bound{Kind: plan.CurrentRow}},
+		Typ:         boolean,
+	}}}
+	kept := &plan.Filter{Input: w, Cond: plan.ColumnAt(w, len(n.Columns()))}
+	return &plan.Project{Output: plan.Output{Cols: n.Columns()}, Input: kept, Exprs: plan.Identity(n)}
 }

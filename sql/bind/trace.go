@@ -51,7 +51,7 @@ type entry struct {
 // use is a read of a column. A * or a whole row has one for each column.
 type use struct {
 	entry int
-	// relation and column are zero for a column of a subquery, a function or USING.
+	// column counts from 1. relation and column are zero for a column of a subquery, a function or USING.
 	relation delta.RelationID
 	column   int
 	name     string // as the entry offers it
@@ -164,7 +164,7 @@ func (t *trace) star(s *scope, items []*item, at int32) {
 			return
 		}
 	}
-	if at < 0 {
+	if at < 0 { // The * of TABLE t is not in the text.
 		at = -t.lastName
 	}
 	t.stars[at] = strings.Join(list, ", ")

@@ -125,7 +125,7 @@ func withModifiers(oid row.OID, mods []int32) (row.Type, error) {
 		}
 		precision = min(precision, 6)
 	}
-	return row.T(oid).WithTypMod(mods[0]<<16 | precision), nil
+	return row.T(oid).WithTypMod(mods[0]<<16 | precision), nil // mods[0] is the mask of the fields, such as DAY TO SECOND.
 }
 
 // userType finds a type that a user made, along the search path; nil: there is none. A stored expression names it by its OID.
@@ -153,7 +153,7 @@ func (a *analyzer) userType(path []string) *catalog.UserType {
 			return t
 		}
 		if r, ok := a.o.Catalog.Lookup(s, name); ok && r.HasRowType() && a.variables != nil {
-			return nil
+			return nil // In a routine, the row type of a relation hides the types of later schemas.
 		}
 	}
 	return nil
@@ -170,7 +170,7 @@ func (a *analyzer) domainOf(t *pg.TypeName) *catalog.UserType {
 	return nil
 }
 
-// typeOfUser is the type of values of a user's type as a name with brackets means it.
+// typeOfUser returns a user's type, or its array type if the name t has array bounds.
 func typeOfUser(u *catalog.UserType, t *pg.TypeName) (row.Type, error) {
 	typ := u.Type()
 	switch {

@@ -70,6 +70,7 @@ func (c TypeChange) respell(t *textedit.Editor, u typeUse) {
 			t.Literal(u.at, label)
 		}
 	case c.renames(u.named):
+		// A stored expression names the type by its quoted OID, which a rename does not change.
 		if first, _ := t.Dotted(u.at); first != nil && t.Source[first.Start:first.End] != `"`+strconv.FormatUint(uint64(c.New.ID), 10)+`"` {
 			t.Name(u.at, parse.QuoteName(c.New.Schema)+"."+parse.QuoteName(c.New.Name))
 		}
@@ -96,7 +97,8 @@ func (c TypeChange) rebind(t row.Type) row.Type {
 	return next
 }
 
-// Admits reports whether the query of a view makes values of the type from other values. The type then decides which rows fail.
+// Admits reports whether the query of a view converts other values to the type, as a cast from text does. A change of the type's labels or
+// constraints then changes which of the view's rows fail.
 func (c TypeChange) Admits(view *catalog.Relation) (admits bool) {
 	b, err := Text{SQL: &view.Query, Of: view}.Bind(c.Catalog)
 	if err != nil {

@@ -20,7 +20,7 @@ type viewTarget struct {
 	columns []expr.Expr
 	// conds are the conditions of the view and of those that it reads, itself first.
 	conds []viewCondition
-	// own is the analyzer in whose name the table is read.
+	// own is the analyzer of the innermost view's query. Its role decides which policies of the table apply.
 	own *analyzer
 }
 
@@ -30,10 +30,10 @@ type viewCondition struct {
 	cond expr.Expr
 }
 
-// notUpdatable says why nobody writes through a view, as PostgreSQL's error details do.
+// notUpdatable is the reason why a view cannot be written through, worded as in PostgreSQL's error details. It is "" if it can.
 type notUpdatable string
 
-// throughView finds the table that a view's rows are rows of.
+// throughView finds the table to which a write to a view goes.
 func (a *analyzer) throughView(v *catalog.Relation) (*viewTarget, notUpdatable, error) {
 	if a.nesting >= maxViews {
 		return nil, "", errs.SQL(codes.InvalidObjectDefinition, "infinite recursion detected in rules for relation %q", v.Name)
@@ -49,7 +49,7 @@ func (a *analyzer) throughView(v *catalog.Relation) (*viewTarget, notUpdatable, 
 	return inner.throughQuery(v, sel)
 }
 
-// throughQuery is throughView of a view that may not be there yet.
+// throughQuery is throughView for a parsed query, whose view need not be in the catalog yet.
 func (a *analyzer) throughQuery(v *catalog.Relation, sel *pg.SelectStmt) (*viewTarget, notUpdatable, error) {
 	if why := simpleView(sel); why != "" {
 		return nil, why, nil
@@ -65,7 +65,7 @@ func (a *analyzer) throughQuery(v *catalog.Relation, sel *pg.SelectStmt) (*viewT
 	switch r.Kind {
 	case catalog.Table:
 	case catalog.View:
-		if r.HasTrigger(catalog.InsteadOf, ^catalog.Event(0)) {
+		if r.HasTrigger(catalog.InsteadOf, ^catalog.Event(0)) { // for any event
 			return nil, "Views that select from a view with INSTEAD OF triggers are not automatically updatable.", nil
 		}
 		base, why, err := a.throughView(r)
@@ -169,7 +169,9 @@ func (t *viewTarget) item(alias string) *item {
 // source is the view in FROM as the target of UPDATE or DELETE: the table's rows that it shows.
 func (t *viewTarget) source(a *analyzer, rv *pg.RangeVar, l *queryLevel) (*source, error) {
 	it := t.item(aliasOf(rv))
-	n, err := t.own.shown(t.table, &plan.Scan{Output: plan.Output{Cols: relationColumns(t.table)}, Relation: t.table, Alias: it.alias}, a.hides[0], catalog.PolicySelect)
+	scan := &plan.Scan{Output: plan.Output{Cols: relationColumns(t.table)}, Relation: t.table, Alias: it.alias}
+	command := a.hides[0] // UPDATE or DELETE
+	n, err := t.own.shown(t.table, scan, command, catalog.PolicySelect)
 	if err != nil {
 		return nil, err
 	}
@@ -214,7 +216,8 @@ func (t *viewTarget) listed() (out []targetColumn) {
 	return out
 }
 
-// checks are what WITH CHECK OPTION demands: LOCAL of its own view, CASCADED of those that it reads too. The innermost comes first.
+// checks returns the conditions that WITH CHECK OPTION imposes on a written row, that of the innermost view first. LOCAL imposes the
+// condition of its own view, and CASCADED also those of the views below it.
 func (t *viewTarget) checks() ([]plan.ViewCheck, error) {
 	var out []plan.ViewCheck
 	cascaded := false
@@ -232,7 +235,8 @@ func (t *viewTarget) checks() ([]plan.ViewCheck, error) {
 	return out, nil
 }
 
-// visibility is what ON CONFLICT DO UPDATE demands of the row that is there: each view must show it. The innermost comes first.
+// visibility returns the conditions that ON CONFLICT DO UPDATE imposes on the existing row: each view must show that row. The condition of
+// the innermost view comes first.
 func (t *viewTarget) visibility() (out []plan.RowPolicy) {
 	for _, c := range slices.Backward(t.conds) {
 		if c.cond != nil {

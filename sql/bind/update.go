@@ -109,7 +109,7 @@ func (a *analyzer) matching(st proto.Message, target *pg.RangeVar, others []*pg.
 	return &plan.Filter{Input: node, Cond: cond}, s, nil
 }
 
-// pastBindings names a target so that no WITH name hides it: a statement writes tables.
+// pastBindings qualifies the target of a write with its schema if a WITH query has the same name, because the target is always a relation.
 func (a *analyzer) pastBindings(target *pg.RangeVar, outer *scope) *pg.RangeVar {
 	if target.Schemaname != "" {
 		return target

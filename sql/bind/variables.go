@@ -29,8 +29,8 @@ func takesVariables(n *pg.Node) bool {
 	return false
 }
 
-// limitedForInto adds LIMIT 2 to a sorted query of which INTO uses no more rows, so that the planner reads few. The steps of a sealed query
-// are counted, and must stay as they are.
+// limitedForInto adds LIMIT 2 to the sorted query of a SELECT ... INTO in a routine, so that the planner reads few rows. INTO takes the
+// first row, and STRICT only looks for a second. A sealed query is left alone, because its steps count towards a limit and must not change.
 func (a *analyzer) limitedForInto(n *pg.Node) *pg.Node {
 	sel := n.GetSelectStmt()
 	hasInto := a.variables != nil && a.variables.Into
@@ -141,7 +141,7 @@ func plusOne(e expr.Expr) expr.Expr {
 // cursorNamed returns the name after WHERE CURRENT OF. A variable of that name becomes an argument of the statement.
 func (a *analyzer) cursorNamed(c *pg.CurrentOfExpr) string {
 	if a.variables != nil {
-		a.variables.Lookup([]string{c.CursorName})
+		a.variables.Lookup([]string{c.CursorName}) // Lookup is called only to register the variable.
 	}
 	return c.CursorName
 }

@@ -62,6 +62,7 @@ func (a *analyzer) canonicalEdits(t *textedit.Editor, tree *pg.Node) {
 			t.Name(at, columns)
 			continue
 		}
+		// A negative location is that of the relation in TABLE t, which becomes SELECT columns FROM t.
 		i, _ := t.Index(-at)
 		for i > 0 && t.Tokens[i].Token != pg.Token_TABLE {
 			i--
@@ -230,8 +231,8 @@ func (a *analyzer) firstParam(n *pg.Node) int32 {
 	return at
 }
 
-// queryBounds finds the query of CREATE ... AS query [WITH ...]: what follows the first AS that is in no parentheses (no
-// name before it can be the word, which is reserved), up to WITH DATA or WITH CHECK OPTION.
+// queryBounds returns the byte range of the query in CREATE ... AS query. It begins after the first AS outside parentheses: the word is
+// reserved, so it is not a name. It ends before a final WITH [NO] DATA or WITH CHECK OPTION.
 func (a *analyzer) queryBounds() (from, to int, err error) {
 	words, err := a.outerTokens()
 	if err != nil {
@@ -256,7 +257,7 @@ func (a *analyzer) queryBounds() (from, to int, err error) {
 	return from, to, nil
 }
 
-// wordsOf are the last tokens of a statement, nil when they are more than WITH CASCADED CHECK OPTION.
+// wordsOf returns the words of some tokens, or nil if there are more than the four of WITH CASCADED CHECK OPTION.
 func wordsOf(tokens []outerToken) (out []string) {
 	if len(tokens) > 4 {
 		return nil

@@ -101,7 +101,7 @@ func (a *analyzer) witness(src *source, l *queryLevel) {
 // usesWholeRow reports whether the level's text has the item's name where it may mean the whole row.
 func (l *queryLevel) usesWholeRow(it *item) bool {
 	if l.references == nil {
-		listed := map[*pg.ColumnRef]bool{}
+		listed := map[*pg.ColumnRef]bool{} // A t.* in a SELECT list expands into columns, and is not a whole row.
 		l.references = []*pg.ColumnRef{}
 		parse.Walk(l.text.ProtoReflect(), func(m protoreflect.Message) {
 			switch n := m.Interface().(type) {

@@ -112,9 +112,10 @@ func setExprs(set []plan.SetColumn) (list []expr.Expr) {
 	return list
 }
 
-// lent returns a data-modifying statement the queries around it that its source and expressions read, since it runs by itself.
+// lent returns the WITH queries of a data-modifying statement inside a WITH: its own, preceded by the queries of the enclosing WITH that it
+// reads. The statement runs by itself, so it needs those in its own list.
 func lent(own []*plan.Binding, source plan.Node, exprs []expr.Expr, around []*plan.Binding) []*plan.Binding {
-	source = &plan.Project{Input: source, Exprs: exprs}
+	source = &plan.Project{Input: source, Exprs: exprs} // This lets CountReads search the expressions too.
 	var reads []*plan.Binding
 	for i := len(around) - 1; i >= 0; i-- {
 		b := around[i]
@@ -125,7 +126,8 @@ func lent(own []*plan.Binding, source plan.Node, exprs []expr.Expr, around []*pl
 		if count == 0 {
 			continue
 		}
-		if b.Query != nil && b.Recursive == nil && unrepeatable(b.Query) { // all its readers must get the same rows, so it runs by itself too
+		// All readers of an unrepeatable query must get the same rows, so it runs once and by itself, like a data-modifying statement.
+		if b.Query != nil && b.Recursive == nil && unrepeatable(b.Query) {
 			q := b.Query
 			if needs := lent(nil, q, nil, around[:i]); len(needs) > 0 {
 				q = &plan.With{Bindings: needs, Body: q}
