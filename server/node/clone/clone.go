@@ -25,7 +25,8 @@ import (
 )
 
 const (
-	// Method streams a clone as JSON, and then its files in order: pieces that each begin with their CRC-32C.
+	// Method streams a clone, which is a snapshot of the data directory. The first message is a datadir.Clone as JSON. The files follow in
+	// its order, in pieces of at most clonePiece bytes, each after its CRC-32C.
 	Method     = "node.Clone"
 	clonePiece = 1 << 20
 	// Stall is how long either end waits without progress.
@@ -42,7 +43,7 @@ type Copier struct {
 }
 
 // Send sends a snapshot as a clone, of which c has the mode's fields. It calls stalled if the receiver stops reading.
-// The stored checksums are verified beside the sending, which would otherwise stall for as long. The receiver keeps nothing after an error.
+// The stored checksums are verified while the files are sent, because a check beforehand could look like a stall to the receiver.
 func (p Copier) Send(ctx context.Context, s *datadir.Snapshot, c datadir.Clone, write func([]byte) error, stalled func()) error {
 	c.Checked = true
 	both, ctx := errgroup.WithContext(ctx)
@@ -53,7 +54,7 @@ func (p Copier) Send(ctx context.Context, s *datadir.Snapshot, c datadir.Clone, 
 
 // SendFiles is Send without the verification, for a caller that verifies a snapshot once for several receivers.
 func (p Copier) SendFiles(ctx context.Context, s *datadir.Snapshot, c datadir.Clone, write func([]byte) error, stalled func()) error {
-	// A write cannot be cancelled. Without its links the rest of the clone fails.
+	// A write cannot be cancelled, so a stall closes the snapshot instead. That removes its hard links, and the remaining files then fail.
 	stall := time.AfterFunc(Stall, func() {
 		stalled()
 		_ = s.Close()
@@ -136,6 +137,7 @@ func (p Copier) PullBy(ctx context.Context, from log.Member, method string, requ
 		stall.Reset(Stall)
 		return r.take(message)
 	})
+	// A sender of an earlier release has not verified the checksums. That is done here, with the timer stopped, since nothing arrives meanwhile.
 	if err = errors.Join(err, r.finish(err == nil)); err == nil && !r.clone.Checked && stall.Stop() {
 		err = r.check(ctx)
 	}
