@@ -33,7 +33,7 @@ type Clone struct {
 	Shard  log.Shard               `json:"shard,omitzero"`
 	Origin Origin                  `json:"origin,omitzero"`
 	Gaps   map[string]log.Position `json:"gaps,omitempty"`
-	// Split is that of the receiver's stores.
+	// Split is the receiver's Meta.Split. It is set if the clone comes from a larger shard.
 	Split log.Split `json:"split,omitzero"`
 	// Checked says that the sender verifies the stored checksums, and ends the stream with an error if one fails. Earlier releases do not.
 	Checked bool `json:"checked,omitempty"`
@@ -94,8 +94,10 @@ func (d *Dir) InstallClone() error {
 		d.Paused = true
 	}
 	d.Meta.ClusterID, d.Meta.Gaps, d.Meta.Split = c.ClusterID, c.Gaps, c.Split
-	d.Meta.Lacks, d.Meta.Lost, d.Meta.Begun, d.Meta.Fresh, d.Meta.Rebuilding = nil, nil, time.Time{}, false, false // they describe the stores that were replaced
-	if err := d.WriteMeta(); err != nil {                                                                          // which syncs the directory
+	// These fields describe the stores that were replaced.
+	d.Meta.Lacks, d.Meta.Lost = nil, nil
+	d.Meta.Begun, d.Meta.Fresh, d.Meta.Rebuilding = time.Time{}, false, false
+	if err := d.WriteMeta(); err != nil { // which syncs the directory
 		return err
 	}
 	if err := d.FS.RemoveAll(staged.Path); err != nil {

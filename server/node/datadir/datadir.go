@@ -193,12 +193,13 @@ func (d *Dir) RaiseFormat(clusterLevel int) error {
 	return d.WriteMeta()
 }
 
-// Follows says which log the stores of the directory follow. Errors: Invalid (they follow another one).
+// Follows records which log the stores follow: the Kafka cluster of that name, or the directory's own log for "". Errors: Invalid (they
+// follow another one).
 func (d *Dir) Follows(cluster string) error {
 	if d.Meta.Log == cluster && d.Meta.Restored == (Origin{}) {
 		return nil
 	}
-	if d.Meta.Log == cluster { // its own log goes another way from here on
+	if d.Meta.Log == cluster { // A restored directory that starts with its own log can no longer rejoin its Kafka cluster.
 		d.Meta.Restored = Origin{}
 		return d.WriteMeta()
 	}

@@ -12,7 +12,7 @@ import (
 // Source describes the log in a Kafka cluster when a snapshot of its stores was taken.
 type Source struct {
 	Origin
-	// Ends is external.Restored.Ends.
+	// Ends has the end offsets of each topic's partitions, by topic id.
 	Ends map[string][]int64 `json:"ends,omitempty"`
 }
 

@@ -17,7 +17,8 @@ import (
 	"github.com/miracledb/miracledb/views/heap"
 )
 
-// ForServer adds the checks and files that a server needs of a restore.
+// ForServer returns o with the hooks that make a restored backup a data directory. Check refuses a log from which the stores could not be
+// rebuilt, and Finish writes MetaName and the signal files.
 func ForServer(ctx context.Context, o backup.RestoreOptions) backup.RestoreOptions {
 	o.Check = func(l log.Log, r *backup.Result) error {
 		if r.Omitted != nil {
@@ -72,7 +73,7 @@ func ForServer(ctx context.Context, o backup.RestoreOptions) backup.RestoreOptio
 	return o
 }
 
-// dropOmittedUndo makes the heaps of a restore in folder forget the files that it has left out.
+// dropOmittedUndo tells the restored heaps in folder that a restore with --without-history has left out their files of undo records.
 func dropOmittedUndo(fs vfs.FS, folder string, o *backup.Omitted) (err error) {
 	for _, store := range []string{"tables", "views"} {
 		missing := map[string]int64{}

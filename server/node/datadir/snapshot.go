@@ -26,8 +26,8 @@ const (
 	SigningKey     = FeaturesFolder + "/zk/key.pem"
 )
 
-// Snapshot is a list of files with lengths that ordinary crash recovery can open. They are hard links to the server's files: the code that
-// installs them must copy them. Over a Kafka cluster there are none of the log.
+// Snapshot is a list of files with lengths that ordinary crash recovery can open. They are hard links to the server's files, so the code
+// that installs them must copy them. If the log is in a Kafka cluster, the snapshot has only the stores.
 type Snapshot struct {
 	backup.Image
 	// Term and Index are the place of the log's last journal entry.
@@ -58,7 +58,8 @@ func (d *Dir) Snapshot(ctx context.Context, l log.Log, c clock.Clock, linkStores
 	if s.From.Position, err = linkStores(ctx, to); err != nil {
 		return nil, err
 	}
-	// A tree's head is written after the files that it counts, and those only grow. Their lengths are taken below, after the head's link.
+	// The head of a Merkle tree is written after the files that it covers, which only grow. Their lengths are taken below, after the head
+	// is linked, so they include all that it covers.
 	if err := d.link(to, FeaturesFolder); err != nil {
 		return nil, err
 	}
@@ -99,7 +100,7 @@ func (d *Dir) identity() string {
 	return id
 }
 
-// LinkStores links the stores of a stopped server as they are, also after a crash. Where the lowest one stands is not known.
+// LinkStores links the stores of a stopped server as they are, also after a crash. Their Positions are unknown, so it returns zero.
 func (d *Dir) LinkStores(_ context.Context, to *Dir) (log.Position, error) {
 	return log.Position{}, d.link(to, StoreFolders...)
 }

@@ -18,11 +18,12 @@ import (
 	"github.com/miracledb/miracledb/views/heap"
 )
 
-// CheckFiles is backup.Image.Check. It skips the indexes of segments and keys, which a server rebuilds when they are damaged.
+// CheckFiles verifies the stored checksums of the files for which copied is true. It skips the indexes of segments and keys, which a
+// server rebuilds when they are damaged.
 func (s *Snapshot) CheckFiles(ctx context.Context, copied func(path string) bool) error {
 	in := func(folder string) string { return filepath.Join(s.Dir, folder) }
 	err := errors.Join(columnar.CheckFiles(ctx, s.FS, in("columnar"), copied), checkpoint.FindDamage(s.FS, in("circuits")))
-	if err == nil { // a server outlives damage in the mirrors of views, except in their manifest
+	if err == nil { // Of the columnar copies of views only the manifest is checked, because a server survives damage in their other files.
 		err = columnar.CheckFiles(ctx, s.FS, in("columnar/views"), func(string) bool { return false })
 	}
 	for _, folder := range []string{"tables", "views"} {
