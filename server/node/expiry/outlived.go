@@ -108,14 +108,16 @@ func (x *failureExpiry) order(ctx context.Context, orders tick.Orders, now time.
 // decide returns the orders that are due. The writer does not have the stores of other shards, so it assumes that they have something to expire.
 func (x *failureExpiry) decide(now time.Time) tick.Orders {
 	orders := tick.Orders{Rejected: map[delta.RelationID]map[int32]int64{}, Faults: map[delta.RelationID]int64{}}
-	snap, reprieve, visited := x.Catalog.Current(), x.Log.History().RetentionSuspendedSince(), map[delta.RelationID]time.Time{}
+	snap := x.Catalog.Current()
+	suspendedSince := x.Log.History().RetentionSuspendedSince()
+	visited := map[delta.RelationID]time.Time{}
 	for _, rel := range x.listExpiring(snap) {
 		timing := x.timingOf(snap, rel)
 		step := timing.Retention / outlivedSteps
 		if rel.Kind != catalog.MaterializedView {
 			step = min(step, longestRejectedStep)
 		}
-		if timing.IsExpirySuspended(reprieve, now) {
+		if timing.IsExpirySuspended(suspendedSince, now) {
 			continue
 		}
 		if last := x.visited[rel.ID]; now.Sub(last) < max(step, time.Second) {
@@ -133,7 +135,7 @@ func (x *failureExpiry) decide(now time.Time) tick.Orders {
 		if ends, isBehind := x.findOutlived(snap, rel, time.UnixMicro(timing.Horizon(now)), elsewhere); len(ends) > 0 {
 			orders.Rejected[rel.ID] = ends
 			if isBehind {
-				delete(visited, rel.ID)
+				delete(visited, rel.ID) // The next call goes on with this relation, without waiting for a step.
 			}
 		}
 	}

@@ -90,7 +90,7 @@ func (p *pruner) prune(ctx context.Context) error {
 		}
 		ids := p.collector.Find(until, mostPruned)
 		if len(ids) < fewestPruned {
-			if !until.Less(p.Catalog.Current().Position()) {
+			if !until.Less(p.Catalog.Current().Position()) { // All definitions are old enough, so only a new drop can change the result.
 				p.settled = dropped
 			}
 			return nil
