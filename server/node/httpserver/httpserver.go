@@ -20,13 +20,12 @@ import (
 type Limits struct {
 	// Connections may be open at once, WebSockets among them.
 	Connections int
-	// Header is how long a client may take to send a request's header, the first one's from the connection on; Idle how long it
-	// may wait with the next request.
+	// Header is how long a client may take to send a request's header. For the first request it counts from the connect. Idle is how long
+	// a client may wait between requests.
 	Header, Idle time.Duration
-	// Stall is how long a client may send or take nothing in the midst of a body. A subscription to which nothing happens is
-	// in the midst of none.
+	// Stall is how long a client may pause while it sends or receives a body. A subscription that has nothing to send does not stall.
 	Stall time.Duration
-	// Parting is how long answers under way may take when the server stops.
+	// Parting is how long the responses in progress may take when the server stops.
 	Parting time.Duration
 }
 
@@ -37,9 +36,15 @@ const maxHTTPHeader = 64 << 10
 func Serve(ctx context.Context, ln net.Listener, h http.Handler, l Limits) error {
 	var requests requests
 	defer requests.end()
-	srv := &http.Server{Handler: requests.count(tellTLS(stallingBodies(h, l.Stall))), ConnContext: rememberConn, ReadHeaderTimeout: l.Header, IdleTimeout: l.Idle, MaxHeaderBytes: maxHTTPHeader,
-		ConnState:   func(c net.Conn, s http.ConnState) { c.(*limitedConn).used.Store(s != http.StateNew) },
-		BaseContext: func(net.Listener) context.Context { return ctx }}
+	srv := &http.Server{
+		Handler:           requests.count(tellTLS(stallingBodies(h, l.Stall))),
+		ConnContext:       rememberConn,
+		ReadHeaderTimeout: l.Header,
+		IdleTimeout:       l.Idle,
+		MaxHeaderBytes:    maxHTTPHeader,
+		ConnState:         func(c net.Conn, s http.ConnState) { c.(*limitedConn).used.Store(s != http.StateNew) },
+		BaseContext:       func(net.Listener) context.Context { return ctx },
+	}
 	limited := &limitedListener{Listener: ln, limits: l}
 	limited.mu.open = map[*limitedConn]struct{}{}
 	limited.refusing.SetLimit(maxRefusing)
@@ -207,12 +212,12 @@ func (c *limitedConn) Close() error {
 	return c.Conn.Close()
 }
 
-// maxUnread is how much of a request's body is read for nothing. Most clients send all of it before they read, and a connection
-// that is closed under their hands loses them the answer: 413, say. It is over what any endpoint takes.
+// maxUnread is how much of a request's body is read and discarded. Most clients send the whole body before they read, and would miss a
+// response such as 413 if the connection closed earlier. It is larger than what any endpoint accepts.
 const maxUnread = 64 << 20
 
-// stallingBodies has reads of a request's body fail after a pause: an upload may be long, and slow, but not asleep. What the
-// handler leaves unread is read and thrown away, up to maxUnread, unless the client waits to be told to send it (RFC 9110, 10.1.1).
+// stallingBodies makes a read of a request's body fail if the client pauses for longer than stall. It discards what the handler leaves
+// unread, up to maxUnread, unless the client still waits for 100 Continue (RFC 9110, 10.1.1).
 func stallingBodies(h http.Handler, stall time.Duration) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Body == nil || r.Body == http.NoBody {
@@ -220,8 +225,8 @@ func stallingBodies(h http.Handler, stall time.Duration) http.Handler {
 			return
 		}
 		b := &stallingBody{ReadCloser: r.Body, conn: http.NewResponseController(w), stall: stall}
-		defer func() { _ = b.pace() }()   // what is left the server may read, by itself
-		own := r.WithContext(r.Context()) // the server looks at its request's body in the end
+		defer func() { _ = b.pace() }()   // http.Server may read the rest of the body itself, and needs a deadline too.
+		own := r.WithContext(r.Context()) // The handler gets a copy, because http.Server inspects the original Body afterwards.
 		own.Body = b
 		h.ServeHTTP(w, own)
 		if (b.begun || r.Header.Get("Expect") == "") && r.ContentLength <= maxUnread {
@@ -240,7 +245,7 @@ type stallingBody struct {
 // Close leaves the body open, so that its rest can be read. The server closes it in the end.
 func (b *stallingBody) Close() error { return nil }
 
-// pace gives the next reads so much time.
+// pace sets the deadline of the next read.
 func (b *stallingBody) pace() error { return b.conn.SetReadDeadline(time.Now().Add(b.stall)) }
 
 func (b *stallingBody) Read(p []byte) (int, error) {
@@ -250,7 +255,7 @@ func (b *stallingBody) Read(p []byte) (int, error) {
 	}
 	n, err := b.ReadCloser.Read(p)
 	if err == nil || err == io.EOF {
-		// Nobody waits for the client now: only its going away is looked out for.
+		// The deadline is lifted between reads, because http.Server keeps reading in the background to notice a disconnect.
 		if derr := b.conn.SetReadDeadline(time.Time{}); err == nil {
 			err = derr
 		}

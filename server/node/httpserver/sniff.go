@@ -25,7 +25,7 @@ func (l sniffingListener) Accept() (net.Conn, error) {
 	return &sniffedConn{Conn: c, config: l.config}, nil
 }
 
-// sniffedConn decides with its first read, which only one goroutine does. Deadlines are those of the connection below.
+// sniffedConn chooses between TLS and plain text in its first Read, which only one goroutine calls. Deadlines are those of the embedded Conn.
 type sniffedConn struct {
 	net.Conn
 	config *tls.Config
@@ -73,7 +73,7 @@ func (c *sniffedConn) Close() error {
 	return c.Conn.Close()
 }
 
-// begunConn gives back what was read of it.
+// begunConn returns the byte that was read to detect TLS, and then the rest of the connection.
 type begunConn struct {
 	net.Conn
 	first []byte
