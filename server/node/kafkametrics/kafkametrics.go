@@ -121,7 +121,7 @@ func (k Collector) Collect(to chan<- prometheus.Metric) {
 	s.gauge(seriesLeftOut, int64(m.LeftOut))
 }
 
-// series sends values to who collects them.
+// series sends metrics to Prometheus's channel.
 type series struct{ to chan<- prometheus.Metric }
 
 func (s series) gauge(d *prometheus.Desc, v int64, labels ...string) {
@@ -132,12 +132,12 @@ func (s series) counter(d *prometheus.Desc, v int64, labels ...string) {
 	s.to <- prometheus.MustNewConstMetric(d, prometheus.CounterValue, float64(v), labels...)
 }
 
-// requestName is a key's name as Kafka writes it.
+// requestName converts the name of a request from the spelling of the package kmsg to Kafka's.
 func requestName(kmsg string) string {
 	return strings.NewReplacer("SASL", "Sasl", "ACL", "Acl", "SCRAM", "Scram", "ProducerID", "ProducerId").Replace(kmsg)
 }
 
-// request sends the counts of one key. Kafka counts fetches twice: as those of everybody and as those of consumers.
+// request sends the metrics of one type of request. Kafka reports fetches under two names, Fetch and FetchConsumer.
 func (s series) request(name string, c *kafka.RequestCounts) {
 	names := []string{name}
 	if name == "Fetch" {
@@ -162,6 +162,7 @@ func (s series) request(name string, c *kafka.RequestCounts) {
 
 func milliseconds(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }
 
+// partitions takes a list that is sorted by topic and partition, so a topic's last entry tells its number of partitions.
 func (s series) partitions(all []kafka.PartitionMetrics) {
 	for i := range all {
 		p := &all[i]
