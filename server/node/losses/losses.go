@@ -29,7 +29,8 @@ type rejections struct {
 	last  time.Time
 }
 
-// Announce makes reads fail wherever rows are missing. lost is datadir.Meta.Lost, and alone is the shard of a node that has no other shards to ask.
+// Announce tells the catalog which rows are missing, so that reads of them fail. lost describes the loss of each topic, by its id. alone is
+// the shard of a node that has no other shards to ask.
 func (s *Streams) Announce(c *catalog.Catalog, lost map[string]string, alone log.Shard) {
 	l := catalog.Losses{Topics: map[log.TopicID]string{}, Alone: alone}
 	for key, what := range lost {
