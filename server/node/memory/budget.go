@@ -43,19 +43,26 @@ func (b Budget) Temporary() limit.Bytes { return b.Total / 12 }
 // Tables are the sizes of the heap of tables.
 func (b Budget) Tables(o heap.Options) heap.Options {
 	o = b.ViewRows(o)
-	o.Cache, o.MaxLoan, o.Rows, o.Block = b.Total/16, b.maxLoan(), b.Total/40, 8*limit.KiB
+	o.Cache = b.Total / 16
+	o.MaxLoan = b.maxLoan()
+	o.Rows = b.Total / 40
+	o.Block = 8 * limit.KiB
 	return o
 }
 
 // ViewRows are the sizes of the heap of views.
 func (b Budget) ViewRows(o heap.Options) heap.Options {
-	o.Cache, o.MemTable, o.Batch = b.Fraction(64, 64*limit.MiB), b.Fraction(64, 64*limit.MiB), cmp.Or(o.Batch, b.Fraction(64, 32*limit.MiB))
+	o.Cache = b.Fraction(64, 64*limit.MiB)
+	o.MemTable = b.Fraction(64, 64*limit.MiB)
+	o.Batch = cmp.Or(o.Batch, b.Fraction(64, 32*limit.MiB))
 	return o
 }
 
 // Columns are the sizes of a column store's rows that are not in files yet.
 func (b Budget) Columns(o columnar.Options) columnar.Options {
-	o.RelationTail, o.AllTails, o.Locators = b.Fraction(64, 32*limit.MiB), b.Fraction(32, 128*limit.MiB), b.Total/40
+	o.RelationTail = b.Fraction(64, 32*limit.MiB)
+	o.AllTails = b.Fraction(32, 128*limit.MiB)
+	o.Locators = b.Total / 40
 	return o
 }
 

@@ -36,7 +36,7 @@ func (c collector) adjust() {
 		debug.SetGCPercent(gcPercent(c.room, size, scanned))
 	}
 	debug.SetMemoryLimit(int64(min(max(c.wanted, size+leastHeadroom), c.most)))
-	runtime.AddCleanup(new(*byte), collector.adjust, c)
+	runtime.AddCleanup(new(*byte), collector.adjust, c) // The object is garbage at once, so the next collection calls adjust again.
 }
 
 // gcPercent returns the garbage that the next collection waits for, as a percentage of the live data. scanned is the part of that data which

@@ -38,7 +38,7 @@ type lender struct {
 	total, own, loan limit.Bytes
 }
 
-// adjust takes the resident size of the process.
+// adjust recalls or resizes the loan, given the resident size of the process.
 func (l *lender) adjust(resident limit.Bytes) {
 	borrowed := min(l.store.Cached()-l.own, l.loan)
 	if resident > l.total/100*recallAbove && borrowed > 0 {
@@ -56,7 +56,7 @@ func (l *lender) adjust(resident limit.Bytes) {
 func (b Budget) Lend(ctx context.Context, tables *heap.Store) error {
 	l := lender{store: tables, total: b.Total, own: b.Tables(heap.Options{}).Cache}
 	for b.maxLoan() > 0 && clock.Sleep(ctx, loanInterval) {
-		if l.loan == 0 && l.store.Cached() < l.own/2 {
+		if l.loan == 0 && l.store.Cached() < l.own/2 { // The cache has no use for more memory.
 			continue
 		}
 		if resident, known := anonymousMemory(); known {

@@ -12,20 +12,20 @@ import (
 const (
 	// memoryInterval is how often the process looks whether a burst of work is over.
 	memoryInterval = 5 * time.Second
-	// busyAllocations in one interval are work, as many bytes as make it worth while to collect after them.
+	// An interval that allocates more than busyAllocations bytes is busy. That much garbage is worth a collection.
 	busyAllocations = 16 << 20
-	// idleAllocations in one interval are less than any work's.
+	// An interval that allocates less than idleAllocations bytes is idle.
 	idleAllocations = 1 << 20
 )
 
-// work tells the end of a burst of work: the first interval that is not busy after one that is, or, when the work was too slow for
-// that, the first idle one after so much of it.
+// work detects the end of a burst of work. A burst ends with the first interval that is not busy after a busy one. Slow work has no busy
+// interval, and ends with the first idle one after it has allocated busyAllocations in total.
 type work struct {
-	allocated, returned uint64 // at the last look, and when a burst last ended
+	allocated, returned uint64 // the total of allocated bytes at the last call, and at the end of the last burst
 	busy                bool
 }
 
-// ended reports whether a burst has ended in the interval until now, when so many bytes have ever been allocated.
+// ended reports whether a burst has ended since the last call. allocated is the total that the process has ever allocated.
 func (w *work) ended(allocated uint64) bool {
 	busy, idle := allocated-w.allocated > busyAllocations, allocated-w.allocated < idleAllocations
 	ended := w.busy && !busy || idle && allocated-w.returned > busyAllocations
