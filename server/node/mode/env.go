@@ -82,7 +82,7 @@ func ReadCatalog(l log.Log, to log.Position) (*catalog.Catalog, error) {
 // ResignWithin is how long a leader that resigns has to save the counters and hand over.
 const ResignWithin = 5 * time.Second
 
-// Term is the time for which a node leads in one of the log's terms, or follows, whoever leads.
+// Term is a period in which a node keeps its role. It leads for one term of the log, or it follows, however often the leader changes.
 type Term struct {
 	Log    Log // the term's handle
 	Number uint64

@@ -33,7 +33,7 @@ type Mode interface {
 	OpenLog(ctx context.Context) (Parts, error)
 	// Attach opens the parts that need the catalog and the schema registry. shards is nil unless queries run across shards.
 	Attach() (shards *dist.Cluster, err error)
-	// Run starts the goroutines that outlast terms. The ground group stops after the stores' group.
+	// Run starts the goroutines that outlast terms. ground is the group of the log, which stops after that of the stores.
 	Run(ground, stores *tasks.Group)
 	// BeginTerm is the last step before a term serves clients. The first call calls Env.EndRecovery.
 	BeginTerm(ctx context.Context, t *Term) error
@@ -104,7 +104,7 @@ type Parts struct {
 	Forward func(ctx context.Context, topic string, batch []byte) error
 	// DialLeader opens a tunnel to the leader for a client of this node. Errors: Unsupported (this node or the leader has no tunnels), Unavailable.
 	DialLeader func(context.Context, tunnel.Client) (net.Conn, error)
-	// AskPurges is purge.Options.Members.
+	// AskPurges asks all members how far they have purged erased keys. It is nil if the node is alone.
 	AskPurges func(context.Context) []admin.PurgeProgress
 	// AreCutsAwaited is that of runner.Options. It is nil over Kafka, where each cut is a transaction that the log keeps for good.
 	AreCutsAwaited func() bool
