@@ -19,6 +19,9 @@ import (
 	"github.com/miracledb/miracledb/server/runner/maintain"
 )
 
+// A cluster check compares the members' rows. The leader appends a cut, which is a Position that all members use for the check. Each
+// member then returns a digest (row count and hash) of every relation as of that Position.
+
 const (
 	cutMethod     = "check.Cut"
 	digestsMethod = "check.Digests"
@@ -77,7 +80,7 @@ func (p *Set) CheckCut(parent context.Context, hint string) (at log.Position, er
 	defer cancel()
 	for ok := true; ok; ok = clock.Sleep(ctx, replica.ConfirmEvery) {
 		switch role, _ := p.role(); role.Leader.ID {
-		case 0:
+		case 0: // No leader is known.
 			continue
 		case role.Self:
 			at, err = p.o.Runner.Check(ctx)
@@ -159,7 +162,8 @@ func CompareShards(at log.Position, results []MemberDigests, sharded func(delta.
 				shard = shards[member]
 			}
 			other, seen := states[shard]
-			states[shard], differs = rel, differs || seen && other != rel
+			differs = differs || seen && other != rel
+			states[shard] = rel
 		}
 		if differs {
 			c.Differences = append(c.Differences, d)

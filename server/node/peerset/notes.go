@@ -21,7 +21,7 @@ const (
 	WarnLag = 10 * time.Second
 )
 
-// Notes is raft.Report.Notes.
+// Notes returns the names and values that this node adds to its periodic report to the other members: its flags and its stopped views.
 func (p *Set) Notes() map[string]string {
 	notes := maps.Clone(p.o.SharedFlags())
 	var stopped []string

@@ -116,7 +116,7 @@ func (p *Set) ForwardToLeader(ctx context.Context, topic string, batch []byte) e
 	if _, err := p.Peers.Call(ctx, leader.Addresses.Cluster, forwardMethod, append([]byte(topic+"\n"), batch...)); err != nil {
 		return err
 	}
-	_, _ = p.replica.Log.Confirm(ctx) // otherwise it shows here later
+	_, _ = p.replica.Log.Confirm(ctx) // The append has succeeded. If this wait fails, the batch only arrives here later.
 	return nil
 }
 
@@ -126,6 +126,7 @@ type LagMeter struct {
 	seen []sighting // of ends that the tables do not have
 }
 
+// sighting is an end of the log, and the time at which it was first seen.
 type sighting struct {
 	at  time.Time
 	end log.Position

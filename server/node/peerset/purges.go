@@ -18,7 +18,7 @@ func (p *Set) servePurges() {
 	p.Peers.Handle(purgesMethod, func(context.Context, []byte) ([]byte, error) { return AnswerOf(p.o.Purges(), nil) })
 }
 
-// AskPurges is mode.Parts.AskPurges.
+// AskPurges asks all members how far they have purged the bytes of erased keys from their files.
 func (p *Set) AskPurges(ctx context.Context) (all []admin.PurgeProgress) {
 	role, _ := p.role()
 	for _, m := range p.replica.Log.Members() {

@@ -18,11 +18,12 @@ import (
 const (
 	// tunnelMethod carries a client's connection from a follower to the leader. Its greeting is a tunnel.Client.
 	tunnelMethod = "node.Tunnel"
-	// deposedGrace is how long a tunnel outlasts its leader's office, for the answers that are under way.
+	// deposedGrace is how long a tunnel stays open after its leader was replaced, for the responses in progress.
 	deposedGrace = 2 * time.Second
 )
 
-// TunnelToLeader is mode.Parts.DialLeader. It tries again through an election, which is safe because the client's bytes follow only afterwards.
+// TunnelToLeader opens a connection that carries a client of this follower to the leader. It tries again through an election, which is safe
+// because the client's bytes follow only afterwards.
 func (p *Set) TunnelToLeader(ctx context.Context, client tunnel.Client) (net.Conn, error) {
 	greeting, err := json.Marshal(client)
 	if err != nil {
