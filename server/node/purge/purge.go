@@ -56,7 +56,7 @@ type Options struct {
 	Runner            *runner.Runner
 	Publisher         *publish.Publisher
 	Codec             func(*catalog.Relation) (*ingest.Codec, error)
-	// MarkTime is runner.Options.MarkTime. It may fail on a follower.
+	// MarkTime appends the present time to the log. It may fail on a follower.
 	MarkTime func(ctx context.Context, freesSpace bool) error
 	// Holds lists the backup repositories for which the log keeps records.
 	Holds func() []log.Hold
@@ -151,13 +151,15 @@ func (p *Purger) round(ctx context.Context, all []*catalog.Erasure) error {
 	var ticking sync.WaitGroup
 	defer ticking.Wait()
 	defer stop()
-	ticking.Go(func() { // only an append replaces the newest version, which holds old files, and makes the journal begin a file
+	// Only an append replaces the newest version, which holds old files, and makes the journal begin a new file. So the round keeps appending.
+	ticking.Go(func() {
 		for clock.Sleep(ctx, purgeEvery) {
 			_ = p.MarkTime(ctx, false) // This fails on a follower, which gets the leader's appends instead.
 		}
 	})
 	journal := func(ctx context.Context, _ []*catalog.Erasure) error { return p.Log.(purgeableLog).PurgeJournal(ctx) }
-	for i, purge := range [len(purgeParts)]func(context.Context, []*catalog.Erasure) error{p.purgeCheckpoints, p.purgeStores, journal, p.purgeSegments} {
+	steps := [len(purgeParts)]func(context.Context, []*catalog.Erasure) error{p.purgeCheckpoints, p.purgeStores, journal, p.purgeSegments}
+	for i, purge := range steps {
 		through := p.noted()[i].Through
 		if first := slices.IndexFunc(all, func(e *catalog.Erasure) bool { return through.Less(e.At) }); first >= 0 {
 			if err := purge(ctx, all[first:]); err != nil {
@@ -170,6 +172,7 @@ func (p *Purger) round(ctx context.Context, all []*catalog.Erasure) error {
 	return nil
 }
 
+// purgeCheckpoints saves a checkpoint in which the views of the erasures have been computed again.
 func (p *Purger) purgeCheckpoints(ctx context.Context, erasures []*catalog.Erasure) error {
 	var computed []delta.RelationID
 	for _, e := range erasures {
