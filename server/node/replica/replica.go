@@ -32,7 +32,7 @@ type Options struct {
 	DiskFull func() bool
 }
 
-// Source is what a Replica follows.
+// Source is the log whose leader a Replica measures itself against. Log.Confirm asks that leader for its last commit.
 type Source struct {
 	Log    log.Replicated
 	Advice Advice
@@ -46,7 +46,8 @@ type Source struct {
 type Replica struct {
 	Options
 	Source
-	// logged and applied are when the newest Confirm began whose answer the log has, and the tables have. nil: there is none.
+	// logged is a time as of which the log has every commit, and applied is the same for the tables. Each is the start of a call of
+	// Log.Confirm, or nil before the first has succeeded.
 	logged, applied atomic.Pointer[time.Time]
 }
 
@@ -71,7 +72,7 @@ var RaftAdvice = Advice{
 	UnconfirmedHint: "Connect to another node, or accept older data with SET miracledb.read = session.",
 }
 
-// Leader is another member that leads.
+// Leader returns the leader, or the zero Member if this node leads or knows no leader.
 func (r *Replica) Leader() log.Member {
 	if role, _ := r.Log.Role(); role.Leader.ID != role.Self {
 		return role.Leader
@@ -79,7 +80,7 @@ func (r *Replica) Leader() log.Member {
 	return log.Member{}
 }
 
-// Age: see session.Replication.
+// Age returns how long ago the tables last had every commit, or session.UnknownAge.
 func (r *Replica) Age() time.Duration { return since(r.applied.Load()) }
 
 func since(t *time.Time) time.Duration {
@@ -89,7 +90,8 @@ func since(t *time.Time) time.Duration {
 	return min(time.Since(*t), session.UnknownAge)
 }
 
-// MayLogIn looks at the log alone, which has the roles: tables that are busy with a large load lock nobody out.
+// MayLogIn fails if the node's log is too far behind to accept logins. The log has the roles, so tables that are busy with a large load lock
+// nobody out.
 func (r *Replica) MayLogIn() error {
 	hint := r.Advice.Login
 	switch age := since(r.logged.Load()); {
@@ -103,7 +105,7 @@ func (r *Replica) MayLogIn() error {
 	return nil
 }
 
-// Confirm: see session.Replication.
+// Confirm asks the leader for its last commit, and waits until the tables have it.
 func (r *Replica) Confirm(ctx context.Context) error {
 	asking, cancel := context.WithTimeout(ctx, ConfirmWithin)
 	defer cancel()
@@ -162,7 +164,7 @@ func (r *Replica) Watch(ctx context.Context, caughtUp func()) error {
 			continue
 		}
 		r.logged.Store(&began)
-		select {
+		select { // The new confirmation replaces one that is still waiting.
 		case <-newest:
 		default:
 		}
