@@ -102,12 +102,14 @@ func (l shardList) String() string {
 	return text
 }
 
-// missingShards returns the shards that nobody serves of each set that has a member, and whether one set lacks none.
+// missingShards returns the shards that no member serves, for each set, and whether some set is complete. A set is all shards with the same
+// Count, such as 0/2 and 1/2. members must be sorted by that Count.
 func missingShards(members []log.ShardMember) (missing []shardList, complete bool) {
 	var counts []int32
 	served := map[log.Shard]bool{}
 	for _, m := range members {
-		counts, served[m.Shard] = append(counts, m.Shard.Count), served[m.Shard] || m.Serving
+		counts = append(counts, m.Shard.Count)
+		served[m.Shard] = served[m.Shard] || m.Serving
 	}
 	for _, count := range slices.DeleteFunc(slices.Compact(counts), func(count int32) bool { return count == 0 }) {
 		var lacking shardList

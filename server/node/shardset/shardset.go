@@ -48,7 +48,7 @@ type Set struct {
 	log     mode.Log
 	replica *replica.Replica
 	shards  *dist.Cluster
-	// frozen is mode.Traits.Frozen.
+	// frozen is set for restored shards, whose logs never grow.
 	frozen  bool
 	reports reports
 	// roster lists the members, and leaves out how far they are. A restored shard that has not answered yet has the zero Shard.
@@ -111,7 +111,7 @@ type ShardReport struct {
 	End       log.Position `json:"end"`
 }
 
-// heard is a member's last report, and why the last call has failed.
+// heard is what this node knows of a member: its last report, when that arrived, the error of the last call, and whether a call is running.
 type heard struct {
 	ShardReport
 	at     time.Time
@@ -228,7 +228,8 @@ func (s *Set) Members() []log.ShardMember {
 	return members
 }
 
-// awaitsPublications reports whether a publication still needs changes of a sharded view that only this shard's parent has.
+// awaitsPublications reports whether a publication has yet to send changes of a sharded view from before this shard was split from a larger
+// one. Only that parent has those changes.
 func (s *Set) awaitsPublications(split log.Split) bool {
 	if split.At.IsZero() {
 		return false
