@@ -55,7 +55,8 @@ func (s *Mode) OpenLog(context.Context) (mode.Parts, error) {
 
 // OpenBroker opens the log in the data directory. cluster is nil outside a Raft cluster.
 func (s *Mode) OpenBroker(cluster *broker.Cluster) (*broker.Broker, mode.Parts, error) {
-	if err := s.o.Dir.Follows(""); err != nil {
+	const ownLog = "" // no Kafka cluster
+	if err := s.o.Dir.Follows(ownLog); err != nil {
 		return nil, mode.Parts{}, err
 	}
 	options := s.o.Log
@@ -82,7 +83,7 @@ func (s *Mode) Attach() (*dist.Cluster, error) { return nil, nil }
 func (s *Mode) Run(_, _ *tasks.Group)          {}
 
 func (s *Mode) BeginTerm(ctx context.Context, _ *mode.Term) error {
-	if log.Recovering(s.o.Recovered) == nil {
+	if log.Recovering(s.o.Recovered) == nil { // An earlier term has ended the recovery.
 		return nil
 	}
 	if err := s.o.Dir.EndRebuild(ctx, s.o.Runner.Checkpoint); err != nil {
