@@ -58,13 +58,15 @@ func (p *Procedures) eraseKey(args []row.Value) (row.Value, error) {
 		return row.Null, err
 	}
 	e := p.newErasure(w.Relation, key)
-	if err := p.erase(ctx, w, []*catalog.Erasure{e}, rows.AppendOrderedKey(nil, w.Relation, w.Relation.ErasableKey(), key), false); err != nil {
+	prefix := rows.AppendOrderedKey(nil, w.Relation, w.Relation.ErasableKey(), key)
+	if err := p.erase(ctx, w, []*catalog.Erasure{e}, prefix, false); err != nil {
 		return row.Null, err
 	}
 	return row.NewInt(int64(e.ID)), w.End(ctx)
 }
 
-// newErasure begins the erasure of a row's key, with what the earlier definitions of the relation add.
+// newErasure returns the erasure of a key. An erasure stores only a digest of the key. Old records were written under earlier definitions
+// of the relation, so it also gets the key's digests under those (Former). Unreached lists the copies that it cannot find.
 func (p *Procedures) newErasure(rel *catalog.Relation, key row.Row) *catalog.Erasure {
 	e, columns := &catalog.Erasure{Erased: log.Erased{Topic: rel.Topic, Digest: rows.Digest(rel, key), Time: time.Now().UnixNano()}}, rel.ErasableKey()
 	layouts := p.o.Catalog.Layouts(rel)
@@ -140,6 +142,7 @@ func (p *Procedures) parseKey(rel *catalog.Relation, v row.Value) (key row.Row, 
 }
 
 // erase deletes the rows of some keys and records their erasures. The heap's keys of those rows begin with prefix, which may be empty.
+// atStart is set for the erasures that a restored server repeats.
 func (p *Procedures) erase(ctx context.Context, w *write.Table, erasures []*catalog.Erasure, prefix []byte, atStart bool) error {
 	rel, byDigest := w.Relation, map[log.KeyDigest]*catalog.Erasure{}
 	for _, e := range erasures {
@@ -178,7 +181,10 @@ func (p *Procedures) findRecords(ctx context.Context, w *write.Table, erasures m
 		open := record.NewReader(p.o.Log, partition, bounds.Stable, bounds.End)
 		for open.Next(ctx) {
 			b := open.Batch()
-			for ok := b.Transactional() && !b.Control() && it.Reset(b) == nil; ok && it.Next(); {
+			if !b.Transactional() || b.Control() || it.Reset(b) != nil {
+				continue
+			}
+			for it.Next() {
 				if erasures[finder.Digest(it.Record(), log.Effect{Partition: partition, Position: p.o.Log.End()})] != nil {
 					return errs.SQL(codes.ObjectInUse, "an open Kafka transaction has written the key to %q", rel.Name).WithHint("Try again when it has ended.")
 				}

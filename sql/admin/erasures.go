@@ -15,6 +15,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// An erasure (erase_key) hides a key at once. Each member of the cluster then purges the key's bytes from its files in the background, one
+// part after another: checkpoints, stores, journal and segments. This file reports that progress.
+
 // Purges reports how far the bytes of erased keys have left the files of all members.
 type Purges interface {
 	Progress(ctx context.Context) []PurgeProgress

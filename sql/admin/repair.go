@@ -48,13 +48,14 @@ func (p *Procedures) repairLost(ctx context.Context, rel *catalog.Relation) (int
 	next.Repaired = slices.Clone(next.Repaired)
 	for i := range lost {
 		if err := reapply(ctx, table, &lost[i]); err == nil {
-			next.Repaired, repaired = next.Repaired.With(lost[i].Partition, lost[i].Offset), repaired+1
+			next.Repaired = next.Repaired.With(lost[i].Partition, lost[i].Offset)
+			repaired++
 		} else if !errs.Is(err, errs.Constraint) {
 			return 0, err
 		}
 	}
 	if repaired == int64(len(lost)) {
-		next.Mapping = catalog.CurrentMapping
+		next.Mapping = catalog.CurrentMapping // Nothing is left to repair, so later calls return at once.
 	}
 	if err := table.End(ctx); err != nil {
 		return 0, err
@@ -65,6 +66,7 @@ func (p *Procedures) repairLost(ctx context.Context, rel *catalog.Relation) (int
 	return repaired, p.s.Commit(ctx)
 }
 
+// reapply makes the table reflect one lost record: it inserts, updates or deletes the row, unless the record is superseded.
 func reapply(ctx context.Context, t *write.Table, l *ingest.Lost) error {
 	if l.Superseded {
 		return nil

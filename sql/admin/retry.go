@@ -16,7 +16,7 @@ import (
 )
 
 // RetryRejected is CALL retry_rejected: it produces the rejected records again that pass the table's present definition, and returns
-// the call's row. It commits, so it must run outside a transaction block.
+// the numbers of accepted, superseded and still rejected records. It commits, so it must run outside a transaction block.
 func (p *Procedures) RetryRejected(ctx context.Context, st *plan.RetryRejected) (row.Row, error) {
 	if p.s.Catalog().Sharded(st.Table) {
 		return p.retrySharded(ctx, st)

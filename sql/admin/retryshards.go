@@ -46,7 +46,7 @@ func (p *Procedures) retrySharded(ctx context.Context, st *plan.RetryRejected) (
 	}
 }
 
-// insertRejected prepares one such commit. With errRangesFull, more records may pass.
+// insertRejected prepares one such commit. It returns errRangesFull if the commit has no room for the remaining records.
 func (p *Procedures) insertRejected(ctx context.Context, stream delta.RelationID) (accepted, left int64, err error) {
 	if err := p.changer.Lock(ctx); err != nil { // two calls at once would both insert a row
 		return 0, 0, err
@@ -83,7 +83,8 @@ func (p *Procedures) insertRejected(ctx context.Context, stream delta.RelationID
 		if len(next.Repaired) >= retriedRanges {
 			return errRangesFull
 		}
-		next.Repaired, accepted = withRetried(next.Repaired, offsets[partition], partition, offset), accepted+1
+		next.Repaired = withRetried(next.Repaired, offsets[partition], partition, offset)
+		accepted++
 		_, err := table.Insert(ctx, r, nil)
 		return err
 	})

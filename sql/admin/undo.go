@@ -95,7 +95,8 @@ func (p *Procedures) undoTables(function string, named row.Value, moment string)
 				return row.Null, err
 			}
 		}
-		return p.undoExceptErased(ctx, tables, log.Position{Epoch: at.Epoch, Sequence: at.Sequence + 1}, func(rel *catalog.Relation, yield func(heap.Difference) error) error {
+		firstUndone := log.Position{Epoch: at.Epoch, Sequence: at.Sequence + 1}
+		return p.undoExceptErased(ctx, tables, firstUndone, func(rel *catalog.Relation, yield func(heap.Difference) error) error {
 			return v.Tables.Changes(rel.ID, at, v.At, yield)
 		})
 	})
@@ -161,7 +162,8 @@ func (p *Procedures) writtenAt(ctx context.Context, v *version.Version, at log.P
 	if len(tables) == 0 {
 		return nil, errs.SQL(codes.InvalidParameterValue, "the transaction at position %v changed no table", at)
 	}
-	for i := 0; i < len(tables); i++ { // a produced record changes the tables that refer to its own, without a record of theirs
+	// A produced record can change other tables by the actions of their foreign keys. The log has no records of those changes.
+	for i := 0; i < len(tables); i++ {
 		for child := range rows.Referring(v.Catalog, tables[i]) {
 			if !slices.Contains(tables, child) && changes(child, func(heap.Difference) error { return errFound }) != nil {
 				tables = append(tables, child)
@@ -297,10 +299,12 @@ func (p *Procedures) CheckUndone(ctx context.Context) error {
 	if p == nil || !p.undoing.pending || p.undoing.of != p.s.Written() {
 		return nil
 	}
-	return p.s.Written().StatementSince(0).EndWithoutActions(ctx)
+	const allChanges = 0
+	return p.s.Written().StatementSince(allChanges).EndWithoutActions(ctx)
 }
 
-// takeBack locks the row that a change has left and deletes it if the change inserted it, or notes that the row has changed again.
+// takeBack is the first pass of an undo over one change. It locks and counts the row, and deletes it if the change inserted it. A row that
+// has changed again is added to conflicts instead, and errFound ends the pass when that list is full.
 func takeBack(ctx context.Context, t *write.Table, d heap.Difference, count *undone, conflicts *[]string) error {
 	rel, known := t.Relation, d.New
 	switch {

@@ -12,8 +12,8 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// undoExceptErased is undo without the rows that were erased at or after a Position, which undo records have until they are purged, and
-// without the rows that would refer to them.
+// undoExceptErased is undo that does not bring erased keys back. The undo records of the heap have their rows until they are purged, so it
+// skips the keys that were erased at or after since. It also skips the rows whose foreign keys would refer to a skipped row.
 func (p *Procedures) undoExceptErased(ctx context.Context, tables []*catalog.Relation, since log.Position, changes differences) (row.Value, error) {
 	gone := map[log.KeyDigest]bool{} // the rows that the undo skips; true if the row does not exist
 	for _, e := range p.o.Catalog.Erasures() {
@@ -33,7 +33,7 @@ func (p *Procedures) undoExceptErased(ctx context.Context, tables []*catalog.Rel
 			return yield(d)
 		})
 	}
-	for known := 0; known < len(gone); {
+	for known := 0; known < len(gone); { // A skipped row may leave further orphans, so this repeats until a round finds none.
 		known = len(gone)
 		for _, rel := range tables {
 			if err := p.addOrphans(ctx, rel, remaining, gone); err != nil {
