@@ -19,7 +19,7 @@ type Guard struct {
 	}
 }
 
-// who finds a role in the database of a relation, or in the first one for nil. An unknown role has the privileges of PUBLIC.
+// who resolves a role in the database of a relation, or in the default database if r is nil. An unknown role has the privileges of PUBLIC.
 func (g *Guard) who(name string, snap *catalog.Snapshot, r *catalog.Relation) *Who {
 	roles := g.Roles()
 	if role := roles.ByName(name); role != nil {
@@ -83,7 +83,8 @@ func (g *Guard) RelationOf(topic string) *catalog.Relation {
 	return r
 }
 
-// Topic reports what grants and policies say of a topic: see access.Policy.
+// Topic reports whether SQL grants allow an operation on a topic, and whether SQL refuses it whatever the ACLs say, as it does under row
+// security. For the topic "" it reports whether any topic is granted. It is the Judge of an access.Policy.
 func (g *Guard) Topic(who access.Principal, op access.Operation, topic string) (granted, refused bool) {
 	name, isUser := strings.CutPrefix(string(who), "User:")
 	if !isUser || g.Roles().ByName(name) == nil {

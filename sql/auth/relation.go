@@ -13,7 +13,7 @@ func denied(format string, args ...any) *errs.Error {
 	return errs.SQL(codes.InsufficientPrivilege, format, args...)
 }
 
-// DatabaseOf is the id of a relation's database; that of the first one for nil.
+// DatabaseOf returns the id of a relation's database, or that of the default database if r is nil.
 func DatabaseOf(r *catalog.Relation) delta.RelationID {
 	if r == nil {
 		return catalog.DatabaseID
@@ -103,7 +103,8 @@ func (w *Who) MayTakeOver(snap *catalog.Snapshot, topic string, raw *catalog.Rel
 		WithHint("Choose another name, or ask for SELECT, INSERT and DELETE on the topic.")
 }
 
-// topicGrants reports what grants and policies say of an operation on the topic of r, which may be nil: see access.Policy.
+// topicGrants reports whether grants allow an operation on the topic of r, which may be nil. refused overrides any ACL: it is set if row
+// security hides rows from the role, or if the relation is internal.
 func (w *Who) topicGrants(snap *catalog.Snapshot, op access.Operation, r *catalog.Relation) (granted, refused bool) {
 	if r == nil || r.Internal() { // the partial results of views have rows that grants and policies hide
 		return false, r != nil && !w.Super

@@ -10,17 +10,17 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// Roles are the roles of one moment. They never change.
+// Roles is an immutable snapshot of all roles, PostgreSQL's predefined ones included.
 type Roles struct {
 	byName map[string]*access.Role
 	byOID  map[uint32]*access.Role
 	root   *Who
-	// acls are Kafka's, which hold for SQL too; nil: there are none.
+	// acls are Kafka's ACLs, which apply to SQL too. It is nil if there are none.
 	acls *access.Snapshot
 
 	mu struct {
 		sync.Mutex
-		who map[[2]uint32]*Who
+		who map[[2]uint32]*Who // caches the results of Who by the OIDs of the role and of the database's owner
 	}
 }
 
@@ -30,6 +30,7 @@ const (
 	readAllSettings = 3374
 	readAllStats    = 3375
 	monitor         = 3373
+	statScanTables  = 3377
 	// DatabaseOwner has one member, the owner of the database.
 	DatabaseOwner = 6171
 	readAllData   = 6181
@@ -38,18 +39,18 @@ const (
 
 // predefined are PostgreSQL's, by OID.
 var predefined = map[uint32]string{DatabaseOwner: "pg_database_owner", readAllData: "pg_read_all_data", writeAllData: "pg_write_all_data",
-	monitor: "pg_monitor", readAllSettings: "pg_read_all_settings", readAllStats: "pg_read_all_stats", 3377: "pg_stat_scan_tables",
+	monitor: "pg_monitor", readAllSettings: "pg_read_all_settings", readAllStats: "pg_read_all_stats", statScanTables: "pg_stat_scan_tables",
 	4569: "pg_read_server_files", 4570: "pg_write_server_files", 4571: "pg_execute_server_program", signalBackend: "pg_signal_backend",
 	4544: "pg_checkpoint"}
 
-// NewRoles makes Roles of those that the log has.
+// NewRoles returns the roles of a list, together with the predefined roles and the bootstrap superuser.
 func NewRoles(list []*access.Role) *Roles {
 	r := &Roles{byName: map[string]*access.Role{}, byOID: map[uint32]*access.Role{}}
 	for oid, name := range predefined {
 		p := access.NewRole(name)
 		p.OID = oid
 		if oid == monitor {
-			for _, m := range []uint32{readAllSettings, readAllStats, 3377} {
+			for _, m := range []uint32{readAllSettings, readAllStats, statScanTables} {
 				p.MemberOf = append(p.MemberOf, access.Membership{Role: m, Grantor: access.BootstrapOID})
 			}
 		}
@@ -70,13 +71,13 @@ func NewRoles(list []*access.Role) *Roles {
 	return r
 }
 
-// With returns the roles with the ACLs of Kafka's tools: what those say of a topic holds for its relation.
+// With sets Kafka's ACLs, and returns r. It must be called before r is shared. An ACL on a topic applies to the topic's relation too.
 func (r *Roles) With(acls *access.Snapshot) *Roles {
 	r.acls = acls
 	return r
 }
 
-// ACLs are those of With.
+// ACLs returns the ACLs that With has set, or nil.
 func (r *Roles) ACLs() *access.Snapshot { return r.acls }
 
 // Reserved reports whether a name is unavailable for new roles.
@@ -138,7 +139,8 @@ func (r *Roles) make(role *access.Role, databaseOwner uint32) *Who {
 	return w
 }
 
-// closure are a role and all that it is a member of, by way of those that pass on.
+// closure returns the OIDs of a role and of all roles that it is a member of, directly or not. It follows only the memberships of the roles
+// for which passes is true.
 func (r *Roles) closure(role *access.Role, databaseOwner uint32, passes func(*access.Role) bool) map[uint32]bool {
 	out := map[uint32]bool{role.OID: true}
 	for todo := []*access.Role{role}; len(todo) > 0; todo = todo[1:] {

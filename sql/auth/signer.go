@@ -40,8 +40,8 @@ func Subject(claims string) string {
 	return string(all["sub"])
 }
 
-// Signer signs the tokens with which one user of an identity provider resumes one subscription. Such a user must not read the past, and a
-// resume does read it, so the token has to prove that its holder had the rows of its Position.
+// Signer signs the tokens with which a user who has logged in with a JWT resumes one subscription. Such a user must not read earlier states
+// of the data, but a resume reads the state at the token's Position. The signature proves that the user had received that state.
 //
 // A nil Signer is that of any other user: it adds no signature and demands none. A Signer is for one goroutine at a time.
 type Signer struct{ mac hash.Hash }

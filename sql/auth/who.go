@@ -5,14 +5,15 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// Who is a role with what it may do.
+// Who is one role in one database, with its memberships resolved. Its methods answer what the role may do.
 type Who struct {
 	Role *access.Role
-	// Roles are all there are beside it.
+	// Roles is the set of all roles from which this Who was resolved.
 	Roles *Roles
 	// Super is set for superusers: nothing is refused.
 	Super bool
-	// inherits are the roles whose rights it has, memberOf those that it may become; itself is in both.
+	// inherits has the OIDs of the roles whose privileges this role has, and memberOf those of the roles that it may become by SET ROLE.
+	// Both include the role itself.
 	inherits, memberOf map[uint32]bool
 }
 
@@ -74,7 +75,7 @@ func (w *Who) Held(a *catalog.Access, c catalog.Class, want catalog.Right) catal
 	return have & want
 }
 
-// operations are what Kafka calls the rights on a topic's relation.
+// operations maps Kafka's operations on a topic's records to the SQL privileges on its relation.
 var operations = map[access.Operation]catalog.Right{access.Read: catalog.Select, access.Write: catalog.Insert | catalog.Update | catalog.Delete}
 
 // HeldOn is Held for a relation, where ACLs on its topic also grant and deny privileges. of is the Access of the relation, or of the relation that it
@@ -101,6 +102,7 @@ func (w *Who) HeldOn(r *catalog.Relation, of *catalog.Access, want catalog.Right
 
 func rightsOf(g *catalog.Grant) catalog.Right { return g.Rights }
 
+// granted returns the union of what an ACL grants to PUBLIC and to the roles that w inherits. of selects the privileges of one grant.
 func (w *Who) granted(acl catalog.ACL, of func(*catalog.Grant) catalog.Right) (have catalog.Right) {
 	for i := range acl {
 		if acl[i].To == catalog.Everybody || w.inherits[acl[i].To] {
@@ -115,7 +117,7 @@ func (w *Who) May(a *catalog.Access, c catalog.Class, want catalog.Right) bool {
 	return w.Super || w.Held(a, c, want) == want
 }
 
-// MayColumn reports whether the role has a right on a column, by a grant on it alone.
+// MayColumn reports whether a grant on the column itself gives the role a privilege. Grants on the whole table do not count.
 func (w *Who) MayColumn(c *catalog.Column, want catalog.Right) bool {
 	return w.Super || w.granted(c.ACL, rightsOf)&want == want
 }
