@@ -9,14 +9,16 @@ type builder struct {
 type builderKind int
 
 const (
+	// A live builder computes all its rows for each scan.
 	live builderKind = iota
-	// byRelation: rows come from c.over, relation by relation; those of system relations are kept.
+	// A byRelation builder describes the relations in scan.over. It runs once for the system relations, with scan.keeping set, and those
+	// rows are cached. It runs again in each scan for the relations of users.
 	byRelation
-	// constant: the rows are always the same, and are kept.
+	// A constant builder runs once, and its rows are cached.
 	constant
 )
 
-// builders are those of the relations that have rows.
+// builders has the system relations that have rows. A function pgX builds pg_x, and isX builds information_schema.x.
 var builders = map[string]builder{
 	"pg_catalog.pg_aggregate":            {withUsers(pgAggregate, userAggregates), byRelation},
 	"pg_catalog.pg_am":                   {pgAm, constant},

@@ -110,7 +110,9 @@ func pgAttribute(c *scan) {
 			c.addAttribute(r, int16(i+1), col)
 		}
 		for n, i := range r.SystemColumns() {
-			if len(r.Columns[i].ACL) > 0 { // pg_dump needs the grant, and other tools must not take the column for a declared column
+			// A hidden system column is listed only for its grants, which pg_dump needs. Its attnum is negative, below those of PostgreSQL's
+			// system columns, so that no tool takes it for a declared column.
+			if len(r.Columns[i].ACL) > 0 {
 				c.addAttribute(r, int16(-1-len(catalog.SystemColumnNames)-n), &r.Columns[i])
 			}
 		}

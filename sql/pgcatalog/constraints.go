@@ -8,6 +8,8 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// The functions isX of this file build the views information_schema.x that describe constraints.
+
 func upper(s string) string { return strings.ToUpper(s) }
 
 // constraint is a constraint as information_schema has it: NOT NULL is a CHECK there.
@@ -104,7 +106,7 @@ func isKeyColumnUsage(c *scan) {
 	})
 }
 
-// uniquePosition is where a foreign key's column stands in the key that it refers to.
+// uniquePosition returns the position, from 1, of a foreign key's column i in the unique key that it refers to.
 func uniquePosition(k constraint, i int) int {
 	for _, x := range indexesOf(k.table) {
 		if x.id == referredIndex(k.table, k.referred) {
@@ -172,6 +174,7 @@ func isCheckConstraints(c *scan) {
 			c.add(f)
 		}
 	})
+	// The checks of domains can change, so they are not among the cached rows.
 	if c.keeping {
 		return
 	}

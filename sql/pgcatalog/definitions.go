@@ -34,6 +34,7 @@ var definitionFunctions = map[string]function{
 		if n := int(args[1].Int()); n <= len(x.more.Order) {
 			option = x.more.Order[n-1]
 		}
+		// In indoption, bit 0 means DESC and bit 1 NULLS FIRST.
 		directions, nulls := [2]string{"asc", "desc"}, [2]string{"nulls_last", "nulls_first"}
 		return property(args[2], directions[option&1], nulls[option>>1&1], "orderable", "returnable", "search_array", "search_nulls")(
 			"asc", "desc", "nulls_first", "nulls_last", "distance_orderable"), nil
@@ -52,7 +53,7 @@ var definitionFunctions = map[string]function{
 	},
 }
 
-// property answers whether a property is among those that hold; NULL: it is not known.
+// property(name, holds...)(not...) is true if name is among holds, false if it is among not, and otherwise NULL.
 func property(name row.Value, holds ...string) func(not ...string) row.Value {
 	return func(not ...string) row.Value {
 		low := strings.ToLower(name.Str())
@@ -150,6 +151,7 @@ func (d *describer) indexStatement(x index, table string, pretty bool) string {
 		if i < len(x.more.Classes) && x.more.Classes[i] != "" {
 			keys[i] += " " + x.more.Classes[i]
 		}
+		// In Order, bit 0 means DESC and bit 1 NULLS FIRST. The default order of NULLs is not printed.
 		if i < len(x.more.Order) {
 			keys[i] += [...]string{"", " DESC NULLS LAST", " NULLS FIRST", " DESC"}[x.more.Order[i]&3]
 		}
@@ -185,7 +187,7 @@ func constraintDefinition(d *describer, args []row.Value) (row.Value, error) {
 	return some(d.constraintOf(r, oid, pretty(args, 1)) + notValid(r, oid)), nil
 }
 
-// notValid ends the definition of a constraint that older rows were not held against.
+// notValid returns " NOT VALID" for a constraint against which the existing rows have not been checked, and otherwise "".
 func notValid(r *catalog.Relation, oid delta.RelationID) string {
 	if slices.ContainsFunc(r.Checks, func(c catalog.Check) bool { return c.ID == oid && c.NotValid }) ||
 		slices.ContainsFunc(r.ForeignKeys, func(k catalog.ForeignKey) bool { return k.ID == oid && k.NotValid }) {

@@ -9,8 +9,8 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// Describe answers a catalog function by its name. ok is false when there is no such object, or when the function is none
-// of the catalog's (sequences, advisory locks, sleeping are the session's).
+// Describe evaluates a function that reads the catalog, such as pg_get_viewdef. ok is false if the object that it asks about does not
+// exist, or if this package has no function of that name.
 func Describe(s Session, function string, args []row.Value) (v row.Value, ok bool, err error) {
 	f, known := functions[function]
 	if !known {

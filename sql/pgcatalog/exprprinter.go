@@ -247,7 +247,10 @@ var trimSides = map[string]string{"btrim": "BOTH", "ltrim": "LEADING", "rtrim": 
 
 func (p *exprPrinter) call(c *expr.Call) string {
 	name, word, args := c.Func.Name, p.word(c), c.Args
-	field, _ := append(slices.Clip(args), nil)[0].(*expr.Const)
+	var field *expr.Const // the first argument if it is a constant, as in EXTRACT
+	if len(args) > 0 {
+		field, _ = args[0].(*expr.Const)
+	}
 	switch {
 	case c.Func.Routine != nil:
 		return c.Func.Routine.StoredName + "(" + p.list(args) + ")"
@@ -270,7 +273,8 @@ func (p *exprPrinter) call(c *expr.Call) string {
 	case word == "POSITION":
 		return "POSITION((" + p.print(args[1]) + ") IN (" + p.print(args[0]) + "))"
 	}
-	if !strings.Contains(strings.ToLower(string(p.source)), name) && !strings.HasSuffix(name, "_escape") { // the binder's own, as for a collation
+	// A function that the source does not name was inserted by the binder, as for a collation, and cannot be printed.
+	if !strings.Contains(strings.ToLower(string(p.source)), name) && !strings.HasSuffix(name, "_escape") {
 		p.failed = true
 	}
 	return quote(name) + "(" + p.list(args) + ")"

@@ -22,7 +22,7 @@ func (p printed) form(pretty bool) string {
 	return p.plain
 }
 
-// tree is the value of a column of type pg_node_tree, which only pg_get_expr reads.
+// tree encodes both forms as a value of type pg_node_tree: {length of plain}, plain and pretty. pg_get_expr decodes it with printedOf.
 func (p printed) tree() row.Value {
 	return text(fmt.Sprintf("{%d}%s%s", len(p.plain), p.plain, p.pretty))
 }
@@ -94,7 +94,8 @@ func (d *describer) domainDefault(u *catalog.UserType) row.Value {
 	return text(d.domainExpression(u.Domain.Default, u, u.Domain.Base).plain)
 }
 
-// print returns the forms that bind to the same expression as the stored text, so that a dump restores it. Any other is that text itself.
+// print prints the stored text in PostgreSQL's two forms. It binds each form again, and falls back to the stored text unless the result is
+// the same expression. So a dump always restores the same meaning.
 func (k printedKey) print(in *catalog.Snapshot) printed {
 	out := printed{"(" + k.sql + ")", k.sql}
 	zone, err := expr.Zone(k.zone)

@@ -11,8 +11,8 @@ import (
 var extensions = []struct{ name, version string }{{"plpgsql", "1.0"}, {"uuid-ossp", "1.1"}, {"pgcrypto", "1.3"}, {"unaccent", "1.1"},
 	{"pg_stat_statements", "1.10"}}
 
-// pgExtension has those that were created, and the one that the log's foreign server belongs to. pg_dump leaves out what an extension
-// brings, and by their low OIDs these extensions themselves.
+// pgExtension lists the extensions that were created, and the server's own, to which the log's foreign server belongs. pg_dump leaves out
+// the members of an extension. It leaves out these extensions too, because their low OIDs mark them as built in.
 func pgExtension(c *scan) {
 	c.add(fields{"oid": num(extensionOID), "extname": text(catalog.OwnExtension), "extowner": num(ownerOID), "extnamespace": num(catalogOID),
 		"extversion": text("1")})

@@ -107,7 +107,7 @@ func parseItem(roles *auth.Roles, s string) (g catalog.Grant, err error) {
 	return g, err
 }
 
-// grantFunctions answer questions about rights.
+// grantFunctions are the functions about privileges, such as has_table_privilege.
 var grantFunctions = map[string]function{
 	"acldefault": func(d *describer, args []row.Value) (row.Value, error) {
 		kind := args[0].Str()
@@ -175,7 +175,8 @@ var grantFunctions = map[string]function{
 	},
 }
 
-// asked is whom a question about rights is about: the role that is named before the object, or the session's own.
+// asked returns the role that a function such as has_table_privilege asks about, and the remaining arguments. own is the number of
+// arguments of the form without a role, which asks about the session's role. The role is nil for an OID that no role has.
 func (d *describer) asked(args []row.Value, own int) (*auth.Who, []row.Value, error) {
 	if len(args) == own {
 		return d.session.Who(), args, nil
@@ -245,7 +246,7 @@ func objectPrivilege(own int, c catalog.Class, find func(*describer, row.Value) 
 	}
 }
 
-// named finds an object by its name; it is set below since the functions are among those that ask.
+// named calls the input function in, such as regtypein. init sets it, because a direct use of functions would be an initialization cycle.
 var named func(d *describer, in string, name row.Value) (row.Value, error)
 
 func init() {
@@ -254,7 +255,7 @@ func init() {
 	}
 }
 
-// builtinPrivilege is about functions and types, which the function named in finds by their names.
+// builtinPrivilege returns has_function_privilege or has_type_privilege. in is the input function that resolves the name of the object.
 func builtinPrivilege(c catalog.Class, in string) function {
 	return objectPrivilege(2, c, func(d *describer, v row.Value) (*catalog.Access, error) {
 		if v.Kind() == row.KindText && c == catalog.ClassFunction {
@@ -477,7 +478,7 @@ func pgInitPrivs(c *scan) {
 	}
 	for _, n := range c.snapshot.Namespaces() {
 		if n.Name == "pg_catalog" || n.Name == "information_schema" {
-			c.add(fields{"objoid": num(n.ID), "classoid": num(2615), "privtype": char('i'), "initprivs": aclText(c.roles(), n.ACL)})
+			c.add(fields{"objoid": num(n.ID), "classoid": num(namespaceOID), "privtype": char('i'), "initprivs": aclText(c.roles(), n.ACL)})
 		}
 	}
 }

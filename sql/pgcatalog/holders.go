@@ -18,7 +18,7 @@ const historyHoldsColumns = `9070 pg_catalog.miracledb_history_holds v
  since timestamp with time zone
 `
 
-// HistoryHold is a views.HistoryHold as the system view shows it.
+// HistoryHold is a row of miracledb_history_holds: a holder that keeps the server from removing the history after a Position.
 type HistoryHold struct {
 	Holder, Name, Keeps, Position string
 	// Relation is nil for all relations. Since is the commit time of the oldest append that is held, or zero.

@@ -10,7 +10,7 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// here is the database's name: the catalog of every object in information_schema.
+// here returns the name of the current database, which information_schema calls the catalog of an object.
 func (c *scan) here() row.Value { return text(c.session.Database()) }
 
 // tableType is information_schema's word for a relation.
@@ -130,6 +130,7 @@ func (c *scan) typeFields(t row.Type) fields {
 		f["udt_name"] = text(info.Name)
 	}
 	c.userTypeFields(t, f)
+	const noScale = -1
 	precision := func(bits, radix, scale int) {
 		f["numeric_precision"], f["numeric_precision_radix"] = num(bits), num(radix)
 		if scale >= 0 {
@@ -150,9 +151,9 @@ func (c *scan) typeFields(t row.Type) fields {
 	case row.Int8:
 		precision(64, 2, 0)
 	case row.Float4:
-		precision(24, 2, -1)
+		precision(24, 2, noScale)
 	case row.Float8:
-		precision(53, 2, -1)
+		precision(53, 2, noScale)
 	case row.Numeric:
 		f["numeric_precision_radix"] = num(10)
 		if p, s, ok := t.PrecisionScale(); ok {
@@ -167,10 +168,10 @@ func (c *scan) typeFields(t row.Type) fields {
 		}
 	case row.Interval:
 		f["datetime_precision"] = num(6)
-		if p := t.TypMod() & 0xFFFF; t.Mod != 0 && p != 0xFFFF {
+		if p := t.TypMod() & 0xFFFF; t.Mod != 0 && p != 0xFFFF { // The low 16 bits are the precision, or all set if there is none.
 			f["datetime_precision"] = num(p)
 		}
-		if name := t.String(); len(name) > len("interval ") && name[8] == ' ' {
+		if name := t.String(); len(name) > len("interval ") && name[8] == ' ' { // as in "interval day to second"
 			f["interval_type"] = text(upper(name[9:]))
 		}
 	}

@@ -119,6 +119,8 @@ func (c *scan) keyDependencies(view *catalog.Relation, depend func(class int, oi
 	}
 }
 
+// pgDepend builds pg_depend. The kinds of dependencies are PostgreSQL's deptype: n is normal, a automatic, i internal, and e a member of an
+// extension.
 func pgDepend(c *scan) {
 	type object struct {
 		class int
@@ -221,7 +223,7 @@ func pgStatTables(c *scan) {
 			continue
 		}
 		f := fields{"relid": num(r.ID), "schemaname": text(schemaOf(r)), "relname": text(r.Name)}
-		for _, col := range c.rel.Columns[3:] {
+		for _, col := range c.rel.Columns[3:] { // The counters follow the three columns above, and are all 0.
 			if col.Type.OID == row.Int8 {
 				f[col.Name] = num(0)
 			}
@@ -285,7 +287,7 @@ func pgStatProgressCopy(c *scan) {
 	}
 }
 
-// pgStatProgressCreateIndex has the index that is being filled. No process of PostgreSQL's kind does it: pid is 0.
+// pgStatProgressCreateIndex has the index that is being filled. No session does that work, so pid is 0.
 func pgStatProgressCreateIndex(c *scan) {
 	p, ok := c.session.(Progress)
 	if !ok {
@@ -297,14 +299,14 @@ func pgStatProgressCreateIndex(c *scan) {
 	}
 }
 
-// partComment is a comment on what is no relation or column.
+// partComment is a comment on an object other than a relation or a column.
 type partComment struct {
 	class int
 	oid   delta.RelationID
 	text  string
 }
 
-// partComments are the comments on schemas, indexes and constraints.
+// partComments returns the comments on routines, types, triggers, schemas, indexes and constraints.
 func partComments(s *catalog.Snapshot) (out []partComment) {
 	out = routineComments(s)
 	for _, n := range s.Namespaces() {

@@ -57,6 +57,7 @@ func miracledbViews(c *scan) {
 			continue
 		}
 		name := [2]string{rel.Schema, rel.Name}
+		// A view that is being replaced is listed twice. The second entry, its replacement, adds its progress to the row of the first.
 		f, serving := byName[name]
 		if !serving {
 			rows, _ := c.session.Stats(rel.ID)

@@ -170,7 +170,7 @@ var nameFunctions = map[string]function{
 	},
 }
 
-// visibleFunctions say whether an object is found by its bare name. All objects but relations are in pg_catalog.
+// visibleFunctions say whether an object is found by its bare name. The map also has some other properties of relations.
 var visibleFunctions = map[string]function{
 	"pg_table_is_visible": func(d *describer, args []row.Value) (row.Value, error) {
 		if r := d.relation(args[0]); r != nil {

@@ -92,7 +92,7 @@ func objectsOf(s *catalog.Snapshot) *objects {
 	return o
 }
 
-// internal reports whether a relation is the topic of our own workings, such as __time: it can be read, and is not listed.
+// internal reports whether a relation is over one of the server's own topics, such as __time. It can be read, but is not listed.
 func internal(r *catalog.Relation) bool {
 	return (r.Kind == catalog.Raw || r.Schema == "pg_catalog") && log.IsInternalTopic(r.TopicName)
 }
@@ -176,11 +176,11 @@ type index struct {
 	constraint bool
 
 	deferrable, deferred bool
-	// more is what only CREATE INDEX says.
+	// more is the catalog's definition of the index. For a primary key it has only Include.
 	more catalog.Index
 }
 
-// keyText is a key as the index's definition has it.
+// keyText returns key n of an index as its definition has it. A negative entry in columns stands for an expression.
 func (d *describer) keyText(x index, n int, pretty bool) string {
 	at := x.columns[n]
 	if at >= 0 {
@@ -268,8 +268,8 @@ func columnNames(r *catalog.Relation, columns []int) []string {
 	return out
 }
 
-// Objects that the catalog gives no id have OIDs made of others': the same in each snapshot, positive as int32, and far
-// from ids that were given out, since clients join OIDs of different catalogs.
+// The constraint of an index and the rule of a view have no ids. Their OIDs are that of the index or view plus one of these offsets. Such an
+// OID is stable, positive as an int32, and distinct from real ids, which matters because clients join the OIDs of different catalogs.
 const (
 	constraintOIDs = 0x60000000
 	ruleOIDs       = 0x70000000
@@ -280,7 +280,7 @@ func (c *scan) hasTriggers(r *catalog.Relation) bool {
 	return len(r.ForeignKeys)+len(r.Triggers) > 0 || objectsOf(c.snapshot).referred[r.ID]
 }
 
-// defaultOID is the OID of a column's default in pg_attrdef.
+// defaultOID is the OID of a column's default in pg_attrdef. A table has at most 1600 columns in PostgreSQL.
 func defaultOID(r *catalog.Relation, attnum int16) uint32 { return uint32(r.ID)*1600 + uint32(attnum) }
 
 // ruleOID is the OID of a view's rule in pg_rewrite.
@@ -315,7 +315,7 @@ func optionList(options map[string]string) row.Value {
 	return texts(out)
 }
 
-// comment is a relation's comment, or what we say of a relation that nobody made.
+// comment returns a relation's comment. Raw topics and rejected records without one get a description.
 func comment(s *catalog.Snapshot, r *catalog.Relation) string {
 	switch {
 	case r.Comment != "":

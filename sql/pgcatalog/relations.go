@@ -34,7 +34,9 @@ var (
 )
 
 func init() {
-	for line := range strings.Lines(liveViewsColumns + viewFaultsColumns + storageColumns + historyHoldsColumns + statisticsColumns + columnsText + publicationColumns + subscriptionColumns) {
+	definitions := liveViewsColumns + viewFaultsColumns + storageColumns + historyHoldsColumns + statisticsColumns + columnsText +
+		publicationColumns + subscriptionColumns
+	for line := range strings.Lines(definitions) {
 		line = strings.TrimSuffix(line, "\n")
 		if column, ok := strings.CutPrefix(line, " "); ok {
 			relations[len(relations)-1].addColumn(column)

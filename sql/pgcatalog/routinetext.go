@@ -16,7 +16,7 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// orElse asks second, unless it is nil, where first knows no such object.
+// orElse returns a function that calls first, and then second if the result is NULL. second may be nil.
 func orElse(first, second function) function {
 	return func(d *describer, args []row.Value) (row.Value, error) {
 		if v, err := first(d, args); err != nil || !v.IsNull() || second == nil {
@@ -72,6 +72,7 @@ func (d *describer) inputTypes(r *catalog.Routine) (types []row.OID) {
 	return types
 }
 
+// routineVisible reports whether an unqualified call finds the routine, and not a built-in function or a routine earlier in the search path.
 func (d *describer) routineVisible(r *catalog.Routine) bool {
 	if bind.Yields(r, d.session.Who(), d.snapshot) {
 		return false
@@ -108,7 +109,7 @@ func (d *describer) signature(r *catalog.Routine) string {
 	return d.routineName(r) + "(" + strings.Join(types, ",") + ")"
 }
 
-// routineIn finds a routine by its name, with or without the types of its arguments.
+// routineIn finds a routine by its name, with or without the types of its arguments. It borrows the grammar of DROP ROUTINE to parse them.
 func routineIn(d *describer, args []row.Value) (row.Value, error) {
 	list, err := parse.Parse("DROP ROUTINE " + args[0].Str())
 	if err != nil || len(list) != 1 {
@@ -214,9 +215,13 @@ func (d *describer) routineDefinition(r *catalog.Routine) row.Value {
 	if r.Kind == catalog.Aggregate {
 		return row.Null
 	}
-	traits := strings.ToUpper(onlyIf(r.Volatility != "volatile", " "+r.Volatility)+onlyIf(cmp.Or(r.Parallel, "unsafe") != "unsafe", " parallel "+r.Parallel)) +
-		onlyIf(r.Strict, " STRICT") + onlyIf(r.SecurityDefiner, " SECURITY DEFINER") + onlyIf(r.Leakproof, " LEAKPROOF") +
-		onlyIf(cmp.Or(r.Cost, 100) != 100, fmt.Sprintf(" COST %g", r.Cost)) + onlyIf(cmp.Or(r.Rows, 1000) != 1000, fmt.Sprintf(" ROWS %g", r.Rows))
+	traits := onlyIf(r.Volatility != "volatile", " "+strings.ToUpper(r.Volatility)) +
+		onlyIf(cmp.Or(r.Parallel, "unsafe") != "unsafe", " PARALLEL "+strings.ToUpper(r.Parallel)) +
+		onlyIf(r.Strict, " STRICT") +
+		onlyIf(r.SecurityDefiner, " SECURITY DEFINER") +
+		onlyIf(r.Leakproof, " LEAKPROOF") +
+		onlyIf(cmp.Or(r.Cost, 100) != 100, fmt.Sprintf(" COST %g", r.Cost)) +
+		onlyIf(cmp.Or(r.Rows, 1000) != 1000, fmt.Sprintf(" ROWS %g", r.Rows))
 	s := fmt.Sprintf("CREATE OR REPLACE %s %s(%s)\n", strings.ToUpper(string(r.Kind)), qualifiedRoutine(r), d.params(r, true)) +
 		onlyIf(r.Kind == catalog.Function, " RETURNS "+d.routineResult(r)+"\n") + " LANGUAGE " + r.Language + "\n" + onlyIf(traits != "", traits+"\n")
 	for _, setting := range spelledSettings(r) {

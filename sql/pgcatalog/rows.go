@@ -27,7 +27,7 @@ func Rows(s Session, rel *catalog.Relation) ([]row.Row, error) {
 	return c.out, nil
 }
 
-// keep takes the rows that do not change, and computes them at the first time.
+// keep starts the result with the rows that never change. The first scan in a database computes and caches them.
 func (c *scan) keep() {
 	database := c.session.Database()
 	rows, ok := c.rel.kept.Load(database)
@@ -46,7 +46,7 @@ type scan struct {
 	rel      *relation
 	// over are the relations that a byRelation builder goes over.
 	over []*catalog.Relation
-	// keeping is set while the rows are computed that do not change.
+	// keeping is set while keep computes the rows that never change.
 	keeping bool
 	out     []row.Row
 }
@@ -139,5 +139,5 @@ func instant(t time.Time) row.Value {
 	return row.NewTimestamp(t.UnixMicro())
 }
 
-// id makes the int that a value of type oid holds a relation id.
+// id converts a value of type oid to a relation id.
 func id(v row.Value) delta.RelationID { return delta.RelationID(v.Int()) }

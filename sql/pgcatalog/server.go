@@ -30,7 +30,7 @@ func pgCollation(c *scan) {
 	for _, x := range []struct {
 		oid            int
 		name, provider string
-	}{{100, "default", "d"}, {950, "C", "c"}, {951, "POSIX", "c"}} {
+	}{{defaultCollationOID, "default", "d"}, {cCollationOID, "C", "c"}, {posixCollationOID, "POSIX", "c"}} {
 		f := fields{"oid": num(x.oid), "collname": text(x.name), "collnamespace": num(catalogOID), "collowner": num(ownerOID),
 			"collprovider": text(x.provider), "collisdeterministic": boolean(true), "collencoding": num(-1)}
 		if x.provider == "c" {
@@ -51,17 +51,23 @@ func pgCollation(c *scan) {
 	}
 }
 
+// These numbers are PostgreSQL's.
+const (
+	defaultCollationOID, cCollationOID, posixCollationOID = 100, 950, 951
+	utf8Encoding                                          = 6
+)
+
 // firstCollation numbers the collations that features add.
 const firstCollation = 14000
 
-// collationOf is the OID of a column's collation; the default one of its type.
+// collationOf returns the OID of a column's collation. If the column names none, that is of, the default collation of its type.
 func collationOf(col *catalog.Column, of row.OID) int {
 	switch col.Collation {
 	case "":
 	case "C", "ucs_basic":
-		return 950
+		return cCollationOID
 	case "POSIX":
-		return 951
+		return posixCollationOID
 	default:
 		if i, found := slices.BinarySearch(expr.Collations(), col.Collation); found {
 			return firstCollation + i
@@ -75,7 +81,8 @@ func collationOf(col *catalog.Column, of row.OID) int {
 
 func pgLanguage(c *scan) {
 	for i, name := range []string{"internal", "c", "sql"} {
-		c.add(fields{"oid": num(12 + i), "lanname": text(name), "lanowner": num(ownerOID), "lanpltrusted": boolean(name == "sql")})
+		c.add(fields{"oid": num(languageOIDs["internal"] + i), "lanname": text(name), "lanowner": num(ownerOID),
+			"lanpltrusted": boolean(name == "sql")})
 	}
 	c.add(fields{"oid": num(bind.PLpgSQL), "lanname": text("plpgsql"), "lanowner": num(ownerOID), "lanispl": boolean(true), "lanpltrusted": boolean(true)})
 }
@@ -87,7 +94,8 @@ func pgTablespace(c *scan) {
 
 func pgDatabase(c *scan) {
 	for _, d := range c.snapshot.Databases() {
-		c.add(fields{"oid": num(d.ID), "datname": text(d.Name), "datdba": num(d.OwnerID()), "datacl": aclText(c.roles(), d.ACL), "encoding": num(6),
+		c.add(fields{"oid": num(d.ID), "datname": text(d.Name), "datdba": num(d.OwnerID()), "datacl": aclText(c.roles(), d.ACL),
+			"encoding":       num(utf8Encoding),
 			"datlocprovider": char('c'), "datallowconn": boolean(true), "datconnlimit": num(-1), "dattablespace": num(tablespaceOID),
 			"datcollate": text(c.session.Settings().Value("lc_collate")), "datctype": text(cmp.Or(d.Ctype, settings.Lookup("lc_ctype").Default))})
 	}

@@ -30,7 +30,7 @@ type Session interface {
 	LastValue(sequence *catalog.Relation) row.Value
 }
 
-// Progress is what a Session that knows it tells of a new index: how many rows of the table it has so far. ok is false when none is made.
+// Progress is a Session that knows how far a new index has been filled: done of the table's rows. ok is false if none is being built.
 type Progress interface {
 	Filling() (relation, index delta.RelationID, rows, done int64, ok bool)
 }

@@ -73,7 +73,8 @@ func (c *scan) addText(columns, values []string) {
 // given emits a relation's static rows.
 func given(c *scan) { c.out = slices.Clip(static()[c.rel.Name]) }
 
-// lookup is an index over static rows.
+// lookup returns a map, built at its first use, from a key of the static rows of a relation to the OID in their column value. key returns
+// false for a row that is left out.
 func lookup[K comparable](relation string, key func(r row.Row, column func(string) row.Value) (K, bool), value string) func() map[K]row.OID {
 	return sync.OnceValue(func() map[K]row.OID {
 		rel, out := relationNamed("pg_catalog."+relation), map[K]row.OID{}

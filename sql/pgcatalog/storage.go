@@ -21,7 +21,7 @@ const storageColumns = `9060 pg_catalog.miracledb_storage v
 type Stored struct {
 	Relation   *catalog.Relation
 	Kind, Name string
-	// Held is the part of Log that would be removed but for HeldBy.
+	// Store and Log are the bytes in the stores and in the log. Held is the part of Log that is kept only because HeldBy needs it.
 	Store, Log, Held int64
 	HeldBy           string
 }
@@ -32,7 +32,7 @@ type Storage interface {
 	Storage() (_ []Stored, monitors bool)
 }
 
-// miracledbStorage shows a role that monitors everything. Others see the relations that they may read, and not what holds them.
+// miracledbStorage shows all rows to a role that monitors the server. Other roles see only the relations that they may read, without held_by.
 func miracledbStorage(c *scan) {
 	s, ok := c.session.(Storage)
 	if !ok {

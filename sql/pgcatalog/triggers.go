@@ -56,6 +56,7 @@ func (d *describer) triggerCondition(r *catalog.Relation, t *catalog.TriggerDef,
 	if t.When == "" {
 		return ""
 	}
+	// The stored condition has internal names for the columns of OLD and NEW. spellings pairs each with its name in SQL; -1 is the whole row.
 	var spellings []string
 	for _, side := range []string{"old", "new"} {
 		spellings = append(spellings, quote(catalog.TriggerColumn(side, -1)), side+".*")

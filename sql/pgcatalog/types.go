@@ -63,7 +63,8 @@ func (c *scan) addProc(f *expr.Func) {
 	if kind == 0 {
 		kind = 'f'
 	}
-	p := fields{"oid": num(f.OID), "proname": text(f.Name), "pronamespace": num(catalogOID), "proowner": num(ownerOID), "prolang": num(12),
+	p := fields{"oid": num(f.OID), "proname": text(f.Name), "pronamespace": num(catalogOID), "proowner": num(ownerOID),
+		"prolang": num(languageOIDs["internal"]),
 		"procost": row.NewFloat(1), "provariadic": num(f.Variadic), "prokind": char(kind), "proisstrict": boolean(f.Strict),
 		"proretset": boolean(f.Kind == expr.SetFunc), "provolatile": char("isv"[f.Volat]), "proparallel": char('s'),
 		"pronargs": num(len(args)), "prorettype": num(f.Ret), "proargtypes": numbers(args), "prosrc": text(f.Name)}

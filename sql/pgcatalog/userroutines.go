@@ -13,7 +13,7 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// withUsers is a byRelation builder of constant rows and rows for what users have created.
+// withUsers combines two builders: constant for the built-in objects, whose rows are cached, and users for the objects that users create.
 func withUsers(constant, users func(*scan)) func(*scan) {
 	return func(c *scan) {
 		if c.keeping {
@@ -79,7 +79,7 @@ func (c *scan) paramFields(r *catalog.Routine, f fields) {
 	}
 	f["pronargs"], f["proargtypes"] = num(len(inputs)), numbers(inputs)
 	f["pronargdefaults"], f["proargdefaults"] = num(len(defaults)), some(strings.Join(defaults, ", "))
-	if strings.Trim(strings.Join(modes, ""), "i") != "" {
+	if strings.Trim(strings.Join(modes, ""), "i") != "" { // Some parameter has another mode than IN.
 		f["proallargtypes"], f["proargmodes"] = numbers(all), texts(modes)
 	}
 	if strings.Join(labels, "") != "" {
@@ -259,7 +259,7 @@ func (c *scan) routineDependencies(depend func(class int, oid delta.RelationID, 
 	}
 }
 
-// reached lists the routines that a stored text calls, and those without which they would not be sealed.
+// reached lists the routines that a stored text calls, directly or through other routines.
 func (c *scan) reached(stored string) []delta.RelationID {
 	ids := catalog.CalledIn(stored)
 	for _, called := range ids {

@@ -56,13 +56,13 @@ func pgEnum(c *scan) {
 	}
 }
 
-// labelOID numbers a label within its catalog.
+// labelOID derives the OID of an enum's label i in pg_enum, because labels have no ids.
 func labelOID(u *catalog.UserType, i int) uint32 { return uint32(u.ID)*31 + uint32(i) | 1<<30 }
 
 // typeName is a type's name as it can be typed: qualified when its bare name finds nothing or another.
 func (d *describer) typeName(oid row.OID) (string, bool) {
 	u, brackets := d.snapshot.UserTypeOf(oid), ""
-	if oid&1 == 1 && (u == nil || u.Domain == nil) {
+	if oid&1 == 1 && (u == nil || u.Domain == nil) { // Except for domains, an odd OID is the array of the type before it.
 		brackets = "[]"
 	}
 	if r := d.snapshot.RelationOfType(oid); r != nil {
@@ -98,7 +98,7 @@ func (d *describer) typeIn(parts []string) row.Value {
 			return num(u.ID)
 		}
 		if e, ok := d.snapshot.Type(s, trimArray(parts[len(parts)-1])); ok && e.Domain == nil {
-			return num(e.OID() + 1)
+			return num(e.OID() + 1) // its array type
 		}
 		if r, ok := d.snapshot.Lookup(s, parts[len(parts)-1]); ok && r.HasRowType() {
 			return num(row.CompositeOID(uint32(r.ID)))
@@ -107,7 +107,7 @@ func (d *describer) typeIn(parts []string) row.Value {
 	return row.Null
 }
 
-// trimArray gives the element's name of an array type's, _name.
+// trimArray returns the element's name for the name of an array type, such as _mood. For any other it returns a name that no type has.
 func trimArray(name string) string {
 	if len(name) > 1 && name[0] == '_' {
 		return name[1:]
@@ -184,7 +184,7 @@ func (c *scan) userTypeFields(t row.Type, f fields) {
 	}
 }
 
-// readable is an expression that the catalog keeps, with the names of the relations and types that it has ids of.
+// readable replaces the ids by which a stored expression refers to relations, types and routines with their present names.
 func (d *describer) readable(s string) string {
 	s = bind.QualifyBuiltins(s, d.snapshot, d.path())
 	return catalog.Readable(d.snapshot.WithRoutineNames(s, d.routineName), func(id delta.RelationID) (string, bool) {
