@@ -50,6 +50,7 @@ func (p *parser) cursor() (slot int) {
 	return p.variable()
 }
 
+// open reads what follows OPEN: the query of an unbound cursor, or the arguments of a bound one, which was declared with its query.
 func (p *parser) open() *Open {
 	o := &Open{Cursor: p.cursor()}
 	v := p.Vars[o.Cursor]
@@ -59,7 +60,8 @@ func (p *parser) open() *Open {
 		o.Query = *p.query(o.Declare, ";")
 		return o
 	}
-	if o.SQL, o.Args = v.Cursor, make([]*SQL, len(v.CursorArgs)); len(o.Args) == 0 {
+	o.SQL, o.Args = v.Cursor, make([]*SQL, len(v.CursorArgs))
+	if len(o.Args) == 0 {
 		return o
 	}
 	p.expect("(")
@@ -86,7 +88,7 @@ func (p *parser) open() *Open {
 func (p *parser) fetch(move bool) *Fetch {
 	f, several := &Fetch{How: plan.Fetch{Count: 1, Move: move}}, false
 	switch after := p.token(1).word; {
-	case after == "into", after == ";", after == ".", p.take("next"):
+	case after == "into", after == ";", after == ".", p.take("next"): // In the first three cases the next word names the cursor.
 	case p.take("prior"):
 		f.How.Direction = plan.Backward
 	case p.take("first"):

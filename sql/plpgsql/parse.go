@@ -22,6 +22,7 @@ const (
 	maxVars    = 10_000
 )
 
+// parser builds a Program by recursive descent. A method that is named after a construct reads that construct.
 type parser struct {
 	reader
 	*Program
@@ -45,7 +46,7 @@ func Parse(r *catalog.Routine) (_ *Program, err error) {
 		return p.Program, p.sqlBody()
 	}
 	if limit.Bytes(len(r.Body)) > limit.SQLText {
-		return nil, parse.Check(r.Body)
+		return nil, parse.Check(r.Body) // which returns the error for a text that is too long
 	}
 	p.reader = newReader(r.Body)
 	defer func() {
@@ -65,10 +66,11 @@ func Parse(r *catalog.Routine) (_ *Program, err error) {
 	p.Body = Statement{Line: p.line(), What: "statement block"}
 	p.Body.Action = p.block(label)
 	p.take(";")
-	p.expect("")
+	p.expect("") // the end of the body
 	return p.Program, nil
 }
 
+// sqlBody builds the Program of a function in SQL: a block that runs each statement, and returns the result of the last.
 func (p *parser) sqlBody() error {
 	list, err := parse.Parse(p.routine.Body)
 	block := &Block{}
@@ -84,6 +86,7 @@ func (p *parser) sqlBody() error {
 	return parse.WithoutPosition(err)
 }
 
+// declareImplicit declares the variables that the body does not: the parameters, FOUND, those of a trigger, and $0 for a polymorphic result.
 func (p *parser) declareImplicit() {
 	procedural, n := p.routine.Language != "sql", 0
 	for slot, param := range p.routine.Params {
@@ -109,6 +112,7 @@ func (p *parser) declareImplicit() {
 	}
 }
 
+// bind brings a name for the variable Vars[slot] into the current scope.
 func (p *parser) bind(name string, slot int) {
 	p.names = &Names{p.enclosing[len(p.enclosing)-1].label, name, slot, p.names}
 }
@@ -276,6 +280,7 @@ func (p *parser) declaration(name string) *Var {
 	return v
 }
 
+// dataType reads the type of a variable: x%TYPE, x%ROWTYPE, or a type name up to one of ends, which SQL's parser reads as part of a cast.
 func (p *parser) dataType(v *Var, ends ...string) {
 	from := p.at
 	path := p.dottedName()
@@ -296,7 +301,7 @@ func (p *parser) dataType(v *Var, ends ...string) {
 	}
 }
 
-// lookup finds a variable or one of its fields. Types are not known yet, so a label goes before a record of its name.
+// lookup finds a variable or one of its fields. Types are not known yet, so for a.b the variable b of a block a wins over a field of a.
 func (p *parser) lookup(path []string) (t Target, ok bool) {
 	slot, fields, ok := p.names.Lookup(path, func(_ int, fields []string) bool { return len(fields) == 0 })
 	if !ok {

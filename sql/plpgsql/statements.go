@@ -35,6 +35,7 @@ func (p *parser) assigns() bool {
 	return slices.Contains([]string{":=", "=", "[", "."}, p.token(1).word)
 }
 
+// statement reads one statement. what is its name in the context of an error, and action is one of the actions of program.go.
 func (p *parser) statement(label string) (what string, action any) {
 	switch {
 	case p.sees("declare", "begin"):
@@ -79,18 +80,20 @@ func (p *parser) statement(label string) (what string, action any) {
 		return what, &Close{p.cursor()}
 	case "COMMIT", "ROLLBACK":
 		p.SessionOnly = what
-		return what, &EndTransaction{what == "COMMIT", !p.take("and", "no", "chain") && p.take("and", "chain")}
+		chain := !p.take("and", "no", "chain") && p.take("and", "chain")
+		return what, &EndTransaction{Commit: what == "COMMIT", Chain: chain}
 	case "CALL", "DO":
 	default:
 		what = "SQL statement"
 	}
-	p.at--
+	p.at-- // The first word belongs to the SQL statement.
 	return what, p.sqlStatement()
 }
 
 // sqlStatement reads a statement of SQL, and takes its INTO clause out.
 func (p *parser) sqlStatement() *Execute {
 	x, from, before := &Execute{}, p.at, ""
+	// atomic is the depth of BEGIN ATOMIC bodies and of the CASEs in them, where a semicolon does not end the statement.
 	for atomic := 0; atomic > 0 || !p.sees(";"); {
 		switch previous, w := p.token(-1).word, p.next(); {
 		case previous == "begin" && w == "atomic", atomic > 0 && w == "case":
@@ -169,6 +172,7 @@ func (p *parser) caseStatement() *If {
 	defer p.enter("", false)()
 	s := &If{MustMatch: true}
 	if !p.sees("when") {
+		// The subject is evaluated once, into a hidden variable that each WHEN compares.
 		s.Subject = &Assign{Value: p.expression("when")}
 		s.Subject.Target.Slot = p.declare(&Var{Name: "CASE subject"})
 	}
@@ -271,7 +275,7 @@ func (p *parser) exit(word string) *Exit {
 func (p *parser) returnStatement() (what string, r *Return) {
 	what, r = "RETURN", &Return{Next: p.sees("next")}
 	if p.sees("next", "query") {
-		if _, isVar := p.lookup([]string{p.token(0).word}); isVar && !p.routine.Set {
+		if _, isVar := p.lookup([]string{p.token(0).word}); isVar && !p.routine.Set { // It returns a variable named next or query.
 			r.Next = false
 		} else {
 			what += " " + strings.ToUpper(p.next())
@@ -308,6 +312,7 @@ func (p *parser) raise() *Raise {
 	}
 	switch {
 	case p.seesString():
+		// The message is split at each %. A NUL, which no text has, stands for %% meanwhile.
 		r.Format = strings.Split(strings.ReplaceAll(p.literal(), "%%", "\x00"), "%")
 		for i, part := range r.Format {
 			r.Format[i] = strings.ReplaceAll(part, "\x00", "%")

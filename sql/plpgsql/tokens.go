@@ -11,6 +11,9 @@ import (
 	"github.com/miracledb/miracledb/sql/parse"
 )
 
+// maxNameBytes is the length at which PostgreSQL truncates identifiers.
+const maxNameBytes = 63
+
 // token is a token of the body. word is its text in lower case, and "" at the end.
 type token struct {
 	word             string
@@ -30,7 +33,7 @@ func newReader(text string) reader {
 	r, line, counted := reader{text: text}, int32(1), 0
 	for start, end := range parse.Tokens(text) {
 		line, counted = line+int32(strings.Count(text[counted:start], "\n")), start
-		if w := text[start:end]; w == "=-" || w == "=+" { // as in x=-1
+		if w := text[start:end]; w == "=-" || w == "=+" { // In x=-1 these are two tokens, an assignment and a sign.
 			r.tokens = append(r.tokens, token{"=", int32(start), int32(start + 1), line})
 			start++
 		}
@@ -134,7 +137,7 @@ func (r *reader) name() string {
 		name = r.source(r.at-1, r.at)
 		name = strings.ReplaceAll(name[1:len(name)-1], `""`, `"`)
 	}
-	return strings.ToValidUTF8(name[:min(len(name), 63)], "")
+	return strings.ToValidUTF8(name[:min(len(name), maxNameBytes)], "")
 }
 
 func (r *reader) dottedName() []string {
@@ -165,7 +168,7 @@ func (r *reader) until(words ...string) string {
 			depth--
 		case w == "", w == ";", w == ")", w == "]":
 			r.unexpected()
-		case r.token(-1).word == ".", r.token(-1).word == "as":
+		case r.token(-1).word == ".", r.token(-1).word == "as": // Here case and end are names.
 		case w == "case":
 			cases++
 		case w == "end" && cases > 0:
