@@ -15,8 +15,8 @@ import (
 // A circuit is compiled once, and its state rests on more than the query's text: on which columns are NOT NULL, and on which values a type
 // admits. This file has a materialized view computed again when a definition takes such an assumption away.
 
-// followNullability follows a definition that was just added to the catalog before. If it lets a column be NULL, the views whose plans
-// have relied on the constraint are computed again. next may be nil.
+// followNullability runs after the definition next, which may be nil, was added. before is the catalog without it. If next drops a NOT NULL
+// constraint, the views whose plans have relied on the constraint are computed again.
 func (d *definer) followNullability(before *catalog.Snapshot, next *catalog.Relation) error {
 	if next == nil {
 		return nil

@@ -36,7 +36,7 @@ type pending struct {
 	staged    StagedIndexes
 	// wasTruncated says of each rewritten table whether TRUNCATE had emptied it. The transaction forgets that as it begins to commit.
 	wasTruncated map[delta.RelationID]bool
-	// requeried has the committed ids of the materialized views that have got a new query, unless their rows are settled.
+	// requeried has the committed ids of the materialized views that have got a new query, for CheckHistories.
 	requeried []delta.RelationID
 	// drained has the members of publications that had sent all that was committed when a statement dropped them.
 	drained map[delta.RelationID]bool

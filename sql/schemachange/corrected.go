@@ -14,7 +14,8 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// This file builds again, at the first start after an upgrade, what holds the results of functions that have been corrected.
+// A release may correct the results of built-in functions. At the first start after such an upgrade, this file rebuilds the indexes and
+// materialized views that have stored the old results. A relation's Mapping is the version of the rules under which it was defined.
 
 // raised returns the definition of an earlier release's relation under today's rules. Its indexes over corrected functions get new ids, so the heap fills them again.
 func (d *definer) raised(ctx context.Context, rel *catalog.Relation) (*catalog.Relation, error) {
@@ -29,6 +30,7 @@ func (d *definer) raised(ctx context.Context, rel *catalog.Relation) (*catalog.R
 		}
 		return rel.Mapping < next.Mapping && expr.CorrectedLately(e)
 	}
+	// A place in an index is a column number, or -1, -2 and so on for the first, second and later expressions of the relation.
 	corrected := func(place int) (found bool) {
 		if place < 0 {
 			expr.Walk(plan.ProgramOf(next).Exprs[-1-place], func(e expr.Expr) bool {

@@ -93,8 +93,8 @@ func (s *Changer) createRelation(ctx context.Context, c *plan.CreateRelation) (r
 	return rel, true, d.joinPublications(rel)
 }
 
-// chooseSemantics returns the version of the rules for a new definition of a materialized view. A replacement keeps
-// version 4 if the query is the same, because it would otherwise count as another one.
+// chooseSemantics returns the version of the rules for a new definition of a materialized view. A replacement with the same query
+// keeps StreamSemantics, because under newer rules it would count as another query.
 func (s *Changer) chooseSemantics(view *catalog.Relation) catalog.Semantics {
 	old, replaces := s.snapshot().Lookup(view.Schema, view.Name)
 	if replaces && old.Semantics == catalog.StreamSemantics && old.Query == view.Query {
@@ -144,7 +144,7 @@ func (d *definer) number(rel *catalog.Relation) {
 // relation takes it over with all its records.
 func (d *definer) addWithTopic(rel *catalog.Relation) error {
 	s := d.s
-	name, t, ok, err := d.topicFor(rel)
+	name, t, takesOver, err := d.topicFor(rel)
 	if err != nil {
 		return err
 	}
@@ -157,7 +157,7 @@ func (d *definer) addWithTopic(rel *catalog.Relation) error {
 		partitions = int32(n)
 	}
 	topic := &log.TopicRecord{Name: name, Partitions: partitions, Vacant: slices.Contains(d.vacant, name)}
-	if ok {
+	if takesOver {
 		if err := s.equalOnMembers(rel, t); err != nil {
 			return err
 		}
@@ -184,7 +184,7 @@ func (d *definer) addWithTopic(rel *catalog.Relation) error {
 		return err
 	}
 	var before *log.Topic
-	if ok {
+	if takesOver {
 		before = &t
 	}
 	if err := d.shardTopic(rel, topic, before); err != nil {
@@ -208,7 +208,7 @@ func (d *definer) addWithTopic(rel *catalog.Relation) error {
 		&catalog.Record{ID: rejected.ID, Relation: rejected})
 }
 
-// followable fails when a view would read what it cannot follow.
+// followable fails if a materialized view would read a raw topic, a system catalog or a sequence, whose changes no circuit receives.
 func followable(snap *catalog.Snapshot, view *catalog.Relation) error {
 	for _, id := range view.DependsOn {
 		rel, ok := snap.ByID(id)
@@ -290,6 +290,7 @@ func (s *Changer) createIndex(ctx context.Context, st *plan.CreateIndex) error {
 	x := st.Index
 	x.ID = d.id()
 	next.Indexes = append(next.Indexes, x)
+	// A negative place stands for an expression instead of a column.
 	computed := x.Where < 0 || slices.ContainsFunc(x.Columns, func(place int) bool { return place < 0 })
 	if computed {
 		next.Exprs, next.Program = st.Exprs, nil

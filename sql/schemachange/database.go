@@ -42,10 +42,10 @@ type Options struct {
 	MaxTransaction limit.Bytes
 }
 
-// Circuits is what definitions need from the keeper of materialized views.
+// Circuits is what definitions need from the runner of materialized views.
 type Circuits interface {
-	// Try calls a function that may wait for the views, before the view old, which need not exist, is replaced. It cancels or skips the call, without an
-	// error, when the views cannot move before the replacement commits.
+	// Try calls wait, which may wait for views to advance, for a statement that replaces the view old. If the views cannot advance until
+	// that replacement commits, Try cancels or skips the call and returns no error. old need not exist.
 	Try(ctx context.Context, old delta.RelationID, wait func(context.Context) error) error
 	// FindStop returns the catalog.Record.StoppedAfter for a replacement of the view old, which need not exist.
 	FindStop(old delta.RelationID) (log.Position, error)

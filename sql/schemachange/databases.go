@@ -51,7 +51,7 @@ func (s *Changer) databases(ctx context.Context, st *plan.Database) error {
 	}
 	if !exists {
 		if st.MissingOK {
-			s.notice("00000", "database %q does not exist, skipping", st.Name)
+			s.notice(codes.SuccessfulCompletion, "database %q does not exist, skipping", st.Name)
 			return nil
 		}
 		return errs.SQL(codes.InvalidCatalogName, "database %q does not exist", st.Name)
@@ -91,7 +91,7 @@ func (s *Changer) extensions(ctx context.Context, st *plan.Extensions) error {
 	return d.add(&catalog.Record{ID: next.ID, Database: &next})
 }
 
-// templated refuses a template with something in it: a database begins empty.
+// templated refuses a TEMPLATE database that has relations, because CREATE DATABASE copies nothing.
 func (s *Changer) templated(name string) error {
 	t, ok := s.snapshot().Database(name)
 	if !ok {
@@ -120,7 +120,7 @@ func (s *Changer) dropDatabase(ctx context.Context, d *definer, old *catalog.Dat
 	if err := d.take(definitionLocks{databaseLock(old.ID): true}); err != nil {
 		return err
 	}
-	s.quiet = true // about what is dropped with it
+	s.quiet = true // The objects in the database are dropped without notices.
 	defer func() { s.quiet = false }()
 	if err := d.dropPublications(s.snapshot().In(old.ID).Publications()...); err != nil {
 		return err
@@ -144,7 +144,7 @@ func (s *Changer) dropDatabase(ctx context.Context, d *definer, old *catalog.Dat
 		}
 	}
 	for _, n := range s.snapshot().In(old.ID).Namespaces() {
-		if n.ID >= catalog.FirstID {
+		if n.ID >= catalog.FirstID { // The built-in schemas have lower ids.
 			if err := d.add(&catalog.Record{ID: n.ID, Namespace: n, Dropped: true}); err != nil {
 				return err
 			}

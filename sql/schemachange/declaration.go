@@ -73,7 +73,7 @@ func (s *Changer) deletes(ctx context.Context, t log.Topic) bool {
 	return err == nil && there.Own
 }
 
-// keepTopic gives the topic of a dropped relation a raw one, which only the owner may read.
+// keepTopic gives the topic of a dropped relation a raw relation, which only the owner may read.
 func (d *definer) keepTopic(rel *catalog.Relation) error {
 	s := d.s
 	topic := s.topicOf(rel)
@@ -109,7 +109,8 @@ func (s *Changer) stableOffsets(rel *catalog.Relation) []int64 {
 	return offsets
 }
 
-// beginAtRekey has a table that is declared over a topic begin at rekeyed, the topic's Relation.Rekeyed.
+// beginAtRekey makes a table that is declared over a topic skip the records from before the last change of the primary key, which identify
+// their rows differently. rekeyed has the offset of that change in each partition, or is nil.
 func (s *Changer) beginAtRekey(rel *catalog.Relation, rekeyed []int64) {
 	rel.Rekeyed = rekeyed
 	if rel.Kind != catalog.Table {
@@ -155,7 +156,8 @@ func (s *Changer) foreignRecords(ctx context.Context, rel *catalog.Relation, t l
 	return total
 }
 
-// produced reports whether a client wrote a partition's records of one append. Of a transaction only the append that ends it tells.
+// produced reports whether a Kafka client, and not SQL, wrote a partition's records in the append at a Position. For a Kafka transaction
+// only the append that commits it counts.
 func produced(ctx context.Context, l log.Log, p log.Partition, at log.Position) bool {
 	entries, err := l.ReadFrom(ctx, log.Position{Epoch: at.Epoch, Sequence: at.Sequence - 1}, 1)
 	if err != nil || entries[0].Position != at || entries[0].Txn != 0 {

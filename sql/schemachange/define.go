@@ -28,11 +28,11 @@ type definer struct {
 	unlocked bool
 	// temporary is set for objects that the session alone has.
 	temporary bool
-	// continued are the materialized views that the statement may compute again, because they keep their history.
+	// continued are the materialized views whose new circuits go on from their stored rows, so that a new query loses no history.
 	continued map[delta.RelationID]bool
 	// replaced is the materialized view that the statement gives another query.
 	replaced delta.RelationID
-	// vacant are the names under which a Kafka cluster had no topic of another program: see log.TopicRecord.
+	// vacant are the topic names that the statement has found free in a Kafka cluster: no other program has a topic of that name.
 	vacant []string
 	// doomed are the relations that the statement drops.
 	doomed []delta.RelationID
@@ -200,7 +200,7 @@ func (d *definer) place(r *catalog.Record) {
 	d.begin(r)
 }
 
-// begin gives a new object its owner and the grants that it begins with.
+// begin gives a new object its owner and its initial grants.
 func (d *definer) begin(r *catalog.Record) {
 	if d.s.snapshot().Version(r.ID) > 0 || r.Dropped {
 		return
@@ -228,11 +228,11 @@ func (d *definer) begin(r *catalog.Record) {
 func newTopicID() log.TopicID {
 	var id log.TopicID
 	_, _ = rand.Read(id[:])
-	id[6], id[8] = id[6]&0x0f|0x40, id[8]&0x3f|0x80
+	id[6], id[8] = id[6]&0x0f|0x40, id[8]&0x3f|0x80 // the version and variant bits of a random UUID
 	return id
 }
 
-// topicOf is the record part of a relation's topic, nil when it has none.
+// topicOf returns a relation's topic for a catalog record, with the transaction's changes. It returns nil if the relation has no topic.
 func (s *Changer) topicOf(rel *catalog.Relation) *log.TopicRecord {
 	if rel.Topic.IsZero() {
 		return nil

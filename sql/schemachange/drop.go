@@ -66,7 +66,7 @@ func (s *Changer) drop(ctx context.Context, st *plan.Drop) error {
 	return nil
 }
 
-// lockDropped starts the records of a DROP.
+// lockDropped takes the table locks of a DROP, and returns its definer.
 func (s *Changer) lockDropped(ctx context.Context, st *plan.Drop) (*definer, error) {
 	d, err := s.define(ctx, st)
 	if err != nil {
@@ -96,7 +96,7 @@ func (s *Changer) lockDropped(ctx context.Context, st *plan.Drop) (*definer, err
 // maxReported bounds the objects that a notice lists (MAX_REPORTED_DEPS).
 const maxReported = 100
 
-// dropAlong drops what depended on something else, and says so.
+// dropAlong drops the relations, foreign keys and policies that CASCADE reaches, and lists them in a notice.
 func (d *definer) dropAlong(ctx context.Context, list []plan.Dependent) error {
 	var lines []string
 	for _, one := range list[:min(len(list), maxReported)] {

@@ -49,7 +49,7 @@ func (s *Changer) RecordErasure(ctx context.Context, rel *catalog.Relation, e *c
 			e.Unreached = append(e.Unreached, c)
 		}
 	}
-	kept := map[delta.RelationID]string{}
+	kept := map[delta.RelationID]string{} // for each derived relation, why it is not computed again, or ""
 	derived := slices.DeleteFunc(snap.Relations(), func(r *catalog.Relation) bool { return !slices.ContainsFunc(snap.WithSources(r), isErased) })
 	for _, r := range derived {
 		kept[r.ID] = d.keptAs(r)
@@ -176,8 +176,8 @@ func (d *definer) holdEvents(view *catalog.Relation) error {
 	return nil
 }
 
-// quiesce waits until the publications of an append-only view have sent all its rows. A publication that cannot catch up refuses the erasure,
-// or loses the view to a repeated erasure.
+// quiesce waits until the publications of an append-only view have sent all its rows. If one cannot catch up, the erasure is refused.
+// A repeated erasure must not be refused, so the view is then removed from that publication.
 func (d *definer) quiesce(view *catalog.Relation, repeated bool) error {
 	if err := d.holdEvents(view); err != nil {
 		return err

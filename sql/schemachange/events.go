@@ -36,6 +36,8 @@ func (d *definer) completeStream(rel *catalog.Relation) error {
 	return d.defineEvents(rel)
 }
 
+// defineEvents completes a keyed stream, which numbers the events of each key by a revision. It adds the hidden column of that revision,
+// assigns the ids of the stream's indexes, and resolves the columns that the options name.
 func (d *definer) defineEvents(rel *catalog.Relation) error {
 	rel.Columns = append(rel.Columns, catalog.Column{Name: catalog.SystemRevision, Type: row.T(row.Int8), Hidden: true})
 	e := &catalog.Events{Revision: rel.SystemColumn(catalog.SystemRevision), Position: rel.SystemColumn(catalog.SystemPosition),

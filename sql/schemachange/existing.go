@@ -38,7 +38,8 @@ func (d *definer) followExisting(rel *catalog.Relation, topic *log.TopicRecord) 
 	if rel.Options["partitions"] == "" {
 		topic.Partitions = t.Partitions
 	}
-	if cut, compact := t.Cleanup(); cut && rel.Kind != catalog.Table || !cut && compact { // the commit refuses a table over retention
+	// A table over a topic with retention gets no notice, because the commit refuses it.
+	if cut, compact := t.Cleanup(); cut && rel.Kind != catalog.Table || !cut && compact {
 		s.notice(codes.SuccessfulCompletion, "the Kafka cluster removes records of topic %q: a new data directory may need a backup", t.Name)
 	}
 	if rel.Kind != catalog.Table {

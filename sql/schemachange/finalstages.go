@@ -32,7 +32,8 @@ func defineStreams(ctx context.Context, view *catalog.Relation, stages *dist.Sta
 		stored.EventTimes, parts = p.EventTimes, append(parts, stored)
 		defined = append(defined, catalog.ViewPart{Columns: stored.Columns, Key: p.Key, EventTimes: p.EventTimes, Spread: part.Spread})
 	}
-	second, err := compileOverStreams(ctx, view, stages, parts, 0)
+	const noTableYet = 0 // The program is only inspected, and the table of partial results may not exist yet.
+	second, err := compileOverStreams(ctx, view, stages, parts, noTableYet)
 	if err != nil || !second.IsStream() || stages.Gathers {
 		return false
 	}

@@ -25,7 +25,7 @@ func (d *definer) follow(old, next *catalog.Relation) error {
 	if c.After, err = c.Before.With(&catalog.Record{ID: old.ID, Version: c.Before.Version(old.ID) + 1, Relation: c.New}); err != nil {
 		return err
 	}
-	var whole []*catalog.Relation
+	var whole []*catalog.Relation // the views that use whole rows of the relation, whose fields change
 	for _, view := range innermostFirst(c.Before.Dependents(old.ID)) {
 		reads, err := d.followView(&c, view)
 		if err != nil {
@@ -58,7 +58,7 @@ func (d *definer) replaceView(ctx context.Context, old, next *catalog.Relation) 
 	addsColumns := len(next.Shown()) > len(old.Shown())
 	mayExtend := addsColumns && d.s.who().Owns(&old.Access) && checkReplaced(old, next) == nil
 	if mayExtend && !reads(d.s.snapshot(), next, old.ID, map[delta.RelationID]bool{}) { // A view must not read itself.
-		shown := clone(old) // without the states of a tier, which the new columns come before
+		shown := clone(old) // The hidden columns are left out, because the new columns are inserted before them.
 		shown.Columns = old.Shown()
 		if err := d.follow(shown, next); err != nil {
 			return err

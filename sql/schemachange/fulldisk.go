@@ -33,7 +33,8 @@ func (d *definer) changesTopic(next *log.TopicRecord) bool {
 	return next.Dropped || exists && !maps.Equal(old.Config, next.Config)
 }
 
-// fillsStore reports whether a definition computes a view, an index or a relation over a topic from what is stored. old is nil for a new relation.
+// fillsStore reports whether a definition takes disk space at once: it computes a view, builds an index, or reads the existing records of a
+// topic. old is nil for a new relation.
 func fillsStore(old, next *catalog.Relation) bool {
 	if old == nil {
 		return next.Kind == catalog.MaterializedView || next.Kind != catalog.Raw && next.Starts != nil
@@ -90,6 +91,7 @@ func (s *Changer) ReplaceByEmpty(ctx context.Context, tables []*catalog.Relation
 	return nil
 }
 
+// emptySuccessor replaces a table, its topic and its t__rejected by empty ones with new ids.
 func (d *definer) emptySuccessor(ctx context.Context, old *catalog.Relation) error {
 	if err := d.keepsSubscriptions(old); err != nil {
 		return err

@@ -185,7 +185,7 @@ func (g *granting) change(acl catalog.ACL, o *object, rights catalog.Right, all,
 		}
 		switch {
 		case given != 0:
-			g.s.warn(state, "not all privileges were %s for %q", map[bool]string{true: "revoked", false: "granted"}[g.st.Revoke], o.name)
+			g.s.warn(state, "not all privileges were %s for %q", what, o.name)
 		case g.st.Revoke:
 			g.s.warn(state, "no privileges could be revoked for %q", o.name)
 		default:
@@ -207,6 +207,7 @@ func anyColumn(who *auth.Who, r *catalog.Relation) bool {
 	})
 }
 
+// apply grants or revokes privileges for each role of the statement, with by as the grantor.
 func (g *granting) apply(acl catalog.ACL, owner, by uint32, rights catalog.Right) (_ catalog.ACL, err error) {
 	if rights == 0 {
 		return acl, nil

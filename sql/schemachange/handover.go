@@ -14,7 +14,7 @@ import (
 // begins there. The statement that drops a member waits for it to send its changes (drain). Other sessions and producers write until the
 // commit, so that wait does not cover all changes, and the commit deals with the rest (endMembers).
 
-// drain gives members of one publication that end time to send what is committed, and reports whether they have.
+// drain waits until members of one publication, which are about to be dropped, have sent what is committed. It reports whether they have.
 func (d *definer) drain(ctx context.Context, p *catalog.Publication, members ...*catalog.Member) bool {
 	sending := slices.DeleteFunc(slices.Clone(members), func(m *catalog.Member) bool { return m.Topic+m.Table == "" || m.Since.IsZero() })
 	if len(sending) == 0 || !d.s.awaitSent(ctx, p, sending[0]) {

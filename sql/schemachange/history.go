@@ -15,7 +15,8 @@ import (
 // the definitions that would do so, and decides when a new query can continue from the stored rows instead. A tier is a view that
 // aggregates by time bucket. A coarser tier may merge the aggregate states of a finer tier.
 
-// programs compiles the materialized views of a catalog that the transaction has not dropped. It gives nil for other relations.
+// programs returns a function that compiles a materialized view as snap defines it, each view once. The function returns nil for other
+// relations, and for a view that the transaction has dropped.
 func (d *definer) programs(snap *catalog.Snapshot) func(*catalog.Relation) *ivm.Program {
 	known := map[*catalog.Relation]*ivm.Program{}
 	return func(v *catalog.Relation) *ivm.Program {
@@ -135,7 +136,8 @@ func (d *definer) continues(old, rel *catalog.Relation, successor bool) error {
 	return nil
 }
 
-// continueReaders checks the views that are computed again together with one that is replaced.
+// continueReaders checks that the readers of a replaced view can keep their stored rows too, and adds them to d.continued. With all, which
+// says that the view gets a new id, that concerns every reader. Otherwise it concerns only the tiers that keep what expires from the view.
 func (d *definer) continueReaders(view *catalog.Relation, all bool, programOf func(*catalog.Relation) *ivm.Program) error {
 	for _, v := range d.s.snapshot().Dependents(view.ID) {
 		p := programOf(v)

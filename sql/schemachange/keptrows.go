@@ -22,6 +22,7 @@ import (
 
 // This file decides what becomes of rows that must not be computed again: closed windows, events that a publication has sent, and
 // the results of input that has expired. CREATE OR REPLACE keeps them where it can, and any other change of their query is refused.
+// A view with such rows is called settled. A final view has emit = 'on_window_close', and a member is one relation of a publication.
 
 // versionPatience is how long a statement waits for the views to catch up, to learn what they have stored.
 const versionPatience = 5 * time.Second
@@ -191,6 +192,7 @@ func (d *definer) placeRows(old, rel *catalog.Relation) (sameID bool, err error)
 		rel.AppendOnly, rel.Interleaved, rel.EventTimes = false, false, nil
 	}
 	rel.Generation = max(rel.Generation, old.Generation) // An earlier generation may be that of the running circuit.
+	// same is rel under the old version of the rules where that matters, to tell whether anything but that version has changed.
 	same := *rel
 	if reliedOn {
 		same.Semantics = old.Semantics
@@ -214,6 +216,7 @@ func (d *definer) placeRows(old, rel *catalog.Relation) (sameID bool, err error)
 	if old.AppendOnly && rel.SameRows(old) { // its input has got a watermark, which only a new circuit passes on
 		rel.Generation++
 	}
+	// From here on the definition differs. The view keeps its id only if the new rows can be stored where the old ones are.
 	switch {
 	case !fitsStoredRows(old, rel):
 		sameID = false
@@ -300,7 +303,8 @@ func (d *definer) noteContinued(old, rel *catalog.Relation) {
 	d.continued = map[delta.RelationID]bool{old.ID: true}
 }
 
-// warnOfKeptRows says what the new query rel does not apply to, and what it cannot know of the state of a final view.
+// warnOfKeptRows warns that the kept rows have the values of the old query, and lists what else the replacement rel loses. again completes
+// the words "cannot be computed".
 func (d *definer) warnOfKeptRows(old, rel *catalog.Relation, is *ivm.Program, again string) {
 	text := ""
 	if len(rel.Shown()) > len(old.Shown()) {

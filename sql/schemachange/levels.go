@@ -14,7 +14,7 @@ import (
 )
 
 // checkLevel refuses a record that a member of the cluster with an earlier release could not read, or would compute differently.
-// Every stored definition passes it.
+// Every stored definition passes it. A level numbers the formats that a release knows, and a cluster has the lowest level of its members.
 func (d *definer) checkLevel(r *catalog.Record) error {
 	level := log.LevelOf(d.s.db.o.Log)
 	if level >= log.Level || r.Dropped || catalog.IsTemporary(r.ID) {
@@ -80,7 +80,7 @@ func correctionsOf(snap *catalog.Snapshot, rel *catalog.Relation) (need bind.Nee
 		case slices.ContainsFunc(known, func(k bind.Text) bool { return k.Part == t.Part && *k.SQL == *t.SQL }):
 			continue
 		case t.Part == bind.QueryPart && exists && rel.Respelled != 0 && rel.Respelled == cmp.Or(old.Respelled, old.Version):
-			continue
+			continue // The query was only rewritten for a rename, and means the same.
 		case t.Part == bind.QueryPart:
 			for _, source := range snap.WithSources(rel) {
 				need.Raise(bind.CorrectionsOfSQL(source.Query))

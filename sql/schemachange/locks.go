@@ -50,13 +50,13 @@ func schemaLock(database delta.RelationID, schema string) string {
 	return fmt.Sprintf("schema %d %q", cmp.Or(database, catalog.DatabaseID), schema)
 }
 
-// Planned says which catalog the running statement was planned against; nil: no statement runs. It returns the one before.
+// Planned notes the catalog against which the running statement was planned, or nil when no statement runs. It returns the previous value.
 func (s *Changer) Planned(against *catalog.Snapshot) (before *catalog.Snapshot) {
 	before, s.planned = s.planned, against
 	return before
 }
 
-// lockDefinition takes the definition lock of that name.
+// lockDefinition takes the definition lock of that name. It fails with ErrStale if a holder has committed since the statement was planned.
 func (s *Changer) lockDefinition(ctx context.Context, name string, exclusive bool) error {
 	changed, err := s.session.Begin().LockDefinition(ctx, name, exclusive, s.session.LockTimeout())
 	if err == nil && s.planned != nil && s.planned.Position().Less(changed) {
@@ -171,7 +171,8 @@ func affectsWriters(before *catalog.Relation, r *catalog.Record) bool {
 	return !writesAlike(before, r.Relation) || !keepsPartitions(before, r)
 }
 
-// keepsShape reports whether nothing that depends on a relation can notice its new definition.
+// keepsShape reports whether nothing that depends on a relation can notice its new definition. New indexes, which are appended to the list,
+// do not count, so they are cut off before the comparison.
 func keepsShape(before, after *catalog.Relation) bool {
 	rest := clone(after)
 	rest.Indexes = rest.Indexes[:min(len(before.Indexes), len(rest.Indexes))]
@@ -258,8 +259,10 @@ func newDependencies(snap *catalog.Snapshot, before, after *catalog.Relation) (i
 			ids = append(ids, fk.Table)
 		}
 	}
-	for i := 0; i < len(after.Policies) && !reflect.DeepEqual(before.Policies, after.Policies); i++ {
-		ids = append(ids, after.Policies[i].DependsOn...)
+	if !reflect.DeepEqual(before.Policies, after.Policies) {
+		for _, p := range after.Policies {
+			ids = append(ids, p.DependsOn...)
+		}
 	}
 	for i := 0; i < len(ids); i++ {
 		if view, ok := snap.ByID(ids[i]); ok && view.Kind == catalog.View {
@@ -304,6 +307,7 @@ func alterLocks(snap *catalog.Snapshot, st *plan.Alter) []txn.TableLock {
 	if st.New == nil || writesAlike(st.Old, st.New) && !st.Rewrites() {
 		return locks
 	}
+	// rest is the new definition without the changes that need only SHARE ROW EXCLUSIVE: new foreign keys, options, timing and triggers.
 	rest := clone(st.New)
 	rest.ForeignKeys, rest.Options, rest.Timing, rest.Triggers = nil, st.Old.Options, st.Old.Timing, st.Old.Triggers
 	for _, fk := range st.New.ForeignKeys {
@@ -356,6 +360,7 @@ func (s *Changer) AwaitDefiners(ctx context.Context, names []string) error {
 			if !ok {
 				continue
 			}
+			// The lock is taken only to wait for its holder, and is released at once.
 			mark := tx.MarkLocks()
 			_, err := tx.LockDefinition(ctx, objectLock(rel.ID), false, s.session.LockTimeout())
 			tx.ReleaseLocks(mark)

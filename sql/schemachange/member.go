@@ -72,7 +72,8 @@ func copies(p *catalog.Publication, r *catalog.Relation) bool {
 	return p.Is("copy_data")
 }
 
-// sendCommitted gives members time to send what is committed by the definitions that the open transaction replaces. What they have not sent
+// sendCommitted waits a limited time until members have sent all committed changes, while the old definitions still apply. Whatever is left
+// is sent under the definitions of the open transaction.
 // by then is sent by the new definitions.
 func (d *definer) sendCommitted(ctx context.Context, members []*catalog.Member) {
 	if i := slices.IndexFunc(members, func(m *catalog.Member) bool { return m.Topic != "" && !m.Since.IsZero() }); i >= 0 {
@@ -343,15 +344,16 @@ func (d *definer) joinPublications(r *catalog.Relation) error {
 		if !p.AllTables || !inAllTables(r) {
 			continue
 		}
-		if err := d.addMembers(p, r, true, true); err != nil {
+		const copyData, several = true, true
+		if err := d.addMembers(p, r, copyData, several); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// leavePublications takes a relation that ends out of its publications; its successor, unless nil, takes its place and is sent whole. The caller has
-// locked the relation. Its unsent changes end with it, so the publications get time to send them.
+// leavePublications removes a relation that is dropped or replaced from its publications, after they have had time to send its changes. A
+// successor, unless it is nil, takes its place and is sent whole. The caller has locked the relation.
 func (d *definer) leavePublications(ctx context.Context, old, successor *catalog.Relation) error {
 	return d.passPublications(ctx, old, successor, false)
 }
@@ -376,6 +378,7 @@ func (d *definer) passPublications(ctx context.Context, old, successor *catalog.
 			}
 			continue
 		}
+		// continues is the committed table whose rows are all in the topic, or 0. The commit then sends only the difference.
 		var continues delta.RelationID
 		if drained := d.drain(ctx, p, m); rewritten && drained {
 			continues = old.ID

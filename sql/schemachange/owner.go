@@ -21,7 +21,7 @@ import (
 type object struct {
 	class catalog.Class
 	id    delta.RelationID
-	// text is what messages call it: table t.
+	// text is the object as messages name it, such as "table t".
 	text, name string
 	access     catalog.Access
 	relation   *catalog.Relation
@@ -72,8 +72,8 @@ func (s *Changer) find(o plan.Object) (object, error) {
 	switch o.Class {
 	case catalog.ClassFunction, catalog.ClassLanguage, catalog.ClassType:
 		a, _ := snap.Builtin(o.Class, uint32(o.ID))
-		return object{o.Class, o.ID, map[catalog.Class]string{catalog.ClassFunction: "function ", catalog.ClassLanguage: "language ",
-			catalog.ClassType: "type "}[o.Class] + o.Name, o.Name, a, nil, ""}, nil
+		words := map[catalog.Class]string{catalog.ClassFunction: "function ", catalog.ClassLanguage: "language ", catalog.ClassType: "type "}
+		return object{class: o.Class, id: o.ID, text: words[o.Class] + o.Name, name: o.Name, access: a}, nil
 	}
 	if r, ok := snap.ByID(o.ID); ok && r.Kind == catalog.System {
 		return object{}, errs.SQL(codes.FeatureNotSupported, "privileges on system catalog %q cannot be changed", r.Name)
@@ -81,7 +81,7 @@ func (s *Changer) find(o plan.Object) (object, error) {
 	return object{}, errs.SQL(codes.UndefinedObject, "%q does not exist any more", o.Name)
 }
 
-// store writes an object with other rights, and for a relation with other columns and policies.
+// store adds a record with the owner and grants of o. For a relation it also stores the columns and policies of o.relation.
 func (d *definer) store(o object) error {
 	snap := d.s.snapshot()
 	switch o.class {
@@ -280,7 +280,7 @@ func owner(role uint32) uint32 {
 	return role
 }
 
-// rolesOwned finds the roles of REASSIGN and DROP OWNED, whose rights the session must have.
+// rolesOwned resolves the roles that REASSIGN OWNED or DROP OWNED names. The session must have their privileges.
 func (s *Changer) rolesOwned(list []plan.RoleName) (map[uint32]bool, error) {
 	out := map[uint32]bool{}
 	for _, n := range list {
@@ -392,8 +392,10 @@ func (s *Changer) dropOwned(ctx context.Context, st *plan.DropOwned) error {
 		if _, err := s.find(plan.Object{Class: o.class, ID: o.id}); err != nil {
 			continue // it went with another one
 		}
-		if o.class == catalog.ClassFunction || o.relation != nil { // a routine goes after the relations that call it, and before one whose rows it takes
-			own := slices.DeleteFunc(append(routinesOfRows(s.snapshot(), o.id), s.snapshot().Routine(o.id)), func(r *catalog.Routine) bool { return r == nil || !of[r.OwnerID()] })
+		// A routine is dropped after the relations that call it, but before a relation whose row type it takes or returns.
+		if o.class == catalog.ClassFunction || o.relation != nil {
+			routines := append(routinesOfRows(s.snapshot(), o.id), s.snapshot().Routine(o.id)) // The last is nil if o is a relation.
+			own := slices.DeleteFunc(routines, func(r *catalog.Routine) bool { return r == nil || !of[r.OwnerID()] })
 			if err := d.dropRoutines(ctx, own, st.Cascade); err != nil {
 				return err
 			} else if o.relation == nil {

@@ -49,7 +49,7 @@ func reaches(x *bind.Reach, r *catalog.Routine) bool {
 	return called || r != nil && x.Functions[[2]string{r.Schema, r.Name}]
 }
 
-// keepsRoutines locks and checks what a record has to do with routines and composite types.
+// keepsRoutines locks the routines and types that a record uses. It refuses a record that would change what a pinned routine reaches.
 func (d *definer) keepsRoutines(r *catalog.Record) error {
 	if err := d.lockCalled(r); err != nil || d.retargeting {
 		return err
@@ -111,6 +111,7 @@ func mayPinRoutine(r *catalog.Relation) bool {
 	return r.Query != "" || len(r.Exprs) > 0 || slices.ContainsFunc(r.Checks, callsRoutine) || slices.ContainsFunc(r.Columns, isGenerated)
 }
 
+// cannotChange returns the error for a change of what, on which user depends. It returns nil if user is "".
 func cannotChange(what, user string) error {
 	if user == "" {
 		return nil
@@ -125,7 +126,7 @@ func (d *definer) unpinned(what string, concerned func(*bind.Reach) bool) error 
 	if !snap.HasRoutines() || !concerned(allPinned(snap)) {
 		return nil
 	}
-	user, _ := textUser(snap, 0, func(t bind.Text) bool {
+	user, _ := textUser(snap, noDomain, func(t bind.Text) bool {
 		return !slices.Contains(d.doomed, t.Of.ID) && slices.ContainsFunc(pinnedBy(snap, t), concerned)
 	})
 	return cannotChange(what, user)
@@ -134,14 +135,14 @@ func (d *definer) unpinned(what string, concerned func(*bind.Reach) bool) error 
 // callerWithRows names a stored text that calls a routine which takes or returns the rows of an entry of pg_class, or returns "".
 func (d *definer) callerWithRows(class delta.RelationID) (user string) {
 	for _, r := range routinesOfRows(d.s.snapshot(), class) {
-		if user, _ = textUser(d.s.snapshot(), 0, func(t bind.Text) bool { return slices.Contains(catalog.CalledIn(*t.SQL), r.ID) }); user != "" {
+		if user, _ = textUser(d.s.snapshot(), noDomain, func(t bind.Text) bool { return slices.Contains(catalog.CalledIn(*t.SQL), r.ID) }); user != "" {
 			break
 		}
 	}
 	return user
 }
 
-// keepsType checks a record of a type whose last version is old, or nil.
+// keepsType refuses a change of a type that a stored row, a stored text or a pinned routine could notice. old is nil for a new type.
 func (d *definer) keepsType(old *catalog.UserType, r *catalog.Record) error {
 	next, was := r.Type, cmp.Or(old, r.Type)
 	if next.Database != d.s.snapshot().Within() {
@@ -178,7 +179,7 @@ func keepsNameAndValues(old, next *catalog.UserType) bool {
 	return sameName && reflect.DeepEqual(old.Domain, next.Domain) && reflect.DeepEqual(old.Labels, next.Labels)
 }
 
-// keepsRowType checks a record that may be of a relation.
+// keepsRowType refuses a change of a relation's name or columns that a routine could notice, in its body or through the relation's row type.
 func (d *definer) keepsRowType(r *catalog.Record) error {
 	snap, next := d.s.snapshot(), r.Relation
 	old, _ := snap.ByID(r.ID)
@@ -235,6 +236,7 @@ func checkComposites(snap *catalog.Snapshot, rel *catalog.Relation) error {
 }
 
 // forgetDroppedIndexes empties the expressions of dropped indexes that need a routine or a composite type, which may be dropped next.
+// An index refers to Exprs[i] as -1-i, so no entry can be removed. A stored text names a composite type by its quoted OID, which begins with 1.
 func forgetDroppedIndexes(rel *catalog.Relation) {
 	for i, x := range rel.Exprs {
 		used := slices.ContainsFunc(rel.Indexes, func(index catalog.Index) bool { return index.Where == -1-i || slices.Contains(index.Columns, -1-i) })

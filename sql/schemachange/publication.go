@@ -19,11 +19,12 @@ import (
 
 // Publisher runs the publications that sessions define.
 type Publisher interface {
-	// Configure checks the webhook's options in p and moves their secret parts to e. address is the new URL; "": it stays.
+	// Configure checks the webhook's options in p and moves their secret parts to e. address is the new URL, or "" to keep the old one.
 	Configure(p *catalog.Publication, e *catalog.Endpoint, address string) error
 	// CheckExport checks the options of a publication to Iceberg. starts says that the statement gives it that format.
 	CheckExport(p *catalog.Publication, starts bool) error
-	// Drain waits a limited time until a member has sent all that is committed, and reports whether it has.
+	// Drain waits a limited time until a member, which is one relation of a publication, has sent all that is committed. It reports
+	// whether the member has.
 	Drain(ctx context.Context, m *catalog.Member) bool
 	// Difference prepares the records of a rewrite.
 	Difference(ctx context.Context, r Rewrite) (Difference, error)
@@ -114,7 +115,8 @@ func (d *definer) defineRecords(p *catalog.Publication, st *plan.DefinePublicati
 	for _, r := range st.Remove {
 		delete(p.Selections, r.ID)
 	}
-	for _, r := range st.Add { // it takes the place of the lost relation of its name, or else of the first
+	// Lost names the relations that were dropped while they were published. An added relation clears the entry of its name, or else the first.
+	for _, r := range st.Add {
 		if i := max(0, slices.Index(p.Lost, r.Schema+"."+r.Name)); len(p.Lost) > 0 {
 			p.Lost = slices.Delete(slices.Clone(p.Lost), i, i+1)
 		}

@@ -18,7 +18,11 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// selectAll binds SELECT * of a plain view as a role; nil: without regard to privileges.
+// A plain view over streams can be published without being materialized: the publisher evaluates its query on each new row. The
+// publication has one member (catalog.Member) for each stream that the view reads. This file decides which views qualify, and keeps the
+// members up to date when definitions change.
+
+// selectAll binds SELECT * of a plain view with the privileges of who. If who is nil, no privileges are checked.
 func selectAll(snap *catalog.Snapshot, who *auth.Who, view *catalog.Relation) (plan.Node, error) {
 	o := bind.Options{Catalog: snap.In(auth.DatabaseOf(view)), SearchPath: []string{"public"}, As: who}
 	if who == nil {
@@ -196,7 +200,7 @@ func (s *Changer) followPublications(ctx context.Context, before *catalog.Snapsh
 				continue
 			}
 			err := d.followMembers(ctx, p, m, before)
-			if err != nil && worked(before, m) {
+			if err != nil && worked(before, m) { // A member that was failing already does not block the change.
 				r, _ := s.snapshot().ByID(m.Published())
 				return errs.SQL(codes.DependentObjectsStillExist, "cannot make this change because publication %q sends %s %q", p.Name, r.Kind.Word(), r.Name).
 					WithDetail("%v", err).WithHint("Change the publication first.")

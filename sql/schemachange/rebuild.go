@@ -40,7 +40,7 @@ func (s *Changer) Rebuild(ctx context.Context, rel *catalog.Relation, findings [
 			return err
 		}
 	}
-	delete(changed, rel.ID) // it comes last, when no foreign key refers to its old indexes
+	delete(changed, rel.ID) // The record of rel comes last, when no foreign key refers to its old indexes any more.
 	var records []*catalog.Record
 	for _, id := range slices.Sorted(maps.Keys(changed)) {
 		records = append(records, &catalog.Record{ID: id, Relation: changed[id], Topic: s.topicOf(changed[id])})

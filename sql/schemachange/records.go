@@ -34,7 +34,7 @@ type Records struct {
 	Value, Key []int
 	// NamedKey is set when Key is the option's, and not the relation's own.
 	NamedKey bool
-	// These are the columns that the options name; -1: none.
+	// These are the columns that the options name, or -1. Bare is the column that is sent as the whole value, without a format.
 	Partition, Timestamp, Headers, Topic, Bare int
 
 	// InputKey writes the key of Source's row when Key is empty, or is nil. InputTime is the column of Source that dates the record when Timestamp
@@ -120,7 +120,8 @@ func (r *Records) resolveOptions() (err error) {
 		}
 	}
 	names := r.Publication.Options[catalog.KeyOption]
-	if r.NamedKey = names != ""; !r.NamedKey {
+	r.NamedKey = names != ""
+	if !r.NamedKey {
 		if r.Relation.HasVisibleKey() {
 			r.Key = r.Relation.Key
 		}

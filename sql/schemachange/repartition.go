@@ -8,7 +8,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// This file gives each value of a merged view's shard key an owner among the shards: see sql/dist/DESIGN.md.
+// A view over sharded streams may have two stages: the shards compute hidden views (parts), and a second stage merges their results. If
+// such a view declares a shard_key, the second stage is divided too: each shard merges the results for its own values of that column.
+// See sql/dist/DESIGN.md.
 
 // repartition divides the second stage of a view with new parts, if the view declares a shard key.
 func repartition(view *catalog.Relation, stages *dist.Stages) error {

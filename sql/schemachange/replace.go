@@ -12,11 +12,11 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// replace makes room for rel in the place of old, a view of its kind, whose owner, grants and comments it keeps.
+// replace prepares rel to take the place of the view old, whose owner, grants and comments it keeps. The caller adds the record of rel.
 //
 // A materialized view keeps its id when its rows keep their columns and key, so its subscribers and the views that read it see an
-// ordinary change; placeRows has the rules for append-only and published views. Otherwise it gets a new id, and the views that name it read the new one. A plain view is not replaced while a
-// materialized one reads it.
+// ordinary change; placeRows has the rules for append-only and published views. Otherwise it gets a new id, and the views that name it
+// read the new one. A plain view is not replaced while a materialized view reads it.
 func (d *definer) replace(ctx context.Context, old, rel *catalog.Relation) error {
 	if !d.s.who().Owns(&old.Access) {
 		return denied("must be owner of %s %s", old.Kind, old.Name)
@@ -120,12 +120,14 @@ func canResend(snap *catalog.Snapshot, old, rel *catalog.Relation) bool {
 	return !slices.ContainsFunc(findMembers(snap, old), omitsUpdates)
 }
 
-// holdsKey reports whether rows that are unique in the columns key (nil: in none) can be stored under the key of a view.
+// holdsKey reports whether the key of a view stays unique for rows that are known to be unique in the columns key. key is nil if no such
+// columns are known.
 func holdsKey(view *catalog.Relation, key []int) bool {
 	return !view.Keyed() || len(key) > 0 && !slices.ContainsFunc(key, func(c int) bool { return !slices.Contains(view.Key, c) })
 }
 
-// rekeyReaders replaces the materialized views that read rel and whose key came from a key that rel had in the catalog before.
+// rekeyReaders runs after rel has got another key. It replaces the materialized views over rel whose own key was derived from the old one.
+// before is the catalog with the old key.
 func (d *definer) rekeyReaders(ctx context.Context, rel *catalog.Relation, before *catalog.Snapshot) error {
 	for _, reader := range d.s.snapshot().Dependents(rel.ID) {
 		v, ok := d.s.snapshot().ByID(reader.ID) // it may have been replaced by way of another reader
@@ -148,7 +150,7 @@ func (d *definer) rekeyReaders(ctx context.Context, rel *catalog.Relation, befor
 func (d *definer) rekey(ctx context.Context, v *catalog.Relation, before *catalog.Snapshot) (*catalog.Relation, error) {
 	p, err := CompileView(v, d.s.snapshot(), neverRun)
 	if err != nil {
-		if _, broken := CompileView(v, before, neverRun); broken != nil {
+		if _, broken := CompileView(v, before, neverRun); broken != nil { // A view that was failing already does not block the change.
 			return v, nil
 		}
 		return nil, errs.SQL(codes.DependentObjectsStillExist, "cannot change the primary key because materialized view %q depends on it", v.Name).

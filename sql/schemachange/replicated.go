@@ -13,8 +13,9 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// equalOnMembers refuses to declare a relation over records that each member of a cluster compacts at its own time. Only the last record of
-// a key counts for a table, unless a constraint judges it by other rows.
+// equalOnMembers refuses to declare a relation over a compacted topic in a cluster. Each member compacts at its own time, so they would
+// read different records. A table is exempt, because only the last record of a key counts for it, unless it has a UNIQUE or FOREIGN KEY
+// constraint: whether those accept a record depends on the earlier ones.
 func (s *Changer) equalOnMembers(rel *catalog.Relation, t log.Topic) error {
 	judged := len(rel.ForeignKeys) > 0 || slices.ContainsFunc(rel.Indexes, func(x catalog.Index) bool { return x.Unique })
 	if !s.db.o.Circuits.Replicated() || rel.Kind == catalog.Table && !judged {

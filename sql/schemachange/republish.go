@@ -38,10 +38,12 @@ type Difference interface {
 	Add(before, after row.Row) error
 }
 
-// BeginMembers comes before the commit of a transaction, and deals with its own changes of the relations that it has added to publications.
-// A member that copies its relation has them in the copy. Any other begins after the commit. The history of a rewritten table ends there,
-// so the transaction itself writes the difference between that table and its successor to the topics. It also ends the members that the
-// transaction has dropped.
+// BeginMembers comes before the commit of a transaction. It starts the members that the transaction has added, and ends those that it has
+// dropped. A member is one relation of a publication.
+//
+// A new member sends only the changes after the commit, unless it first copies all rows. It would miss the transaction's own changes, so
+// those cause a warning or an error. For a table that ALTER TABLE has rewritten, the transaction itself writes the difference between the
+// old and the new rows to the topics.
 func (s *Changer) BeginMembers(ctx context.Context) error {
 	if s.overlay == nil {
 		return nil
@@ -112,6 +114,7 @@ func (s *Changer) checkRecognizable(r Rewrite, key []byte) error {
 		WithHint("Change the rows in another transaction.")
 }
 
+// publishRewrite adds the records to the transaction that take a member's topic from the rows of the old table to those of its successor.
 func (s *Changer) publishRewrite(ctx context.Context, m *catalog.Member) (failed error) {
 	tx, writes := s.session.Tx(), s.session.Writes()
 	r := Rewrite{Publication: s.snapshot().PublicationByID(m.Publication), Member: m, Only: tx.OnlyRewrote(m.Relation)}

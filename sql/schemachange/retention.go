@@ -16,7 +16,8 @@ import (
 
 const retentionMS = "retention.ms"
 
-// timed applies what a new definition says about time, and refuses one that would lose what a tier keeps.
+// timed checks a record's watermark, event time and retention against the previous definition, and sets the topic's retention. It also
+// refuses a change that would compute a view again and lose the results of expired rows. A tier is a view that aggregates by time bucket.
 func (d *definer) timed(r *catalog.Record) error {
 	next, snap := r.Relation, d.s.snapshot()
 	if next == nil {
@@ -51,6 +52,7 @@ func (d *definer) timed(r *catalog.Record) error {
 			}
 		}
 	}
+	// Expired is the time up to which rows have been removed. It outlasts a change of the retention, so that they do not come back.
 	if !altered && next.Replaces != 0 && next.Kind == catalog.MaterializedView {
 		old = &catalog.Relation{Timing: catalog.Timing{Expired: next.Expired}}
 	}

@@ -53,6 +53,7 @@ func (d *definer) retypeView(ctx context.Context, view *catalog.Relation) error 
 		return err
 	}
 	// A running circuit has left out casts that had no effect under the old type. A view that keeps history continues unless it has such a cast.
+	// The word "char" in the query stands for such a cast, as in varchar(n).
 	keepsHistory := view.DefinedByPast() || d.s.snapshot().FindExpiringInput(view) != nil
 	if view.Kind == catalog.MaterializedView && (!keepsHistory || strings.Contains(strings.ToLower(view.Query), "char")) {
 		next.Generation++

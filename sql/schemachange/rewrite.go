@@ -18,7 +18,9 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// alter changes a relation's definition. Where its rows would be kept in another way, a new relation takes its place.
+// alter executes ALTER TABLE and its kin. If the stored rows stay valid, only the definition changes (alterInPlace). Otherwise a successor,
+// which is a relation with a new id, takes the place of the old one. It gets a copy of the rows (rewrite), or reads the topic again in
+// another format (redeclare).
 func (s *Changer) alter(ctx context.Context, st *plan.Alter) error {
 	d, err := s.define(ctx, st)
 	if err != nil {
@@ -114,8 +116,8 @@ func (d *definer) alterInPlace(ctx context.Context, st *plan.Alter, old, next *c
 	return d.moveRejected(old, next)
 }
 
-// freezeChecked freezes the tables whose rows ALTER TABLE checks for a new constraint. VALIDATE CONSTRAINT needs none of that, because
-// its constraint holds for new rows already.
+// freezeChecked holds back the writers of the tables whose rows ALTER TABLE checks for a new constraint. VALIDATE CONSTRAINT needs none of
+// that, because its constraint holds for new rows already.
 func (d *definer) freezeChecked(st *plan.Alter, old, next *catalog.Relation) error {
 	checks := len(st.CheckNotNull) + len(st.CheckDomains) + len(st.CheckUnique) + len(st.CheckRows) + len(st.CheckReferences)
 	if checks == 0 {
@@ -134,7 +136,7 @@ func (d *definer) freezeChecked(st *plan.Alter, old, next *catalog.Relation) err
 	return d.freeze(old.ID)
 }
 
-// moveRejected keeps t__rejected beside its table.
+// moveRejected makes the relation t__rejected follow the new name, schema or id of its table t.
 func (d *definer) moveRejected(old, next *catalog.Relation) error {
 	if next.ID == old.ID && next.Name == old.Name && next.Schema == old.Schema {
 		return nil
@@ -203,7 +205,7 @@ func (d *definer) rewrite(ctx context.Context, st *plan.Alter, old, next *catalo
 	if s.db.upgraded() && slices.ContainsFunc(st.Compute, func(c plan.SetColumn) bool {
 		return slices.Contains(next.Key, c.Column) && !keepsIdentity(c.Expr, c.Column)
 	}) {
-		next.KeyEra++
+		next.KeyEra++ // A key may mean another row from here on, so earlier erasures must not match it.
 	}
 	rekeyed := !slices.Equal(old.Key, next.Key)
 	if rekeyed {
@@ -230,7 +232,7 @@ func (d *definer) rewrite(ctx context.Context, st *plan.Alter, old, next *catalo
 		}
 	}
 	all := *st
-	all.CheckUnique = nil // the new indexes must know what they have
+	all.CheckUnique = nil // All unique indexes are checked, because the check also notes their entries for the transaction's later writes.
 	for i := range next.Indexes {
 		if next.Indexes[i].Unique {
 			all.CheckUnique = append(all.CheckUnique, i)
@@ -265,10 +267,11 @@ func (d *definer) renumber(old, next *catalog.Relation) {
 func (s *Changer) computed(st *plan.Alter, old, next *catalog.Relation) (func(row.Row) (row.Row, error), error) {
 	list := make([]expr.Evaluator, len(st.Compute))
 	for i, c := range st.Compute {
-		e, err := c.Expr, error(nil)
+		e := c.Expr
 		if e == nil {
 			e = bind.NextValue(&next.Columns[c.Column])
 		}
+		var err error
 		if list[i], err = expr.Compile(e); err != nil {
 			return nil, err
 		}
@@ -350,6 +353,7 @@ func (s *Changer) moveRows(ctx context.Context, old, next *catalog.Relation, com
 	var moved []row.Row
 	var size int64
 	flush := func() error {
+		// Load takes all rows or none. Rows that it refuses are written one by one, which finds the duplicate key if there is one.
 		loaded, err := s.session.Tx().Load(next, nil, moved)
 		for i := 0; i < len(moved) && !loaded && err == nil; i++ {
 			err = s.place(next, moved[i])
@@ -370,7 +374,9 @@ func (s *Changer) moveRows(ctx context.Context, old, next *catalog.Relation, com
 				return cmp.Or(flush(), error(errs.SQL(codes.NotNullViolation, "column %q of relation %q contains null values", next.Columns[k].Name, next.Name)))
 			}
 		}
-		if moved, size = append(moved, r), size+r.Bytes(); size < moveBytes {
+		moved = append(moved, r)
+		size += r.Bytes()
+		if size < moveBytes {
 			return nil
 		}
 		return flush()

@@ -16,12 +16,13 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// roleChanges are the roles as a transaction has made them. They reach the log with its commit. A roleChanges never changes: a savepoint keeps it.
+// roleChanges are the roles as a transaction has changed them. They reach the log with its commit. A roleChanges is immutable once its
+// statement has ended, so a savepoint keeps only a pointer.
 type roleChanges struct {
 	// base are the roles before the transaction's first change. Kafka's admin call takes no lock, so the log's may be newer.
 	base  *auth.Roles
 	roles *auth.Roles
-	// passwords are the new ones by the role's OID; an empty one takes the old away.
+	// passwords are the new passwords by the role's OID. An empty Password removes the old one.
 	passwords map[uint32]access.Password
 }
 
@@ -39,6 +40,9 @@ func (s *Changer) markedRoles(name string) int {
 	}
 	return -1
 }
+
+// A new role gets a random OID in [firstRoleOID, endRoleOID). PostgreSQL reserves the lower ones for built-in objects.
+const firstRoleOID, endRoleOID = 16384, 1 << 30
 
 // roleEditor changes roles for one statement.
 type roleEditor struct {
@@ -124,7 +128,7 @@ func (s *Changer) createRole(ctx context.Context, st *plan.CreateRole) error {
 	}
 	r := access.NewRole(st.Name)
 	for r.OID == 0 || e.list[r.OID] != nil {
-		r.OID = 16384 + rand.Uint32N(1<<30-16384)
+		r.OID = firstRoleOID + rand.Uint32N(endRoleOID-firstRoleOID)
 	}
 	e.list[r.OID] = r
 	if err := e.options(r, &st.Options); err != nil {
@@ -167,8 +171,9 @@ func (e *roleEditor) free(name string) error {
 
 // options applies what a statement says of a role.
 func (e *roleEditor) options(r *access.Role, o *plan.RoleOptions) error {
-	for name, to := range map[string]*bool{"superuser": &r.Superuser, "inherit": &r.Inherit, "createrole": &r.CreateRole, "createdb": &r.CreateDB,
-		"canlogin": &r.Login, "isreplication": &r.Replication, "bypassrls": &r.BypassRLS} {
+	flags := map[string]*bool{"superuser": &r.Superuser, "inherit": &r.Inherit, "createrole": &r.CreateRole, "createdb": &r.CreateDB,
+		"canlogin": &r.Login, "isreplication": &r.Replication, "bypassrls": &r.BypassRLS}
+	for name, to := range flags {
 		if v, ok := o.Flags[name]; ok {
 			*to = v
 		}
@@ -197,7 +202,7 @@ func (e *roleEditor) options(r *access.Role, o *plan.RoleOptions) error {
 	}
 	e.passwords[r.OID] = p
 	r.Password = p.Main()
-	if len(p) == 1 {
+	if len(p) == 1 { // The statement gave a SCRAM verifier, which serves one mechanism.
 		e.s.notice(codes.SuccessfulCompletion, "Kafka clients can log in as role %q by PLAIN and %s only: the other SCRAM mechanism needs the password itself", r.Name, r.Password.Mechanism())
 	}
 	return nil
@@ -234,7 +239,7 @@ func (e *roleEditor) members(r *access.Role, o *plan.RoleOptions) error {
 	return nil
 }
 
-// join makes a role a member of another one.
+// join makes member a member of the role of. It refuses a cycle, which it finds by a search through all memberships of that role.
 func (e *roleEditor) join(of, member *access.Role, admin bool) error {
 	for todo, seen := []uint32{of.OID}, map[uint32]bool{}; len(todo) > 0; todo = todo[1:] {
 		if todo[0] == member.OID {
@@ -378,7 +383,7 @@ func (s *Changer) alterRole(ctx context.Context, st *plan.AlterRole) error {
 	return nil
 }
 
-// mayAlter is AlterRole's check of rights: a role may change its own password and settings.
+// mayAlter checks the privileges for ALTER ROLE. Every role may change its own password and settings.
 func (s *Changer) mayAlter(r *access.Role, st *plan.AlterRole) error {
 	who, o := s.who(), &st.Options
 	has := func(name string) bool { _, ok := o.Flags[name]; return ok }
@@ -481,7 +486,7 @@ func (s *Changer) dropRoles(ctx context.Context, st *plan.DropRole) error {
 	return nil
 }
 
-// warnOfACLs tells that Kafka's ACLs stay with a name that its role gives up.
+// warnOfACLs warns if a role that is renamed or dropped has Kafka ACLs. They belong to the name, and do not follow the role.
 func (e *roleEditor) warnOfACLs(r *access.Role) {
 	all := access.Filter{Resource: access.ResourceAny, Pattern: access.PatternAny, Operation: access.OperationAny, Permission: access.PermissionAny,
 		Principal: new(string(access.User(r.Name)))}

@@ -10,7 +10,7 @@ import (
 	"github.com/miracledb/miracledb/sql/auth"
 )
 
-// CommitRoles brings the transaction's roles to the log; undo takes them back when the rest of the commit fails.
+// CommitRoles stores the transaction's changes of roles in the log. The caller calls undo if the rest of the commit fails.
 func (s *Changer) CommitRoles(ctx context.Context) (undo func(), err error) {
 	if s.defining == nil {
 		return func() {}, nil

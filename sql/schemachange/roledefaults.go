@@ -39,7 +39,8 @@ func (e *roleEditor) set(r *access.Role, st *plan.AlterRole) (err error) {
 	return err
 }
 
-// changeDefaults returns a role's defaults after st. RESET ALL keeps the superusers' settings, and is refused under a rate limit.
+// changeDefaults returns a role's default settings after st. RESET ALL, which has no name, keeps the settings that only superusers may
+// change. If the role has a limit of statements per second, only a superuser may run it at all.
 func (e *roleEditor) changeDefaults(old map[string]string, st *plan.Set) (map[string]string, error) {
 	next := map[string]string{}
 	maps.Copy(next, old)

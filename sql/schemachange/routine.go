@@ -124,7 +124,8 @@ func followTriggers(old, next *catalog.Relation) error {
 	return nil
 }
 
-// retargetRoutines gives routines the row type of a rewritten table, where the catalog cannot lead there from the old one.
+// retargetRoutines gives routines the row type of a rewritten table. They need no change if next.Replaces names the old table, because the
+// catalog then resolves the old row type to the new one.
 func (d *definer) retargetRoutines(old, next *catalog.Relation) error {
 	if next.Replaces == old.ID {
 		return nil
@@ -133,7 +134,7 @@ func (d *definer) retargetRoutines(old, next *catalog.Relation) error {
 	defer func() { d.retargeting = false }()
 	retarget := func(t *catalog.TypeRef) {
 		if row.CompositeClass(*t) == uint32(old.ID) {
-			*t = row.CompositeOID(uint32(next.ID)) | *t&1
+			*t = row.CompositeOID(uint32(next.ID)) | *t&1 // The lowest bit marks the array type.
 		}
 	}
 	for _, r := range routinesOfRows(d.s.snapshot(), old.ID) {
@@ -235,7 +236,8 @@ func (d *definer) dropRoutines(ctx context.Context, list []*catalog.Routine, cas
 	return nil
 }
 
-// routineUser is typeUser for a routine. It also finds what stores results that the routine computes for another.
+// routineUser finds an object that depends on a routine, and returns its description and the statement that drops it. Both are "" if there
+// is none. An object that stores the results of another routine, which calls this one, counts too.
 func (d *definer) routineUser(r *catalog.Routine) (what, drop string) {
 	snap := d.s.snapshot()
 	for _, rel := range snap.Relations() {
@@ -243,7 +245,7 @@ func (d *definer) routineUser(r *catalog.Routine) (what, drop string) {
 			return ownerOfText(bind.Text{Part: bind.TriggerPart, Name: rel.Triggers[i].Name, Of: rel})
 		}
 	}
-	return textUser(snap, 0, func(t bind.Text) bool {
+	return textUser(snap, noDomain, func(t bind.Text) bool {
 		return slices.Contains(catalog.CalledIn(*t.SQL), r.ID) || slices.ContainsFunc(pinnedBy(snap, t), func(x *bind.Reach) bool { return reaches(x, r) })
 	})
 }
@@ -264,7 +266,11 @@ func (d *definer) dropDeclaredWith(ctx context.Context, t *catalog.UserType, all
 		}
 	}
 	err := d.dropRoutines(ctx, routines, cascade)
-	for u, field := fieldOfType(d.s.snapshot(), t); u != nil && err == nil; u, field = fieldOfType(d.s.snapshot(), t) {
+	for err == nil { // Each round removes one field, or its whole composite type if the statement drops that too.
+		u, field := fieldOfType(d.s.snapshot(), t)
+		if u == nil {
+			break
+		}
 		if i := slices.IndexFunc(all, func(other *catalog.UserType) bool { return other.ID == u.ID }); i >= 0 {
 			if err = d.dropDeclaredWith(ctx, u, all, cascade); err == nil {
 				err = d.dropTypes(ctx, all[i:i+1], cascade)

@@ -16,7 +16,7 @@ func routinesUsing(snap *catalog.Snapshot, rel *catalog.Relation) []*catalog.Rou
 	})
 }
 
-// keepsBodies checks the next definition of a relation.
+// keepsBodies refuses a new definition of a relation under which a name in such a body would be missing, or would mean another column.
 func (d *definer) keepsBodies(old, next *catalog.Relation) error {
 	for _, r := range d.s.snapshot().Routines() {
 		use := r.Uses.Of(old)
@@ -43,7 +43,7 @@ func (d *definer) keepsBodies(old, next *catalog.Relation) error {
 	return nil
 }
 
-// keepsTypeNames checks the next definition of a type.
+// keepsTypeNames refuses to rename a type, or one of its labels, while such a body uses the type.
 func (d *definer) keepsTypeNames(old, next *catalog.UserType) error {
 	keepsName := old.Schema == next.Schema && old.Name == next.Name
 	gainsLabel := len(old.Labels) < len(next.Labels)

@@ -14,7 +14,7 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// restarted gives a sequence a counter of its own, which begins at First.
+// restarted returns a copy of a sequence that begins at first. It gets a new random counter id, so the values so far no longer count.
 func restarted(rel *catalog.Relation, first int64) *catalog.Relation {
 	next, info := clone(rel), *rel.Sequence
 	info.Counter, info.First = rand.Uint64()>>11+1, first // 53 bits: every JSON reader keeps them

@@ -103,7 +103,7 @@ func (d *definer) keepsShards(r *catalog.Record) error {
 	return nil
 }
 
-// mayPublishShards refuses the publications for which the shards' changes of a relation are not enough.
+// mayPublishShards refuses to publish a sharded relation unless each shard can send its own changes.
 func (d *definer) mayPublishShards(m *catalog.Member, rel *catalog.Relation) error {
 	switch {
 	case !d.s.snapshot().Sharded(rel), m.Topic == "" && rel.Kind == catalog.Stream:

@@ -22,7 +22,7 @@ type StagedIndex interface {
 	// CatchUp brings the entries to the table's newest rows, and returns the number of rows that were new or changed. It passes each of
 	// those to check, whose error it returns.
 	CatchUp(ctx context.Context, check func(r row.Row, isDuplicate bool) error) (changed int64, err error)
-	// Release follows the application of the definition, or the end of a transaction that has not committed it.
+	// Release is called once the definition has been applied, or its transaction has ended without committing it.
 	Release()
 }
 

@@ -28,7 +28,7 @@ func hasPartials(view *catalog.Relation) bool { return view.Merged() || view.Sta
 func (d *definer) distribute(ctx context.Context, view *catalog.Relation, query plan.Node) (err error) {
 	snap := d.s.snapshot()
 	old, replaces := snap.Lookup(view.Schema, view.Name)
-	spread := replaces && old.Spread != nil && !old.Staged() // the views that read it rely on that
+	spread := replaces && old.Spread != nil && !old.Staged() // The readers of the replaced view rely on its Spread.
 	readsSharded := slices.ContainsFunc(snap.WithSources(view)[1:], snap.Sharded)
 	if err := checkShardKey(view, readsSharded); err != nil {
 		return err
@@ -47,6 +47,8 @@ func (d *definer) distribute(ctx context.Context, view *catalog.Relation, query 
 	if err != nil {
 		return err
 	}
+	// Finer lists the two-stage tiers whose expired buckets this view keeps. Unplaced lists the inputs whose shard key does not
+	// tell a row's shard.
 	stage := &catalog.Stage{}
 	for _, id := range view.DependsOn {
 		if in, _ := snap.ByID(id); in.Staged() && !in.OnlyAdds() && in.Expires() && whole.Keeps(id) {
@@ -133,7 +135,7 @@ func partColumns(part *dist.Part) (columns []catalog.Column) {
 	return columns
 }
 
-// divide splits the query of a view that has a Stage.
+// divide splits the query of a view that has a Stage. A scan of a finer tier is first replaced by a query over the parts of that tier.
 func divide(view *catalog.Relation, query plan.Node, snap *catalog.Snapshot) (stages *dist.Stages, err error) {
 	query = plan.Rewrite(query, func(n plan.Node) plan.Node {
 		scan, ok := n.(*plan.Scan)
@@ -393,6 +395,7 @@ func (d *definer) checkDistributed(view *catalog.Relation) error {
 		case v != view && v.Spread == nil && view.Spread != nil && d.s.db.shared():
 			err = dist.ErrRedivided(v)
 		}
+		// A coarser tier reads the parts of a finer tier directly, so it cannot follow when the finer tier gets new parts.
 		if committed, ok := d.s.db.o.Catalog.Current().ByID(cmp.Or(d.replaced, view.ID)); ok && v.Staged() &&
 			slices.Contains(v.Stage.Finer, committed.ID) && committed.Stage != view.Stage {
 			err = errs.New(errs.Invalid, "it keeps the partial results of the old query")

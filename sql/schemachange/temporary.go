@@ -12,7 +12,7 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// defineTemporary starts a definition of temporary objects: it waits for nobody, and the first one brings their schema.
+// defineTemporary starts a definition of temporary objects. It takes no lock, and creates the session's temporary schema if that is missing.
 func (s *Changer) defineTemporary(ctx context.Context) (*definer, error) {
 	s.session.Begin()
 	d := &definer{s: s, ctx: ctx, temporary: true}
@@ -26,8 +26,8 @@ func (s *Changer) defineTemporary(ctx context.Context) (*definer, error) {
 	return d, d.add(&catalog.Record{ID: id, Namespace: &catalog.Namespace{ID: id, Name: catalog.TemporarySchema}})
 }
 
-// placed moves a new relation into the schema of temporary ones when it reads one, as PostgreSQL does with views, and refuses what would mix both
-// kinds.
+// placed returns a copy of a new relation. As in PostgreSQL, a view that reads a temporary relation becomes temporary itself, and a
+// materialized view that reads one is refused.
 func (s *Changer) placed(c *plan.CreateRelation) (*catalog.Relation, error) {
 	rel := clone(c.Relation)
 	if rel.Schema == catalog.TemporarySchema || !slices.ContainsFunc(rel.DependsOn, catalog.IsTemporary) {
@@ -36,7 +36,7 @@ func (s *Changer) placed(c *plan.CreateRelation) (*catalog.Relation, error) {
 	if rel.Kind == catalog.MaterializedView {
 		return nil, errs.SQL(codes.FeatureNotSupported, "materialized views must not use temporary tables or views")
 	}
-	s.notice("00000", "view %q will be a temporary view", rel.Name)
+	s.notice(codes.SuccessfulCompletion, "view %q will be a temporary view", rel.Name)
 	rel.Schema = catalog.TemporarySchema
 	return rel, nil
 }

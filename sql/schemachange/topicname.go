@@ -67,8 +67,8 @@ func (d *definer) reserved(name string) bool {
 	return slices.Contains(reservedTopics, base) || base == log.SchemasTopic || strings.HasPrefix(base, subscriptionTopic)
 }
 
-// topicFor finds the topic of a new table or stream: its name, and, when found, the raw topic that it takes over. A table that was renamed
-// keeps its topic, so the name of a new one may be taken: then it gets a number.
+// topicFor chooses the topic of a new table or stream. found says that a topic t without a schema has that name, and that the relation takes
+// it over. A renamed table keeps its topic, so the default name may belong to another relation. The new topic then gets a number.
 func (d *definer) topicFor(rel *catalog.Relation) (name string, t log.Topic, found bool, err error) {
 	asked := rel.Options["topic"]
 	base := asked

@@ -17,10 +17,18 @@ import (
 
 const cleanupPolicy = "cleanup.policy"
 
-// CreateTopic makes a topic for a Kafka client: a raw relation. It is a commit of its own, and waits for no open transaction.
+const (
+	// wholeCatalog makes Sequencer.AwaitRelation wait for all definitions instead of the changes of one relation.
+	wholeCatalog delta.RelationID = 0
+	// sessionOwner makes addRawTopic give the topic to the session's role, with that role's default privileges.
+	sessionOwner = 0
+)
+
+// CreateTopic creates a topic for a Kafka client, and the raw relation by which SQL shows a topic without a schema. It is a commit of its
+// own, and waits for no open transaction.
 func (s *Changer) CreateTopic(ctx context.Context, name string, partitions int32, config map[string]string) (log.Topic, error) {
 	return s.createTopic(ctx, name, func(d *definer) error {
-		return d.addRawTopic(log.Topic{Name: name, Partitions: partitions, Config: config}, 0)
+		return d.addRawTopic(log.Topic{Name: name, Partitions: partitions, Config: config}, sessionOwner)
 	})
 }
 
@@ -31,7 +39,7 @@ func (s *Changer) createTopic(ctx context.Context, name string, add func(*define
 		return log.Topic{}, err
 	}
 	defer unlock()
-	if err := s.db.o.Sequencer.AwaitRelation(ctx, 0); err != nil {
+	if err := s.db.o.Sequencer.AwaitRelation(ctx, wholeCatalog); err != nil {
 		return log.Topic{}, err
 	}
 	s.session.Begin()
@@ -52,7 +60,7 @@ func (s *Changer) createTopic(ctx context.Context, name string, add func(*define
 	return t, nil
 }
 
-// addRawTopic makes a topic and its raw relation. owner is a role's OID; 0: the session's role, with its default privileges.
+// addRawTopic makes a topic and its raw relation. owner is a role's OID, or sessionOwner.
 func (d *definer) addRawTopic(t log.Topic, owner uint32) error {
 	rel := &catalog.Relation{ID: d.id(), Schema: "public", Name: t.Name, Kind: catalog.Raw,
 		Columns: catalog.RawColumns, Topic: newTopicID(), TopicName: t.Name, Access: catalog.Access{Owner: owner}}
@@ -98,7 +106,7 @@ func (s *Changer) AlterTopic(ctx context.Context, topic log.Topic, change func(*
 	if !known {
 		return errs.New(errs.NotFound, "topic %q does not exist", topic.Name)
 	}
-	_, before := t.Cleanup()
+	_, wasCompacted := t.Cleanup()
 	if err := change(&t); err != nil {
 		return err
 	}
@@ -106,7 +114,7 @@ func (s *Changer) AlterTopic(ctx context.Context, topic log.Topic, change func(*
 		return err
 	}
 	if rel.Kind == catalog.Table {
-		if err := s.checkCleanup(rel, &t, before); err != nil {
+		if err := s.checkCleanup(rel, &t, wasCompacted); err != nil {
 			return err
 		}
 	}

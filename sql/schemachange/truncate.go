@@ -7,8 +7,8 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// SupersedeRejected comes before a table's rows are truncated. A rejected record has no row that a tombstone could delete, so its relation
-// notes the moment.
+// SupersedeRejected comes before a table is truncated. It stores the end of the log in the definition of t__rejected, so that
+// retry_rejected does not bring back the records that were rejected before. They have no rows, so TRUNCATE writes no tombstones for them.
 func (s *Changer) SupersedeRejected(ctx context.Context, table *catalog.Relation, size func(*catalog.Relation) (rows, bytes int64)) error {
 	rejected, ok := s.snapshot().RejectedOf(table.ID)
 	if !ok {

@@ -26,6 +26,7 @@ func (s *Changer) UpgradeViews(ctx context.Context) error {
 	for some := range slices.Chunk(upgraded, raiseBatch) {
 		def, err := s.defineAlone(ctx)
 		for i := 0; i < len(some) && err == nil; i++ {
+			// A higher Generation computes the view again. A view that would lose rows by that only gets the new query.
 			if old, _ := all.ByID(some[i].ID); some[i].Generation != old.Generation && def.recomputable(old) != nil {
 				some[i].Generation = old.Generation
 			}
@@ -41,7 +42,7 @@ func (s *Changer) UpgradeViews(ctx context.Context) error {
 	return nil
 }
 
-// upgraded returns a view with the canonical form of its query; nil if it needs no change, or means nothing.
+// upgraded returns a view with the canonical form of its query. It returns nil if the view needs no change, or its query cannot be bound.
 func (s *Changer) upgraded(view *catalog.Relation, in *catalog.Snapshot) *catalog.Relation {
 	next, texts := bind.Texts(view)
 	b := bindAnywhere(texts[0], in)
@@ -49,7 +50,8 @@ func (s *Changer) upgraded(view *catalog.Relation, in *catalog.Snapshot) *catalo
 	if b != nil {
 		next.Query, err = b.Canonical()
 	}
-	// The rows of a materialized view are those of the columns that it was created over. So were those of a view that fails now.
+	// Columns that were added to an input after the query was stored must not count in it. A materialized view has stored its rows without
+	// them, and they may be the reason why a query cannot be bound.
 	if b == nil || view.Kind == catalog.MaterializedView {
 		if sql, ok := s.beforeAddedColumns(view, in); ok {
 			next.Query, err = sql, nil
@@ -93,7 +95,8 @@ func bindAnywhere(t bind.Text, in *catalog.Snapshot) *bind.Bound {
 	return nil
 }
 
-// beforeAddedColumns binds a view without the columns that its relations got after its query was stored, and follows their addition.
+// beforeAddedColumns returns a query that means today what the view's query meant when it was stored. It binds the query without the
+// columns that its inputs have gained since, and then rewrites it for each addition. ok is false if there was none, or that fails.
 func (s *Changer) beforeAddedColumns(view *catalog.Relation, in *catalog.Snapshot) (sql string, ok bool) {
 	var changes []bind.Change
 	for _, id := range view.DependsOn {

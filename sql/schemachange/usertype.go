@@ -29,6 +29,7 @@ func (s *Changer) createType(ctx context.Context, st *plan.CreateType) error {
 	if _, taken := find(next.Schema, next.Name); taken {
 		return errs.SQL(codes.DuplicateObject, "%s %q already exists", next.Class(), next.Name)
 	}
+	// The OID of a composite type follows from an ordinary id. Other types get a random OID in the range of their kind.
 	next.ID = 0
 	if next.IsComposite() {
 		next.ID = delta.RelationID(row.CompositeOID(uint32(d.id())))
@@ -186,7 +187,11 @@ func (d *definer) typeUser(u *catalog.UserType) (what, drop string) {
 	})
 }
 
-// textUser is typeUser for any property of a stored text. It skips the domain with the id except.
+// noDomain makes textUser skip no domain.
+const noDomain delta.RelationID = 0
+
+// textUser finds an object with a stored SQL text, such as a default or a view's query, that has a property. It returns the object's
+// description and the statement that drops it, or "" for both. It skips the domain with the id except.
 func textUser(snap *catalog.Snapshot, except delta.RelationID, property func(bind.Text) bool) (what, drop string) {
 	uses := func(t bind.Text) bool {
 		isCopy := t.Part == bind.DomainCheckPart // The domain has the original.

@@ -22,7 +22,7 @@ import (
 
 func roleLock(oid uint32) string { return fmt.Sprint("role ", oid) }
 
-// lockUses locks the types and roles that a record uses and the relation before it, which may be nil, did not.
+// lockUses locks the types and roles that a record begins to use. before is the previous definition of its relation, or nil.
 func (d *definer) lockUses(before *catalog.Relation, r *catalog.Record) error {
 	if r.Dropped {
 		return nil

@@ -25,7 +25,7 @@ import (
 )
 
 // CompileView compiles a materialized view's query against a catalog. The server maintains it once for all roles. A reader needs the privilege to read
-// the view, and the owner needs privileges on what the view reads (plan, liveView).
+// the view, and the owner needs privileges on what the view reads.
 func CompileView(rel *catalog.Relation, snap *catalog.Snapshot, query ivm.Query) (*ivm.Program, error) {
 	q, err := ViewQuery(rel, snap)
 	if err != nil {
@@ -65,8 +65,14 @@ func ViewQuery(rel *catalog.Relation, snap *catalog.Snapshot) (plan.Node, error)
 	if len(list) != 1 {
 		return nil, errs.New(errs.Corrupt, "the query of view %q is %d statements", rel.Name, len(list))
 	}
-	st, _, err := bind.Analyze(list[0], bind.Options{Catalog: snap.In(max(rel.Database, catalog.DatabaseID)), SearchPath: []string{"public"}, As: auth.NewRoles(nil).Root(), Stored: true, Unlocked: true,
-		GuardsComparisons: rel.GuardsComparisons})
+	st, _, err := bind.Analyze(list[0], bind.Options{
+		Catalog:           snap.In(max(rel.Database, catalog.DatabaseID)),
+		SearchPath:        []string{"public"},
+		As:                auth.NewRoles(nil).Root(),
+		Stored:            true,
+		Unlocked:          true,
+		GuardsComparisons: rel.GuardsComparisons,
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -139,7 +145,7 @@ func storesAsStream(view *catalog.Relation, p *ivm.Program, query plan.Node) boo
 	return onlyAdds && columnar.Storable(p.Schema) && !slices.ContainsFunc(view.Columns, isNested)
 }
 
-// neverRun is the ivm.Query of a program that is compiled for its shape.
+// neverRun is the ivm.Query of a program that is compiled only to learn its properties, such as its key.
 func neverRun(context.Context, plan.Node, log.Position, func(row.Row) error) error {
 	return errs.New(errs.Internal, "a view's program was run that was compiled for its shape")
 }
@@ -194,6 +200,7 @@ func (s *Changer) tryView(ctx context.Context, rel *catalog.Relation) error {
 	}
 	old := cmp.Or(rel.Replaces, rel.ID)
 	failure := s.db.o.Circuits.Try(ctx, old, func(ctx context.Context) error { return s.session.Try(ctx, rel.Query) })
+	// A view that keeps its stored rows may never look at the failing event again. Only for such a view is the failure a mere warning.
 	if !rel.KeepsRows || processors.DataError(failure) == nil {
 		return failure
 	}

@@ -19,19 +19,23 @@ import (
 // checkViewIndex fails when a materialized view has rows that violate a new index. It asks by a query, which also sees a view that the
 // transaction has defined. A violation that comes later is a fault of the view.
 func (s *Changer) checkViewIndex(ctx context.Context, view *catalog.Relation, x *catalog.Index) error {
-	var names, keys, known []string
+	var names, keys, known []string // known counts the values of each key that are not NULL, because NULLs are no duplicates
 	var types []row.Type
 	for _, place := range x.Columns {
 		key := "(" + view.NameOf(place) + ")"
 		if place >= 0 {
 			key = sql.Quote(view.NameOf(place))
 		}
-		names, types, keys, known = append(names, view.NameOf(place)), append(types, view.TypeOf(place)), append(keys, key), append(known, "count("+key+")")
+		names = append(names, view.NameOf(place))
+		types = append(types, view.TypeOf(place))
+		keys = append(keys, key)
+		known = append(known, "count("+key+")")
 	}
 	from := sql.Quote(view.Schema) + "." + sql.Quote(view.Name)
 	if x.Where != 0 {
 		from += " WHERE " + view.NameOf(x.Where)
 	}
+	// For an index that is not unique, the query only evaluates its expressions and predicate (negative places), which may fail.
 	query := fmt.Sprintf("SELECT count(*), %s FROM %s", strings.Join(known, ", "), from)
 	if x.Unique {
 		groups := make([]string, len(keys))
