@@ -31,7 +31,7 @@ func accessMethod(v string) (string, error) {
 	return only("heap", "Table access method is always heap.")(v)
 }
 
-// only takes one value, or none.
+// only returns a check that accepts one value, and the empty string.
 func only(value, reason string) func(string) (string, error) {
 	return func(v string) (string, error) {
 		if v == "" || strings.Trim(v, `"`) == value {
@@ -51,7 +51,7 @@ func encoding(v string) (string, error) {
 	return "", errs.SQL(codes.InvalidParameterValue, "Text is always UTF8.")
 }
 
-// dateStyle reads DateStyle's two words: dates are written as ISO 8601 has them, and read in the order of the second.
+// dateStyle reads the two words of DateStyle. The output format must be ISO. The order of day, month and year applies to input.
 func dateStyle(v string) (string, error) {
 	order := "MDY"
 	for _, word := range strings.FieldsFunc(strings.ToLower(v), func(c rune) bool { return c == ',' || c == ' ' || c == '"' }) {
@@ -105,7 +105,7 @@ func (s *Session) Style() (row.DateOrder, row.Style) {
 		"iso_8601": row.IntervalISO}[s.value("intervalstyle")]
 	style.EscapedBytes = s.value("bytea_output") == "escape"
 	if n, err := strconv.Atoi(s.value("extra_float_digits")); err == nil && n <= 0 {
-		style.Digits = int8(max(15+n, 1))
+		style.Digits = int8(max(15+n, 1)) // A float8 has 15 reliable digits.
 	}
 	s.order, s.style, s.styled = order, style, true
 	return order, style

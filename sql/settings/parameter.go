@@ -17,15 +17,15 @@ const ServerVersion = "15.8 (MiracleDB)"
 // DefaultMaxAge is that of miracledb.max_age. It outlasts an election.
 const DefaultMaxAge = 10 * time.Second
 
-// Parameter describes one setting by the words of pg_settings.
+// Parameter describes one setting. Its fields follow the columns of pg_settings.
 type Parameter struct {
 	Name string
 	// Type is bool, integer, real, string or enum.
 	Type string
 	// Unit is what a number without unit counts: kB, ms...
 	Unit string
-	// Context says when the setting can change: internal never, postmaster and sighup not in a session, backend and
-	// superuser-backend when it begins, user and superuser at any time.
+	// Context says when a session can change the setting: never (internal, postmaster, sighup), only as it connects (backend,
+	// superuser-backend), or at any time (user, superuser).
 	Context  string
 	Min, Max float64
 	Values   []string // of an enum
@@ -48,7 +48,6 @@ var postgresText string
 
 // own are the settings that PostgreSQL does not have.
 var own = []*Parameter{
-	// session: own writes are seen, nobody waits for strangers; latest: what anyone was told is durable is seen, in tables and views.
 	{Name: "miracledb.read", Type: "enum", Context: "user", Values: []string{"session", "latest", "independent"}, Default: "session",
 		Category: "MiracleDB", Short: "What a query of views waits for: the session's own writes, or all acknowledged writes. independent means latest."},
 	{Name: "miracledb.age", Type: "integer", Unit: "ms", Context: "internal", Max: 1<<31 - 1, Default: "0", Category: "MiracleDB",
@@ -64,7 +63,7 @@ var own = []*Parameter{
 		Short: "How many different queries a role may subscribe to on one node."},
 	{Name: "miracledb.live_query_memory", Type: "integer", Unit: "kB", Context: "superuser", Max: 1<<31 - 1, Default: "0", Category: "MiracleDB",
 		Short: "The memory of a role's live queries on one node. 0 means half of what all roles may use."},
-	// A language model that features/nlp may ask: the server's flags name it, no session can.
+	// The models of features/nlp are set by the server's flags, and no session can change them.
 	{Name: "miracledb.llm_url", Type: "string", Context: "internal", Category: "MiracleDB", Short: "The endpoint of the language model."},
 	{Name: "miracledb.llm_model", Type: "string", Context: "internal", Category: "MiracleDB", Short: "The name of that model."},
 	{Name: "miracledb.llm_key_file", Type: "string", Context: "internal", Category: "MiracleDB", Short: "The file with its key."},
@@ -118,7 +117,7 @@ func list() []*Parameter {
 	return out
 }
 
-// parseParameter reads a line of postgres.txt; the fields are those of the query in TestPostgres.
+// parseParameter reads a line of postgres.txt. Its fields are the name, unit, category, context, type, minimum, maximum, enum values and default.
 func parseParameter(f []string) *Parameter {
 	for i := range f {
 		if f[i] == `\N` {
@@ -150,7 +149,7 @@ func parseParameter(f []string) *Parameter {
 // Lookup finds a setting by its name in any case; nil: there is none.
 func Lookup(name string) *Parameter { return byName[Key(name)] }
 
-// Key is the name in lower case, with PostgreSQL's other words for some.
+// Key returns the name under which a setting is stored: in lower case, and with SQL phrases such as TIME ZONE translated.
 func Key(name string) string {
 	switch low := strings.ToLower(name); low {
 	case "time zone":

@@ -12,11 +12,12 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 )
 
-// Session holds one session's values. Its maps are never changed once they are in place, so that a savepoint is two pointers.
+// Session holds one session's values, by their names in lower case. now and after are replaced and never modified, so a savepoint keeps
+// two pointers.
 type Session struct {
 	// start has the values that came with the connection: RESET goes back to them.
 	start map[string]string
-	// now has what differs from start; after has what will differ once the transaction has committed: SET LOCAL is not in it.
+	// now has the values that SET has changed. after has those that remain once the transaction has committed, so it lacks SET LOCAL.
 	now, after map[string]string
 	// before is now as it was when the transaction began.
 	before map[string]string
@@ -27,7 +28,7 @@ type Session struct {
 	// told has the reported values that the client knows; stale is set when something may differ from them.
 	told  map[string]string
 	stale bool
-	// styled says that order and style are those of now.
+	// styled says that order and style, which cache the results of Style, are up to date.
 	styled bool
 	// generation counts the changes.
 	generation int
@@ -59,7 +60,7 @@ func (s *Session) Start(name, value string) error {
 	return err
 }
 
-// Fix sets a value that the server knows, whoever may change it.
+// Fix sets a start value for the server itself, without any check. name is in lower case.
 func (s *Session) Fix(name, value string) {
 	s.start[name] = value
 	s.changed()
@@ -114,7 +115,7 @@ func (s *Session) find(low string) (string, bool) {
 	return "", false
 }
 
-// Reset is the value that RESET gives a setting, and Source says where its value is from: default, client or session.
+// Reset returns the value that RESET would give a setting, and the source of its present value: default, client or session.
 func (s *Session) Reset(p *Parameter) (value, source string) {
 	low := strings.ToLower(p.Name)
 	value, source = p.Default, "default"
@@ -205,7 +206,7 @@ func (s *Session) Set(name, value string, local bool) error {
 	return nil
 }
 
-// Default gives a setting the value of its start back.
+// Default is RESET: it restores the value that a setting had at the session's start.
 func (s *Session) Default(name string, local bool) error {
 	low := Key(name)
 	p := byName[low]
@@ -221,7 +222,7 @@ func (s *Session) Default(name string, local bool) error {
 	return nil
 }
 
-// put changes a value in new maps; nil is that of the start.
+// put sets a value in copies of the maps. A nil value restores the start value.
 func (s *Session) put(low string, value *string, local bool) {
 	if _, known := s.start[low]; !known && byName[low] == nil {
 		s.start[low] = "" // a custom setting stays defined, and empty, when its value ends
@@ -285,7 +286,7 @@ func (s *Session) End(committed bool) {
 // Savepoint remembers the values under a name.
 func (s *Session) Savepoint(name string) { s.marks = append(s.marks, mark{name, s.now, s.after}) }
 
-// Release forgets a savepoint and those after it; RollbackTo goes back to its values and keeps it.
+// Release forgets a savepoint and those after it.
 func (s *Session) Release(name string) {
 	if i := s.marked(name); i >= 0 {
 		s.marks = s.marks[:i]

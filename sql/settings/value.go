@@ -11,8 +11,8 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
-// Parse checks a text that is to be the setting's value and gives the value as it is kept: numbers in the setting's unit, words
-// in their first spelling. Errors: 22023.
+// Parse validates a new value of the setting, and returns it in its stored form: a number in the setting's unit, and a word in its
+// canonical spelling. Errors: 22023.
 func (p *Parameter) Parse(text string) (string, error) {
 	value, err := text, error(nil)
 	switch p.Type {
@@ -42,7 +42,7 @@ func (p *Parameter) invalid(text string) *errs.Error {
 	return errs.SQL(codes.InvalidParameterValue, "invalid value for parameter %q: %q", p.Name, text)
 }
 
-// Bool reads a Boolean by PostgreSQL's rules: any beginning of its words that names one alone.
+// Bool reads a Boolean by PostgreSQL's rules, which accept any unambiguous prefix of true, false, yes, no, on and off.
 func Bool(text string) (on, ok bool) {
 	s := strings.ToLower(text)
 	switch {
@@ -183,7 +183,7 @@ func validUnits(list []unit) string {
 	return "Valid units for this parameter are " + strings.Join(names[:last], ", ") + ", and " + names[last] + "."
 }
 
-// Show is a kept value as SHOW has it: numbers with the largest unit that leaves them whole.
+// Show formats a stored value as SHOW does. A number gets the largest unit in which it is whole.
 func (p *Parameter) Show(value string) string {
 	if p.Unit == "" || p.Type != "integer" && p.Type != "real" {
 		return value
