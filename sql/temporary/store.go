@@ -17,7 +17,7 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// memory is what the heap may keep before it writes to the disk, and as much again for reading.
+// memory is the size of the heap's memtable, and also that of its block cache.
 const memory = 16 * limit.MiB
 
 // batchRows is how many rows are written at once, so that a large transaction or index takes bounded memory here.
@@ -36,7 +36,7 @@ type Store struct {
 		sync.Mutex // of writers
 		position   delta.Position
 		changed    map[delta.RelationID]delta.Position
-		indexes    map[delta.RelationID]bool // those whose entries are there
+		indexes    map[delta.RelationID]bool // the indexes that have been filled
 		closed     bool
 	}
 }
@@ -245,8 +245,8 @@ func fill(from heap.Reader, rel *catalog.Relation, x *catalog.Index, id delta.Re
 	return nil
 }
 
-// Write applies the last changes of rows that a transaction made. Old entries go before new ones come: a value that must be there once may
-// pass from one row to another.
+// Write applies a transaction's final change of each row. It removes all old rows and index entries before it adds any new one, because a
+// unique value may move from one row to another.
 func (s *Store) Write(changes []txn.Change) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -44,7 +44,7 @@ func (t *Tables) IndexScan(index delta.RelationID, lower, upper []byte, reverse 
 	return t.Of(index).IndexScan(index, lower, upper, reverse)
 }
 
-// HasIndex reports whether the entries of an index of a temporary table are there: those of a new one come with its transaction's commit.
+// HasIndex reports whether an index of a temporary table has been filled. A new index is filled when its transaction commits.
 func (t *Tables) HasIndex(index delta.RelationID) bool {
 	t.Temporary.mu.Lock()
 	defer t.Temporary.mu.Unlock()
