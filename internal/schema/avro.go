@@ -6,6 +6,8 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
+// parseAvro reads s.Text as an Avro schema. A text that hamba/avro refuses gets a second attempt without the valid constructs that the
+// library does not support, except under the rules of earlier releases.
 func (s *Schema) parseAvro() error {
 	value, compact, err := generic(s.Text)
 	if err != nil {
@@ -40,7 +42,7 @@ func (s *Schema) readAvro() (err error) {
 	return currentNames.check(s.Avro)
 }
 
-// importAvro makes the names known that the imports define, theirs first.
+// importAvro adds the named types of the imports to cache. An import's own imports come first, because it refers to their types.
 func importAvro(cache *avro.SchemaCache, imports []Import, done map[*Schema]bool) error {
 	for _, im := range imports {
 		if im.Schema.Type != Avro {
@@ -60,7 +62,7 @@ func importAvro(cache *avro.SchemaCache, imports []Import, done map[*Schema]bool
 	return nil
 }
 
-// plainTypes writes {"type": "int"} as "int", wherever a type stands.
+// plainTypes returns a copy of a schema's JSON in which each type of the form {"type": "int"} is shortened to "int".
 func plainTypes(v any) any {
 	switch x := v.(type) {
 	case map[string]any:

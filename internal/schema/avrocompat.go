@@ -7,8 +7,9 @@ import (
 	"github.com/hamba/avro/v2"
 )
 
-// avroComparison follows "Schema Resolution" of the Avro specification, with the names and defaults as Java's
-// SchemaCompatibility takes them. hamba/avro's own comparison looks each field up in a list, and cannot be stopped.
+// avroComparison finds the reasons (faults) why a reader's schema cannot read data of a writer's. It follows "Schema Resolution" of the
+// Avro specification, and treats names and defaults as Java's SchemaCompatibility does. hamba/avro's own comparison is not used, because it
+// searches a list for each field and cannot be canceled.
 type avroComparison struct{ *comparison }
 
 func avroReads(w *work, reader, writer avro.Schema) []fault {
@@ -50,7 +51,7 @@ func (c avroComparison) compare(reader, writer avro.Schema) (faults []fault) {
 		}
 	case *avro.FixedSchema:
 		if w, ok := writer.(*avro.FixedSchema); ok {
-			faults = named(r, w)
+			faults = compareNames(r, w)
 			if r.Size() != w.Size() {
 				faults = add(faults, here(r.FullName()+" reader and writer fixed sizes do not match"))
 			}
@@ -71,7 +72,7 @@ func (c avroComparison) compare(reader, writer avro.Schema) (faults []fault) {
 	return nil
 }
 
-// promotes reports whether a value of one plain type is read as one of another.
+// promotes reports whether Avro lets a value that was written as one primitive type be read as another.
 func promotes(from, to avro.Type) bool {
 	switch from {
 	case avro.Int:
@@ -86,7 +87,8 @@ func promotes(from, to avro.Type) bool {
 	return from == to
 }
 
-func named(r, w avro.NamedSchema) []fault {
+// compareNames requires the reader's type to have the writer's unqualified name, or the writer's full name as an alias.
+func compareNames(r, w avro.NamedSchema) []fault {
 	if r.Name() == w.Name() || slices.Contains(r.Aliases(), w.FullName()) {
 		return nil
 	}
@@ -94,7 +96,7 @@ func named(r, w avro.NamedSchema) []fault {
 }
 
 func (c avroComparison) enums(r, w *avro.EnumSchema) []fault {
-	if faults := named(r, w); faults != nil || r.HasDefault() || !c.spend(len(r.Symbols())+len(w.Symbols())) {
+	if faults := compareNames(r, w); faults != nil || r.HasDefault() || !c.spend(len(r.Symbols())+len(w.Symbols())) {
 		return faults
 	}
 	have := setOf(r.Symbols())
@@ -108,7 +110,7 @@ func (c avroComparison) enums(r, w *avro.EnumSchema) []fault {
 }
 
 func (c avroComparison) records(r, w *avro.RecordSchema) []fault {
-	faults := named(r, w)
+	faults := compareNames(r, w)
 	if faults != nil || !c.spend(len(r.Fields())+len(w.Fields())) {
 		return faults
 	}
@@ -134,7 +136,6 @@ func (c avroComparison) records(r, w *avro.RecordSchema) []fault {
 	return faults
 }
 
-// setOf returns what a list holds.
 func setOf[T comparable](list []T) map[T]bool {
 	set := make(map[T]bool, len(list))
 	for _, x := range list {

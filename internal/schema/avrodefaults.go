@@ -11,12 +11,13 @@ import (
 )
 
 // Avro 1.12 allows a default of any branch of a union, "NaN" and "Infinity" as defaults of floats, and any text as an alias. hamba/avro refuses them.
-// It is given such a schema without those aliases, which no writer's name can match, and with each default in a property, which is checked here.
+// This file therefore gives the library a lenient copy of such a schema. The copy lacks the aliases that the library refuses, and has each
+// field's default in a custom property, which the library ignores and defaultCheck validates.
 
-// defaultProperty has a field's default in a list of one, so that null is not taken for none.
+// defaultProperty is that custom property. It wraps the default in a list, so that a default of null differs from a missing property.
 const defaultProperty = "miracledb.default"
 
-// maxDefaultSteps bounds the check: unions of records multiply.
+// maxDefaultSteps bounds defaultCheck, which tries each branch of a union and so can take exponential time in nested unions.
 const maxDefaultSteps = 1_000_000
 
 var avroName = regexp.MustCompile(`^[A-Za-z_]\w*(\.[A-Za-z_]\w*)*$`)
@@ -31,7 +32,7 @@ func (s *Schema) readAvroLeniently() (err error) {
 	return new(defaultCheck).all(s.Avro)
 }
 
-// lenient copies a type, or a field.
+// lenient returns the lenient copy of the JSON of a type. If field is set, v is a record's field or its list of fields instead.
 func lenient(v any, field bool) any {
 	switch x := v.(type) {
 	case []any:
@@ -105,7 +106,8 @@ func (c *defaultCheck) fits(t avro.Schema, v any) bool {
 	case *avro.RecordSchema:
 		return isObject && !slices.ContainsFunc(t.Fields(), func(f *avro.Field) bool {
 			value, given := object[f.Name()]
-			return (given || !f.HasDefault() && f.Prop(defaultProperty) == nil) && !c.fits(f.Type(), value)
+			hasDefault := f.HasDefault() || f.Prop(defaultProperty) != nil
+			return (given || !hasDefault) && !c.fits(f.Type(), value)
 		})
 	}
 	if t.Type() == avro.Float || t.Type() == avro.Double {
@@ -113,6 +115,7 @@ func (c *defaultCheck) fits(t avro.Schema, v any) bool {
 			return true
 		}
 	}
+	// hamba/avro validates a default when it creates a field, so a throwaway field checks the remaining types.
 	_, err := avro.NewField("f", t, avro.WithDefault(v))
 	return err == nil
 }

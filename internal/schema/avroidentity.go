@@ -22,6 +22,7 @@ type importedType struct {
 	namespace  string // the enclosing one
 }
 
+// avroIdentity returns a text that is equal for the schemas that Confluent's registry treats as the same.
 func avroIdentity(s *Schema) (string, error) {
 	t := &avroTypes{imported: map[string]importedType{}, defined: map[string]bool{}}
 	t.load(s.Imports, map[*Schema]bool{})
@@ -75,6 +76,7 @@ func fullName(name, namespace string) string {
 	return namespace + "." + name
 }
 
+// canonical returns the JSON of a type in that one spelling. namespace is the enclosing namespace.
 func (t *avroTypes) canonical(v any, namespace string) any {
 	switch x := v.(type) {
 	case string:
@@ -108,7 +110,8 @@ func (t *avroTypes) object(m map[string]any, namespace string) any {
 	case named && t.defined[name]:
 		return name
 	case named:
-		t.defined[name], out["name"], namespace = true, name, inner
+		t.defined[name] = true
+		out["name"], namespace = name, inner
 		delete(out, "namespace")
 		sortAliases(out, namespace)
 	case m["type"] == "array":
@@ -123,7 +126,8 @@ func (t *avroTypes) object(m map[string]any, namespace string) any {
 		for i, f := range fields {
 			field, _ := f.(map[string]any)
 			one := attributes(field)
-			one["type"], list[i] = t.canonical(field["type"], namespace), one
+			one["type"] = t.canonical(field["type"], namespace)
+			list[i] = one
 			sortAliases(one, "")
 			if one["order"] == "ascending" {
 				delete(one, "order")
@@ -145,7 +149,7 @@ func sortAliases(m map[string]any, namespace string) {
 	}
 }
 
-// attributes copies those of a type or field, without a doc that is null. Fractions such as 1.50 and 15e-1 are written alike.
+// attributes copies the attributes of a type or field. It omits a "doc" that is null, and gives 1.50 and 15e-1 the same spelling.
 func attributes(m map[string]any) map[string]any {
 	out := make(map[string]any, len(m))
 	maps.Copy(out, m)

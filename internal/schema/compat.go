@@ -5,7 +5,7 @@ import (
 	"fmt"
 )
 
-// Level says which schemas may follow in a subject.
+// Level is the compatibility level of a subject. It says which schemas may be registered as the subject's next version.
 type Level string
 
 // The levels, by the names of Confluent's API. Backward: the new schema reads what its predecessor wrote. Forward: the
@@ -42,8 +42,8 @@ func (l Level) forward() bool {
 	return l == Forward || l == ForwardTransitive || l == Full || l == FullTransitive
 }
 
-// Follow reports why next may not come after history (oldest first) at a level; none: it may. Errors: Limit, when that takes
-// more than so many steps (MaxSteps), or leads too deep; the context's.
+// Follow returns the reasons why next may not be registered after history (oldest first) at a level. If there are none, it may. steps is
+// the budget of work, usually MaxSteps. Errors: Limit, if the budget runs out or the schemas nest too deep; the context's.
 func Follow(ctx context.Context, steps int, l Level, next *Schema, history []*Schema) (faults []string, err error) {
 	if l == None || len(history) == 0 {
 		return nil, nil
@@ -74,7 +74,7 @@ func why(what string, faults []fault) []string {
 	return out
 }
 
-// reads reports why a reader cannot read what a writer wrote; none: it can. When w.err is set it could not be found out.
+// reads returns the reasons why reader cannot read data that was written with writer. The result is meaningless if w.err is set.
 func reads(w *work, reader, writer *Schema) []fault {
 	if reader.Type != writer.Type {
 		return []fault{here(fmt.Sprintf("the types are %s and %s", reader.Type, writer.Type))}

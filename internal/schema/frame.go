@@ -15,6 +15,9 @@ import (
 // maxIndexes bounds the nesting of a message in its file.
 const maxIndexes = 64
 
+// maxIndex bounds the value of one index.
+const maxIndex = 1 << 20
+
 // Frame cuts a record's bytes into the schema's id and the payload; ok is false when they do not begin as a frame does.
 func Frame(b []byte) (id int32, payload []byte, ok bool) {
 	if len(b) < 5 || b[0] != 0 {
@@ -32,7 +35,8 @@ func AppendFrame(dst []byte, id int32) []byte {
 // first are the indexes of the file's first message.
 var first = []int32{0}
 
-// Indexes reads a Protobuf frame's message indexes.
+// Indexes reads the message indexes of a Protobuf frame. They are the path to the record's message type in its schema: [1, 0] is the first
+// message that is nested in the file's second message.
 func Indexes(payload []byte) (indexes []int32, rest []byte, err error) {
 	count, n := binary.Varint(payload)
 	if n <= 0 || count < 0 || count > maxIndexes {
@@ -45,7 +49,7 @@ func Indexes(payload []byte) (indexes []int32, rest []byte, err error) {
 	indexes = make([]int32, 0, count)
 	for range count {
 		i, n := binary.Varint(payload)
-		if n <= 0 || i < 0 || i > 1<<20 {
+		if n <= 0 || i < 0 || i > maxIndex {
 			return nil, nil, errs.SQL(codes.InvalidBinaryRepresentation, "malformed Protobuf message indexes")
 		}
 		indexes, payload = append(indexes, int32(i)), payload[n:]

@@ -31,6 +31,8 @@ func (s *Schema) parseJSON() (err error) {
 	if err != nil {
 		return errs.New(errs.Invalid, "invalid JSON schema: %w", err)
 	}
+	// The rules of earlier releases apply only to the validation above. The bundle for comparisons resolves references by the current
+	// rules.
 	imports.released = false
 	s.bundled = imports.bundle(s.json, base)
 	s.normal, err = sorted(s.json)
@@ -38,7 +40,8 @@ func (s *Schema) parseJSON() (err error) {
 	return err
 }
 
-// pattern is a regular expression of a schema. They are ECMAScript's, which Go's package cannot read, and nothing is matched here.
+// pattern stands in for a regular expression of a schema. Those are in ECMAScript's syntax, which Go's regexp may refuse. No data is
+// validated here, so a pattern is never compiled.
 type pattern string
 
 func (p pattern) String() string          { return string(p) }

@@ -11,8 +11,8 @@ import (
 	"unsafe"
 )
 
-// jsonComparison decides whether each value that the writer's schema allows is allowed by the reader's. What it cannot
-// decide keyword by keyword must be the same in both.
+// jsonComparison decides whether each value that the writer's JSON schema allows is allowed by the reader's, keyword by keyword. A schema
+// is a JSON object, true (any value) or false (no value). In this file r and is belong to the reader, and w and was to the writer.
 type jsonComparison struct {
 	*comparison
 	reader, writer any // the roots, for $ref
@@ -26,7 +26,7 @@ func jsonReads(w *work, reader, writer any) []fault {
 // allows returns the reasons why reader does not allow all that writer does.
 func (c *jsonComparison) allows(reader, writer any) []fault {
 	if c.err != nil {
-		return given
+		return givenUp
 	}
 	if writer == false || reader == true {
 		return nil
@@ -41,16 +41,16 @@ func (c *jsonComparison) allows(reader, writer any) []fault {
 	return c.once(pair{identity(r), identity(w)}, func() []fault { return c.compare(r, w) })
 }
 
-// identity tells objects apart; as long as it is held no other object gets it.
+// identity returns the address of a JSON object, as a key for the cache. The key keeps the object alive, so no other gets its address.
 func identity(m map[string]any) unsafe.Pointer { return reflect.ValueOf(m).UnsafePointer() }
 
-// asWritten are the keywords that must be the same.
+// asWritten are the keywords that are not analyzed. If the reader has one, the writer must have it with the same value.
 var asWritten = []string{"pattern", "not", "if", "then", "else", "patternProperties", "propertyNames", "dependencies", "dependentRequired",
 	"dependentSchemas", "contains", "prefixItems", "additionalItems", "unevaluatedProperties", "unevaluatedItems", "format", "$ref"}
 
 func (c *jsonComparison) compare(r, w map[string]any) []fault {
 	if !c.spend(len(r) + len(w)) {
-		return given
+		return givenUp
 	}
 	if done, faults := c.combined(r, w); done {
 		return faults
@@ -70,7 +70,8 @@ func (c *jsonComparison) compare(r, w map[string]any) []fault {
 
 // follow returns a schema as an object, its local $refs resolved.
 func (c *jsonComparison) follow(root, v any) (m map[string]any) {
-	for range 32 {
+	const maxReferences = 32 // A chain of references may be a cycle.
+	for range maxReferences {
 		m, _ = v.(map[string]any)
 		ref, ok := m["$ref"].(string)
 		if !ok || !c.spend(1+len(ref)/textWork) {
@@ -78,7 +79,7 @@ func (c *jsonComparison) follow(root, v any) (m map[string]any) {
 		}
 		to, found := pointer(root, ref)
 		if !found {
-			return m // of another schema: compared as it is written
+			return m // The reference leads elsewhere, and compare checks its text.
 		}
 		v = to
 	}
@@ -108,7 +109,7 @@ func list(m map[string]any, key string) []any {
 	return l
 }
 
-// combined compares schemas of which one is a combination; done is false when neither is.
+// combined compares two schemas if either has anyOf, oneOf or allOf. done is false if neither has.
 func (c *jsonComparison) combined(r, w map[string]any) (done bool, faults []fault) {
 	for _, k := range []string{"anyOf", "oneOf"} {
 		if parts := list(w, k); parts != nil {
@@ -156,7 +157,8 @@ func (c *jsonComparison) combined(r, w map[string]any) (done bool, faults []faul
 	return false, nil
 }
 
-// with is m with one part in the place of its combination, where m says something beside it.
+// with returns one part of m's anyOf, oneOf or allOf (named by key), merged with m's other keywords. It omits those that restrict no value.
+// Where both have a keyword, the part's replaces m's.
 func (c *jsonComparison) with(m map[string]any, key string, part any) any {
 	p, ok := part.(map[string]any)
 	if !ok || !c.spend(len(m)+len(p)) {
@@ -188,7 +190,7 @@ func typesOf(m map[string]any) []string {
 	return allTypes
 }
 
-// texts returns what is text in a list: where a $ref leads to need be no schema.
+// texts returns the strings of a list. Other elements can occur, because the target of a $ref need not be a valid schema.
 func texts(list []any) (out []string) {
 	for _, x := range list {
 		if s, ok := x.(string); ok {
@@ -208,7 +210,7 @@ func (c *jsonComparison) types(r, w map[string]any) (faults []fault) {
 			continue
 		}
 		if _, has := w["type"]; !has && (w["enum"] != nil || w["const"] != nil) {
-			continue // its values decide
+			continue // The method values checks these.
 		}
 		faults = add(faults, here("type "+t+" is not allowed any more"))
 	}
@@ -234,7 +236,7 @@ func (c *jsonComparison) values(r, w map[string]any) (faults []fault) {
 	return faults
 }
 
-// allowed lists the values of a schema that names them.
+// allowed returns the values of a schema's const or enum as JSON. limited is false if it has neither keyword.
 func (c *jsonComparison) allowed(m map[string]any) (values []string, limited bool) {
 	if v, has := m["const"]; has {
 		return []string{c.text(v)}, true
@@ -251,6 +253,7 @@ func (c *jsonComparison) allowed(m map[string]any) (values []string, limited boo
 // textWork is how many bytes of text are one step of work.
 const textWork = 16
 
+// text returns a value as JSON with sorted keys, and charges the budget for its length.
 func (c *jsonComparison) text(v any) string {
 	if c.err != nil {
 		return ""
@@ -263,10 +266,11 @@ func (c *jsonComparison) text(v any) string {
 	return s
 }
 
-// maxDigits is how long a bound may be that is taken as it is written.
+// maxDigits is the length of the longest number that is read exactly.
 const maxDigits = 100
 
-// number reads a bound. One that is long or written with an exponent is taken as a float: as a fraction it could take gigabytes.
+// number returns the value of a numeric keyword, or nil. A long number, or one with an exponent, is rounded to a float64, because its exact
+// fraction could take gigabytes.
 func number(m map[string]any, key string) *big.Rat {
 	n, ok := m[key].(json.Number)
 	if !ok {
@@ -293,7 +297,7 @@ var limits = []string{"exclusiveMaximum", "exclusiveMinimum", "maxItems", "maxLe
 // bounds compares what limits numbers, strings, arrays and objects.
 func bounds(r, w map[string]any) (faults []fault) {
 	for _, k := range limits {
-		tighter := 1
+		tighter := 1 // the result of Cmp for a limit that allows fewer values
 		if strings.HasPrefix(k, "max") || k == "exclusiveMaximum" {
 			tighter = -1
 		}
@@ -321,7 +325,7 @@ func bounds(r, w map[string]any) (faults []fault) {
 	return faults
 }
 
-// may reports whether values of a type are possible.
+// may reports whether a schema allows values of type t.
 func may(m map[string]any, t string) bool { return slices.Contains(typesOf(m), t) }
 
 func (c *jsonComparison) items(r, w map[string]any) (faults []fault) {
@@ -349,7 +353,7 @@ func (c *jsonComparison) items(r, w map[string]any) (faults []fault) {
 	return faults
 }
 
-// properties compares objects. A property that only one side names meets the other side's additionalProperties.
+// properties compares the keywords of objects. A property that only one schema names is compared with the other's additionalProperties.
 func (c *jsonComparison) properties(r, w map[string]any) (faults []fault) {
 	is, _ := r["properties"].(map[string]any)
 	was, _ := w["properties"].(map[string]any)
@@ -386,7 +390,7 @@ func (c *jsonComparison) properties(r, w map[string]any) (faults []fault) {
 	return add(faults, c.required(is, list(r, "required"), list(w, "required"))...)
 }
 
-// required compares what must be there. A property with a default need not: a reader fills it in.
+// required reports the properties that only the reader requires, except those with a default, which a reader fills in.
 func (c *jsonComparison) required(properties map[string]any, is, was []any) (faults []fault) {
 	if !c.spend(len(is) + len(was)) {
 		return nil

@@ -9,11 +9,12 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
-// jsonImports gives the schemas that references name; nothing is loaded from anywhere.
+// jsonImports resolves the $ref of a JSON schema among the schemas that were registered as its references. It never loads a URL.
 type jsonImports struct {
-	// byName has each under its reference's name, and under that name as a URL relative to the schema that has the reference.
-	byName   map[string]*jsonImport
-	released bool // then only the name finds it
+	// byName has each import under its name, and under the URL to which that name resolves in the importing schema.
+	byName map[string]*jsonImport
+	// released selects the rule of earlier releases, by which an import is found only by its name.
+	released bool
 }
 
 type jsonImport struct {
@@ -72,9 +73,13 @@ func (m *jsonImports) find(address string) *jsonImport {
 			return one
 		}
 	}
-	// A subschema's own $id gives the name another base.
-	for rest, more := address, !m.released; more; {
-		if _, rest, more = strings.Cut(rest, "/"); m.byName[rest] != nil {
+	if m.released {
+		return nil
+	}
+	// A subschema with an $id of its own resolves the name against another base, so each suffix of the URL is tried as a name.
+	for rest, more := address, true; more; {
+		_, rest, more = strings.Cut(rest, "/")
+		if m.byName[rest] != nil {
 			return m.byName[rest]
 		}
 	}
@@ -111,7 +116,8 @@ func (i *jsonImport) pointer() string {
 	return "#/" + importsKeyword + "/" + strings.NewReplacer("~", "~0", "/", "~1").Replace(i.name)
 }
 
-// localized copies a part of the schema that a bundle has at a pointer.
+// localized copies v, a part of a schema, and rewrites each $ref to point into the bundle. base is that schema's URL, and at is the JSON
+// pointer to its root in the bundle.
 func (m *jsonImports) localized(v any, base, at string) any {
 	switch x := v.(type) {
 	case []any:

@@ -21,6 +21,9 @@ import (
 	"github.com/miracledb/miracledb/internal/limit"
 )
 
+// A Protobuf schema arrives as source text or as a descriptor (the base64 of a FileDescriptorProto), and this file compiles both. Protobuf
+// represents a map field as a list of a nested message with a key and a value, which is called the map's entry type.
+
 // mainFile is the path of the schema's own file: no import can have it.
 const mainFile = "\x00schema.proto"
 
@@ -47,6 +50,7 @@ func (s *Schema) readProtobuf() (err error) {
 		return err
 	}
 	text := withMetaImport(s.Text)
+	// d is nil unless the source declares entry types itself.
 	d, written := withEntryTypes(text)
 	files.main = (protocompile.SearchResult{Proto: d})
 	if d == nil {
@@ -58,6 +62,7 @@ func (s *Schema) readProtobuf() (err error) {
 	if err != nil {
 		return err
 	}
+	// The message indexes in records count only the messages of the source, and not the entry types that the compiler has generated.
 	s.uncounted = map[protoreflect.FullName]bool{}
 	for m := range messages(s.File.Messages()) {
 		if m.IsMapEntry() && !written[m.FullName()] {
@@ -218,9 +223,10 @@ func (f *protobufFiles) FindFileByPath(path string) (protocompile.SearchResult, 
 	if s := f.imports[path]; s != nil {
 		d := protodesc.ToFileDescriptorProto(s.File)
 		d.Name = &path
+		// protocompile expects each field to have a JSON name.
 		eachField(d, func(f *descriptorpb.FieldDescriptorProto) {
 			f.JsonName = new(cmp.Or(f.GetJsonName(), defaultJSONName(f)))
-		}) // protocompile expects one
+		})
 		return protocompile.SearchResult{Proto: d}, nil
 	}
 	return knownFile(path)
@@ -240,7 +246,9 @@ func (f *protobufFiles) link(d *descriptorpb.FileDescriptorProto) (protoreflect.
 	if nesting(d.MessageType) > limit.SchemaDepth {
 		return nil, errs.New(errs.Invalid, "the schema is nested more than %d deep", limit.SchemaDepth)
 	}
-	imports := &protobufFiles{imports: f.imports, main: protocompile.SearchResult{Proto: &descriptorpb.FileDescriptorProto{Name: new(mainFile), Dependency: d.Dependency}}}
+	// Compiling a file that has only the imports of d makes protocompile resolve them.
+	importsOnly := &descriptorpb.FileDescriptorProto{Name: new(mainFile), Dependency: d.Dependency}
+	imports := &protobufFiles{imports: f.imports, main: protocompile.SearchResult{Proto: importsOnly}}
 	importer, err := imports.compile(mainFile)
 	if err != nil {
 		return nil, err

@@ -6,9 +6,9 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// protobufReads compares files as Confluent does: messages by name, fields by number. A field that is gone is skipped and a
-// new one has its default, so what can go wrong is a number that means something else, a message that is gone, a member of
-// a oneof that is gone, and required fields.
+// protobufReads returns the reasons why reader cannot read data that was written with writer. Like Confluent's registry, it matches
+// messages by name and fields by number. Fields may be added and removed. The faults are another package, a removed message, a field of an
+// incompatible type, a field that was removed from a oneof, several fields that were moved into one, and a new required field.
 func protobufReads(w *work, reader, writer protoreflect.FileDescriptor) (faults []fault) {
 	if reader.Package() != writer.Package() {
 		return []fault{here(fmt.Sprintf("the packages are %q and %q", reader.Package(), writer.Package()))}
@@ -20,7 +20,7 @@ func messagesRead(work *comparison, reader, writer protoreflect.MessageDescripto
 	if !work.spend(reader.Len() + writer.Len()) {
 		return nil
 	}
-	// protocompile's ByName and ByNumber go through a list.
+	// protocompile's ByName and ByNumber are linear searches, so maps replace them here and in fieldsRead.
 	byName := make(map[protoreflect.Name]protoreflect.MessageDescriptor, reader.Len())
 	for i := range reader.Len() {
 		byName[reader.Get(i).Name()] = reader.Get(i)
@@ -56,6 +56,8 @@ func fieldsRead(work *comparison, reader, writer protoreflect.MessageDescriptor)
 		return nil
 	}
 	read, written := byNumber(reader), byNumber(writer)
+	// moved counts the fields that have moved into each oneof of the reader, plus one if it has members from a oneof of the writer. At 2, a
+	// writer may have set two fields of which the reader keeps only one.
 	moved := map[protoreflect.OneofDescriptor]int{}
 	for i := range reader.Oneofs().Len() {
 		if o := reader.Oneofs().Get(i); oldMember(o, written) {
@@ -95,7 +97,8 @@ func fieldsRead(work *comparison, reader, writer protoreflect.MessageDescriptor)
 	return faults
 }
 
-// importedRead compares the messages of two fields of one class where one comes from another file: a reference may have moved to another version.
+// importedRead compares the message types of two matching fields if either type is imported, since a reference may have moved to another
+// version. messagesRead compares the types of the main file.
 func importedRead(c *comparison, reader, writer protoreflect.FieldDescriptor) []fault {
 	if reader.IsMap() {
 		reader, writer = reader.MapValue(), writer.MapValue()
@@ -111,7 +114,8 @@ func importedRead(c *comparison, reader, writer protoreflect.FieldDescriptor) []
 	return c.once(pair{r, w}, func() []fault { return fieldsRead(c, r, w) })
 }
 
-// realOneof is the oneof of a field, but for the one that "optional" makes. (protocompile's IsSynthetic goes through all fields.)
+// realOneof returns the oneof of a field, or nil. It ignores the synthetic oneof of a proto3 optional field. It avoids protocompile's
+// IsSynthetic, which visits all fields.
 func realOneof(f protoreflect.FieldDescriptor) protoreflect.OneofDescriptor {
 	if o := f.ContainingOneof(); o != nil && !f.HasOptionalKeyword() {
 		return o
@@ -129,7 +133,8 @@ func oldMember(o protoreflect.OneofDescriptor, written fieldsByNumber) bool {
 	return false
 }
 
-// class is what two kinds must share to be read as each other (protobuf.dev, "Updating A Message Type").
+// class describes a field's type so that two fields have the same description if each can be read as the other (protobuf.dev, "Updating A
+// Message Type").
 func class(f protoreflect.FieldDescriptor) string {
 	kind := ""
 	switch f.Kind() {
@@ -142,7 +147,7 @@ func class(f protoreflect.FieldDescriptor) string {
 	case protoreflect.Fixed64Kind, protoreflect.Sfixed64Kind:
 		kind = "fixed64"
 	case protoreflect.StringKind, protoreflect.BytesKind:
-		return "string" // repeated or not: the last one counts
+		return "string" // It may be repeated or not: a reader of a single value takes the last.
 	case protoreflect.MessageKind, protoreflect.GroupKind:
 		if f.IsMap() {
 			return "map of " + class(f.MapKey()) + " to " + class(f.MapValue())

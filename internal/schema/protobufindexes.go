@@ -18,8 +18,10 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
-// A record's message indexes count the messages that its schema was written with. A descriptor has an entry type for each map field, and source has
-// one only where it spells it out. Every form in which a schema is handed out keeps what its indexes mean.
+// A Protobuf record names its message type by message indexes: the position of a message in the file, then that of a message nested in it,
+// and so on. The positions depend on the form in which the client sent the schema. A descriptor has a nested message, the entry type, for
+// each map field, whereas source text has one only if it declares it. This file resolves the indexes, decides which schemas are the same,
+// and converts between the two forms so that the indexes keep their meaning.
 
 // counted lists the messages that an index counts.
 func (s *Schema) counted(in protoreflect.MessageDescriptors) (list []protoreflect.MessageDescriptor) {
@@ -66,7 +68,9 @@ func messages(in protoreflect.MessageDescriptors) iter.Seq[protoreflect.MessageD
 	}
 }
 
-// identifyProtobuf finds layout, identity and normal.
+// identifyProtobuf sets the three texts by which Same compares schemas. layout lists the messages whose index is shifted by entry types.
+// identity is the descriptor without the differences between clients: the file's name, the places of entry types and oneofs, and default
+// JSON names. normal also ignores the order of declarations other than messages.
 func (s *Schema) identifyProtobuf() (err error) {
 	var shifted []string // the messages whose index counts an entry type
 	for parent := range messages(s.File.Messages()) {
@@ -115,7 +119,7 @@ func entryName(m *descriptorpb.DescriptorProto) string {
 	return ""
 }
 
-// sortDeclarations orders what has no index in a record.
+// sortDeclarations sorts enums, imports, fields, reservations and oneofs. Messages keep their order, because message indexes refer to it.
 func sortDeclarations(d *descriptorpb.FileDescriptorProto) {
 	sortEnums := func(enums []*descriptorpb.EnumDescriptorProto) {
 		slices.SortFunc(enums, func(a, b *descriptorpb.EnumDescriptorProto) int { return cmp.Compare(a.GetName(), b.GetName()) })
@@ -150,7 +154,8 @@ func sortDeclarations(d *descriptorpb.FileDescriptorProto) {
 	})
 }
 
-// plainBytes encodes a descriptor alike whether or not its custom options are known.
+// plainBytes encodes a descriptor so that the bytes do not depend on whether its custom options were resolved. Decoding it with an empty
+// resolver turns them all into unknown fields.
 func plainBytes(d *descriptorpb.FileDescriptorProto) (string, error) {
 	plain, encode := &descriptorpb.FileDescriptorProto{}, proto.MarshalOptions{Deterministic: true}
 	b, err := encode.Marshal(d)
@@ -173,6 +178,7 @@ func (s *Schema) Serialized() (string, error) {
 	}
 	d := protodesc.ToFileDescriptorProto(s.File)
 	d.Name, d.SourceCodeInfo = new("default"), nil
+	// An index counts every message of a descriptor, so the entry types that this schema's indexes skip are moved behind the others.
 	eachMessage(s.File.Package(), d.MessageType, func(parent protoreflect.FullName, m *descriptorpb.DescriptorProto) {
 		uncounted := func(n *descriptorpb.DescriptorProto) string {
 			if s.uncounted[parent.Append(protoreflect.Name(n.GetName()))] {

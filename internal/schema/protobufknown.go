@@ -49,7 +49,7 @@ func knownFile(path string) (protocompile.SearchResult, error) {
 		return protocompile.SearchResult{Source: strings.NewReader(source)}, nil
 	}
 	if file, err := protoregistry.GlobalFiles.FindFileByPath(path); err == nil && strings.HasPrefix(path, "google/type/") {
-		return protocompile.SearchResult{Proto: protodesc.ToFileDescriptorProto(file)}, nil // linked again: a reference may replace what it imports
+		return protocompile.SearchResult{Proto: protodesc.ToFileDescriptorProto(file)}, nil // unlinked, since a reference may replace an import
 	}
 	return protocompile.SearchResult{}, fmt.Errorf("import %q is neither a reference of the schema nor a well-known file", path)
 }

@@ -15,7 +15,8 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
-// How ParseReleased reads Protobuf. Stored records depend on its results and its errors: do not change them.
+// This file reads Protobuf schemas as earlier releases did, for ParseReleased. Stored records depend on its results and its errors, so
+// they must not change.
 
 func (s *Schema) readReleasedProtobuf() (err error) {
 	sources := map[string]string{}

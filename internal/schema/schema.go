@@ -38,27 +38,26 @@ type Import struct {
 // Schema is a schema that was read. It is immutable.
 type Schema struct {
 	Type Type
-	// Text is what was given, but for whitespace at its ends and between JSON's tokens; a FileDescriptorProto stays
-	// its base64.
+	// Text is the schema as it was sent, without white space at its ends or between JSON's tokens. A FileDescriptorProto stays in base64.
 	Text    string
 	Imports []Import
 
-	// Avro is set of an Avro schema, File of a Protobuf one.
+	// Avro is set for an Avro schema, and File for a Protobuf schema.
 	Avro avro.Schema
 	File protoreflect.FileDescriptor
 	json any // of an Avro or JSON schema, as encoding/json gives it with UseNumber
-	// bundled is json with the schemas that it refers to inside.
+	// bundled is a JSON schema with its imports copied into it, for comparisons.
 	bundled any
-	// readable is the text of an Avro schema that hamba/avro has read.
+	// readable is the text of an Avro schema that was given to hamba/avro: Text, or a copy without what the library refuses.
 	readable string
-	// uncounted are the entry types of map fields that message indexes skip.
+	// uncounted are the messages that the Protobuf compiler has generated for map fields. A record's message indexes skip them.
 	uncounted map[protoreflect.FullName]bool
-	// identity is equal for schemas that Confluent's registry takes for one, normal for those that it does with normalize. layout is what the
-	// message indexes of a Protobuf schema mean.
+	// identity is equal for schemas that Confluent's registry treats as the same, and normal for those that it does with the option
+	// normalize. layout is equal for Protobuf schemas in which the same message indexes select the same messages.
 	identity, normal, layout string
-	// normalText is what is registered with normalize; "": Text.
+	// normalText is the text that is registered with the option normalize. If it is empty, that is Text.
 	normalText string
-	// released: see ParseReleased.
+	// released selects the rules of earlier releases. ParseReleased sets it.
 	released bool
 }
 
@@ -78,7 +77,7 @@ func read(into *Schema, text string) (s *Schema, err error) {
 	if err := check(text); err != nil {
 		return nil, err
 	}
-	// The libraries are not ours, and a text that makes one panic stands in the log for ever.
+	// A library may panic on a text. That must become an error, because the text may be in the log, where every start would meet it again.
 	defer func() {
 		if p := recover(); p != nil {
 			s, err = nil, errs.New(errs.Invalid, "the %s schema cannot be read: %v", t, p)
@@ -129,7 +128,8 @@ func check(text string) error {
 	return nil
 }
 
-// Same reports whether two schemas are one: with normalize also when they only differ in how they are written.
+// Same reports whether a registry treats two schemas as the same. With normalize it also ignores the order of JSON's keys and of most
+// Protobuf declarations.
 func (s *Schema) Same(o *Schema, normalize bool) bool {
 	if s.Type != o.Type || s.layout != o.layout {
 		return false
@@ -154,7 +154,7 @@ func (s *Schema) Normal() (*Schema, error) {
 	return Parse(s.Type, s.normalText, s.Imports)
 }
 
-// generic reads JSON, keeping numbers as they are written, and gives it without whitespace too.
+// generic decodes JSON into maps and slices, with numbers as json.Number. It also returns the text without white space.
 func generic(text string) (value any, compact string, err error) {
 	d := json.NewDecoder(strings.NewReader(text))
 	d.UseNumber()
@@ -168,7 +168,7 @@ func generic(text string) (value any, compact string, err error) {
 	return value, b.String(), nil
 }
 
-// sorted is a generic value as JSON with the keys of objects in order.
+// sorted encodes a result of generic as JSON, with the keys of each object in order.
 func sorted(value any) (string, error) {
 	var b bytes.Buffer
 	e := json.NewEncoder(&b)
