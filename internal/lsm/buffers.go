@@ -17,7 +17,7 @@ type bufferedFile struct {
 	buffer *bufio.Writer
 }
 
-// withBuffer takes the results of a Create.
+// withBuffer adds a write buffer to a file. Its arguments are the results of FS.Create.
 func withBuffer(f vfs.File, err error) (vfs.File, error) {
 	if err != nil {
 		return nil, err

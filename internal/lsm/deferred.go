@@ -17,6 +17,8 @@ import (
 //     ascending run stays one. A key that is written again needs no tombstone. Commit writes the rest and drops the set.
 //   - A flush drains all sets, so a checkpoint has every deletion. So does a Delete that finds the sets too large.
 //
+// A section is the keys that share their first Layout.Section bytes. To drain a set is to write its tombstones.
+//
 // A set only grows until it is dropped. A scan can thus keep the sets that it began with, and sees no later write.
 
 const (
@@ -120,6 +122,7 @@ func (m *Map) drainUpTo(key []byte) (wasDeleted bool, err error) {
 	}
 	wasDeleted = smaller < len(d.unwritten) && d.unwritten[smaller] == string(key)
 	if wasDeleted {
+		// This removes the key from the list, by moving the smaller keys up over it.
 		copy(d.unwritten[1:], d.unwritten[:smaller])
 		d.unwritten = d.unwritten[1:]
 	}

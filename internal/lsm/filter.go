@@ -14,10 +14,10 @@ import (
 // Pebble has a Bloom filter for each file, so the search for a missing key costs a read in each level, and those filters soon outgrow the
 // cache. The Maps of a Cache therefore share one filter of a fixed size in memory, which rules out most missing keys with one access.
 //
-// The filter is not stored. It covers each section of a Map up to a cursor:
+// The filter is not stored. It covers each section of a Map (the keys that share their first Layout.Section bytes) up to a cursor:
 //
 //   - A commit adds its keys below the cursor.
-//   - A search in vain above the cursor moves the cursor by scanning, for about the time that the search has taken. A section whose
+//   - A search that misses above the cursor moves the cursor by scanning, for about the time that the search has taken. A section whose
 //     searches all succeed is never covered, and takes no room in the filter.
 //   - A filter cannot forget deleted keys. Once it has taken many, an empty filter replaces it, and all cursors begin again.
 
@@ -103,7 +103,7 @@ func (c *coverage) lacks(key []byte) bool {
 	return word.Load()&mask != mask
 }
 
-// noteMiss follows a search in vain. c may be nil.
+// noteMiss records that a search has not found a key. If the key is not covered, its section earns credit for a scan. c may be nil.
 func (c *coverage) noteMiss(key []byte) {
 	if c == nil || len(key) < c.cache.layout.Section {
 		return
@@ -119,7 +119,7 @@ func (c *coverage) noteMiss(key []byte) {
 	}
 }
 
-// addBatch precedes the commit of a batch. c may be nil.
+// addBatch adds the covered keys of a batch to the filter, and replaces a worn filter. It must precede the batch's commit. c may be nil.
 func (c *coverage) addBatch(b *pebble.Batch) error {
 	if c == nil || len(c.sections) == 0 {
 		return nil
@@ -148,7 +148,7 @@ func (c *coverage) addBatch(b *pebble.Batch) error {
 	return nil
 }
 
-// extendCoverage spends the credit of the sections.
+// extendCoverage moves the cursor of each section that has enough credit, by scanning that many keys into the filter.
 func (m *Map) extendCoverage() error {
 	c := m.coverage
 	if c == nil || m.run.ingested != nil { // A scan might not see that run.

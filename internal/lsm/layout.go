@@ -7,7 +7,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// Layout describes the keys of a Map that is written in ascending runs.
+// Layout describes the keys of a Map that is written in ascending runs. The keys with the same first Section bytes form a section, and the
+// keys within it that are read together form a group.
 type Layout struct {
 	// Section is the number of leading bytes that the keys of one file share. A file that spanned two sections would overlap all later
 	// files of the first.

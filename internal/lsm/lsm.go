@@ -223,6 +223,7 @@ func (db *DB) awaitFlush() error {
 // is itself waiting for space in the manifest.
 func (db *DB) Checkpoint(dir string) error {
 	var result error
+	// The first to set isSettled decides the outcome: the goroutine by finishing, or the caller by giving up.
 	var isSettled atomic.Bool
 	done := make(chan struct{})
 	db.checkpoints.Go(func() {

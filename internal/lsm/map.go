@@ -26,7 +26,8 @@ type Map struct {
 	fs      vfs.FS
 	dir     string
 	options *pebble.Options
-	// db and out are nil while the Map is suspended. suspendedBytes is the size of its files then.
+	// out is the batch of uncommitted writes. It and db are nil while the Map is suspended.
+	// suspendedBytes is the size of its files then.
 	suspendedBytes limit.Bytes
 	db             *DB
 	out            *pebble.Batch
@@ -151,10 +152,17 @@ func (m *Map) closeDB() error {
 
 func (m *Map) pebbleOptions(exists bool, shared *Cache) *pebble.Options {
 	o := &pebble.Options{
-		FS: m.fs, ErrorIfNotExists: exists, Merger: SumMerger, CacheSize: int64(3 * m.memTable), MemTableSize: uint64(m.memTable),
+		FS:                    m.fs,
+		ErrorIfNotExists:      exists,
+		Merger:                SumMerger,
+		CacheSize:             int64(3 * m.memTable),
+		MemTableSize:          uint64(m.memTable),
+		LBaseMaxBytes:         BaseLevel(limit.Bytes(m.memTable)),
+		L0CompactionThreshold: 8,
+		MaxOpenFiles:          200,
 		// Pebble's stalls cannot be interrupted, so Commit waits for flushes itself.
-		MemTableStopWritesThreshold: 1000, L0CompactionThreshold: 8, L0StopWritesThreshold: 1000,
-		LBaseMaxBytes: BaseLevel(limit.Bytes(m.memTable)), MaxOpenFiles: 200,
+		MemTableStopWritesThreshold: 1000,
+		L0StopWritesThreshold:       1000,
 	}
 	o.TargetFileSizes[0] = 8 << 20
 	if shared != nil {
@@ -241,7 +249,8 @@ func (m *Map) Add(key []byte, a, b int64) error {
 	return cmp.Or(err, undrained)
 }
 
-// write calls add, which adds a key to the batch, and commits the batch if it is large.
+// write calls add, which adds a key to the batch, and commits the batch if it is large. It calls add even if an earlier commit fails, so
+// that no write is lost on a full disk.
 func (m *Map) write(key []byte, add func() error) error {
 	unprepared := m.prepare(key)
 	if err := add(); err != nil {

@@ -102,7 +102,10 @@ func (m *Map) Range(lower, upper []byte, reverse bool, fn func(key, value []byte
 	if reverse {
 		first, next = it.Last, it.Prev
 	}
-	for ok := first(); ok && fn(it.Key(), it.Value()); ok = next() {
+	for ok := first(); ok; ok = next() {
+		if !fn(it.Key(), it.Value()) {
+			break
+		}
 	}
 	return mapError(it.Close())
 }

@@ -21,6 +21,7 @@ var lowestKey, highestKey = []byte{0}, []byte{0xff}
 
 // Purge rewrites the whole database, so that no file has a key or value that was deleted before the call. It first waits for older snapshots.
 func (db *DB) Purge(ctx context.Context) error {
+	// This flushes the earlier deletions, and returns a sequence number that is later than theirs.
 	now, err := db.flushDeletions(lowestKey)
 	for err == nil {
 		if open := db.Metrics().Snapshots; open.Count == 0 || open.EarliestSeqNum >= now {
@@ -38,7 +39,7 @@ func (db *DB) Purge(ctx context.Context) error {
 	return db.replaceManifests(ctx)
 }
 
-// flushDeletions writes a table that deletes keys which nobody uses.
+// flushDeletions flushes tombstones for keys that the owner never uses, which makes Pebble write a table. It returns their sequence number.
 func (db *DB) flushDeletions(keys ...[]byte) (_ pebble.SeqNum, err error) {
 	b := db.NewBatch()
 	defer func() { _ = b.Close() }()
@@ -56,7 +57,8 @@ func (db *DB) flushDeletions(keys ...[]byte) (_ pebble.SeqNum, err error) {
 	return b.SeqNum(), err
 }
 
-// rewriteTables replaces all tables. A compaction leaves a table alone, with its tombstones, unless newer keys overlap it, so keys at both ends do.
+// rewriteTables replaces all tables. A compaction keeps a table, with its tombstones, unless newer keys overlap it. Each round therefore
+// first flushes a table that spans all keys.
 func (db *DB) rewriteTables(ctx context.Context) error {
 	old, err := vfs.Matching(db.fs, db.dir, "*.sst")
 	isOld := func(t pebble.SSTableInfo) bool {

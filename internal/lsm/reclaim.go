@@ -14,7 +14,8 @@ import (
 
 // Pebble's ordinary merges follow the size of its levels, so they free the space of deleted keys only while others are written. Its merges
 // of files with many tombstones do not suit evicted state either: the reads of a few random keys yield such a file at every checkpoint, and
-// Pebble would merge it with up to forty times its size. A Map with a Cache therefore merges a section when much of it is dead.
+// Pebble would merge it with up to forty times its size. A Map with a Cache therefore merges a section (the keys that share their first
+// Layout.Section bytes) when much of it is dead, that is, belongs to deleted keys.
 
 const (
 	// deadShare says that a section is merged once 1/deadShare of it is dead. The merge then writes at most twice what it frees.

@@ -15,7 +15,8 @@ import (
 // A run is a batch of a Map whose keys ascend. A long run becomes a file without passing the memtable. Pebble puts that file as deep as the
 // other files allow, so keys that ascend with time are never compacted.
 
-// run describes the batch of a Map. The zero run is that of a Map that writes no runs.
+// run tracks whether the uncommitted batch of a Map is a run. All keys of a run also share their first section bytes. If section is 0, the
+// Map writes no runs.
 type run struct {
 	section int
 	writer  sstable.WriterOptions
