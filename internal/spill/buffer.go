@@ -27,7 +27,7 @@ type buffer struct {
 	byHash map[uint64]int
 }
 
-// pairRef is the offset of a pair, and eight bytes of its key.
+// pairRef refers to a key and its value by their offset in pairs. During a sort, word has the eight bytes of the key that are compared.
 type pairRef struct {
 	word uint64
 	at   int
@@ -136,8 +136,10 @@ const (
 // sort orders keys that agree in their first depth bytes, eight bytes at a time: comparing whole keys would miss the CPU's cache each time.
 // Equal keys are ordered by their offsets, which makes the sort stable.
 func (b *buffer) sort(refs []pairRef, depth int) {
+	// ended stays true, and whole keys are compared, if the loop is skipped or no key has a byte left.
 	ended := true
-	for i := 0; i < len(refs) && len(refs) > fewPairs && depth < sharedBytes; i++ {
+	comparesWords := len(refs) > fewPairs && depth < sharedBytes
+	for i := 0; comparesWords && i < len(refs); i++ {
 		var word [8]byte
 		key := b.key(refs[i])
 		copy(word[:], key[min(depth, len(key)):])

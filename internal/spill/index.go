@@ -108,7 +108,8 @@ func (x *Index) beginGroups() {
 	}
 }
 
-// inMemory looks a key up in the hash table, and among the keys of g that were added in ascending order. g may be nil.
+// inMemory looks a key up in the hash table, and among the keys of g that were added in ascending order. g may be nil. full is the key
+// after its group number. For a missing key, free is the hash value under which to insert it.
 func (x *Index) inMemory(g *keyGroup, full []byte) (value []byte, free uint64) {
 	b := &x.sorter.mu.buffer
 	if g != nil {

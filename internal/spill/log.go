@@ -47,7 +47,7 @@ func (l *Log) Add(record []byte) {
 		last++
 	}
 	c := &l.chunks[last]
-	c.data = binary.LittleEndian.AppendUint64(c.data, uint64(len(record)))
+	c.data = binary.LittleEndian.AppendUint64(c.data, uint64(len(record))) // Spill puts the checksum into the upper four bytes.
 	c.data = append(c.data, record...)
 	l.end += int64(size)
 }

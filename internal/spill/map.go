@@ -80,7 +80,7 @@ func (m *Map) DeleteRange(from, to []byte) error {
 	return m.write(len(from)+len(to), func() error { return m.store.DeleteRange(from, to) })
 }
 
-// Add is lsm.Map.Add.
+// Add adds a and b to the two sums that are a key's value, without reading the key.
 func (m *Map) Add(key []byte, a, b int64) error {
 	m.keys.Add(key)
 	isAdded := false
@@ -133,12 +133,12 @@ func (m *Map) Range(lower, upper []byte, reverse bool, fn func(key, value []byte
 	return diskError(m.store.Range(lower, upper, reverse, fn))
 }
 
-// Find is lsm.Map.Find.
+// Find yields the values of the keys that consist of prefix and one of the ascending suffixes, with the index of that suffix.
 func (m *Map) Find(prefix []byte, suffixes [][]byte, yield func(index int, value []byte)) error {
 	return diskError(m.store.Find(prefix, suffixes, yield))
 }
 
-// Scan is lsm.Map.Scan.
+// Scan yields the keys in each of several ascending ranges, with the index of the range, until yield returns false.
 func (m *Map) Scan(ranges [][2][]byte, yield func(index int, key, value []byte) bool) error {
 	return diskError(m.store.Scan(ranges, yield))
 }

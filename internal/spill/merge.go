@@ -100,6 +100,7 @@ type Combiner func(dst, older, newer []byte) (combined []byte, keep bool)
 // combine returns a cursor with each key of in once. The bytes of in must stay valid.
 func (c Combiner) combine(in Cursor) Cursor {
 	nextKey, nextValue, nextErr := in()
+	// The buffers take turns, because each result is an input of the next combination.
 	var buffers [2][]byte
 	turn := 0
 	return func() ([]byte, []byte, error) {

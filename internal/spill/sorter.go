@@ -66,7 +66,8 @@ func (s *Sorter) Stage(key, value []byte) {
 	s.mu.Unlock()
 }
 
-// MakeRoom empties the buffer if it is over its limit or the pool is short. An error leaves the entries as they were.
+// MakeRoom writes the buffer to disk if it is over its limit or the pool is short, unless combining equal keys halves it. An error leaves
+// the entries as they were.
 func (s *Sorter) MakeRoom() error {
 	full, short := s.isFull()
 	if !full || s.o.Combine != nil && s.combineInMemory(s.mu.buffer.used()/2) {
@@ -168,7 +169,7 @@ func (s *Sorter) Finish() (Cursor, error) {
 	}
 	s.replaceBuffer(s.newBuffer())
 	if s.memory.Pool.Busy() {
-		s.o.Memory = 0
+		s.o.Memory = 0 // readAheadOf then returns its minimum.
 	}
 	s.memory.SetWork(limit.Bytes(len(s.mu.runs) * s.readAheadOf(s.mu.runs)))
 	return s.Sorted(nil), nil
