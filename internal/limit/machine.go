@@ -47,6 +47,7 @@ func machine(root fs.FS) Bytes {
 	}
 	groups, _ := fs.ReadFile(root, "proc/self/cgroup") // a system without control groups has no such file
 	for line := range strings.Lines(string(groups)) {
+		// A line is ID:CONTROLLERS:PATH. That of cgroup v2 has no controllers.
 		switch f := strings.SplitN(strings.TrimSpace(line), ":", 3); {
 		case len(f) < 3:
 		case f[1] == "":

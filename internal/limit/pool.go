@@ -64,7 +64,7 @@ func (p *Pool) Exhausted(what string, size Bytes) error {
 // Account is what one holder has of a Pool. One goroutine uses it at a time. The zero Account has no limit.
 type Account struct {
 	Pool *Pool
-	// Spared is set for a holder whose failure loses data. It gives way only when it alone needs more than the pool.
+	// Spared is set for a holder whose failure loses data. It is told to give way (to spill or fail) only when it alone exceeds the pool.
 	Spared bool
 
 	state, work, peak, reported Bytes
@@ -83,8 +83,8 @@ func (a *Account) ResetPeak() { a.peak = a.work }
 // State is the account's state.
 func (a *Account) State() Bytes { return a.state }
 
-// SetWork records the account's working memory, and reports whether the pool is short and this account should give way. That is an
-// account with at least the average, or any but a very small one once the pool is a quarter over.
+// SetWork records the account's working memory, and reports whether its holder should give way, that is, spill or fail. While working
+// memory exceeds its room, an account with at least the average should. Once it is a quarter over, all but very small accounts should.
 func (a *Account) SetWork(n Bytes) (short bool) {
 	a.work, a.peak = n, max(a.peak, n)
 	if n-a.reported >= granule || n < a.reported {
@@ -93,6 +93,7 @@ func (a *Account) SetWork(n Bytes) (short bool) {
 	return a.short
 }
 
+// report tells the pool the account's working memory in whole granules, and decides again whether the account should give way.
 func (a *Account) report() {
 	p, own := a.Pool, a.work/granule*granule
 	if p == nil {
