@@ -40,6 +40,7 @@ const (
 	forTunnels
 )
 
+// sharing is the key of a shared connection.
 type sharing struct {
 	address string
 	purpose purpose
@@ -66,10 +67,16 @@ func (p *Peers) connect(address string, use purpose) (c *connection, err error) 
 	}
 	c = &connection{peers: p, sharing: key}
 	// The dialer does the TLS handshake itself, with the certificates of the moment.
-	c.client, err = grpc.NewClient("passthrough:///peer", grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithContextDialer(c.dial),
-		grpc.WithDisableServiceConfig(), grpc.WithConnectParams(grpc.ConnectParams{Backoff: backoff.DefaultConfig, MinConnectTimeout: connectTimeout}),
+	c.client, err = grpc.NewClient("passthrough:///peer",
+		grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithContextDialer(c.dial),
+		grpc.WithDisableServiceConfig(),
+		grpc.WithConnectParams(grpc.ConnectParams{Backoff: backoff.DefaultConfig, MinConnectTimeout: connectTimeout}),
 		grpc.WithDefaultCallOptions(grpc.ForceCodecV2(codec{}), grpc.MaxCallRecvMsgSize(int(MaxMessage)), grpc.MaxCallSendMsgSize(int(MaxMessage))),
-		grpc.WithStaticStreamWindowSize(streamWindow), grpc.WithStaticConnWindowSize(window), grpc.WithReadBufferSize(bufferSize), grpc.WithWriteBufferSize(bufferSize),
+		grpc.WithStaticStreamWindowSize(streamWindow),
+		grpc.WithStaticConnWindowSize(window),
+		grpc.WithReadBufferSize(bufferSize),
+		grpc.WithWriteBufferSize(bufferSize),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: pingInterval, Timeout: pingInterval, PermitWithoutStream: true}))
 	if err != nil {
 		return nil, errs.New(errs.Internal, "connect to %s: %w", address, err)
@@ -97,6 +104,7 @@ func (c *connection) dial(ctx context.Context, _ string) (conn net.Conn, err err
 	if conn, err = c.peers.dial(ctx, c.address); err != nil || c.peers.files == nil {
 		return conn, err
 	}
+	// The server's current configuration has the node's certificate and the cluster's authority, which the client uses too.
 	own, err := c.peers.files.Config().GetConfigForClient(nil)
 	if err == nil {
 		host, _, _ := net.SplitHostPort(c.address)

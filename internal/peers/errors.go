@@ -16,7 +16,7 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
-// ErrUnreachable is in the error of an exchange that no handler has got.
+// ErrUnreachable is in the error of an exchange whose request has reached no handler.
 var ErrUnreachable = RegisterError("cannot reach the node", errs.New(errs.Unavailable, "cannot reach the node"))
 
 const (
@@ -44,7 +44,8 @@ func errProtocol(caller, server int) error {
 		WithHint("Upgrade the node with the older program.")
 }
 
-// unreachable explains why an exchange could not begin.
+// unreachable explains why an exchange could not begin. It prefers the error of the last dial to gRPC's. If a dial without TLS has
+// succeeded, it finds out whether the other node requires TLS.
 func (c *connection) unreachable(ctx context.Context, err error) error {
 	if failure := c.failure.Load(); failure != nil && *failure != nil {
 		err = *failure
@@ -92,6 +93,7 @@ type remoteError struct {
 
 func clip(s string) string { return s[:min(len(s), maxErrorText)] }
 
+// toStatus converts a handler's error for gRPC, and sends its fields in a trailer for fromStatus. nil and gRPC's own errors pass unchanged.
 func toStatus(s grpc.ServerStream, err error) error {
 	e, ours := errors.AsType[*errs.Error](err)
 	if _, transport := status.FromError(err); transport && !ours {

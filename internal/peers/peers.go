@@ -97,10 +97,19 @@ func Open(o Options) (*Peers, error) {
 			return nil, errNeedsTLS(a.String())
 		}
 	}
-	p.server = grpc.NewServer(grpc.UnknownServiceHandler(p.serve), grpc.ForceServerCodecV2(codec{}), grpc.WaitForHandlers(true),
-		grpc.MaxRecvMsgSize(int(MaxMessage)), grpc.MaxSendMsgSize(int(MaxMessage)), grpc.MaxConcurrentStreams(maxExchanges),
-		grpc.StaticStreamWindowSize(window), grpc.StaticConnWindowSize(window), grpc.ReadBufferSize(bufferSize), grpc.WriteBufferSize(bufferSize),
-		grpc.ConnectionTimeout(connectTimeout), grpc.KeepaliveParams(keepalive.ServerParameters{Time: pingInterval, Timeout: pingInterval}),
+	p.server = grpc.NewServer(
+		grpc.UnknownServiceHandler(p.serve),
+		grpc.ForceServerCodecV2(codec{}),
+		grpc.WaitForHandlers(true),
+		grpc.MaxRecvMsgSize(int(MaxMessage)),
+		grpc.MaxSendMsgSize(int(MaxMessage)),
+		grpc.MaxConcurrentStreams(maxExchanges),
+		grpc.StaticStreamWindowSize(window),
+		grpc.StaticConnWindowSize(window),
+		grpc.ReadBufferSize(bufferSize),
+		grpc.WriteBufferSize(bufferSize),
+		grpc.ConnectionTimeout(connectTimeout),
+		grpc.KeepaliveParams(keepalive.ServerParameters{Time: pingInterval, Timeout: pingInterval}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: pingInterval / 2, PermitWithoutStream: true}))
 	return p, nil
 }

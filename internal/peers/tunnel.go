@@ -31,6 +31,7 @@ func (p *Peers) HandleTunnel(method string, accept func(gone context.Context, gr
 		if err := accept(s.Context(), greeting, outer); err != nil {
 			return err
 		}
+		// An empty message tells the caller that the tunnel is accepted.
 		if err := s.SendMsg([][]byte{}); err != nil {
 			return err
 		}
@@ -50,6 +51,7 @@ func (p *Peers) Tunnel(ctx context.Context, address, method string, greeting []b
 	ctx, cancel := context.WithCancel(ctx)
 	s, err := c.begin(ctx, method, greeting)
 	if err == nil {
+		// The first message says that the tunnel is accepted. The node has been reached, so ErrUnreachable means that it has no handler.
 		if err = s.RecvMsg(new([]byte)); err != nil {
 			if err = fromStatus(ctx, s, address, err); errors.Is(err, ErrUnreachable) {
 				err = ErrNoTunnels
@@ -94,8 +96,13 @@ func copyFromStream(to net.Conn, receive func(any) error) {
 }
 
 func copyToStream(send func(any) error, from net.Conn) {
-	for buffer := make([]byte, tunnelPiece); ; {
-		if n, err := from.Read(buffer); err != nil || n > 0 && send(borrowed(buffer[:n])) != nil {
+	buffer := make([]byte, tunnelPiece)
+	for {
+		n, err := from.Read(buffer)
+		if err != nil {
+			return
+		}
+		if n > 0 && send(borrowed(buffer[:n])) != nil {
 			return
 		}
 	}
