@@ -3,14 +3,14 @@ package vfs
 import "time"
 
 const (
-	// patience is how long an opening waits for a descriptor: those who hold them may be waiting for us.
+	// patience is how long Open waits for a file descriptor. The wait must end, because the holders of descriptors may wait for the caller.
 	patience = 30 * time.Second
 	// patientRetry is how often it is tried.
 	patientRetry = 20 * time.Millisecond
 )
 
-// Patient returns fs whose Open, of a file to read, waits for a file descriptor, half a minute at most or until ended is closed. It is
-// for libraries that do again what they write, and to whose callers a file that cannot be read is an error for good.
+// Patient wraps fs so that Open waits for a free file descriptor, for at most half a minute or until ended is closed. It is for a library
+// such as Pebble, which repeats a failed write but passes a failed read on to its caller.
 func Patient(fs FS, ended <-chan struct{}) FS { return patient{fs, ended} }
 
 type patient struct {

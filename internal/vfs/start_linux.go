@@ -6,6 +6,6 @@ import "golang.org/x/sys/unix"
 // any error, then has less to do.
 func StartWriting(f File, offset, n int64) {
 	if fd := f.Fd(); fd != InvalidFd {
-		_ = unix.SyncFileRange(int(fd), offset, n, unix.SYNC_FILE_RANGE_WRITE) // only a wait would take the error from the sync
+		_ = unix.SyncFileRange(int(fd), offset, n, unix.SYNC_FILE_RANGE_WRITE) // The next sync still reports a failed write.
 	}
 }

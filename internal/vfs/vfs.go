@@ -32,7 +32,7 @@ type DiskUsage = vfs.DiskUsage
 // WriteCategory is the category to pass to Create and ReuseForWrite. Only Pebble uses categories, for its statistics.
 const WriteCategory = vfs.WriteCategoryUnspecified
 
-// DiskWriteCategory is what WriteCategory is one of.
+// DiskWriteCategory is the type of WriteCategory.
 type DiskWriteCategory = vfs.DiskWriteCategory
 
 // SequentialReads tells the operating system that an opened file is read from one end to the other.
@@ -67,13 +67,12 @@ type CrashCloneCfg = vfs.CrashCloneCfg
 // WithErrors wraps fs so that inj decides before each operation whether it fails.
 func WithErrors(fs FS, inj errorfs.Injector) FS { return errorfs.Wrap(fs, inj) }
 
-// Scarce says that err is for want of what others may give back any moment: file descriptors (of the process or of the system) or
-// space (on the volume or of a quota). Nothing is damaged; the same again may succeed.
+// Scarce reports whether err is a lack of file descriptors, disk space or quota. Nothing is damaged then, and a retry may succeed.
 func Scarce(err error) bool {
 	return NoDescriptors(err) || errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
 }
 
-// NoDescriptors says that err is for want of file descriptors, of the process or of the system.
+// NoDescriptors reports whether err says that the process or the system has run out of file descriptors.
 func NoDescriptors(err error) bool {
 	return errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)
 }
@@ -81,8 +80,8 @@ func NoDescriptors(err error) bool {
 // WriteOutPiece is how much of a file WriteOut gives the disk at once.
 const WriteOutPiece = 1 << 20
 
-// WriteOut has the disk write most of a file's bytes from one offset to another, a piece at a time, before a sync that makes them
-// durable: other files' syncs then wait behind a piece, not behind all of them. Its error is that of a failed sync.
+// WriteOut writes most of a file's bytes between two offsets to disk, a piece at a time, ahead of the sync that makes them durable. The
+// syncs of other files then wait behind one piece and not behind all of them. An error must be treated as a failed sync.
 func WriteOut(f File, from, to int64) error {
 	for at := from + WriteOutPiece; at < to; at += WriteOutPiece {
 		if full, err := f.SyncTo(at); full || err != nil {
@@ -92,12 +91,12 @@ func WriteOut(f File, from, to int64) error {
 	return nil
 }
 
-// removePiece is how much of a file Remove gives back at once, at multiples of it: the kernel caches up to 2 MiB as one, and a cut in their
-// midst clears what is behind it, though a socket may still have to send that.
+// removePiece is the step by which Remove truncates a file, always to a multiple of it. The kernel caches up to 2 MiB as one unit, and a
+// truncation inside a unit zeroes the rest of it, which a socket may still have to send.
 const removePiece = 2 << 20
 
-// Remove removes a file that nobody has open. A large one shrinks first, a piece at a time: while ext4 gives blocks back other files' syncs
-// wait, 50 ms for 64 MiB.
+// Remove removes a file that nobody has open. It truncates a large file in steps first, because the syncs of other files wait while ext4
+// frees blocks, 50 ms for 64 MiB.
 func Remove(fs FS, name string) error {
 	if stat, err := fs.Stat(name); err == nil && stat.Size() > removePiece {
 		shrink(fs, name, stat.Size())
@@ -105,7 +104,8 @@ func Remove(fs FS, name string) error {
 	return fs.Remove(name)
 }
 
-// shrink does what it can: all that is left goes at once. A file with another name, such as a backup's, stays as it is.
+// shrink truncates a file in steps. It ignores errors, since the removal frees the rest. It leaves a file alone that has another hard link,
+// such as a backup's.
 func shrink(fs FS, name string, size int64) {
 	f, err := fs.OpenReadWrite(name, WriteCategory)
 	if err != nil {
@@ -133,8 +133,8 @@ func Descriptors() int {
 	return int(min(r.Cur, math.MaxInt))
 }
 
-// SyncDir makes creations, renames and removals in dir durable. Errors: that of opening dir, when nothing was tried yet;
-// Unavailable when the sync has failed: what it left behind is not known.
+// SyncDir makes creations, renames and removals in dir durable. If dir cannot be opened, it returns that error and has tried no sync. A
+// failed sync is Unavailable, and leaves unknown what is durable.
 func SyncDir(fs FS, dir string) error {
 	d, err := fs.OpenDir(dir)
 	if err != nil {
@@ -150,7 +150,7 @@ func SyncDir(fs FS, dir string) error {
 	return nil
 }
 
-// LinkInto gives files a second name in a directory, which it makes. A file system without links gets copies.
+// LinkInto creates a directory, and hard links to some files in it. It copies the files if the file system has no links.
 func LinkInto(fs FS, dir string, paths ...string) error {
 	err := fs.MkdirAll(dir, 0o700)
 	for _, path := range paths {
