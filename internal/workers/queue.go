@@ -22,7 +22,8 @@ const (
 // Queue runs jobs in the background. Each job names one or more keys that it works on. Jobs with a key in common run one at a time and in their
 // order, and the others side by side. One goroutine calls Add, and waits for All before it ends. Any may call the other methods.
 type Queue[K comparable] struct {
-	capacity          int64
+	capacity int64
+	// room bounds the total size of the waiting jobs, and long and short the number of running jobs of each kind.
 	room, long, short *semaphore.Weighted
 	waiting           atomic.Int64
 
