@@ -17,7 +17,7 @@ const lookInterval = time.Second
 // ClientAuth says whether clients show a certificate, by the names of Kafka's ssl.client.auth.
 type ClientAuth string
 
-// The ways.
+// The modes of client authentication.
 const (
 	ClientNone      ClientAuth = "none"
 	ClientRequested ClientAuth = "requested"
@@ -81,7 +81,7 @@ func (o Options) Validate() error {
 	return nil
 }
 
-// Files is the certificate in force.
+// Files holds the server's current TLS configuration, and reads it again when its files change.
 type Files struct {
 	o Options
 
@@ -133,7 +133,7 @@ func (f *Files) Expires() (at time.Time) {
 // Begins is when the certificate in force becomes valid.
 func (f *Files) Begins() time.Time { return f.current().Certificates[0].Leaf.NotBefore }
 
-// current returns what the files say, or said last when what they say now is of no use.
+// current returns the configuration, after reading the files again if they have changed. If they are invalid, the previous one stays.
 func (f *Files) current() *tls.Config {
 	f.mu.Lock()
 	defer f.mu.Unlock()
