@@ -152,7 +152,7 @@ func kindOfState(state codes.Code) Kind {
 	if len(state) != 5 {
 		return Internal
 	}
-	if state == codes.ProtocolViolation { // protocol violation
+	if state == codes.ProtocolViolation { // The rest of its class, 08, is Unavailable.
 		return Invalid
 	}
 	switch state[:2] {
