@@ -16,7 +16,7 @@ type Buckets struct {
 	keys  *table[bucket]
 }
 
-// bucket is full again at some time, as long as it fills at a rate.
+// bucket stores no count of tokens. It stores the time, since Buckets.start, at which it will be full if it refills at rate.
 type bucket struct {
 	full time.Duration
 	rate float64
@@ -30,20 +30,22 @@ func NewBuckets(c clock.Clock) *Buckets {
 	return &Buckets{clock: c, start: c.Now(), keys: newTable[bucket]()}
 }
 
-// Take takes tokens from a key's bucket. When there are too few it takes none, and gives how long to wait for them; a full bucket gives
-// more than it holds, and owes it. The rate may be another one each time. One that is not above 0 is none.
+// Take takes tokens from a key's bucket. If there are too few, it takes none and returns how long to wait for them. A full bucket grants
+// any number, and goes into debt. The rate may differ between calls, and a rate that is not positive means no limit.
 func (b *Buckets) Take(key string, r Rate, tokens float64) (wait time.Duration) {
 	return b.take(key, r, tokens, false)
 }
 
-// Charge takes tokens for what is done already, and gives how long to wait until the bucket owes nothing.
+// Charge takes tokens for work that is already done, even into debt. It returns how long to wait until the debt is paid.
 func (b *Buckets) Charge(key string, r Rate, tokens float64) (wait time.Duration) {
 	return b.take(key, r, tokens, true)
 }
 
-// longest bounds what a bucket can owe.
+// longest bounds the time that a bucket needs to refill.
 const longest = time.Hour
 
+// take implements Take, and Charge if owed is set. It measures tokens by the time in which they refill: room is the bucket's capacity, and
+// missing is what the bucket lacks to be full.
 func (b *Buckets) take(key string, r Rate, tokens float64, owed bool) (wait time.Duration) {
 	if !(r.PerSecond > 0) {
 		return 0
@@ -55,7 +57,7 @@ func (b *Buckets) take(key string, r Rate, tokens float64, owed bool) (wait time
 	room := each(max(r.Burst, 1))
 	b.keys.do(key, now, func(one *bucket) bool { return one.full <= now }, func(one *bucket) {
 		missing := max(one.full-now, 0)
-		if one.rate != r.PerSecond { // what is missing comes at the new rate
+		if one.rate != r.PerSecond { // The missing tokens refill at the new rate.
 			missing = each(missing.Seconds() * one.rate)
 		}
 		next := missing + each(tokens)

@@ -21,7 +21,7 @@ type table[V any] struct {
 type part[V any] struct {
 	sync.Mutex
 	of map[uint64]*V
-	// swept is when places were looked for last: under a flood of keys that are all in use once a second is enough.
+	// swept is when idle keys were last evicted. That happens at most once a second, so that a flood of new keys cannot cause a sweep each.
 	swept time.Duration
 }
 
@@ -34,7 +34,8 @@ func newTable[V any]() *table[V] {
 	return t
 }
 
-// do gives a key's value to change, under its shard's lock. Values that idle holds of are as good as new ones.
+// do calls change with a key's value, under the lock of its shard. idle reports whether a value is equivalent to a new one, so that a full
+// shard may evict it.
 func (t *table[V]) do(key string, now time.Duration, idle func(*V) bool, change func(*V)) {
 	hash := maphash.String(t.seed, key)
 	p := &t.parts[hash%shards]
@@ -50,7 +51,7 @@ func (t *table[V]) do(key string, now time.Duration, idle func(*V) bool, change 
 		}
 	}
 	if v == nil && len(p.of) >= perShard {
-		hash = 0 // the place that all share who find none
+		hash = 0 // All keys for which the shard has no room share this entry.
 		v = p.of[hash]
 	}
 	if v == nil {

@@ -6,8 +6,8 @@ import (
 	"github.com/miracledb/miracledb/internal/clock"
 )
 
-// Windows counts events of each key over a sliding window: those of the window under way, and of the one before it the part that the
-// sliding one still covers.
+// Windows counts the events of each key over a sliding window. It keeps counts for two fixed windows, the current and the previous one, and
+// weights the previous count by how much of that window the sliding one still covers.
 type Windows struct {
 	clock  clock.Clock
 	start  time.Time
@@ -16,8 +16,8 @@ type Windows struct {
 }
 
 type counts struct {
-	window       int64 // of now, in windows since the start, from 1 on
-	before, here float64
+	window       int64   // the number of the current fixed window, from 1
+	before, here float64 // the events in the previous window and in the current one
 }
 
 // NewWindows makes counters over windows of a length. c nil: the machine's clock.
@@ -28,10 +28,10 @@ func NewWindows(length time.Duration, c clock.Clock) *Windows {
 	return &Windows{clock: c, start: c.Now(), length: length, keys: newTable[counts]()}
 }
 
-// Full returns for how long a key has had at least so many events in its window; 0: it has fewer.
+// Full returns how long to wait until Take would count an event for a key, or 0 if it would now.
 func (w *Windows) Full(key string, most int) time.Duration { return w.count(key, most, 0) }
 
-// Take counts an event, unless there are as many as may be; then it gives how long to wait.
+// Take counts an event and returns 0, unless the key would then have more than most. In that case it returns how long to wait.
 func (w *Windows) Take(key string, most int) time.Duration { return w.count(key, most, 1) }
 
 // Forget resets the window of a key.
@@ -41,13 +41,13 @@ func (w *Windows) Forget(key string) {
 
 func (w *Windows) count(key string, most int, events float64) (wait time.Duration) {
 	w.do(key, func(c *counts, passed float64) {
-		// Half an event is not one: a window that covers a little of the last one's events forgives the fraction.
+		// over is by how much one more event would exceed the limit.
 		over := c.before*(1-passed) + c.here - float64(most) + 1
 		if over <= 0 {
 			c.here += events
 			return
 		}
-		// What is over leaves the window as it slides: first what was before, then what is counted now.
+		// The excess leaves as the window slides: first the events of the previous fixed window, and then those of the current one.
 		if left := c.before * (1 - passed); left >= over {
 			wait = time.Duration(over / c.before * float64(w.length))
 		} else {
@@ -58,6 +58,7 @@ func (w *Windows) count(key string, most int, events float64) (wait time.Duratio
 	return wait
 }
 
+// do advances a key's counts to the current fixed window, and calls change with them and the fraction of that window that has passed.
 func (w *Windows) do(key string, change func(c *counts, passed float64)) {
 	now := w.clock.Now().Sub(w.start)
 	window := int64(now/w.length) + 1
