@@ -10,6 +10,10 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
+// A pattern is compiled to a program of instructions, which is a nondeterministic automaton. This file runs it as a deterministic one,
+// whose states are sets of instructions. A state and a transition are built when a text first reaches them, and cached. Transitions are
+// indexed by the class of a character, not by the character.
+
 const (
 	// maxCached bounds the bytes of states, programs and characters that one matcher keeps. Beyond it they are built again.
 	maxCached = 2 << 20
@@ -29,8 +33,8 @@ type class struct {
 type state struct {
 	// next is indexed by class.
 	next    []*state
-	waiting string // four bytes each, in order
-	behind  side
+	waiting string // the indexes of the instructions, sorted, four bytes each
+	behind  side   // the kind of character that led here, for constraints such as ^ and \m
 	// matched is set when a match ended before the character that led here.
 	matched bool
 }
@@ -78,8 +82,9 @@ type matcher struct {
 	signatures map[string]int32
 	automata   map[automatonKey]*automaton
 	search     *automaton
-	cached     int
+	cached     int // the estimated bytes of the caches above
 
+	// These are scratch space. follow has seen an instruction if its entry in visited equals visit.
 	visited      []uint32
 	visit        uint32
 	stack, moved []int32
@@ -101,6 +106,7 @@ func (m *matcher) spend(work int) bool {
 	return m.err == nil
 }
 
+// automaton returns the cached automaton of n without its first from parts or repetitions, or compiles it.
 func (m *matcher) automaton(n *node, from int, how mode) *automaton {
 	key := automatonKey{n, from, how}
 	if a := m.automata[key]; a != nil {
@@ -126,6 +132,8 @@ func (m *matcher) automaton(n *node, from int, how mode) *automaton {
 	return a
 }
 
+// classOf returns the index of a character's class. Characters share a class if they have the same signature: their side, and the pattern's
+// sets that contain them.
 func (m *matcher) classOf(r rune) int32 {
 	if r < utf8.RuneSelf && m.ascii[r] != 0 {
 		return m.ascii[r]

@@ -131,13 +131,14 @@ func (c constraint) holds(before, after side) bool {
 	case textEnd:
 		return after == edge
 	case lineStart:
-		return before <= newline
+		return before == edge || before == newline
 	case lineEnd:
-		return after <= newline
+		return after == edge || after == newline
 	case wordStart:
 		return before != word && after == word
 	case wordEnd:
 		return before == word && after != word
 	}
-	return (before == word) != (after == word) == (c == wordEdge)
+	isWordEdge := (before == word) != (after == word)
+	return isWordEdge == (c == wordEdge)
 }

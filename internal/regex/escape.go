@@ -64,7 +64,7 @@ func (p *parser) escapedChar() rune {
 	if p.atDigit() {
 		before := p.s
 		r := p.digits(8, 1, 3)
-		if r > 0xff {
+		if r > 0xff { // The third digit is not part of the escape then.
 			r, p.s = r>>3, before[2:]
 		}
 		return r
@@ -88,6 +88,7 @@ func (p *parser) escapedChar() rune {
 	return c
 }
 
+// digits reads a number in a base, of between least and most digits.
 func (p *parser) digits(base, least, most int) rune {
 	const largest = 0x7ffffffe
 	var n uint32

@@ -104,6 +104,7 @@ func (re *Regexp) Each(text string, start int, groups bool, check func() error, 
 		starts = newPositions(0, 0)
 		starts.add(0)
 	} else {
+		// One backward pass over the text finds every offset at which a match begins.
 		starts = m.starts(m.automaton(re.tree, 0, backward|floating), start, len(text))
 	}
 	match := make([]int, 2, 2+2*re.groups)
@@ -166,7 +167,8 @@ func (m *matcher) starts(a *automaton, from, to int) positions {
 	return found
 }
 
-// end returns where the preferred match of n ends that begins at from, or -1. allowed, if not nil, restricts the ends.
+// end returns the end of the longest or shortest match of n that begins at from, as prefer says, or -1. It omits the first skip parts or
+// repetitions of n. allowed, if not nil, restricts the ends.
 func (m *matcher) end(n *node, skip int, prefer traits, from, to int, allowed func(int) bool) int {
 	end := -1
 	m.scan(m.automaton(n, skip, 0), from, to, func(at int) bool {
@@ -181,7 +183,8 @@ func (m *matcher) end(n *node, skip int, prefer traits, from, to int, allowed fu
 
 func (m *matcher) spans(n *node, from, to int) bool { return m.end(n, 0, longest, from, to, nil) == to }
 
-// divide sets the groups in n, which matches the text between from and to.
+// divide stores in match the offsets of the capturing groups in n, given that n matches the text between from and to. Each part of a
+// sequence takes its preferred match among those that leave a match for the later parts.
 func (m *matcher) divide(n *node, from, to int, match []int) {
 	if n.traits&captures == 0 || m.err != nil || from < 0 || to < from {
 		return

@@ -57,7 +57,7 @@ func (o *options) set(letter rune) bool {
 	return true
 }
 
-// traits are a node's preference, and what it contains.
+// traits say whether a node prefers the longest match (it is greedy), the shortest or neither, and what the node contains.
 type traits uint8
 
 const (
@@ -126,7 +126,7 @@ type parser struct {
 	s     string // what is left
 	sets  []*set
 	chars map[rune]int // the sets of single characters
-	// closed has an entry for each group so far.
+	// closed says for each capturing group so far whether its closing parenthesis has been read.
 	closed        []bool
 	depth, weight int
 	// missing names a feature that the pattern needs and the package lacks.
@@ -194,7 +194,7 @@ func (p *parser) pattern() *node {
 	return tree
 }
 
-// prefix reads a director and embedded options.
+// prefix reads a leading ***= or ***:, which selects the syntax, and embedded options such as (?i).
 func (p *parser) prefix() {
 	switch {
 	case p.syntax == literal:
@@ -258,7 +258,8 @@ func (p *parser) branch() *node {
 		run, ofRun = nil, 0
 	}
 	for place := 0; !p.branchEnds(); place++ {
-		atom := p.atom(place == 0, place == 1 && len(run) == 1 && run[0].op == opConstraint && run[0].constraint <= lineEnd)
+		afterAnchor := place == 1 && len(run) == 1 && run[0].op == opConstraint && run[0].constraint <= lineEnd // ^ or $
+		atom := p.atom(place == 0, afterAnchor)
 		if atom.op != opConstraint {
 			atom = p.quantified(atom)
 		}
@@ -325,6 +326,7 @@ func (p *parser) opensBound() bool {
 	return false
 }
 
+// bound reads {m}, {m,} or {m,n} after its opening brace. {m} has no preference of its own.
 func (p *parser) bound() (least, most int, prefer traits) {
 	count := func() (n int) {
 		for p.skipBlanks(); p.atDigit() && n <= maxCount; p.skipBlanks() {
@@ -425,14 +427,14 @@ func (p *parser) basicAtom(first, afterAnchor bool) *node {
 func constrain(c constraint) *node { return &node{op: opConstraint, constraint: c, size: 1} }
 
 func (p *parser) anchor(c rune) *node {
-	at := textStart
+	start, end := textStart, textEnd
 	if p.anchorLines {
-		at = lineStart
+		start, end = lineStart, lineEnd
 	}
 	if c == '$' {
-		at++
+		return constrain(end)
 	}
-	return constrain(at)
+	return constrain(start)
 }
 
 // group reads what follows an opening parenthesis.
