@@ -43,17 +43,18 @@ type Decoder struct {
 	// required are the NOT NULL columns.
 	required []int
 	values   row.Row
-	seen     []uint32
-	record   uint32
-	given    int // columns that the last record named
-	first    int // the column that it began with
+	// record numbers the records. A column has a field in the current one if its entry in seen equals record.
+	seen   []uint32
+	record uint32
+	given  int // columns that the last record named
+	first  int // the column that it began with
 	// lenient accepts escapes that no text can hold in strings that are skipped.
 	lenient bool
 
 	b     []byte
 	i     int
 	depth int
-	arena []byte
+	arena []byte // the strings of the record that had escapes
 	// verbatim is set by NewVerbatimDecoder.
 	verbatim bool
 }
@@ -208,10 +209,13 @@ func (d *Decoder) object(plain bool) (given int, err error) {
 		d.i++
 		return 0, d.end()
 	}
+	// expect points to the prediction of the next column, which is the one that came next in the last record. Each field corrects it.
 	expect := &d.first
 	for {
-		if ended := false; plain {
-			if expect, given, ended = d.expectedFields(expect, given); ended {
+		if plain {
+			var ended bool
+			expect, given, ended = d.expectedFields(expect, given)
+			if ended {
 				return given, d.end()
 			}
 		}
@@ -305,8 +309,8 @@ func (d *Decoder) field(expect int) int {
 	return d.folded(name)
 }
 
-// folded finds the column of a field that is written in capitals, as PostgreSQL does with names that stand without quotes: userId is
-// userid. A field of the column's very name counts more, wherever it stands.
+// folded finds the column of a field with capitals, as PostgreSQL folds an unquoted name: userId is userid. A field with the column's exact
+// name takes precedence, wherever it is in the record.
 func (d *Decoder) folded(name string) int {
 	low := strings.ToLower(name)
 	if low == name {

@@ -16,7 +16,10 @@ func Members(document []byte, fn func(name string, value []byte) error) error {
 	if d.i >= len(d.b) || d.b[d.i] != '{' && d.b[d.i] != '[' {
 		return errs.SQL(codes.InvalidTextRepresentation, "the record is not a JSON object")
 	}
-	end := d.b[d.i] + '}' - '{'
+	end := byte('}')
+	if d.b[d.i] == '[' {
+		end = ']'
+	}
 	d.i++
 	d.space()
 	if d.i < len(d.b) && d.b[d.i] == end {
@@ -60,6 +63,7 @@ func (d *Decoder) memberName() (string, error) {
 	if err != nil {
 		return "", err
 	}
+	// A lenient decoder does not decode \u escapes, so a name with escapes is read again.
 	if quoted := d.b[from:d.i]; len(quoted) != len(name)+2 {
 		if exact, err := Unquote(quoted); err == nil {
 			name = exact

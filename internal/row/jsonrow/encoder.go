@@ -86,6 +86,8 @@ func AppendJSONStrings(dst []byte, s *row.Schema, r row.Row) []byte {
 // AppendValue appends one value of type t as JSON.
 func AppendValue(dst []byte, t row.Type, v row.Value) []byte { return appendValue(dst, t, v, false) }
 
+// appendValue appends one value as JSON. quoteWide selects the form of AppendJSONStrings, which is for clients and need not read back
+// exactly: int8 and numeric are strings, and json values have no line breaks.
 func appendValue(dst []byte, t row.Type, v row.Value, quoteWide bool) []byte {
 	if v.IsNull() {
 		return append(dst, "null"...)
@@ -105,7 +107,7 @@ func appendValue(dst []byte, t row.Type, v row.Value, quoteWide bool) []byte {
 	case row.JSONInline:
 		at := len(dst)
 		dst = append(dst, v.Str()...)
-		if quoteWide { // for protocols that have a line for each object: breaks are only between tokens
+		if quoteWide { // Some protocols have a line for each object. Valid JSON has line breaks only between tokens.
 			for i, c := range dst[at:] {
 				if c == '\n' || c == '\r' {
 					dst[at+i] = ' '

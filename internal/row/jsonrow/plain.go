@@ -8,6 +8,9 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 )
 
+// This file is the Decoder's fast path for plain records. It tests eight bytes at once as a little-endian uint64, here called a word. ones
+// has the lowest bit of each byte set, and highs the highest.
+
 // isPlain reports whether a record is ASCII without control characters and escapes, so that each of its strings ends at the next quote.
 func isPlain(record []byte) bool {
 	if len(record) < 16 {
@@ -24,7 +27,8 @@ func isPlain(record []byte) bool {
 	return found&highs == 0 && bytes.IndexByte(record, '\\') < 0
 }
 
-// label is a field's quoted name and colon as two words, with a mask of the bytes that count. That of a longer name matches nothing.
+// label is a field's quoted name and colon as two words, with a mask of the bytes that count. If that exceeds 16 bytes, the label matches
+// nothing, and the caller compares the text.
 type label struct{ words, masks [2]uint64 }
 
 func labelOf(quoted string) (l label) {
@@ -65,9 +69,9 @@ func leadingDigits(w uint64) (value int64, n int) {
 	return int64(uint32(w*10_000 + w>>32)), n
 }
 
-// expectedFields is a short way through a record for which isPlain holds. It reads fields while they come in the order of the last record
-// and have a text, a small integer or an ISO time. It stops before any other field, or with ended after the object. It returns the new
-// values of object's variables.
+// expectedFields reads fields of a plain record while they come in the order of the last record and have a text, a small integer or an ISO
+// time. It stops before any other field, or sets ended after the closing brace. expect points to the column that is predicted next, and
+// given counts the columns that were read. It returns both, updated.
 func (d *Decoder) expectedFields(expect *int, given int) (_ *int, _ int, ended bool) {
 	b, at := d.b, d.i
 	for !ended && *expect < len(d.fields) {

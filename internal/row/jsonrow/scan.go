@@ -41,7 +41,8 @@ func special(w uint64) uint64 {
 	return ((quote-ones)&^quote | (back-ones)&^back | (w-ones*0x20)&^w) & highs
 }
 
-// plainEnd passes over the bytes from i on that stand for themselves in a string, but for the last few of b.
+// plainEnd returns the index of the first quote, backslash or control character from i on. It reads whole words, so it may stop earlier,
+// within the last seven bytes of b.
 func plainEnd(b []byte, i int) int {
 	for ; len(b)-i >= 8; i += 8 {
 		if m := special(binary.LittleEndian.Uint64(b[i:])); m != 0 {

@@ -171,7 +171,7 @@ func (d *Decoder) fromNumber(c *column) (row.Value, error) {
 	return row.Null, errs.SQL(codes.InvalidTextRepresentation, "the number %s is no value of type %s", shorten(text), c.typ)
 }
 
-// smallInt reads up to 18 plain digits, the usual integer, in one pass; false leaves the place for the general way.
+// smallInt reads an integer of up to 18 digits within the column's range. For anything else it reports false and consumes nothing.
 func (d *Decoder) smallInt(c *column) (int64, bool) {
 	b, i := d.b, d.i
 	neg := b[i] == '-'
@@ -236,7 +236,7 @@ func (d *Decoder) jsonValue(c *column) (row.Value, error) {
 	return d.format.ParseText(c.typ, view(d.b[from:d.i]))
 }
 
-// array reads a JSON array; inner is the length of its own nested arrays, -1 for scalars.
+// array reads a JSON array that is nested in dims others. inner is the length of the arrays within it, or -1 if it has scalars.
 func (d *Decoder) array(c *column, dims int) (v row.Value, inner int, err error) {
 	if err := d.enter(); err != nil {
 		return row.Null, 0, err
@@ -287,8 +287,8 @@ func (d *Decoder) array(c *column, dims int) (v row.Value, inner int, err error)
 	}
 }
 
-// ambiguous reports whether an array's JSON would read back as another one: its elements are JSON themselves, and one is a null, which is
-// SQL's there, or an array, which would be one dimension less.
+// ambiguous reports whether an array of json or jsonb would read back differently from a JSON array. An element that is JSON's null would
+// become SQL's NULL, and a further dimension would become an element.
 func ambiguous(t row.Type, v row.Value) bool {
 	if e := t.Element(); e.OID != row.JSON && e.OID != row.JSONB {
 		return false
