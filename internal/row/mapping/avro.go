@@ -67,7 +67,7 @@ func (m *Mapper) Avro(writer avro.Schema, versions []avro.Schema) *Writer {
 		c.records = map[*avro.RecordSchema]*shape{}
 		c.compile(v)
 	}
-	c.records, c.named = map[*avro.RecordSchema]*shape{}, true
+	c.records, c.applies = map[*avro.RecordSchema]*shape{}, true
 	return &Writer{m: m, format: formatAvro, top: c.compile(writer)}
 }
 
@@ -75,7 +75,7 @@ func (m *Mapper) Avro(writer avro.Schema, versions []avro.Schema) *Writer {
 type avroCompiler struct {
 	records map[*avro.RecordSchema]*shape
 	renames renames
-	named   bool
+	applies bool // set for the last pass, which applies the renames
 }
 
 func (c *avroCompiler) compile(x avro.Schema) *shape {
@@ -96,11 +96,11 @@ func (c *avroCompiler) compile(x avro.Schema) *shape {
 		c.records[x] = s
 		for _, f := range x.Fields() {
 			s.fields = append(s.fields, field{name: f.Name(), shape: c.compile(f.Type())})
-			for i := 0; i < len(f.Aliases()) && !c.named; i++ {
+			for i := 0; i < len(f.Aliases()) && !c.applies; i++ {
 				c.renames.add(x.Name(), f.Name(), f.Aliases()[i])
 			}
 		}
-		if c.named {
+		if c.applies {
 			c.renames.apply(x.Name(), s)
 		}
 	case *avro.EnumSchema:
@@ -155,7 +155,7 @@ func avroLogical(x avro.Schema) logical {
 	return l
 }
 
-// maxEmpty is how many values without bytes any record may have.
+// maxEmpty is how many values that take no bytes, such as nulls, a record may have whatever its size.
 const maxEmpty = 1 << 16
 
 // avroBudget bounds the values that are visited in a record. Nulls and empty records take no bytes, and a schema can multiply them. A value is

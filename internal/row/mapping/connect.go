@@ -7,6 +7,9 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 )
 
+// With schemas.enable=true, Kafka Connect's JsonConverter writes each record as {"schema": …, "payload": …}. This file compiles the schema
+// part to a shape, by which the payload part is read.
+
 // maxConnectSchemas bounds the schema parts that a mapper keeps compiled: each record brings its own.
 const maxConnectSchemas = 16
 

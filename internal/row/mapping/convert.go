@@ -17,8 +17,8 @@ func (m *Mapper) format() row.Format {
 	return row.Format{Former: true, Released: m.released, Growth: &m.growth}
 }
 
-// convert returns a datum as a value of a column. Strings are read as PostgreSQL reads them. Other values go where nothing is lost but
-// digits beyond a type's precision.
+// convert returns a datum as a value of a column. Strings are read as PostgreSQL reads them. Other values are converted only if that loses
+// nothing but digits beyond the type's precision.
 func (m *Mapper) convert(c *column, d *datum) (row.Value, error) {
 	switch {
 	case d.isNull():
@@ -52,7 +52,7 @@ func (m *Mapper) convert(c *column, d *datum) (row.Value, error) {
 	case d.kind == kindList && c.elem != nil:
 		return m.array(c, *d, 1)
 	case d.kind == kindRecord && d.shape == nil && isNumber(c.kind):
-		if v, err := m.variableDecimal(*d); err == nil { // Debezium's, which explains itself
+		if v, err := m.variableDecimal(*d); err == nil { // Debezium's {"scale", "value"} is recognizable without a schema.
 			return m.fromNumber(c, &v)
 		}
 	}
@@ -127,7 +127,7 @@ func (m *Mapper) fromText(c *column, d *datum) (row.Value, error) {
 	switch {
 	case c.kind == row.KindText && c.typ.Mod == 0 && c.typ.OID != row.Name && c.typ.OID != row.Char:
 		return d.value, nil
-	case c.kind == row.KindBytes && !strings.HasPrefix(s, `\x`): // which is how SQL writes it, and is neither base64 nor hex
+	case c.kind == row.KindBytes && !strings.HasPrefix(s, `\x`): // SQL writes that prefix, which is neither base64 nor hex.
 		if c.binary == "base64" || c.binary == "" && m.conventional(d) {
 			return fromBase64(s)
 		}

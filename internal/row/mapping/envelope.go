@@ -9,8 +9,11 @@ import (
 	"github.com/miracledb/miracledb/internal/row/jsonrow"
 )
 
-// enveloped maps a record that has fields with marks. A relation with a column for the envelope's own field stores the envelope, unless
-// its option says otherwise.
+// An envelope is a record that wraps the row: Kafka Connect's {"schema", "payload"}, or Debezium's change event with "op" and the row
+// images "before" and "after". Debezium can also send a flat row with the field "__deleted". The names of such fields are called marks.
+
+// enveloped maps a record that has at least one mark. If the relation has a column for the envelope's own field, the record is stored as it
+// is, unless the relation's option "envelope" says otherwise.
 func (m *Mapper) enveloped(d *datum, s *matched) (Record, error) {
 	forced := m.envelope == "debezium"
 	if isConnect(d, s) && (m.envelope != "auto" || !m.hasColumn("payload")) {
@@ -37,11 +40,11 @@ func (m *Mapper) enveloped(d *datum, s *matched) (Record, error) {
 		if deleted.oid == row.Bool && deleted.value.Bool() || text(deleted) == "true" {
 			return m.deletion(s)
 		}
-		if err := m.available(s); err != nil {
+		if err := m.refusePlaceholders(s); err != nil {
 			return Record{}, err
 		}
 	}
-	if err := m.wrapped(s); err != nil {
+	if err := m.refuseUnknownEnvelope(s); err != nil {
 		return Record{}, err
 	}
 	return m.plain(s)
@@ -121,10 +124,11 @@ func (m *Mapper) change(op string, envelope *matched) (Record, error) {
 	if err := m.matchImage(after, s); err != nil {
 		return Record{}, err
 	}
-	if err := m.available(s); err != nil {
+	if err := m.refusePlaceholders(s); err != nil {
 		return Record{}, err
 	}
-	// A document may lack any field, so there a missing one is not taken from the envelope.
+	// Columns that the image lacks, such as op or ts_ms, are filled from the envelope. That is skipped for MongoDB's documents, which may
+	// lack any field.
 	for i := 0; i < len(s.ranks) && envelope.filled > 0 && after.hasFields(); i++ {
 		if s.ranks[i] == rankNone && envelope.ranks[i] != rankNone {
 			s.columns[i], s.ranks[i] = envelope.columns[i], envelope.ranks[i]
@@ -211,8 +215,8 @@ func isPlaceholder(form string) bool {
 	return slices.Contains(placeholders, form)
 }
 
-// available refuses a row in which a placeholder would replace a stored value.
-func (m *Mapper) available(s *matched) error {
+// refusePlaceholders refuses a row in which a placeholder would replace a stored value.
+func (m *Mapper) refusePlaceholders(s *matched) error {
 	for i := range s.columns {
 		if s.ranks[i] == rankNone {
 			continue
@@ -231,8 +235,8 @@ func (m *Mapper) available(s *matched) error {
 	return nil
 }
 
-// wrapped refuses another tool's envelope whose metadata happens to fill a column: the row is inside, and would be stored as NULLs.
-func (m *Mapper) wrapped(s *matched) error {
+// refuseUnknownEnvelope refuses another tool's envelope whose metadata happens to fill a column. The row inside would be stored as NULLs.
+func (m *Mapper) refuseUnknownEnvelope(s *matched) error {
 	if s.filled >= m.visible {
 		return nil
 	}
@@ -241,7 +245,7 @@ func (m *Mapper) wrapped(s *matched) error {
 		if !d.isStructure() || m.hasColumn(name) {
 			continue
 		}
-		if list := d; list.kind == kindList { // of rows
+		if list := d; list.kind == kindList { // The last row of a list stands for all.
 			d = datum{}
 			_ = m.members(&list, func(_ *field, _ string, v datum) error { d = v; return nil })
 		}

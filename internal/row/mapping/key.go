@@ -50,8 +50,8 @@ func (k *Keys) Framed(w *Writer, payload []byte) (Record, error) {
 	return k.complete(k.fields(d))
 }
 
-// Decode reads a key that has none. guessed is set for the forms that nothing but their look identifies: Kafka's binary serializers and
-// Kafka Connect's Struct{…}.
+// Decode reads a key without a schema. guessed is set if the key was recognized only by its appearance, as the output of one of Kafka's
+// binary serializers or as Kafka Connect's Struct{…}.
 func (k *Keys) Decode(key []byte) (values row.Row, guessed bool, err error) {
 	k.begin(len(key))
 	var r Record
@@ -64,6 +64,7 @@ func (k *Keys) Decode(key []byte) (values row.Row, guessed bool, err error) {
 	case k.Format == "string" && single:
 		r, err = k.single(scalar(row.Text, row.NewText(view(key))))
 	case single && k.columns[0].json:
+		// The first parse only applies the record's limit on the growth of numbers, which k.text lacks.
 		if _, err = k.format().ParseText(k.columns[0].typ, view(key)); !errs.Is(err, errs.Limit) {
 			r.Row, err = k.text.Decode(key)
 		}

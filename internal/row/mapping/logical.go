@@ -34,14 +34,15 @@ const (
 	money
 )
 
-// logical is a logical type.
+// logical is a logical type: a type such as a date or decimal that a schema lays over a plain value, which is said to carry it.
 type logical struct {
 	meaning meaning
 	// as is the type of its values. A string that PostgreSQL reads as that type needs no meaning.
 	as               row.OID
 	unit             unit
 	precision, scale int32
-	// standard types are applied in text and JSON too. The others show the value that carries them there, which is usable as it is.
+	// standard is set if JSON columns get the logical value by default, and for a moment text columns too. Otherwise they get the value
+	// that carries it.
 	standard bool
 }
 
@@ -88,9 +89,9 @@ func (m *Mapper) typed(d *datum) (out datum, err error) {
 		out.value = row.NewUUID([16]byte([]byte(d.value.Str())))
 	case l.meaning == jsonNull:
 		return datum{kind: kindNull}, nil
-	case l.meaning >= wrapper && d.kind == kindRecord:
+	case l.meaning >= wrapper && d.kind == kindRecord: // one of Protobuf's well-known messages
 		return m.wellKnown(*d)
-	default: // not the value that the type is carried by
+	default: // The value cannot carry this logical type, so it stays as it is.
 		out = *d
 		out.shape = nil
 		if d.isStructure() {

@@ -32,7 +32,8 @@ type Mapper struct {
 	schema  *row.Schema
 	columns []column
 	visible int // columns that are not dropped, a row id or filled from the record's metadata
-	// metadata marks the columns that a Part of the record fills. No field fills those that unnamed lists.
+	// metadata marks the columns that are filled from a record's key, headers or position. unnamed lists those among them that no field of
+	// the value may fill.
 	metadata []bool
 	unnamed  []int
 	lines    lines
@@ -41,7 +42,7 @@ type Mapper struct {
 	envelope string
 	defaults row.Row
 	names    map[string]binding
-	flat     *jsonrow.Decoder  // the shortcut; nil where an option applies
+	flat     *jsonrow.Decoder  // the shortcut for flat JSON; nil if an option rules it out
 	connect  map[string]*shape // by the text of a schema part
 
 	// Of the record being read.
@@ -60,7 +61,8 @@ type Mapper struct {
 // New returns a mapper for rows of s.
 func New(s *row.Schema, o Options) *Mapper {
 	n := len(s.Columns)
-	m := &Mapper{schema: s, metadata: make([]bool, n), columns: make([]column, n), rowID: o.RowID, released: o.Released, envelope: o.Relation[Envelope], defaults: make(row.Row, n), values: make(row.Row, n)}
+	m := &Mapper{schema: s, rowID: o.RowID, released: o.Released, envelope: o.Relation[Envelope],
+		metadata: make([]bool, n), columns: make([]column, n), defaults: make(row.Row, n), values: make(row.Row, n)}
 	copy(m.defaults, o.Defaults)
 	if m.envelope == "" {
 		m.envelope = "auto"
@@ -76,7 +78,8 @@ func New(s *row.Schema, o Options) *Mapper {
 		shortcut = shortcut && !m.columns[i].optioned
 		nullable.Columns[i].NotNull = false
 		source := SourceOf(own)
-		if m.metadata[i] = source.Part != ""; m.metadata[i] && !source.Default {
+		m.metadata[i] = source.Part != ""
+		if m.metadata[i] && !source.Default {
 			m.unnamed = append(m.unnamed, i)
 			nullable.Columns[i] = row.Column{Name: "\xff" + strconv.Itoa(i), Type: c.Type, Dropped: true} // no field has a name that is not UTF-8
 		}
@@ -158,7 +161,7 @@ func (w *Writer) Decode(payload []byte) (Record, error) {
 		return Record{}, err
 	}
 	m := w.m
-	// A lone json column takes a value whose schema is no record whole, whichever branch of a union it is.
+	// If the schema is not a record and the only column is json, that column takes the whole value, even a record in a union.
 	if w.top.kind != kindRecord && len(m.columns)-len(m.unnamed) == 1 && m.columns[0].json && !m.metadata[0] {
 		return m.single(d)
 	}
@@ -199,7 +202,7 @@ func (m *Mapper) record(d datum) (Record, error) {
 
 // plain makes a row of a record's own fields.
 func (m *Mapper) plain(s *matched) (Record, error) {
-	// Where the primary key is all that a table has, the record's key can fill it, and nothing is blanked.
+	// A record in which no field has a column is refused, unless the table has only its primary key, which the record's key can fill.
 	isAllKey := !m.rowID && m.visible <= len(m.schema.Key)
 	if s.fields > 0 && s.filled == 0 && !isAllKey {
 		return Record{}, errs.SQL(codes.UndefinedColumn, "none of the record's fields has a column")

@@ -10,14 +10,14 @@ import (
 type rank uint8
 
 const (
-	rankNone rank = iota
-	rankAlias
-	rankFolded
-	rankFormer
+	rankNone   rank = iota
+	rankAlias       // The field has the column's name in another version of its schema.
+	rankFolded      // The field's name matches in lower case.
+	rankFormer      // The column had the field's name before a rename.
 	rankExact
 )
 
-// mark is a field's name that means something in an envelope.
+// mark identifies a field whose name has a meaning in an envelope, that is, in Kafka Connect's or Debezium's wrapper around a row.
 type mark uint8
 
 const (
@@ -33,6 +33,9 @@ const (
 	markMetadata // any other field of Debezium's envelope
 	marks
 )
+
+// isOfChangeEvent reports whether the mark is a field of Debezium's change event.
+func (k mark) isOfChangeEvent() bool { return k >= markBefore && k != markDeleted }
 
 var markNames = map[string]mark{"schema": markSchema, "payload": markPayload, "data": markData, "before": markBefore, "after": markAfter,
 	"op": markOp, "source": markSource, "__deleted": markDeleted, "ts_ms": markMetadata, "ts_us": markMetadata, "ts_ns": markMetadata,
@@ -101,7 +104,8 @@ type matched struct {
 	ranks   []rank
 	marked  [marks]datum
 	has     uint16 // a bit for each mark
-	// fields counts the record's fields, filled the columns that have one, and own those fields with a column that no envelope has.
+	// fields counts the record's fields, and filled the columns that have one. own counts the fields that fill a column and are no part of
+	// Debezium's change event.
 	fields, filled, own int
 }
 
@@ -113,7 +117,8 @@ func (s *matched) get(k mark) *datum {
 	return &s.marked[k]
 }
 
-// match distributes the fields of a record.
+// match assigns the fields of a record to their columns and marks in s. Of two fields of equal rank the last wins, but of folded names the
+// first.
 func (m *Mapper) match(d *datum, s *matched) error {
 	if s.columns == nil {
 		s.columns, s.ranks = make([]datum, len(m.columns)), make([]rank, len(m.columns))
@@ -131,7 +136,7 @@ func (m *Mapper) match(d *datum, s *matched) error {
 			m.unmatched = m.unmatched || f != nil
 			return nil
 		}
-		if b.mark < markBefore || b.mark == markDeleted {
+		if !b.mark.isOfChangeEvent() {
 			s.own++
 		}
 		had := s.ranks[b.column]
@@ -159,7 +164,7 @@ func (r renames) add(record, a, b string) {
 	}
 }
 
-// apply gives the fields of a record their other names, the nearest first. A name that one of its fields has is no other field's.
+// apply sets the aliases of a record's fields, following chains of renames with the nearest name first. A name belongs to one field only.
 func (r renames) apply(record string, s *shape) {
 	if len(r) == 0 {
 		return

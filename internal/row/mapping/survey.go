@@ -26,7 +26,7 @@ type Survey struct {
 	Overflowed bool
 
 	byName map[string]*Surveyed
-	// bare counts the keys without fields, and last has the text of each scalar of the last value.
+	// bare counts the keys without fields. last has the text of each scalar field of the last value, with which its key is compared.
 	bare int
 	last map[*Surveyed]string
 }
@@ -163,6 +163,7 @@ func (s *Survey) RecordKey(w *Writer, key []byte) {
 		return
 	}
 	forms := []string{cmp.Or(text(&d), numberText(&d), string(bytes.Trim(key, `"`)))}
+	// The key may also be a big-endian integer from Kafka's IntegerSerializer or LongSerializer.
 	if len(key) == 4 || len(key) == 8 {
 		n := int64(int8(key[0]))
 		for _, b := range key[1:] {
@@ -327,7 +328,8 @@ var (
 	}
 )
 
-// epochUnit names the unit in which a whole number with a name like a time's is a moment from 2001 to 2286, unless the name says another.
+// epochUnit guesses the unit of a field that is named like a time and holds a whole number. It is the unit in which the number lies between
+// 2001 and 2286. The result is "" if there is none, or if the name ends in another unit.
 func epochUnit(name string, d *datum) string {
 	s := numberText(d)
 	if d.meaning() != plain || !isDecimalText(s) || strings.ContainsAny(s, ".-") || !timeName.MatchString(name) {

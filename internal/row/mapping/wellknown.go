@@ -35,7 +35,7 @@ var wellKnownTypes = map[protoreflect.FullName]logical{
 	"confluent.type.Decimal":      {meaning: variableDecimal, as: row.Numeric},
 }
 
-// wellKnown returns the value of such a message.
+// wellKnown returns the one value that a message of wellKnownTypes stands for.
 func (m *Mapper) wellKnown(d datum) (out datum, err error) {
 	l := &d.shape.logical
 	if l.meaning == wrapper {
