@@ -123,7 +123,7 @@ func (d *Decoder) set(i int, t row.Type, v row.Value) error {
 	return nil
 }
 
-// setJSON takes the JSON from a place of the arena on for column i.
+// setJSON sets column i to the JSON in the arena from the offset from on.
 func (d *Decoder) setJSON(i, from int) error {
 	v, err := textFormat.ParseText(d.columns[i].typ, view(d.arena[from:]))
 	if err != nil {
@@ -168,7 +168,7 @@ func (d *Decoder) enter() error {
 	return nil
 }
 
-// room bounds the JSON made so far.
+// room returns an error once the record's JSON exceeds maxJSON.
 func (d *Decoder) room() error {
 	if len(d.arena) > maxJSON {
 		return errs.SQL(codes.ProgramLimitExceeded, "the record becomes more than %v of JSON", limit.Bytes(maxJSON))

@@ -19,8 +19,8 @@ type protoField struct {
 	kind              protoreflect.Kind
 	wire              protowire.Type
 	isList, isMessage bool
-	// Of the record being read: raw gathers the bytes of messages, each after its length, elems a list's scalars, last is one
-	// that is no list's.
+	// These describe the record being read. raw has the field's messages, each after its length. elems has the scalars of a repeated field,
+	// and last the latest scalar of any other.
 	seen  bool
 	raw   []byte
 	elems []row.Value
@@ -196,7 +196,7 @@ func unsigned(x uint64) row.Value {
 	if x <= math.MaxInt64 {
 		return row.NewInt(int64(x))
 	}
-	// 2^64-1 has twenty digits: two halves.
+	// A tenth of x fits an int64, so the last digit is appended as text.
 	high, err := row.NumericFromString(row.NewNumeric(int64(x/10), 0).Text(row.T(row.Numeric)) + string(rune('0'+x%10)))
 	if err != nil {
 		return row.Null // not reached: digits are a numeric

@@ -17,7 +17,7 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 )
 
-// merge reads a message with structure into m, as one that comes twice is joined. Extensions do not matter to rows.
+// merge decodes b into m, and keeps what m has, as Protobuf does for a message that occurs twice. It ignores extensions.
 func merge(m proto.Message, b []byte) error {
 	o := proto.UnmarshalOptions{Merge: true, AllowPartial: true, RecursionLimit: limit.JSONDepth, Resolver: &protoregistry.Types{}}
 	if err := o.Unmarshal(b, m); err != nil {
@@ -70,7 +70,7 @@ func (d *Decoder) protoMessage(f *protoField, c *column) error {
 func (d *Decoder) protoMessages(f *protoField) error {
 	c := &d.columns[f.column]
 	if c.json {
-		// As a field of its own message: maps are merged there.
+		// The occurrences are decoded as a field of the containing message, so that the library merges the entries of a map.
 		m := dynamicpb.NewMessage(f.ContainingMessage())
 		err := f.each(func(b []byte) error {
 			if f.Kind() == protoreflect.GroupKind {
@@ -147,7 +147,7 @@ func (d *Decoder) wellKnown(m protoreflect.Message) (t row.Type, v row.Value, ok
 		"google.protobuf.BytesValue":
 		fd := fields.ByNumber(1)
 		if fd == nil || fd.Cardinality() == protoreflect.Repeated || fd.Message() != nil {
-			return t, v, false, nil // somebody's own
+			return t, v, false, nil // This is a user's own message with that name.
 		}
 		t, v, err = d.meaning(fd, fd.Kind(), scalarOf(fd, m.Get(fd)), false)
 		return t, v, err == nil, err
