@@ -36,7 +36,7 @@ func ArrowType(t Type) arrow.DataType {
 	return arrowText(t)
 }
 
-// BeforeKey is the metadata key of Column.Before.
+// BeforeKey is the metadata key of Column.Before: the value that a column has in the rows that were stored before it was added.
 const BeforeKey = "before"
 
 // ArrowField is a column as an Arrow field; its metadata keeps the PostgreSQL type (TypeKey) and what older rows have
@@ -49,7 +49,8 @@ func ArrowField(c Column) arrow.Field {
 	return arrow.Field{Name: c.Name, Type: ArrowType(c.Type), Nullable: !c.NotNull, Metadata: arrow.NewMetadata(keys, values)}
 }
 
-// Absent is n rows of a column that is younger than they are. bind binds an enum to a catalog; it may be nil.
+// Absent returns a column's values for n rows that were stored before the column was added: the value under BeforeKey, or else NULL. bind
+// binds an enum to a catalog; it may be nil.
 func Absent(f arrow.Field, n int, bind func(Type) Type) (arrow.Array, error) {
 	text, has := f.Metadata.GetValue(BeforeKey)
 	t, known := FieldType(f)

@@ -129,7 +129,8 @@ func fromString(t Type, s string) Value {
 			return v
 		}
 	}
-	if kind := KindOf(t.OID); kind == KindText || kind == KindNull || t.shape == opaque || t.Open() { // all but the first have no input function
+	// A text needs no parsing. Unknown types, and records whose fields are unknown, cannot be parsed and stay texts.
+	if kind := KindOf(t.OID); kind == KindText || kind == KindNull || t.shape == opaque || t.Open() {
 		return Value{kind: KindText, s: s}
 	}
 	if t.enum == nil && t.EnumOID() != 0 {

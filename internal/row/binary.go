@@ -46,12 +46,12 @@ func appendNumericBinary(dst []byte, v Value) []byte {
 	be := binary.BigEndian
 	var buf [64]byte
 	d := v.decimal(buf[:0])
-	if d.class != 0 {
+	if d.class != classFinite {
 		sign := uint16(numericWireNaN)
 		switch d.class {
-		case 1:
+		case classInf:
 			sign = numericWirePInf
-		case -1:
+		case classNegInf:
 			sign = numericWireNInf
 		}
 		scale := uint16(0)
@@ -114,6 +114,7 @@ func appendListBinary(dst []byte, t Type, v Value) []byte {
 	return appendElementsBinary(dst, nulls, e, v)
 }
 
+// appendElementsBinary appends the elements of all dimensions. nulls is the offset in dst of the header's flag for NULL elements.
 func appendElementsBinary(dst []byte, nulls int, e Type, v Value) []byte {
 	for _, x := range v.List() {
 		if x.kind == KindList {

@@ -26,6 +26,8 @@ func DateFromCivil(year, month, day int) int64 {
 	} else if m < 0 {
 		y, m = y-1, m+12
 	}
+	// An era is 400 years, or 146,097 days. yoe is the year of the era, and doy the day of the year on which the month begins. There are
+	// 719,468 days from 0000-03-01 to 1970-01-01.
 	era, rest := floorDiv(y, 400)
 	yoe, doy := uint32(rest), (153*uint32(m)+2)/5 // unsigned numbers divide faster
 	return era*146097 + int64(yoe*365+yoe/4-yoe/100+doy) + int64(day) - 1 - 719468

@@ -29,7 +29,7 @@ type columnBuilder struct {
 	arrow    array.Builder // of byArrow
 
 	wide   gathered[int64]
-	narrow gathered[int32] // of ints32, or where each text ends
+	narrow gathered[int32] // the values of ints32, or the offsets of texts
 	text   gathered[byte]
 	nulls  gathered[int32] // the rows that are NULL
 }
@@ -51,7 +51,7 @@ func newColumnBuilder(mem memory.Allocator, t Type) columnBuilder {
 	return c
 }
 
-// begin precedes the first row of an array.
+// begin must precede the first row of an array. It adds the offset 0, with which Arrow's offsets of texts begin.
 func (c *columnBuilder) begin() {
 	if c.layout == texts {
 		c.narrow.push(0)
@@ -66,7 +66,7 @@ func (c *columnBuilder) add(row int, v *Value) {
 	}
 	if v.kind == KindNull {
 		c.nulls.push(int32(row))
-		v = &Value{kind: KindText}
+		v = &Value{kind: KindText} // Every layout stores this as a zero or an empty text.
 	}
 	switch c.layout {
 	case ints64:

@@ -102,7 +102,8 @@ func compareLists(t Type, a, b []Value) int {
 		if c := compareLists(t, fa, fb); c != 0 {
 			return c
 		}
-		for ; da == db && len(a) == len(b) && nested(a); a, b = a[0].List(), b[0].List() {
+		for da == db && len(a) == len(b) && nested(a) { // This descends to the first dimension whose lengths differ.
+			a, b = a[0].List(), b[0].List()
 		}
 		return cmp.Or(cmp.Compare(da, db), cmp.Compare(len(a), len(b)))
 	}
@@ -227,7 +228,7 @@ func compareNumeric(a, b Value) int {
 	}
 	var abuf, bbuf [40]byte
 	x, y := a.decimal(abuf[:0]), b.decimal(bbuf[:0])
-	if x.class != y.class || x.class != 0 {
+	if x.class != y.class || x.class != classFinite {
 		return cmp.Compare(x.class, y.class)
 	}
 	if x.sign() != y.sign() {
@@ -279,7 +280,7 @@ func HashTyped(t Type, v Value) uint64 {
 		return mix(uint64(v.n) + uint64(v.kind)<<56)
 	case KindFloat:
 		f := v.Float()
-		if f == 0 {
+		if f == 0 { // -0 gets the hash of 0.
 			f = 0
 		}
 		if math.IsNaN(f) {
@@ -323,7 +324,7 @@ func hashNumeric(v Value) uint64 {
 		return hashDecimal(m, e, v.n < 0)
 	}
 	d := v.decimal(nil)
-	if d.class == 0 && len(d.digits) <= 19 {
+	if d.class == classFinite && len(d.digits) <= 19 {
 		var m uint64
 		for _, c := range d.digits {
 			m = m*10 + uint64(c-'0')

@@ -5,6 +5,9 @@ import (
 	"strings"
 )
 
+// This file follows the tokenizer in reading the text of a date or time. As in PostgreSQL, the meaning of a token depends on the fields
+// that earlier tokens have stated. Most methods read one token into the timeReader, and return the set of fields that it states.
+
 // timeFields is a set of the things that the text of a date or time can state. It may state each once.
 type timeFields uint16
 
@@ -36,7 +39,7 @@ type timeReader struct {
 	clockOnly bool // for time and timetz
 
 	has              timeFields
-	year, month, day int // day is of the year with hasYearDay
+	year, month, day int // With hasYearDay, day is the day of the year.
 	clock            clockFields
 	zone             Zone
 	// label is a word that says what the next number is, such as j for a Julian day.
@@ -48,6 +51,7 @@ type timeReader struct {
 	computed, readsClock bool
 }
 
+// timeLabels maps each word that labels the following number to its short form. "?" is for keywords after which a number is an error.
 var timeLabels = map[string]string{"y": "y", "m": "m", "d": "d", "h": "h", "mm": "mm", "s": "s", "j": "j", "jd": "j", "julian": "j", "t": "t",
 	"dow": "?", "doy": "?", "isodow": "?", "isoyear": "?"}
 
@@ -218,7 +222,7 @@ func (p *timeReader) bareNumber(i int) (timeFields, timeFault) {
 	return p.runTogether(s, p.has|hasDate)
 }
 
-// number reads one field of a date: the first that is open, in the session's order.
+// number reads one field of a date. Which field it is follows from the known fields, the number's length and the session's DateStyle.
 func (p *timeReader) number(s string, known timeFields, namedMonth bool) (got timeFields, fault timeFault) {
 	whole, rest, fault := leadingInt(s, 32)
 	switch {

@@ -19,6 +19,7 @@ func (f Format) parseDateTime(oid OID, s string) (Value, error) {
 	if v, ok := f.ParseISO(oid, s); ok {
 		return v, nil
 	}
+	// These are the sizes of PostgreSQL's buffers for the tokens, so that the same texts are too long.
 	room := 129
 	if KindOf(oid) == KindTimestamp {
 		room += maxTimeTokens - 1
@@ -86,7 +87,7 @@ func (f *Format) ISONumber(oid OID, s string) (int64, bool) {
 	}
 }
 
-// value reports false for a value out of range.
+// value returns the fields that were read as a value of a type. It reports false if that is out of range.
 func (p *timeReader) value(oid OID) (Value, bool) {
 	days := DateFromCivil(p.year, p.month, p.day)
 	switch {
@@ -105,7 +106,7 @@ func (p *timeReader) value(oid OID) (Value, bool) {
 			v = NewDate(math.MaxInt32)
 		}
 		if p.special[0] == '-' {
-			v.n = ^v.n
+			v.n = ^v.n // The complement of the largest number is the smallest.
 		}
 		return v, true
 	case oid == Date:

@@ -42,7 +42,7 @@ func (p *calendarFields) fast(s string) bool {
 		unit := int64(100000)
 		for i++; i < len(s) && isDigit(s[i]); i++ {
 			if unit == 0 {
-				return false // rounding is the slow way's
+				return false // The general parser rounds further digits.
 			}
 			p.micros += int64(s[i]-'0') * unit
 			unit /= 10

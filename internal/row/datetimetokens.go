@@ -46,7 +46,8 @@ func skipWhile(s string, i int, class func(byte) bool, also string) int {
 
 func isAlnum(c byte) bool { return isDigit(c) || isLetter(c) }
 
-// timeTokens splits a text by the rules of appendix B.1 of PostgreSQL's manual. The tokens may have room bytes, counting one more for each.
+// timeTokens splits a text by the rules of appendix B.1 of PostgreSQL's manual, and appends to tokens. It reports false for an invalid
+// text, or if the tokens, with a terminator each, take more than room bytes.
 func timeTokens(tokens []timeToken, s string, room int) ([]timeToken, bool) {
 	for i := 0; i < len(s); {
 		c, start, sign := s[i], i, ""

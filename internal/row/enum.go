@@ -133,6 +133,8 @@ func parseLabel(f Format, t Type, s string) (Value, error) {
 	if e == nil {
 		return Null, errs.SQL(codes.UndefinedObject, "type with OID %d does not exist", t.OID)
 	}
+	// A label that was committed after e was bound is accepted. A label that is not committed yet is refused, except in records and stored
+	// texts (f.Former).
 	l, committed := e.find(f, s), e.Committed.Load()
 	switch {
 	case committed == nil:

@@ -14,10 +14,10 @@ const leastClass, mostClass = 8, 23
 // spare has the unused buffers of each size, as pointers to their first byte.
 var spare [mostClass + 1]sync.Pool
 
-// gathered is a list of values in a buffer that is used again. The zero value is empty.
+// gathered is a growing list of one column's values, in a buffer from the pools in spare. The zero value is empty.
 type gathered[T int64 | int32 | byte] struct {
 	values []T
-	last   int // the length of the list before this one
+	last   int // the length at the last take, which predicts the next
 }
 
 func (g *gathered[T]) push(x T) {
@@ -62,7 +62,8 @@ func (g *gathered[T]) bytes() []byte {
 	return unsafe.Slice((*byte)(unsafe.Pointer(unsafe.SliceData(g.values))), cap(g.values)*size)[:len(g.values)*size]
 }
 
-// take returns the values and empties the list. They are in memory of their own, or else in the list's buffer, which is added to loan.
+// take returns the values and empties the list. A buffer that is too large for the pools is handed over. One that is more than half full is
+// lent, if there is a loan to record it. Otherwise the values are copied, and the buffer returns to its pool.
 func (g *gathered[T]) take(loan *Loan) *memory.Buffer {
 	own := *g
 	g.last = min(len(g.values), 1<<mostClass/int(unsafe.Sizeof(T(0))))

@@ -14,7 +14,7 @@ import (
 const (
 	// growthPerByte is how many digits each byte of input may stand for. Any list of doubles is within it.
 	growthPerByte = 64
-	// A statement's input may stand for statementGrowth digits more, and a record for recordGrowth: a batch has many of those.
+	// statementGrowth and recordGrowth are the digits that any input is allowed in addition. A record gets few, because a batch has many.
 	statementGrowth = int(16 * limit.MiB)
 	recordGrowth    = int(limit.KiB)
 	// maxGrowth bounds the digits of any input, however large it is.

@@ -12,7 +12,7 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
-// intervalUnits are PostgreSQL's names of interval fields.
+// intervalUnits maps PostgreSQL's names of interval fields to the letters by which this file identifies units.
 var intervalUnits = map[string]byte{
 	"us": 'u', "usec": 'u', "usecs": 'u', "usecond": 'u', "useconds": 'u', "microsecond": 'u', "microseconds": 'u', "microsecon": 'u',
 	"ms": 'i', "msec": 'i', "msecs": 'i', "mseconds": 'i', "msecond": 'i', "millisecond": 'i', "milliseconds": 'i',
@@ -27,6 +27,7 @@ var intervalUnits = map[string]byte{
 	"mil": 'L', "mils": 'L', "millennium": 'L', "millennia": 'L',
 }
 
+// defaultIntervalUnit returns the unit of a number without one: the smallest field of the type, as in INTERVAL '5' HOUR.
 func defaultIntervalUnit(mask int32) byte {
 	switch {
 	case mask == intervalFull || mask&fieldSecond != 0:
@@ -95,7 +96,7 @@ var (
 	unitYears  = [128]int64{'y': 1, 'D': 10, 'C': 100, 'L': 1000}
 )
 
-// add adds whole and part units. A part goes to the smaller fields, but that of a year only to the months.
+// add adds whole + part units, where part is a fraction. The fraction spills into the smaller fields, but that of a year only into months.
 func (p *intervalSum) add(whole int64, part float64, unit byte) {
 	scale := unitMicros[unit]
 	switch {
@@ -122,6 +123,7 @@ func (p *intervalSum) add(whole int64, part float64, unit byte) {
 	p.grow(&p.micros, int64(micros), 1)
 }
 
+// unitBits returns a set of units, with a bit for each letter. read uses such sets to refuse a unit that occurs twice.
 func unitBits(units string) (set uint64) {
 	for _, u := range units {
 		set |= 1 << (u - 'A')
@@ -202,7 +204,8 @@ func (p *intervalSum) clock(s string, fields int32, negative bool) timeFault {
 	return timeOK
 }
 
-// number reads a number of the unit, or years and months. It leaves the unit of a bare number before it.
+// number reads a number of *unit, or years and months as in 1-2, and returns the set of units that it states. It sets *unit to the unit
+// that a bare number to its left would have.
 func (p *intervalSum) number(s string, unit *byte, negative bool) (got uint64, fault timeFault) {
 	whole, rest, fault := leadingInt(s, 64)
 	if fault != timeOK {

@@ -13,7 +13,7 @@ const (
 	IntervalISO
 )
 
-// appendStyled writes an interval in a style other than the default.
+// append writes an interval in the style.
 func (s IntervalStyle) append(dst []byte, v Value) []byte {
 	months, days, micros := v.Interval()
 	p := intervalParts{years: int64(months / 12), months: int64(months % 12), days: int64(days), micros: micros}

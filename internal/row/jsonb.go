@@ -22,7 +22,8 @@ type jsonNode struct {
 	keys  []string
 }
 
-// jsonParser reads JSON as PostgreSQL's json type does.
+// jsonParser reads JSON as PostgreSQL's json type does. It only checks the text, or builds a tree of jsonNodes (keep), or writes jsonb's
+// normal form (keep and out).
 type jsonParser struct {
 	s     string
 	i     int
@@ -446,7 +447,7 @@ func appendJSONBKey(dst []byte, s string) []byte {
 		return appendEscaped(append(dst, 0xff), s)
 	}
 	if n.kind != '[' && n.kind != '{' {
-		dst = append(dst, jsonbArray, 0, 0, 0, 1, 0)
+		dst = append(dst, jsonbArray, 0, 0, 0, 1, 0) // The length 1 is followed by 0, where a real array has 1.
 	}
 	return n.appendKey(dst)
 }

@@ -43,7 +43,8 @@ func AppendSortKey(dst []byte, t Type, v Value, desc bool) []byte {
 		return AppendKey(dst, t, v, desc)
 	}
 	elements, dimensions := flatten(nil, v.List(), 1)
-	// The shape goes between the array of one dimension with these elements and every array with a further element.
+	// The key is that of the flattened array, a separator, and the dimensions. The separator makes it sort between the flattened array and
+	// every array that has a further element.
 	dst = AppendKey(dst, t, NewList(elements), desc)
 	if desc {
 		const longestRun = 32 // of bytes 0xff at the start of an element
@@ -62,6 +63,7 @@ func AppendSortKey(dst []byte, t Type, v Value, desc bool) []byte {
 // dimensions row by row, so its keys of arrays serve only for equality.
 func KeysInOrder(t Type) bool { return KindOf(t.OID) != KindList }
 
+// appendOrdered appends n with its sign bit flipped, so that the bytes sort as the numbers do.
 func appendOrdered(dst []byte, n int64) []byte {
 	return binary.BigEndian.AppendUint64(dst, uint64(n)^1<<63)
 }
@@ -78,12 +80,13 @@ func appendKey(dst []byte, t Type, v Value) []byte {
 		return appendOrdered(dst, v.n)
 	case KindFloat:
 		f := v.Float()
-		if f == 0 {
+		if f == 0 { // -0 gets the key of 0.
 			f = 0
 		}
 		if math.IsNaN(f) {
 			f = math.NaN()
 		}
+		// Inverting a negative float, and setting the sign bit of any other, makes the bits sort as the numbers do.
 		u := math.Float64bits(f)
 		if u>>63 != 0 {
 			u = ^u
@@ -161,11 +164,11 @@ func appendNumericKey(dst []byte, v Value) []byte {
 	var buf [40]byte
 	d := v.decimal(buf[:0])
 	switch d.class {
-	case -1:
+	case classNegInf:
 		return append(dst, numericKeyNegInf)
-	case 1:
+	case classInf:
 		return append(dst, numericKeyInf)
-	case 2:
+	case classNaN:
 		return append(dst, numericKeyNaN)
 	}
 	if len(d.digits) == 0 {

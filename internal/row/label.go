@@ -22,7 +22,8 @@ func (l *Label) stored() string {
 	return l.Name
 }
 
-// StillSpelled reports whether the label lost a name in a release that stored labels by name, so that stored texts may still have it.
+// StillSpelled reports whether stored texts may still have a former name of the label. That is so if the label was renamed by a release
+// that stored labels by their current name.
 func (l Label) StillSpelled(name string) bool {
 	before := l.Former
 	if l.Stored != nil {
@@ -43,7 +44,7 @@ const (
 	mostLabel = 1 << 62
 )
 
-// NumberLabels returns the labels of a new enum their numbers.
+// NumberLabels returns the labels of a new enum, with evenly spaced numbers.
 func NumberLabels(names []string) []Label {
 	gap := min(int64(labelGap), mostLabel/int64(len(names)+1))
 	out := make([]Label, len(names))
@@ -53,8 +54,8 @@ func NumberLabels(names []string) []Label {
 	return out
 }
 
-// InsertLabel adds a label at an index. The place that it leaves towards the label it was put before, or after, is larger,
-// for those to come. ok is false when no number is left there.
+// InsertLabel adds a label at an index. after says that it was declared AFTER its predecessor, and not BEFORE its successor. Between two
+// labels, it leaves three quarters of the gap towards the one that was named, for further labels. ok is false if no number is left.
 func InsertLabel(labels []Label, at int, name string, after bool) (out []Label, ok bool) {
 	low, high := int64(0), int64(mostLabel)
 	if at > 0 {
@@ -78,6 +79,7 @@ func InsertLabel(labels []Label, at int, name string, after bool) (out []Label, 
 		return labels, false
 	}
 	l := Label{Number: n, Name: name}
+	// The stored text must differ from the stored texts and former names of all other labels.
 	for slices.ContainsFunc(labels, func(o Label) bool { return o.stored() == l.stored() || slices.Contains(o.Former, l.stored()) }) {
 		l.Stored = new(l.stored() + "#" + strconv.FormatInt(n, 36))
 	}

@@ -26,7 +26,7 @@ func (t Type) PrecisionScale() (precision, scale int32, ok bool) {
 		return 0, 0, false
 	}
 	m -= varHeader
-	return m >> 16 & 0xffff, (m&0x7ff ^ 1024) - 1024, true
+	return m >> 16 & 0xffff, (m&0x7ff ^ 1024) - 1024, true // The scale is a signed number of 11 bits.
 }
 
 // Length is n of varchar(n) and character(n), in characters; ok is false without a modifier.

@@ -13,6 +13,9 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
+// A numeric Value has one of two forms. A small one has no text in v.s, and is the coefficient v.n times 10^-v.a. Any other, which is NaN,
+// an infinity or a coefficient beyond int64, has its canonical text in v.s. In both forms v.a is the display scale.
+
 // PostgreSQL's numeric holds up to this many digits before and after the point.
 const (
 	maxIntegerDigits = 131072
@@ -188,8 +191,10 @@ func numericFromDigits(neg bool, digits []byte, scale int32) Value {
 	return Value{kind: KindNumeric, s: string(appendPoint(text, digits, int(scale))), a: scale}
 }
 
-// decimal is a numeric taken apart: ±0.d1d2d3… * 10^exp, without leading and trailing zeros; zero has no digits. class is
-// -1 for -Infinity, 0 for a number, 1 for Infinity, 2 for NaN.
+// The classes of a decimal, in their sort order.
+const classNegInf, classFinite, classInf, classNaN = -1, 0, 1, 2
+
+// decimal is a numeric taken apart: ±0.d1d2d3… * 10^exp, without leading and trailing zeros; zero has no digits.
 type decimal struct {
 	class  int8
 	neg    bool
@@ -205,11 +210,11 @@ func (v Value) decimal(buf []byte) decimal {
 		d.neg = v.n < 0
 		d.digits = strconv.AppendUint(buf[:0], absolute(v.n), 10)
 	case "NaN":
-		return decimal{class: 2}
+		return decimal{class: classNaN}
 	case "Infinity":
-		return decimal{class: 1}
+		return decimal{class: classInf}
 	case "-Infinity":
-		return decimal{class: -1, neg: true}
+		return decimal{class: classNegInf, neg: true}
 	default:
 		d.digits = buf[:0]
 		for i := 0; i < len(v.s); i++ {
@@ -281,6 +286,7 @@ func RoundNumeric(v Value, scale int32) Value {
 	return numericFromDigits(d.neg, out, shown)
 }
 
+// roundSmall converts a coefficient from one scale to another, and rounds half away from zero. It reports false on overflow.
 func roundSmall(n int64, from, to int32) (int64, bool) {
 	u := absolute(n)
 	if to >= from {

@@ -29,7 +29,8 @@ func EncodeRow(dst []byte, r Row) []byte {
 	return dst
 }
 
-// appendValue writes kind (low 4 bits) with small facts in the high bits, then the payload.
+// appendValue writes a byte with the kind in its low four bits, and then the payload. Bit 4 is the value of a bool, marks a numeric that is
+// stored as text, or marks a record that carries the id of its fields.
 func appendValue(dst []byte, v Value) []byte {
 	switch v.kind {
 	case KindNull:

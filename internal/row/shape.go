@@ -23,8 +23,9 @@ type Field struct {
 
 // shape is the fields of a record type. Shapes are interned, so types compare with ==.
 type shape struct {
-	id       int64
-	fields   []Field
+	id     int64
+	fields []Field
+	// relation is set for the row type of a table or view, and for a composite type.
 	relation bool
 	// composite is set for a type that has a name.
 	composite compositeName
@@ -168,7 +169,8 @@ func (t Type) UsesEnum(oid OID) bool {
 	return t.hasEnumField() && slices.ContainsFunc(t.shape.fields, func(f Field) bool { return f.Type.UsesEnum(oid) })
 }
 
-// WithOwnFields returns v, a record of type t, so that FieldsOf needs no type for it. That lasts as long as t is in use, in this process.
+// WithOwnFields returns v, a record of type t, with the id of t's fields in it, so that FieldsOf finds them without t. The id is valid only
+// in this process, and while t is in use.
 func WithOwnFields(t Type, v Value) Value {
 	if v.kind == KindRecord && t.shape != nil {
 		v.n = t.shape.id

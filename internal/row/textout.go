@@ -25,15 +25,15 @@ type Format struct {
 	Style  Style
 	// Released reads dates, times, intervals, arrays and jsonpath as earlier releases did, so that a replay gives their records the same rows.
 	Released bool
-	// stored uses Label.Stored.
+	// stored selects the text form of StoredText, in which an enum's label keeps its spelling when it is renamed.
 	stored bool
 }
 
 // Style is how values are written. The zero Style is that of PostgreSQL's defaults.
 type Style struct {
 	Interval IntervalStyle
-	// Digits are those of a float8, of which a float4 has nine fewer: extra_float_digits of 0 and less. 0: as many as read back
-	// the same.
+	// Digits is the number of significant digits of a float8, for an extra_float_digits of 0 or less. A float4 has nine fewer. If it is 0,
+	// floats have the fewest digits that read back exactly.
 	Digits int8
 	// EscapedBytes is bytea_output = escape.
 	EscapedBytes bool
@@ -382,6 +382,7 @@ func needsQuotes(s []byte, array bool) bool {
 	return false
 }
 
+// appendQuoted appends s in quotes. It doubles quotes and backslashes if double is set, as a record does, and else escapes them.
 func appendQuoted(dst []byte, s string, double bool) []byte {
 	dst = append(dst, '"')
 	for i := range len(s) {

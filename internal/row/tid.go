@@ -15,7 +15,9 @@ import (
 func init() {
 	text := plainText(parseTID, appendTID)
 	text.parse = func(f Format, _ Type, s string) (Value, error) {
-		if !f.Former && !f.Released { // DuckDB sends a ctid in quotes, which PostgreSQL ignores. Such a record stays rejected in every replay.
+		// DuckDB sends a ctid in quotes, which PostgreSQL ignores. A record in the log (Former or Released) with such quotes must stay
+		// rejected in every replay.
+		if !f.Former && !f.Released {
 			s = strings.Trim(s, "'")
 		}
 		return parseTID(s)

@@ -86,7 +86,7 @@ type Column struct {
 	Name    string
 	Type    Type
 	NotNull bool
-	// Before is the text form of what rows have that are older than the column; nil: NULL.
+	// Before is the text form of the column's value in the rows that were stored before it was added. nil means NULL.
 	Before *string
 	// Dropped columns have a place in the row, but none in a record.
 	Dropped bool

@@ -59,29 +59,20 @@ func applyLength(t Type, v Value, explicitCast bool) (Value, error) {
 	if !ok {
 		return v, nil
 	}
-	max := int(n)
-	if len(v.s) < max || len(v.s) > max {
-		count := utf8.RuneCountInString(v.s)
-		switch {
-		case count < max && t.OID == BPChar:
-			return NewText(v.s + strings.Repeat(" ", max-count)), nil
-		case count > max:
-			cut := 0
-			for range max {
-				_, w := utf8.DecodeRuneInString(v.s[cut:])
-				cut += w
-			}
-			if !explicitCast && trimBlanks(v.s[cut:]) != "" {
-				return Null, errs.SQL(codes.StringDataRightTruncation, "value too long for type %s", t)
-			}
-			return NewText(v.s[:cut]), nil
+	length, count := int(n), utf8.RuneCountInString(v.s)
+	switch {
+	case count < length && t.OID == BPChar:
+		return NewText(v.s + strings.Repeat(" ", length-count)), nil
+	case count > length:
+		cut := 0
+		for range length {
+			_, w := utf8.DecodeRuneInString(v.s[cut:])
+			cut += w
 		}
-		return v, nil
-	}
-	if t.OID == BPChar {
-		if count := utf8.RuneCountInString(v.s); count < max {
-			return NewText(v.s + strings.Repeat(" ", max-count)), nil
+		if !explicitCast && trimBlanks(v.s[cut:]) != "" {
+			return Null, errs.SQL(codes.StringDataRightTruncation, "value too long for type %s", t)
 		}
+		return NewText(v.s[:cut]), nil
 	}
 	return v, nil
 }
@@ -107,9 +98,7 @@ func applyNumeric(t Type, v Value) (Value, error) {
 		}
 	}
 	bound := "1"
-	if p > s {
-		bound = "10^" + NewInt(int64(p-s)).Text(T(Int4))
-	} else if p < s {
+	if p != s {
 		bound = "10^" + NewInt(int64(p-s)).Text(T(Int4))
 	}
 	return Null, errs.SQL(codes.NumericValueOutOfRange, "numeric field overflow").

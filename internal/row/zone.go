@@ -59,6 +59,7 @@ func (z Zone) meaning(micros int64) (east int, ok bool) {
 	const lastListed = 1<<31 - 1
 	seconds, _ := floorDiv(micros, microsPerSecond)
 	at := time.Unix(min(seconds, lastListed), 0).In(z.loc)
+	// The first pass walks back through the zone's periods, and the second forward.
 	for _, later := range [2]bool{false, true} {
 		for t := at; t.Unix() <= lastListed; {
 			if name, east := t.Zone(); equalFold(name, z.abbreviation) {
@@ -140,7 +141,7 @@ func zoneSpellings(name string) []string {
 	return []string{strings.Clone(name), title, folder + strings.ToUpper(file)}
 }
 
-// posixPart reads a name and an offset, if there is one.
+// posixPart reads a zone's name from a POSIX specification, and the offset hours[:minutes[:seconds]] after it, if there is one.
 func posixPart(s string) (name string, west int, hasOffset bool, rest string) {
 	end := strings.IndexAny(s+",", "0123456789,+-")
 	name, rest = s[:end], s[end:]
