@@ -22,9 +22,10 @@ type boundCall struct {
 	types  []row.Type
 	result form
 	eval   func(*expr.Ctx, []row.Value) (row.Value, error)
-	values []row.Value // of one row
+	values []row.Value // the arguments of one row
 }
 
+// bind compiles the arguments of a call, and looks up the row executor's implementation of its function.
 func (p *Program) bind(e *expr.Call) (*boundCall, error) {
 	c := &boundCall{result: formOf(e.Typ), values: make([]row.Value, len(e.Args))}
 	for _, a := range e.Args {
@@ -34,7 +35,8 @@ func (p *Program) bind(e *expr.Call) (*boundCall, error) {
 		}
 		c.nodes, c.types = append(c.nodes, n), append(c.types, a.Type())
 	}
-	c.eval, p.fast = e.Func.Bind(c.types, e.Typ), false
+	c.eval = e.Func.Bind(c.types, e.Typ)
+	p.fast = false
 	return c, nil
 }
 
@@ -125,7 +127,8 @@ var fractions = regexp.MustCompile(`(?i)MS|US|FF`)
 var fieldSpans = map[string]int64{"minute": truncations["minute"], "hour": truncations["hour"], "day": microsPerDay, "dow": microsPerDay,
 	"isodow": microsPerDay, "doy": microsPerDay, "week": microsPerDay, "month": microsPerDay, "quarter": microsPerDay, "year": microsPerDay}
 
-// resolution is the length of the spans of time within which e has one value.
+// resolution returns the length of the aligned spans of time within which e has one value: an hour for extract(hour FROM ts). t is the type
+// of the one column that e reads. The result is 1 if every value of the column may give another result.
 func resolution(e expr.Expr, t row.Type) int64 {
 	c, ok := e.(*expr.Call)
 	if !ok || len(c.Args) != 2 || t.OID == row.Date {

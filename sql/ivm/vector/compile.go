@@ -198,7 +198,7 @@ func (p *Program) compileLogic(args []expr.Expr, decisive bool) (node, error) {
 			if err != nil {
 				return nil, err
 			}
-			if v.null == nil && out.null == nil { // without a branch on the values
+			if v.null == nil && out.null == nil { // "x != decides" flips x in the rows that this argument decides, without a branch.
 				for i, undecided := range open {
 					decides := bit(undecided)&bit(v.bools[i&v.mask] == decisive) != 0
 					open[i], out.bools[i] = undecided != decides, out.bools[i] != decides
@@ -225,7 +225,8 @@ func (p *Program) compileLogic(args []expr.Expr, decisive bool) (node, error) {
 	}, nil
 }
 
-// compileCondition is compile where NULL counts as false. As in the row executor, a conjunct is computed only where those before it are true.
+// compileCondition compiles a condition, in which NULL counts as false. As in the row executor, a conjunct is computed only for the rows
+// where the earlier conjuncts are true.
 func (p *Program) compileCondition(e expr.Expr) (_ node, err error) {
 	and, ok := e.(*expr.And)
 	if !ok {
@@ -357,7 +358,7 @@ func (v *vec) fill(b *batch, n node, where []bool, t row.Type) error {
 
 // compileNullIf is NULLIF of an integer and a constant, the usual guard of a division.
 func (p *Program) compileNullIf(e expr.Expr, excluded int64) (node, error) {
-	p.fast = false // Earlier releases computed NULLIF row by row, and the plan's hash must not change. See Fast.
+	p.fast = false // Earlier releases computed NULLIF row by row, and the label in the plan's hash must not change.
 	arg, err := p.compile(e)
 	if err != nil {
 		return nil, err

@@ -112,6 +112,8 @@ func comparable(l, r row.Type) bool {
 	return true
 }
 
+// compareLoop returns the loop of a comparison. accept is an entry of comparisons, so its index is 0 for less, 1 for equal and 2 for
+// greater.
 func compareLoop(f form, accept [3]bool) binaryLoop {
 	l := binaryLoop{form: bools, safe: true}
 	switch f {
@@ -144,15 +146,8 @@ func compareLoop(f form, accept [3]bool) binaryLoop {
 	default:
 		l.run = func(out, a, b *vec, _ func(int) bool, n int) int {
 			for i := range n {
-				c := 1
-				if x, y := a.bools[i&a.mask], b.bools[i&b.mask]; x == y {
-					c = 1
-				} else if y {
-					c = 0
-				} else {
-					c = 2
-				}
-				out.bools[i] = accept[c]
+				x, y := a.bools[i&a.mask], b.bools[i&b.mask]
+				out.bools[i] = accept[1+bit(x)-bit(y)]
 			}
 			return -1
 		}
@@ -236,6 +231,7 @@ var intOperators = map[string]func(x, y int64) (int64, bool){
 	},
 }
 
+// intLoop returns the loop of an integer operator whose result has some bits. A result fits if it survives a shift left and back.
 func intLoop(f func(x, y int64) (int64, bool), bits uint) func(out, a, b *vec, skip func(int) bool, n int) int {
 	return func(out, a, b *vec, skip func(int) bool, n int) int {
 		for i := range n {
@@ -394,7 +390,7 @@ func (p *Program) compileTruncation(e *expr.Call) (node, error) {
 		if months == 0 && days >= 0 && days < 1e6 && micros >= 0 && micros < 1e6*microsPerDay {
 			step = int64(days)*microsPerDay + micros
 		}
-		origin = row.DateFromCivil(2000, 1, 3) * microsPerDay
+		origin = row.DateFromCivil(2000, 1, 3) * microsPerDay // the default origin of time_bucket, a Monday
 	}
 	if step <= 0 {
 		return nil, nil

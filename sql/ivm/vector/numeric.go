@@ -66,7 +66,7 @@ func numericsFromArrow(a arrow.Array, n int, t row.Type) *vec {
 	return v
 }
 
-// numericTexts are Arrow's buffers of numerics without NULLs, as text.
+// numericTexts returns the buffers of an Arrow string column that has the numerics as text. The vector must have no NULLs.
 func (v *vec) numericTexts() []*memory.Buffer {
 	ends, data := make([]int32, len(v.decimals)+1), make([]byte, 0, numericBytes*len(v.decimals))
 	for i := range v.decimals {

@@ -8,7 +8,8 @@ import (
 	"github.com/miracledb/miracledb/sql/expr"
 )
 
-// compileText has loops for the length of a text, for split_part at one byte, and for replace with constants that do not lengthen it; nil for other calls.
+// compileText has loops for length, for split_part with a separator of one byte, and for replace with constants that do not lengthen the
+// text. It returns nil for other calls. The loops still set p.fast to false, because that flag is part of the hash of stored plans.
 func (p *Program) compileText(e *expr.Call) (node, error) {
 	if e.Func.Args[0] != row.Text || formOf(e.Args[0].Type()) != texts {
 		return nil, nil
@@ -93,7 +94,8 @@ func (p *Program) compileReplace(e *expr.Call, from, to string) (node, error) {
 			return nil, err
 		}
 		var chunk strings.Builder
-		for i, in := 0, args[0]; i < b.n; i++ {
+		in := args[0]
+		for i := range b.n {
 			if active != nil && !active[i] || out.isNull(i) {
 				continue
 			}

@@ -119,7 +119,7 @@ type Program struct {
 	columns []int // for each expression, its column index if it is a plain column, or -1
 	schema  *arrow.Schema
 	ctx     expr.Ctx
-	fast    bool
+	fast    bool // the result of Fast
 }
 
 // Compile makes a Program of expressions over input columns of the given types; names are those of the result's columns.
@@ -150,9 +150,9 @@ func (p *Program) InZone(zone *time.Location) { p.ctx.Location = zone }
 // Schema is the result's columns: all nullable, of row.ArrowField.
 func (p *Program) Schema() *arrow.Schema { return p.schema }
 
-// Fast reports whether no part may be computed row by row. The result appears in the descriptions of a circuit's operators, and so in the
-// hash of a plan. It must therefore stay false for an expression that gets a loop in a later release, or existing checkpoints would not
-// load.
+// Fast decides only a label: if it is false, the description of the program's operator in a circuit says "by row". That description is part
+// of the plan's hash, which a checkpoint must match, so Fast must never change for an expression. One that has a specialized loop therefore
+// still sets fast to false if an earlier release computed it row by row.
 func (p *Program) Fast() bool { return p.fast }
 
 func (p *Program) batch(rec arrow.Record) *batch {
@@ -160,7 +160,7 @@ func (p *Program) batch(rec arrow.Record) *batch {
 	if p.Meter != nil {
 		b.meter, p.ctx.MaxValue = *p.Meter, p.Meter.MaxValue()
 		if p.ctx.Check == nil {
-			p.ctx.Check = func() error { return p.Meter.Take(0) }
+			p.ctx.Check = func() error { return p.Meter.Take(0) } // Take fails once the step is canceled.
 		}
 	}
 	return b
@@ -189,7 +189,7 @@ func sizeOf(x row.Value) int {
 	return 8
 }
 
-// bytes is about the size of n entries in Arrow's form, where entries that share a value have a copy each.
+// bytes estimates the size of the vector as an Arrow column of n entries, in which a constant is repeated n times.
 func (v *vec) bytes(n int) (size int) {
 	for _, text := range v.texts {
 		size += len(text)
@@ -230,7 +230,7 @@ func (p *Program) Eval(rec arrow.Record) (arrow.Record, error) {
 		if err := b.meter.Take(size); err != nil {
 			return nil, err
 		}
-		b.meter.Reset(taken + size)
+		b.meter.Reset(taken + size) // Only the result stays counted, not the intermediate values.
 		cols = append(cols, toArrow(v, b.n, p.exprs[i].Type()))
 	}
 	return array.NewRecord(p.schema, cols, int64(b.n)), nil
