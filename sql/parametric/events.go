@@ -12,12 +12,15 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// The rows of a keyed stream are events, which have an order within each key. This file carries that order through a plan, and finds the
+// conditions that select one key.
+
 // CarriesEvents reports whether a relation is a keyed stream, or an append-only view of one.
 func CarriesEvents(snap *catalog.Snapshot, rel *catalog.Relation) bool {
 	return rel.OnlyAdds() && slices.ContainsFunc(snap.WithSources(rel), func(r *catalog.Relation) bool { return r.Events != nil })
 }
 
-// SelectsEvents reports whether a plan has an event of a keyed stream behind each of its rows, or filters a view of such events.
+// SelectsEvents reports whether each row of a plan comes from one event of a keyed stream, directly or through an append-only view.
 func SelectsEvents(snap *catalog.Snapshot, n plan.Node) bool {
 	switch n := n.(type) {
 	case *plan.Project, *plan.Filter, *plan.Secured:
@@ -29,8 +32,8 @@ func SelectsEvents(snap *catalog.Snapshot, n plan.Node) bool {
 	return order != nil
 }
 
-// withEventOrder returns a plan over a keyed stream with further columns, and the expressions over it that order the events of each key. For any other
-// plan, order is nil.
+// withEventOrder returns the expressions that order the events of each key, over a copy of the plan that passes on the columns which they
+// need. order is nil if the rows of the plan do not each come from one event of a keyed stream.
 func withEventOrder(n plan.Node, by eventOrder) (_ plan.Node, order []expr.Expr) {
 	switch n := n.(type) {
 	case *plan.Scan:
@@ -82,14 +85,14 @@ func byRevision(n *plan.Scan) []expr.Expr {
 
 func byOffset(n *plan.Scan) []expr.Expr {
 	partition, offset := n.Relation.SystemColumn(catalog.SystemPartition), n.Relation.SystemColumn(catalog.SystemOffset)
-	if partition < 0 || offset < 0 { // columns of the user have their names
+	if partition < 0 || offset < 0 { // The user's own columns have taken these names.
 		return byRevision(n)
 	}
 	columns := plan.Identity(n)
 	return []expr.Expr{columns[n.Relation.Events.Position], columns[partition], columns[offset]} // an append has a key's events in one partition
 }
 
-// EventKey returns the only key of a keyed stream that some conjuncts over its rows can accept; NULL: they may accept several.
+// EventKey returns the one key of a keyed stream whose events can pass some conjuncts, or NULL if several keys may pass.
 func EventKey(stream *catalog.Relation, terms []expr.Expr) row.Value {
 	if key := findKey(stream, terms); key != nil {
 		return expr.FoldedValue(key)
@@ -102,7 +105,7 @@ func findKey(stream *catalog.Relation, terms []expr.Expr) expr.Expr {
 	return findEqual(stream.Events.Key, terms)
 }
 
-// findEqual is findKey for the column that shows the key.
+// findEqual returns the parameter or constant with which one of some conjuncts equates a column, or nil.
 func findEqual(column int, terms []expr.Expr) expr.Expr {
 	for _, term := range terms {
 		call := expr.CallOf(term, "=")
@@ -160,7 +163,7 @@ func (q *Query) EventKeys() map[delta.RelationID]EventKeys {
 			return
 		}
 		stream, below := filteredStream(f.Input)
-		if stream == nil || findKey(stream, below) != nil { // The lowest condition on the key stands for its scan.
+		if stream == nil || findKey(stream, below) != nil { // A lower filter has been counted for this scan.
 			return
 		}
 		if key := findKey(stream, expr.Conjuncts(f.Cond)); key != nil {

@@ -33,7 +33,8 @@ func Extract(n plan.Node, ordered bool, ctx *expr.Ctx) (*Query, row.Row, error) 
 	return extractSorted(n, ordered, byOffset, ctx)
 }
 
-// ExtractByRow is Extract for a query without a circuit. Nothing sorts its events, but stored tokens have a hash of this plan.
+// ExtractByRow is Extract for a query that runs without a circuit. Its plan has the revision of each event as an order key, where Extract
+// has the partition and offset. Nothing sorts by that key, but stored resume tokens have a hash of the plan, so the plan must not change.
 func ExtractByRow(n plan.Node, ordered bool, ctx *expr.Ctx) (*Query, row.Row, error) {
 	return extractSorted(n, ordered, byRevision, ctx)
 }
@@ -60,7 +61,7 @@ func (q *Query) extract(n plan.Node, ctx *expr.Ctx) (*Query, row.Row, error) {
 	x := &extractor{ctx: ctx}
 	n = plan.RewriteExprs(n, func(e expr.Expr, _ int) expr.Expr { return expr.Rewrite(e, unwrapScalar) })
 	q.Plan = plan.Rewrite(n, func(n plan.Node) plan.Node {
-		_, inline := n.(*plan.Limit) // its count decides the shape of a circuit
+		_, inline := n.(*plan.Limit) // The count of a LIMIT decides the shape of a circuit, so it becomes a constant.
 		return n.MapExprs(func(e expr.Expr) expr.Expr {
 			return expr.RewriteDown(e, func(e expr.Expr) (expr.Expr, bool) {
 				if !isArgument(e) {
@@ -91,6 +92,8 @@ func (q Query) With(arguments row.Row) *Query {
 	return &q
 }
 
+// extractor collects the expressions that become parameters, and their values for one subscriber. err is the first error of computing a
+// value.
 type extractor struct {
 	ctx    *expr.Ctx
 	exprs  []expr.Expr
@@ -110,7 +113,9 @@ func (x *extractor) compute(e expr.Expr) (v row.Value) {
 func (x *extractor) parameter(e expr.Expr) expr.Expr {
 	i := slices.IndexFunc(x.exprs, func(other expr.Expr) bool { return expr.Equal(e, other) })
 	if i < 0 {
-		i, x.exprs, x.values = len(x.exprs), append(x.exprs, e), append(x.values, x.compute(e))
+		i = len(x.exprs)
+		x.exprs = append(x.exprs, e)
+		x.values = append(x.values, x.compute(e))
 	}
 	return &expr.Param{N: i + 1, Typ: e.Type()}
 }
@@ -172,7 +177,8 @@ func WithSortKeys(n plan.Node) (plan.Node, []plan.SortKey) {
 	return project(rows, slices.Concat(plan.Identity(n), plan.SortExprs(keys))...), keys
 }
 
-// SortText returns a text whose bytes compare as rows with some values of sort keys do.
+// SortText encodes a row's values of the sort keys as a text, so that two such texts compare by their bytes as the rows do. Each value
+// begins with a byte that places NULL: 0 for NULLS FIRST, 1 for a value, and 2 for NULLS LAST.
 func SortText(order []plan.SortKey, values row.Row) string {
 	var sort []byte
 	for i, k := range order {
@@ -188,7 +194,8 @@ func SortText(order []plan.SortKey, values row.Row) string {
 	return hex.EncodeToString(sort)
 }
 
-// orderOf returns the order of a plan's rows, over a plan that may have more columns.
+// orderOf splits a plan into its rows and the keys that they are sorted by, which are nil without an order. The rows may have further
+// columns for the keys.
 func orderOf(n plan.Node) (plan.Node, []plan.SortKey) {
 	sorted := optimize.Resorted(n)
 	if sorted == n {

@@ -13,17 +13,18 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// Following is a query that makes each of its rows of one event, so that it can be computed event by event and needs no state.
+// Following is the plan for a follower, a subscriber that gets rows event by event. Each row of its query comes from one event, so the
+// query needs no state.
 type Following struct {
 	// Source has the events. It is a stream, an append-only view or a raw topic.
 	Source *catalog.Relation
 	// Whole reads all events. OfEvent reads one, whose columns are its parameters.
 	Whole, OfEvent plan.Node
-	// Key is the only key of a keyed stream whose events give rows; NULL: there may be several.
+	// Key is the one key of a keyed stream that the query selects, or NULL if it may select several.
 	Key row.Value
 	// View is a materialized view that the plans compute from Source, or nil.
 	View *catalog.Relation
-	// shown has the column of Source that each column shows, or -1.
+	// shown has, for each output column, the column of Source that it copies, or -1.
 	shown []int
 }
 
@@ -154,6 +155,7 @@ func (f *Following) columnsOf(exprs ...expr.Expr) []int {
 	return columns
 }
 
+// noteKey sets Key if a condition equates the stream's key with a constant.
 func (f *Following) noteKey(cond expr.Expr) {
 	for i, column := range f.shown {
 		if f.Source.Events == nil || column != f.Source.Events.Key {

@@ -12,6 +12,10 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// This file turns a plan with parameters into one plan for all subscribers. The relation of arguments has a row for each set of parameter
+// values, with an id. To lift an operator is to rewrite it so that it returns its rows once for each such set, with the set's id as a last
+// column. An operator is dependent if it reads a parameter, or has an input that does.
+
 // ArgumentsID is the id of the relation of arguments. It is in no catalog, and follows the id of a circuit's clock.
 const ArgumentsID = 1<<31 + 1
 
@@ -58,10 +62,10 @@ func width(n plan.Node) int { return len(n.Columns()) }
 
 func idAt(index int) expr.Expr { return &expr.Column{Index: index, Typ: row.T(row.Int8)} }
 
-// narrow keeps a plan's first columns and the id that follows them.
+// narrow keeps the first columns of a plan and the id that follows them, and drops the arguments.
 func narrow(n plan.Node, columns int) plan.Node { return project(n, plan.Identity(n)[:columns+1]...) }
 
-// moveID puts the id behind the columns that an operator has added from a place on.
+// moveID keeps the columns before the index id and those from the index added on, and puts the id last. The columns in between are dropped.
 func moveID(n plan.Node, id, added int) plan.Node {
 	all := plan.Identity(n)
 	return project(n, slices.Concat(all[:id], all[added:], all[id:id+1])...)
@@ -75,7 +79,7 @@ func joined(kind plan.JoinKind, left, right plan.Node, conds ...expr.Expr) *plan
 	return n
 }
 
-// bind makes an expression read the arguments from the columns behind the id.
+// bind replaces each parameter $N of an expression by the column id+N, which is where withArguments puts that argument.
 func bind(e expr.Expr, id int) expr.Expr {
 	return plan.RewriteDeep(e, func(e expr.Expr, depth int) expr.Expr {
 		switch e := e.(type) {
@@ -90,17 +94,20 @@ func bind(e expr.Expr, id int) expr.Expr {
 	})
 }
 
-// withArguments returns the rows of a plan for each set of arguments that passes some bound conditions: its columns, the id, and the arguments.
+// withArguments joins a plan with the relation of arguments. A row of the result has the columns of n, then the id, then the values of that
+// id's arguments. Only the rows that pass conds are kept. conds are over such a row, as bind returns them.
 func (j *joiner) withArguments(n plan.Node, conds ...expr.Expr) plan.Node {
 	if !dependent(n) {
 		return barrier(joined(plan.Inner, n, j.arguments(), conds...))
 	}
+	// The lifted rows have an id already. They get the values of that id, and the second copy of the id is dropped.
 	id := width(n)
 	both := barrier(joined(plan.Inner, j.lift(n), j.arguments(), expr.Apply("=", idAt(id), idAt(id+1))))
 	return filter(project(both, slices.Delete(plan.Identity(both), id, id+1)...), conds)
 }
 
-// overLifted returns a copy of an operator over its lifted input, which also has the arguments if the operator reads any. id is the id's column there.
+// overLifted returns a copy of an operator that reads its lifted input, and the index of the id in that input. If the operator reads a
+// parameter, the input has the arguments too.
 func overLifted[N plan.Node](j *joiner, n N) (_ N, id int) {
 	in := n.Inputs()[0]
 	id = width(in)
@@ -133,14 +140,14 @@ func (j *joiner) lift(n plan.Node) plan.Node {
 		return narrow(s, id)
 	case *plan.Distinct:
 		d, id := overLifted(j, n)
-		j.failed = j.failed || width(d) > id+1
-		if d.On != nil { // a join with the arguments would lose the order
+		j.failed = j.failed || width(d) > id+1 // ON reads an argument, and the join with the arguments would lose the input's order.
+		if d.On != nil {
 			d.On = append(slices.Clip(d.On), idAt(id))
 		}
 		return narrow(d, id)
 	case *plan.SetOperation:
 		return &plan.SetOperation{Output: plan.WithColumn(n, "", row.T(row.Int8)), Kind: n.Kind, All: n.All, Left: j.lift(n.Left), Right: j.lift(n.Right)}
-	case *plan.Values, *plan.Function:
+	case *plan.Values, *plan.Function: // These have no input to lift, so they become the right side of a lateral join with one empty row.
 		return j.join(&plan.Join{Output: plan.Output{Cols: n.Columns()}, Left: &plan.Values{Rows: [][]expr.Expr{{}}}, Right: n, Lateral: true})
 	case *plan.Join:
 		return j.join(n)
@@ -186,7 +193,8 @@ func readsClock(e expr.Expr) (found bool) {
 	return found
 }
 
-// keyedFirst rewrites a join so that a side without a key is not multiplied by all subscribers. It returns nil if there is nothing to rewrite.
+// keyedFirst rewrites a join in which one side would be paired with every subscriber, because no equality ties it to an argument. The other
+// side, which reads an argument too, is then joined first and narrows the pairs. It returns nil if there is nothing to rewrite.
 func keyedFirst(n *plan.Join) plan.Node {
 	if n.Lateral || n.Kind != plan.Inner && n.Kind != plan.Semi {
 		return nil
@@ -238,9 +246,9 @@ func (j *joiner) join(n *plan.Join) plan.Node {
 		shown = append(shown, remap(c))
 	}
 	ownID, rightID := idAt(id), idAt(width(left)+width(n.Right))
-	if width(left) == id {
+	if width(left) == id { // Only the right side is lifted.
 		ownID = rightID
-	} else if width(right) > width(n.Right) {
+	} else if width(right) > width(n.Right) { // Both sides are lifted.
 		conds = append(conds, expr.Apply("=", ownID, rightID))
 		if n.Kind == plan.Right || n.Kind == plan.Full {
 			ownID = &expr.Coalesce{Args: []expr.Expr{ownID, rightID}, Typ: ownID.Type()}
@@ -287,13 +295,14 @@ func (j *joiner) window(n *plan.Window) (_ *plan.Window, id int) {
 	return w, id
 }
 
-// limit keeps the first ranks of each id.
+// limit applies LIMIT and OFFSET to the rows of each id, by ranking them in a window that is partitioned by the id.
 func (j *joiner) limit(n *plan.Limit) plan.Node {
 	count, offset := j.bound(n.Count, maxRank), j.bound(n.Offset, 0)
 	rows, order := orderOf(n.Input)
 	call := plan.WindowCall{Func: expr.Lookup("row_number"), OrderBy: order, Frame: plan.Frame{End: plan.Bound{Kind: plan.CurrentRow}}, Typ: row.T(row.Int8)}
 	if n.WithTies {
-		call.Func, call.OrderBy, j.failed = expr.Lookup("rank"), n.Keys, j.failed || offset > 0
+		call.Func, call.OrderBy = expr.Lookup("rank"), n.Keys
+		j.failed = j.failed || offset > 0
 	}
 	w, id := j.window(&plan.Window{Output: plan.WithColumn(rows, "", call.Typ), Input: rows, Calls: []plan.WindowCall{call}})
 	if order == nil {
@@ -310,6 +319,7 @@ func (j *joiner) limit(n *plan.Limit) plan.Node {
 // maxRank leaves room to add an offset to a count.
 const maxRank = math.MaxInt64 / 4
 
+// bound returns the value of a LIMIT or OFFSET, or otherwise if it is absent or NULL. A computed or negative value makes Join fail.
 func (j *joiner) bound(e expr.Expr, otherwise int64) int64 {
 	c, constant := e.(*expr.Const)
 	switch {

@@ -26,7 +26,7 @@ func prepare(n plan.Node) plan.Node {
 	return optimize.Decorrelate(withinPolicies(n))
 }
 
-// withinPolicies optimizes the plans below barriers, which the optimizer leaves alone.
+// withinPolicies optimizes the input of each plan.Secured, which the optimizer does not enter.
 func withinPolicies(n plan.Node) plan.Node {
 	return plan.Rewrite(n, func(n plan.Node) plan.Node {
 		if s, ok := n.(*plan.Secured); ok {
@@ -39,6 +39,8 @@ func withinPolicies(n plan.Node) plan.Node {
 // barrier optimizes a plan, and keeps later rewrites from moving conditions or joins into it.
 func barrier(n plan.Node) plan.Node { return &plan.Secured{Input: optimize.Decorrelate(n)} }
 
+// inlineAll replaces each read of a WITH query by that query. It returns nil if one is recursive or correlated, or if there are too many
+// reads.
 func inlineAll(n plan.Node) plan.Node {
 	reads, possible := 0, true
 	plan.EachNode(n, func(n plan.Node) {
