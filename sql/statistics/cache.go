@@ -15,6 +15,8 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
+// A place names what statistics describe: it is a column number, or a negative number for an indexed expression.
+
 const (
 	sampleRows = 5000
 	// leastRows is the size below which a relation is not sampled: any plan is fast.
@@ -28,8 +30,8 @@ const (
 // Cache keeps the statistics of relations. It is safe for several goroutines.
 type Cache struct {
 	catalog *catalog.Catalog
-	entries sync.Map // of *entry, by delta.RelationID
-	added   atomic.Int64
+	entries sync.Map     // of *entry, by delta.RelationID
+	added   atomic.Int64 // counts the entries that were added
 }
 
 // NewCache returns an empty Cache for the relations of a catalog.
@@ -44,8 +46,8 @@ type entry struct {
 type table struct {
 	rel           *catalog.Relation
 	columns       map[int]*Column // by place
-	rows, written int64
-	rests         time.Time
+	rows, written int64           // the relation's size and its count of changes when it was sampled
+	rests         time.Time       // until when a small change causes no new sample
 }
 
 // Forget drops the statistics of a relation.
@@ -63,7 +65,7 @@ func (c *Cache) Column(ctx context.Context, store *heap.Store, rel *catalog.Rela
 	}
 	e := c.entry(rel.ID)
 	t := e.table.Load()
-	if t == nil {
+	if t == nil { // Only the first sample is waited for.
 		e.sampling.Lock()
 	} else if !t.outdated(c.committed(rel), size, store.Written(rel.ID)) || !e.sampling.TryLock() {
 		return t.column(rel, place)
@@ -77,6 +79,7 @@ func (c *Cache) Column(ctx context.Context, store *heap.Store, rel *catalog.Rela
 	return e.table.Load().column(rel, place)
 }
 
+// entry returns the entry of a relation, and adds it if it is missing. Every 64th addition removes the entries of dropped relations.
 func (c *Cache) entry(id delta.RelationID) *entry {
 	e, found := c.entries.Load(id)
 	if found {
@@ -94,7 +97,7 @@ func (c *Cache) entry(id delta.RelationID) *entry {
 	return e.(*entry)
 }
 
-// committed is the definition that the stored rows have, or nil.
+// committed returns the definition of a relation that is committed, and so describes the stored rows. It returns nil if there is none.
 func (c *Cache) committed(rel *catalog.Relation) *catalog.Relation {
 	if rel.Temporary() {
 		return rel
@@ -134,6 +137,7 @@ func summarized(t row.Type) bool {
 	return kind != row.KindList && kind != row.KindRecord && t.OID != row.JSON && t.OID != row.JSONB
 }
 
+// inverted reports whether a place has a gin index and a type without a summary. Only examples of its values are kept.
 func inverted(rel *catalog.Relation, place int) bool {
 	return !summarized(rel.TypeOf(place)) && slices.ContainsFunc(rel.Indexes, func(x catalog.Index) bool { return x.Inverted && slices.Contains(x.Columns, place) })
 }
@@ -188,7 +192,7 @@ func (c *Cache) sample(ctx context.Context, store *heap.Store, asked *catalog.Re
 	}
 	sample := make([]row.Row, len(values))
 	for i, value := range values {
-		if !rel.AsTable().Keyed() {
+		if !rel.AsTable().Keyed() { // A row without a key is stored with its number of copies.
 			_, value, err = heap.SplitWeight(value)
 		}
 		if err == nil {

@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// buckets is the size of a histogram, and the most common values that are kept.
+	// buckets is the number of buckets of a histogram, and also the number of common values that are kept.
 	buckets = 100
 	// keyBytes is how much of a value is compared.
 	keyBytes = 96
@@ -22,13 +22,13 @@ type Column struct {
 	Type row.Type
 	// Nulls is the share of NULLs, and Distinct the number of other values.
 	Nulls, Distinct float64
-	// Examples, NULLs among them, are all that is kept of a column that a gin index has.
+	// Examples are some sampled values, NULLs included. Only an array or jsonb column with a gin index has them, instead of a histogram.
 	Examples []row.Value
 	// common and bounds are in key order. The values that are not common have the share other, evenly divided among the buckets between bounds.
 	common []commonValue
 	bounds []string
 	other  float64
-	// unseen is the share of what the sample may have missed.
+	// unseen is the share that is assumed for values which the sample lacks, so that no estimate is 0.
 	unseen float64
 }
 
@@ -43,11 +43,11 @@ func keyOf(t row.Type, v row.Value) string {
 	return string(key[:min(len(key), keyBytes)])
 }
 
-// summarize describes a column of a relation with total rows. keys are the sampled values that are not NULL, of sampled rows.
+// summarize describes a column of a relation that has total rows, of which sampled were read. keys are their values that are not NULL.
 func summarize(t row.Type, keys []string, sampled, total float64) *Column {
 	slices.Sort(keys)
 	c := &Column{Type: t, Nulls: 1 - float64(len(keys))/sampled, unseen: 0.3 / sampled}
-	var values []commonValue
+	var values []commonValue // Their share is a count until it is divided by sampled.
 	for _, key := range keys {
 		if n := len(values); n == 0 || values[n-1].key != key {
 			values = append(values, commonValue{key: key})
@@ -57,7 +57,8 @@ func summarize(t row.Type, keys []string, sampled, total float64) *Column {
 	c.Distinct = distinctAmong(values, sampled/total)
 	if len(values) > buckets {
 		mean := float64(len(keys)) / c.Distinct
-		values = slices.DeleteFunc(values, func(v commonValue) bool { return v.share < mean+4*math.Sqrt(mean)+3 }) // chance explains these
+		// A value is common only if its count is too far above the mean for chance: by about four standard deviations.
+		values = slices.DeleteFunc(values, func(v commonValue) bool { return v.share < mean+4*math.Sqrt(mean)+3 })
 		slices.SortStableFunc(values, func(a, b commonValue) int { return int(b.share - a.share) })
 		values = values[:min(len(values), buckets)]
 		slices.SortFunc(values, func(a, b commonValue) int { return strings.Compare(a.key, b.key) })
@@ -105,7 +106,7 @@ func (c *Column) Equal(v row.Value) float64 {
 	return max(c.other, c.unseen) / max(1, c.Distinct-float64(len(c.common)))
 }
 
-// Typical is Equal for a value that is not known.
+// Typical is the share of the rows that an average value has. It serves when the value is not known.
 func (c *Column) Typical() float64 { return max(1-c.Nulls, c.unseen) / c.Distinct }
 
 // Limit is one end of a range. A NULL leaves that end open.
@@ -151,6 +152,7 @@ func (c *Column) Band(width float64) (share float64, known bool) {
 	return min(1, c.Typical()+max(0, width)/max(1, span)), true
 }
 
+// below returns the share of the rows whose value is less than v, or with inclusive at most v.
 func (c *Column) below(v row.Value, inclusive bool) (share float64) {
 	key := keyOf(c.Type, v)
 	for _, common := range c.common {
