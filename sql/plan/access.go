@@ -26,7 +26,7 @@ type RoleOptions struct {
 	Password        *string
 	ConnectionLimit *int
 	ValidUntil      *string
-	// Members and Admins become members of the role, which becomes one of In.
+	// Members and Admins become members of the role. The role becomes a member of each role of In.
 	Members, Admins, In []RoleName
 }
 
@@ -91,7 +91,7 @@ type Grant struct {
 	definition
 	Revoke bool
 	Class  catalog.Class
-	// Objects are ids of the class; of relations they may be of both classes that are relations.
+	// Objects are the objects that the statement names. For relations, an object's own Class may differ from the statement's.
 	Objects []Object
 	// Rights are on the whole object, Columns on some of its columns. All is ALL PRIVILEGES.
 	Rights  catalog.Right
@@ -164,9 +164,9 @@ func (*DropOwned) Tag() string { return "DROP OWNED" }
 type SetPolicy struct {
 	definition
 	Table *catalog.Relation // nil: IF EXISTS found nothing
-	// Old is the name of the policy that is there; "": it is new.
+	// Old is the name of the existing policy, or "" for CREATE POLICY.
 	Old string
-	// New is what it is to be, nil: it goes. Its roles are To, or stay when To is nil.
+	// New is the policy after the statement, or nil for DROP POLICY. To are its roles; if To is nil, it keeps the roles that it has.
 	New    *catalog.Policy
 	To     []RoleName
 	Notice string

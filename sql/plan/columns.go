@@ -7,6 +7,10 @@ import (
 	"github.com/miracledb/miracledb/sql/expr"
 )
 
+// A query level is a subquery, or the right side of a lateral join. An expr.Column of Depth 0 reads the input row of its own operator,
+// Depth 1 reads the row of the query level around it, and so on. This file renumbers columns when an expression moves to another input or
+// level.
+
 // RewriteDeep rewrites an expression, the plans of subqueries in it included: f gets every expression bottom up with the number
 // of query levels between e and it.
 func RewriteDeep(e expr.Expr, f func(e expr.Expr, depth int) expr.Expr) expr.Expr {
@@ -29,7 +33,7 @@ func Substitute(e expr.Expr, f func(c *expr.Column) expr.Expr) expr.Expr {
 	})
 }
 
-// Raise returns e as it reads from by query levels further in.
+// Raise adjusts e for a move into a subquery that is nested by levels deeper, so that it reads the same columns from there.
 func Raise(e expr.Expr, by int) expr.Expr {
 	if by == 0 {
 		return e
@@ -77,7 +81,7 @@ func ColumnAt(n Node, i int) *expr.Column {
 	return &expr.Column{Index: i, Typ: c.Type, Name: name}
 }
 
-// Identity are all columns of an operator.
+// Identity returns a column expression for each output column of an operator, in order.
 func Identity(n Node) []expr.Expr {
 	out := make([]expr.Expr, len(n.Columns()))
 	for i := range out {
@@ -86,7 +90,7 @@ func Identity(n Node) []expr.Expr {
 	return out
 }
 
-// Lower returns an expression of a subquery as it reads one query level further out.
+// Lower adjusts an expression of a subquery for a move one query level outwards: its references to surrounding rows lose one level.
 func Lower(e expr.Expr) expr.Expr {
 	return RewriteDeep(e, func(e expr.Expr, depth int) expr.Expr {
 		if c, ok := e.(*expr.Column); ok && c.Depth > depth {
@@ -98,8 +102,8 @@ func Lower(e expr.Expr) expr.Expr {
 	})
 }
 
-// DropLevel takes away the query level at distance 1 around n, to whose row n must not refer: columns that reach
-// further out reach one level less.
+// DropLevel adjusts a subquery's plan for a move one query level outwards: its references to surrounding rows lose one level. n must not
+// read the row directly around it.
 func DropLevel(n Node) Node {
 	return RewriteExprs(n, func(e expr.Expr, depth int) expr.Expr {
 		return expr.Rewrite(e, func(e expr.Expr) expr.Expr {

@@ -127,11 +127,12 @@ type DeclareCursor struct {
 	access
 	Name  string
 	Query Node
-	// Width is how many of the query's columns are the cursor's. Behind them stand those of the rows that each is made of.
+	// Width is how many of the query's columns the cursor returns. The remaining columns identify the row of each of Leaves, the entries of
+	// FROM, for WHERE CURRENT OF.
 	Width  int
 	Leaves []*Leaf
 	Hold   bool
-	// Scroll and NoScroll say whether it goes back; neither: where that costs little.
+	// Scroll and NoScroll are the options SCROLL and NO SCROLL. With neither, the session decides whether the cursor can move backward.
 	Scroll, NoScroll bool
 }
 
@@ -185,8 +186,7 @@ type Lock struct {
 
 func (*Lock) Tag() string { return "LOCK TABLE" }
 
-// SetConstraints is SET CONSTRAINTS: those of the list, or all when it is nil, are judged at each statement's end or wait for the
-// transaction's (Deferred).
+// SetConstraints is SET CONSTRAINTS. A nil List means ALL. Deferred constraints are checked at commit, and others after each statement.
 type SetConstraints struct {
 	control
 	List     []delta.RelationID
@@ -236,8 +236,7 @@ type Discard struct {
 
 func (s *Discard) Tag() string { return "DISCARD " + s.What }
 
-// Utility is accepted and does nothing here: VACUUM, ANALYZE, CHECKPOINT, GRANT...; Word is
-// its tag.
+// Utility is a statement that is accepted and has nothing to do, such as VACUUM or CHECKPOINT. Word is its command tag.
 type Utility struct {
 	control
 	Word string

@@ -42,7 +42,7 @@ type CreateIndex struct {
 	definition
 	Table *catalog.Relation
 	Index catalog.Index
-	// Exprs are those that Table has then.
+	// Exprs are the indexed expressions of Table once it has the new index.
 	Exprs       []catalog.Expr
 	IfNotExists bool
 	// Concurrently is refused in a transaction block, as in PostgreSQL.
@@ -80,10 +80,10 @@ type IndexRef struct {
 type Dependent struct {
 	// Text names it as PostgreSQL's messages do: "view v", "constraint c on table t".
 	Text string
-	// Relation is the view, or the table whose constraint Constraint is; nil of a default, which goes with its sequence.
+	// Relation is the view, or the table that has Constraint or Policy. It is nil for a default, which is dropped with its sequence.
 	Relation   *catalog.Relation
 	Constraint string
-	Policy     string // likewise
+	Policy     string
 	On         string // what it depends on: "table t"
 }
 
@@ -100,10 +100,10 @@ type Alter struct {
 	// New is nil when there is nothing to change.
 	New  *catalog.Relation
 	What string // the command tag: ALTER TABLE, ALTER VIEW...
-	// Once are columns of New whose value in the rows that are there is one for all, computed when the statement runs.
+	// Once are columns of New that get the same value in all existing rows. That value is computed once, when the statement runs.
 	Once []SetColumn
-	// Compute are columns of New that are computed for every row, over Old's columns, or without an expression taken from the sequence that
-	// is made with them. Rekeyed says that New's rows have another key.
+	// Compute are columns of New that are computed for each existing row, from Old's columns. One without an expression takes its values
+	// from its new sequence. Rekeyed says that New's rows have another key.
 	Compute []SetColumn
 	Rekeyed bool
 	// RetypesViews says that views read a column whose type changes.
@@ -157,7 +157,7 @@ type Comment struct {
 
 func (*Comment) Tag() string { return "COMMENT" }
 
-// ColumnOf is a column of a table; no Table: OWNED BY NONE.
+// ColumnOf is the column that owns a sequence. Table is nil for OWNED BY NONE.
 type ColumnOf struct {
 	Table  *catalog.Relation
 	Column int
@@ -202,7 +202,7 @@ type AlterType struct {
 	definition
 	Old, New *catalog.UserType
 	Notice   string
-	// Users and Domains are the definitions whose texts spell what is renamed, as they are to be.
+	// Users and Domains are the new definitions of the relations and domains whose stored SQL mentions what is renamed.
 	Users   []*catalog.Relation
 	Domains []*catalog.UserType
 	// Validate has the constraints of a domain that the stored values must be checked against, or is nil. The domain's other constraints may
@@ -242,7 +242,7 @@ type Database struct {
 	Template         string
 	Owner            string
 	MissingOK, Force bool
-	// Ctype is that of catalog.Database. Unsorted is a locale whose order of texts was asked for, and is not used.
+	// Ctype becomes catalog.Database.Ctype. Unsorted is a collation that was asked for and is ignored, with a notice.
 	Ctype, Unsorted string
 }
 

@@ -12,7 +12,7 @@ import (
 const MaxYears = 250
 
 // Duration is the length of an interval as EXTRACT(epoch) counts it: a year has 365.25 days, a month 30, a day 24 hours. ok is
-// false beyond maxYears.
+// false beyond MaxYears.
 func Duration(interval row.Value) (d time.Duration, ok bool) {
 	months, days, micros := interval.Interval()
 	hours := int64(months/12)*8766 + (int64(months%12)*30+int64(days))*24

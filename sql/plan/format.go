@@ -79,9 +79,9 @@ func (s *Step) Add(name string, values ...string) {
 // planPrinter describes a plan. The subqueries of an operator's expressions are numbered and come before its inputs.
 type planPrinter struct {
 	Display
-	plans   int
-	waiting []*expr.Subquery
-	first   int // the number of waiting[0]
+	plans   int              // how many subqueries have a number
+	waiting []*expr.Subquery // those of the current operator, whose plans are still to be described
+	first   int              // the number of waiting[0]
 }
 
 // node describes an operator with what is below it.

@@ -37,7 +37,7 @@ var never = formula{or: true}
 func formulaOf(cond expr.Expr, truth bool) formula {
 	switch e := cond.(type) {
 	case *expr.Const:
-		return formula{or: e.Value.IsNull() || e.Value.Bool() != truth}
+		return formula{or: e.Value.IsNull() || e.Value.Bool() != truth} // An OR of nothing never holds, and an AND of nothing always does.
 	case *expr.Not:
 		return formulaOf(e.Arg, !truth)
 	case *expr.And:
@@ -80,6 +80,7 @@ func formulasOf(conds []expr.Expr, truth bool) []formula {
 	return out
 }
 
+// opaque returns the test that a condition, which is not taken apart, has a truth value.
 func opaque(cond expr.Expr, truth bool) formula {
 	return formula{subject: cond, set: comparisonSet("=", row.NewBool(truth))}
 }
@@ -205,7 +206,7 @@ func (p *prover) implies(given, goal formula) bool {
 	}
 	t := goal.subject.Type()
 	if expr.Equal(given.subject, goal.subject) {
-		p.steps -= len(given.set.cuts) / 16
+		p.steps -= len(given.set.cuts) / 16 // A long IN list counts as several steps.
 		return given.set.within(t, goal.set)
 	}
 	// "lower(name) = 'a'" says of name only that it is not NULL.

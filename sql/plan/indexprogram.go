@@ -8,7 +8,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// IndexProgram is a relation's Exprs, checked and compiled: what the catalog computes entries with, and what conditions are compared to.
+// IndexProgram has the compiled expressions of a relation's indexes: their expression keys and WHERE clauses. It computes index entries,
+// and the planner matches conditions against Exprs. An index refers to a column or expression by its place: a column number, or -1-i for
+// Exprs[i].
 type IndexProgram struct {
 	ctx   *expr.Ctx
 	Exprs []expr.Expr
@@ -36,7 +38,7 @@ func NewIndexProgram(r *catalog.Relation, exprs []expr.Expr) (*IndexProgram, err
 	return p, nil
 }
 
-// Value implements catalog.Program.
+// Value implements catalog.Program. It returns NULL if the expression fails.
 func (p *IndexProgram) Value(i int, r row.Row) row.Value {
 	v, err := p.Try(i, r)
 	if err != nil {
@@ -45,7 +47,7 @@ func (p *IndexProgram) Value(i int, r row.Row) row.Value {
 	return v
 }
 
-// Try is Value with the reason why it fails: a row is let in only when it does not.
+// Try computes expression i for a row. A write is accepted only if that does not fail.
 func (p *IndexProgram) Try(i int, r row.Row) (row.Value, error) {
 	return p.eval[i](new(*p.ctx), r)
 }

@@ -35,7 +35,7 @@ func CountReads(n Node, b *Binding) int {
 	return count
 }
 
-// Reaches reports whether a plan has a column of the query level at a distance around it.
+// Reaches reports whether a plan reads the row of a surrounding query. distance is 1 for the query directly around it.
 func Reaches(n Node, distance int) bool {
 	found := false
 	WalkAll(n, func(e expr.Expr, depth int) {
@@ -56,7 +56,7 @@ func Volatile(e expr.Expr) bool {
 	return found
 }
 
-// ReadsFrom reports whether one of the expressions reads a column at or behind a place.
+// ReadsFrom reports whether one of the expressions reads a column whose index is at least place. With 0, any column of the input counts.
 func ReadsFrom(place int, es []expr.Expr) (found bool) {
 	for _, e := range es {
 		EachColumn(e, func(c *expr.Column) { found = found || c.Index >= place })

@@ -35,7 +35,7 @@ func InvertedCondition(rel *catalog.Relation, x *catalog.Index, conjunct expr.Ex
 	return Inverted{}, false
 }
 
-// isAt reports whether an expression is the column or index expression at a place.
+// isAt reports whether e is what an index has at a place: the column of that number, or an indexed expression if place is negative.
 func isAt(rel *catalog.Relation, place int, e expr.Expr) bool {
 	if place < 0 {
 		return expr.Equal(ProgramOf(rel).Exprs[-1-place], e)

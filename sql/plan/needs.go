@@ -11,6 +11,7 @@ func AllColumns(n Node) []bool { return slices.Repeat([]bool{true}, len(n.Column
 
 // MarkColumns marks the columns of the input row that expressions of any kind read.
 func MarkColumns(need []bool, es ...expr.Expr) {
+	// The Values only carries the expressions into WalkAll, which skips nil and enters subqueries.
 	WalkAll(&Values{Rows: [][]expr.Expr{es}}, func(e expr.Expr, depth int) {
 		if c, ok := e.(*expr.Column); ok && c.Depth == depth {
 			need[c.Index] = true

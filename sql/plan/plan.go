@@ -110,8 +110,8 @@ type Project struct {
 	Input Node
 	Exprs []expr.Expr
 
-	// The analyzer's notes, which do not hold after Optimize: the partial states behind columns, over the input, and that the
-	// last two columns are the bounds of a time window.
+	// The binder sets these two, and they do not hold after Optimize. Partials has, by output column, the partial aggregate state from
+	// which the column is computed. Bounds says that the last two columns are window_start and window_end.
 	Partials map[int]*Partial
 	Bounds   bool
 }
@@ -310,7 +310,8 @@ type CTEScan struct {
 	Binding *Binding
 }
 
-// Partial is the partial aggregate state behind a column: catalog.Partial with expressions for its columns.
+// Partial is the state from which an aggregate column is computed, such as the sum and count of a mean. A downsampling view stores that
+// state, so that a coarser view can merge it. Method and Growing are as in catalog.Partial.
 type Partial struct {
 	Method  string
 	Growing bool

@@ -45,7 +45,7 @@ type Subscription struct {
 	Connection    *string
 	Publications  []string
 	MissingOK     bool
-	// Flags are the Boolean options that the statement names. "origin" is true for none.
+	// Flags are the Boolean options that the statement names. Flags["origin"] is true for origin = none.
 	Flags map[string]bool
 	// Slot is nil when slot_name is not named, and points to "" for NONE.
 	Slot     *string

@@ -62,7 +62,7 @@ func SoleExpression(st Statement) expr.Expr {
 	return p.Exprs[0]
 }
 
-// SharedRows returns the subqueries from whose one record several assignments take their values.
+// SharedRows returns the subqueries that appear in several assignments, as in SET (a, b) = (SELECT ...).
 func SharedRows(set []SetColumn) (shared []expr.Expr) {
 	first := map[expr.Expr]int{}
 	for i, s := range set {

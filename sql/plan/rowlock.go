@@ -32,7 +32,7 @@ type LockRows struct {
 	Again  Node
 }
 
-// Given is the row of a leaf that is being made again.
+// Given stands for a leaf in LockRows.Again. It returns the one row of that leaf from which the result is recomputed.
 type Given struct {
 	Output
 	Leaf *Leaf

@@ -2,8 +2,8 @@ package plan
 
 import "github.com/miracledb/miracledb/sql/expr"
 
-// Secured is a table of which policies hide rows: a Filter over its Scan. No condition from above is computed below it, whatever is cheaper: its
-// error, or how long it takes, would reveal hidden rows.
+// Secured is a barrier over a table with row-level security. Its input is the Scan with the Filter of the policies. No condition that can
+// fail may move below the barrier, because its error or its running time would reveal hidden rows.
 type Secured struct{ Input Node }
 
 // HasSecured reports whether policies hide rows from a plan.

@@ -7,6 +7,9 @@ import (
 	"github.com/miracledb/miracledb/sql/expr"
 )
 
+// These functions write the time windows tumble, hop and cumulate with ordinary operators. Each adds the columns window_start and
+// window_end to its input. Lengths of time are in microseconds.
+
 // Hop repeats each row for each window that holds its time.
 func Hop(n Node, ts expr.Expr, slide, size int64) Node {
 	t, width := row.T(ts.Type().OID), len(n.Columns())

@@ -84,7 +84,7 @@ func (s valueSet) within(t row.Type, other valueSet) bool {
 		no, yes := row.NewBool(false), row.NewBool(true)
 		possible = valueSet{null: true, cuts: []cut{{no, false}, {no, true}, {yes, false}, {yes, true}}}
 	}
-	rest := combineSets(t, 3, s, other.complement(), possible)
+	rest := combineSets(t, 3, s, other.complement(), possible) // the intersection of the three: the values that only s has
 	return !rest.null && !rest.fromStart && len(rest.cuts) == 0
 }
 

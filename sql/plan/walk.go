@@ -63,6 +63,7 @@ func walkAll(n Node, depth int, visit func(expr.Expr, int)) {
 	}
 }
 
+// WalkExpr calls visit for e and all its parts, also in the plans of subqueries. depth grows by one with each query level.
 func WalkExpr(e expr.Expr, depth int, visit func(expr.Expr, int)) {
 	expr.Walk(e, func(e expr.Expr) bool {
 		visit(e, depth)
