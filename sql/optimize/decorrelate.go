@@ -9,6 +9,10 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
+// This file turns subqueries into joins. The left side is the input of the operator that has the subquery, and its row is the "surrounding
+// row" that a correlated subquery reads. To detach a subquery is to take out the conditions that read that row, so that they can become the
+// join's.
+
 // Decorrelate turns the remaining subqueries and lateral joins of an optimized plan into joins, where that gives the
 // same rows. A circuit can maintain a join, and an executor can look rows up by key instead of running a subquery for
 // each row. The given plan is not changed.
@@ -86,7 +90,7 @@ func ScansForEachRow(n plan.Node) (found bool) {
 	return found
 }
 
-// joiner joins a subquery to a left side, and gives its value over the joined row.
+// joiner joins a subquery to a left side. It returns the subquery's value as an expression over the join, the join, and whether it could.
 type joiner func(left plan.Node, s *expr.Subquery) (expr.Expr, plan.Node, bool)
 
 // liftScalarConditions moves the conditions of an inner join that have subqueries into a filter above the join.
@@ -131,7 +135,7 @@ func joinScalars(n plan.Node, join joiner) plan.Node {
 	return out.WithInputs([]plan.Node{joined})
 }
 
-// joinValue joins a subquery to a left side, and gives its value over the joined row.
+// joinValue is the joiner for EXISTS, and for a scalar subquery that is an aggregate without groups or a lookup by primary key.
 func joinValue(left plan.Node, s *expr.Subquery) (expr.Expr, plan.Node, bool) {
 	n := s.Plan.(plan.Node)
 	switch {
@@ -157,11 +161,11 @@ func joinValue(left plan.Node, s *expr.Subquery) (expr.Expr, plan.Node, bool) {
 func joinCount(left plan.Node, n plan.Node) (expr.Expr, plan.Node, bool) {
 	count := expr.Lookup("count")
 	for {
-		if p, ok := n.(*plan.Project); ok {
-			n = p.Input
-			continue
+		p, ok := n.(*plan.Project)
+		if !ok {
+			break
 		}
-		break
+		n = p.Input
 	}
 	big := row.T(row.Int8)
 	agg := &plan.Aggregate{Input: n, Calls: []plan.AggregateCall{{Func: count, Star: true, Typ: big}}, Output: plan.Output{Cols: []plan.Column{{Name: "count", Type: big}}}}
@@ -200,6 +204,7 @@ func joinKeyed(left plan.Node, n plan.Node) (*single, bool) {
 	return &single{node: j, exprs: rewriteOverJoinedRow(exprs, width), conds: []expr.Expr{found}}, true
 }
 
+// joinFilterScalars is joinScalars for a filter. It drops the joined columns again, because a filter passes on all columns of its input.
 func joinFilterScalars(f *plan.Filter, join joiner) plan.Node {
 	out := joinScalars(f, join)
 	if out == plan.Node(f) {
@@ -290,6 +295,7 @@ func joinByGroups(left plan.Node, agg *plan.Aggregate) (*plan.Join, bool) {
 		return nil, false
 	}
 	width := len(left.Columns())
+	// detach has dropped a level from rest already, so the calls are lowered over an empty input.
 	right := plan.DropLevel(&plan.Aggregate{Input: &plan.Values{}, Calls: agg.Calls, Output: agg.Output}).(*plan.Aggregate)
 	right.Input, right.Cols = rest, nil
 	j := &plan.Join{Kind: plan.Left, Left: left}

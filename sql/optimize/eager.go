@@ -27,7 +27,8 @@ func AggregateBeforeJoins(agg *plan.Aggregate, large func(plan.Node) bool, group
 			use.arguments = append(use.arguments, arg.(*expr.Column).Index)
 		}
 	}
-	if e.arguments = use.arguments; agg.Sets != nil || plan.HasSubquery(agg) || len(e.arguments) == 0 {
+	e.arguments = use.arguments
+	if agg.Sets != nil || plan.HasSubquery(agg) || len(e.arguments) == 0 {
 		return nil
 	}
 	input := e.insert(agg.Input, use.reading(agg.Groups...), false)
@@ -110,7 +111,8 @@ func (u columnUse) within(first, n int) columnUse {
 	return columnUse{narrow(u.arguments), narrow(u.keys), narrow(u.computed)}
 }
 
-// insert returns n with the stage in it, and with the stage's states after its own columns. It returns nil if there is no place for the stage.
+// insert returns n with the partial aggregation in it, as deep as possible, and with the partial states after its own columns. joined says
+// that n is an input of a join, which is the only place where the aggregation goes. It returns nil if there is no such place.
 func (e *eagerStage) insert(n plan.Node, use columnUse, joined bool) plan.Node {
 	if plan.HasSubquery(n) || len(use.arguments) < len(e.arguments) {
 		return nil

@@ -44,10 +44,10 @@ func isPointRead(f *plan.Filter) bool { return classifyAccess(f) == byKey }
 type reached uint8
 
 const (
-	byScan reached = iota
-	byPrefix
-	byIndex
-	byKey
+	byScan   reached = iota
+	byPrefix         // equality on the first column of the primary key or of an index
+	byIndex          // equality on all columns of an index
+	byKey            // equality on the whole primary key
 )
 
 // classifyAccess reports how the rows of a filtered scan are found.
@@ -124,6 +124,7 @@ func joinExistenceTest(c expr.Expr, f *plan.Filter) *plan.Join {
 	return nil
 }
 
+// joinExists returns the semi or anti join for a correlated EXISTS, or nil. The caller sets its left side, which has width columns.
 func joinExists(n plan.Node, kind plan.JoinKind, width int) *plan.Join {
 	for { // skip the operators that do not change whether the subquery has a row
 		switch x := n.(type) {
@@ -161,6 +162,7 @@ func isNullSafe(s *expr.Subquery, f *plan.Filter) bool {
 	return true
 }
 
+// joinIn returns the semi or anti join for IN (subquery), or nil. The caller sets its left side, which has width columns.
 func joinIn(s *expr.Subquery, kind plan.JoinKind, width int) *plan.Join {
 	if slices.ContainsFunc(s.Ops, func(f *expr.Func) bool { return f.Name != "=" }) {
 		return nil

@@ -45,8 +45,8 @@ func factorOr(cond expr.Expr) []expr.Expr {
 	return append(common, &expr.Or{Args: rest})
 }
 
-// restrict derives conditions on single leaves from an OR over several leaves, where every branch of the OR restricts
-// the leaf. Fewer rows of the leaf then reach the join.
+// restrict derives conditions on single leaves, the inputs of the joins, from an OR over several leaves: (a.x = 1 AND b.y = 2) OR (a.x = 3
+// AND b.y = 4) implies a.x = 1 OR a.x = 3. Fewer rows of each leaf then reach the join.
 func (g *joinGroup) restrict() {
 	for _, cond := range slices.Clone(g.conds) {
 		or, ok := cond.(*expr.Or)

@@ -21,8 +21,8 @@ type NearestJoin struct {
 	Tolerance []expr.Expr
 }
 
-// firstRows is a lateral query "SELECT exprs FROM rows WHERE conds ORDER BY order LIMIT count", whose result must then pass
-// after. All expressions are over rows and the left row; rows does not depend on the left row.
+// firstRows is a lateral query "SELECT exprs FROM rows WHERE conds ORDER BY order LIMIT count" taken apart. after are the conditions above
+// the LIMIT. The expressions may read the left row of the join, but rows does not.
 type firstRows struct {
 	rows                plan.Node
 	exprs, conds, after []expr.Expr
@@ -30,6 +30,7 @@ type firstRows struct {
 	count               int64
 }
 
+// matchFirstRows takes a plan apart from the top down. ok is false if the plan does not have the form of firstRows.
 func matchFirstRows(n plan.Node) (f firstRows, ok bool) {
 	f.exprs = plan.Identity(n)
 	for ; !plan.HasSubquery(n); n = n.Inputs()[0] {
@@ -79,7 +80,7 @@ func joinFirstRows(j *plan.Join) plan.Node {
 	exprs := append(plan.Identity(j.Left), rewriteOverJoinedRow(f.exprs, width)...)
 	conds := append(rewriteOverJoinedRow(f.after, width), substituteColumns(expr.Conjuncts(j.Cond), exprs)...)
 	var joined plan.Node
-	if keyed.Cond == nil {
+	if keyed.Cond == nil { // The subquery reads the left row only in equalities.
 		keyed.Cond, conds = expr.Conjunction(conds), nil
 		joined = markRightSide(keyed, f.rankRows(keyed.RightKeys))
 	} else {
@@ -89,6 +90,7 @@ func joinFirstRows(j *plan.Join) plan.Node {
 		}
 		joined, conds = nearest, append(tolerance, conds...)
 	}
+	// The last column is the marker of markRightSide. In a left join, the right columns are NULL wherever conds fail.
 	conds = append([]expr.Expr{&expr.IsNull{Arg: lastColumn(joined), Negated: true}}, conds...)
 	if j.Kind == plan.Inner {
 		return &plan.Project{Output: j.Output, Input: addFilter(joined, conds), Exprs: exprs}
@@ -131,12 +133,12 @@ func (f *firstRows) joinNearest(j *plan.Join) (_ *NearestJoin, tolerance []expr.
 		switch {
 		case bound == nil || name == "=" || findSides(bound, width) != leftSided || !keepsOrder(first.Expr, bound):
 			return nil, nil
-		case (name[0] == '<') != first.Desc:
+		case (name[0] == '<') != first.Desc: // a bound at the far end
 			tolerance = append(tolerance, c)
 		case out.Time != nil || bound.Type().OID != first.Expr.Type().OID:
 			return nil, nil
 		default:
-			out.Time, out.Strict = bound, len(name) == 1
+			out.Time, out.Strict = bound, name == "<" || name == ">"
 		}
 	}
 	if out.Time == nil {

@@ -10,7 +10,8 @@ import (
 
 var variances = []string{"stddev", "stddev_samp", "stddev_pop", "variance", "var_samp", "var_pop"}
 
-// HasMoments reports whether a call is a variance or the average of intervals. Their states merge across shards, but not in panes or tiers.
+// HasMoments reports whether a call is a variance, a standard deviation or the average of intervals. The partial results of these are
+// merged across shards, but not across the panes of a time window or between downsampling views.
 func HasMoments(c plan.AggregateCall) bool {
 	if c.Distinct || len(c.OrderBy) > 0 {
 		return false
@@ -18,7 +19,8 @@ func HasMoments(c plan.AggregateCall) bool {
 	return slices.Contains(variances, c.Func.Name) || c.Func.Name == "avg" && c.Typ.OID == row.Interval
 }
 
-// splitMoments is splitIntoStages for the calls that HasMoments accepts.
+// splitMoments splits such a call into partial aggregates and a final expression. The state of a variance is the sum, the sum of squares
+// and the count, in that order.
 func splitMoments(c plan.AggregateCall) *staged {
 	numeric, double, v := row.T(row.Numeric), row.T(row.Float8), c.Args[0]
 	count := AggregateOf("count", c.Filter, v)

@@ -162,6 +162,7 @@ func aggregateInOrder(n *plan.Aggregate) plan.Node {
 	return out
 }
 
+// orderWindow adds the order of a Window's input to its calls. If no call sorts, the Window's rows keep that order too.
 func orderWindow(n *plan.Window) plan.Node {
 	rows, keys := separateOrder(n.Input)
 	if keys == nil {
@@ -190,11 +191,11 @@ func orderPeers(c plan.WindowCall, keys []plan.SortKey) plan.WindowCall {
 	dependsOnOrder := c.Func.Kind == expr.WindowFunc || collects(c.Func)
 	isUnbounded := f.Start.Kind == plan.UnboundedPreceding && f.End.Kind == plan.UnboundedFollowing
 	switch {
-	case name == "row_number" || name == "ntile" || name == "lag" || name == "lead":
+	case name == "row_number" || name == "ntile" || name == "lag" || name == "lead": // These ignore their frame.
 		c.Frame = plan.Frame{End: plan.Bound{Kind: plan.CurrentRow}}
 	case c.Func.Kind == expr.WindowFunc && !strings.HasSuffix(name, "_value"), f.Exclude == plan.ExcludeGroup, f.Exclude == plan.ExcludeTies:
-		return c
-	case f.Mode == plan.Rows:
+		return c // Ranks and these exclusions depend on which rows are peers.
+	case f.Mode == plan.Rows: // The frame counts rows, whatever their peers are.
 	case dependsOnOrder && (isUnbounded || len(c.OrderBy) == 0): // The frame is the whole partition.
 		c.Frame = plan.Frame{Mode: plan.Rows, End: plan.Bound{Kind: plan.UnboundedFollowing}, Exclude: f.Exclude}
 	default:

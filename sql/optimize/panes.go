@@ -7,6 +7,9 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
+// This file rewrites aggregates over time windows. Overlapping windows (hop, cumulate) are cut into panes: spans of time that do not
+// overlap, so that each window consists of whole panes.
+
 // windowInput is the input of an Aggregate that reads a time window directly.
 type windowInput struct {
 	bounds *plan.Project // the projection that adds window_start and window_end
@@ -42,6 +45,7 @@ func aggregateByPanes(agg *plan.Aggregate) plan.Node {
 		return nil
 	}
 	hop, ok := w.bounds.Input.(*plan.ProjectSet)
+	// Conditions on window_start and window_end apply late, to the windows. The others apply early, to the rows.
 	late, early := split(w.where, w.readsOnlyBounds)
 	_, keys := split(agg.Groups, w.readsOnlyBounds)
 	if !ok || plan.ReadsFrom(w.start, slices.Concat(early, keys, plan.Exprs(&plan.Aggregate{Calls: agg.Calls}))) {
@@ -54,7 +58,7 @@ func aggregateByPanes(agg *plan.Aggregate) plan.Node {
 	args := call.Args
 	slide, size := args[1].(*expr.Const).Value.Int(), args[2].(*expr.Const).Value.Int()
 	pane := slide
-	for rest := size; rest != 0; {
+	for rest := size; rest != 0; { // Euclid's algorithm
 		pane, rest = rest, pane%rest
 	}
 	panes := beginAggregate(addFilter(hop.Input, early), append(keys, plan.BucketStart(pane, args[0])))
@@ -96,20 +100,20 @@ func aggregateBySessions(agg *plan.Aggregate) plan.Node {
 	if !ok || plan.ReadsFrom(w.start+1, plan.Exprs(&plan.Aggregate{Calls: agg.Calls})) {
 		return nil
 	}
-	last := ends.Calls[0] // over the keys and window_start
+	last := ends.Calls[0] // The last time of each session: max(time), partitioned by the session's keys and then window_start.
 	whole := func(i int) bool { return containsColumn(last.PartitionBy, i) }
 	if slices.ContainsFunc(w.where, func(e expr.Expr) bool { return !readsOnlyColumns(e, whole) }) {
 		return nil
 	}
 	out := beginAggregate(addFilter(ends.Input, w.where), last.PartitionBy)
 	p := &plan.Project{Output: agg.Output, Input: out}
-	named := map[int]bool{}
+	named := map[int]bool{} // the expressions of last.PartitionBy that the groups determine
 	for _, g := range agg.Groups {
 		at := slices.IndexFunc(last.PartitionBy, func(e expr.Expr) bool { return plan.Same(e, g) })
 		switch {
 		case at >= 0:
 			p.Exprs = append(p.Exprs, plan.Identity(out)[at])
-		case containsColumn([]expr.Expr{g}, w.start+1):
+		case containsColumn([]expr.Expr{g}, w.start+1): // window_end identifies a session as window_start does.
 			at = len(last.PartitionBy) - 1
 			newest := addCall(out, plan.AggregateCall{Func: last.Func, Args: last.Args, Typ: last.Typ})
 			p.Exprs = append(p.Exprs, plan.Substitute(w.bounds.Exprs[w.start+1], func(*expr.Column) expr.Expr { return newest }))

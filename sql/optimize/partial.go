@@ -9,6 +9,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// A partial state is what an aggregate column is computed from, such as the sum and count of a mean. A downsampling view stores such states
+// in hidden columns, so that a coarser view can merge them instead of averaging averages. This file passes the states up through a plan.
+
 // findPartial returns the partial state that an operator itself keeps for a column, as expressions over a Scan's columns
 // or over a Project's input.
 func findPartial(n plan.Node, column int) *plan.Partial {

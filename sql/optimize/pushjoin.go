@@ -11,12 +11,13 @@ import (
 type sides uint8
 
 const (
-	neither   sides = 0
-	leftSided sides = 1 << (iota - 1)
-	rightSided
-	bothSided = leftSided | rightSided
+	neither    sides = 0
+	leftSided  sides = 1
+	rightSided sides = 2
+	bothSided        = leftSided | rightSided
 )
 
+// findSides returns the sides that a condition reads, in a join whose left side has width columns.
 func findSides(cond expr.Expr, width int) sides {
 	s := neither
 	plan.EachColumn(cond, func(c *expr.Column) {

@@ -50,7 +50,7 @@ func GroupOf(j *plan.Join) *JoinGroup {
 // maxChained is the number of conditions from which chain adds no more.
 const maxChained = 64
 
-// chain adds "a = c" where there are "a = b" and "b = c" over columns of three leaves, so that any two of them can be joined first.
+// chain adds "a = c" where there are "a = b" and "b = c" over columns of three inputs, so that any two of them can be joined first.
 func (g *joinGroup) chain() {
 	columns := func(cond expr.Expr) (call *expr.Call, pair [2]*expr.Column) {
 		call, ok := cond.(*expr.Call)
@@ -69,6 +69,7 @@ func (g *joinGroup) chain() {
 		call, x := columns(g.conds[i])
 		for k := 0; call != nil && k < i; k++ {
 			other, y := columns(g.conds[k])
+			// sides counts through the four ways to pick a column of x and a column of y as the shared b.
 			for sides := 0; other != nil && other.Func == call.Func && sides < 4 && len(g.conds) < maxChained; sides++ {
 				if a, c := x[1-sides/2], y[1-sides%2]; x[sides/2].Index == y[sides%2].Index && g.findLeaf(a.Index) != g.findLeaf(c.Index) {
 					g.addOnce(&expr.Call{Func: call.Func, Args: []expr.Expr{a, c}, Typ: call.Typ})

@@ -9,8 +9,8 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// joinGroup is a tree of inner joins taken apart. The group's row has the columns of all leaves, in the order of the
-// leaves.
+// joinGroup is a tree of inner joins taken apart into its leaves, the inputs that are joined, and its conditions. The group's row has the
+// columns of all leaves, in the order of the leaves.
 type joinGroup struct {
 	leaves  []plan.Node
 	offsets []int // where each leaf's columns begin

@@ -78,7 +78,7 @@ func (s *Seek) narrowBy(cond expr.Expr) bool {
 		s.Keys, s.Probes = append(s.Keys, own), append(s.Probes, probe)
 	case op == "" || op == "=" || !keepsOrder(own, probe):
 		return false
-	case (op[0] == '<') == s.Order[0].Desc:
+	case (op[0] == '<') == s.Order[0].Desc: // such as ts <= $outer with ORDER BY ts DESC
 		s.From = append(s.From, cond)
 	default:
 		s.Until = append(s.Until, cond)

@@ -25,6 +25,7 @@ func JoinSeeks(n plan.Node) plan.Node {
 	return plan.Rewrite(joined, narrowFirstOfEach)
 }
 
+// seekValue joins a correlated scalar subquery with LIMIT 1 to its left side, if seekLateral can rewrite that join.
 func seekValue(left plan.Node, s *expr.Subquery) (expr.Expr, plan.Node, bool) {
 	if !s.Correlated || s.Kind != expr.Scalar || s.Typ.OID == row.Record {
 		return nil, nil, false
@@ -37,6 +38,7 @@ func seekValue(left plan.Node, s *expr.Subquery) (expr.Expr, plan.Node, bool) {
 	return lastColumn(joined), joined, joined != plan.Node(lateral)
 }
 
+// seekLateral rewrites a lateral join with "ORDER BY … LIMIT" on its right side into a plain join. Other joins are returned unchanged.
 func seekLateral(j *plan.Join) plan.Node {
 	if !j.Lateral || plan.Outer(j) || callsVolatile(j) {
 		return j
@@ -136,7 +138,7 @@ func narrowToFirstTime(rows plan.Node, keys []expr.Expr, by plan.SortKey) plan.N
 	switch {
 	case isExprNotNull(by.Expr, rows): // only "=" lets the engine skip blocks
 		conds = append(conds, expr.Apply("=", by.Expr, first))
-	case by.NullsFirst:
+	case by.NullsFirst: // The first time of a key is NULL if any of its times is.
 		equal(by.Expr, expr.OnlyIf(call("bool_and", expr.IsNotNull(by.Expr)), first))
 	default:
 		equal(by.Expr, first)

@@ -8,8 +8,9 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// staged is an aggregate in two stages: calls compute a partial state, and final computes the result from that state. The states of several
-// groups merge into the state of their union. That lets overlapping windows share work, and a coarse tier read a finer tier.
+// staged is an aggregate in two stages: calls compute a partial state, and final computes the result from that state. For avg, the calls
+// are sum and count, and final divides them. The states of several groups merge into the state of their union. That lets overlapping
+// windows share work, and a coarse tier (a downsampling view) read a finer tier.
 type staged struct {
 	calls []plan.AggregateCall
 	// types are the types of the state's parts. A merging call may widen them: a sum of counts is a numeric.
@@ -92,7 +93,8 @@ func splitPercentile(fraction expr.Expr, histogram plan.AggregateCall) *staged {
 	return newStaged(func(state []expr.Expr) expr.Expr { return expr.Apply("approx_percentile", fraction, state[0]) }, histogram)
 }
 
-// mergeStates returns the same aggregate over partial states instead of values.
+// mergeStates returns the same aggregate over partial states instead of values. filter, if not nil, selects the states that are merged.
+// growing says that a state is only ever replaced by one that includes it.
 func (s *staged) mergeStates(state []expr.Expr, filter expr.Expr, growing bool) *staged {
 	if s.merge != nil {
 		return s.merge(state)
@@ -104,7 +106,7 @@ func (s *staged) mergeStates(state []expr.Expr, filter expr.Expr, growing bool) 
 		merge.Growing = growing
 		m.calls, m.types = append(m.calls, merge), append(m.types, state[i].Type())
 	}
-	if s.calls[0].Func.Name == "count" {
+	if s.calls[0].Func.Name == "count" { // The sum of no counts is NULL.
 		m.final = func(state []expr.Expr) expr.Expr {
 			return &expr.Coalesce{Args: []expr.Expr{state[0], expr.Bigint(0)}, Typ: row.T(row.Int8)}
 		}
@@ -161,7 +163,8 @@ func finishAggregate(agg *plan.Aggregate, aggregates []*staged, cols []plan.Colu
 	return p
 }
 
-// InStages returns the operators that compute an Aggregate as the query wrote it, with the same columns.
+// InStages rewrites an Aggregate into partial states and a final step, where it reads a time window or has calls whose states a tier
+// stores. The result has the same columns. Any other Aggregate is returned as it is.
 func InStages(agg *plan.Aggregate) (plan.Node, error) {
 	if !slices.ContainsFunc(agg.Calls, isTiered) {
 		return aggregateOverWindows(agg), nil

@@ -14,6 +14,9 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
+// A tier is a materialized view that downsamples a stream or a finer tier. It stores the partial state of each such aggregate, such as the
+// sum and count of a mean, and the next tier merges those states.
+
 // isTiered reports whether a tier keeps the partial state of an aggregate.
 func isTiered(c plan.AggregateCall) bool {
 	switch c.Func.Name {
@@ -136,7 +139,8 @@ func splitTierCall(agg *plan.Aggregate, c plan.AggregateCall) (*staged, error) {
 		WithHint("Write SELECT time_bucket('1 minute', ts), downsample(v, '1 minute', 'mean') FROM ... GROUP BY 1.")
 }
 
-// findBucketTime returns the time that e puts into buckets of a width; nil when e is no such bucket.
+// findBucketTime returns ts, as the only State of a Partial, if e is time_bucket(width, ts) or an equivalent call. Otherwise it returns
+// nil. The Partial lets tracePartial pass ts up through a plan.
 func findBucketTime(e, width expr.Expr) *plan.Partial {
 	call, ok := e.(*expr.Call)
 	if !ok {

@@ -38,7 +38,7 @@ func breakTies(l *plan.Limit) plan.Node {
 	if s == nil || len(s.From) == 0 && !slices.ContainsFunc(s.Rest, s.boundsConverted) {
 		return nil
 	}
-	fixed := append(plan.SortExprs(s.Order), s.Keys...)
+	fixed := append(plan.SortExprs(s.Order), s.Keys...) // Rows that tie are equal in these.
 	if namesOneRow(s.Rows, fixed) {
 		return nil
 	}

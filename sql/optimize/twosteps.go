@@ -12,6 +12,7 @@ import (
 // if the partial results of some call cannot be merged.
 func InTwoSteps(agg *plan.Aggregate, apart func(expr.Expr) bool) (partial *plan.Aggregate, final func(partials plan.Node) plan.Node) {
 	groups := slices.Clone(agg.Groups)
+	// grouped makes e a further group of the partial Aggregate, and returns its column there.
 	grouped := func(e expr.Expr) expr.Expr {
 		if e == nil || !plan.ReadsFrom(0, []expr.Expr{e}) {
 			return e
@@ -57,7 +58,7 @@ func InTwoSteps(agg *plan.Aggregate, apart func(expr.Expr) bool) (partial *plan.
 	}
 }
 
-// splitMergeable is splitIntoStages for a state that any grouping can merge.
+// splitMergeable splits a call into a partial state and a final step. It returns nil if the states of several places cannot be merged.
 func splitMergeable(c plan.AggregateCall, apart func(expr.Expr) bool) *staged {
 	name := c.Func.Name
 	isCountDistinct := name == "count" && c.Distinct && len(c.Args) == 1 && len(c.OrderBy) == 0

@@ -74,7 +74,7 @@ func joinSubqueries(n plan.Node) plan.Node {
 				return e, true
 			case ok && s.Kind == expr.Scalar && s.Typ.OID != row.Record && isLimitedToOne(s.Plan.(plan.Node)):
 				in = joinBeside(plan.Left, in, s.Plan.(plan.Node), s.Correlated)
-			default:
+			default: // A lateral join computes the whole expression for each row.
 				value := &plan.Values{Output: plan.Output{Cols: []plan.Column{{Name: "value", Type: e.Type()}}}, Rows: [][]expr.Expr{{plan.Raise(e, 1)}}}
 				in = joinBeside(plan.Inner, in, markCorrelated(value), true)
 			}
