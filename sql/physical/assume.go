@@ -10,6 +10,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// A plan is cached and run again with other parameters and newer statistics. So the planner records each measurement that it relies on as
+// an assumption, and Plan.Holds repeats those measurements before the plan is reused.
+
 // Environment is what is known when a statement is about to run.
 type Environment interface {
 	// Rows returns the size of a relation; ok is false if it is not known.
@@ -22,7 +25,8 @@ type Environment interface {
 	Context() *expr.Ctx
 }
 
-// assumption is something that was measured to choose a plan: a number of rows, or with exact the outcome of a test.
+// assumption is a measurement, and the value that it had when the plan was chosen. The value is an estimated number of rows, which may
+// drift. With exact it is the outcome of a test, which must not change.
 type assumption struct {
 	measure func(Environment) float64
 	was     float64
@@ -83,7 +87,7 @@ func (p *planner) assume(q question, otherwise float64, measure func(Environment
 	return was
 }
 
-// require is assume for a test on whose outcome the plan may rely.
+// require takes a measurement as assume does, and records that the plan holds only while its outcome is exactly the same.
 func (p *planner) require(q question, otherwise float64, test func(Environment) float64) float64 {
 	before := len(p.assumptions)
 	was := p.assume(q, otherwise, test)
@@ -103,7 +107,8 @@ func number(b bool) float64 {
 // early computes a value before the statement runs; ok is false if that fails.
 type early func(Environment) (v row.Value, ok bool)
 
-// compileEarlyValue returns nil for an expression that needs a row, a query or more than the given volatility.
+// compileEarlyValue compiles an expression of constants and parameters, so that the planner can compute it. It returns nil if the
+// expression reads a row, runs a query, or calls a function that is more volatile than most.
 func compileEarlyValue(e expr.Expr, most expr.Volatility) early {
 	if c, ok := e.(*expr.Const); ok {
 		return func(Environment) (row.Value, bool) { return c.Value, true }
@@ -163,6 +168,8 @@ func (p *planner) settle(cond expr.Expr) expr.Expr {
 	return cond
 }
 
+// isDecided reports whether the parameters alone decide a condition, and whether it is true then. The recorded outcome is 1 for true, 0 for
+// false or NULL, and -1 for unknown.
 func (p *planner) isDecided(cond expr.Expr) (holds, known bool) {
 	value := compileEarlyValue(cond, expr.Immutable)
 	if value == nil {

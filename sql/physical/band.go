@@ -70,7 +70,8 @@ func (p *planner) pairBounds(edges []edge, resolve func(expr.Expr) (plan.Node, e
 			if j < 0 || paired[j] {
 				continue
 			}
-			paired[i], paired[j], edges[i].share, edges[j].share = true, true, betweenShare, 1
+			paired[i], paired[j] = true, true
+			edges[i].share, edges[j].share = betweenShare, 1 // The lower bound carries the selectivity of both.
 			if rel, place := findStoredColumn(resolve(bounded)); rel != nil {
 				edges[i].share = p.estimateBandShare(rel, place, low, high)
 			}

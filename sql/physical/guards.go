@@ -31,7 +31,7 @@ func addGuards(rel *catalog.Relation, ranges []*Range, conjuncts []expr.Expr, or
 		}
 	}
 	for _, k := range order {
-		if isGuarded(k.Expr) {
+		if isGuarded(k.Expr) { // This condition is always true, and only makes the scan evaluate the key.
 			guards = append(guards, &expr.Or{Args: []expr.Expr{expr.IsNotNull(k.Expr), &expr.IsNull{Arg: k.Expr}}})
 		}
 	}

@@ -37,7 +37,10 @@ func (p *planner) estimateSearchShare(in plan.Node, call *expr.Call) float64 {
 	if !ok || !p.alternatives || !searches(s, []expr.Expr{call}) {
 		return rareShare
 	}
-	side := int(number(isFixed(call.Args[0])))
+	side := 0 // the argument that is the indexed column
+	if isFixed(call.Args[0]) {
+		side = 1
+	}
 	place, _ := findPlace(s.Relation, call.Args[side])
 	value := p.compileKnown(call.Args[1-side])
 	if value == nil {
@@ -47,7 +50,8 @@ func (p *planner) estimateSearchShare(in plan.Node, call *expr.Call) float64 {
 	return p.estimateShare(question{rel: s.Relation, place: place, kind: "search", a: call}, rareShare, func(env Environment, c *statistics.Column) (share float64) {
 		args, ok := make([]row.Value, 2), false
 		args[1-side], ok = value(env)
-		for _, args[side] = range c.Examples {
+		for _, example := range c.Examples {
+			args[side] = example
 			if ok && !args[0].IsNull() && !args[1].IsNull() {
 				v, err := holds(env.Context(), args)
 				share += number(err == nil && !v.IsNull() && v.Bool()) / float64(len(c.Examples))

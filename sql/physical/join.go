@@ -8,6 +8,8 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
+// planJoin plans a join. Inner joins are reordered by cost. A right or semi join may start from its right side instead, if that is clearly
+// cheaper.
 func (p *planner) planJoin(j *plan.Join, w want) *option {
 	w.top = nil
 	if o, chosen := p.reorderJoins(j, w); chosen {
@@ -77,7 +79,9 @@ func (p *planner) joinFromDistinctKeys(j *plan.Join) plan.Node {
 	return out
 }
 
-// planLeftFirst plans a join that reads its left side once, and for each of its rows a hash table of the right side or the right side itself.
+// planLeftFirst plans a join that reads its left side once. It finds the partners of each left row in a hash table of the right side, or by
+// a lookup, which runs the right side again for that row. Where both may pay, the join is Adaptive: it begins with lookups, and builds the
+// hash table once they have cost Patience.
 func (p *planner) planLeftFirst(j *plan.Join, w want) *option {
 	width, keepsUnmatchedRight := len(j.Left.Columns()), j.Kind == plan.Right || j.Kind == plan.Full
 	needs := plan.InputNeeds(j, w.need)
@@ -100,6 +104,7 @@ func (p *planner) planLeftFirst(j *plan.Join, w want) *option {
 	if left == nil {
 		return nil
 	}
+	// probes are the left rows that are read, and made the joined rows.
 	probes, made := max(1, p.estimateRows(j.Left)*w.fraction), p.estimateRows(j)*w.fraction
 	if j.Lateral {
 		right := p.plan(j.Right, all(needs[1]))
@@ -162,7 +167,7 @@ func (p *planner) planLookups(j *plan.Join, need []bool, left *option, probes, m
 	lateral := &plan.Join{Output: j.Output, Kind: j.Kind, Left: j.Left, Right: j.Right, Cond: expr.Conjunction(rest)}
 	w := all(plan.InputNeeds(lateral, need)[1])
 	lateral.Lateral, lateral.Right = true, parameterize(j.Right, width, inner)
-	if (j.Kind == plan.Semi || j.Kind == plan.Anti) && rest == nil {
+	if (j.Kind == plan.Semi || j.Kind == plan.Anti) && rest == nil { // The first row of a lookup decides.
 		w.fraction = 1 / p.estimateRows(lateral.Right)
 	}
 	right := p.plan(lateral.Right, w)

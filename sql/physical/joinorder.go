@@ -18,10 +18,10 @@ const maxReordered = 32
 type search struct {
 	*planner
 	inputs  []plan.Node
-	offsets []int
-	edges   []edge
-	// whole has the cost of reading each input completely. lookups has the cost of reading an input for one row, by a set
-	// of edges.
+	offsets []int  // where the columns of each input begin in the joined row
+	edges   []edge // the join conditions
+	// whole has the cost of reading each input completely. lookups has the cost of finding one row's partners in an input. Its key is
+	// the number of that input, and a bit mask of the edges that are used.
 	whole   []float64
 	lookups map[[2]uint64]float64
 }
@@ -48,7 +48,7 @@ func (p *planner) reorderJoins(j *plan.Join, w want) (_ *option, chosen bool) {
 		return nil, true
 	}
 	n := group.InOrder(order)
-	for at := n; !slices.Contains(s.inputs, at); at = at.Inputs()[0] {
+	for at := n; !slices.Contains(s.inputs, at); at = at.Inputs()[0] { // Planning the new joins must not reorder them again.
 		p.settled[at] = true
 	}
 	return p.plan(n, w), true
@@ -108,7 +108,7 @@ func (s *search) orderFrom(first int, fraction float64) (order []int, total floa
 			}
 			c, r, connected := s.add(done, i, rows, fraction)
 			rank := c + r*fraction*getCost*float64(len(s.inputs)-len(order)-1) // later joins pay for each row
-			if !connected && s.estimateRows(s.inputs[i]) > 1 {
+			if !connected && s.estimateRows(s.inputs[i]) > 1 {                 // A cross product comes last.
 				rank = rank*1e3 + 1e6
 			}
 			if next < 0 || isClearlyLess(rank, least) {
@@ -120,7 +120,8 @@ func (s *search) orderFrom(first int, fraction float64) (order []int, total floa
 	return order, total
 }
 
-// add estimates the join of one more input to some rows.
+// add estimates the join of one more input to the rows of the inputs in the bit mask done. after is the number of joined rows, and
+// connected says that a condition links the input to the others.
 func (s *search) add(done uint64, input int, rows, fraction float64) (cost, after float64, connected bool) {
 	bit, size := uint64(1)<<input, s.estimateRows(s.inputs[input])
 	var edges []edge

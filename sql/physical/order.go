@@ -36,6 +36,8 @@ func mapOrder(w want, column func(int) expr.Expr) (order []plan.SortKey, partial
 	return order, w.partial
 }
 
+// planSort returns the cheaper of sorting all rows, and reading an input that provides the order. If the input provides only the first
+// keys, each run of rows that are equal in those keys is sorted by itself.
 func (p *planner) planSort(n *plan.Sort, w want) *option {
 	need, rows := plan.InputNeeds(n, w.need)[0], p.estimateRows(n)
 	kept := rows
@@ -94,7 +96,8 @@ func clampRowCount(e expr.Expr, ifNull int64) expr.Expr {
 	return &expr.MinMax{Args: []expr.Expr{e, expr.Bigint(manyRows)}, Least: true, Typ: t}
 }
 
-// addSeek lets a correlated sort give way to one sort of all rows, once that would have been cheaper.
+// addSeek gives a correlated "ORDER BY … LIMIT" a second method: sort all rows once, and search them for each outer row. written is the
+// plan that runs the subquery for each outer row. The executor switches when the runs of written have cost as much as that one sort.
 func (p *planner) addSeek(sorted *plan.Sort, written *option) {
 	if _, remains := written.node.(*plan.Sort); !remains && written.cost < 4*seekCost {
 		return
@@ -108,7 +111,7 @@ func (p *planner) addSeek(sorted *plan.Sort, written *option) {
 	rows, source := p.estimateRows(s.Rows), p.plan(s.Rows, all(need))
 	s.Rows = source.node
 	for _, list := range [][]expr.Expr{s.Rest, s.Outputs} {
-		if slices.ContainsFunc(list, expr.HasSubquery) {
+		if slices.ContainsFunc(list, expr.HasSubquery) { // The Values only carries the expressions, so that their subqueries are planned.
 			copy(list, plan.Exprs(p.placeOver(&plan.Values{Rows: [][]expr.Expr{list}}, 0, 0).node))
 		}
 	}
@@ -137,7 +140,8 @@ func (p *planner) planMergedUnion(n *plan.SetOperation, w want) *option {
 // would run a subquery again.
 func isUnsafeToRepeat(e expr.Expr) bool { return plan.Volatile(e) || expr.HasSubquery(e) }
 
-// planInRuns plans a grouping over an input in the order of some of its keys, so that it returns groups before it has read all rows.
+// planInRuns plans a grouping over an input in the order of some of its keys, so that it returns groups before it has read all rows. column
+// returns the input expression of an output column, or nil. each is the cost for one input row.
 func (p *planner) planInRuns(n plan.Node, w want, column func(int) expr.Expr, each float64) *option {
 	input := n.Inputs()[0]
 	order, _ := mapOrder(w, column)
@@ -231,7 +235,7 @@ func (p *planner) planSkipScan(n *plan.Distinct) *option {
 	if !ok || first.Depth != 0 || !s.Relation.Columns[first.Index].NotNull {
 		return nil
 	}
-	keys[0].Desc = keys[1].Desc
+	keys[0].Desc = keys[1].Desc // The values of k may come in either direction, because the rows that are found are sorted again.
 	for _, x := range listUsableIndexes(s.Relation) {
 		r := &Range{Index: x}
 		providesOrder := r.sortBy(s.Relation, nil, keys) >= len(keys)

@@ -8,6 +8,8 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// This file decides whether a query may use a partial index. It may if its conditions imply each part, or conjunct, of the index's WHERE.
+
 // splitPredicate returns the conjuncts of a partial index's WHERE.
 func splitPredicate(rel *catalog.Relation, x *catalog.Index) []expr.Expr {
 	if x == nil || x.Where == 0 {

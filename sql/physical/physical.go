@@ -73,7 +73,7 @@ type Adaptive struct {
 	Ordered bool
 }
 
-// LookupCost is the cost of lookups for some left rows that have read some rows in all.
+// LookupCost returns the cost of a number of lookups, which together have read a number of rows.
 func LookupCost(lookups, rows int) float64 {
 	return float64(lookups)*seekCost + float64(rows)*fetchCost
 }
@@ -107,9 +107,9 @@ type Range struct {
 	// Equal has the values of the leading columns. Low and High bound the next column, and exclude its NULLs.
 	Equal     []Match
 	Low, High *Bound
-	// Contains takes the place of these if Index is a gin index.
+	// Contains is set instead of Equal, Low and High if Index is a gin index.
 	Contains []plan.Inverted
-	// Places takes their place if the rows are found by their ctid.
+	// Places is set instead of them if the rows are found by their ctid.
 	Places *Places
 	// Order has the directions of the leading columns, including the columns of Equal; nil: any order.
 	Order []Direction
@@ -145,7 +145,7 @@ func Uniform(order []Direction, desc bool) bool {
 	return !slices.ContainsFunc(order, func(d Direction) bool { return d != Direction{desc, desc} })
 }
 
-// Key returns the places of the range's index or primary key.
+// Key returns the places of the range's index or primary key. A place is a column number, or a negative number for an indexed expression.
 func (r *Range) Key(rel *catalog.Relation) []int {
 	if r.Index != nil {
 		return r.Index.Columns

@@ -20,18 +20,18 @@ type planner struct {
 	blind bool
 	// alternatives says that the query has a limit, a join or several conditions on a relation, which may serve better than a gin index.
 	alternatives bool
-	values       map[expr.Expr]early
-	counted      map[plan.Node]float64
+	values       map[expr.Expr]early   // caches compileKnown
+	counted      map[plan.Node]float64 // caches estimateRows
 	steps        map[plan.Node]*Step
-	// queries has the plans of subqueries, and bindings the plans of WITH queries. Each query is planned once.
+	// queries has the plans of subqueries, and bindings the plans of WITH queries and of their recursive terms. Each is planned once.
 	queries  map[expr.Subplan]*option
 	bindings map[*plan.Binding][2]*option
 	// recursing is the binding whose recursive term is being planned.
 	recursing *plan.Binding
 	// settled are the inner joins whose order has been chosen.
 	settled map[plan.Node]bool
-	whole   map[wholeRead]planned
-	work    int
+	whole   map[wholeRead]planned // caches plan
+	work    int                   // the operators visited so far, which maxWork bounds
 }
 
 // want is what an operator asks of its input.
@@ -39,7 +39,7 @@ type want struct {
 	need []bool // the columns that are read
 	// order, if not nil, asks for a plan that provides at least its first key without sorting all rows.
 	order []plan.SortKey
-	// partial says that the rows which are equal in that order are read together.
+	// partial says that the reader needs every row that is equal in that order to the last row it wants, so top does not limit the input.
 	partial bool
 	// fraction is the part of the rows that will be read. top, if not nil, is the most that will be.
 	fraction float64
@@ -65,8 +65,18 @@ func (o *option) pickCheaper(other *option) *option {
 }
 
 func newPlanner(ctx context.Context, env Environment) *planner {
-	return &planner{ctx: ctx, env: env, answers: map[question]float64{}, values: map[expr.Expr]early{}, counted: map[plan.Node]float64{}, steps: map[plan.Node]*Step{},
-		queries: map[expr.Subplan]*option{}, bindings: map[*plan.Binding][2]*option{}, settled: map[plan.Node]bool{}, whole: map[wholeRead]planned{}}
+	return &planner{
+		ctx:      ctx,
+		env:      env,
+		answers:  map[question]float64{},
+		values:   map[expr.Expr]early{},
+		counted:  map[plan.Node]float64{},
+		steps:    map[plan.Node]*Step{},
+		queries:  map[expr.Subplan]*option{},
+		bindings: map[*plan.Binding][2]*option{},
+		settled:  map[plan.Node]bool{},
+		whole:    map[wholeRead]planned{},
+	}
 }
 
 // Estimator returns a function that estimates how many rows an operator returns.
@@ -137,7 +147,8 @@ func (p *planner) step(n plan.Node) *Step {
 	return p.steps[n]
 }
 
-// canAffordAlternative reports whether the planner can afford to plan an operator in one more way.
+// canAffordAlternative reports whether the planner can afford to plan an operator in one more way. A plan without joins or set operations
+// is cheap to plan, so it has a higher limit.
 func (p *planner) canAffordAlternative(n plan.Node) bool {
 	for len(n.Inputs()) == 1 {
 		n = n.Inputs()[0]
@@ -274,8 +285,8 @@ func (p *planner) planPlain(n plan.Node, w want) *option {
 	return p.placeOver(n, p.estimateRows(n)*fraction, each, inputs...)
 }
 
-// placeOver puts an operator above its planned inputs. The operator evaluates its expressions for the given number of rows,
-// at the cost each for a row.
+// placeOver puts an operator above its planned inputs, plans its subqueries, and adds up the costs. rows is how many rows the operator
+// processes, and each is its cost for one of them.
 func (p *planner) placeOver(n plan.Node, rows, each float64, inputs ...*option) *option {
 	o := &option{}
 	var nodes []plan.Node
@@ -349,7 +360,7 @@ func (p *planner) planWith(n *plan.With, w want) *option {
 		}
 		cost += planned[0].cost
 		if planned[1] != nil {
-			cost += defaultList * planned[1].cost
+			cost += defaultList * planned[1].cost // A recursion is assumed to take that many rounds.
 		}
 	}
 	o := p.planPassing(n, w)

@@ -64,7 +64,10 @@ func (p *planner) count(node plan.Node) float64 {
 		if n.Binding.Query == nil {
 			return defaultList
 		}
-		return p.estimateRows(n.Binding.Query) * (1 + (defaultList-1)*number(n.Binding.Recursive != nil && p.recursing != n.Binding))
+		if n.Binding.Recursive != nil && p.recursing != n.Binding { // The scan reads all rounds, of which there are about defaultList.
+			return p.estimateRows(n.Binding.Query) * defaultList
+		}
+		return p.estimateRows(n.Binding.Query)
 	case Opaque:
 		return p.estimateRows(n.Replaced())
 	}
@@ -122,7 +125,8 @@ func (p *planner) estimateGroups(n plan.Node, keys []expr.Expr) float64 {
 	return max(1, min(rows, combinations))
 }
 
-// spread describes the values of an expression in the relation that they come from, before conditions on other columns.
+// spread is the number of distinct values of an expression, and the number of rows that they are counted in. Those are the rows of the
+// relation that the values come from, before conditions on other columns.
 type spread struct{ distinct, rows float64 }
 
 func (p *planner) estimateSpread(node plan.Node, e expr.Expr) spread {
@@ -189,6 +193,7 @@ type edge struct {
 	share float64
 }
 
+// side is one argument of an equality, with the inputs that it reads.
 type side struct {
 	key    expr.Expr
 	inputs uint64
@@ -197,6 +202,7 @@ type side struct {
 
 // describeEdges describes conditions over the columns of several inputs, one after the other.
 func (p *planner) describeEdges(inputs []plan.Node, conds []expr.Expr) []edge {
+	// read returns the inputs that e reads. last is the input of its last column, and offset is where the columns of that input begin.
 	read := func(e expr.Expr) (mask uint64, last, offset int) {
 		plan.EachColumn(e, func(c *expr.Column) {
 			for last, offset = 0, 0; c.Index >= offset+len(inputs[last].Columns()); last++ {
@@ -254,7 +260,8 @@ func estimateJoinShare(edges []edge, input uint64) (share, keys float64) {
 
 func (p *planner) estimateJoinRows(j *plan.Join) float64 {
 	left, right := p.estimateRows(j.Left), p.estimateRows(j.Right)
-	share, keys := estimateJoinShare(p.describeEdges(j.Inputs(), j.Conditions()), 2)
+	const rightInput = 1 << 1 // as a bit mask
+	share, keys := estimateJoinShare(p.describeEdges(j.Inputs(), j.Conditions()), rightInput)
 	pairs := left * right * share
 	if keys > 0 {
 		right = min(right, keys)

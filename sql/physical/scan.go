@@ -10,6 +10,10 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
+// This file chooses the index that a scan reads. A place is a column number, or a negative number for an indexed expression, and a term is
+// what one conjunct of the filter says about a place. A Range is the part of an index that the terms select. A pass is one seek and the
+// reading that follows it, so an IN list takes a pass for each value. A nil index stands for the primary key.
+
 // isSearchable reports whether a relation has a key or an index to read by. A materialized view may have indexes and no key.
 func isSearchable(rel *catalog.Relation) bool {
 	isTableOrView := rel.Kind == catalog.Table || rel.Kind == catalog.MaterializedView
@@ -22,7 +26,7 @@ type access struct {
 	ranges  []*Range
 	overlap bool
 	cost    float64
-	sorted  int
+	sorted  int // how many leading keys of the wanted order the rows have
 }
 
 // pickCheaper returns the better of two candidates, either of which may be nil. The first one wins a tie.
@@ -142,8 +146,8 @@ func removeConjuncts(conjuncts, used []expr.Expr) expr.Expr {
 	return expr.Conjunction(slices.DeleteFunc(slices.Clone(conjuncts), func(c expr.Expr) bool { return slices.Contains(used, c) }))
 }
 
-// isReadable reports whether the statement can see an index's entries. Without the entries, each pass over the index
-// reads the whole relation.
+// isReadable reports whether the statement's snapshot has the entries of an index. It may lack them, as a query of the past does. The
+// executor would then emulate each pass over the index by reading the whole relation, so the planner avoids such an index.
 func (p *planner) isReadable(rel *catalog.Relation, x *catalog.Index) bool {
 	return x == nil || p.require(question{rel: rel, place: int(x.ID), kind: "indexed"}, 1, func(env Environment) float64 { return number(env.Indexed(rel, x)) }) == 1
 }
@@ -194,7 +198,7 @@ func (p *planner) makeRange(rel *catalog.Relation, x *catalog.Index, terms []ter
 			exact = append(exact, t.of)
 		}
 	}
-	left := p.estimateSize(rel)
+	left := p.estimateSize(rel) // the rows that match the columns so far
 	for _, place := range r.Key(rel) {
 		t := findMatch(terms, place)
 		if t != nil && t.kind == among {
@@ -245,7 +249,7 @@ func (p *planner) accessByIndex(s *plan.Scan, x *catalog.Index, conjuncts []expr
 	r.Rest = removeConjuncts(conjuncts, exact)
 	entries := p.estimateSize(rel) * p.estimateSelectivity(s, bounding)
 	whole := len(r.Equal) == len(r.Key(rel)) && len(r.Equal) > 0
-	if whole && (x == nil || x.Unique) && !slices.Contains(r.Equal, Match{}) {
+	if whole && (x == nil || x.Unique) && !slices.Contains(r.Equal, Match{}) { // The zero Match is IS NULL, which many rows may pass.
 		entries = min(entries, passes)
 	} else if !r.Bounded() && r.Order == nil {
 		entries = max(entries, leastScan)
@@ -273,8 +277,8 @@ func (p *planner) accessByIndex(s *plan.Scan, x *catalog.Index, conjuncts []expr
 	return a
 }
 
-// estimateSkipped estimates the part of an ordered range that comes before its first row, because an OR tests the column of the order. The
-// condition of a keyset page does that.
+// estimateSkipped estimates the fraction of an ordered range that is read before the first row passes. That happens when an OR, which
+// cannot bound the range, tests the column of the order, as the "a > x OR a = x AND b > y" of keyset pagination does.
 func (p *planner) estimateSkipped(s *plan.Scan, r *Range) (part float64) {
 	if len(r.Order) <= len(r.Equal) {
 		return 0

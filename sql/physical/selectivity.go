@@ -10,6 +10,10 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// This file estimates selectivity, which it calls a share: the fraction of a relation's rows that pass a condition. A place is a column
+// number, or a negative number for an indexed expression. A term is a conjunct that compares a place with a value, so that statistics apply
+// to it.
+
 // manyValues is the length from which the values of a list are not looked up one by one.
 const manyValues = 32
 
@@ -28,7 +32,8 @@ func (p *planner) estimateSize(rel *catalog.Relation) float64 {
 	return p.assume(question{rel: rel, kind: "size"}, defaultRows, func(env Environment) float64 { return measureSize(env, rel) })
 }
 
-// estimateShare estimates a fraction of a relation's rows from the statistics of one place.
+// estimateShare estimates a fraction of a relation's rows from the statistics of one place, or returns otherwise if there are none. It
+// records the estimate as a number of rows, which is what Plan.Holds compares.
 func (p *planner) estimateShare(q question, otherwise float64, of func(Environment, *statistics.Column) float64) float64 {
 	size := p.estimateSize(q.rel)
 	return p.assume(q, size*otherwise, func(env Environment) float64 {
@@ -57,7 +62,8 @@ func (p *planner) estimateDistinct(rel *catalog.Relation, place int) float64 {
 	})
 }
 
-// compileKnown returns nil if the planner may not or cannot know a value.
+// compileKnown compiles a value so that the planner can look it up in statistics. It returns nil if the value is not known before the
+// statement runs, is a long list, or must be ignored because the planner is blind.
 func (p *planner) compileKnown(e expr.Expr) early {
 	if array, ok := e.(*expr.Array); p.blind || p.env == nil || ok && len(array.Elems) > manyValues {
 		return nil
@@ -138,7 +144,7 @@ func (p *planner) estimateRangeShare(rel *catalog.Relation, place int, low, high
 			known = known && values[i] != nil
 		}
 	}
-	if otherwise < halfOpenShare {
+	if otherwise < halfOpenShare { // There are two bounds.
 		otherwise = betweenShare
 	}
 	if !known && otherwise == betweenShare {

@@ -13,7 +13,7 @@ import (
 // term is what a conjunct says about one column or indexed expression, in a form that can bound an index.
 type term struct {
 	of    expr.Expr // the conjunct
-	place int
+	place int       // a column number, or a negative number for an indexed expression
 	kind  termKind
 	// column is the output column of the subquery of an IN.
 	column int
@@ -24,9 +24,9 @@ type termKind uint8
 
 const (
 	equals termKind = iota // with a nil Value: IS NULL
-	among
-	above
-	below // with a nil Value: IS NOT NULL
+	among                  // Value is an array or the subquery of an IN.
+	above                  // a lower bound
+	below                  // an upper bound; with a nil Value: IS NOT NULL
 )
 
 var mirrored = map[string]string{"=": "=", "<": ">", "<=": ">=", ">": "<", ">=": "<="}
@@ -41,6 +41,7 @@ func collectTerms(rel *catalog.Relation, conjuncts []expr.Expr) (terms []term) {
 	return terms
 }
 
+// deriveTerms returns the terms of one conjunct, or nil if it cannot bound an index.
 func deriveTerms(rel *catalog.Relation, cond expr.Expr) []term {
 	on := func(e expr.Expr, kind termKind, value expr.Expr, typ row.Type) []term {
 		if place, ok := findPlace(rel, e); ok && plan.SameOrder(rel.TypeOf(place), typ) {
@@ -164,7 +165,8 @@ func findRegexpPrefix(pattern string) string {
 // deriveTimeTerms bound a date or timestamp by a value of a finer type. The bounds may be too wide.
 func deriveTimeTerms(place int, column row.Type, op string, value expr.Expr) (terms []term) {
 	times := []row.OID{row.Date, row.Timestamp, row.TimestampTZ}
-	if !slices.Contains(times[:2], column.OID) || !slices.Contains(times, value.Type().OID) {
+	isLocal := column.OID == row.Date || column.OID == row.Timestamp
+	if !isLocal || !slices.Contains(times, value.Type().OID) {
 		return nil
 	}
 	bound := func(kind termKind) term {

@@ -82,7 +82,10 @@ func compareBranches(rel *catalog.Relation, a, b []term, order []plan.SortKey) i
 		if !ok {
 			return 0
 		}
-		sign := 1 - 2*int(number(k.Desc))
+		sign := 1
+		if k.Desc {
+			sign = -1
+		}
 		x, y := find(a, place, equals), find(b, place, equals)
 		if c := compareWithEquality(b, x) - compareWithEquality(a, y); c != 0 {
 			return -c * sign

@@ -67,7 +67,11 @@ func (f *prefix) include(call *plan.WindowCall) bool {
 		if len(call.Args) > 1 {
 			offset = call.Args[1]
 		}
-		return !call.IgnoreNulls && readAhead(offset, 1-2*int64(number(name == "lag")))
+		direction := int64(1)
+		if name == "lag" { // It reads ahead only with a negative offset.
+			direction = -1
+		}
+		return !call.IgnoreNulls && readAhead(offset, direction)
 	case call.Func.Kind != expr.AggregateFunc && name != "first_value" && name != "last_value" && name != "nth_value":
 		return false
 	}
