@@ -16,6 +16,9 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
+// An exchanged view has two stages. Each shard computes partial results, the writer commits them to a table (the exchange), and the view is
+// computed from that table. So the view lags behind its inputs, and this file lets a reader wait until it has caught up.
+
 const (
 	// maxExchangeWait is how long a statement waits for the writer's exchange while all shards answer.
 	maxExchangeWait = time.Minute
@@ -23,7 +26,7 @@ const (
 	probeEvery = 500 * time.Millisecond
 )
 
-// LastInput returns a Position after which nothing has been appended so far that a view is computed from.
+// LastInput returns the Position of the last append so far, of rows or of a definition, that can affect a view.
 func LastInput(l log.Log, snap *catalog.Snapshot, view *catalog.Relation) (last log.Position) {
 	sources := snap.WithSources(view)
 	for i := 0; i < len(sources); i++ {
@@ -42,7 +45,8 @@ func LastInput(l log.Log, snap *catalog.Snapshot, view *catalog.Relation) (last 
 	return last
 }
 
-// Behind returns an Exchanged view among the sources of some relations that lacks, in a version, input up to a Position; nil: none does.
+// Behind returns an exchanged view that some relations read and that, in version v, lacks input up to the Position needed. It returns nil
+// if there is none.
 func Behind(l log.Log, v *version.Version, relations []*catalog.Relation, needed log.Position) (*catalog.Relation, error) {
 	for _, view := range v.Catalog.ExchangedSources(relations...) {
 		p, err := version.ProgressOf(v.Catalog, v.Tables, view)
@@ -80,7 +84,7 @@ func (c *Cluster) AwaitExchange(ctx context.Context, l log.Log, versions *views.
 			return at, errs.SQL(codes.CannotConnectNow, "materialized view %q has not received the results of the shards within %v", view.Name, maxExchangeWait).
 				WithHint("Check the writer with `miracledb cluster status`, and retry.")
 		}
-		if c.Partial() && time.Since(probed) >= probeEvery {
+		if c.Partial() && time.Since(probed) >= probeEvery { // Convene fails if a shard is missing, so the statement need not wait in vain.
 			team, err := c.Convene(ctx, versions, log.Position{})
 			if err != nil {
 				return at, err
@@ -88,6 +92,7 @@ func (c *Cluster) AwaitExchange(ctx context.Context, l log.Log, versions *views.
 			team.Release()
 			probed = time.Now()
 		}
+		// Acquiring the next version only serves to wait for it.
 		patient, cancel := context.WithTimeout(ctx, probeEvery)
 		if next, err := versions.AcquireFor(patient, views.Need{At: log.Position{Epoch: at.Epoch, Sequence: at.Sequence + 1}}); err == nil {
 			_ = next.Release() // nothing is written through it

@@ -22,6 +22,10 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
+// This file chooses the workers of a query. All must read the same version, that of a shared cut. So the coordinator first asks each
+// replica of the needed shards for a hold, a promise to keep that version, and then picks one replica of each shard that has confirmed.
+// While a cluster grows it has shards of several counts, such as 2 and 4, and any complete set of one count can answer.
+
 const (
 	// KeepCuts is how long a node keeps a shared cut after the next one, for coordinators that are behind it.
 	KeepCuts = 5 * time.Second
@@ -160,7 +164,7 @@ func (cut *Cut) expire() {
 // HoldAll asks every node to keep the version, for a transaction whose queries are not known yet. It does not wait.
 func (cut *Cut) HoldAll() { cut.ask(cut.c.sets(nil)) }
 
-// set is the shards of one count that a part needs, with the replicas of each.
+// set is the shards of one count that a query needs, with the replicas of each.
 type set struct {
 	shards   []log.Shard
 	replicas map[log.Shard][]member
@@ -170,7 +174,8 @@ type set struct {
 	own log.Shard
 }
 
-// others returns the other nodes by shard, and the shards of which one has caught up. With whole it leaves out damaged nodes.
+// others returns the other nodes by shard, and the shards that have a replica which has caught up. With whole it leaves out damaged nodes,
+// which have lost rows.
 func (c *Cluster) others(members []log.ShardMember, whole bool) (replicas map[log.Shard][]member, serving map[log.Shard]bool) {
 	now, damaged := time.Now(), map[member]bool{}
 	replicas, serving = map[log.Shard][]member{}, map[log.Shard]bool{}
@@ -209,6 +214,7 @@ func (c *Cluster) sets(partitions []int32) []set {
 	return c.setsAmong(members, partitions, false)
 }
 
+// setsAmong returns a set for each count of shards among the members, in the order of sets. With whole it leaves out damaged nodes.
 func (c *Cluster) setsAmong(members []log.ShardMember, partitions []int32, whole bool) (sets []set) {
 	own, working := c.o.Shard, c.o.Shard
 	replicas, serving := c.others(members, whole)
@@ -266,6 +272,7 @@ func (cut *Cut) ask(sets []set) {
 	}
 }
 
+// keep runs one hold until the cut ends or the hold fails, and records its state in h.
 func (cut *Cut) keep(m member, h *hold) {
 	began := time.Now()
 	err := cut.c.keep(cut.ctx, m, cut.at, func() {
@@ -292,7 +299,7 @@ func (cut *Cut) lose(m member, err error) {
 	cut.update(func() { cut.holds[m] = &hold{err: err, failed: time.Now()} })
 }
 
-// Passed is the error of a worker that has left the statement's version behind. It has Newest.
+// Passed is the error of a worker that no longer has the statement's version. Newest is the Position of a later version that it has.
 type Passed struct{ Newest log.Position }
 
 func (p *Passed) Error() string { return fmt.Sprintf("it is at position %v already", p.Newest) }
@@ -310,6 +317,7 @@ func (cut *Cut) Await(ctx context.Context, part *Part) error {
 	return err
 }
 
+// assign waits until each shard of some set has a replica that holds the version, and returns those replicas.
 func (cut *Cut) assign(ctx context.Context, part *Part) ([]assignment, error) {
 	sets, began := cut.c.sets(part.Partitions), time.Now()
 	if i := slices.IndexFunc(sets, func(s set) bool { return part.ownSet && s.complete && s.shards[0].Count == cut.c.o.Shard.Count }); i >= 0 {
@@ -334,9 +342,10 @@ func (cut *Cut) assign(ctx context.Context, part *Part) ([]assignment, error) {
 	}
 }
 
-// choose returns neither workers nor an error when the statement should wait.
+// choose returns the workers of the first set that is ready. It waits up to patience for a complete set before it tries the next one, and
+// marks the replicas that kept it waiting as slow. It returns neither workers nor an error when the statement should go on waiting.
 func (cut *Cut) choose(sets []set, waited time.Duration) (_ []assignment, failure error) {
-	hope := false
+	hope := false // Some set may still become ready.
 	for _, s := range sets {
 		workers, pending, err := cut.cover(s, waited)
 		if err == nil && pending == nil {

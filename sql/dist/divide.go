@@ -24,11 +24,13 @@ type division struct {
 
 func unchanged(n plan.Node) plan.Node { return n }
 
+// over returns a function that puts a copy of the operator n over another input.
 func over(n plan.Node) func(plan.Node) plan.Node {
 	return func(in plan.Node) plan.Node { return n.WithInputs([]plan.Node{in}) }
 }
 
-// divide returns nil when the shards can do no part of n. place finds the placement of an input.
+// divide splits an operator into a half for the shards and a half for the coordinator. It returns nil if the shards can do no part of n.
+// place finds out where the rows of an input are.
 func (p *placer) divide(n plan.Node, place func(plan.Node) placement) *division {
 	switch n := n.(type) {
 	case *plan.Limit:
@@ -96,7 +98,7 @@ func mayBeSorted(n plan.Node) bool {
 	return slices.ContainsFunc(n.Inputs(), mayBeSorted)
 }
 
-// sortedOrNot is the division of rows that are in the shards, or of a sort of those.
+// sortedOrNot returns the division of n if its rows are in the shards, or if it sorts such rows. Otherwise it returns nil.
 func (p *placer) sortedOrNot(n plan.Node, needsOrder bool, place func(plan.Node) placement) *division {
 	if _, sorts := n.(*plan.Sort); sorts {
 		return p.divide(n, place)
@@ -124,7 +126,11 @@ func (p *placer) divideLimit(n *plan.Limit, place func(plan.Node) placement) *di
 		return nil
 	}
 	above, in := []plan.Node{n}, n.Input
-	for project, ok := in.(*plan.Project); ok && sortsBelow(in) && !n.WithTies; project, ok = in.(*plan.Project) {
+	for { // The projections between the limit and its sort stay with the coordinator, which merges by the sort keys.
+		project, ok := in.(*plan.Project)
+		if !ok || !sortsBelow(in) || n.WithTies {
+			break
+		}
 		above, in = append(above, project), project.Input
 	}
 	d := p.sortedOrNot(in, true, place)

@@ -11,14 +11,19 @@ import (
 // regrouping are the aggregates that give the same result over the results of subgroups as over the rows.
 var regrouping = []string{"sum", "min", "max", "first", "last", "rollup", "bool_and", "every", "bool_or", "bit_and", "bit_or", "bit_xor"}
 
-// fuseMerges turns an aggregate over the merged groups of another view into an aggregate over that view's partial results, where the result
-// is the same. A coarser tier then stands on the finer tier within each shard, where it keeps what expires.
+// fuseMerges rewrites an aggregate over another sharded view, whose own aggregate merges the partial results of the shards. If the result
+// is the same, the outer aggregate reads those partial results directly: a sum of sums needs no merge in between. A coarser downsampling
+// view then reads the finer view within each shard, and so keeps the buckets that expire from the finer view.
 func fuseMerges(n plan.Node) plan.Node {
 	coarse, ok := n.(*plan.Aggregate)
 	if !ok || plan.HasSubquery(n) {
 		return n
 	}
-	for p, ok := coarse.Input.(*plan.Project); ok; p, ok = coarse.Input.(*plan.Project) {
+	for {
+		p, ok := coarse.Input.(*plan.Project)
+		if !ok {
+			break
+		}
 		coarse = over(substituted(coarse, p.Exprs))(p.Input).(*plan.Aggregate)
 	}
 	merge, ok := coarse.Input.(*plan.Aggregate)
@@ -74,7 +79,8 @@ func fusedArguments(call plan.AggregateCall, merge *plan.Aggregate) []expr.Expr 
 	return inner.Args
 }
 
-// mergedCall returns the call of merge whose result e is, in the type of that call's argument; nil: e is something else.
+// mergedCall returns the call of merge whose result e reads, or nil. It looks through the cast and the COALESCE(…, 0) that finish a merged
+// count. The type of e must be that of the call's argument.
 func mergedCall(e expr.Expr, merge *plan.Aggregate) *plan.AggregateCall {
 	result := e.Type()
 	zeroed, counts := e.(*expr.Coalesce)

@@ -14,6 +14,8 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
+// This file runs a part, a sub-plan for the shards, on one worker of each shard, and combines their rows into one result.
+
 // Retries is how often a part, and how often a statement, starts again after a worker was lost.
 const Retries = 2
 
@@ -103,7 +105,7 @@ func (g *gathered) start(v Version, part *Part, task *Task) error {
 	}
 	for _, in := range g.all {
 		if r, ok := in.rows.(*remote); ok {
-			if in.spare {
+			if in.spare { // Another replica could answer, so a worker that stays silent is given up.
 				err = g.failed(in, r.accepted())
 			}
 			if err == nil {
@@ -120,6 +122,7 @@ func (g *gathered) start(v Version, part *Part, task *Task) error {
 	return nil
 }
 
+// admit reads the first batch of an input, and adds the input to open unless it has no rows.
 func (g *gathered) admit(in *input) error {
 	more, err := g.fill(in)
 	if more {
@@ -154,8 +157,8 @@ func (g *gathered) failed(in *input, err error) error {
 func (g *gathered) Next() ([]row.Row, error) {
 	for len(g.open) > 0 {
 		in := g.open[0]
-		switch refilled := len(in.batch) == 0; {
-		case refilled:
+		switch {
+		case len(in.batch) == 0:
 			if more, err := g.fill(in); err != nil {
 				return nil, err
 			} else if !more {

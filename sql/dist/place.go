@@ -9,6 +9,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// This file decides where each operator of a plan can run, from the bottom up. An operator over sharded rows stays in the shards if no row
+// of its result needs rows of two shards, as for a filter, or a grouping by the shard key. The zero placement means the coordinator.
+
 // Site says where the rows of a relation or a sub-plan are.
 type Site uint8
 
@@ -60,17 +63,19 @@ type placer struct {
 	values *expr.Ctx
 	// byKey is set once a decision has relied on the shard key.
 	byKey bool
-	// staging is set while a view is divided into two stages, and released while it is divided by the rules for catalog.Spread.Merged.
+	// staging is set while a view is divided into two stages (catalog.Stage). released is set while a view is divided as earlier releases
+	// did, which merge partial results at each read (catalog.Spread.Merged).
 	staging, released bool
 }
 
-// relies notes a decision that depends on the shard key.
+// relies returns its argument, a test of the shard key. If the test holds, it records that the placement depends on that key.
 func (p *placer) relies(holds bool) bool {
 	p.byKey = p.byKey || holds
 	return holds
 }
 
-// place returns where n can run. outer are the placements of the rows around it that are in the same part, innermost last.
+// place returns where n can run. If n is a subquery or the right side of a lateral join, outer has the placements of the surrounding rows,
+// innermost last.
 func (p *placer) place(n plan.Node, outer []placement) placement {
 	switch n := n.(type) {
 	case *plan.Scan:
@@ -111,7 +116,8 @@ func (p *placer) scan(n *plan.Scan) placement {
 	return out
 }
 
-// evaluated returns in if workers can evaluate the expressions of n over those rows.
+// evaluated returns in, the placement of the input of n, if workers can evaluate the expressions of n. Otherwise it returns the
+// coordinator.
 func (p *placer) evaluated(n plan.Node, in placement, outer []placement) placement {
 	needsCoordinator := func(e expr.Expr) bool { return !p.portable(e, in, outer) }
 	if in.site == Coordinator || !p.portableCalls(n) || slices.ContainsFunc(plan.Exprs(n), needsCoordinator) {

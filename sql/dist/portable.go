@@ -8,7 +8,8 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// portable reports whether a worker evaluates e over the rows in as the coordinator would.
+// portable reports whether a worker can evaluate e with the same result as the coordinator. in is the placement of the rows that e reads,
+// and outer has the placements of the surrounding rows.
 func (p *placer) portable(e expr.Expr, in placement, outer []placement) bool {
 	ok := true
 	expr.Walk(e, func(e expr.Expr) bool {
@@ -41,7 +42,7 @@ func (p *placer) portableCalls(n plan.Node) bool {
 	return p.values == nil || !slices.ContainsFunc(calls, func(e expr.Expr) bool { return !sessionless(e) })
 }
 
-// sessionless reports whether the top node of an expression needs no more of the session than a ticket has.
+// sessionless reports whether the top node of an expression needs no more of the session than the Task that a worker is sent.
 func sessionless(e expr.Expr) bool {
 	types := []row.Type{e.Type()}
 	for _, child := range expr.Children(e) {
@@ -100,7 +101,7 @@ func (p *placer) withSessionValues(n plan.Node) plan.Node {
 		return expr.Rewrite(e, func(e expr.Expr) expr.Expr {
 			switch e.(type) {
 			case *expr.Call, *expr.Cast:
-				if setsAny || sessionless(e) {
+				if setsAny || sessionless(e) { // set_config could change a value while the statement runs.
 					break
 				}
 				if v, ok := p.constant(e); ok {

@@ -234,17 +234,18 @@ func (c splitting) withStreamsInlined(n plan.Node) plan.Node {
 	})
 }
 
-// cheapest returns the form of a plan in which the fewest parts have a row for each event.
+// cheapest tries equivalent forms of a plan, and returns the form in which the fewest sub-plans of the shards send a row for each event.
 func (c splitting) cheapest(n plan.Node) plan.Node {
 	cost := func(n plan.Node) (streams int) {
 		trial := c
-		trial.leaf, trial.stuck = func(p *Part) plan.Node {
+		trial.stuck = nil
+		trial.leaf = func(p *Part) plan.Node {
 			if c.hasEventRows(p.Plan) {
 				streams++
 			}
 			return &plan.Values{Output: plan.Output{Cols: p.Plan.Columns()}}
-		}, nil
-		trial.splitAll(copied(n))
+		}
+		trial.splitAll(copied(n)) // Only the calls of leaf matter.
 		return streams
 	}
 	hasRecursion := func(w *plan.With) bool { return slices.ContainsFunc(w.Bindings, isRecursive) }

@@ -9,6 +9,10 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// A view over sharded streams may have two stages: the parts, which each shard computes, and a second stage over all their rows. If the
+// view has a shard_key, the second stage is sharded too, and each row of a part is sent to the shard that owns its key. This file finds the
+// column of each part that is that key.
+
 // Repartition finds out how the shards can divide the second stage by one of its output columns. It returns each part's
 // catalog.ViewPart.ShardKey. ok is false if a row of the view may depend on rows with another value of that column.
 func (s *Stages) Repartition(column int) (keys []*int, ok bool) {
@@ -17,7 +21,8 @@ func (s *Stages) Repartition(column int) (keys []*int, ok bool) {
 	return keys, s.IsDividedBy(column, keys)
 }
 
-// IsDividedBy reports whether a shard can compute the rows of its values of a column, if the parts are sent to the shards by some keys.
+// IsDividedBy reports whether each shard can compute the view's rows for its own values of a column. keys has the column by which each part
+// is sent to the shards, or nil for a part that all shards get.
 func (s *Stages) IsDividedBy(column int, keys []*int) bool {
 	upper := s.Upper(func(i int, columns []plan.Column) plan.Node {
 		received := &catalog.Relation{Kind: catalog.MaterializedView}

@@ -10,7 +10,7 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// keyClass is one type for all those whose equal values are in the same partition; 0: no shard key has the type.
+// keyClass maps the types whose equal values go to the same partition to one of those types. It returns 0 for a type that no shard key has.
 func keyClass(t row.Type) row.OID {
 	switch t.OID {
 	case row.Int2, row.Int4, row.Int8:

@@ -12,10 +12,12 @@ import (
 // maxSmallRows is the largest LIMIT whose rows go back to the shards.
 const maxSmallRows = 1000
 
-// smallResults has sub-plans with few rows that only the coordinator can compute, by the empty Values that stand for them. The shards can then
-// run what joins or compares a stream with those rows, which the ticket carries.
+// smallResults has the sub-plans with few rows that only the coordinator can compute, such as an average over all shards. An empty Values
+// takes the place of each in the plan, and is its key here. The coordinator computes those rows first and sends them with the task, so the
+// shards can join or compare a stream with them.
 type smallResults map[*plan.Values]plan.Node
 
+// within reports whether a plan reads a small result.
 func (s smallResults) within(n plan.Node) bool {
 	return len(s) > 0 && has(n, func(v *plan.Values) bool { return s[v] != nil })
 }

@@ -22,7 +22,8 @@ type Part struct {
 	Spread *catalog.Spread
 
 	small smallResults
-	// partial is that of the part's division. ownSet prefers this node's set of shards to a larger set.
+	// partial says that the rows are partial aggregates, which the coordinator merges. ownSet prefers this node's set of shards to a larger
+	// set.
 	partial, ownSet bool
 }
 
@@ -44,6 +45,7 @@ func (s *Splitter) Split(n plan.Node) plan.Node {
 	return c.splitAll(c.cheapest(c.withSessionValues(n))) // withSessionValues copies the bindings, which split changes in place
 }
 
+// splitting is the state of one Split, or of the division of a view. It is passed by value, so that a sub-plan can change repeated.
 type splitting struct {
 	*placer
 	leaf     func(*Part) plan.Node
@@ -100,15 +102,17 @@ func (c splitting) delegate(n plan.Node, need []bool) plan.Node {
 	return nil
 }
 
+// whole returns where a sub-plan that reads no surrounding row can run.
 func (c splitting) whole(n plan.Node) placement { return c.place(n, nil) }
 
-// again is c for a sub-plan that may run many times.
+// again returns a copy of c for a sub-plan, which may run many times if repeated is set.
 func (c splitting) again(repeated bool) splitting {
 	c.repeated = c.repeated || repeated
 	return c
 }
 
-// split may leave the columns that are not needed NULL.
+// split returns n with a leaf in the place of each part. need marks the columns of n that are read, and the others may be NULL in the
+// result.
 func (c splitting) split(n plan.Node, need []bool) plan.Node {
 	if delegated := c.delegate(n, need); delegated != nil {
 		return delegated
@@ -136,7 +140,7 @@ func (c splitting) split(n plan.Node, need []bool) plan.Node {
 
 // finish puts the upper half of a division over the gathered rows of the lower.
 func (c splitting) finish(d *division, need []bool) plan.Node {
-	if order, upper := d.order, d.upper; c.staging && order != nil {
+	if order, upper := d.order, d.upper; c.staging && order != nil { // Stored rows have no order, so the second stage sorts them.
 		d.order, d.upper = nil, func(rows plan.Node) plan.Node { return upper(&plan.Sort{Input: rows, Keys: order}) }
 	}
 	var above []plan.Node
@@ -201,7 +205,7 @@ func (c splitting) gather(d *division, need []bool) plan.Node {
 		send(expr.Bigint(1), "row")
 	}
 	if c.staging && d.of.site == Shards {
-		byKey := c.byKey
+		byKey := c.byKey // c.whole may set it
 		part.Spread = c.whole(sent).spread(byKey)
 	}
 	if len(sent.Exprs) == len(need) && !slices.Contains(need, false) {

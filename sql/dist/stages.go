@@ -12,7 +12,8 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// Stages is the query of a materialized view in two stages.
+// Stages is the query of a materialized view in two stages. The first stage is the parts, sub-plans that the shards maintain over their own
+// rows. The second stage computes the view from the rows of all parts, which the writer copies into a table of partial results.
 type Stages struct {
 	// Parts are maintained where their inputs are.
 	Parts []*Part
@@ -179,7 +180,8 @@ func ScanOf(rel *catalog.Relation) *plan.Scan {
 	return scan
 }
 
-// Exchanged returns the rows that a table of partial results has of a part.
+// Exchanged returns a plan that reads the rows of one part from a table of partial results. Column 0 of that table is the id of the part,
+// and column 2 is the encoded row.
 func Exchanged(partials *catalog.Relation, part delta.RelationID, columns []plan.Column) plan.Node {
 	scan := ScanOf(partials)
 	of, id := plan.ColumnAt(scan, 0), expr.Bigint(int64(part))
@@ -190,7 +192,8 @@ func Exchanged(partials *catalog.Relation, part delta.RelationID, columns []plan
 	return p
 }
 
-// partialColumn decodes a column of a row. It gives NULL for the rows of other parts, which a condition that was pushed down may see.
+// partialColumn(encoded row, column number, id of the row's part, id of the wanted part) decodes one column. It returns NULL for the rows
+// of other parts, which a condition that was pushed down may see.
 var partialColumn = &expr.Func{Name: "partial_column", Volat: expr.Immutable, Strict: true, Eval: func(_ *expr.Ctx, args []row.Value) (row.Value, error) {
 	if args[2].Int() != args[3].Int() {
 		return row.Null, nil

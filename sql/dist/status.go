@@ -29,13 +29,13 @@ type ViewStatus struct {
 	Lag    time.Duration `json:",omitempty"`
 }
 
-// StatusRequest asks for the state of views, and for so many faults of one view and its parts.
+// StatusRequest asks for the state of views. It also asks for a list of at most Faults faults of View, and of each of its parts.
 type StatusRequest struct {
 	View   delta.RelationID
 	Faults int
 	// Only has the sorted ids of the views and parts to describe; nil: all.
 	Only []delta.RelationID `json:",omitempty"`
-	// Patience is the lag from which a shard does not wait for a view; 0, as from earlier releases: it always waits.
+	// Patience is the lag beyond which a shard describes a view without waiting for it. With 0, which earlier releases send, it always waits.
 	Patience time.Duration `json:",omitempty"`
 }
 
@@ -167,7 +167,7 @@ func (t *Team) Status(ctx context.Context, c *catalog.Catalog, request StatusReq
 			return nil, err
 		}
 		for id, s := range own {
-			if rel, ok := t.Version.Catalog.ByID(id); !ok || rel.Spread == nil && shard > 0 { // the first shard speaks for what all have
+			if rel, ok := t.Version.Catalog.ByID(id); !ok || rel.Spread == nil && shard > 0 { // All shards have the same copy of such a part.
 				continue
 			}
 			sum := all[id]

@@ -40,7 +40,8 @@ func (c *Cluster) Shard() log.Shard {
 	return c.o.Shard
 }
 
-// Team is one replica of each shard of a set: this node's, while that is complete. All hold the version at one shared cut.
+// Team is one replica of each shard, all of which hold the version at one shared cut. If there are shards of several counts, it has those
+// of this node's count, unless one of them is missing.
 type Team struct {
 	// Version is this node's.
 	Version *version.Version
@@ -79,8 +80,8 @@ func (c *Cluster) Convene(ctx context.Context, versions *views.Latest[*version.V
 
 // Release ends the holds.
 func (t *Team) Release() {
-	_ = t.held.Release()
-	if t.cut != nil { // nothing is written through a version
+	_ = t.held.Release() // nothing is written through a version
+	if t.cut != nil {
 		t.cut.Release()
 	}
 }
@@ -103,5 +104,6 @@ func (t *Team) Ask(ctx context.Context, shard int, s Stream, request []byte, rec
 	if refused != nil {
 		return refused
 	}
+	// failed marks a lost worker in the cut, and turns its error into ErrLost.
 	return (&gathered{ctx: ctx, cut: t.cut}).failed(&input{assignment: w}, err)
 }

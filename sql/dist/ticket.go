@@ -20,6 +20,7 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// This file encodes a Task for the Arrow Flight ticket that a worker is sent.
 // A task is written field by field, as reflection finds them, so a new field of an operator travels without a change here. Only
 // nodes whose programs have the same fields and functions can read it: see dialect.
 
@@ -103,7 +104,7 @@ func (e *encoder) leaf(v any) bool {
 		}
 		e.text(v.Name)
 		e.number(int64(slices.Index(expr.Overloads(v.Name), v)))
-	case map[int]*plan.Partial: // the binder's notes
+	case map[int]*plan.Partial: // Only the binder reads these, so they are not sent.
 	default:
 		return false
 	}
@@ -123,7 +124,7 @@ func (e *encoder) value(v reflect.Value) {
 	case kind == reflect.String:
 		e.text(v.String())
 	case kind == reflect.Slice:
-		e.number(int64(v.Len()) + 1)
+		e.number(int64(v.Len()) + 1) // 0 is nil
 		for i := range v.Len() {
 			e.value(v.Index(i))
 		}

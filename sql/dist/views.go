@@ -14,12 +14,14 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// This file divides views as earlier releases did, without a second stage. In such a merged view each shard stores its partial results
+// in hidden columns, and every read merges them.
+//
 // The queries here are those of materialized views as the binder has made them, with optimize.WithPartials. They are divided
 // before they are optimized, so the stored columns do not depend on the optimizer.
 
-// DefineView defines a view as releases without a second stage do, which merge partial results whenever the view is read.
-// It sets its Spread, and adds the hidden columns of a merged one. It returns the
-// query that each shard stores. A view over no sharded relation stays as it is. Errors: 0A000.
+// DefineView sets the Spread of a view, and adds the hidden columns if it is merged. It returns the query that each shard stores. A view
+// over no sharded relation stays as it is. Errors: 0A000.
 func DefineView(view *catalog.Relation, query plan.Node, snap *catalog.Snapshot) (plan.Node, error) {
 	view.Spread = nil
 	if !snap.ReadsSharded(view) {

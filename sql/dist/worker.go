@@ -24,7 +24,7 @@ import (
 	"github.com/miracledb/miracledb/views"
 )
 
-// Task is a part with what its expressions and its executor need of the session.
+// Task is what a worker runs: a sub-plan, and the settings of the session that its expressions and its executor need.
 type Task struct {
 	Plan   plan.Node
 	Params []row.Value
@@ -71,7 +71,8 @@ type Effort struct {
 // holdAction is the Flight action that keeps a version for as long as its stream is open.
 const holdAction = "hold"
 
-// request begins a ticket and is the body of a holdAction.
+// request names the version that a coordinator wants. It is the header of a ticket, and the body of a holdAction. The worker refuses it
+// unless Dialect, a hash of the format of plans, and Database and Shard are its own.
 type request struct {
 	Dialect, Database uint64
 	Shard             log.Shard
@@ -146,7 +147,7 @@ func (w *worker) DoAction(action *flight.Action, stream flight.FlightService_DoA
 	return nil
 }
 
-// lend lets tickets find a version until end is called, which releases it.
+// lend records that another node holds a version, so that acquire finds it for that node's tickets. end releases the version.
 func (c *Cluster) lend(v Version) (end func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
