@@ -13,7 +13,7 @@ import (
 const (
 	// queryOverhead is about what a large query takes in buffers that DuckDB's own limit does not count.
 	queryOverhead = 96 * limit.MiB
-	// admitEvery is how often one more query may start beyond the seats: it takes a while until its memory shows.
+	// admitEvery is how often one more query may start without a seat. The pause lets its memory show in the child's resident size.
 	admitEvery = time.Second
 	// admitPatience is how long a query waits for memory before the row executor gets it.
 	admitPatience = 3 * time.Second
@@ -23,7 +23,7 @@ var errMemoryInUse = &Unsupported{Reason: "its memory is in use"}
 
 // admission keeps concurrent queries from taking the child far beyond its memory limit.
 type admission struct {
-	// seats has a token for each running query, up to the number that always fits.
+	// seats has a token for each running query. Its capacity is the number of queries that always fit into the memory limit.
 	seats chan struct{}
 	// last is when a query last started without a seat, in Unix nanoseconds.
 	last atomic.Int64

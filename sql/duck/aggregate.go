@@ -24,7 +24,7 @@ func (t *translator) aggregate(n *plan.Aggregate, need []bool, outer *scope) *re
 	var groups []string
 	for _, v := range keys {
 		key := t.groupKey(v)
-		if key.sql != v.sql {
+		if key.sql != v.sql { // The key is a trimmed char value, so the value that is shown comes from one of the group's rows.
 			v.sql = "any_value(" + v.sql + ")"
 		}
 		if key.sql != v.sql && n.Sets != nil {
@@ -305,6 +305,7 @@ func (t *translator) windowCall(w plan.WindowCall, s *scope) value {
 	return t.aggregateOver(w.Func, args, w.Args, c, w.Typ)
 }
 
+// shift translates lag, lead and nth_value.
 func (t *translator) shift(w plan.WindowCall, args []value, c call) value {
 	v := args[0]
 	if v.num.display != "" {

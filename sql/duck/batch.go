@@ -15,8 +15,8 @@ import (
 // Field says how one result column is made from DuckDB's.
 type Field struct {
 	Type row.Type
-	// Column is DuckDB's column; negative: every value is NULL. Scale, when not negative, is the one that holds the display scale of a numeric that
-	// Column holds at a larger scale.
+	// Column is the index of DuckDB's column, or negative if every value is NULL. Scale is negative, except for a numeric whose number of
+	// decimals varies by row. It is then the index of the column that has that number, to which the value is rounded.
 	Column, Scale int
 }
 
@@ -33,7 +33,7 @@ func (b *Batch) Len() int { return b.rows }
 // Fields describe the result's columns.
 func (b *Batch) Fields() []Field { return b.fields }
 
-// Vector is the raw column behind result column i, for those who write values without making row.Values: see its ID.
+// Vector returns DuckDB's raw column for result column i, for callers that write values without making row.Values.
 func (b *Batch) Vector(i int) *wire.Vector { return &b.vectors[b.fields[i].Column] }
 
 // AppendRows appends the batch's rows.
@@ -51,7 +51,7 @@ func (b *Batch) AppendRows(dst []row.Row) ([]row.Row, error) {
 	return dst, nil
 }
 
-// fill writes result column c into values, one row after len(fields) values.
+// fill writes result column c into values, which has all rows of the batch one after the other.
 func (b *Batch) fill(values []row.Value, c int) error {
 	f, stride := b.fields[c], len(b.fields)
 	if f.Column < 0 {

@@ -50,7 +50,7 @@ func (t *translator) noteBounds(f *plan.Filter) {
 			b := Bound{column.Index, v.Int(), v.Int()}
 			switch sign := call.Func.Name[0]; {
 			case sign == '=':
-			case (sign == '<') == (side == 0):
+			case (sign == '<') == (side == 0): // "column < constant" or "constant > column"
 				b.Low = math.MinInt64
 			default:
 				b.High = math.MaxInt64

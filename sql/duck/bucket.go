@@ -120,7 +120,7 @@ func floorOnClock(b expr.Buckets, micros string) string {
 	return plus("epoch_us(TIMESTAMP '1970-01-01' + to_months(CAST("+month+" AS INTEGER)))", b.Days*microsPerDay)
 }
 
-// step is a function's value from a point on.
+// step is one piece of a step function: its value is sql from the time from on, in microseconds.
 type step struct {
 	from int64
 	sql  string
@@ -133,6 +133,7 @@ func floorInZone(b expr.Buckets, micros string) string {
 	onClock.Zone, onClock.Elapsed = nil, 0
 	at := time.Date(1, 1, 2, 0, 0, 0, 0, b.Zone)
 	offset := func() int64 { return int64(row.ZoneOffset(at.UnixMicro(), b.Zone)) * microsPerSecond }
+	// there has the zone's offset for each instant, and back has it for each local time.
 	there := []step{{sql: fmt.Sprint(offset())}}
 	back := []step{there[0]}
 	for {

@@ -25,8 +25,8 @@ func (t *translator) comparedBy(op *expr.Func, vs ...value) []value {
 	return t.compared(op.Name, vs, nil)
 }
 
-// compared brings values into a form in which DuckDB's operator op is PostgreSQL's among them. Every comparison passes through it.
-// es are the values' expressions, if they are known.
+// compared converts values so that DuckDB's operator op gives PostgreSQL's result for them. Every comparison passes through it. es are the
+// values' expressions, if they are known.
 func (t *translator) compared(op string, vs []value, es []expr.Expr) []value {
 	has := func(oid row.OID) bool { return slices.ContainsFunc(vs, func(v value) bool { return v.typ.OID == oid }) }
 	if (op == "=" || op == "<>") && has(row.BPChar) {

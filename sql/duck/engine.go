@@ -108,6 +108,8 @@ func (p *process) isDead() bool {
 	}
 }
 
+// set publishes the current child, which is nil between two children, and wakes the queries that wait. closed says that no other will
+// start.
 func (e *Engine) set(p *process, closed bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -151,7 +153,7 @@ func (e *Engine) PID() int {
 	return e.mu.process.cmd.Process.Pid
 }
 
-// current waits for a child that is not known to be dead: Run hears of that no sooner than who asks here.
+// current waits for a child that is not known to be dead. It checks that itself, because Run may not have noticed the death yet.
 func (e *Engine) current(ctx context.Context) (*process, error) {
 	e.want.Do(func() { close(e.wanted) })
 	for {
@@ -281,6 +283,7 @@ func died(p *process) error {
 	return &diedError{errs.New(errs.Unavailable, "%w", p.err)}
 }
 
+// onceKey returns the key of a blob that only one query uses. The child does not cache a key that begins with #.
 func onceKey(serial uint64, n int) string {
 	return "#" + strconv.FormatUint(serial, 10) + "." + strconv.Itoa(n)
 }

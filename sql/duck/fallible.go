@@ -11,7 +11,8 @@ import (
 // The row executor therefore repeats a query that failed. That is possible only while no row has been passed on, so the translator
 // records what can fail, and when.
 
-// beyond returns SQL that gives the query back, for a value that DuckDB cannot compute.
+// beyond returns SQL that raises an error for a value that DuckDB cannot compute. The error becomes *Unsupported, so the row executor runs
+// the query.
 func (t *translator) beyond(what string) string {
 	t.mayDecline = true
 	return "error('mdb:range:" + what + "')"

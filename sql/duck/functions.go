@@ -8,15 +8,16 @@ import (
 	"github.com/miracledb/miracledb/sql/expr"
 )
 
-// rule is how a function or operator is said in DuckDB.
+// rule says how a function or operator is written in DuckDB's SQL.
 type rule struct {
 	// text has $1, $2... for the arguments.
 	text string
 	// write is used when text is not enough; es are the arguments' expressions, nil when there are none.
 	write func(t *translator, args []value, es []expr.Expr) value
-	// raises: see value.raises.
+	// raises says that the call may raise an error that queries guard against, such as a division by zero.
 	raises bool
-	// overflows says that an extreme argument is one of PostgreSQL's errors; declines, that DuckDB has another error for it.
+	// overflows says that an extreme argument causes the same error as in PostgreSQL. declines says that DuckDB has another error for such
+	// an argument, so that the row executor must repeat the query.
 	overflows, declines bool
 }
 

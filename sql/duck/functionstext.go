@@ -72,7 +72,7 @@ func cut(f string) func(*translator, []value, []expr.Expr) value {
 	}
 }
 
-// replace of an empty string is the string in PostgreSQL; of a constant both agree.
+// replace translates the function only if the text to search for is a constant that is not empty. Both engines agree on that case.
 func replace(t *translator, args []value, es []expr.Expr) value {
 	if len(es) != 3 {
 		fail("replace")

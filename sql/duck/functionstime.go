@@ -9,6 +9,9 @@ import (
 	"github.com/miracledb/miracledb/sql/expr"
 )
 
+// DuckDB and PostgreSQL agree on times only within the "usual" ranges of usualRanges, about the years 1 to 9999. So most translations here
+// are guarded: their SQL tests each argument, and hands the query to the row executor if one is outside its range.
+
 func addTimes() {
 	addFunc(usual("$1 + $2"), "+(date,int4)", "+(int4,date)", "+(date,interval)", "+(interval,date)", "+(timestamp,interval)",
 		"+(interval,timestamp)", "+(interval,interval)", "+(date,time)")
@@ -61,8 +64,8 @@ var usualRanges = map[row.OID]string{
 	row.Interval:    "abs(year($1)) < 1000 AND day($1) BETWEEN -365000 AND 365000 AND abs(hour($1)) < 8760000",
 }
 
-// inRange is the test that the arguments are usual, and the test that one of them is NULL; "" when only constants are left,
-// which were looked at.
+// inRange returns the SQL tests that all arguments are usual, and that one of them is NULL. It tests constants itself, and returns "" if no
+// argument needs a test in SQL.
 func (t *translator) inRange(args []value, es []expr.Expr) (usual, null string) {
 	var tests, nulls []string
 	for i, a := range args {
@@ -81,6 +84,7 @@ func (t *translator) inRange(args []value, es []expr.Expr) (usual, null string) 
 	return strings.Join(tests, " AND "), strings.Join(nulls, " OR ")
 }
 
+// usualConstant reports whether a constant is within its range of usualRanges, with a margin. Dates count days since 1970.
 func usualConstant(v row.Value, t row.Type) bool {
 	const day = 86400_000_000
 	switch t.OID {
@@ -104,6 +108,7 @@ func usual(text string) func(*translator, []value, []expr.Expr) value {
 	return func(t *translator, args []value, es []expr.Expr) value { return t.guarded(fill(text, args), args, es) }
 }
 
+// guarded returns sql for usual arguments, NULL if one is NULL, and otherwise the error that hands the query to the row executor.
 func (t *translator) guarded(sql string, args []value, es []expr.Expr) value {
 	test, null := t.inRange(args, es)
 	if test == "" {
@@ -169,7 +174,7 @@ func truncate(t *translator, args []value, es []expr.Expr) value {
 	return t.guarded(s, args[1:2], es[1:2])
 }
 
-// extractParts give integers in both; scale is the display scale of PostgreSQL's extract.
+// extractParts has the SQL that returns each field as an integer. PostgreSQL's value is that integer divided by 10^scale.
 var extractParts = map[string]struct {
 	text  string
 	scale int

@@ -63,8 +63,8 @@ func (t *translator) joinCondition(n *plan.Join, l, r *rel, outer *scope) []stri
 	return on
 }
 
-// joined writes the join. A side's own filter goes above the join where its rows are kept as they are, else into the
-// condition.
+// joined writes the join of two sides. The WHERE of a side stays a WHERE if every result row shows a row of that side. Otherwise it becomes
+// a part of ON.
 func (t *translator) joined(kind plan.JoinKind, l, r *rel, on []string) *rel {
 	out := &rel{}
 	switch kind {

@@ -48,7 +48,7 @@ func checkLength(s string) {
 	}
 }
 
-// text writes a string. Like every literal it has its type: DuckDB refuses or misreads a bare one in ORDER BY and GROUP BY.
+// text writes a string literal. It is cast, like every literal, because DuckDB refuses or misreads a bare one in ORDER BY and GROUP BY.
 func text(s string) string {
 	checkLength(s)
 	if strings.IndexByte(s, 0) >= 0 {

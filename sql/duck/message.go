@@ -16,7 +16,8 @@ import (
 // maxBatchRows is DuckDB's vector size: a larger batch crashes its joins.
 const maxBatchRows = 2048
 
-// message is a query as it is sent, with the makers of what the child may not have.
+// message is a query for the child, with the blobs that it refers to by key: deletion bitmaps and inline rows. The child caches blobs, so
+// each is encoded and sent only if the child may lack it.
 type message struct {
 	query wire.Query
 	blobs []lazyBlob
@@ -25,7 +26,7 @@ type message struct {
 // lazyBlob is a payload that is made only when it must be sent.
 type lazyBlob struct {
 	key  string
-	once bool
+	once bool // Only this query uses it, so it is always sent.
 	make func() ([]byte, error)
 }
 
@@ -102,6 +103,7 @@ func (m *message) relation(s *Source, serial uint64) (wire.Relation, error) {
 	return r, nil
 }
 
+// deleted adds the deletion bitmap of the file or blob named of, and returns its key. It returns "" if no row is deleted.
 func (m *message) deleted(d Deleted, of string, serial uint64) string {
 	if d.Rows == nil || d.Rows.IsEmpty() {
 		return ""
@@ -136,7 +138,8 @@ func encodeRecords(records []arrow.Record) ([]byte, error) {
 	return b.Bytes(), nil
 }
 
-// encode makes the Run payload for a child: with the blobs that it does not know, or with those that it asked for.
+// encode returns the payload of a Run frame. It includes the blobs that the child has not been sent before, and those that it has asked
+// for.
 func (m *message) encode(p *process, asked []string) ([]byte, error) {
 	want := map[string]bool{}
 	for _, k := range asked {

@@ -11,6 +11,10 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// This file translates operators. Each returns a rel, a SELECT that is still being put together. The operator above adds its own clause to
+// that SELECT if SQL's order of clauses allows it, and otherwise first closes it into a subquery. Column i of a subquery is named xi, and
+// xid has its display scale if it is a numeric whose scale varies by row. fail ends the translation with *Unsupported.
+
 // node translates an operator. need says which of its columns anybody reads; outer is the row around a subquery.
 func (t *translator) node(n plan.Node, need []bool, outer *scope) *rel {
 	switch n := n.(type) {
@@ -308,7 +312,8 @@ func withText(parts []string, recursive bool) string {
 	return word + strings.Join(parts, ", ") + " "
 }
 
-// plainNames are a binding's columns before they have an alias: only their forms matter.
+// plainNames returns the columns of a WITH query as its readers see them. Only their types matter, because each reader names them by its
+// own alias.
 func plainNames(cols []value) []value {
 	out := slices.Clone(cols)
 	for i := range out {

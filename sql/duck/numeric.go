@@ -23,6 +23,7 @@ func (d decimal) shown() string {
 	return strconv.Itoa(d.scale)
 }
 
+// fixed returns the form of a numeric whose display scale is the same in all rows.
 func fixed(precision, scale int) decimal {
 	if scale > maxDigits {
 		fail("a numeric of scale %d", scale)
@@ -40,7 +41,7 @@ func (d decimal) sum(o decimal) (_ decimal, fits bool) {
 	return r, fits
 }
 
-// product is sum for a*b.
+// product is the form of a*b; fits says that it holds every result.
 func (d decimal) product(o decimal) (_ decimal, fits bool) {
 	s := d.scale + o.scale
 	r, fits := limited(d.precision+o.precision, s, max(d.precision, o.precision) <= narrowDigits && s < narrowDigits)
@@ -59,8 +60,8 @@ func limited(precision, scale int, narrow bool) (d decimal, fits bool) {
 	return d, d.precision >= precision
 }
 
-// unified is a form that holds values of all the given ones; ok is false when their display scales differ, which then
-// depend on the row.
+// unified returns a form that holds the values of all the given forms. same is false if their display scales differ, so that the scale of
+// the result depends on the row.
 func unified(ds []decimal) (d decimal, same bool) {
 	d, same = ds[0], ds[0].display == ""
 	digits := d.precision - d.scale
@@ -84,13 +85,14 @@ func (t *translator) castDecimal(v value, d decimal) string {
 	return fmt.Sprintf("CAST(%s AS %s)", v.sql, decimalType(d.precision, d.scale))
 }
 
-// quotientArg writes a numeric as mdb_quotient takes it: unscaled in 128 bits, and its scales.
+// quotientArg writes a numeric as the two arguments that mdb_quotient takes for it: a DECIMAL in 128 bits, and an integer that is 256 times
+// the display scale plus the scale of that DECIMAL.
 func quotientArg(v value) string {
 	wide := fmt.Sprintf("CAST(%s AS %s)", v.sql, decimalType(maxDigits, v.num.scale))
 	if v.num.display != "" {
 		return fmt.Sprintf("%s, CAST(%s AS INTEGER) * 256 + %d", wide, v.num.display, v.num.scale)
 	}
-	return fmt.Sprintf("%s, CAST(%d AS INTEGER)", wide, v.num.scale*257)
+	return fmt.Sprintf("%s, CAST(%d AS INTEGER)", wide, v.num.scale*256+v.num.scale)
 }
 
 // quotient is PostgreSQL's numeric division.

@@ -103,8 +103,8 @@ func (o Options) withDefaults() Options {
 // childMark tells a process that it is the child; its value is the descriptor of the control socket.
 const childMark = "MIRACLEDB_DUCKDB_CHILD"
 
-// ChildMain is the whole life of this process, and never returns, when Engine started it as its child; else it returns
-// false. The program's main, and TestMain of tests that open an Engine, call it before anything else.
+// ChildMain runs the DuckDB child and never returns, if an Engine has started this process. Otherwise it returns false. The program's main,
+// and TestMain of tests that open an Engine, call it before anything else.
 func ChildMain() bool {
 	mark := os.Getenv(childMark)
 	if mark == "" {

@@ -24,7 +24,7 @@ import (
 type process struct {
 	control *net.UnixConn
 	cmd     *exec.Cmd
-	output  outputTail
+	output  outputHead
 	dead    chan struct{} // closed when the child is gone
 	err     error         // why, once dead
 
@@ -37,7 +37,7 @@ type process struct {
 	}
 }
 
-// slot is the parent's end of one conversation.
+// slot is a socket to one DuckDB connection in the child. It runs one query at a time, and is reused for later queries.
 type slot struct {
 	process *process
 	number  uint32
@@ -105,7 +105,7 @@ func (p *process) supervise(o Options, end *os.File, started chan<- error) {
 	defer runtime.UnlockOSThread()
 	p.cmd = exec.Command(o.Command[0], o.Command[1:]...)
 	p.cmd.Args[0] = "miracledb-duckdb"
-	p.cmd.Env = append(malloc.ParallelEnviron(), childMark+"=3")
+	p.cmd.Env = append(malloc.ParallelEnviron(), childMark+"=3") // The first of ExtraFiles is descriptor 3.
 	if o.MemoryLimit < scarceMemory {
 		p.cmd.Env = append(p.cmd.Env, "DUCKDB_JE_MALLOC_CONF=dirty_decay_ms:0,muzzy_decay_ms:0")
 	}
@@ -158,7 +158,7 @@ func (p *process) greet(o Options) error {
 // kill ends the child at once.
 func (p *process) kill() { _ = p.cmd.Process.Kill() } // an error means that it is gone
 
-// slot takes an idle conversation, or opens one.
+// slot takes an idle slot, or opens one by passing a new socket to the child.
 func (p *process) slot() (*slot, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -183,7 +183,7 @@ func (p *process) slot() (*slot, error) {
 	return s, nil
 }
 
-// give takes a conversation back whose query has ended.
+// give returns a slot whose query has ended to the idle slots.
 func (p *process) give(s *slot) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -212,8 +212,8 @@ func (p *process) knows(key string) bool {
 	return false
 }
 
-// outputTail keeps the end of what the child wrote to its standard error: a panic's first lines name the fault.
-type outputTail struct {
+// outputHead keeps the beginning of what the child wrote to its standard error, because a panic's first lines name the fault.
+type outputHead struct {
 	mu  sync.Mutex
 	buf []byte
 }
@@ -221,14 +221,14 @@ type outputTail struct {
 // maxOutput is what is kept of the child's standard error.
 const maxOutput = 2 << 10
 
-func (t *outputTail) Write(b []byte) (int, error) {
+func (t *outputHead) Write(b []byte) (int, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.buf = append(t.buf, b[:min(len(b), max(maxOutput-len(t.buf), 0))]...)
 	return len(b), nil
 }
 
-func (t *outputTail) String() string {
+func (t *outputHead) String() string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return string(t.buf)

@@ -7,8 +7,9 @@ import (
 	"github.com/miracledb/miracledb/sql/expr"
 )
 
-// overReadings writes rate and time_weight as the row executor computes them: a sum over the neighbours of the sorted readings,
-// divided by the time that they span. A reading is (microseconds, value), and p is a pair of them.
+// overReadings writes the aggregates rate and time_weight as the row executor computes them: a sum over each pair of neighboring readings
+// in time order, divided by the time that they span. In the SQL, x is the sorted list of readings and p is one pair, so p[1][1] and p[1][2]
+// are the microseconds and the value of the earlier reading, and p[2][1] and p[2][2] those of the later one.
 func (t *translator) overReadings(name string, args []value, es []expr.Expr, c call) string {
 	if c.distinct != "" || strings.Contains(c.suffix, " OVER (") {
 		fail("%s with DISTINCT or OVER", name)

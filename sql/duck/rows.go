@@ -35,7 +35,7 @@ type Rows struct {
 func (r *Rows) watch() {
 	p, s, n := r.slot.process, r.slot, r.slot.query
 	fired := make(chan struct{})
-	timer := time.AfterFunc(time.Hour, p.kill)
+	timer := time.AfterFunc(time.Hour, p.kill) // It is created stopped, and an interrupt starts it.
 	timer.Stop()
 	r.watchdog = timer
 	cancel := context.AfterFunc(r.ctx, func() {
@@ -59,7 +59,7 @@ func (r *Rows) begin(m *message) error {
 	if err != nil {
 		return err
 	}
-	for range 2 {
+	for range 2 { // The second attempt adds the blobs that the child has asked for.
 		if _, err := r.slot.conn.Write(wire.AppendFrame(nil, wire.Run, r.slot.query, payload)); err != nil {
 			return r.lost()
 		}
@@ -74,7 +74,7 @@ func (r *Rows) begin(m *message) error {
 	return errs.New(errs.Internal, "the analytical engine asks twice for the same rows")
 }
 
-// first reads the types, and the first batch or the end; or the keys that the child misses.
+// first reads the column types, and then the first batch or the end. If the child lacks some blobs instead, it returns their keys.
 func (r *Rows) first() (asked []string, err error) {
 	h, payload, err := r.read()
 	if err != nil {
@@ -153,7 +153,8 @@ func (r *Rows) failure(f wire.Failure) error {
 	return translateError(f)
 }
 
-// lost says what a broken socket means.
+// lost returns the error for a broken socket. It is a diedError, which lets the engine run the query again, only if no row was returned
+// yet.
 func (r *Rows) lost() error {
 	p := r.slot.process
 	if r.ctx.Err() != nil {

@@ -146,9 +146,9 @@ func (t *translator) isNull(e *expr.IsNull, s *scope) value {
 
 func (t *translator) boolTest(e *expr.BoolTest, s *scope) value {
 	v := t.expr(e.Arg, s)
-	not := ""
+	not, opposite := "", "NOT " // IS TRUE becomes IS NOT DISTINCT FROM TRUE.
 	if e.Negated {
-		not = "NOT "
+		not, opposite = "NOT ", ""
 	}
 	word := "NULL"
 	if !e.Value.IsNull() {
@@ -156,7 +156,7 @@ func (t *translator) boolTest(e *expr.BoolTest, s *scope) value {
 		if e.Value.Bool() {
 			word = "TRUE"
 		}
-		return value{sql: fmt.Sprintf("(%s IS %sDISTINCT FROM %s)", v.sql, map[string]string{"": "NOT ", "NOT ": ""}[not], word), typ: boolType}
+		return value{sql: fmt.Sprintf("(%s IS %sDISTINCT FROM %s)", v.sql, opposite, word), typ: boolType}
 	}
 	return value{sql: fmt.Sprintf("(%s IS %sNULL)", v.sql, not), typ: boolType}
 }
@@ -170,11 +170,12 @@ func (t *translator) isDistinct(e *expr.Distinct, s *scope) value {
 	return value{sql: "(" + join(vs, word) + ")", typ: boolType, raises: raises(vs)}
 }
 
-// unification is values brought to one form: for CASE, VALUES, UNION.
+// unification is several values converted to one DuckDB type, for CASE, VALUES and UNION. result describes that type, and sqls has the
+// converted values. displays has the display scale of each, if they are numerics whose scales differ.
 type unification struct {
 	result   value
 	sqls     []string
-	displays []string // nil: the display scale is result's
+	displays []string
 }
 
 func (t *translator) unify(vs []value, typ row.Type) unification {
@@ -314,7 +315,7 @@ func (t *translator) minMax(e *expr.MinMax, s *scope) value {
 	return v
 }
 
-// anyAll: a list of elements is IN, or a chain of comparisons; other arrays are PostgreSQL's text here.
+// anyAll translates ANY and ALL over a list of elements or a constant array, as IN or as a chain of comparisons.
 func (t *translator) anyAll(e *expr.AnyAll, s *scope) value {
 	left := t.expr(e.Left, s)
 	elems := t.elements(e.Array, s)

@@ -35,7 +35,7 @@ func Translate(n plan.Node, c Context) (*Translated, error) {
 	return translate(n, plan.AllColumns(n), c.of(n))
 }
 
-// of completes the context for the parts of a statement's plan.
+// of returns the context with what depends on the statement's whole plan, so that a sub-plan can be translated alone.
 func (c Context) of(n plan.Node) Context {
 	c.endless = seenReads{}.stopsRecursion(n, c.Partly)
 	return c
@@ -81,7 +81,6 @@ func (t *translator) query(n plan.Node, need []bool) *Translated {
 	sql := withText(t.head, t.recursion) + r.selectText("SELECT ", passed)
 	out.Fallible, out.FailsLate = t.mayRaise || t.mayDecline, t.failsLate(t.root)
 	out.Fragments = strings.Split(sql, scanMark)
-	// A binding that is written twice has its scans once in the text, in the order of the text.
 	t.orderScans(out)
 	return out
 }
@@ -99,11 +98,11 @@ func endsInOrder(n plan.Node, projected bool) bool {
 	return false
 }
 
-// scanMark stands for a scan in the text, between its number and the text. No literal contains a NUL: PostgreSQL's text
-// has none.
+// scanMark is written before and after the number of a scan in the SQL text. No literal contains a NUL, because PostgreSQL's text has none.
 const scanMark = "\x00"
 
-// orderScans puts the scans into the order of the text; each mark is "\x00number\x00".
+// orderScans takes the scans' numbers, which are every second element, out of out.Fragments, and lists the scans in the order of the text.
+// A scan that the text repeats is listed each time.
 func (t *translator) orderScans(out *Translated) {
 	var fragments []string
 	var scans []Scan
@@ -133,8 +132,8 @@ type translator struct {
 	// head are the definitions at the head of the query; recursion says that one is recursive.
 	head      []string
 	recursion bool
-	// mayRaise says that an expression may raise one of PostgreSQL's errors, and inputMayRaise that one below the projection root may.
-	root                    plan.Node
+	root      plan.Node // the top operator
+	// mayRaise says that an expression may raise one of PostgreSQL's errors. If root is a projection, inputMayRaise says so of its input.
 	mayRaise, inputMayRaise bool
 	// mayDecline says that DuckDB may fail on a value with an error that is not PostgreSQL's.
 	mayDecline bool
@@ -188,7 +187,7 @@ type rel struct {
 	computed bool
 }
 
-// shaped reports whether the query's rows are fixed: a filter or join must go around it.
+// shaped reports whether the query has computed columns, an order or a limit. It must become a subquery before a filter or join is added.
 func (r *rel) shaped() bool { return r.computed || r.limit != "" || r.offset != "" || r.order != "" }
 
 // physical is the number of the DuckDB column that holds column i.
@@ -205,8 +204,9 @@ func (r *rel) physical(i int) int {
 	return n
 }
 
-// How a query returns a column. DuckDB pushes the keys of a join into the scans of its other side, also below a LIMIT (duckdb/duckdb#22924)
-// or a DISTINCT ON, which then choose other rows. It does not push them through a function.
+// passed and fenced are the formats in which a SELECT returns a column. DuckDB pushes the keys of a join into the scans of its other side,
+// also below a LIMIT (duckdb/duckdb#22924) or a DISTINCT ON, which then choose other rows. It does not push them through a function, so
+// fenced wraps the column in one that changes nothing.
 const passed, fenced = "%s", "least(%s)"
 
 // text is the whole query, as a subquery.

@@ -76,7 +76,7 @@ func (e *Engine) fitWidth(q *wire.Query, batch limit.Bytes) {
 	// The column cache takes all values for narrow, and its load of wide ones would leave the queries no memory.
 	if batch > max(narrowBatch, e.options.ColumnCache/loadedBatches) {
 		for i := range q.Relations {
-			q.Relations[i].ID = 0
+			q.Relations[i].ID = 0 // The columns of a relation without an id are not cached.
 		}
 	}
 }

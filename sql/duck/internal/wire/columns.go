@@ -85,7 +85,7 @@ func decodeType(b []byte, depth int) (t Type, rest []byte, ok bool) {
 	return t, b, t.sound()
 }
 
-// sound proves what Vector's methods rely on.
+// sound reports whether a type has the width and the children that the methods of Vector rely on.
 func (t *Type) sound() bool {
 	switch t.ID {
 	case Varchar, BlobType:
@@ -155,6 +155,7 @@ func (d *columnDecoder) uint64() uint64 {
 	return binary.LittleEndian.Uint64(b)
 }
 
+// vector reads a column of n values: a word that says whether a bitmap of NULLs follows, that bitmap, and then the data of its type.
 func (d *columnDecoder) vector(t *Type, n int) Vector {
 	v := Vector{Type: t, Len: n}
 	if d.uint64() != 0 {

@@ -59,7 +59,7 @@ type Relation struct {
 
 // Column is a column's stored name and its DuckDB type as SQL.
 //
-// Before is the SQL text of what rows have that are older than the column.
+// Before is the column's value, as SQL, in the rows that were stored before the column was added.
 type Column struct{ Name, Type, Before string }
 
 // Segment is a Parquet file; Deleted is a blob's key, "" for none. Columns are as in duck.Segment.
@@ -159,16 +159,22 @@ func DecodeQuery(b []byte) (*Query, error) {
 	d := &decoder{varint.NewDecoder(b)}
 	q := &Query{Fragments: list(d, (*decoder).Text)}
 	q.Scans = list(d, func(d *decoder) Scan {
-		return Scan{int(d.natural()), list(d, func(d *decoder) int { return int(d.natural()) }), d.natural()}
+		return Scan{
+			Relation: int(d.natural()),
+			Columns:  list(d, func(d *decoder) int { return int(d.natural()) }),
+			OneIn:    d.natural(),
+		}
 	})
 	q.Relations = list(d, func(d *decoder) Relation {
 		return Relation{
 			ID:      d.Uint(),
-			Columns: list(d, func(d *decoder) Column { return Column{d.Text(), d.Text(), d.Text()} }),
+			Columns: list(d, func(d *decoder) Column { return Column{Name: d.Text(), Type: d.Text(), Before: d.Text()} }),
 			Segments: list(d, func(d *decoder) Segment {
-				return Segment{d.Text(), d.natural(), list(d, (*decoder).Text), d.Text()}
+				return Segment{Path: d.Text(), Rows: d.natural(), Columns: list(d, (*decoder).Text), Deleted: d.Text()}
 			}),
-			Batches: list(d, func(d *decoder) Batches { return Batches{d.Text(), d.natural(), d.Text(), d.natural(), d.Text()} }),
+			Batches: list(d, func(d *decoder) Batches {
+				return Batches{Path: d.Text(), Bytes: d.natural(), Key: d.Text(), Rows: d.natural(), Deleted: d.Text()}
+			}),
 		}
 	})
 	q.ResultBuffer = d.natural()
@@ -179,7 +185,7 @@ func DecodeQuery(b []byte) (*Query, error) {
 	return q, q.check()
 }
 
-// check proves the indexes that the child will follow.
+// check fails if an index in the query is out of range, so that the child can follow the indexes without checks.
 func (q *Query) check() error {
 	ok := len(q.Fragments) == len(q.Scans)+1
 	for _, s := range q.Scans {

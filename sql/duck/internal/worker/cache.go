@@ -12,8 +12,8 @@ import (
 	"github.com/miracledb/miracledb/sql/duck/internal/wire"
 )
 
-// cache keeps what queries refer to by key: deletion bitmaps, inline rows, tails. The least recently used goes when the
-// budget is passed. An entry that a query holds is not closed under it (see entry.users).
+// cache keeps what queries refer to by key: deletion bitmaps, inline rows, and tails (the Arrow files of rows that are not yet in a
+// segment). It evicts the least recently used entries beyond its budget, but none that a query holds.
 type cache struct {
 	budget int64
 
@@ -78,7 +78,7 @@ func (c *cache) put(e *entry) *entry {
 	return e
 }
 
-// release gives back a hold; size is what the entry takes now.
+// release ends a hold. It updates the entry's size, because a tail grows, and evicts what is beyond the budget.
 func (c *cache) release(e *entry) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -132,7 +132,7 @@ func (e *entry) close() {
 	}
 }
 
-// blob makes an entry of a payload: what it is follows from where the query refers to it.
+// bitmapEntry decodes a blob that the query uses as a deletion bitmap.
 func bitmapEntry(b wire.Blob) (*entry, error) {
 	bm := roaring.New()
 	if err := bm.UnmarshalBinary(b.Data); err != nil {

@@ -140,7 +140,7 @@ func (c *columnCache) charge(misses []miss, took time.Duration) {
 	}
 }
 
-// shadowsPlace reports whether a file has a column that hides one of the two by which DuckDB tells where a row stands.
+// shadowsPlace reports whether a file has a column named file_index or file_row_number, which hides DuckDB's own column of that name.
 func shadowsPlace(r wire.Relation) bool {
 	return slices.ContainsFunc(r.Segments, func(s wire.Segment) bool { return slices.ContainsFunc(s.Columns, wire.IsPlaceColumn) })
 }
@@ -175,6 +175,7 @@ func (d *demand) add(s wire.Segment) {
 	}
 }
 
+// due reports whether the queries of a demand have taken as long as loading its table will.
 func (c *columnCache) due(d *demand) bool {
 	values := min(d.rows*int64(len(d.columns)), c.budget/rawValueBytes)
 	return d.spent >= loadFixed+time.Duration(values)*loadPerValue

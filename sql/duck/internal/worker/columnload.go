@@ -18,7 +18,8 @@ func (p *process) maintain(con *connection) {
 			_ = con.execute("DETACH DATABASE IF EXISTS " + t.name) // fails only with the whole instance
 		}
 	}
-	for loads := 0; ; drop(p.columns.evict()...) {
+	loads := 0
+	for {
 		if t := p.columns.next(); t != nil {
 			loads++
 			t.name = fmt.Sprintf("cached%d", loads)
@@ -27,13 +28,14 @@ func (p *process) maintain(con *connection) {
 			} else {
 				p.columns.publish(t)
 			}
-			continue
+		} else {
+			select {
+			case <-p.columns.wake:
+			case <-sweep.C:
+				p.cache.sweep()
+			}
 		}
-		select {
-		case <-p.columns.wake:
-		case <-sweep.C:
-			p.cache.sweep()
-		}
+		drop(p.columns.evict()...)
 	}
 }
 
@@ -46,7 +48,7 @@ func (t *columnTable) load(con *connection) error {
 	}
 	create := "CREATE TABLE " + t.name + ".segments AS " + t.files()
 	err = con.execute(fmt.Sprintf("ATTACH ':memory:' AS %s (COMPRESS); %s; CHECKPOINT %[1]s", t.name, create))
-	if err == nil && !t.keepsSigns(con) {
+	if err == nil && !t.keepsSigns(con) { // The table is loaded again without compression.
 		err = con.execute(fmt.Sprintf("DETACH %s; ATTACH ':memory:' AS %[1]s; %s", t.name, create))
 	}
 	if err != nil {

@@ -158,8 +158,8 @@ func (q *query) fail() error {
 	return f
 }
 
-// next gives room for a frame's header and the next chunks, valid until the next call; nil at the end. After an error
-// the query is closed.
+// next returns the next chunks, about target bytes of them, after room for a frame's header. The bytes are valid until the next call. It
+// returns nil at the end. After an error the query is closed.
 func (q *query) next(target int) ([]byte, error) {
 	switch C.mdb_query_next(&q.c, wire.HeaderSize, C.size_t(target)) {
 	case 0:

@@ -11,6 +11,7 @@ import "unsafe"
 func handle(d *C.mdb_deleted) int64          { return int64(uintptr(unsafe.Pointer(d))) }
 func snapshotHandle(s *C.mdb_snapshot) int64 { return int64(uintptr(unsafe.Pointer(s))) }
 
+// elementOf returns the address of the pointer to the deletion bitmap of file i.
 func elementOf(d *C.mdb_deleted, i int) **C.uint64_t {
 	return &unsafe.Slice(d.bits, int(d.count))[i]
 }

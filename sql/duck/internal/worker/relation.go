@@ -118,7 +118,7 @@ func (c *composer) scan(b *strings.Builder, s wire.Scan) error {
 	r := c.query.Relations[s.Relation]
 	b.WriteByte('(')
 	parts := 0
-	next := func() {
+	next := func() { // It is called before each SELECT of the union.
 		parts++
 		if parts > 1 {
 			b.WriteString(" UNION ALL ")
@@ -168,7 +168,8 @@ func (c *composer) segments(b *strings.Builder, r wire.Relation, columns []int, 
 		return isCached || slices.Equal(r.Segments[i].Columns, r.Segments[i-1].Columns)
 	}
 	for from, to := 0, 0; from < len(places) && err == nil; from = to {
-		for to++; to < len(places) && continues(to); {
+		to = from + 1
+		for to < len(places) && continues(to) {
 			to++
 		}
 		next()
@@ -250,7 +251,7 @@ func writeFiles(b *strings.Builder, r wire.Relation, segments []wire.Segment, co
 	b.WriteString("], can_have_nan = true" + options + ")") // the maximum of floats in a footer leaves NaN out
 }
 
-// living writes a keyword and the deletion test, when one of the files has deleted rows.
+// living writes a keyword, WHERE or AND, and the condition that excludes deleted rows. It writes nothing if no file has any.
 func (c *composer) living(b *strings.Builder, keyword string, segments []wire.Segment) error {
 	if !slices.ContainsFunc(segments, func(s wire.Segment) bool { return s.Deleted != "" }) {
 		return nil
@@ -278,11 +279,12 @@ func (c *composer) living(b *strings.Builder, keyword string, segments []wire.Se
 	return nil
 }
 
+// batches writes the SELECT of a tail file or of inline rows, unless no row of them is left.
 func (c *composer) batches(b *strings.Builder, r wire.Relation, batches wire.Batches, columns []int, next func()) error {
 	if batches.Rows == 0 {
 		return nil
 	}
-	key, limit := batches.Key, int64(1<<62)
+	key, limit := batches.Key, int64(1<<62) // A blob is read to its end.
 	if batches.Path != "" {
 		key, limit = "tail:"+batches.Path, batches.Bytes
 	}

@@ -18,7 +18,7 @@ const frameBytes = 256 << 10
 // begun to execute.
 const interruptAgain = 3 * time.Millisecond
 
-// slot is one conversation: a socket and a DuckDB connection, one query at a time.
+// slot answers the queries of one socket, one at a time, on its own DuckDB connection.
 type slot struct {
 	process *process
 	conn    net.Conn
@@ -73,6 +73,7 @@ func (s *slot) interruptOnce(n uint32) bool {
 	return true
 }
 
+// take records the number of the running query, or 0 for none.
 func (s *slot) take(n uint32) {
 	s.mu.Lock()
 	s.mu.running = n
@@ -125,7 +126,7 @@ func (s *slot) stream(number uint32, rows *query, types []byte) error {
 	for first := true; ; first = false {
 		target := frameBytes
 		if first {
-			target = 1
+			target = 1 // one chunk
 		}
 		frame, err := rows.next(target)
 		if err != nil {
