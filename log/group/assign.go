@@ -99,17 +99,19 @@ func (u *uniform) keep(members []*consumer, topics map[string]Topic) {
 	}
 	for i, c := range members {
 		u.targets[i] = partitions{}
-		share, one := total, 0
+		share, extra := total, 0
 		if equal {
-			share, one = total/len(members), min(1, larger)
+			share, extra = total/len(members), min(1, larger)
 		}
 		for _, tp := range sorted(c.target) {
 			t := byID[tp.Topic]
 			if _, reads := slices.BinarySearch(c.subscribed, t.Name); !reads || tp.Partition >= t.Partitions {
 				continue
 			}
-			if len(u.targets[i]) == share {
-				share, larger, one = share+one, larger-one, 0
+			if len(u.targets[i]) == share { // The member has its share, and may keep one partition more if extra is 1.
+				share += extra
+				larger -= extra
+				extra = 0
 			}
 			if len(u.targets[i]) < share {
 				u.give(tp, i)

@@ -107,7 +107,7 @@ type consumer struct {
 	topics               []string // by name, sorted
 	regex                string
 	assignor             string
-	subscribed           []string // the existing topics among those, and the matches of regex, sorted
+	subscribed           []string // the names in topics that exist, and the matches of regex, sorted
 	session, rebalance   time.Duration
 	since                int32 // the group's epoch when it joined
 	expires              time.Time
@@ -138,6 +138,7 @@ func (m *Machine) consume(in ConsumerHeartbeat) {
 	m.reply(in.Token, r)
 }
 
+// consumerBeats handles the heartbeat of a member that joins or stays.
 func (m *Machine) consumerBeats(in ConsumerHeartbeat) (ConsumerReply, *Fault) {
 	if in.Assignor != "" && assignors[in.Assignor] == nil {
 		return ConsumerReply{}, &Fault{unsupportedAssignor, "the assignors are uniform and range, not " + in.Assignor}
@@ -373,6 +374,7 @@ func (m *Machine) expireConsumers(g *group) {
 	}
 }
 
+// wake returns the time at which the member is removed, unless a heartbeat comes first.
 func (c *consumer) wake() time.Time {
 	if len(c.revoking) > 0 && c.revokeBy.Before(c.expires) {
 		return c.revokeBy

@@ -12,7 +12,7 @@ func (m *Machine) reconcile(g *group, c *consumer, owned []TopicPartition) (chan
 		// Until the member has confirmed the revocation, it may lose further partitions but gains none.
 		if drop := c.surplus(); len(drop) > 0 {
 			m.revoke(c, drop)
-			c.advance(c.epoch)
+			c.advance(c.epoch) // The member stays at its epoch, and its previous epoch ceases to be accepted.
 			return true
 		}
 		return false
@@ -29,6 +29,7 @@ func (m *Machine) reconcile(g *group, c *consumer, owned []TopicPartition) (chan
 		c.advance(c.epoch)
 		return true
 	}
+	// The member reports none of its surplus, so that is freed without a revocation.
 	k.free(drop)
 	for tp := range drop {
 		delete(c.assigned, tp)

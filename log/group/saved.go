@@ -96,6 +96,9 @@ func (s *saving) note(group, member string) {
 	s.changed[group][member] = true
 }
 
+// hash never returns 0, which stands for an unknown value.
+func (s *saving) hash(value []byte) uint64 { return maphash.Bytes(s.seed, value) | 1 }
+
 func (s *saving) remember(r Record, hash uint64) {
 	if s.hashes[r.Group] == nil {
 		s.hashes[r.Group] = map[string]uint64{}
@@ -122,7 +125,8 @@ func (m *Machine) Unsaved() (records []Record) {
 			}
 		}
 		for member, value := range values {
-			if r, hash := (Record{name, member, value}), maphash.Bytes(s.seed, value)|1; s.hashes[name][member] != hash {
+			if hash := s.hash(value); s.hashes[name][member] != hash {
+				r := Record{name, member, value}
 				records = append(records, r)
 				s.remember(r, hash)
 			}
@@ -220,9 +224,10 @@ func restorePartitions(list []savedPartitions) map[TopicPartition]int32 {
 // before any other step. All session timeouts start again. If a value is not valid, the group stays empty, and Unsaved removes its Records.
 func (m *Machine) Restore(name string, values map[string][]byte) {
 	var head savedGroup
-	members, valid := map[string]savedMember{}, json.Unmarshal(values[""], &head) == nil && len(values) > 1
+	members := map[string]savedMember{}
+	valid := json.Unmarshal(values[""], &head) == nil && len(values) > 1 // A saved group has at least one member.
 	for id, value := range values {
-		m.saving.remember(Record{name, id, value}, maphash.Bytes(m.saving.seed, value)|1)
+		m.saving.remember(Record{name, id, value}, m.saving.hash(value))
 		if id != "" {
 			var s savedMember
 			valid = valid && json.Unmarshal(value, &s) == nil
