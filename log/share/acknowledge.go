@@ -11,10 +11,10 @@ import (
 // ErrNotHeld is returned when a member acknowledges a record that it does not currently hold.
 var ErrNotHeld = errors.New("the member does not have the record")
 
-// Verdict is what a member says of a record that it has, by Kafka's numbers.
+// Verdict is a member's acknowledgement of one record that it holds. The numbers are Kafka's acknowledge types.
 type Verdict = int8
 
-// The verdicts. Gap is said of an offset at which there was no record.
+// The verdicts. A member sends Gap for an offset at which it found no record.
 const (
 	Gap     Verdict = 0
 	Accept  Verdict = 1
@@ -23,7 +23,7 @@ const (
 	Renew   Verdict = 4
 )
 
-// Ack is what a member says of the records from one offset to another: one verdict for all, or one for each.
+// Ack acknowledges the records from First to Last, with one verdict for all or one for each.
 type Ack struct {
 	First, Last int64
 	Verdicts    []Verdict
@@ -63,7 +63,8 @@ func (p *Partition) Acknowledge(now time.Time, member string, acks []Ack, l Limi
 			}
 		}
 	}
-	// In one go over the spans: each verdict may cut one.
+	// The spans are rebuilt in one pass. move takes the records below an offset from left, splitting a span if necessary, applies judge to
+	// them, and adds them to out.
 	left, out := p.spans, make([]span, 0, len(p.spans)+2*len(acks))
 	move := func(before int64, judge func(*span)) {
 		for len(left) > 0 && left[0].first < before {
@@ -77,16 +78,17 @@ func (p *Partition) Acknowledge(now time.Time, member string, acks []Ack, l Limi
 			out = append(out, s)
 		}
 	}
-	as := func(*span) {}
+	unchanged := func(*span) {}
 	for _, a := range acks {
 		for i := 0; i < len(a.Verdicts); {
 			first, last, verdict := a.First+int64(i), a.Last, a.Verdicts[i]
-			for i++; i < len(a.Verdicts) && a.Verdicts[i] == verdict; i++ {
+			for i < len(a.Verdicts) && a.Verdicts[i] == verdict { // Equal verdicts in a row are applied together.
+				i++
 			}
 			if i < len(a.Verdicts) {
 				last = a.First + int64(i) - 1
 			}
-			move(first, as)
+			move(first, unchanged)
 			move(last+1, func(s *span) { s.judge(verdict, now, l) })
 		}
 	}

@@ -12,7 +12,7 @@ type Batch struct {
 // Want is what a member asks for.
 type Want struct {
 	Member string
-	// Records is how many it wants. It gets whole batches, and so some more, unless Exact is set.
+	// Records is how many records the member wants. Unless Exact is set, it gets whole batches, and so possibly more.
 	Records int
 	Exact   bool
 }
@@ -23,15 +23,15 @@ type Delivery struct {
 	Count       int
 }
 
-// atOnce bounds the records of one delivery whatever the size of a batch: each may get a state of its own.
+// atOnce bounds the records of one Acquire, however large a batch is, because their acknowledgement may need a span for each.
 const atOnce = 32 << 10
 
-// Acquire returns a member records of the batches that were found from an offset on. What the log does not have any more between
-// them is archived.
+// Acquire locks available records for a member, and returns them. found are the batches that the driver has read, starting at the offset
+// from. The log has no records in the gaps between those batches, so the offsets there are archived.
 func (p *Partition) Acquire(now time.Time, from int64, found []Batch, want Want, l Limits) []Delivery {
 	for i := range p.spans {
 		if s := &p.spans[i]; s.status == Available && s.deliveries >= l.Deliveries {
-			s.become(Archived) // the limit was another one
+			s.become(Archived) // The limit on deliveries is lower than when these records were released.
 		}
 	}
 	g := grant{Limits: l, Want: want, until: now.Add(l.Lock)}
@@ -49,7 +49,7 @@ func (p *Partition) Acquire(now time.Time, from int64, found []Batch, want Want,
 	return g.out
 }
 
-// pass archives records that nobody has had.
+// pass archives the available records from first to last without delivering them.
 func (p *Partition) pass(first, last int64) {
 	if first = max(first, p.start); first > last {
 		return
@@ -63,14 +63,14 @@ func (p *Partition) pass(first, last int64) {
 	}
 }
 
-// reach makes the spans go as far as an offset.
+// reach extends the spans up to an offset, with records that are Available.
 func (p *Partition) reach(last int64) {
 	if end := p.end(); last >= end {
 		p.spans = append(p.spans, span{first: end, last: last})
 	}
 }
 
-// grant is what a member gets, on its way.
+// grant collects the deliveries of one Acquire.
 type grant struct {
 	Limits
 	Want
@@ -113,8 +113,9 @@ func (p *Partition) take(g *grant, first int64, b Batch) bool {
 	return room > 0 && g.given < int64(g.Records)
 }
 
-// company is how many records of a batch may be delivered together that were delivered so often, and whether nothing else may
-// come with them.
+// company returns how many records of a batch may be delivered together, given their number of earlier deliveries. alone is set if the
+// response may have no other records. A record that crashes its consumer would use up the deliveries of its neighbours. So once half of the
+// allowed deliveries are used, each further one halves n, and the last delivery is of a single record.
 func (l *Limits) company(deliveries int, batch int64) (n int64, alone bool) {
 	half := max(2, (l.Deliveries+1)/2)
 	switch {

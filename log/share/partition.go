@@ -14,7 +14,7 @@ const (
 	Available    Status = 0
 	Acquired     Status = 1
 	Acknowledged Status = 2
-	Archived     Status = 4 // rejected, delivered too often, or not there at all
+	Archived     Status = 4 // rejected, delivered too often, or missing from the log
 )
 
 func (s Status) done() bool { return s == Acknowledged || s == Archived }
@@ -23,7 +23,7 @@ func (s Status) done() bool { return s == Acknowledged || s == Archived }
 type Limits struct {
 	// Deliveries is how often a record may be delivered.
 	Deliveries int
-	// Locks is how many records may be on their way at once: no new ones are given out above that.
+	// Locks bounds the records that were delivered and are neither acknowledged nor archived. At the limit, only those are delivered again.
 	Locks int
 	// Lock is how long a member holds a record before it can be delivered to another.
 	Lock time.Duration
@@ -40,20 +40,20 @@ type span struct {
 
 func (s *span) size() int64 { return s.last - s.first + 1 }
 
-// Partition is a group's place in a partition. It is not safe for concurrent use.
+// Partition is a share group's delivery state in one partition. It is not safe for concurrent use.
 type Partition struct {
 	start int64
 	// spans follow each other without a gap, from start on.
 	spans []span
 }
 
-// New makes a place at which nothing has been delivered.
+// New returns a Partition in which nothing has been delivered.
 func New(start int64) *Partition { return &Partition{start: start} }
 
 // Start is the first record that is neither acknowledged nor archived.
 func (p *Partition) Start() int64 { return p.start }
 
-// end is the first offset of which nothing is known.
+// end returns the offset after the last span. No record from there on has been delivered.
 func (p *Partition) end() int64 {
 	if n := len(p.spans); n > 0 {
 		return p.spans[n-1].last + 1
@@ -71,7 +71,7 @@ func (p *Partition) Done() (n int64) {
 	return n
 }
 
-// Next returns the offset from which to look for records that may be given out; false: there are none before some come back.
+// Next returns the offset from which to read records for the next delivery. It returns false if Limits.Locks allows none at present.
 func (p *Partition) Next(l Limits) (int64, bool) {
 	for i := range p.spans {
 		if p.spans[i].status == Available {
@@ -81,7 +81,7 @@ func (p *Partition) Next(l Limits) (int64, bool) {
 	return p.end(), p.unfinished() < int64(l.Locks)
 }
 
-// unfinished counts the records that somebody has had and that are not done.
+// unfinished counts the records in the spans that are neither acknowledged nor archived.
 func (p *Partition) unfinished() int64 { return p.end() - p.start - p.Done() }
 
 // Wake is when the first lock ends; zero: there is none.
@@ -127,11 +127,11 @@ func (s *span) release(l Limits) {
 func (s *span) become(status Status) {
 	s.status, s.member, s.until = status, "", time.Time{}
 	if status.done() {
-		s.deliveries = 0 // nobody asks any more, and neighbours are one
+		s.deliveries = 0 // The count is not needed again, and equal counts let State merge neighbours.
 	}
 }
 
-// Trim removes what is below an offset: the log has done so.
+// Trim drops the state of the records below an offset, after the log has deleted them.
 func (p *Partition) Trim(start int64) {
 	if start <= p.start {
 		return
@@ -146,7 +146,7 @@ func (p *Partition) find(offset int64) int {
 	return sort.Search(len(p.spans), func(i int) bool { return p.spans[i].last >= offset })
 }
 
-// cut returns the index of the first span that begins at an offset or behind it, once the one that holds it is cut in two there.
+// cut splits the span that holds an offset, so that a span begins there. It returns the index of the first span at or after the offset.
 func (p *Partition) cut(offset int64) int {
 	i := p.find(offset)
 	if i < len(p.spans) && p.spans[i].first < offset {
@@ -158,14 +158,14 @@ func (p *Partition) cut(offset int64) int {
 	return i
 }
 
-// within returns the spans from one offset to another, cut to these.
+// within splits the spans at both ends of a range of offsets, and returns the spans inside it, which the caller may change in place.
 func (p *Partition) within(first, last int64) []span {
 	i := p.cut(first)
 	j := p.cut(last + 1)
 	return p.spans[i:j]
 }
 
-// settle moves the start behind what is done, makes one span of equal neighbours, and forgets at the end what was never delivered.
+// settle moves the start past the leading spans that are done, merges like neighbours, and drops a last span that was never delivered.
 func (p *Partition) settle() {
 	left := p.spans[:0]
 	for _, s := range p.spans {
@@ -184,9 +184,11 @@ func (p *Partition) settle() {
 	p.spans = left
 }
 
+// like reports whether two neighbours may be merged. Acknowledged and archived spans count as alike. Otherwise the archived marker of each
+// transaction would add spans for as long as a member holds an earlier record.
 func (s *span) like(o *span) bool {
 	if s.status.done() && o.status.done() {
-		return true // or the spans behind a record that somebody holds would be as many as there have been transactions
+		return true
 	}
 	return s.status == o.status && s.deliveries == o.deliveries && s.member == o.member && s.until.Equal(o.until)
 }

@@ -2,7 +2,7 @@ package share
 
 import "github.com/miracledb/miracledb/internal/errs"
 
-// State is what of a Partition must be durable.
+// State is the part of a Partition that must be durable.
 type State struct {
 	Start int64
 	// Runs are contiguous from Start on. Acquired records are stored as Available, because no member holds them after a restart.
