@@ -10,8 +10,8 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// Resource is a kind of thing that ACLs are about, Pattern how an ACL names things of it, Operation what one does with them,
-// Permission whether one may. The numbers are the protocol's (ResourceType, PatternType, AclOperation, AclPermissionType).
+// Resource, Pattern, Operation and Permission are Kafka's ResourceType, PatternType, AclOperation and AclPermissionType, with the protocol's
+// numbers.
 type (
 	Resource   int8
 	Pattern    int8
@@ -70,7 +70,7 @@ var Operations = map[Resource][]Operation{
 	Transactional: {Write, Describe},
 }
 
-// implied are the operations whose permission gives another one (AclAuthorizer).
+// implied lists, for an operation, the operations that grant it when an ACL allows them, as in Kafka's AclAuthorizer.
 var implied = map[Operation][]Operation{
 	Describe:        {Describe, Read, Write, Delete, Alter},
 	DescribeConfigs: {DescribeConfigs, AlterConfigs},
@@ -85,7 +85,7 @@ type ACL struct {
 	Permission Permission `json:"permission"`
 }
 
-// Target is what an ACL is about.
+// Target is the resources to which an ACL applies: Kafka's ResourcePattern. The ACLs of one Target are stored in one property of the log.
 type Target struct {
 	Resource Resource
 	Pattern  Pattern
@@ -222,7 +222,7 @@ func (s *Snapshot) ACLs(f Filter) (out []ACL) {
 	return out
 }
 
-// about visits the ACLs that are about a thing, until visit gives false.
+// about visits the ACLs that apply to a resource by its name, the wildcard or a prefix, until visit returns false.
 func (s *acls) about(r Resource, name string, visit func(*ACL) bool) {
 	each := func(t Target) bool {
 		list := s.byTarget[t]
@@ -243,11 +243,11 @@ func (s *acls) about(r Resource, name string, visit func(*ACL) bool) {
 	}
 }
 
-// Policy is what holds beside the ACLs.
+// Policy is the rules of authorization other than ACLs.
 type Policy struct {
 	// Super may do everything.
 	Super []Principal
-	// Everyone may do what no ACL is about (allow.everyone.if.no.acl.found).
+	// Everyone allows all operations on a resource that has no ACL (allow.everyone.if.no.acl.found).
 	Everyone bool
 	// Judge, if not nil, applies SQL's grants and policies to a topic: granted suffices unless an ACL denies, and refused is final. For the topic
 	// "" it reports whether anything is granted on any topic.
@@ -270,7 +270,7 @@ func (s *Snapshot) May(p Policy, who Principal, host string, op Operation, r Res
 	return allowed && !denied
 }
 
-// Verdict is what the ACLs alone say: whether any is about the thing, allows it, denies it.
+// Verdict consults only the ACLs. It reports whether the resource has any, and whether one allows or denies the operation to this client.
 func (s *Snapshot) Verdict(who Principal, host string, op Operation, r Resource, name string) (found, allowed, denied bool) {
 	s.acls.about(r, name, func(a *ACL) bool {
 		found = true
@@ -291,7 +291,7 @@ func (a *ACL) concerns(who Principal, host string) bool {
 	return (a.Principal == everybody || a.Principal == string(who)) && (a.Host == anywhere || sameHost(a.Host, host))
 }
 
-// sameHost reports whether two texts are one address: of IPv6 there are several.
+// sameHost reports whether two texts are the same address. An IPv6 address has several spellings.
 func sameHost(a, b string) bool {
 	if a == b || !strings.Contains(a, ":") {
 		return a == b
@@ -358,7 +358,7 @@ func (t *Target) includes(other Target) bool {
 // isWildcard reports whether t matches every name. In a prefix, an asterisk is an ordinary character.
 func (t *Target) isWildcard() bool { return t.Pattern == Literal && t.Name == wildcard }
 
-// changeACLs returns the property of a target whose ACLs are those that keep leaves, and more; nil: none are left.
+// changeACLs returns the new value of a target's property: its ACLs that keep accepts, followed by more. It returns nil if none are left.
 func changeACLs(p *log.Properties, t Target, keep func(*ACL) bool, more ...ACL) ([]byte, error) {
 	var list []ACL
 	if value, ok := p.Values[t.property()]; ok {
@@ -368,7 +368,7 @@ func changeACLs(p *log.Properties, t Target, keep func(*ACL) bool, more ...ACL) 
 	}
 	list = slices.DeleteFunc(list, func(a ACL) bool { a.Target = t; return !keep(&a) })
 	for _, a := range more {
-		a.Target = Target{}
+		a.Target = Target{} // The decoded ACLs have no Target, and must compare equal.
 		if !slices.Contains(list, a) {
 			list = append(list, a)
 		}

@@ -14,7 +14,7 @@ type Event struct {
 	At      time.Time `json:"at"`
 	Kind    string    `json:"kind"` // login, refusal, token, grant, definition, backup, setting, cluster
 	Role    string    `json:"role"`
-	Door    string    `json:"door,omitempty"`
+	Door    string    `json:"door,omitempty"` // the listener: kafka, postgresql, http
 	Address string    `json:"address,omitempty"`
 	Detail  string    `json:"detail,omitempty"`
 }
@@ -41,7 +41,7 @@ func (g *Gate) Note(e Event) {
 	g.Audit(e)
 }
 
-// asText makes what a client has sent a short text that SQL can read. One NUL would fail every query of the audit.
+// asText shortens a client's text, and makes it valid UTF-8 without NUL. One NUL would fail every query of the audit log.
 func asText(s string, most int) string {
 	if len(s) > most {
 		s = strings.ToValidUTF8(s[:most], "") + "…"

@@ -62,7 +62,7 @@ func (s *Store) UndoRoles(ctx context.Context, undo RoleUndo) error {
 	})
 }
 
-// changeRoles returns the properties that change.
+// changeRoles returns the properties that change. Drops are applied first, so that a rename finds the old role in gone by its OID.
 func (s *Snapshot) changeRoles(changes []RoleChange) (map[string][]byte, error) {
 	set := map[string][]byte{}
 	gone := map[uint32]*Role{}
@@ -97,7 +97,7 @@ func (s *Snapshot) changeRoles(changes []RoleChange) (map[string][]byte, error) 
 	return set, s.forget(set, gone, changed)
 }
 
-// setRole adds a role's properties to set. renamed is the role that it was under another name, nil: none.
+// setRole adds a role's properties to set. If the role is being renamed, renamed is the role under its old name.
 func (s *Snapshot) setRole(set map[string][]byte, c RoleChange, renamed *Role) error {
 	if err := checkUser(c.Name); err != nil {
 		return err
@@ -116,14 +116,14 @@ func (s *Snapshot) setRole(set map[string][]byte, c RoleChange, renamed *Role) e
 		return errs.SQL(codes.FeatureNotSupported, "the bootstrap role %s must have the SUPERUSER attribute", c.Name)
 	}
 	password := Password(s.users[old.Name])
-	r.Doors = old.mechanisms
+	r.Doors = old.mechanisms // Doors are the SCRAM mechanisms of the newest password.
 	switch {
 	case c.Password != nil:
 		password = c.Password
 		r.Doors = slices.Sorted(maps.Keys(password))
-	case r.Password == nil && old.Password != nil:
+	case r.Password == nil && old.Password != nil: // The password is removed.
 		password, r.Doors = nil, nil
-	case r.Password != nil && (old.Password == nil || !old.Password.equal(r.Password)):
+	case r.Password != nil && (old.Password == nil || !old.Password.equal(r.Password)): // The Role brings a new credential.
 		r.Doors = []Mechanism{r.Password.Mechanism()}
 		password = Password{r.Doors[0]: *r.Password}
 	}
@@ -136,7 +136,7 @@ func (s *Snapshot) setRole(set map[string][]byte, c RoleChange, renamed *Role) e
 // setPassword adds a role's credentials to set, in place of those that it has.
 func (s *Snapshot) setPassword(set map[string][]byte, name string, password Password) error {
 	if len(password) > 0 {
-		set[secretName] = s.secret
+		set[secretName] = s.secret // It is stored so that the made-up salts of unknown users survive a restart, as real salts do.
 	}
 	for _, m := range []Mechanism{ScramSHA256, ScramSHA512} {
 		property := scramPrefix + string(m) + "/" + name
@@ -153,7 +153,7 @@ func (s *Snapshot) setPassword(set map[string][]byte, name string, password Pass
 	return nil
 }
 
-// forget ends memberships in roles that are gone, of those whose record does not change anyway.
+// forget removes the memberships in dropped roles (gone) from the other roles. It skips the roles in changed, whose records are set already.
 func (s *Snapshot) forget(set map[string][]byte, gone map[uint32]*Role, changed map[string]bool) error {
 	in := func(m Membership) bool { return gone[m.Role] != nil }
 	for name, r := range s.roles.byName {

@@ -52,13 +52,13 @@ type Credential struct {
 	Unprepared *Keys `json:"unprepared,omitempty"`
 }
 
-// Keys are what a salted password leaves on the server.
+// Keys are the two keys that a SCRAM server derives from a salted password and stores in its place.
 type Keys struct {
 	StoredKey []byte `json:"stored_key"`
 	ServerKey []byte `json:"server_key"`
 }
 
-// keys lists those that a client may prove.
+// keys returns the keys against which a client's proof is checked.
 func (c Credential) keys() []Keys {
 	all := []Keys{{c.StoredKey, c.ServerKey}}
 	if c.Unprepared != nil {
@@ -109,7 +109,7 @@ func (c Credential) Mechanism() Mechanism {
 	return ScramSHA256
 }
 
-// Same reports whether both are one password's credential, or there is none.
+// Same reports whether both credentials are equal, or both are nil.
 func (c *Credential) Same(o *Credential) bool {
 	return c == o || c != nil && o != nil && c.equal(o)
 }
@@ -132,6 +132,7 @@ func saltPassword(m Mechanism, password string, salt []byte, iterations int) ([]
 	return salted, nil
 }
 
+// keyed returns the HMAC of a text, with the mechanism's hash.
 func keyed(m Mechanism, key []byte, text string) []byte {
 	h := hmac.New(m.hash(), key)
 	h.Write([]byte(text))

@@ -7,7 +7,7 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
-// Why nobody comes in; find them with errors.Is.
+// The errors of an authentication. Test for them with errors.Is.
 var (
 	// ErrMechanism: there is no such mechanism, or it has no credentials.
 	ErrMechanism = errs.New(errs.Unsupported, "unsupported SASL mechanism")
@@ -15,7 +15,7 @@ var (
 	ErrAuthentication = errs.New(errs.Denied, "authentication failed: wrong user name or password")
 )
 
-// Exchange is one authentication, from the client's first token on.
+// Exchange is the server's side of one SASL authentication. A token is one SASL message of the client: PLAIN has one, and SCRAM two.
 type Exchange struct {
 	users *Snapshot
 	scram *scramServer // nil: PLAIN
@@ -72,8 +72,8 @@ func (e *Exchange) Step(token []byte) (reply []byte, err error) {
 	return []byte(answer), nil
 }
 
-// lookup returns the credential of a user. One that there is not gets keys that no password has, and always the same salt, so that
-// nobody learns who there is.
+// lookup returns a user's credential. An unknown user gets keys that match no password, and always the same salt, so that a client cannot
+// learn which users exist. An exchange from BeginAs accepts only a credential of the newest password; Kafka's accepts older ones too.
 func (e *Exchange) lookup(user string) (Credential, bool) {
 	m := e.scram.mechanism
 	if c, ok := e.users.users[user][m]; ok && (!e.scram.named || e.users.opens(user, m)) {
@@ -87,7 +87,8 @@ func (s *Snapshot) opens(user string, m Mechanism) bool {
 	return slices.Contains(s.Role(user).mechanisms, m)
 }
 
-// NeedsPlain reports whether a user's newest password can only be checked as such: Kafka's tools have set it for SCRAM-SHA-512 alone.
+// NeedsPlain reports whether the user's newest password has only a SCRAM-SHA-512 credential, as Kafka's tools can set it. PostgreSQL's
+// protocol has only SCRAM-SHA-256, so it can check such a password only if the client sends it in clear.
 func (s *Snapshot) NeedsPlain(user string) bool {
 	r := s.Role(user)
 	return r != nil && r.Password != nil && r.Password.Mechanism() == ScramSHA512
@@ -113,8 +114,8 @@ func (e *Exchange) plain(token string) (user string, ok bool) {
 	return user, e.users.proves(user, password, false)
 }
 
-// proves reports whether a password is a user's newest; everywhere asks for one that is valid in every protocol. It salts as often for users
-// that do not exist: a few milliseconds.
+// proves reports whether password is the user's newest password. Credentials from an earlier release are valid only for Kafka, and are
+// refused if everywhere is set. The check takes a few milliseconds, also for a user that does not exist.
 func (s *Snapshot) proves(user, password string, everywhere bool) bool {
 	mechanisms, valid := []Mechanism{ScramSHA512}, false
 	if r := s.Role(user); r != nil && len(r.mechanisms) > 0 {
@@ -137,7 +138,7 @@ func (s *Snapshot) proves(user, password string, everywhere bool) bool {
 	return false
 }
 
-// Claims returns the user whose password the next token is to prove; "": none is proven yet.
+// Claims returns the user as which the client tries to authenticate with its next token. For Kafka's SCRAM it is "" before the first Step.
 func (e *Exchange) Claims(token []byte) string {
 	if e.scram != nil {
 		return e.scram.user

@@ -40,8 +40,8 @@ func NewGate(s *Store, trusted []netip.Prefix) *Gate {
 
 // Visit is an attempt to authenticate.
 type Visit struct {
-	Door string // kafka, postgresql, http
-	Name string // who it says it is
+	Door string // the listener: kafka, postgresql, http
+	Name string // the user name that the client has sent
 	From netip.Addr
 	// Proxy is the address of the proxy that forwarded the request, or invalid if there is none. From is then the client that the proxy names. A
 	// proxied client never counts as local.
@@ -53,7 +53,7 @@ type Visit struct {
 	Repeats func() bool
 }
 
-// connected is who has the connection.
+// connected returns the address of the connection's other end: the proxy if there is one, and otherwise the client.
 func (v Visit) connected() netip.Addr {
 	if v.Proxy.IsValid() {
 		return v.Proxy
@@ -78,7 +78,7 @@ func (g *Gate) Near(a netip.Addr) bool {
 	return false
 }
 
-// near reports whether a visitor is as good as this machine.
+// near reports whether a client counts as local: its address is Near, and it does not come through a proxy.
 func (g *Gate) near(v Visit) bool { return !v.Proxy.IsValid() && g.Near(v.From) }
 
 // Who returns the role for a visitor's name, or nil. open is true if the visitor need not authenticate. For a local client, an empty or
@@ -91,7 +91,7 @@ func (g *Gate) Who(v Visit) (role *Role, open bool) {
 	return role, near && role != nil && role.Password == nil
 }
 
-// Closed gives why no password lets a visitor in, nil: one may. Errors: 28000.
+// Closed refuses a remote client while no role has a password, with a hint on how to set one. Otherwise it returns nil. Errors: 28000.
 func (g *Gate) Closed(v Visit) error {
 	now, from := g.Store.Current(), v.connected()
 	if g.near(v) {
@@ -125,7 +125,7 @@ func WrongPassword(name string) error {
 		WithHint("`miracledb user create NAME` creates a user, or sets a new password.")
 }
 
-// around is an address's network as one would write it in --trust.
+// around returns the /24 network of an address, or for IPv6 its /64, which a hint suggests for --trust.
 func around(a netip.Addr) netip.Prefix {
 	bits := 24
 	if a = a.Unmap().WithZone(""); a.Is6() {

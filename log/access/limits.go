@@ -16,14 +16,14 @@ import (
 	"github.com/miracledb/miracledb/internal/ratelimit"
 )
 
-// StatementsPerSecond is the setting of a role by which ALTER ROLE … SET limits it. A session's own value counts for nothing.
+// StatementsPerSecond is the setting of a role by which ALTER ROLE … SET limits it. A value set in a session has no effect.
 const StatementsPerSecond = "miracledb.statements_per_second"
 
 // Limits are how much clients may do: SQL statements, requests of HTTP and Kafka, messages of WebSockets. The zero value sets no limit.
 type Limits struct {
-	// User is how many a second each role may send, that has no StatementsPerSecond of its own; 0: any number.
+	// User is the requests per second of each role that has no StatementsPerSecond of its own. 0 means no limit.
 	User float64
-	// Address is how many a second may come from an address (of IPv6: a /64), connections included; 0: any number.
+	// Address is the requests and connections per second of each address, or of each /64 network for IPv6. 0 means no limit.
 	Address float64
 	// CountOnly counts the requests that exceed a limit, but does not refuse them.
 	CountOnly bool
@@ -40,10 +40,10 @@ type limiter struct {
 	}
 }
 
-// Refusals is what limited requests are counted by.
+// Refusals is the key under which requests over a limit are counted.
 type Refusals struct {
-	Door, By string // By: user, address, failed logins
-	Counted  bool   // only counted: Limits.CountOnly
+	Door, By string // the listener, and the limit: user, address or failed logins
+	Counted  bool   // the requests were served, because of Limits.CountOnly
 }
 
 func (l *limiter) init() {
@@ -81,7 +81,7 @@ func (l *Limited) Error() string { return l.err.Error() }
 // Unwrap gives the error with its SQLSTATE, 53400.
 func (l *Limited) Unwrap() error { return l.err }
 
-// WaitOf returns how long to wait when err is of a limit.
+// WaitOf returns the Limited that err wraps, if there is one.
 func WaitOf(err error) (l *Limited, ok bool) { return l, errors.As(err, &l) }
 
 func limited(perSecond float64, wait time.Duration, format string, args ...any) *Limited {
@@ -103,6 +103,7 @@ func (g *Gate) Rates(name string) Limits {
 	return l
 }
 
+// never and always are values for the parameter owes, which Admit describes.
 func never() bool  { return false }
 func always() bool { return true }
 
@@ -119,7 +120,7 @@ func (g *Gate) SpendShare(listener, name string, from netip.Addr) error {
 	return g.byAddress(listener, name, from, never).orNil()
 }
 
-// Charge takes one request that is served in any case, and returns how long its client is not to be listened to afterwards.
+// Charge takes one request that is served in any case, and returns how long its client must be muted afterwards.
 func (g *Gate) Charge(listener, name string, from netip.Addr) time.Duration {
 	if over := g.Admit(listener, name, from, always); over != nil {
 		return over.Wait
@@ -198,7 +199,7 @@ func (l *limiter) count(r Refusals) {
 	l.mu.refused[r]++
 }
 
-// networkOf is whom an address stands for: whoever has an IPv6 network has 2⁶⁴ addresses.
+// networkOf returns the address under which a client is limited. For IPv6 that is its /64 network, all of whose addresses one client can use.
 func networkOf(a netip.Addr) netip.Addr {
 	if a = a.Unmap().WithZone(""); a.Is6() {
 		p, _ := a.Prefix(64)

@@ -18,7 +18,7 @@ const (
 
 // failures counts failed logins.
 type failures struct {
-	// Invented names have their own table, so that a flood of them cannot fill that of the roles.
+	// roles and invented count by address and name. Names of no role are kept in invented, so that a flood of them cannot fill roles.
 	roles, invented *ratelimit.Windows
 	addresses       *ratelimit.Windows
 	tokens          *ratelimit.Windows
@@ -31,7 +31,8 @@ func (f *failures) init() {
 	}
 }
 
-// origin names where a visit's failures are counted. A proxy that names this machine does not speak for its direct clients.
+// origin returns the address under which a visit's failures are counted. A loopback address that a proxy reports is counted separately, so
+// that its failures cannot lock out the clients that connect directly.
 func (v Visit) origin() string {
 	if v.Proxy.IsValid() && v.From.Unmap().IsLoopback() {
 		return hostOf(v.From) + " by a proxy"
@@ -70,7 +71,7 @@ func (g *Gate) Try(v Visit) error {
 	return limited(0, wait, "too many failed logins of %q from %s", v.Name, v.origin())
 }
 
-// Attempt has examine check a secret unless Try refuses, and counts its failure. Attempts of one name from one address take turns, so
+// Attempt calls examine to check a secret, unless Try refuses, and counts a failure. Attempts of one name from one address take turns, so
 // sending many at once gains no tries. Errors: Limited, examine's, ctx's.
 func (g *Gate) Attempt(ctx context.Context, v Visit, examine func() error) error {
 	done, err := g.failures.turns.take(ctx, v.key())

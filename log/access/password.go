@@ -13,7 +13,7 @@ import (
 // Password is what is kept of a password: a credential for each mechanism by which it may be proven.
 type Password map[Mechanism]Credential
 
-// maxPassword is what fits every protocol's login.
+// maxPassword is the length in bytes that fits into the login of every protocol.
 const maxPassword = 2048
 
 var md5Secret = regexp.MustCompile(`^md5[0-9a-f]{32}$`)
@@ -98,5 +98,5 @@ func parseVerifier(text string) (c Credential, ok bool) {
 	return c, isDecoded && hasWholeKeys && parts[0] == string(c.Mechanism()) && c.Iterations > 0 && len(c.Salt) > 0
 }
 
-// maxForeignIterations bounds credentials that another server made: PLAIN and HTTP salt as often for each login.
+// maxForeignIterations bounds the iterations of an imported credential, because the server computes them for each PLAIN or HTTP login.
 const maxForeignIterations = 100_000

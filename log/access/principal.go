@@ -46,7 +46,7 @@ func (c Client) Remote() string {
 
 type clientKey struct{}
 
-// WithClient reports where a request comes from.
+// WithClient returns a context that carries the client of a request.
 func WithClient(ctx context.Context, c Client) context.Context {
 	return context.WithValue(ctx, clientKey{}, c)
 }

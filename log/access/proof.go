@@ -12,18 +12,18 @@ import (
 	"github.com/miracledb/miracledb/internal/workers"
 )
 
-// maxProven is how many passwords are remembered that were right: HTTP clients send theirs with each request, and to salt one takes
-// milliseconds.
+// maxProven bounds the cache of correct passwords. It exists because HTTP clients send their password with each request, and salting a
+// password (PBKDF2) takes milliseconds.
 const maxProven = 1000
 
-// proofs checks passwords that come as such, a few at once.
+// proofs checks the passwords that clients send in clear. It bounds how many are salted at once, and caches the correct ones.
 type proofs struct {
 	salting   *semaphore.Weighted
 	addresses turns
 	key       [32]byte
 	mu        struct {
 		sync.Mutex
-		// right are the credentials that passwords were right for, by a hash of name and password that only this process can make.
+		// right maps a hash of a name and a password to the credential that the password has matched. The hash includes the random key.
 		right map[[32]byte]*Credential
 	}
 }

@@ -31,7 +31,7 @@ type QuotaEntity struct{ User, ClientID string }
 
 const quotaPrefix = "quota/" // quota/USER/CLIENT, each escaped as in a URL
 
-// quotaPart keeps the default apart from a user of that name: escaping changes the brackets of names.
+// quotaPart escapes a user or a client id for the name of a property. DefaultEntity is left as it is.
 func quotaPart(name string) string {
 	if name == DefaultEntity {
 		return name
@@ -106,7 +106,7 @@ func (c QuotaChange) Check() error {
 	return nil
 }
 
-// AlterQuotas makes changes that Check has taken, all of them or none.
+// AlterQuotas applies changes that have passed Check, all of them or none.
 func (s *Store) AlterQuotas(ctx context.Context, changes []QuotaChange) error {
 	return s.log.ChangeProperties(ctx, func(p *log.Properties) (map[string][]byte, error) {
 		set := map[string][]byte{}

@@ -18,7 +18,7 @@ func WithRecheck(ctx context.Context, recheck func() error) context.Context {
 	return context.WithValue(ctx, recheckKey{}, recheck)
 }
 
-// RecheckOf returns that function, for a request that lasts; nil when there is none.
+// RecheckOf returns the function that WithRecheck has attached, or nil. A long-running request calls it to notice a revocation.
 func RecheckOf(ctx context.Context) func() error {
 	recheck, _ := ctx.Value(recheckKey{}).(func() error)
 	return recheck

@@ -13,13 +13,14 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
-// Bootstrap is the first role: a superuser that is there without a record, and stays both.
+// Bootstrap is the first role. It exists even without a stored record, cannot be dropped, and is always a superuser.
 const (
 	Bootstrap    = "miracledb"
 	BootstrapOID = 10
 )
 
-// OIDs of other roles. Those of users without a record follow from their names, and begin at userOID.
+// A new role gets a random OID from firstOID up to userOID. A user that has credentials but no roleRecord, as earlier releases stored it,
+// gets an OID from userOID on, which is a hash of its name.
 const (
 	firstOID = 16384
 	userOID  = 1 << 30
@@ -53,12 +54,12 @@ type Role struct {
 	// Deletions counts how often the role has lost its last credential to Kafka's admin call. Its Kafka connections end then.
 	Deletions int `json:"deletions,omitempty"`
 
-	mechanisms []Mechanism // see roleRecord
-	recorded   bool
-	rate       *float64 // see rateOf
+	mechanisms []Mechanism // roleRecord.Doors
+	recorded   bool        // the role has a roleRecord
+	rate       *float64    // its StatementsPerSecond, or nil
 }
 
-// Membership is what GRANT gives a role of another one.
+// Membership is a role's membership in another role, from GRANT.
 type Membership struct {
 	Role    uint32 `json:"role"`
 	Admin   bool   `json:"admin,omitempty"` // WITH ADMIN OPTION
@@ -104,10 +105,11 @@ func (s *Snapshot) BecomesSuperuser(name string) bool {
 	return false
 }
 
-// roleRecord is a role's property.
+// roleRecord is a role as it is stored in a property of the log. Its credentials are separate properties.
 type roleRecord struct {
 	Role
-	// Doors are the mechanisms that the newest password was set for, the last one last. Other credentials serve Kafka's SCRAM alone.
+	// Doors are the SCRAM mechanisms for which the newest password was set, in the order of setting. Their credentials are valid for every
+	// protocol. A credential of another mechanism is valid only for Kafka's SCRAM.
 	Doors []Mechanism `json:"password,omitempty"`
 }
 
@@ -146,7 +148,9 @@ func (s *Snapshot) complete(records map[string]*roleRecord) {
 		r := NewRole(name)
 		h := fnv.New32a()
 		_, _ = h.Write([]byte(name))
-		for r.OID = userOID | h.Sum32()&(userOID-1); s.roles.byOID[r.OID] != nil; r.OID++ {
+		r.OID = userOID | h.Sum32()&(userOID-1)
+		for s.roles.byOID[r.OID] != nil {
+			r.OID++
 		}
 		r.Login = true
 		s.roles.add(r)
@@ -155,7 +159,7 @@ func (s *Snapshot) complete(records map[string]*roleRecord) {
 
 func (r *roles) add(one *Role) { r.byName[one.Name], r.byOID[one.OID] = one, one }
 
-// newOID draws by chance: what was granted to a dropped role never is another's.
+// newOID returns a random unused OID, so that a new role does not take over the OID of a dropped role, and with it that role's privileges.
 func (r *roles) newOID() uint32 {
 	for {
 		if oid := firstOID + rand.Uint32N(userOID-firstOID); r.byOID[oid] == nil {

@@ -15,7 +15,7 @@ import (
 //	client: c=HEADER+BINDING,r=NONCE+OURS,p=PROOF  server: v=SIGNATURE
 type scramServer struct {
 	mechanism Mechanism
-	// user is who authenticates. named: the protocol has said so before, and the client's message does not count.
+	// user is the user that authenticates. If named is set, the protocol has supplied it, and the name in the client's message is ignored.
 	user  string
 	named bool
 	// binding is the certificate's hash that the connection can be bound to, nil: none; bound: the client has chosen to do so.
@@ -23,7 +23,7 @@ type scramServer struct {
 	bound   bool
 
 	credential Credential
-	exists     bool   // else the credential is nobody's
+	exists     bool   // false if the user is unknown and the credential is made up
 	header     string // of the client's first message: flag of channel binding, authorization identity
 	first      string // the client's first message without its header
 	nonce      string
@@ -36,8 +36,8 @@ var userName = strings.NewReplacer("=2C", ",", "=3D", "=")
 // boundTo is the flag of the only channel binding that there is (RFC 5929, section 4).
 const boundTo = "p=tls-server-end-point"
 
-// takes reports whether a client's flag of channel binding fits. "y" means that it would have used one, had it been offered: when it
-// was, somebody between the two has taken the offer away.
+// takes reports whether the client's channel binding flag is acceptable. "y" means that the client supports binding and saw no offer of it.
+// If the server has offered it, an attacker has removed the offer.
 func (s *scramServer) takes(flag string) bool {
 	if s.bound {
 		return flag == boundTo && s.binding != nil
@@ -45,8 +45,8 @@ func (s *scramServer) takes(flag string) bool {
 	return flag == "n" || flag == "y" && s.binding == nil
 }
 
-// begin reads the client's first message and gives the challenge. ok is false when it is no such message. lookup's ok is false when
-// the credential is nobody's.
+// begin reads the client's first message and returns the challenge. ok is false if the message is invalid. For an unknown user, lookup
+// returns a made-up credential and false, and the exchange fails only in end.
 func (s *scramServer) begin(message string, lookup func(user string) (Credential, bool)) (challenge string, ok bool) {
 	flag, rest, _ := strings.Cut(message, ",")
 	identity, rest, _ := strings.Cut(rest, ",")
@@ -65,7 +65,7 @@ func (s *scramServer) begin(message string, lookup func(user string) (Credential
 	case !isName, !isNonce, nonce == "":
 		return "", false
 	case identity != "" && (!named || userName.Replace(authorized) != s.user):
-		return "", false // nobody speaks for somebody else
+		return "", false // A user may not act as another user.
 	}
 	s.credential, s.exists = lookup(s.user)
 	s.nonce = nonce + rand.Text()

@@ -9,14 +9,15 @@ import (
 	"github.com/miracledb/miracledb/internal/ratelimit"
 )
 
-// activeFor is how long after its last request a role has a share of its address's rate: between one and two such periods.
+// activeFor is the period in which active roles are counted. A role has a share of its address's rate in the period of its last request
+// and in the next one.
 const activeFor = time.Second
 
 // neighbours knows which roles are active at each address.
 type neighbours struct {
 	mu struct {
 		sync.Mutex
-		turned      time.Time
+		turned      time.Time // when the current period began
 		now, before map[netip.Addr]map[string]struct{}
 	}
 }
@@ -41,8 +42,9 @@ func (n *neighbours) count(network netip.Addr, role string) int {
 	return max(len(roles), len(n.mu.before[network]))
 }
 
-// share takes a request from an address's rate, which its active roles divide equally. A role may use what the others leave, unless it
-// is in debt. It returns how long a role is to wait that can do neither; the request is taken then too if owes says so.
+// share takes one request from an address's rate, which its active roles divide equally. A role that has used up its share may use what
+// the others leave, unless it is in debt. If that fails too, share returns how long the role must wait, and takes the request on credit if
+// owes returns true.
 func (l *limiter) share(from netip.Addr, role string, rate float64, owes func() bool) time.Duration {
 	network := networkOf(from)
 	part := rate / float64(l.neighbours.count(network, role))
@@ -50,8 +52,8 @@ func (l *limiter) share(from netip.Addr, role string, rate float64, owes func() 
 	all, own := "address "+string(address[:]), "share "+string(address[:])+role
 	wait := l.buckets.Take(own, perSecond(part), 1)
 	switch {
-	case wait == 0:
-	case wait.Seconds() <= 1/part && l.buckets.Take(all, perSecond(rate), 1) == 0:
+	case wait == 0: // The request is within the role's share.
+	case wait.Seconds() <= 1/part && l.buckets.Take(all, perSecond(rate), 1) == 0: // A longer wait than for one token means debt.
 		return 0
 	case !owes():
 		return wait

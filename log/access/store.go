@@ -13,7 +13,7 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// Names of the properties begin with what they are. docs/internals/format/properties.md draws the values.
+// The prefix of a property's name says what it stores. docs/internals/format/properties.md describes the values.
 const (
 	scramPrefix = "scram/" // scram/MECHANISM/USER
 	rolePrefix  = "role/"  // role/NAME
@@ -21,10 +21,10 @@ const (
 	secretName = "secret"
 )
 
-// passing is the secret as long as the log has none: users of earlier releases.
+// passing is this process's random secret, which is used while the log has none. Setting a password stores it.
 var passing = []byte(rand.Text())
 
-// Store reads and changes what a log's Properties say of access.
+// Store reads and changes the roles, credentials, tokens, ACLs and quotas that are stored in a log's Properties.
 type Store struct {
 	log log.PropertyStore
 
@@ -38,11 +38,11 @@ type Store struct {
 // NewStore makes a Store.
 func NewStore(l log.PropertyStore) *Store { return &Store{log: l} }
 
-// Snapshot is what one Properties says of access. It never changes.
+// Snapshot is the decoded form of one version of the Properties. It never changes.
 type Snapshot struct {
 	users map[string]map[Mechanism]Credential
 	roles roles
-	// passwords: see AnyPassword.
+	// passwords is set if any role has a password that is valid for every protocol.
 	passwords bool
 	secret    []byte
 	tokens    map[string]Token
@@ -62,7 +62,13 @@ func (s *Store) Current() *Snapshot {
 }
 
 func read(p *log.Properties) *Snapshot {
-	s := &Snapshot{secret: passing, tokens: map[string]Token{}, users: map[string]map[Mechanism]Credential{}, acls: acls{map[Target][]ACL{}, map[Resource][]int{}}, quotas: map[QuotaEntity]map[string]float64{}}
+	s := &Snapshot{
+		secret: passing,
+		tokens: map[string]Token{},
+		users:  map[string]map[Mechanism]Credential{},
+		acls:   acls{map[Target][]ACL{}, map[Resource][]int{}},
+		quotas: map[QuotaEntity]map[string]float64{},
+	}
 	if secret := p.Values[secretName]; secret != nil {
 		s.secret = secret
 	}
@@ -122,10 +128,12 @@ type CredentialChange struct {
 // ErrNoCredential: there is nothing to remove.
 var ErrNoCredential = errs.New(errs.NotFound, "there is no such credential")
 
-// AlterCredentials makes changes, each for itself, and gives an error for each that was not made: ErrNoCredential, Invalid.
-// err is why none was. The credentials that one call sets become their user's password in every protocol, and a first one lets it log in; a credential
-// of another mechanism stays valid for Kafka's SCRAM alone. A user that loses its last one loses its tokens and LOGIN: without a
-// password it could log in from loopback.
+// AlterCredentials applies each change independently. faults has an error for each change that was refused (ErrNoCredential, Invalid), and
+// err is set if the whole call has failed.
+//
+// The credentials that one call sets become their user's password in every protocol. An older credential of another mechanism stays valid
+// only for Kafka's SCRAM. A user gets LOGIN with its first credential. With its last credential it loses its tokens and LOGIN, because
+// without a password it could log in from loopback.
 func (s *Store) AlterCredentials(ctx context.Context, changes []CredentialChange) (faults []error, err error) {
 	err = s.log.ChangeProperties(ctx, func(p *log.Properties) (map[string][]byte, error) {
 		set, renewed := map[string][]byte{}, map[string]bool{}
@@ -165,6 +173,7 @@ func (s *Snapshot) alterCredential(set map[string][]byte, c CredentialChange, re
 		old.OID = s.roles.newOID()
 	}
 	r := roleRecord{Role: *old.Clone(), Doors: old.mechanisms}
+	// Doors are the mechanisms of the user's newest password, and others are those that this change does not touch.
 	others := slices.DeleteFunc(slices.Clone(r.Doors), func(m Mechanism) bool { return m == c.Mechanism })
 	ofUser := func(t Token) bool { return t.Role == r.OID }
 	switch {
@@ -175,18 +184,18 @@ func (s *Snapshot) alterCredential(set map[string][]byte, c CredentialChange, re
 			return errs.New(errs.Internal, "credential: %w", err)
 		}
 		if !r.Login && len(s.users[c.User]) == 0 {
-			s.removeTokens(set, ofUser) // of a user that an earlier release has deleted
+			s.removeTokens(set, ofUser) // An earlier release left the tokens of a deleted user behind.
 		}
 		if !renewed {
 			others = nil
 		}
-		// A rotation leaves NOLOGIN alone. The first role is the way back in after a lost password.
+		// Replacing a password keeps NOLOGIN, except for the bootstrap role, through which an operator recovers from a lost password.
 		r.Login = r.Login || len(s.users[c.User]) == 0 || r.OID == BootstrapOID
 		set[name], r.Doors = value, append(others, c.Mechanism)
 		if r.expired() {
-			r.ValidUntil = nil // of the old password
+			r.ValidUntil = nil // The expiry belonged to the old password.
 		}
-	case len(s.users[c.User]) == 1:
+	case len(s.users[c.User]) == 1: // The user's last credential is removed.
 		r.Doors, r.Login = nil, r.Login && r.OID == BootstrapOID
 		r.Deletions++
 		s.removeTokens(set, ofUser)
@@ -196,7 +205,7 @@ func (s *Snapshot) alterCredential(set map[string][]byte, c CredentialChange, re
 	return r.set(set, c.User)
 }
 
-// AddACLs adds ACLs that Check has taken, all of them or none.
+// AddACLs adds ACLs that have passed Check, all of them or none.
 func (s *Store) AddACLs(ctx context.Context, list []ACL) error {
 	byTarget := map[Target][]ACL{}
 	for _, a := range list {
@@ -215,7 +224,7 @@ func (s *Store) AddACLs(ctx context.Context, list []ACL) error {
 	})
 }
 
-// DeleteACLs removes the ACLs that any of the filters chooses, and gives those of each.
+// DeleteACLs removes the ACLs that match any of the filters, and returns the matches of each filter.
 func (s *Store) DeleteACLs(ctx context.Context, filters []Filter) (gone [][]ACL, err error) {
 	err = s.log.ChangeProperties(ctx, func(p *log.Properties) (map[string][]byte, error) {
 		all := read(p)

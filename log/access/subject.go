@@ -8,13 +8,13 @@ import (
 	"strings"
 )
 
-// attribute is a part of a certificate's subject. Its value is as it stands there: pkix.Name forgets the order.
+// attribute is one part of a certificate's subject, such as CN=ann. The raw subject is parsed here because pkix.Name loses their order.
 type attribute struct {
 	Type  asn1.ObjectIdentifier
 	Value asn1.RawValue
 }
 
-// attributeSET is several that stand together; encoding/asn1 knows a set by its name.
+// attributeSET is a relative distinguished name. encoding/asn1 decodes a slice as a SET if its type's name ends in SET.
 type attributeSET []attribute
 
 // attributeNames are those that RFC 2253 has.
@@ -26,7 +26,7 @@ var attributeNames = map[string]string{"2.5.4.3": "CN", "2.5.4.6": "C", "2.5.4.7
 func Subject(c *x509.Certificate) Principal {
 	var parts []attributeSET
 	if rest, err := asn1.Unmarshal(c.RawSubject, &parts); err != nil || len(rest) > 0 {
-		return User(c.Subject.String()) // x509 has parsed it: it does not come to this
+		return User(c.Subject.String()) // This is not expected, because x509 has parsed the same bytes.
 	}
 	names := make([]string, 0, len(parts))
 	for _, set := range slices.Backward(parts) {
@@ -47,6 +47,7 @@ func (a attribute) String() string {
 	if _, err := asn1.Unmarshal(a.Value.FullBytes, &value); err != nil {
 		return name + "=#" + hex.EncodeToString(a.Value.FullBytes)
 	}
+	// Leading and trailing blanks, which lie outside value[first:last], are escaped like the special characters.
 	first, last := len(value)-len(strings.TrimLeft(value, " \r")), len(strings.TrimRight(value, " \r"))
 	var b strings.Builder
 	b.WriteString(name + "=")

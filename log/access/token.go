@@ -24,7 +24,7 @@ const (
 	tokenPrefix = "token/" // token/ID
 	// tokenMark begins each token, so that people and scanners of source code know one.
 	tokenMark = "mdb_"
-	tokenID   = 12
+	tokenID   = 12 // the length of an id
 	maxTokens = 10_000
 	// maxAncestors bounds a chain of tokens that have created each other, which each request walks.
 	maxAncestors = 8
@@ -80,6 +80,7 @@ func (s *Store) DeriveToken(ctx context.Context, parent, role, comment string, l
 		}
 		value, err := json.Marshal(t)
 		set[tokenPrefix+t.ID] = value
+		// The token refers to its role by OID. A role without a stored record gets one, which fixes its OID.
 		if err == nil && !r.recorded {
 			err = (&roleRecord{Role: *r.Clone(), Doors: r.mechanisms}).set(set, role)
 		}
@@ -88,7 +89,7 @@ func (s *Store) DeriveToken(ctx context.Context, parent, role, comment string, l
 	return text, t, err
 }
 
-// inherit ends a new token no later than its parent.
+// inherit checks that a new token's parent is valid and its chain is not too long, and makes the token expire no later than its parent.
 func (s *Snapshot) inherit(t *Token) error {
 	if t.Parent == "" {
 		return nil
@@ -160,8 +161,8 @@ func (s *Snapshot) TokenRole(id string) (*Role, error) {
 	}
 }
 
-// Token authenticates a visitor by a token's text. A token cannot be guessed, so invalid ones never keep a valid token or a password
-// out: their limit only spares the audit. Errors: ErrToken, Limited, 28000.
+// Token authenticates a client by a token's text. A token cannot be guessed, so invalid tokens never lock out a valid token or a password.
+// They are limited only to keep them from flooding the audit log. Errors: ErrToken, Limited, 28000.
 func (g *Gate) Token(v Visit, text string) (*Role, error) {
 	now, id, hash := g.Store.Current(), TokenID(text), sha256.Sum256([]byte(text))
 	v.Name = "token"
@@ -208,4 +209,5 @@ func (u *uses) first(key string) bool {
 	return !seen
 }
 
+// holds reports whether the token has not expired.
 func (t *Token) holds() bool { return clock.System{}.Now().Before(t.Expires) }
