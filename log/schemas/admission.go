@@ -11,7 +11,7 @@ import (
 	"github.com/miracledb/miracledb/log/record"
 )
 
-// maxRefused is how many records of a batch are told apart in a refusal.
+// maxRefused bounds the records that the error for a refused batch lists.
 const maxRefused = 100
 
 // Validates reports whether a topic's config asks for records that name a schema of their subject.
@@ -40,7 +40,7 @@ func (s *Store) Admit(topic log.TopicID, next log.AdmissionHook) log.AdmissionHo
 	}
 }
 
-// part is one side of a topic's records.
+// part is the key or the value of a topic's records. strategy is its subject name strategy, and of returns its bytes in a record.
 type part struct {
 	name, strategy string
 	of             func(record.Record) []byte
@@ -76,7 +76,7 @@ func (s *Store) validate(ctx context.Context, t *log.Topic, batches []byte) erro
 	return nil
 }
 
-// reason reports why bytes name no schema of their subject; "": they do.
+// reason returns why the key or value b does not name a schema of its subject, or "" if it does.
 func (s *Store) reason(ctx context.Context, t *log.Topic, p part, b []byte) (string, error) {
 	if b == nil {
 		return "", nil

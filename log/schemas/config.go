@@ -10,11 +10,11 @@ import (
 // Config is the configuration of a subject, or of all. A zero field is not set.
 type Config struct {
 	Level schema.Level `json:"compatibilityLevel,omitempty"`
-	// Normalize makes every request of the subject one with normalize.
+	// Normalize treats every request for the subject as if it had the parameter normalize=true.
 	Normalize *bool `json:"normalize,omitempty"`
 }
 
-// or takes what is not set from another.
+// or fills the fields that c does not set from other.
 func (c Config) or(other Config) Config {
 	return Config{cmp.Or(c.Level, other.Level), cmp.Or(c.Normalize, other.Normalize)}
 }
@@ -52,7 +52,7 @@ func (s *Store) Config(ctx context.Context, name string, orGlobal bool) (Config,
 	return c, nil
 }
 
-// SetConfig changes the fields that c sets; the zero Config takes all back. It returns the configuration before.
+// SetConfig changes the fields that c sets; the zero Config removes the configuration. It returns the previous one.
 func (s *Store) SetConfig(ctx context.Context, name string, c Config) (before Config, err error) {
 	if c.Level != "" && !c.Level.Known() {
 		return before, refuse(CodeInvalidLevel, "Invalid compatibility level. Valid values are none, backward, forward, full, backward_transitive, forward_transitive, and full_transitive")

@@ -45,7 +45,7 @@ func refuse(c Code, format string, args ...any) error {
 	r := &Refusal{c, fmt.Sprintf(format, args...)}
 	kind := errs.Invalid
 	switch {
-	case c/100 == 404:
+	case c/100 == 404: // A code of five digits begins with its HTTP status.
 		kind = errs.NotFound
 	case c == CodeIncompatible, c == CodeReferenceExists:
 		kind = errs.Conflict

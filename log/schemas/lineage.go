@@ -16,13 +16,13 @@ type registration struct {
 	at      log.Position
 }
 
-// membership says since when a schema is in a lineage.
+// membership is a lineage that contains a schema, with the append that added the schema to it.
 type membership struct {
 	lineage *lineage
 	at      log.Position
 }
 
-// descend notes that c is about to become a version of x.
+// descend adds c, which is about to become a version of x, to the lineage of x.
 func (x *subject) descend(c *Content, at log.Position) {
 	member := func(m membership) bool { return m.lineage == x.lineage }
 	if slices.ContainsFunc(c.memberships, member) {

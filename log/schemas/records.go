@@ -7,15 +7,15 @@ import (
 	"github.com/miracledb/miracledb/internal/schema"
 )
 
-// Reference is what a schema says of another one that it uses.
+// Reference points to a schema that another schema imports under Name.
 type Reference struct {
 	Name    string `json:"name"`
 	Subject string `json:"subject"`
 	Version int32  `json:"version"`
 }
 
-// recordKey is the key of a record: fields in the order in which Confluent's registry writes them, as the key's bytes are what
-// compaction goes by.
+// recordKey is the key of a record in _schemas. Its fields are in the order in which Confluent's registry writes them, because compaction
+// compares the bytes of keys.
 type recordKey struct {
 	KeyType string  `json:"keytype"`
 	Subject *string `json:"subject,omitempty"`

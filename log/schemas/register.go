@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	// maxReferences bounds what one schema refers to itself; maxReferred and maxReferredText, in bytes, what is referred to in all, as
-	// it is read with every schema that refers to it.
+	// maxReferences bounds the direct references of a schema. maxReferred and maxReferredText bound the number and the bytes of the schemas
+	// that it refers to directly or indirectly, because all of them are parsed with it.
 	maxReferences   = 100
 	maxReferred     = 1000
 	maxReferredText = 8 * int(limit.SchemaText)
@@ -30,23 +30,23 @@ type Proposal struct {
 	References []Reference
 	// ID and Number are given in mode IMPORT only; 0: none.
 	ID, Number int32
-	// Normalize takes schemas that differ only in how they are written for the same.
+	// Normalize treats schemas as equal if they differ only in how they are written.
 	Normalize bool
 }
 
-// basis is what a decision about a proposal rests on: gathered under the lock, worked on outside of it, and looked at again
-// before something is written.
+// basis is a copy of the state on which the decision about a proposal depends. It is taken under the store's lock, so that schemas can be
+// parsed and compared without the lock. Before a write it is taken again, and must be unchanged.
 type basis struct {
 	mode      Mode
 	level     schema.Level
 	normalize bool
 	versions  []*Version // of the subject, by number, the deleted ones too
 	refs      []Reference
-	uses      []*Content // what refs mean
-	referred  int        // bytes of what they lead to, each once
+	uses      []*Content // the schemas that refs point to
+	referred  int        // the bytes of all schemas that refs lead to
 }
 
-// basis gathers it; the references get their numbers (-1 is the newest version).
+// basis returns the basis of a proposal for a subject. It resolves references to Latest into version numbers.
 func (s *state) basis(name string, p *Proposal) (*basis, error) {
 	if !p.Type.Known() {
 		return nil, refuse(CodeInvalidSchema, "Invalid schema type %s", p.Type)
@@ -69,7 +69,7 @@ func (s *state) basis(name string, p *Proposal) (*basis, error) {
 	return b, err
 }
 
-// referred returns the bytes of schemas and of all that they refer to, each once. What is more than a schema may refer to is refused.
+// referred returns the bytes of the given schemas and of all that they refer to, counting each once. It fails above the limits.
 func referred(uses []*Content) (texts int, err error) {
 	seen, left := map[*Content]bool{}, slices.Clone(uses)
 	for len(left) > 0 {
@@ -110,7 +110,7 @@ func (b *basis) parse(p *Proposal) (*schema.Schema, error) {
 	if err != nil {
 		return nil, refuse(CodeInvalidSchema, "Invalid schema of type %s: %v", p.Type, err)
 	}
-	// A Protobuf client counts its message indexes by what it has asked for itself, whatever the subject's configuration.
+	// A Protobuf client computes its message indexes from the form that it has asked for, so the subject's setting must not normalize it.
 	if p.Normalize || b.normalize && p.Type != schema.Protobuf {
 		if x, err = x.Normal(); err != nil {
 			return nil, refuse(CodeInvalidSchema, "Invalid schema of type %s: %v", p.Type, err)
@@ -119,7 +119,8 @@ func (b *basis) parse(p *Proposal) (*schema.Schema, error) {
 	return x, nil
 }
 
-// same finds the version that has a schema. Of several it is the newest with the same text, else the newest.
+// same returns the version whose schema equals x, or nil. It prefers the newest with identical text, and otherwise takes the newest.
+// Soft-deleted versions count only if deleted is set.
 func (b *basis) same(x *schema.Schema, deleted bool) (found *Version) {
 	for _, v := range slices.Backward(b.versions) {
 		if v.Deleted && !deleted || v.Type != x.Type || !b.refersAlike(v) {
@@ -135,7 +136,8 @@ func (b *basis) same(x *schema.Schema, deleted bool) (found *Version) {
 	return found
 }
 
-// refersAlike reports whether a version's references allow it to be the proposal. Java sends an Avro schema with its references written out.
+// refersAlike reports whether a version has the proposal's references. An Avro proposal without references matches any, because Java's
+// client sends a schema with its references inlined.
 func (b *basis) refersAlike(v *Version) bool {
 	if b.normalize && len(v.References) == len(b.refs) {
 		return !slices.ContainsFunc(b.refs, func(r Reference) bool { return !slices.Contains(v.References, r) })
@@ -157,20 +159,21 @@ func (b *basis) sameAsReleased(p *Proposal, x *schema.Schema, deleted bool) *Ver
 	return earlier.same(x, deleted)
 }
 
-// follow reports why a schema may not come next.
+// follow returns the reasons why x is incompatible with the subject's live versions, at the subject's compatibility level.
 func (s *Store) follow(ctx context.Context, w *turn, b *basis, x *schema.Schema) ([]string, error) {
 	var history []*schema.Schema
 	for _, v := range b.versions {
 		if v.Deleted {
 			continue
 		}
-		if old, err := v.Schema(); err == nil { // what cannot be read cannot be broken
+		if old, err := v.Schema(); err == nil { // A version that does not parse is left out.
 			history = append(history, old)
 		}
 	}
 	return s.compared(ctx, w, b.level, x, history)
 }
 
+// compared compares x with history. If the comparison needs more steps than the small lane allows, it is repeated in the large lane.
 func (s *Store) compared(ctx context.Context, w *turn, l schema.Level, x *schema.Schema, history []*schema.Schema) ([]string, error) {
 	faults, err := s.compare(ctx, w.steps(), l, x, history)
 	if errs.Is(err, errs.Limit) && w.lane == small {
@@ -199,7 +202,7 @@ func (s *state) version(name string, number int32) *Version {
 	return nil
 }
 
-// errMoved says that what a decision rests on is another one by now.
+// errMoved reports that the basis of a registration has changed before its write.
 var errMoved = errors.New("the subject has changed meanwhile")
 
 // Register returns the version of a subject that has a schema, writing it when there is none. Schemas are read and compared while others read
@@ -248,7 +251,7 @@ func (s *Store) register(ctx context.Context, name string, p Proposal) (out *Ver
 			return nil, refuse(CodeIncompatible, "Schema being registered is incompatible with an earlier schema for subject \"%s\", details: %s", name, strings.Join(faults, "; "))
 		}
 	}
-	w.end()
+	w.end() // The write may wait, and needs no place among the comparisons.
 	err = s.write(ctx, func(st *state) ([]entry, error) {
 		now, err := st.basis(name, &p)
 		if err != nil {
@@ -277,7 +280,7 @@ func (p *Proposal) agreesWith(v *Version) bool {
 	return p.ID == v.ID && (p.Number <= 0 || p.Number == v.Number)
 }
 
-// basis gathers what the topic says now.
+// basis reads the topic to its end, and returns the basis of a proposal.
 func (s *Store) basis(ctx context.Context, name string, p *Proposal) (*basis, error) {
 	st, done, err := s.read(ctx)
 	if err != nil {
@@ -287,7 +290,7 @@ func (s *Store) basis(ctx context.Context, name string, p *Proposal) (*basis, er
 	return st.basis(name, p)
 }
 
-// takes refuses what the subject's mode does not take.
+// takes checks that the subject's mode allows the proposal to be registered.
 func (b *basis) takes(name string, p *Proposal) error {
 	switch {
 	case b.mode == ReadOnly || b.mode == ReadOnlyOverride:
@@ -330,7 +333,7 @@ func (s *state) propose(name string, p *Proposal, refs []Reference, x *schema.Sc
 	return v, nil
 }
 
-// withID finds the id that a schema has under any subject; nil: none.
+// withID returns the Content, and so the id, that x has under any subject, or nil. An id without a fingerprint is found by its text.
 func (s *state) withID(x *schema.Schema, refs []Reference) *Content {
 	if c := s.byText[textKey(x.Type, x.Text, refs)]; c != nil && c.is(x) {
 		return c
@@ -338,7 +341,7 @@ func (s *state) withID(x *schema.Schema, refs []Reference) *Content {
 	return s.byText[textKey(x.Type, x.Fingerprint(), refs)]
 }
 
-// is reports whether records of x mean the same under the id.
+// is reports whether c is the same schema as x, so that records written with x can carry the id of c.
 func (c *Content) is(x *schema.Schema) bool {
 	if c.Fingerprint != "" {
 		return c.Fingerprint == x.Fingerprint()
@@ -347,11 +350,13 @@ func (c *Content) is(x *schema.Schema) bool {
 	return err == nil && old.Same(x, false)
 }
 
-// nextID is the id after the largest; once somebody has imported the largest that there is, the smallest that was never given.
+// nextID returns the id after the largest. If an import has used math.MaxInt32, it returns the smallest unused id.
 func (s *state) nextID() int32 {
 	id := s.maxID
 	if id == math.MaxInt32 {
-		for id = 0; s.contents[id+1] != nil; id++ { // 2^31 contents would need a terabyte
+		id = 0
+		for s.contents[id+1] != nil { // Some id is free, because 2^31 schemas would need a terabyte.
+			id++
 		}
 	}
 	return id + 1
@@ -360,8 +365,8 @@ func (s *state) nextID() int32 {
 // Latest stands for the newest version of a subject.
 const Latest = -1
 
-// Check reports why a schema may not follow a version of a subject (0: all that its level looks at; Latest). Without any version
-// everything may.
+// Check returns the reasons why a proposal is incompatible with a version of a subject. number may be Latest, or 0 for all versions that the
+// compatibility level covers. With those two, a subject without versions accepts any schema.
 func (s *Store) Check(ctx context.Context, name string, number int32, p Proposal) (faults []string, err error) {
 	b, err := s.basis(ctx, name, &p)
 	if err != nil {

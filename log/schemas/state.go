@@ -37,11 +37,11 @@ type Content struct {
 	References []Reference
 	// Since is the append that registered the id.
 	Since log.Position
-	// Fingerprint is the schema's. An id without one was registered by an earlier release or another registry, and is read by schema.ParseReleased
-	// where that can.
+	// Fingerprint is empty for an id that an earlier release or another registry has registered. Such a schema is parsed as earlier releases
+	// did (schema.ParseReleased), so that its id keeps its meaning, and by the current parser only if that fails.
 	Fingerprint string
 
-	uses   []*Content // what References meant when the schema was registered; nil: not there
+	uses   []*Content // the schemas that References pointed to at the registration; nil for a missing one
 	once   sync.Once
 	parsed *schema.Schema
 	err    error
@@ -51,7 +51,7 @@ type Content struct {
 	memberships []membership // guarded by the store's lock
 }
 
-// Schema is the schema read, which is done once. What a registry would not have taken gives errs.Invalid.
+// Schema parses the schema on its first call, and returns it. Errors: Invalid, for a schema that a registry would have refused.
 func (c *Content) Schema() (*schema.Schema, error) {
 	c.once.Do(func() {
 		imports := make([]schema.Import, 0, len(c.uses))
@@ -126,7 +126,7 @@ func newState() *state {
 		level: schema.Backward, mode: ReadWrite}
 }
 
-// textKey finds equal schemas.
+// textKey returns a key of state.byText, which equal schemas share.
 func textKey(t schema.Type, text string, refs []Reference) string {
 	var b strings.Builder
 	b.WriteString(string(t))
@@ -145,7 +145,7 @@ func (s *state) subject(name string) *subject {
 	return x
 }
 
-// apply takes in one record. One that no registry writes is passed over: anybody may write to the topic.
+// apply applies one record of the topic. It skips a record that no registry would write, because any client may write to the topic.
 func (s *state) apply(key, value []byte, at log.Position) {
 	var k recordKey
 	if json.Unmarshal(key, &k) != nil {
@@ -222,7 +222,7 @@ func (s *state) applySchema(name string, number int32, value []byte, at log.Posi
 	slices.SortFunc(x.versions, func(a, b *Version) int { return cmp.Compare(a.Number, b.Number) })
 }
 
-// applySubject deletes versions up to one softly, or forgets them.
+// applySubject soft-deletes a subject's versions up to the record's number (DELETE_SUBJECT), or removes all of them (CLEAR_SUBJECT).
 func (s *state) applySubject(keyType, name string, value []byte) {
 	x := s.subjects[name]
 	v := subjectValue{}
@@ -240,7 +240,7 @@ func (s *state) applySubject(keyType, name string, value []byte) {
 	}
 }
 
-// users lists the ids of the live versions that refer to one.
+// users lists the ids of the live versions that refer to the given version.
 func (s *state) users(name string, number int32) (ids []int32) {
 	for _, x := range s.subjects {
 		for _, v := range x.versions {

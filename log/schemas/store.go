@@ -13,7 +13,8 @@ import (
 	"github.com/miracledb/miracledb/log/record"
 )
 
-// TopicConfig is the config with which the topic is made: see the package comment.
+// TopicConfig is the config of _schemas. Confluent's registry requires a compacted topic. The infinite lag keeps every record nevertheless,
+// because an id must keep its meaning for as long as other topics can be replayed.
 var TopicConfig = map[string]string{"cleanup.policy": "compact", "min.compaction.lag.ms": "9223372036854775807"}
 
 // Options are what a Store needs.
@@ -51,7 +52,7 @@ func New(o Options) *Store {
 
 func partition(id log.TopicID) log.Partition { return log.Partition{Topic: id} }
 
-// read takes in what the topic holds up to its durable end and gives the state under a read lock; done lets go of it.
+// read applies the topic's records up to its durable end, and returns the state with the read lock held. done releases the lock.
 func (s *Store) read(ctx context.Context) (st *state, done func(), err error) {
 	topic, ok := s.o.Log.Topic(log.SchemasTopic)
 	end := int64(0)
@@ -94,8 +95,8 @@ func (s *Store) catchUp(ctx context.Context, topic log.TopicID, end int64) error
 	return r.Err()
 }
 
-// take applies the records of one batch that have not been applied. The caller holds mu. Registries write no transactions: a
-// transactional batch, which may be aborted yet, is nobody's.
+// take applies the records of one batch that have not been applied. The caller holds mu. A transactional batch is skipped, because no
+// registry writes one and it may yet be aborted.
 func (s *Store) take(it *record.Iterator, r *record.Reader) error {
 	b := r.Batch()
 	if b.Control() || b.Transactional() {
@@ -103,7 +104,7 @@ func (s *Store) take(it *record.Iterator, r *record.Reader) error {
 	}
 	at, err := r.Position()
 	if errors.Is(err, log.ErrOffsetOutOfRange) {
-		return nil // given up meanwhile
+		return nil // The batch has been deleted since it was read.
 	}
 	if err != nil {
 		return err
@@ -142,7 +143,7 @@ func (s *Store) Writer(ctx context.Context, id int32, before log.Position) (c *C
 // conflictPause is how long a write waits for the records of another writer to become durable.
 const conflictPause = 2 * time.Millisecond
 
-// write is change for a client of the registry.
+// write is like change, but fails with Options.ReadOnly, if that is set, instead of appending anything.
 func (s *Store) write(ctx context.Context, decide func(*state) ([]entry, error)) error {
 	return s.change(ctx, func(st *state) ([]entry, error) {
 		entries, err := decide(st)
@@ -153,8 +154,8 @@ func (s *Store) write(ctx context.Context, decide func(*state) ([]entry, error))
 	})
 }
 
-// change appends what decide makes of the state. The append is conditional on the offset up to which the state was read, so
-// that nobody's record comes between; decide is called again when one has.
+// change appends the records that decide returns for the current state. The append is conditional on the offset up to which the state was
+// read. If another writer has appended since, decide is called again.
 func (s *Store) change(ctx context.Context, decide func(*state) ([]entry, error)) error {
 	select {
 	case s.writing <- struct{}{}:
@@ -205,7 +206,7 @@ func (s *Store) append(ctx context.Context, topic log.TopicID, next int64, entri
 	if err != nil {
 		return err
 	}
-	// An answer "cancelled" would be a lie: the records may be durable.
+	// The wait ignores cancellation, because the submitted records may become durable in any case.
 	if err := t.Wait(context.WithoutCancel(ctx)); err != nil {
 		return errs.New(errs.KindOf(err), "writing to %s: %w", log.SchemasTopic, err)
 	}

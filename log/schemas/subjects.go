@@ -10,7 +10,7 @@ import (
 	"github.com/miracledb/miracledb/internal/schema"
 )
 
-// Which says which versions a listing has.
+// Which selects the versions of a listing. A version is live until it is soft-deleted, and can then be deleted permanently.
 type Which struct {
 	// Deleted lists the deleted ones too, DeletedOnly no others.
 	Deleted, DeletedOnly bool
@@ -235,13 +235,15 @@ func (s *Store) DeleteSubject(ctx context.Context, name string, permanent bool) 
 	return numbers, err
 }
 
+// softDelete returns the records that soft-delete a subject's versions up to last, and remove its config and its mode.
 func (s *state) softDelete(name string, last int32) (entries []entry, err error) {
 	e, err := encode(settingKey(keyDeleteSubject, name), subjectValue{name, last})
 	if err != nil {
 		return nil, err
 	}
 	entries = append(entries, e)
-	for keyType, set := range map[string]bool{keyConfig: s.subjects[name].level != "" || s.subjects[name].normalize != nil, keyMode: s.subjects[name].mode != ""} {
+	x := s.subjects[name]
+	for keyType, set := range map[string]bool{keyConfig: x.level != "" || x.normalize != nil, keyMode: x.mode != ""} {
 		if !set {
 			continue
 		}

@@ -9,23 +9,23 @@ import (
 	"github.com/miracledb/miracledb/internal/workers"
 )
 
-// Schemas are read and compared in two lanes: a schema of 512 KiB takes a second of a processor and tens of MiB, and whoever sends many
-// of them has those of others wait, but nobody who sends small ones.
+// Parsing and comparing a schema of 512 KiB takes a second of a processor and tens of MiB, so concurrent requests are bounded. There are two
+// lanes, each a semaphore, so that small schemas never wait behind large ones.
 const (
 	small = iota
 	large
 )
 
 const (
-	// smallTexts is what a piece of work in the small lane may have to read, smallSteps what it may take to compare: some
-	// 20 ms. A comparison that takes more goes on in the large lane, from its beginning.
+	// In the small lane a request may parse smallTexts and compare for smallSteps, which takes about 20 ms. A comparison that needs more
+	// steps starts again in the large lane.
 	smallTexts = 64 * limit.KiB
 	smallSteps = 50_000
 	// smallAtOnce bounds the memory of the small lane; in the large one half of the processors work.
 	smallAtOnce = 16
 )
 
-// lane has a place for each that works in it.
+// lane is a semaphore: it holds one element for each request that works in it.
 type lane chan struct{}
 
 func newLanes() [2]lane {
@@ -49,8 +49,8 @@ func (s *Store) turn(ctx context.Context, b *basis, p *Proposal) (*turn, error) 
 	return w, w.move(ctx, lane)
 }
 
-// texts is how many bytes of schemas are read and compared. Of earlier versions those count that the level looks at; the others are
-// read once, and never again.
+// texts returns how many bytes of schemas a proposal needs parsed and compared. Only the earlier versions that the compatibility level
+// covers are counted. The others are parsed once, and then cached.
 func (b *basis) texts(p *Proposal) int {
 	n := len(p.Text) + b.referred
 	for _, v := range slices.Backward(b.versions) {
@@ -75,7 +75,7 @@ func (w *turn) move(ctx context.Context, to int) error {
 	}
 }
 
-// end gives the place back; more than once is as good as once.
+// end releases the place. It may be called more than once.
 func (w *turn) end() {
 	if w.held {
 		<-w.store.lanes[w.lane]
@@ -83,7 +83,7 @@ func (w *turn) end() {
 	}
 }
 
-// steps is what a comparison may take.
+// steps returns the limit on the steps of a comparison in the current lane.
 func (w *turn) steps() int {
 	if w.lane == small {
 		return smallSteps
