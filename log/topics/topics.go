@@ -54,7 +54,7 @@ func (s *Set) SetDefaults(defaults map[string]string) bool {
 	return true
 }
 
-// Apply takes a checked change in; before is the topic that it replaces or drops, nil: none.
+// Apply applies a change that has passed Overlay.Check. before is the topic that it replaces or drops, or nil.
 func (s Set) Apply(r log.TopicRecord) (before *log.Topic) {
 	id, _ := ParseID(r.ID)
 	before = s.ByID[id]
@@ -64,14 +64,14 @@ func (s Set) Apply(r log.TopicRecord) (before *log.Topic) {
 	}
 	if !r.Dropped {
 		s.put(log.Topic{ID: id, Name: r.Name, Partitions: r.Partitions, Config: r.Config, Internal: log.IsInternalTopic(r.Name),
-			Sharded: before == nil && r.Sharded || before != nil && before.Sharded})
+			Sharded: before == nil && r.Sharded || before != nil && before.Sharded}) // Sharded is fixed at creation.
 	}
 	return before
 }
 
 var topicName = regexp.MustCompile(`^[a-zA-Z0-9._-]{1,249}$`)
 
-// Overlay is what the changes of one append make of a Set while they are being checked.
+// Overlay holds the changes of one append on top of a Set, so that each is checked against the earlier ones without changing the Set.
 type Overlay struct {
 	Set    Set
 	topics map[log.TopicID]*log.TopicRecord
