@@ -19,6 +19,7 @@ func CheckFile(in vfs.FS, path string, size int64) error {
 		return err
 	}
 	defer func() { _ = f.Close() }()
+	// The overflow file of N.commits is N.more. It lists the batches of each append after the first, and may not exist.
 	overflow, err := vfs.ReadFile(in, strings.TrimSuffix(path, "commits")+"more")
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err

@@ -61,8 +61,14 @@ type Index struct {
 	}
 }
 
-// file is a pair of files: the slots, and their overflow. Where a function has a parameter named which, 0 selects the slots and 1 the
-// overflow.
+// The values of the parameters named which. They select one file of a pair.
+const (
+	slotFile     = 0
+	overflowFile = 1
+)
+
+// file is a pair of files. The first has a slot of fixed size for each append, with the location of its first batch. The overflow file has
+// the locations of further batches.
 type file struct {
 	state FileState // flushed
 	dirty bool
@@ -164,6 +170,7 @@ func (x *Index) isFull(last *file) bool {
 	return slots >= max(others, fewestSlots)
 }
 
+// pending returns the number of slots of the last file, including those that are not flushed.
 func (x *Index) pending(f *file) int64 { return f.state.Slots + int64(len(x.slots)/SlotSize) }
 
 // Flush lets readers see everything appended.
@@ -174,11 +181,11 @@ func (x *Index) Flush() error {
 	}
 	if len(x.overflow) > 0 {
 		x.newFiles = x.newFiles || f.state.Overflow == 0
-		if err := x.write(f, 1, x.overflow, f.state.Overflow); err != nil {
+		if err := x.write(f, overflowFile, x.overflow, f.state.Overflow); err != nil {
 			return err
 		}
 	}
-	if err := x.write(f, 0, x.slots, fileHeaderSize+f.state.Slots*SlotSize); err != nil {
+	if err := x.write(f, slotFile, x.slots, fileHeaderSize+f.state.Slots*SlotSize); err != nil {
 		return err
 	}
 	x.mu.Lock()
@@ -268,7 +275,7 @@ func (x *Index) roll(first uint64) error {
 		return fmt.Errorf("commit index: %w", err)
 	}
 	f := newFile(FileState{First: first})
-	if err := x.write(f, 0, encodeFileHeader(first), 0); err != nil {
+	if err := x.write(f, slotFile, encodeFileHeader(first), 0); err != nil {
 		_ = f.release() // the next attempt creates it again
 		return err
 	}
@@ -321,7 +328,7 @@ func (x *Index) Read(sequence uint64, n int) ([]Commit, error) {
 // readSlots returns the appends of n slots from the one with index i on.
 func (x *Index) readSlots(f *file, st FileState, i int64, n int) ([]Commit, error) {
 	at := fileHeaderSize + i*SlotSize
-	p, err := x.readAt(f, 0, at, int64(n)*SlotSize)
+	p, err := x.readAt(f, slotFile, at, int64(n)*SlotSize)
 	if err != nil {
 		return nil, err
 	}
@@ -332,7 +339,7 @@ func (x *Index) readSlots(f *file, st FileState, i int64, n int) ([]Commit, erro
 			err = errs.New(errs.Corrupt, "the slot is of sequence %d", c.Position.Sequence)
 		}
 		if err != nil {
-			return nil, x.damage(f, 0, at+int64(k)*SlotSize, SlotSize, err)
+			return nil, x.damage(f, slotFile, at+int64(k)*SlotSize, SlotSize, err)
 		}
 		if refs > 1 {
 			if c.Refs, err = x.readOverflow(f, st, int64(more), int64(refs), c.Refs); err != nil {
@@ -355,14 +362,14 @@ func (st *FileState) fits(i int64, sequence uint64) bool {
 func (x *Index) readOverflow(f *file, st FileState, at, refs int64, out []Ref) ([]Ref, error) {
 	size := int64(overflowSize(int(refs)))
 	if at+size > st.Overflow {
-		return nil, x.damage(f, 1, at, size, io.ErrUnexpectedEOF)
+		return nil, x.damage(f, overflowFile, at, size, io.ErrUnexpectedEOF)
 	}
-	q, err := x.readAt(f, 1, at, size)
+	q, err := x.readAt(f, overflowFile, at, size)
 	if err != nil {
 		return nil, err
 	}
 	if out, err = decodeOverflow(q, out); err != nil {
-		return nil, x.damage(f, 1, at, size, err)
+		return nil, x.damage(f, overflowFile, at, size, err)
 	}
 	return out, nil
 }
@@ -432,15 +439,16 @@ func (x *Index) Check(found func(error), visit func(Commit)) {
 		}
 	}()
 	for _, f := range files {
-		header, err := x.readAt(f, 0, 0, fileHeaderSize)
+		header, err := x.readAt(f, slotFile, 0, fileHeaderSize)
 		if err != nil || !validFileHeader(header, f.state.First) {
-			found(x.damage(f, 0, 0, fileHeaderSize, errs.New(errs.Corrupt, "the header is not valid")))
+			found(x.damage(f, slotFile, 0, fileHeaderSize, errs.New(errs.Corrupt, "the header is not valid")))
 		}
 	}
 	first, next := x.Bounds()
 	for s := first; s < next; {
 		got, err := x.Read(s, readPiece)
 		if err != nil || len(got) == 0 {
+			// One damaged slot fails the whole read, so it is located by reading single slots.
 			if got, err = x.Read(s, 1); err != nil {
 				found(err)
 				s++
@@ -500,9 +508,9 @@ func (x *Index) damage(f *file, which int, at, n int64, cause error) error {
 // Files lists the files of State, each with the number of its bytes that are valid.
 func (x *Index) Files() (files []vfs.Extent) {
 	for _, f := range x.mu.files {
-		files = append(files, vfs.Extent{Path: x.name(f, 0), Size: fileHeaderSize + f.state.Slots*SlotSize})
+		files = append(files, vfs.Extent{Path: x.name(f, slotFile), Size: fileHeaderSize + f.state.Slots*SlotSize})
 		if f.state.Overflow > 0 {
-			files = append(files, vfs.Extent{Path: x.name(f, 1), Size: f.state.Overflow})
+			files = append(files, vfs.Extent{Path: x.name(f, overflowFile), Size: f.state.Overflow})
 		}
 	}
 	return files

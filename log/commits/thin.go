@@ -41,7 +41,7 @@ func (x *Index) readThinned(f *file, st FileState, sequence uint64, n int) ([]Co
 		return nil, fault
 	}
 	if at < 0 {
-		return nil, x.damage(f, 0, fileHeaderSize, SlotSize, errs.New(errs.Corrupt, "the first slot is behind sequence %d", sequence))
+		return nil, x.damage(f, slotFile, fileHeaderSize, SlotSize, errs.New(errs.Corrupt, "the first slot is behind sequence %d", sequence))
 	}
 	slots, err := x.readSlots(f, st, int64(at), int(min(int64(n)+1, st.Slots-int64(at))))
 	if err != nil {
@@ -86,7 +86,7 @@ func (r Retired) Remove() error {
 
 func (x *Index) remove(f *file) error {
 	for which := range f.data {
-		if which == 1 && f.state.Overflow == 0 {
+		if which == overflowFile && f.state.Overflow == 0 {
 			continue
 		}
 		if err := x.opts.FS.Remove(x.name(f, which)); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -179,7 +179,7 @@ func (x *Index) walk(files []*file, visit func(Commit) error) error {
 // writeThinned writes the slots that stay, and makes the file and its name durable.
 func (x *Index) writeThinned(t *Thinned, kept []bool) error {
 	w := thinWriter{index: x, file: t.new}
-	w.buffer[0] = encodeFileHeader(t.new.state.First)
+	w.buffer[slotFile] = encodeFileHeader(t.new.state.First)
 	i := 0
 	err := x.walk(t.old, func(c Commit) error {
 		i++
@@ -203,10 +203,10 @@ type thinWriter struct {
 }
 
 func (w *thinWriter) add(c Commit) error {
-	w.buffer[0] = appendSlot(w.buffer[0], c, uint32(w.written[1]+int64(len(w.buffer[1]))))
+	w.buffer[slotFile] = appendSlot(w.buffer[slotFile], c, uint32(w.written[overflowFile]+int64(len(w.buffer[overflowFile]))))
 	w.file.state.Slots++
 	if len(c.Refs) > 1 {
-		w.buffer[1] = appendOverflow(w.buffer[1], c.Refs[1:])
+		w.buffer[overflowFile] = appendOverflow(w.buffer[overflowFile], c.Refs[1:])
 	}
 	for which, p := range w.buffer {
 		if len(p) >= thinBuffer {
@@ -244,7 +244,7 @@ func (w *thinWriter) finish() error {
 			}
 		}
 	}
-	w.file.state.Overflow = w.written[1]
+	w.file.state.Overflow = w.written[overflowFile]
 	if err := vfs.SyncDir(w.index.opts.FS, w.index.opts.Dir); err != nil {
 		return fmt.Errorf("commit index: %w", err)
 	}
@@ -269,7 +269,7 @@ func (x *Index) Replace(t *Thinned) Retired {
 func (x *Index) Sweep() error {
 	known := map[string]bool{}
 	for _, f := range x.mu.files {
-		known[x.name(f, 0)], known[x.name(f, 1)] = true, true
+		known[x.name(f, slotFile)], known[x.name(f, overflowFile)] = true, true
 	}
 	return vfs.Sweep(x.opts.FS, x.opts.Dir, known, ".commits", ".more")
 }
