@@ -73,7 +73,7 @@ func (x *Index) Holding(topic log.TopicID, n int32, name Name) ([]bool, error) {
 	holding := make([]bool, n)
 	for i := range n {
 		first := entryKey(log.Partition{Topic: topic, Index: i}, name, 0)
-		holding[i] = it.SeekGE(first) && bytes.HasPrefix(it.Key(), first[:entrySize-8])
+		holding[i] = it.SeekGE(first) && bytes.HasPrefix(it.Key(), first[:entrySize-offsetSize])
 		if err := it.Error(); err != nil {
 			return nil, wrap("read", err)
 		}

@@ -20,7 +20,8 @@ const (
 
 const (
 	partitionSize = 1 + 16 + 4
-	entrySize     = partitionSize + len(Name{}) + 8
+	offsetSize    = 8
+	entrySize     = partitionSize + len(Name{}) + offsetSize
 )
 
 func partitionKey(space byte, p log.Partition) []byte {
@@ -55,7 +56,7 @@ func decodeEntry(key, value []byte) (Entry, error) {
 	if len(key) != entrySize {
 		return e, errs.New(errs.Corrupt, "key index: an entry's key has %d bytes", len(key))
 	}
-	e.Offset = int64(binary.BigEndian.Uint64(key[entrySize-8:]))
+	e.Offset = int64(binary.BigEndian.Uint64(key[entrySize-offsetSize:]))
 	n, m := 0, 0 // version 1 wrote no sequence, and no producer outside of a transaction
 	if len(value) > 0 {
 		e.Producer, n = binary.Varint(value)

@@ -39,7 +39,8 @@ type Entry struct {
 	Sequence uint64
 }
 
-// Mark says that the entries of a partition are complete. It has the partition's start and clean offsets as of the last Trim.
+// Mark says that the entries of a partition are complete. Start is the partition's first offset and Clean the offset below which it is
+// compacted, both as of the last Trim.
 type Mark struct{ Start, Clean int64 }
 
 // Options say where an Index is.
@@ -173,7 +174,7 @@ func (x *Index) Drop(p log.Partition) error {
 	return wrap("drop", b.Commit(pebble.NoSync))
 }
 
-// trimBatch is the bytes of removals in memory.
+// trimBatch is the size in bytes at which Trim commits its batch of deletions.
 const trimBatch = 1 << 20
 
 // Trim removes the entries of records that are gone: those below start and, if compaction goes by keys (byKeys), those below clean. The last
@@ -206,7 +207,7 @@ func (x *Index) Trim(p log.Partition, start, clean int64, byKeys bool, took func
 		case e.Offset >= start && !byKeys:
 			return nil
 		}
-		if bytes.HasPrefix(last, key[:entrySize-8]) {
+		if bytes.HasPrefix(last, key[:entrySize-offsetSize]) { // last is an older entry of the same key.
 			if err := drop(last); err != nil {
 				return err
 			}
