@@ -18,7 +18,7 @@ func (c *counter) Result(*Ctx) (row.Value, error) { return row.NewInt(c.n), nil 
 
 func newCounter([]row.Type, row.Type) Accumulator { return &counter{} }
 
-// intSum adds integers exactly: 64 bits, then big.
+// intSum adds integers exactly. The sum is n plus big, which takes over n whenever n would overflow.
 type intSum struct {
 	n    int64
 	big  *big.Int // what did not fit
@@ -135,7 +135,7 @@ func newExtreme(sign int) aggregate {
 	return func(types []row.Type, _ row.Type) Accumulator { return &extreme{t: types[0], sign: sign} }
 }
 
-// boolean is bool_and (decisive false) and bool_or (decisive true).
+// booleans is bool_and and bool_or. decisive is the input that decides the result alone: false for bool_and, and true for bool_or.
 type booleans struct {
 	seen, value, decisive bool
 }
@@ -161,7 +161,7 @@ func newBooleans(decisive bool) aggregate {
 	return func([]row.Type, row.Type) Accumulator { return &booleans{decisive: decisive} }
 }
 
-// folded folds by a function.
+// folded combines its inputs with a binary function, as bit_and does.
 type folded struct {
 	v row.Value
 	f binaryFunc
@@ -231,7 +231,9 @@ type arrayAgg struct {
 }
 
 func (a *arrayAgg) Add(ctx *Ctx, args []row.Value) error {
-	if a.bytes += row.Row(args).Bytes() - (row.Row{row.Null}).Bytes() + elementBytes; a.bytes > maxCollected {
+	// The limit counts elementBytes for each element beside its contents. The memory budget counts the size of a row.Value instead.
+	a.bytes += row.Row(args).Bytes() - (row.Row{row.Null}).Bytes() + elementBytes
+	if a.bytes > maxCollected {
 		return errCollected
 	}
 	a.list = append(a.list, args[0])
@@ -356,6 +358,7 @@ func (m *moments) Add(_ *Ctx, args []row.Value) error {
 
 func (m *moments) Result(*Ctx) (row.Value, error) { return m.finish(m) }
 
+// newMoments returns an aggregate whose result is f of the moments, or NULL if it has fewer than least rows.
 func newMoments(least float64, f func(m *moments) float64) aggregate {
 	return func([]row.Type, row.Type) Accumulator {
 		return &moments{finish: func(m *moments) (row.Value, error) {
@@ -372,7 +375,7 @@ type numericMoments struct {
 	n          int64
 	sum, sum2  row.Value
 	nan        bool
-	samp, root bool
+	samp, root bool // samp: of a sample, not a population; root: the standard deviation, not the variance
 }
 
 func (m *numericMoments) Add(_ *Ctx, args []row.Value) error {
@@ -443,7 +446,8 @@ func newNumericMoments(samp, root bool) aggregate {
 	return func([]row.Type, row.Type) Accumulator { return &numericMoments{samp: samp, root: root} }
 }
 
-// pairMoments is float8_regr_accum: of (Y, X).
+// pairMoments is the state of the aggregates over (Y, X), as in PostgreSQL's float8_regr_accum: the count, the sums (sx, sy), and the sums
+// of squared deviations and of their products (sxx, syy, sxy).
 type pairMoments struct {
 	n, sx, sxx, sy, syy, sxy float64
 	finish                   func(m *pairMoments) (row.Value, error)
@@ -487,6 +491,7 @@ func (m *pairMoments) Add(_ *Ctx, args []row.Value) error {
 
 func (m *pairMoments) Result(*Ctx) (row.Value, error) { return m.finish(m) }
 
+// newPairMoments returns an aggregate whose result is f of the moments. It is NULL with fewer than least rows, or if f returns false.
 func newPairMoments(least float64, f func(m *pairMoments) (float64, bool)) aggregate {
 	return func([]row.Type, row.Type) Accumulator {
 		return &pairMoments{finish: func(m *pairMoments) (row.Value, error) {

@@ -142,7 +142,8 @@ func intAbs(width int) unaryFunc {
 
 func same(a row.Value) (row.Value, error) { return a, nil }
 
-// float makes a float function's checked value: an infinity or zero that no argument explains is out of range.
+// float checks the result f of a float operation, after rounding it to float4 if single is set. An infinity is an overflow, and a zero an
+// underflow, unless the caller says that the arguments explain it: explainedInf and explainedZero.
 func float(f float64, single bool, explainedInf, explainedZero bool) (row.Value, error) {
 	if single {
 		f = float64(float32(f))

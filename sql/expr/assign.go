@@ -110,7 +110,7 @@ func emptyContainer(array bool) string {
 	return "{}"
 }
 
-// jsonAssignment is the text of a value on its way to the end of a path.
+// jsonAssignment assigns value, which is JSON text, to the part of a document at path.
 type jsonAssignment struct {
 	ctx   *Ctx
 	path  []string
@@ -124,7 +124,7 @@ func (a jsonAssignment) into(doc string, depth int, missing bool) (string, error
 	}
 	step := a.path[depth]
 	index, invalid := strconv.ParseInt(strings.TrimLeft(step, " \t\n\r"), 10, 32)
-	if missing {
+	if missing { // A step that is an integer creates an array, and any other an object.
 		doc, index = emptyContainer(invalid == nil), max(index, 0)
 	}
 	members, object := jsonMembers(doc), doc[0] == '{'

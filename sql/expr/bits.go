@@ -11,7 +11,8 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 )
 
-// bitFuncs are the functions of bit strings (PostgreSQL 9.6). PostgreSQL has no min and max of them.
+// bitFuncs are the functions of bit strings (PostgreSQL 9.6). A value holds its bits as a text of the digits 0 and 1. The [2:] leaves out
+// min and max, which PostgreSQL does not have for bit strings.
 var bitFuncs = slices.Concat(bytewiseDefs("bit")[2:], bytewiseDefs("varbit")[2:], []def{
 	{"&(bit,bit) bit", 0, combineBits("AND", func(a, b byte) byte { return a & b })},
 	{"|(bit,bit) bit", 0, combineBits("OR", func(a, b byte) byte { return a | b })},

@@ -82,7 +82,8 @@ func tooLong(interval row.Value) bool {
 	return math.Abs(float64(months))/12+(math.Abs(float64(days))+math.Abs(float64(micros/microsPerDay)))/365 > maxBucketYears
 }
 
-// align applies origin and offset. Buckets of elapsed time need their zone only to find the origin.
+// align applies origin and offset. elapsed says that the width has hours or smaller units. Such buckets have a fixed length, so they need
+// the zone only to find the origin, and Zone is cleared.
 func (b *Buckets) align(origin, offset row.Value, elapsed bool) {
 	if !origin.IsNull() {
 		b.Origin = b.clock(origin.Int())

@@ -37,7 +37,7 @@ func compileCast(e *Cast) (Evaluator, error) {
 	}, nil
 }
 
-// castOnce is a constant's cast as it came out in one time zone and transaction.
+// castOnce is the cached result of a constant's cast, with the settings and the transaction time under which it was computed.
 type castOnce struct {
 	location *time.Location
 	dates    row.DateOrder
@@ -109,7 +109,7 @@ func baseCast(from, to row.Type) (CastFunc, error) {
 	if from.OID == to.OID || to.OID == AnyOID || to.OID == row.Unknown || to.OID == row.AnyArray {
 		return nil, nil
 	}
-	if from.OID == row.Unknown && to.OID == row.Interval { // whose fields say what a number means
+	if from.OID == row.Unknown && to.OID == row.Interval { // The modifier is kept, because it gives the unit in INTERVAL '1' DAY.
 		return fromString(from.OID, to), nil
 	}
 	if isString(from.OID) || from.OID == row.PgNodeTree {
@@ -130,12 +130,12 @@ func baseCast(from, to row.Type) (CastFunc, error) {
 		return nil, nil
 	}
 	if fe, te := from.Element(), to.Element(); fe.OID != 0 && te.OID != 0 {
-		if te.OID == row.Bit { // its length says which bits of an integer are taken
+		if te.OID == row.Bit { // The modifier is kept, because the length decides which bits of an integer are taken.
 			return arrayCast(fe, te)
 		}
 		return arrayCast(fe.WithoutMod(), te.WithoutMod())
 	}
-	if category(to.OID) == 'S' || to.OID == row.Char {
+	if category(to.OID) == stringCategory || to.OID == row.Char {
 		return toString(from.WithoutMod(), to.OID), nil
 	}
 	if isInteger(from.OID) && isOIDLike(to.OID) {
@@ -161,7 +161,7 @@ func extendedCast(from, to row.OID) (CastFunc, bool) {
 	if _, listed := castByPair[castPair{from, to}]; !listed {
 		return nil, false
 	}
-	if category(to) == 'S' {
+	if category(to) == stringCategory {
 		to = row.Text
 	}
 	for _, f := range byName[row.Describe(to).Info.Name] {
@@ -256,7 +256,7 @@ func wireText(ctx *Ctx, t row.Type, v row.Value) (string, error) {
 func toString(from row.Type, to row.OID) CastFunc {
 	return func(ctx *Ctx, v row.Value) (row.Value, error) {
 		text := OutputText
-		if to == row.Name { // by its output function
+		if to == row.Name { // A cast to name uses the type's output function, so true becomes t.
 			text = wireText
 		}
 		s, err := text(ctx, from, v)
@@ -267,7 +267,7 @@ func toString(from row.Type, to row.OID) CastFunc {
 	}
 }
 
-// stringAs fits a string to name and "char".
+// stringAs truncates a string for the type name, to 63 bytes at a character boundary, or for "char", to one byte.
 func stringAs(to row.OID, s string) row.Value {
 	switch {
 	case to == row.Name && len(s) > 63:
@@ -285,7 +285,7 @@ func stringAs(to row.OID, s string) row.Value {
 func fromString(from row.OID, t row.Type) CastFunc {
 	to := t.OID
 	switch {
-	case category(to) == 'S' || to == row.Char || to == row.PgNodeTree:
+	case category(to) == stringCategory || to == row.Char || to == row.PgNodeTree:
 		if from == row.BPChar && to != row.BPChar {
 			return pure(func(v row.Value) (row.Value, error) { return stringAs(to, strings.TrimRight(v.Str(), " ")), nil })
 		}

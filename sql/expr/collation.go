@@ -11,7 +11,7 @@ import (
 // No executor knows collations. The binder writes what depends on one with the functions of this file, which have the collation's name as
 // their last argument. DuckDB and indexes do not know these functions, so they never answer in the order of bytes instead.
 
-// mapCase is that of the feature that has the collations.
+// mapCase is upper, lower or initcap in a collation. Register sets it from the feature that provides the collations.
 var mapCase func(function, text, collation string) string
 
 // byteOrders are the collations that order texts by their bytes, and whether they know only the letters of ASCII.
@@ -172,7 +172,7 @@ func collatedCase(name string) func(a, b row.Value) (row.Value, error) {
 	}
 }
 
-// withTextKeys returns v with collation keys in the place of its texts. They stay of row.KindBytes, so no type reorders them.
+// withTextKeys returns v with collation keys in place of its texts. The keys are of row.KindBytes, so they are compared byte by byte.
 func withTextKeys(ctx *Ctx, t row.Type, v row.Value, collation string) (_ row.Value, err error) {
 	if v.IsNull() || !Reorders(t, collation) {
 		return v, nil

@@ -6,7 +6,7 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 )
 
-// relation is one of the six comparison operators, as a test of a three-way comparison.
+// relation is one of the six comparison operators. ok reports whether it holds, given the result of a three-way comparison.
 type relation struct {
 	op string
 	ok func(c int) bool
@@ -21,7 +21,7 @@ var relations = []relation{
 	{">=", func(c int) bool { return c >= 0 }},
 }
 
-// wordComparisons compare the kinds that are one int64: the most frequent operators, so each is its own function.
+// wordComparisons compare the types whose values are one int64. These are the most frequent operators, so each has its own function.
 var wordComparisons = map[string]func(a, b row.Value) (row.Value, error){
 	"=":  func(a, b row.Value) (row.Value, error) { return row.NewBool(a.Int() == b.Int()), nil },
 	"<>": func(a, b row.Value) (row.Value, error) { return row.NewBool(a.Int() != b.Int()), nil },
@@ -81,7 +81,7 @@ func comparisonDefs() []def {
 	return append(defs, def{"=(cid,cid) bool", 0, wordComparisons["="]})
 }
 
-// bytewiseDefs are the comparison operators, min and max of a type of row.KindExtended.
+// bytewiseDefs returns min, max and then the comparison operators of a type whose values are ordered by their bytes (row.KindExtended).
 func bytewiseDefs(name string) []def {
 	defs := []def{{"min(" + name + ") " + name, 0, newExtreme(-1)}, {"max(" + name + ") " + name, 0, newExtreme(1)}}
 	for _, r := range relations {

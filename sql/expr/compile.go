@@ -111,7 +111,7 @@ func argTypes(list []Expr) []row.Type {
 	return ts
 }
 
-// largeValue is how large a text must be for its making to count as work that a statement may be ended after.
+// largeValue is the size of a text from which checked tests the memory budget and whether the statement is canceled.
 const largeValue = 1 << 20
 
 // builds reports whether values of the type can be large.
@@ -120,8 +120,8 @@ func builds(t row.Type) bool {
 	return k == row.KindText || k == row.KindBytes
 }
 
-// checked looks after each large value whether the statement is to end: a batch of a thousand rows of 1 GB has no other place
-// to be interrupted.
+// checked wraps a call whose result may be large. It reports the size to a routine's Meter, and after a large text it tests the memory
+// budget and for cancellation. Without that, a batch of a thousand rows with huge values could not be interrupted.
 func checked(f Evaluator) Evaluator {
 	return func(ctx *Ctx, r row.Row) (row.Value, error) {
 		v, err := f(ctx, r)
@@ -147,6 +147,7 @@ func compileCall(e *Call) (Evaluator, error) {
 	if err != nil {
 		return nil, err
 	}
+	// A strict call normally stops at its first NULL argument. An eager one computes all arguments first, for their effects.
 	eager := f.Strict && outlastsNull(e.Args...)
 	if f.Strict && !eager && !e.VariadicArray && resultSize[f.Name] == nil {
 		switch {
@@ -182,7 +183,7 @@ func compileCall(e *Call) (Evaluator, error) {
 		}
 		if spread {
 			last := values[len(values)-1]
-			if last.IsNull() && f.Name != "format" { // which takes it for no arguments
+			if last.IsNull() && f.Name != "format" { // format treats a NULL array as no arguments.
 				return row.Null, nil
 			}
 			values = append(values[:len(values)-1:len(values)-1], Elements(last)...)
@@ -389,7 +390,7 @@ func compileBoolTest(e *BoolTest) (Evaluator, error) {
 	}, nil
 }
 
-// equality returns "left = right" as a function of two values.
+// equality returns the operator eq as a function of two values, for the types of left and right. ANY and ALL pass other operators than =.
 func equality(eq *Func, left, right Expr) func(ctx *Ctx, a, b row.Value) (row.Value, error) {
 	if eq.eval2 != nil {
 		eval := eq.eval2

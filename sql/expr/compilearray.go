@@ -151,6 +151,7 @@ func compileSubscript(e *Subscript) (Evaluator, error) {
 	if err != nil {
 		return nil, err
 	}
+	// bounds has the lower and the upper bound of each dimension. An omitted bound is nil, and a plain subscript is a lower bound.
 	bounds := make([][2]Evaluator, max(len(e.Lower), len(e.Upper)))
 	for i := range bounds {
 		for side, list := range [2][]Expr{e.Lower, e.Upper} {

@@ -21,7 +21,7 @@ type Ctx struct {
 	Style    row.Style
 	// Outer holds the rows of the surrounding query levels, innermost last: Depth 1 is the last.
 	Outer []row.Row
-	// Check gives an error when the statement is to end. Whatever makes a large value calls it; nil: it never is.
+	// Check returns an error if the statement must stop. Functions that build large values call it. It may be nil.
 	Check func() error
 	// MaxValue is what the memory budget allows for one computed value; 0: only the limits of the functions apply.
 	MaxValue limit.Bytes
@@ -30,7 +30,8 @@ type Ctx struct {
 	Run func(ctx *Ctx, p Subplan, emit func(row.Row) (bool, error)) error
 	// In answers "values IN (p)" from a hash table; known is false when the rows of Run must be compared. It may be nil.
 	In func(p Subplan, values row.Row) (v row.Value, known bool, err error)
-	// missing is catalog.Relation.FirstMissing.
+	// missing is the oldest version of the rules that must not be applied, or 0 if all apply. A definition that an earlier release has
+	// stored keeps the results of that release, so that a replay computes the same rows.
 	missing catalog.Semantics
 	// Places remembers the keys from which ctid values were computed. It may be nil.
 	Places *RowPlaces

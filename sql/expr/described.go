@@ -6,8 +6,8 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 )
 
-// described makes a function that the session answers by its name (Env.Describe); without a session, or when it knows no
-// such object, NULL.
+// described returns a function that passes its name and arguments to the session (Env.Describe), which computes the result. The result is
+// NULL without a session, or if the session knows no such object.
 func described(name string) evalFunc {
 	return func(ctx *Ctx, args []row.Value) (row.Value, error) {
 		if ctx.Env == nil {
@@ -29,7 +29,7 @@ func isBlockedBy(ctx *Ctx, args []row.Value) (row.Value, error) {
 	})), err
 }
 
-// allowed is a has_..._privilege or ..._is_visible function: what the session does not judge is allowed or visible.
+// allowed is like described, for a has_..._privilege or ..._is_visible function. It returns true where the session has no answer.
 func allowed(name string) evalFunc {
 	ask := described(name)
 	return func(ctx *Ctx, args []row.Value) (row.Value, error) {
@@ -40,7 +40,7 @@ func allowed(name string) evalFunc {
 	}
 }
 
-// advisory is an advisory lock function: the session's, which answers with whether it holds the lock; void results are "".
+// advisory is like described, for an advisory lock function. It returns "", the value of type void, where the session has no answer.
 func advisory(name string) evalFunc {
 	ask := described(name)
 	return func(ctx *Ctx, args []row.Value) (row.Value, error) {

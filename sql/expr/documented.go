@@ -23,7 +23,7 @@ type Documentation struct {
 
 var kindNames = map[FuncKind]string{ScalarFunc: "function", AggregateFunc: "aggregate", WindowFunc: "window", SetFunc: "set"}
 
-// Documented are the functions that are called by name, by name.
+// Documented lists all functions except operators, sorted by name.
 func Documented() []Documentation {
 	var out []Documentation
 	at := map[string]int{}

@@ -7,7 +7,7 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 )
 
-// downsampling holds the aggregates that tiers stand on.
+// downsampling holds the aggregates that summarize a time series at a coarser resolution, and the functions that read their results.
 var downsampling = []def{
 	{"downsample(anyelement,interval,text) anyelement", 0, aggregate(func([]row.Type, row.Type) Accumulator { return ungrouped{} })},
 	{"first(anyelement,any) anyelement", nullable, newEndpoint(-1)},

@@ -123,7 +123,8 @@ var extensionFuncs = []def{
 	{"gen_random_bytes(int4) bytea", volatile, randomBytes},
 }
 
-// cipherFuncs are of pgcrypto too. They are a family of their own, because they were added after the others had their numbers.
+// cipherFuncs belong to pgcrypto too. They are a separate list, because inserting them into extensionFuncs would shift the OIDs of all
+// later functions.
 var cipherFuncs = []def{
 	{"encrypt(bytea,bytea,text) bytea", 0, rawcipher.Func("encrypt")},
 	{"decrypt(bytea,bytea,text) bytea", 0, rawcipher.Func("decrypt")},

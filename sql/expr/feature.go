@@ -41,7 +41,7 @@ type Definition struct {
 	Nullable bool
 	// Queries functions call Ctx.Env.Query. Env is nil where there is no session, as in views.
 	Queries bool
-	// Encrypted: see Func.Encrypted.
+	// Encrypted says that the arguments and the result of type bytea are encrypted integers.
 	Encrypted bool
 	// ExactFirst functions are chosen only for a first argument of exactly their type, so that they take no call from another overload.
 	ExactFirst bool
@@ -55,7 +55,7 @@ type Definition struct {
 	Aggregate func() Accumulator
 }
 
-// featureFunctions names the feature of each function that one may add, so that a binary without it can say so.
+// featureFunctions maps each function of a feature to that feature, linked in or not, so that the error for a missing one can name it.
 var featureFunctions = map[string]string{}
 
 func init() {
@@ -72,7 +72,7 @@ func init() {
 	}
 }
 
-// collations names those that a feature adds to byte order.
+// collations lists the collations that a feature provides. Without such a feature, texts are ordered only by their bytes.
 var collations = func() []string { return nil }
 
 // Collations names the collations beside byte order, sorted.

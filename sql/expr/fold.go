@@ -12,8 +12,8 @@ const maxFoldChecks = 16
 // maxFoldMemory bounds a value that Fold tries to compute, since no budget counts it.
 const maxFoldMemory = 16 << 20
 
-// Fold replaces what can be computed at plan time by constants: immutable functions and casts of constants. What would
-// raise an error is left, to raise it when (and if) it is executed, and what is large is. The input is not changed.
+// Fold replaces immutable functions and casts of constants by their values. It leaves an expression that fails, so that the error is raised
+// only if it is executed, and one whose value is large or slow to compute. The input is not changed.
 func Fold(e Expr) Expr {
 	if e == nil {
 		return nil
@@ -66,8 +66,8 @@ func Fold(e Expr) Expr {
 	return &Const{Value: v, Typ: folded.Type()}
 }
 
-// multiplies reports whether a call of constants may make a text that is as many times as large as they are as one of them says
-// (repeat, lpad), and so too large to be tried.
+// multiplies reports whether a call with constant arguments may build a text that is too large to try, as repeat and lpad can. It estimates
+// the size as the bytes of the text arguments times the largest integer argument.
 func multiplies(c *Call) bool {
 	if !builds(c.Typ) {
 		return false
@@ -133,7 +133,7 @@ func foldLogic(list []Expr, decisive bool, make func([]Expr) Expr) Expr {
 			continue
 		}
 		if c.Value.Bool() == decisive {
-			if len(kept) == 0 { // what stands before may raise an error
+			if len(kept) == 0 { // Otherwise the earlier terms must still run, because they may raise an error.
 				return c
 			}
 			kept = append(kept, e)

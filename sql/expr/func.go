@@ -63,7 +63,7 @@ type Func struct {
 	bind          binder
 	bindSet       func(args []row.Type, result row.Type) func(ctx *Ctx, args []row.Value) ([]row.Row, error)
 	bindAggregate aggregate
-	// exactFirst is Definition.ExactFirst.
+	// exactFirst lets this overload be chosen only if the first argument has exactly its type.
 	exactFirst bool
 	inPostgres bool
 }
@@ -94,8 +94,8 @@ type Collector interface {
 	ResultOf(ctx *Ctx, n int, at func(item, column int) row.Value) (row.Value, error)
 }
 
-// Additive is an Accumulator that is a sum in a group: a value can be taken out as it went in, and no order leaves a trace. A live
-// view then keeps the sum's words, where it keeps all values of a group for other aggregates. Its own state is not used.
+// Additive is an Accumulator whose state is a sum, stored as a fixed number of int64 words. A value can be subtracted again, and the order of
+// values does not matter. So a live view keeps only those words, not all values of a group, and does not use the Accumulator's own state.
 type Additive interface {
 	Accumulator
 	// Words is how many words a sum has; all are 0 before the first value.

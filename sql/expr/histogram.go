@@ -210,6 +210,7 @@ func distinctCount(stored row.Value) (row.Value, error) {
 	if err != nil || !registers || empty < 0 {
 		return row.Null, notHistogram("hyperloglog")
 	}
+	// This is the paper's σ(x) = x + Σ x^(2^k) · 2^(k-1), for the share of empty registers.
 	sigma := empty / m
 	for x, weight := sigma*sigma, 1.0; x > 0; x, weight = x*x, 2*weight {
 		sigma += x * weight

@@ -11,15 +11,18 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 )
 
-// maxJSONDepth bounds nesting on the way out.
+// This file has the functions that build JSON from SQL values or expand it into rows, and the list of all JSON functions. A parameter named
+// binary selects jsonb instead of json, and one named text a result of type text, as ->> has.
+
+// maxJSONDepth is the depth up to which jsonb_pretty indents.
 const maxJSONDepth = 512
 
-// jsonStyle is how json and jsonb write: json has no blanks inside what it makes of arrays and records.
+// jsonStyle is the separators with which an array or a record is written as JSON.
 type jsonStyle struct{ comma, colon string }
 
 var (
 	compactStyle = jsonStyle{",", ":"}
-	linesStyle   = jsonStyle{",\n ", ":"} // at the top only
+	linesStyle   = jsonStyle{",\n ", ":"} // for the argument pretty; it applies only to the outermost level
 )
 
 // appendJSON writes a SQL value as JSON.
@@ -172,6 +175,7 @@ func buildObject(binary bool) binder {
 	}
 }
 
+// appendPair appends a member of an object, with the key k and the value v. n is the key's argument number, for an error message.
 func appendPair(ctx *Ctx, out []byte, kt row.Type, k row.Value, vt row.Type, v row.Value, n int) ([]byte, error) {
 	if k.IsNull() {
 		return nil, errs.SQL(codes.InvalidParameterValue, "argument %d cannot be null", n).WithHint("Object keys should be text.")

@@ -108,7 +108,11 @@ const (
 	editAfter
 )
 
-// jsonbEdit changes the member at path; edit gets its text and whether it exists.
+// In jsonbEdit, these stand for the index of a missing member, and say where a new one belongs.
+const atEnd, atStart = -1, -2
+
+// jsonbEdit returns the document s with the member at path changed. edit gets the member's text and whether it exists, and returns the new
+// text and what to do with it. An empty document is changed only if create is set. depth is the position of path[0] in the whole path, from 1.
 func jsonbEdit(s string, path []row.Value, edit func(old string, exists bool) (string, editAction), create bool, depth int) (string, error) {
 	isEmptyDocument := depth == 1 && (s == "[]" || s == "{}")
 	if len(path) == 0 || isEmptyDocument && !create {
@@ -123,7 +127,7 @@ func jsonbEdit(s string, path []row.Value, edit func(old string, exists bool) (s
 		return s, nil
 	}
 	list := jsonMembers(s)
-	at, fresh := -1, jsonMember{}
+	at, fresh := atEnd, jsonMember{}
 	if kind == "object" {
 		fresh.key = step.Str()
 		for i, m := range list {
@@ -143,7 +147,7 @@ func jsonbEdit(s string, path []row.Value, edit func(old string, exists bool) (s
 		case n >= 0 && n < int64(len(list)):
 			at = int(n)
 		case n < 0:
-			at = -2
+			at = atStart
 		}
 	}
 	if len(path) > 1 {
@@ -179,7 +183,7 @@ func jsonbEdit(s string, path []row.Value, edit func(old string, exists bool) (s
 	case at >= 0:
 		insert(at + 1)
 	case action == editDelete:
-	case at == -2:
+	case at == atStart:
 		insert(0)
 	default:
 		list = append(list, m)
@@ -209,15 +213,15 @@ func jsonbInsert(args []row.Value) (row.Value, error) {
 	if err := checkEdit(args[0], args[1], "set"); err != nil {
 		return row.Null, err
 	}
-	object := false
+	found := false
 	s, err := jsonbEdit(args[0].Str(), args[1].List(), func(old string, exists bool) (string, editAction) {
-		object = exists
+		found = exists
 		if after {
 			return args[2].Str(), editAfter
 		}
 		return args[2].Str(), editBefore
 	}, true, 1)
-	if err == nil && object {
+	if err == nil && found { // An existing element of an array is fine, but an existing key of an object is an error.
 		parent, _ := jsonWalk(args[0].Str(), args[1].List()[:len(args[1].List())-1], false)
 		if jsonbKind(parent.Str()) == "object" {
 			return row.Null, errs.SQL(codes.InvalidParameterValue, "cannot replace existing key").

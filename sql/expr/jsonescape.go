@@ -11,7 +11,8 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 )
 
-// checkEscapes refuses the escapes that the type json stores but no text can hold.
+// checkEscapes refuses the escapes that the type json stores but no text can hold: \u0000 and unpaired surrogates. The definitions of
+// earlier releases (ctx.released) are not checked.
 func checkEscapes(ctx *Ctx, doc string) error {
 	if ctx.released() || !strings.Contains(doc, `\u`) {
 		return nil
@@ -31,7 +32,7 @@ func checkEscapes(ctx *Ctx, doc string) error {
 		case !strings.HasPrefix(doc[i+5:], `\u`) || utf16.DecodeRune(r, hex4(doc, i+7)) == '\ufffd':
 			return errs.SQL(codes.InvalidTextRepresentation, "invalid input syntax for type json").WithDetail("A Unicode surrogate is not in a pair.")
 		default:
-			i += 10
+			i += len(`XXXX\uXXXX`) // the rest of a valid surrogate pair
 		}
 	}
 	return nil

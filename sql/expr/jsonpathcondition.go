@@ -48,7 +48,7 @@ func (r *pathRun) test(n *row.PathNode, scope pathScope) (pathTruth, error) {
 		return max(left, right), err
 	case "!":
 		truth, err := r.test(n.Args[0], scope)
-		return pathTrue - truth, err
+		return pathTrue - truth, err // This swaps true and false, and keeps unknown.
 	case "is unknown":
 		truth, err := r.test(n.Args[0], scope)
 		return pathTruthOf(truth == pathUnknown), err
@@ -66,7 +66,8 @@ func (r *pathRun) test(n *row.PathNode, scope pathScope) (pathTruth, error) {
 func (r *pathRun) testSequences(n *row.PathNode, scope pathScope) (result pathTruth, err error) {
 	operands := [2][]pathItem{1: {{json: `""`}}} // like_regex has no right operand
 	for i, arg := range n.Args {
-		if operands[i], err = r.collect(arg, scope, i == 0 || n.Op != "starts with"); err != nil {
+		unwrap := i == 0 || n.Op != "starts with"
+		if operands[i], err = r.collect(arg, scope, unwrap); err != nil {
 			return unknownAfter(err)
 		}
 	}

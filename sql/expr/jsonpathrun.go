@@ -142,6 +142,7 @@ func (r *pathRun) unwrapping(emit pathSink) pathSink {
 	}
 }
 
+// collect returns the items that a node yields. If unwrap is set, lax mode replaces each array among them by its elements.
 func (r *pathRun) collect(n *row.PathNode, scope pathScope, unwrap bool) (items []pathItem, err error) {
 	const itemBytes = 64
 	var size int64

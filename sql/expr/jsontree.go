@@ -123,7 +123,7 @@ func jsonUnquote(s string) string {
 		case 'u':
 			r := hex4(s, i+1)
 			i += 4
-			if r >= 0xD800 && r < 0xDC00 && i+6 < len(s)+0 && strings.HasPrefix(s[i+1:], `\u`) {
+			if r >= 0xD800 && r < 0xDC00 && i+6 < len(s) && strings.HasPrefix(s[i+1:], `\u`) {
 				if low := hex4(s, i+3); low >= 0xDC00 && low < 0xE000 {
 					r = 0x10000 + (r-0xD800)<<10 + (low - 0xDC00)
 					i += 6
@@ -204,6 +204,7 @@ func jsonText(s string) row.Value {
 	return row.NewText(s)
 }
 
+// jsonPart returns the JSON text s that a lookup has found, or NULL unless ok. If text is set, the result is that of ->> instead of ->.
 func jsonPart(s string, ok, text bool) row.Value {
 	switch {
 	case !ok:

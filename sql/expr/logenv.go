@@ -8,7 +8,8 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// LogEnv is an Env that lends the log itself, to functions about records rather than rows (features/zk). A server's sessions are one.
+// LogEnv is an Env that also gives access to the log, for functions that work on records rather than rows (features/zk). The sessions of a
+// server implement it.
 type LogEnv interface {
 	Env
 	Log() log.Log

@@ -117,7 +117,7 @@ func numericSignValue(a row.Value) (row.Value, error) {
 func numericRound0(a row.Value) (row.Value, error) { return row.RoundNumeric(a, 0), nil }
 func numericRound(a, n row.Value) (row.Value, error) {
 	r := row.RoundNumeric(a, roundingScale(n))
-	if n.Int() < 0 && finite(r) { // a digit more may be one too many
+	if n.Int() < 0 && finite(r) { // Rounding up may add a digit, so fromBig checks the range.
 		whole, _ := bigOf(r)
 		return fromBig(whole, 0)
 	}
@@ -228,14 +228,14 @@ func factorial(a row.Value) (row.Value, error) {
 	switch n := a.Int(); {
 	case n < 0:
 		return row.Null, sqlError(codes.NumericValueOutOfRange, "factorial of a negative number is undefined")
-	case n > 32177:
+	case n > 32177: // A larger factorial has more digits than a numeric can hold.
 		return row.Null, errNumericRange
 	default:
 		return fromBig(new(big.Int).MulRange(1, max(n, 1)), 0)
 	}
 }
 
-// widthBucket returns the bucket of v among count equal ones between lo and hi; less tells the order of its type.
+// widthBucket is width_bucket(v, lo, hi, count): the number of v's bucket among count equal buckets from lo to hi.
 func widthBucket(args []row.Value) (row.Value, error) {
 	v, lo, hi, count := args[0], args[1], args[2], args[3].Int()
 	if count <= 0 {

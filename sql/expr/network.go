@@ -180,7 +180,9 @@ func abbreviateNetwork(p netip.Prefix) string {
 	groups := make([]string, max((p.Bits()+15)/16, 2))
 	from, zeros, run := 0, 0, 0 // the first of the longest runs of zeros
 	for i := range groups {
-		if groups[i], run = strconv.FormatUint(uint64(b[2*i])<<8|uint64(b[2*i+1]), 16), run+1; groups[i] != "0" {
+		groups[i] = strconv.FormatUint(uint64(b[2*i])<<8|uint64(b[2*i+1]), 16)
+		run++
+		if groups[i] != "0" {
 			run = 0
 		} else if run > zeros {
 			from, zeros = i+1-run, run

@@ -43,7 +43,7 @@ func fromBig(n *big.Int, scale int32) (row.Value, error) {
 }
 
 func tenTo(n int32) *big.Int {
-	if half := n / 2; n >= 0 && int(n-half) < len(powersOf10) { // as for the scale of an average
+	if half := n / 2; n >= 0 && int(n-half) < len(powersOf10) { // A power that fits in 128 bits, as an average needs, takes one multiplication.
 		high, low := bits.Mul64(powersOf10[half], powersOf10[n-half])
 		return new(big.Int).SetBits([]big.Word{big.Word(low), big.Word(high)})
 	}
@@ -52,7 +52,7 @@ func tenTo(n int32) *big.Int {
 
 func finite(v row.Value) bool { return !v.IsNaN() && v.IsInf() == 0 }
 
-// surrogate is a float that behaves as v does beside NaN or an infinity.
+// surrogate returns the float that stands for v in an operation with NaN or an infinity. Of a finite v only the sign matters there.
 func surrogate(v row.Value) float64 {
 	if finite(v) {
 		return float64(numericSign(v))
@@ -60,7 +60,7 @@ func surrogate(v row.Value) float64 {
 	return v.NumericFloat()
 }
 
-// special computes operators over NaN and the infinities as floats do, which PostgreSQL's numeric follows.
+// special converts the result of an operation on surrogates to a numeric. PostgreSQL's numeric treats NaN and infinities as floats do.
 func special(f float64) row.Value {
 	switch {
 	case math.IsNaN(f):
@@ -207,7 +207,7 @@ var powersOf10 = func() (p [20]uint64) {
 }()
 
 func decimalDigits(n uint64) int {
-	d := bits.Len64(n) * 1233 >> 12
+	d := bits.Len64(n) * 1233 >> 12 // 1233/4096 approximates log10(2), so d is the count or one less.
 	if d < len(powersOf10) && n >= powersOf10[d] {
 		d++
 	}

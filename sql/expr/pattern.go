@@ -12,7 +12,8 @@ import (
 
 // likeMatch is LIKE: % is any run, _ one character, escape takes the next one as it is (0: none).
 func likeMatch(s, pattern string, escape rune) (bool, error) {
-	// back and backS are where to go on when a match after the last % fails.
+	// p is an index in pattern, and i in s. After a mismatch the last % takes one more character: the match resumes at back in the pattern,
+	// and one character after backS in s.
 	back, backS := -1, 0
 	p, i := 0, 0
 	for i < len(s) || p < len(pattern) {
@@ -127,10 +128,12 @@ func similarEscape(args []row.Value) (row.Value, error) {
 	}
 	var out strings.Builder
 	out.WriteString("^(?:")
-	// #" twice (with # as the escape) encloses what SUBSTRING gives; what stands before is as short as can be.
+	// Two separators (#", if # is the escape) enclose the part that SUBSTRING returns. The part before them is matched non-greedily.
 	separators, afterEscape := 0, false
-	// depth counts open brackets. A ] directly behind the first [ or [^ is a member: members counts up to that.
-	depth, members := 0, 0
+	// depth counts the open brackets. A ] directly after the opening [ or [^ is an ordinary character, and does not close the bracket.
+	// position tracks that: it is 0 after the [, 1 after [^, and at least pastStart after anything else.
+	const pastStart = 2
+	depth, position := 0, 0
 	for _, c := range pattern {
 		s := string(c)
 		switch {
@@ -143,7 +146,7 @@ func similarEscape(args []row.Value) (row.Value, error) {
 			separators++
 		case afterEscape:
 			out.WriteString("\\" + s)
-			afterEscape, members = false, 2
+			afterEscape, position = false, pastStart
 		case s == escape:
 			afterEscape = true
 		case depth > 0:
@@ -152,18 +155,18 @@ func similarEscape(args []row.Value) (row.Value, error) {
 			}
 			out.WriteString(s)
 			switch {
-			case c == ']' && members > 1:
+			case c == ']' && position >= pastStart:
 				depth--
 			case c == '[':
-				depth, members = depth+1, 2
+				depth, position = depth+1, pastStart
 			case c == '^':
-				members++
+				position++
 			default:
-				members = 2
+				position = pastStart
 			}
 		case c == '[':
 			out.WriteString(s)
-			depth, members = 1, 0
+			depth, position = 1, 0
 		case c == '%':
 			out.WriteString(".*")
 		case c == '_':

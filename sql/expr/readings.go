@@ -80,7 +80,7 @@ func (s *sortedReadings) get(i int) reading {
 	return reading{s.taken(i, 0).Int(), s.taken(i, 1).Float()}
 }
 
-// sorted takes the arguments of ResultOf. Without taken, the readings are those in memory.
+// sorted returns the n readings in order. If the executor has taken them (Collector), taken reads them. If it is nil, they are in s.list.
 func (s *readings) sorted(n int, taken func(item, column int) row.Value) sortedReadings {
 	if s.unsorted {
 		slices.SortFunc(s.list, reading.compare)

@@ -67,6 +67,7 @@ func compileField(e *Field) (Evaluator, error) {
 func commonRecord(oid row.OID, types []row.Type) row.Type {
 	types = slices.DeleteFunc(slices.Clone(types), func(t row.Type) bool { return t.OID == row.Unknown })
 	common := types[0]
+	// A composite type wins over anonymous records, unless another named row type has different fields.
 	if i := slices.IndexFunc(types, func(t row.Type) bool { return t.Composite() != 0 }); i >= 0 &&
 		!slices.ContainsFunc(types, func(t row.Type) bool { return t.OfRelation() && !alike(t, types[i]) }) {
 		return types[i]

@@ -39,7 +39,8 @@ type search struct {
 	start int
 }
 
-// newSearch takes the text and the pattern from the first arguments. once names a function that refuses the flag g.
+// newSearch takes the text and the pattern from the first two arguments, and the optional flags from args[flagsAt]. If the function refuses
+// the flag g, once is its name for the error, and otherwise "".
 func newSearch(ctx *Ctx, args []row.Value, flagsAt int, once string) (s search, err error) {
 	s.text = args[0].Str()
 	flags := ""
@@ -53,7 +54,7 @@ func newSearch(ctx *Ctx, args []row.Value, flagsAt int, once string) (s search, 
 	return s, err
 }
 
-// counted returns an optional argument that counts from least.
+// counted returns the integer args[i], which must not be below least, or absent if the call has no such argument.
 func counted(args []row.Value, i int, name string, least, absent int64) (int64, error) {
 	if i >= len(args) {
 		return absent, nil
@@ -68,7 +69,7 @@ func badParameter(name string, n int64) error {
 	return errs.SQL(codes.InvalidParameterValue, "invalid value for parameter \"%s\": %d", name, n)
 }
 
-// newSearchFrom is newSearch with an optional argument for the character at which the search starts.
+// newSearchFrom is newSearch with the optional argument args[startAt], the position from 1 of the character at which the search starts.
 func newSearchFrom(ctx *Ctx, args []row.Value, startAt, flagsAt int, once string) (search, error) {
 	start, err := counted(args, startAt, "start", 1, 1)
 	if err != nil {
@@ -76,11 +77,12 @@ func newSearchFrom(ctx *Ctx, args []row.Value, startAt, flagsAt int, once string
 	}
 	s, err := newSearch(ctx, args, flagsAt, once)
 	if s.start = characters(s.text, start-1); start > 1 && runes(s.text[:s.start]) < start-1 {
-		s.start++
+		s.start++ // The start lies beyond the end of the text, where not even an empty pattern matches.
 	}
 	return s, err
 }
 
+// each calls yield for each match until it returns false. m has pairs of byte offsets: of the match, and then of its groups if requested.
 func (s search) each(ctx *Ctx, groups bool, yield func(m []int) bool) error {
 	if s.start > len(s.text) {
 		return nil
@@ -193,7 +195,7 @@ func (s search) arrays(ctx *Ctx) (out []row.Value, err error) {
 	var tooMany error
 	err = s.each(ctx, true, func(m []int) bool {
 		groups := make([]row.Value, 0, max(s.re.Groups(), 1))
-		for i := min(2, len(m)-2); i < len(m); i += 2 {
+		for i := min(2, len(m)-2); i < len(m); i += 2 { // The whole match is returned only if the pattern has no groups.
 			groups = append(groups, s.piece(m[i], m[i+1]))
 		}
 		out = append(out, row.NewList(groups))
@@ -279,7 +281,8 @@ func regexpLike(ctx *Ctx, args []row.Value) (row.Value, error) {
 	return row.NewBool(matched), err
 }
 
-// located finds what the arguments text, pattern, start, n and, from flagsAt on, flags and group name.
+// located finds the match or group that regexp_substr and regexp_instr ask for. Their arguments begin with text, pattern, start and n. The
+// flags are args[flagsAt], and the number of the group follows them.
 func located(ctx *Ctx, args []row.Value, flagsAt int, name string) (s search, from, to int, err error) {
 	n, badN := counted(args, 3, "n", 1, 1)
 	group, badGroup := counted(args, flagsAt+1, "subexpr", 0, 0)

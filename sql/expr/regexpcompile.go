@@ -36,7 +36,8 @@ var regexps struct {
 // goSyntax finds the forms that PostgreSQL refuses and earlier releases accepted: flags in a group, named groups, [\w-.] and large bounds.
 var goSyntax = regexp.MustCompile(`\(\?[imsU-]+[:)]|\(\?P<\w|\\[wdsWDS]-[^\]]|[{,](25[6-9]|2[6-9]\d|[3-9]\d\d|1000)[,}]`)
 
-// compileRegexp is regex.Compile behind a cache.
+// compileRegexp compiles a pattern, with a cache. The definitions of earlier releases (ctx.released) get the matcher of those releases. So
+// does a pattern that only those releases accept.
 func compileRegexp(ctx *Ctx, pattern, flags string) (_ matcher, err error) {
 	regexps.RLock()
 	re := regexps.m[regexpKey{pattern, flags, ctx.released()}]

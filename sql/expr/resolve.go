@@ -119,8 +119,8 @@ func operatorText(op string, left, right row.Type) string {
 	return BaseName(left) + " " + op + " " + BaseName(right)
 }
 
-// castByName decides whether name(arg) is a cast: only what needs no computation or an unknown literal, as in
-// PostgreSQL; int4(1.5) is a function and so is found by CanCast, since our casts are not functions.
+// castByName returns the type to which name(arg) casts, if name is a base type and an explicit cast to it exists. PostgreSQL has functions
+// for most such calls, as for int4(1.5). Here casts are not functions, so all are found this way.
 func castByName(name string, arg row.Type) (row.Type, bool) {
 	for i := range row.Types {
 		t := &row.Types[i]
@@ -176,7 +176,7 @@ func (c *candidate) exact(args []row.Type) bool {
 	return true
 }
 
-// castable reports whether each argument for itself may be given to c.
+// castable reports whether each argument can be cast implicitly to its parameter. It does not check that polymorphic types agree.
 func (c *candidate) castable(args []row.Type) bool {
 	for i, a := range args {
 		if !CanCast(a.OID, c.args[i], Implicit) {

@@ -105,7 +105,7 @@ var routineFuncs = []def{
 	{"jsonb_populate_recordset(anyelement,jsonb) anyelement", stable | nullable, setFunc{bind: populateRecordset}},
 }
 
-// laterFuncs are the functions that came after those.
+// laterFuncs are further functions. The order of the lists in families numbers the functions that PostgreSQL lacks.
 var laterFuncs = []def{
 	{"int2send(int2) bytea", 0, sendInteger(2)},
 }

@@ -81,5 +81,5 @@ func rowVersion(args []row.Value) (row.Value, error) {
 	if args[0].IsNull() {
 		return row.Null, nil
 	}
-	return row.NewInt(int64(uint32(rowHash(args)>>32) | 1<<10)), nil // small numbers mean something in PostgreSQL
+	return row.NewInt(int64(uint32(rowHash(args)>>32) | 1<<10)), nil // The set bit avoids the small ids that PostgreSQL reserves.
 }

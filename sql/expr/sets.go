@@ -37,11 +37,13 @@ func seriesFunc(begin func(*Ctx, []row.Value) (Series, error)) setFunc {
 // seriesLength counts a series without keeping it, so that one over maxSeries takes no memory.
 func seriesLength(ctx *Ctx, args []row.Value, begin func(*Ctx, []row.Value) (Series, error)) (n int, err error) {
 	next, err := begin(ctx, args)
-	for some := make([]row.Value, 1); err == nil && len(some) > 0; n += len(some) {
+	some := make([]row.Value, 1)
+	for err == nil && len(some) > 0 {
 		if n > maxSeries {
 			return 0, errSeries
 		}
 		some, err = next(some[:0], 1)
+		n += len(some)
 	}
 	return n, err
 }

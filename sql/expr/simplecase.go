@@ -6,7 +6,8 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 )
 
-// comparedValue is a WHEN of a simple CASE. equal reads a row of the subject and the value. Without equal, value is the whole condition.
+// comparedValue is one WHEN of CASE subject WHEN value THEN .... equal compares the two, which it reads as columns 0 and 1 of a row. If the
+// condition was folded, equal is nil and value is the whole condition.
 type comparedValue struct {
 	value, equal, then Evaluator
 }
@@ -48,7 +49,8 @@ func compileSimpleCase(e *Case) (Evaluator, error) {
 	}, err
 }
 
-// castsOverColumn stores what lies under the casts of e in inner, and returns those casts of the first column.
+// castsOverColumn returns e with column 0 in place of the expression under its casts, and stores that expression in inner. Each WHEN may
+// cast the subject differently.
 func castsOverColumn(e Expr, inner *Expr) Expr {
 	if _, ok := e.(*Cast); ok {
 		return MapChildren(e, func(arg Expr) Expr { return castsOverColumn(arg, inner) })

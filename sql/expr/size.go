@@ -19,8 +19,8 @@ func (ctx *Ctx) Fits(n int64) error {
 		WithHint("Start the server with a larger --memory, or compute smaller values.")
 }
 
-// resultSize has, for functions whose result can be many times as large as their arguments, about how large it will be. A size over
-// the function's own limit is reported as 0, so that the function raises its own error.
+// resultSize estimates the bytes of a result, for the functions whose result can be much larger than their arguments. A size over the
+// function's own limit is reported as 0, so that the function raises its own error.
 var resultSize = map[string]func(args []row.Value) int64{
 	"repeat": func(args []row.Value) int64 { return upTo(maxText, int64(len(args[0].Str()))*args[1].Int()) },
 	"lpad":   paddedSize,
@@ -80,10 +80,10 @@ func sized(name string, eval evalFunc) evalFunc {
 	}
 }
 
-// pieceBytes is about what a piece of a text takes in memory, with the value and the row that are made of it.
+// pieceBytes estimates the memory for each piece into which a function splits a text, including the piece's value and row.
 const pieceBytes = 128
 
-// fitsPieces is Fits for the pieces of a text.
+// fitsPieces checks that the memory budget allows s to be split at a separator.
 func (ctx *Ctx) fitsPieces(s, separator string) error {
 	if len(s) < largeValue/pieceBytes {
 		return nil

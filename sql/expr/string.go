@@ -119,7 +119,7 @@ func characters(s string, n int64) int {
 	return i
 }
 
-// span computes substring's ends: from start (1-based, may be below 1) for length characters; -1: to the end.
+// span returns the range [from, to), counted from 0, that the arguments of substring select. Without a length, to is beyond any text.
 func span(args []row.Value) (from, to int64, err error) {
 	from = args[1].Int() - 1
 	to = int64(maxText) * 2
@@ -207,7 +207,7 @@ func replaceText(args []row.Value) (row.Value, error) {
 func translate(args []row.Value) (row.Value, error) {
 	from, to := []rune(args[1].Str()), []rune(args[2].Str())
 	index := func(r rune) int { return slices.Index(from, r) }
-	if len(from) > 32 { // else the work is the product of two lengths
+	if len(from) > 32 { // A linear search would cost the product of both lengths.
 		places := make(map[rune]int, 32)
 		for i, f := range slices.Backward(from) {
 			places[f] = i + 1

@@ -200,7 +200,7 @@ func sizePretty(a row.Value) (row.Value, error) {
 	if u < 10*1024 {
 		return format(u, "bytes")
 	}
-	u >>= 9
+	u >>= 9 // From here on u counts halves of the unit, for rounding.
 	units := []string{"kB", "MB", "GB", "TB", "PB"}
 	for i, unit := range units {
 		if half := (u + 1) / 2; half < 10*1024 || i == len(units)-1 {

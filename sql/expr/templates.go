@@ -88,7 +88,7 @@ func integerDigits(width int) formatting.DigitsFunc {
 		if t.Exponent && width == 32 {
 			return formatting.FloatDigits(15)(t, row.NewFloat(float64(v.Int())))
 		}
-		if t.Shifts && !t.Roman {
+		if t.Shifts && !t.Roman { // The product is computed only to fail if it overflows the integer type.
 			factor, err := floatToInt(math.Pow10(t.Shift), width)
 			if err == nil {
 				_, err = intMul(width)(v, factor)

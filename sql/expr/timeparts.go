@@ -61,8 +61,8 @@ func noField(name, typ string) error {
 
 func whole(n int) row.Value { return row.NewNumeric(int64(n), 0) }
 
-// extractLocal is EXTRACT over a local date and time; utc is the instant for epoch and offset the zone's, east, when
-// zoned.
+// extractLocal is EXTRACT over a local date and time. utc is the value of the field epoch, in microseconds. If zoned is set, offset is the
+// zone's offset east of UTC, in seconds. typ names the type in errors.
 func extractLocal(field string, p calendar.Parts, utc int64, offset int, zoned bool, typ string) (row.Value, error) {
 	secondMicros := p.Micros % (60 * microsPerSecond)
 	switch dateField(field) {
@@ -79,7 +79,7 @@ func extractLocal(field string, p calendar.Parts, utc int64, offset int, zoned b
 	case "epoch":
 		return row.NewNumeric(utc, 6), nil
 	case "julian":
-		whole := row.NewNumeric(p.Day+2440588, 0)
+		whole := row.NewNumeric(p.Day-calendar.JulianEpoch, 0)
 		part, err := numericDiv(row.NewNumeric(p.Micros, 0), row.NewNumeric(microsPerDay, 0))
 		if err != nil {
 			return row.Null, err
@@ -177,6 +177,7 @@ func extractZoned(ctx *Ctx, args []row.Value) (row.Value, error) {
 
 func extractDate(field, v row.Value) (row.Value, error) {
 	name := dateField(field.Str())
+	// The call with empty Parts only asks whether a date has such a field.
 	if _, known := extractDay(name, calendar.Parts{}); v.IsInf() != 0 && (known || name == "epoch" || name == "julian") {
 		return extractInfinite(field.Str(), v.IsInf(), "date")
 	}
@@ -184,7 +185,7 @@ func extractDate(field, v row.Value) (row.Value, error) {
 	case "epoch":
 		return row.NewNumeric(v.Int()*86400, 0), nil
 	case "julian":
-		return row.NewNumeric(v.Int()+2440588, 0), nil
+		return row.NewNumeric(v.Int()-calendar.JulianEpoch, 0), nil
 	}
 	if out, ok := extractDay(name, calendar.Parts{}.On(v.Int())); ok {
 		return out, nil

@@ -20,7 +20,8 @@ var (
 	StartsSpan = (&def{"starts_span(anyelement,int8) bool", 0, aggregate(func([]row.Type, row.Type) Accumulator { return &startsSpan{} })}).parse()
 )
 
-// FirstHop is the start of the earliest window that ends after t.
+// FirstHop returns the start of the earliest window that ends after t. Windows have the given size, and start at bucketOrigin plus the
+// multiples of slide.
 func FirstHop(t, slide, size int64) int64 {
 	over := (t%slide - size%slide - bucketOrigin%slide) % slide
 	if over < 0 {

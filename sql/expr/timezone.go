@@ -31,7 +31,7 @@ func dateAsTimestamp(v row.Value) row.Value {
 	case -1:
 		return minusInfinity
 	}
-	if day := v.Int(); day > math.MaxInt64/microsPerDay-1 { // later than any timestamp: only comparisons ask
+	if day := v.Int(); day > math.MaxInt64/microsPerDay-1 { // Such a date is later than any timestamp, which is all that a comparison needs.
 		return row.NewTimestamp(row.EndTimestamp)
 	}
 	return row.NewTimestamp(v.Int() * microsPerDay)
@@ -64,7 +64,7 @@ func zonedToLocal(v row.Value, loc *time.Location) row.Value {
 	return row.NewTimestamp(row.UTCToLocal(v.Int(), loc))
 }
 
-// format is the session's part in text forms.
+// format returns the session's settings for reading and writing values as text.
 func (c *Ctx) format() row.Format {
 	if c == nil {
 		return row.Format{}
@@ -76,4 +76,5 @@ func (c *Ctx) format() row.Format {
 	return f
 }
 
+// released reports whether c evaluates a definition from before catalog.TextSemantics, which keeps the results of its release.
 func (c *Ctx) released() bool { return c.Predates(catalog.TextSemantics) }

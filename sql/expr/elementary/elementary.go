@@ -2,7 +2,8 @@ package elementary
 
 import "math"
 
-// wide is the sum of two floats, of which the second is below the last digit of the first.
+// wide is a double-double number: the sum hi + lo, where lo is below the last digit of hi. It has about twice the precision of a float64.
+// The conversions float64(a * b) in this file keep the compiler from fusing a multiplication with an addition, as it does on some machines.
 type wide struct{ hi, lo float64 }
 
 var (
@@ -11,6 +12,7 @@ var (
 	wideHalfPi = wide{1.5707963267948966, 6.123233995736766e-17}
 )
 
+// exactSum returns a + b with its rounding error (Knuth's TwoSum).
 func exactSum(a, b float64) wide {
 	sum := a + b
 	part := sum - a
@@ -34,7 +36,7 @@ func (a wide) over(b wide) wide {
 	return exactSum(quotient, a.minus(b.times(wide{hi: quotient})).hi/b.hi)
 }
 
-// expm1 is for arguments below ln 2 in size.
+// expm1 returns e^a - 1, for |a| below ln 2. It sums the Taylor series of a small fraction of a, and then squares the result back.
 func (a wide) expm1() wide {
 	const halvings = 8
 	r := wide{a.hi / (1 << halvings), a.lo / (1 << halvings)}
@@ -103,6 +105,7 @@ func Pow(x, y float64) float64 {
 // maxAngle bounds the angles that wideSinCos reduces exactly enough.
 const maxAngle = 1 << 20
 
+// wideSinCos subtracts a whole number of quarter turns from x, sums the Taylor series of the rest, and rotates the result back.
 func wideSinCos(x float64) (sin, cos wide) {
 	const restOfHalfPi = -1.4973849048591698e-33
 	quarters := wide{hi: math.Round(x / wideHalfPi.hi)}
@@ -122,7 +125,7 @@ func wideSinCos(x float64) (sin, cos wide) {
 	return sin, cos
 }
 
-// circular makes a function of an angle's sine and cosine. Go's own answers for angles that are tiny or huge.
+// circular returns the function that applies of to an angle's sine and cosine. For tiny and huge angles it calls own, Go's function.
 func circular(own func(float64) float64, of func(sin, cos wide) wide) func(float64) float64 {
 	return func(x float64) float64 {
 		if size := math.Abs(x); !(size > 1e-9 && size < maxAngle) {

@@ -14,8 +14,9 @@ type NumberTemplate struct {
 	// Leading zeros are shown from the digit zeroFrom on, if zeros is set, and FM keeps trailing zeros up to the digit zeroTo.
 	zeroFrom, zeroTo int
 	// signAt is the number of digits before an S that precedes the point, or -1.
-	signAt                                       int
-	fill, zeros, blank, point, Shifts            bool
+	signAt int
+	// Each flag says that the template has the pattern named beside it.
+	fill, zeros, blank, point, Shifts            bool // FM, 0 before the point, B, . or D, V
 	sign, minus, plus, brackets, Roman, Exponent bool // S, MI, PL, PR, RN, EEEE; SG is MI and PL
 }
 

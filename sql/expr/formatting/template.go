@@ -38,7 +38,8 @@ var (
 // maxTemplate bounds a template, whose parts take 64 times its size.
 const maxTemplate = 1 << 16
 
-// splitTemplate takes the longest pattern at each place. Only those of dates have modifiers.
+// splitTemplate divides a template into patterns and literal characters, taking the longest pattern of words at each place. modifiers allows
+// the prefixes FM and TM and the suffixes TH and SP, which only the patterns of dates have.
 func splitTemplate(s string, words map[string]string, modifiers bool) ([]templatePart, error) {
 	if len(s) > maxTemplate {
 		return nil, errs.SQL(codes.ProgramLimitExceeded, "a format template may have %d bytes", maxTemplate)
@@ -64,14 +65,16 @@ func splitTemplate(s string, words map[string]string, modifiers bool) ([]templat
 		case p.word != "":
 			s = s[len(p.text):]
 			if p.ordinal = cut("TH", "th"); p.ordinal == "" {
-				cut("SP", "SP")
+				cut("SP", "SP") // SP is accepted and has no effect.
 			}
 			parts = append(parts, p)
 		case strings.HasPrefix(s, `"`):
-			for s = s[1:]; s != "" && s[0] != '"'; literal(true) {
+			s = s[1:]
+			for s != "" && s[0] != '"' {
 				if s[0] == '\\' && len(s) > 1 {
 					s = s[1:]
 				}
+				literal(true)
 			}
 			s = strings.TrimPrefix(s, `"`)
 		case s != "":

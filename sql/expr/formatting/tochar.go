@@ -71,7 +71,7 @@ func FormatTime(template string, v row.Value, zone *time.Location) (row.Value, e
 	return row.NewText(string(w.out)), nil
 }
 
-// number pads with zeros to a width that includes the sign.
+// number writes n, padded with zeros to a width that includes the sign. fill is the modifier FM, which suppresses the padding.
 func (w *timeWriter) number(n, width int, fill bool) {
 	if n < 0 {
 		w.out, n, width = append(w.out, '-'), -n, width-1
@@ -99,7 +99,7 @@ func (w *timeWriter) name(p templatePart, name string, width int) {
 	}
 }
 
-// clock writes a number of the time of day, and reports whether p is one.
+// clock writes p if it is a numeric field of the time of day, and reports whether it is.
 func (w *timeWriter) clock(p templatePart) bool {
 	fraction := int(w.Micros % calendar.MicrosPerSecond)
 	switch p.word {
@@ -144,7 +144,7 @@ func (w *timeWriter) shownYear(year int) int {
 	return year
 }
 
-// calendar writes a number of the date, and reports whether p is one.
+// calendar writes p if it is a numeric field of the date, and reports whether it is. An interval has no day of the week.
 func (w *timeWriter) calendar(p templatePart) bool {
 	year := w.shownYear(w.Year)
 	switch p.word {
@@ -207,7 +207,7 @@ func (w *timeWriter) yearEnd(p templatePart, year int) {
 	w.number(year%int(math.Pow10(digits)), signed(digits, w.shownYear(w.Year)), p.fill || digits == 1)
 }
 
-// named writes a word that intervals have too, and reports whether p is one.
+// named writes p if it is a textual field that is valid for intervals too, and reports whether it is.
 func (w *timeWriter) named(p templatePart) bool {
 	switch p.word {
 	case "AM", "PM", "A.M.", "P.M.":
@@ -234,7 +234,7 @@ func (w *timeWriter) named(p templatePart) bool {
 	return true
 }
 
-// dated writes what only a point in time has.
+// dated writes the fields that an interval lacks: the era, the names of months and days, and the time zone.
 func (w *timeWriter) dated(p templatePart) {
 	p.fill = p.fill || p.local && p.word != "OF"
 	switch p.word {

@@ -30,7 +30,7 @@ func (r *numberReader) skip(n int) {
 	}
 }
 
-// digit reads what a 9, a 0 or a point stands for, and leaves the last character of it.
+// digit reads the input for a 9, a 0 or a point, with a sign before or after it. The caller removes the last character from r.s.
 func (r *numberReader) digit(word string) {
 	if r.s = strings.TrimPrefix(r.s, " "); r.s == "" {
 		return

@@ -170,7 +170,7 @@ func (r *timeReader) skipOrdinal(p templatePart) {
 	}
 }
 
-// name reads the longest of the names, of which at most length letters count, and sets a field to its index plus first.
+// name reads the longest of the names that matches, comparing at most length letters of each. It sets field to first plus the name's index.
 func (r *timeReader) name(field *int, p templatePart, names []string, length, first int) error {
 	found, longest := -1, 0
 	for i, name := range names {
@@ -318,7 +318,7 @@ func (r *timeReader) numberField(p templatePart, fixed bool) error {
 	return err
 }
 
-// readZoneSign also takes a minus that was skipped as a separator which the template did not have.
+// readZoneSign reads the sign of TZH. The minus may have been consumed already, as a separator beyond those of the template.
 func (r *timeReader) readZoneSign() {
 	sign, done := byte('+'), len(r.text)-len(r.rest)
 	if r.rest != "" && strings.IndexByte("+- ", r.rest[0]) >= 0 {
@@ -332,6 +332,7 @@ func (r *timeReader) readZoneSign() {
 	}
 }
 
+// yearNear2020 completes a year of fewer than four digits to the nearest one to 2020, as PostgreSQL does.
 func yearNear2020(year int) int {
 	switch {
 	case year < 70, year >= 100 && year < 520:

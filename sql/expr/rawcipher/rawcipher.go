@@ -56,6 +56,7 @@ func resized(s string, length int) []byte {
 
 // apply encrypts or decrypts whole blocks in place.
 func (c rawCipher) apply(data []byte, key, iv string, encrypt bool) error {
+	// The key is padded with zeros to the next size of AES, 16, 24 or 32 bytes, or is cut to 32.
 	block, err := aes.NewCipher(resized(key, min(max((len(key)+7)/8*8, 16), 32)))
 	switch {
 	case err != nil:
