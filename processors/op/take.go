@@ -5,9 +5,6 @@ import (
 	"github.com/apache/arrow/go/v17/arrow/array"
 	"github.com/apache/arrow/go/v17/arrow/bitutil"
 	"github.com/apache/arrow/go/v17/arrow/memory"
-
-	"github.com/miracledb/miracledb/internal/errs"
-	"github.com/miracledb/miracledb/processors"
 )
 
 // This file selects rows of Arrow arrays by their indexes. It works directly on the buffers of the arrays.
@@ -141,28 +138,4 @@ func takeBytes(a arrow.Array, rows []int32) (ends, data *memory.Buffer) {
 		}
 	}
 	return memory.NewBufferBytes(arrow.Int32Traits.CastToBytes(offsets)), memory.NewBufferBytes(out)
-}
-
-// Unweighted returns the rows of a batch without retractions, each as often as its weight says. The caller releases the result.
-func Unweighted(b processors.Batch) (processors.Batch, error) {
-	total, ones := int64(0), true
-	for _, w := range b.Weights {
-		if w < 0 {
-			return processors.Batch{}, errs.New(errs.Internal, "the circuit of an append-only view has retracted a row")
-		}
-		total, ones = total+w, ones && w == 1
-	}
-	if ones {
-		return processors.Batch{Rows: b.Rows}.Retain(), nil
-	}
-	if err := CheckJoinRows(int(total)); err != nil {
-		return processors.Batch{}, err
-	}
-	rows := make([]int32, 0, total)
-	for i, w := range b.Weights {
-		for range w {
-			rows = append(rows, int32(i))
-		}
-	}
-	return processors.Batch{Rows: TakeRecord(b.Rows, rows)}, nil
 }

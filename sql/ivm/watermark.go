@@ -333,10 +333,13 @@ func (c *watermarkTracker) stepGraph(inputs map[delta.RelationID]delta.Delta, st
 	if err != nil || len(c.exported) == 0 {
 		return out, err
 	}
-	defer out.Release()
-	rows, err := op.Unweighted(out)
-	c.noteRun(c.output.takeEarly()+rows.Len(), func(w op.Watermark) int64 { return w.Old })
-	return rows, err
+	rows, err := op.CountAppended(out)
+	if err != nil {
+		out.Release()
+		return processors.Batch{}, err
+	}
+	c.noteRun(c.output.takeEarly()+rows, func(w op.Watermark) int64 { return w.Old })
+	return out, nil
 }
 
 // addGraphInput adds rows of a stream to the inputs of the graph. The caller calls release after the step.

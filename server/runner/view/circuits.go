@@ -6,6 +6,8 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/processors"
+	"github.com/miracledb/miracledb/processors/op"
 	"github.com/miracledb/miracledb/server/runner/changes"
 	"github.com/miracledb/miracledb/server/runner/viewstore"
 	"github.com/miracledb/miracledb/server/runner/watchdog"
@@ -87,8 +89,7 @@ func (k *Task) takeResult(ctx context.Context, t *Step, b *viewstore.Batch) erro
 		defer d.Release()
 		return k.fail(ctx, errs.Guard(func() error { return v.pending.Add(d, 1) }))
 	}
-	t.addOutput(t.watermarkRuns.TakeFirst(v.rel.ID, 0, true)) // all of the step's watermarks
-	return k.emit(ctx, d, t, b)
+	return k.emit(ctx, d, true, t, b)
 }
 
 // addOutput takes over a delta and queues it for the views that read this view. It ignores the delta if no task reads the view.
@@ -112,20 +113,27 @@ func (k *Task) flushOutput(t *Step) error {
 	return k.o.Changes.Add(k.v.rel.ID, changes.Chunk{Tick: t.Ticks.To}, output)
 }
 
-// emit writes a change of the view to the heap, and adds it to the step's output.
-func (k *Task) emit(ctx context.Context, d delta.Delta, t *Step, b *viewstore.Batch) error {
+// emit takes over a change of the view, or a piece of one, and stores and passes it on. last is set for the last piece of the step. An
+// append-only view has no weights, so its rows are repeated, which can make further pieces.
+func (k *Task) emit(ctx context.Context, d delta.Delta, last bool, t *Step, b *viewstore.Batch) error {
+	if !k.v.rel.AppendOnly || d.Len() == 0 {
+		return k.emitPiece(ctx, d, last, t, b)
+	}
+	defer d.Release()
+	if _, err := op.CountAppended(processors.Batch{Rows: d.Rows, Weights: d.Weights}); err != nil {
+		return k.fail(ctx, err)
+	}
+	return viewstore.EachUnweighted(&k.o.Options, d, func(piece delta.Delta, endsDelta bool) error {
+		return k.emitPiece(ctx, piece, last && endsDelta, t, b)
+	})
+}
+
+// write writes rows of the view to the heap, and adds them to the step's output.
+func (k *Task) write(ctx context.Context, d delta.Delta, t *Step, b *viewstore.Batch) error {
 	v := k.v
 	if d.Len() == 0 {
 		d.Release()
 		return nil
-	}
-	if v.rel.AppendOnly {
-		plain, err := viewstore.WithoutWeights(d)
-		d.Release()
-		if err != nil {
-			return k.fail(ctx, err)
-		}
-		d = plain
 	}
 	if t.output[v.rel.ID].Len() > 0 {
 		if err := k.flushOutput(t); err != nil {
@@ -164,7 +172,7 @@ func (k *Task) compute(ctx context.Context, t *Step, b *viewstore.Batch) (err er
 	v.pending = nil
 	defer pending.Close()
 	if pending != nil && err == nil {
-		err = pending.EmitPieces(func(piece delta.Delta, last bool) error { return k.emitPiece(ctx, piece, last, t, b) })
+		err = pending.EmitPieces(func(piece delta.Delta, last bool) error { return k.emit(ctx, piece, last, t, b) })
 	}
 	if errors.Is(err, watchdog.ErrSuperseded) {
 		return k.fail(ctx, err)
@@ -207,26 +215,25 @@ func (k *Task) fillCircuit(ctx context.Context, t *Step, b *viewstore.Batch) err
 	return nil
 }
 
-// emitPiece emits one piece of a change that was too large for memory, together with the watermarks of its rows. Any other queued output is
-// passed on with the last piece.
+// emitPiece emits one piece of a change, together with the watermarks of its rows. Any other queued output is passed on with the last piece.
 func (k *Task) emitPiece(ctx context.Context, piece delta.Delta, last bool, t *Step, b *viewstore.Batch) error {
+	if last {
+		t.addOutput(t.watermarkRuns.TakeFirst(k.v.rel.ID, 0, true)) // all remaining watermarks of the step
+		return k.write(ctx, piece, t, b)
+	}
 	count := int64(0)
 	for i := range piece.Len() {
 		count += piece.Weight(i)
 	}
-	runs := t.watermarkRuns.TakeFirst(k.v.rel.ID, count, last)
-	if last {
-		t.addOutput(runs)
-		return k.emit(ctx, piece, t, b)
-	}
+	runs := t.watermarkRuns.TakeFirst(k.v.rel.ID, count, false)
 	rest := t.output
-	if rest[k.v.rel.ID].Len() > 0 { // The queued rows precede the piece, so emit must flush them first.
+	if rest[k.v.rel.ID].Len() > 0 { // The queued rows precede the piece, so write must flush them first.
 		rest = nil
 	} else {
 		t.output = nil
 	}
 	t.addOutput(runs)
-	if err := k.emit(ctx, piece, t, b); err != nil {
+	if err := k.write(ctx, piece, t, b); err != nil {
 		return err
 	}
 	err := k.flushOutput(t)

@@ -37,7 +37,7 @@ func (k *Task) fillStream(ctx context.Context, t *Step, b *viewstore.Batch) erro
 		return k.failFill(ctx, v.stepErr)
 	}
 	if !replace {
-		return result.EmitPieces(func(piece delta.Delta, last bool) error { return k.emitPiece(ctx, piece, last, t, b) })
+		return result.EmitPieces(func(piece delta.Delta, last bool) error { return k.emit(ctx, piece, last, t, b) })
 	}
 	// The views that read this view are computed again when they reach the step's end.
 	t.noteFilled(v, true)

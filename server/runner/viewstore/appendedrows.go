@@ -113,17 +113,15 @@ func (a *appendedRows) Write(ctx context.Context, b *Batch, d delta.Delta) error
 	if d.Len() == 0 {
 		return nil
 	}
-	d, err := WithoutWeights(d)
-	if err != nil {
-		return err
-	}
-	defer d.Release()
-	a.beginChange(b.Position())
-	a.bufferRows(columnar.Extension{Rows: d.Rows, First: a.head.Next, At: b.At, Time: b.Arrival})
-	if err := a.writeJournal(b, d.Rows); err != nil || !a.rel.InHeap() {
-		return err
-	}
-	return a.write(ctx, b, d, nil)
+	return EachUnweighted(a.o, d, func(piece delta.Delta, _ bool) error {
+		defer piece.Release()
+		a.beginChange(b.Position())
+		a.bufferRows(columnar.Extension{Rows: piece.Rows, First: a.head.Next, At: b.At, Time: b.Arrival})
+		if err := a.writeJournal(b, piece.Rows); err != nil || !a.rel.InHeap() {
+			return err
+		}
+		return a.write(ctx, b, piece, nil)
+	})
 }
 
 // writeJournal appends rows to the journal, in entries of about chunkBytes, and advances the head.
@@ -229,16 +227,14 @@ func (a *appendedRows) Stage(ctx context.Context, since log.Position, d delta.De
 	if d.Len() == 0 {
 		return nil
 	}
-	d, err := WithoutWeights(d)
-	if err != nil {
-		return err
-	}
-	defer d.Release()
-	a.beginChange(since)
-	e := columnar.Extension{Rows: a.asColumns(d.Rows), First: a.head.Next, At: since, Time: a.o.Clock.Now().UnixMicro()}
-	a.head.Next += int64(d.Len())
-	a.columns.copiedUntil = a.head.Next
-	return a.extend(ctx, e)
+	return EachUnweighted(a.o, d, func(piece delta.Delta, _ bool) error {
+		defer piece.Release()
+		a.beginChange(since)
+		e := columnar.Extension{Rows: a.asColumns(piece.Rows), First: a.head.Next, At: since, Time: a.o.Clock.Now().UnixMicro()}
+		a.head.Next += int64(piece.Len())
+		a.columns.copiedUntil = a.head.Next
+		return a.extend(ctx, e)
+	})
 }
 
 // Adopt flushes the rows that a backfill has put into the column store, because they are in no journal and must be durable before Define
@@ -315,10 +311,12 @@ func (a *appendedRows) Restarted() log.Position { return a.head.Restarted }
 
 func (a *appendedRows) IsIncomplete() bool { return a.isIncomplete }
 
-// WithoutWeights returns a change of an append-only view in which each row is repeated as often as its weight says. The caller releases the
-// result.
-func WithoutWeights(d delta.Delta) (delta.Delta, error) {
-	b, err := op.Unweighted(processors.Batch{Rows: d.Rows, Weights: d.Weights})
-	d.Rows, d.Weights = b.Rows, nil
-	return d, err
+// EachUnweighted passes a change of an append-only view to fn, with each row repeated as often as its weight says. fn must release the
+// pieces.
+func EachUnweighted(o *tick.Options, d delta.Delta, fn func(piece delta.Delta, last bool) error) error {
+	whole := processors.Batch{Rows: d.Rows, Weights: d.Weights}
+	return op.EachUnweighted(whole, o.PieceRows(), o.PieceBytes(), func(piece processors.Batch, last bool) error {
+		d.Rows, d.Weights = piece.Rows, nil
+		return fn(d, last)
+	})
 }

@@ -73,11 +73,13 @@ func hashRow(encoded []byte) []byte {
 
 // Add takes rows that the view's circuit has computed.
 func (s *Sequence) Add(d delta.Delta) error {
-	d, err := WithoutWeights(d)
-	if err != nil {
-		return err
-	}
-	defer d.Release()
+	return EachUnweighted(s.o, d, func(piece delta.Delta, _ bool) error {
+		defer piece.Release()
+		return s.addUnweighted(piece)
+	})
+}
+
+func (s *Sequence) addUnweighted(d delta.Delta) (err error) {
 	r := make(row.Row, len(s.schema.Columns))
 	for i := 0; i < d.Len() && err == nil; i++ {
 		start := len(s.openChunk)

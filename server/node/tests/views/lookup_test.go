@@ -128,3 +128,16 @@ func TestRefreshKeepsWhatEventsHaveLookedUp(t *testing.T) {
 		nodetest.Exec(t, c, "ROLLBACK")
 	}
 }
+
+// Equal rows leave a join as one row with a weight, and a stream has to repeat them in several pieces.
+func TestAnEventThatMatchesManyRowsReachesAFinalView(t *testing.T) {
+	t.Parallel()
+	c := nodetest.StartWith(t, node.Config{}).Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY, k int); INSERT INTO t SELECT i, 1 FROM generate_series(1, 1000) i",
+		"CREATE TABLE s (k int, at timestamptz) WITH (append_only, event_time = 'at', watermark = '1 second')",
+		"CREATE MATERIALIZED VIEW repeated AS SELECT at FROM s JOIN lookup(t) USING (k)",
+		"CREATE MATERIALIZED VIEW hours WITH (emit = 'on_window_close') AS SELECT date_trunc('hour', at), count(*) FROM repeated GROUP BY 1",
+		"INSERT INTO s SELECT 1, timestamptz '2026-01-01 00:00Z' + i * interval '1 minute' FROM generate_series(0, 199) i")
+	nodetest.Expect(t, c, "SELECT count(*) FROM repeated", "200000")
+	nodetest.Expect(t, c, "SELECT sum(count) FROM hours", "180000")
+}
