@@ -10,7 +10,8 @@ import (
 
 // asOfJoin writes a left as-of join of optimize.JoinSeeks, whose right side is a subquery without a filter of its own.
 func asOfJoin(l, r *rel, on []string) *rel {
-	return &rel{from: fromOrUnit(l) + " ASOF LEFT JOIN " + r.from + " ON " + strings.Join(on, " AND "), where: l.where, cols: slices.Concat(l.cols, r.cols)}
+	from := fromOrUnit(l) + " ASOF LEFT JOIN " + r.from + " ON " + strings.Join(on, " AND ")
+	return &rel{from: from, isJoin: true, where: l.where, cols: slices.Concat(l.cols, r.cols)}
 }
 
 // refuseSeek leaves to the row executor a search in time that JoinSeeks could not make a join of. DuckDB would pair each row with

@@ -248,6 +248,9 @@ func (e *Engine) try(ctx context.Context, t *Translated, m *message) (*Rows, err
 		return nil, err
 	}
 	s, err := p.slot()
+	if _, isLocal := errors.AsType[*Unsupported](err); isLocal {
+		return nil, err
+	}
 	if err != nil {
 		return nil, died(p)
 	}

@@ -66,7 +66,7 @@ func (t *translator) joinCondition(n *plan.Join, l, r *rel, outer *scope) []stri
 // joined writes the join of two sides. The WHERE of a side stays a WHERE if every result row shows a row of that side. Otherwise it becomes
 // a part of ON.
 func (t *translator) joined(kind plan.JoinKind, l, r *rel, on []string) *rel {
-	out := &rel{}
+	out := &rel{isJoin: true}
 	switch kind {
 	case plan.Inner:
 		out.where = append(l.where, r.where...)
@@ -86,7 +86,7 @@ func (t *translator) joined(kind plan.JoinKind, l, r *rel, on []string) *rel {
 		out.cols = append(append([]value{}, l.cols...), r.cols...)
 	}
 	left, right := fromOrUnit(l), fromOrUnit(r)
-	if strings.Contains(right, " JOIN ") && !strings.HasPrefix(right, "(SELECT") && !strings.HasPrefix(right, "LATERAL") {
+	if r.isJoin {
 		right = "(" + right + ")"
 	}
 	word := [...]string{" JOIN ", " LEFT JOIN ", " RIGHT JOIN ", " FULL JOIN ", " SEMI JOIN ", " ANTI JOIN "}[kind]

@@ -138,16 +138,11 @@ func encodeRecords(records []arrow.Record) ([]byte, error) {
 	return b.Bytes(), nil
 }
 
-// encode returns the payload of a Run frame. It includes the blobs that the child has not been sent before, and those that it has asked
-// for.
-func (m *message) encode(p *process, asked []string) ([]byte, error) {
-	want := map[string]bool{}
-	for _, k := range asked {
-		want[k] = true
-	}
+// encode returns the payload of a Run frame. It includes the blobs that the child has not been sent before, or all if withAll is set.
+func (m *message) encode(p *process, withAll bool) ([]byte, error) {
 	m.query.Blobs = m.query.Blobs[:0]
 	for _, b := range m.blobs {
-		if !b.once && !want[b.key] && p.knows(b.key) {
+		if !b.once && !withAll && p.knows(b.key) {
 			continue
 		}
 		data, err := b.make()

@@ -168,8 +168,8 @@ func (p *process) slot() (*slot, error) {
 		return s, nil
 	}
 	conn, end, err := socketPair()
-	if err != nil {
-		return nil, err
+	if err != nil { // The child is healthy, and its other queries must go on.
+		return nil, &Unsupported{Reason: err.Error()}
 	}
 	defer end.Close()
 	p.mu.slots++

@@ -55,11 +55,12 @@ func (r *Rows) watch() {
 
 // begin sends the query and reads up to the first rows.
 func (r *Rows) begin(m *message) error {
-	payload, err := m.encode(r.slot.process, nil)
+	payload, err := m.encode(r.slot.process, false)
 	if err != nil {
 		return err
 	}
-	for range 2 { // The second attempt adds the blobs that the child has asked for.
+	// If the child lacks a blob, the second attempt sends all, because the child may evict more of them between the two attempts.
+	for range 2 {
 		if _, err := r.slot.conn.Write(wire.AppendFrame(nil, wire.Run, r.slot.query, payload)); err != nil {
 			return r.lost()
 		}
@@ -67,7 +68,7 @@ func (r *Rows) begin(m *message) error {
 		if err != nil || asked == nil {
 			return err
 		}
-		if payload, err = m.encode(r.slot.process, asked); err != nil {
+		if payload, err = m.encode(r.slot.process, true); err != nil {
 			return err
 		}
 	}

@@ -185,6 +185,8 @@ type rel struct {
 	offset string
 	// computed: cols are not plain references, so nothing may refer to them before the query is closed.
 	computed bool
+	// isJoin says that from is a join, which needs parentheses as the right side of another.
+	isJoin bool
 }
 
 // shaped reports whether the query has computed columns, an order or a limit. It must become a subquery before a filter or join is added.

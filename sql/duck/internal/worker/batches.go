@@ -12,6 +12,7 @@ import (
 	"io"
 	"os"
 	"sync"
+	"sync/atomic"
 	"unsafe"
 
 	"github.com/RoaringBitmap/roaring/v2"
@@ -28,8 +29,8 @@ const maxBatchRows = 2048
 
 // batchList is an Arrow IPC stream converted to DuckDB chunks, as far as it was asked for.
 type batchList struct {
-	file *os.File // nil: the stream was whole in a blob
-	size int64    // bytes converted, for the cache's budget
+	file *os.File     // nil: the stream was whole in a blob
+	size atomic.Int64 // bytes converted, for the cache's budget
 
 	mu struct {
 		sync.Mutex
@@ -108,7 +109,7 @@ func (l *batchList) extend(con *connection, limit int64) error {
 		m.starts = append(m.starts, m.rows)
 		m.rows += int64(b.rows)
 	}
-	l.size = m.source.read
+	l.size.Store(m.source.read)
 	if err := m.reader.Err(); err != nil && !errors.Is(err, io.EOF) {
 		return errs.New(errs.Internal, "tail: %w", err)
 	}

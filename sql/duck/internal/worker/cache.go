@@ -85,7 +85,7 @@ func (c *cache) release(e *entry) {
 	e.users--
 	e.used = time.Now()
 	if !e.dropped && e.batches != nil {
-		size := e.batches.size
+		size := e.batches.size.Load()
 		c.mu.size += size - e.size
 		e.size = size
 	}
