@@ -1,6 +1,10 @@
 package expr
 
-import "github.com/miracledb/miracledb/internal/row"
+import (
+	"cmp"
+
+	"github.com/miracledb/miracledb/internal/row"
+)
 
 // maxFolded bounds the constants that folding makes, in bytes: plans are kept, and a constant is copied into the text that the
 // analytical engine gets, for each of the rows of its vectors.
@@ -90,18 +94,20 @@ func foldableCast(c *Cast) bool {
 	if c.Arg.Type().HoldsRecords() || c.To.HoldsRecords() { // the fields may be of any type
 		return false
 	}
-	switch c.Arg.Type().OID {
+	from := cmp.Or(row.ElementOf(c.Arg.Type().OID), c.Arg.Type().OID) // An array is cast element by element.
+	to := cmp.Or(row.ElementOf(c.To.OID), c.To.OID)
+	switch from {
 	case row.Interval, row.Float4, row.Float8, row.Bytea: // written in the session's style
-		if isString(c.To.OID) {
+		if isString(to) {
 			return false
 		}
 	}
-	for _, t := range []row.OID{c.To.OID, row.ElementOf(c.To.OID), c.Arg.Type().OID, row.ElementOf(c.Arg.Type().OID)} {
+	for _, t := range []row.OID{to, from} {
 		switch t {
 		case row.TimestampTZ, row.TimeTZ, row.Timestamp, row.Date, row.Time:
-			return !isString(c.Arg.Type().OID) && c.Arg.Type().OID != row.TimestampTZ && c.To.OID != row.TimestampTZ && c.To.OID != row.TimeTZ
+			return !isString(from) && from != row.TimestampTZ && to != row.TimestampTZ && to != row.TimeTZ
 		case row.Interval: // read in the session's style
-			if isString(c.Arg.Type().OID) {
+			if isString(from) {
 				return false
 			}
 		case row.Oid, row.XID:

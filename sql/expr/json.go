@@ -83,6 +83,9 @@ func isoTime(s string, zoned bool) string {
 	if !strings.Contains(s, ":") {
 		return s
 	}
+	if rest, isBC := strings.CutSuffix(s, " BC"); isBC {
+		return isoTime(rest, zoned) + " BC"
+	}
 	s = strings.Replace(s, " ", "T", 1)
 	if zoned {
 		if i := strings.LastIndexAny(s, "+-"); i > 0 && len(s)-i == 3 {

@@ -1,6 +1,10 @@
 package expr
 
-import "github.com/miracledb/miracledb/internal/row"
+import (
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/row"
+)
 
 // Children are the expressions directly below e, left to right; the plan of a Subquery is not among them.
 func Children(e Expr) []Expr {
@@ -228,9 +232,14 @@ func sameHead(a, b Expr) bool {
 		return ok && x.Index == y.Index
 	case *Subscript:
 		y, ok := b.(*Subscript)
-		return ok && x.Slice == y.Slice && len(x.Lower) == len(y.Lower)
+		return ok && x.Slice == y.Slice && sameOmitted(x.Lower, y.Lower) && sameOmitted(x.Upper, y.Upper)
 	}
 	return false
+}
+
+// sameOmitted reports whether two lists of bounds omit the same ones. Children skips those, so it cannot tell a[2:] from a[:2].
+func sameOmitted(a, b []Expr) bool {
+	return slices.EqualFunc(a, b, func(x, y Expr) bool { return (x == nil) == (y == nil) })
 }
 
 // Conjuncts returns the terms of a condition that must all hold; none for nil.

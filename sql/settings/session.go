@@ -198,11 +198,14 @@ func customName(name string) bool {
 // Set gives a setting a value; local ends it with the transaction.
 func (s *Session) Set(name, value string, local bool) error {
 	low := Key(name)
-	value, err := check(low, name, value, false)
+	checked, err := check(low, name, value, false)
+	if err == nil && low == "datestyle" { // A value that names no order of day and month keeps the session's.
+		checked, err = dateStyle(s.value(low) + "," + value)
+	}
 	if err != nil {
 		return err
 	}
-	s.put(low, &value, local)
+	s.put(low, &checked, local)
 	return nil
 }
 
