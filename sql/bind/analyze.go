@@ -176,10 +176,11 @@ type analyzer struct {
 	wants   *need
 	// writing are the rights that a statement needs on what it writes through a view.
 	writing catalog.Right
-	// hides are the commands, such as UPDATE and SELECT, whose policies filter the rows of the written relation. locking is set in a query
-	// with FOR UPDATE or the like, whose rows the policies of UPDATE filter too.
-	hides   []string
-	locking bool
+	// hides are the commands, such as UPDATE and SELECT, whose policies filter the rows of the written relation.
+	hides []string
+	// locking describes the FROM clause that is being bound. lockedQuery is a subquery or view to which an outer FOR UPDATE applies.
+	locking     lockedEntries
+	lockedQuery *pg.SelectStmt
 	// guarding are the relations whose policies are being checked.
 	guarding []delta.RelationID
 	// variables is Options.Variables for the statement itself, and nil for the views and policies that it reads.

@@ -1,6 +1,8 @@
 package bind
 
 import (
+	"cmp"
+	"math"
 	"slices"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
@@ -18,7 +20,7 @@ func (a *analyzer) onConflict(n *pg.InsertStmt, r *catalog.Relation, outer *scop
 	out := &plan.OnConflict{Nothing: c.Action == pg.OnConflictAction_ONCONFLICT_NOTHING}
 	var err error
 	if c.Infer != nil {
-		if out.Columns, err = a.arbiter(r, c.Infer, outer); err != nil {
+		if err := a.arbiter(out, r, c.Infer, outer); err != nil {
 			return nil, err
 		}
 		for _, i := range a.ofView(out.Columns) {
@@ -86,24 +88,69 @@ func (a *analyzer) conflictPolicies(out *plan.OnConflict, r *catalog.Relation) e
 	return err
 }
 
-// arbiter finds the unique key that a conflict target names.
-func (a *analyzer) arbiter(r *catalog.Relation, infer *pg.InferClause, outer *scope) ([]int, error) {
+// arbiter finds the unique keys that a conflict target names, and sets out.Columns and out.Predicates.
+func (a *analyzer) arbiter(out *plan.OnConflict, r *catalog.Relation, infer *pg.InferClause, outer *scope) (err error) {
 	if infer.Conname != "" {
-		if r.Keyed() && !r.HasHiddenKey() && r.KeyName == infer.Conname {
-			return r.Key, nil
-		}
-		for _, x := range r.Indexes {
-			if x.Constraint && x.Name == infer.Conname {
-				return x.Columns, nil
-			}
-		}
-		if a.trace != nil { // A routine's body is being stored, and a dump creates the constraint later.
-			return nil, nil
-		}
-		return nil, errs.SQL(codes.UndefinedObject, "constraint %q for table %q does not exist", infer.Conname, r.Name)
+		out.Columns, err = a.constraintColumns(r, infer.Conname)
+		return err
 	}
-	var columns []int
-	known := true // Each expression of the target is one that some index has.
+	columns, err := a.targetPlaces(r, infer, outer)
+	if err != nil {
+		return err
+	}
+	var where []expr.Expr
+	if infer.WhereClause != nil {
+		e, err := a.condition(relationScope(r, r.Name, outer), infer.WhereClause, inWhere, "argument of WHERE")
+		if err != nil {
+			return err
+		}
+		where = expr.Conjuncts(e)
+	}
+	for _, x := range r.Indexes {
+		isPartialKey := x.Unique && x.Where != 0 && catalog.SameColumns(x.Columns, columns)
+		if isPartialKey && plan.Implies(where, plan.ProgramOf(r).Exprs[-1-x.Where]) {
+			out.Columns = x.Columns
+			out.Predicates = append(out.Predicates, x.Where)
+		}
+	}
+	for _, key := range uniqueKeys(r) { // A whole index serves any predicate.
+		if catalog.SameColumns(key, columns) {
+			out.Columns = key
+			return nil
+		}
+	}
+	switch {
+	case out.Columns != nil:
+	case a.trace != nil: // A routine's body is being stored, and a dump creates the index later.
+		out.Columns = slices.DeleteFunc(columns, func(place int) bool { return place == unindexed })
+	default:
+		return errs.SQL(codes.InvalidColumnReference, "there is no unique or exclusion constraint matching the ON CONFLICT specification")
+	}
+	return nil
+}
+
+// constraintColumns returns the columns of the constraint in ON CONFLICT ON CONSTRAINT.
+func (a *analyzer) constraintColumns(r *catalog.Relation, name string) ([]int, error) {
+	if r.Keyed() && !r.HasHiddenKey() && r.KeyName == name {
+		return r.Key, nil
+	}
+	for _, x := range r.Indexes {
+		if x.Constraint && x.Name == name {
+			return x.Columns, nil
+		}
+	}
+	if a.trace != nil { // A routine's body is being stored, and a dump creates the constraint later.
+		return nil, nil
+	}
+	return nil, errs.SQL(codes.UndefinedObject, "constraint %q for table %q does not exist", name, r.Name)
+}
+
+// unindexed is the place of an expression that no index has. It matches no key.
+const unindexed = math.MinInt32
+
+// targetPlaces returns the columns and expressions of a conflict target, as catalog.Index.Columns has them.
+func (a *analyzer) targetPlaces(r *catalog.Relation, infer *pg.InferClause, outer *scope) ([]int, error) {
+	var places []int
 	for _, n := range infer.IndexElems {
 		el := n.GetIndexElem()
 		if el.Expr != nil {
@@ -111,8 +158,7 @@ func (a *analyzer) arbiter(r *catalog.Relation, infer *pg.InferClause, outer *sc
 			if err != nil {
 				return nil, err
 			}
-			known = known && place != 0
-			columns = append(columns, place)
+			places = append(places, cmp.Or(place, unindexed))
 			continue
 		}
 		i := r.ColumnIndex(el.Name)
@@ -126,38 +172,11 @@ func (a *analyzer) arbiter(r *catalog.Relation, infer *pg.InferClause, outer *sc
 		if i < 0 {
 			return nil, errs.SQL(codes.UndefinedColumn, "column %q does not exist", el.Name).At(a.pos(infer.Location))
 		}
-		if !slices.Contains(columns, i) {
-			columns = append(columns, i)
+		if !slices.Contains(places, i) {
+			places = append(places, i)
 		}
 	}
-	var where []expr.Expr
-	if infer.WhereClause != nil { // a whole index serves any predicate
-		e, err := a.condition(relationScope(r, r.Name, outer), infer.WhereClause, inWhere, "argument of WHERE")
-		if err != nil {
-			return nil, err
-		}
-		where = expr.Conjuncts(e)
-	}
-	if known {
-		for _, key := range uniqueKeys(r) {
-			if catalog.SameColumns(key, columns) {
-				return key, nil
-			}
-		}
-		for _, x := range r.Indexes {
-			isPartialKey := x.Unique && x.Where != 0
-			if !isPartialKey || !catalog.SameColumns(x.Columns, columns) {
-				continue
-			}
-			if predicate := plan.ProgramOf(r).Exprs[-1-x.Where]; plan.Implies(where, predicate) {
-				return x.Columns, nil
-			}
-		}
-	}
-	if a.trace != nil { // a routine's body is being stored, and a dump creates the index later
-		return columns, nil
-	}
-	return nil, errs.SQL(codes.InvalidColumnReference, "there is no unique or exclusion constraint matching the ON CONFLICT specification")
+	return places, nil
 }
 
 // indexPlace returns the negative number by which indexes refer to an expression (-1-i for r.Exprs[i]), or 0 if no index has it. Earlier

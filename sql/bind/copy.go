@@ -113,17 +113,13 @@ func forcedColumns(r *catalog.Relation, options []*pg.Node) error {
 
 // copyTable is the query of COPY table TO.
 func (a *analyzer) copyTable(c *plan.Copy, rv *pg.RangeVar) (plan.Node, error) {
-	node, _, err := a.from([]*pg.Node{{Node: &pg.Node_RangeVar{RangeVar: rv}}}, rv, nil)
+	node, s, err := a.from([]*pg.Node{{Node: &pg.Node_RangeVar{RangeVar: rv}}}, rv, nil)
 	if err != nil {
 		return nil, err
 	}
 	p := &plan.Project{Output: plan.Output{Cols: someColumns(c.Table, c.Columns)}, Input: node}
-	wants := (*need)(nil)
-	if n := len(*a.demands); n > 0 {
-		wants = (*a.demands)[n-1] // that of the table, which is all there is
-	}
 	for _, i := range c.Columns {
-		wants.reads(i)
+		s.items[0].columns[0].need.reads(i) // All columns of an entry share its need.
 		p.Exprs = append(p.Exprs, plan.ColumnAt(node, i))
 	}
 	return p, nil

@@ -224,6 +224,9 @@ func (a *analyzer) rangeVar(rv *pg.RangeVar, l *queryLevel, around *scope) (*sou
 		return nil, err
 	}
 	it := relationItem(r, alias)
+	if a.locking.covers(it.alias) {
+		wants.and(catalog.Update)
+	}
 	// A materialized view needs its query too if this transaction has changed it, or if shards store only partial results of it.
 	if r.Kind == catalog.View || a.unfilled(r) || r.Merged() {
 		n, err := a.expandView(r, it.alias)
@@ -239,7 +242,7 @@ func (a *analyzer) rangeVar(rv *pg.RangeVar, l *queryLevel, around *scope) (*sou
 		}
 		return a.item(n, it.of(wants), rv.Alias, l)
 	}
-	n, err := a.shown(r, &plan.Scan{Output: plan.Output{Cols: relationColumns(r)}, Relation: r, Alias: it.alias}, a.hidingCommands(rv)...)
+	n, err := a.shown(r, &plan.Scan{Output: plan.Output{Cols: relationColumns(r)}, Relation: r, Alias: it.alias}, a.hidingCommands(rv, it.alias)...)
 	if err != nil {
 		return nil, err
 	}
@@ -250,13 +253,16 @@ func (a *analyzer) rangeSubselect(rs *pg.RangeSubselect, l *queryLevel, around *
 	if !rs.Lateral {
 		around = closed(around, l)
 	}
-	n, err := a.query(rs.Subquery.GetSelectStmt(), around, nil)
+	it := &item{alias: rs.Alias.GetAliasname()}
+	sel := rs.Subquery.GetSelectStmt()
+	if a.locking.covers(it.alias) {
+		outer := a.lockedQuery
+		a.lockedQuery = sel
+		defer func() { a.lockedQuery = outer }()
+	}
+	n, err := a.query(sel, around, nil)
 	if err != nil {
 		return nil, err
-	}
-	it := &item{}
-	if rs.Alias != nil {
-		it.alias = rs.Alias.Aliasname
 	}
 	return a.item(n, it, rs.Alias, l)
 }

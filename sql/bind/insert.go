@@ -342,10 +342,6 @@ func (a *analyzer) cell(r *catalog.Relation, column int, n *pg.Node, s *scope, i
 		}
 		return e, err
 	}
-	if c.Identity == always && in == inSet {
-		return nil, errs.SQL(generatedAlways, "column %q can only be updated to DEFAULT", c.Name).
-			WithDetail("Column %q is an identity column defined as GENERATED ALWAYS.", c.Name)
-	}
 	if err := notAssigned(c, in); err != nil {
 		return nil, err
 	}
@@ -406,8 +402,12 @@ func targetLocation(sel *pg.SelectStmt, i int) int32 {
 	return -1
 }
 
-// notAssigned refuses a value for a generated column.
+// notAssigned refuses a value for a generated column, and in SET also for an identity column that is GENERATED ALWAYS.
 func notAssigned(c *catalog.Column, in place) error {
+	if c.Identity == always && in == inSet {
+		return errs.SQL(generatedAlways, "column %q can only be updated to DEFAULT", c.Name).
+			WithDetail("Column %q is an identity column defined as GENERATED ALWAYS.", c.Name)
+	}
 	if c.Generated == "" {
 		return nil
 	}

@@ -33,9 +33,6 @@ func (q *selection) lock() error {
 	if q.a.o.Unlocked {
 		return nil
 	}
-	if len(q.sel.LockingClause) > 0 {
-		q.lockNeeds()
-	}
 	isUpdatableCursor := q.a.cursorQuery == q.sel && q.merges() == ""
 	if len(q.sel.LockingClause) == 0 && !isUpdatableCursor {
 		return nil
@@ -77,17 +74,28 @@ func (q *selection) lock() error {
 	return nil
 }
 
-// lockNeeds notes that the role needs the UPDATE privilege on each relation whose rows it locks.
-func (q *selection) lockNeeds() {
-	for _, c := range q.sel.LockingClause {
-		rels := c.GetLockingClause().LockedRels
-		for _, it := range q.s.level.items {
-			named := slices.ContainsFunc(rels, func(n *pg.Node) bool { return n.GetRangeVar().Relname == it.alias })
-			if (len(rels) == 0 || named) && len(it.columns) > 0 {
-				it.columns[0].need.and(catalog.Update)
-			}
+// lockedEntries are the entries of one FROM clause whose rows are locked. A role needs the UPDATE privilege on them, and the policies of
+// UPDATE filter their rows. If such an entry is a subquery or a view, all its own entries are locked.
+type lockedEntries struct {
+	all     bool
+	aliases []string
+}
+
+func (l lockedEntries) covers(alias string) bool { return l.all || slices.Contains(l.aliases, alias) }
+
+func (a *analyzer) lockedEntriesOf(sel *pg.SelectStmt) lockedEntries {
+	if a.o.Unlocked {
+		return lockedEntries{}
+	}
+	l := lockedEntries{all: a.lockedQuery == sel}
+	for _, c := range sel.LockingClause {
+		named := c.GetLockingClause().LockedRels
+		l.all = l.all || len(named) == 0
+		for _, n := range named {
+			l.aliases = append(l.aliases, n.GetRangeVar().Relname)
 		}
 	}
+	return l
 }
 
 // leaf is a plan.Leaf with its operator. from is the index of its first column in the row of the FROM clause.

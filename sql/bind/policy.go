@@ -81,12 +81,12 @@ func (a *analyzer) policies(r *catalog.Relation, command string, check bool) ([]
 		if check && p.Check != "" {
 			text = p.Check
 		}
-		var cond expr.Expr = &expr.Const{Value: row.NewBool(true), Typ: row.T(row.Bool)}
-		if text != "" {
-			var err error
-			if cond, err = a.policyCondition(r, p, text); err != nil {
-				return nil, err
-			}
+		if text == "" { // A policy without the condition neither allows nor forbids a row.
+			continue
+		}
+		cond, err := a.policyCondition(r, p, text)
+		if err != nil {
+			return nil, err
 		}
 		if p.Restrictive {
 			out = append(out, plan.RowPolicy{Name: p.Name, Cond: cond})
@@ -130,11 +130,11 @@ func (a *analyzer) guard() *analyzer {
 }
 
 // hidingCommands returns the commands whose policies filter an entry of FROM.
-func (a *analyzer) hidingCommands(rv *pg.RangeVar) []string {
+func (a *analyzer) hidingCommands(rv *pg.RangeVar, alias string) []string {
 	switch {
 	case rv == a.target && a.hides != nil:
 		return a.hides
-	case a.locking:
+	case a.locking.covers(alias):
 		return []string{catalog.PolicySelect, catalog.PolicyUpdate}
 	}
 	return []string{catalog.PolicySelect}

@@ -61,7 +61,9 @@ func (q *selection) computedLate(n plan.Node, late postponed) (plan.Node, error)
 	}
 	count := q.count
 	// The first count + offset rows are taken before the entries are computed, and the offset is skipped afterwards.
-	if count != nil && !hasSets(exprs) {
+	// That evaluates the count and the offset twice, so they must not be volatile.
+	isRepeatable := q.offset == nil || count != nil && !plan.Volatile(count) && !plan.Volatile(q.offset)
+	if count != nil && isRepeatable && !hasSets(exprs) {
 		n = q.limited(n, rowsThrough(count, q.offset), nil)
 		if q.offset == nil || q.sel.LimitOption == pg.LimitOption_LIMIT_OPTION_WITH_TIES {
 			count = nil

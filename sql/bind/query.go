@@ -160,7 +160,7 @@ type selection struct {
 // selectFrom checks a SELECT. The order is PostgreSQL's, so that of several errors the same one is reported.
 func (a *analyzer) selectFrom(sel *pg.SelectStmt, outer *scope) (*outputs, error) {
 	around := a.locking
-	a.locking = len(sel.LockingClause) > 0
+	a.locking = a.lockedEntriesOf(sel)
 	defer func() { a.locking = around }()
 	n, s, err := a.from(sel.FromClause, sel, outer)
 	if err != nil {

@@ -106,6 +106,9 @@ func (a *analyzer) expandView(r *catalog.Relation, alias string) (plan.Node, err
 	if err := inner.inTheNameOf(r); err != nil {
 		return nil, err
 	}
+	if r.Kind == catalog.View && a.locking.covers(alias) {
+		inner.lockedQuery = sel
+	}
 	barriersRead := a.o.Calls.barriers.read
 	n, err := inner.query(sel, nil, nil)
 	if err != nil {

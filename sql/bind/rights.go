@@ -270,12 +270,14 @@ func (a *analyzer) schemaAllows(name string, right catalog.Right) error {
 	return nil
 }
 
-// inTheNameOf switches the analyzer to the role of a view's owner, unless the view has security_invoker.
+// inTheNameOf switches the analyzer to the role of a view's owner. For a view with security_invoker it switches to the role that runs the
+// statement, also below another owner's view.
 func (a *analyzer) inTheNameOf(v *catalog.Relation) error {
 	if a.o.As == nil || a.o.Stored { // a stored text is bound for its meaning, without roles
 		return nil
 	}
 	if v.Options["security_invoker"] == "true" || v.Options["security_invoker"] == "on" {
+		a.o.As = cmp.Or(a.o.reader, a.o.As)
 		return nil
 	}
 	owner := a.o.As.Roles.Who(v.OwnerID(), a.o.Catalog.OwnDatabase())

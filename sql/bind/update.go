@@ -253,6 +253,9 @@ func (a *analyzer) multiAssign(src *multiSource, s *scope, r *catalog.Relation, 
 	if sub == nil || sub.SubLinkType != pg.SubLinkType_EXPR_SUBLINK {
 		return nil, errs.SQL(codes.FeatureNotSupported, "source for a multiple-column UPDATE item must be a sub-SELECT or ROW() expression").At(a.pos(loc))
 	}
+	if err := notAssigned(&r.Columns[column], inSet); err != nil {
+		return nil, err
+	}
 	if i == 0 {
 		var err error
 		if src.query, err = a.query(sub.Subselect.GetSelectStmt(), s, nil); err != nil {

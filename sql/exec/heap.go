@@ -133,6 +133,9 @@ type heapIterator struct {
 	size   int
 	out    []row.Row
 	bytes  int // of the stored rows behind out
+	// row is the row that was read last, and copies the number of its duplicates that Next has yet to return.
+	row    row.Row
+	copies int64
 	// covered says that the index entries have all wanted columns.
 	covered bool
 	// blank is an all-NULL row. A scan that needs no column returns it for every row, to save decoding.
@@ -142,20 +145,23 @@ type heapIterator struct {
 func (h *heapIterator) Next() ([]row.Row, error) {
 	h.out, h.bytes = h.out[:0], 0
 	for len(h.out) < h.size && h.bytes < batchBytes && !h.ended {
-		found, ok, err := h.rows.next()
-		if h.ended = !ok; h.ended {
-			return h.out, err
+		if h.copies <= 0 {
+			found, ok, err := h.rows.next()
+			if h.ended = !ok; h.ended {
+				return h.out, err
+			}
+			if h.row, h.copies, err = h.read(found); err != nil {
+				return nil, err
+			}
 		}
-		r, times, err := h.read(found)
-		if err != nil {
-			return nil, err
+		if h.copies <= 0 {
+			continue
 		}
 		if len(h.out) == 1 { // Most scans find one row. For the others, grow the slice in one step.
 			h.out = slices.Grow(h.out, firstOrderedRows-1)
 		}
-		for range times {
-			h.out = append(h.out, r)
-		}
+		h.out = append(h.out, h.row)
+		h.copies--
 	}
 	h.size = min(2*h.size, batchRows)
 	return h.out, nil

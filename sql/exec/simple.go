@@ -207,8 +207,10 @@ type limitOp struct {
 func (c *compiler) limit(n *plan.Limit) (operator, error) {
 	op := &limitOp{}
 	var err error
-	// A sort directly below the limit needs to keep only the first rows.
-	if s, ok := n.Input.(*plan.Sort); ok && !n.WithTies && n.Count != nil {
+	// A sort directly below the limit needs to keep only the first rows. It evaluates the count and the offset by itself, so they must not
+	// be volatile.
+	isRepeatable := n.Count != nil && !plan.Volatile(n.Count) && (n.Offset == nil || !plan.Volatile(n.Offset))
+	if s, ok := n.Input.(*plan.Sort); ok && !n.WithTies && isRepeatable {
 		op.input, err = c.profile.measure(s, func() (operator, error) { return c.sort(s, op) })
 	} else {
 		op.input, err = c.compile(n.Input)

@@ -7,6 +7,7 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/access"
 	"github.com/miracledb/miracledb/sql/auth"
 	"github.com/miracledb/miracledb/sql/settings"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -22,7 +23,7 @@ func (s *sampleSession) Database() string            { return "miracledb" }
 func (s *sampleSession) SearchPath() []string        { return []string{"public"} }
 func (s *sampleSession) Settings() *settings.Session { return settings.New() }
 func (s *sampleSession) Activities() []Activity {
-	return []Activity{{PID: 4711, User: "miracledb", Application: "psql", Remote: "127.0.0.1:50123", Started: time.Unix(1e9, 0),
+	return []Activity{{PID: 4711, Role: access.BootstrapOID, Application: "psql", Remote: "127.0.0.1:50123", Started: time.Unix(1e9, 0),
 		QueryStarted: time.Unix(1e9, 5), State: "active", Query: "select 1"}}
 }
 func (s *sampleSession) Statements() []Statement { return nil }

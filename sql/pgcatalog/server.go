@@ -131,21 +131,22 @@ func pgSettings(c *scan) {
 
 func pgStatActivity(c *scan) {
 	for _, a := range c.session.Activities() {
-		f := fields{"datid": num(a.Database), "datname": c.databaseName(a.Database), "pid": num(a.PID), "usename": text(a.User),
+		f := fields{"datid": num(a.Database), "datname": c.databaseName(a.Database), "pid": num(a.PID), "usesysid": num(a.Role),
 			"application_name": text(a.Application), "client_port": num(-1), "backend_start": instant(a.Started),
 			"xact_start": instant(a.TxStarted), "query_start": instant(a.QueryStarted), "state_change": instant(a.QueryStarted),
 			"wait_event_type": some(a.WaitType), "wait_event": some(a.Wait), "state": some(a.State), "query": text(access.Redact(a.Query)),
 			"backend_type": text("client backend")}
-		if r := c.roles().ByName(a.User); r != nil {
-			f["usesysid"] = num(r.OID)
-			if !c.who().SeesStatistics(r) {
-				f["query"], f["state"], f["client_port"] = text("<insufficient privilege>"), row.Null, row.Null
-				for _, name := range []string{"application_name", "backend_start", "xact_start", "query_start", "state_change", "wait_event_type", "wait_event"} {
-					f[name] = row.Null
-				}
-				c.add(f)
-				continue
+		role := c.roles().ByOID(a.Role) // It is nil if the role has been dropped.
+		if role != nil {
+			f["usename"] = text(role.Name)
+		}
+		if !c.who().SeesStatistics(role) {
+			f["query"], f["state"], f["client_port"] = text("<insufficient privilege>"), row.Null, row.Null
+			for _, name := range []string{"application_name", "backend_start", "xact_start", "query_start", "state_change", "wait_event_type", "wait_event"} {
+				f[name] = row.Null
 			}
+			c.add(f)
+			continue
 		}
 		if host, port, err := net.SplitHostPort(a.Remote); err == nil {
 			f["client_addr"] = text(host)

@@ -37,9 +37,11 @@ type Progress interface {
 
 // Activity is an open session.
 type Activity struct {
-	PID               int32
-	Database          delta.RelationID
-	User, Application string
+	PID      int32
+	Database delta.RelationID
+	// Role is the OID of the role, which a rename does not change.
+	Role        uint32
+	Application string
 	// Remote is the client's address as host:port, "" when it is not known.
 	Remote string
 	// TLS is nil for a connection in clear.

@@ -10,7 +10,7 @@ import (
 func pgStatSSL(c *scan) {
 	for _, a := range c.session.Activities() {
 		f := fields{"pid": num(a.PID), "ssl": row.NewBool(a.TLS != nil)}
-		if r := c.roles().ByName(a.User); r != nil && !c.who().SeesStatistics(r) {
+		if !c.who().SeesStatistics(c.roles().ByOID(a.Role)) {
 			f["ssl"] = row.Null
 		} else if a.TLS != nil {
 			cipher, bits := tls.CipherSuiteName(a.TLS.CipherSuite), 256

@@ -32,9 +32,11 @@ type Insert struct {
 type OnConflict struct {
 	// Columns is the conflict target's unique key (indexes of Table's columns); nil: any unique key (DO NOTHING only).
 	Columns []int
-	Nothing bool
-	Set     []SetColumn
-	Where   expr.Expr
+	// Predicates are the catalog.Index.Where of the partial unique indexes on Columns that the target's WHERE implies.
+	Predicates []int
+	Nothing    bool
+	Set        []SetColumn
+	Where      expr.Expr
 	// Policies are what row security demands of the row that is there, and of what it becomes.
 	Policies []RowPolicy
 }

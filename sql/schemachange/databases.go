@@ -143,6 +143,11 @@ func (s *Changer) dropDatabase(ctx context.Context, d *definer, old *catalog.Dat
 			return err
 		}
 	}
+	for _, defaults := range s.snapshot().In(old.ID).DefaultACLs() {
+		if err := d.add(&catalog.Record{ID: defaults.ID, Defaults: defaults, Dropped: true}); err != nil {
+			return err
+		}
+	}
 	for _, n := range s.snapshot().In(old.ID).Namespaces() {
 		if n.ID >= catalog.FirstID { // The built-in schemas have lower ids.
 			if err := d.add(&catalog.Record{ID: n.ID, Namespace: n, Dropped: true}); err != nil {

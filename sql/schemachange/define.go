@@ -93,6 +93,11 @@ func (d *definer) id() delta.RelationID {
 // add checks records, takes their locks and adds them to the transaction, whose later statements see them.
 func (d *definer) add(rs ...*catalog.Record) error {
 	for _, r := range rs {
+		if d.temporary && !r.Dropped {
+			if err := d.s.db.o.Temporary.CheckIDs(); err != nil {
+				return err
+			}
+		}
 		if err := d.checkLevel(r); err != nil {
 			return err
 		}

@@ -150,15 +150,11 @@ func needs(list []object, role uint32) (lines []string) {
 // unneeded fails if objects or privileges still depend on a role.
 func (s *Changer) unneeded(r *access.Role) error {
 	snap := s.snapshot()
-	lines := needs(append(objects(snap), databaseObjects(snap)...), r.OID)
-	for _, d := range snap.DefaultACLs() {
-		if d.Role == r.OID || d.ACL.Names(r.OID) {
-			lines = append(lines, s.defaultText(d, d.Role == r.OID))
-		}
-	}
+	lines := append(needs(append(objects(snap), databaseObjects(snap)...), r.OID), s.defaultsNaming(snap, r.OID)...)
 	for _, d := range snap.Databases() {
 		if d.ID != s.session.Database() {
-			if n := len(needs(objects(snap.In(d.ID)), r.OID)); n > 0 {
+			other := snap.In(d.ID)
+			if n := len(needs(objects(other), r.OID)) + len(s.defaultsNaming(other, r.OID)); n > 0 {
 				lines = append(lines, fmt.Sprintf("%d objects in database %s", n, d.Name))
 			}
 		}
@@ -168,6 +164,16 @@ func (s *Changer) unneeded(r *access.Role) error {
 	}
 	return errs.SQL(codes.DependentObjectsStillExist, "role %q cannot be dropped because some objects depend on it", r.Name).
 		WithDetail("%s", strings.Join(lines, "\n"))
+}
+
+// defaultsNaming describes the default privileges of a database that belong to a role or are granted to it.
+func (s *Changer) defaultsNaming(in *catalog.Snapshot, role uint32) (lines []string) {
+	for _, d := range in.DefaultACLs() {
+		if d.Role == role || d.ACL.Names(role) {
+			lines = append(lines, s.defaultText(d, d.Role == role))
+		}
+	}
+	return lines
 }
 
 // defaultText is what messages call default privileges.

@@ -208,16 +208,20 @@ func (e *roleEditor) options(r *access.Role, o *plan.RoleOptions) error {
 	return nil
 }
 
-// instant reads the time of VALID UNTIL; infinity is nil.
+// instant reads the time of VALID UNTIL. A role's record holds only years of four digits, so a later time, such as infinity, is nil, and
+// one before the year 1 becomes the Unix epoch.
 func (s *Changer) instant(text string) (*time.Time, error) {
-	if text == "infinity" {
-		return nil, nil
-	}
 	v, err := s.session.Format().ParseText(row.T(row.TimestampTZ), text)
 	if err != nil {
 		return nil, err
 	}
 	t := time.UnixMicro(v.Int()).UTC()
+	switch {
+	case t.Year() > 9999:
+		return nil, nil
+	case t.Year() < 1:
+		t = time.Unix(0, 0).UTC()
+	}
 	return &t, nil
 }
 

@@ -185,6 +185,9 @@ func (c *cursor) move(ctx context.Context, n int64) (row.Row, error) {
 		}
 		c.current = r
 	}
+	if c.current == nil && c.spool == nil { // The row was read before, and has not been kept.
+		return nil, c.forwardOnlyError()
+	}
 	c.position = n
 	if c.current == nil {
 		var err error

@@ -108,7 +108,7 @@ func (s *Session) maySignal(pid int64, what, whose, done string) error {
 	if s.who().Super || other == nil {
 		return nil
 	}
-	role := s.roles().ByName(other.activity().User)
+	role := s.roles().ByOID(other.activity().Role)
 	switch {
 	case s.who().MaySignal(role) && !s.hasClaims:
 		return nil

@@ -77,7 +77,7 @@ func (d *Database) newUnlistedSession(o sql.Options) (*Session, error) {
 	s.lockOwner.PID = s.pid
 	s.remote, s.accessMode, s.closeConnection, s.onWait = o.Remote, o.Mode, o.End, o.Waiting
 	s.statements, s.cursors = map[string]namedStatement{}, map[string]*cursor{}
-	s.running.activity.State, s.running.activity.User = "idle", role.Role.Name
+	s.running.activity.State, s.running.activity.Role = "idle", role.Role.OID
 	s.running.activity.TLS = o.TLS
 	s.running.activity.Application = s.settings.Value("application_name")
 	// The session must see every write that was acknowledged before it began, in materialized views too.

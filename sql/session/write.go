@@ -121,9 +121,9 @@ func (c *onConflict) toConflict(ctx context.Context, s *frame, rel *catalog.Rela
 		return nil
 	}
 	if c.st.Nothing {
-		return &write.Conflict{Columns: c.st.Columns}
+		return &write.Conflict{Columns: c.st.Columns, Predicates: c.st.Predicates}
 	}
-	return &write.Conflict{Columns: c.st.Columns, Resolve: func(old, excluded row.Row) (row.Row, error) {
+	return &write.Conflict{Columns: c.st.Columns, Predicates: c.st.Predicates, Resolve: func(old, excluded row.Row) (row.Row, error) {
 		if err := s.checkPolicies(ctx, rel, c.policies, ectx, old, forExistingRow); err != nil {
 			return nil, err
 		}

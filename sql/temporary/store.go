@@ -6,6 +6,8 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/jeroenrinzema/psql-wire/codes"
+
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
@@ -69,6 +71,14 @@ func (s *Store) heap() *heap.Store { return s.open.Load() }
 
 // ID returns an id that no other object has. There are a hundred million for one run of the server.
 func (s *Store) ID() delta.RelationID { return delta.RelationID(s.next.Add(1)) }
+
+// CheckIDs fails with 54000 once ID has left the range of temporary ids.
+func (s *Store) CheckIDs() error {
+	if catalog.IsTemporary(delta.RelationID(s.next.Load())) {
+		return nil
+	}
+	return errs.SQL(codes.ProgramLimitExceeded, "this server has used all ids for temporary objects").WithHint("Restart the server.")
+}
 
 // Prepare opens the heap, so that a table can be made.
 func (s *Store) Prepare() error {

@@ -101,7 +101,7 @@ func (t *Table) upsert(ctx context.Context, key []byte, r row.Row, c *Conflict) 
 	switch {
 	case err != nil:
 		return nil, false, err
-	case hit.index != nil && c.takes(hit.index.Columns):
+	case hit.index != nil && c.takesIndex(hit.index):
 		t.tx.ReleaseLocks(mark) // r is not inserted, so its keys stay free
 		return t.resolveEntry(ctx, c, hit, r)
 	case there.Exists:

@@ -36,6 +36,8 @@ func (t *Table) LockSeen(ctx context.Context, key []byte, seen row.Row, sight tx
 type Conflict struct {
 	// Columns is the conflict target, in any order. If it is nil, the clause applies to every unique key.
 	Columns []int
+	// Predicates are the catalog.Index.Where of the partial indexes that belong to the target.
+	Predicates []int
 	// Resolve returns the new version of the existing row, or nil to leave it unchanged. A nil Resolve is DO NOTHING.
 	Resolve func(old, excluded row.Row) (row.Row, error)
 }
@@ -47,6 +49,14 @@ func (c *Conflict) takes(columns []int) bool {
 	}
 	missing := func(in []int) func(int) bool { return func(i int) bool { return !slices.Contains(in, i) } }
 	return len(c.Columns) == len(columns) && !slices.ContainsFunc(c.Columns, missing(columns))
+}
+
+// takesIndex is takes for a conflict in a unique index. Partial indexes may have the same columns, and differ in their predicates.
+func (c *Conflict) takesIndex(x *catalog.Index) bool {
+	if !c.takes(x.Columns) {
+		return false
+	}
+	return c.Columns == nil || x.Where == 0 || slices.Contains(c.Predicates, x.Where)
 }
 
 // Insert adds a row, and fills its generated columns. If its key is taken, conflict says what to do, and a nil conflict fails with 23505.

@@ -98,7 +98,7 @@ func (t *Table) lockEntries(ctx context.Context, claims []claim, old, r row.Row,
 			return nil, first, err
 		case !found || bytes.Equal(other, key):
 			claims = append(claims, claim{x.ID, entry})
-		case c == nil || c.takes(x.Columns):
+		case c == nil || c.takesIndex(x):
 			return nil, collision{x, entry, other}, nil
 		case first.index == nil:
 			first = collision{x, entry, other}

@@ -286,10 +286,24 @@ func pseudo(t row.Type) bool {
 }
 
 // columnState is what a column's constraints have said so far.
-type columnState struct{ null, notNull, hasDefault, identity, generated bool }
+type columnState struct{ null, notNull, hasDefault, identity, generated, hasConstraint bool }
+
+// isAttribute reports whether the parser's constraint is [NOT] DEFERRABLE or INITIALLY.
+func isAttribute(c *pg.Constraint) bool {
+	switch c.Contype {
+	case pg.ConstrType_CONSTR_ATTR_DEFERRABLE, pg.ConstrType_CONSTR_ATTR_NOT_DEFERRABLE,
+		pg.ConstrType_CONSTR_ATTR_DEFERRED, pg.ConstrType_CONSTR_ATTR_IMMEDIATE:
+		return true
+	}
+	return false
+}
 
 func (d *definition) columnConstraint(c *pg.Constraint, seen *columnState) error {
 	a, col := d.a, &d.rel.Columns[len(d.rel.Columns)-1]
+	if !seen.hasConstraint || !isAttribute(c) { // An attribute belongs to the constraint right before it, in the same column.
+		d.last = nil
+	}
+	seen.hasConstraint = true
 	switch c.Contype {
 	case pg.ConstrType_CONSTR_NULL, pg.ConstrType_CONSTR_NOTNULL:
 		not := c.Contype == pg.ConstrType_CONSTR_NOTNULL

@@ -68,6 +68,17 @@ func (a *checker) creation(rv *pg.RangeVar) (string, error) {
 	return "", errs.SQL(codes.InvalidSchemaName, "no schema has been selected to create in").At(a.pos(rv.Location))
 }
 
+// mayMoveTo checks the target of SET SCHEMA for an object of this name.
+func (a *checker) mayMoveTo(schema, name string) error {
+	if _, ok := a.o.Catalog.Namespace(schema); !ok {
+		return errs.SQL(codes.InvalidSchemaName, "schema %q does not exist", schema)
+	}
+	if err := a.userSchema(schema, name); err != nil {
+		return err
+	}
+	return a.SchemaAllows(schema, catalog.Create)
+}
+
 func (a *checker) userSchema(schema, name string) error {
 	if schema == "pg_catalog" || schema == "information_schema" {
 		return errs.SQL(codes.InsufficientPrivilege, "permission denied to create \"%s.%s\"", schema, name).

@@ -189,13 +189,7 @@ func (a *checker) setSchema(n *pg.AlterObjectSchemaStmt) (plan.Statement, error)
 	if r == nil || err != nil {
 		return &plan.Utility{Word: "ALTER " + word}, err
 	}
-	if _, ok := a.o.Catalog.Namespace(n.Newschema); !ok {
-		return nil, errs.SQL(codes.InvalidSchemaName, "schema %q does not exist", n.Newschema)
-	}
-	if err := a.userSchema(n.Newschema, r.Name); err != nil {
-		return nil, err
-	}
-	if err := a.SchemaAllows(n.Newschema, catalog.Create); err != nil {
+	if err := a.mayMoveTo(n.Newschema, r.Name); err != nil {
 		return nil, err
 	}
 	if err := a.mayTakeName(n.Newschema, r.Name); err != nil {

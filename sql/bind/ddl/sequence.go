@@ -207,6 +207,9 @@ func (a *checker) ownedBy(r *catalog.Relation, e *pg.DefElem) (*plan.ColumnOf, e
 	if table.Kind != catalog.Table && table.Kind != catalog.Stream {
 		return nil, errs.SQL(codes.WrongObjectType, "sequence cannot be owned by relation %q", table.Name)
 	}
+	if !a.mayChange(&table.Access) { // The link becomes a part of the table's definition.
+		return nil, errs.SQL(codes.ObjectNotInPrerequisiteState, "sequence must have same owner as table it is linked to")
+	}
 	if table.Schema != r.Schema {
 		return nil, errs.SQL(codes.ObjectNotInPrerequisiteState, "sequence must be in same schema as table it is linked to")
 	}

@@ -201,7 +201,7 @@ func (a *checker) renameType(path []string, schema, name string) (plan.Statement
 	next.Schema = schema
 	if schema == "" {
 		next.Schema = u.Schema
-	} else if err := a.SchemaExists(schema); err != nil {
+	} else if err := a.mayMoveTo(schema, u.Name); err != nil {
 		return nil, err
 	}
 	if next.Schema == u.Schema && next.Name == u.Name {

@@ -92,3 +92,24 @@ func TestColumnNewerThanSnapshot(t *testing.T) {
 		}
 	}
 }
+
+func TestActivityOfARenamedRoleStaysHidden(t *testing.T) {
+	t.Parallel()
+	s := nodetest.Start(t)
+	admin, alice, stranger := s.Connect(t), s.Connect(t), s.Connect(t)
+	nodetest.Exec(t, admin, "CREATE ROLE alice; CREATE ROLE stranger")
+	nodetest.Exec(t, alice, "SET SESSION AUTHORIZATION alice", "SELECT 'secret'")
+	nodetest.Exec(t, admin, "ALTER ROLE alice RENAME TO bob")
+	nodetest.Exec(t, stranger, "SET SESSION AUTHORIZATION stranger")
+	query := fmt.Sprintf("SELECT usename || ' ' || query FROM pg_stat_activity WHERE pid = %d", alice.PgConn().PID())
+	nodetest.Expect(t, stranger, query, "bob <insufficient privilege>")
+}
+
+func TestAFunctionKeepsItsRowTypeWhenTheFormatChanges(t *testing.T) {
+	t.Parallel()
+	c := nodetest.Start(t).Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY, n int) WITH (format = 'avro')",
+		"CREATE FUNCTION twice(r t) RETURNS int LANGUAGE sql AS 'SELECT r.n * 2'",
+		"ALTER TABLE t SET (format = 'json')", "INSERT INTO t VALUES (1, 4)")
+	nodetest.Expect(t, c, "SELECT twice(t) FROM t", "8")
+}
