@@ -177,7 +177,7 @@ func splitAppend(it *item, room int) ([][]log.PartitionBatch, error) {
 			if records == 0 || b.MaxTimestamp > piece.maxTimestamp {
 				piece.maxTimestamp = b.MaxTimestamp
 			}
-			records += b.Count
+			records += b.Offsets()
 			at += n
 		}
 		all = append(all, log.PartitionBatch{Partition: pb.Partition, Batch: pb.Batch[begin:], BaseOffset: base, Records: records})

@@ -210,3 +210,27 @@ func TestCheckpointsByWork(t *testing.T) {
 		t.Errorf("it took %d journal files", files)
 	}
 }
+
+// An append that is divided between entries keeps the offsets of the records that an admission hook has removed.
+func TestLargeSparseAppendKeepsItsOffsets(t *testing.T) {
+	fs := vfs.NewMem()
+	b, _ := start(t, small(fs, "data"))
+	topic := logtest.CreateTopic(t, b, "a", 1, nil)
+	whole, _, err := record.Parse(logtest.Batch(t, 1, "removed", strings.Repeat("x", b.journal.MaxPayload()*2/3)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	sparse, err := record.Filter(whole, new(record.Iterator), 0, func(r record.Record) bool { return string(r.Value) != "removed" })
+	if err != nil {
+		t.Fatal(err)
+	}
+	large := oneBatch(topic, slices.Concat(sparse, sparse))
+	large.Sparse = true
+	commit(t, b, large)
+	for _, l := range []*Broker{b, afterCut(t, fs)} {
+		next := commit(t, l, oneBatch(topic, logtest.Batch(t, 1, "after")))
+		if got := next.Offsets[0]; got != 4 {
+			t.Errorf("the next record has offset %d, want 4", got)
+		}
+	}
+}

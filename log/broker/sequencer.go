@@ -193,6 +193,7 @@ func (q *sequencer) applyLocked(it *item) {
 		}
 	}
 	q.mu.state.apply(it)
+	q.mu.state.dropped = nil // Only the durable state needs them, to remove their files.
 	q.mu.pending.add(it)
 }
 

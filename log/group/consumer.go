@@ -227,10 +227,10 @@ func (m *Machine) consumer(g *group, in ConsumerHeartbeat) (*consumer, *Fault) {
 		c = static
 	}
 	if in.Epoch == joinEpoch {
-		switch {
+		switch holder := k.members[in.Member]; {
 		case c == nil && len(k.order) >= m.options.MaxMembers:
 			return nil, &Fault{groupFull, "the group has reached its maximum size"}
-		case c == nil && k.members[in.Member] != nil:
+		case holder != nil && holder != c:
 			return nil, &Fault{fencedInstance, "member " + in.Member + " is another instance"}
 		case c == nil:
 			return &consumer{id: in.Member, instance: in.Instance}, nil

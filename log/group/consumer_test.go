@@ -204,3 +204,24 @@ func BenchmarkUniformJoin(b *testing.B) {
 		}
 	}
 }
+
+func TestAnInstanceCannotRejoinAsAnotherMember(t *testing.T) {
+	m, now := New(Options{}), time.Unix(1, 0)
+	m.Step(now, Topics{All: []Topic{topic("t", 2)}})
+	beat := func(member, instance string, epoch int32) ConsumerReply {
+		in := ConsumerHeartbeat{Group: "g", Member: member, Instance: instance, Epoch: epoch}
+		if epoch == joinEpoch {
+			in.Topics, in.RebalanceTimeout, in.Owned = []string{"t"}, time.Hour, []TopicPartition{}
+		}
+		return m.Step(now, in)[0].(Reply).Answer.(ConsumerReply)
+	}
+	beat("a", "static", joinEpoch)
+	beat("b", "", joinEpoch)
+	beat("a", "static", leaveStaticEpoch)
+	if got := beat("b", "static", joinEpoch).Code; got != fencedInstance {
+		t.Errorf("the join under another member's id got code %v", got)
+	}
+	if got := beat("c", "static", joinEpoch).Code; got != 0 {
+		t.Errorf("the join under a new id got code %v", got)
+	}
+}
