@@ -140,16 +140,10 @@ func (c *jsonComparison) combined(r, w map[string]any) (done bool, faults []faul
 		}
 	}
 	if parts := list(r, "allOf"); parts != nil {
+		faults = c.allowsByAnyPart(c.with(r, "allOf", map[string]any{}), w) // The keywords beside allOf apply too.
 		for i, part := range parts {
-			allowed := c.allows(part, w)
-			for _, old := range list(w, "allOf") {
-				if allowed == nil {
-					break
-				}
-				allowed = c.allows(part, old)
-			}
-			if allowed != nil {
-				faults = add(faults, under(fmt.Sprintf("/allOf/%d", i), allowed)...)
+			if found := c.allowsByAnyPart(part, w); found != nil {
+				faults = add(faults, under(fmt.Sprintf("/allOf/%d", i), found)...)
 			}
 		}
 		return true, faults
@@ -157,8 +151,23 @@ func (c *jsonComparison) combined(r, w map[string]any) (done bool, faults []faul
 	return false, nil
 }
 
+// allowsByAnyPart is allows, but also succeeds if reader allows all that one part of w's allOf does, or w without its allOf.
+func (c *jsonComparison) allowsByAnyPart(reader any, w map[string]any) []fault {
+	faults := c.allows(reader, w)
+	parts := list(w, "allOf")
+	if faults == nil || parts == nil {
+		return faults
+	}
+	for _, part := range slices.Concat([]any{c.with(w, "allOf", map[string]any{})}, parts) {
+		if faults = c.allows(reader, part); faults == nil {
+			break
+		}
+	}
+	return faults
+}
+
 // with returns one part of m's anyOf, oneOf or allOf (named by key), merged with m's other keywords. It omits those that restrict no value.
-// Where both have a keyword, the part's replaces m's.
+// Their lists of required names and their properties are united. Where both have another keyword, the part's replaces m's.
 func (c *jsonComparison) with(m map[string]any, key string, part any) any {
 	p, ok := part.(map[string]any)
 	if !ok || !c.spend(len(m)+len(p)) {
@@ -172,8 +181,16 @@ func (c *jsonComparison) with(m map[string]any, key string, part any) any {
 			out[k] = v
 		}
 	}
-	for k, v := range p {
-		out[k] = v
+	maps.Copy(out, p)
+	if own, added := list(m, "required"), list(p, "required"); own != nil && added != nil && c.spend(len(own)+len(added)) {
+		out["required"] = slices.Concat(own, added)
+	}
+	own, _ := m["properties"].(map[string]any)
+	added, _ := p["properties"].(map[string]any)
+	if own != nil && added != nil && c.spend(len(own)+len(added)) {
+		united := maps.Clone(own)
+		maps.Copy(united, added)
+		out["properties"] = united
 	}
 	return out
 }

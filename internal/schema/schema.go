@@ -114,8 +114,12 @@ func check(text string) error {
 			if c == quote || c == '\n' {
 				quote = 0
 			}
-		case c == '"':
+		case c == '"' || c == '\'':
 			quote = c
+		case strings.HasPrefix(text[i:], "//"):
+			i += commentLength(text[i+1:], "\n")
+		case strings.HasPrefix(text[i:], "/*"):
+			i += 1 + commentLength(text[i+2:], "*/")
 		case c == '{' || c == '[' || c == '<' || c == '(':
 			depth++
 			if depth > limit.SchemaDepth {
@@ -126,6 +130,15 @@ func check(text string) error {
 		}
 	}
 	return nil
+}
+
+// commentLength returns the length of the rest of a Protobuf comment, with its end.
+func commentLength(rest, end string) int {
+	body, _, isClosed := strings.Cut(rest, end)
+	if !isClosed {
+		return len(rest)
+	}
+	return len(body) + len(end)
 }
 
 // Same reports whether a registry treats two schemas as the same. With normalize it also ignores the order of JSON's keys and of most

@@ -58,6 +58,10 @@ func TestReads(t *testing.T) {
 		{JSON, `{"type":"string"}`, `{"allOf":[{"type":"string"},{"maxLength":3}]}`, false}, {JSON, `{"allOf":[{"type":"string"},{"maxLength":3}]}`, `{"type":"string"}`, true},
 		{JSON, `{"$ref":"#/definitions/n","definitions":{"n":{"type":"object","properties":{"n":{"$ref":"#/definitions/n"}}}}}`,
 			`{"$ref":"#/definitions/m","definitions":{"m":{"type":"object","properties":{"n":{"$ref":"#/definitions/m"}}}}}`, true},
+		{JSON, `{"allOf":[{"type":"object"}]}`, `{"allOf":[{"type":"object"}],"required":["a"]}`, false},
+		{JSON, `{"allOf":[{"required":["b"]}],"required":["a"]}`, `{"allOf":[{"required":["b"]}],"required":["a"]}`, true},
+		{JSON, `{"anyOf":[{"required":["b"]}]}`, `{"anyOf":[{"required":["b"]}],"required":["a"]}`, false},
+		{JSON, `{"anyOf":[{"required":["b"]}],"required":["a"]}`, `{"required":["a","b"]}`, true},
 		{JSON, `{"not":{"type":"string"}}`, `{"not":{"type":"string"}}`, true}, {JSON, `{}`, `{"not":{"type":"string"}}`, false},
 	} {
 		faults, err := Follow(t.Context(), MaxSteps, Backward, parse(t, c.typ, c.now), []*Schema{parse(t, c.typ, c.old)})
@@ -102,6 +106,14 @@ func TestImports(t *testing.T) {
 	inner := parse(t, Avro, `{"type":"record","name":"n.i","fields":[]}`)
 	parse(t, Avro, `{"type":"record","name":"o","fields":[{"name":"a","type":"n.i"},{"name":"b","type":"n.i"}]}`, Import{"n.i", inner})
 	parse(t, JSON, `{"$ref":"other.json"}`, Import{"other.json", parse(t, JSON, `{"type":"string"}`)})
+}
+
+func TestBracketsInCommentsAreNoNesting(t *testing.T) {
+	parse(t, Protobuf, `syntax = "proto3";`+strings.Repeat("// x < 5\n/* (a */", 1000)+`message M { int32 x = 1; }`)
+	deep := `syntax = "proto3"; /*` + strings.Repeat(")", 1000) + "*/" + strings.Repeat("message M {", 1000)
+	if _, err := Parse(Protobuf, deep, nil); !errs.Is(err, errs.Limit) {
+		t.Errorf("closing brackets in a comment hide the nesting: %v", err)
+	}
 }
 
 // Any text is a schema or an error, in bounded time; one that was taken reads itself, and its text says the same.
