@@ -34,6 +34,8 @@ const maxHTTPHeader = 64 << 10
 
 // Serve serves until ctx ends, or the listener fails; when it returns no connection and no request is left.
 func Serve(ctx context.Context, ln net.Listener, h http.Handler, l Limits) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
 	var requests requests
 	defer requests.end()
 	srv := &http.Server{
@@ -50,7 +52,7 @@ func Serve(ctx context.Context, ln net.Listener, h http.Handler, l Limits) error
 	limited.refusing.SetLimit(maxRefusing)
 	defer func() { _ = limited.refusing.Wait() }()
 	ended := make(chan struct{})
-	stop := context.AfterFunc(ctx, func() {
+	context.AfterFunc(ctx, func() {
 		defer close(ended)
 		// Subscriptions end with ctx; answers under way get a moment.
 		end, cancel := context.WithTimeout(context.WithoutCancel(ctx), l.Parting)
@@ -62,13 +64,12 @@ func Serve(ctx context.Context, ln net.Listener, h http.Handler, l Limits) error
 		limited.part(end)
 	})
 	err := srv.Serve(limited)
-	if !stop() {
-		<-ended
+	if errors.Is(err, http.ErrServerClosed) {
+		err = ctx.Err()
 	}
-	if !errors.Is(err, http.ErrServerClosed) {
-		return err
-	}
-	return ctx.Err()
+	cancel() // If the listener has failed, the requests in progress must end too.
+	<-ended
+	return err
 }
 
 // requests counts the handlers that run, since http.Server waits for none once their connections are closed.

@@ -257,3 +257,28 @@ func TestHTTPStop(t *testing.T) {
 		t.Errorf("%q", said)
 	}
 }
+
+func TestAFailedListenerEndsTheRequests(t *testing.T) {
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	begun, done := make(chan struct{}), make(chan error, 1)
+	endless := http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		close(begun)
+		<-r.Context().Done()
+	})
+	limits := Limits{Connections: 10, Header: time.Minute, Idle: time.Minute, Stall: time.Minute, Parting: time.Second}
+	go func() { done <- Serve(t.Context(), ln, endless, limits) }()
+	say(t, ln.Addr().String(), "GET / HTTP/1.1\r\nHost: a\r\n\r\n")
+	<-begun
+	_ = ln.Close()
+	select {
+	case err := <-done:
+		if !errors.Is(err, net.ErrClosed) {
+			t.Errorf("Serve returned %v", err)
+		}
+	case <-time.After(time.Minute):
+		t.Error("Serve waits for the request")
+	}
+}

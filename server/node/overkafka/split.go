@@ -173,7 +173,9 @@ func (k *kafkaShard) recordSplit(ctx context.Context, body []byte) ([]byte, erro
 	err := l.ChangeProperties(ctx, func(p *log.Properties) (map[string][]byte, error) {
 		others := slices.DeleteFunc(splitsOf(p, r.Count), func(s log.Split) bool { return overlap(s, r.Split) })
 		list, err := json.Marshal(append(others, r.Split))
-		return map[string][]byte{splitsProperty + strconv.Itoa(int(r.Count)): list, shardedProperty: []byte(strconv.Itoa(max(levelOfStages, neededLevel(k.Catalog.Current()))))}, err
+		before, _ := strconv.Atoi(string(p.Values[shardedProperty])) // A database that is not marked yet has level 0.
+		level := max(before, levelOfStages, neededLevel(k.Catalog.Current()))
+		return map[string][]byte{splitsProperty + strconv.Itoa(int(r.Count)): list, shardedProperty: []byte(strconv.Itoa(level))}, err
 	})
 	if err != nil {
 		return nil, err
