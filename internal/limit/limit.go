@@ -26,6 +26,8 @@ func (b Bytes) String() string {
 	switch {
 	case b >= GiB && b%GiB == 0:
 		return fmt.Sprintf("%d GiB", b/GiB)
+	case b >= 9*GiB: // Four digits of MiB would need an exponent.
+		return fmt.Sprintf("%.1f GiB", float64(b)/float64(GiB))
 	case b >= MiB:
 		return fmt.Sprintf("%.4g MiB", float64(b)/float64(MiB))
 	case b >= KiB:

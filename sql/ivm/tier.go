@@ -19,8 +19,9 @@ import (
 //
 // A timedCircuit is the running view, and its graph is the network of operators. To expire buckets, it selects them with op.Buckets.Retract.
 // The next step of the graph, which must have no input, then emits the retractions of their rows.
-// The view may also have a history: stored rows that it has kept from an earlier computation, because their input has expired. They replace
-// the graph's rows for the same groups, and expire with their buckets too.
+//
+// When a tier has to be computed again, as after CREATE OR REPLACE, the input of its older buckets may have expired. It then keeps their
+// stored rows as its history (history.go). They replace the graph's rows for the same groups, and expire with their buckets too.
 
 // tier implements the retention of a view that groups by a time bucket and has that bucket as a column. Expired buckets are first hidden:
 // they are retracted from the view, but their groups stay in the state. They are forgotten, which removes them from the state, once the
@@ -56,12 +57,12 @@ func tierOf(n plan.Node) *tier {
 	for !plan.HasSubquery(n) {
 		switch n := n.(type) {
 		case *plan.Aggregate:
-			// A bucket can expire if the view shows it, it is not computed from now(), and it is a time that rises with the input's time.
+			// A grouping key can be the bucket if the view shows it, it is not computed from now(), and it is a time that follows the input's.
 			fits := func(group int, line *timeline) bool {
 				return slices.Contains(shown, group) && line.relation != clock && !line.unordered && isTime(n.Groups[group].Type())
 			}
-			// A bucket that never falls as time rises (not timeline.approximate) is preferred, because existing checkpoints record the expiry of
-			// the first such bucket.
+			// Some such keys may step back a little as time advances (timeline.approximate). The first key that never does is preferred,
+			// because existing checkpoints record the expiry by that key.
 			key, line := windowKey(n, func(group int, line *timeline) bool { return fits(group, line) && !line.approximate })
 			if line == nil {
 				key, line = windowKey(n, fits)

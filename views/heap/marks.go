@@ -95,7 +95,8 @@ func (s *Snapshot) LastMark(pos delta.Position) (delta.Position, Mark, error) {
 	return at, m, err
 }
 
-// NextMark is LastMark for the oldest such Position at or after pos; its Position is zero when there is none.
+// NextMark returns the oldest Position at or after pos at which all replicas know the store's state, and its Mark. The Position is zero if
+// there is none.
 func (s *Snapshot) NextMark(pos delta.Position) (delta.Position, Mark, error) {
 	if s.pos.Less(pos) {
 		return delta.Position{}, Mark{}, nil

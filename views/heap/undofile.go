@@ -50,7 +50,7 @@ type undoExtent struct {
 	Last delta.Position
 }
 
-// undoReference is the value of a block that is in an undo file. It is stored as encoding/binary writes it.
+// undoReference locates a block that was written to an undo file. The store keeps it instead of the block, as encoding/binary writes it.
 type undoReference struct {
 	Tag    byte
 	File   undoFileID

@@ -7,8 +7,8 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 )
 
-// AppendCanonicalKey appends the key that SQL writes for a row of s: of one column with row.TextKey the raw text, of any other
-// single column the shortest JSON scalar, of several an object in key order. Rows with equal primary keys have equal bytes:
+// AppendCanonicalKey appends the key that SQL writes for a row of s. A key of one column is the raw text if it is a row.TextKey, and
+// otherwise the shortest JSON scalar. A key of several columns is an object in key order. Rows with equal primary keys have equal bytes:
 // numeric loses its trailing zeros, character(n) its blanks. A raw text that starts with a quote or brace, which
 // KeyDecoder would read as JSON, is written as a JSON string.
 func AppendCanonicalKey(dst []byte, s *row.Schema, r row.Row) []byte {
