@@ -61,9 +61,12 @@ func (q *selection) computedLate(n plan.Node, late postponed) (plan.Node, error)
 	}
 	count := q.count
 	// The first count + offset rows are taken before the entries are computed, and the offset is skipped afterwards.
-	// That evaluates the count and the offset twice, so they must not be volatile.
-	isRepeatable := q.offset == nil || count != nil && !plan.Volatile(count) && !plan.Volatile(q.offset)
-	if count != nil && isRepeatable && !hasSets(exprs) {
+	// With an offset, that evaluates both twice, so they must not be volatile.
+	takesFirst := count != nil && !hasSets(exprs)
+	if takesFirst && q.offset != nil {
+		takesFirst = !plan.Volatile(count) && !plan.Volatile(q.offset)
+	}
+	if takesFirst {
 		n = q.limited(n, rowsThrough(count, q.offset), nil)
 		if q.offset == nil || q.sel.LimitOption == pg.LimitOption_LIMIT_OPTION_WITH_TIES {
 			count = nil

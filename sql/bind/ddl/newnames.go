@@ -70,8 +70,8 @@ func (a *checker) creation(rv *pg.RangeVar) (string, error) {
 
 // mayMoveTo checks the target of SET SCHEMA for an object of this name.
 func (a *checker) mayMoveTo(schema, name string) error {
-	if _, ok := a.o.Catalog.Namespace(schema); !ok {
-		return errs.SQL(codes.InvalidSchemaName, "schema %q does not exist", schema)
+	if err := a.SchemaExists(schema); err != nil {
+		return err
 	}
 	if err := a.userSchema(schema, name); err != nil {
 		return err
