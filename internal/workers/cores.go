@@ -9,8 +9,10 @@ import (
 )
 
 // While long computations occupy all of Go's threads, a goroutine that wakes up may wait 10 ms for its turn, and a request wakes many in a
-// row. With spare threads the operating system decides instead, and it prefers a thread that has slept. The spare threads exist only during
-// long work, because idle threads that look for work make short statements cost a third more CPU time.
+// row. With spare threads the operating system decides instead, and it prefers a thread that has slept.
+//
+// Spare threads make a load cost a tenth more CPU time, and short statements a third more. So they exist only from the first request
+// that arrives during long work until that work has ended.
 const (
 	// mostSpare bounds the number of spare threads. Each has allocation caches of its own.
 	mostSpare = 8
@@ -30,6 +32,8 @@ var (
 		sync.Mutex
 		count int
 	}
+	// awaitsRequest is set while there is long work without spare threads.
+	awaitsRequest atomic.Bool
 )
 
 // Cores returns how many goroutines should compute side by side. Use it instead of GOMAXPROCS, which may include spare threads.
@@ -40,7 +44,7 @@ func Cores() int {
 	return runtime.GOMAXPROCS(0)
 }
 
-// AllowSpareThreads lets BeginLong change GOMAXPROCS, which applies to the whole process. It has no effect if the operator has set that
+// AllowSpareThreads lets NoteRequest change GOMAXPROCS, which applies to the whole process. It has no effect if the operator has set that
 // variable, or if Go has lowered it to a CPU quota, which more threads would exhaust early.
 func AllowSpareThreads() {
 	if n := runtime.NumCPU(); os.Getenv("GOMAXPROCS") == "" && runtime.GOMAXPROCS(0) == n {
@@ -48,10 +52,10 @@ func AllowSpareThreads() {
 	}
 }
 
-// BeginLong precedes background work that may compute for long. If it does, Go gets spare threads until shortly after the call of end.
+// BeginLong precedes background work that may compute for long. If it does, it counts as long work until shortly after the call of end.
 func BeginLong() (end func()) { return beginLong(longAfter) }
 
-// BeginRare is BeginLong for work that a definition or an erasure causes, which gets the spare threads sooner.
+// BeginRare is BeginLong for work that a definition or an erasure causes, which counts as long sooner.
 func BeginRare() (end func()) { return beginLong(rareAfter) }
 
 func beginLong(after time.Duration) (end func()) {
@@ -66,21 +70,38 @@ func beginLong(after time.Duration) (end func()) {
 	}
 }
 
-// NoteLong says that the caller has computed for long, and gives Go spare threads for a short time. It is for work that may also wait.
+// NoteLong says that the caller has computed for long, which counts as long work for a short time. It is for work that may also wait.
 func NoteLong() {
 	if cores.Load() > 0 {
-		go countLong(1) // A change of GOMAXPROCS waits for a garbage collection to end.
+		go countLong(1) // The lock may be held during a change of GOMAXPROCS, which is slow.
 		time.AfterFunc(spareKept, func() { countLong(-1) })
+	}
+}
+
+// NoteRequest says that a client is waiting for an answer. If there is long work, Go gets spare threads until all of it has ended.
+func NoteRequest() {
+	if awaitsRequest.Load() && awaitsRequest.Swap(false) {
+		go addSpareThreads() // A change of GOMAXPROCS waits for a garbage collection to end.
+	}
+}
+
+func addSpareThreads() {
+	longWork.Lock()
+	defer longWork.Unlock()
+	if longWork.count > 0 {
+		runtime.GOMAXPROCS(Cores() + min(2*Cores(), mostSpare))
 	}
 }
 
 func countLong(change int) {
 	longWork.Lock()
 	defer longWork.Unlock()
+	hadLongWork := longWork.count > 0
 	longWork.count += change
-	threads := Cores()
-	if longWork.count > 0 {
-		threads += min(2*threads, mostSpare)
+	if longWork.count <= 0 {
+		awaitsRequest.Store(false)
+		runtime.GOMAXPROCS(Cores())
+	} else if !hadLongWork {
+		awaitsRequest.Store(true)
 	}
-	runtime.GOMAXPROCS(threads)
 }

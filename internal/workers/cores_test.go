@@ -29,7 +29,10 @@ func TestSpareThreadsLastAsLongAsLongWork(t *testing.T) {
 	n := runtime.NumCPU()
 	allowSpareThreads(t, "", n)
 	endFirst, endSecond := BeginLong(), BeginLong()
-	awaitThreads(t, func(threads int) bool { return threads > n })
+	awaitThreads(t, func(threads int) bool {
+		NoteRequest()
+		return threads > n
+	})
 	if Cores() != n || Count(1000) != n {
 		t.Errorf("there are %d cores and %d workers instead of %d", Cores(), Count(1000), n)
 	}
@@ -39,6 +42,23 @@ func TestSpareThreadsLastAsLongAsLongWork(t *testing.T) {
 		t.Errorf("the second work has %d threads", threads)
 	}
 	endSecond()
+	awaitThreads(t, func(threads int) bool { return threads == n })
+}
+
+func TestSpareThreadsNeedARequestDuringLongWork(t *testing.T) {
+	n := runtime.NumCPU()
+	allowSpareThreads(t, "", n)
+	NoteRequest()
+	end := BeginRare()
+	time.Sleep(10 * rareAfter)
+	if threads := runtime.GOMAXPROCS(0); threads != n {
+		t.Errorf("work that no request waits behind has %d threads instead of %d", threads, n)
+	}
+	awaitThreads(t, func(threads int) bool {
+		NoteRequest()
+		return threads > n
+	})
+	end()
 	awaitThreads(t, func(threads int) bool { return threads == n })
 }
 
@@ -54,6 +74,8 @@ func TestChosenNumberOfThreadsStays(t *testing.T) {
 			allowSpareThreads(t, c.variable, c.threads)
 			defer BeginLong()()
 			time.Sleep(2 * longAfter)
+			NoteRequest()
+			time.Sleep(rareAfter)
 			if threads := runtime.GOMAXPROCS(0); threads != c.threads {
 				t.Errorf("%d threads became %d", c.threads, threads)
 			}

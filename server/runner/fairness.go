@@ -48,11 +48,12 @@ type producedAppend struct {
 }
 
 // NoteReader says that a client reads the stores, or waits for them. Fast producers may then be slowed down for fairnessWindow. It also ends
-// the pause in which the applier gathers small commits.
+// the pause in which the applier gathers small commits, and gives Go spare threads during long work.
 func (r *Runner) NoteReader() {
 	if f := &r.fairness; !f.wasRead.Load() { // A store by every reader would move the flag between the cores' caches.
 		f.wasRead.Store(true)
 	}
+	workers.NoteRequest()
 	r.Hurry()
 }
 

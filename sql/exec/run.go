@@ -247,7 +247,7 @@ func (s *shared) canceled(err error) error {
 	return errs.SQL(codes.QueryCanceled, "canceling statement due to user request")
 }
 
-// noteScanned counts rows that were read from the source. A long scan regularly tells package workers, which then gives Go spare threads.
+// noteScanned counts rows that were read from the source. A long scan regularly tells package workers, which may then give Go spare threads.
 func (s *shared) noteScanned(rows int) {
 	const longScan, noteEvery = 100_000, 32 << 10
 	if s.scanned >= longScan && (s.scanned+rows)/noteEvery > s.scanned/noteEvery {

@@ -108,7 +108,7 @@ type step struct {
 // run runs the step in a worker, after any work for a checkpoint that is due. An error stops all views.
 func (t *step) run(ctx context.Context) error {
 	k := t.planned.Task.Value
-	if t.Definition != nil || k.Fill != nil { // Both calls give Go spare threads if the step computes for long, the first one sooner.
+	if t.Definition != nil || k.Fill != nil { // Both calls let Go have spare threads if the step computes for long, the first one sooner.
 		defer workers.BeginRare()()
 	} else if t.IsSlow {
 		defer workers.BeginLong()()
