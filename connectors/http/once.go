@@ -76,7 +76,7 @@ func (o *once) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	r.Body = io.NopCloser(bytes.NewReader(body))
 	s := &served{done: make(chan struct{}), request: sha256.Sum256(body)}
-	s.key = sha256.Sum256(fmt.Appendf(nil, "%q %q %q %q", caller(ctx), auth.Subject(identity.ClaimsOf(ctx)), r.URL.Path, key))
+	s.key = sha256.Sum256(fmt.Appendf(nil, "%q %q %q %q", caller(ctx), auth.TokenSubject(identity.ClaimsOf(ctx)), r.URL.Path, key))
 	switch first := o.begin(s); {
 	case first == s:
 		answer := &keptAnswer{ResponseWriter: w, body: []byte{}}

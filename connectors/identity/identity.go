@@ -16,8 +16,8 @@ import (
 	"github.com/miracledb/miracledb/log/access"
 )
 
-// Door is the name of the HTTP listener in the gate's audit events and metrics.
-const Door = "http"
+// ListenerName is the name of the HTTP listener in the gate's audit events and metrics.
+const ListenerName = "http"
 
 // Options are the middleware's parts.
 type Options struct {
@@ -130,12 +130,12 @@ func stops(r *http.Request) bool {
 // that it costs no role its share of the address.
 func (d *handler) spend(v access.Visit, who visitor, refused error) error {
 	if refused != nil {
-		return cmp.Or(d.o.Gate.SpendAddress(Door, v.From), refused)
+		return cmp.Or(d.o.Gate.SpendAddress(ListenerName, v.From), refused)
 	}
-	if err := d.o.Gate.SpendUser(Door, who.role.Name); err != nil {
+	if err := d.o.Gate.SpendUser(ListenerName, who.role.Name); err != nil {
 		return err
 	}
-	return d.o.Gate.SpendShare(Door, who.role.Name, v.From)
+	return d.o.Gate.SpendShare(ListenerName, who.role.Name, v.From)
 }
 
 func (d *handler) route(w http.ResponseWriter, r *http.Request) {

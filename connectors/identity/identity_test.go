@@ -259,7 +259,7 @@ func TestLimits(t *testing.T) {
 		t.Errorf("%d of one address were refused", n)
 	}
 	d.gate.SetLimits(access.Limits{Address: 3, CountOnly: true})
-	if n := count("127.0.0.2"); n != 0 || d.gate.Refused()[access.Refusals{Door: Door, By: "address", Counted: true}] < 10 {
+	if n := count("127.0.0.2"); n != 0 || d.gate.Refused()[access.Refusals{Listener: ListenerName, By: "address", Counted: true}] < 10 {
 		t.Errorf("%d were refused, %v counted", n, d.gate.Refused())
 	}
 }

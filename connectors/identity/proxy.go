@@ -23,7 +23,7 @@ func (d *handler) trusts(a netip.Addr) bool {
 // the address that it has seen, so the client is the last one that is not a trusted proxy.
 func (d *handler) visit(r *http.Request) (access.Visit, access.Client) {
 	peer, _ := netip.ParseAddrPort(r.RemoteAddr)
-	v := access.Visit{Door: Door, From: peer.Addr()}
+	v := access.Visit{Listener: ListenerName, From: peer.Addr()}
 	if !slices.ContainsFunc(forwarding, func(name string) bool { return len(r.Header[name]) > 0 }) {
 		return v, access.Client{Address: peer, TLS: r.TLS}
 	}

@@ -69,7 +69,7 @@ func (d *handler) createToken(w http.ResponseWriter, r *http.Request) {
 		refuse(w, r, err)
 		return
 	}
-	d.o.Gate.NoteRequest(r.Context(), Door, "token", fmt.Sprintf("created token %s of role %q, until %s", t.ID, want.Role, t.Expires.Format(time.RFC3339)))
+	d.o.Gate.NoteRequest(r.Context(), ListenerName, "token", fmt.Sprintf("created token %s of role %q, until %s", t.ID, want.Role, t.Expires.Format(time.RFC3339)))
 	answer(w, http.StatusCreated, Token{t.ID, want.Role, t.Made, t.Expires, t.Comment, text, t.Parent})
 }
 
@@ -88,6 +88,6 @@ func (d *handler) revokeToken(w http.ResponseWriter, r *http.Request) {
 		refuse(w, r, err)
 		return
 	}
-	d.o.Gate.NoteRequest(r.Context(), Door, "token", "revoked token "+id)
+	d.o.Gate.NoteRequest(r.Context(), ListenerName, "token", "revoked token "+id)
 	w.WriteHeader(http.StatusNoContent)
 }

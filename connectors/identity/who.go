@@ -63,7 +63,7 @@ func (d *handler) who(r *http.Request, v access.Visit) (visitor, error) {
 		}
 		return visitor{role: role, by: "session", visit: v, session: s}, nil
 	}
-	role, open := d.o.Gate.Who(v)
+	role, open := d.o.Gate.Identify(v)
 	switch {
 	case open:
 		return visitor{role: role, by: "machine", visit: v}, asUnknown(role.MayLogin())
@@ -79,7 +79,7 @@ func (d *handler) who(r *http.Request, v access.Visit) (visitor, error) {
 // needsNoPassword reports whether a visitor may be a role without proving it.
 func (d *handler) needsNoPassword(v access.Visit, role *access.Role) bool {
 	v.Name = role.Name
-	_, open := d.o.Gate.Who(v)
+	_, open := d.o.Gate.Identify(v)
 	return open
 }
 
@@ -101,7 +101,7 @@ func authorization(r *http.Request) string {
 // byPassword lets in who knows a user's password, or who needs none.
 func (d *handler) byPassword(ctx context.Context, v access.Visit, name, password string) (visitor, error) {
 	v.Name = name
-	if role, open := d.o.Gate.Who(v); open {
+	if role, open := d.o.Gate.Identify(v); open {
 		return visitor{role: role, by: "machine", visit: v}, asUnknown(role.MayLogin())
 	}
 	role, _, err := d.o.Gate.Password(ctx, v, password)

@@ -114,7 +114,7 @@ func (h *Hub) open(ctx context.Context, r Request, apart bool) (*Subscription, e
 		s.bytes += limit.Bytes(len(value))
 	}
 	s.timeline = h.o.Feed.TimelineMark()
-	s.subject = auth.Subject(r.Claims)
+	s.subject = auth.TokenSubject(r.Claims)
 	if s.signer, err = auth.NewSigner(ctx, h.o.Log, r.User, r.Claims, r.Query, r.Params...); err != nil {
 		return nil, err
 	}

@@ -11,12 +11,12 @@ import (
 
 // Event is an entry of the audit log: a login, a failed login or a change.
 type Event struct {
-	At      time.Time `json:"at"`
-	Kind    string    `json:"kind"` // login, refusal, token, grant, definition, backup, setting, cluster
-	Role    string    `json:"role"`
-	Door    string    `json:"door,omitempty"` // the listener: kafka, postgresql, http
-	Address string    `json:"address,omitempty"`
-	Detail  string    `json:"detail,omitempty"`
+	At       time.Time `json:"at"`
+	Kind     string    `json:"kind"` // login, refusal, token, grant, definition, backup, setting, cluster
+	Role     string    `json:"role"`
+	Listener string    `json:"door,omitempty"` // kafka, postgresql, http
+	Address  string    `json:"address,omitempty"`
+	Detail   string    `json:"detail,omitempty"`
 }
 
 // maxDetail bounds an event's detail: a statement may have megabytes.
@@ -57,11 +57,11 @@ func setsPassword(statement string) bool {
 
 // NoteRequest notes an event of the HTTP request that ctx belongs to.
 func (g *Gate) NoteRequest(ctx context.Context, listener, kind, detail string) {
-	g.audit(Visit{Door: listener, Name: RoleOf(ctx), From: ClientOf(ctx).Address.Addr()}, kind, detail)
+	g.audit(Visit{Listener: listener, Name: RoleOf(ctx), From: ClientOf(ctx).Address.Addr()}, kind, detail)
 }
 
 func (g *Gate) audit(v Visit, kind, detail string) {
-	e := Event{Kind: kind, Role: v.Name, Door: v.Door, Detail: detail}
+	e := Event{Kind: kind, Role: v.Name, Listener: v.Listener, Detail: detail}
 	if v.From.IsValid() {
 		e.Address = v.From.Unmap().String()
 	}

@@ -116,16 +116,16 @@ func (s *Snapshot) setRole(set map[string][]byte, c RoleChange, renamed *Role) e
 		return errs.SQL(codes.FeatureNotSupported, "the bootstrap role %s must have the SUPERUSER attribute", c.Name)
 	}
 	password := Password(s.users[old.Name])
-	r.Doors = old.mechanisms // Doors are the SCRAM mechanisms of the newest password.
+	r.PasswordMechanisms = old.mechanisms // PasswordMechanisms are the SCRAM mechanisms of the newest password.
 	switch {
 	case c.Password != nil:
 		password = c.Password
-		r.Doors = slices.Sorted(maps.Keys(password))
+		r.PasswordMechanisms = slices.Sorted(maps.Keys(password))
 	case r.Password == nil && old.Password != nil: // The password is removed.
-		password, r.Doors = nil, nil
+		password, r.PasswordMechanisms = nil, nil
 	case r.Password != nil && (old.Password == nil || !old.Password.equal(r.Password)): // The Role brings a new credential.
-		r.Doors = []Mechanism{r.Password.Mechanism()}
-		password = Password{r.Doors[0]: *r.Password}
+		r.PasswordMechanisms = []Mechanism{r.Password.Mechanism()}
+		password = Password{r.PasswordMechanisms[0]: *r.Password}
 	}
 	if err := s.setPassword(set, c.Name, password); err != nil {
 		return err
@@ -160,7 +160,7 @@ func (s *Snapshot) forget(set map[string][]byte, gone map[uint32]*Role, changed 
 		if gone[r.OID] != nil || changed[name] || !slices.ContainsFunc(r.MemberOf, in) {
 			continue
 		}
-		left := roleRecord{Role: *r.Clone(), Doors: r.mechanisms}
+		left := roleRecord{Role: *r.Clone(), PasswordMechanisms: r.mechanisms}
 		left.MemberOf = slices.DeleteFunc(left.MemberOf, in)
 		if err := left.set(set, name); err != nil {
 			return err

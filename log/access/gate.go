@@ -40,9 +40,9 @@ func NewGate(s *Store, trusted []netip.Prefix) *Gate {
 
 // Visit is an attempt to authenticate.
 type Visit struct {
-	Door string // the listener: kafka, postgresql, http
-	Name string // the user name that the client has sent
-	From netip.Addr
+	Listener string // kafka, postgresql, http
+	Name     string // the user name that the client has sent
+	From     netip.Addr
 	// Proxy is the address of the proxy that forwarded the request, or invalid if there is none. From is then the client that the proxy names. A
 	// proxied client never counts as local.
 	Proxy netip.Addr
@@ -81,9 +81,9 @@ func (g *Gate) Near(a netip.Addr) bool {
 // near reports whether a client counts as local: its address is Near, and it does not come through a proxy.
 func (g *Gate) near(v Visit) bool { return !v.Proxy.IsValid() && g.Near(v.From) }
 
-// Who returns the role for a visitor's name, or nil. open is true if the visitor need not authenticate. For a local client, an empty or
+// Identify returns the role for a visitor's name, or nil. open is true if the visitor need not authenticate. For a local client, an empty or
 // unknown name means the bootstrap role as long as that has no password, so a laptop needs no set-up.
-func (g *Gate) Who(v Visit) (role *Role, open bool) {
+func (g *Gate) Identify(v Visit) (role *Role, open bool) {
 	now, near := g.Store.Current(), g.near(v)
 	if role = now.Role(v.Name); role == nil && near && now.Role(Bootstrap).Password == nil {
 		role = now.Role(Bootstrap)

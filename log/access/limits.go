@@ -42,8 +42,8 @@ type limiter struct {
 
 // Refusals is the key under which requests over a limit are counted.
 type Refusals struct {
-	Door, By string // the listener, and the limit: user, address or failed logins
-	Counted  bool   // the requests were served, because of Limits.CountOnly
+	Listener, By string // the listener, and the limit: user, address or failed logins
+	Counted      bool   // the requests were served, because of Limits.CountOnly
 }
 
 func (l *limiter) init() {

@@ -11,7 +11,7 @@ import (
 func TestFailedLoginsOfVisits(t *testing.T) {
 	g := NewGate(NewStore(&properties{}), nil)
 	from := netip.MustParseAddr("2001:db8::1")
-	ann := Visit{Door: "x", Name: "ann", From: from}
+	ann := Visit{Listener: "x", Name: "ann", From: from}
 	for range failuresOfName {
 		if err := g.Try(ann); err != nil {
 			t.Fatal(err)
@@ -34,7 +34,7 @@ func TestFailedLoginsOfVisits(t *testing.T) {
 	}
 	g.Failed(other, errors.New("no password yet")) // no wrong password: it does not count
 	for range failuresOfAddress {
-		g.Failed(Visit{Door: "x", Name: "many", From: from}, ErrAuthentication)
+		g.Failed(Visit{Listener: "x", Name: "many", From: from}, ErrAuthentication)
 	}
 	if err := g.Try(other); err != nil {
 		t.Errorf("after the failures of another name: %v", err)
@@ -42,7 +42,7 @@ func TestFailedLoginsOfVisits(t *testing.T) {
 	if g.Failed(other, ErrAuthentication); g.Try(other) == nil {
 		t.Error("an address with many failures has a second try of a name")
 	}
-	if err := g.Try(Visit{Door: "x", Name: "ann", From: netip.MustParseAddr("192.0.2.1")}); err != nil {
+	if err := g.Try(Visit{Listener: "x", Name: "ann", From: netip.MustParseAddr("192.0.2.1")}); err != nil {
 		t.Errorf("from elsewhere: %v", err)
 	}
 }

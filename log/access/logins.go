@@ -67,7 +67,7 @@ func (g *Gate) Try(v Visit) error {
 	if wait == 0 {
 		return nil
 	}
-	g.limiter.count(Refusals{Door: v.Door, By: "failed logins"})
+	g.limiter.count(Refusals{Listener: v.Listener, By: "failed logins"})
 	return limited(0, wait, "too many failed logins of %q from %s", v.Name, v.origin())
 }
 
@@ -94,7 +94,7 @@ func (g *Gate) Failed(v Visit, why error) {
 		g.failuresOf(v.Name).Take(v.key(), failuresOfName)
 		g.failures.addresses.Take(v.origin(), 2*failuresOfAddress) // room above the threshold keeps a steady flood over it
 	}
-	g.limiter.countFailure(v.Door)
+	g.limiter.countFailure(v.Listener)
 	g.audit(v, "refusal", why.Error())
 }
 

@@ -125,7 +125,7 @@ func TestOnlyTheNewestPassword(t *testing.T) {
 		t.Fatal(faults, err)
 	}
 	want("second", "256")
-	if _, open := g.Who(Visit{Name: "ann", From: netip.IPv6Loopback()}); open {
+	if _, open := g.Identify(Visit{Name: "ann", From: netip.IPv6Loopback()}); open {
 		t.Error("without its newest credential the role needs no password")
 	}
 	changeRoles(t, s, RoleChange{Name: "ann", Role: s.Current().Role("ann").Clone(), Password: newPassword(t, "m²\u00a0１")})

@@ -54,7 +54,7 @@ type Role struct {
 	// Deletions counts how often the role has lost its last credential to Kafka's admin call. Its Kafka connections end then.
 	Deletions int `json:"deletions,omitempty"`
 
-	mechanisms []Mechanism // roleRecord.Doors
+	mechanisms []Mechanism // roleRecord.PasswordMechanisms
 	recorded   bool        // the role has a roleRecord
 	rate       *float64    // its StatementsPerSecond, or nil
 }
@@ -108,9 +108,9 @@ func (s *Snapshot) BecomesSuperuser(name string) bool {
 // roleRecord is a role as it is stored in a property of the log. Its credentials are separate properties.
 type roleRecord struct {
 	Role
-	// Doors are the SCRAM mechanisms for which the newest password was set, in the order of setting. Their credentials are valid for every
+	// PasswordMechanisms are the SCRAM mechanisms for which the newest password was set, in the order of setting. Their credentials are valid for every
 	// protocol. A credential of another mechanism is valid only for Kafka's SCRAM.
-	Doors []Mechanism `json:"password,omitempty"`
+	PasswordMechanisms []Mechanism `json:"password,omitempty"`
 }
 
 // roles are the roles of a Snapshot.
@@ -123,13 +123,13 @@ type roles struct {
 func (s *Snapshot) complete(records map[string]*roleRecord) {
 	s.roles = roles{map[string]*Role{}, map[uint32]*Role{}}
 	for name, r := range records {
-		r.Name, r.mechanisms, r.recorded, r.rate = name, r.Doors, true, rateOf(r.Settings)
+		r.Name, r.mechanisms, r.recorded, r.rate = name, r.PasswordMechanisms, true, rateOf(r.Settings)
 		for _, m := range []Mechanism{ScramSHA512, ScramSHA256} {
-			if c, ok := s.users[name][m]; ok && slices.Contains(r.Doors, m) {
+			if c, ok := s.users[name][m]; ok && slices.Contains(r.PasswordMechanisms, m) {
 				r.Password, s.passwords = &c, true
 			}
 		}
-		if r.Password == nil && len(r.Doors) > 0 {
+		if r.Password == nil && len(r.PasswordMechanisms) > 0 {
 			// The newest credential was deleted and an older one is left. The role needs a password, and none is right.
 			r.Password, s.passwords = new(s.nobody(name, ScramSHA256)), true
 		}

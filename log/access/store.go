@@ -172,9 +172,9 @@ func (s *Snapshot) alterCredential(set map[string][]byte, c CredentialChange, re
 		old = NewRole(c.User)
 		old.OID = s.roles.newOID()
 	}
-	r := roleRecord{Role: *old.Clone(), Doors: old.mechanisms}
-	// Doors are the mechanisms of the user's newest password, and others are those that this change does not touch.
-	others := slices.DeleteFunc(slices.Clone(r.Doors), func(m Mechanism) bool { return m == c.Mechanism })
+	r := roleRecord{Role: *old.Clone(), PasswordMechanisms: old.mechanisms}
+	// PasswordMechanisms are the mechanisms of the user's newest password, and others are those that this change does not touch.
+	others := slices.DeleteFunc(slices.Clone(r.PasswordMechanisms), func(m Mechanism) bool { return m == c.Mechanism })
 	ofUser := func(t Token) bool { return t.Role == r.OID }
 	switch {
 	case c.Credential != nil:
@@ -191,16 +191,16 @@ func (s *Snapshot) alterCredential(set map[string][]byte, c CredentialChange, re
 		}
 		// Replacing a password keeps NOLOGIN, except for the bootstrap role, through which an operator recovers from a lost password.
 		r.Login = r.Login || len(s.users[c.User]) == 0 || r.OID == BootstrapOID
-		set[name], r.Doors = value, append(others, c.Mechanism)
+		set[name], r.PasswordMechanisms = value, append(others, c.Mechanism)
 		if r.expired() {
 			r.ValidUntil = nil // The expiry belonged to the old password.
 		}
 	case len(s.users[c.User]) == 1: // The user's last credential is removed.
-		r.Doors, r.Login = nil, r.Login && r.OID == BootstrapOID
+		r.PasswordMechanisms, r.Login = nil, r.Login && r.OID == BootstrapOID
 		r.Deletions++
 		s.removeTokens(set, ofUser)
 	case len(others) > 0:
-		r.Doors = others
+		r.PasswordMechanisms = others
 	}
 	return r.set(set, c.User)
 }

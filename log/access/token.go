@@ -82,7 +82,7 @@ func (s *Store) DeriveToken(ctx context.Context, parent, role, comment string, l
 		set[tokenPrefix+t.ID] = value
 		// The token refers to its role by OID. A role without a stored record gets one, which fixes its OID.
 		if err == nil && !r.recorded {
-			err = (&roleRecord{Role: *r.Clone(), Doors: r.mechanisms}).set(set, role)
+			err = (&roleRecord{Role: *r.Clone(), PasswordMechanisms: r.mechanisms}).set(set, role)
 		}
 		return set, err
 	})
@@ -180,7 +180,7 @@ func (g *Gate) Token(v Visit, text string) (*Role, error) {
 		why = "token " + id + " has expired, or its role may not log in"
 	}
 	if wait := g.failures.tokens.Take(v.origin(), failuresOfName); wait > 0 {
-		g.limiter.count(Refusals{Door: v.Door, By: "failed logins"})
+		g.limiter.count(Refusals{Listener: v.Listener, By: "failed logins"})
 		return nil, limited(0, wait, "too many invalid tokens from %s", v.origin())
 	}
 	g.Failed(v, errors.New(why))

@@ -405,7 +405,7 @@ func (s *Server) audit(r *request) {
 
 func (s *Server) auditAs(r *request, kind, detail string) {
 	if s.options.Gate != nil {
-		s.options.Gate.Note(access.Event{Kind: kind, Role: strings.TrimPrefix(string(r.principal), "User:"), Door: Door,
+		s.options.Gate.Note(access.Event{Kind: kind, Role: strings.TrimPrefix(string(r.principal), "User:"), Listener: ListenerName,
 			Address: access.AddressOf(r.conn.net.RemoteAddr()).Unmap().String(), Detail: detail})
 	}
 }

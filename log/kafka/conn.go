@@ -117,7 +117,7 @@ func (c *conn) serve(serving context.Context) {
 		defer c.recoverPanic()
 		// The user is not known yet. A connection over its address's rate limit is therefore delayed rather than refused, because a refusal
 		// would also hit other clients at that address.
-		if gate := c.server.options.Gate; gate != nil && gate.SpendAddress(Door, access.AddressOf(c.net.RemoteAddr())) != nil {
+		if gate := c.server.options.Gate; gate != nil && gate.SpendAddress(ListenerName, access.AddressOf(c.net.RemoteAddr())) != nil {
 			c.pause(ctx, maxBusyThrottle)
 		}
 		if c.handshake(ctx) == nil {

@@ -138,7 +138,7 @@ func (s *Server) charge(r *request, user string) time.Duration {
 	if r.principal == access.Anonymous {
 		user = access.Bootstrap
 	}
-	return min(maxBusyThrottle, s.options.Gate.Charge(Door, user, access.AddressOf(r.conn.net.RemoteAddr()))).Truncate(time.Millisecond)
+	return min(maxBusyThrottle, s.options.Gate.Charge(ListenerName, user, access.AddressOf(r.conn.net.RemoteAddr()))).Truncate(time.Millisecond)
 }
 
 // setThrottle writes the throttle time into an answer.

@@ -188,14 +188,14 @@ func (s *Server) beginToken(ctx context.Context, r *request) finisher {
 	return func(context.Context) (answer, error) { return a, nil }
 }
 
-// Door is the name of the Kafka listener in the gate's audit events and metrics.
-const Door = "kafka"
+// ListenerName is the name of the Kafka listener in the gate's audit events and metrics.
+const ListenerName = "kafka"
 
 // stepSASL passes a token to the SASL exchange, unless the user has failed to log in too often. It reports the outcome to the access.Gate,
 // which limits and audits logins.
 func (c *conn) stepSASL(ctx context.Context, token []byte) (reply []byte, err error) {
 	gate, i := c.server.logins, &c.identity
-	v := access.Visit{Door: Door, Name: i.exchange.Claims(token), From: access.AddressOf(c.net.RemoteAddr())}
+	v := access.Visit{Listener: ListenerName, Name: i.exchange.Claims(token), From: access.AddressOf(c.net.RemoteAddr())}
 	v.Renews = i.bySASL != "" && access.User(v.Name) == i.principal
 	step := func() (err error) {
 		if i.mechanism == access.Plain {

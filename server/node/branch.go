@@ -38,7 +38,7 @@ func (n *Node) Branch(ctx context.Context, data string, target *backup.Target) (
 	if err != nil {
 		return nil, err
 	}
-	n.gate.NoteRequest(ctx, identity.Door, "branch", r.Position.String()+" in "+data)
+	n.gate.NoteRequest(ctx, identity.ListenerName, "branch", r.Position.String()+" in "+data)
 	return r, nil
 }
 

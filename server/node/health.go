@@ -51,10 +51,10 @@ func (n *Node) backupFor(ctx context.Context, repo string, o backup.CreateOption
 	m, err := n.Backup(ctx, o)
 	if err != nil {
 		n.metrics.failedBackups.Inc()
-		n.gate.NoteRequest(ctx, identity.Door, "backup", "failed in "+repo)
+		n.gate.NoteRequest(ctx, identity.ListenerName, "backup", "failed in "+repo)
 		return nil, err
 	}
-	n.gate.NoteRequest(ctx, identity.Door, "backup", m.ID+" in "+repo)
+	n.gate.NoteRequest(ctx, identity.ListenerName, "backup", m.ID+" in "+repo)
 	n.rememberBackup(repo, m)
 	return m, nil
 }

@@ -141,7 +141,9 @@ func (n *Node) raftOptions() raftmember.Options {
 		RefuseClients:    n.closeAllButHTTP,
 		TakeFormerLeader: n.takeFormerLeader,
 		BeginWait:        n.beginWait,
-		Audit:            func(ctx context.Context, detail string) { n.gate.NoteRequest(ctx, identity.Door, "cluster", detail) },
+		Audit: func(ctx context.Context, detail string) {
+			n.gate.NoteRequest(ctx, identity.ListenerName, "cluster", detail)
+		},
 	}
 }
 

@@ -67,7 +67,7 @@ func (r replication) Remedy(alone string) string { return r.n.disk.Remedy(alone)
 // DialLeader implements httpapi.Follower.
 func (r replication) DialLeader(request *http.Request) (net.Conn, error) {
 	address, _ := netip.ParseAddrPort(request.RemoteAddr)
-	client := tunnel.Describe(identity.Door, pgwire.Origin{Address: address, TLS: request.TLS})
+	client := tunnel.Describe(identity.ListenerName, pgwire.Origin{Address: address, TLS: request.TLS})
 	client.Role = access.RoleOf(request.Context())
 	return r.n.parts.DialLeader(request.Context(), client)
 }

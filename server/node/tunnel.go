@@ -20,7 +20,7 @@ import (
 
 // relaySession opens a tunnel to the leader for a PostgreSQL client of this follower.
 func (n *Node) relaySession(ctx context.Context, o pgwire.Origin) (net.Conn, error) {
-	c, err := n.parts.DialLeader(ctx, tunnel.Describe(pgwire.Door, o))
+	c, err := n.parts.DialLeader(ctx, tunnel.Describe(pgwire.ListenerName, o))
 	if err != nil {
 		return nil, errs.SQL(codes.CannotConnectNow, "cannot pass the session to the leader: %v", err).
 			WithHint("Connect again. `miracledb cluster status` shows the members.")
@@ -51,7 +51,7 @@ func (n *Node) acceptTunnel(gone context.Context, greeting []byte, c net.Conn) e
 // serveTunnels starts a leader's servers for the clients of followers. o are the options of its own PostgreSQL listener.
 func (n *Node) serveTunnels(t *term, parts *tasks.Group, o pgwire.Options) {
 	sessions, requests := tunnel.NewListener(), tunnel.NewListener()
-	t.tunnels, o.TLS = map[string]*tunnel.Listener{pgwire.Door: sessions, identity.Door: requests}, nil
+	t.tunnels, o.TLS = map[string]*tunnel.Listener{pgwire.ListenerName: sessions, identity.ListenerName: requests}, nil
 	parts.Run("PostgreSQL through followers", func(ctx context.Context) error { return pgwire.New(o).Serve(ctx, sessions) })
 	parts.Run("HTTP through followers", func(ctx context.Context) error {
 		return httpserver.Serve(ctx, requests, t.handler(), clientLimits(n.drainTimeout(t)))

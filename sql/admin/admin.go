@@ -30,7 +30,7 @@ type Session interface {
 	Format() row.Format
 	Location() *time.Location
 
-	Who() *auth.Who
+	Subject() *auth.Subject
 	// MayWrite fails in a read-only transaction. what names the function.
 	MayWrite(what string) error
 	MayReadPast() error

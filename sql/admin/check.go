@@ -19,7 +19,7 @@ import (
 
 // checkRelation is check_relation(regclass), and with repair repair_relation(regclass). Both return what they find in the committed rows.
 func (p *Procedures) checkRelation(id delta.RelationID, repair bool) (row.Value, error) {
-	if !p.s.Who().Super {
+	if !p.s.Subject().Super {
 		return row.Null, errs.SQL(codes.InsufficientPrivilege, "permission denied: only a superuser may check or repair a relation")
 	}
 	if err := p.s.MayWrite("repair_relation()"); repair && err != nil {

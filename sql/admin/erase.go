@@ -28,7 +28,7 @@ func (p *Procedures) deletable(id int64) (*catalog.Relation, error) {
 	if err != nil {
 		return nil, err
 	}
-	return rel, p.s.Who().MayAllRows(p.s.Catalog(), rel, catalog.Delete)
+	return rel, p.s.Subject().MayAllRows(p.s.Catalog(), rel, catalog.Delete)
 }
 
 // erasable is deletable for a relation that must have a key.

@@ -74,9 +74,9 @@ func (p *Procedures) erasureStatus(args []row.Value) (row.Value, error) {
 			return false
 		}
 		rel, ok := p.s.Catalog().ByTopic(e.Topic)
-		return p.s.Who().Super || ok && p.s.Who().MayAllRows(p.s.Catalog(), rel, catalog.Delete) == nil
+		return p.s.Subject().Super || ok && p.s.Subject().MayAllRows(p.s.Catalog(), rel, catalog.Delete) == nil
 	})
-	if len(list) == 0 && !p.s.Who().Super {
+	if len(list) == 0 && !p.s.Subject().Super {
 		return row.Null, errs.SQL(codes.InsufficientPrivilege, "permission denied for erasure %d, or it does not exist", args[0].Int())
 	} else if len(list) == 0 {
 		return row.Null, errs.SQL(codes.UndefinedObject, "erasure %d does not exist", args[0].Int()).WithHint("An erasure has a status once its transaction has committed.")

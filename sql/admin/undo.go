@@ -47,7 +47,7 @@ func (p *Procedures) undoableTable(rel *catalog.Relation) error {
 	if err := p.s.MayReadPast(); err != nil {
 		return err
 	}
-	if err := p.s.Who().MayAllRows(p.s.Catalog(), rel, catalog.Select|catalog.Insert|catalog.Update|catalog.Delete); err != nil {
+	if err := p.s.Subject().MayAllRows(p.s.Catalog(), rel, catalog.Select|catalog.Insert|catalog.Update|catalog.Delete); err != nil {
 		return err
 	}
 	if rel.Kind != catalog.Table || rel.Temporary() {

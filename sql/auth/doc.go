@@ -1,7 +1,7 @@
 // Package auth answers what a role may do with an object.
 //
 // Roles holds the roles at one moment: those of the log (package access), those that an open transaction creates, and the predefined ones
-// such as pg_monitor. The type Who is one role with everything that it inherits. Privileges are stored with their objects, in the
+// such as pg_monitor. The type Subject is one role with everything that it inherits. Privileges are stored with their objects, in the
 // catalog.
 //
 // The binder checks every object that a statement names here. Guard does the same for requests without a statement: Kafka, subscriptions and backups.

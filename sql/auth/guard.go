@@ -9,7 +9,7 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// Guard answers for requests that are not statements: Kafka, subscriptions, appends, backups, status reports. It applies the rules of Who to the
+// Guard answers for requests that are not statements: Kafka, subscriptions, appends, backups, status reports. It applies the rules of Subject to the
 // newest roles and catalog.
 type Guard struct {
 	Roles   func() *Roles
@@ -20,11 +20,11 @@ type Guard struct {
 }
 
 // who resolves a role in the database of a relation, or in the default database if r is nil. An unknown role has the privileges of PUBLIC.
-func (g *Guard) who(name string, snap *catalog.Snapshot, r *catalog.Relation) *Who {
+func (g *Guard) who(name string, snap *catalog.Snapshot, r *catalog.Relation) *Subject {
 	roles := g.Roles()
 	if role := roles.ByName(name); role != nil {
 		database, _ := snap.DatabaseByID(DatabaseOf(r))
-		return roles.Who(role.OID, database)
+		return roles.Subject(role.OID, database)
 	}
 	return Nobody(roles)
 }
@@ -104,7 +104,7 @@ func (g *Guard) Topic(who access.Principal, op access.Operation, topic string) (
 	}), false
 }
 
-// May fails with 42501 unless a role may do something with a topic: see Who.MayTopic.
+// May fails with 42501 unless a role may do something with a topic: see Subject.MayTopic.
 func (g *Guard) May(role string, op access.Operation, topic string) error {
 	snap, r := g.Catalog(), g.RelationOf(topic)
 	return g.who(role, snap, r).MayTopic(snap, op, topic, r)

@@ -22,7 +22,7 @@ func DatabaseOf(r *catalog.Relation) delta.RelationID {
 }
 
 // Reaches fails with 42501 unless the role could name a relation in a statement: it has CONNECT on its database and USAGE on its schema.
-func (w *Who) Reaches(snap *catalog.Snapshot, r *catalog.Relation) error {
+func (w *Subject) Reaches(snap *catalog.Snapshot, r *catalog.Relation) error {
 	if w.Super {
 		return nil
 	}
@@ -37,7 +37,7 @@ func (w *Who) Reaches(snap *catalog.Snapshot, r *catalog.Relation) error {
 }
 
 // MayAllRows fails with 42501 unless the role reaches a relation, has a privilege on it, and no policy hides rows from it.
-func (w *Who) MayAllRows(snap *catalog.Snapshot, r *catalog.Relation, right catalog.Right) error {
+func (w *Subject) MayAllRows(snap *catalog.Snapshot, r *catalog.Relation, right catalog.Right) error {
 	if w.Super {
 		return nil
 	}
@@ -68,7 +68,7 @@ func wordOf(r *catalog.Relation) string {
 
 // MayTopic fails with 42501 unless the role may do something with a topic: an ACL or a grant on its relation r allows it, and neither an ACL nor a
 // policy is against it. r may be nil. The topic "" stands for all topics together, which is for superusers.
-func (w *Who) MayTopic(snap *catalog.Snapshot, op access.Operation, topic string, r *catalog.Relation) error {
+func (w *Subject) MayTopic(snap *catalog.Snapshot, op access.Operation, topic string, r *catalog.Relation) error {
 	switch {
 	case w.Super:
 		return nil
@@ -86,7 +86,7 @@ func (w *Who) MayTopic(snap *catalog.Snapshot, op access.Operation, topic string
 
 // MayTakeOver fails with 42501 unless the role may read, write and delete a topic, as the owner of a relation over it does. raw is the topic's
 // present relation, and may be nil; DELETE on it counts as the privilege to delete.
-func (w *Who) MayTakeOver(snap *catalog.Snapshot, topic string, raw *catalog.Relation) error {
+func (w *Subject) MayTakeOver(snap *catalog.Snapshot, topic string, raw *catalog.Relation) error {
 	may := func(op access.Operation) bool { return w.MayTopic(snap, op, topic, raw) == nil }
 	_, _, aclDeniesDelete := w.Roles.acls.Verdict(access.User(w.Role.Name), "", access.Delete, access.Topic, topic)
 	mayDelete := func() bool {
@@ -105,7 +105,7 @@ func (w *Who) MayTakeOver(snap *catalog.Snapshot, topic string, raw *catalog.Rel
 
 // topicGrants reports whether grants allow an operation on the topic of r, which may be nil. refused overrides any ACL: it is set if row
 // security hides rows from the role, or if the relation is internal.
-func (w *Who) topicGrants(snap *catalog.Snapshot, op access.Operation, r *catalog.Relation) (granted, refused bool) {
+func (w *Subject) topicGrants(snap *catalog.Snapshot, op access.Operation, r *catalog.Relation) (granted, refused bool) {
 	if r == nil || r.Internal() { // the partial results of views have rows that grants and policies hide
 		return false, r != nil && !w.Super
 	}
@@ -124,7 +124,7 @@ func (w *Who) topicGrants(snap *catalog.Snapshot, op access.Operation, r *catalo
 }
 
 // ReadsAll returns the test whether the role may read every row and column of a relation, as it is defined in a catalog.
-func (w *Who) ReadsAll(snap *catalog.Snapshot) func(*catalog.Relation) bool {
+func (w *Subject) ReadsAll(snap *catalog.Snapshot) func(*catalog.Relation) bool {
 	return func(r *catalog.Relation) bool {
 		now, ok := snap.ByID(r.ID)
 		return ok && w.MayAllRows(snap, now, catalog.Select) == nil

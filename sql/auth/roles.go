@@ -14,13 +14,13 @@ import (
 type Roles struct {
 	byName map[string]*access.Role
 	byOID  map[uint32]*access.Role
-	root   *Who
+	root   *Subject
 	// acls are Kafka's ACLs, which apply to SQL too. It is nil if there are none.
 	acls *access.Snapshot
 
 	mu struct {
 		sync.Mutex
-		who map[[2]uint32]*Who // caches the results of Who by the OIDs of the role and of the database's owner
+		who map[[2]uint32]*Subject // caches the results of Subject by the OIDs of the role and of the database's owner
 	}
 }
 
@@ -59,7 +59,7 @@ func NewRoles(list []*access.Role) *Roles {
 	for _, one := range list {
 		r.byName[one.Name], r.byOID[one.OID] = one, one
 	}
-	r.mu.who = map[[2]uint32]*Who{}
+	r.mu.who = map[[2]uint32]*Subject{}
 	first := r.byOID[access.BootstrapOID]
 	if first == nil {
 		first = access.NewRole(access.Bootstrap)
@@ -103,10 +103,10 @@ func (r *Roles) List() []*access.Role {
 }
 
 // Root returns the bootstrap role, which has every privilege.
-func (r *Roles) Root() *Who { return r.root }
+func (r *Roles) Root() *Subject { return r.root }
 
-// Who returns a role with what it inherits in a database; nil when there is no such role. Each call gives the same one.
-func (r *Roles) Who(oid uint32, database *catalog.Database) *Who {
+// Subject returns a role with what it inherits in a database; nil when there is no such role. Each call gives the same one.
+func (r *Roles) Subject(oid uint32, database *catalog.Database) *Subject {
 	owner := catalog.FirstRole
 	if database != nil {
 		owner = database.OwnerID()
@@ -127,12 +127,12 @@ func (r *Roles) Who(oid uint32, database *catalog.Database) *Who {
 }
 
 // Nobody represents a user whose role does not exist any more. It has only the privileges of PUBLIC.
-func Nobody(r *Roles) *Who {
-	return &Who{Role: access.NewRole(""), Roles: r, inherits: map[uint32]bool{}, memberOf: map[uint32]bool{}}
+func Nobody(r *Roles) *Subject {
+	return &Subject{Role: access.NewRole(""), Roles: r, inherits: map[uint32]bool{}, memberOf: map[uint32]bool{}}
 }
 
-func (r *Roles) make(role *access.Role, databaseOwner uint32) *Who {
-	w := &Who{Role: role, Roles: r}
+func (r *Roles) make(role *access.Role, databaseOwner uint32) *Subject {
+	w := &Subject{Role: role, Roles: r}
 	w.Super = role.Superuser
 	w.inherits = r.closure(role, databaseOwner, func(m *access.Role) bool { return m.Inherit })
 	w.memberOf = r.closure(role, databaseOwner, func(*access.Role) bool { return true })

@@ -31,8 +31,8 @@ func Secret(ctx context.Context, l log.Log) (secret []byte, err error) {
 	return secret, err
 }
 
-// Subject returns the claim sub of a JWT's claims, as JSON, or "" if there is none.
-func Subject(claims string) string {
+// TokenSubject returns the claim sub of a JWT's claims, as JSON, or "" if there is none.
+func TokenSubject(claims string) string {
 	var all map[string]json.RawMessage
 	if json.Unmarshal([]byte(claims), &all) != nil {
 		return ""
@@ -62,7 +62,7 @@ func NewSigner(ctx context.Context, l log.Log, role, claims, followed string, pa
 		return nil, err
 	}
 	derive := hmac.New(sha256.New, secret)
-	derive.Write(fmt.Appendf(nil, "resume %q %q %q %q", role, Subject(claims), followed, params))
+	derive.Write(fmt.Appendf(nil, "resume %q %q %q %q", role, TokenSubject(claims), followed, params))
 	return &Signer{hmac.New(sha256.New, derive.Sum(nil))}, nil
 }
 

@@ -29,9 +29,9 @@ type Options struct {
 	// ParamTypes are the types that the client declared for $1...; the zero Type (or a missing one): infer.
 	ParamTypes []row.Type
 	// As is the role that runs the statement. It is required.
-	As *auth.Who
+	As *auth.Subject
 	// reader is the role that runs the statement while As is the owner of a view, and else nil.
-	reader *auth.Who
+	reader *auth.Subject
 	// sealed is set for the body of a sealed routine, which computes from its arguments alone. As is then a superuser, and not the caller.
 	sealed bool
 	// Unfiltered refuses the statement where row security would hide rows from it (row_security = off).

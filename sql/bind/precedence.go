@@ -27,14 +27,14 @@ const retryRejected = "retry_rejected"
 
 // Yields reports whether a routine gives way to the built-in function of its name, in each unqualified call by caller that fits the
 // built-in function.
-func Yields(r *catalog.Routine, caller *auth.Who, in *catalog.Snapshot) bool {
+func Yields(r *catalog.Routine, caller *auth.Subject, in *catalog.Snapshot) bool {
 	if !isAdministrative(r.Name) && !(isAdministrator(caller) && isOurs(r.Name)) {
 		return false
 	}
 	return !ownerCanActAs(r, caller.Role.OID, caller.Roles, in)
 }
 
-func isAdministrator(who *auth.Who) bool { return who.BecomesSuperuser() || who.Role.CreateRole }
+func isAdministrator(who *auth.Subject) bool { return who.BecomesSuperuser() || who.Role.CreateRole }
 
 // yieldsAlways reports whether a routine yields even if the call does not fit the built-in function. A mistake in an administrator's
 // arguments, or a call of changes outside FROM, must give an error and not run the code of another role.
@@ -47,7 +47,7 @@ func (a *analyzer) yieldsAlways(fc *pg.FuncCall) bool {
 }
 
 func ownerCanActAs(r *catalog.Routine, role uint32, roles *auth.Roles, in *catalog.Snapshot) bool {
-	owner := roles.Who(r.OwnerID(), in.OwnDatabase())
+	owner := roles.Subject(r.OwnerID(), in.OwnDatabase())
 	return owner != nil && (owner.BecomesSuperuser() || owner.Member(role))
 }
 

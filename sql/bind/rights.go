@@ -20,7 +20,7 @@ import (
 // Needs are collected while names are resolved and checked at the end of Analyze, so that an invalid statement reports its own error first,
 // as in PostgreSQL (ExecCheckRTPerms).
 type need struct {
-	who      *auth.Who
+	who      *auth.Subject
 	relation *catalog.Relation
 	access   *catalog.Access // the grants that decide; nil refuses the role
 	rights   catalog.Right
@@ -138,7 +138,7 @@ func (a *analyzer) follows(v *catalog.Relation) error {
 	}
 	views := []*catalog.Relation{v}
 	for i := 0; i < len(views); i++ {
-		owner := a.o.As.Roles.Who(views[i].OwnerID(), a.o.Catalog.OwnDatabase())
+		owner := a.o.As.Roles.Subject(views[i].OwnerID(), a.o.Catalog.OwnDatabase())
 		if owner == nil || owner.Super {
 			continue
 		}
@@ -171,7 +171,7 @@ func (b *Binder) CheckReplaceable(view *catalog.Relation) error {
 }
 
 // needsInputs notes that an owner must be allowed to read the inputs of a view. They include the tables below its plain views.
-func (a *analyzer) needsInputs(v *catalog.Relation, owner *auth.Who) error {
+func (a *analyzer) needsInputs(v *catalog.Relation, owner *auth.Subject) error {
 	if owner == nil || owner.Super {
 		return nil
 	}
@@ -280,7 +280,7 @@ func (a *analyzer) inTheNameOf(v *catalog.Relation) error {
 		a.o.As = cmp.Or(a.o.reader, a.o.As)
 		return nil
 	}
-	owner := a.o.As.Roles.Who(v.OwnerID(), a.o.Catalog.OwnDatabase())
+	owner := a.o.As.Roles.Subject(v.OwnerID(), a.o.Catalog.OwnDatabase())
 	if owner == nil {
 		return errs.SQL(codes.UndefinedObject, "the owner of %s %q does not exist any more", v.Kind.Word(), v.Name).
 			WithHint("Assign a new owner with ALTER VIEW ... OWNER TO.")

@@ -90,7 +90,7 @@ func (a *analyzer) needsRulesOf(r *catalog.Relation) {
 
 // needsExecute notes the privilege to call a routine. The body of a sealed routine, which computes from its arguments alone, is bound
 // without a role. So the calls in it, which reach lists, are checked here too.
-func (a *analyzer) needsExecute(who *auth.Who, r *catalog.Routine, reach *Reach, seen map[*catalog.Routine]bool) {
+func (a *analyzer) needsExecute(who *auth.Subject, r *catalog.Routine, reach *Reach, seen map[*catalog.Routine]bool) {
 	if who == nil || !who.May(&r.Access, catalog.ClassFunction, catalog.Execute) {
 		*a.demands = append(*a.demands, &need{refused: errs.SQL(codes.InsufficientPrivilege, "permission denied for %s %s", r.Kind, r.Name)})
 		return
@@ -100,7 +100,7 @@ func (a *analyzer) needsExecute(who *auth.Who, r *catalog.Routine, reach *Reach,
 	}
 	seen[r] = true
 	if r.SecurityDefiner || r.Kind == catalog.Aggregate {
-		who = who.Roles.Who(r.OwnerID(), a.o.Catalog.OwnDatabase())
+		who = who.Roles.Subject(r.OwnerID(), a.o.Catalog.OwnDatabase())
 	}
 	for _, callee := range reach.Callees[r] {
 		a.needsExecute(who, callee, reach, seen)

@@ -79,7 +79,7 @@ func (d *describer) path() []string {
 
 // mayUse reports whether the role may look into a schema.
 func (d *describer) mayUse(schema string) bool {
-	who := d.session.Who()
+	who := d.session.Subject()
 	if who.Super || schema == catalog.TemporarySchema {
 		return true
 	}

@@ -117,7 +117,7 @@ var grantFunctions = map[string]function{
 		if !ok {
 			return row.Null, nil
 		}
-		return aclText(d.session.Who().Roles, class.Default(uint32(args[1].Int()))), nil
+		return aclText(d.session.Subject().Roles, class.Default(uint32(args[1].Int()))), nil
 	},
 	"aclexplode": func(d *describer, args []row.Value) (row.Value, error) {
 		var out []row.Value
@@ -125,7 +125,7 @@ var grantFunctions = map[string]function{
 			if item.IsNull() {
 				continue
 			}
-			g, err := parseItem(d.session.Who().Roles, item.Str())
+			g, err := parseItem(d.session.Subject().Roles, item.Str())
 			if err != nil {
 				return row.Null, err
 			}
@@ -171,20 +171,20 @@ var grantFunctions = map[string]function{
 		if r == nil || err != nil {
 			return row.Null, err
 		}
-		return boolean(!d.session.Who().Bypasses(r)), nil
+		return boolean(!d.session.Subject().Bypasses(r)), nil
 	},
 }
 
 // asked returns the role that a function such as has_table_privilege asks about, and the remaining arguments. own is the number of
 // arguments of the form without a role, which asks about the session's role. The role is nil for an OID that no role has.
-func (d *describer) asked(args []row.Value, own int) (*auth.Who, []row.Value, error) {
+func (d *describer) asked(args []row.Value, own int) (*auth.Subject, []row.Value, error) {
 	if len(args) == own {
-		return d.session.Who(), args, nil
+		return d.session.Subject(), args, nil
 	}
-	roles := d.session.Who().Roles
+	roles := d.session.Subject().Roles
 	database, _ := d.snapshot.Database(d.session.Database())
 	if args[0].Kind() != row.KindText {
-		return roles.Who(uint32(args[0].Int()), database), args[1:], nil
+		return roles.Subject(uint32(args[0].Int()), database), args[1:], nil
 	}
 	if args[0].Str() == "public" {
 		return auth.Nobody(roles), args[1:], nil
@@ -193,7 +193,7 @@ func (d *describer) asked(args []row.Value, own int) (*auth.Who, []row.Value, er
 	if r == nil {
 		return nil, nil, errs.SQL(codes.UndefinedObject, "role \"%s\" does not exist", args[0].Str())
 	}
-	return roles.Who(r.OID, database), args[1:], nil
+	return roles.Subject(r.OID, database), args[1:], nil
 }
 
 // wanted is one of the rights of a text such as "SELECT, INSERT WITH GRANT OPTION".
@@ -215,7 +215,7 @@ func parseWanted(text string, c catalog.Class) (out []wanted, err error) {
 }
 
 // holds reports whether a role has one of the rights.
-func holds(w *auth.Who, a *catalog.Access, c catalog.Class, list []wanted) bool {
+func holds(w *auth.Subject, a *catalog.Access, c catalog.Class, list []wanted) bool {
 	for _, x := range list {
 		if x.option {
 			if _, may := w.Options(a, a.Grants(c), x.right); may == x.right {
@@ -390,7 +390,7 @@ func hasRole(d *describer, args []row.Value) (row.Value, error) {
 	}
 	oid := uint32(0)
 	if args[0].Kind() == row.KindText {
-		r := d.session.Who().Roles.ByName(args[0].Str())
+		r := d.session.Subject().Roles.ByName(args[0].Str())
 		if r == nil {
 			return row.Null, errs.SQL(codes.UndefinedObject, "role \"%s\" does not exist", args[0].Str())
 		}

@@ -33,7 +33,7 @@ func writableColumns(snap *catalog.Snapshot, s Session, r *catalog.Relation) []b
 	case catalog.Table, catalog.Stream:
 		return slices.Repeat([]bool{true}, len(r.Columns))
 	case catalog.View:
-		return bind.UpdatableColumns(r, bind.Options{Catalog: snap, SearchPath: s.SearchPath(), As: s.Who()})
+		return bind.UpdatableColumns(r, bind.Options{Catalog: snap, SearchPath: s.SearchPath(), As: s.Subject()})
 	}
 	return nil
 }

@@ -93,19 +93,19 @@ var nameFunctions = map[string]function{
 		if err != nil || len(parts) != 1 {
 			return row.Null, errs.SQL(codes.InvalidName, "invalid name syntax")
 		}
-		if r := d.session.Who().Roles.ByName(parts[0]); r != nil {
+		if r := d.session.Subject().Roles.ByName(parts[0]); r != nil {
 			return num(r.OID), nil
 		}
 		return row.Null, nil
 	},
 	"regroleout": func(d *describer, args []row.Value) (row.Value, error) {
-		if r := d.session.Who().Roles.ByOID(uint32(args[0].Int())); r != nil {
+		if r := d.session.Subject().Roles.ByOID(uint32(args[0].Int())); r != nil {
 			return text(quote(r.Name)), nil
 		}
 		return row.Null, nil
 	},
 	"pg_get_userbyid": func(d *describer, args []row.Value) (row.Value, error) {
-		if r := d.session.Who().Roles.ByOID(uint32(args[0].Int())); r != nil {
+		if r := d.session.Subject().Roles.ByOID(uint32(args[0].Int())); r != nil {
 			return text(r.Name), nil
 		}
 		return text(fmt.Sprintf("unknown (OID=%d)", args[0].Int())), nil
@@ -163,7 +163,7 @@ var nameFunctions = map[string]function{
 		return row.Null, nil
 	},
 	"shobj_description": func(d *describer, args []row.Value) (row.Value, error) {
-		if r := d.session.Who().Roles.ByOID(uint32(args[0].Int())); r != nil && args[1].Str() == "pg_authid" {
+		if r := d.session.Subject().Roles.ByOID(uint32(args[0].Int())); r != nil && args[1].Str() == "pg_authid" {
 			return some(r.Comment), nil
 		}
 		return row.Null, nil

@@ -9,8 +9,8 @@ import (
 	"github.com/miracledb/miracledb/sql/auth"
 )
 
-func (c *scan) who() *auth.Who     { return c.session.Who() }
-func (c *scan) roles() *auth.Roles { return c.session.Who().Roles }
+func (c *scan) who() *auth.Subject { return c.session.Subject() }
+func (c *scan) roles() *auth.Roles { return c.session.Subject().Roles }
 
 // ownerName is the name of an object's owner.
 func (c *scan) ownerName(oid uint32) row.Value { return text(c.roles().Name(oid)) }

@@ -74,7 +74,7 @@ func (d *describer) inputTypes(r *catalog.Routine) (types []row.OID) {
 
 // routineVisible reports whether an unqualified call finds the routine, and not a built-in function or a routine earlier in the search path.
 func (d *describer) routineVisible(r *catalog.Routine) bool {
-	if bind.Yields(r, d.session.Who(), d.snapshot) {
+	if bind.Yields(r, d.session.Subject(), d.snapshot) {
 		return false
 	}
 	for _, schema := range d.path() {

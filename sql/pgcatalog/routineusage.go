@@ -19,7 +19,7 @@ func (c *scan) usageOf(r *catalog.Routine) fields {
 func isRoutineRoutineUsage(c *scan) {
 	for _, r := range c.snapshot.Routines() {
 		for _, id := range slices.Compact(slices.Sorted(slices.Values(r.Needs()))) {
-			if used := c.snapshot.Routine(id); used != nil && r.Kind != catalog.Aggregate && c.session.Who().Owns(&used.Access) {
+			if used := c.snapshot.Routine(id); used != nil && r.Kind != catalog.Aggregate && c.session.Subject().Owns(&used.Access) {
 				f := c.usageOf(r)
 				f["routine_schema"], f["routine_name"] = text(used.Schema), specificName(used)
 				c.add(f)
@@ -33,7 +33,7 @@ func isRoutineUsage(kind string, columns bool) func(*scan) {
 	return func(c *scan) {
 		for _, r := range c.snapshot.Routines() {
 			for _, rel := range c.snapshot.RelationsUsedBy(r) {
-				if (rel.Kind == catalog.Sequence) != (kind == "sequence") || !c.session.Who().Owns(&rel.Access) {
+				if (rel.Kind == catalog.Sequence) != (kind == "sequence") || !c.session.Subject().Owns(&rel.Access) {
 					continue
 				}
 				f := c.usageOf(r)

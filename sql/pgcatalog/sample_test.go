@@ -18,7 +18,7 @@ type sampleSession struct{ snapshot *catalog.Snapshot }
 
 func (s *sampleSession) Snapshot() *catalog.Snapshot { return s.snapshot }
 func (s *sampleSession) User() string                { return "miracledb" }
-func (s *sampleSession) Who() *auth.Who              { return auth.NewRoles(nil).Root() }
+func (s *sampleSession) Subject() *auth.Subject      { return auth.NewRoles(nil).Root() }
 func (s *sampleSession) Database() string            { return "miracledb" }
 func (s *sampleSession) SearchPath() []string        { return []string{"public"} }
 func (s *sampleSession) Settings() *settings.Session { return settings.New() }

@@ -14,8 +14,8 @@ import (
 // Session is what the system relations may know of the session that reads them.
 type Session interface {
 	Snapshot() *catalog.Snapshot
-	// Who is the role in whose name the statement runs.
-	Who() *auth.Who
+	// Subject is the role in whose name the statement runs.
+	Subject() *auth.Subject
 	Database() string
 	SearchPath() []string
 	Settings() *settings.Session

@@ -72,7 +72,7 @@ func pgSubscription(c *scan) {
 			"subowner": num(c.snapshot.SubscriptionOwner(s)), "subenabled": boolean(s.Enabled), "substream": boolean(s.Streaming),
 			"subtwophasestate": char('d'), "subdisableonerr": boolean(s.DisableOnError), "subslotname": some(s.Slot),
 			"subsynccommit": text("on"), "subpublications": texts(s.Publications)}
-		if c.session.Who().Super {
+		if c.session.Subject().Super {
 			f["subconninfo"] = text(s.Connection)
 		}
 		c.add(f)
@@ -112,7 +112,7 @@ func miracledbSubscriptions(c *scan) {
 		st := c.subscriptionStatus(s.ID)
 		f := fields{"subscription": text(s.Name), "state": text(st.State), "durable_lsn": some(st.Durable),
 			"lag_bytes": num(st.LagBytes), "lag_seconds": row.NewFloat(st.Lag.Seconds()), "retained_bytes": num(st.RetainedBytes)}
-		if c.session.Who().Super { // these name hosts and roles of the source
+		if c.session.Subject().Super { // these name hosts and roles of the source
 			f["alarm"], f["error"], f["hint"] = some(st.Alarm), some(st.Error), some(st.Hint)
 		}
 		before := len(c.out)
@@ -121,7 +121,7 @@ func miracledbSubscriptions(c *scan) {
 				f["table_schema"], f["table_name"], f["table_state"] = text(rel.Schema), text(rel.Name), text(t.State)
 				f["rows_copied"], f["rows_left"] = num(t.Copied), num(t.Left)
 				f["table_differs"] = boolean(t.Alarm != "")
-				if c.session.Who().Super {
+				if c.session.Subject().Super {
 					f["alarm"] = some(strings.TrimSpace(st.Alarm + "\n" + t.Alarm))
 				}
 				c.add(f)

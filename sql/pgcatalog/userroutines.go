@@ -114,7 +114,7 @@ func (c *scan) callableProcs() (list []proc) {
 	all := &scan{session: c.session, snapshot: c.snapshot, rel: relationNamed("pg_catalog.pg_proc")}
 	userProcs(all)
 	for _, r := range all.out {
-		if of := &c.snapshot.Routine(id(r[0])).Access; c.session.Who().Owns(of) || c.session.Who().May(of, catalog.ClassFunction, catalog.Execute) {
+		if of := &c.snapshot.Routine(id(r[0])).Access; c.session.Subject().Owns(of) || c.session.Subject().May(of, catalog.ClassFunction, catalog.Execute) {
 			list = append(list, proc{r})
 		}
 	}

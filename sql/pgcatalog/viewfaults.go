@@ -43,11 +43,11 @@ func miracledbViewFaults(c *scan) {
 
 // showsView reports whether a view, or a relation that it reads, is in the session's database, and the role may read it.
 func (c *scan) showsView(rel *catalog.Relation) bool {
-	who := c.session.Who()
+	who := c.session.Subject()
 	if rel.Database != c.snapshot.Within() || who.Reaches(c.snapshot, rel) != nil {
 		return false
 	}
 	return who.HeldOn(rel, &rel.Access, catalog.Select) != 0
 }
 
-func (c *scan) readsAll() version.ReadsAll { return c.session.Who().ReadsAll(c.snapshot) }
+func (c *scan) readsAll() version.ReadsAll { return c.session.Subject().ReadsAll(c.snapshot) }

@@ -22,8 +22,8 @@ const maxSASL = 1024
 // maxPassword bounds a cleartext password.
 const maxPassword = 8 << 10
 
-// Door is the name of the PostgreSQL listener in the gate's audit events and metrics.
-const Door = "postgresql"
+// ListenerName is the name of the PostgreSQL listener in the gate's audit events and metrics.
+const ListenerName = "postgresql"
 
 // The codes of the Authentication message (PostgreSQL 55.7), and the name of the SCRAM mechanism with channel binding.
 const (
@@ -41,13 +41,13 @@ func (c *conn) authenticate(ctx context.Context, name string) (*access.Role, err
 	if gate == nil {
 		return &access.Role{Name: name, ConnectionLimit: -1}, nil
 	}
-	v := access.Visit{Door: Door, Name: name, From: access.AddressOf(c.net.RemoteAddr())}
+	v := access.Visit{Listener: ListenerName, Name: name, From: access.AddressOf(c.net.RemoteAddr())}
 	v.Repeats = func() bool { return c.server.isRetryWithoutTLS(v, c.tlsState != nil) }
 	if gate.Secure && c.tlsState == nil {
 		gate.Failed(v, access.ErrClear)
 		return nil, c.fatal(access.ErrClear)
 	}
-	role, open := gate.Who(v) // open says that this client needs no password.
+	role, open := gate.Identify(v) // open says that this client needs no password.
 	audited := false
 	isTrusted := open && !c.untrusted
 	hasCertificate := role != nil && c.certificateName == role.Name
@@ -61,7 +61,7 @@ func (c *conn) authenticate(ctx context.Context, name string) (*access.Role, err
 		return nil, c.fatal(err)
 	}
 	// A connection counts against the rate limit only once its role is known, so that a flood from one role does not lock out other roles.
-	if err := gate.SpendShare(Door, role.Name, v.From); err != nil {
+	if err := gate.SpendShare(ListenerName, role.Name, v.From); err != nil {
 		return nil, c.fatal(errs.SQL(codes.TooManyConnections, "%v", err))
 	}
 	if !audited {

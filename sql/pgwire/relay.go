@@ -51,7 +51,7 @@ func (c *conn) relay(ctx context.Context, code uint32, body []byte) error {
 	if gate := c.server.o.Gate; gate != nil {
 		if gate.Secure && c.tlsState == nil && code != codeCancel {
 			params, _, _ := parseParameters(body)
-			gate.Failed(access.Visit{Door: Door, Name: params["user"], From: o.Address.Addr()}, access.ErrClear)
+			gate.Failed(access.Visit{Listener: ListenerName, Name: params["user"], From: o.Address.Addr()}, access.ErrClear)
 			return c.fatal(access.ErrClear)
 		}
 		o.Untrusted = !gate.Near(o.Address.Addr())

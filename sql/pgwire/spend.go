@@ -52,7 +52,7 @@ func (c *conn) applyRateLimit(ctx context.Context, more bool, rest ...sql.Statem
 		return nil
 	}
 	mustRun := before.begun || more
-	exceeded := gate.Admit(Door, c.role.Name, access.AddressOf(c.net.RemoteAddr()), func() bool {
+	exceeded := gate.Admit(ListenerName, c.role.Name, access.AddressOf(c.net.RemoteAddr()), func() bool {
 		mustRun = mustRun || slices.ContainsFunc(rest, func(st sql.Statement) bool { return !c.session.OnlyReads(st) })
 		return mustRun
 	})

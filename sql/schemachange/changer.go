@@ -170,7 +170,7 @@ func (s *Changer) rebuildOverlay() error {
 }
 
 func (s *Changer) snapshot() *catalog.Snapshot { return s.session.Catalog() }
-func (s *Changer) who() *auth.Who              { return s.session.Identity().Current }
+func (s *Changer) who() *auth.Subject          { return s.session.Identity().Current }
 
 func (s *Changer) roles() *auth.Roles {
 	if changed := s.Roles(); changed != nil {

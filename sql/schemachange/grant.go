@@ -196,7 +196,7 @@ func (g *granting) change(acl catalog.ACL, o *object, rights catalog.Right, all,
 }
 
 // anyColumn reports whether a role has a right on a column of a relation.
-func anyColumn(who *auth.Who, r *catalog.Relation) bool {
+func anyColumn(who *auth.Subject, r *catalog.Relation) bool {
 	return r != nil && slices.ContainsFunc(r.Columns, func(c catalog.Column) bool {
 		for _, right := range []catalog.Right{catalog.Select, catalog.Insert, catalog.Update, catalog.References} {
 			if who.MayColumn(&c, right) {

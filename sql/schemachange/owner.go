@@ -226,7 +226,7 @@ func (s *Changer) setOwner(ctx context.Context, st *plan.SetOwner) error {
 func (s *Changer) mayOwn(o object, to *access.Role) error {
 	snap := s.snapshot()
 	database, _ := snap.DatabaseByID(s.session.Database())
-	who := s.roles().Who(to.OID, database)
+	who := s.roles().Subject(to.OID, database)
 	switch {
 	case s.who().Super:
 	case o.schema != "":

@@ -23,7 +23,7 @@ import (
 // members up to date when definitions change.
 
 // selectAll binds SELECT * of a plain view with the privileges of who. If who is nil, no privileges are checked.
-func selectAll(snap *catalog.Snapshot, who *auth.Who, view *catalog.Relation) (plan.Node, error) {
+func selectAll(snap *catalog.Snapshot, who *auth.Subject, view *catalog.Relation) (plan.Node, error) {
 	o := bind.Options{Catalog: snap.In(auth.DatabaseOf(view)), SearchPath: []string{"public"}, As: who}
 	if who == nil {
 		o.As, o.Stored = auth.NewRoles(nil).Root(), true
@@ -40,7 +40,7 @@ func selectAll(snap *catalog.Snapshot, who *auth.Who, view *catalog.Relation) (p
 }
 
 // MayFollow fails with 42501 unless a role may read all changes of a relation under a catalog. who is nil for a role that was dropped.
-func MayFollow(snap *catalog.Snapshot, who *auth.Who, rel *catalog.Relation) error {
+func MayFollow(snap *catalog.Snapshot, who *auth.Subject, rel *catalog.Relation) error {
 	if who == nil {
 		return bind.Denied(rel)
 	}
@@ -54,7 +54,7 @@ func MayFollow(snap *catalog.Snapshot, who *auth.Who, rel *catalog.Relation) err
 }
 
 // MayPublishView fails with 42501 unless a role may read a plain view, and no policy hides rows of its streams.
-func MayPublishView(snap *catalog.Snapshot, who *auth.Who, view *catalog.Relation) error {
+func MayPublishView(snap *catalog.Snapshot, who *auth.Subject, view *catalog.Relation) error {
 	q, err := selectAll(snap, who, view)
 	if err == nil && plan.HasSecured(q) {
 		err = denied("row-level security hides rows of what view %q reads, so it cannot be published", view.Name)

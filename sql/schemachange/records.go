@@ -236,7 +236,7 @@ func (s *Changer) RouteTopic(ctx context.Context, r *Records, name string) error
 	owner := s.roles().Name(p.OwnerID())
 	database, _ := snap.DatabaseByID(max(p.Database, catalog.DatabaseID))
 	// CREATE PUBLICATION creates a topic with the same privilege.
-	if who := s.roles().Who(p.OwnerID(), database); who == nil || !who.May(&database.Access, catalog.ClassDatabase, catalog.Create) {
+	if who := s.roles().Subject(p.OwnerID(), database); who == nil || !who.May(&database.Access, catalog.ClassDatabase, catalog.Create) {
 		if err := s.db.o.Guard.May(owner, access.Create, name); err != nil {
 			return err
 		}

@@ -85,7 +85,7 @@ func (s *Changer) checkUnsent(m *catalog.Member) error {
 
 // prepareDifference returns the Difference of a rewrite, if the publication's owner may read the table after the transaction too.
 func (s *Changer) prepareDifference(ctx context.Context, r Rewrite) (Difference, error) {
-	owner := s.roles().Who(r.Publication.OwnerID(), r.After.OwnDatabase())
+	owner := s.roles().Subject(r.Publication.OwnerID(), r.After.OwnDatabase())
 	if err := MayFollow(r.After, owner, r.New); err != nil {
 		return nil, err
 	}

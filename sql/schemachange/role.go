@@ -302,7 +302,7 @@ func (e *roleEditor) mayGrant(of *access.Role) error {
 
 // becomesSuperuser reports whether a role is a superuser or a member of one.
 func (s *Changer) becomesSuperuser(r *access.Role) bool {
-	w := s.roles().Who(r.OID, nil)
+	w := s.roles().Subject(r.OID, nil)
 	return w != nil && w.BecomesSuperuser()
 }
 

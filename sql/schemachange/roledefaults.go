@@ -71,7 +71,7 @@ func (e *roleEditor) changeDefaults(old map[string]string, st *plan.Set) (map[st
 }
 
 // MayChangeSetting fails with 42501 for a setting that only superusers may change.
-func MayChangeSetting(who *auth.Who, name string) error {
+func MayChangeSetting(who *auth.Subject, name string) error {
 	if p := settings.Lookup(name); p != nil && strings.HasPrefix(p.Context, "superuser") && !who.Super {
 		return denied("permission denied to set parameter \"%s\"", p.Name)
 	}

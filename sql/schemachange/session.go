@@ -65,7 +65,7 @@ type Queries interface {
 
 // Identity is the roles of a session.
 type Identity struct {
-	Login   uint32    // the role that authenticated
-	Session *auth.Who // after SET SESSION AUTHORIZATION
-	Current *auth.Who // after SET ROLE
+	Login   uint32        // the role that authenticated
+	Session *auth.Subject // after SET SESSION AUTHORIZATION
+	Current *auth.Subject // after SET ROLE
 }

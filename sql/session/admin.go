@@ -18,7 +18,7 @@ import (
 // adminAdapter adapts a Session to the interface that admin.Procedures needs.
 type adminAdapter struct{ ddlAdapter }
 
-func (s adminAdapter) Who() *auth.Who              { return s.who() }
+func (s adminAdapter) Subject() *auth.Subject      { return s.who() }
 func (s adminAdapter) MayReadPast() error          { return s.mayReadPast() }
 func (s adminAdapter) Written() *write.Transaction { return s.writeTx() }
 

@@ -40,7 +40,7 @@ func (d *Database) MayFollow(role uint32, rel *catalog.Relation) error {
 		rel = now
 	}
 	database, _ := snap.DatabaseByID(id)
-	return schemachange.MayFollow(snap, d.roleCache.current().Who(role, database), rel)
+	return schemachange.MayFollow(snap, d.roleCache.current().Subject(role, database), rel)
 }
 
 // Changes opens a call of changes(), and implements exec.ChangeSource. args are the arguments of that call.

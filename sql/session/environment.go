@@ -33,7 +33,7 @@ type environment struct {
 
 func (e *environment) Database() string                   { return e.s.databaseName() }
 func (e *environment) User() string                       { return e.s.who().Role.Name }
-func (e *environment) Who() *auth.Who                     { return e.s.who() }
+func (e *environment) Subject() *auth.Subject             { return e.s.who() }
 func (e *environment) SessionUser() string                { return e.s.identify().session.Role.Name }
 func (e *environment) BackendPID() int32                  { return e.s.pid }
 func (e *environment) SearchPath() []string               { return e.s.identify().path }

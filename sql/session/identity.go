@@ -66,7 +66,7 @@ type identity struct {
 	catalog  *catalog.Snapshot
 	settings int
 	// session is session_user, which SET SESSION AUTHORIZATION changes. current is current_user, which SET ROLE changes.
-	session, current *auth.Who
+	session, current *auth.Subject
 	// path is search_path without quotes and with $user replaced. pathText is the same as one string, for comparisons and cache keys.
 	path     []string
 	pathText string
@@ -118,7 +118,7 @@ func (s *Session) roles() *auth.Roles {
 }
 
 // who returns the role as which the next statement runs.
-func (s *Session) who() *auth.Who { return s.identify().current }
+func (s *Session) who() *auth.Subject { return s.identify().current }
 
 func (s *Session) identify() *identity {
 	id := &s.identity
@@ -128,11 +128,11 @@ func (s *Session) identify() *identity {
 	}
 	id.roles, id.catalog, id.settings = roles, snap, generation
 	database, _ := snap.DatabaseByID(s.database)
-	find := func(oid uint32, name string) *auth.Who {
+	find := func(oid uint32, name string) *auth.Subject {
 		if name != "" && name != "none" {
 			oid = id.assumed[name]
 		}
-		if w := roles.Who(oid, database); w != nil {
+		if w := roles.Subject(oid, database); w != nil {
 			return w
 		}
 		return auth.Nobody(roles) // the role was dropped: nothing is left that it may do
@@ -149,7 +149,7 @@ func (s *Session) identify() *identity {
 }
 
 // planningRole returns the role for which statements are planned. It is the same role for all superusers, so that they share cached plans.
-func (id *identity) planningRole() *auth.Who {
+func (id *identity) planningRole() *auth.Subject {
 	if id.current.Super {
 		return id.roles.Root()
 	}

@@ -86,7 +86,7 @@ func (d *Database) readsAll(role uint32) version.ReadsAll {
 	return func(rel *catalog.Relation) bool {
 		snap := d.o.Catalog.Current().In(auth.DatabaseOf(rel))
 		database, _ := snap.DatabaseByID(auth.DatabaseOf(rel))
-		who := d.roleCache.current().Who(role, database)
+		who := d.roleCache.current().Subject(role, database)
 		return who != nil && who.ReadsAll(snap)(rel)
 	}
 }

@@ -37,7 +37,7 @@ type planCache struct {
 type planKey struct {
 	database          delta.RelationID
 	text, path, types string
-	who               *auth.Who
+	who               *auth.Subject
 	rowSecurityOff    bool
 }
 

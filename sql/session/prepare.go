@@ -30,8 +30,8 @@ type prepared struct {
 	columns        []sql.Column
 	catalog        *catalog.Snapshot // what it was planned against
 	path           string
-	who            *auth.Who // the role for which it was planned
-	rowSecurityOff bool      // with row_security = off
+	who            *auth.Subject // the role for which it was planned
+	rowSecurityOff bool          // with row_security = off
 	// literals has the session's TimeZone, DateStyle and IntervalStyle if they have affected a literal of the statement, and "" otherwise.
 	literals string
 	// onlyForTxStart is zero, or the start time of the only transaction for which the plan is valid, as when it has a literal such as 'now'. refreshed

@@ -44,7 +44,7 @@ type routines struct {
 
 // scopeKey is what plans depend on besides the catalog.
 type scopeKey struct {
-	who            *auth.Who
+	who            *auth.Subject
 	path, literals string
 	rowSecurityOff bool
 }

@@ -21,7 +21,7 @@ import (
 
 // Client is what a follower tells the leader of a client. The leader authenticates the client itself.
 type Client struct {
-	// Protocol names the client's protocol: pgwire.Door for PostgreSQL's, or identity.Door for HTTP.
+	// Protocol names the client's protocol: pgwire.ListenerName for PostgreSQL's, or identity.ListenerName for HTTP.
 	Protocol string         `json:"protocol"`
 	Address  netip.AddrPort `json:"address"`
 	// TLSVersion is 0 for a client in clear. Certificate is the client's, if the follower has verified one.

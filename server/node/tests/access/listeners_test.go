@@ -217,8 +217,8 @@ func TestAudit(t *testing.T) {
 				if err := json.Unmarshal([]byte(line), &e); err != nil {
 					t.Fatalf("%s: %v", line, err)
 				}
-				detail := e.Door
-				if e.Door == "" {
+				detail := e.Listener
+				if e.Listener == "" {
 					detail = e.Detail
 				}
 				got = append(got, e.Kind+" "+e.Role+" "+detail)

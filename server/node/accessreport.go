@@ -53,14 +53,14 @@ func (r refusalCollector) Describe(c chan<- *prometheus.Desc) {
 // Collect implements prometheus.Collector.
 func (r refusalCollector) Collect(c chan<- prometheus.Metric) {
 	failed := r.gate.FailedLogins()
-	for _, door := range []string{kafka.Door, pgwire.Door, identity.Door} {
-		c <- prometheus.MustNewConstMetric(failedLoginsDesc, prometheus.CounterValue, float64(failed[door]), door)
+	for _, listener := range []string{kafka.ListenerName, pgwire.ListenerName, identity.ListenerName} {
+		c <- prometheus.MustNewConstMetric(failedLoginsDesc, prometheus.CounterValue, float64(failed[listener]), listener)
 	}
 	for of, count := range r.gate.Refused() {
 		counted := "false"
 		if of.Counted {
 			counted = "true"
 		}
-		c <- prometheus.MustNewConstMetric(refusalsDesc, prometheus.CounterValue, float64(count), of.Door, of.By, counted)
+		c <- prometheus.MustNewConstMetric(refusalsDesc, prometheus.CounterValue, float64(count), of.Listener, of.By, counted)
 	}
 }

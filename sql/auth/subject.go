@@ -5,10 +5,10 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// Who is one role in one database, with its memberships resolved. Its methods answer what the role may do.
-type Who struct {
+// Subject is one role in one database, with its memberships resolved. Its methods answer what the role may do.
+type Subject struct {
 	Role *access.Role
-	// Roles is the set of all roles from which this Who was resolved.
+	// Roles is the set of all roles from which this Subject was resolved.
 	Roles *Roles
 	// Super is set for superusers: nothing is refused.
 	Super bool
@@ -18,13 +18,13 @@ type Who struct {
 }
 
 // Has reports whether the role has all privileges of another one (has_privs_of_role).
-func (w *Who) Has(role uint32) bool { return w.Super || w.inherits[role] }
+func (w *Subject) Has(role uint32) bool { return w.Super || w.inherits[role] }
 
 // Member reports whether the role may become another one by SET ROLE (is_member_of_role).
-func (w *Who) Member(role uint32) bool { return w.Super || w.memberOf[role] }
+func (w *Subject) Member(role uint32) bool { return w.Super || w.memberOf[role] }
 
 // BecomesSuperuser reports whether the role is a superuser, or may become one by SET ROLE.
-func (w *Who) BecomesSuperuser() bool {
+func (w *Subject) BecomesSuperuser() bool {
 	for oid := range w.memberOf {
 		if r := w.Roles.byOID[oid]; r != nil && r.Superuser {
 			return true
@@ -34,7 +34,7 @@ func (w *Who) BecomesSuperuser() bool {
 }
 
 // Administers reports whether the role may give others membership in one: WITH ADMIN OPTION (is_admin_of_role).
-func (w *Who) Administers(role uint32) bool {
+func (w *Subject) Administers(role uint32) bool {
 	if w.Super {
 		return true
 	}
@@ -51,10 +51,10 @@ func (w *Who) Administers(role uint32) bool {
 }
 
 // Owns reports whether an object is owned by the role, or by a role whose privileges it has.
-func (w *Who) Owns(a *catalog.Access) bool { return w.Super || w.inherits[a.OwnerID()] }
+func (w *Subject) Owns(a *catalog.Access) bool { return w.Super || w.inherits[a.OwnerID()] }
 
 // Held returns those of the wanted privileges that the role has on an object.
-func (w *Who) Held(a *catalog.Access, c catalog.Class, want catalog.Right) catalog.Right {
+func (w *Subject) Held(a *catalog.Access, c catalog.Class, want catalog.Right) catalog.Right {
 	if w.Super {
 		return want
 	}
@@ -80,7 +80,7 @@ var operations = map[access.Operation]catalog.Right{access.Read: catalog.Select,
 
 // HeldOn is Held for a relation, where ACLs on its topic also grant and deny privileges. of is the Access of the relation, or of the relation that it
 // belongs to.
-func (w *Who) HeldOn(r *catalog.Relation, of *catalog.Access, want catalog.Right) catalog.Right {
+func (w *Subject) HeldOn(r *catalog.Relation, of *catalog.Access, want catalog.Right) catalog.Right {
 	have := w.Held(of, r.Class(), want)
 	if w.Super || r.TopicName == "" || w.Roles.acls == nil || w.Role.Name == "" {
 		return have
@@ -103,7 +103,7 @@ func (w *Who) HeldOn(r *catalog.Relation, of *catalog.Access, want catalog.Right
 func rightsOf(g *catalog.Grant) catalog.Right { return g.Rights }
 
 // granted returns the union of what an ACL grants to PUBLIC and to the roles that w inherits. of selects the privileges of one grant.
-func (w *Who) granted(acl catalog.ACL, of func(*catalog.Grant) catalog.Right) (have catalog.Right) {
+func (w *Subject) granted(acl catalog.ACL, of func(*catalog.Grant) catalog.Right) (have catalog.Right) {
 	for i := range acl {
 		if acl[i].To == catalog.Everybody || w.inherits[acl[i].To] {
 			have |= of(&acl[i])
@@ -113,18 +113,18 @@ func (w *Who) granted(acl catalog.ACL, of func(*catalog.Grant) catalog.Right) (h
 }
 
 // May reports whether the role has all wanted privileges on an object.
-func (w *Who) May(a *catalog.Access, c catalog.Class, want catalog.Right) bool {
+func (w *Subject) May(a *catalog.Access, c catalog.Class, want catalog.Right) bool {
 	return w.Super || w.Held(a, c, want) == want
 }
 
 // MayColumn reports whether a grant on the column itself gives the role a privilege. Grants on the whole table do not count.
-func (w *Who) MayColumn(c *catalog.Column, want catalog.Right) bool {
+func (w *Subject) MayColumn(c *catalog.Column, want catalog.Right) bool {
 	return w.Super || w.granted(c.ACL, rightsOf)&want == want
 }
 
 // Options returns the privileges on an object that the role may grant to others, and the role that counts as their grantor
 // (select_best_grantor).
-func (w *Who) Options(a *catalog.Access, acl catalog.ACL, want catalog.Right) (grantor uint32, may catalog.Right) {
+func (w *Subject) Options(a *catalog.Access, acl catalog.ACL, want catalog.Right) (grantor uint32, may catalog.Right) {
 	if w.Owns(a) {
 		return a.OwnerID(), want
 	}
@@ -157,7 +157,7 @@ func bits(r catalog.Right) (n int) {
 }
 
 // Bypasses reports whether the role is exempt from the row security policies of a relation.
-func (w *Who) Bypasses(r *catalog.Relation) bool {
+func (w *Subject) Bypasses(r *catalog.Relation) bool {
 	if w.Super || !r.Security.Enabled || w.Role.BypassRLS {
 		return true
 	}
@@ -166,7 +166,7 @@ func (w *Who) Bypasses(r *catalog.Relation) bool {
 }
 
 // MaySignal reports whether the role may cancel or terminate the sessions of another role.
-func (w *Who) MaySignal(role *access.Role) bool {
+func (w *Subject) MaySignal(role *access.Role) bool {
 	if w.Super {
 		return true
 	}
@@ -177,7 +177,7 @@ func (w *Who) MaySignal(role *access.Role) bool {
 }
 
 // SeesStatistics reports whether the role may see what the sessions of another role do. A nil role stands for all roles.
-func (w *Who) SeesStatistics(role *access.Role) bool {
+func (w *Subject) SeesStatistics(role *access.Role) bool {
 	if w.Super || w.inherits[readAllStats] {
 		return true
 	}
