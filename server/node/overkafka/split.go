@@ -125,21 +125,30 @@ func (s *keptSplits) oldestKept(at log.Position) log.Position {
 	return at
 }
 
+// removeUnneeded removes the snapshots from which no further child will start. These include one that has failed its check: no child
+// has started from it, and the next one gets a new snapshot.
+func (s *keptSplits) removeUnneeded(members []log.ShardMember) {
+	s.Lock()
+	defer s.Unlock()
+	for count, kept := range s.of {
+		if kept.senders > 0 {
+			continue
+		}
+		checkErr := kept.check() // Each sender has waited for the check, so this only returns its result.
+		if checkErr != nil || shardset.IsComplete(members, count) || time.Since(kept.asked) > keepSplit {
+			_ = kept.snapshot.Close() // The next start removes what is left.
+			delete(s.of, count)
+		}
+	}
+}
+
 // watchSplits removes the snapshots that no child needs, and stops a node whose stores do not fit those of its siblings.
 func (k *kafkaShard) watchSplits(ctx context.Context) error {
 	for clock.Sleep(ctx, shardset.ReportEvery) {
 		if err := k.checkSplit(k.Catalog); err != nil {
 			return err
 		}
-		members := k.set.Members()
-		k.splits.Lock()
-		for count, kept := range k.splits.of {
-			if kept.senders == 0 && (shardset.IsComplete(members, count) || time.Since(kept.asked) > keepSplit) {
-				_ = kept.snapshot.Close() // the next start removes what is left
-				delete(k.splits.of, count)
-			}
-		}
-		k.splits.Unlock()
+		k.splits.removeUnneeded(k.set.Members())
 	}
 	return nil
 }
