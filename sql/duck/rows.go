@@ -64,8 +64,8 @@ func (r *Rows) begin(m *message) error {
 		if _, err := r.slot.conn.Write(wire.AppendFrame(nil, wire.Run, r.slot.query, payload)); err != nil {
 			return r.lost()
 		}
-		asked, err := r.first()
-		if err != nil || asked == nil {
+		lacksBlobs, err := r.first()
+		if err != nil || !lacksBlobs {
 			return err
 		}
 		if payload, err = m.encode(r.slot.process, true); err != nil {
@@ -75,35 +75,35 @@ func (r *Rows) begin(m *message) error {
 	return errs.New(errs.Internal, "the analytical engine asks twice for the same rows")
 }
 
-// first reads the column types, and then the first batch or the end. If the child lacks some blobs instead, it returns their keys.
-func (r *Rows) first() (asked []string, err error) {
+// first reads the column types, and then the first batch or the end. The child may answer instead that it lacks some blobs.
+func (r *Rows) first() (lacksBlobs bool, err error) {
 	h, payload, err := r.read()
 	if err != nil {
-		return nil, err
+		return false, err
 	}
 	switch h.Kind {
 	case wire.Missing:
-		return wire.DecodeStrings(payload)
+		return true, nil
 	case wire.Columns:
 	default:
-		return nil, r.unexpected(h)
+		return false, r.unexpected(h)
 	}
 	if r.types, err = wire.DecodeTypes(payload); err != nil {
-		return nil, err
+		return false, err
 	}
 	width := 0
 	for i := range r.fields {
 		width = max(width, r.fields[i].Column+1, r.fields[i].Scale+1)
 	}
 	if width > len(r.types) {
-		return nil, errs.New(errs.Internal, "the analytical engine gave %d columns, want %d", len(r.types), width)
+		return false, errs.New(errs.Internal, "the analytical engine gave %d columns, want %d", len(r.types), width)
 	}
 	r.frame, err = r.more()
 	if err == io.EOF {
 		r.finish(io.EOF)
 		err = nil
 	}
-	return nil, err
+	return false, err
 }
 
 // more reads the next frame of batches; io.EOF at the end.

@@ -20,7 +20,7 @@ const (
 	OpenSlot                  // control, parent: slot number, with the slot's socket as SCM_RIGHTS
 	Interrupt                 // control, parent: slot number, query number
 	Run                       // slot, parent: Query
-	Missing                   // slot, child: keys of blobs that it does not have; the parent sends Run again with them
+	Missing                   // slot, child: it lacks a blob; the parent sends Run again with all of them
 	Columns                   // slot, child: result types
 	Batch                     // slot, child: one or more batches of rows
 	End                       // slot, child: no more rows

@@ -207,23 +207,6 @@ func (q *Query) check() error {
 	return nil
 }
 
-// AppendStrings and DecodeStrings carry the keys of Missing.
-func AppendStrings(dst []byte, s []string) []byte {
-	e := (*encoder)(&dst)
-	e.strs(s)
-	return *e
-}
-
-// DecodeStrings reads what AppendStrings wrote.
-func DecodeStrings(b []byte) ([]string, error) {
-	d := &decoder{varint.NewDecoder(b)}
-	s := list(d, (*decoder).Text)
-	if !d.Done() {
-		return nil, errs.New(errs.Internal, "analytical engine: malformed key list")
-	}
-	return s, nil
-}
-
 // Append appends the encoded failure.
 func (f Failure) Append(dst []byte) []byte {
 	e := (*encoder)(&dst)

@@ -31,9 +31,8 @@ type composer struct {
 	release []func()
 }
 
-// missing lists the keys that are neither cached nor sent with the query. What is cached is held from here on.
-func (c *composer) missing() ([]string, error) {
-	var keys []string
+// holdBlobs keeps the blobs of the query in the cache until it ends. It reports whether some blob is neither cached nor sent with the query.
+func (c *composer) holdBlobs() (isMissing bool, _ error) {
 	need := func(key string, batches bool) error {
 		if key == "" || c.entry(key) != nil {
 			return nil
@@ -44,7 +43,7 @@ func (c *composer) missing() ([]string, error) {
 		}
 		b, ok := c.blobs[key]
 		if !ok {
-			keys = append(keys, key)
+			isMissing = true
 			return nil
 		}
 		e := batchesEntry(b)
@@ -60,19 +59,19 @@ func (c *composer) missing() ([]string, error) {
 	for _, r := range c.query.Relations {
 		for _, s := range r.Segments {
 			if err := need(s.Deleted, false); err != nil {
-				return nil, err
+				return false, err
 			}
 		}
 		for _, b := range r.Batches {
 			if err := need(b.Deleted, false); err != nil {
-				return nil, err
+				return false, err
 			}
 			if err := need(b.Key, true); err != nil {
-				return nil, err
+				return false, err
 			}
 		}
 	}
-	return keys, nil
+	return isMissing, nil
 }
 
 func (c *composer) entry(key string) *entry {

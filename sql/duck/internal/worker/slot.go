@@ -93,12 +93,12 @@ func (s *slot) run(number uint32, payload []byte) error {
 	for _, b := range q.Blobs {
 		c.blobs[b.Key] = b
 	}
-	keys, err := c.missing()
+	isMissing, err := c.holdBlobs()
 	if err != nil {
 		return s.fail(number, err)
 	}
-	if len(keys) > 0 {
-		return s.send(wire.AppendFrame(nil, wire.Missing, number, wire.AppendStrings(nil, keys)))
+	if isMissing {
+		return s.send(wire.AppendFrame(nil, wire.Missing, number, nil))
 	}
 	sql, err := c.text()
 	if err != nil {
