@@ -142,8 +142,9 @@ func (tr *tier) selectRows(b processors.Batch, hidden bool) processors.Batch {
 	})
 }
 
-// ExpiresInParts reports whether groups on disk expire at the time that Program.At has set. They may not fit into memory together, so the
-// tick must begin with steps that have Moment.Expiring, each of which retracts some of them, for as long as this holds.
+// ExpiresInParts reports whether the retention has expired groups that are on disk, as of the Moment that was last passed to Program.At.
+// Such groups may not fit into memory together. So while this is true, the caller must call Step without input and with Moment.Expiring
+// set, which retracts one batch of them. Only then may it pass new input.
 func (p *Program) ExpiresInParts() bool {
 	t := p.timed
 	if t.tier == nil {
@@ -186,8 +187,9 @@ func (t *timedCircuit) retractPart(step stepper) (processors.Batch, error) {
 	return t.history.retractions(gone, from, tier.horizon)
 }
 
-// stepTier retracts the buckets that have expired, and then takes the tick's rows. It returns the change of the view. The change of the hidden
-// rows goes to tier.expired, for coarser tiers: the rows that have just expired, and the tick's changes to expired buckets.
+// stepTier does a tier's part of one call of Step: it retracts the buckets that have expired, and then processes the input. It returns the
+// change of the view. Coarser tiers still count the expired rows, so tier.expired gets their change: the rows that have just expired, and
+// the input's effect on buckets that had expired before.
 func (t *timedCircuit) stepTier(inputs map[delta.RelationID]delta.Delta, step stepper) (processors.Batch, error) {
 	tier, horizon := t.tier, t.tier.horizonAt(t.timing, t.moment.Now)
 	gone, err := t.retractions(tier.horizon, horizon, step)
@@ -200,8 +202,9 @@ func (t *timedCircuit) stepTier(inputs map[delta.RelationID]delta.Delta, step st
 		return changes, err
 	}
 	defer changes.Release()
-	// In a cluster, expired groups leave the state only where all members end a tick, because a late row starts a removed group again and
-	// the members must agree. They stay during a partial tick, because a later part may retract a row of the input view.
+	// Expired groups leave the state now, with two exceptions. The members of a cluster remove them only at a shared cut, because a late row
+	// starts a removed group again, and all members must get the same result. And if a large input is divided among several calls of Step,
+	// the groups stay until the last call, because the rest of the input may retract one of their rows.
 	if !t.moment.isLocalTick() && !t.moment.Partial {
 		tier.forget(t.keptInput(tier.timeline.relation.ID))
 		t.history.forget(tier.forgottenBefore)
