@@ -247,9 +247,14 @@ func (r *run) loseCheckpoint(o Operation) error {
 	return err
 }
 
-// fillDisk leaves a server so many bytes, until the next check.
+// fillDisk leaves a server so many bytes, until the next check. It first lets a starting member open its stores, because a disk that fills
+// up meanwhile makes the member end its process, which the simulation cannot do.
 func (r *run) fillDisk(o Operation) error {
-	r.victim(o).SetFree(int64(o.number("free")))
+	s := r.victim(o)
+	if !await(func() bool { return s.current.hasEnded() || s.current.isOpen() }) {
+		return nil
+	}
+	s.SetFree(int64(o.number("free")))
 	r.wasFull = true
 	r.disturbed = true
 	return nil

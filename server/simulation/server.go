@@ -124,6 +124,9 @@ func (p *process) withNode(f func(context.Context, *node.Node) error) error {
 	}
 }
 
+// isOpen reports whether the node has opened its stores, and no caller of withNode has it.
+func (p *process) isOpen() bool { return len(p.node) > 0 }
+
 func (p *process) hasEnded() bool { return isClosed(p.Ended()) }
 
 func isClosed(c <-chan struct{}) bool {
