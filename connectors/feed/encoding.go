@@ -9,8 +9,10 @@ import (
 // Encoding writes the rows of a result as JSON. It is safe for concurrent use.
 type Encoding struct {
 	// Columns has the names and types, for Frame.Columns.
-	Columns    []byte
-	key        []int
+	Columns []byte
+	key     []int
+	// keySchema has only the columns in key.
+	keySchema  *row.Schema
 	rows, keys *jsonrow.Encoder
 }
 
@@ -26,16 +28,17 @@ func NewEncoding(columns []sql.Column, key []int) *Encoding {
 		b = row.AppendJSONString(append(b, `{"name":`...), name)
 		b = append(row.AppendJSONString(append(b, `,"type":`...), columns[i].Type.String()), '}')
 	}
-	for _, i := range key {
+	for n, i := range key {
 		keys.Columns = append(keys.Columns, schema.Columns[i])
+		keys.Key = append(keys.Key, n)
 	}
-	return &Encoding{Columns: append(b, ']'), key: key, rows: jsonrow.NewEncoder(schema), keys: jsonrow.NewEncoder(keys)}
+	return &Encoding{Columns: append(b, ']'), key: key, keySchema: keys, rows: jsonrow.NewEncoder(schema), keys: jsonrow.NewEncoder(keys)}
 }
 
 // Object returns a row as a JSON object.
 func (e *Encoding) Object(r row.Row) []byte { return e.rows.AppendJSONStrings(nil, r) }
 
-// Key returns the key's columns of a row as a JSON object; nil if the result has no key.
+// Key returns the key's columns of a row as a JSON object, which differs for different keys; nil if the result has no key.
 func (e *Encoding) Key(r row.Row) []byte {
 	if len(e.key) == 0 {
 		return nil
@@ -44,5 +47,5 @@ func (e *Encoding) Key(r row.Row) []byte {
 	for _, i := range e.key {
 		values = append(values, r[i])
 	}
-	return e.keys.AppendJSONStrings(make([]byte, 0, 32), values)
+	return jsonrow.DistinguishClientKey(e.keys.AppendJSONStrings(make([]byte, 0, 32), values), e.keySchema, values)
 }

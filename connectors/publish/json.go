@@ -32,11 +32,15 @@ func newJSON(keys, values *row.Schema) *jsonEncoder {
 }
 
 func (e *jsonEncoder) key(dst []byte, r row.Row) ([]byte, error) {
-	if first := e.schema.Key[0]; len(e.schema.Key) == 1 && r[first].IsNull() {
-		// A view's group can be NULL. It is written as an object, because every bare word, even null, is the key of some text value.
-		return jsonrow.AppendKeyObject(dst, e.schema, r), nil
+	// A view's group can be NULL. It is written as an object, because every bare word, even null, is the key of some text value.
+	if len(e.schema.Key) > 1 || r[e.schema.Key[0]].IsNull() {
+		return e.keyObject(dst, r), nil
 	}
 	return jsonrow.AppendCanonicalKey(dst, e.schema, r), nil
+}
+
+func (e *jsonEncoder) keyObject(dst []byte, r row.Row) []byte {
+	return jsonrow.DistinguishRecordKey(jsonrow.AppendKeyObject(dst, e.schema, r), e.schema, r)
 }
 
 func (e *jsonEncoder) value(dst []byte, c *feed.Change, _ int64) ([]byte, error) {
@@ -86,7 +90,7 @@ func newDebezium(t *target, database, topic string) *debeziumEncoder {
 func (e *debeziumEncoder) key(dst []byte, r row.Row) ([]byte, error) {
 	dst = append(dst, e.keySchema...)
 	if e.typed == nil {
-		dst = jsonrow.AppendKeyObject(dst, e.schema, r)
+		dst = e.keyObject(dst, r)
 	} else {
 		r = slices.Clone(r)
 		for _, i := range e.schema.Key {

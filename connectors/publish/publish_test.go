@@ -63,6 +63,30 @@ func TestKeysOfViews(t *testing.T) {
 	nodetest.Eventually(t, c, records("out")+" OFFSET 3", `{"g":null}|`)
 }
 
+func TestJSONNullHasAKeyOfItsOwn(t *testing.T) {
+	c := nodetest.Start(t).Connect(t)
+	nodetest.Exec(t, c, `CREATE TABLE t (a jsonb, b jsonb); INSERT INTO t VALUES ('null', NULL), (NULL, 'null'), (NULL, NULL), ('"null"', '1')`,
+		"CREATE MATERIALIZED VIEW v AS SELECT a, b, count(*) FROM t GROUP BY a, b",
+		"CREATE MATERIALIZED VIEW w AS SELECT a, count(*) FROM t GROUP BY a",
+		"CREATE TABLE keyed (a jsonb, b int, PRIMARY KEY (a, b)); INSERT INTO keyed VALUES ('null', 1)",
+		"CREATE PUBLICATION p FOR TABLE v, w, keyed WITH (topic = 'json_{table}')",
+		"CREATE PUBLICATION q FOR TABLE v, w WITH (topic = 'debezium_{table}', format = 'debezium')")
+	settle(t, c)
+	const pairs = `{"a":"null","b":1}
+{"a":null,"b":null,"miracledb.text":["null",null]}
+{"a":null,"b":null,"miracledb.text":[null,"null"]}
+{"a":null,"b":null}`
+	for topic, want := range map[string]string{
+		"json_v":     pairs,
+		"debezium_v": pairs,
+		"json_w":     `"null"` + "\nnull\n" + `{"a":null}`,
+		"debezium_w": `{"a":"null"}` + "\n" + `{"a":null,"miracledb.text":["null"]}` + "\n" + `{"a":null}`,
+		"json_keyed": `{"a":null,"b":1}`,
+	} {
+		nodetest.Expect(t, c, "SELECT _key FROM "+topic+` ORDER BY _key COLLATE "C"`, want)
+	}
+}
+
 func TestEqualKeyWithAnotherText(t *testing.T) {
 	c := nodetest.Start(t).Connect(t)
 	nodetest.Exec(t, c, "CREATE TABLE t (k interval PRIMARY KEY); INSERT INTO t VALUES ('1 day'); CREATE PUBLICATION p FOR TABLE t WITH (topic = 'out')")

@@ -72,8 +72,7 @@ func appendComposite(dst []byte, t row.Type, v row.Value, quoteWide bool) []byte
 	dst = append(dst, '{')
 	for i, f := range row.FieldsOf(t, v) {
 		x := v.List()[i]
-		isJSON := f.Type.OID == row.JSON || f.Type.OID == row.JSONB
-		if !quoteWide && isJSON && strings.TrimSpace(x.Str()) == "null" {
+		if !quoteWide && isJSONNull(f.Type, x) {
 			return appendString(dst[:from], t, v)
 		}
 		if i > 0 {

@@ -293,9 +293,7 @@ func ambiguous(t row.Type, v row.Value) bool {
 	if e := t.Element(); e.OID != row.JSON && e.OID != row.JSONB {
 		return false
 	}
-	return slices.ContainsFunc(v.List(), func(x row.Value) bool {
-		return x.Kind() == row.KindList || !x.IsNull() && strings.TrimSpace(x.Str()) == "null"
-	})
+	return slices.ContainsFunc(v.List(), func(x row.Value) bool { return x.Kind() == row.KindList || isJSONNull(t.Element(), x) })
 }
 
 func sameShape(a, b row.Value) bool {

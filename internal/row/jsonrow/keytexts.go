@@ -1,0 +1,89 @@
+package jsonrow
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/miracledb/miracledb/internal/row"
+)
+
+// textsField is the field that a key gains when its JSON alone could also be the key of another row. Its value is an array with an element
+// for each key column: the text form where the JSON is ambiguous, and otherwise null.
+const textsField = "miracledb.text"
+
+// exactDigits is the number of decimal digits that JavaScript's numbers always keep.
+const exactDigits = 15
+
+// DistinguishRecordKey completes the result of AppendKeyObject, with which dst ends. It adds a field if a nullable column holds JSON's
+// null, which is written like SQL's NULL.
+func DistinguishRecordKey(dst []byte, s *row.Schema, r row.Row) []byte {
+	return addTexts(dst, s, r, func(c *row.Column, v row.Value) bool { return !c.NotNull && isJSONNull(c.Type, v) })
+}
+
+// DistinguishClientKey is DistinguishRecordKey for a key in the form of AppendJSONStrings, which loses more: see isAmbiguousToClients.
+func DistinguishClientKey(dst []byte, s *row.Schema, r row.Row) []byte {
+	return addTexts(dst, s, r, func(c *row.Column, v row.Value) bool { return isAmbiguousToClients(c.Type, v) })
+}
+
+func addTexts(dst []byte, s *row.Schema, r row.Row, isAmbiguous func(*row.Column, row.Value) bool) []byte {
+	if !slices.ContainsFunc(s.Key, func(k int) bool { return isAmbiguous(&s.Columns[k], r[k]) }) {
+		return dst
+	}
+	dst = append(dst[:len(dst)-1], `,"`+textsField+`":[`...)
+	for i, k := range s.Key {
+		if i > 0 {
+			dst = append(dst, ',')
+		}
+		if c := &s.Columns[k]; isAmbiguous(c, r[k]) {
+			dst = appendString(dst, c.Type, r[k])
+		} else {
+			dst = append(dst, "null"...)
+		}
+	}
+	return append(dst, "]}"...)
+}
+
+func isJSONNull(t row.Type, v row.Value) bool {
+	return (t.OID == row.JSON || t.OID == row.JSONB) && !v.IsNull() && strings.TrimSpace(v.Str()) == "null"
+}
+
+// isAmbiguousToClients reports whether a client that parses the JSON of a value could get the same result from a different value. That is so
+// for JSON's null, for a number that JavaScript rounds, and for an array of JSON values with several dimensions, at any depth of v.
+func isAmbiguousToClients(t row.Type, v row.Value) bool {
+	switch v.Kind() {
+	case row.KindText:
+		return isJSONNull(t, v) || (t.OID == row.JSON || t.OID == row.JSONB) && hasLongNumber(v.Str())
+	case row.KindRecord:
+		for i, f := range row.FieldsOf(t, v) {
+			if isAmbiguousToClients(f.Type, v.List()[i]) {
+				return true
+			}
+		}
+	case row.KindList:
+		return ambiguous(t, v) || slices.ContainsFunc(v.List(), func(x row.Value) bool {
+			if x.Kind() == row.KindList {
+				return isAmbiguousToClients(t, x)
+			}
+			return isAmbiguousToClients(t.Element(), x)
+		})
+	}
+	return false
+}
+
+// hasLongNumber reports whether a JSON text has a number with more than exactDigits digits.
+func hasLongNumber(text string) bool {
+	digits, isQuoted := 0, false
+	for i := 0; i < len(text) && digits <= exactDigits; i++ {
+		switch c := text[i]; {
+		case c == '\\':
+			i++
+		case c == '"':
+			isQuoted = !isQuoted
+		case !isQuoted && '0' <= c && c <= '9':
+			digits++
+		case c != '.':
+			digits = 0
+		}
+	}
+	return digits > exactDigits
+}
