@@ -2,23 +2,51 @@ package parse
 
 import (
 	"errors"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
-const streamHint = "A stream is a table that only grows: CREATE TABLE name (...) WITH (append_only). It reads the topic of its name, or that of the option topic."
+// ListingHint says how to list what SHOW TABLES and its like list in other databases.
+const ListingHint = `In psql, \d lists all relations and \dRp the publications. Or query information_schema.tables, miracledb_views and miracledb_publications.`
 
-// dialectHints has the hints for the words that other streaming databases take after CREATE.
+const (
+	streamHint = "A stream is a table that only grows: CREATE TABLE name (...) WITH (append_only). It reads the topic of its name, or that of the option topic. " +
+		"CREATE MATERIALIZED VIEW name AS SELECT ... derives one stream from others."
+	sinkHint = "A publication writes changes to a topic: CREATE PUBLICATION name FOR TABLE ... WITH (topic = '...')."
+	emitHint = "To follow a query, subscribe to it at /v1/subscribe?snapshot=true&query=..., or create a materialized view of it and run COPY (SELECT * FROM changes('name')) TO STDOUT. " +
+		"A view WITH (emit = 'on_window_close') has only final results."
+	describeHint  = `In psql, \d+ name describes a relation. Or query information_schema.columns, and pg_get_viewdef('name') for the query of a view.`
+	windowHint    = "A window is a function in FROM: SELECT window_end, count(*) FROM tumble(stream, time_column, '1 minute') GROUP BY 1. There are also hop, cumulate and session."
+	watermarkHint = "A watermark is an option of a stream: CREATE TABLE name (...) WITH (append_only, event_time = 'time_column', watermark = '5 seconds')."
+)
+
+// dialectHints has the hints for phrases of other streaming databases. A phrase is two words, and a semicolon stands for the start of
+// a statement.
 var dialectHints = map[string]string{
-	"stream": streamHint,
-	"source": streamHint + " CREATE SUBSCRIPTION follows a PostgreSQL database.",
-	"sink":   "A publication writes changes to a topic: CREATE PUBLICATION name FOR TABLE ... WITH (topic = '...').",
+	"create stream":     streamHint,
+	"replace stream":    streamHint,
+	"create source":     streamHint + " CREATE SUBSCRIPTION follows a PostgreSQL database.",
+	"replace source":    streamHint + " CREATE SUBSCRIPTION follows a PostgreSQL database.",
+	"append only":       streamHint,
+	"create sink":       sinkHint,
+	"replace sink":      sinkHint,
+	"drop stream":       "A stream is dropped with DROP TABLE.",
+	"drop source":       "A stream is dropped with DROP TABLE, and a subscription with DROP SUBSCRIPTION.",
+	"drop sink":         "A publication is dropped with DROP PUBLICATION.",
+	"; subscribe":       emitHint,
+	"; describe":        describeHint,
+	"show create":       describeHint,
+	"show columns":      describeHint,
+	"; list":            ListingHint,
+	"show materialized": ListingHint,
+	"window tumbling":   windowHint,
+	"window hopping":    windowHint,
+	"window session":    windowHint,
+	"watermark for":     watermarkHint,
 }
-
-const emitHint = "To follow a query, subscribe to it at /v1/subscribe?snapshot=true&query=..., or create a materialized view of it and run COPY (SELECT * FROM changes('name')) TO STDOUT. " +
-	"A view WITH (emit = 'on_window_close') has only final results."
 
 // withDialectHint adds a hint to a syntax error that the syntax of another streaming database has caused, such as CREATE STREAM or EMIT.
 func withDialectHint(sql string, err error) error {
@@ -26,25 +54,37 @@ func withDialectHint(sql string, err error) error {
 	if !ok || e.Position == 0 {
 		return err
 	}
-	z := scanner{s: sql}
-	var before token
-	chars, counted := 0, 0 // The first counted bytes of sql are chars characters, the unit of e.Position.
-	for t := z.next(); t.kind != end && chars < e.Position; before, t = t, z.next() {
-		chars += utf8.RuneCountInString(sql[counted:t.start])
-		counted = t.start
-		if chars+1 != e.Position {
-			continue
-		}
-		// After a relation, the grammar takes EMIT for an alias and fails at the next word.
-		if wordIs(sql, t, "emit") || wordIs(sql, before, "emit") && t.kind == word {
-			return e.WithHint("%s", emitHint)
-		}
-		if !wordIs(sql, before, "create") && !wordIs(sql, before, "replace") {
-			continue
-		}
-		if hint := dialectHints[strings.ToLower(sql[t.start:t.end])]; hint != "" {
+	// The grammar takes many words for names, so it fails at the first word of a phrase, at its second, or right after the phrase.
+	words := wordsAround(sql, e.Position)
+	for i := range len(words) - 1 {
+		if hint := dialectHints[words[i]+" "+words[i+1]]; hint != "" {
 			return e.WithHint("%s", hint)
 		}
 	}
+	if slices.Contains(words[1:3], "emit") && words[2] != "" {
+		return e.WithHint("%s", emitHint)
+	}
 	return err
+}
+
+// wordsAround returns the two tokens before a position, the token there and the next one, in lower case. A token that is neither a word nor
+// a semicolon is empty. position counts characters from 1.
+func wordsAround(sql string, position int) []string {
+	z := scanner{s: sql}
+	words := []string{"", "", "", ";"}
+	chars, counted := 0, 0 // The first counted bytes of sql are chars characters.
+	for chars < position {
+		t := z.next()
+		text := ""
+		if t.kind == word || t.kind == semicolon {
+			text = strings.ToLower(sql[t.start:t.end])
+		}
+		words = append(words[1:], text)
+		chars += utf8.RuneCountInString(sql[counted:t.start])
+		counted = t.start
+		if t.kind == end && chars < position { // The position is the end, which no token follows.
+			return append(words[1:], "")
+		}
+	}
+	return words
 }

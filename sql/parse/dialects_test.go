@@ -12,6 +12,7 @@ func TestEmitClauseGetsAHint(t *testing.T) {
 		"SELECT * FROM clicks EMIT CHANGES":                        emitHint,
 		"SELECT 'é', count(*) FROM clicks GROUP BY 1 emit final":   emitHint,
 		"SELECT * FROM clicks WHERE ms > 1 EMIT ON WINDOW CLOSE":   emitHint,
+		"SELECT * FROM emit JOIN":                                  "",
 		"SELECT 'emit changes' FROM clicks first_alias last_alias": "",
 	} {
 		_, err := Parse(text)

@@ -17,7 +17,22 @@ func TestStatementsOfOtherDatabasesGetAHint(t *testing.T) {
 		"SELECT 'ä'; create or replace source s": "CREATE SUBSCRIPTION",
 		"CREATE SINK s FROM t":                   "CREATE PUBLICATION",
 		"SHOW TABLES":                            "information_schema.tables",
-		"DROP STREAM s":                          "",
+		"SHOW SINKS":                             "miracledb_publications",
+		"SHOW MATERIALIZED VIEWS":                "miracledb_views",
+		"LIST STREAMS":                           "information_schema.tables",
+		"CREATE STREAM s AS SELECT 1":            "CREATE MATERIALIZED VIEW",
+		"DROP STREAM s":                          "DROP TABLE",
+		"DESCRIBE s":                             "information_schema.columns",
+		"SELECT 1; describe s;":                  "information_schema.columns",
+		"SHOW CREATE TABLE s":                    "pg_get_viewdef",
+		"SUBSCRIBE TO v":                         "/v1/subscribe",
+		"SELECT count(*) FROM s WINDOW TUMBLING (SIZE 1 MINUTE)": "tumble(",
+		"CREATE TABLE s (ts timestamp, WATERMARK FOR ts AS ts)":  "event_time",
+		"CREATE TABLE s (id int) APPEND ONLY":                    "append_only",
+		"CREATE TABLE s (id int) WITH (kafka_topic = 't')":       "option topic",
+		"SELECT a b describe":                                    "",
+		"SELECT FROM":                                            "",
+		"DROP THING s":                                           "",
 	} {
 		_, err := c.Exec(t.Context(), statement)
 		if e, ok := errors.AsType[*pgconn.PgError](err); !ok || !strings.Contains(e.Hint, want) || want == "" && e.Hint != "" {

@@ -9,6 +9,7 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql"
+	"github.com/miracledb/miracledb/sql/parse"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/sql/schemachange"
 	"github.com/miracledb/miracledb/sql/settings"
@@ -91,8 +92,8 @@ func (s *Session) show(st *plan.Show) (*result, error) {
 	v, ok := s.Setting(name)
 	if !ok {
 		e := errs.SQL(codes.UndefinedObject, "unrecognized configuration parameter %q", st.Name)
-		if slices.Contains([]string{"tables", "streams", "views", "topics", "sources"}, name) { // as other databases list them
-			return nil, e.WithHint(`List the relations with \d in psql, or query information_schema.tables and miracledb_views.`)
+		if slices.Contains([]string{"tables", "streams", "views", "topics", "sources", "sinks"}, name) { // as other databases list them
+			return nil, e.WithHint("%s", parse.ListingHint)
 		}
 		return nil, e
 	}

@@ -92,6 +92,8 @@ func (a *checker) optionsOf(list []*pg.Node, kind catalog.Kind) (map[string]stri
 			continue
 		case d.Defnamespace != "":
 			return nil, errs.SQL(codes.InvalidParameterValue, "unrecognized parameter namespace %q", d.Defnamespace).At(a.pos(d.Location))
+		case d.Defname == "kafka_topic":
+			return nil, errs.SQL(codes.InvalidParameterValue, "unrecognized parameter %q", d.Defname).WithHint("The option topic names the topic of a table or a stream.")
 		case !ok:
 			return nil, errs.SQL(codes.InvalidParameterValue, "unrecognized parameter %q", d.Defname)
 		}
