@@ -316,7 +316,7 @@ func (d *deriver) join(n *plan.Join) properties {
 	p.delaysAllEvents = l.delaysAllEvents && r.delaysAllEvents
 	bounds := d.joinBounds(n)
 	p.eventTimes = joinedTimes(n, l, r, bounds)
-	d.warnOfJoin(bounds, [2]*catalog.Relation{l.growsWith, r.growsWith})
+	d.warnOfJoin(n, bounds, [2]*catalog.Relation{l.growsWith, r.growsWith})
 	switch {
 	case n.Kind == plan.Inner || n.Kind == plan.Semi:
 	case d.waitsForPartners(n):

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -80,7 +81,7 @@ func risesWithTime(n plan.Node, exprs []expr.Expr) bool {
 }
 
 // warnOfJoin warns of each side that keeps the rows of a stream.
-func (d *deriver) warnOfJoin(bounds [2]*joinBound, streams [2]*catalog.Relation) {
+func (d *deriver) warnOfJoin(n *plan.Join, bounds [2]*joinBound, streams [2]*catalog.Relation) {
 	var kept *catalog.Relation
 	for side, bound := range bounds {
 		switch {
@@ -92,7 +93,38 @@ func (d *deriver) warnOfJoin(bounds [2]*joinBound, streams [2]*catalog.Relation)
 				streams[side].Name, cmp.Or(streams[1-side], streams[side]).Name)
 		}
 	}
+	if table := d.findLookupTable(n, streams); table != nil && kept != nil {
+		d.warn("a join keeps rows of stream %q for ever, to revise them when %q changes: JOIN lookup(%s) after the stream reads it once, as each event arrives",
+			kept.Name, table.Name, table.Name)
+		return
+	}
 	d.warnOfRows("a join", kept)
+}
+
+// findLookupTable returns the table that a join could read by lookup() instead, or nil. streams has the stream with which each side grows.
+func (d *deriver) findLookupTable(n *plan.Join, streams [2]*catalog.Relation) *catalog.Relation {
+	events, other := n.Left, n.Right
+	if n.Kind == plan.Inner && streams[0] == nil {
+		events, other = other, events
+	}
+	if !slices.Contains([]plan.JoinKind{plan.Inner, plan.Left, plan.Semi}, n.Kind) || !d.propertiesOf(events).rowByRow {
+		return nil
+	}
+	for {
+		switch input := other.(type) {
+		case *plan.Filter:
+			other = input.Input
+		case *plan.Project:
+			other = input.Input
+		case *plan.Scan:
+			if input.Relation.OnlyAdds() {
+				return nil
+			}
+			return input.Relation
+		default:
+			return nil
+		}
+	}
 }
 
 // warnOfWindow warns of window functions that no watermark closes.
@@ -121,10 +153,19 @@ func (d *deriver) warnOfFinalWindow(n *plan.Window, w *finalWindow, stream *cata
 }
 
 func (d *deriver) warnOfRows(what string, stream *catalog.Relation) {
-	if stream != nil {
-		d.warn("%s keeps rows of stream %q for ever: filter them by WHERE %s > now() - interval '...', which acts as a watermark on the clock",
-			what, stream.Name, cmp.Or(stream.Options["event_time"], "time_column"))
+	if stream == nil {
+		return
 	}
+	advice, column := "filter them by", stream.Options["event_time"]
+	isTime := func(c catalog.Column) bool {
+		return !c.Hidden && (c.Type.OID == row.TimestampTZ || c.Type.OID == row.Timestamp)
+	}
+	if i := slices.IndexFunc(stream.Columns, isTime); column == "" && i >= 0 {
+		column = stream.Columns[i].Name
+	} else if column == "" {
+		advice, column = "add a column with the time of each event, and filter them by", "time_column"
+	}
+	d.warn("%s keeps rows of stream %q for ever: %s WHERE %s > now() - interval '...', which acts as a watermark on the clock", what, stream.Name, advice, column)
 }
 
 func watermarkHint(t *timeline) string {

@@ -56,6 +56,7 @@ func (s *Changer) createRelation(ctx context.Context, c *plan.CreateRelation) (r
 		return old, false, nil
 	case exists && c.Replace && old.Kind == rel.Kind:
 		d.replaced = old.ID
+		d.warnOfResetOptions(old, rel)
 		if err := d.replaceView(ctx, old, rel); err != nil {
 			return nil, false, err
 		}

@@ -17,7 +17,13 @@ import (
 // drain waits until members of one publication, which are about to be dropped, have sent what is committed. It reports whether they have.
 func (d *definer) drain(ctx context.Context, p *catalog.Publication, members ...*catalog.Member) bool {
 	sending := slices.DeleteFunc(slices.Clone(members), func(m *catalog.Member) bool { return m.Topic+m.Table == "" || m.Since.IsZero() })
-	if len(sending) == 0 || !d.s.awaitSent(ctx, p, sending[0]) {
+	if len(sending) == 0 {
+		return false
+	}
+	if !d.s.db.o.Publisher.Drain(ctx, sending[0]) { // The members of a publication advance together.
+		if slices.ContainsFunc(sending, d.mayHaveChanges) {
+			d.s.warnOfUnsent(p)
+		}
 		return false
 	}
 	if d.s.drained == nil {
@@ -29,13 +35,14 @@ func (d *definer) drain(ctx context.Context, p *catalog.Publication, members ...
 	return true
 }
 
-// awaitSent waits for a member, and so for its whole publication, whose members advance together. It warns if the wait fails.
-func (s *Changer) awaitSent(ctx context.Context, p *catalog.Publication, m *catalog.Member) bool {
-	isSent := s.db.o.Publisher.Drain(ctx, m)
-	if !isSent {
-		s.warn(codes.Warning, "publication %q is behind: the changes that it has not sent are lost for the relations that this statement affects", p.Name)
-	}
-	return isSent
+// mayHaveChanges is false for a member whose relation is an append-only view that has never had a row.
+func (d *definer) mayHaveChanges(m *catalog.Member) bool {
+	rel, ok := d.s.db.o.Catalog.Current().ByID(m.Relation)
+	return !ok || rel.Kind != catalog.MaterializedView || !rel.AppendOnly || d.hasEmitted(rel)
+}
+
+func (s *Changer) warnOfUnsent(p *catalog.Publication) {
+	s.warn(codes.Warning, "publication %q is behind: the changes that it has not sent are lost for the relations that this statement affects", p.Name)
 }
 
 // endMembers accounts for the changes that others have committed since the transaction drained the members that it drops. A successor that
@@ -60,7 +67,9 @@ func (s *Changer) endMembers(ctx context.Context) error {
 		}
 	}
 	for _, m := range ending {
-		s.awaitSent(ctx, committed.PublicationByID(m.Publication), m)
+		if !s.db.o.Publisher.Drain(ctx, m) {
+			s.warnOfUnsent(committed.PublicationByID(m.Publication))
+		}
 	}
 	return ctx.Err()
 }

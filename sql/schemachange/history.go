@@ -126,7 +126,7 @@ func (d *definer) continues(old, rel *catalog.Relation, successor bool) error {
 	if in != nil && !slices.Contains(rel.DependsOn, in.ID) {
 		return losesHistory(old, in).WithDetail("Its stored rows cannot be kept: the new query does not read %q.", in.Name)
 	}
-	d.noteContinued(old, rel)
+	d.noteContinued(old)
 	if err := d.continueReaders(old, successor, programOf); err != nil {
 		return err
 	}

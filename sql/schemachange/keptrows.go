@@ -278,7 +278,7 @@ func (d *definer) keepRows(old, rel *catalog.Relation, why string, sameID bool) 
 	if reason != nil {
 		return settledError(old, why).WithDetail("Its stored rows cannot be kept: %v.", reason)
 	}
-	d.noteContinued(old, rel)
+	d.noteContinued(old)
 	d.warnOfKeptRows(old, rel, is, "again")
 	rel.KeepsRows, rel.Interleaved = true, rel.Interleaved || rel.AppendOnly && old.Interleaved
 	if sameID && old.AppendOnly { // its readers see no change
@@ -295,11 +295,8 @@ func (d *definer) checkContinuation(old *catalog.Relation, was, is *ivm.Program)
 	return is.Continues(was, len(old.Shown()))
 }
 
-// noteContinued records that rel goes on from the stored rows of old.
-func (d *definer) noteContinued(old, rel *catalog.Relation) {
-	if old.Retention > 0 && rel.Retention == 0 {
-		d.s.warn(codes.Warning, "materialized view %q loses its retention, because the statement specifies none", old.Name)
-	}
+// noteContinued records that the replacement goes on from the stored rows of old.
+func (d *definer) noteContinued(old *catalog.Relation) {
 	d.continued = map[delta.RelationID]bool{old.ID: true}
 }
 

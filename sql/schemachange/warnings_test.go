@@ -1,0 +1,69 @@
+package schemachange_test
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/miracledb/miracledb/server/node/nodetest"
+)
+
+// connectWithWarnings returns a connection, and a function that runs a statement on it and fails unless there is one warning for each text.
+func connectWithWarnings(t *testing.T) (*pgx.Conn, func(statement string, want ...string)) {
+	config, err := pgx.ParseConfig(nodetest.Start(t).DSN())
+	if err != nil {
+		t.Fatal(err)
+	}
+	var got []string
+	config.OnNotice = func(_ *pgconn.PgConn, n *pgconn.Notice) { got = append(got, n.Message) }
+	c, err := pgx.ConnectConfig(t.Context(), config)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = c.Close(t.Context()) })
+	return c, func(statement string, want ...string) {
+		t.Helper()
+		got = nil
+		nodetest.Exec(t, c, statement)
+		if !slices.EqualFunc(got, want, strings.Contains) {
+			t.Errorf("%s: got the warnings %q, want %q", statement, got, want)
+		}
+	}
+}
+
+func TestReplacementWarnsOfTheOptionsThatItResets(t *testing.T) {
+	c, expect := connectWithWarnings(t)
+	nodetest.Exec(t, c, "CREATE TABLE s (ts timestamptz) WITH (append_only, event_time = 'ts', watermark = '1s')")
+	const replace, query = "CREATE OR REPLACE MATERIALIZED VIEW v ", " AS SELECT window_end, count(*) FROM tumble(s, ts, '1 min') GROUP BY 1"
+	const all = "WITH (emit = 'on_window_close', retention = '1 day', on_fault = 'skip')"
+	expect(replace + all + query)
+	expect(replace + all + query)
+	expect(replace+query, "emit = 'on_window_close'", "retention = '1 day'", "on_fault = 'skip'", "grows without bound")
+	expect(replace + all + query)
+	expect(replace + "WITH (emit = 'on_window_close', retention = '2 days', on_fault = 'fail')" + query)
+}
+
+func TestOnlyAViewThatHadRowsWarnsOfUnsentChanges(t *testing.T) {
+	c, expect := connectWithWarnings(t)
+	nodetest.Exec(t, c, "CREATE TABLE s (a int) WITH (append_only)", "CREATE MATERIALIZED VIEW v AS SELECT 10 / a AS r FROM s",
+		"CREATE PUBLICATION p FOR TABLE v WITH (topic = 'out')", "INSERT INTO s VALUES (0)")
+	nodetest.Eventually(t, c, "SELECT state FROM miracledb_publications", "failing")
+	expect("CREATE OR REPLACE MATERIALIZED VIEW v AS SELECT 10 / greatest(a, 1) AS r FROM s")
+	nodetest.Eventually(t, c, "SELECT _value FROM out", `{"r":10}`)
+	nodetest.Exec(t, c, "ALTER PUBLICATION p SET (enabled = false)", "INSERT INTO s VALUES (2)")
+	expect("DROP MATERIALIZED VIEW v", `loses "v"`, `publication "p" is behind`)
+}
+
+func TestAdviceOnUnboundedStateFitsTheQuery(t *testing.T) {
+	c, expect := connectWithWarnings(t)
+	nodetest.Exec(t, c, "CREATE TABLE prices (item text PRIMARY KEY, price int)", "CREATE TABLE plain (item text) WITH (append_only)",
+		"CREATE TABLE timed (item text, at timestamptz) WITH (append_only)")
+	expect("CREATE MATERIALIZED VIEW a AS SELECT sum(price) FROM plain JOIN prices USING (item)", "JOIN lookup(prices)")
+	expect("CREATE MATERIALIZED VIEW b AS SELECT sum(price) FROM plain JOIN lookup(prices) USING (item)")
+	expect("CREATE MATERIALIZED VIEW c AS SELECT DISTINCT item FROM timed", "WHERE at > now()")
+	expect("CREATE MATERIALIZED VIEW d AS SELECT DISTINCT item FROM plain", "add a column with the time")
+	expect("CREATE MATERIALIZED VIEW e AS SELECT sum(price) FROM timed FULL JOIN prices USING (item)", "WHERE at > now()")
+}
