@@ -61,7 +61,7 @@ simulate: ## fresh seeds of the simulation for the time FOR, from SEED on
 	@$(GOTEST) -count=1 -timeout 0 -v -run '^TestSeeds$$' ./server/simulation -seed $(SEED) -for $(FOR) -out $(CURDIR)/bin/simulation
 
 conformance: ## the long suite: kills, cuts, thousands of generated queries, every client
-	@MIRACLEDB_CONFORMANCE=1 $(GO) test -timeout 120m ./...
+	@MIRACLEDB_CONFORMANCE=1 $(GO) run ./internal/testenv/summary -allowed .ci/skips.txt $(GOTEST) -json -timeout 120m $(SLOW_FIRST) ./...
 	@$(MAKE) -s conformance-kafka
 
 # server/node/nodetest/kafka.txt lists the exceptions. Each test that runs at a time needs a broker of its own.
