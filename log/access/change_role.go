@@ -116,7 +116,7 @@ func (s *Snapshot) setRole(set map[string][]byte, c RoleChange, renamed *Role) e
 		return errs.SQL(codes.FeatureNotSupported, "the bootstrap role %s must have the SUPERUSER attribute", c.Name)
 	}
 	password := Password(s.users[old.Name])
-	r.PasswordMechanisms = old.mechanisms // PasswordMechanisms are the SCRAM mechanisms of the newest password.
+	r.PasswordMechanisms = old.mechanisms
 	switch {
 	case c.Password != nil:
 		password = c.Password

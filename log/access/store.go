@@ -173,7 +173,7 @@ func (s *Snapshot) alterCredential(set map[string][]byte, c CredentialChange, re
 		old.OID = s.roles.newOID()
 	}
 	r := roleRecord{Role: *old.Clone(), PasswordMechanisms: old.mechanisms}
-	// PasswordMechanisms are the mechanisms of the user's newest password, and others are those that this change does not touch.
+	// others are the mechanisms of the user's newest password that this change does not touch.
 	others := slices.DeleteFunc(slices.Clone(r.PasswordMechanisms), func(m Mechanism) bool { return m == c.Mechanism })
 	ofUser := func(t Token) bool { return t.Role == r.OID }
 	switch {
