@@ -13,6 +13,7 @@ import (
 	"github.com/cockroachdb/apd/v3"
 
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/internal/row/jsonrow"
 )
 
 // This file writes SQL values and their schemas as Kafka Connect does, for publications with Debezium's types. Consumers that were built for
@@ -213,15 +214,16 @@ func appendDuration(dst []byte, v row.Value) []byte {
 
 // connectRows writes rows of one schema in Debezium's types.
 type connectRows struct {
-	schema *row.Schema
-	types  []connectType
+	schema   *row.Schema
+	types    []connectType
+	decimals string
 	// names has each column's name as a JSON string. all lists the indexes of all columns.
 	names []string
 	all   []int
 }
 
 func newConnectRows(s *row.Schema, decimals string) *connectRows {
-	c := &connectRows{schema: s}
+	c := &connectRows{schema: s, decimals: decimals}
 	for i, column := range s.Columns {
 		c.types, c.names, c.all = append(c.types, connectTypeOf(column.Type, decimals)), append(c.names, string(row.AppendJSONString(nil, column.Name))), append(c.all, i)
 	}
@@ -238,6 +240,33 @@ func (c *connectRows) object(dst []byte, r row.Row, columns []int) []byte {
 		dst = c.types[i].nullable(append(append(dst, c.names[i]...), ':'), r[i])
 	}
 	return append(dst, '}')
+}
+
+// key appends the key columns of a row. The converters of Kafka Connect read a record by its schema, and ignore a further field.
+func (c *connectRows) key(dst []byte, r row.Row) []byte {
+	isAmbiguous := func(i int) bool { return isLossy(c.schema.Columns[i].Type, r[i], c.decimals) }
+	return jsonrow.DistinguishKey(c.object(dst, r, c.schema.Key), c.schema, r, isAmbiguous)
+}
+
+// isLossy reports whether a value is written like another value of its type, or like NULL. Of the values that are written alike, at most
+// one is not lossy.
+func isLossy(t row.Type, v row.Value, decimals string) bool {
+	switch {
+	case v.IsNull():
+		return false
+	case t.Element().OID != 0:
+		return slices.ContainsFunc(v.List(), func(e row.Value) bool { return e.Kind() == row.KindList || isLossy(t.Element(), e, decimals) })
+	case t.OID == row.TimeTZ:
+		return v.West() != 0
+	case t.OID == row.Interval:
+		months, _, _ := v.Interval()
+		return months != 0 || string(appendDuration(nil, v)) == "null"
+	case t.OID != row.Numeric || decimals == "string":
+		return false
+	case v.IsNaN() || v.IsInf() != 0:
+		return decimals != "double"
+	}
+	return decimals == "double" && strconv.FormatFloat(v.NumericFloat(), 'f', -1, 64) != row.TrimNumeric(v).Text(t)
 }
 
 // fields returns the schemas of some columns. Only the key of a table is required: other columns may have been NULL in an earlier change.

@@ -39,6 +39,30 @@ func TestDebeziumTypes(t *testing.T) {
 	nodetest.Refused(t, c, "ALTER PUBLICATION p SET (types = json)", "22023")
 }
 
+func TestDebeziumTypesKeepKeysApart(t *testing.T) {
+	c := nodetest.Start(t).Connect(t)
+	for typ, values := range map[string][]string{
+		"numeric":  {"9007199254740992", "9007199254740993", "0.1", "0.10000000000000000001", "NaN", "Infinity", "-Infinity", "1e400", "1e-400", "0"},
+		"timetz":   {"10:00+00", "11:00+01", "12:00+02"},
+		"interval": {"1 mon", "30 days 10:30", "178000000 years", "-2000000000 days", "2000000000 days"},
+		"int[]":    {"{1,2}", "{{1},{2}}", "{{1,2}}"},
+		"timetz[]": {"{10:00+00}", "{11:00+01}"},
+	} {
+		name := strings.Replace(typ, "[]", "s", 1)
+		nodetest.Exec(t, c, fmt.Sprintf("CREATE TABLE t_%s AS SELECT k::%s FROM unnest(ARRAY['%s', NULL]) k", name, typ, strings.Join(values, "', '")),
+			fmt.Sprintf("CREATE MATERIALIZED VIEW v_%s AS SELECT k, count(*) FROM t_%[1]s GROUP BY k", name))
+		for _, decimals := range []string{"precise", "double", "string"} {
+			topic := name + "_" + decimals
+			nodetest.Exec(t, c, fmt.Sprintf("CREATE PUBLICATION %s FOR TABLE v_%s WITH (topic = '%[1]s', format = 'debezium', types = 'debezium', decimals = '%[3]s')",
+				topic, name, decimals))
+			nodetest.Eventually(t, c, "SELECT count(*) FROM "+topic, fmt.Sprint(len(values)+1))
+			nodetest.Expect(t, c, "SELECT count(DISTINCT _key::jsonb) FROM "+topic, fmt.Sprint(len(values)+1))
+		}
+	}
+	nodetest.Expect(t, c, `SELECT _key FROM numeric_double WHERE _key LIKE '%:0.1%' ORDER BY length(_key)`,
+		`{"k":0.1}`+"\n"+`{"k":0.1,"miracledb.text":["0.10000000000000000001"]}`)
+}
+
 func TestKafkaConnectAndFlink(t *testing.T) {
 	if !testenv.Conformance() {
 		t.Skip("make conformance")

@@ -96,7 +96,7 @@ func (e *debeziumEncoder) key(dst []byte, r row.Row) ([]byte, error) {
 		for _, i := range e.schema.Key {
 			r[i] = jsonrow.Canonical(e.schema.Columns[i].Type, r[i])
 		}
-		dst = e.typedKey.object(dst, r, e.schema.Key)
+		dst = e.typedKey.key(dst, r)
 	}
 	if e.tag != "" {
 		dst = append(row.AppendJSONString(append(dst[:len(dst)-1], `,"`+tagField+`":`...), e.tag), '}')

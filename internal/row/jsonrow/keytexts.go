@@ -17,16 +17,17 @@ const exactDigits = 15
 // DistinguishRecordKey completes the result of AppendKeyObject, with which dst ends. It adds a field if a nullable column holds JSON's
 // null, which is written like SQL's NULL.
 func DistinguishRecordKey(dst []byte, s *row.Schema, r row.Row) []byte {
-	return addTexts(dst, s, r, func(c *row.Column, v row.Value) bool { return !c.NotNull && isJSONNull(c.Type, v) })
+	return DistinguishKey(dst, s, r, func(k int) bool { return !s.Columns[k].NotNull && isJSONNull(s.Columns[k].Type, r[k]) })
 }
 
 // DistinguishClientKey is DistinguishRecordKey for a key in the form of AppendJSONStrings, which loses more: see isAmbiguousToClients.
 func DistinguishClientKey(dst []byte, s *row.Schema, r row.Row) []byte {
-	return addTexts(dst, s, r, func(c *row.Column, v row.Value) bool { return isAmbiguousToClients(c.Type, v) })
+	return DistinguishKey(dst, s, r, func(k int) bool { return isAmbiguousToClients(s.Columns[k].Type, r[k]) })
 }
 
-func addTexts(dst []byte, s *row.Schema, r row.Row, isAmbiguous func(*row.Column, row.Value) bool) []byte {
-	if !slices.ContainsFunc(s.Key, func(k int) bool { return isAmbiguous(&s.Columns[k], r[k]) }) {
+// DistinguishKey adds textsField to the object with which dst ends, if it is ambiguous in any column of the key of s.
+func DistinguishKey(dst []byte, s *row.Schema, r row.Row, isAmbiguous func(column int) bool) []byte {
+	if !slices.ContainsFunc(s.Key, isAmbiguous) {
 		return dst
 	}
 	dst = append(dst[:len(dst)-1], `,"`+textsField+`":[`...)
@@ -34,8 +35,8 @@ func addTexts(dst []byte, s *row.Schema, r row.Row, isAmbiguous func(*row.Column
 		if i > 0 {
 			dst = append(dst, ',')
 		}
-		if c := &s.Columns[k]; isAmbiguous(c, r[k]) {
-			dst = appendString(dst, c.Type, r[k])
+		if isAmbiguous(k) {
+			dst = appendString(dst, s.Columns[k].Type, r[k])
 		} else {
 			dst = append(dst, "null"...)
 		}
