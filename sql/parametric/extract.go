@@ -184,7 +184,7 @@ func SortText(order []plan.SortKey, values row.Row) string {
 	for i, k := range order {
 		switch v := values[i]; {
 		case !v.IsNull():
-			sort = row.AppendKey(append(sort, 1), k.Expr.Type(), v, k.Desc)
+			sort = row.AppendSortKey(append(sort, 1), k.Expr.Type(), v, k.Desc)
 		case k.NullsFirst:
 			sort = append(sort, 0)
 		default:
