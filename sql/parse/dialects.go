@@ -1,6 +1,7 @@
 package parse
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 	"strings"
@@ -23,7 +24,7 @@ const (
 	watermarkHint = "A watermark is an option of a stream: CREATE TABLE name (...) WITH (append_only, event_time = 'time_column', watermark = '5 seconds')."
 )
 
-// dialectHints has the hints for phrases of other streaming databases. A phrase is two words, and a semicolon stands for the start of
+// dialectHints has the hints for phrases of other streaming databases. A phrase is two tokens, and a semicolon stands for the start of
 // a statement.
 var dialectHints = map[string]string{
 	"create stream":     streamHint,
@@ -45,7 +46,17 @@ var dialectHints = map[string]string{
 	"window tumbling":   windowHint,
 	"window hopping":    windowHint,
 	"window session":    windowHint,
+	"( tumble":          windowHint,
+	"( hop":             windowHint,
 	"watermark for":     watermarkHint,
+	"( 'connector'":     streamHint + " " + sinkHint,
+	"create connection": "The server is itself a Kafka broker, and needs no connection. CREATE SUBSCRIPTION follows a PostgreSQL database.",
+	"for system_time":   "JOIN lookup(table) reads a table as it is when each event arrives.",
+	"not enforced":      "Constraints are always enforced: leave out NOT ENFORCED.",
+	"; print":           "A topic can be queried like a table: SELECT * FROM topic.",
+	"; tail":            emitHint,
+	"( subscribe":       emitHint,
+	"; desc":            describeHint,
 }
 
 // withDialectHint adds a hint to a syntax error that the syntax of another streaming database has caused, such as CREATE STREAM or EMIT.
@@ -54,37 +65,37 @@ func withDialectHint(sql string, err error) error {
 	if !ok || e.Position == 0 {
 		return err
 	}
-	// The grammar takes many words for names, so it fails at the first word of a phrase, at its second, or right after the phrase.
-	words := wordsAround(sql, e.Position)
-	for i := range len(words) - 1 {
-		if hint := dialectHints[words[i]+" "+words[i+1]]; hint != "" {
+	// The grammar takes many words for names, so it may fail within a phrase, or on either side of it.
+	tokens := tokensAround(sql, e.Position)
+	for i := range len(tokens) - 1 {
+		if hint := dialectHints[tokens[i]+" "+tokens[i+1]]; hint != "" {
 			return e.WithHint("%s", hint)
 		}
 	}
-	if slices.Contains(words[1:3], "emit") && words[2] != "" {
+	if slices.Contains(tokens[1:3], "emit") && isNameStart(tokens[2][0]) {
 		return e.WithHint("%s", emitHint)
 	}
 	return err
 }
 
-// wordsAround returns the two tokens before a position, the token there and the next one, in lower case. A token that is neither a word nor
-// a semicolon is empty. position counts characters from 1.
-func wordsAround(sql string, position int) []string {
+// tokensAround returns the two tokens before a position, the token there and the next two, in lower case. Semicolons stand in for those that
+// the text lacks. position counts characters from 1.
+func tokensAround(sql string, position int) []string {
+	const after = 2
 	z := scanner{s: sql}
-	words := []string{"", "", "", ";"}
+	tokens := slices.Repeat([]string{";"}, 2*after+1)
 	chars, counted := 0, 0 // The first counted bytes of sql are chars characters.
-	for chars < position {
+	for passed := 0; passed <= after; {
 		t := z.next()
-		text := ""
-		if t.kind == word || t.kind == semicolon {
-			text = strings.ToLower(sql[t.start:t.end])
-		}
-		words = append(words[1:], text)
 		chars += utf8.RuneCountInString(sql[counted:t.start])
 		counted = t.start
-		if t.kind == end && chars < position { // The position is the end, which no token follows.
-			return append(words[1:], "")
+		if chars+1 >= position || t.kind == end {
+			passed++
 		}
+		tokens = append(tokens[1:], cmp.Or(sql[t.start:t.end], ";"))
 	}
-	return words
+	for i := range tokens {
+		tokens[i] = strings.ToLower(tokens[i])
+	}
+	return tokens
 }

@@ -92,7 +92,7 @@ func (s *Session) show(st *plan.Show) (*result, error) {
 	v, ok := s.Setting(name)
 	if !ok {
 		e := errs.SQL(codes.UndefinedObject, "unrecognized configuration parameter %q", st.Name)
-		if slices.Contains([]string{"tables", "streams", "views", "topics", "sources", "sinks"}, name) { // as other databases list them
+		if slices.Contains([]string{"tables", "streams", "views", "topics", "sources", "sinks", "queries"}, name) { // as other databases list them
 			return nil, e.WithHint("%s", parse.ListingHint)
 		}
 		return nil, e

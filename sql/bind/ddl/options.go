@@ -77,6 +77,9 @@ var relationOptions = withMapping(map[string]option{
 	"security_invoker": {kind: optionBool, kinds: []catalog.Kind{catalog.View}},
 })
 
+// foreignOptions maps the options of ksqlDB to ours.
+var foreignOptions = map[string]string{"kafka_topic": "topic", "value_format": "format", "timestamp": "event_time"}
+
 // optionsOf reads WITH (...) of a relation that is to be of a kind (for a table, append_only makes it a stream: see
 // isStream).
 //
@@ -92,8 +95,8 @@ func (a *checker) optionsOf(list []*pg.Node, kind catalog.Kind) (map[string]stri
 			continue
 		case d.Defnamespace != "":
 			return nil, errs.SQL(codes.InvalidParameterValue, "unrecognized parameter namespace %q", d.Defnamespace).At(a.pos(d.Location))
-		case d.Defname == "kafka_topic":
-			return nil, errs.SQL(codes.InvalidParameterValue, "unrecognized parameter %q", d.Defname).WithHint("The option topic names the topic of a table or a stream.")
+		case foreignOptions[d.Defname] != "":
+			return nil, errs.SQL(codes.InvalidParameterValue, "unrecognized parameter %q", d.Defname).WithHint("Use the option %s.", foreignOptions[d.Defname])
 		case !ok:
 			return nil, errs.SQL(codes.InvalidParameterValue, "unrecognized parameter %q", d.Defname)
 		}
@@ -203,5 +206,5 @@ func eventTime(r *catalog.Relation) error {
 		return nil
 	}
 	return errs.SQL(codes.DatatypeMismatch, "event_time column %q must be type timestamp with time zone or timestamp without time zone, not type %s",
-		name, expr.BaseName(r.Columns[i].Type))
+		name, expr.BaseName(r.Columns[i].Type)).WithHint("If records have the time as a number, declare the column as timestamptz OPTIONS (epoch_unit 'milliseconds').")
 }
