@@ -195,8 +195,11 @@ func (s *Changer) followPublications(ctx context.Context, before *catalog.Snapsh
 	d := &definer{s: s, ctx: ctx}
 	for _, p := range s.snapshot().Publications() {
 		for _, m := range s.snapshot().PublishedBy(p) {
-			plain := m.View == 0 && p.Selections[m.Relation] == nil && !p.NamesColumns()
-			if plain || !Redefined(before, s.snapshot(), m.Published()) {
+			if !Redefined(before, s.snapshot(), m.Published()) {
+				continue
+			}
+			s.warnOfRenamedKey(p, m, before)
+			if m.View == 0 && p.Selections[m.Relation] == nil && !p.NamesColumns() { // It sends the relation as it is.
 				continue
 			}
 			err := d.followMembers(ctx, p, m, before)
@@ -208,6 +211,21 @@ func (s *Changer) followPublications(ctx context.Context, before *catalog.Snapsh
 		}
 	}
 	return nil
+}
+
+// warnOfRenamedKey warns if the keys of a member's records are JSON objects, and a statement has renamed one of their fields.
+func (s *Changer) warnOfRenamedKey(p *catalog.Publication, m *catalog.Member, before *catalog.Snapshot) {
+	was, existed := before.ByID(m.Published())
+	is, err := PlanRecords(s.snapshot(), p, m)
+	if !existed || err != nil || m.Topic == "" || !is.Retracts() {
+		return
+	}
+	hasKeyObjects := p.Option("format") == "debezium" || p.Option("format") == "json" && len(is.Key) > 1
+	isRenamed := func(i int) bool { return i < len(was.Columns) && was.Columns[i].Name != is.Relation.Columns[i].Name }
+	if hasKeyObjects && slices.ContainsFunc(is.Key, isRenamed) {
+		s.warn(codes.Warning, "the keys of %q in topic %q keep the old column name, so later records do not replace them: give publication %q a new topic",
+			is.Relation.Name, m.Topic, p.Name)
+	}
 }
 
 // CheckNamedColumns comes before the commit of a transaction. It fails if a name in the options of a publication passes to another column,

@@ -57,6 +57,15 @@ func TestOnlyAViewThatHadRowsWarnsOfUnsentChanges(t *testing.T) {
 	expect("DROP MATERIALIZED VIEW v", `loses "v"`, `publication "p" is behind`)
 }
 
+func TestRenamingAPublishedKeyWarns(t *testing.T) {
+	c, expect := connectWithWarnings(t)
+	nodetest.Exec(t, c, "CREATE TABLE pair (a int, b int, v int, PRIMARY KEY (a, b))", "CREATE TABLE single (a int PRIMARY KEY)",
+		"CREATE PUBLICATION p FOR TABLE pair, single WITH (topic = 'out_{table}', compact)")
+	expect("ALTER TABLE pair RENAME v TO w")
+	expect("ALTER TABLE single RENAME a TO b")
+	expect("ALTER TABLE pair RENAME a TO c", "keep the old column name")
+}
+
 func TestAdviceOnUnboundedStateFitsTheQuery(t *testing.T) {
 	c, expect := connectWithWarnings(t)
 	nodetest.Exec(t, c, "CREATE TABLE prices (item text PRIMARY KEY, price int)", "CREATE TABLE plain (item text) WITH (append_only)",
