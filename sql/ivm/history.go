@@ -526,7 +526,7 @@ func (h *history) warnings() (texts []string) {
 	}
 	if h.resumedAt != 0 {
 		lacking := map[shape]string{groupedRows: "in the groups that had lost input, and where they have expired since", finalRows: "where they have expired since, and may count rows that were late"}[h.shape]
-		texts = append(texts, strings.TrimSpace(fmt.Sprintf("gap: the view had stopped and resumed at %s; it may lack the rows that came meanwhile %s",
+		texts = append(texts, strings.TrimSpace(fmt.Sprintf("gap: the view resumed at %s, after a stop or a replacement of its input; it may lack the rows that came meanwhile %s",
 			time.UnixMicro(h.resumedAt).UTC().Format(time.RFC3339), lacking)))
 	}
 	if h.inexactChanges > 0 {

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"time"
 
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/expr"
@@ -66,6 +67,26 @@ func newMerger(c *continuation, p *Program) *merger {
 func (p *Program) FreezesKeptGroups() bool {
 	c := p.continuation()
 	return c.shape == groupedRows && newMerger(c, p) == nil
+}
+
+// FreezesPresent reports whether the group of the time now would ignore later events, if the view had to keep its stored groups up to the
+// time expired. Both times are in Unix microseconds.
+func (p *Program) FreezesPresent(expired, now int64) bool {
+	if !p.FreezesKeptGroups() {
+		return false
+	}
+	line := p.continuation().timeline
+	if line == nil {
+		return true
+	}
+	if line.isDate() {
+		const day = int64(24 * time.Hour / time.Microsecond)
+		expired, now = expired/day, now/day
+	}
+	last := *line
+	last.lowerBound = lastBucket(last.lowerBound)
+	bucket, err := last.bucketFunc(p.timed.zone)
+	return err != nil || row.Compare(bucket(expired), bucket(now)) >= 0
 }
 
 // plainCall returns the aggregate whose value an expression shows: unchanged, cast to another numeric type, or with zero for NULL.

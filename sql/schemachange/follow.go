@@ -163,7 +163,7 @@ func (d *definer) computeAgain(views []*catalog.Relation, before, after *catalog
 		}
 		if i := slices.IndexFunc(v.Columns, func(c catalog.Column) bool { return c.Type.Nesting() > 0 }); i >= 0 {
 			return errs.SQL(codes.DependentObjectsStillExist, "cannot change the columns of rows that materialized view %s stores in column %s", v.Name, v.Columns[i].Name).
-				WithHint("Drop it, and create it again after the change.")
+				WithHint("%s", adviceToDrop(before, v))
 		}
 		if before.FindExpiringInput(v) != nil || v.Temporal || v.Final {
 			if p, err := InspectView(v, before); err == nil && (p.Windowed() || v.Temporal) {

@@ -147,6 +147,9 @@ func (d *definer) continueReaders(view *catalog.Relation, all bool, programOf fu
 		if in := ivm.Preserves(v, d.s.snapshot(), programOf); in != nil && !p.Continuable() && (all || view.Growing()) {
 			return losesHistory(v, in)
 		}
+		if all && d.wouldFreeze(v, view, programOf) {
+			return losesHistory(v, view).WithDetail("Its present bucket would take no more rows, because a column such as avg, or HAVING, prevents merging.")
+		}
 		if why := d.whySettled(v); why != "" && all {
 			return settledError(v, why)
 		}
@@ -156,6 +159,30 @@ func (d *definer) continueReaders(view *catalog.Relation, all bool, programOf fu
 		}
 	}
 	return nil
+}
+
+// wouldFreeze reports whether a tier would stop counting present events if the view that it reads got a new id. The tier is then computed
+// again, except for the buckets that reach back beyond the view's retention.
+func (d *definer) wouldFreeze(tier, view *catalog.Relation, programOf func(*catalog.Relation) *ivm.Program) bool {
+	snap, now := d.s.snapshot(), d.s.db.o.Clock.Now()
+	if !view.Expires() || ivm.Preserves(tier, snap, programOf) == nil || !programOf(tier).FreezesPresent(view.Horizon(now), now.UnixMicro()) {
+		return false
+	}
+	if view.AppendOnly {
+		return d.findExpired(tier) != nil
+	}
+	// A finer tier that still has all its input computes its expired buckets again, and passes them on.
+	in := ivm.Preserves(view, snap, programOf)
+	return in != nil && (!in.OnlyAdds() || d.findExpired(view) != nil)
+}
+
+// adviceToDrop is the hint for a change that the materialized view stands in the way of.
+func adviceToDrop(snap *catalog.Snapshot, view *catalog.Relation) string {
+	expires := func(r *catalog.Relation) bool { return r.Expires() }
+	if view.Temporal || view.KeepsRows || slices.ContainsFunc(snap.WithSources(view)[1:], expires) {
+		return fmt.Sprintf("Materialized view %q has rows that cannot be computed again. Copy them with CREATE TABLE ... AS TABLE before you drop it.", view.Name)
+	}
+	return fmt.Sprintf("Drop materialized view %q first, and create it again afterwards.", view.Name)
 }
 
 // checkInputs refuses a new materialized view whose buckets split those of a view that it reads, and warns when a retention

@@ -41,7 +41,7 @@ func (d *definer) replace(ctx context.Context, old, rel *catalog.Relation) error
 	}
 	if m := findMaterializedReader(snap, old.ID, map[delta.RelationID]bool{}); m != nil && rel.Kind == catalog.View {
 		return errs.SQL(codes.DependentObjectsStillExist, "cannot replace %s %q because materialized view %q reads it", old.Kind, old.Name, m.Name).
-			WithHint("Drop materialized view %q first, and create it again afterwards.", m.Name)
+			WithHint("%s", adviceToDrop(snap, m))
 	}
 	if rel.Kind == catalog.View {
 		return nil
@@ -89,10 +89,10 @@ func (d *definer) succeedView(old, rel *catalog.Relation) error {
 	if err := unpublished(snap, old); err != nil && !resent {
 		return err
 	}
-	if err := d.recomputable(old); err != nil {
+	if err := d.keepsExpired(old); err != nil {
 		return err
 	}
-	if err := d.keepsExpired(old); err != nil {
+	if err := d.recomputable(old); err != nil {
 		return err
 	}
 	rel.ID, rel.Replaces = d.id(), d.s.committedID(old)
@@ -169,7 +169,7 @@ func (d *definer) rekey(ctx context.Context, v *catalog.Relation, before *catalo
 			return v, nil
 		}
 		return nil, errs.SQL(codes.DependentObjectsStillExist, "cannot change the primary key because materialized view %q depends on it", v.Name).
-			WithDetail("%v", err).WithHint("Drop materialized view %q first.", v.Name)
+			WithDetail("%v", err).WithHint("%s", adviceToDrop(d.s.snapshot(), v))
 	}
 	if holdsKey(v, p.Key) {
 		return v, nil
@@ -197,7 +197,7 @@ func checkMaterializedReaders(snap *catalog.Snapshot, rel *catalog.Relation) err
 		}
 		if err != nil {
 			return errs.SQL(codes.DependentObjectsStillExist, "cannot replace materialized view %q because materialized view %q reads it", rel.Name, v.Name).
-				WithDetail("%v", err).WithHint("Drop materialized view %q first, and create it again afterwards.", v.Name)
+				WithDetail("%v", err).WithHint("%s", adviceToDrop(snap, v))
 		}
 	}
 	return nil

@@ -33,10 +33,10 @@ func (d *definer) timed(r *catalog.Record) error {
 		}
 	}
 	if altered && !next.SameRows(old) {
-		if err := d.recomputable(old); err != nil {
+		if err := d.keepsExpired(old); err != nil {
 			return err
 		}
-		if err := d.keepsExpired(old); err != nil {
+		if err := d.recomputable(old); err != nil {
 			return err
 		}
 		if next.AppendOnly && old.Final && !next.Final {

@@ -402,7 +402,7 @@ func (d *definer) checkDistributed(view *catalog.Relation) error {
 		}
 		if err != nil && v != view {
 			return errs.SQL(codes.DependentObjectsStillExist, "cannot replace materialized view %q because materialized view %q reads it", view.Name, v.Name).
-				WithDetail("%v", err).WithHint("Drop materialized view %q first, and create it again afterwards.", v.Name)
+				WithDetail("%v", err).WithHint("%s", adviceToDrop(d.s.snapshot(), v))
 		} else if err != nil {
 			return err
 		}

@@ -2,6 +2,7 @@ package views_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -230,6 +231,38 @@ func TestWarningsOfRowsThatStay(t *testing.T) {
 	nodetest.Exec(t, c, "INSERT INTO e VALUES (2)", "CREATE MATERIALIZED VIEW recent WITH (retention = '1 day') AS TABLE e")
 	if w := warningsOf(t, s, "SELECT erase_key('e', 2)"); !strings.Contains(w, "cannot be computed again: public.recent;") {
 		t.Errorf("the erasure does not name the view that it leaves alone: %q", w)
+	}
+}
+
+func TestANewColumnFreezesNoPresentBucketOfACoarserTier(t *testing.T) {
+	t.Parallel()
+	now := clock.NewManual(fixture.NextHour())
+	_, c := fixture.StartAt(t, t.TempDir(), now)
+	const minutes = "CREATE OR REPLACE MATERIALIZED VIEW minutes WITH (retention = '3 days') AS SELECT time_bucket('1 min', at) m, count(*) n%s FROM s GROUP BY 1"
+	const coarser = "CREATE MATERIALIZED VIEW %s AS SELECT date_trunc('%[1]s', m), sum(n), avg(n) FROM minutes GROUP BY 1"
+	insert := func() string { return "INSERT INTO s VALUES (" + fixture.Timestamptz(now.Now()) + ", 1)" }
+	nodetest.Exec(t, c, "CREATE TABLE s (at timestamptz, v int) WITH (append_only, retention = '1 day')", fmt.Sprintf(minutes, ""),
+		fmt.Sprintf(coarser, "century"), fmt.Sprintf(coarser, "hour"), insert(), fmt.Sprintf(minutes, ", min(v)"), insert())
+	nodetest.Expect(t, c, "SELECT sum FROM century", "2")
+
+	now.Advance(96 * time.Hour)
+	nodetest.Eventually(t, c, "SELECT count(*) FROM s", "0")
+	nodetest.Refused(t, c, fmt.Sprintf(minutes, ", min(v), max(v)"), "55000")
+	nodetest.Exec(t, c, insert())
+	nodetest.Expect(t, c, "SELECT sum FROM century", "3")
+
+	nodetest.Exec(t, c, "DROP MATERIALIZED VIEW century", fmt.Sprintf(minutes, ", min(v), max(v)"), insert())
+	nodetest.Expect(t, c, "SELECT sum FROM hour ORDER BY 1", "2\n2")
+}
+
+func TestRefusalsDoNotAdviseToLoseHistory(t *testing.T) {
+	t.Parallel()
+	c := nodetest.Start(t).Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE s (at timestamptz, v int) WITH (append_only, retention = '1 day')", "CREATE VIEW plain AS SELECT at FROM s",
+		"CREATE MATERIALIZED VIEW days AS SELECT at::date, count(*) FROM plain GROUP BY 1")
+	_, err := c.Exec(t.Context(), "CREATE OR REPLACE VIEW plain AS SELECT at, v FROM s")
+	if e, ok := errors.AsType[*pgconn.PgError](err); !ok || !strings.Contains(e.Hint, "cannot be computed again") {
+		t.Errorf("%#v", err)
 	}
 }
 
