@@ -269,7 +269,7 @@ func TestAStoppedTierResumes(t *testing.T) {
 	answers(t, c, "SELECT state, (SELECT count FROM copy ORDER BY at LIMIT 1) FROM miracledb_views WHERE name = 'tier'", "stopped|1")
 	nodetest.Exec(t, c, fmt.Sprintf(tier, "id::text"), "INSERT INTO s VALUES ('2024-01-02', 1)")
 	answers(t, c, "TABLE copy ORDER BY 1", "2024-01-01|1|4001\n2024-01-02|20001|1")
-	answers(t, c, "SELECT state, warning LIKE '%gap: the view had stopped%' FROM miracledb_views WHERE name = 'tier'", "live|t")
+	answers(t, c, "SELECT state, warning LIKE '%gap: the view resumed at %, after a stop%' FROM miracledb_views WHERE name = 'tier'", "live|t")
 }
 
 func TestViewResumesOnceItsCycleIsDeleted(t *testing.T) {
