@@ -159,9 +159,7 @@ func (p *Program) Continue(expiry Expiry, gap time.Time) error {
 		return nil
 	}
 	// The groups lack input up to the last bucket that contains the newest expired time.
-	last := *h.timeline
-	last.lowerBound = lastBucket(last.lowerBound)
-	bucket, err := last.bucketFunc(p.timed.zone)
+	bucket, err := h.timeline.lastBucketFunc(p.timed.zone)
 	if err != nil {
 		return err
 	}

@@ -83,9 +83,7 @@ func (p *Program) FreezesPresent(expired, now int64) bool {
 		const day = int64(24 * time.Hour / time.Microsecond)
 		expired, now = expired/day, now/day
 	}
-	last := *line
-	last.lowerBound = lastBucket(last.lowerBound)
-	bucket, err := last.bucketFunc(p.timed.zone)
+	bucket, err := line.lastBucketFunc(p.timed.zone)
 	return err != nil || row.Compare(bucket(expired), bucket(now)) >= 0
 }
 

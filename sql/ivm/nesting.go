@@ -99,6 +99,13 @@ func leastStep(far func(int64) bool) int64 {
 	return low + 1 + int64(sort.Search(int(high-low-1), func(d int) bool { return far(low + 1 + int64(d)) }))
 }
 
+// lastBucketFunc is like bucketFunc, but maps a time to the latest of the overlapping windows that contain it.
+func (t *timeline) lastBucketFunc(zone *time.Location) (func(int64) row.Value, error) {
+	last := *t
+	last.lowerBound = lastBucket(t.lowerBound)
+	return last.bucketFunc(zone)
+}
+
 // bucketFunc returns a function that maps a time, in the unit of the relation's column, to its bucket. The function returns NULL on an error.
 func (t *timeline) bucketFunc(zone *time.Location) (func(int64) row.Value, error) {
 	least, err := expr.Compile(t.lowerBound)
