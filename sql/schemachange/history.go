@@ -176,7 +176,7 @@ func (d *definer) wouldFreeze(tier, view *catalog.Relation, programOf func(*cata
 	return in != nil && (!in.OnlyAdds() || d.findExpired(view) != nil)
 }
 
-// adviceToDrop is the hint for a change that the materialized view stands in the way of.
+// adviceToDrop returns the hint for a change that is refused because a materialized view depends on the changed relation.
 func adviceToDrop(snap *catalog.Snapshot, view *catalog.Relation) string {
 	expires := func(r *catalog.Relation) bool { return r.Expires() }
 	if view.Temporal || view.KeepsRows || slices.ContainsFunc(snap.WithSources(view)[1:], expires) {

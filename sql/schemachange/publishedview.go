@@ -216,8 +216,11 @@ func (s *Changer) followPublications(ctx context.Context, before *catalog.Snapsh
 // warnOfRenamedKey warns if the keys of a member's records are JSON objects, and a statement has renamed one of their fields.
 func (s *Changer) warnOfRenamedKey(p *catalog.Publication, m *catalog.Member, before *catalog.Snapshot) {
 	was, existed := before.ByID(m.Published())
+	if !existed || m.Topic == "" {
+		return
+	}
 	is, err := PlanRecords(s.snapshot(), p, m)
-	if !existed || err != nil || m.Topic == "" || !is.Retracts() {
+	if err != nil || !is.Retracts() {
 		return
 	}
 	hasKeyObjects := p.Option("format") == "debezium" || p.Option("format") == "json" && len(is.Key) > 1
