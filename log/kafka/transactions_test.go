@@ -274,8 +274,12 @@ func TestTransactionsRestart(t *testing.T) {
 			t.Error(kerr.ErrorForCode(code))
 		}
 		got, stable, _ := p.fetched("t", 0, 4, 1)
-		if len(got) == 1 { // from the segment, which has not more yet
-			rest, _, _ := p.fetched("t", 0, 5, 1)
+		// A fetch that begins in a segment ends with it, and the newest batches may be in memory only.
+		for len(got) < 3 {
+			rest, _, _ := p.fetched("t", 0, int64(4+len(got)), 1)
+			if len(rest) == 0 {
+				break
+			}
 			got = append(got, rest...)
 		}
 		if fmt.Sprint(got) != "[open more COMMIT]" || stable != 7 {
