@@ -36,6 +36,18 @@ func AppendKey(dst []byte, t Type, v Value, desc bool) []byte {
 	return dst
 }
 
+// AppendOrderKey encodes a value of ORDER BY. The key begins with a byte that places NULL: 0 for NULLS FIRST, 1 for a value, and 2 for
+// NULLS LAST. The keys of several values can be concatenated.
+func AppendOrderKey(dst []byte, t Type, v Value, desc, nullsFirst bool) []byte {
+	switch {
+	case !v.IsNull():
+		return AppendSortKey(append(dst, 1), t, v, desc)
+	case nullsFirst:
+		return append(dst, 0)
+	}
+	return append(dst, 2)
+}
+
 // AppendSortKey is AppendKey in the order of CompareTyped for arrays of several dimensions too. Other values have the same bytes in
 // both. The result cannot be decoded, and what follows it must not begin with 0xff.
 func AppendSortKey(dst []byte, t Type, v Value, desc bool) []byte {

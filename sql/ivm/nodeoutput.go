@@ -229,14 +229,7 @@ func (m *keyMaker) build(rec arrow.Record) arrow.Array {
 		key = key[:0]
 		for k, s := range m.sources {
 			v := row.PeekArrow(rec.Column(s), i, m.types[k])
-			switch {
-			case !v.IsNull():
-				key = row.AppendSortKey(append(key, 1), m.types[k], v, m.desc[k])
-			case m.nullsFirst[k]:
-				key = append(key, 0)
-			default:
-				key = append(key, 2)
-			}
+			key = row.AppendOrderKey(key, m.types[k], v, m.desc[k], m.nullsFirst[k])
 		}
 		b.Append(key)
 	}

@@ -177,19 +177,11 @@ func WithSortKeys(n plan.Node) (plan.Node, []plan.SortKey) {
 	return project(rows, slices.Concat(plan.Identity(n), plan.SortExprs(keys))...), keys
 }
 
-// SortText encodes a row's values of the sort keys as a text, so that two such texts compare by their bytes as the rows do. Each value
-// begins with a byte that places NULL: 0 for NULLS FIRST, 1 for a value, and 2 for NULLS LAST.
+// SortText encodes a row's values of the sort keys as a text, so that two such texts compare by their bytes as the rows do.
 func SortText(order []plan.SortKey, values row.Row) string {
 	var sort []byte
 	for i, k := range order {
-		switch v := values[i]; {
-		case !v.IsNull():
-			sort = row.AppendSortKey(append(sort, 1), k.Expr.Type(), v, k.Desc)
-		case k.NullsFirst:
-			sort = append(sort, 0)
-		default:
-			sort = append(sort, 2)
-		}
+		sort = row.AppendOrderKey(sort, k.Expr.Type(), values[i], k.Desc, k.NullsFirst)
 	}
 	return hex.EncodeToString(sort)
 }
