@@ -39,6 +39,9 @@ func resolveAmong(matches []candidate, name string, args []row.Type, variadicArr
 		if feature := featureFunctions[name]; feature != "" && !HasFunction(name) {
 			return nil, nil, row.Type{}, e.WithHint("It belongs to the feature %s, which this program was built without.", feature)
 		}
+		if hint := dialectHints[name]; hint != "" {
+			return nil, nil, row.Type{}, e.WithHint("%s", hint)
+		}
 		return nil, nil, row.Type{}, e.WithHint("No function matches the given name and argument types. You might need to add explicit type casts.")
 	}
 	return c.finish(args)

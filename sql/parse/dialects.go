@@ -21,6 +21,7 @@ const (
 		"A view WITH (emit = 'on_window_close') has only final results."
 	describeHint  = `In psql, \d+ name describes a relation. Or query information_schema.columns, and pg_get_viewdef('name') for the query of a view.`
 	windowHint    = "A window is a function in FROM: SELECT window_end, count(*) FROM tumble(stream, time_column, '1 minute') GROUP BY 1. There are also hop, cumulate and session."
+	keyHint       = "The key of a table is its PRIMARY KEY. In a stream, a column named _key gets the key of the record."
 	watermarkHint = "A watermark is an option of a stream: CREATE TABLE name (...) WITH (append_only, event_time = 'time_column', watermark = '5 seconds')."
 )
 
@@ -53,6 +54,10 @@ var dialectHints = map[string]string{
 	"create connection": "The server is itself a Kafka broker, and needs no connection. CREATE SUBSCRIPTION follows a PostgreSQL database.",
 	"for system_time":   "JOIN lookup(table) reads a table as it is when each event arrives.",
 	"not enforced":      "Constraints are always enforced: leave out NOT ENFORCED.",
+	"varchar key":       keyHint,
+	"string key":        keyHint,
+	"int key":           keyHint,
+	"bigint key":        keyHint,
 	"; print":           "A topic can be queried like a table: SELECT * FROM topic.",
 	"; tail":            emitHint,
 	"( subscribe":       emitHint,

@@ -1,0 +1,19 @@
+package expr
+
+const windowBoundsHint = "A window is a function in FROM, which adds the columns window_start and window_end: " +
+	"SELECT window_start, count(*) FROM tumble(stream, time_column, '1 minute') GROUP BY 1. There are also hop, cumulate and session."
+
+// dialectHints has the hints for calls of functions that only other streaming databases have.
+var dialectHints = map[string]string{
+	"tumble_start":       windowBoundsHint,
+	"tumble_end":         windowBoundsHint,
+	"hop_start":          windowBoundsHint,
+	"hop_end":            windowBoundsHint,
+	"session_start":      windowBoundsHint,
+	"session_end":        windowBoundsHint,
+	"latest_by_offset":   "last(value, time) returns the value at the greatest time.",
+	"earliest_by_offset": "first(value, time) returns the value at the least time.",
+	"collect_list":       "Use array_agg(value).",
+	"collect_set":        "Use array_agg(DISTINCT value).",
+	"count_distinct":     "Use count(DISTINCT value).",
+}
