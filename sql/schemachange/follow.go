@@ -10,6 +10,7 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/sql/bind"
+	"github.com/miracledb/miracledb/sql/bind/ddl"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -103,7 +104,7 @@ func (d *definer) followView(c *bind.Change, view *catalog.Relation) (whole bool
 		return false, nil // it fails already
 	}
 	if next.Query, err = c.Follow(b); err != nil {
-		return false, cannotFollow(c.Old, view.Kind.Word()+" "+view.Name, err)
+		return false, cannotFollow(c, texts[0], err)
 	}
 	if next.Query != view.Query {
 		// A circuit keeps its state if its checkpoint can be opened with the new text, under the definitions that it was compiled with.
@@ -116,7 +117,7 @@ func (d *definer) followView(c *bind.Change, view *catalog.Relation) (whole bool
 			next.Respelled = cmp.Or(view.Respelled, view.Version)
 		}
 		if err := d.add(&catalog.Record{ID: view.ID, Relation: next}); err != nil {
-			return false, cannotFollow(c.Old, view.Kind.Word()+" "+view.Name, err)
+			return false, cannotFollow(c, texts[0], err)
 		}
 		if c.After, err = c.After.With(&catalog.Record{ID: view.ID, Version: next.Version, Relation: clone(next)}); err != nil {
 			return false, err
@@ -140,16 +141,18 @@ func followPolicies(c bind.Change, table *catalog.Relation, policies []catalog.P
 		}
 		sql, err := c.Follow(b)
 		if err != nil {
-			return nil, false, cannotFollow(c.Old, "policy "+t.Name+" on table "+table.Name, err)
+			return nil, false, cannotFollow(&c, t, err)
 		}
 		changed, *t.SQL = changed || sql != *t.SQL, sql
 	}
 	return next.Policies, changed, nil
 }
 
-func cannotFollow(r *catalog.Relation, dependent string, why error) error {
-	return errs.SQL(codes.DependentObjectsStillExist, "cannot change %s %s because other objects depend on it", r.Kind.Word(), r.Name).
-		WithDetail("%s cannot follow the change: %v", dependent, why).WithHint("Drop it, and create it again after the change.")
+// cannotFollow returns the error for a stored text that cannot be rewritten for a change.
+func cannotFollow(c *bind.Change, t bind.Text, why error) error {
+	owner := ownerOfText(t)
+	return errs.SQL(codes.DependentObjectsStillExist, "cannot change %s %s because other objects depend on it", c.Old.Kind.Word(), c.Old.Name).
+		WithDetail("%s cannot follow the change: %v", owner.name, why).WithHint("%s", ddl.AdviceToDrop(c.Before, owner.view))
 }
 
 // computeAgain has materialized views computed again: those of a list, and those that read the plain views in it. A tier that keeps expired
@@ -163,7 +166,7 @@ func (d *definer) computeAgain(views []*catalog.Relation, before, after *catalog
 		}
 		if i := slices.IndexFunc(v.Columns, func(c catalog.Column) bool { return c.Type.Nesting() > 0 }); i >= 0 {
 			return errs.SQL(codes.DependentObjectsStillExist, "cannot change the columns of rows that materialized view %s stores in column %s", v.Name, v.Columns[i].Name).
-				WithHint("%s", adviceToDrop(before, v))
+				WithHint("%s", ddl.AdviceToDrop(before, v))
 		}
 		if before.FindExpiringInput(v) != nil || v.Temporal || v.Final {
 			if p, err := InspectView(v, before); err == nil && (p.Windowed() || v.Temporal) {

@@ -176,15 +176,6 @@ func (d *definer) wouldFreeze(tier, view *catalog.Relation, programOf func(*cata
 	return in != nil && (!in.OnlyAdds() || d.findExpired(view) != nil)
 }
 
-// adviceToDrop returns the hint for a change that is refused because a materialized view depends on the changed relation.
-func adviceToDrop(snap *catalog.Snapshot, view *catalog.Relation) string {
-	expires := func(r *catalog.Relation) bool { return r.Expires() }
-	if view.Temporal || view.KeepsRows || slices.ContainsFunc(snap.WithSources(view)[1:], expires) {
-		return fmt.Sprintf("Materialized view %q has rows that cannot be computed again. Copy them with CREATE TABLE ... AS TABLE before you drop it.", view.Name)
-	}
-	return fmt.Sprintf("Drop materialized view %q first, and create it again afterwards.", view.Name)
-}
-
 // checkInputs refuses a new materialized view whose buckets split those of a view that it reads, and warns when a retention
 // takes rows from it.
 func (d *definer) checkInputs(view *catalog.Relation) error {

@@ -111,13 +111,13 @@ func mayPinRoutine(r *catalog.Relation) bool {
 	return r.Query != "" || len(r.Exprs) > 0 || slices.ContainsFunc(r.Checks, callsRoutine) || slices.ContainsFunc(r.Columns, isGenerated)
 }
 
-// cannotChange returns the error for a change of what, on which user depends. It returns nil if user is "".
-func cannotChange(what, user string) error {
-	if user == "" {
+// cannotChange returns the error for a change of what, on which user depends. It returns nil if user is nil.
+func (d *definer) cannotChange(what string, user *textOwner) error {
+	if user == nil {
 		return nil
 	}
 	return errs.SQL(codes.DependentObjectsStillExist, "cannot change %s because other objects depend on it", what).
-		WithDetail("%s depends on %s", user, what).WithHint("Drop the dependent object, and create it again after the change.")
+		WithDetail("%s depends on %s", user.name, what).WithHint("%s", ddl.AdviceToDrop(d.s.snapshot(), user.view))
 }
 
 // unpinned fails if a pinned routine reaches something that is about to change.
@@ -126,20 +126,38 @@ func (d *definer) unpinned(what string, concerned func(*bind.Reach) bool) error 
 	if !snap.HasRoutines() || !concerned(allPinned(snap)) {
 		return nil
 	}
-	user, _ := textUser(snap, noDomain, func(t bind.Text) bool {
+	user := textUser(snap, noDomain, func(t bind.Text) bool {
 		return !slices.Contains(d.doomed, t.Of.ID) && slices.ContainsFunc(pinnedBy(snap, t), concerned)
 	})
-	return cannotChange(what, user)
+	return d.cannotChange(what, user)
 }
 
-// callerWithRows names a stored text that calls a routine which takes or returns the rows of an entry of pg_class, or returns "".
-func (d *definer) callerWithRows(class delta.RelationID) (user string) {
+// callerWithRows returns the owner of a stored text that calls a routine which takes or returns the rows of an entry of pg_class, or nil.
+func (d *definer) callerWithRows(class delta.RelationID) *textOwner {
 	for _, r := range routinesOfRows(d.s.snapshot(), class) {
-		if user, _ = textUser(d.s.snapshot(), noDomain, func(t bind.Text) bool { return slices.Contains(catalog.CalledIn(*t.SQL), r.ID) }); user != "" {
-			break
+		calls := func(t bind.Text) bool { return slices.Contains(catalog.CalledIn(*t.SQL), r.ID) }
+		if user := textUser(d.s.snapshot(), noDomain, calls); user != nil {
+			return user
 		}
 	}
-	return user
+	return nil
+}
+
+// fieldsUser names an object that depends on the fields of a composite type, or returns "".
+func (d *definer) fieldsUser(t *catalog.UserType) string {
+	if rel, c := d.typeColumn(t); rel != nil {
+		return "column " + c.Name + " of " + rel.Name
+	}
+	if outer, _ := fieldOfType(d.s.snapshot(), t); outer != nil {
+		return "type " + outer.Name
+	}
+	if user := d.typeUser(t); user != nil {
+		return user.name
+	}
+	if user := d.callerWithRows(delta.RelationID(row.CompositeClass(t.OID()))); user != nil {
+		return user.name
+	}
+	return ""
 }
 
 // keepsType refuses a change of a type that a stored row, a stored text or a pinned routine could notice. old is nil for a new type.
@@ -153,13 +171,7 @@ func (d *definer) keepsType(old *catalog.UserType, r *catalog.Record) error {
 	}
 	extended := len(was.Labels) < len(next.Labels)
 	if !slices.Equal(was.Fields, next.Fields) && !r.Dropped {
-		user, _ := d.typeUser(old)
-		if rel, c := d.typeColumn(old); rel != nil {
-			user = "column " + c.Name + " of " + rel.Name
-		} else if u, _ := fieldOfType(d.s.snapshot(), old); u != nil {
-			user = "type " + u.Name
-		}
-		if user = cmp.Or(user, d.callerWithRows(delta.RelationID(row.CompositeClass(old.OID())))); user != "" {
+		if user := d.fieldsUser(old); user != "" {
 			return errs.SQL(codes.FeatureNotSupported, "cannot alter type %q because %s uses it", old.Name, user)
 		}
 	} else if old != nil && !r.Dropped && keepsNameAndValues(old, next) {
@@ -210,7 +222,7 @@ func (d *definer) keepsRowType(r *catalog.Record) error {
 	isAltered := old != nil && !r.Dropped
 	keepsName := was.Schema == is.Schema && was.Name == is.Name
 	if !extends {
-		if err := cannotChange(what, d.callerWithRows(was.ID)); err != nil {
+		if err := d.cannotChange(what, d.callerWithRows(was.ID)); err != nil {
 			return err
 		}
 	} else if isAltered && keepsName && len(before) == len(after) {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/sql/bind/ddl"
 	"github.com/miracledb/miracledb/sql/txn"
 	"github.com/miracledb/miracledb/views/catalog"
 )
@@ -41,7 +42,7 @@ func (d *definer) replace(ctx context.Context, old, rel *catalog.Relation) error
 	}
 	if m := findMaterializedReader(snap, old.ID, map[delta.RelationID]bool{}); m != nil && rel.Kind == catalog.View {
 		return errs.SQL(codes.DependentObjectsStillExist, "cannot replace %s %q because materialized view %q reads it", old.Kind, old.Name, m.Name).
-			WithHint("%s", adviceToDrop(snap, m))
+			WithHint("%s", ddl.AdviceToDrop(snap, m))
 	}
 	if rel.Kind == catalog.View {
 		return nil
@@ -169,7 +170,7 @@ func (d *definer) rekey(ctx context.Context, v *catalog.Relation, before *catalo
 			return v, nil
 		}
 		return nil, errs.SQL(codes.DependentObjectsStillExist, "cannot change the primary key because materialized view %q depends on it", v.Name).
-			WithDetail("%v", err).WithHint("%s", adviceToDrop(d.s.snapshot(), v))
+			WithDetail("%v", err).WithHint("%s", ddl.AdviceToDrop(d.s.snapshot(), v))
 	}
 	if holdsKey(v, p.Key) {
 		return v, nil
@@ -197,7 +198,7 @@ func checkMaterializedReaders(snap *catalog.Snapshot, rel *catalog.Relation) err
 		}
 		if err != nil {
 			return errs.SQL(codes.DependentObjectsStillExist, "cannot replace materialized view %q because materialized view %q reads it", rel.Name, v.Name).
-				WithDetail("%v", err).WithHint("%s", adviceToDrop(snap, v))
+				WithDetail("%v", err).WithHint("%s", ddl.AdviceToDrop(snap, v))
 		}
 	}
 	return nil

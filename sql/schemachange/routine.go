@@ -219,11 +219,11 @@ func (d *definer) dropRoutines(ctx context.Context, list []*catalog.Routine, cas
 			}
 			list = append(list, other)
 		}
-		for what, drop := d.routineUser(r); what != ""; what, drop = d.routineUser(r) {
-			if err := d.cascadeTo(what, d.describeRoutine(r), cascade); err != nil {
+		for user := d.routineUser(r); user != nil; user = d.routineUser(r) {
+			if err := d.cascadeTo(user.name, d.describeRoutine(r), cascade); err != nil {
 				return err
 			}
-			if err := d.s.session.Run(ctx, drop); err != nil {
+			if err := d.s.session.Run(ctx, user.drop); err != nil {
 				return err
 			}
 		}
@@ -236,9 +236,9 @@ func (d *definer) dropRoutines(ctx context.Context, list []*catalog.Routine, cas
 	return nil
 }
 
-// routineUser finds an object that depends on a routine, and returns its description and the statement that drops it. Both are "" if there
-// is none. An object that stores the results of another routine, which calls this one, counts too.
-func (d *definer) routineUser(r *catalog.Routine) (what, drop string) {
+// routineUser returns an object that depends on a routine, or nil. An object that stores the results of another routine, which calls this
+// one, counts too.
+func (d *definer) routineUser(r *catalog.Routine) *textOwner {
 	snap := d.s.snapshot()
 	for _, rel := range snap.Relations() {
 		if i := slices.IndexFunc(rel.Triggers, func(t catalog.TriggerDef) bool { return t.Function == r.ID }); i >= 0 {

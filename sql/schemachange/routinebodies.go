@@ -37,7 +37,7 @@ func (d *definer) keepsBodies(old, next *catalog.Relation) error {
 		}
 		captured := func(name string) bool { return old.ColumnIndex(name) < 0 && next.ColumnIndex(name) >= 0 }
 		if r.Uses.Of(next) != use || slices.ContainsFunc(use.Columns, lost) || slices.ContainsFunc(r.Uses.BareNames, captured) {
-			return cannotChange(old.Kind.Word()+" "+old.Name, d.describeRoutine(r))
+			return d.cannotChange(old.Kind.Word()+" "+old.Name, &textOwner{name: d.describeRoutine(r)})
 		}
 	}
 	return nil
@@ -52,7 +52,7 @@ func (d *definer) keepsTypeNames(old, next *catalog.UserType) error {
 	}
 	for _, r := range d.s.snapshot().Routines() {
 		if slices.Contains(r.Uses.Types, old.ID) {
-			return cannotChange("type "+old.Name, d.describeRoutine(r))
+			return d.cannotChange("type "+old.Name, &textOwner{name: d.describeRoutine(r)})
 		}
 	}
 	return nil

@@ -10,6 +10,7 @@ import (
 	"github.com/jeroenrinzema/psql-wire/codes"
 
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/sql/bind/ddl"
 	"github.com/miracledb/miracledb/sql/dist"
 	"github.com/miracledb/miracledb/sql/ivm"
 	"github.com/miracledb/miracledb/sql/optimize"
@@ -402,7 +403,7 @@ func (d *definer) checkDistributed(view *catalog.Relation) error {
 		}
 		if err != nil && v != view {
 			return errs.SQL(codes.DependentObjectsStillExist, "cannot replace materialized view %q because materialized view %q reads it", view.Name, v.Name).
-				WithDetail("%v", err).WithHint("%s", adviceToDrop(d.s.snapshot(), v))
+				WithDetail("%v", err).WithHint("%s", ddl.AdviceToDrop(d.s.snapshot(), v))
 		} else if err != nil {
 			return err
 		}

@@ -165,82 +165,26 @@ func (d *definer) dropTypes(ctx context.Context, types []*catalog.UserType, casc
 
 // dropTextsOf drops the views, defaults, constraints, indexes and policies that name a type.
 func (d *definer) dropTextsOf(ctx context.Context, t *catalog.UserType, cascade bool) error {
-	for what, drop := d.typeUser(t); what != ""; what, drop = d.typeUser(t) {
+	for user := d.typeUser(t); user != nil; user = d.typeUser(t) {
 		if !cascade {
 			return errs.SQL(codes.DependentObjectsStillExist, "cannot drop %s %s because other objects depend on it", t.Class(), t.Name).
-				WithDetail("%s depends on %s %s", what, t.Class(), t.Name).WithHint("Use DROP ... CASCADE to drop the dependent objects too.")
+				WithDetail("%s depends on %s %s", user.name, t.Class(), t.Name).WithHint("Use DROP ... CASCADE to drop the dependent objects too.")
 		}
-		d.s.notice(codes.SuccessfulCompletion, "drop cascades to %s", what)
-		if err := d.s.session.Run(ctx, drop); err != nil {
+		d.s.notice(codes.SuccessfulCompletion, "drop cascades to %s", user.name)
+		if err := d.s.session.Run(ctx, user.drop); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// typeUser finds an object whose stored text names a type, and the statement that drops it; "" if there is none.
-func (d *definer) typeUser(u *catalog.UserType) (what, drop string) {
+// typeUser returns an object whose stored text names a type, or nil.
+func (d *definer) typeUser(u *catalog.UserType) *textOwner {
 	snap := d.s.snapshot()
 	return textUser(snap, u.ID, func(t bind.Text) bool {
 		b, err := t.Bind(snap)
 		return err == nil && b.UsesType(u)
 	})
-}
-
-// noDomain makes textUser skip no domain.
-const noDomain delta.RelationID = 0
-
-// textUser finds an object with a stored SQL text, such as a default or a view's query, that has a property. It returns the object's
-// description and the statement that drops it, or "" for both. It skips the domain with the id except.
-func textUser(snap *catalog.Snapshot, except delta.RelationID, property func(bind.Text) bool) (what, drop string) {
-	uses := func(t bind.Text) bool {
-		isCopy := t.Part == bind.DomainCheckPart // The domain has the original.
-		isOfDroppedIndex := t.Part == bind.IndexPart && t.Name == ""
-		return !isCopy && !isOfDroppedIndex && property(t)
-	}
-	for _, domain := range snap.Types() {
-		if domain.Domain == nil || domain.ID == except {
-			continue
-		}
-		_, texts := bind.DomainTexts(domain, snap.Enums())
-		name := sql.Quote(domain.Schema) + "." + sql.Quote(domain.Name)
-		if i := slices.IndexFunc(texts, uses); i >= 0 && texts[i].Part == bind.CheckPart {
-			return "constraint " + texts[i].Name, "ALTER DOMAIN " + name + " DROP CONSTRAINT " + sql.Quote(texts[i].Name)
-		} else if i >= 0 {
-			return "type " + domain.Name, "DROP DOMAIN " + name + " CASCADE"
-		}
-	}
-	for _, r := range snap.Relations() {
-		if r.Kind == catalog.System {
-			continue
-		}
-		_, texts := bind.Texts(r)
-		if i := slices.IndexFunc(texts, uses); i >= 0 {
-			return ownerOfText(texts[i])
-		}
-	}
-	return "", ""
-}
-
-// ownerOfText names the object that a stored text belongs to, and returns the statement that drops it.
-func ownerOfText(t bind.Text) (what, drop string) {
-	schema, part := sql.Quote(t.Of.Schema)+".", sql.Quote(t.Name)
-	relation, of := schema+sql.Quote(t.Of.Name), t.Of.Kind.Word()+" "+t.Of.Name
-	switch t.Part {
-	case bind.DefaultPart:
-		return "default value for column " + t.Name + " of " + of, "ALTER TABLE " + relation + " ALTER " + part + " DROP DEFAULT"
-	case bind.GeneratedPart:
-		return "column " + t.Name + " of " + of, "ALTER TABLE " + relation + " DROP COLUMN " + part + " CASCADE"
-	case bind.CheckPart:
-		return "constraint " + t.Name + " on " + of, "ALTER TABLE " + relation + " DROP CONSTRAINT " + part
-	case bind.IndexPart:
-		return "index " + t.Name, "DROP INDEX " + schema + part
-	case bind.TriggerPart:
-		return "trigger " + t.Name + " on " + of, "DROP TRIGGER " + part + " ON " + relation
-	case bind.PolicyPart:
-		return "policy " + t.Name + " on " + of, "DROP POLICY " + part + " ON " + relation
-	}
-	return of, "DROP " + t.Of.Kind.Word() + " " + relation + " CASCADE"
 }
 
 // dropDomainsOf drops the domains that are made of a type.

@@ -113,6 +113,19 @@ func (d *dependency) restrict(what string) error {
 		WithDetail("%s", strings.Join(lines, "\n")).WithHint("Use DROP ... CASCADE to drop the dependent objects too.")
 }
 
+// AdviceToDrop returns the hint for a change that is refused because something depends on the changed object. dependent is that
+// view, or nil if it is another kind of object.
+func AdviceToDrop(snap *catalog.Snapshot, dependent *catalog.Relation) string {
+	if dependent == nil || dependent.Kind != catalog.MaterializedView {
+		return "Drop the dependent object, and create it again after the change."
+	}
+	expires := func(r *catalog.Relation) bool { return r.Expires() }
+	if dependent.Temporal || dependent.KeepsRows || slices.ContainsFunc(snap.WithSources(dependent)[1:], expires) {
+		return fmt.Sprintf("Materialized view %q has rows that cannot be computed again. Copy them with CREATE TABLE ... AS TABLE before you drop it.", dependent.Name)
+	}
+	return fmt.Sprintf("Drop materialized view %q first, and create it again afterwards.", dependent.Name)
+}
+
 // policies notes the policies of tables that stay for which uses is true. own is a table whose policies count even without a subquery.
 func (d *dependency) policies(on string, own *catalog.Relation, uses func(*bind.Bound) bool) {
 	hasDependencies := func(p catalog.Policy) bool { return len(p.DependsOn) > 0 }

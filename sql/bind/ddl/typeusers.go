@@ -29,8 +29,12 @@ func (a *checker) respell(st *plan.AlterType, label bool) error {
 			switch holder := a.holderOf(t); {
 			case !label:
 			case holder != "":
+				var view *catalog.Relation
+				if t.Part == bind.QueryPart {
+					view = r
+				}
 				return errs.SQL(codes.DependentObjectsStillExist, "cannot rename a label of type %s because other objects depend on it", st.Old.Name).
-					WithDetail("%s %s uses the labels as text.", holder, a.Describe(r)).WithHint("Drop it, and create it again after the rename.")
+					WithDetail("%s %s uses the labels as text.", holder, a.Describe(r)).WithHint("%s", AdviceToDrop(a.o.Catalog, view))
 			case r.Kind == catalog.MaterializedView:
 				next.Generation, changed = r.Generation+1, true
 			}

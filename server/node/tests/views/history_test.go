@@ -258,11 +258,16 @@ func TestANewColumnFreezesNoPresentBucketOfACoarserTier(t *testing.T) {
 func TestRefusalsDoNotAdviseToLoseHistory(t *testing.T) {
 	t.Parallel()
 	c := nodetest.Start(t).Connect(t)
-	nodetest.Exec(t, c, "CREATE TABLE s (at timestamptz, v int) WITH (append_only, retention = '1 day')", "CREATE VIEW plain AS SELECT at FROM s",
-		"CREATE MATERIALIZED VIEW days AS SELECT at::date, count(*) FROM plain GROUP BY 1")
-	_, err := c.Exec(t.Context(), "CREATE OR REPLACE VIEW plain AS SELECT at, v FROM s")
-	if e, ok := errors.AsType[*pgconn.PgError](err); !ok || !strings.Contains(e.Hint, "cannot be computed again") {
-		t.Errorf("%#v", err)
+	const function = "CREATE OR REPLACE FUNCTION scaled(v int) RETURNS int IMMUTABLE LANGUAGE sql AS 'SELECT v * %d'"
+	nodetest.Exec(t, c, "CREATE TYPE mood AS ENUM ('sad')", fmt.Sprintf(function, 2),
+		"CREATE TABLE s (at timestamptz, v int, m mood) WITH (append_only, retention = '1 day')", "CREATE VIEW plain AS SELECT at FROM s",
+		"CREATE MATERIALIZED VIEW days AS SELECT at::date, count(*) FROM plain GROUP BY 1",
+		"CREATE MATERIALIZED VIEW sums AS SELECT at::date, sum(scaled(v)), max(m::text) FROM s GROUP BY 1")
+	for _, change := range []string{"CREATE OR REPLACE VIEW plain AS SELECT at, v FROM s", fmt.Sprintf(function, 3), "ALTER TYPE mood RENAME VALUE 'sad' TO 'blue'"} {
+		_, err := c.Exec(t.Context(), change)
+		if e, ok := errors.AsType[*pgconn.PgError](err); !ok || !strings.Contains(e.Hint, "cannot be computed again") {
+			t.Errorf("%s: %#v", change, err)
+		}
 	}
 }
 
