@@ -1,7 +1,6 @@
 package row
 
 import (
-	"bytes"
 	"encoding/binary"
 	"math"
 
@@ -29,51 +28,23 @@ func AppendKey(dst []byte, t Type, v Value, desc bool) []byte {
 	from := len(dst)
 	dst = appendKey(dst, t, v)
 	if desc {
-		for i := from; i < len(dst); i++ {
-			dst[i] = ^dst[i]
-		}
+		complement(dst[from:])
 	}
 	return dst
 }
 
-// AppendOrderKey encodes a value of ORDER BY. The key begins with a byte that places NULL: 0 for NULLS FIRST, 1 for a value, and 2 for
-// NULLS LAST. The keys of several values can be concatenated.
-func AppendOrderKey(dst []byte, t Type, v Value, desc, nullsFirst bool) []byte {
-	switch {
-	case !v.IsNull():
-		return AppendSortKey(append(dst, 1), t, v, desc)
-	case nullsFirst:
-		return append(dst, 0)
+func complement(b []byte) {
+	for i := range b {
+		b[i] = ^b[i]
 	}
-	return append(dst, 2)
-}
-
-// AppendSortKey is AppendKey in the order of CompareTyped for arrays of several dimensions too. Other values have the same bytes in
-// both. The result cannot be decoded, and what follows it must not begin with 0xff.
-func AppendSortKey(dst []byte, t Type, v Value, desc bool) []byte {
-	if v.kind != KindList || !nested(v.List()) {
-		return AppendKey(dst, t, v, desc)
-	}
-	elements, dimensions := flatten(nil, v.List(), 1)
-	// The key is that of the flattened array, a separator, and the dimensions. The separator makes it sort between the flattened array and
-	// every array that has a further element.
-	dst = AppendKey(dst, t, NewList(elements), desc)
-	if desc {
-		const longestRun = 32 // of bytes 0xff at the start of an element
-		dst = append(append(dst[:len(dst)-1], ^byte(keyValue)), bytes.Repeat([]byte{0xff}, longestRun)...)
-	} else {
-		dst = append(dst, 0xff)
-	}
-	dst = AppendKey(dst, T(Int4), NewInt(int64(dimensions)), desc)
-	for ; len(v.List()) > 0 && v.kind == KindList; v = v.List()[0] {
-		dst = AppendKey(dst, T(Int4), NewInt(int64(len(v.List()))), desc)
-	}
-	return dst
 }
 
 // KeysInOrder reports whether AppendKey has the order of CompareTyped for all values of a type. It compares the arrays of several
-// dimensions row by row, so its keys of arrays serve only for equality.
-func KeysInOrder(t Type) bool { return KindOf(t.OID) != KindList }
+// dimensions row by row, so its keys of arrays, and of records that may hold arrays, serve only for equality.
+func KeysInOrder(t Type) bool {
+	hasArrayField := t.shape != nil && t.shape.arrays
+	return KindOf(t.OID) != KindList && !hasArrayField && !t.Open()
+}
 
 // appendOrdered appends n with its sign bit flipped, so that the bytes sort as the numbers do.
 func appendOrdered(dst []byte, n int64) []byte {
@@ -202,9 +173,7 @@ func appendNumericKey(dst []byte, v Value) []byte {
 	}
 	dst = append(dst, 0)
 	if d.neg {
-		for i := from; i < len(dst); i++ {
-			dst[i] = ^dst[i]
-		}
+		complement(dst[from:])
 	}
 	return dst
 }

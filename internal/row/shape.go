@@ -29,9 +29,9 @@ type shape struct {
 	relation bool
 	// composite is set for a type that has a name.
 	composite compositeName
-	// depth, enums, collated and open summarize the fields at all levels, which may share shapes and so be too many to visit.
-	depth                 int
-	enums, collated, open bool
+	// depth, enums, arrays, collated and open summarize the fields at all levels, which may share shapes and so be too many to visit.
+	depth                         int
+	enums, arrays, collated, open bool
 }
 
 // opaque is the shape of a column of records that an earlier release stored without their fields. Its values are texts.
@@ -61,6 +61,7 @@ func intern(fields []Field, relation bool, composite compositeName) *shape {
 		text = fmt.Appendf(text, " %q %d %d %p %p %q", f.Name, f.Type.OID, f.Type.Mod, f.Type.enum, f.Type.shape, f.Collation)
 		s.depth = max(s.depth, f.Type.Nesting()+1)
 		s.enums = s.enums || f.Type.EnumOID() != 0 || f.Type.hasEnumField()
+		s.arrays = s.arrays || KindOf(f.Type.OID) == KindList || f.Type.shape != nil && f.Type.shape.arrays
 		s.collated = s.collated || f.Collation != "" || f.Type.HasCollatedField()
 		s.open = s.open || f.Type.Open()
 	}

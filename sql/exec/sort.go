@@ -2,7 +2,6 @@ package exec
 
 import (
 	"cmp"
-	"encoding/binary"
 	"slices"
 
 	"github.com/miracledb/miracledb/internal/row"
@@ -58,55 +57,8 @@ func (k *sortKeys) compare(a, b row.Row) int {
 
 // appendKey appends bytes that order lists of key values as compare does.
 func (k *sortKeys) appendKey(dst []byte, keys row.Row) []byte {
-	const nullFirst, value, nullLast = 0, 1, 2
 	for i, t := range k.types {
-		if keys[i].IsNull() && k.nullsFirst[i] {
-			dst = append(dst, nullFirst)
-			continue
-		}
-		if keys[i].IsNull() {
-			dst = append(dst, nullLast)
-			continue
-		}
-		from := len(dst) + 1
-		dst = appendOrdered(append(dst, value), t, keys[i])
-		for at := from; k.desc[i] && at < len(dst); at++ {
-			dst[at] = ^dst[at]
-		}
-	}
-	return dst
-}
-
-// appendOrdered appends bytes that sort as row.CompareTyped orders the values. Unlike row.AppendKey, it does so for arrays of several
-// dimensions too, even inside a record: they compare by their elements, and then by their dimensions.
-func appendOrdered(dst []byte, t row.Type, v row.Value) []byte {
-	const end, begin = 0, 1 // Both are below the first byte of a NULL.
-	switch v.Kind() {
-	case row.KindRecord:
-		dst = append(dst, begin)
-		for i, f := range row.FieldsOf(t, v) {
-			dst = appendOrdered(dst, f.Type, v.List()[i])
-		}
-		return append(dst, end)
-	case row.KindList:
-		dst = append(appendElements(append(dst, begin), t.Element(), v), end)
-		var lengths []byte
-		for ; v.Kind() == row.KindList && len(v.List()) > 0; v = v.List()[0] {
-			lengths = binary.BigEndian.AppendUint32(lengths, uint32(len(v.List())))
-		}
-		return append(append(dst, byte(len(lengths))), lengths...)
-	}
-	return row.AppendKey(dst, t, v, false)
-}
-
-// appendElements appends the elements of all dimensions of an array.
-func appendElements(dst []byte, element row.Type, array row.Value) []byte {
-	for _, v := range array.List() {
-		if v.Kind() == row.KindList {
-			dst = appendElements(dst, element, v)
-		} else {
-			dst = appendOrdered(dst, element, v)
-		}
+		dst = row.CurrentSort.AppendOrderKey(dst, t, keys[i], k.desc[i], k.nullsFirst[i])
 	}
 	return dst
 }

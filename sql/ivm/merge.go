@@ -42,14 +42,15 @@ var firstLastKinds = map[string]op.CallKind{"first": op.Min, "last": op.Max}
 
 // compileFirstOrLast compiles first(value, time) or last(value, time) as the extreme of the packed arguments, from which unpack takes the value.
 func (g *aggregateCompiler) compileFirstOrLast(c *plan.AggregateCall, kind op.CallKind, call op.Call) error {
-	types := typesOf(c.Args)
+	types, encoding := typesOf(c.Args), g.c.derived.sortEncoding
 	// The packed form is a sort key, then the encoded value, then the key's length. The value is repeated because a sort key drops whatever
 	// does not affect the order.
 	pack := &expr.Func{Name: "by_time", Eval: func(_ *expr.Ctx, args []row.Value) (row.Value, error) {
 		if args[1].IsNull() {
 			return row.Null, nil
 		}
-		key := row.AppendSortKey(row.AppendSortKey(make([]byte, 0, 48), types[1], args[1], false), types[0], args[0], false)
+		key := encoding.AppendSortKey(make([]byte, 0, 48), types[1], args[1], false)
+		key = encoding.AppendSortKey(key, types[0], args[0], false)
 		return row.NewBytes(binary.BigEndian.AppendUint32(row.EncodeRow(key, args[:1]), uint32(len(key)))), nil
 	}}
 	at, err := g.addColumns(&expr.Call{Func: pack, Args: c.Args, Typ: row.T(row.Bytea)})

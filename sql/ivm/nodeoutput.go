@@ -182,12 +182,13 @@ func typesOf(es []expr.Expr) []row.Type {
 // keyMaker computes a keyColumn from the columns of a record at the indexes sources.
 type keyMaker struct {
 	*keyColumn
-	sources []int
-	types   []row.Type
+	sources  []int
+	types    []row.Type
+	encoding row.SortEncoding
 }
 
 func (c *compiler) newKeyMaker(k *keyColumn, sources []int, types []row.Type) keyMaker {
-	m := keyMaker{keyColumn: k, sources: sources}
+	m := keyMaker{keyColumn: k, sources: sources, encoding: c.derived.sortEncoding}
 	for _, s := range sources {
 		m.types = append(m.types, c.keyInput(k, types[s]))
 	}
@@ -229,7 +230,7 @@ func (m *keyMaker) build(rec arrow.Record) arrow.Array {
 		key = key[:0]
 		for k, s := range m.sources {
 			v := row.PeekArrow(rec.Column(s), i, m.types[k])
-			key = row.AppendOrderKey(key, m.types[k], v, m.desc[k], m.nullsFirst[k])
+			key = m.encoding.AppendOrderKey(key, m.types[k], v, m.desc[k], m.nullsFirst[k])
 		}
 		b.Append(key)
 	}

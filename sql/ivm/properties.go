@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/processors/op"
 	"github.com/miracledb/miracledb/sql/exec"
 	"github.com/miracledb/miracledb/sql/expr"
@@ -55,12 +56,20 @@ type deriver struct {
 	// hasOrderedOperators is also set from catalog.WatermarkSemantics on. Running window functions, percentiles, comparisons with a subquery and
 	// recursions are then incremental. An older view keeps its plan, because its checkpoint may have rows that have expired from its inputs.
 	hasOrderedOperators bool
+	// sortEncoding is that of the keys by which operators group and order their rows.
+	sortEncoding row.SortEncoding
 	// onlyWarns is set when nothing but the warnings is used.
 	onlyWarns bool
 }
 
 func newDeriver(o Options) *deriver {
+	sortEncoding := row.CurrentSort
+	mayHaveOldCheckpoint := o.View != 0 && o.Semantics < catalog.WatermarkSemantics
+	if mayHaveOldCheckpoint {
+		sortEncoding = row.ReleasedSort
+	}
 	return &deriver{
+		sortEncoding:        sortEncoding,
 		final:               o.Final,
 		streamSemantics:     o.Semantics >= catalog.StreamSemantics,
 		hasTimeZone:         o.Zone != nil,

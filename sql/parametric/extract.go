@@ -181,7 +181,7 @@ func WithSortKeys(n plan.Node) (plan.Node, []plan.SortKey) {
 func SortText(order []plan.SortKey, values row.Row) string {
 	var sort []byte
 	for i, k := range order {
-		sort = row.AppendOrderKey(sort, k.Expr.Type(), values[i], k.Desc, k.NullsFirst)
+		sort = row.CurrentSort.AppendOrderKey(sort, k.Expr.Type(), values[i], k.Desc, k.NullsFirst)
 	}
 	return hex.EncodeToString(sort)
 }
