@@ -257,7 +257,7 @@ func isLossy(t row.Type, v row.Value, decimals string) bool {
 	case t.Element().OID != 0:
 		return slices.ContainsFunc(v.List(), func(e row.Value) bool { return e.Kind() == row.KindList || isLossy(t.Element(), e, decimals) })
 	case t.OID == row.TimeTZ:
-		return v.West() != 0
+		return v.West() != 0 || v.Int() == dayMicros
 	case t.OID == row.Interval:
 		months, _, _ := v.Interval()
 		return months != 0 || string(appendDuration(nil, v)) == "null"

@@ -43,7 +43,7 @@ func TestDebeziumTypesKeepKeysApart(t *testing.T) {
 	c := nodetest.Start(t).Connect(t)
 	for typ, values := range map[string][]string{
 		"numeric":  {"9007199254740992", "9007199254740993", "0.1", "0.10000000000000000001", "NaN", "Infinity", "-Infinity", "1e400", "1e-400", "0"},
-		"timetz":   {"10:00+00", "11:00+01", "12:00+02"},
+		"timetz":   {"10:00+00", "11:00+01", "12:00+02", "00:00+00", "24:00+00"},
 		"interval": {"1 mon", "30 days 10:30", "178000000 years", "-2000000000 days", "2000000000 days"},
 		"int[]":    {"{1,2}", "{{1},{2}}", "{{1,2}}"},
 		"timetz[]": {"{10:00+00}", "{11:00+01}"},

@@ -36,7 +36,19 @@ func (e *jsonEncoder) key(dst []byte, r row.Row) ([]byte, error) {
 	if len(e.schema.Key) > 1 || r[e.schema.Key[0]].IsNull() {
 		return e.keyObject(dst, r), nil
 	}
+	if column, v := e.schema.Columns[e.schema.Key[0]], r[e.schema.Key[0]]; looksLikeNullKey(column, v) {
+		return row.AppendJSONString(dst, v.Text(column.Type)), nil
+	}
 	return jsonrow.AppendCanonicalKey(dst, e.schema, r), nil
+}
+
+// looksLikeNullKey reports whether v is a composite value whose JSON object is also the key of a NULL in the column.
+func looksLikeNullKey(column row.Column, v row.Value) bool {
+	if column.Type.Composite() == 0 || v.Kind() != row.KindRecord {
+		return false
+	}
+	fields := row.FieldsOf(column.Type, v)
+	return len(fields) == 1 && fields[0].Name == column.Name && v.List()[0].IsNull()
 }
 
 func (e *jsonEncoder) keyObject(dst []byte, r row.Row) []byte {

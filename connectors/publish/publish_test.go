@@ -87,6 +87,14 @@ func TestJSONNullHasAKeyOfItsOwn(t *testing.T) {
 	}
 }
 
+func TestCompositeDoesNotTakeTheKeyOfNull(t *testing.T) {
+	c := nodetest.Start(t).Connect(t)
+	nodetest.Exec(t, c, "CREATE TYPE one AS (p int); CREATE TABLE t (p one); INSERT INTO t VALUES (NULL), ('()'), ('(1)')",
+		"CREATE MATERIALIZED VIEW v AS SELECT p, count(*) FROM t GROUP BY p", "CREATE PUBLICATION p FOR TABLE v WITH (topic = 'out')")
+	settle(t, c)
+	nodetest.Expect(t, c, `SELECT _key FROM out ORDER BY _key COLLATE "C"`, `"()"`+"\n"+`{"p":1}`+"\n"+`{"p":null}`)
+}
+
 func TestEqualKeyWithAnotherText(t *testing.T) {
 	c := nodetest.Start(t).Connect(t)
 	nodetest.Exec(t, c, "CREATE TABLE t (k interval PRIMARY KEY); INSERT INTO t VALUES ('1 day'); CREATE PUBLICATION p FOR TABLE t WITH (topic = 'out')")
