@@ -52,16 +52,18 @@ var dialectHints = map[string]string{
 	"watermark for":     watermarkHint,
 	"( 'connector'":     streamHint + " " + sinkHint,
 	"create connection": "The server is itself a Kafka broker, and needs no connection. CREATE SUBSCRIPTION follows a PostgreSQL database.",
-	"for system_time":   "JOIN lookup(table) reads a table as it is when each event arrives.",
-	"not enforced":      "Constraints are always enforced: leave out NOT ENFORCED.",
-	"varchar key":       keyHint,
-	"string key":        keyHint,
-	"int key":           keyHint,
-	"bigint key":        keyHint,
-	"; print":           "A topic can be queried like a table: SELECT * FROM topic.",
-	"; tail":            emitHint,
-	"( subscribe":       emitHint,
-	"; desc":            describeHint,
+	"for system_time": "JOIN lookup(table) reads a table as it is when each event arrives. For the row at an event's own time, " +
+		"write JOIN LATERAL (SELECT ... WHERE ... AND time <= event.time ORDER BY time DESC LIMIT 1).",
+	"metadata from": "A column of a stream gets a part of the record with an option: at timestamptz OPTIONS (metadata 'timestamp').",
+	"not enforced":  "Constraints are always enforced: leave out NOT ENFORCED.",
+	"varchar key":   keyHint,
+	"string key":    keyHint,
+	"int key":       keyHint,
+	"bigint key":    keyHint,
+	"; print":       "A topic can be queried like a table: SELECT * FROM topic.",
+	"; tail":        emitHint,
+	"( subscribe":   emitHint,
+	"; desc":        describeHint,
 }
 
 // withDialectHint adds a hint to a syntax error that the syntax of another streaming database has caused, such as CREATE STREAM or EMIT.
