@@ -81,7 +81,7 @@ func (d *definer) checkHistory(committed *catalog.Snapshot, old, rel *catalog.Re
 		d.warnOfExpiredRows(rel, before)
 	case before != nil:
 		if reason := d.checkContinuation(old, was, is); reason != nil {
-			return losesHistory(old, before).WithDetail("Its stored rows cannot be kept: %v.", reason)
+			return d.losesHistory(old, before).WithDetail("Its stored rows cannot be kept: %v.", reason)
 		}
 	case after != nil && was.Class != ivm.Recompute && !is.Windowed() && !rel.Temporal:
 		return errs.SQL(codes.ObjectNotInPrerequisiteState, "materialized view %q cannot be replaced in the transaction that creates a tier over it", rel.Name).

@@ -7,6 +7,7 @@ import (
 	"github.com/jeroenrinzema/psql-wire/codes"
 
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/sql/bind/ddl"
 	"github.com/miracledb/miracledb/sql/ivm"
 	"github.com/miracledb/miracledb/views/catalog"
 )
@@ -59,14 +60,14 @@ func (d *definer) recomputable(view *catalog.Relation) error {
 	snap := d.s.db.o.Catalog.Current() // the transaction may have renamed what the view's query names
 	programOf := d.programs(snap)
 	if in := ivm.Preserves(view, snap, programOf); in != nil {
-		return losesHistory(view, in)
+		return d.losesHistory(view, in)
 	}
 	if why := d.whySettled(view); why != "" {
-		return settledError(view, why)
+		return d.settledError(view, why)
 	}
 	if v := d.merging(view, programOf); v != nil {
 		return errs.SQL(codes.DependentObjectsStillExist, "this would compute materialized view %q again, whose states the tier %q has merged", view.Name, v.Name).
-			WithHint("Create a second view beside it, or drop %q first.", v.Name)
+			WithHint("%s", d.adviceToKeep(v))
 	}
 	if in := snap.FindExpiringInput(view); in != nil && in.OnlyAdds() && view.Kind == catalog.MaterializedView {
 		d.warnOfExpiredRows(view, in)
@@ -78,13 +79,22 @@ func (d *definer) warnOfExpiredRows(view, in *catalog.Relation) {
 	d.s.warn(codes.Warning, "materialized view %q is computed again, without the rows that have expired from %q", view.Name, in.Name)
 }
 
-func losesHistory(view, in *catalog.Relation) *errs.Error {
+func (d *definer) losesHistory(view, in *catalog.Relation) *errs.Error {
 	keeps := "what expires from"
 	if in.Kind == catalog.Table {
 		keeps = "earlier rows of"
 	}
 	return errs.SQL(codes.ObjectNotInPrerequisiteState, "this would compute materialized view %q again, which keeps %s %q", view.Name, keeps, in.Name).
-		WithHint("Create a second view beside it. Or copy its rows with CREATE TABLE ... AS TABLE %s, and drop it.", view.Name)
+		WithHint("%s", d.adviceToKeep(view))
+}
+
+// adviceToKeep returns the hint for a change that is refused because it would lose the rows of a view.
+func (d *definer) adviceToKeep(view *catalog.Relation) string {
+	advice := ddl.AdviceToDrop(d.s.snapshot(), view)
+	if d.replaced == 0 {
+		return advice
+	}
+	return "Create a second view with the new query, beside the old one. " + advice
 }
 
 // merging returns a tier that has merged aggregate states of a view which cannot be recovered from the view's stored rows, or nil.
@@ -111,7 +121,7 @@ func (d *definer) continues(old, rel *catalog.Relation, successor bool) error {
 		return nil
 	}
 	if in != nil && (hasPartials(old) || hasPartials(rel)) {
-		return losesHistory(old, in).WithDetail("Its stored rows cannot be kept: they are partial results of the shards.")
+		return d.losesHistory(old, in).WithDetail("Its stored rows cannot be kept: they are partial results of the shards.")
 	}
 	was := programOf(old)
 	is, err := d.inspectNew(rel)
@@ -119,12 +129,12 @@ func (d *definer) continues(old, rel *catalog.Relation, successor bool) error {
 		return err
 	}
 	if reason := d.checkContinuation(old, was, is); reason != nil && in != nil {
-		return losesHistory(old, in).WithDetail("Its stored rows cannot be kept: %v.", reason)
+		return d.losesHistory(old, in).WithDetail("Its stored rows cannot be kept: %v.", reason)
 	} else if reason != nil {
 		return nil // recomputable names the tier
 	}
 	if in != nil && !slices.Contains(rel.DependsOn, in.ID) {
-		return losesHistory(old, in).WithDetail("Its stored rows cannot be kept: the new query does not read %q.", in.Name)
+		return d.losesHistory(old, in).WithDetail("Its stored rows cannot be kept: the new query does not read %q.", in.Name)
 	}
 	d.noteContinued(old)
 	if err := d.continueReaders(old, successor, programOf); err != nil {
@@ -145,13 +155,13 @@ func (d *definer) continueReaders(view *catalog.Relation, all bool, programOf fu
 			continue
 		}
 		if in := ivm.Preserves(v, d.s.snapshot(), programOf); in != nil && !p.Continuable() && (all || view.Growing()) {
-			return losesHistory(v, in)
+			return d.losesHistory(v, in)
 		}
 		if all && d.wouldFreeze(v, view, programOf) {
-			return losesHistory(v, view).WithDetail("Its present bucket would take no more rows, because a column such as avg, or HAVING, prevents merging.")
+			return d.losesHistory(v, view).WithDetail("Its present bucket would take no more rows, because a column such as avg, or HAVING, prevents merging.")
 		}
 		if why := d.whySettled(v); why != "" && all {
-			return settledError(v, why)
+			return d.settledError(v, why)
 		}
 		d.continued[v.ID] = true
 		if err := d.continueReaders(v, false, programOf); err != nil {

@@ -96,9 +96,9 @@ func (d *definer) mayRetract(view *catalog.Relation) bool {
 	return p != nil && p.MayRetract(d.s.newestSemantics())
 }
 
-func settledError(view *catalog.Relation, why string) *errs.Error {
+func (d *definer) settledError(view *catalog.Relation, why string) *errs.Error {
 	return errs.SQL(codes.ObjectNotInPrerequisiteState, "this would compute materialized view %q again, whose %s", view.Name, why).
-		WithHint("Create a second view beside it. Or copy its rows with CREATE TABLE ... AS TABLE %s, and drop it.", view.Name)
+		WithHint("%s", d.adviceToKeep(view))
 }
 
 // keepsExpired refuses a change elsewhere that would compute a view again without input rows that have expired.
@@ -113,7 +113,7 @@ func (d *definer) keepsExpired(old *catalog.Relation) error {
 	if p := d.programs(d.s.db.o.Catalog.Current())(old); p == nil || p.Class == ivm.Recompute {
 		return nil
 	}
-	return losesHistory(old, in)
+	return d.losesHistory(old, in)
 }
 
 // keepsHeldWindows refuses to replace a final view whose windows a fault has held open until their events have expired. Only the running
@@ -165,15 +165,9 @@ func (d *definer) isReliedOn(view *catalog.Relation) bool {
 		hasIrreplaceableState := ivm.Preserves(v, snap, programOf) != nil || d.merging(v, programOf) != nil
 		return hasIrreplaceableState || d.whySettled(v) != "" || d.findExpired(v) != nil
 	}
-	all := []*catalog.Relation{view}
-	for i := 0; i < len(all); i++ {
-		v := all[i]
-		if v.Kind == catalog.MaterializedView && needsItsRows(v) {
-			return true
-		}
-		all = append(all, slices.DeleteFunc(snap.Dependents(v.ID), func(r *catalog.Relation) bool { return slices.Contains(all, r) })...)
-	}
-	return false
+	return slices.ContainsFunc(snap.WithDependents(view), func(v *catalog.Relation) bool {
+		return v.Kind == catalog.MaterializedView && needsItsRows(v)
+	})
 }
 
 // extendsColumns reports whether rel stores the columns of old first, in the same way.
@@ -276,7 +270,7 @@ func (d *definer) keepRows(old, rel *catalog.Relation, why string, sameID bool) 
 		}
 	}
 	if reason != nil {
-		return settledError(old, why).WithDetail("Its stored rows cannot be kept: %v.", reason)
+		return d.settledError(old, why).WithDetail("Its stored rows cannot be kept: %v.", reason)
 	}
 	d.noteContinued(old)
 	d.warnOfKeptRows(old, rel, is, "again")

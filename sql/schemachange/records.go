@@ -212,6 +212,23 @@ func (r *Records) checkKey() error {
 	return nil
 }
 
+// findNullableKeyColumn returns a column of a table's named key whose NULLs keep the records from identifying their rows, or nil. A unique
+// index admits any number of rows with NULL, and the deletion of a row with a null key has no record.
+func (r *Records) findNullableKeyColumn() *catalog.Column {
+	p, rel := r.Publication, r.Relation
+	reliesOnKey := p.Option("topic") != "" && p.Option("format") != "debezium" && r.Retracts()
+	hasPrimaryKey := rel.HasVisibleKey() && holdsKey(&catalog.Relation{Key: r.Key}, rel.Key)
+	if !reliesOnKey || rel.Kind != catalog.Table || hasPrimaryKey {
+		return nil
+	}
+	for _, i := range r.Key {
+		if !rel.Columns[i].NotNull {
+			return &rel.Columns[i]
+		}
+	}
+	return nil
+}
+
 // maxRoutedTopics bounds the topics that the values of one column create: a column of ids would otherwise create one for each row.
 const maxRoutedTopics = 1000
 

@@ -144,5 +144,5 @@ func (d *definer) placeKeptRows(view *catalog.Relation) error {
 		view.Spread = &catalog.Spread{}
 		return nil
 	}
-	return settledError(old, "stored rows must be kept").WithDetail("The new query would place them in other shards.")
+	return d.settledError(old, "stored rows must be kept").WithDetail("The new query would place them in other shards.")
 }

@@ -116,7 +116,7 @@ func (d *definer) lockType(t *catalog.UserType) error {
 func (s *Changer) warnOfPublishedLabels(st *plan.AlterType) {
 	for _, m := range s.snapshot().Members(func(m *catalog.Member) bool { return m.Topic != "" }) {
 		rel, ok := s.snapshot().ByID(m.Relation)
-		if ok && slices.ContainsFunc(rel.Columns, func(c catalog.Column) bool { return !c.Dropped && c.Type.OID == st.Old.OID() }) {
+		if ok && slices.ContainsFunc(rel.Columns, func(c catalog.Column) bool { return !c.Dropped && c.Type.UsesEnum(st.Old.OID()) }) {
 			s.warn(codes.Warning, "the records of %q in topic %q keep the old label, in their keys too", rel.Name, m.Topic)
 		}
 	}

@@ -1,6 +1,8 @@
 package schemachange_test
 
 import (
+	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -64,6 +66,53 @@ func TestRenamingAPublishedKeyWarns(t *testing.T) {
 	expect("ALTER TABLE pair RENAME v TO w")
 	expect("ALTER TABLE single RENAME a TO b")
 	expect("ALTER TABLE pair RENAME a TO c", "keep the old column name")
+}
+
+func TestRenamingAPublishedLabelWarns(t *testing.T) {
+	c, expect := connectWithWarnings(t)
+	nodetest.Exec(t, c, "CREATE TYPE mood AS ENUM ('sad')", "CREATE TYPE holder AS (m mood)", "CREATE TABLE plain (k mood PRIMARY KEY)",
+		"CREATE TABLE list (k mood[] PRIMARY KEY)", "CREATE TABLE field (k int PRIMARY KEY, v holder)", "CREATE TABLE other (k int PRIMARY KEY)",
+		"CREATE PUBLICATION p FOR TABLE plain, list, field, other WITH (topic = 'out_{table}')")
+	expect("ALTER TYPE mood RENAME VALUE 'sad' TO 'blue'", `"out_plain" keep the old label`, `"out_list"`, `"out_field"`)
+}
+
+func TestPublishingATableByANullableKeyWarns(t *testing.T) {
+	c, expect := connectWithWarnings(t)
+	nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY, a int UNIQUE, b int NOT NULL UNIQUE, UNIQUE (a, b))")
+	const warning = `column "a" of "t" may be NULL`
+	expect("CREATE PUBLICATION single FOR TABLE t WITH (topic = 'single', key = 'a')", warning)
+	expect("CREATE PUBLICATION pair FOR TABLE t WITH (topic = 'pair', key = 'b, a')", warning)
+	expect("CREATE PUBLICATION with_id FOR TABLE t WITH (topic = 'with_id', key = 'a, id')")
+	expect("CREATE PUBLICATION inserts FOR TABLE t WITH (topic = 'inserts', key = 'a', publish = 'insert')")
+	expect("CREATE PUBLICATION envelopes FOR TABLE t WITH (topic = 'envelopes', key = 'a', format = 'debezium')")
+	expect("CREATE PUBLICATION not_null FOR TABLE t WITH (topic = 'not_null', key = 'b')")
+	expect("ALTER PUBLICATION not_null SET (key = 'a')", warning)
+}
+
+// Each hint must name every view whose rows would be lost by following it.
+func TestHintsNameTheViewsThatCannotBeComputedAgain(t *testing.T) {
+	c := nodetest.Start(t).Connect(t)
+	const function = "CREATE OR REPLACE FUNCTION %s(v int) RETURNS int IMMUTABLE LANGUAGE sql AS 'SELECT v * %d'"
+	nodetest.Exec(t, c, fmt.Sprintf(function, "f", 2), fmt.Sprintf(function, "g", 2), "CREATE TABLE dim (v int PRIMARY KEY)",
+		"CREATE TABLE e (v int, ts timestamptz) WITH (append_only, event_time = 'ts', watermark = '1s', retention = '1 hour')",
+		"CREATE MATERIALIZED VIEW minutes WITH (retention = '1 day') AS SELECT time_bucket('1 minute', ts) ts, sum(f(v)) s FROM e GROUP BY 1",
+		"CREATE MATERIALIZED VIEW days AS SELECT time_bucket('1 day', ts) ts, sum(s) s FROM minutes GROUP BY 1",
+		"CREATE MATERIALIZED VIEW closed WITH (emit = 'on_window_close') AS SELECT window_start, sum(g(v)) FROM tumble(e, ts, '1 day') GROUP BY 1",
+		"CREATE MATERIALIZED VIEW joined AS SELECT * FROM e LEFT JOIN lookup(dim) USING (v)")
+	for statement, want := range map[string]string{
+		fmt.Sprintf(function, "f", 3):       `views "minutes", "days" have rows that cannot be computed again`,
+		fmt.Sprintf(function, "g", 3):       "windows that are still open",
+		"DROP MATERIALIZED VIEW minutes":    `view "days" has rows that cannot be computed again`,
+		"DROP TABLE dim":                    `view "joined" has rows that cannot be computed again`,
+		"ALTER TABLE dim DROP v":            `view "joined" has rows that cannot be computed again`,
+		"ALTER TABLE dim ALTER v TYPE text": `view "joined" has rows that cannot be computed again`,
+		"ALTER TABLE dim ADD z serial":      `view "joined" has rows that cannot be computed again`,
+	} {
+		_, err := c.Exec(t.Context(), statement)
+		if e, ok := errors.AsType[*pgconn.PgError](err); !ok || !strings.Contains(e.Hint, want) || strings.Contains(e.Hint, "second view") {
+			t.Errorf("%s: %#v", statement, err)
+		}
+	}
 }
 
 func TestAdviceOnUnboundedStateFitsTheQuery(t *testing.T) {

@@ -102,6 +102,19 @@ func (s *Snapshot) WithSources(rel *Relation) []*Relation {
 	return list
 }
 
+// WithDependents returns a relation, and then all relations that are computed from it, the nearest first.
+func (s *Snapshot) WithDependents(rel *Relation) []*Relation {
+	list := []*Relation{rel}
+	for i := 0; i < len(list); i++ {
+		for _, reader := range s.Dependents(list[i].ID) {
+			if !slices.Contains(list, reader) {
+				list = append(list, reader)
+			}
+		}
+	}
+	return list
+}
+
 // DefinedByPast reports whether a view's definition alone makes its rows depend on when they were computed.
 func (r *Relation) DefinedByPast() bool {
 	return r.Final || r.Temporal || r.KeepsRows || r.AppendOnly && r.Expires()

@@ -306,7 +306,7 @@ func (x *alteration) unreadType(i int, t row.Type) error {
 	}
 	if at := slices.IndexFunc(d.list, func(one plan.Dependent) bool { return one.Policy == "" }); at >= 0 {
 		return errs.SQL(codes.FeatureNotSupported, "cannot alter type of a column used by a view or rule").
-			WithDetail("rule _RETURN on %s depends on column %q", d.list[at].Text, name)
+			WithDetail("rule _RETURN on %s depends on column %q", d.list[at].Text, name).WithHint("%s", d.adviceToCopy())
 	}
 	if len(d.list) > 0 {
 		return errs.SQL(codes.FeatureNotSupported, "cannot alter type of a column used in a policy definition").

@@ -109,21 +109,20 @@ func (d *dependency) restrict(what string) error {
 	if what == severalObjects {
 		it = "them"
 	}
+	hint := strings.TrimSpace("Use DROP ... CASCADE to drop the dependent objects too. " + d.adviceToCopy())
 	return errs.SQL(codes.DependentObjectsStillExist, "cannot drop %s because other objects depend on %s", what, it).
-		WithDetail("%s", strings.Join(lines, "\n")).WithHint("Use DROP ... CASCADE to drop the dependent objects too.")
+		WithDetail("%s", strings.Join(lines, "\n")).WithHint("%s", hint)
 }
 
-// AdviceToDrop returns the hint for a change that is refused because something depends on the changed object. dependent is that
-// view, or nil if it is another kind of object.
-func AdviceToDrop(snap *catalog.Snapshot, dependent *catalog.Relation) string {
-	if dependent == nil || dependent.Kind != catalog.MaterializedView {
-		return "Drop the dependent object, and create it again after the change."
+// adviceToCopy warns of the views in the list whose rows would be lost for good, or returns "".
+func (d *dependency) adviceToCopy() string {
+	var views []*catalog.Relation
+	for _, one := range d.list {
+		if one.Relation != nil && one.Policy == "" {
+			views = append(views, one.Relation)
+		}
 	}
-	expires := func(r *catalog.Relation) bool { return r.Expires() }
-	if dependent.Temporal || dependent.KeepsRows || slices.ContainsFunc(snap.WithSources(dependent)[1:], expires) {
-		return fmt.Sprintf("Materialized view %q has rows that cannot be computed again. Copy them with CREATE TABLE ... AS TABLE before you drop it.", dependent.Name)
-	}
-	return fmt.Sprintf("Drop materialized view %q first, and create it again afterwards.", dependent.Name)
+	return adviceToCopy(d.a.o.Catalog, views)
 }
 
 // policies notes the policies of tables that stay for which uses is true. own is a table whose policies count even without a subquery.

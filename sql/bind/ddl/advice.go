@@ -1,0 +1,56 @@
+package ddl
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// AdviceToDrop returns the hint for a change that is refused because something depends on the changed object. dependent is that
+// view, or nil if it is another kind of object.
+func AdviceToDrop(snap *catalog.Snapshot, dependent *catalog.Relation) string {
+	const general = "Drop the dependent object, and create it again after the change."
+	if dependent == nil {
+		return general
+	}
+	if advice := adviceToCopy(snap, snap.WithDependents(dependent)); advice != "" {
+		return advice
+	}
+	if dependent.Kind != catalog.MaterializedView {
+		return general
+	}
+	return fmt.Sprintf("Drop materialized view %q first, and create it again afterwards.", dependent.Name)
+}
+
+// adviceToCopy names those of the dropped relations that are views whose rows cannot be computed again. It returns "" if there are none.
+func adviceToCopy(snap *catalog.Snapshot, dropped []*catalog.Relation) string {
+	expires := func(r *catalog.Relation) bool { return r.Expires() }
+	var names []string
+	openWindows := ""
+	for _, view := range dropped {
+		if view.Kind != catalog.MaterializedView {
+			continue
+		}
+		hasExpiringSource := slices.ContainsFunc(snap.WithSources(view)[1:], expires)
+		if view.DefinedByPast() || hasExpiringSource {
+			names = append(names, strconv.Quote(view.Name))
+		}
+		if view.Final && hasExpiringSource {
+			openWindows = " A copy lacks the windows that are still open, and their events may have expired."
+		}
+	}
+	if len(names) == 0 {
+		return ""
+	}
+	subject := "Materialized view " + names[0] + " has"
+	if len(names) > maxReported {
+		names = append(names[:maxReported], "and others")
+	}
+	if len(names) > 1 {
+		subject = "Materialized views " + strings.Join(names, ", ") + " have"
+	}
+	return subject + " rows that cannot be computed again. Copy them with CREATE TABLE ... AS TABLE before you drop a view." + openWindows
+}
