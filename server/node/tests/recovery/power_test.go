@@ -12,6 +12,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -67,7 +68,7 @@ type cuts struct {
 	disk       *testenv.Disk
 	dir        string
 	server     *nodetest.Process
-	kafka      atomic.Pointer[string] // the server's address
+	kafka      atomic.Pointer[string] // the server's address, or nil while it is down
 	jepsen     *fixture.Workload
 	acked      *acknowledged
 	steady     []*kgo.Client  // produce events; none has a record given up
@@ -105,8 +106,12 @@ func (c *cuts) start() {
 // waits for room: there is no next one until its load has ended.
 func (c *cuts) steadyClient() *kgo.Client {
 	dial := func(ctx context.Context, network, _ string) (net.Conn, error) {
+		address := c.kafka.Load()
+		if address == nil {
+			return nil, &net.OpError{Op: "dial", Net: network, Err: syscall.ECONNREFUSED}
+		}
 		var d net.Dialer
-		return d.DialContext(ctx, network, *c.kafka.Load())
+		return d.DialContext(ctx, network, *address)
 	}
 	k, err := kgo.NewClient(kgo.SeedBrokers(c.server.Kafka), kgo.Dialer(dial), kgo.ProducerLinger(time.Millisecond), kgo.MaxBufferedRecords(1_000_000),
 		kgo.RecordPartitioner(kgo.RoundRobinPartitioner()), kgo.DefaultProduceTopic("e"))
@@ -146,6 +151,7 @@ func (c *cuts) cut(server *nodetest.Process) {
 	}
 	c.count++
 	time.Sleep(time.Duration(rand.IntN(200)) * time.Millisecond)
+	c.kafka.Store(nil) // The server of another test may get the port, and acknowledge the records.
 	server.Kill()
 }
 
