@@ -256,10 +256,15 @@ func (j *judge) walkAggregates() {
 			continue
 		}
 		for _, kinds := range j.arguments(f) {
-			if len(kinds) == 2 && kinds[0] != kinds[1] && (f.Name == "first" || f.Name == "last") && !j.turn(30) {
+			columns := columnsOf(kinds)
+			// These two take any pair of types. Their constants are tried beside a column of the same type, because
+			// every constant beside every type would take more than a million queries.
+			if len(kinds) == 2 && kinds[0] != kinds[1] && (f.Name == "first" || f.Name == "last") {
+				if j.turn(30) {
+					j.aggregate(f, columns)
+				}
 				continue
 			}
-			columns := columnsOf(kinds)
 			j.aggregate(f, columns)
 			for i := 1; i < len(kinds) && len(kinds) < 4; i++ { // offsets and separators must be constants
 				for _, c := range j.constants(kinds[i]) {
