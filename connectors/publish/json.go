@@ -32,27 +32,7 @@ func newJSON(keys, values *row.Schema) *jsonEncoder {
 }
 
 func (e *jsonEncoder) key(dst []byte, r row.Row) ([]byte, error) {
-	// A view's group can be NULL. It is written as an object, because every bare word, even null, is the key of some text value.
-	if len(e.schema.Key) > 1 || r[e.schema.Key[0]].IsNull() {
-		return e.keyObject(dst, r), nil
-	}
-	if column, v := e.schema.Columns[e.schema.Key[0]], r[e.schema.Key[0]]; looksLikeNullKey(column, v) {
-		return row.AppendJSONString(dst, v.Text(column.Type)), nil
-	}
-	return jsonrow.AppendCanonicalKey(dst, e.schema, r), nil
-}
-
-// looksLikeNullKey reports whether v is a composite value whose JSON object is also the key of a NULL in the column.
-func looksLikeNullKey(column row.Column, v row.Value) bool {
-	if column.Type.Composite() == 0 || v.Kind() != row.KindRecord {
-		return false
-	}
-	fields := row.FieldsOf(column.Type, v)
-	return len(fields) == 1 && fields[0].Name == column.Name && v.List()[0].IsNull()
-}
-
-func (e *jsonEncoder) keyObject(dst []byte, r row.Row) []byte {
-	return jsonrow.DistinguishRecordKey(jsonrow.AppendKeyObject(dst, e.schema, r), e.schema, r)
+	return jsonrow.AppendRecordKey(dst, e.schema, r), nil
 }
 
 func (e *jsonEncoder) value(dst []byte, c *feed.Change, _ int64) ([]byte, error) {
@@ -102,7 +82,7 @@ func newDebezium(t *target, database, topic string) *debeziumEncoder {
 func (e *debeziumEncoder) key(dst []byte, r row.Row) ([]byte, error) {
 	dst = append(dst, e.keySchema...)
 	if e.typed == nil {
-		dst = e.keyObject(dst, r)
+		dst = jsonrow.AppendRecordKeyObject(dst, e.schema, r)
 	} else {
 		r = slices.Clone(r)
 		for _, i := range e.schema.Key {

@@ -14,13 +14,35 @@ const textsField = "miracledb.text"
 // exactDigits is the number of decimal digits that JavaScript's numbers always keep.
 const exactDigits = 15
 
-// DistinguishRecordKey completes the result of AppendKeyObject, with which dst ends. It adds a field if a nullable column holds JSON's
-// null, which is written like SQL's NULL.
-func DistinguishRecordKey(dst []byte, s *row.Schema, r row.Row) []byte {
-	return DistinguishKey(dst, s, r, func(k int) bool { return !s.Columns[k].NotNull && isJSONNull(s.Columns[k].Type, r[k]) })
+// AppendRecordKey is AppendCanonicalKey for a key that may be NULL, as the group of a view may. Such a key is written as an object,
+// because every bare word, even null, is the key of some text value.
+func AppendRecordKey(dst []byte, s *row.Schema, r row.Row) []byte {
+	column, v := s.Columns[s.Key[0]], r[s.Key[0]]
+	if len(s.Key) > 1 || v.IsNull() {
+		return AppendRecordKeyObject(dst, s, r)
+	}
+	if looksLikeNullKey(column, v) {
+		return appendString(dst, column.Type, v)
+	}
+	return AppendCanonicalKey(dst, s, r)
 }
 
-// DistinguishClientKey is DistinguishRecordKey for a key in the form of AppendJSONStrings, which loses more: see isAmbiguousToClients.
+// looksLikeNullKey reports whether v is a composite value whose JSON object is also the key of a NULL in the column.
+func looksLikeNullKey(column row.Column, v row.Value) bool {
+	if column.Type.Composite() == 0 || v.Kind() != row.KindRecord {
+		return false
+	}
+	fields := row.FieldsOf(column.Type, v)
+	return len(fields) == 1 && fields[0].Name == column.Name && v.List()[0].IsNull()
+}
+
+// AppendRecordKeyObject is AppendKeyObject with a further field if a nullable column holds JSON's null, which is written like SQL's NULL.
+func AppendRecordKeyObject(dst []byte, s *row.Schema, r row.Row) []byte {
+	looksLikeNull := func(k int) bool { return !s.Columns[k].NotNull && isJSONNull(s.Columns[k].Type, r[k]) }
+	return DistinguishKey(AppendKeyObject(dst, s, r), s, r, looksLikeNull)
+}
+
+// DistinguishClientKey completes a key in the form of AppendJSONStrings, with which dst ends: see isAmbiguousToClients.
 func DistinguishClientKey(dst []byte, s *row.Schema, r row.Row) []byte {
 	return DistinguishKey(dst, s, r, func(k int) bool { return isAmbiguousToClients(s.Columns[k].Type, r[k]) })
 }
