@@ -194,10 +194,20 @@ func (r *Records) inherit() {
 	}
 }
 
+// reliesOnKey reports whether only the key of a record says which row an update or a deletion concerns.
+func (r *Records) reliesOnKey() bool {
+	return r.Publication.Option("topic") != "" && r.Publication.Option("format") != "debezium" && r.Retracts()
+}
+
+// includesOwnKey reports whether the records' key has all columns of the relation's key.
+func (r *Records) includesOwnKey() bool {
+	return r.Relation.HasVisibleKey() && holdsKey(&catalog.Relation{Key: r.Key}, r.Relation.Key)
+}
+
 // checkKey fails when records of the publication's format cannot express the changes of the relation.
 func (r *Records) checkKey() error {
 	p, rel := r.Publication, r.Relation
-	if p.Option("topic") == "" || p.Option("format") == "debezium" || !r.Retracts() {
+	if !r.reliesOnKey() {
 		return nil
 	}
 	if len(r.Key) == 0 {
@@ -205,7 +215,7 @@ func (r *Records) checkKey() error {
 			WithHint("Name the columns that identify a row with the option key, or use format = 'debezium' or publish = 'insert'.")
 	}
 	_, _, unique := rel.UniqueKey(r.Key)
-	if rel.Kind == catalog.Table && rel.HasVisibleKey() && !unique && !holdsKey(&catalog.Relation{Key: r.Key}, rel.Key) {
+	if rel.Kind == catalog.Table && rel.HasVisibleKey() && !unique && !r.includesOwnKey() {
 		return errs.SQL(codes.ObjectNotInPrerequisiteState, "publication %q cannot send updates and deletes of %q as %s because its key is not unique", p.Name, rel.Name, p.Option("format")).
 			WithHint("Use format = 'debezium' or publish = 'insert'.")
 	}
@@ -215,10 +225,8 @@ func (r *Records) checkKey() error {
 // findNullableKeyColumn returns a column of a table's named key whose NULLs keep the records from identifying their rows, or nil. A unique
 // index admits any number of rows with NULL, and the deletion of a row with a null key has no record.
 func (r *Records) findNullableKeyColumn() *catalog.Column {
-	p, rel := r.Publication, r.Relation
-	reliesOnKey := p.Option("topic") != "" && p.Option("format") != "debezium" && r.Retracts()
-	hasPrimaryKey := rel.HasVisibleKey() && holdsKey(&catalog.Relation{Key: r.Key}, rel.Key)
-	if !reliesOnKey || rel.Kind != catalog.Table || hasPrimaryKey {
+	rel := r.Relation
+	if !r.reliesOnKey() || rel.Kind != catalog.Table || r.includesOwnKey() {
 		return nil
 	}
 	for _, i := range r.Key {
