@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"strings"
+	"unicode"
 	"unicode/utf8"
 
 	"github.com/miracledb/miracledb/internal/errs"
@@ -22,6 +23,8 @@ const (
 	describeHint  = `In psql, \d+ name describes a relation. Or query information_schema.columns, and pg_get_viewdef('name') for the query of a view.`
 	windowHint    = "A window is a function in FROM: SELECT window_end, count(*) FROM tumble(stream, time_column, '1 minute') GROUP BY 1. There are also hop, cumulate and session."
 	keyHint       = "The key of a table is its PRIMARY KEY. In a stream, a column named _key gets the key of the record."
+	nestingHint   = "An array is written as text[]. A nested record is a composite type (CREATE TYPE ... AS (...)) or jsonb, and a map is jsonb."
+	withinHint    = "Bound a join of streams in its condition: ON a.id = b.id AND b.time BETWEEN a.time AND a.time + interval '1 hour'."
 	watermarkHint = "A watermark is an option of a stream: CREATE TABLE name (...) WITH (append_only, event_time = 'time_column', watermark = '5 seconds')."
 )
 
@@ -64,6 +67,10 @@ var dialectHints = map[string]string{
 	"; tail":        emitHint,
 	"( subscribe":   emitHint,
 	"; desc":        describeHint,
+	"array <":       nestingHint,
+	"struct <":      nestingHint,
+	"map <":         nestingHint,
+	"as proctime":   "The nearest to a processing time is the record's timestamp: at timestamptz OPTIONS (metadata 'timestamp').",
 }
 
 // withDialectHint adds a hint to a syntax error that the syntax of another streaming database has caused, such as CREATE STREAM or EMIT.
@@ -77,6 +84,9 @@ func withDialectHint(sql string, err error) error {
 	for i := range len(tokens) - 1 {
 		if hint := dialectHints[tokens[i]+" "+tokens[i+1]]; hint != "" {
 			return e.WithHint("%s", hint)
+		}
+		if tokens[i] == "within" && unicode.IsDigit(rune(tokens[i+1][0])) {
+			return e.WithHint("%s", withinHint)
 		}
 	}
 	if slices.Contains(tokens[1:3], "emit") && isNameStart(tokens[2][0]) {

@@ -45,8 +45,13 @@ func TestStatementsOfOtherDatabasesGetAHint(t *testing.T) {
 		"SELECT * FROM s JOIN t FOR SYSTEM_TIME AS OF s.at ON true":                 "LATERAL",
 		"CREATE TABLE s (id VARCHAR KEY, n int)":                                    "PRIMARY KEY",
 		"SELECT * FROM s ORDER BY a b DESC":                                         "",
-		"SELECT FROM":                                                               "",
-		"DROP THING s":                                                              "",
+		"SELECT * FROM a JOIN b WITHIN 1 HOUR ON true":                              "BETWEEN",
+		"SELECT * FROM a JOIN b y WITHIN 1 HOUR ON true":                            "BETWEEN",
+		"CREATE TABLE s (tags ARRAY<STRING>)":                                       "text[]",
+		"CREATE TABLE s (at STRUCT<x INT>)":                                         "composite",
+		"CREATE TABLE s (id int, at AS PROCTIME())":                                 "OPTIONS (metadata",
+		"SELECT FROM":  "",
+		"DROP THING s": "",
 	} {
 		_, err := c.Exec(t.Context(), statement)
 		if e, ok := errors.AsType[*pgconn.PgError](err); !ok || !strings.Contains(e.Hint, want) || want == "" && e.Hint != "" {
