@@ -2,6 +2,7 @@ package schemachange
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -9,6 +10,8 @@ import (
 	"github.com/jeroenrinzema/psql-wire/codes"
 
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/sql/bind"
+	"github.com/miracledb/miracledb/sql/bind/ddl"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/sql/txn"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -41,10 +44,10 @@ func (s *Changer) drop(ctx context.Context, st *plan.Drop) error {
 		}
 	}
 	if err := d.dropRoutines(ctx, routines, st.Cascade); err != nil {
-		return err
+		return withAdviceToCopy(err, s.snapshot(), st)
 	}
 	if err := d.dropTypes(ctx, st.Types, st.Cascade); err != nil {
-		return err
+		return withAdviceToCopy(err, s.snapshot(), st)
 	}
 	for _, name := range st.Schemas {
 		ns, ok := s.snapshot().Namespace(name)
@@ -64,6 +67,33 @@ func (s *Changer) drop(ctx context.Context, st *plan.Drop) error {
 		}
 	}
 	return nil
+}
+
+// withAdviceToCopy completes the hint of a refused DROP of routines or types. Its error names only the first dependent object, but
+// CASCADE would also drop views whose rows cannot be computed again.
+func withAdviceToCopy(err error, snap *catalog.Snapshot, st *plan.Drop) error {
+	e, ok := errors.AsType[*errs.Error](err)
+	if !ok || e.State != codes.DependentObjectsStillExist {
+		return err
+	}
+	var dropped []*catalog.Relation
+	for _, view := range snap.Relations() {
+		if view.Query == "" || slices.Contains(dropped, view) {
+			continue
+		}
+		query := bind.Text{SQL: &view.Query, Of: view}
+		isCalled := func(r *catalog.Routine) bool { return callsRoutine(snap, query, r) }
+		isUsed := func(t *catalog.UserType) bool { return typeColumn(view, t) != nil || usesType(snap, query, t) }
+		if !slices.ContainsFunc(st.Routines, isCalled) && !slices.ContainsFunc(st.Types, isUsed) {
+			continue
+		}
+		for _, rel := range snap.WithDependents(view) {
+			if !slices.Contains(dropped, rel) {
+				dropped = append(dropped, rel)
+			}
+		}
+	}
+	return e.WithHint("%s", strings.TrimSpace(e.Hint+" "+ddl.AdviceToCopy(snap, dropped)))
 }
 
 // lockDropped takes the table locks of a DROP, and returns its definer.

@@ -245,9 +245,13 @@ func (d *definer) routineUser(r *catalog.Routine) *textOwner {
 			return ownerOfText(bind.Text{Part: bind.TriggerPart, Name: rel.Triggers[i].Name, Of: rel})
 		}
 	}
-	return textUser(snap, noDomain, func(t bind.Text) bool {
-		return slices.Contains(catalog.CalledIn(*t.SQL), r.ID) || slices.ContainsFunc(pinnedBy(snap, t), func(x *bind.Reach) bool { return reaches(x, r) })
-	})
+	return textUser(snap, noDomain, func(t bind.Text) bool { return callsRoutine(snap, t, r) })
+}
+
+// callsRoutine reports whether a stored text calls a routine, itself or through another routine whose results are stored.
+func callsRoutine(snap *catalog.Snapshot, t bind.Text, r *catalog.Routine) bool {
+	reachesRoutine := func(x *bind.Reach) bool { return reaches(x, r) }
+	return slices.Contains(catalog.CalledIn(*t.SQL), r.ID) || slices.ContainsFunc(pinnedBy(snap, t), reachesRoutine)
 }
 
 // dropDeclaredWith drops the routines and the fields of composite types that are declared with a type. all are the types that are dropped.

@@ -181,10 +181,12 @@ func (d *definer) dropTextsOf(ctx context.Context, t *catalog.UserType, cascade 
 // typeUser returns an object whose stored text names a type, or nil.
 func (d *definer) typeUser(u *catalog.UserType) *textOwner {
 	snap := d.s.snapshot()
-	return textUser(snap, u.ID, func(t bind.Text) bool {
-		b, err := t.Bind(snap)
-		return err == nil && b.UsesType(u)
-	})
+	return textUser(snap, u.ID, func(t bind.Text) bool { return usesType(snap, t, u) })
+}
+
+func usesType(snap *catalog.Snapshot, t bind.Text, u *catalog.UserType) bool {
+	b, err := t.Bind(snap)
+	return err == nil && b.UsesType(u)
 }
 
 // dropDomainsOf drops the domains that are made of a type.

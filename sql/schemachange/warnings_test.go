@@ -98,11 +98,15 @@ func TestHintsNameTheViewsThatCannotBeComputedAgain(t *testing.T) {
 		"CREATE MATERIALIZED VIEW minutes WITH (retention = '1 day') AS SELECT time_bucket('1 minute', ts) ts, sum(f(v)) s FROM e GROUP BY 1",
 		"CREATE MATERIALIZED VIEW days AS SELECT time_bucket('1 day', ts) ts, sum(s) s FROM minutes GROUP BY 1",
 		"CREATE MATERIALIZED VIEW closed WITH (emit = 'on_window_close') AS SELECT window_start, sum(g(v)) FROM tumble(e, ts, '1 day') GROUP BY 1",
-		"CREATE MATERIALIZED VIEW joined AS SELECT * FROM e LEFT JOIN lookup(dim) USING (v)")
+		"CREATE MATERIALIZED VIEW joined AS SELECT * FROM e LEFT JOIN lookup(dim) USING (v)",
+		fmt.Sprintf(function, "h", 2), "CREATE TYPE sign AS ENUM ('-', '+'); CREATE TABLE signs (s sign, v int CHECK (h(v) > 0))",
+		"CREATE MATERIALIZED VIEW signed AS SELECT ts, CASE WHEN h(s::int) < 0 THEN '-'::sign END FROM days")
 	for statement, want := range map[string]string{
-		fmt.Sprintf(function, "f", 3):       `views "minutes", "days" have rows that cannot be computed again`,
+		fmt.Sprintf(function, "f", 3):       `views "minutes", "days", "signed" have rows that cannot be computed again`,
+		"DROP FUNCTION h":                   `view "signed" has rows that cannot be computed again`,
+		"DROP TYPE sign":                    `view "signed" has rows that cannot be computed again`,
 		fmt.Sprintf(function, "g", 3):       "windows that are still open",
-		"DROP MATERIALIZED VIEW minutes":    `view "days" has rows that cannot be computed again`,
+		"DROP MATERIALIZED VIEW minutes":    `views "days", "signed" have rows that cannot be computed again`,
 		"DROP TABLE dim":                    `view "joined" has rows that cannot be computed again`,
 		"ALTER TABLE dim DROP v":            `view "joined" has rows that cannot be computed again`,
 		"ALTER TABLE dim ALTER v TYPE text": `view "joined" has rows that cannot be computed again`,

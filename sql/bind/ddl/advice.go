@@ -16,7 +16,7 @@ func AdviceToDrop(snap *catalog.Snapshot, dependent *catalog.Relation) string {
 	if dependent == nil {
 		return general
 	}
-	if advice := adviceToCopy(snap, snap.WithDependents(dependent)); advice != "" {
+	if advice := AdviceToCopy(snap, snap.WithDependents(dependent)); advice != "" {
 		return advice
 	}
 	if dependent.Kind != catalog.MaterializedView {
@@ -25,12 +25,15 @@ func AdviceToDrop(snap *catalog.Snapshot, dependent *catalog.Relation) string {
 	return fmt.Sprintf("Drop materialized view %q first, and create it again afterwards.", dependent.Name)
 }
 
-// adviceToCopy names those of the dropped relations that are views whose rows cannot be computed again. It returns "" if there are none.
-func adviceToCopy(snap *catalog.Snapshot, dropped []*catalog.Relation) string {
+// AdviceToCopy names those of the dropped relations that are views whose rows cannot be computed again. It returns "" if there are none.
+func AdviceToCopy(snap *catalog.Snapshot, dropped []*catalog.Relation) string {
 	expires := func(r *catalog.Relation) bool { return r.Expires() }
 	var names []string
 	openWindows := ""
 	for _, view := range dropped {
+		if len(names) > maxReported {
+			break
+		}
 		if view.Kind != catalog.MaterializedView {
 			continue
 		}

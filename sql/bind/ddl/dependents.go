@@ -122,7 +122,7 @@ func (d *dependency) adviceToCopy() string {
 			views = append(views, one.Relation)
 		}
 	}
-	return adviceToCopy(d.a.o.Catalog, views)
+	return AdviceToCopy(d.a.o.Catalog, views)
 }
 
 // policies notes the policies of tables that stay for which uses is true. own is a table whose policies count even without a subquery.
