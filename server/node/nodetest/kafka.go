@@ -43,6 +43,14 @@ func brokerFor(t testing.TB, dir string) string {
 	return address
 }
 
+// KeepBroker makes a copy of a data directory use the broker that is the log of the original, if it has one.
+func KeepBroker(t testing.TB, original, copied string) {
+	if address, ok := brokers.Load(original); ok {
+		brokers.Store(copied, address)
+		t.Cleanup(func() { brokers.Delete(copied) })
+	}
+}
+
 // CatchUp waits until the server has applied what Kafka has acknowledged. The embedded log needs no wait for the order of appends.
 func (s *Server) CatchUp(t testing.TB) {
 	t.Helper()

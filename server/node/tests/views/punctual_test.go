@@ -38,7 +38,13 @@ func newPipeline(t *testing.T, options string) *pipeline {
 
 func (p *pipeline) start() {
 	p.s, p.c = fixture.StartAt(p.t, p.dir, p.now)
-	p.produce = eventProducer(p.t, p.s.Kafka)
+	s, produce := p.s, eventProducer(p.t, p.s.Kafka)
+	// Apache Kafka acknowledges records before the log has them, and they must reach the log before the test advances the clock.
+	p.produce = func(topic string, partition int32, seconds ...int) {
+		p.t.Helper()
+		produce(topic, partition, seconds...)
+		s.CatchUp(p.t)
+	}
 	p.exec(fixture.ReadsLatest)
 }
 
@@ -76,9 +82,11 @@ func (p *pipeline) begin(id string) (write func(partition int32, second int), en
 	write = func(partition int32, second int) {
 		value := fmt.Sprintf(`{"ts": %q}`, newYear.Add(time.Duration(second)*time.Second).Format(time.RFC3339))
 		fixture.MustSucceed(p.t, client.ProduceSync(p.t.Context(), &kgo.Record{Topic: "s", Partition: partition, Value: []byte(value)}).FirstErr())
+		p.s.CatchUp(p.t)
 	}
 	return write, func(commit bool) {
 		fixture.MustSucceed(p.t, client.EndTransaction(p.t.Context(), kgo.TransactionEndTry(commit)))
+		p.s.CatchUp(p.t)
 	}
 }
 

@@ -150,7 +150,7 @@ func TestPublishedViewsGainColumns(t *testing.T) {
 	c = nodetest.StartOn(t, dir).Connect(t)
 	nodetest.Exec(t, c, insertEvents(5, 6))
 	wantPublished(t, c, "events", 1, 6)
-	nodetest.Expect(t, c, "SELECT _value FROM events WHERE _offset = 5", `{"n":6,"k":1}`)
+	nodetest.Expect(t, c, "SELECT _value FROM events ORDER BY _offset OFFSET 5", `{"n":6,"k":1}`)
 	nodetest.Expect(t, c, "SELECT (SELECT k FROM v WHERE n = 6), (SELECT count(*) FROM v WHERE n = 2), sum FROM total", "1|1|21")
 	nodetest.Eventually(t, c, "SELECT DISTINCT ON (_key) coalesce(_value, 'deleted') FROM counts ORDER BY _key, _offset DESC", `{"odd":0,"count":3,"sum":12}`+"\ndeleted")
 }
