@@ -4,8 +4,20 @@ import (
 	"context"
 
 	"github.com/miracledb/miracledb/internal/clock"
+	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/server/node/expiry"
+	"github.com/miracledb/miracledb/server/runner/tick"
 )
+
+// submitOrders appends the runner's orders outside a cluster. It refuses until the node serves clients, because the append would advance the
+// time without saying that producers are being kept waiting: see markTime.
+func (n *Node) submitOrders(ctx context.Context, orders tick.Orders) (*log.Ticket, error) {
+	t := n.term()
+	if err := log.Recovering(t.Ready); err != nil {
+		return nil, err
+	}
+	return orders.Submit(ctx, t.Log, clock.OrSystem(n.config.Log.Clock).Now())
+}
 
 // expireFailures runs on the leader. It appends the orders by which old rejected records and old faults of views are removed.
 func (n *Node) expireFailures(ctx context.Context, t *term) error {

@@ -53,6 +53,7 @@ func (n *Node) runnerOptions() runner.Options {
 		Codec:    n.codec,
 		Compile:  n.compile,
 		MarkTime: markTime,
+		Order:    n.submitOrders,
 		Applied:  func(p log.Position) { n.term().Sequencer.Applied(p) },
 		Defined:  n.onDefinitionChanged,
 		Rejected: n.noteRejected,

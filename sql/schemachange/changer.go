@@ -38,6 +38,8 @@ type pending struct {
 	wasTruncated map[delta.RelationID]bool
 	// requeried has the committed ids of the materialized views that have got a new query, for CheckHistories.
 	requeried []delta.RelationID
+	// heldRows has a function for each relation whose rows the transaction keeps from expiring, which lets them expire again.
+	heldRows map[delta.RelationID]func()
 	// drained has the members of publications that had sent all that was committed when a statement dropped them.
 	drained map[delta.RelationID]bool
 }
@@ -145,6 +147,9 @@ func (s *Changer) Rewind() error { return s.rebuildOverlay() }
 // EndTransaction forgets what the transaction has defined.
 func (s *Changer) EndTransaction() {
 	s.staged.Release()
+	for _, release := range s.heldRows {
+		release()
+	}
 	s.pending = pending{}
 }
 

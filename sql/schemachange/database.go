@@ -49,6 +49,8 @@ type Circuits interface {
 	Try(ctx context.Context, old delta.RelationID, wait func(context.Context) error) error
 	// FindStop returns the catalog.Record.StoppedAfter for a replacement of the view old, which need not exist.
 	FindStop(old delta.RelationID) (log.Position, error)
+	// HoldRows keeps the rows of a relation from expiring until release is called.
+	HoldRows(ctx context.Context, id delta.RelationID) (release func(), err error)
 	// Replicated reports whether the members of a cluster compute the same relations.
 	Replicated() bool
 }

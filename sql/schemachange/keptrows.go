@@ -60,6 +60,7 @@ func (d *definer) hasEmitted(view *catalog.Relation) bool {
 }
 
 // findExpired returns a stream or append-only view that a view reads and that has lost rows by its retention; nil if there is none.
+// The answer holds until the transaction ends.
 func (d *definer) findExpired(view *catalog.Relation) *catalog.Relation {
 	hasLostRows := func(_ *version.Version, columns *columnar.Relation) bool {
 		return columns != nil && columns.History.Expired != log.Position{}
@@ -67,10 +68,28 @@ func (d *definer) findExpired(view *catalog.Relation) *catalog.Relation {
 	for _, id := range view.DependsOn {
 		in, ok := d.s.db.o.Catalog.Current().ByID(id)
 		mayLoseRows := ok && in.OnlyAdds() && in.Expires()
-		if mayLoseRows && d.stored(in, hasLostRows) {
+		if mayLoseRows && (d.holdRows(in) != nil || d.stored(in, hasLostRows)) {
 			return in
 		}
 	}
+	return nil
+}
+
+// holdRows keeps the rows of a relation from expiring until the transaction ends. It fails if the views are too far behind to confirm that.
+func (d *definer) holdRows(rel *catalog.Relation) error {
+	if d.s.heldRows[rel.ID] != nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(d.ctx, versionPatience)
+	defer cancel()
+	release, err := d.s.db.o.Circuits.HoldRows(ctx, rel.ID)
+	if err != nil {
+		return err
+	}
+	if d.s.heldRows == nil {
+		d.s.heldRows = map[delta.RelationID]func(){}
+	}
+	d.s.heldRows[rel.ID] = release
 	return nil
 }
 

@@ -8,7 +8,7 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 )
 
-// Replicas must expire the same rows, although their ticks and segments differ. A replica's store is therefore aligned (Store.Align): it
+// Replicas and replays must expire the same rows, although their ticks and segments differ. The store therefore
 // divides time into cells whose sizes are powers of two. An arrival (a group of rows that expire together: see expire.go) stays within one
 // cell, and rows expire only up to the start of a cell. Older rows use larger cells, but the cells of arrivals grow more slowly than the
 // cells of expiry. So no arrival has rows on both sides of an instant up to which rows may expire.
@@ -30,16 +30,8 @@ func AlignedExpiry(until, now int64) int64 {
 	return until>>size<<size - 1
 }
 
-// Align makes expiry depend only on the Time and Expire of the changes, and not on how ticks and flushes group the rows. Apply then ignores
-// Hold, which Expirable takes into account instead. Align must be called before the first Apply.
-func (s *Store) Align() {
-	s.apply.Lock()
-	defer s.apply.Unlock()
-	s.apply.aligned = true
-}
-
 // Expirable lowers until, the instant up to which rows would expire, so that the rows which readers still need (Hold) stay. It also reports
-// whether a RelationChange with that Expire and the Time now would have any effect on a store for which Align was called.
+// whether a RelationChange with that Expire and the Time now would have any effect.
 func (s *Store) Expirable(id delta.RelationID, until, now int64) (_ int64, due bool) {
 	s.apply.Lock()
 	defer s.apply.Unlock()
@@ -48,17 +40,16 @@ func (s *Store) Expirable(id delta.RelationID, until, now int64) (_ int64, due b
 		return until, false
 	}
 	held := s.expiryHold(id)
-	r.eachExpired(now, endOfLog, func(_ *deadRows, _ int64, a arrival) {
+	r.eachExpired(now, func(_ *deadRows, _ int64, a arrival) {
 		if held.Less(a.Through) {
 			until = min(until, a.First-1)
 		}
 	})
-	return until, r.hasRowsToExpire(AlignedExpiry(until, now), endOfLog)
+	return until, r.hasRowsToExpire(AlignedExpiry(until, now))
 }
 
-// addAligned is add for a replica's store. It joins two arrivals only if they lie in one cell of time, so that all replicas expire the same
-// rows.
-func (list arrivals) addAligned(a arrival) arrivals {
+// add notes more rows. It joins two arrivals only if they lie in one cell of time.
+func (list arrivals) add(a arrival) arrivals {
 	if last := len(list) - 1; last >= 0 && list[last].sharesCell(a, finestCell) {
 		list[last] = list[last].mergedWith(a)
 		return list
@@ -85,11 +76,11 @@ func (a arrival) sharesCell(b arrival, size int) bool {
 	return min(a.First, b.First)>>size == max(a.Last, b.Last)>>size
 }
 
-// recordAlignedArrivals records when the rows of c arrived, in ranges that each lie in one cell of time. The rows enter the tail at row first.
+// recordArrivals records when the rows of c arrived, in ranges that each lie in one cell of time. The rows enter the tail at row first.
 // through is their last append.
-func (t *tail) recordAlignedArrivals(c *RelationChange, first int64, through delta.Position) {
+func (t *tail) recordArrivals(c *RelationChange, first int64, through delta.Position) {
 	note := func(rows arrow.Record, end int64, from, to Append) {
-		t.arrivals = t.arrivals.addAligned(arrival{first + end, from.Time, to.Time, to.At, newestOf(rows)})
+		t.arrivals = t.arrivals.add(arrival{first + end, from.Time, to.Time, to.At, newestOf(rows)})
 	}
 	if len(c.Appends) <= 1 { // the rows may be only a part of the append
 		only := Append{At: through, Time: c.Time}

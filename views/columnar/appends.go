@@ -19,7 +19,7 @@ import (
 type Append struct {
 	At  delta.Position
 	End int
-	// Time is when the append was committed, in Unix microseconds. Only a replica's store needs it: see Align.
+	// Time is when the append was committed, in Unix microseconds.
 	Time int64
 }
 

@@ -40,8 +40,8 @@ type RelationChange struct {
 	Decode Decoder
 	// Drop removes the relation and all its rows; nothing else may be set.
 	Drop bool
-	// Time is when the Rows of a stream arrived. Expire removes the rows that arrived up to that instant. Both are in Unix microseconds,
-	// and 0 means unset.
+	// Time is when the Rows of a stream arrived. Expire removes the rows that arrived up to its AlignedExpiry. Both are in Unix
+	// microseconds, and 0 means unset.
 	Time, Expire int64
 	// Mark is a Position that the caller stores with the relation. It is flushed with the rows, and the next change replaces it.
 	Mark delta.Position
@@ -286,11 +286,7 @@ func (s *Store) applyChange(pos delta.Position, c *RelationChange, tails newTail
 	r.dirty, r.mark = true, c.Mark
 	if c.Expire != 0 {
 		r.history.LastExpiry = pos
-	}
-	if c.Expire != 0 && s.apply.aligned {
-		r.expire(AlignedExpiry(c.Expire, c.Time), c.Time, endOfLog)
-	} else if c.Expire != 0 {
-		r.expire(c.Expire, c.Time, s.expiryHold(r.id))
+		r.expire(AlignedExpiry(c.Expire, c.Time), c.Time)
 	}
 	for _, key := range c.Deletes {
 		r.markDead(hashKey(s.apply.seed, key))
@@ -343,10 +339,8 @@ func (s *Store) addRows(pos delta.Position, r *relation, c *RelationChange, tail
 		r.live += c.Rows.NumRows()
 		through = r.tail.recordAppends(pos, c, earlier)
 	}
-	if c.Time != 0 && s.apply.aligned {
-		r.tail.recordAlignedArrivals(c, int64(first), through)
-	} else if c.Time != 0 {
-		r.tail.arrivals = r.tail.arrivals.add(arrival{int64(first) + c.Rows.NumRows(), c.Time, c.Time, through, newestOf(c.Rows)})
+	if c.Time != 0 {
+		r.tail.recordArrivals(c, int64(first), through)
 	}
 	return r.tail.append(c.Rows)
 }

@@ -39,7 +39,7 @@ func (m *streamModel) rows(b *array.Int64Builder, n int) {
 
 func (m *streamModel) change(b *array.Int64Builder, appends []columnar.Append) columnar.RelationChange {
 	schema, column := arrow.NewSchema([]arrow.Field{{Name: "n", Type: arrow.PrimitiveTypes.Int64}}, nil), b.NewArray()
-	return columnar.RelationChange{Relation: 1, Rows: array.NewRecord(schema, []arrow.Array{column}, int64(column.Len())), Appends: appends, Time: int64(m.at.Sequence)}
+	return columnar.RelationChange{Relation: 1, Rows: array.NewRecord(schema, []arrow.Array{column}, int64(column.Len())), Appends: appends, Time: timeOf(m.at)}
 }
 
 func (m *streamModel) must(err error) {
@@ -97,7 +97,7 @@ func TestAppendedRows(t *testing.T) {
 				for range 1 + random.IntN(3) {
 					m.at.Sequence += 1 + random.Uint64N(2)
 					m.rows(b, 1+random.IntN(4))
-					appends = append(appends, columnar.Append{At: m.at, End: b.Len()})
+					appends = append(appends, columnar.Append{At: m.at, End: b.Len(), Time: timeOf(m.at)})
 				}
 				m.at.Sequence += random.Uint64N(2)
 				m.must(m.store.Apply(m.at, m.change(b, appends)))
@@ -110,7 +110,7 @@ func TestAppendedRows(t *testing.T) {
 				m.must(m.store.Apply(m.at, m.change(b, nil)))
 			case n == 7:
 				m.at.Sequence++
-				m.must(m.store.Apply(m.at, columnar.RelationChange{Relation: 1, Expire: int64(m.at.Sequence) / 3, Time: int64(m.at.Sequence)}))
+				m.must(m.store.Apply(m.at, columnar.RelationChange{Relation: 1, Expire: timeOf(m.at) / 3, Time: timeOf(m.at)}))
 			case n == 8:
 				m.must(m.store.Flush())
 				o.Dir = filepath.Join(t.TempDir(), "linked")
@@ -127,3 +127,6 @@ func TestAppendedRows(t *testing.T) {
 		m.must(m.store.Close())
 	}
 }
+
+// timeOf puts a second between two appends, which is more than the finest cell of expiry.
+func timeOf(at delta.Position) int64 { return int64(at.Sequence) * 1e6 }

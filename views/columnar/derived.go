@@ -119,11 +119,7 @@ func (s *Store) extend(e Extension) (full bool, err error) {
 		}
 	}
 	r.tail.recordAppends(e.At, &RelationChange{Rows: rows}, r.derived.Next)
-	add := arrivals.add
-	if a.aligned {
-		add = arrivals.addAligned
-	}
-	r.tail.arrivals = add(r.tail.arrivals, arrival{r.tail.rows() + rows.NumRows(), e.Time, e.Time, e.At, newestOf(rows)})
+	r.tail.arrivals = r.tail.arrivals.add(arrival{r.tail.rows() + rows.NumRows(), e.Time, e.Time, e.At, newestOf(rows)})
 	r.live += rows.NumRows()
 	r.derived.Next += rows.NumRows()
 	a.failed = r.tail.append(rows)
@@ -200,19 +196,15 @@ func (r *relation) trim(before int64) {
 func (s *Store) ExpiredBefore(id delta.RelationID, until, now int64) int64 {
 	s.apply.Lock()
 	defer s.apply.Unlock()
-	r, held := s.apply.relations[id], endOfLog
+	r := s.apply.relations[id]
 	if r == nil || r.derived == nil {
 		return 0
 	}
-	if s.apply.aligned {
-		until = AlignedExpiry(until, now)
-	} else {
-		held = s.expiryHold(id)
-	}
+	until = AlignedExpiry(until, now)
 	before := r.firstOrdinal()
 	counted := map[*deadRows]int64{} // the row up to which each segment or tail has been counted
 	r.eachArrival(func(dead *deadRows, from int64, a arrival) bool {
-		if a.Last > until || held.Less(a.Through) {
+		if a.Last > until {
 			return false
 		}
 		before += a.End - max(from, counted[dead])

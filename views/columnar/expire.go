@@ -69,23 +69,8 @@ func (n newestTimes) mergedWith(other newestTimes) newestTimes {
 // arrivals covers the rows of a tail or segment of a stream, in their order.
 type arrivals []arrival
 
-// maxArrivals limits the length of a list of arrivals. Joined arrivals expire together, so a row may outlive its retention by about a
-// thirtieth of the time that its segment spans.
+// maxArrivals is the length from which a list of arrivals joins its older ones: see aligned.go.
 const maxArrivals = 64
-
-// add notes more rows. A full list joins the two neighbours that span the least time.
-func (list arrivals) add(a arrival) arrivals {
-	if list = append(list, a); len(list) <= maxArrivals {
-		return list
-	}
-	at, least := 0, int64(math.MaxInt64)
-	for i, next := range list[1:] {
-		if span := max(list[i].Last, next.Last) - min(list[i].First, next.First); span < least {
-			at, least = i, span
-		}
-	}
-	return slices.Replace(list, at, at+2, list[at].mergedWith(list[at+1]))
-}
 
 // mergedWith joins an arrival and the next one.
 func (a arrival) mergedWith(next arrival) arrival {
@@ -98,18 +83,15 @@ func (a arrival) mergedWith(next arrival) arrival {
 
 // arrivalsOf returns the arrivals of the segment that is written from the live rows of sources. Rows of unknown age get the age of the rows
 // that follow them.
-func arrivalsOf(sources []flushInput, aligned bool) (list arrivals) {
-	base, covered, add := int64(0), int64(0), arrivals.add
-	if aligned {
-		add = arrivals.addAligned
-	}
+func arrivalsOf(sources []flushInput) (list arrivals) {
+	var base, covered int64
 	for _, c := range sources {
 		for _, a := range c.arrivals {
 			if c.dead != nil {
 				a.End -= int64(c.dead.Rank(uint32(a.End - 1)))
 			}
 			if a.End += base; a.End > covered {
-				list, covered = add(list, a), a.End
+				list, covered = list.add(a), a.End
 			}
 		}
 		base += c.liveRows()
@@ -117,13 +99,12 @@ func arrivalsOf(sources []flushInput, aligned bool) (list arrivals) {
 	return list
 }
 
-// eachExpired calls f for each arrival (a range of rows that expire together) that ended by the instant until and still has live rows. It
-// leaves out arrivals with rows of appends after held.
-func (r *relation) eachExpired(until int64, held delta.Position, f func(dead *deadRows, from int64, a arrival)) {
+// eachExpired calls f for each arrival (a range of rows that expire together) that ended by the instant until and still has live rows.
+func (r *relation) eachExpired(until int64, f func(dead *deadRows, from int64, a arrival)) {
 	visit := func(list arrivals, dead *deadRows) {
 		from := int64(0)
 		for _, a := range list {
-			if a.Last <= until && !held.Less(a.Through) && !dead.hasAll(from, a.End) {
+			if a.Last <= until && !dead.hasAll(from, a.End) {
 				f(dead, from, a)
 			}
 			from = a.End
@@ -139,13 +120,13 @@ func (r *relation) eachExpired(until int64, held delta.Position, f func(dead *de
 
 // expire marks the rows that arrived by the instant until as dead. The next flush removes them from the disk. Rows that an earlier release
 // stored have no time, and count as having arrived now.
-func (r *relation) expire(until, now int64, held delta.Position) {
+func (r *relation) expire(until, now int64) {
 	for _, g := range r.segments {
 		if g.lacksArrivalTimes() {
 			g.arrivals = slices.Clone(g.arrivals).add(arrival{End: g.rows, First: now, Last: now})
 		}
 	}
-	r.eachExpired(until, held, r.expireArrival)
+	r.eachExpired(until, r.expireArrival)
 }
 
 // expireArrival marks the rows of an arrival dead, starting at row from, and records that in the History.
@@ -168,20 +149,12 @@ func (d *deadRows) hasAll(from, to int64) bool {
 	return d.has(uint32(from)) && int64(d.rows.Rank(uint32(to-1))-d.rows.Rank(uint32(from))) == to-from-1
 }
 
-// Expiring reports whether a RelationChange with this Expire would change the relation.
-func (s *Store) Expiring(id delta.RelationID, until int64) bool {
-	s.apply.Lock()
-	defer s.apply.Unlock()
-	r := s.apply.relations[id]
-	return r != nil && r.hasRowsToExpire(until, s.expiryHold(id))
-}
-
-func (r *relation) hasRowsToExpire(until int64, held delta.Position) (due bool) {
-	r.eachExpired(until, held, func(*deadRows, int64, arrival) { due = true })
+func (r *relation) hasRowsToExpire(until int64) (due bool) {
+	r.eachExpired(until, func(*deadRows, int64, arrival) { due = true })
 	return due || slices.ContainsFunc(r.segments, (*segmentState).lacksArrivalTimes)
 }
 
-// Hold keeps rows from expiring before they are read. read returns the Position up to which all readers have read a relation's rows; ok is
+// Hold makes Expirable spare the rows that are not read yet. read returns the Position up to which all readers have read a relation's rows; ok is
 // false if the relation has no readers.
 func (s *Store) Hold(read func(delta.RelationID) (_ delta.Position, ok bool)) {
 	s.apply.Lock()

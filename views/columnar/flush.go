@@ -234,7 +234,7 @@ func (s *Store) freezeRelation(r *relation, all bool) (*flushJob, error) {
 		}
 	}
 	j.sources = append(merged, j.sources...) // older rows first
-	j.arrivals = append(j.arrivals, arrivalsOf(j.sources, s.apply.aligned))
+	j.arrivals = append(j.arrivals, arrivalsOf(j.sources))
 	r.dirty = false
 	if n := countLiveRows(j.sources); n > 0 {
 		j.segment = s.newSegment(r.id, s.newFileNumber(), relaxNotNull(r.schema, j.sources), n)

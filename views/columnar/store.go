@@ -123,7 +123,6 @@ type Store struct {
 		garbage        []*refCount // files that the newest manifest names, and the next one will not
 		memory         int64       // of all tails
 		hold           func(delta.RelationID) (delta.Position, bool)
-		aligned        bool // see Align
 		failed         error
 		flushErr       error // of the last flush
 

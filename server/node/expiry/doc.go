@@ -2,5 +2,5 @@
 //
 // Each decision is an append, so that every member and every replay removes the same ones.
 //
-// The package deliberately removes nothing itself: the runner applies the appends. The rows of streams expire without it.
+// The package deliberately removes nothing itself: the runner applies the appends. The runner orders the expiration of rows itself.
 package expiry

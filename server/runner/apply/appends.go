@@ -43,8 +43,8 @@ func (a *Applier) noteAppend(t *tick.Tick, e *log.Entry) {
 }
 
 // findTickDeadline returns the latest time at which a tick that contains e may end. until is the limit so far, and zero means none. The limit
-// exists because a stream's rows count as having arrived at the end of their tick. In a replay a tick could span days, and its rows would
-// outlive their retention by as much.
+// exists because the rows of an append-only view count as having arrived at the end of their tick. In a replay a tick could span days, and
+// they would outlive their retention by as much.
 func (a *Applier) findTickDeadline(e *log.Entry, until time.Time) time.Time {
 	for i := range e.Batches {
 		if rel, ok := a.o.Catalog.Current().ByTopic(e.Batches[i].Partition.Topic); ok && rel.Retention > 0 {

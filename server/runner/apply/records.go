@@ -61,8 +61,8 @@ func (a *Applier) applyAppend(ctx context.Context, t *tick.Tick, entries []log.E
 	if err != nil {
 		return err
 	}
-	if orders := a.ordersOf(e); orders.ExpiresFailures() {
-		t.Orders.Faults = orders.Faults
+	if orders := a.ordersOf(e); orders.ExpiresFailures() || len(orders.Expire) > 0 {
+		t.Orders.Faults, t.Orders.Expire = orders.Faults, orders.Expire
 	}
 	if err := a.applyRecords(ctx, e); err != nil {
 		return err

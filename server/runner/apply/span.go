@@ -17,7 +17,8 @@ func definesRelations(e *log.Entry) bool {
 // standsAlone reports whether an append must be a tick of its own.
 func (a *Applier) standsAlone(e *log.Entry) bool {
 	orders := a.ordersOf(e)
-	return definesRelations(e) || a.isLarge(e) || writesAnyOf(e, a.temporal.merged) || orders.Waited || orders.ExpiresFailures()
+	expiresRows := len(orders.Expire) > 0 && !a.o.Replicated // In a cluster the append is a shared cut, which ends its tick anyway.
+	return definesRelations(e) || a.isLarge(e) || writesAnyOf(e, a.temporal.merged) || orders.Waited || orders.ExpiresFailures() || expiresRows
 }
 
 // endsTick reports whether no later append may share the tick of an append.

@@ -9,7 +9,6 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/server/runner/tick"
-	"github.com/miracledb/miracledb/views/columnar"
 )
 
 // The members of a cluster divide the log into ticks independently, but a subscriber must be able to resume on any of them. A shared cut is
@@ -87,6 +86,12 @@ func (c *sharedCutState) noteTick(t *tick.Tick) {
 	}
 }
 
+// isCutPending reports whether the last cut that this node has submitted is still on its way to the source.
+func (c *source) isCutPending() bool {
+	last := c.cuts.pending
+	return last != nil && c.pos.Less(last.Position) && log.Failed(last) == nil
+}
+
 // appendCutIfDue appends a shared cut, at which all members end a tick, if this node leads and one is wanted. If it is too early for that, it returns
 // how long to wait.
 func (c *source) appendCutIfDue(ctx context.Context) (wait time.Duration) {
@@ -94,8 +99,7 @@ func (c *source) appendCutIfDue(ctx context.Context) (wait time.Duration) {
 	if in == nil || !cuts.isWanted {
 		return 0
 	}
-	isLastCutUnapplied := cuts.pending != nil && cuts.pendingTerm == in && c.pos.Less(cuts.pending.Position)
-	if isLastCutUnapplied && log.Failed(cuts.pending) == nil {
+	if cuts.pendingTerm == in && c.isCutPending() {
 		return 0
 	}
 	interval := cutEvery
@@ -119,51 +123,4 @@ func (c *source) appendCutIfDue(ctx context.Context) (wait time.Duration) {
 	cuts.pendingTerm = in
 	cuts.pending, _ = c.o.submitCut(ctx, in, orders) // the log has reported why, and a later call tries again
 	return 0
-}
-
-// findExpirable is the leader's decision on which rows expire at the time now. It returns, for each relation with such rows, the instant in Unix
-// microseconds up to which they expire. The leader decides because only it knows what publications have yet to read.
-func (c *source) findExpirable(now time.Time) map[delta.RelationID]int64 {
-	orders := map[delta.RelationID]int64{}
-	for _, rel := range c.time.expiring {
-		if c.columns.IsBehind(rel.ID) {
-			continue
-		}
-		until := rel.Horizon(now)
-		if c.pos != c.o.Log.End() { // The column store has not seen the later rows, so it cannot tell whether a reader still needs them.
-			until = min(until, c.moment.Now.UnixMicro()-1)
-		}
-		until, due := c.findExpirableInShards(rel, until, now)
-		if !due || c.o.scheduler.isNeededForFill(rel.ID) {
-			continue
-		}
-		if !c.o.isExpirySuspended(rel.Timing, now) {
-			orders[rel.ID] = until
-		}
-	}
-	return orders
-}
-
-// orderedExpirations returns the expirations that the leader has ordered for a tick. Each is limited by the current retention, which may have
-// grown since the leader decided.
-func orderedExpirations(t *tick.Tick) (changes []columnar.RelationChange) {
-	for id, until := range t.Orders.Expire {
-		if rel, ok := t.Catalog.ByID(id); ok && rel.Retention > 0 {
-			changes = append(changes, columnar.RelationChange{Relation: id, Time: t.Moment.Now.UnixMicro(), Expire: min(until, rel.Horizon(t.Moment.Now))})
-		}
-	}
-	return changes
-}
-
-// isNeededForFill reports whether a relation is read by a backfill, or by a view whose definition is in no checkpoint yet. The relation's rows must
-// not expire meanwhile, because the view is computed from them, now or in a replay.
-func (s *scheduler) isNeededForFill(id delta.RelationID) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for reader := range s.mu.plan.Readers(id) {
-		if k := reader.Value; k.Fill != nil || k.unsavedDefinition != 0 {
-			return true
-		}
-	}
-	return false
 }

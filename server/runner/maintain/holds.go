@@ -18,8 +18,9 @@ import (
 
 // These are the names under which this package registers with views.Holders. The log also stores the views' pin under viewsHolder.
 const (
-	viewsHolder  = "views"
-	windowHolder = "--history"
+	viewsHolder       = "views"
+	windowHolder      = "--history"
+	definitionsHolder = "definitions"
 )
 
 // historyStarts has the Positions from which a replay and queries of the past need history.
@@ -82,6 +83,7 @@ func (c *source) registerHolds() {
 	holders.Register(viewsHolder, views.UndoRecords, p.listReplay)
 	holders.Register(windowHolder, views.UndoRecords, p.listWindow)
 	holders.Register(viewsHolder, views.WaitingChanges, c.o.scheduler.listBehind)
+	holders.Register(definitionsHolder, views.ExpiringRows, c.time.holds.list)
 }
 
 // listBehind returns the Position of each view that is behind, after which it still needs the changes of its inputs. If id is not 0, it

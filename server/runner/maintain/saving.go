@@ -209,9 +209,12 @@ func (c *source) completeCheckpoint() (err error) {
 }
 
 // awaitSaved waits for a checkpoint before a tick in which rows expire on the leader's order, if a replay would have to compute a view from
-// those rows.
+// those rows. A replay outside a cluster waits too, as soon as no store is ahead, because it may be interrupted and has no other member to
+// copy the view from.
 func (c *source) awaitSaved(t *tick.Tick) error {
-	if len(t.Orders.Expire) == 0 || !c.o.ReplayEnd.Less(t.To) || !c.o.scheduler.readsUnsaved(t.Orders.Expire) {
+	areStoresAligned := !c.pos.Less(c.o.StoresAlignedAt) && !c.pos.Less(c.o.TablesAt)
+	maySave := c.o.ReplayEnd.Less(t.To) || !c.o.Replicated && areStoresAligned
+	if len(t.Orders.Expire) == 0 || !maySave || !c.o.scheduler.readsUnsaved(t.Orders.Expire) {
 		return nil
 	}
 	return c.o.IgnoreShortage(c.checkpoint())

@@ -303,7 +303,7 @@ func (c *source) applyChanges(ctx context.Context, t *tick.Tick) error {
 			return err
 		}
 	}
-	return c.columns.Apply(ctx, t, c.passViewExpirations(append(c.dueExpirations(), orderedExpirations(t)...)))
+	return c.columns.Apply(ctx, t, c.passViewExpirations(orderedExpirations(t)))
 }
 
 // addFrame adds a tick and its version to the schedule, and starts the steps that it allows. wanted are tasks that must take the tick, and

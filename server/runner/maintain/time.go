@@ -10,12 +10,11 @@ import (
 	"github.com/miracledb/miracledb/server/runner/tick"
 	"github.com/miracledb/miracledb/sql/ivm"
 	"github.com/miracledb/miracledb/views/catalog"
-	"github.com/miracledb/miracledb/views/columnar"
 )
 
 // The time of a view is the commit time of the last append, so time stands still while nothing is appended. The goroutine that applies the
-// ticks therefore checks regularly (sendHeartbeat) whether the passing of time would change a view, expire rows or free their files. If so, it
-// appends an event that carries the current time.
+// ticks therefore checks regularly (sendHeartbeat) whether the passing of time would change a view or free files. If so, it appends an event
+// that carries the current time. The same check orders the expiration of rows (expiry.go).
 const (
 	// heartbeatInterval is how often the source checks whether such an event is needed.
 	heartbeatInterval = 200 * time.Millisecond
@@ -26,11 +25,9 @@ const (
 
 // timekeeping is the state with which the source advances the time.
 type timekeeping struct {
-	// expiring are the streams and append-only views with a retention, and lastExpiryCheck is the log's time when their rows were last looked at.
-	expiring        []*catalog.Relation
-	lastExpiryCheck time.Time
-	// wasExpiryPostponed says that the last expiration was put off because a view still needed the rows: see mustPostponeExpiry.
-	wasExpiryPostponed bool
+	// expiring are the streams and append-only views with a retention.
+	expiring []*catalog.Relation
+	holds    definitionHolds
 	// arrival is the time, in Unix microseconds, from which retention is measured for the rows that views append in the latest tick.
 	arrival int64
 	streams *ivm.StreamTracker
@@ -102,20 +99,12 @@ func (c *source) sendHeartbeat(ctx context.Context) {
 		}
 		return
 	}
-	if c.o.MayFollow() || c.o.WithoutViews || c.pos != c.o.Log.End() {
-		return // A follower cannot append, and appends that wait will advance the time anyway.
+	if c.o.MayFollow() || c.o.WithoutViews || c.orderExpiration(ctx, now) || !isIdle {
+		return // A follower cannot append, and other appends advance the time anyway.
 	}
-	isExpiryDue := isIdle || c.time.wasExpiryPostponed
-	expiresRows := isExpiryDue && !s.mustPostponeExpiry() && len(c.findExpirations(now)) > 0
-	freesSpace := expiresRows || isIdle && c.hasReclaimableSpace()
-	if freesSpace || isIdle && s.needsEmptyTick(now) {
-		c.markTime(ctx, freesSpace)
+	if freesSpace := c.hasReclaimableSpace(); freesSpace || s.needsEmptyTick(now) {
+		_ = c.o.MarkTime(ctx, freesSpace) // a log that refuses appends has reported why, and the next heartbeat tries again
 	}
-}
-
-func (c *source) markTime(ctx context.Context, freesSpace bool) {
-	c.time.lastExpiryCheck = time.Time{} // so that the event's tick looks for expired rows
-	_ = c.o.MarkTime(ctx, freesSpace)    // a log that refuses appends has reported why, and the next heartbeat tries again
 }
 
 // isLogIdle reports whether the log's time has stood still for heartbeatInterval.
@@ -190,59 +179,4 @@ func (a *alarms) appendDue(due []*task, m *ivm.Moment) []*task {
 		}
 	}
 	return due
-}
-
-// mustPostponeExpiry reports whether expiration must wait, because a view has yet to be computed from the rows of streams, now or in a replay.
-func (s *scheduler) mustPostponeExpiry() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for place := range s.mu.plan.Timed() {
-		if k := place.Value; !k.Latest().Running && k.Latest().Program != nil && !k.isRecomputed {
-			return true
-		}
-	}
-	return len(s.mu.unsaved) > 0
-}
-
-// isExpirySuspended reports whether less than one retention period has passed since a restore to the past or a jump of the clock.
-func (o *options) isExpirySuspended(t catalog.Timing, now time.Time) bool {
-	return t.IsExpirySuspended(o.Log.History().RetentionSuspendedSince(), now)
-}
-
-// findExpirations are the changes that remove the rows of streams which have outlived their retention at a time.
-func (c *source) findExpirations(now time.Time) (changes []columnar.RelationChange) {
-	for _, rel := range c.time.expiring {
-		if c.columns.IsBehind(rel.ID) {
-			continue
-		}
-		if until := rel.Horizon(now); !c.o.isExpirySuspended(rel.Timing, now) && c.o.Columnar.Expiring(rel.ID, until) {
-			changes = append(changes, columnar.RelationChange{Relation: rel.ID, Time: now.UnixMicro(), Expire: until})
-		}
-	}
-	return changes
-}
-
-// dueExpirations are the expirations of the current tick.
-func (c *source) dueExpirations() []columnar.RelationChange {
-	now := c.moment.Now
-	if c.o.Replicated || now.Sub(c.time.lastExpiryCheck) < heartbeatInterval || c.o.WithoutViews {
-		return nil
-	}
-	c.time.wasExpiryPostponed = c.o.scheduler.mustPostponeExpiry()
-	if c.time.wasExpiryPostponed {
-		return nil
-	}
-	c.time.lastExpiryCheck = now
-	return c.findExpirations(now)
-}
-
-// passViewExpirations hands the expirations of append-only views to their tasks, and returns the other changes.
-func (c *source) passViewExpirations(changes []columnar.RelationChange) []columnar.RelationChange {
-	return slices.DeleteFunc(changes, func(change columnar.RelationChange) bool {
-		rel, ok := c.catalog.ByID(change.Relation)
-		if ok && rel.AppendOnly {
-			c.pending.expirations = append(c.pending.expirations, change)
-		}
-		return ok && rel.AppendOnly
-	})
 }

@@ -64,9 +64,6 @@ func Open(with tick.Options) (r *Views, err error) {
 	o := &r.o
 	o.Options, o.ReplayEnd, o.TablesAt = with, with.Log.End(), with.Tables.Position()
 	o.wantsCheckpoint = make(chan struct{}, 1)
-	if o.Replicated {
-		o.Columnar.Align()
-	}
 	if err := errors.Join(vfs.MakeDir(o.FS, o.Dir), o.FS.RemoveAll(o.FS.PathJoin(o.Dir, tick.ScratchName))); err != nil {
 		return nil, err
 	}

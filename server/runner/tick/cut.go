@@ -18,6 +18,7 @@ const cutHeader = "miracledb.cut"
 
 // Orders are the decisions that the leader makes for all members at a shared cut. That is a Position at which every member of a cluster
 // ends a tick, and computes all views except those in Exempt. Orders travel in the log, so all members act on them at the same Position.
+// A node outside a cluster appends the orders that expire something too, so that a replay of its log gives the same rows.
 type Orders struct {
 	// Expire has, for some streams, the instant in Unix microseconds up to which their rows may expire.
 	Expire map[delta.RelationID]int64 `json:"expire,omitempty"`
@@ -39,7 +40,7 @@ type Orders struct {
 	Waited bool `json:"-"`
 }
 
-// ExpiresFailures reports whether the orders expire rejected records or faults. Such orders are written outside a cluster too.
+// ExpiresFailures reports whether the orders expire rejected records or faults.
 func (o *Orders) ExpiresFailures() bool { return len(o.Rejected)+len(o.Faults) > 0 }
 
 // Submit appends a shared cut with the orders, and does not wait for it. The cut may use the disk's reserve, because on a full disk it may

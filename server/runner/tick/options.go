@@ -57,6 +57,8 @@ type Options struct {
 	// their time while nobody writes. freesSpace says that the record lets data expire; it is then appended even on a full disk. MarkTime
 	// is for a log that is not Replicated, and is nil if another node writes the log.
 	MarkTime func(ctx context.Context, freesSpace bool) error
+	// Order appends orders to a log that is not Replicated, and does not wait for them. If it is nil, only the orders in the log expire rows.
+	Order func(context.Context, Orders) (*log.Ticket, error)
 
 	// Applied is called after each tick with the Position of the tables' heap.
 	Applied func(log.Position)

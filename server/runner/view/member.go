@@ -121,10 +121,10 @@ func (k *Task) retryLater(cause error) {
 
 func (k *Task) isRetryDue(now time.Time) bool { return k.v.isRetryScheduled && !now.Before(k.retry.at) }
 
-// losesInputRows reports whether a step expires rows that a view without an incremental form has read, in a cluster. Its result is then out
-// of date. If it waited for its next input, the members could see the expiration at different Positions.
+// losesInputRows reports whether a step expires rows that a view without an incremental form has read. Its result is then out of date.
+// If it waited for its next input, members and replays could see the expiration at different Positions.
 func (k *Task) losesInputRows(t *Step) bool {
-	return k.o.Replicated && k.v.needsStepTo(t.To) && k.v.isRecomputed() && t.expiresInputs(k.v)
+	return k.v.needsStepTo(t.To) && k.v.isRecomputed() && t.expiresInputs(k.v)
 }
 
 // expiresInputs reports whether a step may expire rows of a view's inputs.

@@ -158,10 +158,10 @@ func (a *appendedRows) Expire(ctx context.Context, b *Batch, expiration columnar
 }
 
 // findExpiredBefore returns the ordinal below which an expiration removes the rows of an append-only view. Which rows have reached the column
-// store depends on a member's ticks, so in a replicated database the rows that only the journal has expire too.
+// store depends on the ticks of a member or a replay, so the rows that only the journal has expire too.
 func (a *appendedRows) findExpiredBefore(c columnar.RelationChange, b *Batch) (int64, error) {
 	before := a.o.Columnar.ExpiredBefore(c.Relation, c.Expire, c.Time)
-	if !a.o.Replicated || max(before, a.head.First) < a.columns.copiedUntil {
+	if max(before, a.head.First) < a.columns.copiedUntil {
 		return before, nil
 	}
 	firstKept := a.head.Next
