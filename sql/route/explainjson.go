@@ -76,10 +76,15 @@ func (e *Explanation) JSON() (string, error) {
 		top.add("Shards", workers)
 	}
 	if e.options.Analyze {
+		hidesRows := false
 		for _, run := range e.runs {
 			read += run.profile.Read
+			hidesRows = hidesRows || run.route.hasRowSecurity
 		}
-		top = append(top, jsonObject{{"Rows Read", read}, {"Command Tag", e.Outcome.Tag}, {"Triggers", []jsonObject{}}}...)
+		if !hidesRows {
+			top.add("Rows Read", read)
+		}
+		top = append(top, jsonObject{{"Command Tag", e.Outcome.Tag}, {"Triggers", []jsonObject{}}}...)
 	}
 	if e.options.Summary {
 		top.add("Planning Time", milliseconds(e.Outcome.Planning))
@@ -133,6 +138,8 @@ func (s *step) foldIntoInput() *step {
 	in.fallback = cmp.Or(s.fallback, in.fallback)
 	if s.switchesExecutor {
 		in.switchesExecutor, in.hasCounts, in.out = true, s.hasCounts, s.out
+	} else if in.seesHiddenRows {
+		in.hasCounts, in.out = s.hasCounts, s.out
 	} else if s.out.Loops == in.out.Loops {
 		in.out.Startup, in.out.Total = s.out.Startup, s.out.Total
 	}

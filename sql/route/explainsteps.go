@@ -79,8 +79,10 @@ type step struct {
 	fallback         string
 	index            string
 	estimate         int64
-	// hasCounts is false without ANALYZE, and inside a part that another executor has run.
+	// hasCounts is false without ANALYZE, inside a part that another executor has run, and below row security.
 	hasCounts bool
+	// seesHiddenRows says that the step is below row security.
+	seesHiddenRows bool
 	// own has the counts of the step's Node, and out the counts after the step's filter has been applied.
 	out, own exec.Counts
 }
@@ -160,7 +162,18 @@ func (e *Explanation) annotate(run *explainedRun, s *plan.Step, d plan.Display, 
 	for _, child := range s.Children {
 		out.inputs = append(out.inputs, e.annotate(run, child, d, out.executor))
 	}
+	if _, isSecured := s.Node.(*plan.Secured); isSecured {
+		out.hideCountsOfInputs()
+	}
 	return out
+}
+
+// hideCountsOfInputs is for the steps that apply policies. Their counts would tell whether a hidden row has some value.
+func (s *step) hideCountsOfInputs() {
+	for _, in := range s.inputs {
+		in.hasCounts, in.seesHiddenRows = false, true
+		in.hideCountsOfInputs()
+	}
 }
 
 // reasonOf returns why the analytical engine has declined a part.
@@ -184,7 +197,7 @@ func (s *step) counters() (list jsonObject) {
 	if scans && s.executor == analyticalEngine && s.own.Offered > 0 {
 		list.add("Rows Read", s.own.Offered)
 	}
-	if !s.hasCounts || s.switchesExecutor {
+	if !s.hasCounts || s.switchesExecutor || s.seesHiddenRows {
 		return list
 	}
 	for _, d := range s.Details {
