@@ -298,3 +298,27 @@ func TestHistoryIsKeptUntilItIsSent(t *testing.T) {
 		t.Errorf("history is still kept from %v", floor())
 	}
 }
+
+func TestATableOverAPublishedTopicRejectsTheGroupOfNull(t *testing.T) {
+	c := nodetest.Start(t).Connect(t)
+	for format, typ := range map[string]string{"json": "jsonb", "avro": "bytea", "protobuf": "bytea"} {
+		named := strings.NewReplacer("@", format, "TYPE", typ).Replace
+		nodetest.Exec(t, c, named("CREATE TABLE @_rows (k TYPE); INSERT INTO @_rows VALUES (NULL), ('1')"),
+			named("CREATE MATERIALIZED VIEW @_groups AS SELECT k, count(*) n FROM @_rows GROUP BY k"),
+			named("CREATE PUBLICATION p FOR TABLE @_groups WITH (topic = '@_out', format = '@')"))
+		nodetest.Eventually(t, c, named("SELECT count(*) FROM @_out"), "2")
+		nodetest.Exec(t, c, "DROP PUBLICATION p", named("CREATE TABLE @_copy (k TYPE PRIMARY KEY, n bigint) WITH (topic = '@_out', format = '@')"))
+		nodetest.Eventually(t, c, named("SELECT k = '1', (SELECT count(*) FROM @_copy__rejected) FROM @_copy"), "t|1")
+	}
+}
+
+func TestAStreamOverAPublishedTopicIsDroppedWithoutIt(t *testing.T) {
+	c := nodetest.Start(t).Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1); CREATE PUBLICATION p FOR TABLE t WITH (topic = 'out')",
+		"CREATE TABLE s (id int) WITH (append_only, topic = 'out')")
+	nodetest.Eventually(t, c, "TABLE s", "1")
+	nodetest.Refused(t, c, "DROP TABLE s", "2BP01")
+	nodetest.Exec(t, c, "ALTER TABLE s SET (keep_topic)", "DROP TABLE s", "INSERT INTO t VALUES (2)")
+	nodetest.Eventually(t, c, "SELECT _key FROM out ORDER BY _offset", "1\n2")
+	nodetest.Refused(t, c, "DROP TABLE out", "2BP01")
+}

@@ -292,6 +292,9 @@ func (m *mappingDecoder) fillPrimaryKey(into row.Row, key []byte) string {
 		}
 		return ""
 	}
+	if !valueHasKey && m.isKeyOfNull(key) {
+		return "neither the key nor the value has \"" + m.schema.Columns[m.Relation.Key[0]].Name + "\""
+	}
 	values, guessed, err := m.keyValues(m.keys, key)
 	if err != nil {
 		if valueHasKey && m.keys.Format == "auto" {
@@ -308,6 +311,23 @@ func (m *mappingDecoder) fillPrimaryKey(into row.Row, key []byte) string {
 		}
 	}
 	return ""
+}
+
+// isKeyOfNull reports whether a key is what a publication writes for NULL, in a primary key whose type would take those bytes for a value.
+func (m *mappingDecoder) isKeyOfNull(key []byte) bool {
+	if len(m.Relation.Key) > 1 || m.keys.Format != "auto" || m.Relation.Mapping < catalog.WatermarkSemantics {
+		return false
+	}
+	switch column := m.schema.Columns[m.Relation.Key[0]]; column.Type.OID {
+	case row.JSONB:
+		return string(key) == "{"+string(row.AppendJSONString(nil, column.Name))+":null}"
+	case row.Bytea:
+		if _, _, framed := schema.Frame(key); framed {
+			w, payload, err := m.keySchemas.find(key, "")
+			return err == nil && w != nil && m.keys.IsNull(w, payload)
+		}
+	}
+	return false
 }
 
 // keyValues reads a key with or without a schema. guessed says that its encoding was inferred from its bytes, so it may have been misread.

@@ -342,7 +342,7 @@ func (d *definer) joinPublications(r *catalog.Relation) error {
 	}
 	if p := d.s.snapshot().PublicationInto(r.TopicName); p != nil {
 		return errs.SQL(codes.DuplicateRelation, "publication %q writes to topic %q", p.Name, r.TopicName).
-			WithHint("Name another topic, or read this one as a stream: WITH (append_only).")
+			WithHint("Name another topic, or query this one by its name. A stream, WITH (append_only), can read it too, but rejects its deletes.")
 	}
 	for _, p := range d.s.snapshot().Publications() {
 		if !p.AllTables || !inAllTables(r) {
@@ -365,10 +365,11 @@ func (d *definer) leavePublications(ctx context.Context, old, successor *catalog
 // passPublications is leavePublications. rewritten says that the transaction has all rows of the successor, so that only those are sent which differ.
 func (d *definer) passPublications(ctx context.Context, old, successor *catalog.Relation, rewritten bool) error {
 	snap := d.s.snapshot()
-	if old.TopicName != "" {
+	keepsTopic := successor == nil && old.Options[catalog.KeepTopic] == "true"
+	if old.TopicName != "" && !keepsTopic {
 		if p := snap.PublicationInto(old.TopicName); p != nil {
 			return errs.SQL(codes.DependentObjectsStillExist, "cannot drop topic %s because publication %s writes to it", old.TopicName, p.Name).
-				WithHint("Drop the publication first.")
+				WithHint("Drop the publication first. Or keep the topic of a stream, with ALTER TABLE ... SET (keep_topic).")
 		}
 	}
 	for _, m := range snap.Members(func(m *catalog.Member) bool { return m.Relation == old.ID || m.View == old.ID }) {

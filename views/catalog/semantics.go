@@ -21,7 +21,7 @@ const (
 	// foreign key have this version.
 	ReferenceSemantics
 	// WatermarkSemantics lets a stream's partition hold back the watermark unless it is really idle, keeps a failing event of a final view
-	// from affecting other events, and corrects right() and jsonpath. A cluster uses it from log.LevelOwnSettings on.
+	// from affecting other events, and corrects right(), jsonpath and the record key of NULL. A cluster uses it from log.LevelOwnSettings on.
 	WatermarkSemantics
 )
 

@@ -50,6 +50,16 @@ func (k *Keys) Framed(w *Writer, payload []byte) (Record, error) {
 	return k.complete(k.fields(d))
 }
 
+// IsNull reports whether a key of one column is valid under its schema, and has NULL for that column.
+func (k *Keys) IsNull(w *Writer, payload []byte) bool {
+	d, err := w.open(payload)
+	if err != nil {
+		return false
+	}
+	r, err := k.fields(d)
+	return err == nil && r.Row[0].IsNull()
+}
+
 // Decode reads a key without a schema. guessed is set if the key was recognized only by its appearance, as the output of one of Kafka's
 // binary serializers or as Kafka Connect's Struct{…}.
 func (k *Keys) Decode(key []byte) (values row.Row, guessed bool, err error) {
