@@ -67,6 +67,7 @@ var dialectHints = map[string]string{
 	"; tail":        emitHint,
 	"( subscribe":   emitHint,
 	"; desc":        describeHint,
+	"within (":      withinHint,
 	"array <":       nestingHint,
 	"struct <":      nestingHint,
 	"map <":         nestingHint,

@@ -50,6 +50,7 @@ func TestStatementsOfOtherDatabasesGetAHint(t *testing.T) {
 		"CREATE TABLE s (tags ARRAY<STRING>)":                                       "text[]",
 		"CREATE TABLE s (at STRUCT<x INT>)":                                         "composite",
 		"CREATE TABLE s (id int, at AS PROCTIME())":                                 "OPTIONS (metadata",
+		"SELECT * FROM a JOIN b WITHIN (1 HOUR, 2 HOURS) ON true":                   "BETWEEN",
 		"SELECT FROM":  "",
 		"DROP THING s": "",
 	} {

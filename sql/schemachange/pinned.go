@@ -117,7 +117,7 @@ func (d *definer) cannotChange(what string, user *textOwner) error {
 		return nil
 	}
 	return errs.SQL(codes.DependentObjectsStillExist, "cannot change %s because other objects depend on it", what).
-		WithDetail("%s depends on %s", user.name, what).WithHint("%s", ddl.AdviceToDrop(d.s.snapshot(), user.view))
+		WithDetail("%s depends on %s", user.name, what).WithHint("%s", ddl.AdviceToDetach(d.s.snapshot(), user.view))
 }
 
 // unpinned fails if a pinned routine reaches something that is about to change.

@@ -103,6 +103,7 @@ func TestHintsNameTheViewsThatCannotBeComputedAgain(t *testing.T) {
 		"CREATE MATERIALIZED VIEW signed AS SELECT ts, CASE WHEN h(s::int) < 0 THEN '-'::sign END FROM days")
 	for statement, want := range map[string]string{
 		fmt.Sprintf(function, "f", 3):       `views "minutes", "days", "signed" have rows that cannot be computed again`,
+		fmt.Sprintf(function, "g", 4):       "To keep the view, use CREATE OR REPLACE",
 		"DROP FUNCTION h":                   `view "signed" has rows that cannot be computed again`,
 		"DROP TYPE sign":                    `view "signed" has rows that cannot be computed again`,
 		fmt.Sprintf(function, "g", 3):       "windows that are still open",

@@ -25,6 +25,14 @@ func AdviceToDrop(snap *catalog.Snapshot, dependent *catalog.Relation) string {
 	return fmt.Sprintf("Drop materialized view %q first, and create it again afterwards.", dependent.Name)
 }
 
+// AdviceToDetach is AdviceToDrop for a change of a function or a type, which a materialized view can also stop using.
+func AdviceToDetach(snap *catalog.Snapshot, dependent *catalog.Relation) string {
+	if dependent == nil || dependent.Kind != catalog.MaterializedView {
+		return AdviceToDrop(snap, dependent)
+	}
+	return "To keep the view, use CREATE OR REPLACE to give it a query without this dependency. Otherwise: " + AdviceToDrop(snap, dependent)
+}
+
 // AdviceToCopy names those of the dropped relations that are views whose rows cannot be computed again. It returns "" if there are none.
 func AdviceToCopy(snap *catalog.Snapshot, dropped []*catalog.Relation) string {
 	expires := func(r *catalog.Relation) bool { return r.Expires() }

@@ -34,7 +34,7 @@ func (a *checker) respell(st *plan.AlterType, label bool) error {
 					view = r
 				}
 				return errs.SQL(codes.DependentObjectsStillExist, "cannot rename a label of type %s because other objects depend on it", st.Old.Name).
-					WithDetail("%s %s uses the labels as text.", holder, a.Describe(r)).WithHint("%s", AdviceToDrop(a.o.Catalog, view))
+					WithDetail("%s %s uses the labels as text.", holder, a.Describe(r)).WithHint("%s", AdviceToDetach(a.o.Catalog, view))
 			case r.Kind == catalog.MaterializedView:
 				next.Generation, changed = r.Generation+1, true
 			}
