@@ -212,6 +212,7 @@ var episodes = []step{
 	{20, (*generator).erase},
 	{25, (*generator).regret},
 	{25, (*generator).replaceStalled},
+	{10, (*generator).restoreAfterExpiry},
 }
 
 // add appends an operation from its text.

@@ -21,6 +21,8 @@ type restorePoint struct {
 	erasedSince bool
 	// restorable is set if a repository has begun before it. Otherwise records may be gone when the first backup reads the log.
 	restorable bool
+	// census has the result of readCensus.
+	census []row
 }
 
 // pastRefusals are the SQLSTATEs of a Position that is older than the history.
@@ -45,7 +47,8 @@ func (r *run) mark(Operation) error {
 	w := r.model.worlds[0]
 	w.mark = nil
 	w.mark = w.clone()
-	return nil
+	r.marked.census, err = r.readCensus(r.leader())
+	return err
 }
 
 // readPast compares tables and a stream as of the mark with the model.
@@ -172,8 +175,9 @@ func (r *run) restore(o Operation) error {
 		return err
 	}
 	target, worlds := backup.Target{Latest: true}, r.model.worlds
+	var census []row
 	if o.has("mark") && r.marked.restorable {
-		target, worlds = backup.Target{Point: r.marked.name}, nil
+		target, worlds, census = backup.Target{Point: r.marked.name}, nil, r.marked.census
 		if o.has("by-time") {
 			target = backup.Target{Time: r.marked.time}
 		}
@@ -197,6 +201,9 @@ func (r *run) restore(o Operation) error {
 	}
 	if err := r.checkCopy(s, worlds, o.has("paused")); err != nil {
 		return fmt.Errorf("in the copy of %v: %w", target, err)
+	}
+	if err := r.checkCensus(s, census); err != nil {
+		return err
 	}
 	return r.stopCleanly(s)
 }

@@ -56,6 +56,7 @@ var operations = map[string]func(*run, Operation) error{
 	"index":      (*run).createIndex,
 	"add-column": (*run).addColumn,
 	"churn":      (*run).churn,
+	"census":     (*run).takeCensus,
 	"redeclare":  (*run).redeclare,
 	"compact":    (*run).compact,
 	"suspend":    (*run).suspend,
@@ -107,6 +108,8 @@ type run struct {
 	wasFull bool
 	// hadStoppedView is set once a view of a single node has stopped. A backup may then have it in that state.
 	hadStoppedView bool
+	// hasCensus is set once the operation "census" has created its view.
+	hasCensus bool
 	// exited receives the address of a node that has ended its own process.
 	exited chan string
 
