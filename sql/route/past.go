@@ -111,12 +111,31 @@ func (s *Reader) acquirePast(ctx context.Context, r *Route) (_ Version, err erro
 		if err := s.checkExistedAt(ctx, rel, at); err != nil {
 			return nil, err
 		}
+		if err := s.warnOfExpiredSince(ctx, base.Value, rel, at); err != nil {
+			return nil, err
+		}
 	}
 	v, err := version.AsOf(base, at)
 	if err != nil {
 		return nil, s.explainMissingHistory(at, err)
 	}
 	return views.Hold(v), nil
+}
+
+// warnOfExpiredSince tells the client if a stream or an append-only view has lost rows that it may have had at a Position. A refusal would
+// make the past of most streams with a retention unreadable, although few queries need their oldest rows.
+func (s *Reader) warnOfExpiredSince(ctx context.Context, present *version.Version, rel *catalog.Relation, at log.Position) error {
+	if !rel.OnlyAdds() || !rel.Expires() {
+		return nil
+	}
+	stored, err := present.Columns(ctx, rel.ID)
+	if err != nil || stored == nil {
+		return err
+	}
+	if !stored.History.Expired.IsZero() && stored.History.MayHaveExpiredAfter(at) {
+		s.session.Warn(codes.Warning, "the result lacks any rows of %q that have expired since miracledb.as_of", rel.Name)
+	}
+	return nil
 }
 
 // endOfTick returns the last Position up to asked at which the rows of views are known. In a cluster, that is one at which all members end

@@ -1,0 +1,55 @@
+package views_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/miracledb/miracledb/server/node/nodetest"
+	"github.com/miracledb/miracledb/server/node/tests/fixture"
+)
+
+// The replacement is allowed because no event has expired, and its running totals need the events until it has committed.
+func TestNoRowExpiresBetweenAReplacementAndItsCommit(t *testing.T) {
+	p := startPipeline(t, "partitions = 1, retention = '1 hour'")
+	const totals = "SELECT count(*) OVER (ORDER BY ts) n FROM s WHERE k < %d"
+	p.exec("CREATE TABLE other (k int) WITH (append_only, retention = '1 hour')", fmt.Sprintf(replaceFinal, "totals", fmt.Sprintf(totals, 10)),
+		"INSERT INTO other VALUES (1)")
+	p.insert(1, 60, 120, 180)
+	p.exec("TABLE totals")
+	replacing := p.s.Connect(t)
+	nodetest.Exec(t, replacing, "BEGIN", fmt.Sprintf(replaceFinal, "totals", fmt.Sprintf(totals, 11)))
+	p.now.Advance(2 * time.Hour)
+	nodetest.Eventually(t, p.c, "SELECT count(*) FROM other", "0")
+	nodetest.Exec(t, replacing, "COMMIT")
+	p.insert(1, 240, 300)
+	nodetest.Expect(t, p.c, "TABLE totals ORDER BY 1", "1\n2\n3\n4")
+	nodetest.Eventually(t, p.c, "SELECT count(*) FROM s", "2")
+}
+
+func TestAReadOfThePastWarnsOfExpiredRows(t *testing.T) {
+	p := startPipeline(t, "retention = '1 minute'")
+	p.exec("CREATE MATERIALIZED VIEW recent WITH (retention = '1 minute') AS TABLE s", "INSERT INTO s VALUES (1)", "TABLE recent")
+	asOf := fmt.Sprintf("SET miracledb.as_of = '%v'", p.s.Log.End())
+	var warnings []string
+	config := p.c.Config()
+	config.OnNotice = func(_ *pgconn.PgConn, n *pgconn.Notice) { warnings = append(warnings, n.Message) }
+	reader, err := pgx.ConnectConfig(t.Context(), config)
+	fixture.MustSucceed(t, err)
+	defer func() { _ = reader.Close(t.Context()) }()
+	const counts = "SELECT count(*), (SELECT count(*) FROM recent) FROM s"
+	nodetest.Exec(t, reader, asOf)
+	nodetest.Expect(t, reader, counts, "1|1")
+	if len(warnings) > 0 {
+		t.Errorf("nothing has expired, but the warnings are %q", warnings)
+	}
+	p.now.Advance(2 * time.Minute)
+	nodetest.Eventually(t, p.c, counts, "0|0")
+	nodetest.Expect(t, reader, counts, "0|0")
+	if len(warnings) != 2 {
+		t.Errorf("the warnings are %q, want one for each relation", warnings)
+	}
+}
