@@ -2,6 +2,7 @@ package columnar
 
 import (
 	"math/bits"
+	"time"
 
 	"github.com/apache/arrow/go/v17/arrow"
 
@@ -28,6 +29,14 @@ func cellExponent(most int64) int { return max(finestCell, bits.Len64(uint64(max
 func AlignedExpiry(until, now int64) int64 {
 	size := cellExponent((now - until) / expiryCells)
 	return until>>size<<size - 1
+}
+
+// EndOfCell returns the last instant of the cell that has t. Rows with a retention of at least the given one that arrive in that cell expire
+// together.
+func EndOfCell(t time.Time, retention time.Duration) time.Time {
+	size := cellExponent(retention.Microseconds() / expiryCells)
+	next := (t.UnixMicro()>>size + 1) << size
+	return time.UnixMicro(next).Add(-time.Nanosecond)
 }
 
 // Expirable lowers until, the instant up to which rows would expire, so that the rows which readers still need (Hold) stay. It also reports

@@ -42,18 +42,12 @@ func (a *Applier) noteAppend(t *tick.Tick, e *log.Entry) {
 	a.arrivals = a.arrivals[:0]
 }
 
-// findTickDeadline returns the latest time at which a tick that contains e may end. until is the limit so far, and zero means none. The limit
-// exists because the rows of an append-only view count as having arrived at the end of their tick. In a replay a tick could span days, and
-// they would outlive their retention by as much.
-func (a *Applier) findTickDeadline(e *log.Entry, until time.Time) time.Time {
-	for i := range e.Batches {
-		if rel, ok := a.o.Catalog.Current().ByTopic(e.Batches[i].Partition.Topic); ok && rel.Retention > 0 {
-			if by := e.Time.Add(max(time.Second, rel.Retention/100)); until.IsZero() || by.Before(until) {
-				until = by
-			}
-		}
+// endOfCell returns the tick.Tick.CellEnd of a tick that contains e. In a cluster the shared cuts date the rows of views instead.
+func (a *Applier) endOfCell(e *log.Entry) time.Time {
+	if a.temporal.leastRetention == 0 || a.o.Replicated {
+		return time.Time{}
 	}
-	return until
+	return columnar.EndOfCell(e.Time, a.temporal.leastRetention)
 }
 
 // addStreamToAppend notes that the current append may add rows to c.

@@ -148,7 +148,6 @@ func (a *Applier) CountNextTick(entries []log.Entry, records int64) int {
 	for len(a.tickEnds) > 0 && !a.pos.Less(a.tickEnds[0]) {
 		a.tickEnds = a.tickEnds[1:]
 	}
-	var until time.Time
 	var awaited *workers.Job
 	a.temporal.refresh(a.o.Catalog.Current())
 	a.common.refresh(a.o)
@@ -160,10 +159,10 @@ func (a *Applier) CountNextTick(entries []log.Entry, records int64) int {
 		if isFull := min(room, records) < 0; isFull && i > 0 {
 			return i
 		}
-		if !until.IsZero() && entries[i].Time.After(until) {
+		if !a.endOfCell(&entries[i]).Equal(a.endOfCell(&entries[0])) {
 			return i
 		}
-		if hasTemporalEvents && writesAnyOf(&entries[i], a.temporal.tables) { // An event must not see a later change of a joined table.
+		if hasTemporalEvents && a.changesJoinedTable(&entries[i]) { // An event must not see a later change of a joined table.
 			return i
 		}
 		// A tick has one background job, which would make two tables that are behind wait for each other.
@@ -174,11 +173,10 @@ func (a *Applier) CountNextTick(entries []log.Entry, records int64) int {
 			awaited = job
 		}
 		hasTemporalEvents = hasTemporalEvents || writesAnyOf(&entries[i], a.temporal.events)
-		until = a.findTickDeadline(&entries[i], until)
 		if a.standsAlone(&entries[i]) || isUnbounded(&entries[i]) || a.isSlow(&entries[i]) {
 			return max(i, 1) // The tick is this append alone, or ends before it.
 		}
-		if a.endsTick(&entries[i]) {
+		if a.endsTick(&entries[i]) || a.expiresRows(&entries[i]) {
 			return i + 1
 		}
 	}
@@ -204,6 +202,7 @@ func (a *Applier) Apply(ctx context.Context, entries []log.Entry) (*tick.Tick, e
 	a.takeChanges(t)
 	a.widths.learn(t)
 	t.Merged, t.Span = hasSeveralWrites(t.Catalog, entries), a.spanOf(t, entries)
+	t.CellEnd = a.endOfCell(&entries[0])
 	a.pos = to
 	return t, nil
 }

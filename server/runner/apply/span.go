@@ -17,8 +17,15 @@ func definesRelations(e *log.Entry) bool {
 // standsAlone reports whether an append must be a tick of its own.
 func (a *Applier) standsAlone(e *log.Entry) bool {
 	orders := a.ordersOf(e)
-	expiresRows := len(orders.Expire) > 0 && !a.o.Replicated // In a cluster the append is a shared cut, which ends its tick anyway.
-	return definesRelations(e) || a.isLarge(e) || writesAnyOf(e, a.temporal.merged) || orders.Waited || orders.ExpiresFailures() || expiresRows
+	return definesRelations(e) || a.isLarge(e) || writesAnyOf(e, a.temporal.merged) || orders.Waited || orders.ExpiresFailures()
+}
+
+// expiresRows reports whether an append orders an expiration. It ends its tick, but a view may still merge that with later ticks.
+func (a *Applier) expiresRows(e *log.Entry) bool { return len(a.ordersOf(e).Expire) > 0 }
+
+// changesJoinedTable reports whether an append may change a table of a temporal join, which can be a view over rows that expire.
+func (a *Applier) changesJoinedTable(e *log.Entry) bool {
+	return writesAnyOf(e, a.temporal.tables) || len(a.temporal.tables) > 0 && a.expiresRows(e)
 }
 
 // endsTick reports whether no later append may share the tick of an append.
@@ -38,9 +45,8 @@ func (a *Applier) spanOf(t *tick.Tick, entries []log.Entry) (s tick.Span) {
 		s.IsMergeable = s.IsMergeable && !a.standsAlone(e)
 		s.EndsMerge = s.EndsMerge || a.endsTick(e)
 		s.Events = s.Events || writesAnyOf(e, a.temporal.events)
-		s.Tables = s.Tables || writesAnyOf(e, a.temporal.tables)
+		s.Tables = s.Tables || a.changesJoinedTable(e)
 		s.Commits = s.Commits || e.Txn != 0
-		s.Until = a.findTickDeadline(e, s.Until)
 	}
 	return s
 }

@@ -2,6 +2,7 @@ package apply
 
 import (
 	"slices"
+	"time"
 
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -22,6 +23,8 @@ type temporalTopics struct {
 	events, tables map[log.TopicID]bool
 	// merged are the topics of the streams from which a view is computed that mergesWatermarks. Each append to them is a tick of its own.
 	merged map[log.TopicID]bool
+	// leastRetention is the shortest retention of an append-only view, or 0 if none has one.
+	leastRetention time.Duration
 }
 
 // refresh recomputes the topics if the catalog has changed.
@@ -31,6 +34,9 @@ func (t *temporalTopics) refresh(snap *catalog.Snapshot) {
 	}
 	*t = temporalTopics{snap: snap, events: map[log.TopicID]bool{}, tables: map[log.TopicID]bool{}, merged: map[log.TopicID]bool{}}
 	for _, view := range snap.Timed() {
+		if view.AppendOnly && view.Retention > 0 && (t.leastRetention == 0 || view.Retention < t.leastRetention) {
+			t.leastRetention = view.Retention
+		}
 		if (view.Temporal || view.Final) && !view.Internal() {
 			for _, in := range t.inputsOf(view) {
 				t.add(in, in.OnlyAdds())

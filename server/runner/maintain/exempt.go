@@ -14,7 +14,7 @@ import (
 // A view whose every step is slow would never catch up if it had to end a step at each shared cut, a Position at which all members of a
 // cluster end a tick. The leader therefore exempts the view, and the views that read it, from most cuts. No member gives a subscriber a
 // resume token for the view at such a cut, so each member can decide by itself whether the view passes the cut, which means that its step
-// does not end there.
+// does not end there. A single node exempts such a view from the ends of steps that only views with a retention need.
 
 // slowView is a view that is behind, whose steps are slow, and that can be exempted.
 type slowView struct {
@@ -128,6 +128,26 @@ func (s *scheduler) findExemptTasks(exempt []delta.RelationID) (exemptTasks []*t
 		return nil
 	}
 	return exemptTasks
+}
+
+// endStepsForExpiry makes the newest frame a boundary for the views whose rows expire, on a node outside a cluster. The other slow views are
+// exempt from it, and the group goes on for them.
+func (s *scheduler) endStepsForExpiry() {
+	if s.endsGroup() {
+		return
+	}
+	s.endGroup()
+	exempt := map[delta.RelationID]bool{}
+	for k := range s.eachAwake {
+		isSlow := k.wasSlow || slices.Contains(s.mu.running, &k.step) && time.Since(k.step.began) > 2*quickTimeSlice
+		found := map[delta.RelationID]bool{}
+		if isSlow && s.mu.byID[k.id] == k && s.addWithReaders(found, k) {
+			maps.Copy(exempt, found)
+		}
+	}
+	for id := range exempt {
+		s.mu.newest.exemptTasks = append(s.mu.newest.exemptTasks, s.mu.byID[id])
+	}
 }
 
 // isExemptAt reports whether a task is exempt from ending a step at a tick at which other tasks must end theirs. It implements

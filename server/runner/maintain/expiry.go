@@ -8,6 +8,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/processors/schedule"
 	"github.com/miracledb/miracledb/server/runner/tick"
 	"github.com/miracledb/miracledb/views"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -78,6 +79,21 @@ func orderedExpirations(t *tick.Tick) (changes []columnar.RelationChange) {
 		}
 	}
 	return changes
+}
+
+// expiredInput is a tick in which rows of a relation expire.
+type expiredInput struct {
+	tick schedule.Tick
+	id   delta.RelationID
+}
+
+// noteExpiredInputs tells the readers of each relation whose rows expire in the newest tick. The caller holds the mutex.
+func (s *scheduler) noteExpiredInputs(f *frame) {
+	for id := range f.Orders.Expire {
+		for reader := range s.mu.plan.Readers(id) {
+			reader.Value.expiredInputs = append(reader.Value.expiredInputs, expiredInput{f.number, id})
+		}
+	}
 }
 
 // isNeededForFill reports whether a relation is read by a backfill, or by a view whose definition is in no checkpoint yet. The relation's rows must

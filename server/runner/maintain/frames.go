@@ -53,7 +53,7 @@ type frame struct {
 	// because the next tick did not fit into that group, so widenGroup may lift the requirement later.
 	group         group
 	isProvisional bool
-	// exemptTasks are the tasks of slow views that need not end a step here, although the frame is a shared cut of the cluster: see exempt.go.
+	// exemptTasks are the tasks of slow views that need not end a step here, although the frame is a boundary: see exempt.go.
 	exemptTasks []*task
 	// version is nil if the relations cannot be read at the tick, or if the version has closed. The field does not keep the version open.
 	version versionRef
@@ -259,6 +259,10 @@ func (s *scheduler) prepare(ticks schedule.Step[*task]) *step {
 	}
 	if len(k.definitions) > 0 && k.definitions[0].tick == ticks.To {
 		t.Definition, k.definitions = k.definitions[0].Definition, k.definitions[1:]
+	}
+	for len(k.expiredInputs) > 0 && k.expiredInputs[0].tick <= ticks.To {
+		t.ExpiredInputs = append(t.ExpiredInputs, k.expiredInputs[0].id)
+		k.expiredInputs = k.expiredInputs[1:]
 	}
 	if k.Fill == nil {
 		t.IsRead = s.mu.plan.IsRead(k.RelationAfter(&t.Step), ticks.To)

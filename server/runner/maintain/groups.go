@@ -2,7 +2,6 @@ package maintain
 
 import (
 	"slices"
-	"time"
 
 	"github.com/miracledb/miracledb/processors/schedule"
 	"github.com/miracledb/miracledb/server/runner/tick"
@@ -22,10 +21,10 @@ type group struct {
 	records, bytes int64
 }
 
-// extend adds the ticks of next, which end at the time now, if the applier could have merged their appends with those of g. It reports
+// extend adds the ticks of next, if the applier could have merged their appends with those of g. It reports
 // whether it has added them.
-func (g *group) extend(o *options, next group, now time.Time) bool {
-	if g.records+next.records > o.Merging.Limit() || g.bytes+next.bytes > o.QueueBytes()/2 || !g.span.Extend(next.span, now) {
+func (g *group) extend(o *options, next group) bool {
+	if g.records+next.records > o.Merging.Limit() || g.bytes+next.bytes > o.QueueBytes()/2 || !g.span.Extend(next.span) {
 		return false
 	}
 	g.records, g.bytes = g.records+next.records, g.bytes+next.bytes
@@ -41,7 +40,7 @@ func (s *scheduler) widenGroup(after schedule.Tick) {
 		end, next := s.mu.boundaries[i], s.mu.boundaries[i+1]
 		both := end.group
 		isTarget := func(t *step) bool { return t.end == end }
-		if !both.extend(s.o, next.group, next.Moment.Now) {
+		if !both.extend(s.o, next.group) {
 			return
 		}
 		if slices.ContainsFunc(s.mu.running, isTarget) || !s.mu.plan.DropBoundary(end.number) {

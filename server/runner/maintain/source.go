@@ -230,12 +230,18 @@ func (c *source) advance(ctx context.Context, t *tick.Tick, size int64, deferred
 	s.mu.Lock()
 	next := group{t.Span, t.Records, size}
 	isReplayed := !c.o.ReplayEnd.Less(t.To)
-	if isReplayed || !c.group.extend(c.o, next, t.Moment.Now) {
+	entersCell := !t.CellEnd.Equal(c.time.cellEnd)
+	c.time.cellEnd = t.CellEnd
+	if isReplayed || !c.group.extend(c.o, next) {
 		c.group = next
 		if !s.endsGroup() {
 			s.endGroup()
-			s.mu.newest.isProvisional = true
+			s.mu.newest.isProvisional = !entersCell
+		} else if !c.o.Replicated {
+			s.endGroup() // This withdraws the exemptions of endStepsForExpiry.
 		}
+	} else if entersCell {
+		s.endStepsForExpiry()
 	}
 	if !t.Span.IsMergeable {
 		s.endGroup() // No view may merge this tick with the last, not even a slow one that is exempt from shared cuts.
@@ -350,6 +356,7 @@ func (c *source) addFrame(t *tick.Tick, wanted, defined []*task) (tickVersion ve
 	}
 	wanted = s.mu.alarms.appendDue(wanted, &t.Moment)
 	s.advance(f, changed, wanted)
+	s.noteExpiredInputs(f)
 	s.mu.plan.MarkPending(c.pending.deferred)
 	s.linger(t.Records)
 	if v != nil {
@@ -371,7 +378,7 @@ func (c *source) addFrame(t *tick.Tick, wanted, defined []*task) (tickVersion ve
 		k.pin(f, s.mu.newestVersion)
 	}
 	beginsInReplay := !o.ReplayEnd.Less(t.From)
-	if t.Span.EndsMerge || !t.Span.IsMergeable || len(f.Expirations) > 0 || beginsInReplay { // No step may merge this tick with the next.
+	if t.Span.EndsMerge || !t.Span.IsMergeable || beginsInReplay { // No step may merge this tick with the next.
 		var exemptTasks []*task
 		if o.ReplayEnd.Less(t.To) { // In a replay the view may have its stored rows at the cut.
 			exemptTasks = s.findExemptTasks(t.Orders.Exempt)
@@ -380,6 +387,8 @@ func (c *source) addFrame(t *tick.Tick, wanted, defined []*task) (tickVersion ve
 		s.endGroup()
 		f.exemptTasks = exemptTasks
 		c.group = group{}
+	} else if len(f.Expirations) > 0 {
+		s.endStepsForExpiry()
 	}
 	unused = append(unused, s.forgetPassed()...)
 	s.dispatch()

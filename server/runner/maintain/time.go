@@ -30,6 +30,8 @@ type timekeeping struct {
 	holds    definitionHolds
 	// arrival is the time, in Unix microseconds, from which retention is measured for the rows that views append in the latest tick.
 	arrival int64
+	// cellEnd is that of the latest tick.
+	cellEnd time.Time
 	streams *ivm.StreamTracker
 }
 

@@ -1,8 +1,6 @@
 package tick
 
 import (
-	"time"
-
 	"github.com/apache/arrow/go/v17/arrow"
 
 	"github.com/miracledb/miracledb/internal/delta"
@@ -24,27 +22,19 @@ type Span struct {
 	Events, Tables bool
 	// Commits says that the tick contains more than events from producers. A view merges such ticks only if it must.
 	Commits bool
-	// Until is the latest time of an append that may be merged with the tick. Zero means no limit.
-	Until time.Time
 }
 
-// Extend adds the next tick, which ends at the time now, to s. It reports false if the ticks may not be merged.
-func (s *Span) Extend(next Span, now time.Time) bool {
+// Extend adds the next tick to s. It reports false if the ticks may not be merged.
+func (s *Span) Extend(next Span) bool {
 	if !s.IsMergeable || s.EndsMerge || !next.IsMergeable {
 		return false
 	}
-	changesTableAfterEvents := s.Events && next.Tables
-	isTooLate := !s.Until.IsZero() && now.After(s.Until)
-	if changesTableAfterEvents || isTooLate {
+	if changesTableAfterEvents := s.Events && next.Tables; changesTableAfterEvents {
 		return false
 	}
 	s.EndsMerge = next.EndsMerge
 	s.Events = s.Events || next.Events
 	s.Tables = s.Tables || next.Tables
-	hasEarlierLimit := !next.Until.IsZero() && next.Until.Before(s.Until)
-	if s.Until.IsZero() || hasEarlierLimit {
-		s.Until = next.Until
-	}
 	return true
 }
 

@@ -129,5 +129,5 @@ func (k *Task) losesInputRows(t *Step) bool {
 
 // expiresInputs reports whether a step may expire rows of a view's inputs.
 func (t *Step) expiresInputs(v *view) bool {
-	return slices.ContainsFunc(v.inputs, func(id delta.RelationID) bool { _, ok := t.Frame.Orders.Expire[id]; return ok })
+	return slices.ContainsFunc(v.inputs, func(id delta.RelationID) bool { return slices.Contains(t.ExpiredInputs, id) })
 }

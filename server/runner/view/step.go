@@ -34,8 +34,7 @@ type Frame struct {
 	Orders tick.Orders
 	// Arrival is the time, in Unix microseconds, from which the rows that views append in the tick age.
 	Arrival int64
-	// Expirations say which rows of append-only views expire in the tick. If there are any, a step ends at this frame instead of merging
-	// later ticks.
+	// Expirations say which rows of append-only views expire in the tick. Those views end a step at this frame.
 	Expirations []columnar.RelationChange
 	// Ordered has the views whose order of changes matters, because a temporal join or a view with emit = 'on_window_close' reads them,
 	// directly or not.
@@ -66,6 +65,8 @@ type Step struct {
 	IsSlow bool
 	// IsRead says that other tasks need the view's changes.
 	IsRead bool
+	// ExpiredInputs are those of Inputs whose rows may expire in any tick of the step.
+	ExpiredInputs []delta.RelationID
 	// HasWritten says that the snapshots of Version may lack writes of earlier steps.
 	HasWritten bool
 	Result

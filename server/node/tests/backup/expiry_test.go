@@ -35,3 +35,25 @@ func TestARestoreComputesViewsWithoutTheRowsThatHadExpired(t *testing.T) {
 	_, restored := fixture.StartAt(t, fixture.MustRestore(t, repo, target), now)
 	nodetest.Expect(t, restored, sums, "12|1003|12|12")
 }
+
+// A replay merges more appends into one step than the original has, and the rows of an append-only view are dated by their step.
+func TestARestoreExpiresTheSameRowsOfAnAppendOnlyView(t *testing.T) {
+	t.Parallel()
+	now, repo := clock.NewManual(fixture.NextHour()), fixture.NewRepo(t)
+	s, c := fixture.StartAt(t, "", now)
+	fixture.BackUp(t, s, repo)
+	nodetest.Exec(t, c, "CREATE TABLE s (n int) WITH (append_only)", "CREATE MATERIALIZED VIEW recent WITH (retention = '4 seconds') AS TABLE s")
+	for n := range 100 {
+		nodetest.Exec(t, c, fmt.Sprintf("INSERT INTO s VALUES (%d)", n), "TABLE recent")
+		now.Advance(10 * time.Millisecond)
+	}
+	now.Advance(3500 * time.Millisecond)
+	nodetest.Eventually(t, c, "SELECT min(n) > 0 FROM recent", "t")
+	nodetest.Exec(t, c, "CREATE MATERIALIZED VIEW remaining AS SELECT count(*) FROM recent")
+	want := nodetest.Text(t, c, "TABLE remaining")
+	target := mark(now)
+	nodetest.Exec(t, c, "CREATE TABLE later ()")
+	fixture.BackUp(t, s, repo)
+	_, restored := fixture.StartAt(t, fixture.MustRestore(t, repo, target), now)
+	nodetest.Expect(t, restored, "TABLE remaining", want)
+}

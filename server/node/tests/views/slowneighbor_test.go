@@ -1,0 +1,103 @@
+package views_test
+
+import (
+	"context"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/miracledb/miracledb/internal/clock"
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/log/broker"
+	"github.com/miracledb/miracledb/server/node"
+	"github.com/miracledb/miracledb/server/node/nodetest"
+	"github.com/miracledb/miracledb/server/node/tests/fixture"
+)
+
+// heldView is a server with the streams input and brief, of which the second expires. Its first view takes no step while isHeld is set.
+type heldView struct {
+	s      *nodetest.Server
+	c      *pgx.Conn
+	now    *clock.Manual
+	id     atomic.Uint32
+	isHeld atomic.Bool
+	steps  atomic.Int32
+}
+
+func startHeldView(t *testing.T, query string) *heldView {
+	t.Parallel()
+	h := &heldView{now: clock.NewManual(fixture.NextHour())}
+	h.s = nodetest.StartWith(t, node.Config{Log: broker.Options{Clock: h.now}, BeforeStep: h.beforeStep})
+	t.Cleanup(func() { h.isHeld.Store(false) })
+	h.c = h.s.Connect(t)
+	nodetest.Exec(t, h.c, fixture.ReadsLatest, "CREATE TABLE input (n int) WITH (append_only)",
+		"CREATE TABLE brief (n int) WITH (append_only, retention = '1 minute')", "CREATE MATERIALIZED VIEW held AS "+query, "TABLE held")
+	return h
+}
+
+func (h *heldView) beforeStep(ctx context.Context, id delta.RelationID) {
+	h.id.CompareAndSwap(0, uint32(id))
+	if h.id.Load() != uint32(id) {
+		return
+	}
+	h.steps.Add(1)
+	for h.isHeld.Load() && ctx.Err() == nil {
+		time.Sleep(time.Millisecond)
+	}
+}
+
+func (h *heldView) produce(t *testing.T, topics ...string) {
+	for _, topic := range topics {
+		fixture.ProduceValues(t, h.s.Kafka, topic, `{"n": 1}`)
+	}
+}
+
+// expire lets the one row of a relation expire.
+func (h *heldView) expire(t *testing.T, relation string) {
+	nodetest.Eventually(t, h.c, "SELECT count(*) FROM "+relation, "1")
+	h.now.Advance(2 * time.Minute)
+	nodetest.Eventually(t, h.c, "SELECT count(*) FROM "+relation, "0")
+}
+
+// A view whose steps take long at any size would never catch up if it had to end one whenever rows of other relations expire.
+func TestASlowViewPassesTheExpirationsOfOtherRelations(t *testing.T) {
+	for _, relation := range []string{"brief", "recent"} {
+		t.Run(relation, func(t *testing.T) {
+			h := startHeldView(t, "SELECT count(*) FROM input")
+			if relation == "recent" {
+				nodetest.Exec(t, h.c, "CREATE MATERIALIZED VIEW recent WITH (retention = '1 minute') AS TABLE brief")
+			}
+			h.produce(t, "brief")
+			h.expire(t, relation)
+			h.isHeld.Store(true)
+			h.steps.Store(0)
+			const rounds = 12
+			for range rounds {
+				h.produce(t, "input", "brief")
+				h.expire(t, relation)
+			}
+			h.isHeld.Store(false)
+			nodetest.Eventually(t, h.c, "TABLE held", "12")
+			if steps := h.steps.Load(); steps >= rounds {
+				t.Errorf("the view took %d steps over %d expirations", steps, rounds)
+			}
+		})
+	}
+}
+
+func TestARecomputedViewSeesAnExpirationWithinAStep(t *testing.T) {
+	h := startHeldView(t, "SELECT count(*) + (WITH RECURSIVE r (i) AS (SELECT 0 UNION ALL SELECT i + 1 FROM r WHERE i < 0) SELECT max(i) FROM r) FROM brief")
+	h.produce(t, "brief")
+	nodetest.Eventually(t, h.c, "TABLE held", "1")
+	h.isHeld.Store(true)
+	h.produce(t, "brief")
+	nodetest.Eventually(t, h.c, "SELECT count(*) FROM brief", "2")
+	h.now.Advance(2 * time.Minute)
+	nodetest.Eventually(t, h.c, "SELECT count(*) FROM brief", "0")
+	h.produce(t, "input")
+	nodetest.Eventually(t, h.c, "SELECT count(*) FROM input", "1")
+	h.isHeld.Store(false)
+	nodetest.Expect(t, h.c, "TABLE held", "0")
+}
