@@ -16,8 +16,13 @@ func definesRelations(e *log.Entry) bool {
 
 // standsAlone reports whether an append must be a tick of its own.
 func (a *Applier) standsAlone(e *log.Entry) bool {
+	return a.needsOwnStep(e) || writesAnyOf(e, a.temporal.merged)
+}
+
+// needsOwnStep reports whether no view may merge an append with others.
+func (a *Applier) needsOwnStep(e *log.Entry) bool {
 	orders := a.ordersOf(e)
-	return definesRelations(e) || a.isLarge(e) || writesAnyOf(e, a.temporal.merged) || orders.Waited || orders.ExpiresFailures()
+	return definesRelations(e) || a.isLarge(e) || orders.Waited || orders.ExpiresFailures()
 }
 
 // expiresRows reports whether an append orders an expiration. It ends its tick, but a view may still merge that with later ticks.
@@ -42,7 +47,8 @@ func (a *Applier) spanOf(t *tick.Tick, entries []log.Entry) (s tick.Span) {
 	s.Commits = len(t.Edits)+len(t.Large) > 0 || t.Deferred != nil
 	for i := range entries {
 		e := &entries[i]
-		s.IsMergeable = s.IsMergeable && !a.standsAlone(e)
+		s.IsMergeable = s.IsMergeable && !a.needsOwnStep(e)
+		s.IsSingle = s.IsSingle || writesAnyOf(e, a.temporal.merged)
 		s.EndsMerge = s.EndsMerge || a.endsTick(e)
 		s.Events = s.Events || writesAnyOf(e, a.temporal.events)
 		s.Tables = s.Tables || a.changesJoinedTable(e)

@@ -14,7 +14,7 @@ import (
 // A view whose every step is slow would never catch up if it had to end a step at each shared cut, a Position at which all members of a
 // cluster end a tick. The leader therefore exempts the view, and the views that read it, from most cuts. No member gives a subscriber a
 // resume token for the view at such a cut, so each member can decide by itself whether the view passes the cut, which means that its step
-// does not end there. A single node exempts such a view from the ends of steps that only views with a retention need.
+// does not end there. Each node also exempts such a view from the boundaries that only other views need (endOrderedSteps).
 
 // slowView is a view that is behind, whose steps are slow, and that can be exempted.
 type slowView struct {
@@ -130,9 +130,9 @@ func (s *scheduler) findExemptTasks(exempt []delta.RelationID) (exemptTasks []*t
 	return exemptTasks
 }
 
-// endStepsForExpiry makes the newest frame a boundary for the views whose rows expire, on a node outside a cluster. The other slow views are
-// exempt from it, and the group goes on for them.
-func (s *scheduler) endStepsForExpiry() {
+// endOrderedSteps makes the newest frame a boundary for the views whose rows depend on where their steps end, as those of a temporal join or
+// of a view with a retention do. The other slow views are exempt from it.
+func (s *scheduler) endOrderedSteps() {
 	if s.endsGroup() {
 		return
 	}

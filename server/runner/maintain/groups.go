@@ -9,7 +9,7 @@ import (
 
 // A view that is behind catches up faster if it takes several ticks (batches of appends) in one step, but the step must fit into memory.
 // Consecutive ticks are therefore collected into groups with a bounded number of records and bytes. The end of a group is a boundary, at
-// which a step must end.
+// which a step must end. Views whose rows depend on where their steps end need more boundaries, within a group: see endOrderedSteps.
 
 // MergeLimit returns the number of records up to which appends may be merged into one tick. A single append is never
 // split.
@@ -21,14 +21,35 @@ type group struct {
 	records, bytes int64
 }
 
+func (g *group) hasRoomFor(o *options, next group) bool {
+	return g.records+next.records <= o.Merging.Limit() && g.bytes+next.bytes <= o.QueueBytes()/2
+}
+
 // extend adds the ticks of next, if the applier could have merged their appends with those of g. It reports
 // whether it has added them.
 func (g *group) extend(o *options, next group) bool {
-	if g.records+next.records > o.Merging.Limit() || g.bytes+next.bytes > o.QueueBytes()/2 || !g.span.Extend(next.span) {
+	if !g.hasRoomFor(o, next) || !g.span.Extend(next.span) {
 		return false
 	}
 	g.records, g.bytes = g.records+next.records, g.bytes+next.bytes
 	return true
+}
+
+// addToGroup adds a tick with size bytes to the current group, and makes the frame before it a boundary if steps must end there. The caller
+// holds the mutex.
+func (c *source) addToGroup(t *tick.Tick, size int64) {
+	s, next := c.o.scheduler, group{t.Span, t.Records, size}
+	entersCell := !t.CellEnd.Equal(c.time.cellEnd)
+	c.time.cellEnd = t.CellEnd
+	isReplayed := !c.o.ReplayEnd.Less(t.To)
+	if isReplayed || !t.Span.IsMergeable || !c.group.hasRoomFor(c.o, next) {
+		s.mu.newest.isProvisional = !s.endsGroup() && !entersCell
+		s.endGroup()
+		c.group = next
+	} else if entersCell || !c.group.extend(c.o, next) {
+		s.endOrderedSteps()
+		c.group = group{next.span, c.group.records + next.records, c.group.bytes + next.bytes}
+	}
 }
 
 // widenGroup lets the step that begins after a tick cover more ticks. It removes the forced ends of steps (boundaries) that exist only

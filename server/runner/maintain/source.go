@@ -228,24 +228,7 @@ func (c *source) advance(ctx context.Context, t *tick.Tick, size int64, deferred
 	}
 	var wanted, defined []*task
 	s.mu.Lock()
-	next := group{t.Span, t.Records, size}
-	isReplayed := !c.o.ReplayEnd.Less(t.To)
-	entersCell := !t.CellEnd.Equal(c.time.cellEnd)
-	c.time.cellEnd = t.CellEnd
-	if isReplayed || !c.group.extend(c.o, next) {
-		c.group = next
-		if !s.endsGroup() {
-			s.endGroup()
-			s.mu.newest.isProvisional = !entersCell
-		} else if !c.o.Replicated {
-			s.endGroup() // This withdraws the exemptions of endStepsForExpiry.
-		}
-	} else if entersCell {
-		s.endStepsForExpiry()
-	}
-	if !t.Span.IsMergeable {
-		s.endGroup() // No view may merge this tick with the last, not even a slow one that is exempt from shared cuts.
-	}
+	c.addToGroup(t, size)
 	c.pending = pendingFrame{delivery: delivery{o: c.o, number: s.mu.plan.Newest() + 1}, deferred: deferred}
 	if len(t.Changed) > 0 {
 		wanted, defined = s.redefine(t, c.catalog)
@@ -388,7 +371,7 @@ func (c *source) addFrame(t *tick.Tick, wanted, defined []*task) (tickVersion ve
 		f.exemptTasks = exemptTasks
 		c.group = group{}
 	} else if len(f.Expirations) > 0 {
-		s.endStepsForExpiry()
+		s.endOrderedSteps()
 	}
 	unused = append(unused, s.forgetPassed()...)
 	s.dispatch()

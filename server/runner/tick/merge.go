@@ -20,6 +20,8 @@ type Span struct {
 	// tick has such events, and Tables that it changes such a table. An event must not see a later change of the table, so a tick with
 	// Tables is not merged into an earlier tick with Events.
 	Events, Tables bool
+	// IsSingle says that a view which combines the watermarks of its inputs must take the tick alone.
+	IsSingle bool
 	// Commits says that the tick contains more than events from producers. A view merges such ticks only if it must.
 	Commits bool
 }
@@ -29,7 +31,8 @@ func (s *Span) Extend(next Span) bool {
 	if !s.IsMergeable || s.EndsMerge || !next.IsMergeable {
 		return false
 	}
-	if changesTableAfterEvents := s.Events && next.Tables; changesTableAfterEvents {
+	changesTableAfterEvents := s.Events && next.Tables
+	if changesTableAfterEvents || s.IsSingle || next.IsSingle {
 		return false
 	}
 	s.EndsMerge = next.EndsMerge

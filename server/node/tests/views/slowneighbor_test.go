@@ -2,6 +2,8 @@ package views_test
 
 import (
 	"context"
+	"fmt"
+	"strconv"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -52,6 +54,7 @@ func (h *heldView) produce(t *testing.T, topics ...string) {
 	for _, topic := range topics {
 		fixture.ProduceValues(t, h.s.Kafka, topic, `{"n": 1}`)
 	}
+	h.s.CatchUp(t)
 }
 
 // expire lets the one row of a relation expire.
@@ -59,6 +62,23 @@ func (h *heldView) expire(t *testing.T, relation string) {
 	nodetest.Eventually(t, h.c, "SELECT count(*) FROM "+relation, "1")
 	h.now.Advance(2 * time.Minute)
 	nodetest.Eventually(t, h.c, "SELECT count(*) FROM "+relation, "0")
+}
+
+// expectMerging holds the view while its input gets a row before each call of disturb, and expects it to catch up with fewer steps.
+func (h *heldView) expectMerging(t *testing.T, disturb func()) {
+	const rounds = 20
+	h.isHeld.Store(true)
+	h.steps.Store(0)
+	for range rounds {
+		h.produce(t, "input")
+		time.Sleep(20 * time.Millisecond) // A view counts as slow once its step has lasted for a while.
+		disturb()
+	}
+	h.isHeld.Store(false)
+	nodetest.Eventually(t, h.c, "TABLE held", strconv.Itoa(rounds))
+	if steps := h.steps.Load(); steps >= rounds {
+		t.Errorf("the view took %d steps for %d rows", steps, rounds)
+	}
 }
 
 // A view whose steps take long at any size would never catch up if it had to end one whenever rows of other relations expire.
@@ -71,18 +91,32 @@ func TestASlowViewPassesTheExpirationsOfOtherRelations(t *testing.T) {
 			}
 			h.produce(t, "brief")
 			h.expire(t, relation)
-			h.isHeld.Store(true)
-			h.steps.Store(0)
-			const rounds = 12
-			for range rounds {
-				h.produce(t, "input", "brief")
+			h.expectMerging(t, func() {
+				h.produce(t, "brief")
 				h.expire(t, relation)
-			}
-			h.isHeld.Store(false)
-			nodetest.Eventually(t, h.c, "TABLE held", "12")
-			if steps := h.steps.Load(); steps >= rounds {
-				t.Errorf("the view took %d steps over %d expirations", steps, rounds)
-			}
+			})
+		})
+	}
+}
+
+// These views end a step between most appends, because their rows depend on the order of those.
+func TestASlowViewPassesTheStepsOfOrderedViews(t *testing.T) {
+	const events = "CREATE TABLE %s (n int, ts timestamptz) WITH (append_only, event_time = 'ts', watermark = '1 s');"
+	for name, definitions := range map[string]string{
+		"temporal join": `CREATE TABLE a (n int) WITH (append_only); CREATE TABLE b (n int) WITH (append_only);
+			CREATE MATERIALIZED VIEW counts AS SELECT n, count(*) FROM b GROUP BY n;
+			CREATE MATERIALIZED VIEW ordered AS SELECT n FROM a JOIN lookup(counts) USING (n)`,
+		"merged watermarks": fmt.Sprintf(events, "a") + fmt.Sprintf(events, "b") + `CREATE MATERIALIZED VIEW copy AS TABLE a;
+			CREATE MATERIALIZED VIEW merged AS TABLE copy UNION ALL TABLE b;` +
+			fmt.Sprintf(fixture.CreateFinal, "ordered", "SELECT window_start, count(*) FROM tumble(merged, ts, '1 min') GROUP BY 1"),
+	} {
+		t.Run(name, func(t *testing.T) {
+			h := startHeldView(t, "SELECT count(*) FROM input")
+			nodetest.Exec(t, h.c, definitions, "TABLE ordered")
+			h.expectMerging(t, func() {
+				h.produce(t, "a", "b")
+				nodetest.Exec(t, h.c, "TABLE ordered")
+			})
 		})
 	}
 }
