@@ -14,7 +14,7 @@ import (
 // A view whose every step is slow would never catch up if it had to end a step at each shared cut, a Position at which all members of a
 // cluster end a tick. The leader therefore exempts the view, and the views that read it, from most cuts. No member gives a subscriber a
 // resume token for the view at such a cut, so each member can decide by itself whether the view passes the cut, which means that its step
-// does not end there. Each node also exempts such a view from the boundaries that only other views need (endOrderedSteps).
+// does not end there. Each node also exempts such a view from the boundaries that only other views need (groups.go).
 
 // slowView is a view that is behind, whose steps are slow, and that can be exempted.
 type slowView struct {
@@ -128,26 +128,6 @@ func (s *scheduler) findExemptTasks(exempt []delta.RelationID) (exemptTasks []*t
 		return nil
 	}
 	return exemptTasks
-}
-
-// endOrderedSteps makes the newest frame a boundary for the views whose rows depend on where their steps end, as those of a temporal join or
-// of a view with a retention do. The other slow views are exempt from it.
-func (s *scheduler) endOrderedSteps() {
-	if s.endsGroup() {
-		return
-	}
-	s.endGroup()
-	exempt := map[delta.RelationID]bool{}
-	for k := range s.eachAwake {
-		isSlow := k.wasSlow || slices.Contains(s.mu.running, &k.step) && time.Since(k.step.began) > 2*quickTimeSlice
-		found := map[delta.RelationID]bool{}
-		if isSlow && s.mu.byID[k.id] == k && s.addWithReaders(found, k) {
-			maps.Copy(exempt, found)
-		}
-	}
-	for id := range exempt {
-		s.mu.newest.exemptTasks = append(s.mu.newest.exemptTasks, s.mu.byID[id])
-	}
 }
 
 // isExemptAt reports whether a task is exempt from ending a step at a tick at which other tasks must end theirs. It implements

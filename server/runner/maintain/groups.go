@@ -1,15 +1,21 @@
 package maintain
 
 import (
+	"maps"
 	"slices"
+	"time"
 
+	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/processors/schedule"
 	"github.com/miracledb/miracledb/server/runner/tick"
 )
 
 // A view that is behind catches up faster if it takes several ticks (batches of appends) in one step, but the step must fit into memory.
 // Consecutive ticks are therefore collected into groups with a bounded number of records and bytes. The end of a group is a boundary, at
-// which a step must end. Views whose rows depend on where their steps end need more boundaries, within a group: see endOrderedSteps.
+// which a step must end. A slow view may pass a boundary that it does not need itself: see findUnconcernedTasks.
+
+// passedShare bounds the input that a view carries past a boundary to that fraction of a group, so that its step is not much larger than one.
+const passedShare = 4
 
 // MergeLimit returns the number of records up to which appends may be merged into one tick. A single append is never
 // split.
@@ -21,14 +27,10 @@ type group struct {
 	records, bytes int64
 }
 
-func (g *group) hasRoomFor(o *options, next group) bool {
-	return g.records+next.records <= o.Merging.Limit() && g.bytes+next.bytes <= o.QueueBytes()/2
-}
-
 // extend adds the ticks of next, if the applier could have merged their appends with those of g. It reports
 // whether it has added them.
 func (g *group) extend(o *options, next group) bool {
-	if !g.hasRoomFor(o, next) || !g.span.Extend(next.span) {
+	if g.records+next.records > o.Merging.Limit() || g.bytes+next.bytes > o.QueueBytes()/2 || !g.span.Extend(next.span) {
 		return false
 	}
 	g.records, g.bytes = g.records+next.records, g.bytes+next.bytes
@@ -42,14 +44,71 @@ func (c *source) addToGroup(t *tick.Tick, size int64) {
 	entersCell := !t.CellEnd.Equal(c.time.cellEnd)
 	c.time.cellEnd = t.CellEnd
 	isReplayed := !c.o.ReplayEnd.Less(t.To)
-	if isReplayed || !t.Span.IsMergeable || !c.group.hasRoomFor(c.o, next) {
-		s.mu.newest.isProvisional = !s.endsGroup() && !entersCell
+	switch {
+	case isReplayed || !t.Span.IsMergeable:
 		s.endGroup()
-		c.group = next
-	} else if entersCell || !c.group.extend(c.o, next) {
-		s.endOrderedSteps()
-		c.group = group{next.span, c.group.records + next.records, c.group.bytes + next.bytes}
+	case !entersCell && c.group.extend(c.o, next):
+		return
+	case !s.endsGroup():
+		s.endGroup()
+		s.mu.newest.isProvisional = !entersCell
+		s.mu.newest.exemptTasks = s.findUnconcernedTasks()
 	}
+	c.group = next
+}
+
+// findUnconcernedTasks returns the slow views, with their readers, that do not need the boundary at the newest frame. Their rows do not
+// depend on where their steps end, and they have had little input since their last boundary. The caller holds the mutex.
+func (s *scheduler) findUnconcernedTasks() []*task {
+	var previous frame
+	if n := len(s.mu.boundaries); n > 1 {
+		previous = *s.mu.boundaries[n-2]
+	}
+	counted, passing := map[*task]int64{}, map[*task]int64{}
+	for k := range s.eachAwake {
+		isSlow := k.wasSlow || slices.Contains(s.mu.running, &k.step) && time.Since(k.step.began) > 2*quickTimeSlice
+		if _, passes := passing[k]; passes || !isSlow || s.mu.byID[k.id] != k {
+			continue
+		}
+		withReaders := map[delta.RelationID]bool{}
+		if !s.addWithReaders(withReaders, k) {
+			continue
+		}
+		rows, most := map[*task]int64{}, int64(0)
+		for id := range withReaders {
+			member := s.mu.byID[id]
+			rows[member] = s.countInput(member, previous.number, counted)
+			if slices.Contains(previous.exemptTasks, member) {
+				rows[member] += member.passedRows
+			}
+			most = max(most, rows[member])
+		}
+		if most <= s.o.Merging.SafeLimit()/passedShare {
+			maps.Copy(passing, rows)
+		}
+	}
+	for k, rows := range passing {
+		k.passedRows = rows
+	}
+	return slices.Collect(maps.Keys(passing))
+}
+
+// countInput estimates the rows of a task's input after a tick. A view that it reads may have yet to emit its rows, so the input of that
+// view counts too. counted has the results so far.
+func (s *scheduler) countInput(k *task, after schedule.Tick, counted map[*task]int64) int64 {
+	if rows, ok := counted[k]; ok {
+		return rows
+	}
+	ticks := schedule.Step[*task]{Task: k.scheduled, From: after, To: s.mu.plan.Newest()}
+	var direct, indirect int64
+	for in := range s.mu.plan.InputsOf(ticks) {
+		direct += int64(s.o.Changes.CountRows(in.Relation, ticks.From, ticks.To))
+		if in.Producer != nil && in.Producer.Awake() {
+			indirect = max(indirect, s.countInput(in.Producer.Value, after, counted))
+		}
+	}
+	counted[k] = max(direct, indirect)
+	return counted[k]
 }
 
 // widenGroup lets the step that begins after a tick cover more ticks. It removes the forced ends of steps (boundaries) that exist only

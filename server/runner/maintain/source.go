@@ -371,7 +371,8 @@ func (c *source) addFrame(t *tick.Tick, wanted, defined []*task) (tickVersion ve
 		f.exemptTasks = exemptTasks
 		c.group = group{}
 	} else if len(f.Expirations) > 0 {
-		s.endOrderedSteps()
+		s.endGroup()
+		f.exemptTasks = s.findUnconcernedTasks()
 	}
 	unused = append(unused, s.forgetPassed()...)
 	s.dispatch()

@@ -57,6 +57,8 @@ type task struct {
 	// wasExempt says that the view, being slow, was exempt from the cluster's last shared cut (exempt.go). It keeps the version of its next
 	// cut open for its subscribers.
 	wasExempt bool
+	// passedRows counts the input that the task has carried past the last boundary from which findUnconcernedTasks has exempted it.
+	passedRows int64
 	// expiredInputs are the expirations that the task has yet to reach, oldest first.
 	expiredInputs []expiredInput
 	// nextRecomputeAt is the earliest time at which the passing of time alone may cause another step of a view without an incremental form.

@@ -46,6 +46,9 @@ func (m *mergeLimiter) Limit() int64 {
 	return max(records, minMergedRecords)
 }
 
+// SafeLimit is Limit for a step whose records are all input of one view. Limit may have grown with records that no view reads.
+func (m *mergeLimiter) SafeLimit() int64 { return min(m.Limit(), max(m.initial, minMergedRecords)) }
+
 // Grow raises the limit by an eighth. It is called whenever all views have passed another tick.
 func (m *mergeLimiter) Grow() { m.records.Store(min(m.Limit()+m.Limit()/8, math.MaxInt32)) }
 

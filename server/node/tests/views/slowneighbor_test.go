@@ -9,9 +9,11 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/log/broker"
 	"github.com/miracledb/miracledb/server/node"
 	"github.com/miracledb/miracledb/server/node/nodetest"
@@ -31,7 +33,7 @@ type heldView struct {
 func startHeldView(t *testing.T, query string) *heldView {
 	t.Parallel()
 	h := &heldView{now: clock.NewManual(fixture.NextHour())}
-	h.s = nodetest.StartWith(t, node.Config{Log: broker.Options{Clock: h.now}, BeforeStep: h.beforeStep})
+	h.s = nodetest.StartWith(t, node.Config{Memory: 512 * limit.MiB, Log: broker.Options{Clock: h.now}, BeforeStep: h.beforeStep})
 	t.Cleanup(func() { h.isHeld.Store(false) })
 	h.c = h.s.Connect(t)
 	nodetest.Exec(t, h.c, fixture.ReadsLatest, "CREATE TABLE input (n int) WITH (append_only)",
@@ -54,6 +56,18 @@ func (h *heldView) produce(t *testing.T, topics ...string) {
 	for _, topic := range topics {
 		fixture.ProduceValues(t, h.s.Kafka, topic, `{"n": 1}`)
 	}
+	h.s.CatchUp(t)
+}
+
+// floodRecords is more than a step merges at first, with the memory of a heldView.
+const floodRecords = 3000
+
+func (h *heldView) flood(t *testing.T, topic string) {
+	records := make([]*kgo.Record, floodRecords)
+	for i := range records {
+		records[i] = &kgo.Record{Topic: topic, Value: []byte(`{"n": 1}`)}
+	}
+	fixture.Send(t, fixture.NewProducer(t, h.s.Kafka), records...)
 	h.s.CatchUp(t)
 }
 
@@ -118,6 +132,27 @@ func TestASlowViewPassesTheStepsOfOrderedViews(t *testing.T) {
 				nodetest.Exec(t, h.c, "TABLE ordered")
 			})
 		})
+	}
+}
+
+// The size of a step is bounded, but only the view's own input may count towards that.
+func TestASlowViewPassesTheRecordsOfOtherStreams(t *testing.T) {
+	h := startHeldView(t, "SELECT count(*) FROM input")
+	h.expectMerging(t, func() { h.flood(t, "brief") })
+}
+
+func TestASlowViewTakesItsOwnRecordsInBoundedSteps(t *testing.T) {
+	h := startHeldView(t, "SELECT count(*) FROM input")
+	h.isHeld.Store(true)
+	h.steps.Store(0)
+	const rounds = 20
+	for range rounds {
+		h.flood(t, "input")
+	}
+	h.isHeld.Store(false)
+	nodetest.Eventually(t, h.c, "TABLE held", strconv.Itoa(rounds*floodRecords))
+	if steps := h.steps.Load(); steps < rounds/2 {
+		t.Errorf("the view took %d steps for %d times what a step may merge", steps, rounds)
 	}
 }
 
