@@ -21,7 +21,7 @@ import (
 
 // orderExpiration appends an order if rows are due to expire on a node outside a cluster, and reports whether it has done so.
 func (c *source) orderExpiration(ctx context.Context, now time.Time) bool {
-	if c.o.Order == nil || c.isReplaying.Load() || c.isCutPending() || c.o.scheduler.mustPostponeExpiry() {
+	if c.o.Order == nil || c.isReplaying.Load() || c.isCutPending() {
 		return false
 	}
 	orders := tick.Orders{Expire: c.findExpirable(now)}
@@ -96,29 +96,19 @@ func (s *scheduler) noteExpiredInputs(f *frame) {
 	}
 }
 
-// isNeededForFill reports whether a relation is read by a backfill, or by a view whose definition is in no checkpoint yet. The relation's rows must
-// not expire meanwhile, because the view is computed from them, now or in a replay.
+// isNeededForFill reports whether a relation is read by a view that has yet to be computed, or whose definition is in no checkpoint
+// yet. The relation's rows must not expire meanwhile, because the view is computed from them, now or in a replay.
 func (s *scheduler) isNeededForFill(id delta.RelationID) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for reader := range s.mu.plan.Readers(id) {
-		if k := reader.Value; k.Fill != nil || k.unsavedDefinition != 0 {
+		k := reader.Value
+		awaitsFill := !k.Latest().Running && k.Latest().Program != nil && !k.isRecomputed
+		if k.Fill != nil || awaitsFill || k.unsavedDefinition != 0 {
 			return true
 		}
 	}
 	return false
-}
-
-// mustPostponeExpiry reports whether expiration must wait, because a view has yet to be computed from the rows of streams, now or in a replay.
-func (s *scheduler) mustPostponeExpiry() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for place := range s.mu.plan.Timed() {
-		if k := place.Value; !k.Latest().Running && k.Latest().Program != nil && !k.isRecomputed {
-			return true
-		}
-	}
-	return len(s.mu.unsaved) > 0
 }
 
 // isExpirySuspended reports whether less than one retention period has passed since a restore to the past or a jump of the clock.

@@ -113,6 +113,17 @@ func TestASlowViewPassesTheExpirationsOfOtherRelations(t *testing.T) {
 	}
 }
 
+// No checkpoint completes beside a view that is behind, and the inputs of a new view keep their rows until one has.
+func TestANewViewBesideASlowViewKeepsNoOtherRowsFromExpiring(t *testing.T) {
+	h := startHeldView(t, "SELECT count(*) FROM input")
+	h.isHeld.Store(true)
+	h.produce(t, "input")
+	nodetest.Exec(t, h.c, "CREATE TABLE other (n int) WITH (append_only, retention = '1 minute')",
+		"CREATE MATERIALIZED VIEW unsaved AS SELECT count(*) FROM other")
+	h.produce(t, "brief")
+	h.expire(t, "brief")
+}
+
 // These views end a step between most appends, because their rows depend on the order of those.
 func TestASlowViewPassesTheStepsOfOrderedViews(t *testing.T) {
 	const events = "CREATE TABLE %s (n int, ts timestamptz) WITH (append_only, event_time = 'ts', watermark = '1 s');"
