@@ -41,8 +41,8 @@ type History struct {
 	Unplaced delta.Position `json:"unplaced,omitzero"`
 	// Expired is the last append of which rows have expired.
 	Expired delta.Position `json:"expired,omitzero"`
-	// LastExpiry is the Position of the last change that asked for rows of the stream to expire (RelationChange.Expire). It is zero where that
-	// is not recorded.
+	// LastExpiry is the Position of the last change that asked for rows to expire (RelationChange.Expire or Store.Trim). It is zero where
+	// that is not recorded.
 	LastExpiry delta.Position `json:"thinned,omitzero"`
 	// Newest has the greatest times among the rows that have expired. If Untimed is set, it omits some of those rows.
 	Newest  newestTimes `json:"newest,omitzero"`

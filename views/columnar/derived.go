@@ -136,14 +136,17 @@ func (s *Store) publishDerived(r *relation) {
 	s.requestFlushIfDue()
 }
 
-// Trim removes the rows of a derived relation whose ordinals are below before. Unless restarted is zero, it becomes Derived.Restarted.
-// The changes up to lost can no longer be read afterwards.
-func (s *Store) Trim(id delta.RelationID, before int64, restarted, lost delta.Position) {
+// Trim removes the rows of a derived relation whose ordinals are below before, which its source had removed by the Position at. Unless
+// restarted is zero, it becomes Derived.Restarted. The changes up to lost can no longer be read afterwards.
+func (s *Store) Trim(id delta.RelationID, before int64, at, restarted, lost delta.Position) {
 	s.apply.Lock()
 	defer s.apply.Unlock()
 	r := s.apply.relations[id]
 	if r == nil || r.derived == nil {
 		return
+	}
+	if r.firstOrdinal() < before { // This includes rows that the source has removed before they were copied.
+		r.history.LastExpiry = maxPosition(r.history.LastExpiry, at)
 	}
 	hasRowsToTrim := r.live > 0 && r.firstOrdinal() < before
 	if hasRowsToTrim || r.derived.Restarted.Less(restarted) {

@@ -46,7 +46,7 @@ func TestDerivedRelationsKeepOrdinals(t *testing.T) {
 		switch next = end; random.IntN(6) {
 		case 0:
 			first += random.Int64N((next-first)/2 + 1)
-			s.Trim(1, first, delta.Position{}, delta.Position{})
+			s.Trim(1, first, delta.Position{}, delta.Position{}, delta.Position{})
 		case 1, 2:
 			err = errors.Join(err, s.Flush())
 		case 3:

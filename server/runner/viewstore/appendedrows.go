@@ -51,7 +51,7 @@ func (a *appendedRows) beginChange(at log.Position) {
 		a.o.Columnar.Discard(a.rel.ID)
 		a.head, a.exists = head{Birth: at}, true
 	}
-	a.columns.isBehind = true
+	a.columns.isBehind, a.columns.changedAt = true, at
 }
 
 // Define implements Rows. It also creates, rewrites or removes the copy of the rows in the heap, which exists while the view has indexes.

@@ -24,6 +24,8 @@ type columnCopy struct {
 	// isBehind says that the column store lacks a change. copiedUntil is the ordinal up to which it has the rows.
 	isBehind    bool
 	copiedUntil int64
+	// changedAt is the Position of the last change that the column store lacks, or a later one.
+	changedAt delta.Position
 	// buffered are the rows after copiedUntil. If inJournal is set, those rows must be read from the journal instead.
 	buffered      []columnar.Extension
 	bufferedBytes int
@@ -55,7 +57,7 @@ func (a *appendedRows) Publish(ctx context.Context) (bool, error) {
 	if !a.exists { // The view was dropped, so its copy is discarded.
 		return true, a.Unstage()
 	}
-	trim := func() { a.o.Columnar.Trim(a.rel.ID, a.head.First, a.head.Restarted, a.head.Lost) }
+	trim := func() { a.o.Columnar.Trim(a.rel.ID, a.head.First, c.changedAt, a.head.Restarted, a.head.Lost) }
 	trim() // Trim first, or new rows could join the removed rows in one range of rows that expire together.
 	for _, e := range c.buffered {
 		if err := a.extend(ctx, e); err != nil {
@@ -162,7 +164,7 @@ func (s *Store) findAppended() error {
 		// The journal drops rows once they are copied. If it begins after the first row that is wanted, the column store has lost rows.
 		isIncomplete := oldest > max(copied[id], h.First)
 		s.found.Store(id, &appendedRows{head: h, exists: true, isIncomplete: isIncomplete,
-			columns: columnCopy{isBehind: true, copiedUntil: copied[id], inJournal: true}})
+			columns: columnCopy{isBehind: true, changedAt: o.Views.PositionOf(id), copiedUntil: copied[id], inJournal: true}})
 	}
 	return nil
 }

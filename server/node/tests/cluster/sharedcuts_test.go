@@ -269,6 +269,32 @@ func TestAReplayComputesAViewOverAStreamWithoutRows(t *testing.T) {
 	sameDigests(t, leader.Runner, member.runner, at)
 }
 
+// Rows that expired before a view was defined are no obstacle to computing it in a replay.
+func TestAReplayComputesAViewOverAViewWhoseRowsHaveExpired(t *testing.T) {
+	t.Parallel()
+	clock := &jumpingClock{}
+	leader := fixture.StartWithRoles(t, node.Config{Log: broker.Options{Clock: clock}, Pace: time.Microsecond})
+	conn := leader.Connect(t)
+	nodetest.Exec(t, conn, "CREATE TABLE t (k int)", "CREATE TABLE e (k int) WITH (append_only)",
+		"CREATE MATERIALIZED VIEW recent WITH (retention = '1 minute') AS TABLE e", "INSERT INTO e VALUES (1)", "TABLE recent")
+	clock.ahead.Add(int64(time.Hour))
+	nodetest.Eventually(t, conn, "SELECT count(*) FROM recent", "0")
+	member := startShadow(t, leader, func() int { return 1 })
+	member.reach(t, leader.Broker.End())
+	fixture.MustSucceed(t, member.runner.Checkpoint(t.Context()))
+	nodetest.Exec(t, conn, "INSERT INTO e VALUES (2)", "CREATE MATERIALIZED VIEW total AS SELECT sum(k) FROM recent", "INSERT INTO t VALUES (1)")
+	at, err := leader.Runner.Check(t.Context())
+	fixture.MustSucceed(t, err)
+	member.reach(t, at)
+	fixture.MustSucceed(t, member.o.Tables.Flush())
+	member.crash(t)
+	nodetest.Exec(t, conn, "INSERT INTO e VALUES (3)")
+	at, err = leader.Runner.Check(t.Context())
+	fixture.MustSucceed(t, err)
+	member.reach(t, at)
+	sameDigests(t, leader.Runner, member.runner, at)
+}
+
 func sameDigests(t *testing.T, leader, member *runner.Runner, at log.Position) {
 	t.Helper()
 	want, err := leader.DigestsAt(t.Context(), at)

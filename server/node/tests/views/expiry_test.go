@@ -52,4 +52,11 @@ func TestAReadOfThePastWarnsOfExpiredRows(t *testing.T) {
 	if len(warnings) != 2 {
 		t.Errorf("the warnings are %q, want one for each relation", warnings)
 	}
+	p.exec("INSERT INTO s VALUES (2)", "TABLE recent")
+	warnings = nil
+	nodetest.Exec(t, reader, fmt.Sprintf("SET miracledb.as_of = '%v'", p.s.Log.End()))
+	nodetest.Expect(t, reader, counts, "1|1")
+	if len(warnings) > 0 {
+		t.Errorf("nothing has expired since, but the warnings are %q", warnings)
+	}
 }
