@@ -44,6 +44,9 @@ func (r *run) check(o Operation) (err error) {
 			return fmt.Errorf("on %s: %w", s.Address, err)
 		}
 	}
+	if err := r.compareCensuses(); err != nil {
+		return err
+	}
 	leader := r.leader()
 	for _, s := range r.subscribers {
 		if err := r.checkSubscriber(s, leader); err != nil {

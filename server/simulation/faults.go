@@ -238,6 +238,7 @@ func (r *run) loseCheckpoint(o Operation) error {
 	} else if err := r.stopCleanly(s); err != nil {
 		return err
 	}
+	r.hasLostCheckpoint = true
 	files, err := vfs.Walk(s.Files(), dataDir)
 	for _, file := range files {
 		if err == nil && filepath.Ext(file.Path) == ".circuit" {

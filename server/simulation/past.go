@@ -47,7 +47,9 @@ func (r *run) mark(Operation) error {
 	w := r.model.worlds[0]
 	w.mark = nil
 	w.mark = w.clone()
-	r.marked.census, err = r.readCensus(r.leader())
+	if !r.hasLostCheckpoint {
+		r.marked.census, err = r.readCensus(r.leader())
+	}
 	return err
 }
 

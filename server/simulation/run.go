@@ -108,8 +108,10 @@ type run struct {
 	wasFull bool
 	// hadStoppedView is set once a view of a single node has stopped. A backup may then have it in that state.
 	hadStoppedView bool
-	// hasCensus is set once the operation "census" has created its view.
-	hasCensus bool
+	// hasLostCheckpoint is set once views may have been computed again from the rows that were left, which a restore does not repeat.
+	hasLostCheckpoint bool
+	// censusStage counts the censusDefinitions that have been run.
+	censusStage int
 	// exited receives the address of a node that has ended its own process.
 	exited chan string
 
