@@ -107,6 +107,9 @@ func NextValue(c *catalog.Column) expr.Expr {
 		return nil
 	}
 	f := expr.Lookup("nextval", row.RegClass)
+	if c.Identity != "" {
+		f = expr.NextIdentity
+	}
 	sequence := &expr.Const{Value: row.NewInt(int64(uses[0])), Typ: row.T(row.RegClass)}
 	var e expr.Expr = &expr.Call{Func: f, Args: []expr.Expr{sequence}, Typ: row.T(f.Ret)}
 	if c.Type.OID != f.Ret {

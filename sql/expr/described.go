@@ -21,6 +21,12 @@ func described(name string) evalFunc {
 	}
 }
 
+// NextIdentityName is the name under which Env.Describe gets the calls of NextIdentity.
+const NextIdentityName = "next identity"
+
+// NextIdentity is nextval as the default of an identity column, which needs no privilege on the sequence. SQL cannot call it.
+var NextIdentity = &Func{Name: "nextval", Args: []row.OID{row.RegClass}, Ret: row.Int8, Volat: Volatile, Strict: true, Eval: described(NextIdentityName)}
+
 // isBlockedBy reports whether a session waits for a lock of one of some other sessions. PostgreSQL's isolationtester asks that.
 func isBlockedBy(ctx *Ctx, args []row.Value) (row.Value, error) {
 	blockers, err := described("pg_blocking_pids")(ctx, args[:1])

@@ -56,10 +56,8 @@ func (s ddlAdapter) AwaitUnused(ctx context.Context, old *catalog.Database, forc
 			return nil
 		}
 		if force {
-			for _, pid := range others {
-				if _, err := s.terminate([]row.Value{row.NewInt(int64(pid))}); err != nil {
-					return err
-				}
+			if err := s.terminateAll(others); err != nil {
+				return err
 			}
 		}
 		if time.Now().After(until) {
@@ -70,6 +68,21 @@ func (s ddlAdapter) AwaitUnused(ctx context.Context, old *catalog.Database, forc
 			return context.Cause(ctx)
 		}
 	}
+}
+
+// terminateAll ends some sessions, or none of them if the role may not terminate one.
+func (s *Session) terminateAll(pids []int32) error {
+	for _, pid := range pids {
+		if err := s.maySignal(int64(pid), "terminate", "process", "terminated"); err != nil {
+			return err
+		}
+	}
+	for _, pid := range pids {
+		if _, err := s.terminate([]row.Value{row.NewInt(int64(pid))}); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (d *Database) sessionsOf(database delta.RelationID) (pids []int32) {

@@ -8,6 +8,7 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/txn"
 	"github.com/miracledb/miracledb/views/catalog"
 )
@@ -15,7 +16,7 @@ import (
 // sequenceFunction answers the functions of sequences; ok is false for others.
 func (s *Session) sequenceFunction(function string, args []row.Value) (v row.Value, ok bool, err error) {
 	switch function {
-	case "nextval", "currval", "setval", "pg_sequence_last_value":
+	case "nextval", expr.NextIdentityName, "currval", "setval", "pg_sequence_last_value":
 	case "lastval":
 		last, called := s.sequenceValues.values[s.sequenceValues.last]
 		_, found := s.snapshot().ByID(s.sequenceValues.last)
@@ -33,7 +34,9 @@ func (s *Session) sequenceFunction(function string, args []row.Value) (v row.Val
 	if rel.Kind != catalog.Sequence {
 		return row.Null, true, errs.SQL(codes.WrongObjectType, "%q is not a sequence", rel.Name)
 	}
-	if err := s.checkSequencePrivilege(rel, function); err != nil {
+	if function == expr.NextIdentityName {
+		function = "nextval"
+	} else if err := s.checkSequencePrivilege(rel, function); err != nil {
 		return row.Null, true, err
 	}
 	if function == "currval" {
@@ -55,9 +58,6 @@ func (s *Session) checkSequencePrivilege(rel *catalog.Relation, function string)
 	who := s.who()
 	if who.Super || who.Held(&rel.Access, catalog.ClassSequence, sequenceRights[function]) != 0 {
 		return nil
-	}
-	if t, column, ok := s.snapshot().OwnerOf(rel.ID); ok && function == "nextval" && t.Columns[column].Identity != "" {
-		return nil // An identity column needs no privilege beyond INSERT on its table.
 	}
 	return denied("permission denied for sequence %s", rel.Name)
 }

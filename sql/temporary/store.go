@@ -69,7 +69,7 @@ func (s *Store) Close() error {
 
 func (s *Store) heap() *heap.Store { return s.open.Load() }
 
-// ID returns an id that no other object has. There are a hundred million for one run of the server.
+// ID returns an id that no other object has. There are about 134 million for one run of the server.
 func (s *Store) ID() delta.RelationID { return delta.RelationID(s.next.Add(1)) }
 
 // CheckIDs fails with 54000 once ID has left the range of temporary ids.
