@@ -179,7 +179,7 @@ func (s *frame) insertRows(ctx context.Context, p *prepared, st *plan.Insert, c 
 		}
 		if checksAfterWrite {
 			policies := c.policies
-			if updated && w.Fires() {
+			if updated {
 				policies = c.conflict.policies
 			}
 			if err := s.checkPolicies(ctx, st.Table, policies, ectx, r, forNewRow); err != nil {

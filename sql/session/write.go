@@ -143,7 +143,7 @@ func (c *onConflict) toConflict(ctx context.Context, s *frame, rel *catalog.Rela
 			next[set.Column] = v
 		}
 		*updated = true
-		if rel.HasTrigger(catalog.Before, catalog.OnUpdate) {
+		if changesOnWrite(rel) {
 			return next, nil // The trigger may still change the row, so insertRows checks the policies afterwards.
 		}
 		return next, s.checkPolicies(ctx, rel, c.policies, ectx, next, forNewRow)
