@@ -88,6 +88,9 @@ func commutes(c *plan.AggregateCall) bool {
 	return false
 }
 
+// ReadsClock reports whether the view's query uses now().
+func (p *Program) ReadsClock() bool { return p.timed.readsClock || p.ChangesWithClock }
+
 // Triggers returns the streams whose events make the view emit rows that depend on its other inputs or on the clock at the end of the tick,
 // and that are never revised. Replicas compute the same rows only if they end a tick at each append to these streams.
 func (p *Program) Triggers() (streams []delta.RelationID) {

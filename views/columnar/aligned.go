@@ -31,12 +31,11 @@ func AlignedExpiry(until, now int64) int64 {
 	return until>>size<<size - 1
 }
 
-// EndOfCell returns the last instant of the cell that has t. Rows with a retention of at least the given one that arrive in that cell expire
-// together.
-func EndOfCell(t time.Time, retention time.Duration) time.Time {
+// StartOfCell returns the start of the cell that contains t, in Unix microseconds. Rows with a retention of at least the given one that
+// arrive in that cell expire together.
+func StartOfCell(t time.Time, retention time.Duration) int64 {
 	size := cellExponent(retention.Microseconds() / expiryCells)
-	next := (t.UnixMicro()>>size + 1) << size
-	return time.UnixMicro(next).Add(-time.Nanosecond)
+	return t.UnixMicro() >> size << size
 }
 
 // Expirable lowers until, the instant up to which rows would expire, so that the rows which readers still need (Hold) stay. It also reports

@@ -1,8 +1,6 @@
 package apply
 
 import (
-	"time"
-
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/server/runner/tick"
@@ -42,12 +40,13 @@ func (a *Applier) noteAppend(t *tick.Tick, e *log.Entry) {
 	a.arrivals = a.arrivals[:0]
 }
 
-// endOfCell returns the tick.Tick.CellEnd of a tick that contains e. In a cluster the shared cuts date the rows of views instead.
-func (a *Applier) endOfCell(e *log.Entry) time.Time {
-	if a.temporal.leastRetention == 0 || a.o.Replicated {
-		return time.Time{}
+// startOfCell returns the tick.Tick.CellStart of a tick that contains e. Members of an earlier release know no cells, and all members must
+// expire the same rows.
+func (a *Applier) startOfCell(e *log.Entry) int64 {
+	if a.temporal.leastRetention == 0 || a.hasOlderMembers {
+		return 0
 	}
-	return columnar.EndOfCell(e.Time, a.temporal.leastRetention)
+	return columnar.StartOfCell(e.Time, a.temporal.leastRetention)
 }
 
 // addStreamToAppend notes that the current append may add rows to c.

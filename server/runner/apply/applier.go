@@ -66,6 +66,8 @@ type Applier struct {
 	// temporal and common have the topics whose appends decide where a tick must end.
 	temporal temporalTopics
 	common   commonEnds
+	// hasOlderMembers says that the cluster has a member of an earlier release. It is kept current only while startOfCell needs it.
+	hasOlderMembers bool
 	// timeTopic is the id of catalog.TimeTopic, once the log has it.
 	timeTopic log.TopicID
 	// lastTime is the time of the last append, or zero before the first.
@@ -149,7 +151,8 @@ func (a *Applier) CountNextTick(entries []log.Entry, records int64) int {
 		a.tickEnds = a.tickEnds[1:]
 	}
 	var awaited *workers.Job
-	a.temporal.refresh(a.o.Catalog.Current())
+	a.temporal.refresh(a.o)
+	a.hasOlderMembers = a.temporal.leastRetention > 0 && log.LevelOf(a.o.Log) <= log.LevelChecked
 	a.common.refresh(a.o)
 	hasTemporalEvents := false
 	room := int64(a.o.Memory.Limit() / tickShare) // bytes of decoded rows that the tick may still take
@@ -159,7 +162,7 @@ func (a *Applier) CountNextTick(entries []log.Entry, records int64) int {
 		if isFull := min(room, records) < 0; isFull && i > 0 {
 			return i
 		}
-		if !a.endOfCell(&entries[i]).Equal(a.endOfCell(&entries[0])) {
+		if a.startOfCell(&entries[i]) != a.startOfCell(&entries[0]) {
 			return i
 		}
 		if hasTemporalEvents && a.changesJoinedTable(&entries[i]) { // An event must not see a later change of a joined table.
@@ -202,7 +205,7 @@ func (a *Applier) Apply(ctx context.Context, entries []log.Entry) (*tick.Tick, e
 	a.takeChanges(t)
 	a.widths.learn(t)
 	t.Merged, t.Span = hasSeveralWrites(t.Catalog, entries), a.spanOf(t, entries)
-	t.CellEnd = a.endOfCell(&entries[0])
+	t.CellStart = a.startOfCell(&entries[0])
 	a.pos = to
 	return t, nil
 }

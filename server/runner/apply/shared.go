@@ -9,6 +9,7 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/server/runner/tick"
+	"github.com/miracledb/miracledb/sql/ivm"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/views/catalog"
 )
@@ -65,15 +66,23 @@ func (c *commonEnds) refresh(o *tick.Options) {
 }
 
 // triggersOf returns the ivm.Program.Triggers of a view. A view that does not compile has none, because it does not run either.
-func triggersOf(o *tick.Options, view *catalog.Relation, snap *catalog.Snapshot) (streams []delta.RelationID) {
+func triggersOf(o *tick.Options, view *catalog.Relation, snap *catalog.Snapshot) []delta.RelationID {
+	if p := compileIfValid(o, view, snap); p != nil {
+		return p.Triggers()
+	}
+	return nil
+}
+
+// compileIfValid compiles a view in order to inspect its program. It returns nil if the view does not compile.
+func compileIfValid(o *tick.Options, view *catalog.Relation, snap *catalog.Snapshot) (program *ivm.Program) {
 	_ = errs.Guard(func() error {
 		p, err := o.Compile(view, snap, func(context.Context, plan.Node, log.Position, func(row.Row) error) error { return nil })
 		if err == nil {
-			streams = p.Triggers()
+			program = p
 		}
 		return err
 	})
-	return streams
+	return program
 }
 
 // noteCut records in t whether its last append is a shared cut, at which all members of a cluster end a tick, and the decisions that the

@@ -16,7 +16,7 @@ func definesRelations(e *log.Entry) bool {
 
 // standsAlone reports whether an append must be a tick of its own.
 func (a *Applier) standsAlone(e *log.Entry) bool {
-	return a.needsOwnStep(e) || writesAnyOf(e, a.temporal.merged)
+	return a.needsOwnStep(e) || writesAnyOf(e, a.temporal.alone)
 }
 
 // needsOwnStep reports whether no view may merge an append with others.
@@ -48,7 +48,7 @@ func (a *Applier) spanOf(t *tick.Tick, entries []log.Entry) (s tick.Span) {
 	for i := range entries {
 		e := &entries[i]
 		s.IsMergeable = s.IsMergeable && !a.needsOwnStep(e)
-		s.IsSingle = s.IsSingle || writesAnyOf(e, a.temporal.merged)
+		s.IsSingle = s.IsSingle || writesAnyOf(e, a.temporal.alone)
 		s.EndsMerge = s.EndsMerge || a.endsTick(e)
 		s.Events = s.Events || writesAnyOf(e, a.temporal.events)
 		s.Tables = s.Tables || a.changesJoinedTable(e)

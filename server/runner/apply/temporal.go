@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/server/runner/tick"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -21,18 +22,24 @@ type temporalTopics struct {
 	snap *catalog.Snapshot
 	// events are the topics from which the events come, and tables those from which the joined tables are computed.
 	events, tables map[log.TopicID]bool
-	// merged are the topics of the streams from which a view is computed that mergesWatermarks. Each append to them is a tick of its own.
-	merged map[log.TopicID]bool
+	// alone are the topics to which each append is a tick of its own. They belong to the streams below a view that mergesWatermarks, and to
+	// the events of a temporal join whose result depends on the time.
+	alone map[log.TopicID]bool
+	// readsClock caches ivm.Program.ReadsClock, for which a view must be compiled.
+	readsClock map[*catalog.Relation]bool
 	// leastRetention is the shortest retention of an append-only view, or 0 if none has one.
 	leastRetention time.Duration
 }
 
 // refresh recomputes the topics if the catalog has changed.
-func (t *temporalTopics) refresh(snap *catalog.Snapshot) {
+func (t *temporalTopics) refresh(o *tick.Options) {
+	snap := o.Catalog.Current()
 	if t.snap == snap {
 		return
 	}
-	*t = temporalTopics{snap: snap, events: map[log.TopicID]bool{}, tables: map[log.TopicID]bool{}, merged: map[log.TopicID]bool{}}
+	known := t.readsClock
+	*t = temporalTopics{snap: snap, events: map[log.TopicID]bool{}, tables: map[log.TopicID]bool{}, alone: map[log.TopicID]bool{},
+		readsClock: map[*catalog.Relation]bool{}}
 	for _, view := range snap.Timed() {
 		if view.AppendOnly && view.Retention > 0 && (t.leastRetention == 0 || view.Retention < t.leastRetention) {
 			t.leastRetention = view.Retention
@@ -41,6 +48,43 @@ func (t *temporalTopics) refresh(snap *catalog.Snapshot) {
 			for _, in := range t.inputsOf(view) {
 				t.add(in, in.OnlyAdds())
 			}
+		}
+		if view.Temporal && !view.Internal() && !o.WithoutViews && t.dependsOnTime(o, view, known) {
+			for _, in := range t.inputsOf(view) {
+				if in.OnlyAdds() {
+					t.addAlone(in)
+				}
+			}
+		}
+	}
+}
+
+// dependsOnTime reports whether the result of a temporal join for an event depends on the time at which the event's tick ends. It does if
+// the join uses now(), or if the passing of time may change a view that it looks up. known has earlier entries of readsClock.
+func (t *temporalTopics) dependsOnTime(o *tick.Options, join *catalog.Relation, known map[*catalog.Relation]bool) bool {
+	readsClock := func(view *catalog.Relation) bool {
+		reads, ok := known[view]
+		if !ok {
+			p := compileIfValid(o, view, t.snap)
+			reads = p != nil && p.ReadsClock()
+		}
+		t.readsClock[view] = reads
+		return reads
+	}
+	changesWithTime := func(rel *catalog.Relation) bool {
+		isExpiringTier := rel.Expires() && !rel.OnlyAdds() // The rows of other relations expire by an order in the log.
+		return rel.Kind == catalog.MaterializedView && (isExpiringTier || rel.Final || readsClock(rel))
+	}
+	return readsClock(join) || slices.ContainsFunc(t.inputsOf(join), func(in *catalog.Relation) bool {
+		return !in.OnlyAdds() && slices.ContainsFunc(t.snap.WithSources(in), changesWithTime)
+	})
+}
+
+// addAlone makes each append to the streams from which rel is computed a tick of its own.
+func (t *temporalTopics) addAlone(rel *catalog.Relation) {
+	for _, source := range t.snap.WithSources(rel) {
+		if source.Kind == catalog.Stream {
+			t.alone[source.Topic] = true
 		}
 	}
 }
@@ -77,11 +121,7 @@ func (t *temporalTopics) add(rel *catalog.Relation, events bool) {
 			t.addTable(partials)
 		}
 		if t.mergesWatermarks(in) {
-			for _, source := range t.snap.WithSources(in) {
-				if source.Kind == catalog.Stream {
-					t.merged[source.Topic] = true
-				}
-			}
+			t.addAlone(in)
 		}
 		if events && in.Kind == catalog.Stream {
 			t.events[in.Topic] = true

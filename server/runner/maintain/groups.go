@@ -41,8 +41,8 @@ func (g *group) extend(o *options, next group) bool {
 // holds the mutex.
 func (c *source) addToGroup(t *tick.Tick, size int64) {
 	s, next := c.o.scheduler, group{t.Span, t.Records, size}
-	entersCell := !t.CellEnd.Equal(c.time.cellEnd)
-	c.time.cellEnd = t.CellEnd
+	entersCell := t.CellStart != c.time.cellStart
+	c.time.cellStart = t.CellStart
 	isReplayed := !c.o.ReplayEnd.Less(t.To)
 	switch {
 	case isReplayed || !t.Span.IsMergeable:

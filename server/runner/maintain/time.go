@@ -30,9 +30,9 @@ type timekeeping struct {
 	holds    definitionHolds
 	// arrival is the time, in Unix microseconds, from which retention is measured for the rows that views append in the latest tick.
 	arrival int64
-	// cellEnd is that of the latest tick.
-	cellEnd time.Time
-	streams *ivm.StreamTracker
+	// cellStart is the tick.Tick.CellStart of the latest tick.
+	cellStart int64
+	streams   *ivm.StreamTracker
 }
 
 // loadStreams takes the event times that the streams have reached from the newest checkpoint, if the source is at its Position.
@@ -57,7 +57,7 @@ func (c *source) listExpiring() {
 
 // noteArrival sets the time from which retention is measured for the rows that views append in a tick. The members of a cluster must expire
 // the same rows although their ticks differ. So they use the time of the first append after the last shared cut, where all members end a
-// tick.
+// tick. They use no time before the tick's cell, because a restore replays their log without the cuts.
 func (c *source) noteArrival(ctx context.Context, t *tick.Tick) {
 	switch {
 	case !c.o.Replicated:
@@ -67,6 +67,7 @@ func (c *source) noteArrival(ctx context.Context, t *tick.Tick) {
 	case c.moment.Shared:
 		c.time.arrival = t.Began.UnixMicro()
 	}
+	c.time.arrival = max(c.time.arrival, t.CellStart)
 }
 
 // findFirstAfterCut returns the time of the append that follows the last shared cut before the source's Position; zero if it is unknown.

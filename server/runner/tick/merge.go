@@ -20,7 +20,7 @@ type Span struct {
 	// tick has such events, and Tables that it changes such a table. An event must not see a later change of the table, so a tick with
 	// Tables is not merged into an earlier tick with Events.
 	Events, Tables bool
-	// IsSingle says that a view which combines the watermarks of its inputs must take the tick alone.
+	// IsSingle says that some view must take the tick alone, such as one that combines the watermarks of its inputs.
 	IsSingle bool
 	// Commits says that the tick contains more than events from producers. A view merges such ticks only if it must.
 	Commits bool

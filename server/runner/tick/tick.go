@@ -59,9 +59,9 @@ type Tick struct {
 	Merged bool
 	// Began is the time of the first append.
 	Began time.Time
-	// CellEnd is the end of the cell of time (see columnar.EndOfCell) that has all appends, or zero if no view's rows expire. The rows of an
-	// append-only view are dated by the end of their step, which differs in a replay. They still expire alike if no step leaves its cell.
-	CellEnd time.Time
+	// CellStart is the columnar.StartOfCell of the times of all appends, or 0 if no append-only view has a retention. The rows of such a view
+	// are dated by their step, which differs in a replay. They still expire alike if no step leaves its cell.
+	CellStart int64
 	// Span says whether a view may merge the tick with its neighbors. Moment has the tick's time, and what the views' watermarks need.
 	Span   Span
 	Moment ivm.Moment

@@ -187,7 +187,7 @@ func (b *Backfill) inheritState() error {
 	if !old.isRunning() || o.hasFaults(old.rel.ID) {
 		return nil
 	}
-	if mayDiverge := o.Replicated && old.dependsOnPast(b.donor.catalog); mayDiverge {
+	if old.dependsOnPast(b.donor.catalog) { // Followers and replays reuse no state, so they would compute other rows.
 		return nil
 	}
 	if fits := b.view.account.SetState(old.account.State()); !fits {
@@ -283,7 +283,7 @@ func (b *Backfill) storeDelta(d delta.Delta) error {
 // MustComputeInStep reports whether a view must be computed in the step of its definition instead of by a backfill. same is the task of the
 // view with its id, and old that of the view which it replaces; either may be nil. The reasons are:
 //   - The rows of a temporal join depend on the Position at which it begins.
-//   - The members of a cluster must agree on which buckets of a finer tier (a downsampling view that this view reads) had expired.
+//   - Followers and replays must agree on which buckets of a finer tier (a downsampling view that this view reads) had expired.
 //   - A view that keeps the results of expired input needs the stored rows of old. A final view (emit = 'on_window_close') needs to know
 //     how much input old has taken.
 //   - Stored rows that are kept, or that are in an order or have fewer columns, cannot be compared in the background.
@@ -301,7 +301,7 @@ func (b *Backfill) MustComputeInStep(snap *catalog.Snapshot, same, old *Task) bo
 	if v.rel.Temporal || v.program.FillsByTime() {
 		return true
 	}
-	if o.Replicated && v.readsExpiringTier(snap) {
+	if v.readsExpiringTier(snap) {
 		return true
 	}
 	if old == nil {

@@ -5,6 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/server/node/nodetest"
 	"github.com/miracledb/miracledb/server/node/tests/fixture"
@@ -56,4 +58,69 @@ func TestARestoreExpiresTheSameRowsOfAnAppendOnlyView(t *testing.T) {
 	fixture.BackUp(t, s, repo)
 	_, restored := fixture.StartAt(t, fixture.MustRestore(t, repo, target), now)
 	nodetest.Expect(t, restored, "TABLE remaining", want)
+}
+
+// expectSameAfterRestore runs work between two backups, and expects a query to give want both on the server and on a copy that has replayed it.
+func expectSameAfterRestore(t *testing.T, query, want string, work func(c *pgx.Conn, now *clock.Manual)) {
+	t.Parallel()
+	now, repo := clock.NewManual(fixture.NextHour()), fixture.NewRepo(t)
+	s, c := fixture.StartAt(t, "", now)
+	fixture.BackUp(t, s, repo)
+	work(c, now)
+	nodetest.Expect(t, c, query, want)
+	target := mark(now)
+	nodetest.Exec(t, c, "CREATE TABLE later ()")
+	fixture.BackUp(t, s, repo)
+	_, restored := fixture.StartAt(t, fixture.MustRestore(t, repo, target), now)
+	nodetest.Expect(t, restored, query, want)
+}
+
+// A replay has no state to reuse, so the original may not reuse what expired rows have contributed.
+func TestAReplacementCountsNoExpiredRows(t *testing.T) {
+	expectSameAfterRestore(t, "TABLE counts", "1|1", func(c *pgx.Conn, now *clock.Manual) {
+		const counts = "CREATE OR REPLACE MATERIALIZED VIEW counts AS SELECT k, count(*) FROM s GROUP BY k"
+		nodetest.Exec(t, c, "CREATE TABLE s (k int) WITH (append_only, retention = '1 minute')", counts, "INSERT INTO s VALUES (1), (2)")
+		now.Advance(2 * time.Minute)
+		nodetest.Eventually(t, c, "SELECT count(*) FROM s", "0")
+		nodetest.Exec(t, c, "INSERT INTO s VALUES (1)", counts+" HAVING count(*) > 0")
+	})
+}
+
+const minuteTier = "CREATE MATERIALIZED VIEW minutes WITH (retention = '1 minute') AS SELECT time_bucket('1 minute', ts) ts, count(*) n FROM s GROUP BY 1"
+
+// minutesAhead creates the stream s with a row for each of the next ten minutes.
+func minutesAhead(now clock.Clock) string {
+	return "CREATE TABLE s (ts timestamptz) WITH (append_only); INSERT INTO s SELECT " + fixture.Timestamptz(now.Now()) +
+		" + i * interval '1 minute' FROM generate_series(0, 9) i"
+}
+
+// The buckets expire between the last append before the definition and its commit.
+func TestANewTierCountsTheBucketsThatAreLeftAtItsCommit(t *testing.T) {
+	expectSameAfterRestore(t, "SELECT sum(n) FROM days", "6", func(c *pgx.Conn, now *clock.Manual) {
+		nodetest.Exec(t, c, minutesAhead(now), minuteTier, "TABLE minutes")
+		now.Advance(5*time.Minute + time.Second)
+		nodetest.Exec(t, c, "CREATE MATERIALIZED VIEW days AS SELECT time_bucket('1 day', ts), sum(n) n FROM minutes GROUP BY 1")
+	})
+}
+
+// A replay reads all events at once, but each must see the view as of its own time.
+func TestAReplayRepeatsTheLookupsOfAViewThatChangesWithTime(t *testing.T) {
+	const left = "CREATE MATERIALIZED VIEW remaining AS SELECT count(*) n FROM "
+	for name, definitions := range map[string]string{
+		"retention":       minuteTier + ";" + left + "minutes",
+		"temporal filter": left + "s WHERE ts > now() - interval '2 minutes'",
+		"any use of now":  left + "s WHERE now() - ts < interval '2 minutes'",
+	} {
+		t.Run(name, func(t *testing.T) {
+			expectSameAfterRestore(t, "SELECT string_agg(n::text, ' ' ORDER BY id) FROM seen", "10 9 8 7", func(c *pgx.Conn, now *clock.Manual) {
+				nodetest.Exec(t, c, minutesAhead(now), definitions, "CREATE TABLE e (id int) WITH (append_only)",
+					"CREATE MATERIALIZED VIEW seen AS SELECT id, n FROM e JOIN lookup(remaining) ON true")
+				now.Advance(time.Second)
+				for id := range 4 {
+					now.Advance(time.Minute)
+					nodetest.Exec(t, c, fmt.Sprintf("INSERT INTO e VALUES (%d)", id), "TABLE seen")
+				}
+			})
+		})
+	}
 }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/miracledb/miracledb/connectors/bus"
 	"github.com/miracledb/miracledb/connectors/feed"
+	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/internal/testenv"
@@ -293,6 +294,26 @@ func TestAReplayComputesAViewOverAViewWhoseRowsHaveExpired(t *testing.T) {
 	fixture.MustSucceed(t, err)
 	member.reach(t, at)
 	sameDigests(t, leader.Runner, member.runner, at)
+}
+
+// Rows on both sides of the instant up to which rows expire may lie between the same two cuts. A restore, which has no cuts, tells them apart.
+func TestTheRowsOfAViewDoNotExpireWithOlderOnesOfTheirCut(t *testing.T) {
+	t.Parallel()
+	now := clock.NewManual(fixture.NextHour())
+	leader := fixture.StartWithRoles(t, node.Config{Log: broker.Options{Clock: now}})
+	conn := leader.Connect(t)
+	nodetest.Exec(t, conn, "CREATE TABLE e (k int) WITH (append_only)", "CREATE MATERIALIZED VIEW recent WITH (retention = '16 hours') AS TABLE e")
+	const rows = 6
+	for k := range rows {
+		nodetest.Exec(t, conn, fmt.Sprintf("INSERT INTO e VALUES (%d)", k))
+		now.Advance(2 * time.Hour)
+	}
+	now.Advance(5 * time.Hour)
+	for k := range rows - 1 {
+		nodetest.Eventually(t, conn, fmt.Sprintf("SELECT count(*) FROM recent WHERE k = %d", k), "0")
+		nodetest.Expect(t, conn, "SELECT min(k) FROM recent", fmt.Sprint(k+1))
+		now.Advance(2 * time.Hour)
+	}
 }
 
 func sameDigests(t *testing.T, leader, member *runner.Runner, at log.Position) {
