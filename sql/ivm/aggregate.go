@@ -22,18 +22,19 @@ type aggregateCompiler struct {
 	c    *compiler
 	in   *nodeOutput
 	node *plan.Aggregate
-	// ofTier says that the groups are time buckets that the view's retention can remove (tier.go).
+	// ofTier says that the groups are time buckets that the view's retention can remove. Such a view is called a tier (tier.go).
 	ofTier bool
-	// valueColumns and keys have, for each GROUP BY expression, the input column of its value and that of its normal form, in which equal values
-	// have equal bytes.
+	// valueColumns has, for each GROUP BY expression, the input column with its value. keys has the input column by which the operator
+	// groups, in which equal values have equal bytes. The two differ for a type such as numeric, where 1.0 equals 1.00.
 	valueColumns, keys []int
 	calls              []op.Call
-	names              map[string]int // calls by what they compute
+	names              map[string]int // maps the description of a call to its index in calls
 	folds              []string       // descriptions of the calls of kind op.Fold, for the operator's label
 	results            []aggregateResult
 }
 
-// aggregateResult computes one aggregate of the plan from some of the operator's calls. build gets the result columns of those calls.
+// aggregateResult computes one aggregate function of the query, such as avg, from results of the operator, such as a sum and a count. calls
+// has indexes into aggregateCompiler.calls, and build makes the final expression from the result columns of those calls.
 type aggregateResult struct {
 	calls []int
 	build func(cols []expr.Expr) (expr.Expr, error)
@@ -85,7 +86,7 @@ func (g *aggregateCompiler) addGroupingSet(set []int, mask bool) (*nodeOutput, e
 		spec.Show = append(spec.Show, g.valueColumns[i])
 		inexact = inexact || g.keys[i] != g.valueColumns[i]
 	}
-	if !inexact { // Each key is its own normal form, so no separate value needs to be shown.
+	if !inexact { // The values serve as keys unchanged, so the operator can emit the keys themselves.
 		spec.Show = nil
 	}
 	a, err := op.NewAggregate(g.in.schema, spec)
@@ -134,7 +135,8 @@ func (g *aggregateCompiler) addOperator(a *op.Aggregate, set []int, label string
 		if len(set) == 0 {
 			g.c.readsAll = "an aggregate without groups that is computed from all its values"
 		}
-	// A view of an earlier release has this stream's watermark in its checkpoint, although the watermark closes nothing here.
+	// A view from before catalog.StreamSemantics has the watermark of the window's stream in its checkpoint. That watermark must therefore be
+	// tracked, although it closes no group here.
 	case t.finalWatermarks != nil && !g.c.derived.streamSemantics && hasLegacyWindow(g.node):
 		_, line := windowKey(g.node, isWatermarked)
 		t.finalWatermarks.awaitTimeline(line)
@@ -151,7 +153,8 @@ func readsWholeGroup(c op.Call) bool {
 	return c.Kind == op.Fold && c.Ranked == nil && c.Elements == nil && !c.InOrder
 }
 
-// finish computes the plan's columns: groups (null when not in the set), calls, and the grouping mask.
+// finish adds the projection from the output of one grouping set to the Aggregate's columns. Those are the GROUP BY expressions, which are
+// NULL unless they are in set, and then the aggregates. If mask is true, a last column has a bit for each expression that is not in set.
 func (g *aggregateCompiler) finish(s *nodeOutput, set []int, mask bool) (*nodeOutput, error) {
 	var exprs []expr.Expr
 	var names []string
@@ -169,7 +172,8 @@ func (g *aggregateCompiler) finish(s *nodeOutput, set []int, mask bool) (*nodeOu
 	for k, r := range g.results {
 		cols := make([]expr.Expr, len(r.calls))
 		for i, call := range r.calls {
-			if t := g.node.Calls[k].Typ; t.HoldsRecords() && t.OID == s.types[len(set)+call].OID { // Arrow's type lacks the record's fields.
+			// An Arrow type does not list the fields of a SQL record, so the type is taken from the plan.
+			if t := g.node.Calls[k].Typ; t.HoldsRecords() && t.OID == s.types[len(set)+call].OID {
 				s.types[len(set)+call] = t
 			}
 			cols[i] = s.column(len(set) + call)
@@ -204,7 +208,7 @@ func (g *aggregateCompiler) addCall(c op.Call) int {
 	return len(g.calls) - 1
 }
 
-// addColumns adds expressions over the plan's input columns to the input, and returns their indexes among its columns.
+// addColumns computes expressions over the Aggregate's input as further columns of g.in, and returns the indexes of those columns.
 func (g *aggregateCompiler) addColumns(es ...expr.Expr) ([]int, error) {
 	local := make([]expr.Expr, len(es))
 	for i, e := range es {
@@ -215,7 +219,8 @@ func (g *aggregateCompiler) addColumns(es ...expr.Expr) ([]int, error) {
 	return places, err
 }
 
-// compileCall adds what one aggregate of the plan needs.
+// compileCall compiles one aggregate function of the query. It adds the columns for its arguments, the operator's calls, and an entry of
+// g.results.
 func (g *aggregateCompiler) compileCall(c *plan.AggregateCall) error {
 	call := op.Call{Arg: -1, Filter: -1, AppendOnly: g.in.appendOnly || c.Growing}
 	if c.Filter != nil {
@@ -229,7 +234,8 @@ func (g *aggregateCompiler) compileCall(c *plan.AggregateCall) error {
 	if kind, ok := firstLastKinds[c.Func.Name]; ok {
 		return g.compileFirstOrLast(c, kind, call)
 	}
-	if kind, ok := extremes[c.Func.Name]; ok && !c.Args[0].Type().Has(row.ArrowOrder) { // min(x) is first(x, x)
+	// Arrow cannot order this type, so min(x) becomes first(x, x), and max(x) becomes last(x, x).
+	if kind, ok := extremes[c.Func.Name]; ok && !c.Args[0].Type().Has(row.ArrowOrder) {
 		return g.compileFirstOrLast(&plan.AggregateCall{Args: []expr.Expr{c.Args[0], c.Args[0]}, Typ: c.Typ}, kind, call)
 	}
 	if len(c.Args) > 1 || len(c.Direct) > 0 {

@@ -12,15 +12,15 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// A final view (emit = 'on_window_close') over sharded streams may run in two stages. With catalog.Stage.Streams, each shard computes
-// append-only sub-queries, called parts, and the second stage is an ordinary final view over those parts. The rows and watermarks of the
-// parts reach it as inserts into one table of partial results, and this file unpacks them. A delete from that table only frees its space,
+// A view with emit = 'on_window_close' over sharded streams may run in two stages (catalog.Stage.Streams). In the first stage, each shard
+// computes append-only sub-queries, called parts. The second stage is an ordinary view over those parts. It receives the rows and watermarks
+// of all parts as inserts into one table of partial results, and this file unpacks them. A delete from that table only frees its space,
 // and is ignored here.
 
 // Arrivals names the table of partial results, and the relations that a plan reads from it.
 type Arrivals struct {
 	Table delta.RelationID
-	// Parts are results of Arrived.
+	// Parts has one relation for each sub-query that the shards compute. The function Arrived makes these relations.
 	Parts []*catalog.Relation
 }
 
@@ -30,8 +30,8 @@ func Arrived(part *catalog.Relation) *catalog.Relation {
 		AppendOnly: true, Interleaved: true, EventTimes: part.EventTimes}
 }
 
-// decodeArrived returns a part's new rows among changes of the table, and the watermarks that follow them, by column. The table's
-// columns are the part's id, a key and the encoded row.
+// decodeArrived decodes the rows of one sub-query (part) from changes of the table of partial results. It also returns the watermarks, by
+// column, that apply after those rows. The table's columns are the part's id, a key and the encoded row.
 func decodeArrived(part *catalog.Relation, changes processors.Batch) (_ processors.Batch, watermarks map[int]int64, err error) {
 	b := row.NewBuilder(nil, part.RowSchema())
 	defer b.Release()
@@ -54,7 +54,8 @@ func decodeArrived(part *catalog.Relation, changes processors.Batch) (_ processo
 	return processors.Batch{Rows: b.NewRecord()}, watermarks, err
 }
 
-// unpack returns the deltas of the parts and of their watermarks. The caller releases them.
+// unpack splits the changes of the table of partial results into two deltas for each of a.Parts: its new rows and its watermarks. The caller
+// releases the deltas.
 func (a *Arrivals) unpack(changes delta.Delta) (map[delta.RelationID]delta.Delta, error) {
 	deltas := map[delta.RelationID]delta.Delta{}
 	for _, part := range a.Parts {

@@ -20,13 +20,13 @@ import (
 
 // Bounds on compiling one view. A plan that is too deep or too large for a circuit is recomputed instead.
 const (
-	// maxDepth is the nesting of operators. A UNION ALL of n queries has a depth of n.
+	// maxDepth bounds how deeply plan nodes are nested. A UNION ALL of n queries has a depth of n.
 	maxDepth = 5_000
-	// maxOperators counts the plan operators that are compiled, those that rewrites add included.
+	// maxOperators bounds the number of plan nodes that are compiled, including the nodes that rewrites add.
 	maxOperators = 50_000
-	// maxLabels is the size of the texts that describe the circuit, which grows with all that it holds.
+	// maxLabels bounds the total bytes of the operators' descriptions. They spell out every expression, so they measure the circuit's size.
 	maxLabels = 64 << 20
-	// maxConstant is the size of a value that is computed while compiling.
+	// maxConstant bounds the size of a constant that is evaluated at compile time.
 	maxConstant = 16 * limit.MiB
 )
 
@@ -48,7 +48,7 @@ func (c *compiler) enter() error {
 
 func (c *compiler) leave() { c.depth-- }
 
-// compileExprs compiles expressions over the columns of a stream. They use the view's time zone, and charge their memory to the running step.
+// compileExprs compiles expressions over the columns of s. They use the view's time zone, and charge their memory to the running step.
 func (c *compiler) compileExprs(exprs []expr.Expr, names []string, s *nodeOutput) (*vector.Program, error) {
 	p, err := vector.Compile(exprs, names, s.types)
 	if err == nil {
@@ -69,7 +69,7 @@ func (p *Program) Memory() limit.Bytes { return p.graph.Memory() + p.timed.histo
 // UseDisk lets the view move its state to disk: see circuit.Circuit.UseDisk. Here and in the next four methods, the state includes the rows
 // that the view has kept from an earlier computation (history.go).
 func (p *Program) UseDisk(d circuit.Disk, evicted bool) error {
-	if p.AppendOnly { // Temporary files would change the order of a group's rows.
+	if p.AppendOnly { // Computing a large group through temporary files would change the order of its rows.
 		d.LargeGroup = 0
 	}
 	p.timed.disk = d
@@ -89,7 +89,8 @@ func (p *Program) Movable() limit.Bytes { return p.graph.Movable() + p.timed.his
 
 // Evict moves the large parts of the view's state to disk. It is called between steps.
 func (p *Program) Evict() error {
-	if h := p.timed.history; h.movable() > p.Movable()/16 { // A few rows are not worth the reads.
+	// The rows kept from an earlier computation stay in memory if they are a small share, because evicting them adds disk reads.
+	if h := p.timed.history; h.movable() > p.Movable()/16 {
 		if err := errs.Guard(h.rows.evict); err != nil {
 			return err
 		}
@@ -102,7 +103,7 @@ func (p *Program) MayExceed() bool {
 	return p.graph.MayExceed(p.timed.history.memory() - p.timed.history.movable())
 }
 
-// Discard frees the state of a program that will not be stepped again. Its descriptive fields remain valid.
+// Discard frees the state of a Program that will not be stepped again. Fields that describe the view, such as Output and Key, remain valid.
 func (p *Program) Discard(reason error) {
 	p.graph.Discard(reason)
 	p.timed.thresholds, p.timed.history = nil, nil

@@ -14,8 +14,8 @@ import (
 // this file uses. Each group gets its events in the order of their revisions, so they need not be stored for sorting. And the erasure of a
 // key removes whole groups, so the other groups need not be computed again.
 
-// findEventColumn returns the keyed stream and its column that an expression over a node shows, if only projections and filters of single
-// rows are between them. Otherwise the stream is nil.
+// findEventColumn traces e, an expression over the columns of n, through projections and filters to a column of a keyed stream (a stream
+// that numbers the events of each key). The returned stream is nil unless e is an unchanged copy of such a column.
 func findEventColumn(n plan.Node, e expr.Expr) (stream *catalog.Relation, column int) {
 	c, ok := e.(*expr.Column)
 	if !ok || plan.HasSubquery(n) {
@@ -34,8 +34,8 @@ func findEventColumn(n plan.Node, e expr.Expr) (stream *catalog.Relation, column
 	return nil, 0
 }
 
-// findEventKey returns the keyed stream that an aggregate groups by its key, and the index of that key among the groups. Otherwise the
-// stream is nil.
+// findEventKey looks for a GROUP BY expression that is the key column of a keyed stream. It returns that stream and the expression's index,
+// or a nil stream if there is no such expression.
 func findEventKey(n *plan.Aggregate) (stream *catalog.Relation, group int) {
 	for i, e := range n.Groups {
 		if stream, column := findEventColumn(n.Input, e); stream != nil && column == stream.Events.Key && n.Sets == nil {
@@ -45,7 +45,8 @@ func findEventKey(n *plan.Aggregate) (stream *catalog.Relation, group int) {
 	return nil, 0
 }
 
-// foldsInOrder reports whether a call is a user's aggregate whose rows arrive in its order.
+// foldsInOrder reports whether a call is a user-defined aggregate whose rows already arrive in the order of its ORDER BY. That is so if n
+// groups a keyed stream by its key, and the call orders by the revision, which is the event's number within its key.
 func (d *deriver) foldsInOrder(n *plan.Aggregate, c *plan.AggregateCall) bool {
 	isAscending := len(c.OrderBy) > 0 && !c.OrderBy[0].Desc
 	if !d.hasOrderedOperators || d.final || c.Func.Routine == nil || c.Distinct || !isAscending {
@@ -63,8 +64,9 @@ type keyedAggregate struct {
 	group  int
 }
 
-// InheritUnerased copies from old into a new Program the groups of the keys that are not erased, so that Fill need not read their events. old
-// must be an earlier generation of the same view, and the erasure must be the only change of its inputs since its last step.
+// InheritUnerased shortens the backfill that follows the erasure of some keys from a stream. It copies the groups of all other keys from old
+// into the new Program, so that Fill need not read their events. old must be an earlier Program of the same view, and the erasure must be
+// the only change of the view's inputs since the last step of old.
 func (p *Program) InheritUnerased(old *Program, isErased func(stream *catalog.Relation, key row.Value) bool) {
 	if !old.hasAllGroups() {
 		return

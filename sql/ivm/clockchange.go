@@ -13,8 +13,8 @@ import (
 // the local time falls by an hour. The watermark of such a value must not pass the value to which it falls, or the rows of the repeated
 // hour would be late.
 
-// localTime is the name given to AT TIME ZONE where its result counts as an event time. Views of earlier releases keep the name timezone, and
-// have no event time there.
+// localTime is the function name that marks an AT TIME ZONE call whose result counts as an event time. In a view created by an earlier
+// release, the call keeps its usual name, timezone, and its result is not an event time.
 const localTime = "at_time_zone"
 
 func isLocalTime(e expr.Expr) bool { return expr.CallOf(e, localTime) != nil }
@@ -34,7 +34,8 @@ func withLocalTimes(n plan.Node) plan.Node {
 	})
 }
 
-// shiftedArgument returns the argument of an expression that adds to a timestamp an amount which depends on the time zone; else nil.
+// shiftedArgument recognizes an expression that moves a timestamp by an amount which depends on the time zone, as ts + interval '1 day' does.
+// It returns that timestamp argument, or nil for any other expression.
 func shiftedArgument(e expr.Expr) expr.Expr {
 	arg, buckets := monotonicArg(e)
 	if arg == nil || buckets || arg.Type().OID == row.Date {
@@ -46,7 +47,8 @@ func shiftedArgument(e expr.Expr) expr.Expr {
 	return arg
 }
 
-// acrossClockChanges rewrites a function of a time, so that it returns the least value that it has for that time or any later time.
+// acrossClockChanges rewrites a function f of a time t into the minimum of f over t and all later times. Unlike f, the result does not fall
+// when daylight saving time ends, so it can serve as a watermark.
 func acrossClockChanges(least expr.Expr) (_ expr.Expr, err error) {
 	least = expr.Rewrite(least, func(e expr.Expr) expr.Expr {
 		arg := shiftedArgument(e)

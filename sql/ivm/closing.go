@@ -31,17 +31,17 @@ func (d *deriver) closesGroups(n *plan.Aggregate) bool {
 		staysOpen := func(set []int) bool {
 			return !slices.ContainsFunc(set, func(g int) bool { return slices.Contains(closing, g) })
 		}
-		// Every grouping set needs a column that closes it. Only views with at least catalog.WatermarkSemantics close sets.
+		// Every grouping set must contain a column that the watermark closes. A view from before catalog.WatermarkSemantics closes no set.
 		return d.watermarkSemantics && !slices.ContainsFunc(n.Sets, staysOpen)
 	}
 	windowed := len(d.closingGroups(n)) > 0
 	if !d.streamSemantics {
-		// A view below catalog.StreamSemantics passes no event times through its operators, so its window must be computed from a
-		// stream's watermark column.
+		// A view from before catalog.StreamSemantics does not track event times through its operators. Its window must therefore be computed
+		// from the event-time column of a stream that has a watermark.
 		windowed = hasLegacyWindow(n)
 	}
-	// Panes are partial results that another Aggregate merges. A late row is emitted at once as an extra partial result, which cannot be
-	// retracted, so the input must be append-only.
+	// With n.Panes, the groups are partial results that another Aggregate merges into windows. A late row is emitted at once as an extra
+	// partial result, which cannot be retracted, so the input must be append-only.
 	if windowed && n.Panes {
 		return d.propertiesOf(n.Input).appendOnly()
 	}
@@ -67,16 +67,16 @@ func (d *deriver) groupsSessions(n *plan.Aggregate) *sessionGroups {
 	return d.findSessions(n.Input, groups)
 }
 
-// closingGroups returns the indexes of the GROUP BY expressions whose watermarks close the groups of an Aggregate. Those are its time
-// windows or, if it has none, the plain event times among them.
+// closingGroups returns the indexes of the GROUP BY expressions whose watermarks close the groups of an Aggregate. These are the expressions
+// that are time windows. If there is no window, they are the expressions that are plain event times.
 func (d *deriver) closingGroups(n *plan.Aggregate) []int {
 	in := d.propertiesOf(n.Input)
 	var windows, instants []int
 	first := -1 // the event time from which the first window is computed
 	for i, g := range n.Groups {
 		time, ok := in.find(n.Input, g)
-		// Rows can fall behind a loose watermark although no event is late. Such a watermark therefore closes only the first window and
-		// other windows of the same event time, and never a plain event time.
+		// A watermark is loose if rows can fall behind it although no event is late, as after a join with a changing table. A loose watermark
+		// therefore closes only the first window and other windows of the same event time, and never a plain event time.
 		loose := ok && in.bases[time.base].loose
 		hasOtherBase := first >= 0 && time.base != first
 		switch {
@@ -96,7 +96,7 @@ func (d *deriver) closingGroups(n *plan.Aggregate) []int {
 	return windows
 }
 
-// newClosingOperator returns the operator that emits each group of one grouping set once.
+// newClosingOperator wraps the aggregate a of one grouping set, so that it emits each group once, when the watermark has closed the group.
 func (c *compiler) newClosingOperator(n *plan.Aggregate, set []int, a *op.Aggregate) (*op.Closing, error) {
 	w := c.timed.watermarks
 	if s := c.derived.groupsSessions(n); s != nil {
@@ -114,7 +114,7 @@ func (c *compiler) newClosingOperator(n *plan.Aggregate, set []int, a *op.Aggreg
 		time, _ := in.find(n.Input, n.Groups[key])
 		bucket, shift := withoutShift(time.lowerBound)
 		name := fmt.Sprint(time.base, describe(bucket))
-		if !slices.Contains(set, key) || seen[name] { // window_end closes with window_start
+		if !slices.Contains(set, key) || seen[name] { // window_start and window_end are the same window, which needs only one entry.
 			continue
 		}
 		g, err := w.trackFrontier(in.frontierAt(time))
@@ -179,8 +179,8 @@ func (d *deriver) endsOfSessions(n *plan.Aggregate) (times eventTimes) {
 	return times
 }
 
-// sessions compiles the node that assigns rows to session windows. If need includes the column after the node's last column, the operator
-// also emits the time of each session's last event there: see sessionsWithEnd.
+// sessions compiles the node that assigns rows to session windows. need is the set of output columns that the caller reads. The caller may
+// ask for one column beyond the node's own, which then has the time of each session's last event: see sessionsWithEnd.
 func (c *compiler) sessions(n *plan.Window, need map[int]bool) (*nodeOutput, error) {
 	call, width := sessionsOf(n), len(n.Input.Columns())
 	kept, _ := sidesOf(need, width)
@@ -224,7 +224,8 @@ func (c *compiler) sessions(n *plan.Window, need map[int]bool) (*nodeOutput, err
 	return out, nil
 }
 
-// sessionWatermark returns the watermark that closes sessions. due tells whether a watermark would close one.
+// sessionWatermark returns the watermark that closes the session windows of n. It also registers due, which reports whether a given
+// watermark would close a session, so that the view can be stepped when only time passes.
 func (c *compiler) sessionWatermark(n *plan.Window, due func(int64) bool) (*op.Watermark, error) {
 	w := c.timed.watermarks
 	if !c.derived.streamSemantics {

@@ -18,8 +18,8 @@ import (
 // the new value.
 
 // comparisonOf recognizes a join that only compares each left row with the one row of an uncorrelated subquery, as in WHERE x > (SELECT
-// avg(x) ...). It returns nil for any other join, in a final view or a view of an earlier release, and unless the comparison is <, <=, > or
-// >= of numbers or times whose subquery side cannot fail on ordinary values (see mayFail).
+// avg(x) ...). The comparison must be <, <=, > or >= of numbers or times, and its subquery side must not be able to fail (see mayFail).
+// The result is nil for any other join, in a view with emit = 'on_window_close', and in a view from before catalog.WatermarkSemantics.
 func (d *deriver) comparisonOf(n *plan.Join, need map[int]bool) *threshold {
 	width := len(n.Left.Columns())
 	call, isCall := n.Cond.(*expr.Call)
@@ -38,7 +38,7 @@ func (d *deriver) comparisonOf(n *plan.Join, need map[int]bool) *threshold {
 	}
 	_, right := sidesOf(columnsOf(nil, t.value), width)
 	left, _ := sidesOf(columnsOf(nil, t.limit), width)
-	mixesSides := len(right) > 0 || len(left) > 0 // The value may read only the left row, and the limit only the subquery's.
+	mixesSides := len(right) > 0 || len(left) > 0 // t.value may read only the left row, and t.limit only the subquery's row.
 	typ, comparable := keyType(t.value.Type(), t.limit.Type())
 	if mixesSides || !comparable || !isNumberOrTime(typ) || anySubexpr(t.limit, mayFail) {
 		return nil
@@ -70,8 +70,8 @@ func hasFixedSize(n plan.Node) bool {
 	return hasOneRow(n)
 }
 
-// mayFail reports whether an operation can fail on ordinary values. A comparison with such an expression of a subquery must not become an
-// op.Threshold. That would always compute the expression, whereas the query computes it, and fails, only if it has a row to compare.
+// mayFail reports whether the top operation of e can fail on ordinary values, as a division can. A comparison whose subquery side may fail
+// must not become an op.Threshold. That operator always evaluates this side, whereas the query does so only if it has a row to compare.
 func mayFail(e expr.Expr) bool {
 	switch e := e.(type) {
 	case *expr.Column, *expr.Const, *expr.Coalesce:
@@ -90,7 +90,7 @@ func mayFail(e expr.Expr) bool {
 	return true
 }
 
-// isWidening reports whether a cast makes a float8 or an unbounded numeric of a number.
+// isWidening reports whether a cast converts a number to float8, or to numeric without a precision.
 func isWidening(c *expr.Cast) bool {
 	from, to := row.KindOf(c.Arg.Type().OID), c.Type()
 	isNumber := from == row.KindInt || from == row.KindFloat || from == row.KindNumeric

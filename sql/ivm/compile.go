@@ -24,6 +24,7 @@ import (
 
 // compile adds the operators of a plan node to the graph. need is the set of the node's columns that the caller reads.
 func (c *compiler) compile(n plan.Node, need map[int]bool) (s *nodeOutput, err error) {
+	// c.leave undoes the c.enter below. The second deferred function adds the node's key and other properties to the result of every case.
 	defer c.leave()
 	defer func() {
 		if s != nil && err == nil {
@@ -39,7 +40,7 @@ func (c *compiler) compile(n plan.Node, need map[int]bool) (s *nodeOutput, err e
 		return nil, err
 	}
 	c.noteSessionChecks(c.derived.lower(n))
-	ofTier := c.timed.tier != nil && n == c.timed.tier.node // lowering may copy the node
+	ofTier := c.timed.tier != nil && n == c.timed.tier.node // This is tested before lower, which may return a copy of the node.
 	switch n := c.derived.lower(n).(type) {
 	case *plan.Scan:
 		return c.scan(n, need)
@@ -49,6 +50,7 @@ func (c *compiler) compile(n plan.Node, need map[int]bool) (s *nodeOutput, err e
 		if b := c.derived.rankBound(n); b != nil {
 			return c.topRanks(b, need)
 		}
+		// A window function below the filter reads c.rankBound, so that it can keep only the ranks that the filter accepts.
 		defer func(outer *rankBound) { c.rankBound = outer }(c.rankBound)
 		c.rankBound = rankBoundOf(n)
 		return c.filter(n, need)
@@ -62,7 +64,7 @@ func (c *compiler) compile(n plan.Node, need map[int]bool) (s *nodeOutput, err e
 	case *plan.Aggregate:
 		return c.stagedAggregate(n, ofTier)
 	case *plan.Sort:
-		return c.compile(n.Input, need) // a view has no order
+		return c.compile(n.Input, need) // The rows of a view have no order.
 	case *plan.Limit:
 		return c.limit(n)
 	case *plan.Distinct:
@@ -93,8 +95,8 @@ func (c *compiler) compile(n plan.Node, need map[int]bool) (s *nodeOutput, err e
 		}
 		s, err := c.compileWindow(n, need)
 		if _, calls := sidesOf(need, len(n.Input.Columns())); len(calls) == 0 && !c.derived.streamSemantics {
-			// Earlier releases gave a window whose results nobody reads the properties of its input. Those affect the plan's hash, which
-			// must not change.
+			// Before catalog.StreamSemantics, a Window node whose results are not read has the properties of its input. Properties affect the
+			// plan's hash, which must stay the same for the view's checkpoint to load.
 			c.derived.cache[n] = c.derived.propertiesOf(n.Input)
 		}
 		return s, err
@@ -112,7 +114,7 @@ func (c *compiler) compile(n plan.Node, need map[int]bool) (s *nodeOutput, err e
 	return nil, unsupported("operator %T", n)
 }
 
-// columnsOf adds the columns of expressions to a copy of set.
+// columnsOf returns a copy of set to which it has added the indexes of all columns that the expressions read. set may be nil.
 func columnsOf(set map[int]bool, es ...expr.Expr) map[int]bool {
 	out := maps.Clone(set)
 	if out == nil {
@@ -333,8 +335,8 @@ func (c *compiler) distinct(n *plan.Distinct) (*nodeOutput, error) {
 	return c.multiplicity("distinct", op.Distinct, len(n.Columns()), s)
 }
 
-// multiplicity adds DISTINCT or a set operation over inputs with the same cols columns. f computes how often a row is in the result from how
-// often it is in each input.
+// multiplicity adds the operator for DISTINCT or a set operation. Rows are compared by their first cols columns. f computes how often a row
+// is in the result from how often it is in each input.
 func (c *compiler) multiplicity(name string, f func([]int64) int64, cols int, ins ...*nodeOutput) (*nodeOutput, error) {
 	var keys []int
 	var wires []circuit.Wire
@@ -345,8 +347,8 @@ func (c *compiler) multiplicity(name string, f func([]int64) int64, cols int, in
 		}
 		ins[i], keys, wires = s, k, append(wires, s.wire)
 	}
-	// Equal values may be written differently, as 1.0 and 1.00 are. Spelling is the number of inputs whose least form is shown, and with 0
-	// the first form seen stays.
+	// Equal values may be written differently, as 1.0 and 1.00 are. The operator emits the least such form among the rows of its first
+	// Spelling inputs. If Spelling is 0, it keeps the first form that it has seen.
 	spec := op.MultiplicitySpec{Inputs: len(ins), Keys: keys, Show: indexes(cols), F: f, Spelling: 1}
 	if name == "union" {
 		spec.Spelling = len(ins)

@@ -15,31 +15,32 @@ import (
 // decides whether a query allows that, and whether a new query is compatible with the rows of an old one. history.go and resume.go do the
 // continuing.
 
-// shape says how a circuit without state can continue the rows that a view has stored.
+// shape classifies the rows of a view. It decides how a circuit that has lost its state can keep the stored rows and add later changes.
 type shape uint8
 
 const (
+	// noShape means that stored rows cannot be told apart from newly computed rows, so they cannot be kept.
 	noShape shape = iota
-	// groupedRows are identified by some columns. A group whose input has partly expired keeps its stored row.
+	// groupedRows means that key columns identify the group of each row. A group whose input has partly expired keeps its stored row.
 	groupedRows
-	// finalRows never change, and come in the order of their windows.
+	// finalRows means that the rows are emitted in the order of their time windows, and never change.
 	finalRows
-	// eventRows never change, and each comes from one event.
+	// eventRows means that each row comes from one event, and never changes.
 	eventRows
 )
 
-// continuation has the shape of a view, and the facts about its columns that are needed to continue its rows.
+// continuation has what a circuit that has lost its state must know about the view's columns in order to keep the stored rows.
 type continuation struct {
 	shape shape
-	// keys are columns of the view. With the shape groupedRows they identify a group, and with finalRows they are the times by which the
-	// rows are ordered.
+	// keys are indexes of the view's columns. With the shape groupedRows these columns identify a group. With finalRows they are the times
+	// by which the rows are ordered.
 	keys []int
 	// bucket is the column among keys that is a time bucket, or -1 if there is none. timeline says from which input column that bucket is
 	// computed.
 	bucket   int
 	timeline *timeline
-	// columns are the view's columns as expressions over top, the node that forms the groups. They are nil if there is more than projections
-	// and filters above that node.
+	// top is the Aggregate or DISTINCT that forms the groups, and columns has the view's columns as expressions over the output of top.
+	// columns is nil if the plan has anything but projections and filters above that node.
 	columns []expr.Expr
 	top     plan.Node
 	// isMergeable says that each group has exactly one row in the view, so that later changes can be merged into that row.
@@ -48,6 +49,7 @@ type continuation struct {
 	filtered bool
 }
 
+// continuation classifies the view's rows, and finds their key columns and their time bucket.
 func (p *Program) continuation() *continuation {
 	c := &continuation{bucket: -1}
 	if p.node == nil {
@@ -76,7 +78,8 @@ func (p *Program) continuation() *continuation {
 	return c
 }
 
-// windowColumns are the columns that name the windows of a view with final rows; without any, all its times.
+// windowColumns returns the indexes of the view's columns that are bounds of time windows, such as window_start. If the view has no such
+// column, it returns the indexes of all its timestamp and date columns.
 func (p *Program) windowColumns() []int {
 	var windows, times []int
 	for i, col := range p.Output {
@@ -98,7 +101,8 @@ func (p *Program) namesWindow(column int) bool {
 	return t != nil && t.bucketed && t.hasWatermark()
 }
 
-// findGroups finds the Aggregate or DISTINCT that a view shows through projections and filters.
+// findGroups looks below the projections and filters at the top of a plan for an Aggregate or DISTINCT, and fills in c from that node. It
+// reports false if there is no such node, or if the node has GROUP BY keys but no column of the view is computed from those keys alone.
 func (c *continuation) findGroups(n plan.Node) bool {
 	columns, filtered := plan.Identity(n), false
 	for ; !plan.HasSubquery(n); n = n.Inputs()[0] {
@@ -140,7 +144,8 @@ func (c *continuation) findGroups(n plan.Node) bool {
 	return false
 }
 
-// findBuckets treats each whole time bucket as a group, provided that the rows of a bucket depend on no other bucket.
+// findBuckets is the fallback if findGroups finds no groups. It treats all rows of one time bucket as a group. It does nothing if the plan
+// has a node, such as a window function or LIMIT, that can make the rows of one bucket depend on another bucket.
 func (c *continuation) findBuckets(p *Program) {
 	across := false
 	visitNodes(p.node, func(n plan.Node) {
@@ -157,23 +162,24 @@ func (c *continuation) findBuckets(p *Program) {
 	}
 }
 
-// MayRetract reports whether a view with emit = 'on_window_close' has rows that are not final, and are therefore computed again under the
-// given rules. Earlier releases kept such rows instead.
+// MayRetract reports whether a view with emit = 'on_window_close' has rows that can still change (Program.NotFinal), and that must therefore
+// be computed again instead of kept. If rules is older than catalog.WatermarkSemantics, such rows are kept, and the result is false.
 func (p *Program) MayRetract(rules catalog.Semantics) bool {
 	return p.NotFinal != "" && rules >= catalog.WatermarkSemantics
 }
 
-// Continuable reports whether the view can keep its stored rows and go on without the state behind them.
+// Continuable reports whether the view can keep its stored rows and apply later changes to them after it has lost its operators' state.
 func (p *Program) Continuable() bool { return p.continuation().shape != noShape }
 
-// KeepsOldEvents reports whether a final view's state may depend on events of any age, as a running total does.
+// KeepsOldEvents reports whether the state of a view with emit = 'on_window_close' may depend on events of any age, as a running total does.
 func (p *Program) KeepsOldEvents() bool { return p.timed.eventLifetime == op.Never }
 
-// Continues returns the reason why the view cannot take over the stored rows of old, or nil if it can. The two views have their first columns
-// in common, and the parameter columns is the number of those.
+// Continues returns nil if the view can take over the stored rows of the view old, which it replaces, and otherwise the reason why it cannot.
+// The parameter columns is the number of leading columns that the two views have in common.
 func (p *Program) Continues(old *Program, columns int) error {
 	is, was := p.continuation(), old.continuation()
-	// A final view that has stored how far it has read can replay those events under the new query. Any other has only its rows to go by.
+	// If the old view has stored how much input it has read, that input can be replayed under the new query. Otherwise the stored rows are
+	// the only record of what the old view has emitted.
 	canReplay := p.timed.correctable && old.Resumable() && old.options.Semantics >= catalog.StreamSemantics
 	switch {
 	case was.shape == noShape:
@@ -185,7 +191,8 @@ func (p *Program) Continues(old *Program, columns int) error {
 			return fmt.Errorf("the new query has other windows, or its rows wait for other events")
 		}
 		if !p.timed.delaysAllEvents && len(p.timed.finalWatermarks.waits) > 0 && !slices.Equal(p.eventIDs(), old.eventIDs()) {
-			// Pairs of a join are emitted at once. The replay would assume that a pair with a new stream had been emitted, and drop it.
+			// A join emits matched rows without waiting for the watermark. The replay would take a match with a new stream for a row that the
+			// old view has already emitted, and drop it.
 			return fmt.Errorf("its rows wait for partners, and the new query reads other streams")
 		}
 	case was.shape == finalRows && (old.timed.hasSequence || p.timed.hasSequence):
@@ -221,7 +228,7 @@ func (c *continuation) describeKeys(p *Program) (texts []string) {
 	return texts
 }
 
-// call returns the aggregate that computes a column of c.top, or nil if the column is a group.
+// call returns the aggregate call that computes a column of c.top, or nil if that column is a grouping key.
 func (c *continuation) call(column int) *plan.AggregateCall {
 	if a, ok := c.top.(*plan.Aggregate); ok && column >= len(a.Groups) {
 		return &a.Calls[column-len(a.Groups)]

@@ -12,18 +12,18 @@ import (
 // stream to a separate tracker, which processes the stream's ticks in the background too. Meanwhile the stream's entry in Streams is a
 // placeholder, and reading it blocks until the background tracker has filled it in.
 
-// deferredStream is a stream that a separate tracker follows in the background. progress is the stream's entry in Streams, which the latest
-// DeferredTick fills in.
+// deferredStream is a stream that a separate StreamTracker follows in the background. progress is the stream's placeholder in Streams, which
+// the stream's latest DeferredTick fills in.
 type deferredStream struct {
 	tracker  *StreamTracker
 	progress *StreamProgress
 }
 
-// DeferredTick is one tick of one stream, which another goroutine may take. The ticks of a stream must be taken in order. The methods of a
-// nil DeferredTick do nothing.
+// DeferredTick is a StreamTracker's work for one stream in one tick, which may run on another goroutine. The DeferredTicks of a stream must
+// be processed in order. The methods of a nil DeferredTick do nothing.
 type DeferredTick struct {
 	deferredStream
-	// previous is the time of the tick before.
+	// previous is the log's time at the preceding tick, in Unix microseconds.
 	previous int64
 }
 
@@ -49,7 +49,8 @@ func (t *StreamTracker) Defer(snap *catalog.Snapshot, now time.Time, stream delt
 	return &DeferredTick{l, t.now}
 }
 
-// Reclaim takes a stream back if it is deferred. All its deferred ticks must have ended.
+// Reclaim undoes Defer, so that this tracker follows the stream itself again. End must have been called on all the stream's DeferredTicks.
+// Reclaim does nothing for a stream that is not deferred.
 func (t *StreamTracker) Reclaim(stream delta.RelationID) {
 	if l, isDeferred := t.deferred[stream]; isDeferred {
 		t.streams[stream] = l.tracker.streams[stream]

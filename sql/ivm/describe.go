@@ -24,7 +24,7 @@ func describe(e expr.Expr) string {
 		return "nothing"
 	case *expr.Column:
 		return fmt.Sprintf("%s$%d", strings.Repeat("outer ", e.Depth), e.Index)
-	case *expr.Subquery: // describeNode writes its plan
+	case *expr.Subquery: // The subquery's plan is left out here, because describeNode includes it.
 		name := fmt.Sprintf("subquery %d", e.Kind)
 		for _, f := range e.Ops {
 			name += " " + f.Name
@@ -40,10 +40,11 @@ func describe(e expr.Expr) string {
 			return "(" + describe(e.Args[0]) + " " + e.Func.Name + " " + describe(e.Args[1]) + ")"
 		}
 		if e.Func.Name == "time_bucket" && len(e.Args) > 2 {
-			// A checkpoint with the plain name holds buckets of months that ignore their origin, and must not be used.
+			// Earlier releases ignored the origin for buckets of months. The different name changes the plan's hash, so that their checkpoints
+			// do not load.
 			return args("time_bucket aligned", e.Args...)
 		}
-		if strings.Contains(e.Func.Name, "_to_record") { // the names of its columns choose the fields
+		if strings.Contains(e.Func.Name, "_to_record") { // The names of the result columns decide which JSON fields are read.
 			name := e.Func.Name
 			for _, c := range e.Func.SetColumns {
 				name += fmt.Sprintf(" %q", c.Name)
@@ -197,14 +198,15 @@ func rewrite(e expr.Expr, f func(expr.Expr) expr.Expr) expr.Expr {
 var timeZoneFunctions = map[string]bool{"date_trunc": true, "date_part": true, "extract": true, "to_char": true, "timezone": true,
 	"to_timestamp": true, "date": true, "time_bucket": true, "date_bin": true}
 
-// formattingFunctions are the stable functions that depend on the time zone and on the styles of output, which are fixed in a view as well.
-// Earlier releases recompute a view that calls them, and such a view keeps its circuit.
+// formattingFunctions are the stable functions that depend on the time zone and on output settings such as DateStyle, which are all fixed
+// in a view. A view from before catalog.StreamSemantics that calls one of them is not incremental, and keeps the class Recompute.
 var formattingFunctions = []string{"generate_series", "make_timestamptz", "timestamptz", "overlaps", "to_date", "to_number", "format_date",
 	"concat", "concat_ws", "format", "quote_literal", "quote_nullable", "array_to_string", "convert_from", "convert_to",
 	"to_json", "to_jsonb", "row_to_json", "array_to_json", "json_build_array", "jsonb_build_array", "json_build_object", "jsonb_build_object",
 	"json_to_record", "jsonb_to_record", "json_to_recordset", "jsonb_to_recordset"}
 
-// checkFunctions returns a notIncremental error if a plan depends on the time, the session or chance, or reads a relation that has no log.
+// checkFunctions returns a notIncremental error if a plan calls a function that depends on the time, the session or randomness. It also does
+// so if the plan reads a relation that has no log of changes, such as a system table.
 func checkFunctions(node plan.Node, semantics catalog.Semantics) (err error) {
 	visitNodes(node, func(n plan.Node) {
 		for _, e := range plan.Exprs(n) {

@@ -9,23 +9,25 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// aggregateEagerly applies eager aggregation to an Aggregate over a stream that is joined with tables: it aggregates once below the joins and once
-// above, so that the joins keep groups instead of events. It returns nil if the Aggregate must stay as it is. That is so in a final view,
-// which must see each event's time, and in a view of an earlier release, which must keep its circuit. It is also so if the input only adds
-// rows: a view with a retention can then forget its expired buckets, which a second aggregate below it would prevent.
+// aggregateEagerly applies eager aggregation to an Aggregate over a stream that is joined with tables. It aggregates once below the joins and
+// once above them, so that the joins store groups instead of events. It returns nil if the rewrite does not apply, and in these cases:
+//   - The view has emit = 'on_window_close', and so must see each event's time.
+//   - The view is from before catalog.StreamSemantics, and must keep the circuit that its checkpoint has.
+//   - The Aggregate's input only adds rows. A view with a retention can then free its expired time buckets, which a second aggregate would
+//     prevent.
 func (d *deriver) aggregateEagerly(n *plan.Aggregate) *plan.Project {
 	if !d.streamSemantics || d.final {
 		return nil
 	}
 	p := optimize.AggregateBeforeJoins(n, func(n plan.Node) bool { return len(eventsIn(n)) > 0 }, hasByteEquality)
-	// Asking d itself would add warnings about the joins.
+	// A temporary deriver is used, because d would record warnings about the state of the joins as they are before the rewrite.
 	if p == nil || newDeriver(Options{Semantics: catalog.StreamSemantics}).propertiesOf(n.Input).appendOnly() {
 		return nil
 	}
 	return p
 }
 
-// stagedAggregate compiles an Aggregate, in two stages if aggregateEagerly finds them.
+// stagedAggregate compiles an Aggregate. If aggregateEagerly applies, it compiles one aggregate below the joins and another above them.
 func (c *compiler) stagedAggregate(n *plan.Aggregate, ofTier bool) (*nodeOutput, error) {
 	p := c.derived.aggregateEagerly(n)
 	if p == nil {

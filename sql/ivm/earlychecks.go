@@ -19,8 +19,8 @@ import (
 // corrected. So this file also computes such expressions when the event arrives, and makes it fail there. In a view that awaits
 // corrections, the event then holds the watermark back until the query is corrected (failedevents.go).
 
-// earlyCheck has expressions over the input of an operator that waits for the watermark. A row fails if an expression in computed fails on
-// it, unless one of the conditions in exemptions is true for it.
+// earlyCheck has the expressions that are evaluated when a row arrives at an operator that waits for the watermark, so that an error shows
+// at once. A row fails if an expression in the field computed fails on it, unless a condition in the field exemptions is true for it.
 type earlyCheck struct{ computed, exemptions []expr.Expr }
 
 // noteSessionChecks finds the expressions that an aggregate or window function computes for each event of the session windows below it. It
@@ -54,10 +54,11 @@ func (c *compiler) noteSessionChecks(n plan.Node) {
 	}
 }
 
-// maxCheckSize bounds the nodes of an expression that is checked early, because each nested projection may double them.
+// maxCheckSize bounds the number of nodes in an expression that is evaluated early only to detect errors. Substituting a projection into
+// the expression may double that number, so nested projections could make it grow exponentially.
 const maxCheckSize = 2000
 
-// subtractSize subtracts the nodes of an expression from a budget, and stops below zero.
+// subtractSize returns budget minus the number of nodes in e. It stops counting once the result is negative.
 func subtractSize(budget int, e expr.Expr) int {
 	budget--
 	for _, child := range expr.Children(e) {
@@ -70,13 +71,13 @@ func subtractSize(budget int, e expr.Expr) int {
 
 func isLeaf(e expr.Expr) bool { return len(expr.Children(e)) == 0 }
 
-// argumentsOf returns what an aggregate or a window function computes of each input row.
+// argumentsOf returns the expressions that an Aggregate or Window node evaluates for each input row: its keys and its functions' arguments.
 func argumentsOf(n plan.Node) (list []expr.Expr) {
 	switch n := n.(type) {
 	case *plan.Aggregate:
 		list = slices.Clone(n.Groups)
 		for _, call := range n.Calls {
-			// The constant makes the FILTER condition be computed even for a call without arguments.
+			// The constant is a dummy argument, so that the FILTER condition is evaluated even for a call such as count(*).
 			for _, e := range append([]expr.Expr{expr.Bigint(0)}, call.Args...) {
 				list = append(list, nullUnless(call.Filter, e))
 			}
@@ -87,8 +88,9 @@ func argumentsOf(n plan.Node) (list []expr.Expr) {
 	return list
 }
 
-// checkOfMatch returns the check of a pattern whose conditions read only the current row. The condition of the pattern's first variable is
-// certain to be computed for each row that satisfies no other variable's condition.
+// checkOfMatch returns the check that a MATCH_RECOGNIZE can make when a row arrives. The check is empty unless every DEFINE condition reads
+// only the current row. It evaluates the condition of the pattern's first variable, because the search is certain to evaluate that condition
+// for each row that satisfies no other variable's condition.
 func checkOfMatch(n *plan.Match) (check earlyCheck) {
 	first := slices.IndexFunc(n.Steps, func(s plan.PatternStep) bool { return s.Kind != plan.StepEnter })
 	if first < 0 || n.Steps[first].Kind != plan.StepRow || slices.Contains(n.Define, nil) {
@@ -117,7 +119,8 @@ func checkOfMatch(n *plan.Match) (check earlyCheck) {
 	return check
 }
 
-// checkEarly adds a check to a node's output whose column time waits for a watermark.
+// checkEarly adds an operator over s that evaluates the expressions of check as each row arrives, and passes on the rows that do not fail.
+// time is the index of the event-time column in s, and watermark is the watermark for which the rows will then wait.
 func (c *compiler) checkEarly(s *nodeOutput, check earlyCheck, time int, watermark *op.Watermark) (_ *nodeOutput, err error) {
 	if len(check.computed) == 0 || !s.appendOnly || !c.derived.watermarkSemantics {
 		return s, nil
@@ -150,7 +153,7 @@ type earlyChecker struct {
 	watermark  *op.Watermark
 }
 
-// keep is an op.Predicate that is true wherever it does not fail.
+// keep is an op.Predicate that accepts every row. Its only purpose is to return the error of a row on which the checked expressions fail.
 func (e *earlyChecker) keep(rec arrow.Record) (*array.Boolean, error) {
 	if err := e.check(rec, 0, rec.NumRows()); err != nil {
 		return nil, err
@@ -181,7 +184,8 @@ func (e *earlyChecker) check(rec arrow.Record, from, to int64) error {
 	return err
 }
 
-// isExempt reports whether the operator may never compute the expressions of one row. It may drop a row that is late or has no time.
+// isExempt takes a record with a single row. It reports whether an error on that row must be ignored, because the query might never evaluate the
+// failing expression. That is so if the row is late, has no event time, or satisfies a condition in e.exemptions.
 func (e *earlyChecker) isExempt(one arrow.Record) bool {
 	time := op.TimeAt(one.Column(e.time), 0)
 	if isLate := time < e.watermark.Old; isLate || time == op.Never {

@@ -25,18 +25,20 @@ const (
 	// defaultPartitionTimeout is how long a silent partition holds the watermark back. It covers the batches that one producer sends to several
 	// partitions at once, and delays a window little.
 	defaultPartitionTimeout = 3 * time.Second
-	// samplesPerTimeout is how many samples of a stream's progress (streamState.samples) are kept per idle timeout. In return for that bound,
-	// a silent partition may be waited for longer, by this fraction of the timeout.
+	// samplesPerTimeout is how many samples of a stream's progress (streamState.samples) are kept for each idle timeout. Because the samples
+	// are coarse, a silent partition may hold the watermark back for up to 1/samplesPerTimeout of the timeout longer.
 	samplesPerTimeout = 16
 )
 
-// streamRules are a stream's options, with times in microseconds. maxFuture is max_future, and partitionTimeout is idle_timeout or its default.
+// streamRules are the options of a stream that affect its watermark, with durations in microseconds. maxFuture is the option max_future, and
+// partitionTimeout is the option idle_timeout or its default.
 type streamRules struct {
-	// partitions is 0 where all partitions count as one.
+	// partitions is the number of the stream's partitions, or 0 for a stream of an earlier release, whose partitions all count as one.
 	partitions, maxFuture, partitionTimeout int64
 	// streamTimeout is how long the whole stream must be silent before its event time advances with the log's time. Zero means never.
 	streamTimeout int64
-	// semantics is the stream's catalog.Relation.Mapping if that is at least catalog.WatermarkSemantics, and otherwise 0.
+	// semantics is the version of the rules under which the stream was defined (catalog.Relation.Mapping). It is 0 for every version before
+	// catalog.WatermarkSemantics.
 	semantics int64
 }
 
@@ -61,7 +63,8 @@ func rulesOf(r *catalog.Relation) streamRules {
 // no row that is on time, even during an open transaction or an outage of the server (holds.go).
 func (r streamRules) isLegacy() bool { return r.semantics == 0 }
 
-// timeProgress has the newest event time seen, and the log's time (activeAt) at which it was reached or last confirmed.
+// timeProgress is the progress of a partition or a stream. newest is the greatest event time that it has had, and activeAt is the log's
+// time at which it was last active, from which its idle timeout counts.
 type timeProgress struct{ newest, activeAt int64 }
 
 var noProgress = timeProgress{op.Before, op.Before}
@@ -74,31 +77,31 @@ type streamState struct {
 	silentTime int64
 	// samples are recent values of overall, oldest first. A sample raises silentTime once it is older than the idle timeout.
 	samples []timeProgress
-	// openTxns are the open Kafka transactions, each of which keeps its partition's time from advancing.
+	// openTxns are the open Kafka transactions. Each keeps the event time of its partition from advancing.
 	openTxns []openTxn
 }
 
 var noState = streamState{overall: noProgress, silentTime: op.Before}
 
-// eventStream tells how far the event time of one stream has come: to the least of its partitions' newest times. A silent partition
-// counts as being where the whole stream was one idle timeout ago. So the first batch of a backlog does not make the other partitions late,
-// however long they have been silent. An open transaction or an outage of the server does not count as silence (holds.go).
+// eventStream tracks the event time that one input of a view has reached, which is the minimum of its partitions' newest event times. A
+// silent partition counts as being where the whole stream was one idle timeout ago. So the first batch of a backlog does not make the other
+// partitions late, however long they have been silent. An open transaction or an outage of the server does not count as silence (holds.go).
 //
-// The result only rises between appends, so it is the same whether or not a tick ends there.
+// The event time rises only between appends, so it does not depend on how the appends are divided into ticks.
 type eventStream struct {
-	relation *catalog.Relation // the definition that rules are of; nil after a Restore
+	relation *catalog.Relation // the definition from which the field rules was read; nil after a Restore
 	id       delta.RelationID
 	name     string
 	column   int
 	delay    int64
-	// unit is the length of one step of the column in microseconds. The watermark of a date is in days.
+	// unit is the event-time column's unit in microseconds: 1 for a timestamp, and a day for a date. The watermark has the same unit.
 	unit int64
 	// isView says that the input is a view, which reports its own watermark. announced is the latest watermark that it has reported.
 	isView    bool
 	announced int64
-	// isSharded says that the stream is sharded, so that only an Announcement for all shards moves reached.
+	// isSharded says that the stream is sharded. The field reached then moves only by an Announcement, which covers all shards.
 	isSharded bool
-	// readsLate says that the graph reads the stream's late rows.
+	// readsLate says that the view's query reads this input through late_rows().
 	readsLate bool
 	// owner tracks the watermarks of the view that reads this input.
 	owner *watermarkTracker
@@ -108,17 +111,20 @@ type eventStream struct {
 	// recent has the stream's overall progress before the last step, and after each append of that step. An input that has never
 	// had a record infers its event time from these values (silent.go).
 	recent []timeProgress
-	// lag is how far this stream must be past a window before the window closes, because its rows join with earlier rows.
+	// lag is how far this stream's watermark must be past a window before the window closes. It is positive if a join may pair the stream's
+	// rows with earlier rows of another stream.
 	lag int64
-	// isAwaited says that windows wait for this stream. usesOwnWatermark says that its rows are judged late by its own watermark, and not by the view's.
+	// isAwaited says that the view's windows close only when this stream's watermark has passed them. usesOwnWatermark says that a row is
+	// late if it is behind this stream's watermark, and not if it is behind the view's combined watermark.
 	isAwaited, usesOwnWatermark bool
 	watermark                   op.Watermark
 	// floor is a lower bound for the watermark (StreamProgress.Floor). A new view that reads late_rows() starts with it, so that it lists
 	// the rows that older views drop as late.
 	floor int64
-	// pinned is nil unless the watermark is given: see Program.PinWatermarks.
+	// pinned, unless it is nil, is a fixed watermark that replaces the computed one: see Program.PinWatermarks.
 	pinned *int64
-	// earliestFailure is the earliest time of an event that awaits a corrected query, or op.Never.
+	// earliestFailure is the earliest time of an event on which the view's query has failed, or op.Never. The watermark does not pass it,
+	// so that a corrected query can still count the event.
 	earliestFailure int64
 	// consumed has the number of rows that have been read, and the event time of the last row.
 	consumed rowsRead
@@ -135,7 +141,8 @@ type eventStream struct {
 	pendingTimes []partitionTime
 	// futureTimes are event times that were too far in the future during a backfill, but may be plausible when the view's definition commits.
 	futureTimes []int64
-	// earliest has, during a backfill in time order (timedfill.go), the earliest stored time from each block of rows on.
+	// earliest is used during a backfill in time order (timedfill.go), which divides the stored rows into blocks. earliest[i] is the least
+	// event time in block i and all later blocks.
 	earliest []int64
 	// rows is the tick's delta. The rows before index rowsObserved have been read, and those before index rowsFed have been passed to the graph.
 	rows                  delta.Delta
@@ -173,7 +180,8 @@ func newEventStream(rel *catalog.Relation, column int) *eventStream {
 	}
 }
 
-// updateRules adopts the stream's options from a catalog, which apply from now on. No time passes while the view is filling.
+// updateRules reads the stream's options, such as idle_timeout, from a catalog. They apply from the log's time now on, so the stream first
+// advances to that time under the old options. It does not advance if filling is set, which means that the view is being backfilled.
 func (s *eventStream) updateRules(snap *catalog.Snapshot, now int64, filling bool) {
 	if snap == nil {
 		return
@@ -184,7 +192,7 @@ func (s *eventStream) updateRules(snap *catalog.Snapshot, now int64, filling boo
 			s.advance(now)
 		}
 		if rules.partitionTimeout < s.rules.partitionTimeout && !rules.isLegacy() {
-			// The samples' times were rounded up to a fraction of the old idle timeout, so they may be hours ahead.
+			// The times of the samples were rounded up to a fraction of the old, longer idle timeout, so they may be hours in the future.
 			for i := range s.samples {
 				s.samples[i].activeAt = min(s.samples[i].activeAt, now)
 			}
@@ -216,7 +224,8 @@ func (s *eventStream) isIdle(now int64) bool {
 	return s.rules.streamTimeout > 0 && s.overall.activeAt+s.rules.streamTimeout <= now
 }
 
-// countsForAllPartitions reports whether the rows of a partition count for the whole stream.
+// countsForAllPartitions reports whether a row of the given partition advances the event time of all partitions. That is so for rows that
+// SQL has inserted, and for a stream that has, or is treated as having, a single partition.
 func (s *eventStream) countsForAllPartitions(partition int32) bool {
 	isOnlyPartition := s.rules.partitions == 1 && partition == 0
 	return partition == AllPartitions || s.rules.partitions == 0 || isOnlyPartition
@@ -274,7 +283,7 @@ func (s *eventStream) watermarkFor(reached int64) int64 {
 	return min(subSaturating(reached, s.delay), s.earliestFailure)
 }
 
-// inMicros converts a value of the column.
+// inMicros converts a value of the event-time column, which is in days for a date, to microseconds. It saturates instead of overflowing.
 func (s *eventStream) inMicros(time int64) int64 {
 	if time < op.Before/s.unit {
 		return op.Before
@@ -282,8 +291,8 @@ func (s *eventStream) inMicros(time int64) int64 {
 	return min(time, op.Never/s.unit) * s.unit
 }
 
-// observeAppend reads the event times of one part of an append, and returns how many are behind watermark. A row that is more than
-// maxFuture ahead does not end the silence of its partition, which could otherwise hold the watermark for years.
+// observeAppend reads the event times of the rows that a describes, and returns the number of rows behind watermark. A row that is more than
+// max_future ahead of its commit does not end the silence of its partition, which could otherwise hold the watermark back for years.
 func (s *eventStream) observeAppend(a Append, watermark int64) (late int64) {
 	times := s.rows.Rows.Column(s.column)
 	plausible := a.Time.UnixMicro() + s.rules.maxFuture
@@ -344,11 +353,11 @@ func (s *eventStream) commit(now int64) {
 	s.lateness.noteProgress(s.reached, s.overall.newest, now)
 }
 
-// maxFutureTimes bounds futureTimes.
+// maxFutureTimes bounds the length of eventStream.futureTimes.
 const maxFutureTimes = 1 << 16
 
-// observeStored reads the times of rows that are older than the view. None of them is late. Until initProgress, silentTime holds the newest
-// plausible time among them.
+// observeStored reads the event times of rows that a backfill supplies. None of those rows counts as late. It keeps the newest time that
+// max_future allows in s.silentTime, where initProgress finds it.
 func (s *eventStream) observeStored(times arrow.Array, now int64) {
 	if s.isView {
 		return
@@ -364,7 +373,8 @@ func (s *eventStream) observeStored(times arrow.Array, now int64) {
 	}
 }
 
-// reachedAfterBackfill returns how far the stream will have advanced after initProgress, without changing it.
+// reachedAfterBackfill predicts the event time that the stream will have reached when its backfill ends with initProgress. It works on a
+// copy, and does not change s.
 func (s *eventStream) reachedAfterBackfill(streams Streams, now int64) int64 {
 	begun := *s
 	begun.isSharded, begun.recent = false, nil
@@ -372,9 +382,10 @@ func (s *eventStream) reachedAfterBackfill(streams Streams, now int64) int64 {
 	return begun.minPartitionTime(now)
 }
 
-// initProgress initializes the stream's progress from streams, once observeStored has read all rows of a backfill. If a stored event is newer than an
-// incomplete progress, a silent partition counts as having reached that event's time, at the latest after its idle timeout. The event time
-// that older views have reached is not copied, so a new view waits for a partition that is already late for them.
+// initProgress ends a backfill, after observeStored has read all rows. It copies the progress of the stream's partitions from streams. That
+// progress may be marked incomplete, and a stored event may then be newer. A silent partition counts as having reached such an event's time,
+// at the latest after its idle timeout. The event time that older views have reached is not copied, so a new view waits for a partition
+// whose rows are already late in those views.
 func (s *eventStream) initProgress(streams Streams, now int64) {
 	stored := s.silentTime
 	for _, t := range s.futureTimes {

@@ -18,11 +18,11 @@ import (
 // frontier is the watermark of a value inside a plan: a row that comes later and has a smaller value is late. It is a function of the
 // watermarks of the view's inputs, and never falls.
 type frontier struct {
-	// relation is set for the watermark of an input's column.
+	// relation and column are set if the frontier is simply the watermark of that column of an input.
 	relation *catalog.Relation
 	column   int
-	// If relation is nil, the frontier is computed from other frontiers as lowerBound(min(inputs)) - lag. lowerBound is a non-decreasing expression of
-	// column 0, or nil for no function.
+	// If relation is nil, the frontier is computed from other frontiers as lowerBound(min(inputs)) - lag. lowerBound is a non-decreasing
+	// expression that reads its argument as column 0. If lowerBound is nil, the minimum is used unchanged.
 	inputs     []*frontier
 	lowerBound expr.Expr
 	lag        int64
@@ -37,28 +37,30 @@ func (f *frontier) withLag(micros int64) *frontier {
 	return &frontier{inputs: []*frontier{f}, lag: micros}
 }
 
-// eventTimes are the columns of a plan node that have a watermark (frontier). Each rises with a base, such as the time of the event that
-// the row comes from.
+// eventTimes describes the columns of a plan node that have a watermark. Each such column is a non-decreasing function of an element of
+// bases, such as the time of the event that the row comes from.
 type eventTimes struct {
 	columns map[int]eventTime
 	bases   []timeBase
 }
 
+// eventTime describes one column that has a watermark. base is the index in eventTimes.bases of the time from which the column is computed.
 type eventTime struct {
 	base int
-	// lowerBound computes the column from its base, which is column 0.
+	// lowerBound computes the column's value from the base time, which it reads as column 0.
 	lowerBound expr.Expr
 	// isUnbucketed says that the column has the times of single events, and not those of windows.
 	isUnbucketed bool
 }
 
+// timeBase is an event time with a watermark of its own, from which columns such as time buckets may be computed.
 type timeBase struct {
 	frontier *frontier
 	// loose says that rows may fall behind this watermark although no event is late, as when a joined table changes. Windows drop such
 	// rows. No other operator waits for a loose watermark.
 	loose bool
-	// gaps bounds the distance to other event times of the same row, as the condition of an interval join does. This time is at most
-	// gaps[i] microseconds earlier than the time of eventTimes.bases[i].
+	// gaps relates this time to other event times of the same row, as the condition of an interval join does. This time is at most
+	// gaps[i] microseconds earlier than the time eventTimes.bases[i].
 	gaps map[int]int64
 }
 
@@ -76,7 +78,8 @@ func eventTimesOf(n *plan.Scan) (t eventTimes) {
 	return t
 }
 
-// add records a column as an event time with its own watermark, which is not computed from another column.
+// add records a column as an event time that has its own watermark, base, and is not computed from another column. raw says that the column
+// has the times of single events, and not of windows.
 func (t *eventTimes) add(column int, typ row.Type, base timeBase, raw bool) {
 	if t.columns == nil {
 		t.columns = map[int]eventTime{}
@@ -85,12 +88,12 @@ func (t *eventTimes) add(column int, typ row.Type, base timeBase, raw bool) {
 	t.bases = append(slices.Clip(t.bases), base)
 }
 
-// find returns the event time of an expression over the columns of n, whose event times are t.
+// find reports whether e, an expression over the columns of n, is an event time, and describes it if so. t must be the event times of n.
 func (t *eventTimes) find(n plan.Node, e expr.Expr) (eventTime, bool) {
 	if len(t.columns) == 0 || !isTime(e.Type()) {
 		return eventTime{}, false
 	}
-	// The substitute scan stops the tracing at the columns of n, so line says of which column e is a rising function.
+	// timelineOf traces e down to a scan. A dummy scan with the columns of n stops it there, so that line.column is a column of n.
 	line := timelineOf(&plan.Scan{Output: plan.Output{Cols: n.Columns()}}, e)
 	if line == nil || line.approximate {
 		return eventTime{}, false
@@ -118,7 +121,7 @@ func (t *eventTimes) frontierOf(n plan.Node, e expr.Expr) *frontier {
 }
 
 func (t *eventTimes) frontierAt(time eventTime) *frontier {
-	if columnOf(time.lowerBound) == 0 { // The time is its base itself, and no function of it.
+	if columnOf(time.lowerBound) == 0 { // The column equals its base time, so it has the same watermark.
 		return t.bases[time.base].frontier
 	}
 	return &frontier{inputs: []*frontier{t.bases[time.base].frontier}, lowerBound: time.lowerBound}
@@ -130,7 +133,7 @@ func (t *eventTimes) project(n plan.Node, exprs []expr.Expr) eventTimes {
 	for i, e := range exprs {
 		switch time, ok := t.find(n, e); {
 		case !ok:
-		case expr.HasSet(e): // each of a row's windows is a time of its own
+		case expr.HasSet(e): // A set-returning function, as for hop, gives one row several windows, so its result is an event time of its own.
 			out.add(i, e.Type(), timeBase{frontier: t.frontierAt(time), loose: t.bases[time.base].loose}, false)
 		default:
 			out.columns[i] = time
@@ -139,7 +142,8 @@ func (t *eventTimes) project(n plan.Node, exprs []expr.Expr) eventTimes {
 	return out
 }
 
-// withLooseFrontiers returns the event times after an operator that may emit a row at any later time.
+// withLooseFrontiers returns the event times after an operator that may emit a row at any later time. It marks all watermarks as loose,
+// which means that rows may fall behind them although no event is late.
 func (t *eventTimes) withLooseFrontiers() eventTimes {
 	out := eventTimes{columns: t.columns, bases: slices.Clone(t.bases)}
 	for i := range out.bases {
@@ -158,7 +162,8 @@ func (t *eventTimes) closedBy(columns []int) eventTimes {
 	return out
 }
 
-// releasedAt returns the event times of rows that wait until the watermark of an expression has passed their value by lag.
+// releasedAt returns the event times after an operator that holds each row until the watermark of e is lag microseconds past the row's value
+// of e. e is an expression over the columns of n.
 func (t *eventTimes) releasedAt(n plan.Node, e expr.Expr, lag int64) eventTimes {
 	awaited, _ := t.find(n, e)
 	bucket, _ := withoutShift(awaited.lowerBound)
@@ -177,7 +182,7 @@ func (t *eventTimes) releasedAt(n plan.Node, e expr.Expr, lag int64) eventTimes 
 	return out
 }
 
-// computedFrom reports whether e reads its column only inside the expression part.
+// computedFrom reports whether e is a function of its subexpression part alone, which means that e reads no column outside of part.
 func computedFrom(e, part expr.Expr) bool {
 	rest := rewrite(e, func(x expr.Expr) expr.Expr {
 		if expr.Equal(x, part) {
@@ -188,8 +193,8 @@ func computedFrom(e, part expr.Expr) bool {
 	return len(columnsOf(nil, rest)) == 0
 }
 
-// awaiting returns the event times of rows that may be emitted late, but only until the watermark other has passed their value of e. An
-// example is a row of a join that waits for partners.
+// awaiting returns the event times after an operator that may delay a row, as a join does while the row waits for partners. The delay ends at
+// the latest when the watermark given as other passes the row's value of the expression e.
 func (t *eventTimes) awaiting(n plan.Node, e expr.Expr, other *frontier) eventTimes {
 	out := t.withLooseFrontiers()
 	awaited, ok := t.find(n, e)
@@ -219,7 +224,7 @@ func aheadOfBase(least expr.Expr) (micros int64, bounded bool) {
 	if !bucket || arg.Type().OID != least.Type().OID {
 		return 0, false
 	}
-	inner, bounded := aheadOfBase(arg) // a bucket starts at or before its times
+	inner, bounded := aheadOfBase(arg) // A bucket starts no later than the times in it, so it adds nothing to the bound.
 	return micros + inner, bounded
 }
 
@@ -236,7 +241,8 @@ func unionEventTimes(n *plan.SetOperation, l, r *eventTimes) (out eventTimes) {
 	return out
 }
 
-// joinedTimes returns the event times of a join. A row of one side can be emitted for as long as the other side may bring a partner.
+// joinedTimes returns the event times of a join whose sides have the properties l and r. A row of one side can be emitted for as long as the
+// other side may bring a partner, so each side's watermarks also depend on the other side's.
 func joinedTimes(n *plan.Join, l, r *properties, bounds [2]*joinBound) eventTimes {
 	inputs, sides := n.Inputs(), [2]*properties{l, r}
 	var times [2]eventTimes
@@ -279,8 +285,8 @@ func joinedTimes(n *plan.Join, l, r *properties, bounds [2]*joinBound) eventTime
 	return out
 }
 
-// addGap notes that, within a row, one event time (base) precedes another by at most gap microseconds. It adds the bounds that follow for
-// the other event times.
+// addGap records that, in every row, the event time t.bases[earlier] precedes t.bases[later] by at most gap microseconds. It also records the
+// bounds that follow by transitivity.
 func (t *eventTimes) addGap(earlier, later int, gap int64) {
 	beyond := maps.Clone(t.bases[later].gaps)
 	beyond[later] = 0
@@ -297,7 +303,8 @@ func (t *eventTimes) addGap(earlier, later int, gap int64) {
 	}
 }
 
-// exportedColumns returns the columns of timestamps, and optionally of dates, whose watermarks hold for the readers of a view.
+// exportedColumns returns the columns whose watermarks a view can pass on to the views that read it. Only late events fall behind those
+// watermarks. Columns of type date are included only if dates is true.
 func (t *eventTimes) exportedColumns(dates bool) []int {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(t.columns)), func(column int) bool {
 		time := t.columns[column]

@@ -8,6 +8,8 @@ import (
 	"github.com/miracledb/miracledb/processors/circuit"
 )
 
+// This file produces the text that EXPLAIN shows for a view: its class, its tree of operators with their state and load, and its warnings.
+
 // Nodes describes the operators as they are now.
 func (p *Program) Nodes() []circuit.Node { return p.graph.Nodes() }
 
@@ -17,7 +19,8 @@ type Activity struct {
 	OwnLag time.Duration
 }
 
-// ExplainNew is Explain for a view that has no rows yet, with a verdict on its state.
+// ExplainNew is like Explain for a view that has no rows yet. It omits the sizes of the state, and adds a line that says whether the state
+// is bounded.
 func ExplainNew(p *Program) string {
 	nodes := p.Nodes()
 	for i := range nodes {
@@ -35,11 +38,11 @@ func ExplainNew(p *Program) string {
 
 func milliseconds(d time.Duration) float64 { return float64(d.Microseconds()) / 1000 }
 
-// Explain is ExplainAt for the Program as it is now, without its activity.
+// Explain returns the text of ExplainAt for the Program's current operators, without rates and timings.
 func Explain(p *Program) string { return ExplainAt(p, p.Nodes(), nil) }
 
-// ExplainAt is the Program as text: its class, the operators from the output down with the size of their state, their activity and
-// their CPU time, and its warnings. It does not touch the circuit, so any goroutine may call it.
+// ExplainAt describes a Program as text: its class, its operators from the output down, and its warnings. nodes is a result of Program.Nodes,
+// and activity is nil or has the rates and timings of each node. ExplainAt does not touch the circuit, so any goroutine may call it.
 func ExplainAt(p *Program, nodes []circuit.Node, activity []Activity) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "Circuit (%s", p.Class)

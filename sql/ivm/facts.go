@@ -14,7 +14,7 @@ func KeyOf(node plan.Node) []int {
 	return newDeriver(Options{Semantics: catalog.StreamSemantics}).propertiesOf(optimize.Decorrelate(node)).key()
 }
 
-// Describe writes a plan with all its relations, expressions and constants.
+// Describe returns a text of a plan that includes all its relations, expressions and constants.
 func Describe(node plan.Node) string { return describeNode(node) }
 
 // CallsNow reports whether the rows of a plan depend on the current time.

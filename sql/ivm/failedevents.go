@@ -24,11 +24,12 @@ import (
 // expressions fail, on a computed row (a result) such as a closed window, the view remembers that result's id, since nothing else depends
 // on it.
 
-// EventID identifies an event or a result. Equal rows of a view have the same id. The zero value counts the failures that no corrected query
-// can repair.
+// EventID is a hash that identifies an input event, or a computed row, on which a view's query has failed. Equal rows of a view have the same
+// id. Failures that no corrected query can repair are counted under the zero EventID.
 type EventID [16]byte
 
-// idColumns returns the columns from which the ids of a relation's events are computed, among its first width columns.
+// idColumns returns the columns that identify an event of a relation. These are its partition and offset if the relation has them, and
+// otherwise its first width columns.
 func idColumns(rel *catalog.Relation, width int) []int {
 	partition, offset := rel.SystemColumn(catalog.SystemPartition), rel.SystemColumn(catalog.SystemOffset)
 	if partition < 0 || offset < 0 {
@@ -37,7 +38,7 @@ func idColumns(rel *catalog.Relation, width int) []int {
 	return []int{partition, offset}
 }
 
-// idOf returns the id of row i. It leaves out NULLs, which a new column has in the earlier rows.
+// idOf returns the EventID of row i. It ignores NULLs, so that an event keeps its id when a column is added to the relation.
 func idOf(rel *catalog.Relation, rows arrow.Record, i int) EventID {
 	text := fmt.Append(nil, rel.ID)
 	for _, column := range idColumns(rel, int(rows.NumCols())) {
@@ -48,8 +49,8 @@ func idOf(rel *catalog.Relation, rows arrow.Record, i int) EventID {
 	return xxh3.Hash128(text).Bytes()
 }
 
-// idOfResult returns the id of row i among the results of a graph, before the last expressions. A corrected query gets the same id if it
-// computes the same values at that point.
+// idOfResult returns the EventID of row i of a computed result, such as a closed window, to which the view's output expressions are yet to be
+// applied. A corrected query gets the same id if it computes the same values at that point.
 func idOfResult(rows arrow.Record, i int) EventID {
 	var text []byte
 	for column, values := range rows.Columns() {
@@ -65,7 +66,8 @@ func (t *timedCircuit) noteFailed(id EventID, count int64) {
 	t.failed[id] += count
 }
 
-// stepGraph steps the graph, and notes the events on which it fails.
+// stepGraph takes one step of the view's operators. If the view waits for a corrected query after an error, stepGraph also records the events
+// on which the operators fail.
 func (t *timedCircuit) stepGraph(ctx context.Context, inputs map[delta.RelationID]delta.Delta, to delta.Position) (delta.Delta, error) {
 	if !t.moment.AwaitsCorrection || !t.correctable {
 		return t.Circuit.Step(ctx, inputs, to)
@@ -79,6 +81,7 @@ func (t *timedCircuit) stepGraph(ctx context.Context, inputs map[delta.RelationI
 		case f.Weight <= 0:
 		case t.isRowByRow: // findFailed identifies the events after the step.
 			failed = true
+		// The window of such an event has been emitted, so the event is late and its error is ignored.
 		case t.isTumblingAggregate && f.Input.Relation != 0 && t.finalWatermarks.hasClosed(f.Input):
 			return nil
 		default:
@@ -92,7 +95,8 @@ func (t *timedCircuit) stepGraph(ctx context.Context, inputs map[delta.RelationI
 	return out, err
 }
 
-// noteFault records what a corrected query needs in order to repair a fault, in a view that has state.
+// noteFault records what a corrected query needs in order to compute the row on which the query has failed. It is for views whose operators
+// keep state for events. Other views use findFailed.
 func (t *timedCircuit) noteFault(f processors.Fault) {
 	in := f.Input
 	if in.Relation == 0 && in.Rows != nil { // The failing row is a computed result, and not an event of an input.
@@ -101,8 +105,10 @@ func (t *timedCircuit) noteFault(f processors.Fault) {
 	}
 	held := t.finalWatermarks.holdAt(in)
 	switch {
-	case held && t.delaysAllEvents, t.isTumblingAggregate && in.Relation != 0: // No id is needed: the replay of all events computes it.
-	case held && t.scanCounts[in.Relation] == 1 && t.finalWatermarks.replayEnd == nil: // A second scan may have emitted rows of the event.
+	// No id is needed in this case, because the corrected query replays all events before it emits this event's result.
+	case held && t.delaysAllEvents, t.isTumblingAggregate && in.Relation != 0:
+	// The relation must be scanned only once, because a second scan might already have produced rows from the event.
+	case held && t.scanCounts[in.Relation] == 1 && t.finalWatermarks.replayEnd == nil:
 		i := slices.IndexFunc(t.eventInputs, func(rel *catalog.Relation) bool { return rel.ID == in.Relation })
 		t.noteFailed(idOf(t.eventInputs[i], in.Rows, in.Index), 1)
 	default:
@@ -121,13 +127,13 @@ func (c *watermarkTracker) hasClosed(event processors.InputRow) bool {
 	return time < watermark && !c.awaitsTime(time, func(*eventStream) int64 { return watermark })
 }
 
-// IgnoresClosedEvents reports whether a view that keeps its rows cannot fail on an event whose window has closed.
+// IgnoresClosedEvents reports whether the view ignores an error on a late event whose window it has already emitted.
 func (p *Program) IgnoresClosedEvents() bool {
 	return p.timed.isTumblingAggregate && p.timed.correctable
 }
 
-// findFailed finds and records the failing events among some rows, by bisection. Computing rows again is safe here, because the graph of such
-// a view keeps no state for events.
+// findFailed finds and records the failing events among rows, by bisection. It steps the operators again with the same rows, so it is only
+// for views whose operators keep no state for events (timedCircuit.isRowByRow).
 func (t *timedCircuit) findFailed(ctx context.Context, rel *catalog.Relation, rows processors.Batch) error {
 	if rows.Len() == 0 {
 		return nil
@@ -144,7 +150,7 @@ func (t *timedCircuit) findFailed(ctx context.Context, rel *catalog.Relation, ro
 			return err
 		}
 		return t.findFailed(ctx, rel, second)
-	case emits: // computing the event again would repeat its other rows
+	case emits: // The event has also produced rows, which computing it again would duplicate, so it cannot be repaired.
 		t.noteFailed(EventID{}, 1)
 	default:
 		t.noteFailed(idOf(rel, rows.Rows, 0), 1)
@@ -153,7 +159,8 @@ func (t *timedCircuit) findFailed(ctx context.Context, rel *catalog.Relation, ro
 	return nil
 }
 
-// probeEvents reports whether some events cause a fault, and whether they give rows.
+// probeEvents steps the operators with some events and discards the output. It reports whether the query fails on any of the events, and
+// whether they produce any row.
 func (t *timedCircuit) probeEvents(ctx context.Context, id delta.RelationID, rows processors.Batch) (fails, emits bool, _ error) {
 	defer t.meter.Reset(t.meter.Taken())
 	ctx = processors.WithFaults(ctx, func(processors.Fault) error {
@@ -191,8 +198,8 @@ func (c *watermarkTracker) holdAt(event processors.InputRow) (held bool) {
 	return held
 }
 
-// noteEvents records how the view's rows depend on the events of its inputs. The view needs that to resume from its stored Progress, and to
-// repair faults.
+// noteEvents records, at compile time, how the view's rows depend on the events of its inputs. The view needs these facts to resume after it
+// has lost its state, and to compute failed events under a corrected query. top has the properties of node, the root of the plan.
 func (t *timedCircuit) noteEvents(node plan.Node, top *properties, o Options) {
 	t.scanCounts = map[delta.RelationID]int{}
 	t.countScans(node, map[*plan.Binding]int{})

@@ -43,5 +43,5 @@ func (p *Program) HasOutlived(view *catalog.Relation, date int64, now time.Time)
 	return view.AppendOnly && view.Expires() && date <= view.Horizon(now)
 }
 
-// bucketAt is the earliest bucket that has not ended at a time in Unix microseconds.
+// bucketAt returns the earliest time bucket that has not ended at a time in Unix microseconds.
 func (tr *tier) bucketAt(micros int64) int64 { return tr.firstOpenBucket(tr.timeline.inUnit(micros)) }

@@ -27,10 +27,10 @@ type namedColumn struct {
 	place int
 }
 
-// maxNamed is how many columns name a row without a key.
+// maxNamed is the greatest number of columns that an error message shows to identify a row that has no key.
 const maxNamed = 8
 
-// describe is an op.Describer.
+// describe formats the identifying columns of row i for an error message. It implements op.Describer.
 func (n naming) describe(rec arrow.Record, i int) string {
 	names, types, values := make([]string, len(n)), make([]row.Type, len(n)), make(row.Row, len(n))
 	for k, c := range n {
@@ -39,8 +39,8 @@ func (n naming) describe(rec arrow.Record, i int) string {
 	return rows.Describe(names, types, values)
 }
 
-// withNaming returns a copy of s whose faults identify a row by the plan node's key, if s has all its columns, and otherwise by the first
-// columns.
+// withNaming returns a copy of s with the columns by which an error message identifies a failing row. These are the columns of the plan
+// node's key if s has all of them, and otherwise the first columns. cols are the node's columns.
 func (s *nodeOutput) withNaming(cols []plan.Column) *nodeOutput {
 	shown := func(col int) bool {
 		place, ok := s.columnIndex[col]
@@ -59,7 +59,7 @@ func (s *nodeOutput) withNaming(cols []plan.Column) *nodeOutput {
 	return &out
 }
 
-// namingOf returns the naming for records that have only the selected columns of cols, in that order.
+// namingOf returns the columns by which an error message identifies a failing row, for an Arrow record whose column i is cols[selected[i]].
 func namingOf(cols []plan.Column, selected []int) (n naming) {
 	for place, col := range selected {
 		if cols[col].Name != rows.IDColumn && len(n) < maxNamed {
@@ -73,21 +73,21 @@ func nameOf(c plan.Column) string {
 	return cmp.Or(c.Name, "?column?")
 }
 
-// addFallible adds an operator that can fail on a row. Its faults name the row by the columns in n.
+// addFallible adds an operator that can fail on a row. Its error messages identify the row by the columns in n.
 func (c *compiler) addFallible(operator processors.Operator, label string, n naming, inputs ...circuit.Wire) circuit.Wire {
 	w := c.graph.Add(operator, label, inputs...)
 	c.graph.Describe(w, n.describe)
 	return w
 }
 
-// declareKey lets faults name the rows of a scan by the relation's key.
+// declareKey lets error messages identify a failing row of a scan by the relation's key.
 func (c *compiler) declareKey(input circuit.Wire, n *plan.Scan) {
 	if rel := n.Relation; rel.HasVisibleKey() {
 		c.graph.Key(input, rel.Key, namingOf(n.Cols, rel.Key).describe)
 	}
 }
 
-// nullUnless is e for the rows where a condition is true, and NULL for the others. A nil condition is true.
+// nullUnless returns the expression CASE WHEN cond THEN e END, or e itself if cond is nil.
 func nullUnless(cond, e expr.Expr) expr.Expr {
 	if cond == nil {
 		return e
@@ -102,7 +102,7 @@ func windowArguments(calls []plan.WindowCall) (list []expr.Expr) {
 		if c.Func.Kind != expr.AggregateFunc || !includesCurrentRow(c.Frame) {
 			continue
 		}
-		// The constant makes the FILTER condition be computed even for a call without arguments.
+		// The constant is a dummy argument, so that the FILTER condition is evaluated even for a call such as count(*).
 		for _, e := range append([]expr.Expr{expr.Bigint(0)}, c.Args...) {
 			if e = nullUnless(c.Filter, e); len(expr.Children(e)) > 0 {
 				list = append(list, &expr.IsNull{Arg: e})
@@ -119,13 +119,15 @@ func includesCurrentRow(f plan.Frame) bool {
 	return startsAtOrBefore && endsAtOrAfter && f.Exclude == 0
 }
 
-// rowArguments returns every argument that window functions may compute from a row, for the row's own result or for another row's. A final
-// view has already emitted a row when a later row reads it, so the row must fail before it enters the window.
+// rowArguments returns every argument that window functions may compute from a row, whether for that row's result or for another row's. A
+// view with emit = 'on_window_close' evaluates them before the row enters the window. If they failed only when a later row reads the row,
+// the failing row would already have been emitted.
 func rowArguments(calls []plan.WindowCall) (list []expr.Expr) {
 	for _, c := range calls {
-		// The constant serves the FILTER condition, as in windowArguments.
+		// The constant is a dummy argument, so that the FILTER condition is evaluated even for a call such as count(*).
 		args := append([]expr.Expr{expr.Bigint(0)}, c.Args...)
-		if c.Func.Kind != expr.AggregateFunc { // the offset and the default of lag are computed for the row's own result
+		// Other rows read only the first argument. The offset and the default of lag are evaluated for the row's own result.
+		if c.Func.Kind != expr.AggregateFunc {
 			args = args[:min(len(args), 2)]
 		}
 		for _, e := range args {

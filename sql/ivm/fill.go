@@ -18,8 +18,8 @@ func (p *Program) Inherit(old *Program) error {
 	return p.graph.Inherit(old.graph)
 }
 
-// hasAllGroups reports whether the graph's state covers all of the view's rows: no time bucket has expired, and no stored row was kept from
-// an earlier computation (history.go).
+// hasAllGroups reports whether the operators' state covers all of the view's rows. It does unless a time bucket has expired, or stored rows
+// were kept from an earlier computation (history.go).
 func (p *Program) hasAllGroups() bool { return !p.timed.hasExpiredBuckets() && p.timed.history == nil }
 
 // Unread lists the relations that Fill will read. A relation is listed once for each time that it is read.
@@ -32,7 +32,7 @@ func (p *Program) Unread() []delta.RelationID {
 
 // Fill computes a new Program from all rows of its inputs: see circuit.Circuit.Fill.
 func (p *Program) Fill(ctx context.Context, at delta.Position, read circuit.Source, yield func(processors.Batch) error) error {
-	if p.Class == Recompute { // its query reads the relations itself
+	if p.Class == Recompute { // Such a view runs its whole query, which reads the relations itself.
 		return p.graph.Fill(ctx, at, func(delta.RelationID, []int, func(processors.Batch) error) error { return nil }, yield)
 	}
 	if p.timed.resumption != nil {

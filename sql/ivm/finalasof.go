@@ -25,7 +25,8 @@ func (d *deriver) joinsAtEventTime(n *optimize.NearestJoin) bool {
 	return l.appendOnly() && r.appendOnly() && l.hasStrictFrontier(n.Left, n.Time) && r.hasStrictFrontier(n.Right, n.Order[0].Expr)
 }
 
-// lookahead returns how far past a left row an as-of join that looks ahead searches for its partner; op.Never if it has no such bound.
+// lookahead is for an as-of join that matches each left row with a later right row. It returns how many microseconds later that row may be,
+// or op.Never if the join's condition sets no bound.
 func (d *deriver) lookahead(n *optimize.NearestJoin) int64 {
 	least := op.Never
 	for _, cond := range n.Tolerance {
@@ -47,7 +48,8 @@ type mergedSides struct {
 	exprs [2][]expr.Expr
 }
 
-// add adds a column that each side computes by its own expression. A side with a nil expression has NULL.
+// add adds a column to the UNION ALL, and returns a reference to it. left and right compute the column on the two sides, and a nil expression
+// gives NULL.
 func (m *mergedSides) add(name string, typ row.Type, left, right expr.Expr) *expr.Column {
 	for side, e := range []expr.Expr{left, right} {
 		if e == nil {
@@ -68,7 +70,7 @@ func (m *mergedSides) union(n plan.Node) plan.Node {
 // finalAsOf compiles an as-of join as a state machine over the rows of both sides in time order.
 func (c *compiler) finalAsOf(n *optimize.NearestJoin, keys joinParts, need map[int]bool) (*nodeOutput, error) {
 	var both mergedSides
-	// The join looks back if n.Order[0] is descending, and otherwise ahead.
+	// If n.Order[0] is descending, the join matches a left row with an earlier right row, and otherwise with a later one.
 	j := &asOfMachine{width: len(n.Left.Columns()), places: map[int]int{}, columns: len(n.Cols), lookahead: c.derived.lookahead(n)}
 	q := machineSpec{
 		label:         fmt.Sprintf("as-of join; earlier %v strict %v", n.Order[0].Desc, n.Strict),
@@ -111,9 +113,10 @@ func (c *compiler) finalAsOf(n *optimize.NearestJoin, keys joinParts, need map[i
 	return c.sequence(q)
 }
 
-// asOfMachine joins the rows of one key.
+// asOfMachine computes an as-of join for one join key. It gets the rows of both sides together, in time order.
 type asOfMachine struct {
-	// columns is the number of the join's columns, and width that of its left side. places maps the join's columns to those of the machine's rows.
+	// columns is the number of the join's output columns, of which the first width come from the left side. places maps an output column to
+	// its index in the merged input rows. isRight is the index of the Boolean that marks a row of the right side.
 	columns, width int
 	places         map[int]int
 	isRight        int
@@ -141,7 +144,7 @@ func (j *asOfMachine) joinLatest(_ context.Context, p *partition) error {
 			if err := j.emit(p, out, i, p.carry); err != nil {
 				return err
 			}
-		case p.Times[i] != latest: // the first right row of a time wins
+		case p.Times[i] != latest: // Among right rows with the same time, the first one is the match.
 			latest = p.Times[i]
 			copy(p.carry, r)
 		}
@@ -150,7 +153,8 @@ func (j *asOfMachine) joinLatest(_ context.Context, p *partition) error {
 	return nil
 }
 
-// joinNext keeps each left row until the next right row in time order arrives, or the watermark has passed its tolerance.
+// joinNext joins each left row with the next right row in time order. The left row waits until that row arrives, or until the watermark is
+// more than j.lookahead past it.
 func (j *asOfMachine) joinNext(_ context.Context, p *partition) error {
 	out := make(row.Row, j.columns)
 	for {
@@ -174,7 +178,8 @@ func (j *asOfMachine) emitUnmatched(p *partition, out row.Row) error {
 			p.Wake = last
 			break
 		}
-		if err := j.emit(p, out, p.Drop, p.rows[p.Drop]); err != nil { // a left row has NULL in the columns of the right side
+		// The left row also serves as its own partner, because its right columns are NULL.
+		if err := j.emit(p, out, p.Drop, p.rows[p.Drop]); err != nil {
 			return err
 		}
 	}

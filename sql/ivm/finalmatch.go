@@ -16,7 +16,8 @@ import (
 // This file compiles MATCH_RECOGNIZE in a final view (emit = 'on_window_close'). Rows are held until the watermark has passed them, and the
 // matcher then continues its search over them in time order (sequence.go). A match is therefore emitted once, and never retracted.
 
-// whyMatchRetracts names what keeps the watermark from making the matches of a pattern final; "" if nothing does.
+// whyMatchRetracts returns the reason why a MATCH_RECOGNIZE may have to retract a match even after the watermark has passed it. It returns ""
+// if there is no such reason.
 func (d *deriver) whyMatchRetracts(n *plan.Match) string {
 	switch in, time := d.propertiesOf(n.Input), n.OrderBy[0]; {
 	case !in.appendOnly():
@@ -87,8 +88,9 @@ func uniquenessOfMatches(n *plan.Match, in *properties) uniqueness {
 	return uniqueness{}
 }
 
-// eventTimesOfMatches returns the event times of final matches. WITHIN decides a match before the watermark is that far past any of its rows,
-// unless the match reads rows after its end.
+// eventTimesOfMatches returns the output columns of a MATCH_RECOGNIZE that have a watermark. With WITHIN, a match is decided before the
+// watermark is that interval past any of its rows. Without WITHIN, or if the pattern reads rows after a match's end, the delay has no bound
+// and no column has a watermark.
 func eventTimesOfMatches(n *plan.Match, in *properties) eventTimes {
 	if n.Within == 0 || slices.ContainsFunc(n.Reads, func(r plan.PatternRead) bool { return r.Shift > 0 }) {
 		return eventTimes{}
@@ -106,7 +108,8 @@ func eventTimesOfMatches(n *plan.Match, in *properties) eventTimes {
 	return times
 }
 
-// finalMatch compiles MATCH_RECOGNIZE behind the watermark. It keeps only the rows that the search has not passed.
+// finalMatch compiles a MATCH_RECOGNIZE that searches rows only after the watermark has passed them, so that it never retracts a match. The
+// operator keeps only the rows that the search still needs.
 func (c *compiler) finalMatch(n *plan.Match, read, need map[int]bool) (*nodeOutput, error) {
 	matcher, err := exec.NewMatcher(n)
 	if err != nil {
@@ -116,7 +119,7 @@ func (c *compiler) finalMatch(n *plan.Match, read, need map[int]bool) (*nodeOutp
 	if err != nil {
 		return nil, err
 	}
-	// The label describes the pattern alone, without the plan below it.
+	// The operator's description must cover only the pattern, so a placeholder replaces the plan below it.
 	alone := n.WithInputs([]plan.Node{&plan.Values{Output: plan.Output{Cols: n.Input.Columns()}}})
 	numbered, zone := n.Uses(n.NumberColumn()), cmp.Or(c.timed.zone, time.UTC)
 	// A partition keeps three values between calls (its carry): Start, Covered and Matches of the search's exec.MatchProgress. They stay NULL

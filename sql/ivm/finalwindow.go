@@ -21,25 +21,28 @@ import (
 // a running total, keep their state in the carry, which is a few values that a partition keeps between turns. The row executor computes the
 // other, "framed" functions.
 
-// finalWindow says how the window functions over one window are computed behind the watermark.
+// finalWindow describes how the window functions with one OVER clause wait for the watermark, so that each result is emitted once.
 type finalWindow struct {
-	// time is the expression whose watermark releases the rows, normally the first key of ORDER BY. If awaitsWholePartition is set, it is a
+	// time is the expression whose watermark the rows wait for, normally the first key of ORDER BY. If awaitsWholePartition is set, it is a
 	// time window in PARTITION BY instead, and all functions are computed when that window closes.
 	time                 expr.Expr
 	awaitsWholePartition bool
-	// sessions is the node that forms the sessions, if the window in PARTITION BY is a session.
+	// sessions is the plan node that forms session windows, if PARTITION BY has such a window. Otherwise it is nil.
 	sessions plan.Node
 	// partitionWindow is set if PARTITION BY has a time window, and computes that window from the event time. A partition's state is dropped when
 	// its window closes.
 	partitionWindow expr.Expr
-	// The frames reach this many microseconds and this many rows back and ahead.
+	// preceding and following are how many microseconds the frames reach before and after the current row. precedingRows and followingRows
+	// are the same distances in rows.
 	preceding, following         int64
 	precedingRows, followingRows int64
 	// unboundedFunc names a function that reads all earlier rows of its partition; "" if there is none.
 	unboundedFunc string
 }
 
-// finalWindow returns nil unless the watermark can make the results of a node with one window final.
+// finalWindow returns how the window functions of n can wait for the watermark, so that their results never change. It returns nil if they
+// cannot, or if they have different OVER clauses. It prefers to emit each row as soon as its frame is complete. Where that is not possible,
+// all rows of a partition wait until a time window in PARTITION BY has closed.
 func (d *deriver) finalWindow(n *plan.Window) *finalWindow {
 	if !d.mayAwaitWatermark() || sessionsOf(n) != nil || plan.HasSubquery(n) || inInputOrder(n) {
 		return nil
@@ -79,8 +82,8 @@ func (d *deriver) finalWindow(n *plan.Window) *finalWindow {
 	return w
 }
 
-// windowOfOrderTime returns the expression that computes a partition's window from the time by which its rows are ordered, or nil if there is
-// none. From catalog.WatermarkSemantics on, that time may itself be computed, as the end of another window is.
+// windowOfOrderTime returns an expression that computes the time window in PARTITION BY (window) from the time in ORDER BY (order), or nil if
+// there is no such expression. In a view with catalog.WatermarkSemantics, the time in ORDER BY may itself be computed, as window_end is.
 func (d *deriver) windowOfOrderTime(window, order eventTime) expr.Expr {
 	if columnOf(order.lowerBound) == 0 {
 		return window.lowerBound
@@ -134,7 +137,8 @@ func (w *finalWindow) includeFrame(call *plan.WindowCall, zoned bool) bool {
 	return true
 }
 
-// rangeOffset returns how many microseconds after the current row a bound of a RANGE frame lies, give or take slack where days differ in length.
+// rangeOffset returns how many microseconds after the current row a bound of a RANGE frame lies. slack is the greatest error of that number,
+// because months differ in length, and so do days if zoned is set. ok is false unless the bound is a constant interval.
 func rangeOffset(b plan.Bound, zoned bool) (micros, slack int64, ok bool) {
 	if b.Offset == nil || b.Offset.Type().OID != row.Interval {
 		return 0, 0, false
@@ -158,8 +162,8 @@ func rangeOffset(b plan.Bound, zoned bool) (micros, slack int64, ok bool) {
 
 const microsPerDay = 24 * 60 * 60 * 1_000_000
 
-// compileFinalWindow compiles window functions as a state machine. Running functions keep a few values, and the row executor computes the
-// other functions over the rows that their frames reach.
+// compileFinalWindow compiles window functions that wait for the watermark as a state machine. A function such as a running total keeps a few
+// values of state. The row executor computes the other functions over the rows that their frames reach.
 func (c *compiler) compileFinalWindow(n *plan.Window, w *finalWindow, need map[int]bool) (*nodeOutput, error) {
 	width := len(n.Input.Columns())
 	m := &windowMachine{finalWindow: w, width: width, columns: len(n.Cols), framed: &subplan{timed: c.timed}, timed: c.timed}
@@ -195,8 +199,8 @@ func (c *compiler) compileFinalWindow(n *plan.Window, w *finalWindow, need map[i
 		if err := r.compile(width+i, q.carryWidth); err != nil {
 			return nil, err
 		}
-		// A running function depends on all earlier rows. The row_number() that inTimeOrder adds for ORDER BY is never read, so it is
-		// exempt.
+		// A running function, such as a running total, depends on earlier rows of any age. That does not matter if its result is never read,
+		// as with the row_number() that inTimeOrder adds only to sort the rows.
 		if need[width+i] {
 			q.eventLifetime = op.Never
 		}
@@ -217,8 +221,9 @@ func (c *compiler) compileFinalWindow(n *plan.Window, w *finalWindow, need map[i
 	return c.sequence(q)
 }
 
-// windowMachine computes the window functions of one partition. In the state that a partition keeps between calls, carry[0] is the number
-// of kept rows that have been emitted. The states of the running functions, such as running totals, follow it.
+// windowMachine computes window functions for one partition at a time. Between calls, a partition keeps some of its rows and a few values
+// (partition.carry). carry[0] counts the kept rows that have already been emitted. The remaining values are the states of the running
+// functions, such as running totals.
 type windowMachine struct {
 	*finalWindow
 	width, columns int
@@ -228,7 +233,7 @@ type windowMachine struct {
 	order          []orderKey
 	// windowMu guards window and last, because partitions are computed in parallel.
 	windowMu sync.Mutex
-	// window is the compiled finalWindow.partitionWindow, or nil.
+	// window maps an event time to the time window in PARTITION BY. It is nil if finalWindow.partitionWindow is nil.
 	window func(int64) int64
 	// last caches the latest result of lastOfWindow.
 	last  int64
@@ -254,6 +259,7 @@ func (m *windowMachine) compileOrder(order []plan.SortKey) (err error) {
 	return err
 }
 
+// run emits the rows of a partition whose frames are complete, and then drops the rows that no later frame needs.
 func (m *windowMachine) run(ctx context.Context, p *partition) error {
 	done := int(countIn(p.carry[0]))
 	for ready := m.countReady(p); ready > done; ready = m.countReady(p) {
@@ -275,7 +281,8 @@ func (m *windowMachine) run(ctx context.Context, p *partition) error {
 // row and reports it as a fault. done is the number of leading rows that have been emitted, and the result is that number after the
 // removals.
 func (m *windowMachine) rejectFramed(ctx context.Context, p *partition, done int) (int, error) {
-	// The first good rows are known not to fail, and more is the number of further rows to try. Only the error of computeFramed is needed.
+	// The variable good counts the leading rows that are known not to fail, and more is the number of further rows to try. The empty range
+	// [0, 0) is passed to computeFramed, because only its error is needed.
 	for good, more := 0, 1; good < len(p.rows); {
 		more = min(more, len(p.rows)-good)
 		_, err := m.computeFramed(ctx, p.rows[:good+more], 0, 0)
@@ -296,7 +303,8 @@ func (m *windowMachine) rejectFramed(ctx context.Context, p *partition, done int
 	return done, nil
 }
 
-// countReady returns the number of leading rows whose frames are complete. Rows of one time are ready together.
+// countReady returns the number of leading rows whose frames are complete. If there are running functions, such as running totals, it does not
+// separate rows with the same event time.
 func (m *windowMachine) countReady(p *partition) int {
 	ready := max(len(p.rows)-int(m.followingRows), 0)
 	ready = sort.Search(ready, func(i int) bool { return p.Times[i] >= subSaturating(p.watermark, m.following) })
@@ -306,7 +314,8 @@ func (m *windowMachine) countReady(p *partition) int {
 	return ready
 }
 
-// emit completes and emits out, which are the rows of a partition that begin at first. It returns the index of the next row to emit.
+// emit adds the results of the running functions, such as running totals, to the rows in out, and emits those rows. out[0] corresponds to
+// p.rows[first]. emit returns the index in p.rows of the next row to emit.
 func (m *windowMachine) emit(p *partition, first int, out []row.Row) (next int, err error) {
 	complete, err := m.computeRunning(p, first, out)
 	for i := 0; i < complete && err == nil; i++ {
@@ -315,8 +324,8 @@ func (m *windowMachine) emit(p *partition, first int, out []row.Row) (next int, 
 	return first + complete, err
 }
 
-// computeRunning fills in the running functions, and returns the number of rows that have them. If a row fails, it removes that row as a
-// fault, and stops before the row's peers.
+// computeRunning writes the results of the running functions, such as running totals, into out, and returns the number of leading rows that it
+// has completed. If a row fails, it reports the row as a fault and removes it from p. It then stops before the rows with the same sort key.
 func (m *windowMachine) computeRunning(p *partition, first int, out []row.Row) (complete int, _ error) {
 	if len(m.running) == 0 {
 		return len(out), nil
@@ -344,7 +353,8 @@ func (m *windowMachine) computeRunning(p *partition, first int, out []row.Row) (
 	return complete, nil
 }
 
-// computeFramed returns rows[from:to] with the functions that the row executor computes.
+// computeFramed returns copies of rows[from:to], extended by the results of the window functions that the row executor computes. The frames of
+// those functions may read all of rows.
 func (m *windowMachine) computeFramed(ctx context.Context, rows []row.Row, from, to int) ([]row.Row, error) {
 	out, values := make([]row.Row, to-from), make(row.Row, (to-from)*m.columns)
 	for i := range out {
@@ -356,7 +366,7 @@ func (m *windowMachine) computeFramed(ctx context.Context, rows []row.Row, from,
 	}
 	next := -from // This is the index in out of the next result. The executor returns results for the rows before from too.
 	return out, m.framed.each(ctx, &groupSource{[][]row.Row{rows}}, exec.Spill{}, func(results []row.Row) error {
-		for _, r := range results { // they keep their order, which is that of the window
+		for _, r := range results { // The executor keeps the order of the rows, because they are already sorted for the window.
 			if next >= 0 && next < len(out) {
 				for k, column := range m.framedColumns {
 					out[next][column] = r[m.width+k]
@@ -368,7 +378,7 @@ func (m *windowMachine) computeFramed(ctx context.Context, rows []row.Row, from,
 	})
 }
 
-// endOfPeers returns the end of the rows that are equal to rows[start] in the window's order.
+// endOfPeers returns the index of the first row after start whose ORDER BY keys differ from those of rows[start], or len(rows) if there is none.
 func (m *windowMachine) endOfPeers(env *expr.Ctx, rows []row.Row, start int) (int, error) {
 	for end := start + 1; end < len(rows); end++ {
 		for _, k := range m.order {
@@ -388,8 +398,8 @@ func (m *windowMachine) endOfPeers(env *expr.Ctx, rows []row.Row, start int) (in
 	return len(rows), nil
 }
 
-// forget drops the rows that the frames from row next on do not reach. It sets p.Wake to the next watermark at which more rows can be
-// emitted or dropped.
+// forget drops the rows that are in no frame of p.rows[next] or of any later row. next is the first row that has not been emitted. forget also
+// sets p.Wake to the next watermark at which more rows can be emitted or dropped.
 func (m *windowMachine) forget(p *partition, next int) {
 	count, from := len(p.rows), p.watermark
 	if next < count {
@@ -417,7 +427,8 @@ func (m *windowMachine) forget(p *partition, next int) {
 	}
 }
 
-// forgetClosed removes a partition once its window has closed.
+// forgetClosed drops all state of a partition if the watermark has closed the time window in its PARTITION BY. Otherwise it asks for another
+// call at the end of that window.
 func (m *windowMachine) forgetClosed(p *partition) {
 	m.windowMu.Lock()
 	defer m.windowMu.Unlock()
@@ -426,13 +437,14 @@ func (m *windowMachine) forgetClosed(p *partition) {
 		clear(p.carry)
 		return
 	}
-	// One row stays, since it tells the next call which window this is.
+	// At least one row is kept, because the next call computes the partition's time window from that row's time.
 	p.Drop = min(p.Drop, len(p.rows)-1)
 	p.carry[0] = row.NewInt(int64(len(p.rows) - p.Drop))
 	p.Wake = m.lastOfWindow(p.watermark)
 }
 
-// lastOfWindow returns the last time of the window that holds a time. The watermark only rises, so the latest answer is usually right.
+// lastOfWindow returns the last instant of the time window that contains time. That takes a binary search, so the result is cached in m.last.
+// The callers pass the watermark, which usually stays within one window for many calls.
 func (m *windowMachine) lastOfWindow(time int64) int64 {
 	if window := m.window(time); m.window(m.last) != window || m.window(m.last+1) == window {
 		const longest = plan.MaxYears * 366 * microsPerDay

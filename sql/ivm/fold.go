@@ -52,7 +52,7 @@ func (g *aggregateCompiler) fold(c *plan.AggregateCall, call op.Call) error {
 	call.Ranked = g.byRank(c, codec, types, direct)
 	e := &elementEncoder{codec: codec, args: args, order: places[0], skipNulls: !c.Func.NullsToo() || call.Ranked != nil}
 	in = g.addElementColumn(e, fmt.Sprintf("elements of %v by %s", args, &order))
-	call.Distinct = false // the fold itself leaves repetitions out
+	call.Distinct = false // The operator need not remove duplicates, because foldRun does.
 	call.Kind, call.Arg = op.Fold, len(in.types)-1
 	if feed := foldOf(c, codec, types, direct, g.c.timed); c.Func.Routine != nil && !c.Distinct {
 		call.Resume = newResumeFunc(c, feed)
@@ -74,7 +74,7 @@ func (g *aggregateCompiler) fold(c *plan.AggregateCall, call op.Call) error {
 	return nil
 }
 
-// addElementColumn appends the column of elements, each of which encodes a row's sort key and arguments, to the input.
+// addElementColumn appends a binary column to g.in, in which e encodes the sort key and the aggregate's arguments of each row.
 func (g *aggregateCompiler) addElementColumn(e *elementEncoder, label string) *nodeOutput {
 	out := *g.in
 	out.types = append(append([]row.Type(nil), g.in.types...), row.T(row.Bytea))
@@ -133,10 +133,11 @@ func (e *elementEncoder) build(in arrow.Record) (arrow.Record, error) {
 	return array.NewRecord(e.schema, append(append([]arrow.Array(nil), in.Columns()...), col), in.NumRows()), nil
 }
 
-// feeder adds elements to an accumulator, and appends its result to b unless that is nil.
+// feeder adds the encoded input rows of one group to an accumulator, and appends the aggregate's result to b unless b is nil. The iterator
+// called each yields every encoded row with the number of times that it occurs.
 type feeder func(acc expr.Accumulator, b array.Builder, each func(func([]byte, int64) bool)) error
 
-// newResumeFunc lets a user's aggregate continue from its stored state.
+// newResumeFunc returns the function with which a user-defined aggregate continues from its stored state, instead of reading all rows again.
 func newResumeFunc(c *plan.AggregateCall, feed feeder) op.ResumeFunc {
 	return func(b array.Builder, from []byte, each func(func([]byte, int64) bool)) ([]byte, error) {
 		acc := c.Func.Aggregate().(expr.Resumable)
@@ -152,8 +153,8 @@ func newResumeFunc(c *plan.AggregateCall, feed feeder) op.ResumeFunc {
 	}
 }
 
-// describeDirect returns the direct arguments of an aggregate as the operator's description (label) has them. The label is part of a
-// checkpoint's identity, so a list must not be printed as its address.
+// describeDirect prepares the direct arguments of an aggregate, such as the fraction of percentile_cont, for the operator's description. It
+// expands lists, which would otherwise be printed as addresses. The description must be the same in every run, or checkpoints would not load.
 func describeDirect(direct []row.Value) []any {
 	shown := make([]any, len(direct))
 	for i, v := range direct {

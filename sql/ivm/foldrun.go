@@ -21,13 +21,14 @@ import (
 // the length of the key in four bytes.
 
 const (
-	// foldedBytes is about the size of the elements that are decoded at once.
+	// foldedBytes is about how many bytes of a group's encoded rows are decoded in one batch.
 	foldedBytes = 32 << 10
-	// repeatsMetered is how many repetitions of elements are added between two calls of the meter.
+	// repeatsMetered is how many duplicates of rows are added to an accumulator before their memory is charged to the step.
 	repeatsMetered = 4096
 )
 
-// foldRun passes the elements of one group to an accumulator, a batch at a time, so that the group may be larger than memory.
+// foldRun passes the encoded rows (elements) of one group to an aggregate's accumulator. It decodes a batch at a time, so that the group may be
+// larger than memory.
 type foldRun struct {
 	call   *plan.AggregateCall
 	codec  *state.Codec
@@ -37,18 +38,19 @@ type foldRun struct {
 
 	env *expr.Ctx
 	acc expr.Accumulator
-	// argsInMemory says that the accumulator has all its arguments in memory. closeFiles is set once it has them on disk instead.
+	// argsInMemory says that the accumulator keeps every argument in memory, as array_agg does. closeFiles is set once the accumulator has
+	// been switched to temporary files instead, and closes them.
 	argsInMemory bool
 	closeFiles   func()
 	// data, ends and counts hold the current batch: the encoded arguments of its elements, where each ends, and how often it occurs.
 	data   []byte
 	ends   []int
 	counts []int64
-	// repeats counts the repetitions of elements that are not charged yet.
+	// repeats counts the duplicate rows that were added to the accumulator, but whose memory has not been charged yet.
 	repeats int64
 }
 
-// foldOf runs the aggregate's accumulator over a group's elements.
+// foldOf returns the function that runs an accumulator of the aggregate call c over the encoded rows of one group.
 func foldOf(c *plan.AggregateCall, codec *state.Codec, types []row.Type, direct []row.Value, t *timedCircuit) feeder {
 	return func(acc expr.Accumulator, b array.Builder, each func(func([]byte, int64) bool)) error {
 		_, collects := acc.(expr.Collector)
@@ -59,7 +61,8 @@ func foldOf(c *plan.AggregateCall, codec *state.Codec, types []row.Type, direct 
 		if err != nil || b == nil {
 			return explainSpillLimit(err)
 		}
-		if err := t.meter.Take(2 * int(row.Row{v}.Bytes())); err != nil { // The result is put out, and kept for its retraction.
+		// The result counts twice, because it is both emitted and kept for its later retraction.
+		if err := t.meter.Take(2 * int(row.Row{v}.Bytes())); err != nil {
 			return err
 		}
 		row.Append(b, c.Typ, v)
@@ -89,7 +92,7 @@ func (f *foldRun) run(each func(func([]byte, int64) bool), wantsResult bool) (ro
 			return row.Null, err
 		}
 		size = 0
-		if f.call.Distinct { // Equal values need not be adjacent, so all are one batch.
+		if f.call.Distinct { // addBatch removes duplicates only within a batch, and they need not be adjacent, so the group stays one batch.
 			continue
 		}
 		if err := f.addBatch(); err != nil {
@@ -102,10 +105,11 @@ func (f *foldRun) run(each func(func([]byte, int64) bool), wantsResult bool) (ro
 	return f.acc.Result(f.env)
 }
 
-// charge counts the memory of further arguments if they are kept. An expr.Collector keeps them on disk instead, if the view can spill.
+// charge accounts for size more bytes of arguments. They count against the step's memory only if they stay in memory. If the accumulator
+// collects all its arguments (expr.Collector) and the view may spill, charge first switches the accumulator to temporary files.
 func (f *foldRun) charge(size int) error {
 	if c, ok := f.acc.(expr.Collector); ok && f.argsInMemory && f.timed.spill != nil {
-		// No context is needed here, because each call of the meter checks whether the step has been canceled.
+		// The background context is enough, because each call of f.timed.meter.Take checks whether the step has been canceled.
 		f.acc, f.closeFiles = exec.SpillItems(context.Background(), c, f.env, exec.Options{Pool: f.timed.meter.Pool(), Spill: f.timed.spill()})
 		f.argsInMemory = false
 	}
@@ -155,7 +159,8 @@ func (f *foldRun) addBatch() error {
 	return nil
 }
 
-// addRepeated adds an element as often as it occurs. Joins multiply counts, so there may be far more of them than stored rows.
+// addRepeated adds the arguments of one row to the accumulator count times. Joins multiply counts, so there may be far more duplicates than
+// stored rows, and their memory is charged too.
 func (f *foldRun) addRepeated(args []row.Value, count int64) error {
 	for n := range count {
 		if err := f.acc.Add(f.env, args); err != nil {

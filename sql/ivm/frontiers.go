@@ -19,14 +19,16 @@ import (
 type frontierValue struct {
 	op.Watermark
 	index int
-	// stream is set for the watermark of an input. Any other value is computed from earlier ones, as frontier describes.
+	// stream is set if this is simply the watermark of an input. Otherwise the value is lowerBound(min(inputs)) - lag, where inputs are
+	// indexes into watermarkTracker.frontiers.
 	stream     *eventStream
 	inputs     []int
 	lowerBound func(int64) int64
 	lag        int64
-	// lowerBoundMu guards lowerBound, which the readers of the view call during their parallel steps.
+	// lowerBoundMu serializes the calls of lowerBound. The views that read this view call that function too, and they step in parallel.
 	lowerBoundMu sync.Mutex
-	// due has a function for each operator that waits for the frontier, which reports whether the operator has work at a value of it.
+	// due has a function for each operator that waits for this watermark. The function reports whether the operator would have work at a
+	// given watermark.
 	due []func(watermark int64) bool
 }
 
@@ -60,7 +62,8 @@ func (c *watermarkTracker) trackFrontier(f *frontier) (_ *frontierValue, err err
 	return g, err
 }
 
-// compileMonotonic compiles a rising function of one time. Its result is op.Before where the function has none.
+// compileMonotonic compiles a non-decreasing expression of one time. The returned function gives op.Before, which precedes all times, where
+// the expression fails or is NULL. It is not safe for concurrent use.
 func compileMonotonic(least expr.Expr, zone *time.Location) (func(int64) int64, error) {
 	dated := anySubexpr(least, func(e expr.Expr) bool { return columnOf(e) == 0 && e.Type().OID == row.Date })
 	f, err := expr.Compile(least)
@@ -80,7 +83,8 @@ func compileMonotonic(least expr.Expr, zone *time.Location) (func(int64) int64, 
 	}, err
 }
 
-// computeFrontiers computes all watermarks inside the plan, one for each frontier, given the watermark of each input.
+// computeFrontiers returns the value of each element of c.frontiers, which are the watermarks that operators wait for. The function watermark
+// supplies the watermarks of the view's inputs.
 func (c *watermarkTracker) computeFrontiers(watermark func(*eventStream) int64) []int64 {
 	values := make([]int64, len(c.frontiers))
 	for i, g := range c.frontiers {
@@ -119,7 +123,7 @@ func (c *watermarkTracker) addDueCheck(g *frontierValue, due func(watermark int6
 	g.due = append(g.due, due)
 }
 
-// isAnyFrontierDue reports whether an operator would have work at a time of the log, without any more rows.
+// isAnyFrontierDue reports whether the watermarks would give an operator work by the log's time now, if no more rows arrive.
 func (c *watermarkTracker) isAnyFrontierDue(now int64, running Running) bool {
 	return c.isDueAt(c.predictFrontiers(now, running))
 }
@@ -139,7 +143,7 @@ func (c *watermarkTracker) predictFrontiers(now int64, running Running) []int64 
 	return c.computeFrontiers(func(s *eventStream) int64 { return s.watermarkFor(s.predictReached(now, running)) })
 }
 
-// awaitSources marks the inputs from whose watermarks g is computed as inputs for which the view's windows wait.
+// awaitSources marks each input from whose watermark g is computed, so that the view's windows wait for that input.
 func (c *watermarkTracker) awaitSources(g *frontierValue, seen map[*frontierValue]bool) {
 	if seen[g] {
 		return

@@ -65,7 +65,7 @@ func withPlaceholder(n plan.Node) plan.Node {
 	return &plan.SetOperation{Output: out, All: true, Left: marked, Right: &plan.Values{Output: out, Rows: [][]expr.Expr{nulls}}}
 }
 
-// columnRefs are the columns of an operator as expressions.
+// columnRefs returns a column reference for each output column of n.
 func columnRefs(n plan.Node) (columns []expr.Expr) {
 	for i, c := range n.Columns() {
 		columns = append(columns, &expr.Column{Index: i, Typ: c.Type, Name: c.Name})

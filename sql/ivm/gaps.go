@@ -12,11 +12,11 @@ import (
 // always reproduce the former state, for example because events have expired. That is a gap. This file detects gaps, which the view then
 // shows as warnings.
 
-// noteGaps gives the view a warning if its rows may differ from those of a view that has never lost its state. Those rows are never
-// corrected, so the warning is stored as a part of the Progress.
+// noteGaps gives the view a warning if its rows may differ from those of a view that has never lost its state. Such rows are never corrected,
+// so the warning is stored with the view's Progress. If r.IfInexact is set, noteGaps returns that error for an inexact replay instead.
 func (r *resumer) noteGaps() error {
 	t, h := r.timed, newHistory(r.timed.program)
-	h.keys, h.floors = nil, nil // This history keeps no rows. It only carries the warnings: resumedAt and inexactChanges.
+	h.keys, h.floors = nil, nil // The history is used here only for its warnings, resumedAt and inexactChanges. It keeps no rows.
 	if !r.Empty {
 		h.resumedAt, h.inexactChanges = r.stored.resumedAt, r.stored.inexactChanges
 	}
@@ -29,7 +29,8 @@ func (r *resumer) noteGaps() error {
 	recordedNoFailure := len(r.Failed) == 0 && !wasHeld
 	lacksFailed := r.Failing && (len(r.pendingFailures) > 0 || recordedNoFailure)
 	looksUpAgain := len(t.lookupStreams) > 0 && (!t.isRowByRow || r.Failing)
-	// The view of an earlier release has not recorded which events were late.
+	// A view of an earlier release has not recorded which events were late (r.stored.end.number is 0), so the replay counts them as on time.
+	// That matters if an event can affect other rows after its own window has closed.
 	dependsOnLate := t.finalWatermarks != nil && (t.eventLifetime > 0 || r.watermarks.hasSessions())
 	countsLate := dependsOnLate && r.stored.lateRows > 0 && r.stored.end.number == 0
 	isLateForReader := r.hasEmittedLate && r.IsAwaited
@@ -47,15 +48,16 @@ func (r *resumer) noteGaps() error {
 	return err
 }
 
-// mayHaveMissedLateRows reports whether a final view that had stopped would have found one of the missed rows late.
+// mayHaveMissedLateRows is for a view with emit = 'on_window_close' that resumes after a stop. It reports whether one of the rows that arrived
+// during the stop might have been late if the view had been running.
 func (r *resumer) mayHaveMissedLateRows() (may bool, _ error) {
 	for _, in := range r.inputs {
 		for _, s := range in.streams {
 			if !r.Interrupted || r.timed.finalWatermarks == nil || r.Missed[in.id] == 0 || s.relation.Final {
 				continue
 			}
-			// A stream's event time passes its newest event only through an idle_timeout, an input view or other shards. Otherwise the
-			// stored progress says where the view had stopped.
+			// A stream's event time can be ahead of its newest event only through an idle_timeout, an input view or other shards. Without those,
+			// the search starts from the event time that the view had stored when it stopped.
 			newest := s.reached
 			if i := r.stored.end.find(s); i >= 0 && !s.isView && !s.isSharded && s.rules.streamTimeout == 0 {
 				newest = max(r.stored.streams[i].overall.newest, r.stored.streams[i].reached)
@@ -76,7 +78,8 @@ func (r *resumer) mayHaveMissedLateRows() (may bool, _ error) {
 	return may, nil
 }
 
-// lacksOpenRows reports whether an operator might still hold an event that has expired.
+// lacksOpenRows reports whether the lost state may have held an event that has since expired from its stream, such as an event of an open
+// window. The replay cannot restore such an event.
 func (r *resumer) lacksOpenRows() bool {
 	expired := op.Before
 	for _, s := range r.watermarks.streams {
@@ -94,8 +97,9 @@ func (r *resumer) lacksOpenRows() bool {
 	return r.watermarks.awaitsTime(expired, currentWatermark) || slices.ContainsFunc(r.watermarks.streams, func(s *eventStream) bool { return expired >= r.watermarkOf(s) })
 }
 
-// HoldsExpired reports whether a view whose failing query can be corrected still holds events in its state that have expired from their
-// stream. watermarks is a result of InputWatermarks, and the events are those that it has not passed yet.
+// HoldsExpired reports whether the view's state may hold events that have expired from their stream, so that a replay could not rebuild it.
+// watermarks is a result of InputWatermarks, and the state holds the events that those watermarks have not passed. The result is false
+// unless the view has emit = 'on_window_close' and records its failing events for a corrected query.
 func (p *Program) HoldsExpired(watermarks []int64, expiry Expiry) bool {
 	c := p.timed.finalWatermarks
 	if c == nil || !p.timed.correctable || len(watermarks) != len(c.streams) {

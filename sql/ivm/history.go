@@ -18,9 +18,13 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// This file preserves a view's stored rows when the view is computed again after some of its input has expired. A tier is a view whose
-// time buckets can expire under a retention, and a final view is one with emit = 'on_window_close'. op.Before is earlier than every
-// time, and op.Never is later than every time, so it also stands for a NULL or unknown time.
+// This file preserves a view's stored rows when the view is computed again after some of its input has expired. The type history has the rows
+// that are kept. The file's functions have three jobs:
+//   - Before the backfill, Continue, Keep and FinishKeeping select the stored rows that cannot be computed again.
+//   - In each later step, mergeWithHistory merges the output of the operators (the graph) into those rows.
+//   - If the view's own time buckets expire under a retention (such a view is a tier), retractions and forget remove the kept rows too.
+//
+// op.Before is earlier than every time. op.Never is later than every time, and also stands for a NULL or unknown time.
 
 // Expiry reports whether any rows of a stream have expired, and the greatest value of a time column among those rows. The value is op.Never
 // if it is not known.
@@ -37,26 +41,27 @@ type history struct {
 	// rows has the stored rows, if the view's shape is groupedRows.
 	rows       historyRows
 	timeColumn int // -1 unless the view is a tier
-	// firstUnretracted is the key in rows below which the view's retention has already retracted the rows.
+	// firstUnretracted is a key of h.rows. The rows with smaller keys have expired, and have already been retracted from the view.
 	firstUnretracted []byte
-	// forgottenBefore is the time bucket before which the rows have also been deleted from rows.
+	// forgottenBefore is a time bucket. The rows of earlier buckets have expired, and have been deleted from h.rows.
 	forgottenBefore int64
-	// held has the changes of stored groups that the graph has emitted early in the running step. They wait for the end of the step, so
-	// that a group's old and new row are merged together. heldBytes is their size.
+	// held has changes of stored groups that the operators have emitted before the end of the running step. The changes wait for that end,
+	// so that a group's old and new row are merged together. heldBytes is their size.
 	held      []processors.Batch
 	heldBytes limit.Bytes
-	// floors has, in a final view, the greatest stored value of each window column. Rows that do not exceed one of them were emitted
-	// before. Only a view that an earlier release has left without a Progress has floors.
+	// floors is for a view with emit = 'on_window_close' that an earlier release has left without a stored Progress. It has the greatest
+	// stored value of each window column. A computed row is new only if it exceeds one of these values. Other rows were emitted before.
 	floors []int64
 	// resumedAt is the log's time when the view resumed after a stop, or 0 if it has missed nothing. inexactChanges counts the changes that could not be
 	// applied exactly to stored rows.
 	resumedAt, inexactChanges int64
 
-	// These fields are used until the backfill. lacksInput reports whether a row's group lacks input, and firstBucket is the earliest stored
-	// bucket.
+	// lacksInput and firstBucket are set while Keep reads the view's stored rows, and are not needed after the backfill that follows.
+	// lacksInput reports whether some input rows of a stored row's group may have expired, so that the backfill cannot compute the group.
+	// firstBucket is the earliest time bucket among the stored rows.
 	lacksInput  func(row.Row) bool
 	firstBucket int64
-	// hasClosingWindows says that the view is final and has windows that wait for a stream.
+	// hasClosingWindows says that the view has emit = 'on_window_close', and has windows that a stream's watermark closes.
 	hasClosingWindows bool
 	// missed counts, for each input, the events that arrived while the view was stopped. It is nil unless Program.TakeMissed has set it.
 	missed map[delta.RelationID]int
@@ -80,8 +85,8 @@ func newHistory(p *Program) *history {
 	return h
 }
 
-// findExpiredInput reports whether rows have expired from the view's inputs, and the newest value that those rows had in the time column of line.
-// op.Never means that they may have had any time.
+// findExpiredInput reports whether rows have expired from the view's inputs. It also returns the newest value that those rows had in the input
+// column which the parameter line describes. That value is op.Never if they may have had any time, or if line is nil.
 func (p *Program) findExpiredInput(expiry Expiry, line *timeline) (newest int64, hasExpired bool) {
 	newest = op.Before
 	if p.node == nil {
@@ -107,8 +112,9 @@ func (p *Program) findExpiredInput(expiry Expiry, line *timeline) (newest int64,
 	return newest, hasExpired
 }
 
-// findExpiredInScan reports whether a scan lacks some of the rows that the view has read from it, and an upper bound for their time
-// in column. Lookups and scans of late rows always count as incomplete, because a backfill cannot repeat what they returned.
+// findExpiredInScan reports whether a scan would now miss rows that the view has read from it before. It also returns an upper bound for the
+// values of those rows in the given time column. Scans of lookup() and late_rows() always count as incomplete, because a backfill cannot
+// repeat what they returned.
 func (p *Program) findExpiredInScan(s *plan.Scan, column int, expiry Expiry) (newest int64, hasExpired bool) {
 	k := p.timed.keptInput(s.Relation.ID)
 	switch {
@@ -123,7 +129,8 @@ func (p *Program) findExpiredInScan(s *plan.Scan, column int, expiry Expiry) (ne
 	case k.finer == nil:
 		return op.Never, true
 	}
-	// The input view still holds its later expired buckets, and TakeHidden supplies them.
+	// The input is a view with a retention. Its state still has the more recent of its expired time buckets, and TakeHidden supplies those
+	// to the backfill, so only the older buckets are lost.
 	before := k.finer.tier.forgottenBefore
 	if k.finer.history != nil {
 		before = k.finer.tier.horizon
@@ -141,8 +148,9 @@ func (p *Program) LacksInput(expiry Expiry) bool {
 	return hasExpired
 }
 
-// Continue makes a new Program that is Continuable take over the stored rows that a Fill cannot compute. The caller then passes each stored
-// row to Keep, and calls FinishKeeping and Fill. gap is the log's time if the view has missed ticks, and zero otherwise.
+// Continue makes a new Program keep the view's stored rows that a Fill cannot compute, because their input has expired. The Program must be
+// Continuable. The caller then passes each stored row to Keep, and calls FinishKeeping and Fill. gap is the log's current time if the view
+// has missed ticks, and zero otherwise.
 func (p *Program) Continue(expiry Expiry, gap time.Time) error {
 	h := newHistory(p)
 	p.timed.history = h
@@ -151,14 +159,15 @@ func (p *Program) Continue(expiry Expiry, gap time.Time) error {
 		h.resumedAt = gap.UnixMicro()
 	}
 	newest, _ := p.findExpiredInput(expiry, h.timeline)
-	if newest == op.Never { // Any group may lack input, so all stored rows are kept.
+	if newest == op.Never { // The expired rows may have belonged to any group, so all stored rows are kept.
 		return nil
 	}
-	if newest == op.Before { // all that has expired was without a time
+	if newest == op.Before { // Only rows with a NULL time have expired, so only the groups with a NULL bucket are kept.
 		h.lacksInput = func(r row.Row) bool { return r[h.bucket].IsNull() }
 		return nil
 	}
-	// The groups lack input up to the last bucket that contains the newest expired time.
+	// Expired rows may have belonged to any time bucket up to the last one that contains the newest expired time. The stored rows of those
+	// buckets are kept.
 	bucket, err := h.timeline.lastBucketFunc(p.timed.zone)
 	if err != nil {
 		return err
@@ -170,7 +179,8 @@ func (p *Program) Continue(expiry Expiry, gap time.Time) error {
 	return nil
 }
 
-// Keep reports whether a stored row stays as it is. The Fill then yields nothing in its place. It fails if the row cannot be moved to disk.
+// Keep takes one stored row of the view after Continue, and reports whether the row stays as it is. If so, Fill yields no row in its place.
+// Keep fails if the kept rows have to move to disk and cannot.
 func (p *Program) Keep(r row.Row, weight int64) (bool, error) {
 	h := p.timed.history
 	if h.shape != groupedRows {
@@ -242,7 +252,7 @@ func (h *history) keyOf(value func(column int) row.Value) []byte {
 	return h.key
 }
 
-// groupsOf returns, for each row of a batch, the first stored row of its group, or nil.
+// groupsOf looks up the group of each row of b among the kept rows. Element i is the first kept row of row i's group, or nil if there is none.
 func (h *history) groupsOf(b processors.Batch) []*historyRow {
 	stored := make([]*historyRow, b.Len())
 	if len(stored) == 0 {
@@ -259,7 +269,7 @@ func (h *history) groupsOf(b processors.Batch) []*historyRow {
 	return stored
 }
 
-// isNew returns a function that reports whether a row of a batch lies outside what the stored rows cover.
+// isNew returns a function that reports whether row i of b is new, which means that the view has kept no stored row for its group or window.
 func (h *history) isNew(b processors.Batch) func(i int) bool {
 	if h.shape == groupedRows {
 		stored := h.groupsOf(b)
@@ -275,7 +285,7 @@ func (h *history) isNew(b processors.Batch) func(i int) bool {
 	}
 }
 
-// onlyNewRows wraps the yield function of a backfill, so that it gets only the rows that the kept rows do not cover.
+// onlyNewRows wraps the yield function of a backfill, so that it gets no rows of the groups or windows whose stored rows the view has kept.
 func (h *history) onlyNewRows(yield func(processors.Batch) error) func(processors.Batch) error {
 	return func(b processors.Batch) error {
 		rows := op.Where(b, h.isNew(b))
@@ -302,8 +312,8 @@ func (t *timedCircuit) mergePieceWithHistory(b processors.Batch) (processors.Bat
 	return op.Where(b, isNew), nil
 }
 
-// hold takes ownership of changes of stored groups. Pieces may change the same groups again, so they are consolidated whenever they have
-// doubled.
+// hold takes ownership of b, which changes groups whose stored rows are kept, and buffers it until the end of the step. Several batches may
+// change the same groups, so the buffer is consolidated whenever its size has doubled.
 func (t *timedCircuit) hold(b processors.Batch) error {
 	h := t.history
 	if b.Len() == 0 {
@@ -322,7 +332,8 @@ func (t *timedCircuit) hold(b processors.Batch) error {
 	return err
 }
 
-// takeHeld returns the net change of the held rows and last, which it takes ownership of.
+// takeHeld empties the buffer that hold has filled, and returns the net change of the buffered batches and the batch last. It takes ownership
+// of last.
 func (t *timedCircuit) takeHeld(last processors.Batch) (processors.Batch, error) {
 	h := t.history
 	all, err := concatBatches(append(h.held, last)...)
@@ -331,8 +342,8 @@ func (t *timedCircuit) takeHeld(last processors.Batch) (processors.Batch, error)
 	return t.Consolidate(all), err
 }
 
-// mergeWithHistory turns the result of a step of the graph into the change of the view, by merging changes of stored groups into their stored rows.
-// It takes ownership of b.
+// mergeWithHistory turns b, the output of the operators in one step, into the change of the view. The operators have incomplete results for
+// the groups whose input has expired, so it merges their changes into the stored rows of those groups. It takes ownership of b.
 func (t *timedCircuit) mergeWithHistory(b processors.Batch, err error) (processors.Batch, error) {
 	h := t.history
 	if h == nil || err != nil {
@@ -355,13 +366,14 @@ func (t *timedCircuit) mergeWithHistory(b processors.Batch, err error) (processo
 	return h.mergeAll(b)
 }
 
-// groupChange is the old and the new row that the graph has computed for a stored group.
+// groupChange is the old and the new row that the operators have computed, from the unexpired input alone, for a group whose stored row is kept.
 type groupChange struct {
 	stored *historyRow
 	rows   [2]row.Row // the old row and the new row; all NULL for one that does not exist
 }
 
-// mergeAll returns b with the changes of stored groups replaced by the changes of their stored rows.
+// mergeAll returns the view's change for b, the output of the operators. It merges each change of a kept group into that group's stored row,
+// and returns the change of the stored row in its place. The other rows of b pass through.
 func (h *history) mergeAll(b processors.Batch) (processors.Batch, error) {
 	var changes []*groupChange
 	groups, byGroup := h.groupsOf(b), map[*historyRow]*groupChange{}
@@ -431,7 +443,7 @@ func (h *history) batch(rows [][]byte, weight int64) processors.Batch {
 	return processors.Batch{Rows: b.NewRecord(), Weights: slices.Repeat([]int64{weight}, len(rows))}
 }
 
-// shownBetween returns the range of keys of the stored rows that a tier still shows in the buckets in [from, to).
+// shownBetween returns the range of keys in h.rows for the time buckets in [from, to), without the rows that have already been retracted.
 func (h *history) shownBetween(from, to int64) (first, end []byte) {
 	first, end = op.AppendTime(nil, from), op.AppendTime(nil, to)
 	if bytes.Compare(first, h.firstUnretracted) < 0 {
@@ -440,7 +452,7 @@ func (h *history) shownBetween(from, to int64) (first, end []byte) {
 	return first, end
 }
 
-// has reports whether a tier shows stored rows in the buckets in [from, to).
+// has reports whether the time buckets in [from, to) have kept rows that have not been retracted yet. h may be nil.
 func (h *history) has(from, to int64) bool { return h != nil && h.rows.has(h.shownBetween(from, to)) }
 
 // hasEvicted is like has, but reports false unless stored rows have been moved to disk.
@@ -448,7 +460,8 @@ func (h *history) hasEvicted(from, to int64) bool {
 	return h != nil && h.rows.cold != nil && h.has(from, to)
 }
 
-// retractPart returns the retractions of the next stored rows in the buckets in [from, to). Of rows on disk, it takes about size bytes.
+// retractPart returns retractions for the kept rows in the time buckets [from, to) that have not been retracted yet. If the rows are on disk,
+// it stops after about size bytes, and the next call continues there.
 func (h *history) retractPart(from, to int64, size int) processors.Batch {
 	first, end := h.shownBetween(from, to)
 	var rows [][]byte
@@ -456,8 +469,9 @@ func (h *history) retractPart(from, to int64, size int) processors.Batch {
 	return h.batch(rows, -1)
 }
 
-// retractions returns the retractions of the buckets in [from, to). It replaces the rows of stored groups in computed, the graph's
-// retractions, with the stored rows that are still shown. It takes ownership of computed.
+// retractions returns the view's retractions for the time buckets in [from, to). The parameter computed has the operators' retractions for
+// those buckets. For a group whose stored row is kept, the view shows that row, so it is retracted instead. retractions takes ownership of
+// computed.
 func (h *history) retractions(computed processors.Batch, from, to int64) (processors.Batch, error) {
 	return concatBatches(h.retractPart(from, to, math.MaxInt), h.withoutStored(computed))
 }
@@ -478,14 +492,14 @@ func (h *history) retractHidden(horizon int64, size int, take func(processors.Ba
 
 // withoutStored takes ownership of rows that the graph has computed, and returns those whose groups have no stored row. h may be nil.
 func (h *history) withoutStored(computed processors.Batch) processors.Batch {
-	if h == nil || h.shape != groupedRows { // Such a history has no rows.
+	if h == nil || h.shape != groupedRows { // Only a view of groups keeps rows in h.rows.
 		return computed
 	}
 	defer computed.Release()
 	return op.Where(computed, h.isNew(computed))
 }
 
-// forget removes the buckets before a time, as the graph has.
+// forget deletes the kept rows of the time buckets before the given one, whose groups the operators have removed too. h may be nil.
 func (h *history) forget(before int64) {
 	if h != nil && before > h.forgottenBefore {
 		h.rows.forget(before)
@@ -517,7 +531,7 @@ func (h *history) movable() limit.Bytes {
 	return h.rows.movable()
 }
 
-// warnings tell what the view's rows lack.
+// warnings returns the warnings that tell the user why the view's rows may be incomplete or inexact. h may be nil.
 func (h *history) warnings() (texts []string) {
 	if h == nil {
 		return nil

@@ -14,10 +14,11 @@ import (
 )
 
 // merger applies changes to a stored row of an aggregate view, after a part of that group's input has expired and the circuit's state was
-// lost. The circuit aggregates only the remaining part. When its result changes from the row old to the row now, merger applies the
-// difference to the stored row. old or now is all NULL if the remaining part is empty.
+// lost. The circuit aggregates only the remaining input. When its result changes, merger applies the difference to the stored row. The
+// parameters old and now are the circuit's result before and after the change, and are all NULL if the group has no remaining input.
 type merger struct {
-	// rules has a rule for each column that is an aggregate. derived computes the other columns, except the keys, from those columns.
+	// rules has a rule for each column of the view that is an aggregate. derived has a function for each other column that is not a key,
+	// which computes the column from the keys and the merged aggregates.
 	rules   map[int]mergeRule
 	derived map[int]func(*expr.Ctx, row.Row) (row.Value, error)
 	// rounded are the columns that show a rounded sum. Their merged value may differ from the rounded sum of all rows in its last digit.
@@ -25,7 +26,8 @@ type merger struct {
 	ctx     *expr.Ctx
 }
 
-// mergeRule computes the new value of a column whose stored value is not NULL.
+// mergeRule computes the new value of one column of a stored row, in which that column is not NULL. old and now are the aggregates over the
+// group's unexpired input before and after a change.
 type mergeRule func(m *merger, stored, old, now row.Row) (row.Value, error)
 
 // newMerger returns nil if a column cannot be merged, such as an average or a count of distinct values.
@@ -45,7 +47,7 @@ func newMerger(c *continuation, p *Program) *merger {
 		if slices.Contains(known, i) {
 			continue
 		}
-		hidden := false // The column needs a value that the view does not store.
+		hidden := false // This is set if the column needs a value that the view does not store.
 		e = rewrite(e, func(x expr.Expr) expr.Expr {
 			if at := slices.IndexFunc(known, func(k int) bool { return expr.Equal(c.columns[k], x) }); at >= 0 {
 				return &expr.Column{Index: known[at], Typ: x.Type()}
@@ -63,14 +65,15 @@ func newMerger(c *continuation, p *Program) *merger {
 	return m
 }
 
-// FreezesKeptGroups reports whether the stored groups that the view keeps, because their input has expired, ignore later events.
+// FreezesKeptGroups reports whether a group would stop changing if the view had to keep its stored row, because some of its input has expired.
+// That is so if later events cannot be merged into the row, as with an average.
 func (p *Program) FreezesKeptGroups() bool {
 	c := p.continuation()
 	return c.shape == groupedRows && newMerger(c, p) == nil
 }
 
-// FreezesPresent reports whether the group of the time now would ignore later events, if the view had to keep its stored groups up to the
-// time expired. Both times are in Unix microseconds.
+// FreezesPresent reports whether current events would fall into a group that has stopped changing (see FreezesKeptGroups). The parameter
+// expired is the time up to which the input has expired, and now is the current time. Both are in Unix microseconds.
 func (p *Program) FreezesPresent(expired, now int64) bool {
 	if !p.FreezesKeptGroups() {
 		return false
@@ -87,7 +90,8 @@ func (p *Program) FreezesPresent(expired, now int64) bool {
 	return err != nil || row.Compare(bucket(expired), bucket(now)) >= 0
 }
 
-// plainCall returns the aggregate whose value an expression shows: unchanged, cast to another numeric type, or with zero for NULL.
+// plainCall returns the aggregate call whose value e is, or nil if e computes something else. e may cast the value to another numeric type, or
+// be coalesce(sum(...), 0).
 func (c *continuation) plainCall(e expr.Expr) *plan.AggregateCall {
 	switch e := e.(type) {
 	case *expr.Column:
@@ -104,7 +108,7 @@ func (c *continuation) plainCall(e expr.Expr) *plan.AggregateCall {
 	return nil
 }
 
-// roundsSum reports whether an expression that has a plainCall is a sum of which a cast removes digits.
+// roundsSum reports whether e is a sum with a cast that removes decimal places. plainCall must return a call for e.
 func (c *continuation) roundsSum(e expr.Expr) bool {
 	call := c.plainCall(e)
 	if call.Func.Name != "sum" {
@@ -129,8 +133,8 @@ func scaleOf(t row.Type) int32 {
 	return math.MaxInt32
 }
 
-// ruleOf returns the rule by which a column of the view is merged, or nil if it has none. first and last have one only if the view also shows
-// the minimum or maximum of their time.
+// ruleOf returns the rule that merges a change into a column of a stored row, or nil if the column cannot be merged. first(value, time) can be
+// merged only if the view also has min(time) as a column, and last(value, time) only if it has max(time).
 func (c *continuation) ruleOf(column int) mergeRule {
 	call, t := c.plainCall(c.columns[column]), c.columns[column].Type()
 	if call == nil || call.Distinct || len(call.OrderBy) > 0 {
@@ -184,7 +188,8 @@ func sumRule(column int, t row.Type) mergeRule {
 	}
 }
 
-// extremeRule returns a rule that takes the column from the row which is greater (sign 1) or less (sign -1) in the columns by.
+// extremeRule returns the rule for an aggregate such as max (sign 1) or min (sign -1). The rule compares the stored row with the new row in the
+// columns that the parameter by lists, and takes the value of column from the more extreme row.
 func extremeRule(column, sign int, by []int, types []row.Type) mergeRule {
 	beats := func(a, b row.Row) bool {
 		order := 0
@@ -205,16 +210,17 @@ func extremeRule(column, sign int, by []int, types []row.Type) mergeRule {
 	}
 }
 
-// errRetracted says that the input may have retracted the stored minimum or maximum. The next value is not known.
+// errRetracted says that the input row with the stored minimum or maximum may have been deleted. The value that replaces it is not known.
 var errRetracted = errors.New("the extreme was retracted")
 
-// histogramRule adds to a histogram what its bins have gained.
+// histogramRule returns the rule for a sketch, such as percentile_agg or hyperloglog, which consists of bins with counts. The rule adds to
+// each stored bin the amount by which that bin has grown in the change.
 func histogramRule(column int) mergeRule {
 	rollup := optimize.AggregateOf("rollup", nil, &expr.Column{Typ: row.T(row.Bytea)})
 	states := rollup.Func.NewAccumulator(typesOf(rollup.Args), rollup.Typ).(expr.Mergeable)
 	return func(_ *merger, stored, old, now row.Row) (row.Value, error) {
 		counts := map[uint64]int64{}
-		// The first two entries compute the gain of each bin. The last, marked by sign 0, adds the stored counts to the positive gains.
+		// The first two entries compute how much each bin has grown. The last entry, marked by sign 0, adds the stored counts.
 		for _, r := range []struct {
 			state row.Value
 			sign  int64
@@ -223,7 +229,8 @@ func histogramRule(column int) mergeRule {
 				continue
 			}
 			err := states.Bins(r.state, func(bin uint64, count int64) {
-				if r.sign == 0 { // A HyperLogLog register that a higher rank has replaced must stay in the stored state.
+				// A stored bin never shrinks, because a HyperLogLog register must stay in the stored state when a higher rank replaces it.
+				if r.sign == 0 {
 					counts[bin] = max(counts[bin], 0) + count
 				} else {
 					counts[bin] += r.sign * count
@@ -243,8 +250,9 @@ func histogramRule(column int) mergeRule {
 	}
 }
 
-// merge returns the stored row after the change. whole is false if a part of the change is left out or rounded. A stored NULL stays NULL, since
-// the view may not have had that column when the row was stored. The whole row stays as it is if its new values cannot be computed.
+// merge applies the difference between the rows old and now to the stored row, and returns the result. whole is false if a part of the change
+// is left out or rounded. A stored NULL stays NULL, since the view may not have had that column when the row was stored. If a new value
+// cannot be computed, the stored row is returned unchanged.
 func (m *merger) merge(stored, old, now row.Row) (merged row.Row, whole bool) {
 	merged, whole = slices.Clone(stored), true
 	var err error

@@ -16,12 +16,12 @@ import (
 // When a view is computed again after some of its input has expired, the groups that lack input keep the rows that the view had stored.
 // Those rows are the view's history, and this file is their storage.
 
-// historyRows has the encoded rows of a history, by group and, if the view's time buckets can expire, in the order of the buckets. They are
-// either all in memory or all in the view's store of evicted state. They never return from there, because few of them change again. A
-// failure of that store is a panic, as in an operator.
+// historyRows stores the encoded rows that a view keeps because their input has expired. They are ordered by time bucket, if the view's buckets
+// can expire, and then by group. They are either all in memory or all on disk, with the view's evicted state. They never move back into
+// memory, because few of them change again. A failure of the disk causes a panic, as it does in an operator.
 type historyRows struct {
 	disk *circuit.Disk
-	// cold is nil while the rows are in memory.
+	// cold has the rows on disk. It is nil while they are in memory.
 	cold *state.Cold
 	// first has the first row of each group in memory. ordered has all rows in memory, in the order of their keys if sorted is set.
 	first   map[string]*historyRow
@@ -31,16 +31,17 @@ type historyRows struct {
 	added   uint64
 }
 
-// historyRow is one row. Its key is that of its group, which begins with the time of its bucket, followed by a number.
+// historyRow is one encoded row. Its key consists of the time bucket, the group's key columns, and a serial number that makes the key unique.
 type historyRow struct{ key, row []byte }
 
 const (
-	// historyOperator takes the place of an operator's index in the keys of the store.
+	// historyOperator is the operator index under which the rows are stored on disk. No real operator has this index.
 	historyOperator = math.MaxInt32
 	numberBytes     = 8
-	// historyRowBytes is about what a historyRow takes beside its key and row.
+	// historyRowBytes estimates the memory that a historyRow needs in addition to the bytes of its key and its row.
 	historyRowBytes = 128
-	// historyShare is the multiple of circuit.Disk.Least from which rows move to disk while they are still being added.
+	// historyShare bounds the memory of the rows while they are being added. They move to disk once they exceed historyShare times
+	// circuit.Disk.Least, the smallest amount that is worth an eviction.
 	historyShare = 4
 )
 
@@ -111,7 +112,8 @@ func (s *historyRows) evict() error {
 	return nil
 }
 
-// find returns a map that has the first row of each of some groups, unless the group has none.
+// find returns a map from each of the given group keys to the group's first row. A group without rows has no entry. The map may have other
+// groups too.
 func (s *historyRows) find(groups []string) map[string]*historyRow {
 	if s.cold == nil {
 		return s.first
@@ -156,7 +158,8 @@ func (s *historyRows) inMemory(from, to []byte) []*historyRow {
 	return s.ordered[place(from):place(to)]
 }
 
-// has reports whether a row may have a key in [from, to). It does not panic, so it may be called between steps.
+// has reports whether a row may have a key in [from, to). Unlike the other reads, it does not panic if the disk fails, so it may be called
+// outside a step.
 func (s *historyRows) has(from, to []byte) bool {
 	switch {
 	case bytes.Compare(from, to) >= 0:
@@ -167,7 +170,8 @@ func (s *historyRows) has(from, to []byte) bool {
 	return len(s.inMemory(from, to)) > 0
 }
 
-// read returns the rows whose keys are in [from, to), and the key at which the next call continues. Rows on disk end after about size bytes.
+// read returns the rows whose keys are in [from, to), and the key at which the next call continues. If the rows are on disk, it stops after
+// about size bytes.
 func (s *historyRows) read(from, to []byte, size int) (rows [][]byte, next []byte) {
 	switch {
 	case bytes.Compare(from, to) >= 0:

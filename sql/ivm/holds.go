@@ -18,7 +18,8 @@ import (
 // Views of earlier releases (isLegacy) have none of these corrections, because their replay must give the same rows as before.
 
 const (
-	// maxTxnHold bounds how long a transaction that writes no more holds its partition's time back, in case the log has lost its end.
+	// maxTxnHold bounds how long after its last write an open Kafka transaction holds back the event time of its partition. Without a bound,
+	// a transaction whose end is missing from the log would stop the watermark for ever.
 	maxTxnHold = int64(24 * time.Hour / time.Microsecond)
 	// clockTolerance is how far a producer's clock may be ahead of the log's without being taken for wrong.
 	clockTolerance = int64(time.Minute / time.Microsecond)
@@ -29,11 +30,11 @@ const (
 type openTxn struct {
 	partition, producer int64
 	timeProgress
-	// ends is set while the append that ends it is read.
+	// ends is set while the append that commits or aborts the transaction is being read. endTxns then removes the transaction.
 	ends bool
 }
 
-// minOpenTxnTime returns the least event time at which a transaction holds a partition; op.Never if none does.
+// minOpenTxnTime returns the earliest event time at which an open Kafka transaction holds its partition back, or op.Never if none does.
 func (s *eventStream) minOpenTxnTime(now int64) int64 {
 	least := op.Never
 	for _, t := range s.openTxns {
@@ -44,7 +45,7 @@ func (s *eventStream) minOpenTxnTime(now int64) int64 {
 	return least
 }
 
-// noteTxn applies an Append that has a TxnEvent.
+// noteTxn records that an append writes in a Kafka transaction, commits it or aborts it, or abandons all transactions of the stream.
 func (s *eventStream) noteTxn(a Append) {
 	now := a.Time.UnixMicro()
 	s.advance(now)
@@ -85,8 +86,8 @@ func (s *eventStream) endsTxn() bool {
 	return slices.ContainsFunc(s.openTxns, func(t openTxn) bool { return t.ends })
 }
 
-// discountOutage discounts an outage of the server, between the log's times from and to, so that no partition counts as silent because of it. An
-// idle timeout that had not run out starts again, because producers need time to find out that the server is back.
+// discountOutage keeps an outage of the server, between the log's times from and to, from counting as silence of a partition. An idle timeout
+// that had not run out starts again, because producers need time to find out that the server is back.
 func (s *eventStream) discountOutage(from, to int64) {
 	for i, p := range s.partitions {
 		if !s.isSilent(p, from) {
@@ -126,8 +127,8 @@ func (s *eventStream) forgetWrongClock(t partitionTime, now int64) {
 	}
 }
 
-// discountOutage discounts an outage of the server that ends at now (Moment.EndsOutage) for all of the view's streams. Each stream first advances to
-// the time of the previous append, because the view may have skipped that tick.
+// discountOutage keeps an outage of the server that ends at now (Moment.EndsOutage) from counting as silence in any of the view's streams. Each
+// stream first advances to c.now, the time of the last append before the outage, because the view may have skipped that tick.
 func (c *watermarkTracker) discountOutage(now int64) {
 	streams := slices.DeleteFunc(slices.Clone(c.streams), func(s *eventStream) bool { return s.rules.isLegacy() })
 	for _, s := range streams {
@@ -138,7 +139,7 @@ func (c *watermarkTracker) discountOutage(now int64) {
 	}
 }
 
-// hasTxnEvent reports whether a tick has a TxnEvent for one of the view's streams.
+// hasTxnEvent reports whether a tick begins, continues or ends a Kafka transaction in one of the view's streams.
 func (c *watermarkTracker) hasTxnEvent(m *Moment) bool {
 	return slices.ContainsFunc(m.Appends, func(a Append) bool { return a.Txn != 0 && c.follows(a.Relation) })
 }

@@ -19,12 +19,13 @@ import (
 // A frontier is the watermark of an expression inside the plan. It is strict if only late events fall behind it. A view from before
 // catalog.StreamSemantics (a legacy view) has no frontiers, and uses the watermarks of the streams that it scans.
 
-// joinBound says that in each pair of a join the other side's time is at most the own side's time plus slack, and that a watermark
-// covers the other side's time. The own side can then forget its old rows.
+// joinBound describes when one side of a join can forget its old rows. In every matching pair, otherTime <= ownTime + slack, and otherTime has
+// a watermark. A row can therefore find no more partners once that watermark has passed its ownTime + slack.
 type joinBound struct {
 	// ownTime and otherTime are the compared times, each an expression over the columns of its own side.
 	ownTime, otherTime expr.Expr
-	// key is the index of the pair of join keys that these times are. It is -1 if they are plain columns of an inequality.
+	// key is the index of the join key if the bound comes from the equality ownTime = otherTime. It is -1 if the bound comes from an
+	// inequality, and the two times are then plain columns.
 	key   int
 	slack int64
 }
@@ -32,7 +33,8 @@ type joinBound struct {
 // maxClockChange is the most by which a local day differs from 24 hours.
 const maxClockChange = 2 * time.Hour
 
-// joinBounds finds the bounds of the left and the right side, in equal windows or in comparisons of times; nil for a side without one.
+// joinBounds returns, for the left and the right side of a join, the bound after which a row can find no more partners. It derives them from
+// join keys that are times and from comparisons of times. The element is nil for a side that has no such bound.
 func (d *deriver) joinBounds(n *plan.Join) (bounds [2]*joinBound) {
 	p, inputs, width := partsOf(n), n.Inputs(), len(n.Left.Columns())
 	offer := func(side int, b joinBound) {
@@ -74,7 +76,8 @@ func timeComparison(cond expr.Expr) (low, high *expr.Column, slack int64) {
 	if !ok || commutedOperator[call.Func.Name] == "" {
 		return nil, nil, 0
 	}
-	// add processes one term of the lesser side minus the greater side. positive is the term's sign in that difference.
+	// The comparison is read as lesser side - greater side <= 0. add processes one term of that difference, whose sign is given by positive.
+	// It reports false for a term that is not supported.
 	var add func(e expr.Expr, positive bool) bool
 	add = func(e expr.Expr, positive bool) bool {
 		switch e := e.(type) {
@@ -117,7 +120,9 @@ func timeComparison(cond expr.Expr) (low, high *expr.Column, slack int64) {
 	return low, high, slack
 }
 
-// wrapExpiringJoin wraps a join of a final view so that watermarks free its state. keys has the indexes of each side's key columns.
+// wrapExpiringJoin wraps the join operator j so that it forgets a row once the watermark shows that no more partners can come. It returns j
+// itself unless the view has emit = 'on_window_close' and the join is of two append-only inputs and bounded in time. keys has the indexes of
+// each side's key columns.
 func (c *compiler) wrapExpiringJoin(n *plan.Join, j *op.Join, sides [2]*nodeOutput, keys [2][]int) (processors.Operator, error) {
 	w, bounds := c.timed.finalWatermarks, c.derived.joinBounds(n)
 	if w == nil || !sides[0].appendOnly || !sides[1].appendOnly || bounds == [2]*joinBound{} {
@@ -128,7 +133,7 @@ func (c *compiler) wrapExpiringJoin(n *plan.Join, j *op.Join, sides [2]*nodeOutp
 		if b == nil {
 			continue
 		}
-		x := &op.Expiry{Slack: b.slack, Open: identityTime} // The frontier is itself the least time that a later partner can have.
+		x := &op.Expiry{Slack: b.slack, Open: identityTime} // The watermark set below is already the least time that a later partner can have.
 		if b.key >= 0 {
 			x.Own, x.Other = keys[side][b.key], keys[1-side][b.key]
 		} else {
@@ -158,7 +163,7 @@ func (d *deriver) partnerFrontier(n *plan.Join, side int, b *joinBound) *frontie
 	return d.propertiesOf(other).frontierOf(other, b.otherTime)
 }
 
-// preservedSides lists the sides whose rows are emitted also without a partner.
+// preservedSides lists, for each kind of join, the sides (0 is left, 1 is right) whose rows are emitted even if they have no partner.
 var preservedSides = map[plan.JoinKind][]int{plan.Left: {0}, plan.Anti: {0}, plan.Right: {1}, plan.Full: {0, 1}}
 
 // waitsForPartners reports whether an outer or anti join emits a row without a partner only when the watermark shows that none can come.
@@ -179,7 +184,8 @@ func (d *deriver) waitsForPartners(n *plan.Join) bool {
 // neither do rows without a time, which can have no partner.
 func (c *compiler) waitingJoin(n *plan.Join, need map[int]bool) (*nodeOutput, error) {
 	bounds, shifts := c.derived.joinBounds(n), [2]int{0, len(n.Left.Columns())}
-	// For each preserved side, times has its event time, and isUnmatched the test for its rows without a partner.
+	// times and isUnmatched have an element for each side whose unmatched rows the join emits: that side's event time, and the condition that
+	// is true for its unmatched rows.
 	var times, isUnmatched []expr.Expr
 	for _, side := range preservedSides[n.Kind] {
 		time := shiftColumns(bounds[side].ownTime, shifts[side])

@@ -24,14 +24,18 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// Class says how a view follows its relations.
+// This file has the package's entry point, Compile, with its Options and its result, the Program. Compile first tries to build a circuit of
+// incremental operators (compileIncremental). If the plan has no such form, it builds a circuit that runs the whole query again after each
+// change (compileRecompute).
+
+// Class says how a view is kept up to date when its inputs change.
 type Class uint8
 
-// The classes.
+// These are the classes of views.
 const (
-	Incremental Class = iota // by deltas through operators
-	Recompute                // by running the query again and comparing
-	ByGroup                  // by deltas, but some operator recomputes each group that a tick touches
+	Incremental Class = iota // Changes pass through incremental operators.
+	Recompute                // The whole query runs again, and is compared with its last result.
+	ByGroup                  // Like Incremental, but some operator recomputes each group that a tick changes.
 )
 
 func (c Class) String() string {
@@ -54,22 +58,25 @@ type Options struct {
 	Final bool
 	// Zone is the time zone of the view's expressions. Nil means UTC.
 	Zone *time.Location
-	// Generation is catalog.Relation.Generation. It is part of the plan's hash, so a checkpoint of another generation does not load.
+	// Generation is catalog.Relation.Generation. It is part of the plan's hash, so a checkpoint that the view has written under another
+	// Generation does not load.
 	Generation uint64
 	// Semantics is the version of the rules under which the view was defined (catalog.Relation.Semantics).
 	Semantics catalog.Semantics
-	// SharedTime says that the view is over sharded streams, whose watermarks move only by an Announcement (catalog.Relation.SharedTime).
+	// SharedTime says that the view reads sharded streams (catalog.Relation.SharedTime). Their watermarks then move only by an Announcement,
+	// which combines the event times of all shards.
 	SharedTime bool
-	// Arrivals is set for the second stage of a Final view with catalog.Stage.Streams, which merges the results of shards. See arrivals.go.
+	// Arrivals is set if the view is Final and merges the partial results that shards compute (catalog.Stage.Streams). It says where those
+	// results arrive: see arrivals.go.
 	Arrivals *Arrivals
 
 	// legacy compiles the plan as earlier releases did, without later corrections that change its hash: see Program.CompileLegacy.
 	legacy bool
 }
 
-// corrections returns the version up to which corrections of wrong results apply to the circuit. A stored view keeps the version of its
-// definition, because it must retract exactly the rows that it has stored. A circuit without a view, such as a live query's, uses the
-// current version.
+// corrections returns the version of the SQL semantics that the circuit must use, which decides which fixes of wrong results apply. A stored
+// view keeps the version under which it was defined, because it must retract exactly the rows that it has stored. A circuit without a view,
+// such as a live query's, uses the current version.
 func (o Options) corrections() catalog.Semantics {
 	if o.View == 0 {
 		return catalog.CurrentMapping
@@ -90,7 +97,7 @@ func (o Options) variant() string {
 type Input struct {
 	Relation delta.RelationID
 	Name     string
-	// Columns are the indexes of the columns that are read; nil with class Recompute, where any change counts.
+	// Columns are the indexes of the columns that the view reads. It is nil with class Recompute, where a change of any column counts.
 	Columns []int
 }
 
@@ -100,11 +107,11 @@ type Program struct {
 	Inputs  []Input
 	// Selections tell which input rows the view is certain to ignore. There is at most one entry for each input.
 	Selections []Selection
-	// Output are the view's columns, Schema the same in Arrow (row.ArrowField).
+	// Output has the view's columns, and Schema describes the same columns in Arrow (see row.ArrowField).
 	Output []plan.Column
 	Schema *arrow.Schema
 	Class  Class
-	// Reason says what has no incremental form; empty when Incremental.
+	// Reason names the part of the query that has no incremental form. It is empty if Class is Incremental.
 	Reason string
 	// ReadsAll names a part of the query that may read all rows for one change, whatever the Class. It is empty if there is none.
 	ReadsAll string
@@ -115,17 +122,19 @@ type Program struct {
 	AppendOnly bool
 	// EventTimes are the columns whose watermarks the view passes on to its readers.
 	EventTimes []int
-	// Interleaved says that the order of the view's rows may depend on where ticks end.
+	// Interleaved says that the order of the view's rows may depend on how the log is divided into ticks.
 	Interleaved bool
 	// Stateless says that each row of the view comes from one row of a stream alone.
 	Stateless bool
 	// Unbounded warns of each part of the state that grows without bound, and says what would bound it.
 	Unbounded []string
 
-	// NotFinal warns that a view with final rows computes something from them that still changes; "" for any other view.
+	// NotFinal is a warning for a view with emit = 'on_window_close' whose rows can still change, because the query computes something that
+	// no watermark closes. It is empty for any other view.
 	NotFinal string
 
-	// ChangesWithClock says that each move of the clock may change any row: the query uses now() other than in a temporal filter.
+	// ChangesWithClock says that any row may change whenever time passes. That is so if the query uses now() other than in a filter such as
+	// ts > now() - interval '1 hour'.
 	ChangesWithClock bool
 
 	node              plan.Node // node is the plan after rewriting, or nil with class Recompute
@@ -147,7 +156,8 @@ func (p *Program) CompileLegacy(ctx context.Context) (*Program, error) {
 // Zone returns the time zone of the view's expressions.
 func (p *Program) Zone() *time.Location { return cmp.Or(p.timed.zone, time.UTC) }
 
-// Windowed reports whether the view groups by time buckets or is final. The rows of its past windows are then meant to stay.
+// Windowed reports whether the view groups by time buckets or has emit = 'on_window_close'. The rows of its past windows are then meant to
+// stay when their input expires.
 func (p *Program) Windowed() bool {
 	return len(p.timed.keptInputs) > 0 || p.timed.finalWatermarks != nil
 }
@@ -268,7 +278,7 @@ func compileIncremental(ctx context.Context, node plan.Node, o Options) (*Progra
 	}
 	p.Selections = c.completeSelections()
 	p.Inputs = slices.DeleteFunc(c.inputs, func(in Input) bool { return in.Relation == clock.ID })
-	p.ChangesWithClock = len(p.Inputs) < len(c.inputs) // The clock was among the scanned relations.
+	p.ChangesWithClock = len(p.Inputs) < len(c.inputs) // The line above has removed the pseudo-relation for now(), if the plan scans it.
 	p.Unbounded = warningsOf(node, o, nil)
 	if t := c.timed.tier; t != nil {
 		p.unboundedRetained = warningsOf(node, o, t.node)
@@ -301,7 +311,8 @@ func (c *compiler) completeWatermarks(node plan.Node, top *properties) (columns 
 	return columns, err
 }
 
-// errNothingFinal refuses a final view in which no operator waits for a watermark, and names the likely reason.
+// errNothingFinal returns the error for a view with emit = 'on_window_close' in which no operator waits for a watermark. The error names the
+// likely reason.
 func errNothingFinal(node plan.Node, top *properties) error {
 	reason, timed := "Nothing in the query waits for a watermark.", false
 	if !top.appendOnly() {

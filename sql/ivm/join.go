@@ -47,10 +47,10 @@ func widenKey(e expr.Expr, to row.Type) expr.Expr {
 	return e
 }
 
-// joinParts are a join's keys and condition as operators take them.
+// joinParts has the equality keys and the remaining condition of a join, in the form that the join operators need.
 type joinParts struct {
-	left, right      []expr.Expr // equal pairs, each over its own input
-	needsNormalizing []bool      // whether each pair needs the normal form of row.AppendKey
+	left, right      []expr.Expr // left[i] must equal right[i]; each is over the columns of its own side
+	needsNormalizing []bool      // whether key i needs row.AppendKey to give equal values equal bytes
 	cond             expr.Expr   // over the left columns, then the right ones
 }
 
@@ -158,7 +158,8 @@ func (c *compiler) hashJoin(n *plan.Join, need map[int]bool) (*nodeOutput, error
 	return out, nil
 }
 
-// joinSide compiles an input with its key columns.
+// joinSide compiles one input of a join, adds a column for each join key, and returns the indexes of those columns. normal[i] says that key i
+// must be encoded, so that equal values have equal bytes.
 func (c *compiler) joinSide(n plan.Node, need map[int]bool, keys []expr.Expr, normal []bool) (*nodeOutput, []int, error) {
 	s, err := c.compile(n, need)
 	if err != nil {

@@ -21,29 +21,31 @@ import (
 // The finer tier deletes an expired bucket from its result, but may keep it in its state, where it is called hidden. It reports the changes
 // of its hidden rows as a second delta (ExpiredOf). An expiring row is an insertion there, which cancels the delete for the coarser tier.
 
-// ExpiredOf returns the id of the delta that has the changes to a tier's hidden rows, which are those that its retention has removed. A
-// coarser tier adds this delta to the tier's own changes. It therefore loses nothing when a bucket expires, and gets the late rows of expired
-// buckets.
+// ExpiredOf returns the id of a second delta that a view with a retention emits. That delta has the changes to the rows which the retention
+// has removed from the view. A view that rolls this view up into coarser time buckets adds the two deltas together. It therefore loses nothing
+// when a bucket expires, and it also gets the late rows of expired buckets.
 func ExpiredOf(view delta.RelationID) delta.RelationID {
 	return view | clock.ID // The clock's id is one high bit, which the id of no real relation has.
 }
 
-// keptInput is a relation that a view reads only to put its time into buckets. What expires from it stays in the view.
+// keptInput is an input whose rows a view only groups into time buckets. When those rows expire from the input, the view keeps their
+// contribution to its buckets.
 type keptInput struct {
 	relation *catalog.Relation
-	// finer is the relation's own circuit, if it is a tier that is running.
+	// finer is the circuit of the input, if the input is a running view of time buckets that can expire (a tier). Otherwise it is nil.
 	finer *timedCircuit
-	// floor is the first bucket of finer whose expired rows stay in this view. It is op.Before unless the view has run under an earlier
-	// release that did not recognize its bucket expression, and has therefore already subtracted the older buckets.
+	// floor is the earliest time bucket of the input whose expired rows still count in this view. It is normally op.Before, which precedes all
+	// times. It is later if the view has run under an earlier release that treated expired rows as deletes, and has subtracted the older buckets.
 	floor int64
-	// needsFloor says that such a release wrote the checkpoint, so AttachFinerTier must set floor.
+	// needsFloor says that the checkpoint is from a release that treated this input's expired rows as deletes. AttachFinerTier must then set floor.
 	needsFloor bool
-	// hiddenRows are the expired rows that finer still holds, which a backfill must read too. It may be nil.
+	// hiddenRows is a copy of the rows that have expired from the input view but are still in its state. A backfill reads them in addition to
+	// the input's stored rows. It may be nil.
 	hiddenRows *circuit.Rows
 }
 
-// keptInputs returns the inputs whose expired rows stay in the view's time buckets. If the view is a tier, the relation from whose time it
-// computes its buckets is always among them.
+// keptInputs returns the inputs whose expired rows still count in the view's time buckets. The second argument describes the view's own buckets
+// that can expire, or is nil. The relation from whose time those buckets are computed is always in the result.
 func keptInputs(node plan.Node, of *tier) (kept []*keptInput) {
 	var scans, bucketed []*plan.Scan
 	visitNodes(node, func(n plan.Node) {
@@ -56,7 +58,8 @@ func keptInputs(node plan.Node, of *tier) (kept []*keptInput) {
 			}
 		}
 	})
-	// A relation is left out if any of its scans does not feed a bucket. done has those relations, and then also the listed ones.
+	// done has the relations that must not be added to the result. At first these are the relations with a scan that feeds no time bucket.
+	// The second loop also enters each relation that it adds, to avoid duplicates.
 	done := map[delta.RelationID]bool{}
 	for _, s := range scans {
 		if !slices.Contains(bucketed, s) && (of == nil || of.timeline.relation.ID != s.Relation.ID) {
@@ -95,8 +98,8 @@ func (t *timedCircuit) keptInput(id delta.RelationID) *keptInput {
 	return nil
 }
 
-// withExpired adds the changes of the relation's expired (hidden) rows to its delta among inputs. The caller releases the result after the
-// step.
+// withExpired extends the input view's delta in inputs by the changes to its expired rows (ExpiredOf). That cancels the deletes which the
+// input's retention has caused. The caller releases the returned batch after the step.
 func (k *keptInput) withExpired(inputs map[delta.RelationID]delta.Delta) (processors.Batch, error) {
 	id := k.relation.ID
 	hidden := batchOf(inputs[ExpiredOf(id)])
@@ -114,7 +117,8 @@ func (k *keptInput) withExpired(inputs map[delta.RelationID]delta.Delta) (proces
 	return all, err
 }
 
-// withHiddenRows adds to what a backfill reads the expired rows that the input views still hold (see TakeHidden).
+// withHiddenRows wraps the source of a backfill, so that it also yields the rows that have expired from an input view but are still in that
+// view's state. TakeHidden has copied those rows.
 func (t *timedCircuit) withHiddenRows(read circuit.Source) circuit.Source {
 	return func(id delta.RelationID, columns []int, yield func(processors.Batch) error) error {
 		if k := t.keptInput(id); k != nil {
@@ -126,7 +130,7 @@ func (t *timedCircuit) withHiddenRows(read circuit.Source) circuit.Source {
 	}
 }
 
-// dropHiddenRows frees what TakeHidden has copied.
+// dropHiddenRows frees the expired rows of input views that TakeHidden has copied for a backfill.
 func (t *timedCircuit) dropHiddenRows() {
 	for _, k := range t.keptInputs {
 		k.hiddenRows.Close()
@@ -176,7 +180,8 @@ func (p *Program) TakeHidden(ctx context.Context) error {
 			}
 			return k.hiddenRows.Add(rows)
 		}
-		// A cancelled step would break the finer view's circuit. A failure of its store is a panic.
+		// The context cannot be canceled, because a canceled step would break the input view's circuit. Guard is needed because that circuit
+		// panics if its state on disk cannot be read.
 		if err := errs.Guard(func() error { return finer.retractHidden(context.WithoutCancel(ctx), keep) }); err != nil {
 			return err
 		}
@@ -184,7 +189,8 @@ func (p *Program) TakeHidden(ctx context.Context) error {
 	return nil
 }
 
-// retractHidden hands a tier's rows of all hidden buckets to take, in pieces and with weight -1.
+// retractHidden calls take with the rows of all time buckets that have expired from the view but are still in its state. The rows come in
+// batches, with weight -1.
 func (t *timedCircuit) retractHidden(ctx context.Context, take func(processors.Batch) error) error {
 	t.tier.hiddenRowsMu.Lock()
 	defer t.tier.hiddenRowsMu.Unlock()
@@ -217,9 +223,10 @@ func (t *timedCircuit) retractHidden(ctx context.Context, take func(processors.B
 	return nil
 }
 
-// Preserves returns an input whose expired or earlier rows live on in a view, or in the windows or partial states of the views over it. Such
-// a view cannot be computed again from its inputs alone. The result is nil for other views. programOf returns nil for a relation without a
-// Program.
+// Preserves returns an input that no longer has all the rows on which a view's result depends, so that the view cannot be computed again from
+// its inputs alone. Those rows may be earlier versions of a table's rows, or late rows. They may also be expired rows that still count in the
+// view's time buckets, or in the windows or partial aggregates of the views over it. The result is nil if there is no such input. programOf
+// returns nil for a relation without a Program.
 func Preserves(view *catalog.Relation, snap *catalog.Snapshot, programOf func(*catalog.Relation) *Program) *catalog.Relation {
 	for _, id := range view.DependsOn {
 		in, ok := snap.ByID(id)
@@ -247,7 +254,7 @@ func Preserves(view *catalog.Relation, snap *catalog.Snapshot, programOf func(*c
 	return nil
 }
 
-// feedsWindows reports whether a view, or one over it, has windows or partial states.
+// feedsWindows reports whether a view, or any view that depends on it, has time windows or a column with the partial state of an aggregate.
 func feedsWindows(view *catalog.Relation, snap *catalog.Snapshot, programOf func(*catalog.Relation) *Program) bool {
 	views := []*catalog.Relation{view}
 	for i := 0; i < len(views); i++ {

@@ -14,12 +14,12 @@ import (
 
 // uniqueness has the unique keys of a plan node.
 type uniqueness struct {
-	// keys are lists of columns in which no two rows are equal, the preferred key first. NULLs count as equal.
+	// keys lists the unique keys as column indexes, with the preferred key first. NULLs count as equal.
 	keys [][]int
 	// shiftedFrom maps a column of times to an earlier column from which it differs by a constant, as window_end does from window_start.
 	shiftedFrom map[int]int
-	// notNull are the columns that come from a primary key, and that no outer join has padded. NOT NULL does not count, because it can be
-	// dropped while a view keeps its key.
+	// notNull are the columns that come from a primary key, and that no outer join can set to NULL. A NOT NULL constraint does not count,
+	// because it can be dropped while a view still relies on its key.
 	notNull []int
 }
 
@@ -50,8 +50,8 @@ func (u *uniqueness) isKeyCoveredBy(exprs []expr.Expr) bool {
 	})
 }
 
-// project returns the uniqueness of expressions over the node's columns. With allowShifts, a time that differs from a key column by a constant,
-// as window_end does from window_start, may replace that column.
+// project returns the unique keys of a projection that computes exprs from the node's columns. If allowShifts is set, a time that differs
+// from a key column by a constant, as window_end does from window_start, may take the place of that column.
 func (u *uniqueness) project(exprs []expr.Expr, allowShifts bool) uniqueness {
 	out, times := uniqueness{shiftedFrom: map[int]int{}}, map[int]expr.Expr{}
 	first := map[string]int{}
@@ -101,8 +101,8 @@ func (u *uniqueness) baseColumn(column int) int {
 	return column
 }
 
-// unshifted returns an expression without its constant shift, and replaces a column by the first column from which it differs by a
-// constant.
+// unshifted removes a constant interval that e adds to a time. If the rest is a column in u.shiftedFrom, it returns the column to which that
+// map leads. window_start and window_end thus give the same result.
 func (u *uniqueness) unshifted(e expr.Expr) expr.Expr {
 	e, _ = withoutShift(e)
 	if column := columnOf(e); column >= 0 {
@@ -111,7 +111,8 @@ func (u *uniqueness) unshifted(e expr.Expr) expr.Expr {
 	return e
 }
 
-// withoutShift splits a timestamp into an expression and the microseconds that are added to it.
+// withoutShift splits an expression such as ts + interval '5 minutes' into ts and the constant in microseconds. An interval with days or
+// months has no fixed length, and is not split off. Any other expression is returned unchanged, with 0.
 func withoutShift(e expr.Expr) (_ expr.Expr, micros int64) {
 	call := expr.CallOf(e, "+", "-")
 	if call == nil || len(call.Args) != 2 || call.Args[0].Type().OID != call.Typ.OID {
@@ -140,8 +141,8 @@ func columnOf(e expr.Expr) int {
 	return -1
 }
 
-// withRanks adds the key of the first rows of each group: the group, and the row number if there can be several rows. A nil rankBound
-// means one row.
+// withRanks returns u with the unique key that results from keeping only the first rows of each group, as WHERE row_number() <= k does. The key
+// consists of the columns in groups, plus the row number if b allows several rows. A nil b allows one row, as DISTINCT ON does.
 func (u *uniqueness) withRanks(groups []expr.Expr, b *rankBound) uniqueness {
 	var key []int
 	for _, g := range groups {
@@ -159,7 +160,8 @@ func (u *uniqueness) withRanks(groups []expr.Expr, b *rankBound) uniqueness {
 	return uniqueness{keys: append([][]int{key}, u.keys...), shiftedFrom: u.shiftedFrom, notNull: u.notNull}
 }
 
-// joinedUniqueness has the left key when each left row has at most one partner, and otherwise the keys of both sides together.
+// joinedUniqueness returns the unique keys of a join whose sides have the keys l and r. If each left row has at most one partner, the left keys
+// stay unique. Otherwise each is combined with the right side's key. width is the number of left columns.
 func joinedUniqueness(n *plan.Join, l, r *uniqueness, width int) uniqueness {
 	if n.Kind == plan.Semi || n.Kind == plan.Anti {
 		return *l
@@ -182,7 +184,7 @@ func joinedUniqueness(n *plan.Join, l, r *uniqueness, width int) uniqueness {
 	}
 	single := (n.Kind == plan.Inner || n.Kind == plan.Left) && r.isKeyCoveredBy(n.RightKeys)
 	for _, key := range l.keys {
-		// Each side may have a row without a partner whose key is all NULL, and padding makes the keys of those two rows equal.
+		// In a full join, each side may have an unmatched row whose key is all NULL. The combined keys of those two rows would be equal.
 		if n.Kind == plan.Full && !l.isNeverNull(key) && !r.isNeverNull(r.key()) {
 			continue
 		}

@@ -14,7 +14,8 @@ import (
 // transaction has kept it from advancing for minutes.
 
 const (
-	// latenessPeriod is how long a watermark may be held back without a warning. Late rows are counted for one to two such periods.
+	// latenessPeriod is how long a watermark may be held back without a warning. Late rows are counted over the current and the previous
+	// period of this length.
 	latenessPeriod = int64(5 * time.Minute / time.Microsecond)
 	// A partition gets a warning if more than 1/lateShare of its rows are late, and the late rows number at least minLateRows.
 	lateShare, minLateRows = 100, 10
@@ -58,7 +59,8 @@ func (l *lateness) noteProgress(reached, newest, now int64) {
 	}
 }
 
-// worstPartition returns the partition with the most late rows among those that have too many, at a time.
+// worstPartition returns the partition with the most late rows in the last two periods before now, and its counts. It considers only
+// partitions that exceed lateShare and minLateRows. most is zero if there is no such partition.
 func (l *lateness) worstPartition(now int64) (partition int32, most tally) {
 	sums := map[int32]tally{}
 	for age, tallies := range l.tallies {
@@ -77,7 +79,8 @@ func (l *lateness) worstPartition(now int64) (partition int32, most tally) {
 	return partition, most
 }
 
-// Lateness warns if a view with final rows has lately got many late rows, or if its watermark has been held back for long.
+// Lateness returns warnings for a view with emit = 'on_window_close' that has recently had many late rows, or whose watermark has been held
+// back for minutes.
 func (p *Program) Lateness() (warnings []version.Warning) {
 	c := p.timed.finalWatermarks
 	if c == nil {

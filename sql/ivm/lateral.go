@@ -28,8 +28,8 @@ func sidesOf(cols map[int]bool, width int) (left, right map[int]bool) {
 	return left, right
 }
 
-// function compiles functions in FROM that depend on no other item of it, as a lateral join with one row. That row has the arguments
-// which contain subqueries, so the functions themselves read no relation.
+// function compiles functions in FROM that refer to no other FROM item. They become the right side of a lateral join whose left side is a
+// single row. Arguments that contain subqueries are computed in that row, so that the functions themselves read no relation.
 func (c *compiler) function(n *plan.Function, need map[int]bool) (*nodeOutput, error) {
 	left := &plan.Project{Input: &plan.Values{Rows: [][]expr.Expr{{}}}}
 	lift := func(e expr.Expr) expr.Expr {
@@ -73,7 +73,8 @@ func (c *compiler) projectSet(n *plan.ProjectSet, need map[int]bool) (*nodeOutpu
 	return out, c.expandRows(out, p, n.Input, read)
 }
 
-// expandRows adds the stateless operator that runs p over each row of input, and makes out its output.
+// expandRows compiles input, and adds a stateless operator that runs the subplan p over each of its rows. It sets out.wire to that operator's
+// output. read has the input columns that p needs.
 func (c *compiler) expandRows(out *nodeOutput, p *subplan, input plan.Node, read map[int]bool) error {
 	in, err := c.compile(input, read)
 	if err != nil {
@@ -132,8 +133,9 @@ func (c *compiler) lateral(n *plan.Join, need map[int]bool) (*nodeOutput, error)
 	return out, c.regroup(out, spec, "a subquery", p, wires...)
 }
 
-// commonKeys finds the values of the left row with which all uncorrelated parts of a subquery are looked up. It returns these keys as
-// expressions over the left row, and then over each part.
+// commonKeys finds the keys by which the inputs of a correlated subquery can be grouped. parts are the subquery's uncorrelated inputs, and a
+// key is a value of the outer row that the subquery equates with an expression of every part. Element 0 of the result has the keys as
+// expressions over the outer row, and element i+1 has them as expressions over parts[i].
 func commonKeys(parts []optimize.Independent) ([][]expr.Expr, error) {
 	keys := make([][]expr.Expr, 1+len(parts))
 	for _, left := range parts[0].LeftKeys {
@@ -151,14 +153,15 @@ func commonKeys(parts []optimize.Independent) ([][]expr.Expr, error) {
 			}
 		}
 	}
-	// One group of all rows would be searched row by row, where the whole query can use the relations' indexes.
+	// Without a key, all rows would form one group that is searched row by row. Running the whole query again is preferred, because that can
+	// use the relations' indexes.
 	if len(keys[0]) == 0 && len(parts) > 1 {
 		return nil, unsupported("a subquery whose relations are not all read by one key")
 	}
 	return keys, nil
 }
 
-// sortedSide compiles an input of a join that keeps its rows in order.
+// sortedSide compiles one input of a join operator that stores its rows grouped by keys and sorted by order. kept has the columns to store.
 func (c *compiler) sortedSide(n plan.Node, kept map[int]bool, keys []expr.Expr, normal []bool, order []plan.SortKey) (*nodeOutput, op.SortedInput, error) {
 	s, places, err := c.joinSide(n, columnsOf(columnsOf(kept, keys...), orderExprs(order)...), keys, normal)
 	if err != nil {
@@ -167,7 +170,8 @@ func (c *compiler) sortedSide(n plan.Node, kept map[int]bool, keys []expr.Expr, 
 	return c.addSortKey(s, places, order, sortedColumns(kept))
 }
 
-// OneGroup is in a Program.Reason after each part that is computed from all its rows for each change.
+// OneGroup is appended, in Program.Reason, to each part of the query that has no grouping key, and so is recomputed from all its rows for each
+// change.
 const OneGroup = " (all rows are one group)"
 
 // regroup adds an op.Regroup, which runs p again for changed groups, and connects out to its output. The argument what names this part of
@@ -198,8 +202,8 @@ func (c *compiler) regroup(out *nodeOutput, spec op.RegroupSpec, what string, p 
 	return nil
 }
 
-// asOfJoin compiles an as-of join. Both sides are sorted by time and then by a constant. The constant puts a left row before the right rows of
-// the same time, or after them if the comparison is strict and they must not match.
+// asOfJoin compiles an as-of join. Both sides are sorted by time and then by a constant that breaks ties. The constant puts a left row before
+// the right rows of the same time, so that they can match it. If the comparison is strict, the constant puts the left row after them.
 func (c *compiler) asOfJoin(n *optimize.NearestJoin, need map[int]bool) (*nodeOutput, error) {
 	p := partsOf(&n.Join)
 	if p.cond != nil {

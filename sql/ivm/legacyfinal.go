@@ -13,19 +13,20 @@ import (
 // catalog.StreamSemantics have created. All windows of such a view follow one watermark, the least of those of its streams. Their
 // checkpoints and their closed rows depend on that, so the file must stay for as long as such views must open.
 
-// joinLag says that a join may pair a row of the streams in own with a row of the stream other that is up to lag later.
+// joinLag says that a join may pair a row of one of the streams in the field own with a later row of the stream in the field other. That row is
+// at most lag microseconds later.
 type joinLag struct {
 	own   []delta.RelationID
 	other *eventStream
 	lag   int64
 }
 
-// awaitTimeline makes windows wait for the stream from which the time t is computed, and for the partners that joins below may still find for its
-// rows.
+// awaitTimeline makes the view's windows wait for the watermark of the stream from which the time t is computed. They also wait for each
+// stream that a join may still pair with that stream's rows. It returns the view's watermark.
 func (c *watermarkTracker) awaitTimeline(t *timeline) *op.Watermark {
 	c.await(c.addStream(t.relation, t.column), 0)
 	lag := int64(0)
-	for _, h := range c.joinLags { // in a chain of joins the lags add up
+	for _, h := range c.joinLags { // In a chain of joins, the lags add up.
 		if slices.Contains(h.own, t.relation.ID) {
 			lag += h.lag
 			c.await(h.other, lag)
@@ -51,7 +52,8 @@ func hasLegacyWindow(n *plan.Aggregate) bool {
 	return line != nil
 }
 
-// legacyClosing closes the groups of an Aggregate by the windows of the first stream among them.
+// legacyClosing returns the operator that closes the groups of an Aggregate in a view from before catalog.StreamSemantics. It finds the first
+// GROUP BY key that is a window of a stream with a watermark, and closes the groups by all windows of that stream.
 func (c *watermarkTracker) legacyClosing(n *plan.Aggregate, a *op.Aggregate) (*op.Closing, error) {
 	key, line := windowKey(n, isWatermarked)
 	closing, watermark, seen := &op.Closing{KeepLate: n.Panes}, c.awaitTimeline(line), map[string]bool{}
@@ -70,7 +72,8 @@ func (c *watermarkTracker) legacyClosing(n *plan.Aggregate, a *op.Aggregate) (*o
 	return closing, nil
 }
 
-// legacySessionTime is the event time of sessions that a watermark can close; nil when there is none.
+// legacySessionTime returns the time column of the session windows in n, if that is the unchanged event time of a stream with a watermark.
+// Otherwise it returns nil.
 func legacySessionTime(n plan.Node) *timeline {
 	if t := timelineOf(n.Inputs()[0], sessionsOf(n).Args[0]); t != nil && t.hasWatermark() && expr.Children(t.lowerBound) == nil {
 		return t

@@ -89,8 +89,8 @@ func eventsIn(n plan.Node) (streams []delta.RelationID) {
 	return streams
 }
 
-// withoutJoinedEvents hides the events of temporal joins from the backfill of a view that keeps its stored rows (history.go). Those events
-// have already been joined with the tables as they were at the time.
+// withoutJoinedEvents wraps the source of a backfill. If the view keeps its stored rows (history.go), the source omits the streams that are
+// joined with a lookup() table. Their events have already been joined with the table as it was when they arrived, which cannot be repeated.
 func (t *timedCircuit) withoutJoinedEvents(read circuit.Source) circuit.Source {
 	return func(id delta.RelationID, columns []int, yield func(processors.Batch) error) error {
 		if t.history != nil && slices.Contains(t.lookupStreams, id) {
@@ -123,7 +123,7 @@ func (c *compiler) joinOperator(n *plan.Join, j *op.Join, sides [2]*nodeOutput, 
 	return &op.Lookup{Join: j}, nil
 }
 
-// readLate makes the view find the rows of a scan that arrive behind their watermark.
+// readLate prepares a scan of late_rows(). It makes the view track the relation's watermarks, and pass the rows behind them to the scan.
 func (c *compiler) readLate(n *plan.Scan) error {
 	times := eventTimesOf(n)
 	if len(times.bases) == 0 || !c.derived.streamSemantics {

@@ -13,12 +13,13 @@ import (
 // 'on_window_close'), and choose a form whose operator can wait for the watermark and then emit each row once, such as GROUP BY for
 // DISTINCT.
 
-// lower rewrites the top of a plan into the nodes that circuits have operators for. The deriver and the compiler see the same result.
+// lower rewrites the node n, but not its inputs, into equivalent nodes for which a circuit has operators. The result is cached, so that the
+// derivation of properties and the compilation see the same nodes.
 func (d *deriver) lower(n plan.Node) plan.Node {
 	if d.lowered[n] != nil {
 		return d.lowered[n]
 	}
-	if s, ok := n.(*plan.Secured); ok { // Secured only stops the optimizer's rewrites.
+	if s, ok := n.(*plan.Secured); ok { // A Secured node is only a barrier for the optimizer, and computes nothing.
 		return d.lower(s.Input)
 	}
 	low := optimize.Unnest(n)
@@ -55,7 +56,9 @@ func withRowNumber(input plan.Node, partitionBy []expr.Expr, order []plan.SortKe
 	return &plan.Window{Output: plan.WithColumn(input, "", call.Typ), Input: input, Calls: []plan.WindowCall{call}}
 }
 
-// inTimeOrder makes a query that ends with ORDER BY an event time release its rows in that order, unless they have waited for the watermark before.
+// inTimeOrder rewrites a query that ends with ORDER BY an event time, so that the view emits its rows in that order. It replaces the Sort with
+// an unused row_number() over the same order, whose operator holds rows until the watermark has passed them. It changes nothing if an
+// operator below the Sort already waits for the watermark.
 func (d *deriver) inTimeOrder(n plan.Node) plan.Node {
 	switch n := n.(type) {
 	case *plan.Project, *plan.With:
@@ -68,7 +71,7 @@ func (d *deriver) inTimeOrder(n plan.Node) plan.Node {
 	return n
 }
 
-// asRanking writes DISTINCT ON as row_number() = 1, if the watermark can make that final.
+// asRanking rewrites DISTINCT ON as a filter row_number() = 1, if that function can wait for the watermark and then never retract a row.
 func (d *deriver) asRanking(n *plan.Distinct) plan.Node {
 	input, order := sortedInput(n.Input)
 	order = slices.DeleteFunc(slices.Clone(order), func(k plan.SortKey) bool { return containsExpr(n.On, k.Expr) })
@@ -80,8 +83,8 @@ func (d *deriver) asRanking(n *plan.Distinct) plan.Node {
 	return &plan.Project{Output: plan.Output{Cols: n.Columns()}, Input: first, Exprs: plan.Identity(input)}
 }
 
-// splitWindows gives each window of a node a node of its own. Windows that make rows wait for later rows come last, because their output
-// has no event time that another window could wait for.
+// splitWindows rewrites a Window node with several different OVER clauses into a chain of nodes, one for each clause. The clauses that make a
+// row wait for later rows come last, because their output has no event time that another clause could wait for.
 func (d *deriver) splitWindows(n *plan.Window) plan.Node {
 	var windows [][]int // the calls of each window
 	for i := range n.Calls {
@@ -126,8 +129,8 @@ func (d *deriver) splitWindows(n *plan.Window) plan.Node {
 	return &plan.Project{Output: n.Output, Input: top, Exprs: exprs}
 }
 
-// withFinalRowsLeft exchanges the sides of a join of a changing relation, on the left, with rows that a watermark has made final. op.Lookup
-// needs the final rows on the left.
+// withFinalRowsLeft swaps the sides of a join if the left side is a changing relation and the right side has rows that a watermark has made
+// final. Such a join becomes an op.Lookup, which needs the changing relation on the right.
 func (d *deriver) withFinalRowsLeft(n *plan.Join) plan.Node {
 	canSwap := !n.Lateral && (n.Kind == plan.Inner || n.Kind == plan.Right)
 	if !canSwap || !d.joinsAsOfEmit(n.Right, n.Left) {

@@ -11,7 +11,7 @@ import (
 // again when one of its rows changes.
 func (c *compiler) match(n *plan.Match, need map[int]bool) (*nodeOutput, error) {
 	part := *n
-	part.PartitionBy = nil // it gets one partition at a time
+	part.PartitionBy = nil // The operator does the partitioning, and passes the row executor one partition at a time.
 	read, _ := sidesOf(columnsOf(need, plan.Exprs(&part)...), len(n.Input.Columns()))
 	if c.derived.closesMatches(n) {
 		return c.finalMatch(n, read, need)

@@ -13,11 +13,11 @@ import (
 // But the search makes the same attempts to match, with the same errors, however the rows are divided into steps. So the failing row is
 // identified after an error, among the rows that the failed attempt has read.
 
-// matchFaultFinder finds the row on which an attempt of a pattern has failed.
+// matchFaultFinder finds the input row that has caused an error while MATCH_RECOGNIZE tried to match its pattern.
 type matchFaultFinder struct {
 	// checks are the parts of the conditions and measures that read a single row, as functions of that row.
 	checks []expr.Evaluator
-	// ahead is how many rows past its last one an attempt may read.
+	// ahead is how many rows beyond a match the pattern may read with NEXT().
 	ahead int
 }
 
@@ -79,14 +79,14 @@ func readsSameRow(a, b *plan.PatternRead) bool {
 	return a.Set == b.Set && a.Final == b.Final && a.First == b.First && a.Offset == b.Offset && a.Shift == b.Shift
 }
 
-// skipFailure lets the search continue after the attempt at progress has failed with cause. If a single row reproduces that error, the row is
-// removed and recorded as a fault. Otherwise the error depends on several rows, as in 1 / (b.x - a.x). The attempt then counts as no match,
-// and the fault is recorded for its first row.
+// skipFailure lets the search continue after an attempt to match, which starts at row progress.Start, has failed with the error cause. If a
+// single row reproduces that error, the row is removed and recorded as a fault. Otherwise the error depends on several rows, as in
+// 1 / (b.x - a.x). The attempt then counts as no match, and the fault is recorded for its first row.
 func (s *matchFaultFinder) skipFailure(env *expr.Ctx, p *partition, progress *exec.MatchProgress, cause error) {
 	end := progress.Start + progress.Mapped
 	progress.Mapped = 0
 	order := indexes(min(end+s.ahead, len(p.rows)))
-	slices.Reverse(order[:end]) // the row that was being tested is the likeliest
+	slices.Reverse(order[:end]) // The search goes backwards, because the last row that the attempt has read is the likeliest cause.
 	found := slices.IndexFunc(order, func(i int) bool { return s.fails(env, p.rows[i], cause) })
 	if found < 0 {
 		p.reportFault(progress.Start, cause)

@@ -40,7 +40,8 @@ func (g *aggregateCompiler) histogram(c *plan.AggregateCall, call op.Call, m exp
 // firstLastKinds maps first and last to the minimum and the maximum of a byte string that encodes (time, value). See compileFirstOrLast.
 var firstLastKinds = map[string]op.CallKind{"first": op.Min, "last": op.Max}
 
-// compileFirstOrLast compiles first(value, time) or last(value, time) as the extreme of the packed arguments, from which unpack takes the value.
+// compileFirstOrLast compiles first(value, time) or last(value, time). It packs both arguments into a byte string that sorts by time, takes
+// the minimum or maximum of those strings, and extracts the value from the result.
 func (g *aggregateCompiler) compileFirstOrLast(c *plan.AggregateCall, kind op.CallKind, call op.Call) error {
 	types, encoding := typesOf(c.Args), g.c.derived.sortEncoding
 	// The packed form is a sort key, then the encoded value, then the key's length. The value is repeated because a sort key drops whatever

@@ -15,20 +15,21 @@ import (
 // already include those events. So the operators are backfilled without the missed events, and then get them in ordinary steps, whose
 // changes are merged into the stored rows.
 
-// MergesMissedEvents reports whether the view can use TakeMissed. A view that follows a watermark cannot, because it cannot tell which
-// events would have been late.
+// MergesMissedEvents reports whether the view can merge the events that it has missed during a stop into its stored groups (TakeMissed). A
+// view that follows a watermark cannot, because it cannot tell which events would have been late.
 func (p *Program) MergesMissedEvents() bool {
 	t := p.timed
 	return len(t.eventInputs) > 0 && t.watermarks == nil && t.arrivals == nil && p.continuation().shape == groupedRows
 }
 
-// TakeMissed tells the view how many events it has missed while it was stopped, for each relation in Events. The missed events are the last
-// rows of the relation. It is called after Continue and before Fill.
+// TakeMissed tells the view how many events it has missed while it was stopped, for each relation that Program.Events returns. The missed
+// events are the last rows of the relation. TakeMissed must be called after Continue and before Fill.
 func (p *Program) TakeMissed(missed map[delta.RelationID]int) { p.timed.history.missed = missed }
 
-// fillWithMissed is the Fill after TakeMissed. It yields retractions too.
+// fillWithMissed implements Fill after a call of TakeMissed. It backfills the operators with the events from before the view stopped, and then
+// applies the missed events as changes. Unlike an ordinary backfill, it therefore yields retractions too.
 func (t *timedCircuit) fillWithMissed(ctx context.Context, at delta.Position, read circuit.Source, yield func(processors.Batch) error) error {
-	// covered has, for each input, the number of its first rows that the view had read before it stopped.
+	// covered has, for each input, the number of leading rows that the view had read before it stopped.
 	missed, covered := t.history.missed, map[delta.RelationID]int{}
 	t.history.missed = nil
 	for id, count := range missed {
@@ -42,7 +43,8 @@ func (t *timedCircuit) fillWithMissed(ctx context.Context, at delta.Position, re
 	if err := t.fill(ctx, at, t.withoutJoinedEvents(withFirstRows(read, covered)), yield); err != nil {
 		return err
 	}
-	// No bucket expires in these steps, because the views that downsample this view must learn of an expiry in an ordinary step.
+	// The retention is turned off until this function returns. No time bucket may expire here, because the views that downsample this view
+	// learn of an expiry only in an ordinary step.
 	defer func(timing catalog.Timing) { t.timing = timing }(t.timing)
 	t.timing = catalog.Timing{}
 	for _, rel := range t.eventInputs {
@@ -64,7 +66,7 @@ func countRows(read circuit.Source, id delta.RelationID) (rows int, _ error) {
 	return rows, err
 }
 
-// withFirstRows returns a source that has only the given number of rows of some relations.
+// withFirstRows wraps read so that it yields only the first counts[id] rows of each relation in counts. Other relations are read in full.
 func withFirstRows(read circuit.Source, counts map[delta.RelationID]int) circuit.Source {
 	return func(id delta.RelationID, columns []int, yield func(processors.Batch) error) error {
 		left, isLimited := counts[id]
@@ -83,7 +85,8 @@ func withFirstRows(read circuit.Source, counts map[delta.RelationID]int) circuit
 	}
 }
 
-// feedMissed steps the view with the missed rows of an input, which follow the covered ones.
+// feedMissed steps the view with the rows of rel that arrived while the view was stopped. The parameter covered is the number of earlier rows,
+// which it skips, and missed is the number of rows to apply.
 func (t *timedCircuit) feedMissed(ctx context.Context, at delta.Position, rel *catalog.Relation, covered, missed int, read circuit.Source, yield func(processors.Batch) error) error {
 	in, err := t.openStored(rel.ID, slices.Concat([]int{0}, rel.Key), read)
 	if err != nil {
@@ -120,6 +123,6 @@ func (t *timedCircuit) stepMissed(ctx context.Context, at delta.Position, id del
 	if err != nil {
 		return err
 	}
-	t.program.Expired().Release() // Events for buckets that had expired before the stop are a part of the gap.
+	t.program.Expired().Release() // Changes to time buckets that had expired before the stop are dropped, and do not reach coarser views.
 	return t.yieldOutput(out, yield)
 }

@@ -14,19 +14,21 @@ import (
 // days, but weeks do not nest in months. This file checks that. Nesting is tested on sample dates, and not derived from the expressions.
 // One rule thus covers all widths, origins, offsets and time zones.
 const (
-	// The samples are every other Wednesday of two years, each at another time of day. Clocks change on weekends.
+	// The sample times are every other Wednesday of two years, each at another time of day. That avoids the changes to and from daylight
+	// saving time, which fall on weekends.
 	nestingSamples = 53
 	nestingStride  = 14*24*time.Hour + 11*time.Minute
 	// longestBucket bounds the search for the end of a bucket.
 	longestBucket = 1 << 52
-	// roundedSecond is how much earlier a bucket begins when a cast to an integer has rounded the epoch.
+	// roundedSecond is half a second in microseconds. A bucket begins that much early if its expression casts the epoch to an integer,
+	// because the cast rounds.
 	roundedSecond = 500_000
 )
 
 var firstSample = time.Date(2024, 1, 3, 1, 7, 0, 0, time.UTC)
 
-// Splits reports whether the view groups the buckets of a finer view into coarser buckets whose bounds fall inside some of the finer ones, as
-// months split weeks.
+// Splits reports whether the view rolls up the time buckets of an input view inexactly, because a bound of its own buckets falls inside a
+// bucket of the input. For example, months split weeks. id and finer are the id and the Program of the input view.
 func (p *Program) Splits(id delta.RelationID, finer *Program) (splits bool) {
 	if p.node == nil || finer.node == nil {
 		return false
@@ -54,7 +56,8 @@ func (p *Program) bucketOf(column int) *timeline {
 	return nil
 }
 
-// nests reports whether each coarse bucket begins with a fine one. Coarse buckets that never merge two fine ones only rename them.
+// nests reports whether each fine time bucket lies within one coarse bucket, at all sample times. It also reports true if no coarse bucket
+// combines two fine buckets, because the coarse buckets then only rename them, and if the buckets cannot be evaluated.
 func nests(fine *timeline, fineZone *time.Location, coarse *timeline, coarseZone *time.Location) bool {
 	fineOf, err1 := fine.bucketFunc(fineZone)
 	coarseOf, err2 := coarse.bucketFunc(coarseZone)
@@ -88,8 +91,8 @@ func nextChange(f func(int64) row.Value, t int64) int64 {
 	return t + leastStep(func(d int64) bool { v := f(t + d); return v.IsNull() || now.IsNull() || !row.Equal(v, now) })
 }
 
-// leastStep returns the least positive distance for which far is true, or longestBucket if there is none below that. far must stay true for
-// all greater distances.
+// leastStep returns the least positive d for which far(d) is true, or longestBucket if there is none below that. Once far is true, it must
+// stay true for all greater arguments.
 func leastStep(far func(int64) bool) int64 {
 	high := int64(1)
 	for high < longestBucket && !far(high) {

@@ -19,15 +19,16 @@ import (
 
 // This file has the compiler's state, and its tools for adding computed columns and keys to the output of an operator.
 
-// nodeOutput describes the output of a compiled plan node: a wire of the graph, and the columns of the records on it.
-// The wire's columns differ from the node's: unneeded columns are left out, and computed ones may be added.
+// nodeOutput describes the output of a compiled plan node. wire identifies the operator that emits the node's rows, and types and schema
+// describe that operator's columns. They differ from the node's columns: unneeded columns are left out, and computed ones may be added.
 type nodeOutput struct {
 	wire   circuit.Wire
 	types  []row.Type
 	schema *arrow.Schema
-	// columnIndex maps a column of the plan node to its place, which is its index in the operator's output.
+	// columnIndex maps a column of the plan node to its index in the operator's output.
 	columnIndex map[int]int
-	// appendOnly and key are the properties of the plan operator.
+	// appendOnly says that the node never retracts a row. key has the node's columns that form a unique key, or is nil. naming has the
+	// columns by which an error message identifies a failing row.
 	appendOnly bool
 	key        []int
 	naming     naming
@@ -35,7 +36,7 @@ type nodeOutput struct {
 
 // compiler compiles one plan.
 type compiler struct {
-	// stopsEarly says that the query has a LIMIT without an order.
+	// stopsEarly says that the query has a LIMIT without ORDER BY, so the row executor might not read all of its input.
 	stopsEarly       bool
 	ctx              context.Context
 	depth, operators int
@@ -53,15 +54,16 @@ type compiler struct {
 	// guard is the FILTER condition of the aggregate whose arguments are being compiled, or nil. extend computes the arguments only where
 	// it is true, so that they cannot fail on rows that the filter excludes.
 	guard expr.Expr
-	// rankBound is, while the input of a filter is compiled, the bound that the filter puts on a rank, or nil.
+	// rankBound is set while the input of a filter such as WHERE row_number() <= 10 is compiled, and describes that filter. Otherwise it is nil.
 	rankBound *rankBound
 	// legacy says that the plan is compiled as earlier releases did, so that their checkpoints load: see Program.CompileLegacy.
 	legacy bool
-	// sessionChecks has, by the input node of final sessions, the expressions to check when an event arrives. See earlychecks.go.
+	// sessionChecks maps the input node of session windows to the expressions that are evaluated when an event arrives, so that an error shows
+	// before the session closes. See earlychecks.go.
 	sessionChecks map[plan.Node][]expr.Expr
 }
 
-// remap rewrites a plan operator's expression to the output's columns.
+// remap rewrites an expression over the plan node's columns into one over the columns of the operator's output.
 func (s *nodeOutput) remap(e expr.Expr) expr.Expr {
 	return rewrite(e, func(x expr.Expr) expr.Expr {
 		c, ok := x.(*expr.Column)
@@ -80,14 +82,14 @@ func (s *nodeOutput) remap(e expr.Expr) expr.Expr {
 
 func (s *nodeOutput) column(i int) *expr.Column { return &expr.Column{Index: i, Typ: s.types[i]} }
 
-// keyColumn is a computed binary column whose bytes are those of row.AppendKey over expressions.
+// keyColumn describes a computed binary column by which an operator groups or sorts. It encodes the values of expressions, as row.AppendKey does.
 type keyColumn struct {
 	exprs []expr.Expr // over the output's columns
 	// With isEqualityKey, the column encodes one expression so that equal values have equal bytes, and is NULL where the expression is. Otherwise
 	// the column is a sort key over all expressions, and desc and nullsFirst give DESC and NULLS FIRST for each.
 	isEqualityKey    bool
 	desc, nullsFirst []bool
-	// checks are computed too, for their errors alone.
+	// checks are further expressions that are evaluated with the key only to detect errors. Their values are discarded.
 	checks []expr.Expr
 }
 
@@ -237,7 +239,7 @@ func (m *keyMaker) build(rec arrow.Record) arrow.Array {
 	return b.NewArray()
 }
 
-// estimateBytes returns about the size of a record's keys, which spares their builder a copy at each doubling.
+// estimateBytes estimates the total size of the keys for the rows of rec, so that their buffer can be allocated once instead of growing.
 func (m *keyMaker) estimateBytes(rec arrow.Record) (n int) {
 	const numberBytes = 10
 	for _, s := range m.sources {
@@ -314,7 +316,8 @@ func (c *compiler) finish(s *nodeOutput, cols []plan.Column) (*nodeOutput, error
 	return c.project(s, exprs, names)
 }
 
-// withType gives a plain column the type under which the view shows it (a typmod may differ).
+// withType returns a column reference with its type changed to t, if both types have the same Arrow form, as when only a type modifier
+// differs. It returns any other expression unchanged.
 func withType(e expr.Expr, t row.Type) expr.Expr {
 	if c, ok := e.(*expr.Column); ok && row.ArrowType(c.Typ) != nil && arrow.TypeEqual(row.ArrowType(c.Typ), row.ArrowType(t)) {
 		moved := *c

@@ -19,7 +19,8 @@ import (
 // projection or an aggregate becomes a join with it. A condition such as ts > now() - interval '1 hour' is a temporal filter: it compiles
 // to an op.Threshold, which keeps the rows in order and emits only those that the moving limit passes.
 
-// clock is a relation of one row with the log's time. It is in no catalog: a Program makes its deltas itself.
+// clock is the pseudo-relation from which a view reads now(). Its one row has the log's time. It is in no catalog, and each Program makes the
+// deltas for it.
 var clock = &catalog.Relation{ID: 1 << 31, Name: "clock", Kind: catalog.Table, Columns: []catalog.Column{{Name: "now", Type: row.T(row.TimestampTZ)}}}
 
 // clockDelta returns the delta that moves the clock from one time to another. from is op.Before if the clock has no row yet.
@@ -66,8 +67,8 @@ func callsNow(node plan.Node) (found bool) {
 	return found
 }
 
-// withClock makes an operator read now() from a join with the clock. A condition that compares rows with the time becomes a semi
-// join, which compiles to a Threshold.
+// withClock rewrites a plan node that calls now(), so that it reads the time from a join with the one-row relation clock. A filter condition
+// becomes a semi join, which compiles to an op.Threshold if it compares a value of each row with the time.
 func withClock(n plan.Node, zoned bool) plan.Node {
 	if !slices.ContainsFunc(plan.Exprs(n), hasNow) {
 		return n
@@ -116,8 +117,8 @@ func readClock(in plan.Node, e expr.Expr) expr.Expr {
 // commutedOperator maps a comparison to the one that holds with its sides exchanged.
 var commutedOperator = map[string]string{"<": ">", "<=": ">=", ">": "<", ">=": "<="}
 
-// rewriteAgeCondition writes a condition on age, now() - ts < interval, as one on time: now() - interval < ts. zoned says that a day may
-// not have 24 hours.
+// rewriteAgeCondition rewrites a condition such as now() - ts < interval into now() - interval < ts, which has now() and the row's value on
+// different sides. zoned says that the view has a time zone, in which a day may not have 24 hours.
 func rewriteAgeCondition(cond expr.Expr, zoned bool) expr.Expr {
 	test, ok := cond.(*expr.Call)
 	if !ok || commutedOperator[test.Func.Name] == "" {
@@ -128,14 +129,16 @@ func rewriteAgeCondition(cond expr.Expr, zoned bool) expr.Expr {
 	if !isCall || !isConst || age.Func != expr.Lookup("-", row.TimestampTZ, row.TimestampTZ) || hasMonths(limit.Value) {
 		return cond
 	}
-	if length, ok := plan.Duration(limit.Value); zoned && ok { // The days of an age always have 24 hours.
+	// In a difference of timestamps a day always has 24 hours, so the days of the interval are converted to microseconds.
+	if length, ok := plan.Duration(limit.Value); zoned && ok {
 		limit = &expr.Const{Value: row.NewInterval(0, 0, length.Microseconds()), Typ: limit.Typ}
 	}
 	then := &expr.Call{Func: expr.Lookup("-", row.TimestampTZ, row.Interval), Args: []expr.Expr{age.Args[0], limit}, Typ: row.T(row.TimestampTZ)}
 	return &expr.Call{Func: expr.Lookup(test.Func.Name, row.TimestampTZ, row.TimestampTZ), Args: []expr.Expr{then, age.Args[1]}, Typ: test.Typ}
 }
 
-// threshold is the condition "value operator limit", of a value of each row and a limit that all rows share.
+// threshold is a comparison such as ts > now() - interval '1 hour'. value, the left side, is computed from each row. limit, the right side, is
+// the same for all rows. operator is <, <=, > or >=.
 type threshold struct {
 	value, limit expr.Expr
 	operator     string
@@ -157,7 +160,7 @@ func thresholdOf(n *plan.Join) *threshold {
 		return nil
 	}
 	t.limit = shiftColumns(t.limit, -now)
-	for _, side := range []*expr.Expr{&t.value, &t.limit} { // keys compare within one type
+	for _, side := range []*expr.Expr{&t.value, &t.limit} { // Both sides are compared as encoded keys, so they must have the same type.
 		switch (*side).Type().OID {
 		case row.Date, row.Timestamp:
 			*side = &expr.Cast{Arg: *side, To: row.T(row.TimestampTZ), Context: expr.Implicit}
@@ -171,7 +174,7 @@ func thresholdOf(n *plan.Join) *threshold {
 	return t
 }
 
-// isMonotonic reports whether the limit never falls, except where the clocks of the view's time zone change.
+// isMonotonic reports whether t.limit never decreases as now() advances, except when the view's time zone changes its offset.
 func (t *threshold) isMonotonic() bool {
 	for e := t.limit; e != nil; e = monotonicLimitArg(e) {
 		if _, ok := e.(*expr.Column); ok {
@@ -209,7 +212,7 @@ func isNumber(t row.Type) bool {
 	return t.OID == row.Int4 || t.OID == row.Int8 || t.OID == row.Float8 || t.OID == row.Numeric
 }
 
-// constantText is a constant in lower case; "" for NULL and for other expressions.
+// constantText returns the text of a constant in lower case. It returns "" for NULL and for an expression that is not a constant.
 func constantText(e expr.Expr) string {
 	if c, ok := e.(*expr.Const); ok && !c.Value.IsNull() {
 		return strings.ToLower(c.Value.Text(c.Typ))
@@ -217,7 +220,8 @@ func constantText(e expr.Expr) string {
 	return ""
 }
 
-// limitKeyFunc returns a function that maps the log's time to the limit's place among the sort keys of the rows (see limitKey).
+// limitKeyFunc returns a function that evaluates t.limit for a value of now(), and encodes the result for comparison with the rows' sort keys
+// (see limitKey).
 func (t *threshold) limitKeyFunc(zone *time.Location) (func(int64) ([]byte, error), error) {
 	limit, err := expr.Compile(t.limit)
 	return func(now int64) ([]byte, error) {
@@ -229,8 +233,8 @@ func (t *threshold) limitKeyFunc(zone *time.Location) (func(int64) ([]byte, erro
 	}, err
 }
 
-// floorKeyFunc is like limitKeyFunc for the least value that a rising limit has at the log's time or later. It returns nil if that is always the limit
-// itself.
+// floorKeyFunc is like limitKeyFunc, but its function returns the least value that t.limit has at the given time or at any later time. The two
+// differ only if the limit falls when the time zone changes its offset. floorKeyFunc returns nil if that cannot happen.
 func (t *threshold) floorKeyFunc(zone *time.Location) (func(int64) ([]byte, error), error) {
 	if zone == nil || !anySubexpr(t.limit, func(e expr.Expr) bool { return shiftedArgument(e) != nil }) {
 		return nil, nil
@@ -246,19 +250,20 @@ func (t *threshold) floorKeyFunc(zone *time.Location) (func(int64) ([]byte, erro
 // the encoded value, so nil is below all keys and 0xff above them.
 func (t *threshold) limitKey(limit row.Value) []byte {
 	switch {
-	case limit.IsNull() && t.operator[0] == '<': // no row passes a NULL limit
+	case limit.IsNull() && t.operator[0] == '<': // No row satisfies a comparison with NULL.
 		return nil
 	case limit.IsNull():
 		return []byte{0xff}
 	}
 	key := row.AppendKey([]byte{1}, t.limit.Type(), limit, false)
 	if t.operator == ">" || t.operator == "<=" {
-		key = append(key, 0) // Values equal to the limit then sort before the result.
+		key = append(key, 0) // The extra byte puts the returned key after the rows that equal the limit.
 	}
 	return key
 }
 
-// thresholdInput compiles the left side of a join, in the order of the values that the threshold compares.
+// thresholdInput compiles the left side of n as the input of an op.Threshold. It drops the rows in which t.value is NULL, and adds a sort key
+// over t.value.
 func (c *compiler) thresholdInput(n *plan.Join, t *threshold, need map[int]bool) (s *nodeOutput, spec op.ThresholdSpec, err error) {
 	s, err = c.compile(&plan.Filter{Input: n.Left, Cond: &expr.IsNull{Arg: t.value, Negated: true}}, columnsOf(need, t.value))
 	if err != nil {
@@ -277,7 +282,8 @@ func (c *compiler) threshold(n *plan.Join, t *threshold, need map[int]bool) (*no
 	if spec.LimitKeyAt, err = t.limitKeyFunc(c.timed.zone); err != nil {
 		return nil, err
 	}
-	if spec.Rising && !c.derived.propertiesOf(n).appendOnly() { // A filter that only delays events must not take one back.
+	// An append-only filter gets no Floor, because it must not retract a row when the limit falls.
+	if spec.Rising && !c.derived.propertiesOf(n).appendOnly() {
 		if spec.Floor, err = t.floorKeyFunc(c.timed.zone); err != nil {
 			return nil, err
 		}

@@ -22,9 +22,10 @@ const (
 	negativeTerm
 	specialTerm // the number is 0 for -Infinity, 1 for NaN, 2 for Infinity
 
-	// limbDigits leave room in a term's count for 9 * 10^12 rows.
+	// limbDigits is the number of decimal digits that are summed together in one int64. Six digits leave room for 9 * 10^12 rows.
 	limbDigits = 6
-	// unitsPlace is the place of the limb before the point; numeric has at most 16,383 digits after it and 131,072 before.
+	// unitsPlace is the number of the group of digits (limb) just before the decimal point. The limbs after the point have lower numbers,
+	// and all numbers fit into 16 bits, because a numeric has at most 16,383 digits after the point and 131,072 before it.
 	unitsPlace = 1 << 12
 )
 
@@ -44,6 +45,7 @@ func (g *aggregateCompiler) numericSum(call op.Call, arg row.Type, average bool)
 	g.results = append(g.results, r)
 }
 
+// numericTerms returns the function that splits one numeric of type t into terms, and calls add with each term and the amount to add to it.
 func numericTerms(t row.Type) func(arrow.Array, int, func([]byte, int64)) error {
 	var text, term []byte
 	return func(col arrow.Array, i int, add func([]byte, int64)) error {
@@ -64,7 +66,7 @@ func numericTerms(t row.Type) func(arrow.Array, int, func([]byte, int64)) error 
 		whole, fraction, _ := bytes.Cut(digits, []byte("."))
 		put(scaleTerm, len(fraction), 1)
 		power, limb := unitsPlace*limbDigits+len(whole), int64(0)
-		for _, part := range [][]byte{whole, fraction, []byte("00000")} { // the zeros complete the last limb
+		for _, part := range [][]byte{whole, fraction, []byte("00000")} { // The zeros pad the last group of digits to its full length.
 			for _, digit := range part {
 				power--
 				limb = limb*10 + int64(digit-'0')
@@ -78,7 +80,8 @@ func numericTerms(t row.Type) func(arrow.Array, int, func([]byte, int64)) error 
 	}
 }
 
-// addTerms is the op.FoldFunc over a group's terms. The scales come first, rising.
+// addTerms computes a group's sum from the terms that numericTerms has produced, and appends it to b. The terms come in the order of their
+// bytes, so the largest scale is known before the first digits are added.
 func addTerms(b array.Builder, each func(func([]byte, int64) bool)) (err error) {
 	var sum, limb, unit apd.BigInt
 	var special [3]bool

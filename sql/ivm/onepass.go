@@ -7,10 +7,12 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// inOnePass rewrites a UNION ALL over one keyed stream so that its rows keep the order of the events. An example is a query that converts
-// old events to a new schema, with a branch for each version. A union operator would emit one branch after the other, so each event is
-// joined laterally with all branches instead. That join passes on the watermark only for columns of the stream itself, so a union whose
-// branches compute times from the stream's times stays as it is.
+// inOnePass rewrites a UNION ALL whose branches all read one keyed stream, so that its rows keep the order of the events. An example is a
+// query that converts old events to a new schema, with a branch for each version. A union operator would emit one branch after the other, so
+// the stream is instead scanned once, and each event is joined laterally with all branches.
+//
+// That join passes on the watermark only for unchanged columns of the stream. A union whose branches compute times from the stream's times
+// is therefore not rewritten.
 func inOnePass(n plan.Node) plan.Node {
 	switch n.(type) {
 	case *plan.Project, *plan.Filter:
@@ -72,7 +74,8 @@ func soleStream(n plan.Node) *plan.Scan {
 	return nil
 }
 
-// copiedColumn returns the column of the soleStream that all rows of a plan have unchanged in column i, or -1.
+// copiedColumn returns the column of the scanned stream of which column i of n is an unchanged copy in every row, or -1 if there is none. n
+// must be a plan for which soleStream returns a scan.
 func copiedColumn(n plan.Node, i int) int {
 	switch n := n.(type) {
 	case *plan.Scan:

@@ -15,7 +15,8 @@ import (
 // After a change it resumes a running function from a saved state, recomputes the neighbouring rows if the frames are bounded, and
 // otherwise recomputes the partition. A filter on a rank, as in WHERE rn <= 10, becomes a top-k instead.
 
-// compileWindow compiles window functions. The calls over the last call's window get one operator, above those of the other windows.
+// compileWindow compiles the window functions of n whose columns are in need. Each distinct OVER clause gets one operator. It adds the operator
+// for the clause of the last needed function, and calls itself for the remaining functions, which become that operator's input.
 func (c *compiler) compileWindow(n *plan.Window, need map[int]bool) (*nodeOutput, error) {
 	if plan.HasSubquery(n) {
 		return nil, unsupported("a subquery in a window function")
@@ -39,7 +40,7 @@ func (c *compiler) compileWindow(n *plan.Window, need map[int]bool) (*nodeOutput
 			delete(read, width+i)
 			delete(shown, width+i)
 			places[width+i], shown[len(part.Cols)] = len(part.Cols), true
-			call.PartitionBy = nil // it gets one partition at a time
+			call.PartitionBy = nil // The operator does the partitioning, and passes the row executor one partition at a time.
 			part.Calls = append(part.Calls, call)
 			part.Cols = append(part.Cols, n.Cols[width+i])
 			names = append(names, call.Func.Name)
@@ -101,7 +102,8 @@ func rowMargin(calls []plan.WindowCall) int64 {
 	return last - first
 }
 
-// rowBounds returns the bounds, in rows, of what a call reads.
+// rowBounds returns the bounds, counted in rows from the current row, of the rows that a window function reads. It returns UNBOUNDED PRECEDING
+// for a function whose reach cannot be counted in rows.
 func rowBounds(call *plan.WindowCall) []plan.Bound {
 	switch name := call.Func.Name; {
 	case (name == "lag" || name == "lead") && !call.IgnoreNulls:
@@ -112,7 +114,7 @@ func rowBounds(call *plan.WindowCall) []plan.Bound {
 	return []plan.Bound{{Kind: plan.UnboundedPreceding}}
 }
 
-// shiftOf returns the row that a call of lag or lead reads.
+// shiftOf returns the position of the row that a call of lag or lead reads, as a frame bound such as 1 PRECEDING.
 func shiftOf(call *plan.WindowCall) plan.Bound {
 	b := plan.Bound{Kind: plan.Following, Offset: expr.Bigint(1)}
 	if call.Func.Name == "lag" {
@@ -130,7 +132,8 @@ func readsFrame(call *plan.WindowCall) bool {
 	return call.Func.Kind == expr.AggregateFunc || name == "first_value" || name == "last_value" || name == "nth_value"
 }
 
-// rowOffset is how many rows after the current one a bound lies, if that is a constant of 32 bits.
+// rowOffset returns how many rows after the current row a frame bound lies, which is negative for PRECEDING. ok is false unless that number is
+// a constant that fits into 32 bits.
 func rowOffset(b plan.Bound) (rows int64, ok bool) {
 	if b.Offset == nil {
 		return 0, b.Kind == plan.CurrentRow
@@ -145,8 +148,8 @@ func rowOffset(b plan.Bound) (rows int64, ok bool) {
 
 var rankings = map[string]op.Ranking{"row_number": op.RowNumber, "rank": op.Rank, "dense_rank": op.DenseRank}
 
-// rankBound describes a filter that bounds a rank computed by the Window below it, as in WHERE rn <= 10. rest has the filter's conditions
-// that a top-k with spec does not enforce.
+// rankBound describes a filter on a rank, as in WHERE rn <= 10. window is the node below the filter that computes the rank, and spec is the
+// top-k that can replace both. rest has the filter's conditions that the top-k does not enforce.
 type rankBound struct {
 	window *plan.Window
 	spec   op.TopKSpec
@@ -186,7 +189,7 @@ func rankBoundOf(n plan.Node) *rankBound {
 	return nil
 }
 
-// topRanks compiles a rankBound as a top-k.
+// topRanks compiles a filter on a rank, such as WHERE rn <= 10, together with its window function as a top-k.
 func (c *compiler) topRanks(b *rankBound, need map[int]bool) (*nodeOutput, error) {
 	input, call := b.window.Input, &b.window.Calls[0]
 	kept, rank := sidesOf(columnsOf(need, b.rest...), len(input.Columns()))

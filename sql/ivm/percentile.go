@@ -13,14 +13,17 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// maxFractions bounds how many positions in a group's sorted values one percentile call remembers, since each change is compared with all
-// of them.
+// This file makes percentile_cont and percentile_disc incremental. The operator keeps each group's values sorted, with a cursor near each
+// requested rank, so that a change does not read all values of the group again.
+
+// maxFractions bounds the number of cursors that one percentile call keeps in a group's sorted values. There is normally one cursor for each
+// requested fraction, and each change of the group is compared with all of them.
 const maxFractions = 32
 
 // byRank returns the op.Ranked with which an exact percentile reads only the few values that it needs. It returns nil for any other
 // aggregate, and for a percentile that must read all values. types has the types of the fraction and the value.
 func (g *aggregateCompiler) byRank(c *plan.AggregateCall, codec *state.Codec, types []row.Type, direct []row.Value) *op.Ranked {
-	reads := map[string]int{"percentile_cont": 2, "percentile_disc": 1}[c.Func.Name] // for each fraction
+	reads := map[string]int{"percentile_cont": 2, "percentile_disc": 1}[c.Func.Name] // This is the number of values read for each fraction.
 	isExactPercentile := reads != 0 && c.Func.Routine == nil
 	if !isExactPercentile || c.Distinct || !g.c.derived.hasOrderedOperators || g.c.derived.closesGroups(g.node) {
 		return nil
@@ -37,7 +40,7 @@ func (g *aggregateCompiler) byRank(c *plan.AggregateCall, codec *state.Codec, ty
 			}
 		}
 		v, err := acc.(expr.Collector).ResultOf(env, int(n), func(rank, _ int) row.Value {
-			element := at(calls/reads%cursors, int64(rank)) // Each fraction reads through its own cursor, as far as there are enough.
+			element := at(calls/reads%cursors, int64(rank)) // Each fraction has its own cursor, unless there are more than maxFractions.
 			calls++
 			// An element is a sort key, the encoded value, and the length of the key in four bytes.
 			end := len(element) - 4

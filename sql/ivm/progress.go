@@ -13,17 +13,17 @@ import (
 // Progress describes the input and not the query, so a replacement of the query can use it too. docs/internals/format/heap.md has the
 // encoding.
 
-// Progress says how far a view has got.
+// Progress is what an append-only view stores with its rows, so that it can resume without emitting a row twice after it has lost its state.
 type Progress struct {
-	// Times has the state of the watermarks.
+	// Times has the encoded number of rows read from each input, and the state of the watermarks (see storedTimes).
 	Times []byte
 	// LatePoints has the encoded records of where late rows arrived (see latePoint). The key is a record's number modulo maxLatePoints.
 	LatePoints map[uint16][]byte
-	// Failed counts the events that await a corrected query.
+	// Failed counts, by id, the events on which the query has failed, and which a corrected query must compute.
 	Failed map[EventID]int64
 }
 
-// maxLatePoints is the number of slots for late points. A new late point overwrites the oldest one.
+// maxLatePoints bounds how many records of where late rows arrived (latePoint) a view stores. Beyond that, a new record overwrites the oldest.
 const maxLatePoints = 1 << 14
 
 // latePoint records a point in a view's input at which late rows follow, with the watermarks at that point. The stored events do not show
@@ -34,7 +34,7 @@ type latePoint struct {
 	inputs []inputPosition
 }
 
-// inputPosition has, for one input of a late point, the number of rows read and the watermark.
+// inputPosition has, for one event-time column of an input, the number of rows that the view had read and the watermark at that point.
 type inputPosition struct {
 	relation, column int64
 	rowsRead
@@ -65,9 +65,10 @@ func (x *latePoint) find(s *eventStream) int {
 	return slices.IndexFunc(x.inputs, func(p inputPosition) bool { return p.isOf(s) })
 }
 
-// watermarksFor returns a function that looks up a stream's watermark in x. After CREATE OR REPLACE, x may come from a query with other
-// inputs than streams. A new input then gets the least watermark of the removed inputs, or of all inputs if none was removed. If inputs
-// were only removed, their least watermark caps the others, because it has held the old query's results back.
+// watermarksFor returns a function that gives the watermark which x records for a stream. After CREATE OR REPLACE, x may come from the old
+// query, while the parameter streams lists the inputs of the new query. An added input then gets the least watermark of the removed inputs, or
+// of all inputs if none was removed. If inputs were only removed, their least watermark caps the others, because it has held the old query's
+// results back.
 func (x *latePoint) watermarksFor(streams []*eventStream) func(*eventStream) int64 {
 	var all, removed []int64
 	for _, p := range x.inputs {
@@ -106,7 +107,7 @@ func (c *watermarkTracker) currentPoint() latePoint {
 func (c *watermarkTracker) noteLate(id delta.RelationID) {
 	moved := false
 	for _, s := range c.streams {
-		if s.id == id || !c.dropsLate { // A row that is dropped before the graph meets only the watermarks of its own relation.
+		if s.id == id || !c.dropsLate { // With dropsLate, a late row never reaches the operators, so only its own relation's watermarks matter.
 			moved = moved || s.recordedWatermark != s.watermark.New
 			s.recordedWatermark = s.watermark.New
 		}
@@ -172,10 +173,11 @@ func (p *Progress) decode() (st storedTimes, list []latePoint, err error) {
 	return st, list, nil
 }
 
-// Resumable reports whether the view stores a Progress, from which an empty circuit can resume. These views do not:
-//   - A view that may retract rows is computed again instead.
-//   - The second stage of a sharded view deletes its input rows once it has read them.
-//   - A join of an earlier release has a single watermark, which says too little about its streams.
+// Resumable reports whether the view stores a Progress, from which an empty circuit can resume. These views store none:
+//   - A view that may retract rows, because it is computed again instead.
+//   - A view that merges the results of shards, because its input rows are deleted once it has read them.
+//   - A view from before catalog.StreamSemantics, unless it has emit = 'on_window_close' and follows one stream. A join in such a view has a
+//     single watermark, which says too little about its streams.
 func (p *Program) Resumable() bool {
 	t := p.timed
 	if !p.AppendOnly || t.arrivals != nil {
@@ -216,7 +218,7 @@ func (p *Program) Times() []byte {
 	return encodeWords(st.fields)
 }
 
-// IsCoveredBy reports whether a Progress has all watermarks that the view follows.
+// IsCoveredBy reports whether progress has a watermark for every event-time column that the view follows.
 func (p *Program) IsCoveredBy(progress Progress) bool {
 	var st storedTimes
 	return decodeWords(progress.Times, st.fields) == nil && !slices.ContainsFunc(p.timed.streams(), func(s *eventStream) bool { return st.end.find(s) < 0 })

@@ -20,9 +20,9 @@ type properties struct {
 	retractReason string
 	// ordered says that the rows come in the order of one stream, however the log is divided into ticks.
 	ordered bool
-	// rowByRow says that each row comes from one row of a stream, and from what that row looks up.
+	// rowByRow says that each row is computed from a single row of a stream, and from the table rows that a lookup() joins with it.
 	rowByRow bool
-	// awaitedWatermark says that the rows have waited for a watermark.
+	// awaitedWatermark says that this node or one below it holds rows back until a watermark has passed them.
 	awaitedWatermark bool
 	// delaysAllEvents says that each event affects the rows only once the watermark of its own stream has passed it.
 	delaysAllEvents bool
@@ -44,21 +44,23 @@ type deriver struct {
 	final, streamSemantics bool
 	// hasTimeZone says that a day may not have 24 hours.
 	hasTimeZone bool
-	// expiring is an Aggregate whose groups a retention removes.
+	// expiring is the Aggregate whose groups the view's retention removes, so that its state counts as bounded. It may be nil.
 	expiring plan.Node
 
 	cache    map[plan.Node]*properties
 	lowered  map[plan.Node]plan.Node
 	warnings []string
-	// watermarkSemantics is set from catalog.WatermarkSemantics on. A row that fails after waiting for the watermark then affects no other row, an as-of
-	// join waits at most for its tolerance, and grouping sets, DISTINCT, ORDER BY and the rows of sessions can be final.
+	// watermarkSemantics says that the view was defined under catalog.WatermarkSemantics or later. A row that fails after waiting for the
+	// watermark then affects no other row, and an as-of join waits at most for its tolerance. Grouping sets, DISTINCT, ORDER BY and the rows of
+	// sessions can then wait for the watermark too.
 	watermarkSemantics bool
-	// hasOrderedOperators is also set from catalog.WatermarkSemantics on. Running window functions, percentiles, comparisons with a subquery and
-	// recursions are then incremental. An older view keeps its plan, because its checkpoint may have rows that have expired from its inputs.
+	// hasOrderedOperators says that running window functions, percentiles, comparisons with a subquery and recursions are incremental. It is set
+	// for a view defined under catalog.WatermarkSemantics or later. An older view keeps its plan, because its checkpoint may have rows that have
+	// expired from its inputs.
 	hasOrderedOperators bool
-	// sortEncoding is that of the keys by which operators group and order their rows.
+	// sortEncoding is the encoding of the keys by which operators order their rows. An older view keeps the encoding that its checkpoint has.
 	sortEncoding row.SortEncoding
-	// onlyWarns is set when nothing but the warnings is used.
+	// onlyWarns is set if the deriver runs only to collect warnings (warningsOf), and no circuit is compiled from its results.
 	onlyWarns bool
 }
 
@@ -149,7 +151,7 @@ func (d *deriver) derive(n plan.Node) properties {
 		return properties{retractReason: "gap filling", growsWith: d.propertiesOf(n.Input).growsWith, uniqueness: uniqueBy(append(slices.Clone(n.Series), n.Bucket))}
 	case *plan.Match:
 		return d.match(n)
-	case *plan.Given, *plan.LockRows, *plan.Secured, *exec.Delegated: // no circuit has these
+	case *plan.Given, *plan.LockRows, *plan.Secured, *exec.Delegated: // These nodes never become operators of a circuit.
 	}
 	return properties{retractReason: "a query that is recomputed"}
 }
@@ -176,7 +178,7 @@ func (d *deriver) scan(n *plan.Scan) properties {
 
 func (d *deriver) filter(n *plan.Filter) properties {
 	p := *d.propertiesOf(n.Input)
-	if b := rankBoundOf(n); b != nil { // the ranks are final, and the filter drops the rest
+	if b := rankBoundOf(n); b != nil { // The ranks never change here, so this filter on a rank has not become a top-k. It gives the same key.
 		p.uniqueness = p.withRanks(b.window.Calls[0].PartitionBy, b)
 	}
 	return p
@@ -189,8 +191,8 @@ func (d *deriver) topK(input plan.Node, groups []expr.Expr, order []plan.SortKey
 	if d.streamSemantics {
 		p.uniqueness = in.withRanks(groups, b)
 	}
-	// State for the latest or greatest row of each key is bounded by the number of keys, as for GROUP BY. A choice of the earliest row is a
-	// deduplication, whose keys grow with the stream.
+	// Keeping the latest or greatest row of each key counts as bounded by the number of keys, as GROUP BY does. Keeping the earliest row is
+	// taken for a deduplication, whose keys grow with the stream.
 	keepsLatest := len(order) > 0 && order[0].Desc
 	if len(groups) > 0 && (!keepsLatest || risesWithTime(input, groups)) {
 		p.growsWith = in.growsWith
@@ -232,7 +234,7 @@ func (d *deriver) setOperation(n *plan.SetOperation) properties {
 }
 
 func (d *deriver) aggregate(n *plan.Aggregate) properties {
-	if d.onlyWarns && !risesWithTime(n.Input, n.Groups) { // groups by time do grow with the stream
+	if d.onlyWarns && !risesWithTime(n.Input, n.Groups) { // Groups by time grow with the stream even after eager aggregation.
 		if p := d.aggregateEagerly(n); p != nil {
 			n = p.Input.(*plan.Aggregate)
 		}
@@ -294,7 +296,7 @@ func (d *deriver) window(n *plan.Window) properties {
 	p.ordered = w.followingRows == 0 && w.following == 0
 	p.eventTimes = p.releasedAt(n.Input, w.time, w.following)
 	if w.followingRows > 0 {
-		p.eventTimes = eventTimes{} // a row may wait for the next row of its partition for any time
+		p.eventTimes = eventTimes{} // A row may wait arbitrarily long for the next row of its partition, so no watermark holds.
 	}
 	d.warnOfFinalWindow(n, w, p.growsWith)
 	return p
@@ -307,7 +309,7 @@ func (d *deriver) join(n *plan.Join) properties {
 	l, r, width := d.propertiesOf(n.Left), d.propertiesOf(n.Right), len(n.Left.Columns())
 	if t := thresholdOf(n); t != nil {
 		p := properties{retractReason: "a filter by now()", awaitedWatermark: l.awaitedWatermark, growsWith: d.growthOfThreshold(t, l.growsWith), uniqueness: l.uniqueness, eventTimes: l.withLooseFrontiers()}
-		if d.streamSemantics && t.operator[0] == '<' && t.isMonotonic() { // it only delays rows
+		if d.streamSemantics && t.operator[0] == '<' && t.isMonotonic() { // A filter such as ts < now() only delays rows, and never retracts one.
 			p.retractReason = l.retractReason
 		}
 		return p
@@ -321,7 +323,8 @@ func (d *deriver) join(n *plan.Join) properties {
 		p.rowByRow, p.delaysAllEvents = l.rowByRow, l.delaysAllEvents
 		return p
 	}
-	// A pair does not wait, and a row without a partner waits for the other side's watermark.
+	// The join itself emits matched rows at once, and an unmatched row waits only for the other side's watermark. So every event waits for its
+	// own watermark only if both inputs have already made it wait.
 	p.delaysAllEvents = l.delaysAllEvents && r.delaysAllEvents
 	bounds := d.joinBounds(n)
 	p.eventTimes = joinedTimes(n, l, r, bounds)
@@ -336,14 +339,15 @@ func (d *deriver) join(n *plan.Join) properties {
 	return p
 }
 
-// isImplicitLookup reports whether a join adds the current values of a changing relation to final rows. Such a join must not revise its rows when that
-// relation changes later.
+// isImplicitLookup reports whether a join acts as if its right side were in lookup(). That is so if the left side has rows that a watermark has
+// made final, and the right side is a changing relation. Such a join must not revise its rows when that relation changes later.
 func (d *deriver) isImplicitLookup(n *plan.Join) bool {
 	return n.Kind != plan.Right && n.Kind != plan.Full && d.joinsAsOfEmit(n.Left, n.Right)
 }
 
-// joinsAsOfEmit reports whether a join of events with table should use the table's values as of the time when each row of events is emitted. That
-// is so if events only adds rows and has waited for a watermark, while table may retract rows and has waited for none.
+// joinsAsOfEmit takes the two sides of a join. It reports whether each row of the first side should be joined only with the rows that the second
+// side has when that row is emitted. That is so if the first side is append-only and has waited for a watermark, while the second side may
+// retract rows and has waited for none.
 func (d *deriver) joinsAsOfEmit(events, table plan.Node) bool {
 	if !d.mayAwaitWatermark() {
 		return false
@@ -380,7 +384,7 @@ func (d *deriver) asOfJoin(n *optimize.NearestJoin) properties {
 		return p
 	}
 	p.awaitedWatermark, p.delaysAllEvents = true, true
-	// Only a join that looks back keeps its event times. A join that looks ahead may wait any time for the next right row.
+	// The output has watermarks only if the join matches earlier right rows. If it matches later ones, a left row may wait arbitrarily long.
 	if n.Order[0].Desc {
 		p.eventTimes = l.releasedAt(n.Left, n.Time, 0)
 		p.eventTimes = p.eventTimes.awaiting(n.Left, n.Time, r.frontierOf(n.Right, n.Order[0].Expr))

@@ -17,9 +17,9 @@ import (
 // ordinary times if their first argument is a valid constant, and have fewer distinct values than their argument.
 var pushableFunctions = map[string]bool{"date_trunc": true, "time_bucket": true, "date_bin": true, "date_part": true, "extract": true}
 
-// isPushable reports whether a call may be computed below a join. It then runs on rows that have no partner or that a CASE excludes, and
-// does not run on the NULLs with which an outer join pads. So its arguments must be as harmless as the function. A view of an earlier
-// release keeps its plan, because its checkpoint may have rows that have expired from its inputs.
+// isPushable reports whether a call may be computed below a join. There it also runs on rows that have no partner or that a CASE excludes, and
+// it does not run on the NULLs that an outer join adds. So its arguments must also be strict and unable to fail. A view from before
+// catalog.WatermarkSemantics skips that test and keeps its plan, because its checkpoint may have rows that have expired from its inputs.
 func isPushable(c *expr.Call, rules catalog.Semantics) bool {
 	if !pushableFunctions[c.Func.Name] || !isConstant(c.Args[0]) {
 		return false
@@ -27,7 +27,7 @@ func isPushable(c *expr.Call, rules catalog.Semantics) bool {
 	return rules < catalog.WatermarkSemantics || !anySubexpr(c, func(e expr.Expr) bool { return !isStrictAndSafe(e) })
 }
 
-// isStrictAndSafe reports whether the top of an expression is strict, and does not fail on ordinary times.
+// isStrictAndSafe reports whether the top operation of e returns NULL for a NULL argument, and does not fail on ordinary timestamps.
 func isStrictAndSafe(e expr.Expr) bool {
 	if arg, _ := monotonicArg(e); arg != nil {
 		return true
@@ -55,8 +55,8 @@ func isConstant(e expr.Expr) bool {
 	return ok
 }
 
-// pushFunctions rewrites aggregates over joins so that their pushable calls are computed below the join, which then keeps
-// their values and not their arguments.
+// pushFunctions rewrites an aggregate over a join, so that calls such as date_trunc are computed below the join (see isPushable). The join then
+// stores the results of the calls, which have fewer distinct values than their arguments.
 func pushFunctions(n plan.Node, rules catalog.Semantics) plan.Node {
 	switch n := n.(type) {
 	case *plan.Filter:
@@ -84,7 +84,7 @@ func pushFunctions(n plan.Node, rules catalog.Semantics) plan.Node {
 func pushAggregate(n *plan.Aggregate, rules catalog.Semantics) plan.Node {
 	a := *n
 	for {
-		if plan.HasSubquery(&a) || plan.HasSubquery(a.Input) { // the columns that subqueries read must stay in their places
+		if plan.HasSubquery(&a) || plan.HasSubquery(a.Input) { // Subqueries refer to columns by index, and the rewrite would move those columns.
 			return &a
 		}
 		p, ok := a.Input.(*plan.Project)
@@ -100,7 +100,7 @@ func pushAggregate(n *plan.Aggregate, rules catalog.Semantics) plan.Node {
 	return pushBelow(&a, j, rules)
 }
 
-// mapExprs gives the aggregate with f applied to its expressions.
+// mapExprs returns a copy of the Aggregate with f applied to its GROUP BY keys and to the arguments, filters and sort keys of its calls.
 func mapExprs(a *plan.Aggregate, f func(expr.Expr) expr.Expr) *plan.Aggregate {
 	out := *a
 	list := func(es []expr.Expr) []expr.Expr {
@@ -125,7 +125,7 @@ func mapExprs(a *plan.Aggregate, f func(expr.Expr) expr.Expr) *plan.Aggregate {
 	return &out
 }
 
-// inline computes a projection's expressions where the aggregate uses them.
+// inline removes the projection p below the Aggregate a, by substituting the expressions of p into those of a.
 func inline(a *plan.Aggregate, p *plan.Project) *plan.Aggregate {
 	out := mapExprs(a, func(e expr.Expr) expr.Expr {
 		return rewrite(e, func(x expr.Expr) expr.Expr {
@@ -139,10 +139,11 @@ func inline(a *plan.Aggregate, p *plan.Project) *plan.Aggregate {
 	return out
 }
 
-// pushBelow moves functions of one side below join j.
+// pushBelow rewrites the Aggregate a over the join j. Each call that isPushable accepts, and that reads only one side of j, becomes an extra
+// column of that side.
 func pushBelow(a *plan.Aggregate, j *plan.Join, rules catalog.Semantics) plan.Node {
 	width := len(j.Left.Columns())
-	var left, right []expr.Expr // over each side's own columns
+	var left, right []expr.Expr // the calls to compute below the join, each over its own side's columns
 	// texts maps the text of each pushed call to its side and its index in left or right.
 	texts := map[string][2]int{}
 	// side returns 0 if an expression reads only the left side, 1 if it reads only the right side, and otherwise -1.

@@ -17,8 +17,8 @@ type rangeSpan struct {
 	preceding, following float64
 }
 
-// splitRangeFrames returns the span of the calls of one window that have a RANGE frame with constant ends, and the other calls. The span is
-// nil if there is no such call.
+// splitRangeFrames separates the window functions that have a RANGE frame with constant offsets from the others. It returns how far those
+// frames reach, and the other functions. span is nil if there is no such frame, or if one of the RANGE frames is unbounded or not constant.
 func splitRangeFrames(calls []plan.WindowCall) (span *rangeSpan, others []plan.WindowCall) {
 	for i := range calls {
 		call := &calls[i]
@@ -40,7 +40,7 @@ func isNumberOrTime(t row.Type) bool {
 	return isTime(t) || slices.Contains([]row.OID{row.Int2, row.Int4, row.Int8, row.Numeric, row.Float4, row.Float8}, t.OID)
 }
 
-// include widens the span to an end of a frame, and reports whether that end is constant.
+// include widens the span so that it covers one bound of a frame. It reports false unless the bound is CURRENT ROW or a finite constant.
 func (s *rangeSpan) include(b plan.Bound) bool {
 	if b.Offset == nil {
 		return b.Kind == plan.CurrentRow
@@ -63,7 +63,8 @@ func (s *rangeSpan) include(b plan.Bound) bool {
 	return offset < math.Inf(1)
 }
 
-// longest returns by how much an interval can move a key at most, in the key's unit.
+// longest returns the greatest distance by which adding the interval can move a sort key. The result is in days if the key is a date, and
+// otherwise in microseconds.
 func (s *rangeSpan) longest(interval row.Value) float64 {
 	const day = float64(24 * time.Hour / time.Microsecond)
 	months, days, micros := interval.Interval()
@@ -72,7 +73,7 @@ func (s *rangeSpan) longest(interval row.Value) float64 {
 	case s.key.OID == row.Date:
 		return math.Ceil(length / day)
 	case s.key.OID == row.TimestampTZ && (months != 0 || days != 0):
-		return length + day // no time zone has changed its offset by more
+		return length + day // No time zone has changed its offset by more than a day.
 	}
 	return length
 }
@@ -102,5 +103,5 @@ func (s *rangeSpan) near(a, b []byte) bool {
 	if s.key.OID == row.Float4 {
 		rounding = 1e-6
 	}
-	return !(math.Abs(x-y) > span+rounding*(span+math.Abs(x)+math.Abs(y))) // true of NaN and the infinities
+	return !(math.Abs(x-y) > span+rounding*(span+math.Abs(x)+math.Abs(y))) // The negated form also gives true for NaN and the infinities.
 }

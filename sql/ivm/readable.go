@@ -11,7 +11,8 @@ import (
 
 const columnList = `\[[\d ]*\]`
 
-// rewordings apply in this order to a label whose constants are taken out.
+// rewordings are the replacements that make an operator's description readable for EXPLAIN. They apply in this order, after formatLabel has
+// replaced the query's constants with placeholders so that no pattern matches inside a constant.
 var rewordings = func() (list []rewording) {
 	for _, r := range [][2]string{
 		{`^((?:late rows: )?scan .*?)#\d+( .*)?$`, "$1"},
@@ -59,12 +60,13 @@ type rewording struct {
 var (
 	constantPattern = regexp.MustCompile(`"(?:[^"\\]|\\.)*"::`)
 	placePattern    = regexp.MustCompile("\x00\\d+\x00")
-	// directionsPattern matches DESC and NULLS FIRST of each expression of a sort key.
+	// directionsPattern matches the two lists of Booleans in the description of a sort key, which give DESC and NULLS FIRST for each expression.
 	directionsPattern = regexp.MustCompile(`\) \[((?:true|false| )*)\] \[(?:true|false| )*\]`)
 	columnsPattern    = regexp.MustCompile(`\$\d+|\[\d[\d ]*\]`)
 )
 
-// formatLabel rewrites an operator's label for people. Columns are those of the operator's input, counted from 1.
+// formatLabel rewrites the internal description of an operator (its label) into the form that EXPLAIN shows. Column numbers in the result refer
+// to the operator's input, and count from 1.
 func formatLabel(label string) string {
 	var constants []string
 	label = constantPattern.ReplaceAllStringFunc(label, func(quoted string) string {
@@ -85,7 +87,7 @@ func formatLabel(label string) string {
 	label = columnsPattern.ReplaceAllStringFunc(label, func(list string) string {
 		numbers := strings.Fields(strings.Trim(list, "$[]"))
 		for i, number := range numbers {
-			n, _ := strconv.Atoi(number) // digits
+			n, _ := strconv.Atoi(number) // The pattern matches only digits.
 			numbers[i] = strconv.Itoa(n + 1)
 		}
 		if len(numbers) == 1 {
@@ -94,7 +96,7 @@ func formatLabel(label string) string {
 		return "columns " + strings.Join(numbers, ", ")
 	})
 	return placePattern.ReplaceAllStringFunc(label, func(place string) string {
-		i, _ := strconv.Atoi(strings.Trim(place, "\x00")) // digits
+		i, _ := strconv.Atoi(strings.Trim(place, "\x00")) // The pattern matches only digits.
 		return constants[i]
 	})
 }

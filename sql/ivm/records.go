@@ -34,7 +34,8 @@ func keyedByText(t row.Type) bool {
 	return known && !slices.ContainsFunc(fields, func(f row.Field) bool { return !hasByteEquality(f.Type) && !keyedByText(f.Type) })
 }
 
-// keyInput returns the type as which the key k reads a value of type t: text for a record that is compared by its text, and otherwise t.
+// keyInput returns the type that the key column k uses to encode a value of type t. That is text for a SQL record that is compared by its text,
+// and otherwise t itself.
 func (c *compiler) keyInput(k *keyColumn, t row.Type) row.Type {
 	if t.HoldsRecords() && (c.legacy || k.isEqualityKey && keyedByText(t)) {
 		return row.T(row.Text)
@@ -51,8 +52,8 @@ func (c *compiler) keyLabel(k *keyColumn) string {
 	return k.String()
 }
 
-// withLegacyExprs returns a plan with expressions as earlier releases bound them: a whole row is never NULL, and case mapping and GREATEST
-// ignore collations.
+// withLegacyExprs rewrites the expressions of a plan to behave as in earlier releases. A whole-row reference is then never NULL, and case
+// mapping and GREATEST ignore collations.
 func withLegacyExprs(node plan.Node) plan.Node {
 	return plan.RewriteExprs(node, func(root expr.Expr, _ int) expr.Expr {
 		return rewrite(expr.Rewrite(root, expr.Uncollated), func(e expr.Expr) expr.Expr {

@@ -13,7 +13,7 @@ import (
 // unsupported is run again as a whole after each change instead.
 
 // checkRecursion refuses a recursive query that must not be computed by a loop in the circuit. A loop computes all rows, whereas the row
-// executor can stop reading a recursion that has no end.
+// executor can stop reading a recursion that has no end. UNION is also refused for types whose equal values may have different bytes.
 func (c *compiler) checkRecursion(b *plan.Binding) error {
 	joins := false
 	visitNodes(b.Recursive, func(n plan.Node) {
@@ -31,7 +31,7 @@ func (c *compiler) checkRecursion(b *plan.Binding) error {
 	return nil
 }
 
-// hasUnsortedLimit reports whether a plan may stop reading an input before its end.
+// hasUnsortedLimit reports whether a plan has a LIMIT without ORDER BY, which may stop reading its input before the end.
 func hasUnsortedLimit(node plan.Node) (found bool) {
 	visitNodes(node, func(n plan.Node) {
 		if l, ok := n.(*plan.Limit); ok {

@@ -17,8 +17,9 @@ import (
 // input at which late rows arrived, each with the watermarks in force there. The replay proceeds from one late point to the next
 // and sets those watermarks, so the same rows are late as the first time, and the operators end with the state that they had.
 
-// replay rebuilds the state of the graph. Of the results it emits only those on which the old query failed. It withholds the events on which
-// the old query failed, and computes them at its end. Those events have held the watermark back, so they are not late at that point.
+// replay rebuilds the operators' state from the stored events. It emits only the output that the old query could not compute. That is, it
+// emits the computed rows on which the old query's output expressions failed. And it holds back the events on which the old query failed, and
+// applies them at the end. Those events are not late then, because they have held the watermark back.
 func (r *resumer) replay(ctx context.Context, latePoints []latePoint, yield func(processors.Batch) error) error {
 	if r.timed.correctable && r.timed.moment.AwaitsCorrection {
 		r.timed.SelectResults(r.takeFailedResults)
@@ -108,7 +109,7 @@ func (r *resumer) replayLatePoints(ctx context.Context, latePoints []latePoint) 
 	return nil
 }
 
-// replayRange gives the graph the stored rows up to the end of s, and then moves the watermarks to the limits of s.
+// replayRange feeds the operators the stored rows of each input up to s.endRow, and then raises the watermarks to s.maxWatermark.
 func (r *resumer) replayRange(ctx context.Context, s replayRange) error {
 	if err := r.timed.feedStored(ctx, r.at, r.inputs, s, r.yieldReplayed); err != nil {
 		return err
@@ -132,8 +133,8 @@ func (r *resumer) indexAt(x *latePoint, in *storedRows) int {
 	return r.coveredRows(in) - int(max(s.consumed.rows-x.inputs[x.find(s)].rows, 0))
 }
 
-// keepValid returns the records of where late rows arrived that still follow the same row as when they were recorded. An
-// erasure or the division of a shard removes rows from the middle of a stream, which invalidates the counts.
+// keepValid returns the late points that still match the stored rows. A late point records, by a row count, where late rows arrived in the
+// input. An erasure or the split of a shard removes rows from the middle of a stream, which invalidates such counts.
 func (r *resumer) keepValid(latePoints []latePoint) ([]latePoint, error) {
 	for _, s := range r.watermarks.streams {
 		latePoints = slices.DeleteFunc(latePoints, func(x latePoint) bool { return x.find(s) < 0 || r.stored.end.find(s) < 0 })
@@ -145,7 +146,8 @@ func (r *resumer) keepValid(latePoints []latePoint) ([]latePoint, error) {
 		var valid []latePoint
 		s := in.streams[0]
 		_, hasExpired := r.Expiry(s.relation, s.column)
-		// A point before the first stored row has no row to compare. The others are compared with the time of the row that precedes them.
+		// A point is valid if the row before it still has the recorded event time. A point before the first stored row has no such row. It is
+		// accepted if rows have expired, or if it has recorded no time.
 		for ; len(latePoints) > 0 && r.indexAt(&latePoints[0], in) <= 0; latePoints = latePoints[1:] {
 			if x := latePoints[0]; hasExpired || x.inputs[x.find(s)].last == op.Before {
 				valid = append(valid, x)
@@ -168,7 +170,8 @@ func (r *resumer) keepValid(latePoints []latePoint) ([]latePoint, error) {
 	return latePoints, nil
 }
 
-// maxPlausibleTime returns the latest event time that may move the watermark at a time of the log. For a view, its own watermark decides.
+// maxPlausibleTime returns the latest event time that may move the watermark at the log's time now. A later time is taken to come from a wrong
+// clock. For an input that is a view, the bound is at least the watermark that this view has reported.
 func (s *eventStream) maxPlausibleTime(now int64) int64 {
 	switch {
 	case !s.isView:
@@ -179,7 +182,7 @@ func (s *eventStream) maxPlausibleTime(now int64) int64 {
 	return max(s.announced, (now+clockTolerance)/s.unit)
 }
 
-// findWrongClock adds a stream to r.wrongClocks if its stored watermark is one that its options do not allow.
+// findWrongClock adds a stream to r.wrongClocks if its stored watermark is further in the future than its max_future allows.
 func (r *resumer) findWrongClock(s *eventStream) error {
 	plausible, earliest := s.maxPlausibleTime(r.now), r.watermarkOf(s)
 	if earliest <= plausible {
@@ -196,9 +199,9 @@ func (r *resumer) findWrongClock(s *eventStream) error {
 	return err
 }
 
-// replayClockJump replays jump, the range of events in which a producer's wrong clock has moved the watermarks into the future. It raises them only
-// as far as is needed to close the windows that the jump has closed, which the view has already emitted. Later rows that were late only
-// because of the jump are then counted.
+// replayClockJump replays the range of events (jump) in which a producer's wrong clock has moved the watermarks into the future. It raises the
+// watermarks only far enough to close the windows that the wrong clock has closed, because the view has already emitted those. Later rows that
+// were late only because of the wrong clock are then on time.
 func (r *resumer) replayClockJump(ctx context.Context, jump replayRange) error {
 	upTo := func(time int64) func(*eventStream) int64 {
 		return func(s *eventStream) int64 {
@@ -222,7 +225,7 @@ func (r *resumer) replayClockJump(ctx context.Context, jump replayRange) error {
 		if err := r.raiseWatermarks(ctx, upTo(time)); err != nil {
 			return err
 		}
-		if isDue(time) { // an operator may report work that it does not have
+		if isDue(time) { // An operator may report work that it does not have, and the loop would then never end.
 			break
 		}
 	}

@@ -19,7 +19,8 @@ import (
 // cannot be undone, such as closing a window, then wait for a shared cut: a Position at which all members end a tick.
 func (m *Moment) isLocalTick() bool { return m.Replicated && !m.Shared }
 
-// Replicable fails if the query calls a function whose result the log does not decide.
+// Replicable returns an error if the query calls a volatile function, such as random(), because the members of a cluster would then compute
+// different rows.
 func (p *Program) Replicable() error {
 	name := ""
 	visitNodes(p.source, func(n plan.Node) {

@@ -23,20 +23,21 @@ import (
 // Resumption has what an empty circuit needs in order to resume.
 type Resumption struct {
 	Progress
-	// Missed has, for each relation of Program.Events, the number of its last rows that the Progress does not cover.
+	// Missed has, for each relation that Program.Events returns, the number of rows that were appended after the Progress was stored.
 	Missed map[delta.RelationID]int
-	// Interrupted says that the view had stopped, and so has missed more than the one tick that has changed its definition.
+	// Interrupted says that the view had stopped. Otherwise it has missed at most the one tick that has changed its definition.
 	// Lost says that some of the missed rows have expired.
 	Interrupted, Lost bool
-	// Failing says that the view had faults, and did not skip them.
+	// Failing says that the old query had failed on some rows, and that the view was waiting for a corrected query instead of skipping them.
 	Failing bool
-	// Empty says that the view has never had a row, so that the replay of the covered events emits its result too.
+	// Empty says that the view has never had a row. The output of the replayed events is then emitted instead of discarded.
 	Empty bool
-	// Repeats says that the same query has stored the Progress at the same Position, so the Fill only rebuilds the circuit's state.
+	// Repeats says that the Progress was stored by the same query, and at the Position of the Fill. The Fill then only rebuilds the state.
 	Repeats bool
-	// IfInexact, unless it is nil, is the error of a Fill that could not compute the former state exactly.
+	// IfInexact, unless it is nil, is the error that Fill returns if it cannot rebuild the former state exactly. If it is nil, Fill succeeds
+	// in that case too.
 	IfInexact error
-	// IsAwaited says that a reader may close windows by the watermark that the view passes on.
+	// IsAwaited says that another view may close its windows by the watermark that this view passes on.
 	IsAwaited bool
 	// Replicated says that other members of a cluster compute the view too.
 	Replicated bool
@@ -54,7 +55,8 @@ func (p *Program) eventIDs() (ids []delta.RelationID) {
 	return ids
 }
 
-// Resume makes the Fill of a new Program that is Resumable yield only the rows that follow a Progress, which may be that of another query.
+// Resume makes the next Fill yield only the rows that the view had not yet emitted when it stored r.Progress. The Program must be new and
+// Resumable. The Progress may come from another query, as after CREATE OR REPLACE.
 func (p *Program) Resume(r Resumption) { p.timed.resumption = &r }
 
 // resumer has the state of one Fill that resumes from a Progress.
@@ -68,24 +70,25 @@ type resumer struct {
 	read       circuit.Source
 	stored     storedTimes
 	inputs     []*storedRows
-	// watermarkOf returns the watermark at which the replay of the covered events ends.
+	// watermarkOf returns the watermark that a stream had when the Progress was stored. The replay ends at that watermark.
 	watermarkOf func(*eventStream) int64
-	// wrongClocks has the streams whose watermark comes from a wrong clock, each with the earliest time that this clock has given.
+	// wrongClocks has the streams whose stored watermark is implausibly far in the future, because a producer's clock was wrong. The value is
+	// the earliest implausible time in the stream.
 	wrongClocks map[*eventStream]int64
-	// pendingFailures counts the events and results that had failed, and that the replay has not met yet.
+	// pendingFailures counts, by id, the events and computed rows on which the old query failed, and which the replay has not reached yet.
 	pendingFailures map[EventID]int64
-	// hasEmittedLate says that a result which had failed has been emitted, behind the watermark.
+	// hasEmittedLate says that the replay has emitted a row on which the old query failed. That row is behind the view's watermark.
 	hasEmittedLate bool
-	// lacksLatePoints says that some records of where late rows arrived were lost, so the replay may have counted such rows.
+	// lacksLatePoints says that some records of where late rows arrived were lost, so the replay may have treated such rows as on time.
 	lacksLatePoints bool
-	// yieldReplayed takes the result of the replay.
+	// yieldReplayed receives the output of the replayed events. It normally discards that output, because the view has already stored it.
 	yieldReplayed func(processors.Batch) error
 }
 
 func discard(processors.Batch) error { return nil }
 
-// resume is the Fill after Program.Resume. It loads the inputs other than events, such as tables, as an ordinary backfill does, and then
-// runs the two phases over the events.
+// resume implements Fill after a call of Program.Resume. It first loads the inputs that are not append-only, such as tables, as an ordinary
+// backfill does. It then replays the events that the view had already read, and finally applies the newer events.
 func (t *timedCircuit) resume(ctx context.Context, at delta.Position, read circuit.Source, yield func(processors.Batch) error) error {
 	stored, latePoints, err := t.resumption.decode()
 	if err != nil {
@@ -105,7 +108,8 @@ func (t *timedCircuit) resume(ctx context.Context, at delta.Position, read circu
 	t.resumption = nil
 	t.meter = processors.MeterOf(ctx)
 	t.now = r.now
-	if stored.clock != op.Before && !r.Replicated { // members have taken their last steps at different times
+	// In a cluster the stored value of now() is ignored, because the members took their last steps at different times.
+	if stored.clock != op.Before && !r.Replicated {
 		t.now = stored.clock
 	}
 	r.yieldReplayed = discard
@@ -147,15 +151,15 @@ func (t *timedCircuit) resume(ctx context.Context, at delta.Position, read circu
 	return r.catchUp(ctx, yield)
 }
 
-// coveredRows returns the number of an input's stored rows that the Progress covers.
+// coveredRows returns how many of an input's stored rows the view had already read when it stored its Progress.
 func (r *resumer) coveredRows(in *storedRows) int { return max(in.rows-r.Missed[in.id], 0) }
 
-// needsRows reports whether the graph may get any row of an input.
+// needsRows reports whether an input must be read. A view without state for events reads it only to retry failed events or to apply new ones.
 func (r *resumer) needsRows(in *storedRows) bool {
 	return !r.timed.isRowByRow || len(r.pendingFailures) > 0 || r.Missed[in.id] > 0
 }
 
-// open prepares to read an input, and gives its streams the state that they have after all its rows.
+// open prepares to read the stored rows of an input, and restores the event times of the input's streams (see restore).
 func (r *resumer) open(rel *catalog.Relation) (*storedRows, error) {
 	columns := []int{0}
 	if !r.timed.delaysAllEvents {
@@ -187,8 +191,9 @@ func (r *resumer) eachRecord(id delta.RelationID, columns []int, visit func(rec 
 	})
 }
 
-// restore sets the event time of s from the stored Progress, and normally the progress of its partitions from the StreamTracker. If the
-// stream is new to the view, or its stored time is implausibly far in the future, it starts as in a new view instead.
+// restore sets the event time of s from the view's stored Progress. It normally takes the progress of the partitions from the StreamTracker,
+// which follows streams independently of views. If the stream is new to the view, or its stored time is implausibly far in the future, s
+// starts as in a new view instead.
 func (r *resumer) restore(s *eventStream) error {
 	i := r.stored.end.find(s)
 	if i >= 0 {
@@ -215,7 +220,8 @@ func (r *resumer) restore(s *eventStream) error {
 		s.streamState = known
 		s.advance(r.now)
 	case r.Interrupted:
-		// The view's stored progress is more complete than the tracker's, so it is kept. The time of the stop must not count as silence.
+		// The StreamTracker's progress is incomplete and no newer than the view's own, so the view's is kept. The time for which the view was
+		// stopped must not count as silence of the partitions.
 		s.discountOutage(s.overall.activeAt, r.now)
 		s.openTxns = known.openTxns
 	}
@@ -262,8 +268,8 @@ func (r *resumer) takeFailure(id EventID) bool {
 	return count > 0
 }
 
-// catchUp follows the replay: it feeds the graph the rows that the Progress does not cover. How those rows were divided into appends is not
-// known, so only the rows behind the stored watermark are late.
+// catchUp follows the replay, and feeds the operators the rows that were appended after the Progress was stored. How those rows were divided
+// into appends is not known, so only the rows behind the stored watermark count as late.
 func (r *resumer) catchUp(ctx context.Context, yield func(processors.Batch) error) error {
 	if r.hasMissed() || len(r.wrongClocks) > 0 {
 		r.watermarks.recordLatePoint()

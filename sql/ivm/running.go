@@ -18,9 +18,9 @@ type runningFunction struct {
 	// updates has one function for each value of the state, which updates that value with a row. result computes the function from the state.
 	updates []stateUpdate
 	result  func(env *expr.Ctx, state row.Row) (row.Value, error)
-	// byPeers says that rows which are equal in the order get the result of the last of them.
+	// byPeers says that all rows with equal ORDER BY keys get the result of the last such row, as in a RANGE frame.
 	byPeers bool
-	// span is the time for which a deduplication remembers an id, counted from the time in its state. It is 0 for other functions.
+	// span is for how many microseconds deduplicate() drops the repetitions of an id. It is 0 for other functions.
 	span int64
 
 	// column is the index of the result in the output row. stateIndex is the index at which this function's state begins in the carry, which is the
@@ -29,7 +29,8 @@ type runningFunction struct {
 	arg, filter        expr.Evaluator
 }
 
-// stateUpdate returns the next value of a state. first says that the row is the first among its peers.
+// stateUpdate computes one value of a running function's state after a row whose argument is arg. first says that the row is the first among
+// the rows with the same ORDER BY keys.
 type stateUpdate func(env *expr.Ctx, state row.Row, arg row.Value, first bool) (row.Value, error)
 
 // selfCombining lists the aggregates f for which f(a, b, c) = f(f(a, b), c), so the result so far is the only state that they need.
@@ -63,7 +64,8 @@ func readsAllEarlier(frame plan.Frame) bool {
 	return frame.Start.Kind == plan.UnboundedPreceding && frame.End.Kind == plan.CurrentRow && frame.Exclude == plan.ExcludeNoOthers
 }
 
-// defineAggregate sets the updates of an aggregate, and reports whether it has any.
+// defineAggregate sets r.updates, and r.result if necessary, for a function over all earlier rows. It reports false if the function cannot be
+// computed from a small state.
 func (r *runningFunction) defineAggregate() bool {
 	call, present := &r.call, func(arg row.Value, _ bool) bool { return !arg.IsNull() }
 	switch name := call.Func.Name; {
@@ -98,7 +100,8 @@ func (r *runningFunction) defineAggregate() bool {
 	return r.updates != nil
 }
 
-// defineMean completes a sum to a mean.
+// defineMean turns a running sum into a running average. It adds count as a second value of the state, and divides the sum by it. It reports
+// false if the type has no such division.
 func (r *runningFunction) defineMean(count stateUpdate) bool {
 	divisor := row.T(row.Float8)
 	if r.call.Typ.OID == row.Numeric {
@@ -150,7 +153,7 @@ func countIn(v row.Value) int64 {
 	return v.Int()
 }
 
-// countWhere counts some rows in the value at a place of the state.
+// countWhere returns the update that increments state[place] for each row that the function counts accepts.
 func countWhere(place int, counts func(arg row.Value, first bool) bool) stateUpdate {
 	return func(_ *expr.Ctx, state row.Row, arg row.Value, first bool) (row.Value, error) {
 		if !counts(arg, first) {
@@ -160,7 +163,7 @@ func countWhere(place int, counts func(arg row.Value, first bool) bool) stateUpd
 	}
 }
 
-// combineWith folds the arguments that are not NULL into the first value of the state.
+// combineWith returns the update that sets state[0] to combine(state[0], arg). It skips NULL arguments, and stores the first other one as it is.
 func combineWith(combine func(env *expr.Ctx, a, b row.Value) (row.Value, error)) stateUpdate {
 	return func(env *expr.Ctx, state row.Row, arg row.Value, _ bool) (row.Value, error) {
 		switch {
@@ -173,7 +176,7 @@ func combineWith(combine func(env *expr.Ctx, a, b row.Value) (row.Value, error))
 	}
 }
 
-// nextRank and keepFirst read the number of earlier rows in the second value of the state.
+// nextRank is the update for rank(). Like keepFirst, it expects the number of earlier rows in state[1].
 func nextRank(_ *expr.Ctx, state row.Row, _ row.Value, first bool) (row.Value, error) {
 	if first {
 		return row.NewInt(countIn(state[1]) + 1), nil
@@ -188,7 +191,8 @@ func keepFirst(_ *expr.Ctx, state row.Row, arg row.Value, _ bool) (row.Value, er
 	return state[0], nil
 }
 
-// compile readies the function to write a column, with its state at the index place among the values that a partition keeps (the carry).
+// compile compiles the function's argument and FILTER condition. column is the index of its result in the output row. place is the index at
+// which its state begins among the values that a partition keeps for all its running functions.
 func (r *runningFunction) compile(column, place int) (err error) {
 	r.column, r.stateIndex = column, place
 	var arg, filter expr.Expr = &expr.Const{Typ: row.T(row.Bool)}, &expr.Const{Value: row.NewBool(true), Typ: row.T(row.Bool)}
@@ -204,8 +208,8 @@ func (r *runningFunction) compile(column, place int) (err error) {
 	return err
 }
 
-// add takes rows that are equal in the window's order, and writes the function's result into each of them. With an error it returns the
-// index of the row that has failed.
+// add processes peers, which are rows with equal ORDER BY keys. It updates the function's state in carry, and writes the result into each row.
+// With an error, it returns the index of the row that has failed.
 func (r *runningFunction) add(env *expr.Ctx, carry row.Row, peers []row.Row) (failed int, err error) {
 	for i, one := range peers {
 		if err := r.compute(env, carry, one, i == 0); err != nil {
@@ -222,7 +226,8 @@ func (r *runningFunction) stateIn(carry row.Row) row.Row {
 	return carry[r.stateIndex : r.stateIndex+len(r.updates)]
 }
 
-// compute adds one row to the state, and writes the result so far into that row. first says that it is the first among its peers.
+// compute adds a row to the function's state in carry, and writes the result so far into that row. The parameter first says that the row is the
+// first among the rows with the same ORDER BY keys.
 func (r *runningFunction) compute(env *expr.Ctx, carry, one row.Row, first bool) (err error) {
 	if err := r.addRow(env, r.stateIn(carry), one, first); err != nil {
 		return err
@@ -242,7 +247,8 @@ func (r *runningFunction) addRow(env *expr.Ctx, state, one row.Row, first bool) 
 	return err
 }
 
-// expire clears the state of a deduplication whose span the watermark has passed. It returns the time at which to try again.
+// expire frees the state of deduplicate() once the watermark has passed the time for which an id is remembered. It returns that time if the
+// watermark has not passed it yet, and otherwise op.Never.
 func (r *runningFunction) expire(carry row.Row, watermark int64) int64 {
 	state := r.stateIn(carry)
 	if r.span == 0 || state[1].IsNull() {

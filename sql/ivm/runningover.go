@@ -20,22 +20,22 @@ import (
 // state before the block.
 type runningWindow struct {
 	functions []*runningFunction
-	// in has the columns of the plan's input, and room for the results.
+	// in describes the rows that the functions read and write: the input's columns, followed by a column for each function's result.
 	in         subplanInput
 	carryWidth int
 	sub        *subplan
 	timed      *timedCircuit
 }
 
-// peerReader has the buffers in which one call of a runningWindow reads its rows.
+// peerReader converts rows of an Arrow record into row.Rows for a runningWindow. It reuses its buffers for each set of rows with equal sort keys.
 type peerReader struct {
 	in     *subplanInput
 	rows   []row.Row
 	values []row.Value
 }
 
-// runningFunctions returns the running functions for the calls. It returns nil if one call is not a running function, or if recomputing a few
-// rows around each change is enough for all calls.
+// runningFunctions returns the calls as functions that are computed row by row from a small state, as a running total is. It returns nil if one
+// call has no such form, or if all calls have bounded frames, so that recomputing a few rows around each change is enough.
 func (d *deriver) runningFunctions(calls []plan.WindowCall) (functions []*runningFunction) {
 	if !d.hasOrderedOperators {
 		return nil
@@ -60,10 +60,11 @@ func (d *deriver) runningFunctions(calls []plan.WindowCall) (functions []*runnin
 	return functions
 }
 
-// maxLagOffset is the greatest offset of a call of lag that is computed as a running function, whose state then has that many values.
+// maxLagOffset is the greatest n for which lag(x, n) is computed row by row from a saved state. That state holds the last n values.
 const maxLagOffset = 16
 
-// runningLag returns lag as a running function, or nil if it cannot be one. Its state is the last values, oldest first, and their number.
+// runningLag returns a call of lag as a function that is computed row by row, or nil if it cannot be. Its state has the most recent arguments,
+// oldest first, and then their number.
 func runningLag(call *plan.WindowCall) *runningFunction {
 	if call.Func.Name != "lag" || call.IgnoreNulls {
 		return nil
@@ -226,7 +227,8 @@ func (w *peerReader) read(meter processors.Meter, rec arrow.Record, from, to int
 	return w.rows, nil
 }
 
-// addPeers computes rows that are equal in the order, and returns those that have not failed. divided is nil if there are no other such rows.
+// addPeers computes the functions for peers, which are rows with equal sort keys, and returns the rows that have not failed. It calls failed for
+// each other row. divided is nil unless the rows with this sort key are too many for one call, and are divided among several.
 func (w *runningWindow) addPeers(env *expr.Ctx, carry row.Row, peers []row.Row, divided *op.DividedPeers, failed func(i int, cause error)) ([]row.Row, error) {
 	if divided == nil {
 		divided = &op.DividedPeers{}

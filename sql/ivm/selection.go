@@ -17,12 +17,12 @@ import (
 type Selection struct {
 	Relation delta.RelationID
 	Column   int
-	// Integers or Texts has the distinct values, depending on the column's type.
+	// Integers has the distinct accepted values if the column is an integer, and Texts has them if it is text.
 	Integers []int64
 	Texts    []string
 }
 
-// noteSelection looks for a comparison with constants in a filter that reads a scan.
+// noteSelection records a Selection if n filters a scan by a condition such as tenant = 7 or kind IN ('a', 'b').
 func (c *compiler) noteSelection(n *plan.Filter) {
 	scan, ok := n.Input.(*plan.Scan)
 	if !ok || scan.Late {
@@ -41,7 +41,7 @@ func (c *compiler) noteSelection(n *plan.Filter) {
 			c.selections = append(c.selections, s)
 			return
 		} else if _, _, ok := matchConstComparison(cond, "<", "<=", "<>", ">=", ">"); !ok {
-			return // the filter computes this condition for rows that a later condition rejects, and may find faults in them
+			return // This condition may fail on a row that a later condition rejects, so no row may be left out.
 		}
 	}
 }
@@ -67,7 +67,7 @@ func (s *Selection) match(cond expr.Expr) bool {
 	return true
 }
 
-// equalities returns a comparison with any element of an array as a disjunction, which is empty unless the elements are known.
+// equalities rewrites x = ANY (array) as an OR of one comparison for each element. The OR is empty unless the elements are known at compile time.
 func equalities(list *expr.AnyAll) *expr.Or {
 	var elements []expr.Expr
 	switch array := list.Array.(type) {
@@ -109,7 +109,8 @@ func matchConstComparison(cond expr.Expr, operators ...string) (column int, valu
 	return 0, value, false
 }
 
-// completeSelections returns the selections of the relations whose rows reach the view through their filter alone.
+// completeSelections returns the recorded Selections that are safe to use. It drops a Selection if rows that the filter rejects could still
+// matter to the view: through a second scan of the relation, through a watermark, or as the expired rows of an input view.
 func (c *compiler) completeSelections() []Selection {
 	return slices.DeleteFunc(c.selections, func(s Selection) bool {
 		kept := c.timed.keptInput(s.Relation)

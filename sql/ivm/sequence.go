@@ -19,36 +19,38 @@ import (
 // released rows or a due timer gets a turn, in which a state machine emits rows and says which rows it still needs. This file adapts such
 // machines, which work on row.Row, to the operator.
 
-// machineSpec describes one such state machine. All expressions are over the columns of input, which must only add rows.
+// machineSpec describes a state machine that gets the rows of each partition in time order, once the watermark has passed them. All
+// expressions are over the columns of input, which must only add rows.
 type machineSpec struct {
 	// label describes what the machine computes. It is a part of the plan's hash.
 	label       string
 	input       plan.Node
 	partitionBy []expr.Expr
-	// time must have a watermark behind which only late events fall. order sorts the rows of one time.
+	// time is the event time by which the rows are ordered. Only late events may fall behind its watermark. order sorts rows with equal times.
 	time  expr.Expr
 	order []plan.SortKey
-	// read are the columns that the machine reads; the other columns of its rows are NULL. Rows on which checks fail are faults.
+	// read has the input columns that the machine reads. The other columns of its rows are NULL. checks and early have expressions that are
+	// evaluated when a row arrives, only to detect errors. A row on which they fail becomes a fault, and does not reach the machine.
 	read   map[int]bool
 	checks []expr.Expr
 	early  earlyCheck
-	// output are the columns of the rows that the machine emits, and need are those that are wanted.
+	// output has the columns of the rows that the machine emits, and need has the indexes of those that the parent node reads.
 	output []plan.Column
 	need   map[int]bool
 	// sessions is the node that forms session windows, if those partition the rows. time is then the start of a session, and needs no
 	// watermark.
 	sessions plan.Node
-	// bound, if set, limits the rows that are kept to the first ranks of each partition. It is not in the label, because it changes neither
-	// the result nor the checkpoint's format.
+	// bound, if set, makes the operator keep only the first rows of each partition, for a filter on a rank. It is left out of the plan's hash,
+	// because it changes neither the result nor the checkpoint's format.
 	bound *op.RankBound
-	// waitsFor describes what a row waits for once the watermark has passed it; "" for nothing.
+	// waitsFor describes what else a row waits for after the watermark has passed it, such as the next row. It is empty if there is nothing.
 	waitsFor string
 	// eventLifetime is how long, in event time, a row may affect other rows after the watermark has passed it. It adds to timedCircuit.eventLifetime.
 	eventLifetime int64
-	// carryWidth is the length of partition.carry.
+	// carryWidth is the number of values that the machine keeps for each partition between calls (partition.carry).
 	carryWidth int
-	// run processes the released rows of one partition. If partition.canSkipRow says so, it reports a failing row as a fault and continues.
-	// Any other error that depends only on the rows makes the partition a fault.
+	// run processes the rows of one partition that the watermark has passed. If partition.canSkipRow allows it, run reports a failing row as a
+	// fault and continues. If run returns an error that depends only on the rows, the whole partition becomes a fault.
 	run func(ctx context.Context, p *partition) error
 }
 
@@ -56,22 +58,24 @@ type machineSpec struct {
 // Wake.
 type partition struct {
 	*op.Turn
-	// rows are the kept rows and then the new rows. All are earlier than watermark, and no further row will be.
+	// rows has the rows that earlier calls have kept, followed by the new rows. All are earlier than watermark, and no row that is earlier than
+	// watermark will follow.
 	rows      []row.Row
 	watermark int64
-	// carry is kept between turns. It is NULL at first, and a partition whose rows are dropped and whose carry is NULL takes no memory.
+	// carry has the values that the machine keeps for the partition between calls. They are all NULL at first. A partition without rows whose
+	// carry is all NULL takes no memory.
 	carry row.Row
 	// emit puts out a row with the columns of machineSpec.output and its event time. It does not keep the row.
 	emit func(time int64, r row.Row) error
-	// skipsFailingRows says that a failing row becomes a fault by itself, instead of failing its whole partition. It is set from
-	// catalog.WatermarkSemantics on.
+	// skipsFailingRows says that a failing row becomes a fault by itself, instead of failing its whole partition. It is set for a view defined
+	// under catalog.WatermarkSemantics or later.
 	skipsFailingRows bool
 	// originalIndexes maps each index in rows to the index that the row had before any rows were removed, which is what op.Turn refers to. An extra
 	// last entry has the original number of rows. It is nil until a row has failed.
 	originalIndexes []int
 }
 
-// canSkipRow reports whether the machine goes on after an error.
+// canSkipRow reports whether err is caused by a row's data, and the state machine may record that row as a fault and continue.
 func (p *partition) canSkipRow(err error) bool {
 	return p.skipsFailingRows && err != nil && processors.DataError(stopOnRunaway(err)) != nil
 }
@@ -98,7 +102,7 @@ func (p *partition) reject(i int, cause error) {
 	p.dropFirst(1)
 }
 
-// dropFirst removes the first n rows from the turn, so that they are dropped.
+// dropFirst removes the first n rows from p.rows, so that the operator does not keep them after this call of the state machine.
 func (p *partition) dropFirst(n int) {
 	p.trackIndexes()
 	p.rows, p.Times, p.originalIndexes = p.rows[n:], p.Times[n:], p.originalIndexes[n:]
@@ -163,7 +167,7 @@ func (c *compiler) addSequence(s *nodeOutput, q machineSpec, spec op.SequenceSpe
 	return out, nil
 }
 
-// machine is the op.Machine of a machineSpec.
+// machine runs the state machine of a machineSpec as an op.Machine. It converts between the operator's Arrow records and row.Rows.
 type machine struct {
 	machineSpec
 	in            subplanInput
@@ -230,7 +234,7 @@ func (m *machine) takeTurn(ctx context.Context, p *partition) (err error) {
 	return nil
 }
 
-// emitAll is the machine that only puts rows into time order.
+// emitAll is the state machine that emits every row unchanged. It serves to delay rows until the watermark has passed them.
 func emitAll(_ context.Context, p *partition) error {
 	for i, r := range p.rows {
 		if err := p.emit(p.Times[i], r); err != nil {

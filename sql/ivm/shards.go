@@ -18,7 +18,7 @@ import (
 // all partitions (Announce), and announces the result at a shared cut: a Position at which all nodes end a tick. Every shard applies the
 // announcement there (applyAnnouncements), so all close the same windows. The rest of this file is for splitting a shard into several.
 
-// Announcement says how far the event time of a stream has come for a view, in all shards.
+// Announcement tells every shard which event time a sharded stream has reached in all shards together. It applies to one view.
 type Announcement struct {
 	View    delta.RelationID `json:"view"`
 	Stream  delta.RelationID `json:"stream"`
@@ -60,13 +60,14 @@ func (p *Program) SeenTimes(now time.Time) (seen version.Closing) {
 	return seen
 }
 
-// clockStep is the least advance that is announced while a stream is idle, and its event time advances only with the clock.
+// clockStep limits the announcements for an idle stream, whose event time advances continuously with the clock. An advance is announced only
+// once it is at least this long.
 const clockStep = int64(time.Second / time.Microsecond)
 
-// Announce merges the SeenTimes of all shards for a view, and computes the event time that each stream has reached at the log's time at. It
-// returns an announcement for each stream whose time is ahead of what some shard has applied, by at least clockStep if the stream is idle.
-// A partition for which isAwaited is true does not count as silent. waits reports that the passing of time alone may bring more
-// announcements.
+// Announce merges the reports of all shards for a view (SeenTimes), and computes the event time that each stream has reached at the log's time
+// given by at. It returns an Announcement for each stream whose time is ahead of what some shard has applied. An idle stream must be ahead by
+// at least clockStep. A partition for which isAwaited is true does not count as silent. The result waits is true if the passing of time alone
+// may bring more announcements.
 func Announce(view delta.RelationID, seen []version.EventTime, snap *catalog.Snapshot, at time.Time,
 	isAwaited func(stream *catalog.Relation, partition int32) bool) (list []Announcement, waits bool) {
 	c, now := newWatermarkTracker(nil), at.UnixMicro()
@@ -156,8 +157,8 @@ func (p *Program) ForgetLate() {
 	}
 }
 
-// Restrict makes the view emit only the rows that own accepts. A shard that has inherited the state of a larger shard uses it to leave out
-// the keys of its siblings.
+// Restrict makes the view emit only the rows for which the function own returns true. After a shard is split, each new shard inherits the state
+// of the whole old shard, and uses Restrict to leave out the keys that belong to the other new shards.
 func (p *Program) Restrict(own func(rows arrow.Record, i int) bool) { p.timed.ownsRow = own }
 
 // filterOwned takes ownership of a batch of the view's rows, and returns the rows that Restrict accepts.

@@ -11,7 +11,8 @@ import (
 // whole tick, so each stream keeps its progress after each append of the last step: newest is its event time, and activeAt is the time
 // of the log at which that was reached or confirmed. The inferred time thus depends only on the log, and not on where ticks end.
 
-// findSources finds the streams behind the inputs of a view, before a step. running is nil while the view is computed in the background.
+// findSources finds, for each input of the view, the streams from which its watermark is computed, directly or through other views. It is called
+// before each step. running finds the Programs of those views, and is nil while this view is backfilled in the background.
 func (c *watermarkTracker) findSources(running Running) {
 	c.running, c.sources = running, c.sources[:0]
 	for _, s := range c.streams {
@@ -44,8 +45,8 @@ func (s *eventStream) hadNoRecords() bool {
 	return s.rules.streamTimeout > 0 && len(s.recent) > 0 && s.recent[0].newest == op.Before && s.recent[0].activeAt != op.Before
 }
 
-// inferredTimeAt returns the event time that an input has inferred at the log time now, or op.Before if it infers none. An input does so
-// only while all its streams are silent, so now is capped at their first append.
+// inferredTimeAt returns the event time that an input without any record takes from the view's other streams at the log's time now, or
+// op.Before if it takes none. That applies only until one of the input's own streams gets a record, so now is capped at their first append.
 func (s *eventStream) inferredTimeAt(now int64) int64 {
 	isNotSilent := func(source *eventStream) bool { return !source.hadNoRecords() }
 	if len(s.sources) == 0 || s.owner.isSharded || slices.ContainsFunc(s.sources, isNotSilent) {
@@ -59,8 +60,9 @@ func (s *eventStream) inferredTimeAt(now int64) int64 {
 	return s.owner.inferEventTime(s, now)
 }
 
-// inferEventTime returns the event time that an input without any record may assume at the log time now. Each stream behind that input takes the
-// latest event time among the view's streams.
+// inferEventTime returns the event time that an input s without any record may assume at the log's time now. If s is a stream whose idle_timeout
+// has run out, that is the latest event time among the view's streams. If s is a view, it is the watermark that this view would have if its
+// own streams did the same.
 func (c *watermarkTracker) inferEventTime(s *eventStream, now int64) int64 {
 	if s.isView {
 		return s.inputViewWatermark(c.running, func(view *watermarkTracker) []int64 {
@@ -76,8 +78,9 @@ func (c *watermarkTracker) inferEventTime(s *eventStream, now int64) int64 {
 	return reached
 }
 
-// extrapolate returns the latest event time of a stream between the log times from and until, assuming that event time advances as
-// fast as the log's time after each append. Appends at until are left out, because their order among those of other streams is unknown.
+// extrapolate returns the latest event time that the stream reaches between the log's times from and until. It assumes that after each append the
+// event time advances as fast as the log's time. Appends exactly at until are ignored, because their order relative to the appends of other
+// streams is unknown.
 func (s *eventStream) extrapolate(from, until int64) int64 {
 	reached := op.Before
 	for i, p := range s.recent {
@@ -92,7 +95,8 @@ func (s *eventStream) extrapolate(from, until int64) int64 {
 	return reached
 }
 
-// applyInferredTimes lets the silent inputs advance up to the last append of the view's streams, whose recent progress the next step forgets.
+// applyInferredTimes advances each input that has never had a record to the event time that it infers from the view's other streams. It must run
+// in every step, because the inference uses eventStream.recent, which the next step overwrites.
 func (c *watermarkTracker) applyInferredTimes() {
 	last := op.Before
 	for _, source := range c.sources {

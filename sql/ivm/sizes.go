@@ -14,7 +14,7 @@ import (
 // large output is handed to a processors.Overflow in pieces while the step runs. The output of the operators (the graph) is not always the
 // view's change, however: a tier, which is a view of time buckets with a retention, must first take out the rows of its expired buckets.
 
-// SetSizes says when the view's circuit divides its work.
+// SetSizes sets the sizes above which the view's circuit divides its work into smaller pieces: see circuit.Sizes.
 func (p *Program) SetSizes(s circuit.Sizes) {
 	s.KeepsOrder = p.DependsOnOrder()
 	p.graph.SetSizes(s)
@@ -38,7 +38,7 @@ func (p *Program) EndParts() { p.graph.EndParts() }
 // Partitioned returns the operators whose state can be saved while the view runs.
 func (p *Program) Partitioned() []*op.Partitioned { return p.graph.Partitioned() }
 
-// HoldsFanOut reports whether the memory of a step grows with the rows that joins and table functions make.
+// HoldsFanOut reports whether a step keeps all the rows that joins and table functions produce in memory, instead of passing them on in pieces.
 func (p *Program) HoldsFanOut() bool {
 	t := p.timed
 	mergesHistory := t.history != nil && t.history.shape != finalRows
@@ -52,7 +52,9 @@ func (t *timedCircuit) holdsOutput() bool {
 	return t.watermarks != nil && (t.tier != nil || t.watermarks.isSharded)
 }
 
-// graphOverflow returns the Overflow for the graph's output, given that for the view's.
+// graphOverflow wraps view, the Overflow that takes pieces of the view's change during a step, so that it can take pieces of the operators'
+// output. The wrapper holds back changes of groups whose stored rows are kept (history.go), and drops the rows of other shards. The result is
+// the zero Overflow if the output must be kept whole.
 func (t *timedCircuit) graphOverflow(view processors.Overflow) processors.Overflow {
 	if view.Take == nil || t.holdsOutput() {
 		return processors.Overflow{}
@@ -75,14 +77,15 @@ func (p *Program) ExpiresFirst() bool {
 	return t.tier != nil && !t.holdsOutput() && t.hasRowsToExpire(t.moment.Now)
 }
 
-// bufferingStepper returns a stepper whose result is the graph's whole output, even under a context with an Overflow.
+// bufferingStepper returns a function that steps the operators and returns their whole output. It ignores any processors.Overflow in ctx, which
+// would take a large output in pieces.
 func (t *timedCircuit) bufferingStepper(ctx context.Context, to delta.Position) stepper {
 	return t.stepper(processors.WithOverflow(ctx, processors.Overflow{}), to)
 }
 
-// tierStepper returns the function with which stepTier steps the graph. If ctx has an Overflow, a large output goes there in pieces, except
-// for the rows of expired buckets, which Program.Expired returns. A step in which buckets expire emits nothing early, because a coarser
-// tier must get their deletes together with the rows that cancel those deletes (keeps.go).
+// tierStepper returns the function that steps the operators of a view whose time buckets can expire (a tier). If ctx has an Overflow, a large
+// output goes there in pieces, except for the rows of expired buckets, which Program.Expired returns. A step in which buckets expire emits
+// nothing early, because a view over this one must get the deletes of those buckets together with the rows that cancel them (keeps.go).
 func (t *timedCircuit) tierStepper(ctx context.Context, to delta.Position) stepper {
 	overflow := processors.OverflowOf(ctx)
 	if overflow.Take == nil || t.hasRowsToExpire(t.moment.Now) {
@@ -111,12 +114,13 @@ func (t *timedCircuit) tierStepper(ctx context.Context, to delta.Position) stepp
 	}
 }
 
-// gatheredOutput collects the results of the graph's steps in one tick. When they grow too large, it hands them to the Overflow in order.
+// gatheredOutput collects the output of a tick that takes several steps of the operators. When that output grows too large, it is passed on,
+// in order, to the field overflow.
 type gatheredOutput struct {
 	overflow processors.Overflow
 	batches  []processors.Batch
 	bytes    int
-	// early counts the rows that the running step of the graph has put out before its end.
+	// early counts the rows that the operators have passed on in pieces before the end of their running step.
 	early int
 }
 

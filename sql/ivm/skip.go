@@ -12,8 +12,8 @@ import (
 // whether such a tick needs a Step.
 
 // Skip moves the view past a tick that has no rows for it, and reports whether it could. If it could not, the tick needs a Step. The tick
-// ends at the Position to and the moment m. The first tick after a backfill, a restore, a tick that ends inside an append, or a change of
-// the catalog always needs a Step.
+// ends at the Position to, and m has its time. A Step is always needed for the first tick after a backfill, after a restore, after a tick that
+// ended inside an append, and after a change of the catalog.
 func (p *Program) Skip(m *Moment, to delta.Position) bool {
 	t := p.timed
 	last := &t.moment
@@ -51,11 +51,12 @@ func (c *watermarkTracker) needsStep(m *Moment) bool {
 	return m.EndsOutage || c.hasTxnEvent(m) || c.hasAnnouncement(m) || !c.isUnchangedAt(m.Now.UnixMicro())
 }
 
-// MoveTo says that the state which was restored is also that of a later Position.
+// MoveTo sets the view's Position to at without changing its state. It is for a state that was restored from a checkpoint of an earlier
+// Position, and has not changed since.
 func (p *Program) MoveTo(at delta.Position) { p.graph.Skip(at) }
 
-// Timed reports whether a tick that changes none of the view's inputs may need a Step. Otherwise the view needs no call of Skip for such a
-// tick either.
+// Timed reports whether the view depends on time, so that a tick which changes none of its inputs may need a Step. If it does not, the caller
+// need not even call Skip for such a tick.
 func (p *Program) Timed() bool { return p.timed.watermarks != nil || p.Clocked() }
 
 // Clocked reports whether the view may depend on the time of its last tick other than through watermarks, as with now() or a retention.
@@ -80,12 +81,12 @@ func (p *Program) Quiet(now time.Time) (quiet time.Duration) {
 	if c == nil || p.Clocked() {
 		return 0
 	}
-	// The watermark of such a stream depends on other shards or on other relations, so it cannot be predicted here.
+	// A watermark that depends on other shards or on other relations can move without rows of its own stream, so it cannot be predicted here.
 	dependsOnOthers := func(s *eventStream) bool { return s.isSharded || len(s.sources) > 0 }
 	if c.isSharded || slices.ContainsFunc(c.streams, dependsOnOthers) {
 		return 0
 	}
-	// Without rows a watermark only rises, so it stays where it is at all earlier times too.
+	// Watermarks never fall, so if they are unchanged after the duration d, they are unchanged throughout d.
 	for d := shortestQuiet; d <= longestQuiet && c.isUnchangedAt(now.Add(d).UnixMicro()); d *= 4 {
 		quiet = d
 	}
@@ -106,12 +107,13 @@ func (t *timedCircuit) isTierUnchanged(m *Moment) bool {
 	if tier.horizon == op.Before { // No bucket has expired.
 		return true
 	}
-	// In a cluster, a step may have put off the removal from the state, because other members did not end a tick there (isLocalTick).
+	// In a cluster, expired buckets leave the state only in a tick that all members end at the same Position. If the last tick was not such
+	// a tick (isLocalTick), their removal may still be pending.
 	return !t.moment.isLocalTick() && tier.forgettableBefore(t.keptInput(tier.timeline.relation.ID)) == tier.forgottenBefore
 }
 
-// areThresholdsUnchanged reports whether the temporal filters pass the same rows at a time as in the last step, and could compute their limits at
-// both times.
+// areThresholdsUnchanged reports whether the filters on now() accept the same rows at the time now as in the last step. It reports false if a
+// filter's limit cannot be computed at one of the two times.
 func (t *timedCircuit) areThresholdsUnchanged(now int64) bool {
 	return !t.thresholdsDue(t.now) && !t.thresholdsDue(now)
 }

@@ -14,8 +14,9 @@ import (
 // as ts::date, to_char(ts, 'YYYY-MM') or floor(extract(epoch FROM ts) / 60). This file recognizes the ways that monotonicArg (timeline.go) does
 // not.
 
-// approximateMonotonicArg is like monotonicArg, but recognizes the other ways to write a bucket: through local times, numbers and text.
-// Such a value may fall a little, as a local time does by an hour. That is close enough for a retention, but not for a watermark.
+// approximateMonotonicArg is like monotonicArg, which returns the argument of which e is a non-decreasing function. It also recognizes time
+// buckets that are computed through local times, numbers and text. Such a value may fall a little, as a local time does by an hour. That is
+// close enough for a retention, but not for a watermark.
 func approximateMonotonicArg(e expr.Expr) (arg expr.Expr, buckets bool) {
 	switch e := e.(type) {
 	case *expr.Cast:
@@ -46,7 +47,7 @@ func varies(e expr.Expr) bool {
 
 func isInteger(t row.Type) bool { return t.OID == row.Int4 || t.OID == row.Int8 }
 
-// lessRemainder returns x for x - x % constant.
+// lessRemainder returns x if e has the form x - x % constant, which rounds x to a multiple of the constant. Otherwise it returns nil.
 func lessRemainder(e *expr.Call) expr.Expr {
 	if e.Func.Name != "-" || len(e.Args) != 2 {
 		return nil
@@ -58,7 +59,8 @@ func lessRemainder(e *expr.Call) expr.Expr {
 	return nil
 }
 
-// isMonotonicIn reports whether a call rises with its only argument that is not constant, and whether it makes buckets of it.
+// isMonotonicIn reports whether the call e is a non-decreasing function of e.Args[at], which must be its only argument that is not constant.
+// buckets reports whether the call maps many values of that argument to one result.
 func isMonotonicIn(e *expr.Call, at int) (rises, buckets bool) {
 	from, other := e.Args[at].Type(), constantText(e.Args[len(e.Args)-1-at])
 	positive := other != "" && other[0] != '-' && strings.ContainsAny(other, "123456789")
@@ -95,8 +97,9 @@ func isMonotonicIn(e *expr.Call, at int) (rises, buckets bool) {
 // monotonicFormat matches the formats of to_char, in lower case, that name fields from the year down. Each _ stands for any separators.
 var monotonicFormat = regexp.MustCompile(strings.ReplaceAll(`^_(yyyy_(mm_(dd_(hh24_(mi_(ss_)?)?)?)?|(q|ww|ddd)_)?|iyyy_(iw_)?)$`, "_", `([^a-z"]|t|"[^"]*")*`))
 
-// labelTimeline follows an expression that names a bucket in no order, such as to_char(ts, 'Mon YYYY') or make_date(year, month, 1):
-// it reads one column, and a part of it is a bucket.
+// labelTimeline traces an expression that identifies a time bucket but does not sort by time, such as to_char(ts, 'Mon YYYY'), to its time
+// column. The expression must read exactly one column. It must also have an argument that is a time bucket, or be a to_char that includes the
+// year. Otherwise the result is nil.
 func labelTimeline(n plan.Node, e expr.Expr) (t *timeline) {
 	if len(columnsOf(nil, e)) != 1 {
 		return nil

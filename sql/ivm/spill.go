@@ -20,8 +20,8 @@ import (
 
 // This file runs the row executor over more rows than memory holds: those of a large group, or the whole query of a recomputed view.
 
-// UseSpill lets the row executor write temporary files for the view. terms is called for each such computation. Its Limit also bounds the
-// result of that computation.
+// UseSpill lets the row executor write temporary files for the view. The function terms returns the options for such files, and is called for
+// each computation that may spill. The Limit in those options also bounds the size of the computation's result.
 func (p *Program) UseSpill(terms func() exec.Spill) { p.timed.spill = terms }
 
 func (t *timedCircuit) spillOptions() exec.Spill {
@@ -45,7 +45,8 @@ func explainSpillLimit(err error) error {
 // resultRows and resultBytes bound how much of a large result is handed over at a time.
 const resultRows, resultBytes = 1024, 256 << 10
 
-// streamResult passes the rows that compute adds to yield, in records.
+// streamResult runs compute, collects the rows that it passes to add into Arrow records of bounded size, and calls yield with each record. It
+// fails if the whole result exceeds terms.Limit.
 func streamResult(schema *row.Schema, terms exec.Spill, yield func(arrow.Record) error, compute func(add func(row.Row) error) error) error {
 	b := row.NewBuilder(nil, schema)
 	defer b.Release()
@@ -107,11 +108,11 @@ func (p *subplan) stream(ctx context.Context, in []iter.Seq[arrow.Record], yield
 	})
 }
 
-// demand says how the rows of a plan node are read.
+// demand says how much of a plan node's output its parent reads.
 type demand uint8
 
 const (
-	// allRows means that they are read to the end.
+	// allRows means that the parent reads the output to its end.
 	allRows demand = iota
 	// firstRows means that the reader may stop early, as LIMIT does, and that no expression can fail on the unread rows of the last batch.
 	firstRows
@@ -119,7 +120,8 @@ const (
 	firstBatches
 )
 
-// dependsOnBatches reports whether the size of its scans' batches may decide whether a plan fails, as it does for a division below EXISTS.
+// dependsOnBatches reports whether a plan may fail or succeed depending on how its scans divide their rows into batches. For example, EXISTS
+// stops at the first row, but a division below it is evaluated for the whole first batch. read says how much of n's output is read.
 func dependsOnBatches(n plan.Node, read demand) bool {
 	switch n.(type) {
 	case *plan.Scan:
@@ -136,7 +138,7 @@ func dependsOnBatches(n plan.Node, read demand) bool {
 		read = firstBatches
 	}
 	for i, in := range inputsOf(n) {
-		if i >= len(n.Inputs()) { // The node's subqueries follow its inputs.
+		if i >= len(n.Inputs()) { // inputsOf lists the node's subqueries after its inputs, and a subquery may be read only in part.
 			read = firstRows
 		}
 		if dependsOnBatches(in, read) {
@@ -160,7 +162,7 @@ func computesValues(e expr.Expr) (computes bool) {
 	return computes
 }
 
-// streamSource is the exec.Source of a large group.
+// streamSource is the exec.Source from which the row executor reads a group that may be larger than memory, one Arrow record at a time.
 type streamSource struct {
 	groupSource
 	plan    *subplan

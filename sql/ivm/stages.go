@@ -14,8 +14,8 @@ import (
 // as the rows of a relation that is in no catalog. Each of those rows describes a run of the view's new rows: how many there are, and the
 // watermark of each event-time column when they arrived. The last run is empty, and has the watermarks at the end of the step.
 
-// Each of these bits turns a relation's id into the id of a pseudo-relation: see watermarksOf, lateOf and Arrived. The ids of real
-// relations stay below them.
+// Each of these bits turns a relation's id into the id of a pseudo-relation. That has the relation's watermarks (watermarksOf), its late rows
+// (lateOf), or the rows that shards have computed for it (Arrived). The ids of real relations are smaller than all of these bits.
 const (
 	watermarksBit = 1 << 30
 	lateBit       = 1 << 29
@@ -48,7 +48,8 @@ type exportedTime struct {
 	frontier *frontierValue
 }
 
-// noteRun records, for the view's readers, the watermarks that apply to the view's next rows. at selects the old or the new value of each.
+// noteRun appends an element to the view's Runs, which tells the views that read it which watermarks apply to its next rows. The parameter rows
+// is the number of those rows, and at selects the old or the new value of each watermark.
 func (c *watermarkTracker) noteRun(rows int, at func(op.Watermark) int64) {
 	if len(c.exported) == 0 {
 		return
@@ -64,8 +65,8 @@ func (c *watermarkTracker) noteRun(rows int, at func(op.Watermark) int64) {
 // watermarks. Its first value is the count of those rows, and the rest are pairs of a column index and that column's watermark.
 type Runs []row.Row
 
-// TakeRuns returns the Runs of the last step, which also cover the rows that it has passed to its Overflow. A view without an event time
-// has none.
+// TakeRuns returns and clears the watermarks for the rows of the last step (see Runs). They also cover the rows that the step has passed on early,
+// in pieces. The result is nil for a view without an event-time column.
 func (p *Program) TakeRuns() (runs Runs) {
 	if c := p.timed.watermarks; c != nil {
 		runs, c.runs = c.runs, nil
@@ -73,8 +74,8 @@ func (p *Program) TakeRuns() (runs Runs) {
 	return runs
 }
 
-// TakeFirst removes the runs that describe the view's next rows, of which there are rows, and returns them as the delta that accompanies those
-// rows. It divides a run if necessary. If all is set, it removes every run.
+// TakeFirst removes from r the watermarks for the view's next rows, and returns them as the delta that accompanies those rows. The parameter rows
+// is their number. An element of r that covers further rows too is divided. If all is set, TakeFirst removes every element.
 func (r *Runs) TakeFirst(view delta.RelationID, rows int64, all bool) delta.Delta {
 	countOf := func(run row.Row) int64 { return run[0].Int() }
 	n := 0
@@ -94,8 +95,8 @@ func (r *Runs) TakeFirst(view delta.RelationID, rows int64, all bool) delta.Delt
 	return runsDelta(view, cut)
 }
 
-// ResumedWatermarks returns the delta of watermarks (see Runs) for a Fill that has resumed and yielded the given number of rows. Readers
-// get those rows before the new watermarks.
+// ResumedWatermarks returns the delta that passes the view's watermarks to its readers (see Runs) after Resume and Fill. rows is the number of
+// rows that Fill has yielded. The delta advances the watermarks only after those rows, so it does not make them late.
 func (p *Program) ResumedWatermarks(rows int) delta.Delta {
 	if c := p.timed.watermarks; c != nil {
 		c.runs = nil
@@ -130,7 +131,7 @@ func viewAppends(m *Moment, view delta.RelationID, runs delta.Delta) (appends []
 	return appends
 }
 
-// predictReached returns how far an input will have come at a time of the log, if no more rows arrive.
+// predictReached returns the event time that an input will have reached at the log's time now, if no more rows arrive.
 func (s *eventStream) predictReached(now int64, running Running) int64 {
 	if !s.isView {
 		return s.reachedAt(now)
@@ -138,7 +139,7 @@ func (s *eventStream) predictReached(now int64, running Running) int64 {
 	return max(s.reachedAt(now), s.inputViewWatermark(running, func(c *watermarkTracker) []int64 { return c.predictFrontiers(now, running) }))
 }
 
-// findView returns the watermarks of the view behind an input; nil if that view is not running.
+// findView returns the watermarkTracker of the input s, which is itself a view. It returns nil if that view is not running.
 func (s *eventStream) findView(running Running) *watermarkTracker {
 	if running != nil {
 		if p := running(s.id); p != nil {
@@ -148,8 +149,8 @@ func (s *eventStream) findView(running Running) *watermarkTracker {
 	return nil
 }
 
-// inputViewWatermark returns the watermark that the view behind an input has for the input's column. measure computes all watermarks inside that
-// view's plan.
+// inputViewWatermark is for an input s that is itself a view. It returns that view's watermark for the column s.column, or op.Before if the view
+// is not running or has none. measure must return a value for each element of that view's watermarkTracker.frontiers.
 func (s *eventStream) inputViewWatermark(running Running, measure func(*watermarkTracker) []int64) int64 {
 	if view := s.findView(running); view != nil {
 		for _, e := range view.exported {
@@ -175,8 +176,9 @@ func (p *Program) Exported() map[int]int64 {
 	return byColumn
 }
 
-// StartAt gives a view, before its Fill, the progress of the streams and the Exported watermarks of the views that it reads. A view that is
-// filled without the latter gets them with the next step of those views.
+// StartAt gives a view the starting points of its watermarks, and is called before Fill. streams has the progress of the streams. The function
+// exported returns the result of Program.Exported for an input view. If it has no watermark for an input view, this view gets that watermark
+// with the input's next step.
 func (p *Program) StartAt(streams Streams, exported func(delta.RelationID) map[int]int64) {
 	if p.timed.watermarks == nil {
 		return

@@ -15,14 +15,15 @@ import (
 // follows the progress of each stream with a watermark, whether or not a view reads it, and an empty circuit begins with a copy of that
 // progress.
 
-// StreamProgress is how far the partitions of a stream have come. docs/internals/format/circuit.md has the encoding of State.
+// StreamProgress has the event times that the partitions of a stream have reached, and the stream's open Kafka transactions. They are encoded in
+// State, as docs/internals/format/circuit.md describes.
 type StreamProgress struct {
 	Stream delta.RelationID `json:"stream"`
 	// Incomplete says that the stream may have events which State does not reflect, such as those from before it had a watermark.
 	Incomplete bool   `json:"incomplete,omitempty"`
 	State      []byte `json:"state"`
-	// Floor is the stream's watermark at the time when its watermark delay was last raised, or nil. The watermarks of older views stay there
-	// until the stream has caught up.
+	// Floor is the watermark that the stream had when its watermark delay was last raised, or nil. A watermark never falls, so in the views that
+	// existed then it stays at Floor until the stream's event time minus the new delay passes it.
 	Floor *int64 `json:"floor,omitempty"`
 
 	// ready, unless it is nil, is closed once the fields after Stream are set: see deferredticks.go.
@@ -61,12 +62,13 @@ func (list Streams) floorOf(id delta.RelationID) int64 {
 	return op.Before
 }
 
-// StreamTracker computes Streams from the ticks. The result does not depend on where they end.
+// StreamTracker follows the event times of all streams that have a watermark, tick by tick, and returns them as Streams. The result does not depend
+// on how the log is divided into ticks.
 type StreamTracker struct {
 	catalog *catalog.Snapshot
 	now     int64
 	streams map[delta.RelationID]*trackedStream
-	// changed are the streams whose entries in last are out of date.
+	// changed has the streams that have changed since the field last was computed, which caches the result of the method Streams.
 	changed []*trackedStream
 	last    Streams
 	// deferred has the streams that Defer has handed to background trackers.
@@ -116,7 +118,8 @@ func (t *StreamTracker) applyCatalog(snap *catalog.Snapshot, now int64) {
 			s = &trackedStream{eventStream: newEventStream(rel, rel.EventTime()), incomplete: mayHaveEvents}
 		}
 		if delay, _ := plan.Watermark(rel); delay.Microseconds() > s.delay {
-			// A checkpoint does not store reached, so the floor must not depend on it, or it would differ after a restart.
+			// s.reached is reset before the floor is computed. A checkpoint does not store s.reached, so a floor that depended on it would differ
+			// after a restart.
 			s.reached = op.Before
 			s.floor = max(s.floor, s.watermarkFor(s.reachedAt(now)))
 		}
@@ -134,7 +137,7 @@ func (t *StreamTracker) applyCatalog(snap *catalog.Snapshot, now int64) {
 	t.catalog = snap
 }
 
-// forgetAfter removes the event times that a new max_future does not allow.
+// forgetAfter discards the stream's recorded event times that are later than plausible, the bound that a changed max_future sets.
 func (s *trackedStream) forgetAfter(plausible int64) {
 	forget := func(time *int64) {
 		if *time > plausible {
@@ -156,7 +159,7 @@ func (s *trackedStream) forgetAfter(plausible int64) {
 	s.incomplete = true
 }
 
-// markChanged returns a stream that is about to change, or nil if it is not followed.
+// markChanged records that a stream is about to change, and returns the stream. It returns nil if the tracker does not follow it.
 func (t *StreamTracker) markChanged(id delta.RelationID) *trackedStream {
 	s := t.streams[id]
 	if s != nil && !s.isChanged {
@@ -165,7 +168,8 @@ func (t *StreamTracker) markChanged(id delta.RelationID) *trackedStream {
 	return s
 }
 
-// TakePart reads some rows that one append brings to a stream, as PartDeltas returns them. Take follows the last part.
+// TakePart reads the event times in one part of an append that is too large for memory. deltas is a result of PartDeltas. The caller calls Take
+// after the last part.
 func (t *StreamTracker) TakePart(snap *catalog.Snapshot, now time.Time, stream delta.RelationID, deltas map[delta.RelationID]delta.Delta) {
 	t.applyCatalog(snap, now.UnixMicro())
 	s, rows := t.markChanged(stream), deltas[stream]
@@ -214,7 +218,7 @@ func (t *StreamTracker) Take(snap *catalog.Snapshot, m *Moment, deltas map[delta
 	}
 }
 
-// read takes a part of an append.
+// read applies the transaction event in a, if it has one, and reads the event times of the rows up to a.End that have not been read yet.
 func (s *trackedStream) read(a Append, rows delta.Delta) {
 	if a.Txn != 0 {
 		s.noteTxn(a)
@@ -227,7 +231,8 @@ func (s *trackedStream) read(a Append, rows delta.Delta) {
 	}
 }
 
-// KeepTxns forgets the open transactions of the partitions that keep rejects, whose ends the tracker will not see.
+// KeepTxns forgets the open Kafka transactions of each partition for which keep returns false. It is for partitions that this shard does not
+// hold, because the tracker will never see their transactions end.
 func (t *StreamTracker) KeepTxns(keep func(stream *catalog.Relation, partition int32) bool) {
 	for id, s := range t.streams {
 		t.markChanged(id).openTxns = slices.DeleteFunc(s.openTxns, func(txn openTxn) bool { return !keep(s.relation, int32(txn.partition)) })

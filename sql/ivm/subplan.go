@@ -77,7 +77,8 @@ func (p *subplan) prepare(n plan.Node, need map[int]bool) (_ *nodeOutput, err er
 	return out, err
 }
 
-// run is the op.GroupFunc.
+// run implements op.GroupFunc. It runs the plan once for each group, and returns the rows of all groups in one record. groups has an element for
+// each input of the plan.
 func (p *subplan) run(ctx context.Context, groups []op.Groups) (arrow.Record, error) {
 	rows := make([][]row.Row, len(groups))
 	for i, in := range p.inputs {
@@ -149,12 +150,13 @@ func (p *subplan) runGroup(ctx context.Context, group *groupSource, b *row.Build
 
 // each runs the plan over one group, and yields its rows in batches.
 func (p *subplan) each(ctx context.Context, group exec.Source, spill exec.Spill, yield func([]row.Row) error) (err error) {
-	// The executor charges the step's Meter, which frees memory when the pool is short. With an account of its own it would fail at once.
+	// The executor charges its memory to the step's Meter, which tries to free other memory when the pool is full. With an account of its own,
+	// the executor would fail at once.
 	options, memory := RunOptions(ctx), &processors.Portion{Meter: processors.MeterOf(ctx)}
 	options.Account, options.Spill = memory, spill
 	defer func() {
 		memory.SetWork(0)
-		if exec.OutOfMemory(err) { // The Meter's error has the figures.
+		if exec.OutOfMemory(err) { // The Meter's own error is preferred, because it states the amounts of memory.
 			err = cmp.Or(memory.Err, err)
 		}
 	}()
@@ -177,7 +179,7 @@ func (p *subplan) each(ctx context.Context, group exec.Source, spill exec.Spill,
 	}
 }
 
-// rowsOf converts a record into rows. Their texts refer to the record's memory.
+// rowsOf converts an Arrow record into rows. String values are not copied, so they are valid only as long as the record is.
 func (in *subplanInput) rowsOf(rec arrow.Record) []row.Row {
 	width := len(in.types)
 	rows := make([]row.Row, rec.NumRows())
@@ -214,9 +216,9 @@ func (g *groupRows) Next() (rows []row.Row, _ error) {
 
 func (*groupRows) Close() error { return nil }
 
-// addSortKey prepares a node's output as the input of an operator that stores rows in order. The operator groups by the columns keys, sorts
-// by order, and stores the plan columns kept. The returned output has an added column with the sort key, and lacks the rows on which one of
-// checks fails.
+// addSortKey prepares s as the input of an operator that stores rows in order. keys has the indexes of the columns of s by which the operator
+// groups, order is its sort order, and kept has the plan node's columns that it stores. The returned output has an added column with the sort
+// key. It lacks the rows on which one of the expressions in checks fails.
 func (c *compiler) addSortKey(s *nodeOutput, keys []int, order []plan.SortKey, kept []int, checks ...expr.Expr) (*nodeOutput, op.SortedInput, error) {
 	by := orderColumn(s, order)
 	for _, e := range checks {

@@ -29,7 +29,7 @@ import (
 // it without touching the state.
 type tier struct {
 	node *plan.Aggregate
-	// key is the bucket's place among the groups, column its place in the view.
+	// key is the index of the time bucket among the GROUP BY expressions, and column is its index among the view's columns.
 	key, column int
 	// timeline says from which time column of which relation the bucket is computed, and by what function.
 	timeline        *timeline
@@ -39,25 +39,26 @@ type tier struct {
 	// input never retracts a row. Otherwise the groups are removed only if the input is a tier that has forgotten those rows itself.
 	canForget, appendOnly bool
 
-	// The buckets before horizon are hidden, and the groups of those before forgottenBefore are gone.
+	// The time buckets before horizon have expired, and are retracted from the view. Those before forgottenBefore are also removed from the state.
 	horizon, forgottenBefore int64
 	retentionGraceStart      time.Time // nothing expires for one retention period from then on
-	// expired is the last step's change of the hidden rows.
+	// expired has the last step's changes to the rows of expired buckets, until Program.Expired returns them.
 	expired processors.Batch
 	// hiddenRowsMu is held while a coarser tier copies this tier's expired rows (TakeHidden). This tier takes no tick meanwhile, but several
 	// coarser tiers may try to copy at once.
 	hiddenRowsMu iolock.Mutex
 }
 
-// tierOf returns the tier of a view whose rows come from an Aggregate by time bucket, through stateless operators alone. It returns nil for
-// any other view.
+// tierOf returns the state for the retention of a view that groups by a time bucket, and has only projections and filters above that Aggregate.
+// It returns nil for any other view.
 func tierOf(n plan.Node) *tier {
 	// shown has, for each column of the view, the column of n that it shows unchanged, or -1.
 	shown := indexes(len(n.Columns()))
 	for !plan.HasSubquery(n) {
 		switch n := n.(type) {
 		case *plan.Aggregate:
-			// A grouping key can be the bucket if the view shows it, it is not computed from now(), and it is a time that follows the input's.
+			// A GROUP BY key can be the time bucket if it is a column of the view, has a time type, sorts by the input's time, and is not computed
+			// from now().
 			fits := func(group int, line *timeline) bool {
 				return slices.Contains(shown, group) && line.relation != clock && !line.unordered && isTime(n.Groups[group].Type())
 			}
@@ -98,7 +99,7 @@ func (tr *tier) operator(a *op.Aggregate, appendOnly bool, zone *time.Location) 
 	return tr.buckets, err
 }
 
-// horizonAt is the earliest bucket that has not expired at a time.
+// horizonAt returns the earliest time bucket that has not expired at the time now, under the retention in timing.
 func (tr *tier) horizonAt(timing catalog.Timing, now time.Time) int64 {
 	if !timing.Expires() || timing.IsExpirySuspended(tr.retentionGraceStart, now) {
 		return tr.horizon
@@ -106,13 +107,13 @@ func (tr *tier) horizonAt(timing catalog.Timing, now time.Time) int64 {
 	return max(tr.horizon, tr.bucketAt(timing.Horizon(now)))
 }
 
-// hasRowsToExpire reports whether rows of a tier expire at a time.
+// hasRowsToExpire reports whether the view has rows in time buckets that its retention removes by the time now. t.tier must not be nil.
 func (t *timedCircuit) hasRowsToExpire(now time.Time) bool {
 	from, to := t.tier.horizon, t.tier.horizonAt(t.timing, now)
 	return to > from && (t.tier.buckets.Has(from, to) || t.history.has(from, to))
 }
 
-// retractions returns a tier's rows of the buckets in [from, to), with weight -1.
+// retractions returns the view's rows of the time buckets in [from, to), with weight -1.
 func (t *timedCircuit) retractions(from, to int64, step stepper) (processors.Batch, error) {
 	if from >= to {
 		return processors.Batch{}, nil
@@ -168,9 +169,9 @@ func (t *timedCircuit) expirePart(ctx context.Context, to delta.Position) (delta
 	return out, nil
 }
 
-// retractPart returns the retractions of the next batch of expired rows on disk. The rows kept from an earlier computation (history.go)
-// come first, and then the graph's groups. The last batch of groups advances tier.horizon, the earliest bucket that is shown. If the graph
-// has no expired group on disk, the tick's next step advances it instead.
+// retractPart returns the retractions of the next batch of expired rows on disk. The rows kept from an earlier computation (history.go) come
+// first, and then the aggregate's groups. The last batch of groups advances tier.horizon, the earliest time bucket that the view still shows.
+// If no expired group is on disk, the ordinary step that follows advances it instead.
 func (t *timedCircuit) retractPart(step stepper) (processors.Batch, error) {
 	tier := t.tier
 	from, until := tier.horizon, tier.horizonAt(t.timing, t.moment.Now)
@@ -187,9 +188,9 @@ func (t *timedCircuit) retractPart(step stepper) (processors.Batch, error) {
 	return t.history.retractions(gone, from, tier.horizon)
 }
 
-// stepTier does a tier's part of one call of Step: it retracts the buckets that have expired, and then processes the input. It returns the
-// change of the view. Coarser tiers still count the expired rows, so tier.expired gets their change: the rows that have just expired, and
-// the input's effect on buckets that had expired before.
+// stepTier steps a view whose time buckets can expire (a tier). It retracts the buckets that have expired, processes the input, and returns the
+// change of the view. Views that roll this view up still count the expired rows, so tier.expired gets the change of those rows: the rows that
+// have just expired, and the input's effect on buckets that had expired before.
 func (t *timedCircuit) stepTier(inputs map[delta.RelationID]delta.Delta, step stepper) (processors.Batch, error) {
 	tier, horizon := t.tier, t.tier.horizonAt(t.timing, t.moment.Now)
 	gone, err := t.retractions(tier.horizon, horizon, step)
@@ -202,9 +203,9 @@ func (t *timedCircuit) stepTier(inputs map[delta.RelationID]delta.Delta, step st
 		return changes, err
 	}
 	defer changes.Release()
-	// Expired groups leave the state now, with two exceptions. The members of a cluster remove them only at a shared cut, because a late row
-	// starts a removed group again, and all members must get the same result. And if a large input is divided among several calls of Step,
-	// the groups stay until the last call, because the rest of the input may retract one of their rows.
+	// Expired groups leave the state now, with two exceptions. The members of a cluster remove them only in a tick that all end at the same
+	// Position, because a late row starts a removed group again, and all members must get the same result. And if a large input is divided among
+	// several calls of Step, the groups stay until the last call, because the rest of the input may retract one of their rows.
 	if !t.moment.isLocalTick() && !t.moment.Partial {
 		tier.forget(t.keptInput(tier.timeline.relation.ID))
 		t.history.forget(tier.forgottenBefore)
@@ -216,17 +217,18 @@ func (t *timedCircuit) stepTier(inputs map[delta.RelationID]delta.Delta, step st
 	return concatBatches(gone, tier.selectRows(changes, false))
 }
 
-// forget removes from the state the expired groups that no retraction can reach.
+// forget removes the groups of expired time buckets from the state, as far as the input can no longer retract any of their rows.
 func (tr *tier) forget(in *keptInput) {
-	// The field is written only when it changes, because a coarser tier may read it concurrently if this tier has no retention.
+	// forgottenBefore is written only when it changes. If this view has no retention, a view over it may read the field concurrently.
 	if before := tr.forgettableBefore(in); before != tr.forgottenBefore {
 		tr.forgottenBefore = before
 	}
 	tr.buckets.Forget(tr.forgottenBefore)
 }
 
-// forgettableBefore returns the bucket before which no retraction can reach an expired group. in is the input whose time is bucketed, and
-// in.finer is its circuit if it is a tier too. Such an input retracts no row of a bucket that it has forgotten itself.
+// forgettableBefore returns the time bucket before which expired groups can leave the state, because the input will retract none of their rows.
+// The parameter in is the input whose time is bucketed. If that input is itself a view with expiring buckets (in.finer), it retracts no row of a
+// bucket that it has removed from its own state.
 func (tr *tier) forgettableBefore(in *keptInput) int64 {
 	switch {
 	case !tr.canForget:
@@ -255,7 +257,7 @@ func (tr *tier) withoutExpired(yield func(processors.Batch) error) func(processo
 	}
 }
 
-// Tier returns the relation whose time the view puts into buckets. ok is false if the view is not a tier, and so has no retention.
+// Tier returns the relation whose time the view groups into buckets that a retention can remove. ok is false if the view has no such buckets.
 func (p *Program) Tier() (of delta.RelationID, ok bool) {
 	if p.timed.tier == nil {
 		return 0, false

@@ -24,9 +24,10 @@ import (
 type Moment struct {
 	// Now is the commit time of the tick's last append. It is now() in a view.
 	Now time.Time
-	// Appends divides the rows of streams that have a watermark, in the log's order. Rows that it leaves out are one last append.
+	// Appends says which append brought which rows of the streams that have a watermark, in the log's order. Any rows that it does not cover
+	// count as one last append.
 	Appends []Append
-	// Partial says that more rows of the same append follow.
+	// Partial says that the step has only a part of a large append, and that more rows of that append follow in the next step.
 	Partial bool
 	// Expiring says that the step only retracts some expired rows: see Program.ExpiresInParts.
 	Expiring bool
@@ -37,12 +38,12 @@ type Moment struct {
 	Catalog *catalog.Snapshot
 	// Streams is the progress of the streams at the end of the tick.
 	Streams Streams
-	// Running finds the views that the view reads, which have taken the tick already. It may be nil.
+	// Running returns the Programs of the views that this view reads, which have already processed the tick. It may be nil.
 	Running Running
-	// Ahead says that the view's definition is not in the log yet, so all rows count as older than the view.
+	// Ahead says that the view is being backfilled before its definition is in the log. All rows then count as older than the view, so none is late.
 	Ahead bool
-	// Replicated says that other members of a cluster compute the view too, and may divide the log into other ticks. Shared says that this
-	// tick ends at a shared cut, where all members end one.
+	// Replicated says that other members of a cluster compute the view too, and may divide the log into ticks differently. Shared says that all
+	// members end a tick at the Position where this tick ends.
 	Replicated, Shared bool
 	// EndsOutage says that the server has accepted no records, or has kept a producer waiting, since the previous append. That time does not count
 	// as silence of a partition. Such an append is a tick of its own, and Previous is the time of the previous append if that is known.
@@ -54,14 +55,15 @@ type Moment struct {
 	AwaitsCorrection bool
 }
 
-// Append says that the rows of a stream's delta up to End had been committed at Time.
+// Append describes consecutive rows of a stream's delta that were committed together, at Time. They begin after the rows of the stream's
+// previous Append, and end before the index End.
 type Append struct {
 	Relation delta.RelationID
-	// Partition is where a client has produced the rows, or AllPartitions.
+	// Partition is the partition to which a Kafka client has produced the rows, or AllPartitions if SQL has inserted them.
 	Partition int32
 	End       int
 	Time      time.Time
-	// More says that the next Append is a part of the same append of the log.
+	// More says that the next element of Moment.Appends belongs to the same atomic write to the log.
 	More bool
 	// Txn is set, instead of End, if the append begins, continues or ends the Kafka transaction of Producer in the Partition.
 	Txn      TxnEvent
@@ -74,7 +76,7 @@ type Append struct {
 // TxnEvent is what an append does to a Kafka transaction.
 type TxnEvent uint8
 
-// The events. The rows of a transaction precede its TxnCommits, in the same append.
+// These are the values of TxnEvent. In Moment.Appends, the rows of a transaction precede its TxnCommits, and belong to the same atomic write.
 const (
 	TxnWrites TxnEvent = iota + 1
 	TxnCommits
@@ -96,19 +98,19 @@ type timedCircuit struct {
 	// lookupStreams are the streams whose events are joined with a lookup() table.
 	lookupStreams []delta.RelationID
 	zone          *time.Location // Options.Zone
-	// meter is that of the running step, for the functions that the compiler has put into operators.
+	// meter accounts for the memory of the running step. It is kept here for the compiled expressions, which get no context from their operators.
 	meter processors.Meter
 	// spill is the argument of Program.UseSpill, or nil.
 	spill func() exec.Spill
-	// keyedAggregates are the aggregates by the key of a keyed stream.
+	// keyedAggregates are the aggregates that group a keyed stream by its key: see Program.InheritUnerased.
 	keyedAggregates []keyedAggregate
 	// pieceBytes is the size of the batches in which a large change is processed (circuit.Sizes.Piece).
 	pieceBytes limit.Bytes
 
-	// volatile says that the view runs a query whose result may change without its inputs.
+	// volatile says that the view's result may change although its inputs have not, as with random().
 	volatile bool
 
-	// hasSequence says that the graph has an op.Sequence.
+	// hasSequence says that the graph has an op.Sequence, which holds rows until the watermark has passed them and then processes them in time order.
 	hasSequence bool
 	// eventLifetime is how long an event may affect other rows after the watermark has closed its window. op.Never means without a bound.
 	eventLifetime int64
@@ -124,22 +126,23 @@ type timedCircuit struct {
 	scanCounts map[delta.RelationID]int
 	// correctable says that the view records the events on which it fails, so that a corrected query can compute them (failedevents.go).
 	correctable bool
-	// failed counts the recorded events that Program.TakeProgress has not returned yet.
+	// failed counts, by id, the events on which the query has failed since the last call of Program.TakeProgress.
 	failed map[EventID]int64
 	// resumption is set between Program.Resume and the Fill.
 	resumption *Resumption
 
 	inputs []delta.RelationID
-	// readsClock says that the graph reads the clock, whose row has the time now.
+	// readsClock says that the query uses now(). The field now is the time that the operators have last got for it, and thresholds are the
+	// operators of the filters on now().
 	readsClock      bool
 	now             int64
 	thresholds      []*op.Threshold
 	watermarks      *watermarkTracker // nil unless the view follows a watermark
-	finalWatermarks *watermarkTracker // the same, but nil unless the view is final
-	tier            *tier             // nil unless the view groups by a bucket
+	finalWatermarks *watermarkTracker // equals watermarks with emit = 'on_window_close', and is otherwise nil
+	tier            *tier             // nil unless the view groups by a time bucket that can expire
 	keptInputs      []*keptInput
-	history         *history     // nil unless the view has rows that its state does not cover
-	disk            circuit.Disk // for the history
+	history         *history     // nil unless the view keeps rows of an earlier computation, or has gaps
+	disk            circuit.Disk // where the rows in history go when they leave memory
 	program         *Program
 	ownsRow         func(arrow.Record, int) bool // see Restrict
 	arrivals        *Arrivals                    // Options.Arrivals
@@ -173,7 +176,8 @@ func (p *Program) At(m Moment, timing catalog.Timing) {
 	}
 }
 
-// Due reports whether a tick without rows would change the view at a time. It ignores the uses of now() that make a view ChangesWithClock.
+// Due reports whether the passing of time alone, up to now, would change the view, as by closing a window. It does not cover a view with
+// ChangesWithClock, whose rows may change at any time.
 func (p *Program) Due(now time.Time, running Running) bool {
 	t := p.timed
 	if t.tier != nil && t.hasRowsToExpire(now) {
@@ -285,7 +289,7 @@ func concatBatches(batches ...processors.Batch) (processors.Batch, error) {
 // fill backfills the view as of t.moment: see circuit.Circuit.Fill. No stored row counts as late.
 func (t *timedCircuit) fill(ctx context.Context, at delta.Position, read circuit.Source, yield func(processors.Batch) error) error {
 	t.now, t.meter = t.moment.Now.UnixMicro(), processors.MeterOf(ctx)
-	t.moment.AwaitsCorrection = false // Otherwise a cluster member that backfills would note other failing events than the rest.
+	t.moment.AwaitsCorrection = false // Otherwise a cluster member that backfills would record different failing events than the other members.
 	read = t.withHiddenRows(read)
 	defer t.dropHiddenRows()
 	if t.tier != nil {
@@ -312,7 +316,8 @@ func (t *timedCircuit) fill(ctx context.Context, at delta.Position, read circuit
 	return t.endFill(ctx, at, yield)
 }
 
-// fillWithout fills the graph from the clock and from all inputs, except those for which follows is true. The caller feeds those in steps.
+// fillWithout backfills the operators with the current value of now() and with the stored rows of the inputs. It leaves out each input for which
+// the function follows returns true. The caller feeds those inputs afterwards, in steps.
 func (t *timedCircuit) fillWithout(ctx context.Context, at delta.Position, read circuit.Source, follows func(delta.RelationID) bool, yield func(processors.Batch) error) error {
 	return t.Fill(ctx, at, func(id delta.RelationID, columns []int, yield func(processors.Batch) error) error {
 		if id&lateBit != 0 || follows(id) {
@@ -325,7 +330,8 @@ func (t *timedCircuit) fillWithout(ctx context.Context, at delta.Position, read 
 	}, yield)
 }
 
-// withPieces returns a context under which the graph yields a large result in pieces, if none of them can be retracted.
+// withPieces returns a context under which a step passes a large output to yield in pieces. It returns ctx unchanged unless the view is
+// append-only, because a later piece could otherwise retract rows of an earlier one.
 func (t *timedCircuit) withPieces(ctx context.Context, yield func(processors.Batch) error) context.Context {
 	if !t.program.AppendOnly || t.pieceBytes == 0 {
 		return ctx

@@ -17,29 +17,43 @@ import (
 	"github.com/miracledb/miracledb/processors/op"
 )
 
-// An ordinary fill (backfill) holds the watermark back until all stored rows are in, because none of them may be late. The operators behind
-// the watermark then keep the whole history, most of it on disk. A fill by time gives the graph its streams piece by piece instead, and
-// moves each watermark up to the earliest time among the rows that are still to come.
+// An ordinary backfill (fill) holds the watermark back until all stored rows are in, because none of them may be late. The operators that wait
+// for the watermark then keep all those rows, most of them on disk. This file implements the fill by time, which avoids that. It feeds the
+// streams to the operators batch by batch, and with each batch raises the watermark to the earliest event time among the remaining rows.
+//
+// canFillByTime decides whether a fill works this way, and fillByTime runs it with three helpers. openStored reads the event times of an input,
+// and returns a reader for its rows. feedStored interleaves the inputs, and stepStored passes one batch to the operators. A view that replays
+// its input after losing its state (resume.go, replay.go) uses the same helpers.
 
-// FillsByTime reports whether the view needs far less state if it is filled at the Position of its definition. A fill that starts before the
-// definition is in the log (Moment.Ahead) cannot move the watermarks.
+// FillsByTime reports whether the view needs far less state if its watermarks move during its backfill, because it holds rows in an op.Sequence
+// until the watermark has passed them. The caller should then run the backfill at the Position of the view's definition, and not earlier in the
+// background (Moment.Ahead), where watermarks cannot move. This is only advice to the caller. canFillByTime decides for each actual backfill.
 func (p *Program) FillsByTime() bool { return p.timed.hasSequence && p.AppendOnly }
 
-// canFillByTime reports whether the watermarks may move during the fill. They must follow from the stored rows alone.
+// canFillByTime reports whether the backfill that is about to start may move the watermarks while it reads the stored rows. Two kinds of views
+// qualify: those for which Program.FillsByTime is true, and append-only views with emit = 'on_window_close' whose watermarks follow from the
+// stored rows alone.
 func (t *timedCircuit) canFillByTime() bool {
+	// The watermarks of sharded streams depend on the other shards too. A view that merges the results of shards (t.arrivals) gets its
+	// watermarks from those shards.
 	hasLocalWatermarks := t.finalWatermarks != nil && !t.finalWatermarks.isSharded && t.arrivals == nil
+	// closesAlone identifies the second kind of view. It excludes a view that filters its output after the split of a shard (t.ownsRow). Step
+	// applies that filter to the windows that close after an ordinary backfill, whereas stepStored applies none.
 	closesAlone := t.program.AppendOnly && hasLocalWatermarks && t.ownsRow == nil
 	if !closesAlone && !t.program.FillsByTime() {
 		return false
 	}
+	// Two cases rule out both kinds of views. State that was copied from a replaced view (Inherited) already includes the stored rows, which
+	// this backfill would add to it again. And before the view's definition is in the log (Ahead), more rows may come that must not be late.
 	isInherited := func(n circuit.Node) bool { return n.Inherited }
 	return !t.moment.Ahead && !slices.ContainsFunc(t.Nodes(), isInherited)
 }
 
-// blockRows is the number of stored rows for which a fill by time remembers one earliest time.
+// blockRows is the number of consecutive stored rows for which a backfill in time order remembers a single earliest event time.
 const blockRows = 1024
 
-// noteStored records in s.earliest the earliest time of each block of stored rows. times are those of the rows from the index first on.
+// noteStored records in s.earliest the earliest event time of each block of blockRows stored rows. times has the event times of consecutive
+// rows, and first is the index of the first of them among all stored rows.
 func (s *eventStream) noteStored(times arrow.Array, first int) {
 	for i := range times.Len() {
 		if (first+i)/blockRows == len(s.earliest) {
@@ -50,7 +64,8 @@ func (s *eventStream) noteStored(times arrow.Array, first int) {
 	}
 }
 
-// storedRows reads one input piece by piece.
+// storedRows reads the stored rows of one input batch by batch, so that the caller can alternate between inputs. streams has an entry for each
+// event-time column of the input that the view follows. columns lists the columns that are read, and next and stop come from iter.Pull.
 type storedRows struct {
 	id      delta.RelationID
 	streams []*eventStream
@@ -68,7 +83,8 @@ type storedRows struct {
 	err            error
 }
 
-// openStored reads the event times of an input, and prepares to read its rows with some further columns. The caller closes the result.
+// openStored reads all event times of an input once, to find its newest time and the earliest time of each block of rows. It returns a reader
+// for the input's rows, which reads the columns that the view needs and also the given columns. The caller closes the reader.
 func (t *timedCircuit) openStored(id delta.RelationID, columns []int, read circuit.Source) (*storedRows, error) {
 	in := &storedRows{id: id, columns: columns}
 	for _, s := range t.streams() {
@@ -100,7 +116,7 @@ func (t *timedCircuit) openStored(id delta.RelationID, columns []int, read circu
 	in.next, in.stop = iter.Pull(func(yield func(processors.Batch) bool) {
 		in.err = read(id, in.columns, func(b processors.Batch) error {
 			if !yield(b) {
-				return errors.ErrUnsupported // the fill has failed, and nobody reads this error
+				return errors.ErrUnsupported // This only ends the read after in.stop, so any error will do.
 			}
 			return nil
 		})
@@ -122,7 +138,8 @@ func (in *storedRows) close() {
 	}
 }
 
-// take returns the next rows, but none from the index end on. They are valid until the next call, and the caller releases them.
+// take returns the next batch of rows, which stops before the row with the index end. The batch is valid until the next call, and the caller
+// releases it.
 func (in *storedRows) take(end int) (processors.Batch, error) {
 	for in.used == in.size {
 		piece, ok := in.next()
@@ -153,7 +170,7 @@ func (in *storedRows) watermark() int64 {
 	return in.streams[0].watermark.New
 }
 
-// earliestLeft returns a time that none of the remaining rows precedes in one of the input's streams.
+// earliestLeft returns a lower bound for the event times of the rows that have not been read yet, in the column that s tracks.
 func (in *storedRows) earliestLeft(s *eventStream) int64 {
 	if in.consumed == in.rows {
 		return op.Never
@@ -161,7 +178,8 @@ func (in *storedRows) earliestLeft(s *eventStream) int64 {
 	return s.earliest[in.consumed/blockRows]
 }
 
-// widen puts the columns that were read at their places in the relation. The graph reads no other column, so the first array fills the gaps.
+// widen returns a record in which each column of rec is at its index in the relation. The operators never read the columns in between, so the
+// first column of rec serves as a placeholder for them.
 func (in *storedRows) widen(rec arrow.Record) arrow.Record {
 	width := in.columns[len(in.columns)-1] + 1
 	fields, arrays := slices.Repeat(rec.Schema().Fields()[:1], width), slices.Repeat(rec.Columns()[:1], width)
@@ -171,7 +189,8 @@ func (in *storedRows) widen(rec arrow.Record) arrow.Record {
 	return array.NewRecord(arrow.NewSchema(fields, nil), arrays, rec.NumRows())
 }
 
-// fillByTime gives a graph that has all its other inputs the stored rows of the inputs that have a watermark.
+// fillByTime feeds the operators the stored rows of the inputs that have a watermark, and raises the watermarks as it goes. The caller has
+// already loaded all other inputs.
 func (t *timedCircuit) fillByTime(ctx context.Context, at delta.Position, read circuit.Source, yield func(processors.Batch) error) error {
 	c, inputs := t.watermarks, []*storedRows{}
 	c.filling = true
@@ -189,6 +208,8 @@ func (t *timedCircuit) fillByTime(ctx context.Context, at delta.Position, read c
 	return t.feedStored(ctx, at, inputs, replayRange{
 		endRow: func(in *storedRows) int { return in.rows },
 		maxWatermark: func(s *eventStream) int64 {
+			// A watermark must not pass the value that it would have after an ordinary backfill, or later rows could become late. For a stream, that
+			// value follows from its partitions' progress. For an input view, it is the watermark that this view has reported (s.announced).
 			return max(s.watermarkFor(s.reachedAfterBackfill(c.initialProgress, t.now)), s.announced)
 		},
 	}, yield)
@@ -201,11 +222,12 @@ type replayRange struct {
 	maxWatermark func(*eventStream) int64
 }
 
-// currentWatermark leaves a watermark where it is.
+// currentWatermark returns the watermark that s has now. Passed to stepStored, it keeps the watermarks from moving.
 func currentWatermark(s *eventStream) int64 { return s.watermark.New }
 
-// feedStored steps the graph with the stored rows up to the end of part, and raises the watermarks as far as the remaining rows allow. No
-// watermark moves while a late row may remain, because several watermarks may decide whether that row is late.
+// feedStored steps the operators with the stored rows of inputs, up to part.endRow. With each batch it raises that input's watermark as far as
+// it can without making a remaining row late. No watermark moves while a remaining row may already be late, because the watermarks of several
+// inputs may decide whether that row is late.
 func (t *timedCircuit) feedStored(ctx context.Context, at delta.Position, inputs []*storedRows, part replayRange, yield func(processors.Batch) error) error {
 	isDone := func(in *storedRows) bool { return in.consumed >= part.endRow(in) }
 	mayBeLate := func(in *storedRows) bool {
@@ -234,8 +256,10 @@ func (t *timedCircuit) feedStored(ctx context.Context, at delta.Position, inputs
 	return nil
 }
 
-// stepStored steps the graph with stored rows of one input, which it releases, and raises the watermarks.
+// stepStored steps the operators with one batch of stored rows of the input id, releases the batch, and yields the output. In the same step, it
+// raises the watermark of each stream to the result of the function watermark.
 func (t *timedCircuit) stepStored(ctx context.Context, at delta.Position, id delta.RelationID, rows processors.Batch, watermark func(*eventStream) int64, yield func(processors.Batch) error) error {
+	// A backfill takes many steps under one meter, so the working memory that this step charges is given back when it ends.
 	defer t.meter.Reset(t.meter.Taken())
 	defer rows.Release()
 	inputs := map[delta.RelationID]delta.Delta{id: {Relation: id, Rows: rows.Rows}}
@@ -245,6 +269,8 @@ func (t *timedCircuit) stepStored(ctx context.Context, at delta.Position, id del
 		}
 		c.updateFrontiers()
 		if i := slices.IndexFunc(c.streams, func(s *eventStream) bool { return s.id == id }); i >= 0 {
+			// addGraphInput runs now, and separates the late rows if the view needs that. Only the function that it returns is deferred, which
+			// releases those batches after the step.
 			defer c.addGraphInput(c.streams[i], rows, inputs)()
 		}
 	}
@@ -255,7 +281,8 @@ func (t *timedCircuit) stepStored(ctx context.Context, at delta.Position, id del
 	return t.yieldOutput(out, yield)
 }
 
-// yieldOutput ends a step within a fill: it fits the state into memory, and yields the step's output, which it releases.
+// yieldOutput ends a step within a backfill. It evicts the operators' state to disk if that does not fit into memory, and then yields and
+// releases the step's output.
 func (t *timedCircuit) yieldOutput(out delta.Delta, yield func(processors.Batch) error) error {
 	defer out.Release()
 	if err := t.FitState(t.meter, t.history.memory()); err != nil || out.Len() == 0 {

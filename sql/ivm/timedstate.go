@@ -24,10 +24,11 @@ import (
 const (
 	timedMagic   = "MIRACLET"
 	timedVersion = 3
-	// versionWithEvictedRows is timedVersion for a view whose stored rows are on disk. A release that reads only timedVersion would overlook them.
+	// versionWithEvictedRows has the same layout as timedVersion, and says that the rows kept from an earlier computation are on disk. It is a
+	// separate version so that a release which would overlook those rows refuses the checkpoint.
 	versionWithEvictedRows = 4
-	// versionWithoutTxns is the version without open transactions and failing events. It is still written for a view that uses nothing of
-	// catalog.WatermarkSemantics, so that cluster members of earlier releases can read it.
+	// versionWithoutTxns is the format that lacks open Kafka transactions and failing events. It is still written for a view that uses no feature
+	// of catalog.WatermarkSemantics, so that cluster members that run an earlier release can read it.
 	versionWithoutTxns = 2
 	// graphMagic begins the graph's checkpoint, which follows the times section.
 	graphMagic = "MIRACLEC"
@@ -102,8 +103,9 @@ func (f fieldCodec) progress(list *[]timeProgress) {
 	}
 }
 
-// checkpointLayout returns the numbers that determine the layout of a checkpoint's times section: whether the view has time buckets that can expire,
-// the number of inputs whose expired rows it keeps, and the number of its watermarks, or -1 if it follows none.
+// checkpointLayout returns three numbers that determine which fields the first section of a checkpoint has. The first is 1 if the view has time
+// buckets that can expire. The second is the number of inputs whose expired rows still count in the view. The third is the number of watermarks
+// that the view follows, or -1 if it follows none.
 func (t *timedCircuit) checkpointLayout() [3]int64 {
 	outline := [3]int64{0, int64(len(t.keptInputs)), -1}
 	if t.tier != nil {
@@ -145,7 +147,7 @@ func (s *streamState) txnFields(f fieldCodec) {
 	}
 }
 
-// version returns the oldest format of the checkpoint's times section that can hold the view's times.
+// version returns the oldest format that can hold the state which the view keeps outside its operators, such as its watermarks.
 func (t *timedCircuit) version() byte {
 	if t.history != nil && t.history.rows.cold != nil {
 		return versionWithEvictedRows
@@ -157,6 +159,7 @@ func (t *timedCircuit) version() byte {
 	return versionWithoutTxns
 }
 
+// fields writes or reads, in the format of the given version, all state that the view keeps outside its operators.
 func (t *timedCircuit) fields(f fieldCodec, version byte) error {
 	outline := t.checkpointLayout()
 	f.int64s(&outline[0], &outline[1], &outline[2])
@@ -181,7 +184,7 @@ func (t *timedCircuit) fields(f fieldCodec, version byte) error {
 			c.fields(f)
 		}
 	}
-	histories := 0 // The history is stored as a list of at most one element.
+	histories := 0 // t.history may be nil, so it is stored as a list of at most one element.
 	if t.history != nil {
 		histories = 1
 	}
@@ -201,7 +204,8 @@ func (t *timedCircuit) fields(f fieldCodec, version byte) error {
 
 func (h *history) fields(f fieldCodec) error {
 	f.int64s(&h.resumedAt, &h.inexactChanges)
-	if n := f.count(len(h.floors), maxListLength); n == 0 && h.shape == finalRows { // the view has resumed from its Progress
+	// If no floors are stored, the view has resumed from its Progress, and h has only warnings.
+	if n := f.count(len(h.floors), maxListLength); n == 0 && h.shape == finalRows {
 		h.keys, h.floors = nil, nil
 	} else if n != len(h.floors) {
 		return errs.New(errs.Conflict, "the checkpoint belongs to another plan of the view")
@@ -238,7 +242,7 @@ func (t *timedCircuit) keepsExpiredSinceV2(k *keptInput) bool {
 	return !wasKeptInV1
 }
 
-// hasStateBesideGraph reports whether a checkpoint must begin with the timed circuit's own fields.
+// hasStateBesideGraph reports whether the view has state outside its operators, such as watermarks, so that its checkpoint needs a section for it.
 func (t *timedCircuit) hasStateBesideGraph() bool {
 	if t.readsClock || t.watermarks != nil || t.history != nil {
 		return true
@@ -296,10 +300,10 @@ func (t *timedCircuit) Restore(in io.Reader) error {
 	return t.Circuit.Restore(buffered)
 }
 
-// restoreFirstVersion reads version 1 of a checkpoint's times section. It has a single newest time for each stream, and no fields for a
-// tier whose bucket expression that release did not recognize.
+// restoreFirstVersion reads the state outside the operators from a checkpoint of version 1. That format has a single newest event time for each
+// stream. It has no fields for the retention if the release that wrote it did not recognize the view's time bucket expression.
 func (t *timedCircuit) restoreFirstVersion(f fieldCodec, ahead *bufio.Reader) {
-	// If the graph's checkpoint follows directly after the clock and the section's checksum, the tier's fields are absent.
+	// The fields for the retention are absent if the operators' checkpoint (graphMagic) follows directly after t.now and the section's checksum.
 	const clockAndSum = 16
 	next, _ := ahead.Peek(clockAndSum + len(graphMagic))
 	onlyClock := len(next) > clockAndSum && string(next[clockAndSum:]) == graphMagic

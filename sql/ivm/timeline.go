@@ -20,25 +20,26 @@ import (
 type timeline struct {
 	relation *catalog.Relation
 	column   int
-	// lowerBound is an expression of a time, which is column 0. It computes the least value that the column has in rows of that time or later.
+	// lowerBound is an expression that reads a time as its column 0. It computes the least value that the node's column has in any row of that
+	// time or later.
 	lowerBound expr.Expr
 	// bucketed says that many times map to one value. direct says that only filters and projections lie between the scan and the column.
 	bucketed, direct bool
-	// grouped says that an operator below has made one row of each bucket.
+	// grouped says that an Aggregate between the scan and the column groups by this time bucket.
 	grouped bool
-	// approximate says that the value may fall a little, or is not of a time type (see approximateMonotonicArg). unordered says that it only
-	// names its bucket, and does not sort by time. fromSeveralScans says that it comes from several scans.
+	// approximate says that the value may fall a little as time advances, or is not of a time type (see approximateMonotonicArg). unordered says
+	// that the value identifies a time bucket but does not sort by time, as 'Jan 2025' does. fromSeveralScans says that it comes from a UNION.
 	approximate, unordered, fromSeveralScans bool
 	scans                                    []*plan.Scan
 	delay                                    rowDelay
 }
 
-// rowDelay is how long after its event a row may appear.
+// rowDelay classifies how long after the arrival of an event a plan node may emit the row that is computed from it.
 type rowDelay uint8
 
 const (
 	noDelay         rowDelay = iota
-	delayUntilClose          // until its bucket closes
+	delayUntilClose          // The row appears when its time bucket closes, at the latest.
 	unknownDelay
 )
 
@@ -83,7 +84,8 @@ func isTime(t row.Type) bool {
 	return t.OID == row.Timestamp || t.OID == row.TimestampTZ || t.OID == row.Date
 }
 
-// timelineOf follows an expression over the columns of n down to a relation; nil when it rises with no time.
+// timelineOf traces e, an expression over the columns of n, down the plan to a time column of a relation. It returns nil unless e rises with
+// such a column or identifies a time bucket of it.
 func timelineOf(n plan.Node, e expr.Expr) *timeline {
 	if c, ok := e.(*expr.Column); ok && c.Depth == 0 {
 		return columnTimeline(n, c.Index)
@@ -129,7 +131,7 @@ var firstHop = &expr.Func{Name: "first_hop", Strict: true, Eval: func(_ *expr.Ct
 	return row.NewTimestamp(expr.FirstHop(args[0].Int(), args[1].Int(), args[2].Int())), nil
 }}
 
-// firstCumulateEnd is the earliest result of expr.CumulateEnds.
+// firstCumulateEnd computes the end of the earliest cumulate() window that contains a time, which is the first result of expr.CumulateEnds.
 var firstCumulateEnd = &expr.Func{Name: "first_cumulate_end", Strict: true, Eval: func(_ *expr.Ctx, args []row.Value) (row.Value, error) {
 	step := args[1].Int()
 	return row.NewTimestamp(min(expr.FirstHop(args[0].Int(), step, step), math.MaxInt64-step) + step), nil
@@ -141,7 +143,7 @@ func lastBucket(least expr.Expr) expr.Expr {
 	return rewrite(least, func(x expr.Expr) expr.Expr {
 		if c, ok := x.(*expr.Call); ok && c.Func == firstHop {
 			return lastBucket(c.Args[0])
-		} else if ok && c.Func == firstCumulateEnd { // the last window ends with the whole size
+		} else if ok && c.Func == firstCumulateEnd { // The last cumulate() window ends after the full size, so the size replaces the step.
 			return &expr.Call{Func: c.Func, Args: []expr.Expr{lastBucket(c.Args[0]), c.Args[2], c.Args[2]}, Typ: c.Typ}
 		}
 		return nil
@@ -208,9 +210,9 @@ func unionTimeline(n *plan.SetOperation, i int) *timeline {
 	return t
 }
 
-// passedTimeline follows a column of an operator, such as a join, whose output begins with the columns of its inputs.
+// passedTimeline is columnTimeline for a node that passes the columns of its inputs through as its first columns, as a join does.
 func passedTimeline(n plan.Node, i int) *timeline {
-	if sessionsOf(n) != nil { // a session may hold its rows back beyond their time
+	if sessionsOf(n) != nil { // A session window may emit a row long after the watermark has passed the row's time.
 		return nil
 	}
 	for side, in := range n.Inputs() {
@@ -227,7 +229,7 @@ func passedTimeline(n plan.Node, i int) *timeline {
 	return nil
 }
 
-// hasWatermark reports whether a stream's watermark covers the time.
+// hasWatermark reports whether t is computed from the event-time column of a stream with a watermark, by a function that never decreases.
 func (t *timeline) hasWatermark() bool {
 	_, ok := plan.Watermark(t.relation)
 	return ok && t.column == t.relation.EventTime() && !t.approximate
@@ -241,7 +243,7 @@ func (t *timeline) inUnit(micros int64) int64 {
 	return micros
 }
 
-// describeWindows names how the timeline divides time. window_start and window_end have the same name.
+// describeWindows returns a text that identifies how t divides time into windows. window_start and window_end of one window give the same text.
 func (t *timeline) describeWindows() string {
 	if end, ok := t.lowerBound.(*expr.Call); ok && end.Func.Name == "+" {
 		return describe(end.Args[0])
@@ -251,7 +253,8 @@ func (t *timeline) describeWindows() string {
 
 func (t *timeline) isDate() bool { return t.relation.Columns[t.column].Type.OID == row.Date }
 
-// windowKey finds the first group of an Aggregate that is a window or bucket and that ok accepts.
+// windowKey returns the index and the timeline of the first GROUP BY expression that is a time window or bucket, and that the function ok
+// accepts. It returns -1 and nil if there is none.
 func windowKey(n *plan.Aggregate, ok func(group int, t *timeline) bool) (int, *timeline) {
 	for i, g := range n.Groups {
 		if t := timelineOf(n.Input, g); n.Sets == nil && t != nil && t.bucketed && ok(i, t) {

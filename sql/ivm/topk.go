@@ -10,6 +10,8 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
+// This file compiles LIMIT and DISTINCT ON into op.TopK, which keeps the first rows of each group in an order.
+
 // limit compiles LIMIT as a top-k with one group. Without ORDER BY the rows are in the order of their bytes.
 func (c *compiler) limit(n *plan.Limit) (*nodeOutput, error) {
 	if n.WithTies && n.Offset != nil {
@@ -24,7 +26,7 @@ func (c *compiler) limit(n *plan.Limit) (*nodeOutput, error) {
 		return nil, err
 	}
 	input, keys := n.Input, n.Keys
-	if p, ok := input.(*plan.Project); ok { // the order may be by columns that the projection drops
+	if p, ok := input.(*plan.Project); ok { // The limit moves below the projection, which may drop the columns of the ORDER BY.
 		if s, ok := p.Input.(*plan.Sort); ok {
 			cut := *n
 			cut.Input = s
@@ -43,7 +45,7 @@ func (c *compiler) limit(n *plan.Limit) (*nodeOutput, error) {
 	return c.topK(input, allColumns(input), nil, keys, spec)
 }
 
-// evalLimit returns the value of a LIMIT or OFFSET clause, or otherwise if the clause is missing or NULL.
+// evalLimit returns the value of a LIMIT or OFFSET clause. If the clause is missing or NULL, it returns the parameter otherwise.
 func evalLimit(e expr.Expr, otherwise int64) (int64, error) {
 	if e == nil {
 		return otherwise, nil
@@ -58,7 +60,7 @@ func evalLimit(e expr.Expr, otherwise int64) (int64, error) {
 	return v.Int(), nil
 }
 
-// distinctOn is a top-1 of each group.
+// distinctOn compiles DISTINCT ON as a top-k that keeps the first row of each group.
 func (c *compiler) distinctOn(n *plan.Distinct) (*nodeOutput, error) {
 	input, keys := sortedInput(n.Input)
 	return c.topK(input, allColumns(input), n.On, keys, op.TopKSpec{Limit: 1})

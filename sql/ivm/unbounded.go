@@ -14,7 +14,8 @@ import (
 // This file warns of a view's state that grows for as long as a stream gets rows. State that grows with a table, or with the number of
 // keys, counts as bounded, and gets no warning.
 
-// warningsOf warns of each such part of a plan, and says what would bound it. expiring is an Aggregate whose groups a retention removes.
+// warningsOf returns a warning for each part of a plan whose state grows for as long as a stream gets rows. Each warning says what would bound
+// the state. expiring is the Aggregate whose groups the view's retention removes, or nil.
 func warningsOf(n plan.Node, o Options, expiring plan.Node) []string {
 	d := newDeriver(o)
 	d.expiring, d.onlyWarns = expiring, true
@@ -22,8 +23,8 @@ func warningsOf(n plan.Node, o Options, expiring plan.Node) []string {
 	return d.warnings
 }
 
-// WithWarningsFor returns a copy of the Program whose warnings are those of a view with the given options. A retention removes the warning about
-// unbounded buckets. A gap in the view's history adds a warning, and so does NotFinal.
+// WithWarningsFor returns a copy of the Program whose field Unbounded has all warnings for a view with the given options. A retention removes the
+// warning that time buckets accumulate. The copy also has NotFinal, and warns if rows may be missing or inexact since the view lost its state.
 func (p *Program) WithWarningsFor(timing catalog.Timing) *Program {
 	if p == nil {
 		return p
@@ -39,8 +40,9 @@ func (p *Program) WithWarningsFor(timing catalog.Timing) *Program {
 	return &described
 }
 
-// growthOfAggregate returns stream if the number of an Aggregate's groups grows with that stream without bound, and otherwise nil. stream
-// is the stream with which the input grows, or nil. It also adds the warnings about the Aggregate's state.
+// growthOfAggregate decides whether the number of an Aggregate's groups grows without bound. The parameter stream is the stream that makes the
+// Aggregate's input grow, or nil. The result is that stream if the groups grow with it, and otherwise nil. growthOfAggregate also records the
+// warnings about the Aggregate's state.
 func (d *deriver) growthOfAggregate(n *plan.Aggregate, stream *catalog.Relation) *catalog.Relation {
 	if stream == nil || d.expiring != nil && n == d.lowered[d.expiring] {
 		return nil
@@ -127,7 +129,7 @@ func (d *deriver) findLookupTable(n *plan.Join, streams [2]*catalog.Relation) *c
 	}
 }
 
-// warnOfWindow warns of window functions that no watermark closes.
+// warnOfWindow warns that window functions which do not wait for a watermark keep all rows of stream. It does nothing if stream is nil.
 func (d *deriver) warnOfWindow(n *plan.Window, stream *catalog.Relation) {
 	final := *d
 	final.final = true
@@ -138,7 +140,8 @@ func (d *deriver) warnOfWindow(n *plan.Window, stream *catalog.Relation) {
 	d.warnOfRows("a window function", stream)
 }
 
-// warnOfFinalWindow warns of what window functions keep although they wait for the watermark.
+// warnOfFinalWindow warns of window functions that wait for the watermark, but whose state still grows without bound, as it does for a ranking
+// that keeps every key.
 func (d *deriver) warnOfFinalWindow(n *plan.Window, w *finalWindow, stream *catalog.Relation) {
 	switch {
 	case stream == nil || w.awaitsWholePartition || w.partitionWindow != nil:

@@ -12,20 +12,20 @@ import (
 // CREATE OR REPLACE may give a view with emit = 'on_window_close' a new query, which continues from the old query's watermarks. If the two
 // closed their windows at different watermarks, rows would be emitted twice or never. This file compares when their operators emit.
 
-// watermarkWait says when an operator emits its rows. Two queries with the same waits have emitted the same windows at any watermark, so one can go
-// on where the other has stopped.
+// watermarkWait describes at which watermark an operator emits its rows. Two queries with equal watermarkWaits have emitted the same windows at
+// any watermark, so one query can continue where the other has stopped.
 type watermarkWait struct {
 	// kind describes what else decides when the rows are emitted, such as the partitioning of sessions.
 	kind     string
 	frontier *frontierValue
-	// shift is the constant by which frontier exceeds the start of the window, as it does if the query groups by window_end.
-	// span is how long a row waits beyond its own time: the gap of a session window, and otherwise 0.
+	// shift is the constant by which the watermark in the field frontier exceeds the start of the window. It is not 0 if the query groups by
+	// window_end. span is how long a row waits beyond its own time: the gap of a session window, and otherwise 0.
 	shift, span int64
 }
 
-// hasWaitsOf reports whether the view, if it resumes from the watermarks of old, has closed exactly the windows that old has. One window can
-// be written in many ways, so the watermarks that the operators wait for are compared by their values at sample times that are spread over
-// many years. In the samples, each input in turn is far behind the others.
+// hasWaitsOf reports whether this view closes its windows at the same input watermarks as the view old, which it replaces. One window can be
+// written in many ways, so the expressions are not compared. They are evaluated for sample watermarks that are spread over many years. In those
+// samples, each input in turn is far behind the others.
 func (c *watermarkTracker) hasWaitsOf(old *watermarkTracker) bool {
 	const samples = 256
 	const stride = 3_141_592_653_589 // This is about 36 days in microseconds, and not a multiple of a usual window width.
@@ -43,8 +43,8 @@ func (c *watermarkTracker) hasWaitsOf(old *watermarkTracker) bool {
 	return slices.Equal(c.describeWaits(points), old.describeWaits(points))
 }
 
-// describeWaits returns a text for each operator that waits for a watermark, with that watermark's values at the points. The texts are
-// sorted, without duplicates.
+// describeWaits returns a text for each operator that waits for a watermark. The text lists the value of that watermark for each element of
+// points, which gives sample watermarks for the view's inputs. The texts are sorted, without duplicates.
 func (c *watermarkTracker) describeWaits(points []latePoint) []string {
 	texts := make([]string, len(c.waits))
 	for i, w := range c.waits {
@@ -60,11 +60,13 @@ func (c *watermarkTracker) describeWaits(points []latePoint) []string {
 	return slices.Compact(texts)
 }
 
-// awaitsTime reports whether an event of some time may belong to a result that is still open at some watermarks.
+// awaitsTime reports whether an event with the given time may belong to a window or other result that is still open. The function watermark
+// supplies the watermarks of the view's inputs.
 func (c *watermarkTracker) awaitsTime(time int64, watermark func(*eventStream) int64) bool {
 	now := c.computeFrontiers(watermark)
 	return slices.ContainsFunc(c.waits, func(w watermarkWait) bool {
-		// The watermark of overlapping windows is the earliest open one, so it is compared with the event's time too.
+		// For a window, the variables below are the earliest window that contains the event and the earliest open window. If windows overlap, the
+		// event may also be in a later window, so its own time is compared too.
 		then := c.computeFrontiers(func(*eventStream) int64 { return addSaturating(time, w.span) })[w.frontier.index]
 		firstOpen := now[w.frontier.index]
 		mayOverlap := w.kind == byWindow && addSaturating(time, max(w.shift, 0)) >= firstOpen

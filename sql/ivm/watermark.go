@@ -12,20 +12,20 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// watermarkTracker keeps the watermarks of a view that is final (emit = 'on_window_close'), passes event times on to its readers, or reads late rows.
+// watermarkTracker keeps the watermarks of a view that has emit = 'on_window_close', passes event times on to its readers, or reads late rows.
 // It has an eventStream for each event-time column of the inputs, and computes from them the frontiers, which are the watermarks by which
 // operators close their windows.
 //
-// For each tick, step reads the appends in the log's order. observeAppend counts an append's late rows, commit moves the streams' times, and stepGraph
-// steps the graph with the rows seen so far and the new watermarks. A watermark moves only between appends, and each late row meets the exact
-// watermark of its append, so the result does not depend on how the log is divided into ticks.
+// For each tick, the method step reads the appends in the log's order. observeAppend counts an append's late rows, and commit advances the
+// streams' event times. stepGraph steps the operators with the rows seen so far and the new watermarks. A watermark moves only between appends,
+// and each late row is compared with the exact watermark at its append, so the result does not depend on how the log is divided into ticks.
 type watermarkTracker struct {
 	zone *time.Location
 	// view is the view's id.
 	view delta.RelationID
 	// isSharded says that the view reads sharded streams, whose watermarks move only by an Announcement (shards.go).
 	isSharded bool
-	// initialProgress is the progress of the streams at the end of the fill.
+	// initialProgress has the event times of the streams' partitions, from which the view's watermarks start when its backfill ends.
 	initialProgress Streams
 	// now is the time of the last tick.
 	now int64
@@ -33,39 +33,39 @@ type watermarkTracker struct {
 	streams []*eventStream
 	// awaited are the streams that windows wait for.
 	awaited []*eventStream
-	// watermark is the least watermark of the awaited streams, or of all streams if none is awaited.
+	// watermark is the view's combined watermark. It is the least watermark of the streams in the field awaited, or of all streams if that is empty.
 	watermark op.Watermark
 	// lateRows counts the rows that came behind the watermark.
 	lateRows int64
 	// filling is set until the backfill ends. Rows count as older than the view meanwhile, so none is late.
 	filling bool
 
-	// keepsProgress is set if the view records its failing events (timedCircuit.correctable).
-	// recordsLatePoints is set if such a view is final. It then also records late points: the watermarks at which late rows arrived
-	// (progress.go).
+	// keepsProgress is set if the view records the events on which its query fails (timedCircuit.correctable). recordsLatePoints is set if such a
+	// view has emit = 'on_window_close'. It then also records where late rows arrived and under which watermarks, for a replay (progress.go).
 	keepsProgress, recordsLatePoints bool
-	// The view's late points have the numbers in [firstLatePoint, nextLatePoint).
+	// The view's records of where late rows arrived (latePoint) have the numbers in [firstLatePoint, nextLatePoint).
 	firstLatePoint, nextLatePoint int64
-	// unsavedLatePoints has the encoded late points that Program.TakeProgress has not returned yet.
+	// unsavedLatePoints has the encoded latePoint records that were made since the last call of Program.TakeProgress.
 	unsavedLatePoints map[uint16][]byte
 	// replayEnd is nil except while stored events are replayed (replay.go). It returns a watermark that the stream is certain to have
 	// reached at the end of the replay.
 	replayEnd func(*eventStream) int64
 	waits     []watermarkWait // when each operator emits its rows
 
-	// frontiers are in an order in which each follows those that it is computed from.
+	// frontiers has the watermarks that are derived from those of the inputs. Each comes after the elements from which it is computed.
 	frontiers        []*frontierValue
 	valuesByFrontier map[*frontier]*frontierValue
 	// exported are the view's event-time columns, whose watermarks it passes on to its readers.
 	exported []exportedTime
-	// runs has those watermarks for the rows of the last step: see Runs.
+	// runs has the watermarks of the exported columns for the rows of the last step: see Runs.
 	runs   []row.Row
 	output gatheredOutput
-	// dropsLate says that late rows are removed before they reach the graph. It is set in a final view that reads a view and another input.
-	// The log does not order the rows of those inputs relative to each other, so a late row could meet a different watermark of the other
-	// input in a replay, and give a different result.
+	// dropsLate says that late rows are removed before they reach the operators. It is set in a view with emit = 'on_window_close' that reads
+	// another view and a further input. The log does not order the rows of those inputs relative to each other. In a replay, a late row could
+	// therefore arrive under a different watermark of the other input, and give a different result.
 	dropsLate bool
-	// hasSeveralRelations says that a view with catalog.StreamSemantics follows more than one relation. sources are then the streams behind them.
+	// hasSeveralRelations says that the view follows the watermarks of more than one relation. It is never set in a view from before
+	// catalog.StreamSemantics. If it is set, sources has the streams from which those watermarks are computed, directly or through views.
 	hasSeveralRelations bool
 	sources             []*eventStream
 	running             Running
@@ -91,7 +91,8 @@ func (c *watermarkTracker) addStream(rel *catalog.Relation, column int) *eventSt
 	return c.streams[i]
 }
 
-// complete is called after the last addStream, in a view with catalog.StreamSemantics.
+// complete sets the fields that depend on the whole list of streams, so it must follow the last addStream. final says that the view has
+// emit = 'on_window_close'. It is not called for a view from before catalog.StreamSemantics.
 func (c *watermarkTracker) complete(final bool) {
 	readsView := false
 	for _, s := range c.streams {
@@ -102,7 +103,7 @@ func (c *watermarkTracker) complete(final bool) {
 	c.dropsLate = final && readsView && c.hasSeveralRelations
 }
 
-// await makes the view's windows wait until s is lag past them.
+// await makes each of the view's windows stay open until the watermark of s is lag microseconds past the window.
 func (c *watermarkTracker) await(s *eventStream, lag int64) {
 	s.lag = max(s.lag, lag)
 	if !s.isAwaited {
@@ -115,7 +116,8 @@ func (c *watermarkTracker) follows(id delta.RelationID) bool {
 	return slices.ContainsFunc(c.streams, func(s *eventStream) bool { return s.id == id })
 }
 
-// inputs returns what the tracker reads beside the inputs of the graph.
+// inputs returns the ids of the deltas that the tracker reads: the rows of each relation that it follows, and the delta that accompanies them
+// (watermarksOf).
 func (c *watermarkTracker) inputs() (ids []delta.RelationID) {
 	for _, s := range c.streams {
 		ids = append(ids, s.id, watermarksOf(s.id))
@@ -123,7 +125,7 @@ func (c *watermarkTracker) inputs() (ids []delta.RelationID) {
 	return ids
 }
 
-// minWatermark is the view's watermark, given how far each stream has come.
+// minWatermark returns the view's combined watermark in microseconds. The function reached supplies the event time that each stream has reached.
 func (c *watermarkTracker) minWatermark(reached func(*eventStream) int64) int64 {
 	least := op.Never
 	for _, s := range c.streams {
@@ -138,7 +140,8 @@ func (c *watermarkTracker) currentWatermark() int64 {
 	return c.minWatermark(func(s *eventStream) int64 { return s.reached })
 }
 
-// isDue reports whether a tick without rows would give up waiting for a partition, or close something.
+// isDue reports whether a tick without rows at the log's time now would have an effect. It would if the idle timeout of a partition runs out and
+// lets a watermark advance, or if an operator would have work, such as closing a window.
 func (c *watermarkTracker) isDue(now int64, running Running) bool {
 	partitionTimesOut := func(s *eventStream) bool { return s.minPartitionTime(now) > s.reached }
 	if slices.ContainsFunc(c.streams, partitionTimesOut) {
@@ -170,8 +173,8 @@ func (c *watermarkTracker) fill(now time.Time, read circuit.Source) error {
 	return nil
 }
 
-// step processes a tick. The result is that of one step of the graph for each append, but it uses as few steps as possible: a new step begins
-// only before an append that has late rows, and only if a watermark has moved.
+// step processes a tick. Its result is as if the operators took one step for each append, but it combines appends into as few steps as possible.
+// A new step begins only before an append that has late rows, and only if a watermark has moved.
 func (c *watermarkTracker) step(m Moment, inputs map[delta.RelationID]delta.Delta, step stepper) (processors.Batch, error) {
 	c.runs = nil
 	appends := c.beginTick(&m, inputs)
@@ -223,14 +226,14 @@ func (c *watermarkTracker) step(m Moment, inputs map[delta.RelationID]delta.Delt
 	return c.output.finish(out)
 }
 
-// beginTick gives each stream its rows of a tick, and returns the appends that divide them.
+// beginTick hands each eventStream its rows of the tick. It returns Appends that cover all those rows, in the order in which they are to be read.
 func (c *watermarkTracker) beginTick(m *Moment, inputs map[delta.RelationID]delta.Delta) []Append {
 	now, appends := m.Now.UnixMicro(), slices.Clip(m.Appends)
 	if m.Ahead {
 		m.Running = nil
 	}
 	c.findSources(m.Running)
-	if m.Catalog != nil { // The moment of a fill has neither Catalog nor Streams.
+	if m.Catalog != nil { // The Moment of a backfill has neither Catalog nor Streams, and must not clear the progress that StartAt has set.
 		c.initialProgress = m.Streams
 	}
 	for _, s := range c.streams {
@@ -246,7 +249,8 @@ func (c *watermarkTracker) beginTick(m *Moment, inputs map[delta.RelationID]delt
 		}
 		if s.isView {
 			appends = append(appends, viewAppends(m, s.id, inputs[watermarksOf(s.id)])...)
-		} else if part := partAppends(s.id, m.Now, inputs); part != nil { // A transaction's rows precede the event of its commit.
+		} else if part := partAppends(s.id, m.Now, inputs); part != nil {
+			// The rows of a part of a large append go first, because a transaction's rows must precede its commit.
 			appends = append(part, appends...)
 		}
 		// A last Append takes any rows that the others leave out.
@@ -256,7 +260,7 @@ func (c *watermarkTracker) beginTick(m *Moment, inputs map[delta.RelationID]delt
 	return appends
 }
 
-// observeAppend reads a part of an append at its time, and counts its late rows.
+// observeAppend reads the rows that a describes, and returns the number of those that are late at a.Time.
 func (c *watermarkTracker) observeAppend(a Append) (late int64) {
 	for _, s := range c.streams {
 		if s.id != a.Relation {
@@ -284,7 +288,8 @@ func (c *watermarkTracker) observeAppend(a Append) (late int64) {
 		if s.usesOwnWatermark {
 			watermark, given = s.watermarkFor(s.reached), s.watermark.New
 		}
-		if !s.rules.isLegacy() || c.keepsProgress { // the graph's watermark is ahead after the stream's delay has been raised
+		// After the stream's delay has been raised, the watermark that the operators already have is ahead of the computed one.
+		if !s.rules.isLegacy() || c.keepsProgress {
 			watermark = max(watermark, given)
 		}
 		late = max(late, s.observeAppend(a, watermark))
@@ -293,9 +298,9 @@ func (c *watermarkTracker) observeAppend(a Append) (late int64) {
 	return late
 }
 
-// hasPendingProgress reports whether the append that is being read has rows, or ends a transaction, that may move a watermark. In a cluster, time
-// passes only at such appends and at the Positions where all members end a tick, because windows close at the end of a tick and every
-// member must end one at the same place.
+// hasPendingProgress reports whether the append that is being read may move a watermark, because it has rows or ends a transaction. In a cluster,
+// time passes only at such appends and at the Positions where all members end a tick. Otherwise the members, which divide the log into ticks
+// differently, would close windows at different points.
 func (c *watermarkTracker) hasPendingProgress() bool {
 	return slices.ContainsFunc(c.streams, func(s *eventStream) bool { return len(s.pendingTimes) > 0 || s.endsTxn() })
 }
@@ -306,7 +311,7 @@ func (c *watermarkTracker) commit(now int64) {
 	}
 }
 
-// hasWatermarkMoved reports whether a watermark is ahead of the one that the graph has.
+// hasWatermarkMoved reports whether a stream's watermark has advanced since the operators' last step.
 func (c *watermarkTracker) hasWatermarkMoved() bool {
 	return slices.ContainsFunc(c.streams, func(s *eventStream) bool { return s.watermarkFor(s.reached) > s.watermark.New })
 }
@@ -325,6 +330,7 @@ func (c *watermarkTracker) stepGraph(inputs map[delta.RelationID]delta.Delta, st
 		rows := processors.Batch{Rows: s.rows.Rows}.Slice(s.rowsFed, s.rowsObserved)
 		defer rows.Release()
 		s.rowsFed = s.rowsObserved
+		// addGraphInput runs now. Only the function that it returns is deferred, which releases its batches after the step.
 		defer c.addGraphInput(s, rows, inputs)()
 	}
 	c.watermark = op.Watermark{Old: c.watermark.New, New: max(c.watermark.New, c.currentWatermark())}
@@ -342,7 +348,8 @@ func (c *watermarkTracker) stepGraph(inputs map[delta.RelationID]delta.Delta, st
 	return out, nil
 }
 
-// addGraphInput adds rows of a stream to the inputs of the graph. The caller calls release after the step.
+// addGraphInput enters rows of the stream s into inputs, the deltas for the operators' next step. It also enters the late rows as a separate delta
+// if the query reads late_rows(), and leaves them out of the stream's delta if c.dropsLate is set. The caller calls release after the step.
 func (c *watermarkTracker) addGraphInput(s *eventStream, rows processors.Batch, inputs map[delta.RelationID]delta.Delta) (release func()) {
 	var behind, onTime processors.Batch
 	inputs[s.id] = delta.Delta{Relation: s.id, Rows: rows.Rows}
@@ -376,7 +383,7 @@ func (p *Program) Watermark() (at, late int64, ok bool) {
 	return 0, 0, false
 }
 
-// InputWatermarks returns the watermark of each event time that a view with final rows follows, and nil for any other view.
+// InputWatermarks returns the watermark of each event-time column of the view's inputs. It returns nil unless the view has emit = 'on_window_close'.
 func (p *Program) InputWatermarks() (watermarks []int64) {
 	if c := p.timed.finalWatermarks; c != nil {
 		for _, s := range c.streams {

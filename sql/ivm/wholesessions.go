@@ -11,9 +11,9 @@ import (
 // closed the session. An aggregate or a window function whose groups each lie within one session therefore has complete groups at the end
 // of that step, and can emit its results then. This file recognizes such groups.
 
-// sessionGroups says that some expressions divide rows into sessions, or into parts of them.
+// sessionGroups describes a list of GROUP BY or PARTITION BY expressions whose groups each lie within one session window.
 type sessionGroups struct {
-	// sessions is the node that makes the sessions, and start the index of the expression that is their start.
+	// sessions is the plan node that forms the session windows. start is the index of the expression that is the start of the session.
 	sessions plan.Node
 	start    int
 	// ends has the indexes of the expressions that depend only on the session's end, such as window_end. They are constant within a
@@ -21,7 +21,8 @@ type sessionGroups struct {
 	ends []int
 }
 
-// findSessions returns nil unless expressions over the columns of n include the keys and the start of sessions that a watermark closes.
+// findSessions reports whether each group that the expressions in groups form lies within one session window that a watermark closes. That is so
+// if they include the session's keys and its start. It returns nil otherwise. The expressions are over the columns of n.
 func (d *deriver) findSessions(n plan.Node, groups []expr.Expr) *sessionGroups {
 	groups = slices.Clone(groups)
 	var ends []int
@@ -65,7 +66,8 @@ func (d *deriver) frontierOfSessions(n plan.Node) *frontier {
 	return d.propertiesOf(events).frontierOf(events, sessionsOf(n).Args[0])
 }
 
-// endOfSession describes the last time of each session as an event time, from which window_end is computed.
+// endOfSession returns the watermark for the time of each session's last event, from which window_end is computed. n forms the sessions. A session
+// is emitted only when its gap has passed, so this watermark is one gap behind the input's.
 func (d *deriver) endOfSession(n plan.Node) timeBase {
 	events, args := n.Inputs()[0], sessionsOf(n).Args
 	return timeBase{frontier: d.frontierOfSessions(n).withLag(args[1].(*expr.Const).Value.Int()), loose: !d.propertiesOf(events).hasStrictFrontier(events, args[0])}
@@ -78,12 +80,13 @@ func computesSessionEnd(n *plan.Window) bool {
 	if sessions == nil || !isPlainMax {
 		return false
 	}
-	// The call partitions by the keys of the sessions and by the session itself, and reads the same time.
+	// The call must partition by the keys of the sessions plus the session's start, and must read the time that forms the sessions.
 	return len(call.PartitionBy) == len(sessions.PartitionBy)+1 && expr.Equal(call.Args[0], sessions.Args[0])
 }
 
-// sessionsWithEnd returns the final sessions below a node that only adds their last time, or nil. Their operator knows that time, while a window
-// function would have to hold a whole session in memory.
+// sessionsWithEnd recognizes a Window node that only computes the time of the last event of each closed session window. It returns the node below
+// that forms the sessions, or nil for any other n. The session operator already knows that time, whereas a window function would have to hold a
+// whole session in memory.
 func (d *deriver) sessionsWithEnd(n *plan.Window) *plan.Window {
 	whole := plan.Frame{End: plan.Bound{Kind: plan.UnboundedFollowing}}
 	if len(n.Calls) != 1 || !computesSessionEnd(n) || n.Calls[0].Frame != whole || !d.propertiesOf(n).bySession {
