@@ -9,23 +9,28 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 )
 
-// Replicas and replays must expire the same rows, although their ticks and segments differ. The store therefore
-// divides time into cells whose sizes are powers of two. An arrival (a group of rows that expire together: see expire.go) stays within one
-// cell, and rows expire only up to the start of a cell. Older rows use larger cells, but the cells of arrivals grow more slowly than the
-// cells of expiry. So no arrival has rows on both sides of an instant up to which rows may expire.
+// Replicas and replays must expire the same rows, although they group the rows differently into ticks and segments. Rows expire in whole
+// ranges, called arrivals (expire.go), so no arrival may have rows on both sides of an expiry cutoff.
+//
+// This file ensures that by dividing time into cells, which are aligned intervals whose lengths are powers of two. Each arrival stays within
+// one cell, and a cutoff is rounded down to the start of a cell. Both use larger cells for older rows. At any age, the cell of an arrival is
+// no larger than the cell of a cutoff, so a cutoff never falls inside an arrival.
 const (
-	// finestCell is the size of the smallest cell as a power of two of microseconds: 131 ms.
+	// finestCell gives the length of the smallest cell, which is 2^17 microseconds, or 131 ms.
 	finestCell = 17
-	// A row outlives its retention by at most 1/expiryCells of it, or by the finest cell.
+	// expiryCells limits how far an expiry cutoff is rounded down. A row outlives its retention period by at most 1/expiryCells of that
+	// period, or by the smallest cell if that is longer.
 	expiryCells = 16
-	// Arrivals are joined within cells of at most 1/arrivalCells of their age, which is less than the cells of expiry may have.
+	// arrivalCells limits the merging of arrivals to cells of at most 1/arrivalCells of the rows' age. It exceeds expiryCells, so these cells
+	// are never larger than the cells of a cutoff.
 	arrivalCells = expiryCells + 1
 )
 
-// cellExponent returns the exponent of the largest cell that is no larger than a duration in microseconds.
+// cellExponent returns the largest n for which 2^n microseconds do not exceed the given duration, but at least finestCell.
 func cellExponent(most int64) int { return max(finestCell, bits.Len64(uint64(max(most, 1)))-1) }
 
-// AlignedExpiry rounds until, the instant up to which rows may expire at the time now, down to just before the start of its cell.
+// AlignedExpiry rounds the expiry cutoff until down to the last microsecond before an interval boundary, so that all replicas expire the same
+// rows. The intervals grow with the age of the cutoff, which is now minus until. All times are in Unix microseconds.
 func AlignedExpiry(until, now int64) int64 {
 	size := cellExponent((now - until) / expiryCells)
 	return until>>size<<size - 1
@@ -38,8 +43,8 @@ func StartOfCell(t time.Time, retention time.Duration) int64 {
 	return t.UnixMicro() >> size << size
 }
 
-// Expirable lowers until, the instant up to which rows would expire, so that the rows which readers still need (Hold) stay. It also reports
-// whether a RelationChange with that Expire and the Time now would have any effect.
+// Expirable returns the expiry cutoff until, lowered if necessary so that the rows which some reader has not read yet (see Hold) do not
+// expire. due reports whether a RelationChange with the result as its Expire, and now as its Time, would have any effect.
 func (s *Store) Expirable(id delta.RelationID, until, now int64) (_ int64, due bool) {
 	s.apply.Lock()
 	defer s.apply.Unlock()
@@ -56,7 +61,9 @@ func (s *Store) Expirable(id delta.RelationID, until, now int64) (_ int64, due b
 	return until, r.hasRowsToExpire(AlignedExpiry(until, now))
 }
 
-// add notes more rows. It joins two arrivals only if they lie in one cell of time.
+// add appends a range of rows with their arrival times to the list. It merges neighboring ranges to keep the list short, but only if their
+// times lie in one aligned interval (a cell), so that no expiry cutoff falls inside a range. Once the list exceeds maxArrivals, older ranges
+// are merged within larger intervals.
 func (list arrivals) add(a arrival) arrivals {
 	if last := len(list) - 1; last >= 0 && list[last].sharesCell(a, finestCell) {
 		list[last] = list[last].mergedWith(a)
@@ -80,17 +87,20 @@ func (list arrivals) add(a arrival) arrivals {
 	return joined
 }
 
+// sharesCell reports whether all times of a and b lie in one aligned interval of 2^size microseconds.
 func (a arrival) sharesCell(b arrival, size int) bool {
 	return min(a.First, b.First)>>size == max(a.Last, b.Last)>>size
 }
 
-// recordArrivals records when the rows of c arrived, in ranges that each lie in one cell of time. The rows enter the tail at row first.
-// through is their last append.
+// recordArrivals records when the rows of c arrived, so that they can expire later. It divides them into ranges whose times each lie in one
+// aligned interval of 131 ms (finestCell). first is the number that the first row gets in the tail, and through is the Position of the rows'
+// last append.
 func (t *tail) recordArrivals(c *RelationChange, first int64, through delta.Position) {
 	note := func(rows arrow.Record, end int64, from, to Append) {
 		t.arrivals = t.arrivals.add(arrival{first + end, from.Time, to.Time, to.At, newestOf(rows)})
 	}
-	if len(c.Appends) <= 1 { // the rows may be only a part of the append
+	// c.Rows may be only a part of a single append, so the count of rows comes from the record and not from Append.End.
+	if len(c.Appends) <= 1 {
 		only := Append{At: through, Time: c.Time}
 		if len(c.Appends) == 1 {
 			only.Time = c.Appends[0].Time

@@ -13,9 +13,12 @@ import (
 )
 
 // A relation without keys, such as a stream, records which append brought each row. Its changes between two Positions can then be read from
-// the stored rows (changes.go), and need no undo records. Each segment has a file with this information.
+// the stored rows (changes.go), and need no undo records. The record is a list of runs, each a range of rows from one append. Unflushed rows
+// (a tail) have their runs in memory, and each Parquet segment has its runs in a file of its own. This file builds, writes and reads those
+// lists. It also defines History, which says how far back the changes are complete.
 
-// Append says that a range of a RelationChange's rows came with the append At. The range is from the previous Append's End up to End.
+// Append says which rows of a RelationChange came with the append at the Position At. They are the rows from the End of the previous Append
+// in the list up to, but not including, End.
 type Append struct {
 	At  delta.Position
 	End int
@@ -26,40 +29,49 @@ type Append struct {
 // run is a range of consecutive rows in a tail or segment that came with one append.
 type run struct {
 	at    delta.Position // zero if the rows were stored by a release that recorded no appends
-	skip  int64          // the number of the append's rows that precede the run
+	skip  int64          // the Origin.Index of the run's first row, which is usually the number of the append's earlier rows
 	first uint32
 	rows  uint32
 }
 
-// runBytes is the memory of a run.
+// runBytes is the size of a run struct in memory.
 const runBytes = 32
 
-// History says how far back the changes of a relation without keys can be read.
+// History says what a relation without keys no longer knows about its past. The zero History means that nothing is missing. The fields answer
+// three separate questions:
+//   - Which changes can be read? Only those after both Unplaced and Expired.
+//   - May rows have expired since a given Position? LastExpiry answers that (MayHaveExpiredAfter).
+//   - How recent were the expired rows? Newest answers that, and Untimed says whether the answer is incomplete (NewestExpired).
+//
+// Earlier releases recorded less, so a zero LastExpiry or a nil Newest alone does not prove that no row has expired.
 type History struct {
-	// Unplaced is the last append whose rows may lack their Position, because a release that did not record Positions stored them. Changes
-	// can be read only after it.
+	// Unplaced is the Position up to which rows may have been stored without the Position of their append, as earlier releases stored them.
+	// Changes can be read only after it. It is zero if the relation has always recorded its appends.
 	Unplaced delta.Position `json:"unplaced,omitzero"`
-	// Expired is the last append of which rows have expired.
+	// Expired is the Position of the newest append that has lost rows to expiry. It is zero if no such append is known.
 	Expired delta.Position `json:"expired,omitzero"`
-	// LastExpiry is the Position of the last change that asked for rows to expire (RelationChange.Expire or Store.Trim). It is zero where
-	// that is not recorded.
+	// LastExpiry is the Position at which rows were last told to expire, by RelationChange.Expire or Store.Trim. It is zero if that has never
+	// happened, or has happened only under a release that did not record it.
 	LastExpiry delta.Position `json:"thinned,omitzero"`
-	// Newest has the greatest times among the rows that have expired. If Untimed is set, it omits some of those rows.
+	// Newest has the greatest value of each timestamp or date column among the expired rows. It is nil until the first expiry that records
+	// such values. Untimed is set if some rows may have expired without being counted in Newest.
 	Newest  newestTimes `json:"newest,omitzero"`
 	Untimed bool        `json:"untimed,omitempty"`
 }
 
-// hasUnknownTimes reports whether rows may have expired that Newest does not cover.
+// hasUnknownTimes reports whether rows may have expired whose timestamps and dates are missing from Newest.
 func (h History) hasUnknownTimes() bool {
 	if h.Untimed {
 		return true
 	}
+	// Untimed is set only when Newest is updated, so the other fields decide while Newest is nil. A release that recorded no appends
+	// (Unplaced) may have expired rows without leaving any record.
 	mayHaveExpired := h.Expired != delta.Position{} || h.Unplaced != delta.Position{}
 	return mayHaveExpired && h.Newest == nil
 }
 
-// NewestExpired returns the greatest timestamp or date in a column among the rows that have expired, or math.MinInt64.
-// anyExpired reports whether any row may have expired, and complete whether the result covers all such rows.
+// NewestExpired returns the greatest timestamp or date that the expired rows had in a column, or math.MinInt64 if none is known. anyExpired
+// reports whether any row may have expired. complete reports whether newest takes all expired rows into account.
 func (h History) NewestExpired(column int) (newest int64, anyExpired, complete bool) {
 	newest, ok := h.Newest[column]
 	if !ok {
@@ -68,15 +80,17 @@ func (h History) NewestExpired(column int) (newest int64, anyExpired, complete b
 	return newest, h.Newest != nil || h.hasUnknownTimes(), !h.hasUnknownTimes()
 }
 
-// MayHaveExpiredAfter reports whether rows may have expired that the relation had at a Position.
+// MayHaveExpiredAfter reports whether rows that the relation had at the given Position may have expired since.
 func (h History) MayHaveExpiredAfter(at delta.Position) bool {
+	// Without the Position of the last expiry, any expired row may have expired after at.
 	if h.LastExpiry.IsZero() {
 		return h.Newest != nil || h.hasUnknownTimes()
 	}
 	return at.Less(h.LastExpiry)
 }
 
-// historyOf returns the History of a manifest's entry. An entry without a History was written by a release that recorded no appends.
+// historyOf returns the History of a relation's entry in the manifest. An entry without a History was written by a release that did not
+// record which append brought each row, so all rows of the entry count as lacking their Position (History.Unplaced).
 func historyOf(m *manifestRelation) History {
 	if m.History != nil {
 		return *m.History
@@ -88,7 +102,7 @@ func historyOf(m *manifestRelation) History {
 	return h
 }
 
-// savedHistory is the relation's History for a manifest.
+// savedHistory returns a copy of the relation's History for the manifest, or nil for a keyed relation, which has no History.
 func (r *relation) savedHistory() *History {
 	if r.keyed {
 		return nil
@@ -96,11 +110,16 @@ func (r *relation) savedHistory() *History {
 	return new(r.history)
 }
 
-// recordAppends records the appends of the rows of c, which are about to enter the tail, and returns the last append. skip is the number of the
-// tick's rows that were added earlier.
+// recordAppends records which append brought each row of c, and returns the Position of the last of those appends. It must be called before
+// the rows are added to the tail. If c lists no appends, all rows belong to the append at tick.
+//
+// skip is the Origin.Index of the first row. For a stream it is the number of rows that earlier parts of the same append have added, and so
+// it is 0 if c has several appends. For an append-only view it is the number of all earlier rows.
 func (t *tail) recordAppends(tick delta.Position, c *RelationChange, skip int64) delta.Position {
 	first, appends := uint32(t.rows()), c.Appends
-	if len(appends) <= 1 { // only a tick of one append comes in parts, or is cut short by a crash
+	// A single append may be applied in parts, or lose its first rows here because they were stored before a crash. Its Append.End then does
+	// not match c.Rows, so the count of rows comes from the record. Neither happens to a change with several appends.
+	if len(appends) <= 1 {
 		if len(appends) == 1 {
 			tick = appends[0].At
 		}
@@ -121,12 +140,13 @@ type appendsFile struct {
 	fileSum
 	First delta.Position `json:"first,omitzero"`
 	Last  delta.Position `json:"last,omitzero"`
-	// Moved says that the runs are not in the order of their appends. Earlier releases did not set it.
+	// Moved is set if the segment's rows are not in the order of their appends. Earlier releases did not set it.
 	Moved bool `json:"moved,omitempty"`
 }
 
-// appendsHeader is the magic, the version and three zero bytes. Four varints follow for each run: its epoch, the difference of its sequence
-// from the previous run's, its skip and its number of rows.
+// appendsHeader begins the file that lists a segment's runs, which are the ranges of rows that each came with one append. It consists of a
+// magic string, the format version and three zero bytes. Four varints follow for each run: the epoch of its Position, the difference between
+// its sequence number and that of the previous run, run.skip, and the number of rows.
 const appendsHeader = "MDBA\x01\x00\x00\x00"
 
 // writeAppends writes the file that says which append brought each row of a flush's new segment.

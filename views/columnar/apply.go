@@ -15,7 +15,7 @@ import (
 // that a shortage of file descriptors or disk space changes nothing, and the tick can be retried. After the tick's last change a new
 // version is published for readers. After a restart, a relation skips the ticks that it has on disk.
 
-// maxSegmentRows bounds a segment: rows are numbered by uint32, and rewriting one must stay cheap.
+// maxSegmentRows limits the rows of a segment, because row numbers must fit into a uint32, and rewriting a segment must stay cheap.
 const maxSegmentRows = 16 << 20
 
 // RelationChange is what a tick does to one relation. Deletes are applied before Rows.
@@ -29,42 +29,44 @@ type RelationChange struct {
 	Keys [][]byte
 	// Appends divides the Rows of a relation without keys among the appends of the tick. If it is nil, all rows belong to the last append.
 	Appends []Append
-	// New promises that the Keys are distinct and that no live row has one. It saves a search for each key.
+	// New promises that the Keys are distinct and that none of them belongs to an existing row. It saves a search for each key.
 	New bool
 	// Deletes has the keys of the rows to delete. A missing key is not an error.
 	Deletes [][]byte
-	// Edits change a keyed relation in their order, and Decode decodes their rows, which are never empty. The store copies the rows, and
-	// decodes them lazily (backlog.go). With Edits, Rows and Keys must be empty but not nil, and Rows must be the same record for as long
-	// as Decode is the same function.
+	// Edits is an alternative to Rows and Deletes for a keyed relation. The edits are applied in order, and carry rows in the caller's
+	// encoding, in which no row is empty. The store copies those rows, and calls Decode only when it needs them as columns (backlog.go). With
+	// Edits, Rows and Keys must be empty but not nil. Rows then gives the schema, and must be the same record for as long as Decode is the
+	// same function.
 	Edits  iter.Seq[Edit]
 	Decode Decoder
 	// Drop removes the relation and all its rows; nothing else may be set.
 	Drop bool
-	// Time is when the Rows of a stream arrived. Expire removes the rows that arrived up to its AlignedExpiry. Both are in Unix
-	// microseconds, and 0 means unset.
+	// Time is when the Rows of a stream arrived. Expire is an expiry cutoff: the rows that arrived up to AlignedExpiry(Expire, Time) are
+	// removed. Both are in Unix microseconds, and 0 means unset.
 	Time, Expire int64
-	// Mark is a Position that the caller stores with the relation. It is flushed with the rows, and the next change replaces it.
+	// Mark is a Position that the store keeps with the relation for the caller, and does not interpret. It is flushed with the rows, and the
+	// next change replaces it.
 	Mark delta.Position
 }
 
-// Apply makes the changes of the appends up to pos visible, all at once. It skips a tick at or below Position, and the change of any
-// relation that has the tick from before a restart.
+// Apply applies the changes of the tick that ends at pos, and makes them visible all at once. It ignores a tick that is not after the store's
+// Position. During a replay it also skips the change of each relation that already has the tick on disk.
 //
-// Errors: Invalid if a replayed tick crosses the Position of a relation (see Positions). Unsupported for an incompatible schema.
-// Unavailable if there is no file descriptor or disk space; the caller then applies the same tick again. After an error in the middle of
-// the changes the store is Stopped, and must be reopened.
+// Errors: Invalid if a replayed tick begins before and ends after the Position that a relation has on disk (see Positions). Unsupported for
+// an incompatible schema. Unavailable if there is no file descriptor or disk space; the caller then applies the same tick again. After an
+// error in the middle of the changes the store stops (see Stopped), and must be reopened.
 func (s *Store) Apply(pos delta.Position, changes ...RelationChange) error {
 	full, err := s.applyTick(pos, lastPart, changes)
 	if err != nil || !full {
 		return err
 	}
-	// The unflushed rows take twice their budget of memory, so Run is behind or is not running.
+	// The unflushed rows take twice their memory budget, so the background flushes of Run are behind or are not running.
 	return s.flush(overBudgetOnly)
 }
 
-// ApplyPart applies some of the changes up to pos, because a tick may be larger than memory. Rows without keys must belong to a tick of
-// one append. The caller must not ask for a Snapshot until Apply has applied the rest. After a crash the whole tick is applied again, and
-// the parts that survived are overwritten or skipped.
+// ApplyPart applies one part of the tick that ends at pos, for a tick that is too large for memory. If the part has rows of a relation
+// without keys, the tick must consist of one append. The caller must not ask for a Snapshot until Apply has applied the last part. After a
+// crash the caller applies the whole tick again, and the rows that were already on disk are overwritten or skipped.
 func (s *Store) ApplyPart(pos delta.Position, changes ...RelationChange) error {
 	// The flush comes first. If it failed after the changes were applied, the caller would retry, and the store could not tell the repeated
 	// part from the next part.
@@ -84,8 +86,8 @@ const (
 	earlierPart = false
 )
 
-// applyTick applies changes, and publishes the tick if they are its last part. full reports that the unflushed rows take twice their budget
-// of memory.
+// applyTick applies the changes. If they are the last part of their tick, it makes the tick visible to readers. The result full is true if
+// the unflushed rows take twice their memory budget, in which case the caller must flush.
 func (s *Store) applyTick(pos delta.Position, last bool, changes []RelationChange) (full bool, err error) {
 	a := &s.apply
 	a.Lock()
@@ -94,7 +96,8 @@ func (s *Store) applyTick(pos delta.Position, last bool, changes []RelationChang
 		return false, a.failed
 	}
 	if !a.position.Less(pos) {
-		return s.isMemoryFull(), nil // the caller may be retrying because the tick's flush failed
+		// The tick is already applied. The caller may be retrying because the flush after the tick failed, so it must learn whether to flush.
+		return s.isMemoryFull(), nil
 	}
 	if err := s.applyChanges(pos, changes); err != nil {
 		return false, err
@@ -109,7 +112,8 @@ func (s *Store) applyTick(pos delta.Position, last bool, changes []RelationChang
 	return s.isMemoryFull(), nil
 }
 
-// applyChanges changes all of the relations, or none, or stops the store. Caller holds apply.
+// applyChanges applies the changes of several relations. If validation or preparation fails, nothing has changed. A later failure stops the
+// store, because the changes are then partly applied. The caller holds Store.apply.
 func (s *Store) applyChanges(pos delta.Position, changes []RelationChange) error {
 	a := &s.apply
 	if a.failed != nil {
@@ -135,7 +139,8 @@ func (s *Store) applyChanges(pos delta.Position, changes []RelationChange) error
 	return nil
 }
 
-// requestFlushIfDue asks Run for a flush if tails are over their budgets. Caller holds apply.
+// requestFlushIfDue asks Run for a flush if the unflushed rows of one relation, or of all together, have reached their memory budget. The
+// caller holds Store.apply.
 func (s *Store) requestFlushIfDue() {
 	if a := &s.apply; len(a.due) > 0 || a.memory >= int64(s.opts.AllTails) {
 		select {
@@ -145,7 +150,8 @@ func (s *Store) requestFlushIfDue() {
 	}
 }
 
-// noteChange recounts the memory of a relation's tails, and marks the relation as changed for the next version. Caller holds apply.
+// noteChange must follow each change of a relation. It recounts the memory of the relation's unflushed rows, notes whether they are due for a
+// flush, and makes the next call of publish give readers a new copy of the relation. The caller holds Store.apply.
 func (s *Store) noteChange(r *relation) {
 	a, memory := &s.apply, int64(0)
 	if a.relations[r.id] == r {
@@ -160,13 +166,14 @@ func (s *Store) noteChange(r *relation) {
 	}
 }
 
-// isMemoryFull says that the tails hold twice their budget. Caller holds apply.
+// isMemoryFull reports whether the unflushed rows take at least twice their budget, Options.AllTails. The caller holds Store.apply.
 func (s *Store) isMemoryFull() bool { return s.apply.memory >= 2*int64(s.opts.AllTails) }
 
 // newTails are the tails (buffers of unflushed rows) that a tick starts, by relation. They are created before anything is changed, because
 // creating their files fails when the process is out of file descriptors.
 type newTails map[delta.RelationID]*tail
 
+// newTails creates a tail for each relation that gets rows and has no tail, or whose tail has another schema than the new rows.
 func (s *Store) newTails(pos delta.Position, changes []RelationChange) (newTails, error) {
 	tails := newTails{}
 	for i := range changes {
@@ -192,7 +199,8 @@ func (s *Store) newTails(pos delta.Position, changes []RelationChange) (newTails
 	return tails, nil
 }
 
-// take passes the prepared tail to r. It creates another tail if none fits, which happens when a tick changes a relation twice.
+// take hands over the tail (the buffer for unflushed rows) that was prepared for r. It creates a tail if none with r's schema was prepared,
+// which happens when a tick changes a relation twice.
 func (n newTails) take(s *Store, r *relation) (*tail, error) {
 	t := n[r.id]
 	if t == nil || !t.schema.Equal(r.schema) {
@@ -202,7 +210,7 @@ func (n newTails) take(s *Store, r *relation) (*tail, error) {
 	return t, nil
 }
 
-// release removes the tails that were not taken.
+// release removes the prepared tails that no relation has taken, together with their files.
 func (n newTails) release() {
 	for _, t := range n {
 		t.release()
@@ -226,7 +234,7 @@ func (s *Store) checkChange(pos delta.Position, c *RelationChange) error {
 		return errs.New(errs.Invalid, "columnar: the tick from %v to %v crosses %v, the position of relation %d", s.apply.position, pos, at, c.Relation)
 	}
 	if pos.Compare(s.savedPosition(c.Relation)) <= 0 {
-		return nil // The relation has the change, and perhaps later columns.
+		return nil // The relation has this change on disk, and may have gained columns since, so the schemas need not match.
 	}
 	if c.Drop && (c.Rows != nil || c.Deletes != nil) {
 		return errs.New(errs.Invalid, "columnar: relation %d is dropped and changed", c.Relation)
@@ -256,16 +264,19 @@ func (s *Store) checkChange(pos delta.Position, c *RelationChange) error {
 // applyChange applies one RelationChange.
 func (s *Store) applyChange(pos delta.Position, c *RelationChange, tails newTails) error {
 	if pos.Compare(s.savedPosition(c.Relation)) <= 0 {
-		return nil // the relation has the change from before the restart
+		return nil // The relation already has this change on disk, from before the restart.
 	}
 	r := s.apply.relations[c.Relation]
+	// The undecoded edits of earlier ticks must be applied first, unless this change only adds more edits with the same decoder.
 	if r != nil && (c.Edits == nil || c.Rows != r.backlog.schemaRecord) {
 		if err := s.drainBacklog(r); err != nil {
 			return err
 		}
 	}
 	if c.Drop {
-		if !s.apply.durable.Less(pos) { // This is a replay, whose later ticks may fill the relation again and must not be skipped.
+		// The manifest is already at or past this tick, so this is a replay. Its later ticks may fill the relation again. Without an entry in
+		// droppedFrom, savedPosition would return the manifest's Position, and those ticks would be skipped.
+		if !s.apply.durable.Less(pos) {
 			s.apply.droppedFrom[c.Relation] = s.savedPosition(c.Relation)
 		} else {
 			delete(s.apply.droppedFrom, c.Relation)
@@ -298,7 +309,7 @@ func (s *Store) applyChange(pos delta.Position, c *RelationChange, tails newTail
 	return s.addRows(pos, r, c, tails)
 }
 
-// addRows adds the Rows or Edits of a change to the relation's tail or backlog.
+// addRows adds the Rows of a change to the relation's unflushed rows (its tail), or queues the change's Edits for later decoding.
 func (s *Store) addRows(pos delta.Position, r *relation, c *RelationChange, tails newTails) error {
 	if !r.schema.Equal(c.Rows.Schema()) {
 		if err := s.widen(r, c.Rows.Schema(), tails); err != nil {
@@ -329,7 +340,7 @@ func (s *Store) addRows(pos delta.Position, r *relation, c *RelationChange, tail
 	for _, key := range c.Keys {
 		h := hashKey(s.apply.seed, key)
 		if !c.New {
-			r.markDead(h) // also a row of this same tick, so that the key's last version wins
+			r.markDead(h) // The old row may be from this same tick, so the key's last row wins.
 		}
 		r.addKey(h)
 	}
@@ -378,7 +389,8 @@ func (s *Store) drop(r *relation) {
 	}
 }
 
-// obsoleteFile returns the reference to a file that is removed once the next manifest is durable.
+// obsoleteFile returns a reference count for a file, to be added to the files that a flush releases. The flush removes the file once a
+// manifest that does not name the file is durable.
 func (s *Store) obsoleteFile(path string) *refCount {
 	c := &refCount{free: func(obsolete bool) {
 		if obsolete {
@@ -393,7 +405,7 @@ func (s *Store) tailPath(rel delta.RelationID) string {
 	return s.fs.PathJoin(s.opts.TailDir, fmt.Sprintf("r%d-%d.tail", rel, s.newFileNumber()))
 }
 
-// newFileNumber returns a file number that has never been used. Caller holds apply.
+// newFileNumber returns a file number that has never been used. The caller holds Store.apply.
 func (s *Store) newFileNumber() uint64 {
 	s.apply.nextFile++
 	return s.apply.nextFile - 1

@@ -13,9 +13,9 @@ import (
 // the relations of that append catch up in the background instead. Meanwhile each snapshot has an empty placeholder for such a relation.
 // Its readers wait until the placeholder's pending.ended is closed, and then find the real relation in pending.resolved.
 
-// Background applies the changes that one large tick has for some relations, while later ticks are applied to the other relations.
-// Until it ends, its relations keep their old Position in the manifest, their readers wait, and only later Backgrounds may change them, in
-// order.
+// Background applies the changes that one large tick has for some relations, while later ticks are applied to the other relations. Until the
+// Background ends, its relations keep their old Position in the manifest, and their readers wait. Any further change of those relations must
+// go through a later Background, and the Backgrounds of a relation must run in order.
 type Background struct {
 	store    *Store
 	from, to delta.Position
@@ -23,8 +23,9 @@ type Background struct {
 	placeholders map[*relation]*Relation
 }
 
-// BeginBackground begins a Background for some relations with keys and some without, given by their schemas. It is called before the Apply of the
-// tick that ends at to. The caller must call End.
+// BeginBackground starts to apply a large tick to some relations in the background, so that later ticks need not wait for it. keyed and
+// unkeyed have the schemas of those relations, with and without keys. It must be called before the Apply of that tick, which ends at the
+// Position to. The caller must call End on the result.
 func (s *Store) BeginBackground(to delta.Position, keyed, unkeyed map[delta.RelationID]*arrow.Schema) *Background {
 	a := &s.apply
 	a.Lock()
@@ -39,14 +40,16 @@ func (s *Store) BeginBackground(to delta.Position, keyed, unkeyed map[delta.Rela
 	return g
 }
 
-// add includes a relation in the Background. empty has its id and schema but no rows. It provides the placeholder for snapshots, and
-// becomes the relation if the store does not have it yet. Caller holds apply.
+// add includes a relation in the Background. The argument has the relation's id and schema, but no rows. Snapshots get a copy of it as a
+// placeholder until the Background ends. The caller holds Store.apply.
 func (g *Background) add(empty *relation) {
 	s := g.store
 	placeholder := s.snapshotRelation(empty)
 	placeholder.pending = &pendingChanges{ended: make(chan struct{})}
 	r := s.apply.relations[empty.id]
-	if r == nil { // A manifest without the relation would say that it is empty at the store's Position.
+	// A new relation is registered at once. Otherwise a flush would omit it from the manifest, which would mean that the relation is empty at
+	// the store's Position, and a replay would skip its rows.
+	if r == nil {
 		r = empty
 		r.dirty = true
 		s.apply.relations[r.id] = r
@@ -57,19 +60,22 @@ func (g *Background) add(empty *relation) {
 	s.noteChange(r)
 }
 
-// Apply applies some of the changes of one relation. Other ticks wait meanwhile, so a call should have few changes. Rows without keys must
-// belong to a tick of one append, as for Store.ApplyPart. Errors: those of Store.Apply.
+// Apply applies a part of the changes of one relation. Other ticks wait during the call, so each call should have few changes. If the
+// relation has no keys, the tick must consist of one append, as for Store.ApplyPart. Errors: those of Store.Apply.
 func (g *Background) Apply(changes ...RelationChange) error { return g.apply(false, changes...) }
 
-// Finish applies the last changes of one relation without keys, and makes all its changes visible. Both happen under one hold of the lock,
-// so no flush can save a partial tick in between. Unlike in Apply, the rows may therefore belong to several appends.
+// Finish applies the last changes of one relation without keys, and makes all its changes visible. It does both without releasing the store's
+// lock, so no flush can save a partly applied tick in between. The rows may therefore belong to several appends, which Background.Apply does
+// not allow.
 func (g *Background) Finish(changes ...RelationChange) error { return g.apply(true, changes...) }
 
 func (g *Background) apply(isLast bool, changes ...RelationChange) error {
 	s := g.store
 	s.apply.Lock()
-	needsFlush := s.apply.memory >= 3*int64(s.opts.AllTails)/2 // The other ticks would soon have to wait for the flush.
-	if isLast {                                                // A tick may be waiting for this call already.
+	// This goroutine flushes at 1.5 times the memory budget, because at twice the budget the other ticks would have to wait for a flush.
+	needsFlush := s.apply.memory >= 3*int64(s.opts.AllTails)/2
+	// A tick may already be waiting for the last part, so that part flushes only if it must.
+	if isLast {
 		needsFlush = s.isMemoryFull()
 	}
 	s.apply.Unlock()
@@ -91,7 +97,8 @@ func (g *Background) apply(isLast bool, changes ...RelationChange) error {
 	return s.drainBacklog(r)
 }
 
-// Save makes the changes durable before End makes them visible. They must be complete, and no relation may have had a Finish.
+// Save makes the Background's changes durable before End makes them visible. All changes must have been applied, and Finish must not have
+// been called.
 func (g *Background) Save() error {
 	s := g.store
 	s.apply.Lock()
@@ -103,7 +110,8 @@ func (g *Background) Save() error {
 	return s.Flush()
 }
 
-// End makes the changes visible. After a failure, all reads of the relations fail until the store is opened again.
+// End ends the Background and wakes the readers of its relations. If failure is nil, the changes become visible. Otherwise all reads of those
+// relations fail until the store is opened again.
 func (g *Background) End(failure error) {
 	s := g.store
 	s.apply.Lock()
@@ -118,7 +126,8 @@ func (g *Background) End(failure error) {
 	}
 }
 
-// finishRelation ends the Background for one relation. Caller holds apply.
+// finishRelation makes the Background's changes of one relation visible, and wakes the readers that wait for them. The caller holds
+// Store.apply.
 func (g *Background) finishRelation(r *relation) {
 	s, placeholder := g.store, g.placeholders[r]
 	delete(g.placeholders, r)
@@ -130,13 +139,14 @@ func (g *Background) finishRelation(r *relation) {
 	s.noteChange(r)
 }
 
-// IsBehind reports whether a Background was changing the relation when the snapshot was taken.
+// IsBehind reports whether a large tick was still being applied to the relation in the background when the snapshot was taken.
 func (s *Snapshot) IsBehind(id delta.RelationID) bool {
 	r, ok := s.v.relations.get(id)
 	return ok && r.pending != nil && r.pending.ended != nil
 }
 
-// Await waits until the Backgrounds that the relation lacks have ended. Snapshot.Relation waits too, but cannot be canceled.
+// Await waits until the changes that were still being applied to the relation in the background, when the snapshot was taken, are complete.
+// Snapshot.Relation waits for them too, but cannot be canceled.
 func (s *Snapshot) Await(ctx context.Context, id delta.RelationID) error {
 	if !s.IsBehind(id) {
 		return nil
@@ -150,7 +160,8 @@ func (s *Snapshot) Await(ctx context.Context, id delta.RelationID) error {
 	}
 }
 
-// positionOf returns the Position that a relation has reached. Caller holds apply.
+// positionOf returns the Position that a relation has reached. That is the store's Position, unless a large tick is still being applied to
+// the relation in the background. The caller holds Store.apply.
 func (s *Store) positionOf(r *relation) delta.Position {
 	if len(r.background) > 0 {
 		return r.background[0].from
@@ -158,8 +169,8 @@ func (s *Store) positionOf(r *relation) delta.Position {
 	return s.apply.position
 }
 
-// snapshotOrPlaceholder returns a new reference to the immutable copy of r for the next version, or to a placeholder whose readers wait if a
-// Background is changing r. Caller holds apply.
+// snapshotOrPlaceholder returns an immutable copy of r for readers. While a Background is changing r, it returns a placeholder instead, whose
+// readers wait for the Background. The caller owns a reference to the result, and holds Store.apply.
 func (s *Store) snapshotOrPlaceholder(r *relation) *Relation {
 	if len(r.background) == 0 {
 		return r.attachPending(s.snapshotRelation(r))

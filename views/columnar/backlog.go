@@ -13,7 +13,8 @@ import (
 // records how many of the waiting changes belong to it (pendingChanges). drainBacklog then gives the snapshot a copy of the relation with
 // exactly those changes.
 
-// maxBacklogEdits is the number of edits at which a backlog is decoded and added to the columns. It is limited because ticks wait meanwhile.
+// maxBacklogEdits is the number of queued edits at which they are decoded into columns even though no reader needs them. The limit keeps each
+// round of decoding short, because ticks wait for it.
 const maxBacklogEdits = 16 << 10
 
 // Edit is the change of one key, with its row in the caller's encoding.
@@ -24,19 +25,19 @@ type Edit struct {
 	New bool
 }
 
-// Decoder makes a record of the rows of Edits. The store calls it from any goroutine, one call at a time.
+// Decoder converts the encoded rows of Edits into one Arrow record. The store calls it from any goroutine, one call at a time.
 type Decoder func(rows [][]byte) (arrow.Record, error)
 
-// backlog holds the Edits that a relation's columns lack, still in the caller's encoding. They are decoded and added to the columns
-// when a snapshot's reader asks for the relation, before a flush or any other kind of change, and when there are many. So a small tick
-// builds no Arrow arrays, and only the last version of a frequently changed row is decoded. A relation with a backlog always has a tail, so
-// draining it never has to create a file.
+// backlog holds the Edits of a relation that are not decoded into columns yet. They are decoded when a reader asks for the relation, before a
+// flush, before any other kind of change, and when there are many. So a small tick builds no Arrow arrays, and only the last value of a
+// frequently changed row is decoded. A relation with a backlog always has a tail (a buffer for unflushed rows), so decoding never has to
+// create a tail's file, which could fail.
 type backlog struct {
-	schemaRecord arrow.Record // the RelationChange.Rows that came with decode
+	schemaRecord arrow.Record // the empty RelationChange.Rows that came with decode; a different record means a different decoder
 	decode       Decoder
 	edits        []waitingEdit
 	rows         []byte
-	// unresolved are the copies of the relation in published versions that lack some of the edits, oldest first.
+	// unresolved has the copies of the relation that were published to readers while some edits were still undecoded, oldest first.
 	unresolved []*Relation
 }
 
@@ -47,7 +48,7 @@ type waitingEdit struct {
 	isNew    bool
 }
 
-// waitingEditBytes is the memory of a waitingEdit.
+// waitingEditBytes is the size of a waitingEdit struct in memory.
 const waitingEditBytes = 40
 
 func (b *backlog) memory() int64 { return int64(len(b.rows) + waitingEditBytes*len(b.edits)) }
@@ -57,13 +58,15 @@ func (b *backlog) memory() int64 { return int64(len(b.rows) + waitingEditBytes*l
 type pendingChanges struct {
 	source *relation
 	edits  int
-	// ended is set if the relation lacks a Background instead of edits. It is closed when that ends.
+	// ended is not nil if the missing changes are those of a large tick that is applied in the background, instead of undecoded edits. The
+	// channel is closed when that Background ends.
 	ended chan struct{}
-	// resolved is the relation including what it lacked. It is nil until the edits are decoded and added.
+	// resolved is a copy of the relation that includes the missing changes. It is nil until they have been applied.
 	resolved atomic.Pointer[Relation]
 }
 
-// addToBacklog adds the Edits of a change to the backlog. Caller holds apply.
+// addToBacklog queues the Edits of a change without decoding them, and decodes the queue whenever it grows too large. The caller holds
+// Store.apply.
 func (s *Store) addToBacklog(r *relation, c *RelationChange) error {
 	b := &r.backlog
 	b.schemaRecord, b.decode = c.Rows, c.Decode
@@ -79,7 +82,8 @@ func (s *Store) addToBacklog(r *relation, c *RelationChange) error {
 	return nil
 }
 
-// attachPending notes that w, the relation's copy for the newest version, lacks the edits that are not decoded yet. Caller holds apply.
+// attachPending records in w, a new immutable copy of r for readers, how many undecoded edits the copy lacks. It also registers w, so that
+// drainBacklog completes the copy later. It returns w. The caller holds Store.apply.
 func (r *relation) attachPending(w *Relation) *Relation {
 	if b := &r.backlog; len(b.edits) > 0 {
 		w.pending = &pendingChanges{source: r, edits: len(b.edits)}
@@ -88,8 +92,9 @@ func (r *relation) attachPending(w *Relation) *Relation {
 	return w
 }
 
-// drainBacklog decodes the edits that wait in a relation's backlog, and adds them to its columns. It pauses at the Position of each snapshot that
-// is still open, so that the snapshot gets exactly its own rows. An error stops the store. Caller holds apply.
+// drainBacklog decodes the queued edits of a relation, and adds them to its columns. It pauses at the Position of each snapshot that is still
+// open, and gives that snapshot a copy of the relation with exactly the edits up to there. An error stops the store. The caller holds
+// Store.apply.
 func (s *Store) drainBacklog(r *relation) (err error) {
 	b, applied := &r.backlog, 0
 	if len(b.edits) == 0 {
@@ -117,7 +122,8 @@ func (s *Store) drainBacklog(r *relation) (err error) {
 	return err
 }
 
-// applyEdits removes the rows that some edits replace, and adds the last version of each key to the tail.
+// applyEdits marks the rows that the edits replace or delete as dead. It then decodes the last row of each key, and adds those rows to the
+// relation's unflushed rows.
 func (s *Store) applyEdits(r *relation, edits []waitingEdit) error {
 	t, first := r.tail, uint32(r.tail.rows())
 	rows := make([][]byte, 0, len(edits))
@@ -125,7 +131,8 @@ func (s *Store) applyEdits(r *relation, edits []waitingEdit) error {
 		encoded := r.backlog.rows[e.from:e.to]
 		if !e.isNew {
 			if at, ok := t.liveRow(e.hash); ok && at >= first && len(encoded) > 0 {
-				rows[at-first] = encoded // An earlier one of these edits added the key, and its row is not decoded yet.
+				// An earlier edit of this call has added the key. Its row is not decoded yet, so the new row simply takes its place.
+				rows[at-first] = encoded
 				continue
 			}
 			r.markDead(e.hash)
@@ -146,7 +153,8 @@ func (s *Store) applyEdits(r *relation, edits []waitingEdit) error {
 	return t.append(rec)
 }
 
-// resolve returns the relation including the changes that it lacks. It decodes the waiting edits or waits for other work if necessary.
+// resolve returns the complete relation for a copy that was published before all of its changes were applied (pendingChanges). If necessary,
+// it decodes the queued edits, or waits for the Background that applies the changes.
 func (r *Relation) resolve() *Relation {
 	if r == nil || r.pending == nil {
 		return r

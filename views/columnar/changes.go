@@ -17,18 +17,19 @@ import (
 // Parquet segment, and each tail of unflushed rows, lists its runs, which are the ranges of its rows that came with one append. A flush may
 // put older rows behind newer ones, so visit merges the runs of all of them.
 
-// Origin identifies a row of a relation without keys: the append that brought it, and its index among that append's rows. In an append-only
-// view Index is the row's number among all its rows.
+// Origin identifies a row of a relation without keys. At is the Position of the append that brought the row, and Index is the row's index
+// among that append's rows. In an append-only view, Index is instead the row's number among all rows of the view.
 type Origin struct {
 	At    delta.Position
 	Index int64
 }
 
-// Visitor takes row i of rec, which has the relation's Schema.
+// Visitor is called for each visited row, which is row i of rec. The record has the relation's current Schema.
 type Visitor func(o Origin, rec arrow.Record, i int) error
 
-// Appended visits the rows that the appends in (after, through] brought to a relation without keys, in the order of their Origins.
-// Errors: NotFound when some have expired or after is below History.Unplaced, those of Read, and what fn returns.
+// Appended visits the rows that the appends in (after, through] brought to a relation without keys, in the order in which they were appended.
+// Errors: NotFound if some of those rows have expired or were stored without their Position (History.Unplaced); the errors of Read; and what
+// fn returns.
 func (r *Relation) Appended(ctx context.Context, after, through delta.Position, fn Visitor) error {
 	if floor := maxPosition(r.History.Expired, r.History.Unplaced); after.Less(floor) && after.Less(through) {
 		return errs.New(errs.NotFound, "history thinned: the rows appended after position %v are no longer kept, only those after %v", after, floor)
@@ -45,8 +46,9 @@ func (r *Relation) VisitLive(ctx context.Context, after, through delta.Position,
 	return r.visit(ctx, after, through, 0, fn)
 }
 
-// RowsAt visits the living rows that a relation without keys had at a Position, in the order of their Origins. Rows without a Position come first.
-// Errors: NotFound when at is below History.Unplaced, those of Read, and what fn returns.
+// RowsAt visits the rows that a relation without keys had at a Position and still has, in the order in which they were appended. Rows that an
+// earlier release stored without their Position come first. Errors: NotFound if some of those rows may be later than at (History.Unplaced);
+// the errors of Read; and what fn returns.
 func (r *Relation) RowsAt(ctx context.Context, at delta.Position, fn Visitor) error {
 	if at.Less(r.History.Unplaced) {
 		return errs.New(errs.NotFound, "history thinned: the rows at position %v are not known, only those from %v on", at, r.History.Unplaced)
@@ -54,24 +56,27 @@ func (r *Relation) RowsAt(ctx context.Context, at delta.Position, fn Visitor) er
 	return r.visit(ctx, delta.Position{}, at, 0, fn)
 }
 
-// VisitFrom visits the living rows of a relation without keys in the order of their Origins. It leaves out the first skip rows, and does not decode them.
+// VisitFrom visits the live rows of a relation without keys in the order in which they were appended. It leaves out the first skip rows, and
+// does not decode them.
 func (r *Relation) VisitFrom(ctx context.Context, skip int64, fn Visitor) error {
 	return r.visit(ctx, delta.Position{}, endOfLog, skip, fn)
 }
 
-// VisitThrough is VisitFrom without the rows that were appended after a Position. It includes all rows that have no Position.
+// VisitThrough is like VisitFrom, but omits the rows that were appended after the Position through. Rows that an earlier release stored
+// without their Position are always included.
 func (r *Relation) VisitThrough(ctx context.Context, through delta.Position, skip int64, fn Visitor) error {
 	return r.visit(ctx, delta.Position{}, through, skip, fn)
 }
 
-// tailRows are the rows of a tail in a snapshot.
+// tailRows is a snapshot's view of one tail, which holds unflushed rows in memory. The rows in the finished batches (sealed) precede the
+// newest rows (open).
 type tailRows struct {
 	sealed, open []arrow.Record
 	runs         []run
 	dead         *roaring.Bitmap
 }
 
-// cursor reads the runs of one tail or segment.
+// cursor reads one Parquet segment, or one tail of unflushed rows, a run at a time. A run is a range of rows that came with one append.
 type cursor struct {
 	lowest delta.Position
 	runs   []run // the remaining runs, in the order of their Origins
@@ -81,13 +86,13 @@ type cursor struct {
 	segment *segment
 	file    *segmentReader
 
-	// stored is the batch or row group that is being read. padded is the current slice of it, with the defaults of columns that were added
-	// later.
+	// stored is the record batch or Parquet row group that is being read. padded is the current slice of stored, extended by the default
+	// values of the columns that were added after the rows were stored.
 	stored, padded numberedRows
 	padder         *padder
 }
 
-// numberedRows are the rows of a tail or segment from the number first on.
+// numberedRows is a record with consecutive rows of a tail or segment. first is the number that the record's first row has there.
 type numberedRows struct {
 	rec   arrow.Record
 	first int64
@@ -97,8 +102,8 @@ func (n numberedRows) has(row int64) bool {
 	return n.rec != nil && n.first <= row && row < n.first+n.rec.NumRows()
 }
 
-// visit merges the runs in [from, through] of all segments and tails. A merge is needed because a flush that combines segments does not
-// keep their order.
+// visit calls fn for the live rows of the appends in [from, through], in the order of the appends, except for the first skip rows. It does a
+// k-way merge of all segments and tails, because a flush that combines segments can put older rows behind newer ones.
 func (r *Relation) visit(ctx context.Context, from, through delta.Position, skip int64, fn Visitor) error {
 	if r.failure != nil {
 		return r.failure
@@ -111,13 +116,14 @@ func (r *Relation) visit(ctx context.Context, from, through delta.Position, skip
 		}
 	}()
 	order := func(a, b run) int { return cmp.Or(a.at.Compare(b.at), cmp.Compare(a.skip, b.skip)) }
-	var unplaced int64 // Rows that have no Position are numbered in the order of their visit.
+	// unplaced counts the rows that an earlier release stored without a Position. They get their Origin.Index in the order of their visit.
+	var unplaced int64
 	for len(waiting)+len(open) > 0 {
 		var c *cursor
 		if len(open) > 0 {
 			c = slices.MinFunc(open, func(a, b *cursor) int { return order(a.runs[0], b.runs[0]) })
 		}
-		// A cursor is opened only when the merge reaches its lowest Position.
+		// A segment or tail joins the merge only when the merge reaches its lowest Position, so that few are open at a time.
 		if len(waiting) > 0 && (c == nil || !c.runs[0].at.Less(waiting[0].lowest)) {
 			c, waiting = waiting[0], waiting[1:]
 			if c.segment != nil {
@@ -148,8 +154,9 @@ func (r *Relation) visit(ctx context.Context, from, through delta.Position, skip
 	return nil
 }
 
-// newCursors returns a cursor for each segment and tail that may have runs in [from, through], sorted by lowest Position. It is not a method,
-// because that would make Parquet's generic types reachable from Relation, and every importer of this package would compile them again.
+// newCursors returns a cursor for each segment and tail that may have rows of the appends in [from, through], sorted by lowest Position. It
+// is not a method, because that would make Parquet's generic types reachable from Relation, and every importer of this package would compile
+// them again.
 func newCursors(r *Relation, from, through delta.Position) (list []*cursor) {
 	p := newPadder(&r.store.opts, r.Schema)
 	for _, g := range r.Segments {
@@ -169,7 +176,8 @@ func newCursors(r *Relation, from, through delta.Position) (list []*cursor) {
 	return list
 }
 
-// visit calls fn for the live rows of one run. It passes over *skip rows first, and lowers *skip by as many.
+// visit calls fn for the live rows of one run, which is a range of rows from one append. It first skips up to *skip live rows, and subtracts
+// their number from *skip.
 func (c *cursor) visit(ctx context.Context, r *Relation, of run, skip *int64, fn Visitor) error {
 	if c.dead == nil && *skip >= int64(of.rows) {
 		*skip -= int64(of.rows)
@@ -199,7 +207,7 @@ func (c *cursor) visit(ctx context.Context, r *Relation, of run, skip *int64, fn
 	return nil
 }
 
-// seek sets c.padded to the slice that has a row.
+// seek sets c.padded to a record that contains the given row and has all current columns of the relation.
 func (c *cursor) seek(r *Relation, row int64) error {
 	if !c.stored.has(row) {
 		if err := c.read(r, row); err != nil {
@@ -211,7 +219,7 @@ func (c *cursor) seek(r *Relation, row int64) error {
 	return err
 }
 
-// read reads the batch or row group that has a row.
+// read sets c.stored to the record batch or Parquet row group that contains the given row.
 func (c *cursor) read(r *Relation, row int64) (err error) {
 	c.stored, c.padded = numberedRows{}, numberedRows{}
 	if c.tail != nil {
@@ -247,7 +255,7 @@ func (c *cursor) read(r *Relation, row int64) (err error) {
 
 func (c *cursor) close() {
 	if c.file != nil {
-		_ = c.file.close() // it was only read
+		_ = c.file.close() // The file was only read, so a failure to close it loses nothing.
 	}
 	*c = cursor{}
 }

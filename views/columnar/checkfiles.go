@@ -6,8 +6,8 @@ import (
 	"github.com/miracledb/miracledb/internal/vfs"
 )
 
-// CheckFiles verifies the manifest of a closed store or of a copy that Link has made, and the checksums of the files for which wanted
-// returns true. Errors: Corrupt with the path.
+// CheckFiles verifies the files in dir, which holds a closed store or a copy that Store.Link has made. It checks the manifest, and the
+// checksum of each listed file for which wanted returns true. Errors: Corrupt with the path.
 func CheckFiles(ctx context.Context, fs vfs.FS, dir string, wanted func(path string) bool) error {
 	s := &Store{fs: fs, dir: fs.PathJoin(dir, "segments")}
 	m, err := readManifest(s.fs, dir)

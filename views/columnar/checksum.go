@@ -25,7 +25,8 @@ func (want fileSum) verify(fs vfs.FS, path string) error {
 	}
 	defer f.Close()
 	h := xxh3.New()
-	n, err := io.CopyBuffer(h, struct{ io.Reader }{f}, make([]byte, checksumBufferBytes)) // Hiding WriteTo makes it use the buffer.
+	// The wrapper hides any WriteTo method of the file, because CopyBuffer would call that method and ignore the buffer.
+	n, err := io.CopyBuffer(h, struct{ io.Reader }{f}, make([]byte, checksumBufferBytes))
 	if err != nil {
 		return damageError(path, err)
 	}

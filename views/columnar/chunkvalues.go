@@ -17,9 +17,9 @@ import (
 // This file has the two containers from which a Parquet column chunk is encoded: a list of values in Parquet's physical layout, which
 // shares Arrow's buffers where the layouts agree, and the hash table for dictionary encoding.
 
-// valueList has values of one of Parquet's physical types, and no nulls. A boolean takes a byte.
+// valueList is a list of non-null values of one of Parquet's physical types. A boolean takes a whole byte.
 type valueList struct {
-	// width is the size of each value. If it is 0, value i is data[offsets[i]:offsets[i+1]].
+	// width is the size of each value in bytes. It is 0 if the sizes vary, and value i is then data[offsets[i]:offsets[i+1]].
 	width   int
 	data    []byte
 	offsets []int32
@@ -43,7 +43,8 @@ func (l *valueList) at(i int) []byte {
 	return l.data[i*l.width:][:l.width]
 }
 
-// reserve makes room for n more bytes. It doubles the buffer, whereas append grows a large one by a quarter, and so copies it five times.
+// reserve makes room for n more bytes, and at least doubles the buffer if it must grow. The built-in append grows a large slice by only a
+// quarter, and so would copy each byte about five times.
 func (l *valueList) reserve(n int) {
 	if len(l.data)+n > cap(l.data) {
 		l.data = slices.Grow(l.data, max(n, len(l.data)))
@@ -82,7 +83,7 @@ func (l *valueList) typed(t parquet.Type) encoding.Values {
 	return encoding.BooleanValues(bits)
 }
 
-// widthOf returns the valueList.width of a type.
+// widthOf returns the number of bytes that a value of the type takes in a valueList, or 0 if that number varies.
 func widthOf(t parquet.Type) int {
 	if t.Kind() == parquet.FixedLenByteArray {
 		return t.Length()
@@ -90,12 +91,13 @@ func widthOf(t parquet.Type) int {
 	return map[parquet.Kind]int{parquet.Boolean: 1, parquet.Int32: 4, parquet.Float: 4, parquet.Int64: 8, parquet.Double: 8}[t.Kind()]
 }
 
-// isConverted reports whether the values of a type have other bytes in Parquet than in Arrow.
+// isConverted reports whether Parquet and Arrow represent the values of a type by different bytes.
 func isConverted(t arrow.DataType) bool {
 	return slices.Contains([]arrow.Type{arrow.BOOL, arrow.INT8, arrow.INT16, arrow.DECIMAL128}, t.ID())
 }
 
-// borrow returns values [from, to) of an array, none of which is null. They refer to the array, or to l if they had to be converted.
+// borrow returns the values [from, to) of an array in Parquet's layout. None of them may be null. The result shares the array's memory if the
+// layouts agree. Otherwise the values are converted into l, and the result is valid until l is used again.
 func (l *valueList) borrow(a arrow.Array, from, to int) valueList {
 	l.data = l.data[:0]
 	switch a := a.(type) {
@@ -139,13 +141,15 @@ func appendInt32s[T int8 | int16](dst []byte, values []T) []byte {
 // dictionary assigns a number to each distinct value of a column chunk, for Parquet's dictionary encoding.
 type dictionary struct {
 	values valueList
-	// slots is a hash table with linear probing, of 1<<(64-shift) entries. keys has the key of each value, for growing the table.
+	// slots is a hash table with linear probing, of 1<<(64-shift) entries. keys has the dictionarySlot.key of each value, from which the
+	// table is rebuilt when it grows.
 	slots []dictionarySlot
 	keys  []uint64
 	shift uint
 	// factor is the multiplier of the hash function. It is odd and random, so that no chosen values can force collisions.
 	factor uint64
-	// keyBuffer is the buffer of keysOf. fetched keeps the compiler from optimizing away the reads that prefetch slots.
+	// keyBuffer holds the result of keysOf. fetched receives the sum of the reads that prefetch slots, so that the compiler cannot optimize
+	// those reads away.
 	keyBuffer []uint64
 	fetched   int32
 }
@@ -180,11 +184,11 @@ func (d *dictionary) homeSlot(key uint64) int {
 	return int((key ^ key>>32) * d.factor >> (d.shift & 63))
 }
 
-// hashedKey is the bit that marks a key as a hash, for a value that does not fit into a key. It has no meaning if the values are numbers of
-// 8 bytes.
+// hashedKey is the bit that marks a dictionary key as the hash of a value that is too long to be its own key. In a column of 8-byte numbers
+// each value is its own key, so there the bit is just a part of the number.
 const hashedKey = 1 << 63
 
-// keysOf returns the dictionarySlot.key of each value. They are valid until the next call.
+// keysOf returns the hash table key (dictionarySlot.key) of each value. The result is valid until the next call.
 func (d *dictionary) keysOf(values *valueList) []uint64 {
 	if values.width == 8 {
 		return arrow.GetData[uint64](values.data)
@@ -203,7 +207,9 @@ func (d *dictionary) keysOf(values *valueList) []uint64 {
 		return d.keyBuffer
 	}
 	keys, data, offsets := d.keyBuffer, values.data, values.offsets
-	data = data[:offsets[len(keys)]] // the bytes beyond may belong to another goroutine
+	// shortKey reads up to 8 bytes past the start of a value. It must not read past the last value, because another goroutine may own those
+	// bytes.
+	data = data[:offsets[len(keys)]]
 	for i := range keys {
 		rest, n := data[offsets[i]:], uint(offsets[i+1]-offsets[i])
 		switch {
@@ -220,19 +226,20 @@ func (d *dictionary) keysOf(values *valueList) []uint64 {
 	return keys
 }
 
-// shortKey returns the key of text[:n]; text has at least 8 bytes. It reads one word, because a loop over the bytes would cost more than
-// finding their slot.
+// shortKey packs text[:n] and its length n, which is less than 8, into one dictionary key. text must have at least 8 bytes, because shortKey
+// loads a whole word. A loop over the bytes would cost more than the lookup of the key.
 func shortKey(text []byte, n uint) uint64 {
 	return binary.LittleEndian.Uint64(text)&(1<<(8*n)-1) | uint64(n)<<56
 }
 
-// cachedSlots is the number of slots that stay in the processor's nearest caches.
+// cachedSlots is the size up to which a dictionary's hash table stays in the processor's nearest caches, and so needs no prefetching.
 const cachedSlots = 1 << 12
 
-// appendNumbers appends the number of each value to dst.
+// appendNumbers appends the dictionary index of each value to dst. It adds the values that the dictionary does not have yet.
 func (d *dictionary) appendNumbers(dst []int32, values valueList) []int32 {
 	keys, fetched := d.keysOf(&values), int32(0)
-	if len(d.slots) > cachedSlots { // prefetch: no branch depends on these reads, so their cache misses overlap
+	// This loop prefetches the slots. No branch depends on its reads, so their cache misses overlap.
+	if len(d.slots) > cachedSlots {
 		for _, key := range keys {
 			fetched += d.slots[d.homeSlot(key)].number
 		}
@@ -242,7 +249,7 @@ func (d *dictionary) appendNumbers(dst []int32, values valueList) []int32 {
 	dst = slices.Grow(dst, len(keys))[:first+len(keys)]
 	numbers := dst[first:]
 	for i, key := range keys {
-		// Most values are found in their home slot by their key alone.
+		// Most values are in the first slot that is tried, and their key is the whole value, so no bytes need to be compared.
 		isWholeValue := key < hashedKey || values.width == 8 // Any other key is a hash, which two values may share.
 		if s := d.slots[d.homeSlot(key)]; s.key == key && s.number != 0 && isWholeValue {
 			numbers[i] = s.number - 1
@@ -253,7 +260,7 @@ func (d *dictionary) appendNumbers(dst []int32, values valueList) []int32 {
 	return dst
 }
 
-// findOrAdd returns the number of a value that has a key.
+// findOrAdd returns the dictionary index of a value, and adds the value if it is new. key is what keysOf has returned for the value.
 func (d *dictionary) findOrAdd(key uint64, value []byte) int32 {
 	at, hashed := d.homeSlot(key), d.values.width != 8 && key >= hashedKey
 	s := &d.slots[at]

@@ -22,20 +22,21 @@ import (
 // which is encoded, and compressed if that pays. The encoding follows from the column's distribution (encodings.go). The encoder also
 // collects the column's bounds, and a HyperLogLog sketch of its distinct values, for the footer.
 
-// valuesAtOnce is how many values are handled together. A page ends between such slices.
+// valuesAtOnce is the number of values that are processed together. The size of a page is checked only between such groups.
 const valuesAtOnce = 1024
 
-// columnWriter makes the chunks of one column.
+// columnWriter encodes one column of a Parquet file, and produces one column chunk for each row group.
 type columnWriter struct {
 	field        arrow.Field
 	leaf         parquet.LeafColumn
 	sketch       sketch
 	distribution distribution
-	// compressible is set once a sample has shrunk enough. The rest of the file's pages need no sample.
+	// compressible is set once a sample of one page has compressed well. The column's later pages are then compressed without a trial.
 	compressible bool
-	// waiting are the column's values in the current row group.
+	// waiting has the column's values in the current row group, which are not encoded yet.
 	waiting []arrow.Array
-	// pages and meta are the last chunk. meta lacks its offsets in the file.
+	// pages and meta are the pages and the metadata of the column chunk that was encoded last. segmentWriter fills in the file offsets in
+	// meta when it writes the pages.
 	pages []*bytes.Buffer
 	meta  format.ColumnMetaData
 }
@@ -46,11 +47,11 @@ type chunkEncoder struct {
 	*columnWriter
 	typ      parquet.Type
 	encoding encoding.Encoding
-	// least and most bound the values so far.
+	// least and most are the minimum and the maximum of the values that have been encoded so far.
 	least, most parquet.Value
 
-	// These fields describe the open page. values counts its values that are not null. They are in plain, or in numbers if there is a
-	// dictionary.
+	// These fields describe the page that is being filled. The field values counts the page's non-null values. The field plain holds those
+	// values, unless the column has a dictionary, in which case numbers holds their dictionary indexes.
 	rows, values             int
 	repetitions, definitions []byte
 	plain                    valueList
@@ -63,10 +64,10 @@ type chunkEncoder struct {
 
 var chunkEncoders = objectPool[chunkEncoder]{create: func() *chunkEncoder { return new(chunkEncoder) }}
 
-// pageBuffers has the buffers of pages that have been written.
+// pageBuffers keeps the buffers of pages that have been written to a file, for reuse.
 var pageBuffers = objectPool[bytes.Buffer]{create: func() *bytes.Buffer { return new(bytes.Buffer) }}
 
-// encodeWaiting makes a chunk of the waiting values.
+// encodeWaiting encodes the column's values in the current row group as one column chunk, which it leaves in c.pages and c.meta.
 func (c *columnWriter) encodeWaiting() error {
 	e := chunkEncoders.get()
 	e.begin(c)
@@ -88,11 +89,11 @@ func (c *columnWriter) encodeWaiting() error {
 	return nil
 }
 
-// maxBoundBytes is the size of the longest bound that is recorded. Every reader and writer of a file holds its footer in memory, and a file
-// of long values has a row group, and so two bounds, for every few rows.
+// maxBoundBytes is the size of the longest minimum or maximum that is recorded in a file's footer. Every reader and writer of a file holds
+// the footer in memory. A file of long values has a row group for every few rows, so their bounds would make the footer very large.
 const maxBoundBytes = 4 << 10
 
-// recordBounds puts the least and the greatest value into the chunk's description, unless one of them is long.
+// recordBounds puts the minimum and the maximum into the column chunk's statistics, unless either is longer than maxBoundBytes.
 func (e *chunkEncoder) recordBounds() {
 	if e.least.IsNull() {
 		return
@@ -125,7 +126,8 @@ func (e *chunkEncoder) begin(c *columnWriter) {
 
 func (c *columnWriter) hasDictionary() bool { return c.leaf.Node.Encoding() == &parquet.RLEDictionary }
 
-// sketchesDictionary reports whether the sketch can take the dictionary instead of every value.
+// sketchesDictionary reports whether the HyperLogLog sketch of distinct values can be computed from the dictionary's entries, which is
+// cheaper than hashing every value. That requires a column of scalars that have the same bytes in Parquet as in Arrow.
 func (e *chunkEncoder) sketchesDictionary() bool {
 	return e.hasDictionary() && e.leaf.MaxRepetitionLevel == 0 && !isConverted(e.field.Type)
 }
@@ -134,7 +136,7 @@ func (e *chunkEncoder) add(a arrow.Array) error {
 	if !e.field.Nullable && a.NullN() > 0 {
 		return errs.New(errs.Internal, "columnar: column %q is NOT NULL and holds a null", e.field.Name)
 	}
-	if a.NullN() < a.Len() && !e.sketchesDictionary() { // an array of nulls may lack buffers
+	if a.NullN() < a.Len() && !e.sketchesDictionary() { // An array that has only nulls may lack its buffers.
 		e.sketch.add(a)
 	}
 	for from := 0; from < a.Len(); from += valuesAtOnce {
@@ -154,7 +156,8 @@ func (e *chunkEncoder) add(a arrow.Array) error {
 	return nil
 }
 
-// addLists adds lists of scalars. Their definition levels are 0 for null, 1 for empty, 2 for a null element and 3 for an element.
+// addLists adds the rows [from, to) of an array of lists to the page. The Parquet definition levels are 0 for a null list, 1 for an empty
+// list, 2 for a null element and 3 for any other element.
 func (e *chunkEncoder) addLists(list *array.List, from, to int) {
 	for i := from; i < to; i++ {
 		e.repetitions = append(e.repetitions, 0)
@@ -198,7 +201,7 @@ func (e *chunkEncoder) addScalars(a arrow.Array, from, to int, mayBeNull bool) {
 	}
 }
 
-// appendRepeated appends n copies of level. It doubles what it has appended, and cuts off the excess.
+// appendRepeated appends n copies of level to dst. For speed it repeatedly doubles the appended bytes, and then cuts off the excess.
 func appendRepeated(dst []byte, level byte, n int) []byte {
 	start := len(dst)
 	for dst = append(dst, level); len(dst) < start+n; {
@@ -241,7 +244,8 @@ func (e *chunkEncoder) endPage() (err error) {
 	return e.addPage(len(e.pages), &format.PageHeader{Type: format.DataPageV2, DataPageHeaderV2: thrift.New(header)}, slices.Concat(repetitions, definitions))
 }
 
-// worthCompressing reports whether to compress the data page in e.encoded, by compressing a sample of it.
+// worthCompressing reports whether to compress the data page in e.encoded. For a large page of short values, it decides by compressing a
+// sample.
 func (e *chunkEncoder) worthCompressing() bool {
 	const packedSample, plainSample, shortValue = 8 << 10, 64 << 10, 512
 	sample, most := plainSample, plainSample*15/16
@@ -250,7 +254,7 @@ func (e *chunkEncoder) worthCompressing() bool {
 		sample, most = packedSample, packedSample*2/3
 	}
 	isSmallPage := len(e.encoded) < 4*sample
-	hasLongValues := len(e.encoded) > shortValue*e.values // They may repeat beyond a sample.
+	hasLongValues := len(e.encoded) > shortValue*e.values // Long values may repeat at a greater distance than a sample covers.
 	if isSmallPage || hasLongValues || e.compressible {
 		return true
 	}
@@ -278,10 +282,12 @@ func (e *chunkEncoder) endDictionary() error {
 	return e.addPage(0, &format.PageHeader{Type: format.DictionaryPage, DictionaryPageHeader: thrift.New(header)}, nil)
 }
 
-// encodeValues sets e.encoded, and widens the bounds to the values.
+// encodeValues encodes the values into e.encoded, and updates the column chunk's minimum and maximum with them.
 func (e *chunkEncoder) encodeValues(l *valueList, as encoding.Encoding) (err error) {
 	values := l.typed(e.typ)
-	if e.typ.Kind() == parquet.FixedLenByteArray { // with AVX-512, parquet-go ignores the tenth byte in the bounds of a page of 16-byte values
+	// These bounds are computed here because of a bug in parquet-go. With AVX-512, it ignores the tenth byte when it computes the bounds of a
+	// page of 16-byte values.
+	if e.typ.Kind() == parquet.FixedLenByteArray {
 		for i := range l.len() {
 			e.widenBounds(parquet.FixedLenByteArrayValue(l.at(i)))
 		}
@@ -290,7 +296,7 @@ func (e *chunkEncoder) encodeValues(l *valueList, as encoding.Encoding) (err err
 		e.widenBounds(most)
 	}
 	e.least, e.most = e.least.Clone(), e.most.Clone()
-	// The encoders append value by value, which would copy a new buffer many times as it grows.
+	// The buffer gets its size in advance. The encoders append value by value, and would otherwise copy it many times as it grows.
 	e.encoded = slices.Grow(e.encoded[:0], len(l.data)+arrow.Int32SizeBytes*len(l.offsets))
 	e.encoded, err = e.typ.Encode(e.encoded, values, as)
 	return err
@@ -305,7 +311,8 @@ func (e *chunkEncoder) widenBounds(v parquet.Value) {
 	}
 }
 
-// addPage completes the header h, and inserts a page with h, the levels and e.encoded at index at of e.pages.
+// addPage builds a page from the header h, the encoded repetition and definition levels, and the values in e.encoded. It fills in the
+// header's sizes and checksum, and inserts the page into e.pages at the given index.
 func (e *chunkEncoder) addPage(at int, h *format.PageHeader, levels []byte) error {
 	body := e.encoded
 	if h.Type == format.DictionaryPage || h.DataPageHeaderV2.V.IsCompressed.V {

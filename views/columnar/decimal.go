@@ -16,8 +16,8 @@ import (
 // real values. This file converts that integer between widths, and finds the columns that may contain it, so that a reader of the files
 // does not take it for a number.
 
-// narrowDecimal converts a decimal to the integer that a segment stores. NaN becomes the least integer of that width, which no precision
-// reaches.
+// narrowDecimal converts a decimal to the 32-bit or 64-bit integer that a segment stores. NaN becomes least, the smallest integer of that
+// width, which has more digits than any decimal that is stored in that width.
 func narrowDecimal[T int32 | int64](v decimal128.Num, least T) T {
 	if row.IsDecimalNaN(v) {
 		return least
@@ -45,8 +45,9 @@ func decimalOf(v parquet.Value) decimal128.Num {
 	return decodeDecimal(v.ByteArray())
 }
 
-// nanColumns returns the decimal columns in which the footer does not rule out a NaN. unsigned reports that a minimum is above its maximum,
-// which happens because earlier releases compared decimals of 16 bytes as unsigned.
+// nanColumns returns the decimal columns that may contain a NaN, judging by the minimums and maximums in the footer. A NaN is stored as the
+// lowest value, so it shows as the minimum. unsigned reports that some minimum is above its maximum. Earlier releases wrote such bounds,
+// because they compared decimals of 16 bytes as unsigned numbers.
 func (r *segmentReader) nanColumns() (columns []int, unsigned bool) {
 	for _, c := range decimalColumns(r.schema) {
 		for _, group := range r.pq.RowGroups() {
@@ -63,14 +64,14 @@ func (r *segmentReader) nanColumns() (columns []int, unsigned bool) {
 	return slices.Compact(columns), unsigned
 }
 
-// needsRewrite reports whether a flush should rewrite the segment. It should if Purge waits for that, or if a query has found in it the wrong
-// bounds of decimals that earlier releases wrote.
+// needsRewrite reports whether a flush should rewrite the segment. One reason is that Purge is waiting for the segment's dead rows to leave
+// the disk. The other is that a query has found wrong minimums and maximums of decimals in the footer, which earlier releases wrote.
 func (g *segmentState) needsRewrite() bool {
 	s := g.statistics.Load()
 	return s != nil && s.hasUnsignedBounds || g.purging
 }
 
-// decimalColumns are the columns of decimals and of their lists.
+// decimalColumns returns the indexes of the columns that hold decimals or lists of decimals.
 func decimalColumns(schema *arrow.Schema) (columns []int) {
 	for c, f := range schema.Fields() {
 		if list, ok := f.Type.(*arrow.ListType); ok {
@@ -83,10 +84,11 @@ func decimalColumns(schema *arrow.Schema) (columns []int) {
 	return columns
 }
 
-// NaNColumns are the decimal columns of a segment that may have a NaN, dead rows included. Their bounds in the footer may be wrong.
+// NaNColumns returns the decimal columns of a segment that may contain a NaN, even if only in a deleted row. The minimums and maximums that
+// the Parquet footer gives for those columns may be wrong.
 func (r *Relation) NaNColumns(g Segment) []int { return r.statistics(g).nan }
 
-// AppendNaNColumns appends the decimal columns in which rec may have a NaN, unless columns has them.
+// AppendNaNColumns appends to columns the index of each decimal column in which rec may have a NaN. It adds no index twice.
 func AppendNaNColumns(columns []int, rec arrow.Record) []int {
 	for c, a := range rec.Columns() {
 		if list, ok := a.(*array.List); ok {

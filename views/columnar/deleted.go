@@ -10,16 +10,19 @@ import (
 	"github.com/miracledb/miracledb/internal/vfs"
 )
 
-// A file of deletion vectors is deletedMagic, a version byte, 3 zero bytes, the number of vectors as uint64, and per
-// vector: segment number uint64, length uint64, a roaring bitmap in its portable format. Little-endian. Its checksum is in
-// the manifest.
+// Segments are immutable, so the numbers of their deleted (dead) rows are kept in bitmaps, called deletion vectors. A flush writes the
+// vectors of all segments of a relation into one file.
+//
+// That file consists of deletedMagic, a version byte, 3 zero bytes, the number of vectors as a uint64, and the vectors. Each vector is the
+// segment's number and the bitmap's length as uint64s, followed by a roaring bitmap in its portable format. All integers are little-endian.
+// The file's checksum is in the manifest.
 const (
 	deletedMagic   = "MDBD"
 	deletedVersion = 1
 	deletedHeader  = 16
 )
 
-// deletionVector is a deletion vector: the dead rows of a segment at one moment.
+// deletionVector has the numbers of the rows of one segment that were deleted, replaced or expired at one moment.
 type deletionVector struct {
 	segment uint64
 	dead    *roaring.Bitmap
@@ -48,7 +51,7 @@ func writeDeleted(to io.Writer, vectors []deletionVector) error {
 	return nil
 }
 
-// decodeDeleted reads what writeDeleted wrote. The bitmaps hold no memory of b.
+// decodeDeleted decodes what writeDeleted has written. The bitmaps share no memory with b.
 func decodeDeleted(b []byte) ([]deletionVector, error) {
 	if len(b) < deletedHeader || string(b[:4]) != deletedMagic {
 		return nil, fmt.Errorf("it is not a file of deletion vectors")

@@ -9,30 +9,32 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
-// A derived relation holds the rows of an append-only materialized view. Its rows are not in the log, so Apply does not change it. Extend
-// and Trim do, at any Position of the store. Its rows are numbered from 0 in the order of their arrival, and these numbers (ordinals) make
-// both calls idempotent after a crash. Its Parquet segments and its tails (the unflushed rows in memory) stay in that order, and rows are
-// removed only from the front.
+// A derived relation holds a copy of the rows of an append-only materialized view. The original rows are in another store, called the source.
+// They are not in the log, so Apply does not change the relation. Instead Extend adds rows and Trim removes them, independently of the
+// store's Position. The rows are numbered from 0 in the order of their arrival, and these numbers (ordinals) make both calls idempotent after
+// a crash. The relation's Parquet segments and tails (the unflushed rows in memory) stay in that order, and rows are removed only from the
+// front.
 
 // Derived describes a derived relation, which holds the rows of an append-only materialized view.
 type Derived struct {
-	// Birth distinguishes the relation from an earlier relation with the same id, whose definition was never committed.
+	// Birth distinguishes the relation from an earlier relation that had the same id, but whose definition was never committed.
 	Birth delta.Position `json:"birth"`
-	// Next is the ordinal of the next row.
+	// Next is the number (the ordinal) that the next appended row gets. A view's rows are numbered from 0 in the order of their arrival.
 	Next int64 `json:"next"`
-	// Restarted is the last append at which all rows were replaced; zero if they never were.
+	// Restarted is the Position at which all rows of the view were last replaced. It is zero if they never were.
 	Restarted delta.Position `json:"restarted,omitzero"`
 }
 
-// Extension holds rows to append to a derived relation.
+// Extension holds rows to append to the stored copy of an append-only materialized view (a derived relation).
 type Extension struct {
 	Relation delta.RelationID
 	Birth    delta.Position
 	// Rows has the relation's schema, or more nullable columns at the end. The store keeps the record, which may be empty.
 	Rows arrow.Record
-	// First is the ordinal of the first row. Visitors receive the ordinal of a row as Origin.Index.
+	// First is the number (the ordinal) of the first of these rows among all rows of the view. A Visitor receives a row's number as
+	// Origin.Index.
 	First int64
-	// At is the append that brought the rows, and Time their arrival in Unix microseconds.
+	// At is the Position of the append that brought the rows. Time is when they arrived, in Unix microseconds.
 	At   delta.Position
 	Time int64
 }
@@ -42,17 +44,20 @@ func Storable(schema *arrow.Schema) bool {
 	return schema.NumFields() > 0 && checkStorable(schema) == nil
 }
 
-// DeriveFrom sets the function that flushes the source, the store from which the derived relations get their rows. A flush calls it before
-// making their changes durable, so that no crash leaves a derived relation ahead of the source. A flush also calls it before saving a
-// partly applied tick. The source has reached that tick, so its Position tells the next start how far the saved rows may reach.
+// DeriveFrom sets the function that flushes the source, which is the store from which the append-only views in this store are copied. A flush
+// calls the function before it makes changes of those views durable, so that no crash leaves a copy ahead of the source.
+//
+// A flush also calls the function before it saves a partly applied tick. The source has already reached that tick. After a restart, the
+// source's Position is therefore an upper bound for the Positions of the saved rows.
 func (s *Store) DeriveFrom(flushSource func() error) {
 	s.apply.Lock()
 	defer s.apply.Unlock()
 	s.apply.flushSource = flushSource
 }
 
-// flushSource calls the function of DeriveFrom if a derived relation has changed, or a part has been applied. A flush calls it after it
-// has frozen the rows to write, and before it writes the manifest.
+// flushSource calls the function that DeriveFrom has set, so that this store is never durably ahead of the store that the function flushes.
+// It does nothing unless an append-only view has changed, or a part of a tick has been applied, since the last call. A flush calls it after
+// choosing the rows to write, and before writing the manifest.
 func (s *Store) flushSource() error {
 	a := &s.apply
 	a.Lock()
@@ -68,8 +73,8 @@ func (s *Store) flushSource() error {
 	return nil
 }
 
-// Extend appends rows to a derived relation, which it creates if necessary, and makes them visible. It leaves out the rows that the
-// relation has already. It may be called beside Apply. Errors: those of Apply.
+// Extend appends rows to the copy of an append-only view (a derived relation), and makes them visible. It creates the relation if necessary,
+// and skips the rows that the relation already has. It may be called concurrently with Apply. Errors: those of Apply.
 func (s *Store) Extend(e Extension) error {
 	full, err := s.extend(e)
 	if err != nil || !full {
@@ -102,7 +107,9 @@ func (s *Store) extend(e Extension) (full bool, err error) {
 			return false, err
 		}
 	}
-	if e.First > r.derived.Next { // the rows in between have expired at the source, or are lost
+	// The rows before e.First have expired in the store from which they are copied, or are lost. Row numbers must be consecutive, so all rows
+	// that the relation still has are removed too.
+	if e.First > r.derived.Next {
 		r.trim(r.derived.Next)
 		r.derived.Next = e.First
 	}
@@ -126,7 +133,7 @@ func (s *Store) extend(e Extension) (full bool, err error) {
 	return s.isMemoryFull(), a.failed
 }
 
-// publishDerived makes a change of a derived relation visible. Caller holds apply.
+// publishDerived makes a change of an append-only view visible to readers at once, without waiting for a tick. The caller holds Store.apply.
 func (s *Store) publishDerived(r *relation) {
 	a := &s.apply
 	r.dirty = true
@@ -136,8 +143,9 @@ func (s *Store) publishDerived(r *relation) {
 	s.requestFlushIfDue()
 }
 
-// Trim removes the rows of a derived relation whose ordinals are below before, which its source had removed by the Position at. Unless
-// restarted is zero, it becomes Derived.Restarted. The changes up to lost can no longer be read afterwards.
+// Trim removes the oldest rows of an append-only view (a derived relation), namely those whose row numbers are below before. The other
+// arguments describe the removal in the store from which the rows are copied. That store had removed the rows by the Position at. It last
+// replaced all rows at restarted, which is zero if it never did. The view's changes up to the Position lost can no longer be read afterwards.
 func (s *Store) Trim(id delta.RelationID, before int64, at, restarted, lost delta.Position) {
 	s.apply.Lock()
 	defer s.apply.Unlock()
@@ -145,7 +153,8 @@ func (s *Store) Trim(id delta.RelationID, before int64, at, restarted, lost delt
 	if r == nil || r.derived == nil {
 		return
 	}
-	if r.firstOrdinal() < before { // This includes rows that the source has removed before they were copied.
+	// The expiry is recorded even if this relation is empty, because the source store may have removed rows before they were copied here.
+	if r.firstOrdinal() < before {
 		r.history.LastExpiry = maxPosition(r.history.LastExpiry, at)
 	}
 	hasRowsToTrim := r.live > 0 && r.firstOrdinal() < before
@@ -157,11 +166,13 @@ func (s *Store) Trim(id delta.RelationID, before int64, at, restarted, lost delt
 	}
 }
 
-// firstOrdinal is the ordinal of the first living row of a derived relation.
+// firstOrdinal returns the row number of the oldest live row of an append-only view. Rows are removed only from the front, so the live rows
+// are the last r.live rows.
 func (r *relation) firstOrdinal() int64 { return r.derived.Next - r.live }
 
-// eachArrival calls f for the arrivals (ranges of rows that expire together) of a derived relation that have living rows, oldest first,
-// until f returns false. The living rows of an arrival begin at from.
+// eachArrival calls f for each arrival (a range of rows that expire together) of an append-only view that has live rows, oldest first, until
+// f returns false. f receives the bitmap of dead rows of the arrival's segment or tail. from is the first live row of that segment or tail,
+// which may lie in an earlier arrival.
 func (r *relation) eachArrival(f func(dead *deadRows, from int64, a arrival) bool) {
 	visit := func(list arrivals, dead *deadRows) bool {
 		for _, a := range list {
@@ -194,8 +205,8 @@ func (r *relation) trim(before int64) {
 	})
 }
 
-// ExpiredBefore returns the ordinal of the first row of a derived relation that would survive an expiration. It removes nothing. The
-// parameter until is the latest time of arrival that expires, and now is the time of the expiration, both in Unix microseconds.
+// ExpiredBefore returns the row number of the first row of an append-only view that would survive an expiry. It removes nothing. The
+// parameter until is the latest time of arrival that expires, and now is the time of the expiry, both in Unix microseconds.
 func (s *Store) ExpiredBefore(id delta.RelationID, until, now int64) int64 {
 	s.apply.Lock()
 	defer s.apply.Unlock()
@@ -217,9 +228,9 @@ func (s *Store) ExpiredBefore(id delta.RelationID, until, now int64) int64 {
 	return before
 }
 
-// Redate gives all rows of a derived relation one time of arrival.
+// Redate sets the arrival time of all rows of an append-only view, from which their retention period counts. time is in Unix microseconds.
 func (s *Store) Redate(id delta.RelationID, time int64) {
-	s.flushing.Lock() // a flush that is running would install the old times
+	s.flushing.Lock() // A concurrent flush would give its new segment the old times.
 	defer s.flushing.Unlock()
 	s.apply.Lock()
 	defer s.apply.Unlock()
@@ -243,7 +254,7 @@ func (s *Store) Redate(id delta.RelationID, time int64) {
 	s.publishDerived(r)
 }
 
-// Discard removes a derived relation.
+// Discard removes the stored copy of an append-only view. It does nothing for any other kind of relation.
 func (s *Store) Discard(id delta.RelationID) {
 	s.apply.Lock()
 	defer s.apply.Unlock()
@@ -253,7 +264,8 @@ func (s *Store) Discard(id delta.RelationID) {
 	}
 }
 
-// DerivedSnapshot is Snapshot for a reader of derived relations alone, which are complete during a replay too. Errors: Unavailable after Close.
+// DerivedSnapshot is like Snapshot, but also succeeds during the replay after a restart. The caller must read only append-only views (derived
+// relations) from it, which do not depend on the replay. Errors: Unavailable after Close.
 func (s *Store) DerivedSnapshot() (*Snapshot, error) {
 	v := s.published.acquire()
 	if v == nil {
@@ -262,7 +274,7 @@ func (s *Store) DerivedSnapshot() (*Snapshot, error) {
 	return &Snapshot{store: s, v: v}, nil
 }
 
-// copyDerived returns a copy of the relation's description, or nil if the relation is not derived.
+// copyDerived returns a copy of r.derived, or nil if the relation is not an append-only view.
 func (r *relation) copyDerived() *Derived {
 	if r.derived == nil {
 		return nil
@@ -270,8 +282,8 @@ func (r *relation) copyDerived() *Derived {
 	return new(*r.derived)
 }
 
-// keepOrder removes a segment of a derived relation from toMerge, the set of segments to rewrite, if its rows would move behind the rows of a
-// later segment.
+// keepOrder removes segments from toMerge, the set that a flush will merge, so that the rows of an append-only view stay in order. The merged
+// segment becomes the last one. A segment with live rows can therefore be merged only if all later segments are merged too.
 func (r *relation) keepOrder(toMerge map[*segmentState]bool) {
 	blocked := false
 	for _, g := range slices.Backward(r.segments) {
@@ -282,7 +294,8 @@ func (r *relation) keepOrder(toMerge map[*segmentState]bool) {
 	}
 }
 
-// emptyDerived is copyDerived for the manifest's entry of a relation that has never been flushed.
+// emptyDerived returns the Derived for the manifest's entry of an append-only view that has never been flushed, and so has no rows on disk.
+// It returns nil for any other kind of relation.
 func (r *relation) emptyDerived() *Derived {
 	if r.derived == nil {
 		return nil

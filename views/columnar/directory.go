@@ -9,11 +9,12 @@ import (
 
 const directoryPages = 64
 
-// directory holds the relations of a version. Versions share the pages in which no relation has changed, so publishing one does not
-// visit every relation.
+// directory maps ids to relations for one published state of the store (a version). It is divided into pages by id, and is copied on write.
+// Successive versions share the pages in which no relation has changed, so publishing a version does not visit every relation.
 type directory [directoryPages]*page
 
-// page holds a reference to each of its relations.
+// page is a part of a directory. It holds a counted reference to each of its relations, and releases them when the last directory that shares
+// the page is released.
 type page struct {
 	refCount
 	relations map[delta.RelationID]*Relation
@@ -43,8 +44,8 @@ func (d *directory) all() iter.Seq[*Relation] {
 	}
 }
 
-// with returns a copy of the directory in which each changed relation is replaced by what current returns for it, or removed if that is
-// nil. The copy takes over the references that current returns.
+// with returns a copy of the directory in which each changed relation is replaced by the result of the function current. A nil result removes
+// the relation. The copy takes over the reference to each result.
 func (d *directory) with(changed iter.Seq[delta.RelationID], current func(delta.RelationID) *Relation) directory {
 	next := *d
 	for id := range changed {

@@ -11,7 +11,10 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// sketchBits gives a sketch 256 registers and a standard error of 6.5 %, which is enough to plan a join.
+// The planner needs the number of distinct values of a column. Each segment stores a HyperLogLog sketch of each column in its Parquet footer.
+// This file computes those sketches, and merges them into an estimate for several segments.
+
+// sketchBits gives a HyperLogLog sketch 256 registers and a standard error of 6.5 %, which is accurate enough to plan a join.
 const sketchBits = 8
 
 // sketch is a HyperLogLog of a column's values. Unlike counts, the sketches of several segments can be merged.
@@ -22,7 +25,7 @@ func sketchKey(column int) string { return "miracledb.distinct.1." + strconv.Ito
 
 func (s *sketch) encode() string { return base64.StdEncoding.EncodeToString(s[:]) }
 
-// sketches returns the sketch of each column, or nil for a column that has none in the file.
+// sketches returns the HyperLogLog sketch of each column from the file's footer. The entry of a column without a sketch is nil.
 func (r *segmentReader) sketches() []*sketch {
 	all := make([]*sketch, r.schema.NumFields())
 	for c := range all {
@@ -34,7 +37,8 @@ func (r *segmentReader) sketches() []*sketch {
 	return all
 }
 
-// add counts an array's values, unless they are booleans or lists. A null counts as whatever value its slot in the buffer holds.
+// add adds an array's values to the sketch, unless they are booleans or lists. Nulls are not skipped: each counts as whatever value its slot
+// in the Arrow buffer holds.
 func (s *sketch) add(a arrow.Array) {
 	switch a := a.(type) {
 	case *array.String:
@@ -68,7 +72,7 @@ func (s *sketch) addFixed(data []byte, width int) {
 	}
 }
 
-// addRuns hashes each run of equal numbers once.
+// addRuns adds numbers of a fixed width to a sketch. It skips a number that equals its predecessor, which saves computing the hash.
 func addRuns[T uint32 | uint64](s *sketch, data []byte, width int) {
 	values := arrow.GetData[T](data)
 	for i, v := range values {
@@ -84,7 +88,8 @@ func (s *sketch) addHash(hash uint64) {
 	}
 }
 
-// count is the estimate of Flajolet and others, with linear counting for few values.
+// count returns the estimated number of distinct values. It uses the HyperLogLog formula of Flajolet and others, with linear counting if
+// there are few values.
 func (s *sketch) count() int64 {
 	const m = 1 << sketchBits
 	sum, empty := 0.0, 0.0
@@ -101,8 +106,8 @@ func (s *sketch) count() int64 {
 	return int64(math.Round(n))
 }
 
-// Distinct estimates how many different values a column has in some of the relation's segments, dead rows included. Segments without
-// a sketch of the column add nothing, so 0 means unknown.
+// Distinct estimates how many distinct values a column has in the given segments, including their deleted rows. A segment whose footer has no
+// statistics of distinct values for the column adds nothing, so a result of 0 means unknown.
 func (r *Relation) Distinct(segments []Segment, column int) int64 {
 	var union sketch
 	for _, g := range segments {

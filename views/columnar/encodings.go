@@ -12,21 +12,22 @@ import (
 type distribution uint8
 
 const (
-	// repeating values get a dictionary.
+	// repeating means that many values recur. Such a column gets dictionary encoding.
 	repeating distribution = iota
-	// diverse values nearly all differ, so a dictionary costs time and saves no space.
+	// diverse means that nearly all values differ, so a dictionary would cost time and save no space.
 	diverse
-	// clustered integers lie close to their predecessors, as offsets, times and serial numbers do. They are stored as differences.
+	// clustered means that the values are integers close to their predecessors, as offsets, times and serial numbers are. Such a column gets
+	// delta encoding.
 	clustered
 )
 
-// minClusteredValues is the number of values below which differences save too little to matter.
+// minClusteredValues is the number of values below which delta encoding saves too little to matter.
 const minClusteredValues = 256
 
-// dictionaryEntryBits is about the size of an integer in a compressed dictionary.
+// dictionaryEntryBits is the approximate number of bits that an integer takes in a compressed Parquet dictionary.
 const dictionaryEntryBits = 20
 
-// distributionOf examines a column of some records.
+// distributionOf classifies the values of one column in records, which are the first rows of a new file, to choose the column's encoding.
 func distributionOf(records []arrow.Record, column int) distribution {
 	var seen sketch
 	values, packed, width := 0, 0, 0
@@ -45,13 +46,13 @@ func distributionOf(records []arrow.Record, column int) distribution {
 		a.Release()
 	}
 	distinct, n := float64(seen.count()), float64(values)
-	// These are the bits per value with a dictionary: the value's number in it, and its share of the entries.
+	// dictionaryBits estimates the bits per value under dictionary encoding: the value's index, plus its share of the dictionary's entries.
 	dictionaryBits := 1 + math.Log2(distinct) + dictionaryEntryBits*distinct/n
 	switch {
 	case values >= minClusteredValues && float64(8*packed)/n < min(dictionaryBits, float64(width)*3/4):
 		return clustered
-	// Very wide values end the sample before sampleRows/2 rows, and so keep their dictionary. Without it, a view over them cannot be
-	// backfilled at the lowest memory limit.
+	// A column gives up its dictionary only if the sample has at least sampleRows/2 values. Very wide values reach the sample's byte limit
+	// sooner, and so keep their dictionary. Without the dictionary, a view over such values cannot be backfilled at the lowest memory limit.
 	case values >= sampleRows/2 && distinct >= n*4/5:
 		return diverse
 	}
@@ -69,6 +70,6 @@ func packedBytes[T int32 | int64](a arrow.Array, encode func([]byte, []T) ([]byt
 			}
 		}
 	}
-	packed, _ := encode(nil, values) // the encoding takes all integers
+	packed, _ := encode(nil, values) // Delta encoding accepts all integers, so it cannot fail.
 	return len(packed)
 }

@@ -13,18 +13,19 @@ import (
 	"github.com/miracledb/miracledb/internal/workers"
 )
 
-// An erasure reads one column of a whole relation, and marks the rows that it finds dead. It searches one segment or tail at a time without
-// the store's lock, so other relations and flushes go on. A flush may meanwhile move rows into a new segment. The erasure therefore ends
-// only when it has searched every segment and tail that the relation has at that moment.
+// An erasure deletes the rows of a relation that a predicate on one column selects. It reads that column of the whole relation, and marks the
+// selected rows dead. It searches one Parquet segment, or one tail of unflushed rows, at a time. It does not hold the store's lock meanwhile,
+// so other relations and flushes go on. A flush may then move rows into a new segment. The erasure therefore ends only when it has searched
+// every segment and tail that the relation has at that moment.
 
 // Selection chooses rows by one column, which the relation must have had since it was created.
 type Selection struct {
 	Column int
-	// Has is called with a record of that column alone.
+	// Has reports whether a row is selected. The record that it receives has only the column Column.
 	Has func(column arrow.Record, row int) bool
 }
 
-// addRows adds the numbers of a record's selected rows, which begin with first.
+// addRows adds the numbers of a record's selected rows to the bitmap. first is the number of the record's first row.
 func (c *Selection) addRows(rows *roaring.Bitmap, first int64, column arrow.Record) {
 	for i := range int(column.NumRows()) {
 		if c.Has(column, i) {
@@ -33,19 +34,22 @@ func (c *Selection) addRows(rows *roaring.Bitmap, first int64, column arrow.Reco
 	}
 }
 
-// Erase deletes the selected rows of a relation without keys, as a part of the tick that ends at pos. It is called before the tick's Apply,
-// or before the end of its Background, and nothing else may change the relation meanwhile. After an error or a crash it is called again.
+// Erase deletes the selected rows of a relation without keys, as a part of the tick that ends at pos. It must be called before the tick's
+// Apply, or before Background.End if the tick is applied in the background. Nothing else may change the relation meanwhile. After an error or
+// a crash the caller calls it again.
 func (s *Store) Erase(ctx context.Context, pos delta.Position, id delta.RelationID, selected Selection) error {
 	s.apply.Lock()
 	isSaved := !s.savedPosition(id).Less(pos)
 	s.apply.Unlock()
-	if isSaved { // The relation may have later rows of the same key.
+	// The relation already has this tick on disk. Erasing again could delete matching rows that were appended after the erasure.
+	if isSaved {
 		return nil
 	}
 	return s.erase(ctx, id, selected)
 }
 
 func (s *Store) erase(ctx context.Context, id delta.RelationID, selected Selection) error {
+	// While a long erasure runs, the process may use spare threads, so that requests need not wait for a core.
 	defer workers.BeginRare()()
 	searched := map[*deadRows]bool{}
 	for {
@@ -56,7 +60,8 @@ func (s *Store) erase(ctx context.Context, id delta.RelationID, selected Selecti
 		found := roaring.New()
 		err := errs.Guard(func() error { return s.search(ctx, p, selected, found) })
 		p.files.release()
-		if err != nil && !s.tolerates(err) { // Nothing can read a damaged segment.
+		// If the store tolerates damage, a damaged segment is skipped, because no query can read its rows either.
+		if err != nil && !s.tolerates(err) {
 			return err
 		}
 		s.markErased(id, p.dead, found)
@@ -64,7 +69,7 @@ func (s *Store) erase(ctx context.Context, id delta.RelationID, selected Selecti
 	}
 }
 
-// portion is a segment or a tail of a relation. The address of its dead rows identifies it.
+// portion is one Parquet segment of a relation, or one tail of its unflushed rows. The pointer dead also serves as the portion's identity.
 type portion struct {
 	dead  *deadRows
 	files *refCount
@@ -73,7 +78,7 @@ type portion struct {
 	records []arrow.Record
 }
 
-// listPortions returns the segments and tails of a relation, which the store need not have. Caller holds apply.
+// listPortions returns the segments and tails of a relation, or nil if the store does not have the relation. The caller holds Store.apply.
 func (s *Store) listPortions(id delta.RelationID) (list []portion) {
 	r := s.apply.relations[id]
 	if r == nil {
@@ -88,7 +93,8 @@ func (s *Store) listPortions(id delta.RelationID) (list []portion) {
 	return list
 }
 
-// holdUnsearched returns a portion that an erasure has yet to search. The caller must release its files.
+// holdUnsearched returns a segment or tail of the relation that is not in searched, or false if there is none. It takes a reference to the
+// portion's files, which the caller must release.
 func (s *Store) holdUnsearched(id delta.RelationID, searched map[*deadRows]bool) (portion, bool) {
 	s.apply.Lock()
 	defer s.apply.Unlock()
@@ -101,7 +107,7 @@ func (s *Store) holdUnsearched(id delta.RelationID, searched map[*deadRows]bool)
 	return portion{}, false
 }
 
-// search adds the numbers of a portion's selected rows to found.
+// search adds to found the numbers of the selected rows in one segment or tail.
 func (s *Store) search(ctx context.Context, p portion, selected Selection, found *roaring.Bitmap) error {
 	if p.segment != nil {
 		return s.readSegment(p.segment, []int{selected.Column}, func(first int64, column arrow.Record) error {
@@ -118,7 +124,8 @@ func (s *Store) search(ctx context.Context, p portion, selected Selection, found
 	return nil
 }
 
-// markErased marks rows of a portion dead, unless a flush has replaced that portion.
+// markErased marks the given rows of one segment or tail dead. The argument dead is the bitmap of that segment or tail. It does nothing if a
+// flush has replaced the segment or tail, because erase then searches the new segment.
 func (s *Store) markErased(id delta.RelationID, dead *deadRows, rows *roaring.Bitmap) {
 	s.apply.Lock()
 	defer s.apply.Unlock()

@@ -14,15 +14,16 @@ import (
 // Rows of streams expire by the time at which they arrived. That time is not stored per row: each segment, and each tail of unflushed rows,
 // has a short list of arrivals, each of which covers a range of rows. An arrival expires as a whole, by marking its rows dead.
 
-// arrival says that a range of rows in a tail or segment arrived between the instants First and Last, in Unix microseconds. The range is
-// from the previous arrival's End up to End.
+// arrival is a range of rows in a tail or segment that expire together. The rows arrived between the times First and Last, in Unix
+// microseconds. The range begins at the End of the previous arrival in the list, and stops before End.
 type arrival struct {
 	End   int64 `json:"end"`
 	First int64 `json:"first"`
 	Last  int64 `json:"last"`
-	// Through is the last append that brought some of the rows.
+	// Through is the Position of the last append that brought some of the rows.
 	Through delta.Position `json:"through,omitzero"`
-	// Newest is nil for rows from an earlier release, which did not record it.
+	// Newest has the greatest value of each timestamp or date column in the rows. It is nil for rows from an earlier release, which did not
+	// record those values.
 	Newest newestTimes `json:"newest,omitzero"`
 }
 
@@ -54,7 +55,7 @@ func noteNewest[T arrow.Timestamp | arrow.Date32](newest newestTimes, c int, col
 	}
 }
 
-// mergedWith returns the greater value of each column.
+// mergedWith returns a new map that has, for each column, the greater of the values in n and other.
 func (n newestTimes) mergedWith(other newestTimes) newestTimes {
 	both := newestTimes{}
 	maps.Copy(both, n)
@@ -66,13 +67,13 @@ func (n newestTimes) mergedWith(other newestTimes) newestTimes {
 	return both
 }
 
-// arrivals covers the rows of a tail or segment of a stream, in their order.
+// arrivals lists when the rows of one segment or tail of a stream arrived, as consecutive ranges in the order of the rows.
 type arrivals []arrival
 
-// maxArrivals is the length from which a list of arrivals joins its older ones: see aligned.go.
+// maxArrivals is the length above which a list of arrival times is shortened by merging its older ranges of rows (see arrivals.add).
 const maxArrivals = 64
 
-// mergedWith joins an arrival and the next one.
+// mergedWith returns one range of rows that covers both a and next, which must directly follow a.
 func (a arrival) mergedWith(next arrival) arrival {
 	both := arrival{next.End, min(a.First, next.First), max(a.Last, next.Last), maxPosition(a.Through, next.Through), nil}
 	if a.Newest != nil && next.Newest != nil {
@@ -81,8 +82,8 @@ func (a arrival) mergedWith(next arrival) arrival {
 	return both
 }
 
-// arrivalsOf returns the arrivals of the segment that is written from the live rows of sources. Rows of unknown age get the age of the rows
-// that follow them.
+// arrivalsOf returns the arrival times for the segment that a flush writes from the live rows of sources. Rows whose time is unknown get the
+// time of the rows that follow them.
 func arrivalsOf(sources []flushInput) (list arrivals) {
 	var base, covered int64
 	for _, c := range sources {
@@ -99,7 +100,8 @@ func arrivalsOf(sources []flushInput) (list arrivals) {
 	return list
 }
 
-// eachExpired calls f for each arrival (a range of rows that expire together) that ended by the instant until and still has live rows.
+// eachExpired calls f for each arrival (a range of rows that expire together) that still has live rows, and whose last row arrived no later
+// than until. f receives the bitmap of dead rows of the arrival's segment or tail, and the number of the arrival's first row.
 func (r *relation) eachExpired(until int64, f func(dead *deadRows, from int64, a arrival)) {
 	visit := func(list arrivals, dead *deadRows) {
 		from := int64(0)
@@ -118,8 +120,8 @@ func (r *relation) eachExpired(until int64, f func(dead *deadRows, from int64, a
 	}
 }
 
-// expire marks the rows that arrived by the instant until as dead. The next flush removes them from the disk. Rows that an earlier release
-// stored have no time, and count as having arrived now.
+// expire marks the rows that arrived no later than until as dead. A later flush removes them from the disk. Rows that an earlier release
+// stored have no arrival time, and get the time now.
 func (r *relation) expire(until, now int64) {
 	for _, g := range r.segments {
 		if g.lacksArrivalTimes() {
@@ -129,13 +131,13 @@ func (r *relation) expire(until, now int64) {
 	r.eachExpired(until, r.expireArrival)
 }
 
-// expireArrival marks the rows of an arrival dead, starting at row from, and records that in the History.
+// expireArrival marks the rows [from, a.End) dead, and records in the relation's History that they have expired.
 func (r *relation) expireArrival(dead *deadRows, from int64, a arrival) {
 	h := &r.history
 	h.Untimed = h.hasUnknownTimes() || a.Newest == nil
 	h.Expired, h.Newest = maxPosition(h.Expired, a.Through), h.Newest.mergedWith(a.Newest)
 	r.live += dead.count() // Some of the rows may be dead already, so live falls by the growth of the bitmap.
-	dead.add(uint32(from)) // This creates the bitmap if necessary, and invalidates its shared copy.
+	dead.add(uint32(from)) // Unlike AddRange, add creates the bitmap if necessary, and discards the copy cached for snapshots.
 	dead.rows.AddRange(uint64(from), uint64(a.End))
 	r.live -= dead.count()
 }
@@ -154,15 +156,16 @@ func (r *relation) hasRowsToExpire(until int64) (due bool) {
 	return due || slices.ContainsFunc(r.segments, (*segmentState).lacksArrivalTimes)
 }
 
-// Hold makes Expirable spare the rows that are not read yet. read returns the Position up to which all readers have read a relation's rows; ok is
-// false if the relation has no readers.
+// Hold registers a function that keeps unread rows from expiring (see Expirable). The function returns the Position up to which all readers
+// have read a relation, or false if the relation has no readers.
 func (s *Store) Hold(read func(delta.RelationID) (_ delta.Position, ok bool)) {
 	s.apply.Lock()
 	defer s.apply.Unlock()
 	s.apply.hold = read
 }
 
-// expiryHold is the Position after which a relation's rows do not expire. Caller holds apply.
+// expiryHold returns the Position up to which all readers have read a relation. Later rows must not expire. The result is endOfLog if the
+// relation has no readers. The caller holds Store.apply.
 func (s *Store) expiryHold(id delta.RelationID) delta.Position {
 	if s.apply.hold != nil {
 		if at, ok := s.apply.hold(id); ok {

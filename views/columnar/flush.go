@@ -19,15 +19,16 @@ import (
 //
 // If a step fails before the manifest can have been replaced, abandon keeps the frozen tails for the next flush.
 
-// flushInput is an input of a new segment: an older segment or a frozen tail. Its rows that were live at the freeze are copied.
+// flushInput is an input of the segment that a flush writes: either an older segment, or a tail of unflushed rows that takes no more rows.
+// The flush copies the input's rows that were live when the flush began.
 type flushInput struct {
 	segment *segmentState // either segment or tail is set
 	tail    *tail
 	rows    int64
 	dead    *roaring.Bitmap // the dead rows when the flush began, or nil
-	base    int64           // the first living row's number in the new segment
+	base    int64           // the number that the input's first live row gets in the new segment
 
-	arrivals arrivals // when the flush began
+	arrivals arrivals // the arrival times of the rows, as they were when the flush began
 }
 
 func (c *flushInput) liveRows() int64 {
@@ -49,12 +50,13 @@ func (c *flushInput) newRowNumber(row uint32) uint32 {
 type flushJob struct {
 	r      *relation
 	schema *arrow.Schema
-	// isLowPriority is set when no tick waits for the memory of the tail.
+	// isLowPriority is set for a periodic or explicit flush, as opposed to one that frees memory for which a tick may be waiting.
 	isLowPriority bool
 	sources       []flushInput
-	kept          []*segmentState  // segments that stay
-	vectors       []deletionVector // the dead rows of kept when the flush began
-	// arrivals has the rows' times of arrival for each kept segment, as of the start of the flush, and then for the new segment.
+	kept          []*segmentState  // the segments that are not merged into the new segment
+	vectors       []deletionVector // the dead rows of the segments in kept, as they were when the flush began
+	// arrivals has the arrival times of the rows of each segment in kept, as they were when the flush began. One more element follows for the
+	// new segment.
 	arrivals []arrivals
 
 	segment *segment // the new segment, or nil if all rows of sources are dead
@@ -62,8 +64,8 @@ type flushJob struct {
 	deleted *manifestFile
 }
 
-// flush makes relations durable: every changed relation if all is set, and otherwise only the relations whose tails are over their budgets.
-// Readers and Apply continue meanwhile, except during freeze and install.
+// flush makes relations durable. If the parameter all is true, it writes every changed relation. Otherwise it writes only the relations whose
+// unflushed rows exceed their memory budget. Readers and Apply continue meanwhile, except during the short steps freeze and install.
 func (s *Store) flush(all bool) error {
 	s.flushing.Lock()
 	defer s.flushing.Unlock()
@@ -102,8 +104,9 @@ func (s *Store) Flush() error {
 	return s.flush(allChanged)
 }
 
-// freeze freezes the tails of the relations to flush, and begins the manifest for the current Position. m is nil if there is nothing to do.
-// old are the files that the new manifest no longer names.
+// freeze is the first step of a flush. It closes the tails (the unflushed rows) of the relations to flush to new rows, and returns a job for
+// each of those relations. m is the next manifest, which still lacks the entries of the jobs, or nil if there is nothing to do. old has the
+// files that the next manifest no longer names.
 func (s *Store) freeze(all bool) (jobs []*flushJob, m *manifest, old []*refCount, err error) {
 	a := &s.apply
 	a.Lock()
@@ -112,7 +115,8 @@ func (s *Store) freeze(all bool) (jobs []*flushJob, m *manifest, old []*refCount
 		return nil, nil, nil, a.failed
 	}
 	m = &manifest{Seed: a.seed, Position: a.position}
-	// Until a replay has reached the last manifest, a flush only frees memory, and moves no Position back.
+	// A replay has not yet caught up with all relations on disk. Until it has, a flush runs only to free memory, and the manifest keeps its
+	// Position, which must not move back.
 	if a.position.Less(a.consistentFrom) {
 		if all || s.awaitsRefill() {
 			return nil, nil, nil, nil
@@ -123,7 +127,7 @@ func (s *Store) freeze(all bool) (jobs []*flushJob, m *manifest, old []*refCount
 	for _, r := range a.relations {
 		r.isInManifest = true
 		isOverBudget := r.memory() >= least
-		isAhead := s.positionOf(r).Less(s.savedPosition(r.id)) // A replay has not reached what the relation has on disk.
+		isAhead := s.positionOf(r).Less(s.savedPosition(r.id)) // The replay has not reached the Position that the relation has on disk.
 		isDue := all || (isOverBudget && !isAhead)
 		switch {
 		case r.dirty && isDue, all && slices.ContainsFunc(r.segments, (*segmentState).needsRewrite):
@@ -133,7 +137,9 @@ func (s *Store) freeze(all bool) (jobs []*flushJob, m *manifest, old []*refCount
 				return nil, nil, nil, err
 			}
 			jobs = append(jobs, j)
-		case r.saved.Schemas != nil: // The relation keeps its entry. If it is unchanged, that entry holds for the current Position too.
+		// The relation is not flushed, and keeps its entry in the manifest. If it is unchanged, the entry is valid for the current Position
+		// too.
+		case r.saved.Schemas != nil:
 			entry := r.saved
 			if !r.dirty && !isAhead {
 				entry.Position = s.positionOf(r)
@@ -158,8 +164,9 @@ func (s *Store) freeze(all bool) (jobs []*flushJob, m *manifest, old []*refCount
 	return jobs, m, old, nil
 }
 
-// flushThreshold returns the size from which a relation's tails must be flushed. That is Options.RelationTail, unless all relations together
-// have reached Options.AllTails. The size is then lowered until the flush frees at least half of the memory. Caller holds apply.
+// flushThreshold returns the size at which a relation's unflushed rows must be flushed. That is Options.RelationTail, unless all relations
+// together have reached Options.AllTails. The size is then lowered until the flush frees at least half of the memory. The caller holds
+// Store.apply.
 func (s *Store) flushThreshold() int64 {
 	a, least := &s.apply, int64(s.opts.RelationTail)
 	if a.memory < int64(s.opts.AllTails) {
@@ -180,8 +187,8 @@ func (s *Store) flushThreshold() int64 {
 	return least
 }
 
-// awaitsRefill reports whether a replay has dropped a relation that it may yet fill again. A manifest without that relation would say that
-// it is empty. Caller holds apply.
+// awaitsRefill reports whether a replay has dropped a relation that its later ticks may fill again. No manifest may be written then, because
+// one that omits the relation would mean that the relation is empty. The caller holds Store.apply.
 func (s *Store) awaitsRefill() bool {
 	for id := range s.apply.droppedFrom {
 		if s.apply.relations[id] == nil {
@@ -191,12 +198,13 @@ func (s *Store) awaitsRefill() bool {
 	return false
 }
 
-// freezeRelation freezes the tail of r, and returns the job that flushes it.
+// freezeRelation closes the tail of r (its unflushed rows) to new rows, chooses the old segments to merge, and returns the job that writes
+// them as one segment. The parameter all is that of Store.flush.
 func (s *Store) freezeRelation(r *relation, all bool) (*flushJob, error) {
 	if err := s.drainBacklog(r); err != nil {
 		return nil, err
 	}
-	r.backlog = backlog{} // its buffers may hold erased rows
+	r.backlog = backlog{} // The buffers of the decoded edits are dropped, because they may still hold the bytes of erased rows.
 	j := &flushJob{r: r, isLowPriority: all, schema: r.schema}
 	j.entry = manifestRelation{ID: r.id, Keyed: r.keyed, Position: s.positionOf(r), Unfinished: r.partialTick.rows, Mark: r.mark,
 		History: r.savedHistory(), Derived: r.copyDerived()}
@@ -233,7 +241,7 @@ func (s *Store) freezeRelation(r *relation, all bool) (*flushJob, error) {
 			j.vectors = append(j.vectors, deletionVector{g.number, g.dead.share()})
 		}
 	}
-	j.sources = append(merged, j.sources...) // older rows first
+	j.sources = append(merged, j.sources...) // The older rows come first in the new segment.
 	j.arrivals = append(j.arrivals, arrivalsOf(j.sources))
 	r.dirty = false
 	if n := countLiveRows(j.sources); n > 0 {
@@ -252,16 +260,19 @@ func countLiveRows(sources []flushInput) (n int64) {
 	return n
 }
 
-// largeFileBytes is the size from which a segment of a stream is not small, however few rows it has.
+// largeFileBytes is the file size from which a segment of a relation without keys is no longer merged for being small, however few rows it
+// has.
 const largeFileBytes = 2 << 20
 
-// pickSegmentsToMerge chooses the old segments that a flush merges into its new segment. fresh is the number of live rows that the flush takes from
-// memory, and width their average size in bytes. It chooses segments in which a quarter of the rows are dead, one segment that must be
-// rewritten (needsRewrite), and small segments where that lowers the number of files.
-//
-// busy means that the flush frees memory, so the next may follow at once. A small segment then waits until the new segment has as many
-// rows, or else each flush would rewrite it. In any flush, the same rule holds for a small segment whose rows are so wide that they exceed
-// Options.RelationTail. In a busy table more rows of a segment are about to die, so the segment waits until three quarters are dead.
+// pickSegmentsToMerge chooses the old segments that a flush merges into its new segment. fresh is the number of live rows that the flush
+// takes from memory, and width is their average size in bytes. busy means that the flush runs to free memory, so the next flush may follow at
+// once. It chooses three kinds of segments:
+//   - Segments in which a quarter of the rows are dead. For a keyed relation in a busy flush the threshold is three quarters, because more
+//     rows are about to die.
+//   - One segment that must be rewritten (needsRewrite).
+//   - Small segments, if merging them lowers the number of files. In a busy flush, a small segment is merged only if the new segment has at
+//     least as many rows, because otherwise every flush would rewrite it. The same rule holds in any flush for a small segment whose rows are
+//     so wide that together they exceed Options.RelationTail.
 func (s *Store) pickSegmentsToMerge(r *relation, fresh, width int64, busy bool) map[*segmentState]bool {
 	toMerge := map[*segmentState]bool{}
 	var small []*segmentState
@@ -361,10 +372,12 @@ func (s *Store) writeSegment(j *flushJob) error {
 	return err
 }
 
-// writeRows writes the live rows of all sources, and returns their key entries.
+// writeRows writes the live rows of the job's inputs to f as a Parquet file. For a keyed relation it returns the hash of each row's key with
+// the row's new number, from which the key file is written.
 func (s *Store) writeRows(f *checksumWriter, j *flushJob) (entries []keyEntry, err error) {
 	w := newSegmentWriter(f, j.segment.schema)
-	if j.isLowPriority { // leave one core free, or a commit would wait up to 10 ms for a core at each of its steps
+	// One core stays free. Otherwise a transaction would wait up to 10 ms for a core at each step of its commit.
+	if j.isLowPriority {
 		w.cores--
 	}
 	w.maxGroupBytes = int64(s.opts.RelationTail)
@@ -436,7 +449,8 @@ func (s *Store) readSegment(g *segment, columns []int, fn func(first int64, rec 
 	return r.read(columns, fn)
 }
 
-// commit writes the manifest that names the jobs' files. After an error, tried reports that the old manifest may have been replaced.
+// commit completes the manifest m with the files that the jobs have written, and writes it. After an error, the result tried is true if the
+// old manifest may have been replaced nevertheless.
 func (s *Store) commit(jobs []*flushJob, m *manifest) (tried bool, err error) {
 	for _, j := range jobs {
 		schemas := map[*arrow.Schema]int{}
@@ -464,7 +478,7 @@ func (s *Store) commit(jobs []*flushJob, m *manifest) (tried bool, err error) {
 			}
 			j.entry.Segments = append(j.entry.Segments, manifestSegment{Number: g.number, Schema: i, Rows: g.rows, Data: g.data, Keys: g.keys, Appends: g.appends, Arrivals: j.arrivals[k]})
 		}
-		// The last schema is the relation's, whether a segment has it or not.
+		// The last schema in the entry must be the relation's current schema, even if no segment has that schema.
 		if i, ok := schemas[j.schema]; !ok || i != len(j.entry.Schemas)-1 {
 			b, err := encodeSchema(j.schema)
 			if err != nil {
@@ -482,7 +496,8 @@ func (s *Store) commit(jobs []*flushJob, m *manifest) (tried bool, err error) {
 	return writeManifest(s.fs, s.opts.Dir, m)
 }
 
-// install replaces the sources of each job by its new segment. old are the files that the new manifest no longer names.
+// install is the last step of a flush. It replaces the inputs of each job by the job's new segment, and releases old, the files that the new
+// manifest no longer names.
 func (s *Store) install(jobs []*flushJob, m *manifest, old []*refCount) {
 	a := &s.apply
 	a.Lock()
@@ -506,7 +521,8 @@ func (s *Store) install(jobs []*flushJob, m *manifest, old []*refCount) {
 		}
 	}
 	a.durable = m.Position
-	s.publish() // first, so that the newest version names none of the files released below
+	// The new state is published first, so that new snapshots refer to none of the files that are released below.
+	s.publish()
 	for _, c := range old {
 		c.obsolete.Store(true)
 		c.release()
@@ -520,11 +536,12 @@ func (j *flushJob) dropsExpired() bool {
 	return !j.r.keyed && slices.ContainsFunc(j.sources, func(c flushInput) bool { return c.liveRows() < c.rows })
 }
 
-// Retired counts the flushes that have replaced files with expired rows. Such a file stays until every earlier Snapshot is closed.
+// Retired returns the number of flushes that have replaced files which contained expired rows. Such a file stays on disk until every Snapshot
+// from before the flush is closed.
 func (s *Store) Retired() uint64 { return s.retired.Load() }
 
-// installRelation is install for one job, and returns the files that the manifest no longer names. Rows that were deleted, replaced or
-// expired during the flush are marked dead in the new segment.
+// installRelation replaces the inputs of one flush job by its new segment, and returns the files that the manifest no longer names. Rows that
+// were deleted, replaced or expired during the flush are marked dead in the new segment.
 func (s *Store) installRelation(j *flushJob) (old []*refCount) {
 	r := j.r
 	if d := r.saved.Deleted; d != nil {
@@ -561,7 +578,8 @@ func (s *Store) installRelation(j *flushJob) (old []*refCount) {
 	return old
 }
 
-// abandon undoes a flush that has failed. The frozen tails stay, and the next flush writes them.
+// abandon undoes a failed flush, and removes the files that it has written. The rows that it was to write stay in memory (relation.frozen),
+// and the next flush writes them.
 func (s *Store) abandon(jobs []*flushJob, old []*refCount) {
 	a := &s.apply
 	a.Lock()

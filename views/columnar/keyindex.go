@@ -17,8 +17,8 @@ import (
 // Each segment of a keyed relation has a key file, which maps the hash of each key to its row, so that an update or a deletion can mark the
 // old row dead. The entries are sorted by hash, and the file is mapped into memory. This file writes, opens and searches key files.
 
-// keyHash stands for a key, which itself would take several times the memory. It has 96 bits, so the probability of a collision among 10^9
-// keys of a relation is 10^-11.
+// keyHash is stored instead of a key, because the key would take several times the memory. It has 96 bits, so the probability of a collision
+// among 10^9 keys of a relation is 10^-11.
 type keyHash struct {
 	hi uint64
 	lo uint32
@@ -45,8 +45,9 @@ type keyEntry struct {
 	row  uint32
 }
 
-// A key file is keyMagic, a version byte, 3 zero bytes, the number of entries as uint64, and the entries in order of
-// their hashes: hi uint64, lo uint32, row uint32. All little-endian. Its checksum is in the manifest.
+// A key file consists of keyMagic, a version byte, 3 zero bytes, the number of entries as a uint64, and the entries in the order of their
+// hashes. An entry is keyHash.hi as a uint64, keyHash.lo as a uint32, and the row's number as a uint32. All integers are little-endian. The
+// file's checksum is in the manifest.
 const (
 	keyMagic      = "MDBK"
 	keyVersion    = 1
@@ -98,13 +99,14 @@ func writeKeys(to io.Writer, entries []keyEntry) error {
 	return err
 }
 
-// keyIndex is an open key file, mapped where the file system is the operating system's.
+// keyIndex is an open key file, which maps the hashes of keys to the rows of one segment. The file is memory-mapped if the file system allows
+// that, and is otherwise read into memory.
 type keyIndex struct {
 	entries []byte
 	free    func() error
 }
 
-// openKeys opens a key file whose fileSum was verified.
+// openKeys opens a segment's key file. The caller must have verified the file's checksum.
 func openKeys(fs vfs.FS, path string, rows int64) (*keyIndex, error) {
 	b, free, err := mapFile(fs, path)
 	if err != nil {
@@ -119,7 +121,7 @@ func openKeys(fs vfs.FS, path string, rows int64) (*keyIndex, error) {
 	return k, nil
 }
 
-// decodeKeys checks the header and the size of a key file, on which findAll relies.
+// decodeKeys returns the index in the bytes of a key file. It checks the header and the size, because searches rely on them.
 func decodeKeys(b []byte, rows int64) (*keyIndex, error) {
 	if len(b) < keyHeaderSize || string(b[:4]) != keyMagic {
 		return nil, errs.New(errs.Corrupt, "not a key file")
@@ -141,7 +143,7 @@ func (k *keyIndex) close() error {
 	return k.free()
 }
 
-// len returns the number of entries. It is 0 for a nil index, which a segment without keys has.
+// len returns the number of entries. It returns 0 for a nil index, which is what the segments of a relation without keys have.
 func (k *keyIndex) len() int {
 	if k == nil {
 		return 0
@@ -161,7 +163,8 @@ func (k *keyIndex) at(i int) keyEntry {
 type keySearch struct {
 	in   *keyIndex
 	hash keyHash
-	// The key is among the entries [lo, hi), whose hashes are within [loHash, hiHash], or nowhere. entry was read at mid.
+	// If the file has the key, its entry is among the entries [lo, hi). The upper 64 bits of their hashes lie within [loHash, hiHash]. mid is
+	// the index that was probed last, and entry is what was read there.
 	lo, mid, hi    int
 	loHash, hiHash uint64
 	entry          keyEntry
@@ -172,8 +175,8 @@ func (k *keyIndex) search(h keyHash) keySearch {
 	return keySearch{in: k, hash: h, hi: k.len(), hiHash: ^uint64(0)}
 }
 
-// findAll completes searches. Hashes are spread evenly, so a few steps of interpolation search find a key. Later steps bisect, so that a
-// crafted file costs no more than a binary search. The searches advance in lockstep, so that their cache misses overlap.
+// findAll runs the searches to their end. Hashes are spread evenly, so a few steps of interpolation search find a key. Later steps bisect, so
+// that a crafted file costs no more than a binary search. The searches advance in lockstep, so that their cache misses overlap.
 func findAll(searches []keySearch) {
 	const interpolationRounds = 8
 	for round, open := 0, true; open; round++ {

@@ -2,12 +2,12 @@ package columnar
 
 import "github.com/miracledb/miracledb/internal/vfs"
 
-// Link makes a store in a new directory out of links to the files that are durable.
+// Link creates a copy of the store's durable state in the new directory dir, by linking the manifest and the files that it names.
 func (s *Store) Link(dir string) error {
 	if err := s.Damage(); err != nil {
 		return err
 	}
-	s.flushing.Lock() // no file of the manifest becomes obsolete meanwhile
+	s.flushing.Lock() // No flush may remove a file of the manifest while the links are made.
 	defer s.flushing.Unlock()
 	m, err := readManifest(s.fs, s.opts.Dir)
 	if err != nil {

@@ -16,8 +16,8 @@ import (
 // rowSpan is the rows [from, to) of a record.
 type rowSpan struct{ from, to int }
 
-// dropDeadRows returns rec, whose first row has the number first, without the dead rows; rec itself when none is dead. Otherwise the result
-// shares no memory with rec. A slice would keep the dead rows in memory, although recordBytes does not count them.
+// dropDeadRows returns rec without the rows whose numbers are in dead. first is the number of the record's first row. If no row is dead, the
+// result is rec itself. Otherwise the result is a copy, because a slice would keep the dead rows in memory without recordBytes counting them.
 func dropDeadRows(rec arrow.Record, first int64, dead *roaring.Bitmap) (_ arrow.Record, err error) {
 	if dead == nil || dead.IsEmpty() {
 		return rec, nil
@@ -50,12 +50,13 @@ func dropDeadRows(rec arrow.Record, first int64, dead *roaring.Bitmap) (_ arrow.
 	return array.NewRecord(rec.Schema(), columns, int64(kept)), nil
 }
 
-// gather copies spans of an array, which have n rows in all. Random updates leave spans of a few rows, so it makes no slice for each.
+// gather copies the given spans of an array, which have n rows in all, into a new array. For the common types it copies the bytes directly.
+// Random updates leave spans of only a few rows, so an Arrow slice for each span would be expensive.
 func gather(a arrow.Array, spans []rowSpan, n int) (arrow.Array, error) {
 	data, buffers := a.Data(), []*memory.Buffer{nil}
 	fixed, isFixed := a.DataType().(arrow.FixedWidthDataType)
 	switch id := a.DataType().ID(); {
-	case a.NullN() == a.Len(): // it may lack buffers
+	case a.NullN() == a.Len(): // An array that has only nulls may lack its buffers.
 		b := array.NewBuilder(memory.DefaultAllocator, a.DataType())
 		b.AppendNulls(n)
 		return b.NewArray(), nil

@@ -9,30 +9,33 @@ import (
 // to rows, but searching all of them gets slow as segments accumulate. The locator is an index in memory that says which key files to try.
 
 const (
-	// A locator is a hash table that finds the segment of a key. A slot has a segment's number in its low bits, and a part of a key's hash
-	// above them. An unused slot is zero.
+	// A slot of the locator's hash table has a segment's number in its low locatorBits bits, and a part of a key's hash above them. An unused
+	// slot is zero.
 	locatorBits = 12
 	locatorMask = 1<<locatorBits - 1
-	// fewSegments is the number of segments up to which searching each in turn is as fast as using a locator.
+	// fewSegments is the number of segments up to which searching the key file of each is as fast as using the locator's hash table.
 	fewSegments = 3
-	// rowsPerSearch is how many rows can enter a locator in the time of one search of a key file.
+	// rowsPerSearch is the number of rows that can be added to the locator's hash table in the time that one search of a key file takes.
 	rowsPerSearch = 8
 )
 
-// locator finds the segment that has a key's live row, however many segments there are. It is a hash table in memory, with about seven
-// bytes per row. A segment is added to it only once unsuccessful searches have cost as much as adding it does, so a table that only grows
-// has no locator.
+// locator finds the segment that has a key's live row, however many segments there are. It is a hash table in memory, with about seven bytes
+// per row. A segment is added to the table only once unsuccessful searches of key files have cost as much as adding the segment would. A
+// relation that only gets keys which are known to be new needs no search, and so has no hash table.
 type locator struct {
 	slots []uint32
 	used  int64
-	// segments are indexed by the numbers in slots, from 1. A segment that a flush has merged into another is nil.
+	// segments maps the segment numbers in slots, which begin at 1, to segments. An element is nil once a flush has merged its segment into
+	// another.
 	segments []*segmentState
-	// unindexed are the segments that are not in the table, oldest first. misses counts the searches of them that found nothing.
+	// unindexed has the segments that are not in the hash table, oldest first. Their key files are searched one by one, and misses counts
+	// those searches that found nothing.
 	unindexed []*segmentState
 	misses    int64
 }
 
-// homeSlot is the first slot to try. It rises with the hash, so the entries of a key file enter the table in order.
+// homeSlot returns the first slot to probe for a hash. The slot's index rises with the hash, so adding a key file, which is sorted by hash,
+// passes over the table sequentially.
 func (l *locator) homeSlot(h keyHash) int {
 	at, _ := bits.Mul64(h.hi, uint64(len(l.slots)))
 	return int(at)
@@ -54,10 +57,11 @@ func (l *locator) segment(slot uint32) *segmentState {
 	return nil
 }
 
-// searchGroup is the number of keys that are searched together.
+// searchGroup is the number of keys that are looked up together, so that their cache misses overlap.
 const searchGroup = 32
 
-// markDead marks the live rows of up to searchGroup keys dead, and returns how many of them the segments had.
+// markDead finds the live row of each key in the segments, and marks it dead. It takes the hashes of at most searchGroup keys, and returns
+// the number of rows that it has marked.
 func (l *locator) markDead(hashes []keyHash) (marked int) {
 	// candidate is a segment that may have the key of hashes[key].
 	type candidate struct {
@@ -78,7 +82,7 @@ func (l *locator) markDead(hashes []keyHash) (marked int) {
 		}
 		candidates, searches = candidates[:0], searches[:0]
 	}
-	var first [searchGroup]uint32 // read in a separate loop, so that the cache misses overlap
+	var first [searchGroup]uint32 // The first slots are read in a loop of their own, so that the cache misses overlap.
 	for i := 0; i < len(hashes) && len(l.slots) > 0; i++ {
 		first[i] = l.slots[l.homeSlot(hashes[i])]
 	}
@@ -103,7 +107,8 @@ func (l *locator) markDead(hashes []keyHash) (marked int) {
 	return marked
 }
 
-// setSegments brings the locator in line with a relation's new list of segments.
+// setSegments updates the locator after a relation's list of segments has changed. Removed segments are forgotten, and new ones start outside
+// the hash table.
 func (l *locator) setSegments(segments []*segmentState) {
 	clear(l.segments)
 	l.unindexed = nil
@@ -121,7 +126,7 @@ func (l *locator) fits(rows int64) bool {
 	return len(l.segments) <= locatorMask && 8*(l.used+rows) <= 7*int64(len(l.slots))
 }
 
-// add enters the live rows of a segment that fits.
+// add adds the keys of a segment's live rows to the hash table. The caller must have checked with fits that there is room.
 func (l *locator) add(g *segmentState) {
 	g.locatorNumber, l.segments = len(l.segments), append(l.segments, g)
 	var dead []uint64
@@ -144,8 +149,8 @@ func (l *locator) add(g *segmentState) {
 	}
 }
 
-// markDeadInSegments marks the rows of r.pendingDead dead in the segments. These are the keys that relation.markDead did not find in the
-// tails. Caller holds apply.
+// markDeadInSegments looks up the keys of r.pendingDead in the segments, and marks their rows dead. Those are the replaced or deleted keys
+// that relation.markDead did not find among the unflushed rows. The caller holds Store.apply.
 func (s *Store) markDeadInSegments(r *relation) {
 	for group := range slices.Chunk(r.pendingDead, searchGroup) {
 		r.live -= int64(r.locator.markDead(group))
@@ -154,7 +159,8 @@ func (s *Store) markDeadInSegments(r *relation) {
 	r.pendingDead = nil
 }
 
-// growLocator enters a segment into a relation's locator if that has become worthwhile. Caller holds apply.
+// growLocator adds a relation's oldest unindexed segments to the hash table that finds the segment of a key. It adds a segment once the
+// unsuccessful searches of key files have cost as much as adding it does. The caller holds Store.apply.
 func (s *Store) growLocator(r *relation) {
 	l := &r.locator
 	for len(r.segments) > fewSegments && len(l.unindexed) > 0 && l.misses*rowsPerSearch >= l.unindexed[0].rows {
@@ -169,8 +175,9 @@ func (s *Store) growLocator(r *relation) {
 	}
 }
 
-// resetLocator replaces a full locator by an empty locator with room to grow. If Options.Locators has no room for all segments, it
-// does so only when that frees many slots, and the segments that do not fit are searched in turn.
+// resetLocator replaces a relation's full hash table of keys by an empty one with room to grow. The memory limit, Options.Locators, may leave
+// too little room for all rows. The table is then replaced only if it can double in size, or if most of its entries are stale. The segments
+// that do not fit are searched one by one.
 func (s *Store) resetLocator(r *relation) {
 	l := &r.locator
 	room := int64(s.opts.Locators) / 4 // in slots, which take 4 bytes each

@@ -18,49 +18,52 @@ import (
 	"github.com/miracledb/miracledb/internal/vfs"
 )
 
-// manifest describes the durable state of the store. Each flush writes it whole under a temporary name, syncs it, renames it and syncs the
-// directory.
+// manifest describes the durable state of the store: it lists the relations and their files. Each flush replaces it atomically, by writing it
+// under a temporary name, syncing it, renaming it and syncing the directory.
 type manifest struct {
-	// Seed of the key hashes of this store.
+	// Seed is the seed with which this store hashes the keys of rows.
 	Seed uint64 `json:"seed"`
-	// Position is the store's Position at the flush. A relation that is not listed had no rows there.
+	// Position is the store's Position at the flush. A relation that is not listed had no rows at that Position.
 	Position delta.Position `json:"position"`
-	// NextFile is above the number of every file ever named.
+	// NextFile is greater than the number of every file that the store has created, so that no file name is reused.
 	NextFile  uint64             `json:"next_file"`
 	Relations []manifestRelation `json:"relations"`
 
 	mayCompress bool
 }
 
+// manifestRelation is the manifest's entry for one relation.
 type manifestRelation struct {
 	ID    delta.RelationID `json:"id"`
 	Keyed bool             `json:"keyed,omitempty"`
-	// Position is the Position of the relation's listed rows.
+	// Position is the Position up to which the listed segments contain the relation's changes.
 	Position delta.Position    `json:"position"`
-	Schemas  [][]manifestField `json:"schemas"` // the last one is the relation's
+	Schemas  [][]manifestField `json:"schemas"` // the schemas that segments refer to; the last is the relation's current schema
 	Segments []manifestSegment `json:"segments"`
-	// Deleted is the file with the segments' deletion vectors, or nil if no row is dead.
+	// Deleted is the file with the bitmaps of the segments' deleted rows, or nil if there are no such rows.
 	Deleted *manifestFile `json:"deleted,omitempty"`
-	// Unfinished is, for a relation without keys, the number of rows of the append after Position that its segments already have: see
-	// part.go.
+	// Unfinished is not zero if a relation without keys was flushed in the middle of a large append, the one that follows Position. It is the
+	// number of that append's rows that were flushed. A replay skips that many rows of the append (part.go).
 	Unfinished int64 `json:"unfinished,omitempty"`
-	// Mark is the RelationChange.Mark of the relation's last change.
+	// Mark is a Position that the store keeps for its caller. It is the RelationChange.Mark of the relation's last change.
 	Mark delta.Position `json:"mark,omitzero"`
-	// History is set for a relation without keys, unless a release that recorded no appends wrote the entry.
+	// History says how far back the changes of a relation without keys can be read. It is nil for a keyed relation, and in an entry from a
+	// release that did not record which append brought each row.
 	History *History `json:"history,omitempty"`
-	// Derived is set for the rows of an append-only materialized view.
+	// Derived is nil unless the relation is an append-only materialized view.
 	Derived *Derived `json:"derived,omitempty"`
 }
 
+// manifestSegment is the manifest's entry for one Parquet segment. Schema is an index into manifestRelation.Schemas.
 type manifestSegment struct {
 	Number uint64   `json:"number"`
 	Schema int      `json:"schema"`
 	Rows   int64    `json:"rows"`
 	Data   fileSum  `json:"data"`
 	Keys   *fileSum `json:"keys,omitempty"`
-	// Appends says which append brought each row of a relation without keys.
+	// Appends describes the file that says which append brought each row. It is nil for a keyed relation.
 	Appends *appendsFile `json:"appends,omitempty"`
-	// Arrivals say when the rows of a stream came.
+	// Arrivals says when the rows of a stream or an append-only view arrived, which decides when they expire.
 	Arrivals arrivals `json:"arrivals,omitempty"`
 }
 
@@ -69,20 +72,20 @@ type manifestFile struct {
 	fileSum
 }
 
-// The manifest file: manifestMagic, version byte, 3 zero bytes, length of the body as uint64, body (JSON), xxh3 of all
-// before it. Little-endian.
+// The manifest file consists of manifestMagic, a version byte, 3 zero bytes, the length of the body as a uint64, the body (JSON), and an XXH3
+// checksum of all preceding bytes. The integers are little-endian.
 const (
 	manifestMagic   = "MDBM"
 	manifestVersion = 1
-	// derivedVersion is the version of a manifest with the rows of append-only views, which earlier releases must not open: they would show
-	// empty views.
+	// derivedVersion is the format version of a manifest that lists append-only views. It keeps earlier releases from opening the store,
+	// because they would show those views as empty.
 	derivedVersion = 2
 	// compressedVersion is the version of a manifest with a compressed body. A body of at least minCompressedBodyBytes bytes may be compressed,
 	// because each flush lists all relations again, and most of that text is repetitive.
 	compressedVersion      = 3
 	minCompressedBodyBytes = 16 << 10
 	manifestHeader         = 16
-	// manifestMax bounds the body: 64 MiB list some 400,000 segments.
+	// manifestMax limits the size of the body. 64 MiB are enough to list about 400,000 segments.
 	manifestMax = 64 << 20
 )
 
@@ -146,7 +149,7 @@ func decodeManifest(b []byte) (*manifest, error) {
 	return m, nil
 }
 
-// expandBody returns the JSON of a manifest's body.
+// expandBody returns the JSON in a manifest's body, which it decompresses if the format version requires that.
 func expandBody(version byte, body []byte) ([]byte, error) {
 	if version != compressedVersion {
 		return body, nil
@@ -161,7 +164,7 @@ func expandBody(version byte, body []byte) ([]byte, error) {
 
 const manifestName = "manifest"
 
-// readManifest returns nil if dir has no manifest.
+// readManifest reads and validates the manifest in dir. It returns nil and no error if there is no manifest.
 func readManifest(fs vfs.FS, dir string) (*manifest, error) {
 	path := fs.PathJoin(dir, manifestName)
 	f, err := fs.Open(path)
@@ -183,8 +186,9 @@ func readManifest(fs vfs.FS, dir string) (*manifest, error) {
 	return m, nil
 }
 
-// writeManifest replaces the manifest. The files that it names must be durable already. After an error, tried reports that the old manifest
-// may have been replaced. Every step that needs a file descriptor or disk space comes before that point.
+// writeManifest replaces the manifest atomically. The files that it names must be durable already. After an error, the result tried is true
+// if the old manifest may have been replaced nevertheless. Every step that needs a file descriptor or disk space precedes the rename, so a
+// shortage of either leaves the old manifest in place.
 func writeManifest(fs vfs.FS, dir string, m *manifest) (tried bool, err error) {
 	b, err := encodeManifest(m)
 	if err != nil {

@@ -4,7 +4,7 @@ package columnar
 
 import "errors"
 
-// mmap is not used on this system: files are read into memory.
+// mmap always fails on this system, so the caller reads the file into memory instead.
 func mmap(uintptr, int64) ([]byte, error) { return nil, errors.ErrUnsupported }
 
 func munmap([]byte) error { return nil }

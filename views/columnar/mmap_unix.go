@@ -10,7 +10,7 @@ import (
 	"github.com/miracledb/miracledb/internal/vfs"
 )
 
-// mmap maps a whole file for reading; the error says that it must be read instead.
+// mmap maps a whole file for reading. After an error, the caller reads the file into memory instead.
 func mmap(fd uintptr, size int64) ([]byte, error) {
 	if fd == vfs.InvalidFd || size <= 0 {
 		return nil, errors.ErrUnsupported

@@ -8,8 +8,9 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 )
 
-// relaxNotNull returns the schema of a segment that is written from sources. A column is nullable there if any source may have
-// a NULL in it: rows that are older than a NOT NULL constraint can still be alive, and the store must be able to flush them.
+// relaxNotNull returns the schema for a segment that a flush writes from sources. It is the given schema, except that a NOT NULL column is
+// nullable if any source may have a NULL in it. Rows that are older than a NOT NULL constraint can still be live, and the store must be able
+// to flush them.
 func relaxNotNull(schema *arrow.Schema, sources []flushInput) *arrow.Schema {
 	fields, changed := schema.Fields(), false
 	for i, f := range fields {
@@ -24,6 +25,8 @@ func relaxNotNull(schema *arrow.Schema, sources []flushInput) *arrow.Schema {
 	return arrow.NewSchema(fields, &metadata)
 }
 
+// mayHaveNull reports whether the input may have a NULL in a column. Rows that were stored before the column was added count as NULL, unless
+// the column was added with a default (row.BeforeKey).
 func (c *flushInput) mayHaveNull(column int, f arrow.Field) bool {
 	_, filled := f.Metadata.GetValue(row.BeforeKey)
 	if c.tail != nil {

@@ -9,12 +9,13 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 )
 
-// padder fills in the columns that were added after rows were stored. A default may be far wider than those rows, so they are padded in
-// pieces, and all pieces share one array for each added column.
+// padder fills in (pads) the columns that were added to a relation after some rows were stored. An added column's default value may be far
+// wider than those rows. To bound the memory, the rows are padded in pieces, and all pieces share one array of defaults for each added
+// column.
 type padder struct {
 	opts   *Options
-	schema *arrow.Schema // of the pieces
-	// defaults has the longest array that was needed so far for each column, or nil.
+	schema *arrow.Schema // the schema of the padded records
+	// defaults caches, for each added column, the longest array of its default value that has been needed so far. Other elements are nil.
 	defaults []arrow.Array
 }
 
@@ -22,7 +23,7 @@ func newPadder(o *Options, schema *arrow.Schema) *padder {
 	return &padder{opts: o, schema: schema, defaults: make([]arrow.Array, schema.NumFields())}
 }
 
-// unpaddedRows are stored rows. A column that they lack is nil, or lies beyond the end of columns.
+// unpaddedRows are rows as they were stored. A column that was added to the relation later is nil in columns, or lies beyond its end.
 type unpaddedRows struct {
 	columns []arrow.Array
 	rows    int64
@@ -34,7 +35,7 @@ func (u unpaddedRows) has(column int) bool {
 	return column < len(u.columns) && u.columns[column] != nil
 }
 
-// repeatDefault returns n values of an added column.
+// repeatDefault returns an array of n copies of the value that an added column has in older rows.
 func (p *padder) repeatDefault(column int, n int64) (arrow.Array, error) {
 	if a := p.defaults[column]; a == nil || int64(a.Len()) < n {
 		longer, err := row.Absent(p.schema.Field(column), int(n), p.opts.Bind)
@@ -65,7 +66,8 @@ func (p *padder) pieceRows(u unpaddedRows) (int64, error) {
 	return max(int64(p.opts.RelationTail)/4/width, 1), nil
 }
 
-// padPiece returns the piece of u that has the row at, and the index of the piece's first row.
+// padPiece returns the piece of u that contains the row with the index at, with default values in the columns that u lacks. from is the index
+// in u of the piece's first row.
 func (p *padder) padPiece(u unpaddedRows, at int64) (piece arrow.Record, from int64, _ error) {
 	step, err := p.pieceRows(u)
 	if err != nil {
@@ -89,7 +91,7 @@ func (p *padder) padPiece(u unpaddedRows, at int64) (piece arrow.Record, from in
 	return array.NewRecord(p.schema, columns, n), from, nil
 }
 
-// pad calls fn with each piece of u, in order.
+// pad calls fn with consecutive pieces of u, each with default values in the columns that u lacks.
 func (p *padder) pad(u unpaddedRows, fn func(arrow.Record) error) error {
 	for at := int64(0); at < u.rows; {
 		piece, _, err := p.padPiece(u, at)

@@ -7,7 +7,7 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
-// orderedGroup is a parquet.Group whose fields keep their order: Group sorts them by name.
+// orderedGroup is a parquet.Group whose fields keep their order. A plain parquet.Group sorts its fields by name.
 type orderedGroup struct {
 	parquet.Group
 	names []string
@@ -30,8 +30,8 @@ func (g orderedGroup) Fields() []parquet.Field {
 	return fields
 }
 
-// parquetSchema gives the Parquet schema of an Arrow one: the same columns in the same order, of the types that DuckDB
-// reads back as PostgreSQL's. Columns for which plain is true get no dictionary.
+// parquetSchema converts an Arrow schema to a Parquet schema with the same columns in the same order. It chooses Parquet types that DuckDB
+// reads back as the matching PostgreSQL types. The function plain selects the columns that should get no dictionary encoding.
 func parquetSchema(schema *arrow.Schema, plain func(column int) bool) (*parquet.Schema, error) {
 	g := orderedGroup{Group: parquet.Group{}}
 	for i, f := range schema.Fields() {
@@ -79,7 +79,7 @@ func leafNode(f arrow.Field, plain bool) (parquet.Node, error) {
 	if node == nil {
 		return nil, errs.New(errs.Unsupported, "columnar: column %q of type %v cannot be stored", f.Name, f.Type)
 	}
-	// Earlier releases gave every fixed-length column and every interval a dictionary too.
+	// Fixed-length binary columns and intervals get a dictionary even if plain is true, as they did in earlier releases.
 	keepsDictionary := f.Type.ID() == arrow.FIXED_SIZE_BINARY || f.Type.ID() == arrow.INTERVAL_MONTH_DAY_NANO
 	if dictionary && (!plain || keepsDictionary) {
 		node = parquet.Encoded(node, &parquet.RLEDictionary)
@@ -87,8 +87,8 @@ func leafNode(f arrow.Field, plain bool) (parquet.Node, error) {
 	return node, nil
 }
 
-// plainNode returns the Parquet leaf for a type, or nil if there is none. It also reports whether a dictionary is worth trying, which it is
-// not for floats and booleans.
+// plainNode returns the Parquet leaf node for a field's type, or nil if the type cannot be stored. It also reports whether dictionary
+// encoding is worth trying, which is true of all types except floats and booleans.
 func plainNode(f arrow.Field) (node parquet.Node, dictionary bool) {
 	switch t := f.Type.(type) {
 	case *arrow.BooleanType:
@@ -144,7 +144,7 @@ func plainNode(f arrow.Field) (node parquet.Node, dictionary bool) {
 	return nil, false
 }
 
-// isUUID reports whether a field is Arrow's uuid extension, as storage with field metadata or as a type.
+// isUUID reports whether a field's metadata names Arrow's UUID extension type.
 func isUUID(f arrow.Field) bool {
 	name, _ := f.Metadata.GetValue("ARROW:extension:name")
 	return name == "arrow.uuid" || name == "uuid"

@@ -13,7 +13,8 @@ import (
 // Deleted and erased rows are only marked dead, so their bytes stay in the Parquet segments. Purge removes the bytes: it has flushes
 // rewrite those segments, and waits until no snapshot keeps the old files.
 
-// liveRuns divides runs (the ranges of rows that came with one append) at their dead rows, so that each living row keeps its Origin.
+// liveRuns returns runs (the ranges of rows that each came with one append) without their dead rows. It splits a run at each dead row, so
+// that each live row keeps its index within its append.
 func liveRuns(runs []run, dead *roaring.Bitmap) (living []run) {
 	if dead == nil {
 		return runs
@@ -37,12 +38,14 @@ func liveRuns(runs []run, dead *roaring.Bitmap) (living []run) {
 	return living
 }
 
-// Purge implements views.Store. It rewrites the segments that have dead rows, one segment of each relation at a time.
+// Purge implements views.Store. It removes the bytes of deleted rows from the disk. To do so it flushes until all segments with dead rows are
+// rewritten, and then waits until no snapshot keeps the old files.
 func (s *Store) Purge(ctx context.Context) error {
 	err := s.Flush()
 	s.eachSegment(func(r *relation, g *segmentState) {
-		// An erasure removes all rows of an append-only view at once. Its other dead rows have expired, and rewriting their segment would
-		// change the order of the rows.
+		// A segment of an append-only view is purged only if all its rows are dead, which is what an erasure leaves, because it removes all
+		// rows of the view at once. Any other dead rows of the view have merely expired, and rewriting their segment would change the order
+		// of the rows.
 		g.purging = g.dead.count() > 0 && (r.derived == nil || g.dead.count() == g.rows)
 	})
 	for left := true; left && err == nil; {
@@ -74,7 +77,8 @@ func (s *Store) eachSegment(fn func(*relation, *segmentState)) {
 	}
 }
 
-// replacedFiles lists the files with rows that only snapshots still use.
+// replacedFiles returns the paths of the segment files and tail files that no relation has any more. They remain only because open snapshots
+// use them.
 func (s *Store) replacedFiles() ([]string, error) {
 	s.flushing.Lock()
 	defer s.flushing.Unlock()

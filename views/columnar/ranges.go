@@ -9,10 +9,10 @@ import (
 	"github.com/parquet-go/parquet-go"
 )
 
-// This file lets a scan skip data that cannot satisfy its range conditions. It judges a Parquet segment by the minimums and maximums in its
-// footer, as a zone map does, and records in memory by their values.
+// This file lets a scan skip data that cannot satisfy its range conditions. For a Parquet segment it uses the minimums and maximums in the
+// footer, as a zone map does. For Arrow records in memory it examines the values themselves.
 
-// Range is the values from Low to High, both included, of an integer, date or timestamp column.
+// Range selects the values from Low to High, both included, in an integer, date or timestamp column.
 type Range struct {
 	Column    int
 	Low, High int64

@@ -13,10 +13,10 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
-// Read calls fn with the live rows, segment by segment and then those in memory, in records of at most about 120,000 rows. columns are
-// indexes into Schema; nil selects all columns, and an empty slice selects none, for counting. rec is released after the call, unless fn
-// retains it. Errors: Corrupt with the path of a damaged segment, Unavailable while the process is out of file descriptors, Canceled, and
-// what fn returns.
+// Read calls fn with the relation's live rows, in records of at most about 120,000 rows. It reads the segments first, and then the unflushed
+// rows. columns has indexes into Schema. A nil slice selects all columns, and an empty slice selects none, which is useful for counting. rec
+// is released after the call, unless fn retains it. Errors: Corrupt with the path of a damaged segment, Unavailable while the process is out
+// of file descriptors, Canceled, and what fn returns.
 func (r *Relation) Read(ctx context.Context, columns []int, fn func(rec arrow.Record) error) error {
 	if columns == nil {
 		columns = columnIndexes(r.Schema)
@@ -83,12 +83,12 @@ func (r *Relation) checkCanceled(ctx context.Context) error {
 	return nil
 }
 
-// storedIn returns the columns without those that were added after schema.
+// storedIn returns those of the column indexes that exist in schema. It omits the columns that were added to the relation later.
 func storedIn(schema *arrow.Schema, columns []int) []int {
 	return slices.DeleteFunc(slices.Clone(columns), func(c int) bool { return c >= schema.NumFields() })
 }
 
-// project returns those of the columns that a record in memory has.
+// project returns a record with the given columns of rec. It omits the columns that rec lacks because they were added to the relation later.
 func project(rec arrow.Record, columns []int) arrow.Record {
 	columns = storedIn(rec.Schema(), columns)
 	fields, arrays := make([]arrow.Field, len(columns)), make([]arrow.Array, len(columns))
@@ -104,7 +104,8 @@ func emptyRecord(schema *arrow.Schema) arrow.Record {
 	return b.NewRecord()
 }
 
-// InOrder reports whether Read has the rows in the order of their appends. A flush may have moved rows behind later rows.
+// InOrder reports whether Read returns the rows in the order of their appends. A flush that merges segments may put older rows behind newer
+// ones.
 func (r *Relation) InOrder() bool {
 	ordered, last := true, delta.Position{}
 	for _, g := range r.Segments {
@@ -116,7 +117,7 @@ func (r *Relation) InOrder() bool {
 	return ordered
 }
 
-// ReadInOrder is Read for a relation without keys, in the order of the rows' appends.
+// ReadInOrder is like Read, but returns the rows of a relation without keys in the order of their appends.
 func (r *Relation) ReadInOrder(ctx context.Context, columns []int, fn func(rec arrow.Record) error) error {
 	if r.InOrder() {
 		return r.Read(ctx, columns, fn)

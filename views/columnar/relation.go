@@ -18,13 +18,13 @@ import (
 // refCount is a reference count. It calls free when the last reference is released.
 type refCount struct {
 	refs     atomic.Int64
-	obsolete atomic.Bool         // no manifest names it any more
+	obsolete atomic.Bool         // set once the manifest no longer names the file, which free then removes
 	free     func(obsolete bool) // called once
 }
 
 func (c *refCount) retain() { c.refs.Add(1) }
 
-// retainIfHeld is retain unless the count has already reached zero.
+// retainIfHeld takes a reference unless the count has already reached zero, and reports whether it took one.
 func (c *refCount) retainIfHeld() bool {
 	for {
 		if n := c.refs.Load(); n == 0 || c.refs.CompareAndSwap(n, n+1) {
@@ -46,7 +46,7 @@ type deadRows struct {
 	shared *roaring.Bitmap // the newest copy, or nil if rows has changed since
 }
 
-// add reports whether the row was alive.
+// add marks a row dead, and reports whether the row was live before.
 func (d *deadRows) add(row uint32) bool {
 	if d.rows == nil {
 		d.rows = roaring.New()
@@ -65,7 +65,8 @@ func (d *deadRows) count() int64 {
 	return int64(d.rows.GetCardinality())
 }
 
-// share returns an immutable copy, or nil if no row is dead. Its holder must only read it; even Clone would modify it.
+// share returns an immutable copy of the bitmap, or nil if no row is dead. The holder must not even call Clone on the copy, because Clone
+// modifies a copy-on-write bitmap.
 func (d *deadRows) share() *roaring.Bitmap {
 	if d.rows != nil && d.shared == nil {
 		d.shared = d.rows.Clone()
@@ -73,7 +74,7 @@ func (d *deadRows) share() *roaring.Bitmap {
 	return d.shared
 }
 
-// segment is one immutable Parquet file with its key file.
+// segment is one immutable Parquet file of a relation. In a keyed relation it comes with a key file, which maps the hashes of keys to rows.
 type segment struct {
 	refCount
 	number  uint64
@@ -84,16 +85,17 @@ type segment struct {
 	path    string
 	keyPath string
 	index   *keyIndex
-	// appends is nil for a keyed relation, and for a segment from a release that recorded no appends.
+	// appends describes the file that says which append brought each row. It is nil for a keyed relation, and for a segment from a release
+	// that wrote no such file.
 	appends     *appendsFile
 	appendsPath string
 	verified    atomic.Bool // this process has written the file, or has verified its checksum
 	damage      atomic.Pointer[error]
-	// statistics is nil until a query asks for them.
+	// statistics caches what the Parquet footer says about the columns. It is nil until a query needs it.
 	statistics atomic.Pointer[statistics]
 }
 
-// segmentState is a segment of a relation together with its mutable state, such as its dead rows, which Store.apply guards.
+// segmentState is a segment together with its mutable state, such as its dead rows. The mutex Store.apply guards that state.
 type segmentState struct {
 	*segment
 	dead          deadRows
@@ -110,7 +112,7 @@ type relation struct {
 	schema *arrow.Schema
 
 	segments    []*segmentState
-	frozen      []*tail // the earlier tails, which are being flushed, oldest first
+	frozen      []*tail // the earlier tails, which take no more rows and wait for a flush to finish, oldest first
 	tail        *tail   // the newest rows, in memory; nil until the first row after a flush
 	backlog     backlog
 	locator     locator
@@ -118,22 +120,23 @@ type relation struct {
 
 	live            int64
 	accountedMemory int64 // the relation's share of Store.apply.memory
-	dirty           bool  // the relation has changed since saved, and a crash would lose the changes
+	dirty           bool  // the relation has changes that no flush has taken yet
 
 	// saved is the relation's entry in the manifest. After a restart, ticks up to its Position are skipped.
 	saved manifestRelation
-	// isInManifest is set by the first flush that includes the relation. Until then, a manifest entry with this id belongs to a dropped relation.
+	// isInManifest is set by the first flush that includes the relation. Until then, a manifest entry with the same id belongs to an earlier
+	// relation that was dropped, and must not be copied to saved.
 	isInManifest bool
 	mark         delta.Position
 
-	// background are the unfinished Backgrounds that change the relation, oldest first.
+	// background has the large ticks that are still being applied to the relation in the background, oldest first.
 	background  []*Background
 	partialTick partialTick
 	history     History
 	derived     *Derived // nil unless the relation is an append-only view
 }
 
-// tails gives all tails with rows.
+// tails returns the relation's buffers of unflushed rows, oldest first. The list includes those that are being flushed.
 func (r *relation) tails() []*tail {
 	all := append([]*tail(nil), r.frozen...)
 	if r.tail != nil {
@@ -149,7 +152,8 @@ func (r *relation) memory() (n int64) {
 	return n + r.backlog.memory()
 }
 
-// markDead marks the live row of a key dead, if there is one. A row in a segment is marked by Store.markDeadInSegments, which must follow.
+// markDead marks the live row of a key dead, if there is one. It searches only the unflushed rows. If the key is not among them, it queues
+// the key for Store.markDeadInSegments, which the caller must call afterwards.
 func (r *relation) markDead(h keyHash) {
 	inTail := func(t *tail) bool {
 		row, ok := t.liveRow(h)
@@ -165,7 +169,7 @@ func (r *relation) markDead(h keyHash) {
 	}
 }
 
-// addKey notes the key of the tail's next row.
+// addKey records the key of the row that will be appended next to the relation's unflushed rows, and counts that row as live.
 func (r *relation) addKey(h keyHash) {
 	t := r.tail
 	if n := len(t.hashes); n == cap(t.hashes) {
@@ -175,8 +179,8 @@ func (r *relation) addKey(h keyHash) {
 	r.live++
 }
 
-// checkSchema says whether rows of schema may follow those of r: the same columns, or more of them at the end. Names may
-// differ.
+// checkSchema returns an error unless rows with the given schema can be added to r. The schema must begin with columns of r's types, and may
+// have more columns at the end. wider reports that the schema differs from r's, by more columns or by a column's name or nullability.
 func (r *relation) checkSchema(schema *arrow.Schema) (wider bool, err error) {
 	old := r.schema
 	if schema.NumFields() < old.NumFields() {

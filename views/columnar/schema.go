@@ -7,19 +7,21 @@ import (
 	"github.com/apache/arrow/go/v17/arrow"
 )
 
-// manifestField is a column in the manifest. The manifest does not use Arrow's IPC schema, because Arrow's reader can allocate 64 GiB for a
-// damaged schema.
+// This file converts Arrow schemas to and from the JSON form in which the manifest, the store's list of relations and files, keeps them.
+
+// manifestField describes a column in the manifest. The manifest does not use Arrow's IPC format for schemas, because Arrow's reader can
+// allocate 64 GiB for a damaged schema.
 type manifestField struct {
 	Name     string      `json:"name"`
 	Type     string      `json:"type"`
 	Nullable bool        `json:"nullable,omitempty"`
 	Metadata [][2]string `json:"metadata,omitempty"`
 
-	Precision int32          `json:"precision,omitempty"` // decimal
-	Scale     int32          `json:"scale,omitempty"`     // decimal
-	Width     int            `json:"width,omitempty"`     // fixed
-	Zone      string         `json:"zone,omitempty"`      // timestamp
-	Element   *manifestField `json:"element,omitempty"`   // list
+	Precision int32          `json:"precision,omitempty"` // set if Type is "decimal"
+	Scale     int32          `json:"scale,omitempty"`     // set if Type is "decimal"
+	Width     int            `json:"width,omitempty"`     // the size in bytes, if Type is "fixed"
+	Zone      string         `json:"zone,omitempty"`      // the time zone, if Type is "timestamp"
+	Element   *manifestField `json:"element,omitempty"`   // set if Type is "list"
 }
 
 // plainTypes are the types without parameters, by their name in the manifest.

@@ -18,7 +18,10 @@ import (
 	"github.com/miracledb/miracledb/views"
 )
 
-// segmentReader reads columns of a segment as Arrow, a row group at a time.
+// This file reads a segment, which is a Parquet file of one relation, into Arrow records. parquet-go decodes the pages, and the functions
+// here copy each page's values into an Arrow builder. There are separate paths for plain pages, dictionary pages and pages of lists.
+
+// segmentReader reads columns of one Parquet segment as Arrow records, a row group at a time.
 type segmentReader struct {
 	path string
 	file vfs.File
@@ -27,8 +30,8 @@ type segmentReader struct {
 	schema *arrow.Schema
 }
 
-// openSegment opens a segment whose fileSum was verified. Errors: Corrupt with the path when the file is missing or does
-// not fit schema, Unavailable while there are no descriptors.
+// openSegment opens a Parquet segment. The caller must have verified the file's checksum. Errors: Corrupt with the path if the file is
+// missing or does not match schema; Unavailable while the process is out of file descriptors.
 func openSegment(fs vfs.FS, path string, size int64, schema *arrow.Schema) (_ *segmentReader, err error) {
 	f, err := fs.Open(path)
 	if err != nil {
@@ -36,7 +39,7 @@ func openSegment(fs vfs.FS, path string, size int64, schema *arrow.Schema) (_ *s
 	}
 	r := &segmentReader{path: path, file: f, schema: schema}
 	defer func() {
-		if p := recover(); p != nil { // the library panics on some damaged footers
+		if p := recover(); p != nil { // parquet-go panics on some damaged footers.
 			err = damageError(path, fmt.Errorf("%v", p))
 		}
 		if err != nil {
@@ -69,8 +72,8 @@ func damageError(path string, err error) error {
 
 func (r *segmentReader) close() error { return r.file.Close() }
 
-// read calls fn with each row group's record of the wanted columns, in order, and the first row's number. fn keeps rec
-// by retaining it.
+// read calls fn for each row group in order, with the number of the group's first row and a record of the given columns. The record is
+// released after the call, unless fn retains it.
 func (r *segmentReader) read(columns []int, fn func(first int64, rec arrow.Record) error) error {
 	first := int64(0)
 	for _, group := range r.pq.RowGroups() {
@@ -113,7 +116,7 @@ func (r *segmentReader) readColumn(group parquet.RowGroup, column int, f arrow.F
 	b := array.NewBuilder(memory.DefaultAllocator, f.Type)
 	defer b.Release()
 	b.Reserve(rows)
-	// A list has one leaf, so leaves and columns are numbered alike.
+	// Each column, even a list, has exactly one Parquet leaf column, so the column's index is also the index of its column chunk.
 	pages := group.ColumnChunks()[column].Pages()
 	defer pages.Close()
 	for {
@@ -142,7 +145,7 @@ func (r *segmentReader) readColumn(group parquet.RowGroup, column int, f arrow.F
 	return a, nil
 }
 
-// appendPage adds a page of scalars.
+// appendPage appends the values and nulls of a Parquet page of scalars to the builder.
 func appendPage(b array.Builder, page parquet.Page) error {
 	if dict := page.Dictionary(); dict != nil {
 		return appendDictionaryPage(b, page, dict)
@@ -154,7 +157,8 @@ func appendPage(b array.Builder, page parquet.Page) error {
 	return eachLevel(b, page, put)
 }
 
-// eachLevel calls put with the index of each value of the page, in order, and adds a null where there is none.
+// eachLevel goes through the rows of a page in order. For a null it appends a null to b. For any other row it calls put with the index of the
+// row's value among the page's non-null values.
 func eachLevel(b array.Builder, page parquet.Page, put func(i int)) error {
 	levels := page.DefinitionLevels()
 	if len(levels) == 0 || page.NumNulls() == 0 {
@@ -175,7 +179,7 @@ func eachLevel(b array.Builder, page parquet.Page, put func(i int)) error {
 	return nil
 }
 
-// valueAppender gives a function that appends the i-th plain value of page to b.
+// valueAppender returns a function that appends the i-th non-null value of a page to b. The page must hold values, not dictionary indexes.
 func valueAppender(b array.Builder, typ parquet.Type, page parquet.Page) (func(i int), error) {
 	data := page.Data()
 	switch b := b.(type) {
@@ -254,7 +258,7 @@ func decodeDecimal(b []byte) decimal128.Num {
 	return decimal128.New(int64(binary.BigEndian.Uint64(b)), binary.BigEndian.Uint64(b[8:16]))
 }
 
-// appendDictionaryPage adds a page of indexes into dict.
+// appendDictionaryPage appends the rows of a dictionary-encoded page to the builder, and looks their values up in dict.
 func appendDictionaryPage(b array.Builder, page parquet.Page, dict parquet.Dictionary) error {
 	data := page.Data()
 	indexes := data.Int32()
@@ -304,7 +308,7 @@ func appendListPage(b *array.ListBuilder, page parquet.Page) error {
 	}
 }
 
-// appendValue adds one value; for list elements.
+// appendValue appends one non-null element of a list to the builder.
 func appendValue(b array.Builder, v parquet.Value) error {
 	switch b := b.(type) {
 	case *array.BooleanBuilder:

@@ -13,12 +13,16 @@ import (
 	"github.com/miracledb/miracledb/internal/workers"
 )
 
+// This file writes a segment, which is a Parquet file of one relation. The writer first buffers a sample of the rows, from which it chooses
+// each column's encoding. It then cuts the rows into row groups, has the columns of each group encoded in parallel (chunkwrite.go), and ends
+// the file with the footer.
+
 const (
-	// rowGroupRows is DuckDB's own row group size: one thread takes one row group.
+	// rowGroupRows is the number of rows in a full row group. It is the size of DuckDB's own row groups, each of which one thread scans.
 	rowGroupRows = 122_880
-	// pageBytes bounds a column's page before compression.
+	// pageBytes is the size of the unencoded values at which a Parquet page ends.
 	pageBytes = 1 << 20
-	// sampleRows are the first rows of a file, which decide the encoding of each column.
+	// sampleRows is the number of rows at the start of a file from which each column's encoding is chosen.
 	sampleRows = 16_384
 	// parquetMagic begins and ends a file.
 	parquetMagic = "PAR1"
@@ -30,11 +34,11 @@ type segmentWriter struct {
 	schema *arrow.Schema
 	// cores bounds how many columns are encoded at once.
 	cores int
-	// sample buffers the first records, from which the encodings are chosen. footer is nil until then.
+	// sample buffers the first records until there are enough rows to choose the columns' encodings. footer is nil until they are chosen.
 	sample      []arrow.Record
 	sampleBytes int64
 	footer      *format.FileMetaData
-	size        int64 // of the file so far
+	size        int64 // the number of bytes written so far
 	columns     []columnWriter
 	rowsInGroup int // the number of rows in the current row group
 	// maxGroupBytes, unless it is 0, ends a row group of wide rows early, because writers and readers hold a whole group in memory.
@@ -60,7 +64,7 @@ func (w *segmentWriter) write(rec arrow.Record) error {
 	return w.begin()
 }
 
-// begin starts the file, and writes the sampled records.
+// begin chooses each column's encoding from the buffered sample of rows, starts the file, and encodes the sample.
 func (w *segmentWriter) begin() error {
 	found := make([]distribution, w.schema.NumFields())
 	for i := range found {
@@ -70,7 +74,8 @@ func (w *segmentWriter) begin() error {
 	if err != nil {
 		return err
 	}
-	empty := parquet.NewWriter(io.Discard, ps, parquet.CreatedBy("MiracleDB", "1", "")) // its footer describes the schema
+	// An empty file is written and discarded only to get a footer in which parquet-go has filled in the schema.
+	empty := parquet.NewWriter(io.Discard, ps, parquet.CreatedBy("MiracleDB", "1", ""))
 	if err := empty.Close(); err != nil {
 		return err
 	}
@@ -80,7 +85,7 @@ func (w *segmentWriter) begin() error {
 	w.footer = empty.File().Metadata()
 	for i, path := range ps.Columns() {
 		leaf, _ := ps.Lookup(path...)
-		leaf.Path = path // Lookup gives only its end
+		leaf.Path = path // Lookup returns only the last element of the path.
 		w.columns = append(w.columns, columnWriter{field: w.schema.Field(i), leaf: leaf, distribution: found[i]})
 	}
 	for _, rec := range w.sample {

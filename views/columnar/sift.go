@@ -9,9 +9,11 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 )
 
-// FilterDerived rewrites an append-only view (a derived relation) with the rows that keep selects from each record, or with no rows if keep is nil.
-// The rows get new row numbers (ordinals) from Derived.Next on, and keep their order, Positions and age. FilterDerived returns their number. No
-// replay repeats the rewrite, so the caller must discard the store if the process crashes before the next Flush.
+// FilterDerived rewrites an append-only view (a derived relation) so that it has only the rows that the function keep returns for each
+// record. A nil function removes all rows. The remaining rows keep their order, Positions and arrival times, but get new row numbers from
+// Derived.Next on. The result is the number of remaining rows.
+//
+// A replay does not repeat the rewrite, so the caller must discard the store if the process crashes before the next Flush.
 func (s *Store) FilterDerived(ctx context.Context, id delta.RelationID, keep func(arrow.Record) arrow.Record) (kept int64, err error) {
 	snap, err := s.DerivedSnapshot()
 	if err != nil {
@@ -26,7 +28,9 @@ func (s *Store) FilterDerived(ctx context.Context, id delta.RelationID, keep fun
 	if keep == nil {
 		return 0, nil
 	}
-	var run Extension // rows [start, end) of run.Rows have been visited, and wait for flush
+	// Consecutive rows of one record, append and arrival time are collected as the rows [start, end) of run.Rows. The function flush filters
+	// them, and appends the result to the new relation.
+	var run Extension
 	var start, end int
 	flush := func() error {
 		if start == end {
@@ -58,8 +62,8 @@ func (s *Store) FilterDerived(ctx context.Context, id delta.RelationID, keep fun
 	return kept, err
 }
 
-// replaceWithEmpty replaces a derived relation by an empty relation with the same History. It returns the times at which the old rows arrived, by
-// ranges of rows. The End of each range is a row number in the whole relation, not in a segment.
+// replaceWithEmpty replaces an append-only view by an empty relation with the same History. It returns the times at which the old rows
+// arrived, by ranges of rows. The End of each range is a row number in the whole relation, not in a segment.
 func (s *Store) replaceWithEmpty(id delta.RelationID) (ages arrivals) {
 	s.apply.Lock()
 	defer s.apply.Unlock()

@@ -21,7 +21,7 @@ import (
 
 var _ views.Snapshot = (*Snapshot)(nil)
 
-// Snapshot is all relations at one Position. It is safe for concurrent use, and its files are kept until Close.
+// Snapshot is the state of all relations at one Position. It is safe for concurrent use, and its files stay on disk until Close.
 type Snapshot struct {
 	store  *Store
 	v      *version
@@ -49,17 +49,18 @@ func (s *Snapshot) Close() error {
 	return nil
 }
 
-// Relation returns a relation, or false if the relation has never had rows. It may first have to decode the Edits of the latest ticks, or
-// to wait for a Background.
+// Relation returns a relation, or false if the relation has never had rows. The call may be slow: it may first have to decode the relation's
+// latest changes, or to wait for a large tick that is being applied in the background.
 func (s *Snapshot) Relation(id delta.RelationID) (*Relation, bool) {
 	r, ok := s.v.relations.get(id)
 	return r.resolve(), ok
 }
 
-// Size is about how large a relation is.
+// Size is the approximate size of a relation.
 type Size struct{ Rows, Bytes int64 }
 
-// measure returns the size of a relation's files. Caller holds apply.
+// measure returns the number of a relation's live rows, and the bytes of its segments and of its finished batches in memory. The caller holds
+// Store.apply.
 func (r *relation) measure() Size {
 	size := Size{Rows: r.live}
 	for _, g := range r.segments {
@@ -73,7 +74,8 @@ func (r *relation) measure() Size {
 	return size
 }
 
-// SizeOf returns the size of a relation without keys. For one that is still behind it does not wait, and returns an earlier size.
+// SizeOf returns the size of a relation without keys. It never waits. If a large tick is still being applied to the relation in the
+// background, it returns an earlier size.
 func (s *Snapshot) SizeOf(id delta.RelationID) Size {
 	r, ok := s.v.relations.get(id)
 	if !ok {
@@ -94,31 +96,32 @@ func (s *Snapshot) Relations() []delta.RelationID {
 	return ids
 }
 
-// Relation is one relation of a snapshot, unchanging and valid until the snapshot is closed. Its rows are those of the
-// segments and tails that are not dead, and those of Open.
+// Relation is the immutable state of one relation in a snapshot, and is valid until the snapshot is closed. Its rows are the rows of Segments
+// and Tails that are not marked as deleted, plus the newest rows, which the method Open returns.
 type Relation struct {
 	ID     delta.RelationID
 	Schema *arrow.Schema
 	Keyed  bool
 	Rows   int64          // the number of live rows
-	Mark   delta.Position // the RelationChange.Mark of the last change
-	// History bounds Appended and RowsAt.
+	Mark   delta.Position // a Position that the store keeps for its caller: the RelationChange.Mark of the last change
+	// History says how far back the methods Appended and RowsAt can read.
 	History History
 	// Derived is nil unless the relation is an append-only view.
 	Derived *Derived
-	// Segments and Tails are in the order in which they were created, oldest first. That need not be the order of their rows: see InOrder.
-	// There is usually at most one tail; during a flush there is also the tail that is being written.
+	// Segments are the relation's Parquet files, and Tails hold its unflushed rows. Both are in the order of their creation, oldest first,
+	// which need not be the order of their rows (see InOrder). There is usually at most one tail. During a flush there is also the tail that
+	// is being written.
 	Segments []Segment
 	Tails    []Tail
 
 	refCount
 	store    *Store
 	size     Size
-	pending  *pendingChanges // the changes that the relation lacks, or nil
-	failure  error           // the error of decoding its Edits, or of its Background
+	pending  *pendingChanges // the changes that were not applied yet when this copy was made, or nil
+	failure  error           // the error that kept those changes from being applied
 	tailRows []tailRows
 	open     []arrow.Record
-	openAt   int64 // the tail row number of the first open row
+	openAt   int64 // the number that the first row of open has in its tail
 	openDead *roaring.Bitmap
 
 	openOnce sync.Once
@@ -126,20 +129,21 @@ type Relation struct {
 	openErr  error
 }
 
-// Segment is a Parquet file. Deleted must only be read: it shares memory with other bitmaps, and even Clone modifies it.
+// Segment is one Parquet file of a relation. The bitmap Deleted must only be read. It shares memory with other bitmaps, so even its Clone
+// method modifies it.
 type Segment struct {
 	Path    string
 	Rows    int64 // including dead rows
 	Bytes   int64
 	Deleted *roaring.Bitmap // the numbers of the dead rows in the file, or nil
-	// Schema is the file's schema, which has a prefix of the relation's columns. In its rows, a column that was added later is NULL or has
-	// the default of that time (row.Absent). Columns that were renamed later have their old names.
+	// Schema is the file's schema, which has a prefix of the relation's columns. For the file's rows, a column that was added later is NULL,
+	// or has the default with which it was added (row.Absent). Columns that were renamed later have their old names.
 	Schema *arrow.Schema
 
 	segment *segment
 }
 
-// Tail holds sealed rows in memory that are in no segment yet. Deleted must only be read, as in Segment.
+// Tail holds unflushed rows of a relation in memory, as finished Arrow batches. The bitmap Deleted must only be read, as in Segment.
 type Tail struct {
 	Bytes   int64           // the approximate size in memory
 	Rows    int64           // including dead rows
@@ -153,15 +157,16 @@ type Tail struct {
 	file *tailFile
 }
 
-// File writes the batches that the tail file still lacks. The file's first size bytes are then an Arrow IPC stream of the Batches, until
-// the snapshot is closed. Errors: Unavailable when the disk has no space; a later call may succeed.
+// File makes the Batches available in a file, for another process to read. It writes only the batches that the file still lacks. The file's
+// first size bytes are then an Arrow IPC stream of the Batches, until the snapshot is closed. Errors: Unavailable when the disk has no space;
+// a later call may succeed.
 func (t *Tail) File() (path string, size int64, err error) {
 	size, err = t.file.write(t.Schema, t.Batches)
 	return t.file.path, size, err
 }
 
-// Open returns the live rows that are not sealed into a batch yet. They are fewer than 2,048, and are in no file. The record is shared, and
-// must not be released.
+// Open returns the relation's newest live rows, which are not yet in a finished batch of Tails, and are in no file. There are fewer than
+// 2,048 of them. The record is shared, and must not be released.
 func (r *Relation) Open() (arrow.Record, error) {
 	r.openOnce.Do(func() {
 		if len(r.open) == 0 {
@@ -199,7 +204,7 @@ type versionSlot struct {
 	}
 }
 
-// acquire gives the newest version, retained; nil after replace(nil).
+// acquire returns the newest version with a reference that the caller must release. It returns nil once the store is closed.
 func (p *versionSlot) acquire() *version {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -217,8 +222,8 @@ func (p *versionSlot) replace(v *version) {
 	old.release()
 }
 
-// publish makes the applier's state the newest version. Relations that did not change are shared with the version
-// before. Caller holds apply.
+// publish makes the current state of the relations visible to new snapshots, as a new version. The new version shares the unchanged relations
+// with the previous version. The caller holds Store.apply.
 func (s *Store) publish() {
 	a := &s.apply
 	old := s.published.acquire()

@@ -6,24 +6,24 @@ import (
 	"sync"
 )
 
-// maxIdleCollections is how many garbage collections an unused value outlasts.
+// maxIdleCollections is the number of garbage collections after which an objectPool drops a value that has not been used.
 const maxIdleCollections = 3
 
-// objectPool is a sync.Pool for a few large values. A sync.Pool keeps one value for each processor that no other can take, so a flush that runs
-// on another processor than the last would allocate megabytes of buffers again.
+// objectPool is like sync.Pool, but is meant for a few large values. A sync.Pool keeps one value for each processor that no other processor
+// can take. A flush that runs on another processor than the previous flush would therefore allocate megabytes of buffers again.
 type objectPool[T any] struct {
 	create func() *T
 	mu     struct {
 		sync.Mutex
-		// unused is a stack, so surplus values stay at the bottom until age drops them.
+		// unused is a stack, so the values that are not needed stay at the bottom until the method age drops them.
 		unused []pooledObject[T]
-		// isAging says that the next collection calls age.
+		// isAging is set while the method age is scheduled to run after the next garbage collection.
 		isAging     bool
 		collections int
 	}
 }
 
-// pooledObject is a value with the number of collections at its last use.
+// pooledObject is an unused value in the pool. Its field used is the pool's count of garbage collections when the value was put back.
 type pooledObject[T any] struct {
 	value *T
 	used  int
@@ -50,7 +50,8 @@ func (s *objectPool[T]) put(value *T) {
 	}
 }
 
-// awaitCollection arranges for age to run after the next garbage collection, if there are unused values. The caller holds mu.
+// awaitCollection schedules the method age, which drops idle values, to run after the next garbage collection. It does nothing if the pool is
+// empty. The caller holds mu.
 func (s *objectPool[T]) awaitCollection() {
 	s.mu.isAging = len(s.mu.unused) > 0
 	if s.mu.isAging {

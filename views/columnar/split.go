@@ -6,9 +6,9 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 )
 
-// Remove erases the selected rows of a relation without keys between two ticks, so that the next Snapshot lacks them. A shard that starts
-// from a larger shard's store uses it to drop the other shards' rows. No replay repeats that: the caller must discard the store if it
-// crashes before a Flush.
+// Remove deletes the selected rows of a relation without keys between two ticks, so that the next Snapshot lacks them. When a shard is split,
+// each new shard starts from a copy of the old shard's store, and uses Remove to drop the other shards' rows. A replay does not repeat the
+// removal, so the caller must discard the store if the process crashes before the next Flush.
 func (s *Store) Remove(ctx context.Context, id delta.RelationID, selected Selection) error {
 	if err := s.erase(ctx, id, selected); err != nil {
 		return err

@@ -39,29 +39,29 @@ type Options struct {
 	// restart.
 	TailDir string
 
-	// RelationTail is the memory of a relation's unflushed rows at which they are flushed, and the most memory that a row group takes. The
-	// default is 32 MiB.
+	// RelationTail is the size in memory at which one relation's unflushed rows are flushed. It also limits the size of a Parquet row group.
+	// The default is 32 MiB.
 	RelationTail limit.Bytes
-	// AllTails is the memory of all tails at which the largest tails are flushed, 128 MiB by default. At twice as much, Apply waits for the
-	// flush.
+	// AllTails is the budget for the unflushed rows of all relations together, 128 MiB by default. When it is reached, the relations with the
+	// most unflushed bytes are flushed. At twice the budget, Apply waits for the flush.
 	AllTails limit.Bytes
 	// Locators limits the memory of the hash tables that find the segment of a changed row. The default is 128 MiB.
 	Locators limit.Bytes
-	// FlushEvery is the longest time that rows stay in a tail, which bounds the replay after a crash. The default is a minute. The time
-	// counts from the last Flush, so that Run does not flush in competition with a caller whose checkpoints flush more often.
+	// FlushEvery is the longest time that rows stay unflushed, which bounds the replay after a crash. The default is a minute. Each call of
+	// Flush restarts the timer, so Run adds no periodic flushes if the caller's checkpoints already flush more often.
 	FlushEvery time.Duration
-	// VerifyAtOpen limits the bytes of segments whose checksums Open verifies, 1 GiB by default. Run verifies the rest.
+	// VerifyAtOpen limits the total size of the segments whose checksums Open verifies, 1 GiB by default. Run verifies the other segments.
 	VerifyAtOpen limit.Bytes
-	// TolerateDamage keeps the store working when a segment is damaged, so that only reads of that relation fail. Otherwise Open and Run
-	// fail.
+	// TolerateDamage keeps the store working when a segment is damaged, so that only the reads of the segment's relation fail. Without it,
+	// the damage makes Open or Run fail.
 	TolerateDamage bool
 	// SmallRows is the number of live rows below which a segment is merged into the segment of the next flush. The default is 65,536.
 	SmallRows int64
-	// Bind binds an enum type to the catalog, which knows the label that older rows have in an added column. It may be nil if there are no
-	// enums.
+	// Bind attaches the catalog's definition to an enum type. The store needs it to fill in the default of an enum column for the rows that
+	// were stored before the column was added. It may be nil if there are no enums.
 	Bind func(row.Type) row.Type
-	// MayCompress reports whether no earlier release will open a copy of the store, so that the manifest may be compressed. If it is nil,
-	// the manifest is never compressed.
+	// MayCompress reports whether the manifest may be compressed. It must return false while an earlier release, which cannot read such a
+	// manifest, may still open a copy of the store. If it is nil, the manifest is never compressed.
 	MayCompress func() bool
 }
 
@@ -92,50 +92,55 @@ func (o *Options) defaults() {
 	}
 }
 
-// Store is an open column store. One goroutine calls Apply; everything else may be called from any.
+// Store is an open column store. Only one goroutine calls Apply. The other methods may be called from any goroutine.
 type Store struct {
-	damage  atomic.Pointer[error] // see Damage
-	retired atomic.Uint64         // see Retired
+	damage  atomic.Pointer[error] // the error of the first damaged segment that was found
+	retired atomic.Uint64         // the number of flushes that have replaced files with expired rows
 
 	opts Options
 	fs   vfs.FS
-	dir  string // of segments
+	dir  string // the directory of the segment files
 
 	flushRequests chan struct{} // asks Run for a flush
-	flushTicker   *time.Ticker  // see Options.FlushEvery
+	flushTicker   *time.Ticker  // triggers the periodic flush (Options.FlushEvery)
 
 	published versionSlot
 
-	// flushing is held for the duration of a flush. It is locked before apply.
+	// flushing is held for the duration of a flush. A goroutine that needs both mutexes locks flushing before apply.
 	flushing iolock.Mutex
-	// flushedChanges is apply.sourceChanges as of the last flush of their source. Guarded by flushing.
+	// flushedChanges is the value that apply.sourceChanges had at the last successful call of apply.flushSource. While the two are equal, a
+	// flush skips that call. The mutex flushing guards it.
 	flushedChanges uint64
 
-	// apply guards the mutable state of the relations. A flush holds it only briefly, to freeze tails and to install segments.
+	// apply is a mutex together with the mutable state of the relations, which it guards. A flush holds it only briefly, once to set aside
+	// the rows to write, and once to swap in the new segments.
 	apply struct {
 		sync.Mutex
 		seed           uint64
-		position       delta.Position // of the last tick
-		consistentFrom delta.Position // the highest Position of a relation at Open; below it the relations are inconsistent
-		durable        delta.Position // the manifest's Position, which also holds for the relations that it does not list
+		position       delta.Position // the Position of the last applied tick
+		consistentFrom delta.Position // the highest Position of any relation at Open, which a replay must reach before the store is readable
+		durable        delta.Position // the manifest's Position, which also applies to the relations that the manifest does not list
 		nextFile       uint64
 		relations      map[delta.RelationID]*relation
 		garbage        []*refCount // files that the newest manifest names, and the next one will not
-		memory         int64       // of all tails
+		memory         int64       // the bytes of unflushed rows in all relations
 		hold           func(delta.RelationID) (delta.Position, bool)
 		failed         error
-		flushErr       error // of the last flush
+		flushErr       error // the error of the last flush, or nil
 
-		flushSource   func() error // see DeriveFrom
-		sourceChanges uint64       // counts the changes of derived relations, and the parts of ticks
+		// flushSource flushes the store from which append-only views get their rows. DeriveFrom sets it.
+		flushSource func() error
+		// sourceChanges counts the changes that must not become durable before flushSource has run. These are the changes of append-only
+		// views, and the changes of ticks that are only partly applied.
+		sourceChanges uint64
 
-		// These sets spare a tick from visiting every relation.
-		// changed has the relations that differ from the newest published version.
-		// due has the relations whose tails are large enough for a flush.
-		// unfinished has the relations that may have rows of a partly applied tick.
+		// These sets save each tick from visiting every relation. The set changed has the relations that differ from what readers last
+		// received. The set due has the relations with enough unflushed rows for a flush. The set unfinished has the relations that may have
+		// rows of a partly applied tick.
 		changed, due, unfinished relationSet
-		// droppedFrom has the saved Positions of the relations that a replay has dropped at or below durable. The replay may fill such a
-		// relation again, with rows that the manifest does not have.
+		// droppedFrom has the relations that a replay has dropped in a tick at or below the manifest's Position. Each maps to the Position
+		// that the relation had on disk. Later ticks of the replay may fill such a relation again, with rows that the manifest lacks. They
+		// are skipped only up to the Position in this map.
 		droppedFrom map[delta.RelationID]delta.Position
 	}
 }
@@ -148,7 +153,8 @@ const (
 
 type relationSet map[delta.RelationID]bool
 
-// fileError gives an error of the file system a kind and says which file.
+// fileError turns an error of the file system into an Unavailable error that names the operation and the file. An error that already has a
+// kind other than Internal is returned unchanged.
 func fileError(op, path string, err error) error {
 	if errs.KindOf(err) != errs.Internal {
 		return err
@@ -194,7 +200,7 @@ func Open(opts Options) (*Store, error) {
 	return s, nil
 }
 
-// create writes the first manifest, so that a store with segments always has one.
+// create writes the first manifest of a new store. It does so before any segment exists, so segments without a manifest prove damage.
 func (s *Store) create(files []string) error {
 	for _, name := range files {
 		if strings.HasSuffix(name, ".parquet") {
@@ -241,6 +247,8 @@ func (s *Store) load(m *manifest, files []string) error {
 	return nil
 }
 
+// loadRelation opens a relation from its entry in the manifest, and adds the names of its files to named. budget is the number of bytes that
+// Open may still verify by checksum. Once it is used up, only the size of each Parquet file is checked.
 func (s *Store) loadRelation(mr manifestRelation, named map[string]bool, budget *int64) (*relation, error) {
 	r := &relation{id: mr.ID, keyed: mr.Keyed, saved: mr, mark: mr.Mark, partialTick: partialTick{mr.Unfinished, mr.Unfinished}}
 	r.history = historyOf(&mr)
@@ -302,7 +310,7 @@ func (s *Store) newSegment(rel delta.RelationID, number uint64, schema *arrow.Sc
 		g.index.close()
 		if obsolete {
 			s.fs.Remove(g.path)
-			s.fs.Remove(g.keyPath) // a segment has either a key file or a file of appends
+			s.fs.Remove(g.keyPath) // A segment has only one of these two files, so a failed removal is expected.
 			s.fs.Remove(g.appendsPath)
 		}
 	}
@@ -315,7 +323,8 @@ func (s *Store) deletedPath(rel delta.RelationID, number uint64) string {
 
 func baseName(fs vfs.FS, path string) string { return fs.PathBase(path) }
 
-// verify checks the checksums of a segment's data file and its file of appends, once per process.
+// verify checks the checksums of a segment's Parquet file and of the file that says which append brought each row. The result is cached, so a
+// process checks each segment once.
 func (s *Store) verify(g *segment) error {
 	if err := g.damage.Load(); err != nil {
 		return *err
@@ -358,12 +367,13 @@ func (s *Store) Position() delta.Position {
 	return s.apply.position
 }
 
-// DurablePosition is the lowest Position of any relation in the manifest: replay starts after it.
+// DurablePosition returns the lowest Position of any relation in the manifest. A replay after a restart begins after that Position.
 func (s *Store) DurablePosition() delta.Position {
 	return s.Positions()[0]
 }
 
-// Positions gives the Positions in the manifest, lowest first: while replaying, a tick must end at each of them.
+// Positions returns the distinct Positions that the relations have on disk, lowest first. A replay must end a tick at each of them, because
+// the store can only skip or apply a whole tick for a relation.
 func (s *Store) Positions() []delta.Position {
 	s.apply.Lock()
 	defer s.apply.Unlock()
@@ -399,7 +409,7 @@ func (s *Store) Run(ctx context.Context) error {
 			if err != nil && !errs.Is(err, errs.Unavailable) {
 				return err
 			}
-			verified = err == nil // otherwise try again after the next flush
+			verified = err == nil // After a temporary failure, Verify runs again after the next flush.
 		}
 		all := false
 		select {
@@ -446,7 +456,7 @@ func (s *Store) Verify(ctx context.Context) error {
 	return nil
 }
 
-// Close flushes and frees everything. Run must have returned and snapshots must be closed before.
+// Close flushes the store and releases its files. Before the call, Run must have returned and all snapshots must be closed.
 func (s *Store) Close() error {
 	err := s.Stopped()
 	if err == nil {

@@ -11,17 +11,20 @@ import (
 	"github.com/miracledb/miracledb/internal/vfs"
 )
 
-// sealRows is the number of rows from which a tail's newest rows are sealed, which means joined into one batch that no longer changes. It
-// is DuckDB's vector size; a larger chunk crashes DuckDB's joins.
+// sealRows is the number of rows at which a tail's newest rows are sealed, which means joined into one batch that no longer changes. It
+// equals DuckDB's vector size, because a larger batch crashes DuckDB's joins.
 const sealRows = 2048
 
-// sealBytes is the size at which a batch of wide rows is sealed early. The open rows are copied again each time their chunks are merged.
+// sealBytes is the size at which wide rows are joined into a finished batch even though they are fewer than sealRows. The limit exists
+// because the unfinished rows are copied again each time their small records are merged.
 const sealBytes = 4 << 20
 
-// maxOpenChunks bounds how many small records the open remainder of a tail is made of.
+// maxOpenChunks is the number of small records above which a tail's newest rows, which are not in a finished batch yet, are merged into one
+// record.
 const maxOpenChunks = 16
 
-// tail holds the rows of a relation that are in no segment yet. Rows are numbered from 0 as they come.
+// tail holds the unflushed rows of a relation in memory. The rows are numbered from 0 in the order of their arrival. New rows are open: they
+// collect in small records until there are enough to be sealed, which means joined into one batch that no longer changes.
 //
 // The records are in Go's memory, and are never released explicitly, because snapshots share them.
 type tail struct {
@@ -29,20 +32,21 @@ type tail struct {
 	schema *arrow.Schema
 	file   tailFile
 
-	sealed      []arrow.Record // each of at most sealRows
+	sealed      []arrow.Record // the finished batches, each of at most sealRows rows
 	sealedBytes int64
 	sealedRows  int64
-	open        []arrow.Record // rows after the sealed ones, fewer than sealRows
+	open        []arrow.Record // the rows after the finished batches, fewer than sealRows in all
 	openRows    int64
 	openBytes   int64
-	nan         []int // see AppendNaNColumns
+	nan         []int // the decimal columns that may contain a NaN
 
 	dead     deadRows
 	tailKeys // empty unless the relation is keyed
 	memory   int64
 
 	arrivals arrivals
-	runs     []run // the runs of all rows, unless the relation is keyed; only appended to, because snapshots share it
+	// runs says which append brought each row, and is empty for a keyed relation. It is only appended to, because snapshots share it.
+	runs []run
 }
 
 func newTail(fs vfs.FS, path string, schema *arrow.Schema) (*tail, error) {
@@ -61,14 +65,15 @@ func newTail(fs vfs.FS, path string, schema *arrow.Schema) (*tail, error) {
 
 func (t *tail) rows() int64 { return t.sealedRows + t.openRows }
 
-// append adds the rows of rec, sealing full batches on the way.
+// append adds the rows of rec to the tail, and finishes (seals) each batch that becomes full.
 func (t *tail) append(rec arrow.Record) error {
 	rec.Retain()
 	size := recordBytes(rec)
 	t.memory += size
 	t.nan = AppendNaNColumns(t.nan, rec)
 	n := rec.NumRows()
-	if n >= 2*sealRows { // filling the open batch would copy rows that rec keeps in memory anyway
+	// The unfinished batch is sealed as it is. Filling it up from a large record would copy rows that the record keeps in memory anyway.
+	if n >= 2*sealRows {
 		if err := t.seal(); err != nil {
 			return err
 		}
@@ -94,12 +99,12 @@ func (t *tail) append(rec arrow.Record) error {
 		if err != nil {
 			return err
 		}
-		t.open = []arrow.Record{merged} // a new slice, because snapshots hold the old one
+		t.open = []arrow.Record{merged} // The slice is new, because snapshots still hold the old one.
 	}
 	return nil
 }
 
-// seal makes the open remainder one batch.
+// seal joins the tail's newest rows (open) into one finished batch, which no longer changes.
 func (t *tail) seal() error {
 	if t.openRows == 0 {
 		return nil
@@ -124,7 +129,8 @@ func (t *tail) widenInto(w *tail, o *Options) error {
 		if err != nil {
 			return err
 		}
-		// Joining the pieces into full batches would copy the defaults that they share.
+		// The padded pieces of a record share their arrays of default values, and joining the pieces into larger batches would copy those
+		// arrays. Each piece therefore becomes a batch of its own, unless the rows are still unsealed and all fit into one piece.
 		apart := i < len(t.sealed) || step < t.openRows
 		err = p.pad(unpaddedOf(rec), func(piece arrow.Record) error {
 			if err := w.append(piece); err != nil || !apart {
@@ -174,7 +180,7 @@ func recordBytes(rec arrow.Record) (n int64) {
 }
 
 func arrayBytes(a arrow.Array) int64 {
-	n := int64(a.Len()) / 8 // the bitmap of nulls; values of variable width also take 4 bytes each for an offset
+	n := int64(a.Len()) / 8 // This is the bitmap of nulls. Values of variable width also take 4 bytes each for an offset.
 	switch a := a.(type) {
 	case *array.String:
 		return n + int64(a.Len())*4 + int64(len(a.ValueBytes()))

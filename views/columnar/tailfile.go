@@ -12,9 +12,9 @@ import (
 	"github.com/miracledb/miracledb/internal/vfs"
 )
 
-// tailFile has the finished batches of a tail (a relation's unflushed rows) as an Arrow IPC stream without an end marker: the schema, then
-// whole messages. Only the analytical engine reads it. It is never synced, and is removed at a restart. Queries write it on demand, so rows
-// that no query reads before their flush are never written here.
+// tailFile is the file through which DuckDB, which runs in another process, reads a relation's unflushed rows (its tail). It has the tail's
+// finished batches as an Arrow IPC stream without an end marker: the schema, then whole messages. It is never synced, and is removed at a
+// restart. Queries write it on demand, so rows that no query reads before their flush are never written to it.
 type tailFile struct {
 	path string
 	file vfs.File
@@ -22,7 +22,7 @@ type tailFile struct {
 	mu struct {
 		sync.Mutex
 		ipc *ipc.Writer
-		// buf has what ipc has encoded and the file lacks.
+		// buf has the bytes that the IPC writer has encoded, and that are not in the file yet.
 		buf     bytes.Buffer
 		written int64
 		ends    []int64 // the end offset of each encoded batch
@@ -30,8 +30,8 @@ type tailFile struct {
 	}
 }
 
-// write makes the file hold batches, which are the first batches of its tail, and returns the offset at which they end. It encodes only
-// those that earlier calls have not, and first writes what a failed call has left in buf.
+// write makes sure that the file contains the given batches, which must be the first batches of its tail, and returns the offset at which
+// they end. It encodes only the batches that no earlier call has encoded. It first writes any bytes that a failed call has left in buf.
 func (f *tailFile) write(schema *arrow.Schema, batches []arrow.Record) (end int64, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -10,16 +10,17 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 )
 
-// The analytical engine works on sealRows rows at a time, however wide they are. This file estimates the size of such a batch in the worst
-// case. An average would hide a run of wide rows among many narrow ones.
+// DuckDB, the analytical engine, processes 2,048 rows (sealRows) at a time, however wide they are. This file estimates the size of such a
+// batch in the worst case, from the widest values of a column. An average would hide a run of wide rows among many narrow ones.
 
-// extent is the decoded size of one column in some rows, which count as equally wide.
+// extent is the decoded size of one column in a group of rows, such as a row group. All rows of the group are assumed to be equally wide.
 type extent struct{ rows, bytes int64 }
 
-// listElementBytes is the most that an element of a list takes beside its text.
+// listElementBytes is the most memory that an element of a list takes, apart from the bytes of a string.
 const listElementBytes = 16
 
-// keepWidest returns the part of extents that has the widest sealRows rows.
+// keepWidest returns the groups of rows with the greatest size per row, up to 2,048 rows (sealRows) in all. The last group is cut to fit. It
+// modifies its argument.
 func keepWidest(extents []extent) (widest []extent) {
 	extents = slices.DeleteFunc(extents, func(e extent) bool { return e.rows <= 0 })
 	slices.SortFunc(extents, func(a, b extent) int { return cmp.Compare(b.bytes/b.rows, a.bytes/a.rows) })
@@ -39,21 +40,23 @@ func hasFixedWidth(f arrow.Field) bool {
 	return fixed
 }
 
-// decodedBytes returns the size of a chunk's values. An older file has only their encoded size, in which a repeated value counts once, so its
-// bounds serve as a sample.
+// decodedBytes returns the size that the values of a Parquet column chunk have after decoding. Files from earlier releases state only the
+// encoded size, in which a dictionary counts a repeated value once. For those files it also makes an estimate, which assumes that every value
+// is as long as the shorter of the chunk's minimum and maximum, and returns the greater size.
 func decodedBytes(meta *format.ColumnMetaData) int64 {
 	if stated := meta.SizeStatistics.UnencodedByteArrayDataBytes; stated > 0 {
 		return stated
 	}
 	s := &meta.Statistics
 	width := min(len(s.MinValue), len(s.MaxValue))
-	if len(s.MaxValue) == 0 && meta.TotalUncompressedSize > maxBoundBytes && s.NullCount == 0 { // Long bounds are left out.
+	// The writer omits the minimum and the maximum if either exceeds maxBoundBytes, so their absence indicates long values.
+	if len(s.MaxValue) == 0 && meta.TotalUncompressedSize > maxBoundBytes && s.NullCount == 0 {
 		width = maxBoundBytes + 1
 	}
 	return max(meta.TotalUncompressedSize, int64(width)*(meta.NumValues-s.NullCount))
 }
 
-// widest returns the widest row groups of each column of variable width.
+// widest returns, for each column of variable width, the sizes of the row groups with the widest values, up to 2,048 rows in all.
 func (r *segmentReader) widest() [][]extent {
 	all := make([][]extent, r.schema.NumFields())
 	for c, f := range r.schema.Fields() {
@@ -73,8 +76,9 @@ func (r *segmentReader) widest() [][]extent {
 	return all
 }
 
-// Widest estimates the size of the 2,048 widest values of a column, or of all if they are fewer, in some of the relation's segments and in its
-// rows in memory. It returns zeros for a column of fixed width.
+// Widest estimates the total size of the 2,048 widest values of a column, or of all its values if there are fewer. It considers the given
+// segments and the relation's unflushed rows, and also returns the number of values that it has counted. It returns zeros for a column of
+// fixed width.
 func (r *Relation) Widest(segments []Segment, column int) (rows, bytes int64) {
 	if column >= r.Schema.NumFields() || hasFixedWidth(r.Schema.Field(column)) {
 		return 0, 0
@@ -94,7 +98,7 @@ func (r *Relation) Widest(segments []Segment, column int) (rows, bytes int64) {
 	return sumWidest(extents)
 }
 
-// WidestOfRecords is Relation.Widest for records.
+// WidestOfRecords estimates the total size of the 2,048 widest values of a column in Arrow records, as Relation.Widest does for a relation.
 func WidestOfRecords(records []arrow.Record, column int) (rows, bytes int64) {
 	return sumWidest(appendExtents(nil, records, column))
 }
