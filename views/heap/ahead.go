@@ -23,8 +23,8 @@ func maxPosition(a, b delta.Position) delta.Position {
 	return a
 }
 
-// BeginFor starts a batch that brings the relations in owners to pos, which must not be above the store's Position. Such batches may run
-// concurrently with each other and with a batch of Begin, if they write different keys.
+// BeginFor starts a batch that advances only the relations in owners to pos, which must not be above the store's Position. Such batches may
+// run concurrently with each other and with a batch from Begin, provided that they write different keys.
 func (s *Store) BeginFor(pos delta.Position, owners ...delta.RelationID) (*Batch, error) {
 	s.mu.RLock()
 	failed := s.mu.failed
@@ -37,10 +37,11 @@ func (s *Store) BeginFor(pos delta.Position, owners ...delta.RelationID) (*Batch
 	return b, nil
 }
 
-// SetComplete makes the batch record that all relations have reached pos. By default it records that they have reached its own Position.
+// SetComplete makes the batch record that all relations have reached pos, for a store in which some relations lag behind. Without the call,
+// the batch records that all relations have reached the batch's Position.
 func (b *Batch) SetComplete(pos delta.Position) { b.complete = &pos }
 
-// SetComplete records that all relations have reached pos, in a write of its own. It must be called between two batches of Begin.
+// SetComplete records that all relations have reached pos, in a write of its own. No batch from Begin may be open during the call.
 func (s *Store) SetComplete(pos delta.Position) error {
 	s.undoFiles.committing.Lock()
 	defer s.undoFiles.committing.Unlock()
@@ -62,8 +63,9 @@ func (s *Store) SetComplete(pos delta.Position) error {
 	return nil
 }
 
-// FlushReached durably records that some relations have reached pos, even if they did not change there. The caller must have read them at
-// pos. Without the record, a replay after a crash would have to compute them at pos again, which is not possible for all relations.
+// FlushReached durably records that the given relations have reached pos, even if they did not change at that Position. The caller must have
+// read them at pos. Without the record, a replay after a crash would have to compute them at pos again, which is not possible for all
+// relations.
 func (s *Store) FlushReached(pos delta.Position, relations ...delta.RelationID) error {
 	if len(relations) == 0 || !s.DurablePosition().Less(pos) {
 		return nil
@@ -74,8 +76,8 @@ func (s *Store) FlushReached(pos delta.Position, relations ...delta.RelationID) 
 	return s.Flush()
 }
 
-// noteReached records that relations have reached pos. It uses metaReached instead of metaAhead, because it must not overwrite the later
-// Position of a batch that is being ingested.
+// noteReached records that relations have reached pos. It writes the key metaReached, and not the key metaAhead that batches write. A large
+// batch enters Pebble as files without holding the commit lock, so a write to metaAhead could overwrite that batch's later Position.
 func (s *Store) noteReached(pos delta.Position, relations []delta.RelationID) error {
 	s.undoFiles.committing.Lock()
 	defer s.undoFiles.committing.Unlock()
@@ -117,7 +119,7 @@ func (s *Store) PositionOf(rel delta.RelationID) delta.Position {
 	return maxPosition(s.mu.complete, s.mu.ahead[rel])
 }
 
-// Ahead returns the Positions of the relations that are beyond Complete.
+// Ahead returns the Position of each relation that has advanced beyond the Position that all relations have reached (Complete).
 func (s *Store) Ahead() map[delta.RelationID]delta.Position {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -126,8 +128,8 @@ func (s *Store) Ahead() map[delta.RelationID]delta.Position {
 	return ahead
 }
 
-// SnapshotAt returns a snapshot of the newest state that reports pos as its Position. It undoes no write, so the caller must read only
-// relations that are at pos.
+// SnapshotAt returns a snapshot of the newest state that reports pos as its Position. Unlike Snapshot.AsOf, it does not undo later writes, so
+// the caller must read only relations that are at pos.
 func (s *Store) SnapshotAt(pos delta.Position) (*Snapshot, error) {
 	snap, err := s.Snapshot()
 	if err == nil {
@@ -141,7 +143,8 @@ func (s *Store) ChangedSince(rel delta.RelationID, pos delta.Position) bool {
 	return !s.isUnchanged(rel, pos, pos)
 }
 
-// writePosition adds the keys that record the batch's Position to the batch.
+// writePosition adds the keys that record the batch's Position to the Pebble batch. A batch from BeginFor records the Position for its own
+// relations, and a batch from Begin records it for the store.
 func (b *Batch) writePosition() (err error) {
 	pos := b.pos.AppendBinary(nil)
 	for _, rel := range b.owners {
@@ -187,8 +190,9 @@ func (b *Batch) orderIngest() error {
 	return b.store.apply(out)
 }
 
-// pruneAhead removes the own Position of each empty relation once the undo floor (below which history is discarded) and the complete
-// Position have passed it. Otherwise the Positions of dropped relations would stay forever.
+// pruneAhead deletes the separately stored Position of each empty relation, once that Position is below both floor and the Position that all
+// relations have reached. floor is the Position below which history is discarded. Without this, the Positions of dropped relations would stay
+// forever.
 func (b *Batch) pruneAhead(floor delta.Position) (err error) {
 	s := b.store
 	s.mu.Lock()

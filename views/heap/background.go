@@ -12,17 +12,20 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
-// A batch may leave some relations to a background batch, so that the batches after it need not wait for a large write. The steps are:
+// A batch may leave the changes of some relations to a background batch, so that the batches after it need not wait for a large write. That
+// takes three steps:
+//   - Batch.DeferToBackground stores an Omission, a record of the missing changes, as a part of the original batch. From then on, reads of
+//     those relations wait.
+//   - Store.BeginOmitted begins the background batch, whose commit deletes the Omission.
+//   - Background.End takes a new snapshot and wakes the readers. The snapshots that were taken since the first step read those relations from
+//     the new snapshot.
 //
-//  1. Batch.DeferToBackground records the Omission with the batch's Position. From then on, a read of those relations waits.
-//  2. Store.BeginOmitted begins the background batch, whose commit removes that record.
-//  3. Background.End takes a new snapshot. Snapshots that were taken since step 1 read those relations from it.
-//
-// The background batches of one relation commit in their order, and no other batch uses the relation until they have ended. A reader
-// therefore waits only for the relation's last background batch up to the reader's Position. The background batches of different relations
-// are independent. After a crash, Omissions says what the replay must write again.
+// The background batches of one relation commit in order, and no other batch uses the relation until they have ended. A reader therefore
+// waits only for the relation's last background batch up to the reader's Position. The background batches of different relations are
+// independent. After a crash, Store.Omissions says what the replay must write again.
 
-// Omission says that some relations and indexes lack the appends in (From, To].
+// Omission records that the relations and indexes in IDs lack the changes of the appends in (From, To], although the store has advanced past
+// those appends. A background batch writes the changes later.
 type Omission struct {
 	From, To delta.Position
 	IDs      []delta.RelationID
@@ -65,28 +68,30 @@ func (s *Store) loadOmissions() error {
 	return errors.Join(err, wrap("open", it.Close()))
 }
 
-// Omissions returns the background writes that were unfinished when the store was last closed or crashed, oldest first. No read waits for
-// them.
+// Omissions returns the background writes that were unfinished when the store was last closed or crashed, oldest first. The caller must write
+// those changes again. Reads do not wait for them.
 func (s *Store) Omissions() []Omission { return slices.Clone(s.omissions) }
 
-// Background is an Omission that a background batch is to write, and for which readers wait.
+// Background represents a large write that goes on while later batches commit. The Omission says which changes are missing, and the readers
+// of those relations wait until End is called.
 type Background struct {
 	Omission
 	store *Store
-	// Either result or err is set when done is closed. holders counts the store and the snapshots that may need the result.
+	// done is closed by End, after either result or err has been set. holders counts the references to result: one of the store, and one of
+	// each snapshot or caller of Hold that may need it.
 	done    chan struct{}
 	result  *Snapshot
 	err     error
 	holders atomic.Int32
 }
 
-// DeferToBackground records that the batch omits the changes of some relations and indexes. It must be the last call before Commit. The caller must
-// call End on the result.
+// DeferToBackground records that the batch omits the changes of the given relations and indexes, which a background batch will write
+// (Store.BeginOmitted). It must be the last call before Commit. The caller must call End on the result.
 func (b *Batch) DeferToBackground(ids []delta.RelationID) *Background {
 	s := b.store
 	g := &Background{Omission: Omission{From: s.Position(), To: b.pos, IDs: ids}, store: s, done: make(chan struct{})}
 	g.holders.Store(1)
-	_ = b.fail(b.b.Set(g.key(), g.value(), nil)) // Commit returns it.
+	_ = b.fail(b.b.Set(g.key(), g.value(), nil)) // The batch remembers an error, and Commit returns it.
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, id := range ids {
@@ -97,10 +102,12 @@ func (b *Batch) DeferToBackground(ids []delta.RelationID) *Background {
 	return g
 }
 
-// BeginOmitted starts the background batch for the appends from first through last. It writes the changes that an earlier batch has left
-// out (DeferToBackground). The appends must be the first of o, which must be the earliest Omission of its relations.
+// BeginOmitted starts a background batch, which writes changes that an earlier batch has left out (DeferToBackground). It covers the appends
+// from first through last, which must be the earliest appends that o still lacks. o must be the earliest Omission of its relations. The
+// commit shortens the stored Omission, or deletes it if last is its end.
 func (s *Store) BeginOmitted(o Omission, first, last delta.Position) (*Batch, error) {
-	// An empty list of owners, unlike nil, gives a batch that moves no Position: neither a relation's nor the store's.
+	// The list of relations is empty but not nil, so the batch advances neither a relation's Position nor the store's. A nil list would
+	// advance the store's.
 	b, err := s.BeginFor(first, []delta.RelationID{}...)
 	if err != nil {
 		return nil, err
@@ -111,12 +118,12 @@ func (s *Store) BeginOmitted(o Omission, first, last delta.Position) (*Batch, er
 	} else {
 		err = b.b.Set(o.key(), o.value(), nil)
 	}
-	_ = b.fail(err) // Commit returns it.
+	_ = b.fail(err) // The batch remembers an error, and Commit returns it.
 	return b, nil
 }
 
-// End is called after the background batch has committed or failed, and wakes its readers. After a failure, all reads of its relations fail
-// until the store is opened again.
+// End must be called after the background batch has committed or failed. It wakes the readers that wait for the batch. After a failure, all
+// reads of the batch's relations fail until the store is opened again.
 func (g *Background) End(failure error) {
 	defer close(g.done)
 	s := g.store
@@ -139,22 +146,24 @@ func (g *Background) End(failure error) {
 	g.release()
 }
 
-// Hold keeps the Result until release is called, which may be done repeatedly. It must be called before End.
+// Hold keeps the snapshot that Result returns open until release is called. Calling release more than once is harmless. Hold must be called
+// before End.
 func (g *Background) Hold() (release func()) {
 	g.holders.Add(1)
 	return sync.OnceFunc(g.release)
 }
 
-// Result returns the store as the background batch has left it. It is for a caller of Hold, once End has been called without a failure.
+// Result returns a snapshot of the store from just after the background batch. The caller must have called Hold, and End must have been
+// called without a failure.
 func (g *Background) Result() *Snapshot { return g.result }
 
 func (g *Background) release() {
 	if g.holders.Add(-1) == 0 {
-		_ = g.result.Close() // It has only been read.
+		_ = g.result.Close() // The snapshot was only read, so an error loses nothing.
 	}
 }
 
-// isRunning and await treat a nil Background as one that has ended.
+// isRunning reports whether End has yet to be called. Like await, it treats a nil Background as one that has ended.
 func (g *Background) isRunning() bool {
 	if g == nil {
 		return false
@@ -179,26 +188,30 @@ func (g *Background) await(ctx context.Context) error {
 	}
 }
 
-// IsBehind reports whether a read of a relation or an index has to wait.
+// IsBehind reports whether a background batch is still writing a relation or an index, so that a read of it would have to wait.
 func (s *Store) IsBehind(id delta.RelationID) bool { return s.lastBackground(id).isRunning() }
 
-// Await waits until a relation or an index has reached the store's Position. Every read does so too, but cannot be canceled.
+// Await waits until no background batch is writing a relation or an index, which is then at the store's Position. Every read waits in the
+// same way, but cannot be canceled.
 func (s *Store) Await(ctx context.Context, id delta.RelationID) error {
 	return s.lastBackground(id).await(ctx)
 }
 
-// IsBehind reports whether a read of a relation or an index through the snapshot has to wait.
+// IsBehind reports whether a background batch is still writing changes of a relation or an index that belong in the snapshot. A read through
+// the snapshot would then have to wait.
 func (s *Snapshot) IsBehind(id delta.RelationID) bool { return s.background[id].isRunning() }
 
-// Await waits until a relation or an index has reached the snapshot's Position.
+// Await waits until any background batch has written the changes of a relation or an index up to the snapshot's Position.
 func (s *Snapshot) Await(ctx context.Context, id delta.RelationID) error {
 	return s.background[id].await(ctx)
 }
 
-// backgrounds has, for each relation or index that is behind, the background batch that its readers wait for. It is never changed.
+// backgrounds maps each relation or index with unfinished background writes to the background batch for which its readers wait. The map is
+// immutable once it is built.
 type backgrounds map[delta.RelationID]*Background
 
-// publishBackgrounds is called after a change of mu.background. The caller holds the store's mutex.
+// publishBackgrounds rebuilds lastBackgrounds, the copy of mu.background that readers use without a lock. It must follow each change of
+// mu.background. The caller holds the store's mutex.
 func (s *Store) publishBackgrounds() {
 	last := backgrounds{}
 	for id, list := range s.mu.background {
@@ -214,7 +227,8 @@ func (s *Store) lastBackground(id delta.RelationID) *Background {
 	return nil
 }
 
-// holdBackgrounds returns each relation's last background batch up to a Position. The caller holds the store's mutex.
+// holdBackgrounds returns, for each relation, the last unfinished background batch that ends at or before the given Position. It takes a
+// reference to each, which the caller must release. The caller holds the store's mutex.
 func (s *Store) holdBackgrounds(through delta.Position) backgrounds {
 	if len(s.mu.background) == 0 {
 		return nil
@@ -238,8 +252,9 @@ func (b backgrounds) release() {
 	}
 }
 
-// snapshotFor returns the snapshot from which a relation or an index is read: s itself, or the result of the background batch that writes it,
-// for which it waits. The result is valid until s is closed.
+// snapshotFor returns the snapshot from which to read a relation or an index. That is s itself, unless a background batch was still writing
+// the relation when s was taken. In that case snapshotFor waits for the batch, and returns the state that the batch has left. The result is
+// valid until s is closed.
 func (s *Snapshot) snapshotFor(id delta.RelationID) (*Snapshot, error) {
 	g := s.background[id]
 	if g == nil {

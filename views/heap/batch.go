@@ -19,31 +19,33 @@ import (
 // an append, the batch also writes an undo record, which has the previous row. Commit adds the Position and the statistics, and applies all
 // of it at once. A batch that outgrows Options.Batch spills to disk (largebatch.go).
 
-// Batch is the writes of one or several appends, committed together. Its reads see its own writes. It belongs to one
-// goroutine. Key, row and entry bytes given to it are copied; bytes it returns must not be changed and are valid until
-// the batch ends.
+// Batch holds the writes of one or several appends, which are committed together. Its reads see its own writes. Only one goroutine may use
+// it. It copies the keys, rows and index entries that it is given. The bytes that it returns must not be changed, and are valid until the
+// batch ends.
 type Batch struct {
 	store *Store
 	b     *pebble.Batch
 	pos   delta.Position
-	// owners are the relations that a batch of BeginFor advances, and nil in a batch of Begin. complete is nil unless SetComplete was called.
+	// owners has the relations that a batch from BeginFor advances. It is nil in a batch from Begin, which advances the whole store. complete
+	// is the argument of SetComplete, or nil if that was not called.
 	owners   []delta.RelationID
 	complete *delta.Position
 	buffers  *undoBuffers
-	// overlay holds what the batch wrote, by full key: a hash map, because an indexed Pebble batch costs a skip list
-	// insertion per write and a merging iterator per read.
+	// overlay has the batch's newest value of each Pebble key, so that the batch can read its own writes. It is a hash map, because an
+	// indexed Pebble batch would cost a skip list insertion per write and a merging iterator per read.
 	overlay map[string]*overlayEntry
 	runs    map[delta.RelationID][]rowRun // rows that the batch has written and that are not in overlay yet
 	stats   map[delta.RelationID]*batchStats
-	// undoRelations has an entry for each relation for which the batch has undo records. If only Rewrite has written the relation, in ascending
-	// order, the value is the highest key so far, above which Rewrite can keep its fast path. Otherwise the value is nil.
+	// undoRelations has an entry for each relation for which the batch has written undo records. The value is the highest key written so far
+	// if only Rewrite has written the relation, and only in ascending order. Rewrite then knows that higher keys are unwritten, and can use
+	// its fast path for them. Otherwise the value is nil.
 	undoRelations map[delta.RelationID][]byte
 	undoRecords   int
 	scratch       []byte
 	err           error // the first failure, after which the batch can only be discarded
 
-	// pendingBlocks are the blocks of undo records that the commit will append to an undo file. frames has their compressed bytes, and pendingBlockBytes
-	// is their size before compression.
+	// pendingBlocks are the blocks of undo records that the commit will append to a file outside Pebble (undofile.go). frames has their
+	// compressed bytes, and pendingBlockBytes is their size before compression.
 	pendingBlocks     []framedBlock
 	frames            []byte
 	pendingBlockBytes int
@@ -53,14 +55,15 @@ type Batch struct {
 	deletedRanges []span        // the range deletions
 	loadedFiles   []string      // the files that Load wrote
 	entries       *spill.Sorter // the index entries of Loader.SetIndex
-	// scratchDir has the batch's sorted files.
+	// scratchDir is the directory for the temporary sstables that the commit makes Pebble ingest.
 	scratchDir string
 }
 
-// overlayEntry is the newest state of one key in a batch, as far as it is in memory.
+// overlayEntry is the newest value that a batch has written for one key. The entries are discarded when the batch spills to disk.
 type overlayEntry struct {
 	value []byte // nil if the key is deleted
-	// undoAt is the last append for which the batch has written an undo record of the key.
+	// undoAt is the last append for which the batch has saved the key's previous row in an undo record. Each append needs only one such
+	// record per key.
 	undoAt delta.Position
 }
 
@@ -83,7 +86,7 @@ func (s *Store) Begin(pos delta.Position) (*Batch, error) {
 	return s.newBatch(pos), nil
 }
 
-// undoBuffers are the memory that a batch reuses for undo records: see writeUndo and putUndo.
+// undoBuffers has the buffers in which a batch builds and compresses blocks of undo records. Batches reuse them through a pool.
 type undoBuffers struct{ block, frames []byte }
 
 func (s *Store) newBatch(pos delta.Position) *Batch {
@@ -113,8 +116,8 @@ func (b *Batch) end() {
 // Position returns the Position of the append that is being applied.
 func (b *Batch) Position() delta.Position { return b.pos }
 
-// Advance moves on to the next append within the same batch. Later writes get their own undo records, so Changes and AsOf can tell the
-// appends apart. Commit still makes all of them visible at once.
+// Advance moves the batch on to the append at pos. Later writes get undo records (previous values of rows) of their own, so that Changes and
+// AsOf can tell the appends apart. Commit still makes all appends of the batch visible at once.
 func (b *Batch) Advance(pos delta.Position) error {
 	if !b.pos.Less(pos) {
 		return errs.New(errs.Invalid, "heap: batch cannot go from %v to %v", b.pos, pos)
@@ -123,13 +126,13 @@ func (b *Batch) Advance(pos delta.Position) error {
 	return nil
 }
 
-// Get reads a row, with the batch's own writes.
+// Get reads a row, and sees the batch's own writes.
 func (b *Batch) Get(rel delta.RelationID, key []byte) (row []byte, found bool, err error) {
 	row, _, err = b.read(b.fullKey(spaceRow, rel, key))
 	return row, row != nil, err
 }
 
-// GetIndex reads the primary key that an index entry names, with the batch's own writes.
+// GetIndex returns the primary key to which an index entry points, and sees the batch's own writes.
 func (b *Batch) GetIndex(index delta.RelationID, entry []byte) (key []byte, found bool, err error) {
 	key, _, err = b.read(b.fullKey(spaceIndex, index, entry))
 	return key, key != nil, err
@@ -162,9 +165,9 @@ func (b *Batch) Delete(rel delta.RelationID, key []byte) (old []byte, existed bo
 	return old, true, nil
 }
 
-// AddWeight adds weight to the multiplicity of a row of a relation without a key and returns the multiplicity before
-// and after; at zero the row goes. key is the row's identity (the whole encoded row). A multiplicity below zero is kept, as
-// a Z-set would: the caller decides what it means.
+// AddWeight adds weight to the number of copies of a row in a relation without a key, and returns that number before and after the change.
+// The row is deleted when the number reaches zero. key identifies the row, and is the whole encoded row. A negative number is stored like any
+// other, and the caller decides what it means.
 func (b *Batch) AddWeight(rel delta.RelationID, key, row []byte, weight int64) (before, now int64, err error) {
 	old, w, err := b.read(b.fullKey(spaceRow, rel, key))
 	if err != nil {
@@ -196,7 +199,8 @@ func (b *Batch) AddWeight(rel delta.RelationID, key, row []byte, weight int64) (
 	return before, now, nil
 }
 
-// SetIndex writes an index entry. Entries of an index that is not unique end with the primary key.
+// SetIndex writes an index entry that points to the primary key in key. In an index that is not unique, entry must itself end with the
+// primary key.
 func (b *Batch) SetIndex(index delta.RelationID, entry, key []byte) error {
 	if key == nil {
 		key = []byte{}
@@ -232,7 +236,8 @@ func (b *Batch) DropIndex(index delta.RelationID) error {
 	return b.fail(b.b.DeleteRange(lo, hi, nil))
 }
 
-// Commit makes the batch visible, with its Position. After an error the store refuses further batches: reopen it.
+// Commit makes the batch's writes and its Position visible atomically. If the commit itself fails, the store refuses further batches and must
+// be reopened. If an earlier write of the batch has failed, Commit discards the batch and returns that error.
 func (b *Batch) Commit() error {
 	if b.err != nil {
 		err := b.err
@@ -245,7 +250,9 @@ func (b *Batch) Commit() error {
 	if b.owners == nil {
 		s.committedPosition.Store(nil) // Until the commit has ended, a snapshot must read its Position from Pebble.
 	}
-	if b.spilled != nil { // sorting the files takes long, and must not hold up other batches
+	// A batch that has spilled to disk is ingested before the commit lock is taken, because sorting its files takes long, and must not hold
+	// up other batches.
+	if b.spilled != nil {
 		err = b.writeMetadata()
 		if err == nil {
 			err = b.orderIngest()
@@ -288,7 +295,7 @@ func (b *Batch) Commit() error {
 	return nil
 }
 
-// applyInMemory commits a batch that has not spilled. floor is the Position up to which undo records are removed.
+// applyInMemory commits a batch that has not spilled to disk. floor is the Position up to which undo records are removed.
 func (b *Batch) applyInMemory(floor delta.Position) error {
 	if err := b.writeMetadata(); err != nil {
 		return err
@@ -302,7 +309,7 @@ func (b *Batch) applyInMemory(floor delta.Position) error {
 // Discard ends the batch without a trace.
 func (b *Batch) Discard() {
 	if b.spilled != nil {
-		_ = b.closeScratch() // leftover files are removed at the next start
+		_ = b.closeScratch() // Any files that remain are removed at the next start.
 	}
 	b.end()
 }
@@ -313,7 +320,8 @@ func (b *Batch) writeMetadata() error {
 		return wrap("commit", err)
 	}
 	for rel, st := range b.stats {
-		now := b.store.Stats(rel) // batches that run side by side may change different rows of one relation
+		// A concurrent batch may have changed other rows of the relation, so this batch's difference is added to the current statistics.
+		now := b.store.Stats(rel)
 		st.Stats = Stats{st.Rows + now.Rows - st.before.Rows, st.Bytes + now.Bytes - st.before.Bytes}
 		key := binary.BigEndian.AppendUint32(slices.Clone(metaStats), uint32(rel))
 		var err error
@@ -338,7 +346,8 @@ func (b *Batch) change(rel delta.RelationID, key, value []byte) (old []byte, err
 	return old, b.replace(rel, key, old, w, value)
 }
 
-// replace writes value at a key for which read has returned old and w. Once per key and append it also writes old, as an undo record.
+// replace writes value at a key, or deletes the key if value is nil. old and w must be what Batch.read has returned for the key. The first
+// change of the key in each append also saves old in an undo record.
 func (b *Batch) replace(rel delta.RelationID, key, old []byte, w *overlayEntry, value []byte) (err error) {
 	if old == nil && value == nil {
 		return nil
@@ -422,7 +431,7 @@ func (b *Batch) fullKey(space byte, id delta.RelationID, key []byte) []byte {
 	return b.scratch
 }
 
-// batchStats are a relation's Stats after a batch, and the number of the batch's changes to its rows.
+// batchStats has the row count and size that a relation will have after a batch. written counts the batch's changes to the relation's rows.
 type batchStats struct {
 	Stats
 	written int64

@@ -14,7 +14,8 @@ import (
 // minFrozenCacheSize is the size to which the block cache may still grow under Store.FreezeCacheSize.
 const minFrozenCacheSize = 64 * limit.MiB
 
-// blockCache is Pebble's cache with a size that can change. It is created at its largest size, and the part that it must not use is reserved.
+// blockCache is a Pebble block cache whose size can change. Pebble's cache has a fixed size, so it is created at the largest size needed, and
+// the part that must stay unused is blocked with Cache.Reserve.
 type blockCache struct {
 	*pebble.Cache
 	// baseSize is Options.Cache. memTables is the most that Pebble takes out of the cache for its memtables.
@@ -48,7 +49,8 @@ func (c *blockCache) resize(change func()) {
 	c.mu.unreserve = c.Reserve(int(limit.Bytes(c.MaxSize()) - c.memTables - size))
 }
 
-// FreezeCacheSize keeps the block cache from growing until release is called. It is for a caller that reads a great part of the store once.
+// FreezeCacheSize keeps the block cache from growing beyond its current size, or minFrozenCacheSize if that is greater, until release is
+// called. It is for a caller that reads a large part of the store once, and so would fill the cache with blocks that are not read again.
 func (s *Store) FreezeCacheSize() (release func()) {
 	c := s.cache
 	c.resize(func() {
@@ -63,7 +65,8 @@ func (s *Store) FreezeCacheSize() (release func()) {
 // Cached returns the size of the blocks in the cache.
 func (s *Store) Cached() limit.Bytes { return limit.Bytes(s.cache.Size()) }
 
-// SetExtraCache lets the block cache exceed Options.Cache by the amount loan, up to Options.MaxLoan. It replaces the previous loan.
+// SetExtraCache lets the block cache exceed Options.Cache by loan bytes, but by no more than Options.MaxLoan. The amount replaces that of the
+// previous call.
 func (s *Store) SetExtraCache(loan limit.Bytes) {
 	s.cache.resize(func() { s.cache.mu.loan = min(loan, s.opts.MaxLoan) })
 }

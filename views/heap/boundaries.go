@@ -6,12 +6,14 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// minDedicatedFileBytes is the size from which a relation's rows, and its undo records, share no file with other keys.
+// minDedicatedFileBytes is the size from which a relation gets sstables of its own. Its rows, and its undo records, then share no file with
+// other keys.
 const minDedicatedFileBytes = 8 << 20
 
-// fileEnd is Pebble's span policy. It returns the key at which a table file that begins with start must end, or nil if it may end anywhere.
-// Undo records, and often rows, are added at the end of their key range. A file that extended into the next range would overlap all files
-// there, and its compaction would rewrite them needlessly.
+// fileEnd is the SpanPolicyFunc through which Pebble asks where to split sstables. It returns the key at which a file that begins with start
+// must end, or nil if the file may end anywhere. Files end at the boundaries of a large relation's rows and of its undo records. The reason
+// is that new undo records, and often new rows, are at the end of their key range. A file with those keys that extended into the next range
+// would overlap all files there, and its compaction would rewrite them needlessly.
 func (s *Store) fileEnd(start []byte) (_ pebble.SpanPolicy, end []byte, _ error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()

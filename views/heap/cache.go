@@ -20,11 +20,12 @@ import (
 
 const (
 	cacheShards = 256
-	// cacheChunk is the unit in which a shard grows, and in which it looks for entries to evict. An entry takes at most half a chunk.
+	// cacheChunk is the size of the byte slices (chunks) into which a shard of the row cache packs its entries. A shard grows and evicts a
+	// chunk at a time. An entry takes at most half a chunk.
 	cacheChunk = 8 << 10
 	// slotBytes is the approximate memory that an entry takes in its shard's hash table.
 	slotBytes = 32
-	// slotSlack is spare room in an entry, so that a row whose numbers grow can be updated in place.
+	// slotSlack is the number of spare bytes in a cache entry, so that a row that grows slightly can be updated in place.
 	slotSlack = 4
 )
 
@@ -37,17 +38,21 @@ const (
 // the snapshots that were taken since then.
 type rowCache struct {
 	limit int // the size of one shard in bytes; 0 disables the cache
-	// epoch is odd during a write. A reader loads it before it reads Pebble or takes a snapshot.
+	// epoch is advanced at the start and at the end of each write, so it is odd during a write. A reader loads it before it reads Pebble or
+	// takes a snapshot.
 	epoch       atomic.Uint64
 	shards      [cacheShards]cacheShard
-	hidden      []Edit // the cached keys of the running write, with their new values
+	hidden      []Edit // the keys whose entries the current write has hidden from readers, with their new values
 	emptyRanges emptyRangeCache
 }
 
-// hiddenEpoch marks an entry whose key is being written. newestEpoch is that of a reader without a snapshot.
+// These are two special values of the row cache's write counter, its epoch. hiddenEpoch marks an entry whose key is being written. It is
+// above every reader's epoch, so no reader uses the entry. newestEpoch is the epoch of a reader without a snapshot, which accepts every other
+// entry.
 const hiddenEpoch, newestEpoch = math.MaxUint64, math.MaxUint64 - 1
 
-// cacheShard evicts by the clock algorithm: its hand moves from chunk to chunk, and keeps the entries that were read since its last visit.
+// cacheShard is one independently locked part of the row cache. It evicts by the clock algorithm: the hand moves from chunk to chunk, and
+// keeps only the entries that were read since its last visit.
 type cacheShard struct {
 	sync.Mutex
 	slots  cacheSlots
@@ -55,15 +60,16 @@ type cacheShard struct {
 	hand   int // the chunk that takes new entries
 }
 
-// cacheEntry begins with the fields below. The Pebble key and the room for its value follow.
+// cacheEntry is the encoding of one entry of the row cache. It begins with a header, whose fields are at the offsets below. The Pebble key
+// and the room for the value follow.
 type cacheEntry []byte
 
 const (
-	entryEpoch  = 0  // uint64
-	entrySize   = 8  // uint16: of the whole entry
+	entryEpoch  = 0  // uint64: the value of rowCache.epoch since which the cached value is unchanged
+	entrySize   = 8  // uint16: the size of the whole entry
 	entryKey    = 10 // uint16: the key's length
 	entryValue  = 12 // uint16: the value's length plus one, or 0 if the key is absent
-	entryRead   = 14 // byte: 1 if the entry was read since the hand's last visit
+	entryRead   = 14 // byte: 1 if the entry was read since the last eviction pass over its chunk
 	entryHeader = 15
 )
 
@@ -84,7 +90,7 @@ func (e cacheEntry) set(epoch uint64, value []byte) {
 	}
 }
 
-// lock locks the shard of a key, and returns the key's hash and its entry, which may be nil.
+// lock locks the shard of a key. It returns the shard, which the caller must unlock, the key's hash, and the key's entry or nil.
 func (c *rowCache) lock(key []byte) (*cacheShard, uint32, cacheEntry) {
 	shard, h := cacheHash(key)
 	s := &c.shards[shard]
@@ -97,8 +103,8 @@ func (c *rowCache) lock(key []byte) (*cacheShard, uint32, cacheEntry) {
 	return s, h, nil
 }
 
-// get appends to dst the value that a key has for a reader that sees the writes up to an epoch. value is nil if the key is known to be
-// absent.
+// get appends the cached value of a key to dst. epoch is the cache's write counter as the reader's snapshot saw it, and an entry that has
+// changed since then is not used. known is false on a cache miss. If known is true and value is nil, the key is absent from the store.
 func (c *rowCache) get(dst, key []byte, epoch uint64) (value []byte, known bool) {
 	if c.limit == 0 {
 		return nil, false
@@ -116,7 +122,7 @@ func (c *rowCache) get(dst, key []byte, epoch uint64) (value []byte, known bool)
 	return append(nonNil(dst), e.valueBuffer()[:n-1]...), true
 }
 
-// nonNil keeps a value of no bytes apart from an absent value.
+// nonNil returns an empty slice instead of nil. This package uses nil for an absent value, so an empty value must not be nil.
 func nonNil(b []byte) []byte {
 	if b == nil {
 		return []byte{}
@@ -124,8 +130,9 @@ func nonNil(b []byte) []byte {
 	return b
 }
 
-// add caches what a reader has found in Pebble, unless a write has run since the reader loaded epoch. It reports whether it has added an
-// entry and the shard is still less than half full.
+// add caches a value that a reader has found in Pebble, or the key's absence if value is nil. epoch is the cache's write counter from before
+// that read. Nothing is cached if a write has run since, because the value may be stale. add reports whether it has added an entry and the
+// shard is still less than half full.
 func (c *rowCache) add(epoch uint64, key, value []byte) (hasRoom bool) {
 	if c.limit == 0 || epoch%2 == 1 {
 		return false
@@ -148,7 +155,9 @@ func (s *cacheShard) insert(limit int, hash uint32, epoch uint64, key, value []b
 	for visited := 0; len(s.chunks) == 0 || len(s.chunks[s.hand])+size > chunkSize; visited++ {
 		if (len(s.chunks)+1)*chunkSize+s.slots.used*slotBytes <= limit {
 			s.hand, s.chunks = len(s.chunks), append(s.chunks, make([]byte, 0, chunkSize))
-		} else if visited == 2 { // all entries are in use, and one read must not pay for a sweep of the whole shard
+			// Two chunks were swept without making room, so their entries are in use. The new entry is dropped, because one read must not pay for
+			// a sweep of the whole shard.
+		} else if visited == 2 {
 			return
 		} else {
 			s.hand = (s.hand + 1) % len(s.chunks)
@@ -165,14 +174,15 @@ func (s *cacheShard) insert(limit int, hash uint32, epoch uint64, key, value []b
 	e.set(epoch, value)
 }
 
-// evict removes the unread entries of the chunk under the hand, and moves the other entries to its front.
+// evict sweeps the chunk at which the clock hand points. It removes the entries that were not read since the last sweep, and moves the other
+// entries to the front of the chunk.
 func (s *cacheShard) evict() {
 	chunk, kept := s.chunks[s.hand], 0
 	for at := 0; at < len(chunk); {
 		e := cacheEntry(chunk[at:])
 		size := e.field(entrySize)
 		switch _, h := cacheHash(e.key()); {
-		case s.slots.get(h) != cachePlace(s.hand, at): // the key has a newer entry, or none
+		case s.slots.get(h) != cachePlace(s.hand, at): // The entry is obsolete, because the hash table no longer points to it.
 		case e[entryRead] == 0:
 			s.slots.remove(h)
 		default:
@@ -185,16 +195,17 @@ func (s *cacheShard) evict() {
 	s.chunks[s.hand] = chunk[:kept]
 }
 
-// maxHiddenKeys is the number of keys above which a write empties the cache. Looking each one up would keep other writes waiting for too long.
+// maxHiddenKeys is the number of keys above which a write empties the row cache instead of updating it. Looking each key up would keep other
+// writes waiting for too long.
 const maxHiddenKeys = 100_000
 
-// write calls apply, which makes the keys of b visible in Pebble, and keeps the cache consistent with it. A nil b means that apply may
-// write any key. Only one write runs at a time.
+// write calls apply, which makes the writes of b visible in Pebble, and keeps the cache consistent with Pebble. A nil b means that apply may
+// write any key, so the cache is emptied. The caller ensures that only one write runs at a time.
 func (c *rowCache) write(b *pebble.Batch, apply func() error) error {
 	if c.limit == 0 {
 		return apply()
 	}
-	next := c.epoch.Add(1) + 1 // The epoch is odd until the write has ended, and is then next.
+	next := c.epoch.Add(1) + 1 // The counter is odd until the write has ended. The variable next is its value after that.
 	defer c.epoch.Add(1)
 	if b == nil || b.Count() > maxHiddenKeys || !c.hide(b) {
 		c.clear()
@@ -217,7 +228,8 @@ func (c *rowCache) write(b *pebble.Batch, apply func() error) error {
 	return err
 }
 
-// hide hides the entries of the keys that b writes. It reports false if b does not list those keys one by one.
+// hide makes readers ignore the cached entries of the keys that b writes, and lists those keys in c.hidden. It returns false if b has an
+// operation whose keys it cannot enumerate, such as a range deletion.
 func (c *rowCache) hide(b *pebble.Batch) bool {
 	for r := b.Reader(); ; {
 		kind, key, value, ok, err := r.Next()
@@ -251,7 +263,8 @@ func (c *rowCache) clear() {
 	}
 }
 
-// getCached appends the value of a row or an index entry to dst. snap is nil for the newest state.
+// getCached appends the value of a row or an index entry to dst. It tries the row cache before Pebble, and caches what it reads from Pebble.
+// snap is nil for a read of the newest state.
 func (s *Store) getCached(snap *Snapshot, dst []byte, space byte, id delta.RelationID, key []byte) (value []byte, found bool, err error) {
 	if snap == nil {
 		err = s.Await(context.Background(), id)
@@ -263,7 +276,8 @@ func (s *Store) getCached(snap *Snapshot, dst []byte, space byte, id delta.Relat
 	}
 	var stack [128]byte
 	pebbleKey := appendKey(stack[:0], space, id, key)
-	// readEpoch dates what is read from Pebble. A cached entry serves this reader if it is no newer than maxEpoch.
+	// Both epochs are values of the cache's write counter. A value that is read from Pebble is cached as of readEpoch. A cached entry serves
+	// this reader only if the entry is no newer than maxEpoch.
 	from := getter(s.db)
 	readEpoch, maxEpoch := s.rowCache.epoch.Load(), uint64(newestEpoch)
 	if snap != nil {
@@ -277,7 +291,7 @@ func (s *Store) getCached(snap *Snapshot, dst []byte, space byte, id delta.Relat
 	if absent {
 		return nil, false, nil
 	}
-	value, found, err = get(from, dst, bytes.Clone(pebbleKey)) // Without the clone, stack would escape to the Go heap.
+	value, found, err = get(from, dst, bytes.Clone(pebbleKey)) // Without the clone, the array named stack would escape to the Go heap.
 	switch {
 	case err != nil:
 	case found:

@@ -22,7 +22,7 @@ type Run struct {
 	appends []delta.Position
 }
 
-// origin is what Run.Add was told about an edit.
+// origin says which append made an edit of a Run, and whether the caller has supplied the edit's Old row.
 type origin struct {
 	append   int32 // an index of Run.appends
 	oldKnown bool
@@ -41,20 +41,21 @@ func (r *Run) Add(pos delta.Position, e Edit, oldKnown bool) {
 	r.Edits = append(r.Edits, e)
 }
 
-// maxRunBatches limits the size of a run that Write keeps in memory, as a multiple of Options.Batch. A larger run is written key by key,
-// because a batch cannot spill in the middle of a run.
+// maxRunBatches limits the size of a list of changes (a Run) that Write handles in memory, as a multiple of Options.Batch. A larger Run is
+// written key by key, because the faster method cannot spill the batch to disk in the middle.
 const maxRunBatches = 2
 
-// errOldRowsTooLarge ends the reading of a run's old rows.
+// errOldRowsTooLarge tells Batch.Write that the rows which its edits replace exceed the memory limit, so the edits must be split.
 var errOldRowsTooLarge = errors.New("the old rows do not fit in memory")
 
-// Write has the effect of a Set or Delete for each edit of a run, at the edit's Position. It reads the old rows in key order, and writes
-// each key once. The batch must have reached the run's last append, and must not have written to rel since the run began.
+// Write has the effect of a Set or Delete for each edit of r, at the Position of the edit's append. It reads the old rows in key order, and
+// writes each key once. The batch must have advanced to the last append of r, and must not have written to rel since the first edit was added
+// to r.
 //
-// done gets the edits in their order, each with its Old row, and may keep them. If the old rows take more than maxOld bytes, the run is
-// written in parts, and done is called after each.
+// The function done receives the edits in their original order, each with its Old row, and may keep them. If the old rows take more than
+// maxOld bytes, the edits are written in parts, and done is called after each part.
 func (b *Batch) Write(rel delta.RelationID, r *Run, maxOld int, done func([]Edit) error) error {
-	// afterWrite spills a batch that earlier runs have filled, because writeInMemory cannot.
+	// Earlier calls may have filled the batch, because writeInMemory never spills it to disk. afterWrite spills it now if necessary.
 	if err := b.afterWrite(nil); err != nil || len(r.Edits) == 0 {
 		return err
 	}
@@ -82,7 +83,8 @@ func (b *Batch) Write(rel delta.RelationID, r *Run, maxOld int, done func([]Edit
 	return done(r.Edits)
 }
 
-// halve moves the edits to two runs that share no memory, and forgets the old rows that have been read.
+// halve moves the first and the second half of the edits into two new Runs, and empties r. It drops the old rows that were read from the
+// store, to free their memory.
 func (r *Run) halve() [2]*Run {
 	halves := [2]*Run{{}, {}}
 	for i, e := range r.Edits {
@@ -96,7 +98,8 @@ func (r *Run) halve() [2]*Run {
 	return halves
 }
 
-// writeInMemory writes a sorted run whose Old rows are set, with its undo records in blocks.
+// writeInMemory writes the edits of r, which must be sorted (r.order) and have their Old rows set. It groups the undo records into blocks,
+// and never spills the batch to disk.
 func (b *Batch) writeInMemory(rel delta.RelationID, r *Run) error {
 	undo, err := b.writeRows(rel, r)
 	w := b.newUndoWriter(rel, b.buffers.block, func(key, value []byte) error { return b.b.Set(key, value, nil) })
@@ -118,8 +121,9 @@ func (b *Batch) writeInMemory(rel delta.RelationID, r *Run) error {
 	return b.fail(err)
 }
 
-// writeKeyByKey is writeInMemory for a batch that may spill at any key.
+// writeKeyByKey has the same effect as writeInMemory, but writes one edit at a time, so that the batch can spill to disk after any of them.
 func (b *Batch) writeKeyByKey(rel delta.RelationID, r *Run) error {
+	// The loop sets b.pos to each edit's append, because replace files the undo record under b.pos. The deferred call restores it.
 	defer func(pos delta.Position) { b.pos = pos }(b.pos)
 	for _, entry := range r.order {
 		e := &r.Edits[entry.Index]
@@ -135,8 +139,8 @@ func (b *Batch) writeKeyByKey(rel delta.RelationID, r *Run) error {
 	return nil
 }
 
-// readOld sets the Old rows of a sorted run, and returns the bytes of its keys and rows. It fails with errOldRowsTooLarge if it would have to read
-// another row after maxOld bytes.
+// readOld sets the Old row of each edit of r, which must be sorted (r.order). It returns the approximate number of bytes that writing the
+// edits adds to the batch. It fails with errOldRowsTooLarge if it has read more than maxOld bytes of rows and needs another row.
 func (b *Batch) readOld(rel delta.RelationID, r *Run, maxOld int) (size int, err error) {
 	stored := b.newAscendingReader(spaceRow, rel)
 	for entries := range groupByKey(r.order, r.Edits) {
@@ -165,11 +169,13 @@ func (b *Batch) readOld(rel delta.RelationID, r *Run, maxOld int) (size int, err
 	return size, cmp.Or(err, closeErr)
 }
 
-// writeRows writes the last row of each key of a sorted run. For each append it returns the edits that need an undo record, in key order.
+// writeRows writes the last row of each key of r, which must be sorted (r.order). For each append of r, it returns the indexes of the edits
+// that need an undo record, in key order.
 func (b *Batch) writeRows(rel delta.RelationID, r *Run) (undo [][]int32, err error) {
 	undo = make([][]int32, len(r.appends))
-	_, again := b.undoRelations[rel] // The batch has written to rel before, so a key may already have an undo record.
-	// written locates these rows in the Pebble batch, so that a later read can add them to b.overlay.
+	_, again := b.undoRelations[rel] // If the batch has written to rel before, a key may already have an undo record.
+	// written records where these rows are in the Pebble batch. They enter b.overlay, through which the batch reads its own writes, only when
+	// they are read.
 	written := rowRun{from: b.b.Len(), each: make([]delta.Position, 0, len(r.Edits))}
 	var sum batchStats
 	for entries := range groupByKey(r.order, r.Edits) {
@@ -213,7 +219,7 @@ func (b *Batch) writeRows(rel delta.RelationID, r *Run) (undo [][]int32, err err
 	return undo, err
 }
 
-// add counts an edit, and reports whether the key has a row before or after it.
+// add updates the statistics for an edit. It returns false if the edit has no effect, because it deletes a key that has no row.
 func (c *batchStats) add(e *Edit) bool {
 	if e.Old == nil && e.Row == nil {
 		return false

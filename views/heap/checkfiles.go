@@ -13,8 +13,9 @@ import (
 	"github.com/miracledb/miracledb/internal/vfs"
 )
 
-// CheckFiles verifies the manifest of a closed store or of a copy that Link has made, and the checksums of the files for which wanted
-// returns true. It ignores the unfinished tables that a crash leaves behind, and changes no file. Errors: Corrupt.
+// CheckFiles verifies the files in dir, which holds a closed store or a copy that Store.Link has made. It checks Pebble's manifest, and the
+// checksums of each file for which wanted returns true. It ignores the unfinished sstables that a crash leaves behind, and changes no file.
+// Errors: Corrupt.
 func CheckFiles(ctx context.Context, fs vfs.FS, dir string, wanted func(path string) bool) (err error) {
 	s := &Store{opts: Options{FS: fs, Dir: dir}}
 	s.opts.defaults()
@@ -32,7 +33,7 @@ func CheckFiles(ctx context.Context, fs vfs.FS, dir string, wanted func(path str
 	}
 	defer func() { err = errors.Join(err, wrap("close", db.Close())) }()
 	levels, err := db.SSTables()
-	checked := map[string]bool{} // virtual tables share a file
+	checked := map[string]bool{} // Several virtual sstables may share one file, which is checked once.
 	for _, level := range levels {
 		for _, t := range level {
 			if path := filepath.Join(dir, t.BackingSSTNum.String()+".sst"); err == nil && wanted(path) && !checked[path] {

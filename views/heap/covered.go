@@ -20,8 +20,8 @@ import (
 // This file lets a copy of a store omit the files that hold only old undo records (previous values of rows). UndoFiles names those files,
 // and DropUndo repairs a copy that lacks them, so that it can be opened.
 
-// UndoFiles names the store's files that hold nothing but undo records at or before floor. A copy that Link has made before the call can do
-// without them: see DropUndo.
+// UndoFiles returns the names of the store's files that hold nothing but undo records (previous values of rows) at or before floor. A copy
+// that Link has made before the call may omit those files, provided that DropUndo repairs the copy before it is opened.
 func (s *Store) UndoFiles(floor delta.Position) ([]string, error) {
 	spans, err := undoSpans(s.db.DB, floor)
 	names := make([]string, 0, len(spans))
@@ -36,8 +36,8 @@ func (s *Store) UndoFiles(floor delta.Position) ([]string, error) {
 	return names, err
 }
 
-// undoSpans finds the Pebble tables that hold only undo records of one relation up to floor. It maps each file's name to the key range of
-// that relation's undo records up to floor.
+// undoSpans finds the sstables that hold only undo records of one relation at or before the Position floor. It maps each such file's name to
+// the key range of all undo records of that relation up to floor.
 func undoSpans(db *pebble.DB, floor delta.Position) (map[string]pebble.KeyRange, error) {
 	levels, err := db.SSTables()
 	spans := map[string]pebble.KeyRange{}
@@ -56,10 +56,12 @@ func undoSpans(db *pebble.DB, floor delta.Position) (map[string]pebble.KeyRange,
 	return spans, wrap("list files", err)
 }
 
-// DropUndo completes a copy of a store in dir that lacks files which UndoFiles has named for floor. missing has their sizes by name. The
-// store's history then begins at floor. After an error the copy is unusable.
+// DropUndo repairs a copy of a store in dir from which files of old undo records were omitted. Those must be files that UndoFiles has
+// returned for floor, and missing maps their names to their sizes. Afterwards the copy's history begins at floor. After an error the copy is
+// unusable.
 func DropUndo(fs vfs.FS, dir string, floor delta.Position, missing map[string]int64) (err error) {
-	// Pebble opens only with every file present at its size. It drops a file that lies inside an excised span without reading it.
+	// Pebble opens only if every file is present with its recorded size, so sparse files stand in for the missing ones. Pebble never reads
+	// them, because it drops a file unread if the file lies inside a key range that is excised.
 	for name, size := range missing {
 		if err := createSparse(fs, filepath.Join(dir, name), size); err != nil {
 			return err
@@ -96,7 +98,8 @@ func createSparse(fs vfs.FS, path string, size int64) error {
 	return errors.Join(err, f.Close())
 }
 
-// exciseUndo removes every reference to the missing files from the store, and raises the undo floor.
+// exciseUndo removes every reference to the missing files from the store. It then records that the past before the Position floor can no
+// longer be read.
 func (s *Store) exciseUndo(floor delta.Position, missing map[string]int64) error {
 	spans, err := undoSpans(s.db.DB, floor)
 	if err != nil {
@@ -105,7 +108,8 @@ func (s *Store) exciseUndo(floor delta.Position, missing map[string]int64) error
 	excised := map[string]bool{}
 	var files []undoFileID
 	for name := range missing {
-		if id, err := strconv.ParseUint(strings.TrimSuffix(name, undoSuffix), 16, 64); err == nil { // It is an undo file, and not a Pebble table.
+		// A name that is a hexadecimal id with undoSuffix belongs to a file of undo records outside Pebble, and not to an sstable.
+		if id, err := strconv.ParseUint(strings.TrimSuffix(name, undoSuffix), 16, 64); err == nil {
 			files = append(files, undoFileID(id))
 			continue
 		}
@@ -133,7 +137,8 @@ func (s *Store) exciseUndo(floor delta.Position, missing map[string]int64) error
 	return s.Flush()
 }
 
-// forgetUndoFiles deletes the keys of undo files that end at or before floor, and every undo record that may refer to them.
+// forgetUndoFiles makes the store forget some files of undo records outside Pebble, whose records must all be at or before floor. It deletes
+// the keys that register the files. It also deletes all undo records up to floor, because any of them may point into the files.
 func (s *Store) forgetUndoFiles(floor delta.Position, files []undoFileID) error {
 	if len(files) == 0 {
 		return nil

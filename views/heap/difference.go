@@ -24,15 +24,15 @@ func (d Difference) isEmpty() bool {
 	return (d.Old == nil) == (d.New == nil) && bytes.Equal(d.Old, d.New)
 }
 
-// Changes calls fn, in key order, for each key of rel whose row differs between the Positions from and to. Both must be Positions at which
-// an append was applied (Begin, Advance), with from not below UndoFloor and to not above Position. fn may keep the bytes. A difference
-// larger than Options.Batch is sorted on disk. Errors: NotFound when the past is no longer kept, Invalid for Positions out of order, and
-// what fn returns.
+// Changes calls fn, in key order, for each key of rel whose row differs between the Positions from and to. Both must be Positions of appends
+// that were applied (Begin, Advance). The Position from must not be below UndoFloor, and the Position to must not be above the store's. fn
+// may keep the bytes. Changes that exceed Options.Batch are sorted on disk. Errors: NotFound if the past at from is no longer stored, Invalid
+// if the Positions are out of order, and what fn returns.
 func (s *Store) Changes(rel delta.RelationID, from, to delta.Position, fn func(Difference) error) error {
 	return s.Writes(rel, from, to, OnlyChanged(fn))
 }
 
-// OnlyChanged returns a function that calls fn with the differences whose rows are not equal.
+// OnlyChanged wraps fn so that it is called only for a Difference whose old and new rows are not equal.
 func OnlyChanged(fn func(Difference) error) func(Difference) error {
 	return func(d Difference) error {
 		if d.isEmpty() {
@@ -42,7 +42,8 @@ func OnlyChanged(fn func(Difference) error) func(Difference) error {
 	}
 }
 
-// Writes is Changes with all keys that were written in between, also those that have the same row, or none, at both Positions.
+// Writes is like Changes, but reports every key that was written between the two Positions. That includes a key that has the same row at both
+// Positions, or no row at either.
 func (s *Store) Writes(rel delta.RelationID, from, to delta.Position, fn func(Difference) error) error {
 	if s.isUnchanged(rel, from, to) {
 		return nil
@@ -61,7 +62,8 @@ func (s *Store) Writes(rel delta.RelationID, from, to delta.Position, fn func(Di
 	return snap.Writes(rel, from, to, fn)
 }
 
-// isUnchanged reports whether a relation is known to have no change in a range of the kept past.
+// isUnchanged reports whether the state in memory proves that a relation has no change in (from, to]. It returns false if the range is
+// invalid, or begins before the store was opened or before the oldest undo records.
 func (s *Store) isUnchanged(rel delta.RelationID, from, to delta.Position) bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -107,8 +109,8 @@ func (s *Snapshot) Writes(rel delta.RelationID, from, to delta.Position, fn func
 	})
 }
 
-// RowsAt calls fn with each row that rel had at a Position, in key order. Unlike AsOf, it keeps nothing for a later read.
-// The bytes are valid only during the call. Errors: NotFound when that past is no longer kept, and what fn returns.
+// RowsAt calls fn with each row that rel had at a Position, in key order. Unlike AsOf, it caches nothing for a later read. The bytes are
+// valid only during the call. Errors: NotFound if the past at that Position is no longer stored, and what fn returns.
 func (s *Snapshot) RowsAt(rel delta.RelationID, at delta.Position, fn func(key, row []byte) error) (err error) {
 	s, err = s.snapshotFor(rel)
 	if err != nil {
@@ -148,8 +150,9 @@ func (s *Snapshot) RowsAt(rel delta.RelationID, at delta.Position, fn func(key, 
 	return err
 }
 
-// eachChangedKey calls fn for each key that changed in (from, to], in key order, with its row at both Positions in the form of appendUndoValue.
-// atTo is empty if the key has not changed since. The bytes are valid only during the call.
+// eachChangedKey calls fn for each key that changed in (from, to], in key order. atFrom and atTo are the key's rows at the two Positions,
+// encoded by appendUndoValue. atTo is empty if the key has not changed after to, in which case the snapshot's current row applies. The bytes
+// are valid only during the call.
 func (s *Snapshot) eachChangedKey(rel delta.RelationID, from, to delta.Position, fn func(key, atFrom, atTo []byte) error) error {
 	store := s.state.store
 	sorted := store.opts.Spill.NewSorter(spill.SorterOptions{Memory: store.opts.Batch, Combine: keepEarliest})
@@ -163,15 +166,17 @@ func (s *Snapshot) eachChangedKey(rel delta.RelationID, from, to delta.Position,
 	err = store.scanUndo(it, func(pos delta.Position, key, old []byte) error {
 		record = appendUndoValue(record[:0], old)
 		switch {
-		case !to.Less(pos): // The record is a candidate for the row at from. Those after to are candidates for the row at to.
+		// A key's earliest record in (from, to] has its row at from. Its earliest record after to has its row at to.
+		case !to.Less(pos):
 			pair = appendPair(pair[:0], record, nil)
-		case pair == nil: // The first record is already after to.
+		case pair == nil: // The very first record is after to, so nothing changed in (from, to].
 			return errUnchanged
 		default:
 			pair = appendPair(pair[:0], nil, record)
 		}
 		sorted.Stage(key, pair)
-		if diskFull { // Recovery reads changes too, and must not fail for lack of space.
+		// Once the disk is full, the remaining records stay in memory. Recovery reads changes too, and must not fail for lack of disk space.
+		if diskFull {
 			return nil
 		}
 		err := sorted.MakeRoom()
@@ -198,7 +203,8 @@ func (s *Snapshot) eachChangedKey(rel delta.RelationID, from, to delta.Position,
 
 var errUnchanged = errors.New("the range has no undo record")
 
-// keepEarliest is the spill.Combiner of eachChangedKey. The earliest undo record after a Position has the row at that Position.
+// keepEarliest combines two values that eachChangedKey has sorted for the same key. Each is a pair of candidates for the key's rows at two
+// Positions. It keeps the earliest candidate for each, because the earliest undo record after a Position has the row at that Position.
 func keepEarliest(dst, older, newer []byte) ([]byte, bool) {
 	atFrom, atTo, _ := decodePair(older)
 	if len(atTo) == 0 {
@@ -212,7 +218,7 @@ func appendPair(dst, first, second []byte) []byte {
 	return append(append(dst, first...), second...)
 }
 
-// cloneUndoRow returns a copy of the row in a value of appendUndoValue, or nil if the key was absent.
+// cloneUndoRow returns a copy of the previous row in the value of an undo record, or nil if the record says that the key was absent.
 func cloneUndoRow(value []byte) []byte {
 	if value[0] == undoAbsentTag {
 		return nil

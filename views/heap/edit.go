@@ -19,11 +19,12 @@ type Edit struct {
 	Row []byte
 	// Old is the key's previous row, or nil if it had none. Batch.Edit ignores it.
 	Old []byte
-	// Weight is set instead of Row in a relation without a key: it is added to the multiplicity of the row Key.
+	// Weight is set instead of Row in a relation without a key. Key is then the whole encoded row, and Weight is added to the number of its
+	// copies.
 	Weight int64
 }
 
-// Edit writes edits of a relation.
+// Edit applies edits to a relation one by one. They may be in any order.
 func (b *Batch) Edit(rel delta.RelationID, edits []Edit) (err error) {
 	for _, e := range edits {
 		switch {
@@ -41,15 +42,17 @@ func (b *Batch) Edit(rel delta.RelationID, edits []Edit) (err error) {
 	return nil
 }
 
-// Rewrite is a faster Edit for edits that are sorted by key and have each key once. For a relation with a key, the caller supplies the Old
-// rows, which saves reading them. For a relation without a key, Rewrite sets them. It falls back to Edit if the batch may have written some
-// of the keys, so the pieces of a large change should ascend. Undo records and rows are written as two sorted runs, which a memtable inserts
-// with little searching.
+// Rewrite is a faster form of Edit for edits that are sorted by key and have each key once. For a relation with a key, the caller supplies
+// the Old rows, which saves reading them. For a relation without a key, Rewrite reads them itself. It writes first the undo records and then
+// the rows, both in key order, so that the memtable inserts them with little searching.
+//
+// Rewrite falls back to Edit if the batch may already have written some of the keys. A caller that divides a large change among several calls
+// should therefore make them in ascending key order.
 func (b *Batch) Rewrite(rel delta.RelationID, edits []Edit) error {
 	if len(edits) == 0 {
 		return nil
 	}
-	// highest is the greatest key that earlier calls have written, or nil if the batch has written to rel in another way.
+	// highest is the greatest key that earlier calls of Rewrite have written, or nil if the batch has written to rel in another way.
 	if highest, again := b.undoRelations[rel]; again && (highest == nil || bytes.Compare(edits[0].Key, highest) <= 0) {
 		return b.Edit(rel, edits)
 	}
@@ -61,7 +64,7 @@ func (b *Batch) Rewrite(rel delta.RelationID, edits []Edit) error {
 	return b.rewrite(rel, edits)
 }
 
-// rewrite is Rewrite of keys that the batch has not written, and whose Old rows are known.
+// rewrite is the fast path of Rewrite. The batch must not have written any of the keys, and each edit must have its Old row.
 func (b *Batch) rewrite(rel delta.RelationID, edits []Edit) error {
 	b.undoRelations[rel] = bytes.Clone(edits[len(edits)-1].Key)
 	b.undoRecords += len(edits)
@@ -93,27 +96,30 @@ func (b *Batch) rewrite(rel delta.RelationID, edits []Edit) error {
 		if err := b.afterWrite(err); err != nil {
 			return err
 		}
-		if b.b.Empty() { // it has spilled
+		if b.b.Empty() { // The batch has just spilled to disk, which has emptied the Pebble batch.
 			from = b.b.Len()
 		}
 	}
-	if from < b.b.Len() { // The rows are not in b.overlay yet. The run locates them in the Pebble batch, in case they are read.
+	// The rows are not in b.overlay, through which the batch reads its own writes. A rowRun records where they are in the Pebble batch, so
+	// that a read can add them.
+	if from < b.b.Len() {
 		b.runs[rel] = append(b.runs[rel], rowRun{from: from, to: b.b.Len(), at: b.pos})
 	}
 	b.addStats(rel, total, grown)
 	return nil
 }
 
-// metaStage, followed by a relation's id, is the key that marks the relation's rows as written ahead of its definition: see Store.Stage.
+// metaStage is the prefix of a key that ends with a relation's id. The key exists while the relation has rows but no committed definition
+// (see Store.Stage), so that the rows can be found and removed after a crash.
 var metaStage = []byte{spaceMeta, 'g'}
 
 func metaKey(name []byte, rel delta.RelationID) []byte {
 	return binary.BigEndian.AppendUint32(bytes.Clone(name), uint32(rel))
 }
 
-// Stage writes rows of a relation whose definition is not committed yet. It may be called from any goroutine, concurrently with the store's
-// batches. Each key occurs in edits once. The rows count as inserted at since, which must be the same in every call. Adopt or Unstage ends
-// the staging.
+// Stage writes rows of a relation whose definition is not committed yet, such as a new view during its backfill. It may be called from any
+// goroutine, concurrently with the store's batches. Each key may occur in edits only once. The rows count as inserted at the Position since,
+// which must be the same in every call. Batch.Adopt later makes the rows permanent, or Unstage removes them.
 func (s *Store) Stage(rel delta.RelationID, since delta.Position, edits []Edit) error {
 	out := s.db.NewBatch()
 	defer func() { _ = out.Close() }()
@@ -143,7 +149,8 @@ func (s *Store) Stage(rel delta.RelationID, since delta.Position, edits []Edit) 
 			return wrap("stage", err)
 		}
 	}
-	// The marker key is part of every write, so the batch that removes it cannot reach the disk before any of them.
+	// Every call writes the key that marks the rows as staged. The batch that later deletes that key therefore cannot reach the disk before
+	// any of these writes.
 	err := errors.Join(out.Set(metaKey(metaStage, rel), nil, nil), out.Set(metaKey(metaStats, rel), stats.append(nil), nil))
 	if err == nil {
 		err = s.apply(out)
@@ -154,8 +161,8 @@ func (s *Store) Stage(rel delta.RelationID, since delta.Position, edits []Edit) 
 	return wrap("stage", err)
 }
 
-// applyTo returns the value that the edit leaves in place of old, or nil if it leaves none, and the change in the number of rows. The value of
-// a row with a weight is appended to buf.
+// applyTo returns the value that the key has after the edit, given its stored value old, or nil if the edit deletes the key. rows is the
+// change in the relation's number of rows. For an edit with a Weight, the value is built by appending to buf.
 func (e *Edit) applyTo(buf, old []byte) (value []byte, rows int64, err error) {
 	if e.Weight == 0 {
 		if old != nil {
@@ -176,10 +183,10 @@ func (e *Edit) applyTo(buf, old []byte) (value []byte, rows int64, err error) {
 	return value, e.Weight, err
 }
 
-// Adopt takes over the rows that Store.Stage has written ahead of a relation's definition. They become ordinary rows when the batch
-// commits.
+// Adopt makes the rows that Store.Stage has written, before the relation's definition was committed, into ordinary rows. That takes effect
+// when the batch commits.
 func (b *Batch) Adopt(rel delta.RelationID) error {
-	b.undoRelations[rel] = nil // Stage has written undo records, which must be removed in time like any others.
+	b.undoRelations[rel] = nil // Stage has written undo records. This entry makes the store remove them once they are obsolete.
 	return b.fail(b.b.Delete(metaKey(metaStage, rel), nil))
 }
 
@@ -201,7 +208,8 @@ func (s *Store) Unstage(rel delta.RelationID) error {
 	return wrap("unstage", err)
 }
 
-// UnstageAll removes the rows and index entries that were written ahead of definitions which a crash has kept from taking effect.
+// UnstageAll removes all rows and index entries that Stage and StageIndex have written and that no batch has adopted. They are left over when
+// a crash keeps the definition of their relation or index from taking effect.
 func (s *Store) UnstageAll() error {
 	unstageIndex := func(index delta.RelationID) error { return s.StageIndex(index, false).Discard() }
 	return errors.Join(s.unstageEach(metaStage, s.Unstage), s.unstageEach(metaStagedIndex, unstageIndex))

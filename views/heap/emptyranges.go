@@ -19,7 +19,8 @@ import (
 const (
 	// missesPerRangeSearch is the number of reads of absent keys between two attempts to find a key range in which nothing is stored.
 	missesPerRangeSearch = 31
-	// maxEmptyRanges limits the number of a store's ranges, and maxRangeKeyBytes the length of a new range's bounds.
+	// maxEmptyRanges limits the number of empty key ranges that a store caches. maxRangeKeyBytes limits the length of the keys that bound a
+	// new range.
 	maxEmptyRanges, maxRangeKeyBytes = 2048, 512
 )
 
@@ -30,28 +31,28 @@ type emptyRangeCache struct {
 	misses atomic.Uint64
 	mu     struct {
 		sync.RWMutex
-		byPrefix map[[prefixSize]byte][]*emptyRange // disjoint and in key order
+		byPrefix map[[prefixSize]byte][]*emptyRange // the ranges of each relation or index, disjoint and in key order
 		count    int
 	}
 }
 
-// emptyRange is a range of Pebble keys in which nothing is stored: above key and below end. since is the row cache's epoch (its count of
-// writes) from which that is known, so an older snapshot cannot rely on it.
+// emptyRange is a range of Pebble keys in which nothing is stored. It lies strictly between key and end. since is the value of the row
+// cache's write counter from which the range is known to be empty, so an older snapshot cannot rely on the range.
 type emptyRange struct {
 	key, end []byte
 	since    uint64
 }
 
-// find returns the known empty ranges of the relation or index to which pebbleKey belongs. i is the index of the first range that
-// ends above the key, and above reports whether the key lies inside that range. The caller holds mu.
+// find returns the cached empty ranges of the relation or index to which pebbleKey belongs. i is the index of the first range that ends after
+// the key. The result named above is true if the key lies inside that range. The caller holds mu.
 func (c *emptyRangeCache) find(pebbleKey []byte) (list []*emptyRange, i int, above bool) {
 	list = c.mu.byPrefix[[prefixSize]byte(pebbleKey)]
 	i = sort.Search(len(list), func(i int) bool { return bytes.Compare(pebbleKey, list[i].end) < 0 })
 	return list, i, i < len(list) && bytes.Compare(pebbleKey, list[i].key) > 0
 }
 
-// check looks a Pebble key up in the cached empty ranges. known says that a range contains the key. absent says that the range was already
-// empty at the reader's epoch, so that the reader need not ask Pebble.
+// check looks a Pebble key up in the cached empty ranges. known is true if a range contains the key. absent is true if that range was already
+// empty in the reader's state, so that the reader need not ask Pebble. epoch is the row cache's write counter for that state.
 func (c *emptyRangeCache) check(pebbleKey []byte, epoch uint64) (absent, known bool) {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
@@ -107,7 +108,8 @@ func (c *emptyRangeCache) evict() {
 	}
 }
 
-// findEmptyRange looks for an empty range that begins at an absent key, and records it. Only one call in missesPerRangeSearch does so.
+// findEmptyRange is called after a read has found a key absent. It looks for a range without keys that begins at that key, and caches the
+// range. Only one call in missesPerRangeSearch searches, and the others return at once.
 func (s *Store) findEmptyRange(space byte, id delta.RelationID, key []byte) {
 	c, epoch := &s.rowCache.emptyRanges, s.rowCache.epoch.Load()
 	isWriteRunning := epoch%2 == 1
@@ -130,13 +132,16 @@ func (s *Store) findEmptyRange(space byte, id delta.RelationID, key []byte) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if s.rowCache.epoch.Load() == epoch { // otherwise a write may have called excludeKey already, and missed this range
+	// The range is cached only if no write has begun meanwhile. Such a write may have put a key into the range, and would not have shrunk a
+	// range that was not cached yet.
+	if s.rowCache.epoch.Load() == epoch {
 		c.add(&emptyRange{lo, hi, epoch})
 	}
 }
 
-// nextKeyOrTombstone guesses how far a range is empty. An iterator would step over any number of tombstones to find that out. The result must
-// be verified, because ScanInternal does not report a failed read.
+// nextKeyOrTombstone returns the first key or tombstone in [lo, hi), or hi if there is none. It uses ScanInternal, because an ordinary
+// iterator would step over any number of tombstones. The caller must verify that the range up to the result is empty, because ScanInternal
+// does not report a failed read.
 func (s *Store) nextKeyOrTombstone(lo, hi []byte) []byte {
 	stop := func(key []byte) error {
 		hi = bytes.Clone(key[:min(len(key), maxRangeKeyBytes)])

@@ -20,35 +20,39 @@ const (
 	// maxGaps bounds the number of gaps (remembered ranges of deleted keys) of a store. Beyond it the older half is forgotten, and found
 	// again by the scans that need it.
 	maxGaps = 4096
-	// maxEarlierExtents is how many earlier extents a growing gap keeps, for snapshots from before it grew.
+	// maxEarlierExtents is the number of its earlier, narrower key ranges that a gap remembers as it grows. Snapshots from before the growth
+	// can skip only those ranges.
 	maxEarlierExtents = 4
 )
 
-// gaps are ranges of keys that have no row or entry, but many tombstones or old versions. Pebble steps over each of those until a
-// compaction removes it, which it cannot do in a memtable or under a snapshot. Scans find gaps (walker.go), and later scans jump over them.
-// A write shrinks the gaps that it falls into before it becomes visible. They are kept in memory only.
+// gaps remembers key ranges (gaps) that have no live key, but many tombstones or old versions. Pebble steps over each of those until a
+// compaction removes it, which cannot happen in a memtable or under a snapshot. Scans find gaps (walker.go), and later scans jump over them.
+// A write shrinks the gaps that contain its keys before the write becomes visible. The gaps are kept in memory only.
 type gaps struct {
 	// writing is held during a write, and while a gap is added.
 	writing iolock.Mutex
-	// version counts the completed writes. A reader loads version before it pins its state of the store, and loads known afterwards.
+	// version counts the completed writes. A reader must load version before it takes its snapshot or iterator, and must load the list of
+	// gaps (known) after that. The list then excludes every key that the reader can see.
 	version atomic.Uint64
 	known   atomic.Pointer[[]*gap] // disjoint and in key order; never changed in place
 }
 
-// extent is a key range that is empty. since is the store's count of writes (gaps.version) from which on it has been empty.
+// extent is a key range without live keys. It has been empty ever since the store's write counter, gaps.version, had the value since.
 type extent struct {
 	span
 	since uint64
 }
 
-// gap is an empty range. A reader whose snapshot is older than the extent can use only one of the earlier extents.
+// gap is a key range that has many tombstones but no live key, so that scans can jump over it. A reader whose snapshot is older than the
+// current extent can jump only over one of the earlier extents.
 type gap struct {
 	extent
 	earlier []extent // narrower extents that the gap had before, the newest first
 	steps   int      // about how many steps of Pebble a jump over the gap saves
 }
 
-// emptySpanAt returns the widest part of the gap that was already empty when gaps.version had the given value. A reader of that state may skip it.
+// emptySpanAt returns the widest part of the gap that was already empty when the store's write counter had the given value, or false if there
+// is none. A reader of that state of the store may skip the part.
 func (g *gap) emptySpanAt(version uint64) (span, bool) {
 	if g.since <= version {
 		return g.span, true
@@ -67,10 +71,11 @@ func (s span) intersect(t span) span {
 	return span{slices.MaxFunc([][]byte{s.lo, t.lo}, bytes.Compare), slices.MinFunc([][]byte{s.hi, t.hi}, bytes.Compare)}
 }
 
-// successor appends the smallest key above key.
+// successor appends to dst the smallest key that is greater than key.
 func successor(dst, key []byte) []byte { return append(append(dst, key...), 0) }
 
-// appendPart appends the part of the gap that lies within s, if there is one.
+// appendPart appends to list a copy of the gap that is narrowed to the key range s, which must lie within the gap. It appends nothing if s is
+// empty.
 func (g *gap) appendPart(list []*gap, s span) []*gap {
 	if s.empty() {
 		return list
@@ -121,17 +126,19 @@ func (g *gaps) write(b *pebble.Batch, apply func() error) error {
 	return apply()
 }
 
-// apply writes a batch of Pebble.
+// apply applies a Pebble batch, and keeps the store's caches consistent with it.
 func (s *Store) apply(b *pebble.Batch) error {
 	return s.write(b, func() error { return s.db.Apply(b) })
 }
 
-// write is gaps.write that also keeps the row cache consistent.
+// write calls apply, which makes the writes of b visible in Pebble. It keeps the row cache and the remembered ranges of tombstones (gaps)
+// consistent with those writes. A nil b means that apply may write any key.
 func (s *Store) write(b *pebble.Batch, apply func() error) error {
 	return s.gaps.write(b, func() error { return s.rowCache.write(b, apply) })
 }
 
-// shrink splits each gap in which b sets keys. It keeps the part below the lowest of those keys and the part above the highest.
+// shrink splits each remembered empty range (gap) in which b sets keys. It keeps the part below the lowest of those keys and the part above
+// the highest.
 func (g *gaps) shrink(b *pebble.Batch) error {
 	list := g.all()
 	if len(list) == 0 {
@@ -177,6 +184,7 @@ func (g *gaps) shrink(b *pebble.Batch) error {
 	return nil
 }
 
+// publish replaces the list of gaps that readers see. If there are more than maxGaps, it keeps only the newest half of that number.
 func (g *gaps) publish(list []*gap) {
 	if len(list) > maxGaps {
 		slices.SortFunc(list, func(a, b *gap) int { return cmp.Compare(b.since, a.since) })
@@ -186,7 +194,8 @@ func (g *gaps) publish(list []*gap) {
 	g.known.Store(&list)
 }
 
-// add notes a range that has no key now, and joins it with the gaps that it touches. The caller holds writing.
+// add remembers a key range that has no live key in the newest state, and merges it with the gaps that it touches. steps is the number of
+// internal Pebble steps that crossing the range has cost. The caller holds g.writing.
 func (g *gaps) add(s span, steps int) {
 	list := g.all()
 	from := sort.Search(len(list), func(i int) bool { return bytes.Compare(list[i].hi, s.lo) >= 0 })

@@ -15,8 +15,8 @@ import (
 // has not changed again.
 
 // History calls fn for every change of rel after from, up to the Position of snap, ordered by Position and then by key. Unlike Changes, it
-// reports each intermediate version of a row. A history larger than Options.Batch is prepared on disk. fn may keep the bytes. Errors:
-// NotFound when the past is no longer kept, and what fn returns.
+// reports each intermediate version of a row. It uses the disk if its working data exceeds Options.Batch. fn may keep the bytes. Errors:
+// NotFound if the past at from is no longer stored, and what fn returns.
 func (s *Store) History(snap *Snapshot, rel delta.RelationID, from delta.Position, fn func(delta.Position, Difference) error) (err error) {
 	snap, err = snap.snapshotFor(rel)
 	if err != nil {
@@ -54,14 +54,14 @@ func (s *Store) History(snap *Snapshot, rel delta.RelationID, from delta.Positio
 	})
 }
 
-// successors maps an undo record to the next one of the same row. An undo record holds only the row before a change, so its successor holds the row
-// after that change.
+// successors maps the key of an undo record to the value of the next undo record of the same row. An undo record holds only the row before a
+// change, so the next record is needed for the row after that change.
 type successors struct{ spillingMap }
 
-// mapEntryBytes is what a map in memory takes beside a key and its value.
+// mapEntryBytes is the approximate memory that an entry of a Go map takes, apart from the bytes of its key and value.
 const mapEntryBytes = 64
 
-// spillingMap is a map that moves to disk when it outgrows a batch.
+// spillingMap is a map that moves its entries to disk whenever they exceed Options.Batch.
 type spillingMap struct {
 	store  *Store
 	memory map[string][]byte
@@ -69,15 +69,15 @@ type spillingMap struct {
 	disk   *spill.Map // nil until memory is full
 }
 
-// link fills the map by reading the undo records backwards. Meanwhile it keeps the record that it has last read for each row under the
-// row's own key.
+// link maps each undo record within the iterator's bounds to the next record of the same row. It reads the records from newest to oldest. The
+// same map also holds, under each row's key, the record that was read last for that row, which is the successor of the next one to be read.
 func (n *successors) link(it *pebble.Iterator) error {
 	if !it.First() {
 		return wrap("read undo", it.Error())
 	}
-	first := bytes.Clone(it.Key()[:min(undoSize, len(it.Key()))]) // The keys of the earliest append begin with this.
+	first := bytes.Clone(it.Key()[:min(undoSize, len(it.Key()))]) // This prefix is common to the undo keys of the earliest append.
 	if it.Last() && bytes.HasPrefix(it.Key(), first) {
-		return nil // all records are of one append, which has one record per row
+		return nil // All records belong to one append, which has one record per row, so no record has a successor.
 	}
 	var rowKey, undoKey []byte
 	visit := func(_ delta.Position, key, old []byte) error {
@@ -87,7 +87,8 @@ func (n *successors) link(it *pebble.Iterator) error {
 			undoKey = append(append(undoKey[:0], it.Key()[:undoSize]...), key...)
 			err = n.put(undoKey, later)
 		}
-		if err == nil && !bytes.HasPrefix(it.Key(), first) { // A record of the earliest append is the successor of none.
+		// A record of the earliest append has no predecessor, so it need not be remembered.
+		if err == nil && !bytes.HasPrefix(it.Key(), first) {
 			err = n.put(rowKey, appendUndoValue(nil, old))
 		}
 		return err

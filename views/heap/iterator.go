@@ -26,9 +26,10 @@ type Iterator struct {
 	base    walker // reads the entries that Pebble stores
 	started bool
 	reverse bool
-	onBase  bool // the current entry is base's own
-	// overrides holds the entries that override the stored entries of base, in the direction of the scan: a batch's own writes, or the earlier
-	// rows of AsOf. If they are on disk, they are read one at a time.
+	onBase  bool // the current entry comes from base, and not from overrides
+	// overrides has entries that take precedence over the entries in Pebble, sorted in the direction of the scan. They are either a batch's
+	// own writes, or the earlier rows of a snapshot from AsOf. If they have spilled to disk, the iterator named disk supplies them one at a
+	// time.
 	overrides []override
 	disk      *pebble.Iterator
 
@@ -36,7 +37,7 @@ type Iterator struct {
 	err        error
 }
 
-// override is an entry that overrides the entry of base with the same key. A nil value hides that entry.
+// override is an entry that a scan returns instead of the Pebble entry with the same key. A nil value hides the Pebble entry.
 type override struct {
 	key   string
 	value []byte
@@ -62,8 +63,8 @@ func newIterator(in readState, space byte, id delta.RelationID, lower, upper []b
 	return it
 }
 
-// overlaySpilled makes the entries of the on-disk map s override the stored entries. The map has the writes of a batch that has outgrown memory, or
-// the earlier rows of AsOf.
+// overlaySpilled makes the entries of the on-disk map s take precedence over the entries in Pebble. The map has either the writes of a batch
+// that has outgrown memory, or the earlier rows of a snapshot from AsOf.
 func (it *Iterator) overlaySpilled(s *spill.Map, space byte, id delta.RelationID, lower, upper []byte) {
 	if it.err != nil {
 		return
@@ -81,7 +82,7 @@ func (it *Iterator) overlaySpilled(s *spill.Map, space byte, id delta.RelationID
 	it.fetchSpilled()
 }
 
-// fetchSpilled takes the next entry from disk.
+// fetchSpilled loads the next entry of the on-disk map into it.overrides, if there is one.
 func (it *Iterator) fetchSpilled() {
 	if !it.disk.Valid() {
 		it.err = wrap("scan", it.disk.Error())
@@ -119,7 +120,7 @@ func (it *Iterator) Next() bool {
 			return it.takeBase()
 		}
 		o := it.overrides[0]
-		order := 1 // base is further on than o
+		order := 1 // A positive order means that the override comes first, as it does once base is exhausted.
 		if it.base.valid {
 			order = strings.Compare(string(it.base.Key()), o.key)
 			if it.reverse {
@@ -149,8 +150,8 @@ func (it *Iterator) Next() bool {
 	}
 }
 
-// Restart begins another scan of the same index or relation, with other bounds and in the same state of the store. upper must not be nil.
-// The iterator must come from a Store, or from a Snapshot that is not a result of AsOf.
+// Restart begins another scan of the same index or relation, with other bounds and in the same state of the store. upper must not be nil. The
+// iterator must come from a Store, or from a Snapshot that is not a result of AsOf, because Restart repositions only the Pebble iterator.
 func (it *Iterator) Restart(lower, upper []byte) {
 	if it.err != nil || it.base.Iterator == nil {
 		return
@@ -176,16 +177,16 @@ func (it *Iterator) takeBase() bool {
 	return true
 }
 
-// Key is the row's key or the index entry.
+// Key returns the key of the current row or, in an index scan, the current index entry.
 func (it *Iterator) Key() []byte { return it.key[prefixSize:] }
 
-// Value is the row, or the primary key an index entry names.
+// Value returns the current row or, in an index scan, the primary key to which the current entry points.
 func (it *Iterator) Value() []byte { return it.value }
 
 // Err returns the error that ended the scan, or nil if the scan reached its end.
 func (it *Iterator) Err() error { return it.err }
 
-// Close ends the walk.
+// Close releases the iterator, and returns the error that ended the scan, if any.
 func (it *Iterator) Close() error {
 	if it.base.Iterator == nil {
 		return it.err
@@ -204,7 +205,7 @@ func (it *Iterator) Close() error {
 // advance moves a positioned iterator forward to the first key at or after key, and reports whether it found key itself.
 func advance(it *pebble.Iterator, key []byte) bool {
 	before := func() bool { return it.Valid() && bytes.Compare(it.Key(), key) < 0 }
-	if before() && it.Next() && before() { // a step costs less than a seek, and is mostly enough
+	if before() && it.Next() && before() { // One step costs less than a seek, and is usually enough.
 		it.SeekGE(key)
 	}
 	return it.Valid() && bytes.Equal(it.Key(), key)

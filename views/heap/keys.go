@@ -9,7 +9,11 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
-// The keyspaces of the one Pebble instance; docs/internals/format/heap.md draws them.
+// This file defines the layout of the store's Pebble keys, and encodes and decodes them. Relation ids are big-endian, so the keys of one
+// relation or index are contiguous. An undo record holds the row that a key had before an append changed it.
+
+// The first byte of each Pebble key selects one of these keyspaces. The comments give each key's parts and its value, and
+// docs/internals/format/heap.md has the details.
 const (
 	spaceRow   = 'd' // d relation key           -> row
 	spaceIndex = 'i' // i index entry            -> primary key
@@ -17,7 +21,8 @@ const (
 	spaceUndo  = 'u' // u relation position key  -> an undo record, which has the key's row before the append at that position
 )
 
-// The value of a single undo record begins with one of these bytes. The other first bytes are undoBlockTag and undoReferenceTag.
+// The value of a single undo record begins with one of these bytes. A value in the undo keyspace may instead begin with undoBlockTag, for a
+// block of records, or with undoReferenceTag, for a pointer to a block in a separate file.
 const (
 	undoAbsentTag = 0 // The key had no row.
 	undoRowTag    = 1 // The previous row follows.
@@ -28,21 +33,23 @@ const (
 	undoSize   = prefixSize + delta.PositionSize // what precedes the row's key in the key of an undo record
 )
 
+// These are the keys of the store's metadata. In the comments, "+ relation" means that the key continues with a relation's id, and the value
+// follows "->".
 var (
 	metaFormat   = []byte{spaceMeta, 'f'}
 	metaPosition = []byte{spaceMeta, 'p'} // the Position that all relations have reached
-	metaNewest   = []byte{spaceMeta, 'n'} // the Position, if not all relations have reached it: see ahead.go
-	metaAhead    = []byte{spaceMeta, 'a'} // + relation -> its own Position
+	metaNewest   = []byte{spaceMeta, 'n'} // the store's Position, if some relations have not reached it (ahead.go)
+	metaAhead    = []byte{spaceMeta, 'a'} // + relation -> the Position that the relation has reached by a batch from BeginFor
 	metaReached  = []byte{spaceMeta, 'l'} // + relation -> a Position that it has reached without a write
-	metaOmission = []byte{spaceMeta, 'o'} // + Omission.To -> its From and IDs
+	metaOmission = []byte{spaceMeta, 'o'} // + Omission.To -> the From and IDs of an unfinished background write
 	metaFloor    = []byte{spaceMeta, 'u'} // the Position up to which undo records have been removed
 	metaStats    = []byte{spaceMeta, 's'} // + relation -> rows, bytes
 	metaFill     = []byte{spaceMeta, 'i'} // + index -> the key of the last row indexed so far, while the index is filled
-	// metaStagedIndex + index says that the index has entries but no definition yet.
+	// metaStagedIndex, followed by an index's id, is a key that exists while the index has entries but no committed definition.
 	metaStagedIndex = []byte{spaceMeta, 'x'}
 )
 
-// metaBounds returns the bounds of an iterator over the keys that begin with one of these names.
+// metaBounds returns the bounds of an iterator over the metadata keys that begin with name, which is a two-byte prefix such as metaStats.
 func metaBounds(name []byte) *pebble.IterOptions {
 	return &pebble.IterOptions{LowerBound: name, UpperBound: []byte{spaceMeta, name[1] + 1}}
 }
@@ -80,7 +87,8 @@ func nextPosition(p delta.Position) delta.Position {
 	return p
 }
 
-// bounds gives the absolute bounds of [lower, upper) inside a keyspace; nil means that end of the keyspace.
+// bounds returns the Pebble keys that bound the range [lower, upper) of one relation or index in a keyspace. A nil bound leaves that end of
+// the relation or index open.
 func bounds(space byte, id delta.RelationID, lower, upper []byte) (lo, hi []byte) {
 	lo = appendKey(nil, space, id, lower)
 	if upper != nil {
@@ -92,7 +100,7 @@ func bounds(space byte, id delta.RelationID, lower, upper []byte) (lo, hi []byte
 	return lo, appendPrefix(nil, space, id+1)
 }
 
-// relationOf reads the id after a keyspace byte.
+// relationOf returns the id of the relation or index in a Pebble key, which follows the key's first byte.
 func relationOf(key []byte) (delta.RelationID, error) {
 	if len(key) < prefixSize {
 		return 0, errs.New(errs.Corrupt, "heap: key %x is too short", key)
@@ -121,7 +129,7 @@ func undoPosition(k []byte) (delta.Position, error) {
 	return pos, err
 }
 
-// SplitWeight takes apart the value of a relation written by AddWeight.
+// SplitWeight decodes a value that Batch.AddWeight has stored into the number of the row's copies (its weight) and the row.
 func SplitWeight(value []byte) (weight int64, row []byte, err error) {
 	w, n := binary.Varint(value)
 	if n <= 0 {
@@ -130,10 +138,10 @@ func SplitWeight(value []byte) (weight int64, row []byte, err error) {
 	return w, value[n:], nil
 }
 
-// Stats is what the store counts per relation.
+// Stats has the number and the size of a relation's rows.
 type Stats struct {
-	Rows  int64 // a row with a weight counts that many times
-	Bytes int64 // of keys and rows, before compression
+	Rows  int64 // In a relation without a key, each copy of a row counts.
+	Bytes int64 // This is the size of the keys and rows before compression.
 }
 
 func (s Stats) append(b []byte) []byte {

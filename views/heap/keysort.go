@@ -9,16 +9,20 @@ import (
 	"slices"
 )
 
+// This file sorts edits by key without moving them. It sorts small SortKeys instead, by a most-significant-byte radix sort of the first 16
+// bytes of the keys (their heads). Small groups, and groups with equal heads, are sorted by comparison.
+
 // SortKey represents the edit at Index during sorting. It holds the first bytes of the edit's key, which decide most comparisons.
 type SortKey struct {
 	head  [16]byte
 	Index int
 }
 
-// SortByKey returns the order of edits by their keys. Edits of one key keep their order. It reuses the memory of an earlier result, which may be nil.
+// SortByKey returns a SortKey for each edit, sorted by the edits' keys. The sort is stable, and leaves edits unchanged. It reuses the memory
+// of earlier, which is a previous result or nil.
 func SortByKey(earlier []SortKey, edits []Edit) []SortKey {
 	n, sorted := len(edits), true
-	// The second half of the capacity is the spare memory of radixSort.
+	// The slice gets twice the capacity, because radixSort uses the second half as scratch space.
 	order := slices.Grow(earlier[:0], 2*n)[:n]
 	for i := range edits {
 		order[i] = SortKey{Index: i}
@@ -31,7 +35,7 @@ func SortByKey(earlier []SortKey, edits []Edit) []SortKey {
 	return order
 }
 
-// SameKey reports whether two of the sorted edits have the same key.
+// SameKey reports whether the two edits that k and other represent have the same key.
 func (k SortKey) SameKey(other SortKey, edits []Edit) bool {
 	return k.head == other.head && bytes.Equal(edits[k.Index].Key, edits[other.Index].Key)
 }
@@ -52,10 +56,10 @@ func groupByKey(order []SortKey, edits []Edit) iter.Seq[[]SortKey] {
 	}
 }
 
-// minRadixKeys is the number of keys from which radixSort distributes them by a byte instead of comparing them.
+// minRadixKeys is the number of keys from which a radix sort is used. Fewer keys are sorted by comparison.
 const minRadixKeys = 24
 
-// radixSort sorts order by the keys of its edits. spare is as long as order.
+// radixSort sorts order by the keys of the edits that its elements represent. spare is scratch space of the same length.
 func radixSort(order, spare []SortKey, edits []Edit) {
 	be, at := binary.BigEndian, len(SortKey{}.head)
 	if len(order) >= minRadixKeys {
@@ -71,7 +75,8 @@ func radixSort(order, spare []SortKey, edits []Edit) {
 		})
 		return
 	}
-	// A counting sort by the byte at, the first in which the heads differ. next[b] is where the next key with the byte b goes.
+	// This is a counting sort by the byte at the index at, which is the first byte in which the keys differ. next[b] is where the next key
+	// with the byte value b goes.
 	var next [257]int
 	for i := range order {
 		next[int(order[i].head[at])+1]++
@@ -93,7 +98,7 @@ func radixSort(order, spare []SortKey, edits []Edit) {
 	}
 }
 
-// commonPrefix returns the number of leading bytes in which all heads agree.
+// commonPrefix returns the number of leading bytes that all keys have in common. It examines only their first 16 bytes.
 func commonPrefix(order []SortKey) int {
 	be, first := binary.BigEndian, order[0].head
 	var high, low uint64

@@ -15,7 +15,8 @@ import (
 // A batch that outgrows Options.Batch spills: it moves its writes to a map on disk, and continues. Its commit then writes them as sorted
 // table files, which Pebble ingests atomically.
 
-// Each value in a spilled batch's map begins with one of these bytes. The key's new value follows opSet.
+// A batch that has outgrown memory keeps its writes in a map on disk. Each value in that map begins with one of these bytes, and opSet is
+// followed by the key's new value.
 const (
 	opDelete = 0
 	opSet    = 1
@@ -31,7 +32,8 @@ func (b *Batch) spill() error {
 			return b.fail(err)
 		}
 	}
-	// Blocks of undo records that were meant for an undo file join the other writes.
+	// A batch that has spilled writes no file of undo records outside Pebble, so the blocks that were waiting for such a file become ordinary
+	// writes.
 	if err := b.writeBlocksToPebble(); err != nil {
 		return b.fail(err)
 	}
@@ -47,7 +49,8 @@ func (b *Batch) spill() error {
 		}
 		switch kind {
 		case pebble.InternalKeyKindSet:
-			if isUndoBlock(key, v) { // The map stores each undo record by itself, so that the batch can look it up.
+			// A block of undo records is split into single records, so that the batch can look up whether a key already has one.
+			if isUndoBlock(key, v) {
 				if err := b.spillUndoBlock(key, v); err != nil {
 					return b.fail(err)
 				}
@@ -72,8 +75,8 @@ func (b *Batch) spill() error {
 	return b.fail(b.spilled.Commit())
 }
 
-// openScratch prepares the batch's files on disk. The append is already durable in the log and must be applied, so each write waits for
-// disk space instead of failing.
+// openScratch creates the temporary files of a batch that spills to disk. The batch's appends are already durable in the log and must be
+// applied, so each write to those files waits for disk space instead of failing.
 func (b *Batch) openScratch() (err error) {
 	s := b.store
 	b.scratchDir = s.opts.FS.PathJoin(s.scratchDir(), rand.Text())
@@ -92,7 +95,8 @@ func (b *Batch) closeScratch() error {
 	return errors.Join(b.spilled.Close(), b.store.opts.FS.RemoveAll(b.scratchDir))
 }
 
-// getSpilled returns what a spilled batch has written at a Pebble key. known is false if it has not written the key.
+// getSpilled looks a Pebble key up in the on-disk map of a batch's writes. known is false if the map does not have the key. If known is true
+// and value is nil, the key is deleted.
 func getSpilled(spilled *spill.Map, pebbleKey []byte) (value []byte, known bool, err error) {
 	v, known, err := spilled.Get(pebbleKey)
 	if err != nil || !known || v[0] == opDelete {
@@ -101,7 +105,8 @@ func getSpilled(spilled *spill.Map, pebbleKey []byte) (value []byte, known bool,
 	return v[1:], true, nil
 }
 
-// ingest puts a spilled batch into the store: as sorted files that become visible all at once, and survive a crash together or not at all.
+// ingest commits a batch that has spilled to disk. It writes the batch as sstables, which Pebble ingests atomically: they become visible all
+// at once, and survive a crash together or not at all.
 func (b *Batch) ingest() error {
 	if err := b.spill(); err != nil {
 		return err
@@ -119,7 +124,8 @@ func (b *Batch) ingest() error {
 		return err
 	})
 	if err == nil && b.owners != nil {
-		_ = b.store.db.Flush() // The ingestion flushes too, but holds up the other batches meanwhile.
+		// The ingestion would flush the memtable too, but would block concurrent batches while it does. Flushing first shortens that wait.
+		_ = b.store.db.Flush()
 	}
 	if err == nil && len(paths) > 0 {
 		err = b.store.write(nil, func() error { return b.store.db.Ingest(context.Background(), append(paths, b.loadedFiles...)) })
@@ -127,8 +133,8 @@ func (b *Batch) ingest() error {
 	return err
 }
 
-// writeSorted writes the index entries of Loader.SetIndex, the spilled writes and the range deletions in key order. No key of the batch
-// lies in a deleted range.
+// writeSorted writes the batch's spilled writes, its range deletions and the index entries from Loader.SetIndex to sstables, merged in key
+// order. It relies on the batch having written no key inside a range that it deletes.
 func (b *Batch) writeSorted(w *sstableWriter) error {
 	slices.SortFunc(b.deletedRanges, func(x, y span) int { return slices.Compare(x.lo, y.lo) })
 	ranges := b.deletedRanges
@@ -148,8 +154,8 @@ func (b *Batch) writeSorted(w *sstableWriter) error {
 	return err
 }
 
-// Fullness returns the batch's size as a share of the largest size that is cheap to commit. A larger batch spills to disk, or is too large
-// for a memtable, so that Pebble sorts and flushes it separately.
+// Fullness returns the batch's size as a fraction of the largest size that is cheap to commit. At 1 or more, the batch either spills to disk,
+// or is too large for a memtable, so that Pebble sorts and flushes it separately.
 func (b *Batch) Fullness() float64 {
 	const entryBytes = 200 // what Pebble reserves in a memtable beside key and value
 	if b.spilled != nil {

@@ -7,14 +7,14 @@ import (
 	"github.com/miracledb/miracledb/internal/vfs"
 )
 
-// Link makes a store in a new directory out of links to the files that have been flushed.
+// Link creates a copy of the store's flushed state in the new directory dir, by linking its files.
 func (s *Store) Link(dir string) error {
 	if err := s.Damage(); err != nil {
 		return err
 	}
-	// Undo files hold large blocks of undo records outside Pebble. sealUndo makes the open file final, and returns all that are in use.
-	// Obsolete undo files are linked too, because the deletion of the keys that name them may not be flushed yet. The copy would then fail
-	// to open without them.
+	// Large blocks of undo records are in files outside Pebble, which Pebble's checkpoint does not include. sealUndo finishes the file that
+	// is being written, and returns all files in use. Obsolete files are linked too, because the deletion of the Pebble keys that name them
+	// may not be flushed yet. The copy would then fail to open without them.
 	obsolete := &s.undoFiles.obsolete
 	obsolete.Lock()
 	defer obsolete.Unlock()

@@ -19,16 +19,18 @@ import (
 type Loader struct {
 	batch      *Batch
 	rel        delta.RelationID
-	stored     *pebble.Iterator // at the first stored row that is not before the last key
+	stored     *pebble.Iterator // an iterator over the existing rows, positioned at or after the last key given to Put
 	rows, undo *sortedQueue
-	blocks     undoWriter // writes to undo
+	blocks     undoWriter // groups the undo records into blocks, which it writes to the queue named undo
 	last, buf  []byte
 	statsDelta Stats
 }
 
-// Load calls fill with a Loader for rel. The batch must not read or write rows of rel in any other way, before or afterwards.
+// Load bulk-loads changes of rel. It calls fill, which must pass the changes to the Loader in key order. The batch must not read or write
+// rows of rel in any other way, before or afterwards.
 func (b *Batch) Load(rel delta.RelationID, fill func(*Loader) error) error {
-	if err := b.spill(); err != nil { // Only a batch that has spilled to disk is committed by ingesting files.
+	// The Loader's files must be ingested by the commit, and only a batch that has spilled to disk is committed by ingestion.
+	if err := b.spill(); err != nil {
 		return err
 	}
 	lo, hi := bounds(spaceRow, rel, nil, nil)
@@ -70,8 +72,8 @@ func (l *Loader) Put(key, row []byte) (old []byte, err error) {
 	return old, l.rows.put(l.last, row)
 }
 
-// SetIndex writes an index entry, each at most once and in any order. The batch's reads do not see it, and it prevails over a DeleteIndex of
-// the batch.
+// SetIndex writes an index entry. Entries may come in any order, but each at most once. The batch's reads do not see the entry. If the batch
+// also deletes the entry with DeleteIndex, SetIndex wins.
 func (l *Loader) SetIndex(index delta.RelationID, entry, key []byte) error {
 	b := l.batch
 	l.buf = append(append(l.buf[:0], opSet), key...)
@@ -91,16 +93,16 @@ func (l *Loader) read(pebbleKey []byte) ([]byte, error) {
 	return v, err
 }
 
-// minPartBytes is the minimum size of a part of a sortedQueue. Above that, a part is a quarter of Options.Batch.
+// minPartBytes is the minimum size of each of a sortedQueue's buffers (parts). A buffer takes a quarter of Options.Batch if that is more.
 const minPartBytes = 512 << 10
 
-// sortedQueue writes ascending keys to sorted files. It fills one part in memory while the other parts are written in the background, each
-// into a file of its own.
+// sortedQueue writes ascending keys to sstables. It fills one buffer (a part) in memory, while the other buffers are written in the
+// background, each into a file of its own.
 type sortedQueue struct {
 	parts   [3]queuePart
 	current int // the part that is being filled
 	size    int
-	paths   []string // set by close
+	paths   []string // the paths of the written files, set by close
 }
 
 type queuePart struct {
@@ -108,7 +110,7 @@ type queuePart struct {
 	// pairs has, for each key: the key's length, the value's length plus one (0 for a deletion), the key and the value.
 	pairs   []byte
 	writing sync.WaitGroup
-	err     error // read after writing.Wait
+	err     error // the error of writing the part, which may be read only after writing.Wait
 }
 
 func (b *Batch) newSortedQueue(name string) *sortedQueue {

@@ -10,23 +10,28 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
-// A mark records a Position at which the store's state is known, so that readers of the past can use it. The heap of views needs marks
-// because one of its batches covers many appends, and the views were never computed at the Positions in between.
+// A mark records that the store's state at a Position is exact, so that the past can be read there. The store of materialized views needs
+// marks because one of its batches covers many appends, and the views were never computed at the Positions in between. Replicas may end their
+// batches at different Positions, so a mark also says whether the other replicas have that state.
 
-// marksRelation is the pseudo-relation under whose undo keys the marks are stored, so that they are removed with the undo records.
+// marksRelation is a relation id that no real relation has. Marks, which record the readable Positions, are stored as its undo records, so
+// that they are removed together with the other undo records of their time.
 const marksRelation delta.RelationID = 0
 
-// Mark describes a Position at which a store's state is known. The zero Mark is one that every replica has.
+// Mark describes a Position at which the store's state was computed, and can therefore be read. The zero Mark means that every replica has
+// computed all relations at that Position.
 type Mark struct {
-	// Local says that other replicas may not know the state there.
+	// Local is set if other replicas may not have computed their state at this Position.
 	Local bool
-	// Exempt are the relations whose state other replicas may not know at this Position, although they know that of all other relations.
+	// Exempt has the relations that other replicas may not have computed at this Position. They have computed all other relations.
 	Exempt []delta.RelationID
-	// Stale are the relations whose rows were out of date in this store. Only earlier releases wrote it; Batch.NoteUnknown has replaced it.
+	// Stale has the relations whose rows were out of date in this store at this Position. Only earlier releases wrote it; Batch.NoteUnknown
+	// has replaced it.
 	Stale []delta.RelationID
 }
 
-// The zero Mark is encoded as the byte 0. Any other is the byte 1, one of these kinds, and the ids in four bytes each.
+// The zero Mark is encoded as the byte 0. Any other Mark is encoded as the byte 1, one of these constants, and the relation ids of Mark.Stale
+// or Mark.Exempt in four bytes each.
 const (
 	markStale = iota
 	markLocal
@@ -66,17 +71,17 @@ func decodeMark(b []byte) (m Mark, err error) {
 	return Mark{Local: b[1] == markLocal, Stale: ids}, nil
 }
 
-// Mark records that the store's state is known at the batch's Position. A store whose batches cover several appends needs this record.
-// Changes from a Position inside a batch include the whole batch, so only the ends of batches are exact, and a replay after a crash may end
-// its batches elsewhere.
+// Mark records that the store's state at the batch's Position is exact, and may be read later. A store needs this record if each of its
+// batches combines several appends into one change. Its past is then exact only at the ends of batches, because the changes since a Position
+// inside a batch include the whole batch. The ends must be recorded, because a replay after a crash may end its batches elsewhere.
 func (b *Batch) Mark(m Mark) error {
 	b.undoRecords++
 	b.undoRelations[marksRelation] = nil
 	return b.fail(b.b.Set(appendUndoKey(nil, marksRelation, b.pos, nil), m.encode(), nil))
 }
 
-// Marked returns the mark at pos. found is false if there is no mark, or if it has been removed with the undo records. The zero Position,
-// before the first append, always counts as marked.
+// Marked returns what Batch.Mark has recorded at pos. found is false if nothing was recorded, or if the record has been removed together with
+// old undo records. The zero Position, before the first append, always counts as marked.
 func (s *Store) Marked(pos delta.Position) (m Mark, found bool, err error) {
 	b, found, err := get(s.db, nil, appendUndoKey(nil, marksRelation, pos, nil))
 	if found {
@@ -85,8 +90,8 @@ func (s *Store) Marked(pos delta.Position) (m Mark, found bool, err error) {
 	return m, found || pos.IsZero(), err
 }
 
-// LastMark returns the newest Position at or before pos at which all replicas know the store's state, and its Mark. Errors: NotFound when
-// none is kept.
+// LastMark returns the newest Position at or before pos at which all replicas have computed the store's state, and the Mark recorded there.
+// Errors: NotFound if the retained history has no such Position.
 func (s *Snapshot) LastMark(pos delta.Position) (delta.Position, Mark, error) {
 	at, m, err := s.findMark(delta.Position{}, pos, true)
 	if err == nil && at.IsZero() {
@@ -95,8 +100,8 @@ func (s *Snapshot) LastMark(pos delta.Position) (delta.Position, Mark, error) {
 	return at, m, err
 }
 
-// NextMark returns the oldest Position at or after pos at which all replicas know the store's state, and its Mark. The Position is zero if
-// there is none.
+// NextMark returns the oldest Position at or after pos at which all replicas have computed the store's state, and the Mark recorded there.
+// The Position is zero if there is none.
 func (s *Snapshot) NextMark(pos delta.Position) (delta.Position, Mark, error) {
 	if s.pos.Less(pos) {
 		return delta.Position{}, Mark{}, nil
@@ -104,7 +109,8 @@ func (s *Snapshot) NextMark(pos delta.Position) (delta.Position, Mark, error) {
 	return s.findMark(pos, s.pos, false)
 }
 
-// findMark returns the first mark in [from, to] that is not Local, or the last if last is set. at is zero if there is none.
+// findMark returns the first Mark in [from, to] that all replicas share (one that is not Local), together with its Position. If the argument
+// last is true, it returns the last such Mark instead. The Position is zero if there is none.
 func (s *Snapshot) findMark(from, to delta.Position, last bool) (at delta.Position, m Mark, err error) {
 	lo, hi := appendUndoKey(nil, marksRelation, from, nil), appendUndoKey(nil, marksRelation, nextPosition(to), nil)
 	it, err := s.s.NewIter(&pebble.IterOptions{LowerBound: lo, UpperBound: hi})

@@ -15,9 +15,9 @@ import (
 // This file reads the rows of an earlier Position. Each change leaves an undo record with the key's previous row. The earlier state is the
 // snapshot's state, overlaid with the oldest undo record of each key that has changed since that Position.
 
-// AsOf returns the state at an earlier Position, computed from undo records. For each relation that is read, it gathers the rows that have
-// changed since pos, on disk if they outgrow Options.Batch. The caller must close the result, which is valid until s is closed.
-// Errors: NotFound if pos is below the floor of the undo records.
+// AsOf returns a snapshot of the state at an earlier Position, computed from undo records. When a relation is first read, the result gathers
+// the earlier values of the rows that have changed since pos, on disk if they outgrow Options.Batch. The caller must close the result, which
+// is valid until s is closed. Errors: NotFound if the undo records no longer reach back to pos.
 func (s *Snapshot) AsOf(pos delta.Position) (*Snapshot, error) {
 	if err := s.CheckPast(pos); err != nil {
 		return nil, err
@@ -25,7 +25,7 @@ func (s *Snapshot) AsOf(pos delta.Position) (*Snapshot, error) {
 	return &Snapshot{s: s.s, state: s.state, epoch: s.epoch, pos: s.pos, background: s.background, past: &past{base: s, at: pos}}, nil
 }
 
-// CheckPast returns the error that AsOf would.
+// CheckPast returns the error that AsOf would return for pos, or nil if the state at pos can be read.
 func (s *Snapshot) CheckPast(pos delta.Position) error {
 	if s.past != nil {
 		return errs.New(errs.Invalid, "heap: a snapshot in the past has no past of its own")
@@ -36,7 +36,8 @@ func (s *Snapshot) CheckPast(pos delta.Position) error {
 	return s.checkUndoRetained(pos)
 }
 
-// past holds the rows at an earlier Position that differ from a snapshot. They are computed when a relation is first read.
+// past turns the snapshot base into a snapshot of the earlier Position at. It holds the earlier values of the rows that have changed in
+// between. They are computed when their relation is first read.
 type past struct {
 	base *Snapshot
 	at   delta.Position
@@ -47,8 +48,8 @@ type past struct {
 	}
 }
 
-// earlierRows are a relation's rows at an earlier Position, by Pebble key. Either memory has them, with nil for a key that was absent, or
-// disk has them in the form of a spilled batch.
+// earlierRows has the values that a relation's changed rows had at an earlier Position, by Pebble key. If disk is nil, they are in memory,
+// where nil means that the key was absent. Otherwise they are in disk, in the encoding that getSpilled reads.
 type earlierRows struct {
 	memory map[string][]byte
 	disk   *spill.Map
@@ -63,7 +64,7 @@ func (e earlierRows) get(pebbleKey []byte) (row []byte, isChanged bool, err erro
 	return getSpilled(e.disk, pebbleKey)
 }
 
-// relation returns the earlier rows of rel.
+// relation returns the values that the changed rows of rel had at the Position p.at. It computes them at the first call, and caches them.
 func (p *past) relation(rel delta.RelationID) (rows earlierRows, _ error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -74,7 +75,8 @@ func (p *past) relation(rel delta.RelationID) (rows earlierRows, _ error) {
 	if err != nil {
 		return rows, err
 	}
-	if err := of.checkUndoRetained(p.at); err != nil { // The snapshot of a background batch may have a later floor.
+	// AsOf has checked this for p.base. But snapshotFor may have returned a later snapshot, from which more undo records have been removed.
+	if err := of.checkUndoRetained(p.at); err != nil {
 		return rows, err
 	}
 	if err := of.checkNotErased(metaRowsFrom, rel, p.at); err != nil {
@@ -88,7 +90,8 @@ func (p *past) relation(rel delta.RelationID) (rows earlierRows, _ error) {
 		rows.memory = nil
 		rows.disk, err = of.spillEarlierRows(rel, p.at)
 	}
-	if vfs.Scarce(err) { // Recovery reads the past too, and must not fail for lack of space.
+	// If the disk is full, the rows are read into memory without a limit. Recovery reads the past too, and must not fail for lack of space.
+	if vfs.Scarce(err) {
 		rows.memory, err = of.readEarlierRows(rel, p.at, of.pos, math.MaxInt64)
 	}
 	if err != nil {
@@ -101,10 +104,11 @@ func (p *past) relation(rel delta.RelationID) (rows earlierRows, _ error) {
 	return rows, nil
 }
 
-// pastMemory is the memory of one earlierRows.disk. It is small and outside the pool of temporary data, because a cursor may keep it open.
+// pastMemory is the memory of each on-disk map of earlier rows (earlierRows.disk). It is small, and is not taken from the shared memory pool
+// for temporary data, because a SQL cursor may keep the map open.
 const pastMemory = 4 * limit.MiB
 
-// spillEarlierRows returns a map on disk with the rows at a Position of the keys that have changed since.
+// spillEarlierRows returns an on-disk map from each key of rel that has changed since the given Position to the row that the key had then.
 func (s *Snapshot) spillEarlierRows(rel delta.RelationID, at delta.Position) (*spill.Map, error) {
 	rows, err := s.state.store.opts.Spill.NewMapOf(pastMemory)
 	if err != nil {
@@ -113,7 +117,8 @@ func (s *Snapshot) spillEarlierRows(rel delta.RelationID, at delta.Position) (*s
 	var pebbleKey []byte
 	err = s.eachChangedKey(rel, at, s.pos, func(key, then, _ []byte) error {
 		pebbleKey = appendKey(pebbleKey[:0], spaceRow, rel, key)
-		return rows.Put(pebbleKey, then) // An undo value has the form of a spilled write: its tags equal opDelete and opSet.
+		// An undo value needs no conversion for getSpilled, because its tags, undoAbsentTag and undoRowTag, equal opDelete and opSet.
+		return rows.Put(pebbleKey, then)
 	})
 	if err == nil {
 		err = rows.Commit()

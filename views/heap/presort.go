@@ -6,11 +6,13 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// Commits take turns, and Pebble orders the keys of a batch during its turn: by a search of the memtable for each key that does not follow
-// the previous one, or by sorting a batch that is too large for a memtable. A batch with many keys therefore sorts them before its turn.
+// Commits run one at a time, and Pebble orders the keys of a batch during the commit. It searches the memtable for each key that does not
+// follow the previous key, or sorts the whole batch if that is too large for a memtable. A batch with at least minPresortKeys keys may
+// therefore sort them itself before it takes the commit lock, so that other commits wait less.
 const (
 	minPresortKeys = 8192
-	// Ascending runs of at least minFastRunKeys keys on average enter a memtable quickly.
+	// minFastRunKeys is the average length of a batch's ascending key sequences from which the batch enters a memtable quickly without
+	// sorting.
 	minFastRunKeys = 16
 )
 
@@ -54,7 +56,8 @@ func (b *Batch) presort() error {
 	return nil
 }
 
-// eachWrite calls visit with each key that b sets, and with a nil value for each that it deletes. It returns false at any other operation.
+// eachWrite calls visit with each key and value that b sets, and with a nil value for each key that b deletes. It stops and returns false at
+// any other operation, such as a range deletion.
 func eachWrite(b *pebble.Batch, visit func(key, value []byte)) bool {
 	for r := b.Reader(); ; {
 		kind, key, value, ok, err := r.Next()

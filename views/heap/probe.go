@@ -8,7 +8,8 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 )
 
-// scatterCheckInterval is the number of keys after which a probe checks again whether most keys need a seek of their own.
+// scatterCheckInterval is the number of lookups after which a probe checks again whether most of its keys need a seek of their own. If they
+// do, it switches to Bloom filters.
 const scatterCheckInterval = 32
 
 // AnyRow reports whether a relation has a row at any of keys, which are in ascending order. It is much cheaper than a Get for each key.
@@ -35,14 +36,14 @@ func (s *Store) anyStored(space byte, id delta.RelationID, keys [][]byte) (found
 	return found, p.close()
 }
 
-// probe looks up ascending keys with one iterator. All keys that lie between the same two stored keys share one seek. When most keys need a
-// seek of their own (scattered), it uses the files' Bloom filters instead.
+// probe looks up keys in ascending order with one Pebble iterator. All keys that lie between the same two stored keys share one seek. Once
+// most keys need a seek of their own, the probe sets scattered, and switches to prefix seeks, which use the files' Bloom filters.
 type probe struct {
 	it        *pebble.Iterator
-	limit     []byte // the last full key that was looked up, followed by a zero byte
+	limit     []byte // the Pebble key that was looked up last, followed by a zero byte
 	lookups   int
 	scattered bool
-	exhausted bool // no stored key follows
+	exhausted bool // no stored key follows the last key that was looked up
 }
 
 func (s *Store) newProbe(space byte, id delta.RelationID) (*probe, error) {
@@ -51,7 +52,7 @@ func (s *Store) newProbe(space byte, id delta.RelationID) (*probe, error) {
 	return &probe{it: it, limit: appendPrefix(nil, space, id)}, wrap("read", err)
 }
 
-// find reports whether a key is stored. The iterator is then at it.
+// find reports whether a key is stored. If it is, the iterator is positioned at that key.
 func (p *probe) find(key []byte) bool {
 	if p.exhausted {
 		return false
@@ -65,7 +66,7 @@ func (p *probe) find(key []byte) bool {
 	if p.scattered {
 		return p.it.SeekPrefixGE(pebbleKey)
 	}
-	state := p.it.SeekGEWithLimit(pebbleKey, p.limit) // without a limit it would pass over any number of deleted keys
+	state := p.it.SeekGEWithLimit(pebbleKey, p.limit) // Without a limit, the seek would step over any number of tombstones.
 	p.exhausted = state == pebble.IterExhausted
 	return state == pebble.IterValid && string(p.it.Key()) == string(pebbleKey)
 }

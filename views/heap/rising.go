@@ -9,10 +9,12 @@ import (
 // A batch that applies many changes must read the previous value of each key. If the keys are sorted, one Pebble iterator (a probe) finds
 // them more cheaply than separate reads do. This file reads that way, and looks at the batch's own writes and the row cache first.
 
-// readsBeforeProbe is the number of single reads after which an iterator is likely to repay its cost.
+// readsBeforeProbe is the number of keys that an ascendingReader reads by point lookups. For more keys, opening an iterator is likely to pay
+// off.
 const readsBeforeProbe = 4
 
-// ascendingReader reads ascending keys as a batch sees them. It adds nothing to the row cache, which is for the rows that statements read.
+// ascendingReader reads keys in ascending order, and sees the writes of its batch. It adds nothing to the row cache, which is reserved for
+// the rows that SQL statements read.
 type ascendingReader struct {
 	batch *Batch
 	space byte
@@ -65,8 +67,9 @@ func (r *ascendingReader) close() error {
 	return r.probe.close()
 }
 
-// LookUp reads the keys of many edits in an index, or among the rows of rel if index is 0. It calls fn once for each key, in key order, with
-// the edits that have the key. value is nil if the key is absent.
+// LookUp reads the current value of each edit's key, and sees the batch's own writes. It reads from the given index, or from the rows of rel
+// if index is 0. It calls fn once for each distinct key, in key order. The argument same identifies the edits that have the key, and value is
+// nil if the key is absent.
 func (b *Batch) LookUp(rel, index delta.RelationID, edits []Edit, fn func(same []SortKey, value []byte)) error {
 	space := byte(spaceRow)
 	if index != 0 {

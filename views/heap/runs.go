@@ -10,16 +10,17 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 )
 
-// rowRun is a range of the Pebble batch's bytes that holds rows of one relation which are not yet in Batch.overlay, the map through which a
-// batch reads its own writes. They are added to it on the first read. Most batches never read what Rewrite has written, and filling the
-// overlay would cost more than the writes.
+// rowRun is a range of the Pebble batch's bytes that holds rows of one relation. Those rows are not yet in Batch.overlay, the map through
+// which a batch reads its own writes, and are added to the map by the first read. Most batches never read what Rewrite has written, and
+// filling the map at once would cost more than the writes.
 type rowRun struct {
 	from, to int
-	at       delta.Position   // the Position of the rows' undo records
-	each     []delta.Position // if not nil, that Position for each row, instead of at
+	at       delta.Position   // the Position of the append that wrote the rows and their undo records
+	each     []delta.Position // that Position for each row, if the rows may come from several appends; it overrides at
 }
 
-// addRunsToOverlay adds the rows of a relation's runs to b.overlay, so that the batch can read them.
+// addRunsToOverlay makes the rows of rel that Write and Rewrite have written readable by the batch. Those methods skip b.overlay, the map
+// through which the batch reads its own writes.
 func (b *Batch) addRunsToOverlay(rel delta.RelationID) {
 	for _, run := range b.runs[rel] {
 		b.addRunToOverlay(run)
@@ -31,7 +32,7 @@ func (b *Batch) addRunToOverlay(run rowRun) {
 	for r := batchrepr.Reader(b.b.Repr()[run.from:run.to]); ; {
 		kind, key, value, ok, err := r.Next()
 		if !ok {
-			_ = b.fail(err) // Commit returns it
+			_ = b.fail(err) // The batch remembers an error, and Commit returns it.
 			return
 		}
 		w := &overlayEntry{undoAt: run.at}
@@ -45,7 +46,8 @@ func (b *Batch) addRunToOverlay(run rowRun) {
 	}
 }
 
-// readWeightedRows reads the Old row of each edit that has a Weight from the store. The keys ascend, so they share most seeks.
+// readWeightedRows sets the Old field of each edit that has a Weight to the value that the store has for the edit's key. The keys must
+// ascend, so that one iterator finds them with few seeks.
 func (s *Store) readWeightedRows(rel delta.RelationID, edits []Edit) error {
 	p, err := s.newProbe(spaceRow, rel)
 	if err != nil {

@@ -12,16 +12,20 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 )
 
+// This file draws a random sample of a relation's rows. A small relation is scanned whole. In a large one, the sample is spread over the key
+// range in proportion to the sizes of Pebble's files, so that only a few places are read.
+
 const (
-	// A relation up to this size is sampled in one pass. A larger one is mostly in files, whose sizes say where its rows are.
+	// A relation within both of these limits is sampled by a full scan. A larger one is mostly in sstables, whose sizes show how its rows are
+	// distributed over the key range.
 	maxFullScanRows, maxFullScanBytes = 300_000, 64 << 20
-	// sampleBytes bounds the rows of one sample.
+	// sampleBytes is the approximate limit on the total size of the rows in one sample.
 	sampleBytes = 16 << 20
 	// sampleRun is how many neighbouring rows a sample of a large relation takes from one place.
 	sampleRun = 3
 )
 
-// Written counts the changes of a relation's rows since the store was opened.
+// Written returns the number of changes to a relation's rows since the store was opened.
 func (s *Store) Written(rel delta.RelationID) int64 {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -105,14 +109,15 @@ func (m *sampler) sampleRange(lo, hi []byte, n int) {
 	below, err := m.db.EstimateDiskUsage(first, middle)
 	above, err2 := m.db.EstimateDiskUsage(middle, last)
 	if m.err = errors.Join(err, err2); m.err == nil {
-		// Adding a random fraction rounds without bias. The ones keep the share defined if no file has either half.
+		// Adding a random fraction before truncating rounds without bias. Adding 1 to each size avoids a division by zero if no file overlaps
+		// either half.
 		share := int(float64(n)*float64(below+1)/float64(below+above+2) + m.random.Float64())
 		m.sampleRange(first, middle, share)
 		m.sampleRange(middle, hi, n-share)
 	}
 }
 
-// midpoint is the key halfway between two keys, read as fractions in base 256.
+// midpoint returns the key halfway between two keys, which it treats as fractions in base 256.
 func midpoint(a, b []byte) []byte {
 	size := max(len(a), len(b)) + 1
 	number := func(key []byte) *big.Int {

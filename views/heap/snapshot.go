@@ -23,7 +23,7 @@ type Reader interface {
 	Position() delta.Position
 	// Get returns a row, which the caller may keep. found is false if there is none.
 	Get(rel delta.RelationID, key []byte) (row []byte, found bool, err error)
-	// GetIndex gives the primary key that an index entry names.
+	// GetIndex returns the primary key to which an index entry points.
 	GetIndex(index delta.RelationID, entry []byte) (key []byte, found bool, err error)
 	// Scan iterates over keys and rows of a relation.
 	Scan(rel delta.RelationID, lower, upper []byte, reverse bool) *Iterator
@@ -53,7 +53,7 @@ func get(g getter, dst, pebbleKey []byte) ([]byte, bool, error) {
 		return nil, false, wrap("read", err)
 	}
 	if dst == nil {
-		dst = make([]byte, 0, len(v)) // a row of no bytes is not an absent one
+		dst = make([]byte, 0, len(v)) // An empty row must not be returned as nil, which means an absent row.
 	}
 	dst = append(dst, v...)
 	return dst, true, wrap("read", closer.Close())
@@ -66,7 +66,7 @@ func (s *Store) Get(rel delta.RelationID, key []byte) (row []byte, found bool, e
 	return s.AppendGet(nil, rel, key)
 }
 
-// AppendGet is Get that appends the row to dst.
+// AppendGet is like Get, but appends the row to dst.
 func (s *Store) AppendGet(dst []byte, rel delta.RelationID, key []byte) (row []byte, found bool, err error) {
 	return s.getCached(nil, dst, spaceRow, rel, key)
 }
@@ -96,18 +96,19 @@ func (s *Store) scan(space byte, id delta.RelationID, lower, upper []byte, rever
 // Snapshot is the store at one Position. It is safe for several goroutines.
 type Snapshot struct {
 	s     *pebble.Snapshot
-	state readState // s, with the store's count of writes when it was taken: see gaps.go
+	state readState // s together with the store's write counter from when s was taken, which scans need to skip tombstones
 	epoch uint64    // the row cache's count of writes just before s was taken
 	pos   delta.Position
-	// past is set for a result of AsOf. It has the earlier rows that differ from s.
+	// past is nil unless the snapshot comes from AsOf. It has the earlier values of the rows that have changed since the Position of AsOf.
 	past *past
-	// background has the background batches whose writes s may lack.
+	// background has the large writes that were still running in the background when s was taken. Reads of their relations wait for them.
 	background backgrounds
 }
 
-// Snapshot pins the newest committed state. Close it soon: what it pins cannot be compacted away.
+// Snapshot returns a snapshot of the newest committed state. The caller should close it soon, because compactions cannot remove the old
+// versions that it sees.
 func (s *Store) Snapshot() (*Snapshot, error) {
-	s.mu.RLock() // No background batch ends meanwhile.
+	s.mu.RLock() // The lock keeps a background batch from ending before the snapshot has recorded that it must wait for the batch.
 	defer s.mu.RUnlock()
 	snap, err := s.snapshot()
 	if err == nil {
@@ -149,10 +150,10 @@ func (s *Snapshot) Position() delta.Position {
 	return s.pos
 }
 
-// Close gives up what the snapshot pins. Its iterators must be closed before.
+// Close releases the snapshot. Its iterators must be closed first.
 func (s *Snapshot) Close() error {
 	if s.past != nil {
-		return s.past.close() // the pinned state belongs to the snapshot it was made from
+		return s.past.close() // The Pebble snapshot belongs to the Snapshot on which AsOf was called.
 	}
 	s.background.release()
 	return wrap("close snapshot", s.s.Close())
@@ -201,7 +202,7 @@ func (s *Snapshot) Scan(rel delta.RelationID, lower, upper []byte, reverse bool)
 	return it
 }
 
-// IndexScan iterates over the entries of an index. A snapshot in the past has none: Unsupported.
+// IndexScan iterates over the entries of an index. It fails with Unsupported on a snapshot from AsOf, because indexes keep no history.
 func (s *Snapshot) IndexScan(index delta.RelationID, lower, upper []byte, reverse bool) *Iterator {
 	s, err := s.snapshotFor(index)
 	if err != nil {
@@ -213,7 +214,8 @@ func (s *Snapshot) IndexScan(index delta.RelationID, lower, upper []byte, revers
 	return newIterator(s.state, spaceIndex, index, lower, upper, reverse, nil)
 }
 
-// Count returns the exact number of rows of rel. For a result of AsOf, it returns the number in the snapshot that AsOf was called on.
+// Count returns the exact number of rows of rel. For a snapshot from AsOf, it does not count the rows of the past, but those of the snapshot
+// on which AsOf was called.
 func (s *Snapshot) Count(rel delta.RelationID) (int64, error) {
 	s, err := s.snapshotFor(rel)
 	if err != nil {

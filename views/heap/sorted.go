@@ -17,18 +17,19 @@ import (
 const (
 	// ingestFileBytes is the approximate size, in bytes of keys and values, of each file that is ingested for a spilled batch.
 	ingestFileBytes = 64 << 20
-	// writeBytes is how much of such a file is written at once.
+	// writeBytes is the number of bytes that are buffered for each write to an sstable.
 	writeBytes = 1 << 20
 )
 
-// sstableWriter writes rising keys into files in the store's scratch directory. A file has keys of one relation or index in one keyspace, so
-// that it overlaps no file of a Loader.
+// sstableWriter writes ascending keys into sstables in the store's scratch directory. It starts a new file for each relation or index and for
+// each keyspace. Its files therefore do not overlap the files that a Loader writes for the same batch, which Pebble ingests together with
+// them.
 type sstableWriter struct {
 	store  *Store
 	name   string
 	paths  []string
 	open   *sstable.Writer
-	prefix []byte // of the keys in open
+	prefix []byte // the prefix that all keys of the open file share
 	size   int
 }
 
@@ -73,7 +74,8 @@ func (w *sstableWriter) ensureFileFor(key []byte) error {
 		return err
 	}
 	w.paths = append(w.paths, path)
-	w.size, w.prefix = 0, []byte{spaceMeta} // The keys of metadata have no relation's id after their keyspace, and share one file.
+	// Metadata keys have no relation id after their keyspace byte, so they all share one file.
+	w.size, w.prefix = 0, []byte{spaceMeta}
 	if key[0] != spaceMeta {
 		w.prefix = bytes.Clone(key[:prefixSize])
 	}
@@ -82,7 +84,7 @@ func (w *sstableWriter) ensureFileFor(key []byte) error {
 	o.EnsureDefaults()
 	options := o.MakeWriterOptions(0, s.db.TableFormat())
 	if key[0] == spaceUndo {
-		options.FilterPolicy = nil // undo records are read by range
+		options.FilterPolicy = nil // Undo records are read by range scans, which do not use a Bloom filter.
 	}
 	w.open = sstable.NewWriter(f, options)
 	return nil
@@ -97,7 +99,7 @@ func (w *sstableWriter) close() error {
 	return err
 }
 
-// waitingFile is a file for Pebble's table writer that waits while the disk is full.
+// waitingFile is the file to which Pebble's sstable writer writes. When the disk is full, its writes wait for space instead of failing.
 type waitingFile struct {
 	store *Store
 	file  vfs.File

@@ -11,12 +11,15 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 )
 
-// HistoryInSpans calls fn with the changes of rel after from, as History does. But it divides the Positions into spans, and reports one net
-// change per key and span. end returns the last Position of the span that contains a given Position, and fn receives that last Position.
+// HistoryInSpans calls fn with the changes of rel after from, like History, but at a coarser granularity. It divides the Positions into
+// consecutive spans, and reports one net change for each key in each span. The function end defines the spans: given a Position, it returns
+// the last Position of the span that contains it. fn receives that last Position with each change.
 func (s *Store) HistoryInSpans(snap *Snapshot, rel delta.RelationID, from delta.Position, end func(delta.Position) (delta.Position, error),
 	fn func(delta.Position, Difference) error) (err error) {
 	var until delta.Position
-	var open *netChanges // nil while the span has had no change before its last Position
+	// open collects the changes of the current span. It stays nil if they are all at the span's last Position, because such changes are
+	// already net changes, and go straight to fn.
+	var open *netChanges
 	finish := func() (err error) {
 		if open != nil {
 			err = errors.Join(open.each(func(d Difference) error { return fn(until, d) }), open.close())
@@ -50,7 +53,7 @@ func (s *Store) HistoryInSpans(snap *Snapshot, rel delta.RelationID, from delta.
 	return finish()
 }
 
-// netChanges has the first Old and the last New of each key.
+// netChanges combines successive changes of each key into one net change, from the row before the first change to the row after the last.
 type netChanges struct{ spillingMap }
 
 func (n *netChanges) add(d Difference) error {
@@ -65,7 +68,7 @@ func (n *netChanges) add(d Difference) error {
 	return n.put(key, appendOptionalRow(appendOptionalRow(nil, d.Old), d.New))
 }
 
-// appendOptionalRow appends a row that may be absent.
+// appendOptionalRow appends a row, preceded by its length plus one. A nil row, which means an absent one, is encoded as a single 0.
 func appendOptionalRow(b, row []byte) []byte {
 	if row == nil {
 		return append(b, 0)
@@ -82,7 +85,7 @@ func decodeOptionalRow(b []byte) (row, rest []byte) {
 	return b[: size-1 : size-1], b[size-1:]
 }
 
-// each calls fn for the keys whose row has changed, in their order.
+// each calls fn, in key order, for each key whose last row differs from its first.
 func (n *netChanges) each(fn func(Difference) error) error {
 	visit := func(key, value []byte) error {
 		d := Difference{Key: key}

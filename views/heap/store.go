@@ -29,28 +29,29 @@ type Options struct {
 
 	Cache    limit.Bytes // the block cache, not counting the memtables; 64 MiB by default
 	MemTable limit.Bytes // the size of one memtable; 64 MiB by default
-	// MaxLoan is how far Store.SetExtraCache may let the block cache grow beyond Cache.
+	// MaxLoan is the most memory that Store.SetExtraCache may add to the block cache, beyond Cache.
 	MaxLoan limit.Bytes
 	// Rows is the size of the cache of rows and index entries that are read by key. 0 disables that cache.
 	Rows limit.Bytes
-	// Block is the unit in which files are read, 16 KiB by default. A read of one uncached row decompresses a whole block.
+	// Block is the size of the blocks in Pebble's files, 16 KiB by default. A read of one uncached row decompresses a whole block.
 	Block limit.Bytes
 	// Batch is how much a batch holds in memory before it spills to disk, 32 MiB by default.
 	Batch limit.Bytes
-	// Spill takes the data that outgrows a batch. If it is nil, the store opens a space of its own in Dir.
+	// Spill is the temporary disk space for batches and sorts that outgrow memory. If it is nil, the store opens such a space in Dir.
 	Spill *spill.Space
 	// WriteHeavy says that writes far outnumber reads by key. The store then compacts less often, and a read may visit more files.
 	WriteHeavy bool
 	// VerifyOld makes Batch.Write check the old rows that the caller supplies against the stored rows, and fail if they differ. It is for
 	// tests.
 	VerifyOld bool
-	// SingleUndo reports whether undo records must be written singly, because the store must stay readable by releases that cannot read
-	// blocks of them. If it is nil, blocks are always allowed.
+	// SingleUndo reports whether each undo record (a row's previous value) must be a Pebble entry of its own, instead of a part of a block of
+	// records. That keeps the store readable by earlier releases, which cannot read such blocks. If it is nil, blocks are always allowed.
 	SingleUndo func() bool
-	// UndoInFiles keeps the large blocks of undo records that Batch.Rewrite makes outside Pebble: see undofile.go.
+	// UndoInFiles makes Batch.Rewrite put large blocks of undo records (previous values of rows) into files outside Pebble, so that
+	// compactions need not copy them (undofile.go).
 	UndoInFiles bool
-	// UndoBatch is the number of written undo records after which those that nobody needs any more (see SetUndoFloor) are removed, 100,000 by
-	// default.
+	// UndoBatch says how often obsolete undo records (see SetUndoFloor) are removed. A removal is due each time this many new records have
+	// been written. The default is 100,000.
 	UndoBatch int
 
 	// Fatal is called, from any goroutine, when Pebble cannot continue, for example because its MANIFEST could not be synced. The process
@@ -82,8 +83,8 @@ func (o *Options) defaults() {
 	}
 }
 
-// Store is an open heap. One goroutine at a time uses Begin and its Batch. All other methods, including BeginFor, are safe for concurrent
-// use.
+// Store is an open row store (a heap). Only one goroutine at a time may use Begin and the Batch that it returns. All other methods, including
+// BeginFor, are safe for concurrent use.
 type Store struct {
 	opts      Options
 	db        *lsm.DB
@@ -92,19 +93,20 @@ type Store struct {
 	gaps      gaps      // the ranges of deleted keys that scans jump over
 	undoFiles undoFiles // the files that hold large blocks of undo records outside Pebble
 
-	writing atomic.Bool // a batch is open
+	writing atomic.Bool // set while a batch from Begin is open
 	// committedPosition is the Position of the last batch in Pebble, so that a snapshot need not read it. It is nil during a commit, and before the
 	// first commit.
 	committedPosition atomic.Pointer[delta.Position]
-	// A background batch writes large changes that an earlier batch has left out (background.go). lastBackgrounds has the last such batch of
-	// each relation, for readers that take no lock. omissions lists the batches that were unfinished at Open.
+	// A batch may leave a large write to a background batch (background.go). lastBackgrounds has the last unfinished background batch of each
+	// relation, and can be read without a lock. omissions lists the background writes that Open found unfinished.
 	lastBackgrounds atomic.Pointer[backgrounds]
 	omissions       []Omission
 
 	mu struct {
 		sync.RWMutex
 		position delta.Position
-		// complete is the Position that all relations have reached. ahead has the own Positions of the relations that BeginFor has written.
+		// complete is the Position that all relations have reached. A relation may also advance alone, through BeginFor, and ahead has the
+		// Positions that relations have reached in that way.
 		complete delta.Position
 		ahead    map[delta.RelationID]delta.Position
 		stats    map[delta.RelationID]Stats
@@ -113,7 +115,7 @@ type Store struct {
 		// Open.
 		lastChange map[delta.RelationID]delta.Position
 		openedAt   delta.Position
-		// background has the background batches of each relation that have not succeeded, in their order.
+		// background has, for each relation, the background batches that are still running or have failed, oldest first.
 		background map[delta.RelationID][]*Background
 		// wantedFloor is the Position below which nobody needs undo records, as SetUndoFloor has last declared. floor is the Position up to which
 		// undo records have actually been removed.
@@ -121,17 +123,18 @@ type Store struct {
 		failed             error // the error of a failed commit, after which memory and disk may disagree
 	}
 
-	// buffers has the *undoBuffers that no batch uses.
+	// buffers is a pool of *undoBuffers, which batches reuse.
 	buffers sync.Pool
 
-	// undoFiles.committing guards the rest.
-	undoRelations       map[delta.RelationID]struct{} // the relations that have undo records above floor
-	undoWritten         int                           // the number of undo records written since the last removal
-	leftoverUndoThrough delta.Position                // the last removal may have left records up to this Position; zero if it left none
+	// The mutex undoFiles.committing, which serializes commits, guards the following fields.
+	undoRelations map[delta.RelationID]struct{} // the relations that have undo records above floor
+	undoWritten   int                           // the number of undo records written since the last removal
+	// leftoverUndoThrough schedules a removal of undo records, which is due once no reader needs the records up to this Position. It is zero
+	// if no removal is scheduled.
+	leftoverUndoThrough delta.Position
 }
 
-// Open opens the store in opts.Dir, creating it when there is none. Errors: Corrupt when what is there is damaged or of
-// a later format.
+// Open opens the store in opts.Dir, and creates it if there is none. Errors: Corrupt if the store is damaged or has a later format.
 func Open(opts Options) (*Store, error) {
 	opts.defaults()
 	s := &Store{opts: opts, undoRelations: map[delta.RelationID]struct{}{}}
@@ -170,20 +173,22 @@ func (s *Store) clearScratch() (err error) {
 	if err := fs.RemoveAll(s.scratchDir()); err != nil {
 		return err
 	}
-	own, err := spill.Open(spill.Options{FS: fs, Dir: fs.PathJoin(s.opts.Dir, "history")}) // Earlier releases left files under that name.
+	// The directory is named "history" because earlier releases left temporary files under that name.
+	own, err := spill.Open(spill.Options{FS: fs, Dir: fs.PathJoin(s.opts.Dir, "history")})
 	if s.opts.Spill == nil {
 		s.opts.Spill = own
 	}
 	return err
 }
 
-// scratchDir has the sorted files in which a large batch enters the store.
+// scratchDir returns the directory for the temporary sstables through which Pebble ingests a batch that is too large for memory.
 func (s *Store) scratchDir() string { return s.opts.FS.PathJoin(s.opts.Dir, "scratch") }
 
 func (s *Store) pebbleOptions() *pebble.Options {
 	o := &pebble.Options{
 		FS: s.opts.FS,
-		// Pebble takes its memtables out of the cache: without this a cache as big as a memtable caches nothing.
+		// Pebble charges its memtables to the block cache, so the size includes two memtables. Otherwise a cache as large as a memtable would
+		// cache nothing.
 		CacheSize:                   int64(s.opts.Cache + 2*s.opts.MemTable),
 		MemTableSize:                uint64(s.opts.MemTable),
 		MemTableStopWritesThreshold: 3,
@@ -194,7 +199,8 @@ func (s *Store) pebbleOptions() *pebble.Options {
 		CompactionConcurrencyRange:  func() (int, int) { return 1, max(1, workers.Cores()/2) },
 	}
 	o.Experimental.SpanPolicyFunc = s.fileEnd
-	// Random updates rewrite a level, and lose its cached blocks, whenever the level above has filled up. Pebble's factor is 10.
+	// Under random updates, a level is rewritten, and loses its cached blocks, whenever the level above it has filled up. The size ratio
+	// between levels is therefore lower than Pebble's default of 10.
 	o.Experimental.LevelMultiplier = 4
 	for i := range o.Levels {
 		o.Levels[i].FilterPolicy = bloom.FilterPolicy(10)
@@ -202,7 +208,8 @@ func (s *Store) pebbleOptions() *pebble.Options {
 		o.Levels[i].IndexBlockSize = 256 << 10 // large enough for a single-level index, which saves a point read one block
 	}
 	if s.opts.WriteHeavy {
-		// A merge waits for 12 sublevels, which is half of this threshold. Some are small, because each checkpoint flushes the memtable.
+		// With this threshold, Pebble compacts level 0 once it has 12 sublevels, which is half of the number. Some sublevels are small,
+		// because each checkpoint flushes the memtable.
 		o.L0CompactionThreshold = 24
 		o.L0StopWritesThreshold = 36
 		o.LBaseMaxBytes *= 4
@@ -221,7 +228,7 @@ func (s *Store) load() error {
 		return err
 	}
 	if !found {
-		// The format record needs no flush of its own: without it there is no Position and the store is empty.
+		// The format record needs no flush of its own. If a crash loses it, the crash has also lost all later writes, and the store is empty.
 		return wrap("create", s.db.Set(metaFormat, []byte{formatVersion}, pebble.NoSync))
 	}
 	if len(format) != 1 || format[0] != formatVersion {
@@ -262,7 +269,7 @@ func (s *Store) load() error {
 		if err != nil {
 			return wrap("open", err)
 		}
-		s.mu.Lock() // a compaction may be running: see fileEnd
+		s.mu.Lock() // A compaction may already be running, and reads the statistics in fileEnd.
 		s.mu.stats[id], err = decodeStats(v)
 		s.mu.Unlock()
 		if err != nil {
@@ -301,7 +308,7 @@ func (s *Store) Position() delta.Position {
 	return s.mu.position
 }
 
-// DurablePosition is the Position that all relations would have after a power cut now.
+// DurablePosition returns the Position that all relations have reached on disk, and would therefore have after a power failure.
 func (s *Store) DurablePosition() delta.Position {
 	it, err := s.db.NewIter(&pebble.IterOptions{
 		LowerBound: metaPosition, UpperBound: []byte{spaceMeta, 'p' + 1}, OnlyReadGuaranteedDurable: true,
@@ -320,11 +327,11 @@ func (s *Store) DurablePosition() delta.Position {
 	return p
 }
 
-// Flush makes every committed batch durable. It gives up if the disk keeps refusing writes; recovery then replays the unflushed batches
-// from the log. It also removes the undo files whose records have all expired.
+// Flush makes every committed batch durable. It gives up if the disk keeps refusing writes; recovery then replays the unflushed batches from
+// the log. It also removes the files of undo records (undofile.go) that no reader needs any more.
 func (s *Store) Flush() error { return wrap("flush", s.retireUndo(s.findExpiredUndo(), s.db.Flush)) }
 
-// Close flushes and closes. Snapshots, iterators and batches must be closed before.
+// Close flushes and closes the store. All snapshots, iterators and batches must be closed first.
 func (s *Store) Close() error {
 	s.db.StopWaiting()
 	err := s.Flush()
@@ -362,7 +369,8 @@ func (s *Store) Checkpoint(dir string) error {
 	return s.Link(dir)
 }
 
-// wrap gives Pebble's errors a kind and the operation.
+// wrap converts an error of Pebble into a Corrupt or Internal error that names the operation op. It returns nil, and an error that already
+// has a kind other than Internal, unchanged.
 func wrap(op string, err error) error {
 	switch {
 	case err == nil:

@@ -17,8 +17,9 @@ import (
 // key. The earliest record of a key after a Position therefore has the key's row at that Position. This file reads past states from these
 // records, and removes the records below the undo floor, the oldest Position that readers still need.
 
-// SetUndoFloor declares that no reader needs the past below pos any more, including the circuits' durable checkpoint, the column store's
-// manifest and subscriptions. The floor never moves back. A later batch removes the records.
+// SetUndoFloor declares that nobody needs the past before pos any more, so that a later batch may remove the undo records up to pos. The
+// caller must take all users of the past into account: the last durable checkpoint of the circuits, the column store's last flush, and
+// subscriptions. This limit, the undo floor, never moves back.
 func (s *Store) SetUndoFloor(pos delta.Position) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -27,7 +28,7 @@ func (s *Store) SetUndoFloor(pos delta.Position) {
 	}
 }
 
-// UndoFloor is the earliest Position that Changes and AsOf may be asked for.
+// UndoFloor returns the earliest Position that may be passed to Changes and AsOf, as SetUndoFloor has declared it.
 func (s *Store) UndoFloor() delta.Position {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -35,13 +36,15 @@ func (s *Store) UndoFloor() delta.Position {
 }
 
 // lightUndoShare lowers the threshold for removing undo records under a light load. Once Options.UndoBatch/lightUndoShare records have been
-// written, pruneUndo removes them as soon as no reader needs any of them.
+// written, a removal is scheduled for the moment when no reader needs any of those records.
 const lightUndoShare = 50
 
-// pruneUndo adds the removal of the undo records below the floor to the batch. The floor is the oldest Position that readers need. A removal
-// happens only if many records have been written since the last one, if the floor has passed the records that the last one left, or if an
-// undo file can be freed. That keeps range deletions few and wide, which Pebble handles best. It returns the floor that holds after the
-// batch.
+// pruneUndo makes the batch delete the undo records up to the floor, which is the oldest Position that readers need. It returns the Position
+// up to which records are deleted once the batch has committed. Pebble copes best with few, wide range deletions, so pruneUndo deletes only
+// in three cases:
+//   - Many records have been written since the last deletion.
+//   - The floor has passed the records that the last deletion had to leave.
+//   - A file of undo records outside Pebble can be freed.
 func (b *Batch) pruneUndo() (floor delta.Position, err error) {
 	s := b.store
 	s.mu.RLock()
@@ -50,15 +53,17 @@ func (b *Batch) pruneUndo() (floor delta.Position, err error) {
 	if b.pos.Less(wanted) {
 		wanted = b.pos
 	}
-	// Under a light load the records would stay for hours, and every compaction would write them again.
+	// A light load takes hours to reach Options.UndoBatch, and every compaction would rewrite the records meanwhile. A removal is therefore
+	// scheduled after far fewer records.
 	if s.leftoverUndoThrough.IsZero() && s.undoWritten > s.opts.UndoBatch/lightUndoShare {
 		s.undoWritten, s.leftoverUndoThrough = 0, b.pos
 	}
-	// The records that a removal had to leave are removed once the floor has passed them. Otherwise the records of a burst of writes would
-	// stay until the next burst.
+	// A removal leaves the records that readers still need. Another removal is due once no reader needs those leftovers. Otherwise the
+	// records of a burst of writes would stay until the next burst.
 	manyWritten := s.undoWritten >= s.opts.UndoBatch
 	leftoversExpired := !s.leftoverUndoThrough.IsZero() && !wanted.Less(s.leftoverUndoThrough)
-	// Only a batch of Begin that is still in memory removes records. A spilled batch has already entered Pebble at this point.
+	// Only a batch from Begin, which has no owners, removes records. It must not have spilled to disk, because such a batch has already
+	// entered Pebble at this point.
 	if b.spilled != nil || b.owners != nil || !floor.Less(wanted) {
 		return floor, nil
 	}
@@ -68,7 +73,8 @@ func (b *Batch) pruneUndo() (floor delta.Position, err error) {
 	}
 	for rel := range s.undoRelations {
 		lo, kept := appendPrefix(nil, spaceUndo, rel), nextPosition(wanted)
-		if rel == marksRelation { // The state at the floor can still be read, so the Mark that says so is kept.
+		// The state at exactly the Position wanted stays readable, so the Mark that says so must not be deleted.
+		if rel == marksRelation {
 			kept = wanted
 		}
 		if err := b.b.DeleteRange(lo, appendUndoKey(nil, rel, kept, nil), nil); err != nil {
@@ -90,7 +96,8 @@ func (b *Batch) pruneUndo() (floor delta.Position, err error) {
 	return wanted, nil
 }
 
-// raiseFloor forgets the relations that have no undo records left. The caller holds mu and undoFiles.committing.
+// raiseFloor notes that a commit has deleted the undo records up to floor, and stops tracking the relations that have no records left. The
+// caller holds mu and undoFiles.committing.
 func (s *Store) raiseFloor(floor delta.Position) {
 	if s.mu.floor == floor {
 		return
@@ -104,7 +111,8 @@ func (s *Store) raiseFloor(floor delta.Position) {
 	}
 }
 
-// Appends calls fn with each kept append that changed rel and the number of its changed rows, the newest first, until fn returns false.
+// Appends lists the recent appends that changed rel, newest first, as far back as the undo records (the previous values of rows) are
+// retained. It calls fn with each append's Position and the number of rows that the append changed, until fn returns false.
 func (s *Snapshot) Appends(rel delta.RelationID, fn func(pos delta.Position, rows int64) bool) error {
 	s, err := s.snapshotFor(rel)
 	if err != nil {
@@ -145,14 +153,15 @@ func (s *Snapshot) Appends(rel delta.RelationID, fn func(pos delta.Position, row
 	return wrap("read undo", it.Error())
 }
 
-// WritesAt calls fn, in key order, for each key of rel that the append at pos wrote. It is for appends whose changes do not fit in
-// memory: it is faster than Writes if few changes follow pos. fn may keep the bytes.
+// WritesAt calls fn, in key order, with the old and the new row of each key of rel that the append at pos wrote. It is meant for an append
+// whose changes do not fit in memory. Unlike Writes, it does not sort those changes, so it is faster if few changes follow pos. fn may keep
+// the bytes.
 func (s *Snapshot) WritesAt(rel delta.RelationID, pos delta.Position, fn func(Difference) error) error {
 	s, err := s.snapshotFor(rel)
 	if err != nil {
 		return err
 	}
-	var later map[string][]byte // the rows at pos of the keys that have changed since
+	var later map[string][]byte // the rows that the append at pos left, for the keys that later appends have changed
 	if pos.Less(s.pos) {
 		later, err = s.readEarlierRows(rel, pos, s.pos, s.state.store.opts.Batch)
 	}
@@ -212,7 +221,7 @@ func (s *byteArena) clone(b []byte) []byte {
 	return b
 }
 
-// CheckUndo reads all undo records of rel. Errors: Corrupt for a damaged one.
+// CheckUndo verifies the undo records of rel by reading them all. Errors: Corrupt if a record is damaged.
 func (s *Snapshot) CheckUndo(ctx context.Context, rel delta.RelationID) (err error) {
 	lo, hi := bounds(spaceUndo, rel, nil, nil)
 	it, err := s.s.NewIter(&pebble.IterOptions{LowerBound: lo, UpperBound: hi})
@@ -245,8 +254,8 @@ func (s *Snapshot) checkUndoRetained(pos delta.Position) error {
 
 var errUndoTooLarge = errors.New("the undo records do not fit in memory")
 
-// readEarlierRows maps the Pebble key of each row that changed in (from, to] to the row at from, which is nil if the key was absent. It fails with
-// errUndoTooLarge if that takes more than room.
+// readEarlierRows returns the rows that the keys which changed in (from, to] had at the Position from, by Pebble key. The row is nil if the
+// key was absent. It fails with errUndoTooLarge if the result would take more than room bytes.
 func (s *Snapshot) readEarlierRows(rel delta.RelationID, from, to delta.Position, room limit.Bytes) (map[string][]byte, error) {
 	it, err := s.s.NewIter(undoBounds(rel, from, to))
 	if err != nil {
@@ -257,7 +266,7 @@ func (s *Snapshot) readEarlierRows(rel delta.RelationID, from, to delta.Position
 	var pebbleKey []byte
 	return m, s.state.store.scanUndo(it, func(_ delta.Position, key, old []byte) error {
 		pebbleKey = appendKey(pebbleKey[:0], spaceRow, rel, key)
-		if _, seen := m[string(pebbleKey)]; !seen { // the earliest record holds what was there at from
+		if _, seen := m[string(pebbleKey)]; !seen { // A key's earliest record has the row that the key had at from.
 			m[string(pebbleKey)] = bytes.Clone(old)
 			room -= limit.Bytes(len(pebbleKey) + len(old) + mapEntryBytes)
 		}

@@ -16,21 +16,22 @@ import (
 // row's key and the record's value. Blocks and single records of one append may overlap in their ranges of keys, but no key occurs twice.
 const (
 	undoBlockTag = 2
-	// undoBlockBytes is the size at which a block ends.
+	// undoBlockBytes is the size at which a block of undo records is finished and a new one begins.
 	undoBlockBytes = 32 << 10
-	// maxKeptBlockBytes bounds the buffer for blocks that is kept for reuse.
+	// maxKeptBlockBytes is the capacity above which the buffer for building a block is dropped instead of reused.
 	maxKeptBlockBytes = 4 * undoBlockBytes
 )
 
-// undoWriter gathers the undo records of rising keys of one relation and append into blocks.
+// undoWriter groups the undo records of one relation and one append into blocks, each of which is one Pebble entry. The keys must be added in
+// ascending order.
 type undoWriter struct {
 	rel delta.RelationID
 	pos delta.Position
-	// put stores an entry of Pebble. It copies its arguments.
+	// put stores a key and a value in Pebble. It must copy its arguments.
 	put        func(key, value []byte) error
 	key, block []byte
 	records    int
-	singly     bool // forbids blocks, which earlier releases cannot read
+	singly     bool // set if each record must be an entry of its own, for earlier releases that cannot read blocks
 }
 
 // newUndoWriter returns a writer for the batch's current append. It builds its blocks in buffer, which may be nil.
@@ -38,7 +39,7 @@ func (b *Batch) newUndoWriter(rel delta.RelationID, buffer []byte, put func(key,
 	return undoWriter{rel: rel, pos: b.pos, block: buffer, put: put, singly: b.store.opts.SingleUndo()}
 }
 
-// add adds the record of a key. old is nil if the key was absent.
+// add adds the undo record of a key. old is the key's previous row, or nil if the key was absent.
 func (w *undoWriter) add(key, old []byte) error {
 	w.records++
 	if w.records == 1 {
@@ -52,7 +53,8 @@ func (w *undoWriter) add(key, old []byte) error {
 	return w.flush()
 }
 
-// flush stores the open block. A lone record is stored as a single record.
+// flush stores the records that were added since the last flush as one block. If there is only one record, it is stored without the framing
+// of a block.
 func (w *undoWriter) flush() error {
 	records, value := w.records, w.block
 	w.records = 0
@@ -95,7 +97,8 @@ func (b *Batch) writeUndo(rel delta.RelationID, edits []Edit) error {
 	return w.flush()
 }
 
-// spillUndoBlock moves a block to the batch's map as single records, where replace can look each one up.
+// spillUndoBlock splits a block of undo records into single records, and puts them into the on-disk map of a batch that has outgrown memory.
+// Batch.replace can then look up whether a key already has a record.
 func (b *Batch) spillUndoBlock(k, block []byte) error {
 	pebbleKey, value := bytes.Clone(k), []byte{opSet}
 	return eachUndo(k, block, func(_ delta.Position, key, old []byte) error {
@@ -111,13 +114,14 @@ func isUndoBlock(k, v []byte) bool {
 // undoVisitor receives an undo record. old is nil if the key was absent. The bytes are valid only during the call.
 type undoVisitor func(pos delta.Position, key, old []byte) error
 
-// undoCursor is at one record of an entry of Pebble. rest has the records that follow in a block.
+// undoCursor points at one undo record in a Pebble entry, which is either a single record or a block of them. rest has the encoded records
+// that follow in the block.
 type undoCursor struct {
 	pos            delta.Position
 	key, old, rest []byte
 }
 
-// openUndo returns a cursor at the first record of an entry. Errors: Corrupt.
+// openUndo returns a cursor at the first undo record of the Pebble entry with the key k and the value v. Errors: Corrupt.
 func openUndo(k, v []byte) (c undoCursor, err error) {
 	if !isUndoBlock(k, v) {
 		c.pos, c.key, c.old, err = splitUndo(k, v)
@@ -130,7 +134,7 @@ func openUndo(k, v []byte) (c undoCursor, err error) {
 	return c, err
 }
 
-// advance moves to the first record of rest.
+// advance moves the cursor to the next record of its block. There must be one.
 func (c *undoCursor) advance() error {
 	key, value, rest := decodePair(c.rest)
 	if !isUndoValue(value) {
@@ -143,7 +147,7 @@ func (c *undoCursor) advance() error {
 	return nil
 }
 
-// eachUndo visits the records of one entry of Pebble.
+// eachUndo visits the undo records of the Pebble entry with the key k and the value v, which is a single record or a block of them.
 func eachUndo(k, v []byte, visit undoVisitor) error {
 	c, err := openUndo(k, v)
 	for ; err == nil; err = c.advance() {
@@ -154,7 +158,8 @@ func eachUndo(k, v []byte, visit undoVisitor) error {
 	return err
 }
 
-// scanUndo visits all records within the bounds of an iterator, ordered by Position and then by key.
+// scanUndo visits all undo records within the bounds of an iterator, ordered by Position and then by key. The blocks of one append may
+// overlap in their ranges of keys, so it merges them.
 func (s *Store) scanUndo(it *pebble.Iterator, visit undoVisitor) error {
 	var open undoMerge
 	for it.First(); it.Valid(); it.Next() {
@@ -163,7 +168,7 @@ func (s *Store) scanUndo(it *pebble.Iterator, visit undoVisitor) error {
 			return err
 		}
 		if isUndoBlock(it.Key(), v) {
-			v = bytes.Clone(v) // the block stays open while the iterator moves on
+			v = bytes.Clone(v) // The merge may still read the block after the iterator has moved on.
 		}
 		c, err := openUndo(it.Key(), v)
 		if err == nil {
@@ -182,10 +187,11 @@ func (s *Store) scanUndo(it *pebble.Iterator, visit undoVisitor) error {
 	return open.visitBefore(nil, visit)
 }
 
-// undoMerge holds the partly visited blocks of one append, in descending order of their next keys.
+// undoMerge merges overlapping blocks of undo records of one append into key order. It has a cursor for each partly visited block, sorted so
+// that the cursor with the lowest next key is last.
 type undoMerge []undoCursor
 
-// visit visits the record at c, and keeps c if it has more records.
+// visit visits the record at the cursor c. If c's block has more records, it advances c and adds it to the merge.
 func (m *undoMerge) visit(c undoCursor, visit undoVisitor) error {
 	if err := visit(c.pos, c.key, c.old); err != nil || len(c.rest) == 0 {
 		return err
@@ -196,7 +202,8 @@ func (m *undoMerge) visit(c undoCursor, visit undoVisitor) error {
 	return err
 }
 
-// visitBefore visits the records that precede next, or all records if next is nil.
+// visitBefore visits, in key order, the merge's remaining records that precede the record at the cursor next. If next is nil, it visits all
+// remaining records.
 func (m *undoMerge) visitBefore(next *undoCursor, visit undoVisitor) error {
 	for len(*m) > 0 {
 		c := (*m)[len(*m)-1]
@@ -211,8 +218,9 @@ func (m *undoMerge) visitBefore(next *undoCursor, visit undoVisitor) error {
 	return nil
 }
 
-// eraseUndo makes b replace the entry at it with a copy that lacks the records which erased selects. It returns the entry's Position if any
-// record is selected, and otherwise zero.
+// eraseUndo removes undo records from the Pebble entry at which the iterator is positioned. It adds writes to b that replace the entry by a
+// copy without the records for which the function erased returns true. It returns the entry's Position if there are such records, and
+// otherwise zero.
 func (s *Store) eraseUndo(b *pebble.Batch, rel delta.RelationID, it *pebble.Iterator, erased func(delta.Position, []byte) bool) (at delta.Position, err error) {
 	var kept []Edit
 	err = s.visitUndo(it, func(pos delta.Position, key, old []byte) error {
@@ -239,7 +247,8 @@ func (s *Store) eraseUndo(b *pebble.Batch, rel delta.RelationID, it *pebble.Iter
 	return at, w.flush()
 }
 
-// decodePair reads a key and a value after their two lengths. key is nil when they are damaged.
+// decodePair decodes two varint lengths, followed by a key and a value of those lengths, and also returns the remaining bytes. key is nil if
+// the encoding is damaged.
 func decodePair(b []byte) (key, value, rest []byte) {
 	k, n := binary.Uvarint(b)
 	if n <= 0 {

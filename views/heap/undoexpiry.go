@@ -21,7 +21,8 @@ import (
 // references to it are deleted or replaced. Then its metaUndoFile key is deleted. Once that deletion is durable and no older snapshot is
 // open, the file itself is removed.
 
-// listUndoFiles returns the undo files that have a key. Errors: Corrupt if one is missing or too short.
+// listUndoFiles returns the files of undo records that are registered in Pebble under a metaUndoFile key. Errors: Corrupt if such a file is
+// missing or too short.
 func (s *Store) listUndoFiles() (map[undoFileID]undoExtent, error) {
 	it, err := s.db.NewIter(metaBounds(metaUndoFile))
 	if err != nil {
@@ -45,7 +46,7 @@ func (s *Store) listUndoFiles() (map[undoFileID]undoExtent, error) {
 	return extents, wrap("open", it.Error())
 }
 
-// loadUndoFiles finds the undo files, and removes the garbage that a crash has left.
+// loadUndoFiles loads the list of registered files of undo records. It removes the unregistered files, which a crash has left behind.
 func (s *Store) loadUndoFiles() error {
 	extents, err := s.listUndoFiles()
 	if err != nil {
@@ -66,8 +67,9 @@ func (s *Store) loadUndoFiles() error {
 	return wrap("open", err)
 }
 
-// retireUndo deletes the keys of finished undo files to which nothing refers any more, and calls flush. It then removes the files that
-// nobody can read.
+// retireUndo removes files of undo records, which must be finished, and to which no Pebble entry may refer any more. It deletes the keys that
+// register the files, and calls flush to make that durable. It then removes each unregistered file that no open snapshot can still read. A
+// later call removes the others.
 func (s *Store) retireUndo(files map[undoFileID]undoExtent, flush func() error) error {
 	f, b := &s.undoFiles, s.db.NewBatch()
 	defer func() { _ = b.Close() }()
@@ -86,13 +88,14 @@ func (s *Store) retireUndo(files map[undoFileID]undoExtent, flush func() error) 
 	f.obsolete.Lock()
 	f.mu.Lock()
 	for id := range files {
-		if _, first := f.mu.extents[id]; first { // another flush may have removed the file meanwhile
+		if _, first := f.mu.extents[id]; first { // A concurrent call may already have unregistered the file.
 			delete(f.mu.extents, id)
 			f.obsolete.since[id] = b.SeqNum()
 		}
 	}
 	f.mu.Unlock()
-	flushed := maps.Clone(f.obsolete.since) // The flush makes only these deletions durable for certain, and not later ones.
+	// Only the files that are unregistered by now may be removed below, because the flush may miss deletions that happen later.
+	flushed := maps.Clone(f.obsolete.since)
 	f.obsolete.Unlock()
 	if err := flush(); err != nil || len(flushed) == 0 {
 		return err
@@ -112,8 +115,9 @@ func (s *Store) retireUndo(files map[undoFileID]undoExtent, flush func() error) 
 	return nil
 }
 
-// freesUndoFile reports whether raising the undo floor, below which records are discarded, allows an undo file to be removed. pruneUndo asks
-// because the number of records says little about the size of these files.
+// freesUndoFile reports whether discarding the undo records up to the Position raised, instead of only up to floor, would make a whole file
+// of undo records obsolete. pruneUndo needs this check because the number of records, by which it otherwise decides, says little about the
+// size of these files.
 func (s *Store) freesUndoFile(floor, raised delta.Position) bool {
 	s.undoFiles.mu.Lock()
 	defer s.undoFiles.mu.Unlock()
@@ -125,7 +129,8 @@ func (s *Store) freesUndoFile(floor, raised delta.Position) bool {
 	return false
 }
 
-// findExpiredUndo returns the files whose references pruneUndo has deleted.
+// findExpiredUndo returns the files of undo records that are obsolete, because pruneUndo has deleted all Pebble entries that refer to them.
+// It first finishes the file that is being written.
 func (s *Store) findExpiredUndo() map[undoFileID]undoExtent {
 	files := s.sealUndo()
 	s.mu.RLock()
@@ -134,7 +139,8 @@ func (s *Store) findExpiredUndo() map[undoFileID]undoExtent {
 	return files
 }
 
-// drainUndoFiles moves the live blocks of all undo files into Pebble, and returns those files, to which nothing refers afterwards.
+// drainUndoFiles copies the blocks that are still in use from all files of undo records into Pebble. It returns those files, to which no
+// Pebble entry refers afterwards.
 func (s *Store) drainUndoFiles(ctx context.Context) (files map[undoFileID]undoExtent, err error) {
 	files = s.sealUndo()
 	for from := []byte{spaceUndo}; len(files) > 0 && from != nil && err == nil; {
@@ -144,8 +150,9 @@ func (s *Store) drainUndoFiles(ctx context.Context) (files map[undoFileID]undoEx
 	return files, err
 }
 
-// inlineUndo moves a limited number of blocks from files into Pebble, starting at the key from. It returns the key at which to continue, or
-// nil at the end. No commit runs meanwhile, so a deleted block cannot come back.
+// inlineUndo replaces references to blocks of undo records in the given files by the blocks themselves. It handles a limited number of Pebble
+// entries, starting at the key from, and returns the key at which to continue, or nil at the end. It holds the commit lock, because it could
+// otherwise write back a block that a concurrent commit has just deleted.
 func (s *Store) inlineUndo(files map[undoFileID]undoExtent, from []byte) (next []byte, err error) {
 	const entriesAtOnce, bytesAtOnce = 4096, 1 << 20
 	s.undoFiles.committing.Lock()

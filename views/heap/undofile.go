@@ -33,7 +33,8 @@ const (
 	frameHeader = 8
 )
 
-// metaUndoFile, followed by the id of an undo file, has its undoExtent. A file without this key is garbage.
+// metaUndoFile is the prefix of the key that registers a file of undo records. The file's id follows, and the value is the file's undoExtent.
+// A file without such a key is garbage.
 var metaUndoFile = []byte{spaceMeta, 'b'}
 
 type undoFileID uint64
@@ -44,25 +45,28 @@ func (id undoFileID) key() []byte {
 	return binary.BigEndian.AppendUint64(metaUndoFile[:2:2], uint64(id))
 }
 
-// undoExtent says how many bytes of an undo file are in use, and the newest Position of its blocks. It is stored as encoding/binary writes it.
+// undoExtent describes a file of undo records. Size is the number of its bytes that are in use, and Last is the newest Position of its
+// records. The struct is stored in Pebble in the format of encoding/binary.
 type undoExtent struct {
 	Size int64
 	Last delta.Position
 }
 
-// undoReference locates a block that was written to an undo file. The store keeps it instead of the block, as encoding/binary writes it.
+// undoReference locates a block of undo records in a file outside Pebble. Pebble stores it instead of the block, in the format of
+// encoding/binary.
 type undoReference struct {
 	Tag    byte
 	File   undoFileID
 	Offset int64
 }
 
-// undoFiles are the undo files of a store.
+// undoFiles tracks the files in which a store keeps large blocks of undo records outside Pebble.
 type undoFiles struct {
-	// committing serializes the store's commits, and keeps them out while references are replaced.
-	// sealing is held until a sealed file is durable.
+	// committing serializes the store's commits. It is also held while blocks are moved from the files into Pebble. sealing is held while the
+	// open file is synced and closed, so that a second caller of sealUndo waits until the file is durable.
 	committing, sealing iolock.Mutex
-	// obsolete has, for each file whose key is deleted, the sequence number of the deletion. No file is removed while its mutex is held.
+	// obsolete has the files that are no longer registered in Pebble, but are still on disk. Each maps to Pebble's sequence number at the
+	// deletion of its key, because older snapshots may still read the file. Holding the mutex keeps the files from being removed.
 	obsolete struct {
 		iolock.Mutex
 		since map[undoFileID]pebble.SeqNum
@@ -79,14 +83,15 @@ type undoFiles struct {
 
 func (s *Store) undoPath(id undoFileID) string { return s.opts.FS.PathJoin(s.opts.Dir, id.name()) }
 
-// framedBlock is a block of undo records that waits in a batch. Its frame, the compressed block after a checksum and a length, begins at an
-// offset of Batch.frames.
+// framedBlock is a block of undo records that the batch's commit will append to a file outside Pebble. key is the block's Pebble key. offset
+// is where the block's frame begins in Batch.frames. A frame is a checksum, a length and the compressed block.
 type framedBlock struct {
 	key    []byte
 	offset int
 }
 
-// putUndo stores an entry of an undoWriter. A large block waits in b.frames for the commit.
+// putUndo adds an undo record, or a block of them, to the batch. With Options.UndoInFiles, a large block does not enter Pebble. It is
+// compressed into b.frames instead, and the commit appends it to a separate file.
 func (b *Batch) putUndo(key, value []byte) error {
 	if !b.store.opts.UndoInFiles || b.spilled != nil || len(value) < minUndoFileBlockBytes || !isUndoBlock(key, value) {
 		return b.afterWrite(b.b.Set(key, value, nil))
@@ -103,7 +108,8 @@ func (b *Batch) putUndo(key, value []byte) error {
 	return b.afterWrite(nil)
 }
 
-// writeBlocksToPebble moves the waiting blocks into the batch of Pebble.
+// writeBlocksToPebble decompresses the blocks of undo records that were waiting to go into a separate file, and adds them to the Pebble batch
+// instead.
 func (b *Batch) writeBlocksToPebble() (err error) {
 	var block []byte
 	for i := 0; i < len(b.pendingBlocks) && err == nil; i++ {
@@ -116,8 +122,9 @@ func (b *Batch) writeBlocksToPebble() (err error) {
 	return err
 }
 
-// writeBlocksToUndoFile appends the waiting blocks to the open undo file, and adds their references to the batch. Pebble takes the blocks instead if
-// the file cannot be written, or if they are not above the undo floor, up to which files are removed.
+// writeBlocksToUndoFile appends the batch's large blocks of undo records to the open undo file, and adds a reference to each block to the
+// Pebble batch. The blocks go into Pebble instead if the file cannot be written. They also do if they begin at or below floor, because a file
+// with only such records may be removed at any time.
 func (b *Batch) writeBlocksToUndoFile(floor delta.Position) error {
 	if len(b.pendingBlocks) == 0 {
 		return nil
@@ -139,7 +146,8 @@ func (b *Batch) writeBlocksToUndoFile(floor delta.Position) error {
 	err := set(id.key(), extent)
 	for _, f := range b.pendingBlocks {
 		if err == nil {
-			offset := extent.Size - int64(len(b.frames)-f.offset) // The batch's frames are the last bytes of the extent.
+			// The batch's frames have just been appended, so they are the last bytes of the file.
+			offset := extent.Size - int64(len(b.frames)-f.offset)
 			err = set(f.key, undoReference{undoReferenceTag, id, offset})
 		}
 	}
@@ -155,7 +163,7 @@ func (s *Store) appendFrames(frames []byte, at delta.Position) (_ undoFileID, _ 
 	f.Lock()
 	defer f.Unlock()
 	if f.open == nil {
-		id := undoFileID(rand.Uint64()) // random, so that no name is reused after a crash or a restore
+		id := undoFileID(rand.Uint64()) // The id is random, so that no name is reused after a crash or a restore.
 		file, err := s.opts.FS.Create(s.undoPath(id), vfs.WriteCategory)
 		if err != nil {
 			return 0, undoExtent{}, false
@@ -172,7 +180,8 @@ func (s *Store) appendFrames(frames []byte, at delta.Position) (_ undoFileID, _ 
 	return f.id, f.extents[f.id], !f.writeFailed
 }
 
-// sealUndo makes the open undo file durable and final. It returns the files in use, all of which are sealed.
+// sealUndo syncs and closes the file to which blocks of undo records are being appended, so that later blocks go to a new file. It returns
+// all files of undo records that are in use, which are then durable and immutable.
 func (s *Store) sealUndo() map[undoFileID]undoExtent {
 	f := &s.undoFiles
 	f.sealing.Lock()
@@ -189,7 +198,8 @@ func (s *Store) sealUndo() map[undoFileID]undoExtent {
 	return sealed
 }
 
-// referenceIn returns the reference in the value of an undo key; ok is false if the value has the records themselves.
+// referenceIn decodes a value of the undo keyspace that points to a block in a file outside Pebble. ok is false if the value holds the undo
+// records itself.
 func referenceIn(value []byte) (ref undoReference, ok bool) {
 	if len(value) == 0 || value[0] != undoReferenceTag {
 		return ref, false
@@ -198,8 +208,9 @@ func referenceIn(value []byte) (ref undoReference, ok bool) {
 	return ref, err == nil
 }
 
-// undoValue returns the record or block at an iterator. The caller must hold a snapshot that is no newer than the iterator, which keeps the
-// undo file from being removed.
+// undoValue returns the undo record, or the block of them, at which the iterator is positioned. If the entry points into a file outside
+// Pebble, it reads the block from that file. The caller must hold a Pebble snapshot that is no newer than the iterator, which keeps the file
+// from being removed.
 func (s *Store) undoValue(it *pebble.Iterator) ([]byte, error) {
 	value, err := it.ValueAndErr()
 	ref, ok := referenceIn(value)
@@ -215,7 +226,7 @@ func (s *Store) undoValue(it *pebble.Iterator) ([]byte, error) {
 	return value, wrap("read undo", err)
 }
 
-// visitUndo visits the records of the entry at an iterator.
+// visitUndo visits the undo records of the Pebble entry at which the iterator is positioned.
 func (s *Store) visitUndo(it *pebble.Iterator, visit undoVisitor) error {
 	value, err := s.undoValue(it)
 	if err != nil {
@@ -232,7 +243,7 @@ func (s *Store) readFrame(fs vfs.FS, id undoFileID, offset int64) ([]byte, error
 	} else if err != nil {
 		return nil, err
 	}
-	defer func() { _ = f.Close() }() // it was only read
+	defer func() { _ = f.Close() }() // The file was only read, so a failure to close it loses nothing.
 	info, err := f.Stat()
 	if err != nil {
 		return nil, err

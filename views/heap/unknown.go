@@ -12,38 +12,45 @@ import (
 )
 
 // The past of a relation is computed from its undo records, the previous values of its rows. That works only at Positions at which the
-// relation was up to date. A slow view may go from Position 10 to 20 in one step, although the store has marked 15 as readable, and a
-// stopped view is out of date for a while. This file records such intervals, so that a reader of the past can tell that the rows are
-// unknown there. Each interval is stored as an undo record of a pseudo-relation, under the Position of the interval's end, so that it is
-// removed with the other undo records of that time.
+// relation was up to date. A slow view may go from Position 10 to 20 in one step, although the store has marked 15 as readable, and a stopped
+// view is out of date for a while. This file records such intervals, so that a reader of the past can tell that the relation's rows cannot be
+// reconstructed there. They are called unknown intervals, and exclude both of their ends.
+//
+// Each interval is stored as an undo record of a pseudo-relation, under the Position of the interval's end, so that it is removed with the
+// other undo records of that time. NoteUnknown records an interval that has ended. BeginUnknown and EndUnknown record one whose end is not
+// known at first.
 
-// unknownIntervalsOf returns the id of the pseudo-relation that has the intervals of rel.
+// unknownIntervalsOf returns the id of a pseudo-relation whose undo records list the intervals in which the past rows of rel cannot be
+// reconstructed.
 func unknownIntervalsOf(rel delta.RelationID) delta.RelationID { return rel | 1<<29 }
 
-// openEnd is the end of an interval that still lasts. It is later than any append, so the removal of old undo records never reaches it.
+// openEnd is the Position under which an interval is stored while it has not ended. It is later than any append, so the removal of old undo
+// records never reaches it.
 var openEnd = delta.Position{Epoch: math.MaxUint32, Sequence: math.MaxUint64 - 1}
 
-// Unknown is an interval in which the undo records do not give a relation's rows.
+// Unknown describes an interval of Positions at which a relation's past rows cannot be reconstructed, because the relation was not up to date
+// there. The end of the interval is not a field, but a part of the key under which the Unknown is stored.
 type Unknown struct {
 	// After is the last Position before the interval.
 	After delta.Position
 	Cause Cause
 }
 
-// Cause says why rows are unknown. A greater Cause is a worse one.
+// Cause says why a relation's past rows cannot be reconstructed in an interval. The values are ordered by severity, so max selects the worse
+// of two.
 type Cause uint8
 
 const (
-	// Passed means that the relation was not computed at the Positions in the interval, and its changes are all stored at the end of the
-	// interval.
+	// Passed means that the relation skipped the Positions in the interval. It was computed only at the interval's end, where all its changes
+	// are stored.
 	Passed Cause = 1 + iota
 	// Stale means that the relation was computed from an input that was out of date.
 	Stale
-	// Lost means that the relation was not maintained, and the state that it was computed with is lost.
+	// Lost means that the view was not maintained in the interval, and that the operator state from which it was computed is lost.
 	Lost
 )
 
-// encode begins with undoRowTag, so that the record has the form of an undo record.
+// encode returns the stored form of u. It begins with undoRowTag, so that the code which reads undo records accepts it as one.
 func (u Unknown) encode() []byte {
 	return append(u.After.AppendBinary([]byte{undoRowTag}), byte(u.Cause))
 }
@@ -57,17 +64,20 @@ func decodeUnknown(b []byte) (u Unknown, err error) {
 	return u, err
 }
 
-// NoteUnknown records an interval in which the relation's rows are unknown, and that ends before the batch's Position.
+// NoteUnknown records that the past rows of rel cannot be reconstructed at the Positions after u.After and before the batch's Position,
+// because the relation was not up to date there. At the batch's Position the rows can be read again.
 func (b *Batch) NoteUnknown(rel delta.RelationID, u Unknown) error {
 	return b.putUnknown(rel, b.pos, u)
 }
 
-// BeginUnknown records an interval that lasts until EndUnknown.
+// BeginUnknown records that the rows of rel are not up to date at any Position after u.After, so that its past cannot be read there. The
+// interval lasts until EndUnknown is called.
 func (b *Batch) BeginUnknown(rel delta.RelationID, u Unknown) error {
 	return b.putUnknown(rel, openEnd, u)
 }
 
-// EndUnknown ends the interval u, which BeginUnknown has recorded, before the batch's Position.
+// EndUnknown ends the interval that BeginUnknown has begun, in which the past rows of rel cannot be read. It stores the interval as u. The
+// rows can be read again from the batch's Position on.
 func (b *Batch) EndUnknown(rel delta.RelationID, u Unknown) error {
 	if err := b.fail(b.b.Delete(appendUndoKey(nil, unknownIntervalsOf(rel), openEnd, nil), nil)); err != nil {
 		return err
@@ -81,13 +91,14 @@ func (b *Batch) putUnknown(rel delta.RelationID, end delta.Position, u Unknown) 
 	return b.fail(b.b.Set(appendUndoKey(nil, unknownIntervalsOf(rel), end, nil), u.encode(), nil))
 }
 
-// DropUnknown removes all intervals of a relation.
+// DropUnknown deletes all records of the intervals in which the past rows of rel cannot be reconstructed.
 func (b *Batch) DropUnknown(rel delta.RelationID) error {
 	lo, hi := bounds(spaceUndo, unknownIntervalsOf(rel), nil, nil)
 	return b.fail(b.b.DeleteRange(lo, hi, nil))
 }
 
-// OpenUnknown returns the interval that BeginUnknown has recorded and that has not ended, or nil.
+// OpenUnknown returns the interval that BeginUnknown has begun for rel, if EndUnknown has not ended it, and otherwise nil. While such an
+// interval lasts, the relation's rows are not up to date.
 func (s *Store) OpenUnknown(rel delta.RelationID) (*Unknown, error) {
 	value, found, err := s.get(nil, appendUndoKey(nil, unknownIntervalsOf(rel), openEnd, nil))
 	if !found {
@@ -97,13 +108,13 @@ func (s *Store) OpenUnknown(rel delta.RelationID) (*Unknown, error) {
 	return &u, err
 }
 
-// FindUnknown returns the interval around pos in which the relation's rows are unknown, or nil if they are known there. m is the Mark at
-// pos.
+// FindUnknown returns nil if the rows that rel had at pos can be reconstructed. Otherwise it returns the interval around pos in which the
+// relation was not up to date. m must be the Mark at pos, because earlier releases listed such relations in Mark.Stale.
 func (s *Store) FindUnknown(rel delta.RelationID, pos delta.Position, m Mark) (*Unknown, error) {
 	return findUnknown(s.db, rel, pos, m)
 }
 
-// FindUnknown is Store.FindUnknown as of the snapshot.
+// FindUnknown is like Store.FindUnknown, but sees only the intervals that were recorded when the snapshot was taken.
 func (s *Snapshot) FindUnknown(rel delta.RelationID, pos delta.Position, m Mark) (*Unknown, error) {
 	return findUnknown(s.s, rel, pos, m)
 }
@@ -128,7 +139,7 @@ func findUnknown(g getter, rel delta.RelationID, pos delta.Position, m Mark) (_ 
 	return &u, nil
 }
 
-// WasLost reports whether a relation has an interval with the Cause Lost that ends after pos.
+// WasLost reports whether a view has been unmaintained, with its state lost (the Cause Lost), in an interval that ends after pos.
 func (s *Store) WasLost(rel delta.RelationID, pos delta.Position) (lost bool, err error) {
 	_, hi := bounds(spaceUndo, unknownIntervalsOf(rel), nil, nil)
 	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: appendUndoKey(nil, unknownIntervalsOf(rel), nextPosition(pos), nil), UpperBound: hi})
