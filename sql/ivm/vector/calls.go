@@ -12,11 +12,13 @@ import (
 // This file speeds up the calls that are computed row by row. It passes arguments without copying them where that is safe, and caches the
 // results of expressions whose input values repeat.
 
-// borrowing lists strict functions that retain neither their slice of arguments nor the texts in it, so a call needs no copies.
+// borrowing lists the strict functions that keep no reference to their slice of arguments or to the strings in it. Their arguments can
+// therefore point into the Arrow record's memory, and need no copy.
 var borrowing = map[string]bool{"split_part": true, "replace": true, "length": true, "char_length": true, "lower": true, "upper": true,
 	"substr": true, "left": true, "right": true, "strpos": true, "btrim": true, "starts_with": true}
 
-// boundCall is the call of a strict function on the vectors of its arguments.
+// boundCall is a compiled call of a strict function, one that returns NULL for any NULL argument. The arguments are computed a column at a
+// time, and the function is then called row by row.
 type boundCall struct {
 	nodes  []node
 	types  []row.Type
@@ -25,7 +27,7 @@ type boundCall struct {
 	values []row.Value // the arguments of one row
 }
 
-// bind compiles the arguments of a call, and looks up the row executor's implementation of its function.
+// bind compiles the arguments of a call, and looks up the ordinary implementation of its function, which computes one row at a time.
 func (p *Program) bind(e *expr.Call) (*boundCall, error) {
 	c := &boundCall{result: formOf(e.Typ), values: make([]row.Value, len(e.Args))}
 	for _, a := range e.Args {
@@ -40,7 +42,8 @@ func (p *Program) bind(e *expr.Call) (*boundCall, error) {
 	return c, nil
 }
 
-// arguments computes the vectors of the arguments. It also returns the vector for the result, in which only the NULLs are set.
+// arguments computes a column of values for each argument. It also returns a new column for the result, which is already NULL in each row
+// that has a NULL argument. The caller fills in the other rows.
 func (c *boundCall) arguments(b *batch, active []bool) (args []*vec, result *vec, err error) {
 	args, result = make([]*vec, len(c.nodes)), newVec(c.result, b.n)
 	for k, n := range c.nodes {
@@ -52,7 +55,7 @@ func (c *boundCall) arguments(b *batch, active []bool) (args []*vec, result *vec
 	return args, result, nil
 }
 
-// row calls the function for row i.
+// row calls the function with the arguments of row i, and stores the value in result.
 func (c *boundCall) row(b *batch, args []*vec, result *vec, i int) error {
 	for k, v := range args {
 		c.values[k] = v.value(i, c.types[k])
@@ -90,7 +93,9 @@ func (p *Program) compileBorrowing(e *expr.Call) (node, error) {
 // rowFunc computes an expression for row i of a batch.
 type rowFunc func(b *batch, i int) (row.Value, error)
 
-// remembering adds a cache to f, which computes the expression e of the one column col, if values of that column are likely to repeat.
+// remembering adds a cache of results to f, which computes the expression e. The expression reads only the column col, of type t. A cache is
+// added for a column of dates or timestamps, and for a regular expression over a text column, because those inputs are likely to repeat.
+// Otherwise, and if e is volatile, f is returned unchanged.
 func remembering(f rowFunc, e expr.Expr, col int, t row.Type) rowFunc {
 	volatile, matches := false, false
 	expr.Walk(e, func(x expr.Expr) bool {
@@ -114,21 +119,23 @@ func matchesRegexp(c *expr.Call) bool {
 	switch name {
 	case "~", "~*", "!~", "!~*":
 		return true
-	case "substring": // Its second argument is a pattern or a position.
+	case "substring": // Its second argument is a regular expression if it is text, and a position otherwise.
 		return formOf(c.Args[1].Type()) == texts
 	}
 	return strings.HasPrefix(name, "regexp_")
 }
 
-// fractions are to_char's patterns for parts of a second.
+// fractions matches the patterns of to_char that print fractions of a second.
 var fractions = regexp.MustCompile(`(?i)MS|US|FF`)
 
-// fieldSpans has, for each field of a timestamp, a span in microseconds within which the field does not change.
+// fieldSpans maps fields of extract to a length of time in microseconds. The field's value is constant within each aligned interval of that
+// length.
 var fieldSpans = map[string]int64{"minute": truncations["minute"], "hour": truncations["hour"], "day": microsPerDay, "dow": microsPerDay,
 	"isodow": microsPerDay, "doy": microsPerDay, "week": microsPerDay, "month": microsPerDay, "quarter": microsPerDay, "year": microsPerDay}
 
-// resolution returns the length of the aligned spans of time within which e has one value: an hour for extract(hour FROM ts). t is the type
-// of the one column that e reads. The result is 1 if every value of the column may give another result.
+// resolution returns the length of the aligned intervals of time within which the expression e is constant, such as an hour for extract(hour
+// FROM ts). e reads a single column of type t, and the length is in that type's unit. The result is 1 if every value of the column may give
+// another result.
 func resolution(e expr.Expr, t row.Type) int64 {
 	c, ok := e.(*expr.Call)
 	if !ok || len(c.Args) != 2 || t.OID == row.Date {
@@ -145,14 +152,16 @@ func resolution(e expr.Expr, t row.Type) int64 {
 		field, _ := constantText(c.Args[0])
 		if span := fieldSpans[field]; plain && span > 0 && t.OID == row.Timestamp {
 			return span
-		} else if plain && span > 0 { // a zone's offset is in seconds
+			// A timestamptz is converted to local time first, and a time zone's offset may be any whole number of seconds.
+		} else if plain && span > 0 {
 			return microsPerSecond
 		}
 	}
 	return 1
 }
 
-// rememberingLast caches the last result for its span of time, because the times of a stream arrive nearly in order.
+// rememberingLast wraps f, which depends only on the time column col, in a cache of its last result. The result is reused for all times in
+// the same aligned interval of the length span. One entry is enough, because the times of a stream arrive nearly in order.
 func rememberingLast(f rowFunc, col int, t row.Type, span int64) rowFunc {
 	var from, to int64
 	var last row.Value
@@ -174,10 +183,12 @@ func rememberingLast(f rowFunc, col int, t row.Type, span int64) rowFunc {
 	}
 }
 
-// rememberedBytes bound the results that one expression keeps; an entry counts as its texts and entryBytes.
+// rememberedBytes limits the size of the cached results of one expression. Each entry counts as the length of its input and result texts,
+// plus entryBytes.
 const rememberedBytes, entryBytes = 4 << 20, 128
 
-// rememberingTexts caches results by the input text. URLs and user agents repeat, and a regular expression costs as much as twenty lookups.
+// rememberingTexts wraps f, which depends only on the text column col, in a cache of results by input text. Texts such as URLs and user
+// agents repeat, and matching a regular expression costs as much as twenty lookups in the cache.
 func rememberingTexts(f rowFunc, col int, t row.Type) rowFunc {
 	results, size := map[string]row.Value{}, 0
 	return func(b *batch, i int) (row.Value, error) {

@@ -12,7 +12,8 @@ import (
 // rows. AND, OR, CASE and COALESCE narrow that mask for their later arguments, so that an expression cannot fail on a row for which SQL would
 // not evaluate it.
 
-// compile returns the fastest node for e.
+// compile returns the function (a node) that computes e for a whole batch. It uses a specialized loop if there is one, and otherwise computes
+// e row by row.
 func (p *Program) compile(e expr.Expr) (node, error) {
 	switch e := e.(type) {
 	case *expr.Column:
@@ -54,6 +55,7 @@ func (p *Program) compile(e expr.Expr) (node, error) {
 	return p.compileRows(e)
 }
 
+// constant returns a vector that has the value v in every row. It stores the value once, and its mask of 0 maps every index to that entry.
 func constant(v row.Value, t row.Type) *vec {
 	c := &vec{form: formOf(t)}
 	if v.IsNull() {
@@ -77,7 +79,7 @@ func constant(v row.Value, t row.Type) *vec {
 	return c
 }
 
-// newVec makes a vector of n entries of a type, for loops to fill.
+// newVec returns a vector of n zero entries in the representation f, for the caller to fill.
 func newVec(f form, n int) *vec {
 	v := &vec{form: f, mask: -1}
 	switch f {
@@ -97,7 +99,7 @@ func newVec(f form, n int) *vec {
 	return v
 }
 
-// set puts a Value into entry i.
+// set stores x, which may be NULL, in entry i of the vector.
 func (v *vec) set(i int, x row.Value) {
 	if x.IsNull() {
 		if v.null == nil {
@@ -122,7 +124,8 @@ func (v *vec) set(i int, x row.Value) {
 	}
 }
 
-// compileRows computes e row by row.
+// compileRows compiles e into a node that evaluates it one row at a time, with the ordinary evaluator of package expr. It is the fallback for
+// expressions without a specialized loop.
 func (p *Program) compileRows(e expr.Expr) (node, error) {
 	var bad error
 	expr.Walk(e, func(x expr.Expr) bool {
@@ -175,8 +178,8 @@ func (p *Program) compileRows(e expr.Expr) (node, error) {
 	}, nil
 }
 
-// compileLogic compiles AND, for which decisive is false, and OR, for which it is true. Each argument is computed only for the rows where no
-// earlier argument had the decisive value.
+// compileLogic compiles AND or OR. decisive is the value of an argument that decides the result: false for AND, and true for OR. Each
+// argument is computed only for the rows in which no earlier argument had that value.
 func (p *Program) compileLogic(args []expr.Expr, decisive bool) (node, error) {
 	nodes := make([]node, len(args))
 	for i, a := range args {
@@ -198,7 +201,9 @@ func (p *Program) compileLogic(args []expr.Expr, decisive bool) (node, error) {
 			if err != nil {
 				return nil, err
 			}
-			if v.null == nil && out.null == nil { // "x != decides" flips x in the rows that this argument decides, without a branch.
+			// Without NULLs the loop needs no branch. For booleans != is XOR, so it flips open and the result in exactly the rows that this
+			// argument decides.
+			if v.null == nil && out.null == nil {
 				for i, undecided := range open {
 					decides := bit(undecided)&bit(v.bools[i&v.mask] == decisive) != 0
 					open[i], out.bools[i] = undecided != decides, out.bools[i] != decides
@@ -225,8 +230,8 @@ func (p *Program) compileLogic(args []expr.Expr, decisive bool) (node, error) {
 	}, nil
 }
 
-// compileCondition compiles a condition, in which NULL counts as false. As in the row executor, a conjunct is computed only for the rows
-// where the earlier conjuncts are true.
+// compileCondition compiles the condition of a filter, in which NULL counts as false. Unlike in compileLogic, a NULL therefore ends the
+// evaluation of an AND. Each conjunct is computed only for the rows in which all earlier conjuncts are true, as in evaluation row by row.
 func (p *Program) compileCondition(e expr.Expr) (_ node, err error) {
 	and, ok := e.(*expr.And)
 	if !ok {
@@ -292,7 +297,7 @@ func (p *Program) compileIsNull(e *expr.IsNull) (node, error) {
 	}, nil
 }
 
-// compileCase computes each branch where its condition holds and none before did.
+// compileCase compiles CASE. Each branch is computed only for the rows in which its condition is the first to be true.
 func (p *Program) compileCase(e *expr.Case) (node, error) {
 	var conds, thens []node
 	for _, w := range e.Whens {
@@ -339,7 +344,7 @@ func (p *Program) compileCase(e *expr.Case) (node, error) {
 	}, nil
 }
 
-// fill computes node n for the rows that are true in where, and copies those entries into v.
+// fill evaluates n for each row i for which where[i] is true, and copies the results into the same entries of v.
 func (v *vec) fill(b *batch, n node, where []bool, t row.Type) error {
 	if !slices.Contains(where, true) {
 		return nil
@@ -356,9 +361,11 @@ func (v *vec) fill(b *batch, n node, where []bool, t row.Type) error {
 	return nil
 }
 
-// compileNullIf is NULLIF of an integer and a constant, the usual guard of a division.
+// compileNullIf compiles NULLIF(e, excluded) for an integer expression and a constant, which is the usual guard against division by zero.
 func (p *Program) compileNullIf(e expr.Expr, excluded int64) (node, error) {
-	p.fast = false // Earlier releases computed NULLIF row by row, and the label in the plan's hash must not change.
+	// Earlier releases computed NULLIF row by row. The flag is part of the plan's hash, which must match existing checkpoints, so it stays
+	// false.
+	p.fast = false
 	arg, err := p.compile(e)
 	if err != nil {
 		return nil, err
@@ -417,7 +424,7 @@ func (p *Program) compileCoalesce(e *expr.Coalesce) (node, error) {
 	}, nil
 }
 
-// Columns adds the indexes of e's columns of Depth 0 to set.
+// Columns adds to set the index of each input column that e reads. It ignores references to the columns of an outer query.
 func Columns(e expr.Expr, set map[int]bool) {
 	expr.Walk(e, func(x expr.Expr) bool {
 		if c, ok := x.(*expr.Column); ok && c.Depth == 0 {

@@ -7,11 +7,11 @@ import (
 	"github.com/miracledb/miracledb/sql/expr"
 )
 
-// This file has the specialized loops for comparison, arithmetic, casts, time truncation and IN. The loops that binary and unary run create
-// no errors. Such a loop returns the index of the first row that fails, and batch.fault gets the error for that row from the row-by-row
-// evaluator.
+// This file has the specialized loops, each of which computes one operator for a whole column: comparison, arithmetic, casts, time truncation
+// and IN. The methods binary and unary wrap most loops into nodes. Those loops construct no errors. They return the index of the first row
+// that fails, and batch.fault gets the error by evaluating that row with the ordinary row-by-row evaluator.
 
-// compileFast returns a node with a specialized loop, or nil if there is none for e.
+// compileFast returns a node that computes e with a loop specialized for its operator and types, or nil if there is no such loop.
 func (p *Program) compileFast(e expr.Expr) (node, error) {
 	switch e := e.(type) {
 	case *expr.Call:
@@ -43,16 +43,17 @@ func (p *Program) compileFast(e expr.Expr) (node, error) {
 	return nil, nil
 }
 
-// binaryLoop is the loop of an operator with two arguments. run fills out from a and b for the rows that are not skipped, and returns the
-// first row that fails, or -1.
+// binaryLoop computes an operator with two arguments for a whole column. The function run fills the n rows of out from a and b, except the
+// rows for which skip returns true. It returns the index of the first row that fails, or -1. form is the representation of the result.
 type binaryLoop struct {
 	form form
 	run  func(out, a, b *vec, skip func(i int) bool, n int) int
-	// safe loops cannot fail, so they take every row, null or not.
+	// safe is set if the loop cannot fail. It then computes every row, even one with a NULL argument, and gets no skip function.
 	safe bool
 }
 
-// binary computes both arguments and runs the loop; a null argument makes a null.
+// binary returns a node that computes both arguments of e, and then runs the loop over them. A row's result is NULL if either argument is
+// NULL.
 func (p *Program) binary(e *expr.Call, loop binaryLoop) (node, error) {
 	l, err := p.compile(e.Args[0])
 	if err != nil {
@@ -99,27 +100,27 @@ func bothNulls(x, y *vec, n int) []bool {
 var comparisons = map[string][3]bool{"=": {false, true, false}, "<>": {true, false, true}, "<": {true, false, false},
 	"<=": {true, true, false}, ">": {false, false, true}, ">=": {false, true, true}}
 
-// comparable reports whether values of the two types compare as their vectors' entries do.
+// comparable reports whether SQL values of the two types can be compared by directly comparing the Go values that their vectors hold.
 func comparable(l, r row.Type) bool {
 	f := formOf(l)
 	if f != formOf(r) || f == values || f == numerics {
 		return false
 	}
-	if f == ints { // This form also holds dates and times, whose units differ.
+	if f == ints { // Dates and times are also held as int64, but in different units, so their types must be equal.
 		areIntegers := width(l.OID) > 0 && width(r.OID) > 0
 		return areIntegers || l.OID == r.OID
 	}
 	return true
 }
 
-// compareLoop returns the loop of a comparison. accept is an entry of comparisons, so its index is 0 for less, 1 for equal and 2 for
-// greater.
+// compareLoop returns the loop that compares two vectors of the representation f. accept has the operator's result for each outcome: index 0
+// for less, 1 for equal and 2 for greater.
 func compareLoop(f form, accept [3]bool) binaryLoop {
 	l := binaryLoop{form: bools, safe: true}
 	switch f {
 	case ints:
 		l.run = func(out, a, b *vec, _ func(int) bool, n int) int {
-			for i := range out.bools[:n] { // without a branch on the values
+			for i := range out.bools[:n] { // The index into accept is computed, so that no branch depends on the values.
 				x, y := a.ints[i&a.mask], b.ints[i&b.mask]
 				out.bools[i] = accept[bit(x >= y)+bit(x > y)]
 			}
@@ -127,7 +128,7 @@ func compareLoop(f form, accept [3]bool) binaryLoop {
 		}
 	case texts:
 		l.run = func(out, a, b *vec, _ func(int) bool, n int) int {
-			if accept[0] == accept[2] { // equality needs no order
+			if accept[0] == accept[2] { // The operator is = or <>, which needs only a test for equality.
 				for i := range out.bools[:n] {
 					out.bools[i] = (a.texts[i&a.mask] == b.texts[i&b.mask]) == accept[1]
 				}
@@ -193,7 +194,7 @@ func arithmeticLoop(e *expr.Call, l, r row.Type) (loop binaryLoop, ok bool) {
 	return binaryLoop{}, false
 }
 
-// width is the bits of an integer type, 0 for others.
+// width returns the number of bits of an integer type, or 0 for any other type.
 func width(t row.OID) uint {
 	switch t {
 	case row.Int2:
@@ -231,7 +232,8 @@ var intOperators = map[string]func(x, y int64) (int64, bool){
 	},
 }
 
-// intLoop returns the loop of an integer operator whose result has some bits. A result fits if it survives a shift left and back.
+// intLoop returns the loop that applies the integer operator f. bits is the width of the result's SQL type. A result fits that type if
+// shifting it left by the unused bits, and back again, leaves it unchanged.
 func intLoop(f func(x, y int64) (int64, bool), bits uint) func(out, a, b *vec, skip func(int) bool, n int) int {
 	return func(out, a, b *vec, skip func(int) bool, n int) int {
 		for i := range n {
@@ -248,8 +250,9 @@ func intLoop(f func(x, y int64) (int64, bool), bits uint) func(out, a, b *vec, s
 	}
 }
 
-// floatOperators return the result, and whether the arguments justify an infinite result and a zero result. Without that justification the
-// result is an overflow or an underflow.
+// floatOperators has the arithmetic operators on floats. Each returns its result z, and whether the arguments make an infinite result (inf)
+// or a zero result (zero) legitimate. Any other infinite result is an overflow, and any other zero is an underflow, both of which are errors
+// in SQL.
 var floatOperators = map[string]func(x, y float64) (z float64, inf, zero bool){
 	"+": func(x, y float64) (float64, bool, bool) { return x + y, isInf(x, y), true },
 	"-": func(x, y float64) (float64, bool, bool) { return x - y, isInf(x, y), true },
@@ -283,7 +286,8 @@ func floatLoop(f func(x, y float64) (float64, bool, bool), single bool) func(out
 	}
 }
 
-// unary returns a node for a loop over one argument. run returns the first row that fails, or -1.
+// unary returns a node that computes the expression e from its single argument arg, by calling run on the whole column. f is the
+// representation of the result. run returns the index of the first row that fails, or -1.
 func (p *Program) unary(e, arg expr.Expr, f form, run func(out, a *vec, skip func(i int) bool, n int) int) (node, error) {
 	n, err := p.compile(arg)
 	if err != nil {
@@ -304,7 +308,8 @@ func (p *Program) unary(e, arg expr.Expr, f form, run func(out, a *vec, skip fun
 	}, nil
 }
 
-// compileCast has loops for integers among themselves and to float8 and numeric.
+// compileCast returns a specialized loop for a cast from an integer to an integer, float8 or unconstrained numeric, or from float4 to float8.
+// It returns nil for any other cast.
 func (p *Program) compileCast(e *expr.Cast) (node, error) {
 	from, to := width(e.Arg.Type().OID), width(e.To.OID)
 	switch {
@@ -339,10 +344,12 @@ func (p *Program) compileCast(e *expr.Cast) (node, error) {
 	return nil, nil
 }
 
-// No sum of a time within ±safeTime and a shift within ±safeShift leaves the range of timestamps.
+// A timestamp within ±safeTime microseconds, shifted by less than ±safeShift microseconds, is always within the range of timestamps. Such a
+// sum needs no check for overflow.
 const safeTime, safeShift = 2e17, 1e15
 
-// shiftOf returns the microseconds that a call adds to a timestamp, if they are constant. The bounds of windows are such calls.
+// shiftOf recognizes a timestamp plus or minus a constant interval without days or months, and returns the microseconds that the call adds.
+// The bounds of time windows are computed by such calls.
 func shiftOf(e *expr.Call) (micros int64, ok bool) {
 	c, ok := e.Args[1].(*expr.Const)
 	sign, typ := map[string]int64{"+": 1, "-": -1}[e.Func.Name], e.Args[0].Type().OID
@@ -355,6 +362,8 @@ func shiftOf(e *expr.Call) (micros int64, ok bool) {
 	return sign * micros, months == 0 && days == 0 && -safeShift < micros && micros < safeShift
 }
 
+// compileShift returns a loop that adds micros to a timestamp. Extreme timestamps, such as the infinities, go to the operator's ordinary
+// implementation.
 func (p *Program) compileShift(e *expr.Call, micros int64) (node, error) {
 	call, err := p.bind(e)
 	if err != nil {
@@ -373,7 +382,8 @@ func (p *Program) compileShift(e *expr.Call, micros int64) (node, error) {
 	}, nil
 }
 
-// compileTruncation has loops for time_bucket, and for date_trunc of timestamps without zone, by a fixed time.
+// compileTruncation returns a specialized loop that rounds timestamps down to a multiple of a constant duration. That covers time_bucket, and
+// date_trunc of a timestamp without time zone to a day or less. It returns nil for any other call.
 func (p *Program) compileTruncation(e *expr.Call) (node, error) {
 	c, ok := e.Args[0].(*expr.Const)
 	typ := e.Args[1].Type().OID
@@ -398,7 +408,7 @@ func (p *Program) compileTruncation(e *expr.Call) (node, error) {
 	return p.unary(e, e.Args[1], ints, func(out, a *vec, skip func(int) bool, n int) int {
 		for i := range n {
 			t := a.ints[i&a.mask]
-			if t == math.MaxInt64 || t == math.MinInt64 { // an infinity
+			if t == math.MaxInt64 || t == math.MinInt64 { // These values represent the infinite timestamps, which stay unchanged.
 				out.ints[i] = t
 				continue
 			}
@@ -423,7 +433,8 @@ const (
 
 var truncations = map[string]int64{"second": microsPerSecond, "minute": 60 * microsPerSecond, "hour": 3600 * microsPerSecond, "day": microsPerDay}
 
-// compileIn has a loop for "x = ANY (constants)" over text and integers.
+// compileIn returns a specialized loop for "x = ANY (constants)", which is how IN is represented, if x is text or is held as an integer. It
+// returns nil for any other form.
 func (p *Program) compileIn(e *expr.AnyAll) (node, error) {
 	list, ok := e.Array.(*expr.Array)
 	f := formOf(e.Left.Type())

@@ -16,8 +16,8 @@ import (
 // This file computes sums, differences, products and comparisons of SQL numerics in 64-bit integers. A row whose values do not fit falls
 // back to arbitrary precision.
 
-// decimal is the numeric coef * 10^-scale. If scale is the constant wide, the number is in the vector's values instead: it is NaN, an
-// infinity, or has a coefficient beyond 64 bits.
+// decimal represents the SQL numeric coef * 10^-scale. A NaN, an infinity, or a number whose coefficient exceeds 64 bits cannot be
+// represented this way. Its scale is then the constant wide, and the number itself is at the same index of vec.values.
 type decimal struct {
 	coef  int64
 	scale int32
@@ -27,8 +27,8 @@ const wide = -1
 
 var powersOfTen = [...]int64{1, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9, 1e10, 1e11, 1e12, 1e13, 1e14, 1e15, 1e16, 1e17, 1e18}
 
-// maxLoopScale bounds the scale of a product that is computed here. It is far below the scale at which numeric multiplication rounds, so
-// this file never has to round.
+// maxLoopScale is the largest scale of a product that is computed in 64 bits. It is far below the scale at which numeric multiplication
+// rounds, so the fast path never has to round.
 const maxLoopScale = 1000
 
 func (v *vec) setNumeric(i int, x row.Value) {
@@ -42,7 +42,8 @@ func (v *vec) setNumeric(i int, x row.Value) {
 	v.decimals[i], v.values[i] = decimal{scale: wide}, x
 }
 
-// numeric returns entry i, which must not be NULL. The caller has applied the mask to i.
+// numeric returns entry i of a vector of numerics, which must not be NULL. i is an index into the stored entries, so the caller must already
+// have applied v.mask to the row number.
 func (v *vec) numeric(i int) row.Value {
 	if d := v.decimals[i]; d.scale != wide {
 		return row.NewNumeric(d.coef, d.scale)
@@ -76,7 +77,7 @@ func (v *vec) numericTexts() []*memory.Buffer {
 	return []*memory.Buffer{nil, memory.NewBufferBytes(arrow.Int32Traits.CastToBytes(ends)), memory.NewBufferBytes(data)}
 }
 
-// numericBytes is about the size of a numeric in Arrow's form.
+// numericBytes is the approximate size of a numeric in an Arrow column.
 const numericBytes = 16
 
 // multiply returns a product, and whether it is within ±MaxInt64.
@@ -85,7 +86,8 @@ func multiply(x, y int64) (int64, bool) {
 	return x * y, hi == 0 && lo <= math.MaxInt64
 }
 
-// aligned returns the coefficients of two decimals at their greater scale, and whether those fit.
+// aligned rescales two decimals to the greater of their scales, and returns their coefficients. ok is false if a coefficient does not fit
+// into 64 bits.
 func aligned(a, b decimal) (x, y int64, ok bool) {
 	switch d := int(a.scale - b.scale); {
 	case d == 0:
@@ -99,7 +101,8 @@ func aligned(a, b decimal) (x, y int64, ok bool) {
 	return x, b.coef, ok
 }
 
-// decimalStep sets entry i of out from two decimals whose coefficients fit into 64 bits, and reports whether it could.
+// decimalStep computes an operator for one row, from two decimals whose coefficients fit into 64 bits, and stores the result in entry i of
+// out. It returns false if 64 bits are not enough for the computation.
 type decimalStep func(out *vec, i int, a, b decimal) bool
 
 func decimalSum(operator func(x, y int64) (int64, bool)) decimalStep {
@@ -125,7 +128,7 @@ func decimalComparison(accept [3]bool) decimalStep {
 	}
 }
 
-// decimalSteps are the operators of two numerics that have a loop.
+// decimalSteps maps each operator on two numerics that has a fast path in 64 bits to that fast path.
 var decimalSteps = func() map[string]decimalStep {
 	steps := map[string]decimalStep{"+": decimalSum(intOperators["+"]), "-": decimalSum(intOperators["-"]), "*": decimalProduct}
 	for name, accept := range comparisons {
@@ -134,8 +137,8 @@ var decimalSteps = func() map[string]decimalStep {
 	return steps
 }()
 
-// compileDecimal computes an operator on numerics by calling step for each row. The rows that 64 bits do not hold fall back to the
-// operator's ordinary implementation.
+// compileDecimal returns a node that computes an operator on numerics by calling step for each row. A row whose values do not fit into 64
+// bits falls back to the operator's ordinary implementation, which has arbitrary precision.
 func (p *Program) compileDecimal(e *expr.Call, step decimalStep) (node, error) {
 	call, err := p.bind(e)
 	if err != nil {
@@ -161,7 +164,7 @@ func (p *Program) compileDecimal(e *expr.Call, step decimalStep) (node, error) {
 	}, nil
 }
 
-// compileIntegerToNumeric is the cast to a numeric without a precision.
+// compileIntegerToNumeric compiles the cast of an integer to a numeric without a declared precision, which cannot fail.
 func (p *Program) compileIntegerToNumeric(e *expr.Cast) (node, error) {
 	p.fast = false
 	return p.unary(e, e.Arg, numerics, func(out, a *vec, _ func(int) bool, n int) int {

@@ -8,8 +8,11 @@ import (
 	"github.com/miracledb/miracledb/sql/expr"
 )
 
-// compileText has loops for length, for split_part with a separator of one byte, and for replace with constants that do not lengthen the
-// text. It returns nil for other calls. The loops still set p.fast to false, because that flag is part of the hash of stored plans.
+// compileText returns a specialized loop for three text functions, and nil for any other call. They are length, split_part with a constant
+// separator of one byte, and replace with constants that do not lengthen the text.
+//
+// Each of these sets p.fast to false, although it is fast. That flag is part of the hash of stored plans, and must keep the value that it had
+// in earlier releases (see Program.Fast).
 func (p *Program) compileText(e *expr.Call) (node, error) {
 	if e.Func.Args[0] != row.Text || formOf(e.Args[0].Type()) != texts {
 		return nil, nil
@@ -48,7 +51,7 @@ func (p *Program) compileText(e *expr.Call) (node, error) {
 	return nil, nil
 }
 
-// nthField returns a field of a text, counted from 1, or "" if there are fewer.
+// nthField splits s at the separator and returns field number n, counted from 1, or "" if s has fewer fields.
 func nthField(s string, separator byte, n int64) string {
 	for ; ; n-- {
 		switch end := strings.IndexByte(s, separator); {
@@ -80,9 +83,12 @@ func characters(s string) int64 {
 	return int64(len(s) - len(rest) + utf8.RuneCountInString(rest))
 }
 
-// replacedChunk is the size of the buffers that the results of replace share.
+// replacedChunk is the usual size of the buffers into which the SQL function replace writes its results. Many results share one buffer, which
+// saves an allocation for each row.
 const replacedChunk = 64 << 10
 
+// compileReplace compiles a call of replace with constant arguments. The text to must not be longer than from, so each result fits into as
+// many bytes as its input has.
 func (p *Program) compileReplace(e *expr.Call, from, to string) (node, error) {
 	call, err := p.bind(e)
 	if err != nil {

@@ -14,15 +14,19 @@ import (
 	"github.com/miracledb/miracledb/sql/expr"
 )
 
-// form is how a vector's values are held.
+// This file has the package's interface, Program, and the data on which it works. Compile turns each expression into a node, which is a
+// function that computes a column of values (a vec) for a batch of rows. Eval and Where run the nodes on an Arrow record. They convert each
+// input column to a vec when it is first needed, and convert the results back to Arrow.
+
+// form says how a vector represents its values, and thereby which slice of vec holds them.
 type form uint8
 
 const (
-	values form = iota // row.Value
+	values form = iota // any type without a form of its own, held as row.Value
 	ints               // int2, int4, int8, oid, date, time, timestamp, timestamptz
 	floats
 	bools
-	texts // text, varchar, name: equal and ordered by bytes
+	texts // text, varchar and name, which are compared byte by byte
 	numerics
 )
 
@@ -42,15 +46,15 @@ func formOf(t row.Type) form {
 	return values
 }
 
-// vec is a column of values, in the slice that form selects. Entry i is at index i&mask. A full column has mask -1, and a constant has one
-// entry and mask 0.
+// vec is a column of values, which are in the slice that the field form selects. The value of row i is at index i&mask. An ordinary column
+// has the mask -1. A constant has a single entry and the mask 0, so the same loops work on both.
 type vec struct {
 	form     form
 	mask     int
 	ints     []int64
 	floats   []float64
 	bools    []bool
-	texts    []string // they refer to the batch's memory
+	texts    []string // The strings may point into the memory of the input record.
 	decimals []decimal
 	values   []row.Value
 	null     []bool // nil if no entry is NULL
@@ -58,7 +62,7 @@ type vec struct {
 
 func (v *vec) isNull(i int) bool { return v.null != nil && v.null[i&v.mask] }
 
-// value is entry i as a Value of type t; text is not copied.
+// value returns the value of row i as a row.Value of type t. It does not copy the bytes of a text.
 func (v *vec) value(i int, t row.Type) row.Value {
 	if v.isNull(i) {
 		return row.Null
@@ -91,7 +95,7 @@ func intValue(n int64, t row.Type) row.Value {
 	return row.NewInt(n)
 }
 
-// batch is the record that is being evaluated. cols caches the vectors of its columns.
+// batch is the state of one evaluation over an Arrow record of n rows. cols caches the input columns that have been converted to vectors.
 type batch struct {
 	rec   arrow.Record
 	n     int
@@ -99,31 +103,31 @@ type batch struct {
 	ctx   *expr.Ctx
 	row   row.Row
 	meter processors.Meter
-	// made is the size of the values that were computed row by row, and that the meter has not counted yet.
+	// made is the number of bytes of values that were computed row by row, and that have not been charged to the memory meter yet.
 	made int
 }
 
-// node computes the vector of an expression. If active is not nil, only the rows that are true in it are computed, and the other entries are
-// undefined.
+// node is a compiled expression, which computes a column of values for a batch of rows. If active is not nil, only the rows i for which
+// active[i] is true are computed, and the other entries of the result are undefined.
 type node func(b *batch, active []bool) (*vec, error)
 
 // Program computes expressions over records whose columns have the types given to Compile.
 type Program struct {
-	// Meter points to the meter of the running step, which bounds the memory of the results. Nil means no bound.
+	// Meter points to the memory accounting of the view's current step, which limits the memory of the results. Nil means no limit.
 	Meter *processors.Meter
 
 	types   []row.Type
 	exprs   []expr.Expr
 	nodes   []node
-	where   node  // the first expression as a condition; nil until Where needs it
+	where   node  // the first expression compiled as a filter; nil until Where needs it
 	columns []int // for each expression, its column index if it is a plain column, or -1
 	schema  *arrow.Schema
 	ctx     expr.Ctx
-	fast    bool // the result of Fast
+	fast    bool // the value that the method Fast returns
 }
 
-// Compile makes a Program of expressions over input columns of the given types; names are those of the result's columns.
-// An expression that cannot be computed in a circuit (a parameter, a subquery, a set) is errs.Unsupported.
+// Compile compiles expressions over input columns of the given types into a Program. names has the name of each result column. It fails with
+// errs.Unsupported for an expression that a circuit cannot compute, such as a parameter, a subquery or a set-returning function.
 func Compile(exprs []expr.Expr, names []string, types []row.Type) (*Program, error) {
 	p := &Program{types: types, exprs: exprs, fast: true}
 	fields := make([]arrow.Field, len(exprs))
@@ -147,12 +151,12 @@ func Compile(exprs []expr.Expr, names []string, types []row.Type) (*Program, err
 // InZone sets the time zone of the expressions. Nil means UTC.
 func (p *Program) InZone(zone *time.Location) { p.ctx.Location = zone }
 
-// Schema is the result's columns: all nullable, of row.ArrowField.
+// Schema returns the schema of the records that Eval returns. It has one nullable field for each expression.
 func (p *Program) Schema() *arrow.Schema { return p.schema }
 
-// Fast decides only a label: if it is false, the description of the program's operator in a circuit says "by row". That description is part
-// of the plan's hash, which a checkpoint must match, so Fast must never change for an expression. One that has a specialized loop therefore
-// still sets fast to false if an earlier release computed it row by row.
+// Fast does not affect the evaluation. If it returns false, the description of the program's operator in a circuit says "by row". That
+// description is part of the plan's hash, which a checkpoint must match, so the result for a given expression must never change between
+// releases. An expression that an earlier release computed row by row therefore still reports false, even if it has a specialized loop.
 func (p *Program) Fast() bool { return p.fast }
 
 func (p *Program) batch(rec arrow.Record) *batch {
@@ -160,16 +164,17 @@ func (p *Program) batch(rec arrow.Record) *batch {
 	if p.Meter != nil {
 		b.meter, p.ctx.MaxValue = *p.Meter, p.Meter.MaxValue()
 		if p.ctx.Check == nil {
-			p.ctx.Check = func() error { return p.Meter.Take(0) } // Take fails once the step is canceled.
+			p.ctx.Check = func() error { return p.Meter.Take(0) } // Take(0) charges nothing, but fails once the work is canceled.
 		}
 	}
 	return b
 }
 
-// meterBytes is how much is computed row by row between two calls of the meter.
+// meterBytes is the number of bytes of values computed row by row that are charged to the memory meter at once, to keep the calls rare.
 const meterBytes = 64 << 10
 
-// count adds the size of a value that was computed row by row, and charges the sum to the meter once it reaches meterBytes.
+// count adds the size of a value that was computed row by row to a running sum. It charges the sum to the memory meter once the sum reaches
+// meterBytes, and fails if the meter refuses.
 func (b *batch) count(x row.Value) error {
 	if b.made += sizeOf(x); b.made < meterBytes {
 		return nil
@@ -206,7 +211,7 @@ func (v *vec) bytes(n int) (size int) {
 	return size + 8*n
 }
 
-// Eval computes the expressions; the caller owns the result.
+// Eval computes the expressions for each row of rec, and returns a record with one column for each expression. The caller must release it.
 func (p *Program) Eval(rec arrow.Record) (arrow.Record, error) {
 	b := p.batch(rec)
 	cols := make([]arrow.Array, 0, len(p.nodes))
@@ -236,7 +241,8 @@ func (p *Program) Eval(rec arrow.Record) (arrow.Record, error) {
 	return array.NewRecord(p.schema, cols, int64(b.n)), nil
 }
 
-// Where computes the first expression, a condition.
+// Where computes the program's first expression as the condition of a filter, for each row of rec. The caller must treat a NULL in the result
+// as false.
 func (p *Program) Where(rec arrow.Record) (*array.Boolean, error) {
 	if p.where == nil {
 		var err error
@@ -245,6 +251,7 @@ func (p *Program) Where(rec arrow.Record) (*array.Boolean, error) {
 		}
 	}
 	b := p.batch(rec)
+	// The deferred call sets the meter back to its current count, because the intermediate values are garbage once Where returns.
 	defer b.meter.Reset(b.meter.Taken())
 	v, err := p.where(b, nil)
 	if err != nil {
@@ -253,7 +260,7 @@ func (p *Program) Where(rec arrow.Record) (*array.Boolean, error) {
 	return toArrow(v, b.n, row.T(row.Bool)).(*array.Boolean), nil
 }
 
-// toArrow makes a column of n entries.
+// toArrow converts a vector to an Arrow array of n rows and the SQL type t.
 func toArrow(v *vec, n int, t row.Type) arrow.Array {
 	if buffers := v.buffers(t); buffers != nil {
 		data := array.NewData(row.ArrowType(t), n, buffers, nil, 0, 0)
@@ -294,7 +301,8 @@ func toArrow(v *vec, n int, t row.Type) arrow.Array {
 	return b.NewArray()
 }
 
-// buffers returns the Arrow buffers of the most common vectors without NULLs, which is faster than a builder. It returns nil for others.
+// buffers builds the Arrow buffers of a vector directly, which is faster than using a builder. It handles only the most common types, and
+// returns nil for other types, for a constant and for a vector with NULLs.
 func (v *vec) buffers(t row.Type) []*memory.Buffer {
 	switch {
 	case v.mask == 0 || slices.Contains(v.null, true):
@@ -346,7 +354,9 @@ func fromArrow(a arrow.Array, n int, t row.Type) *vec {
 	if v.form == numerics {
 		return numericsFromArrow(a, n, t)
 	}
-	if v.form == values { // also enums and the aliases of oid, whose Arrow type is that of bigint
+	// The form decides here, and not the Arrow type. Enums and the aliases of oid have the same Arrow type as bigint, but are held as
+	// row.Values.
+	if v.form == values {
 		v.peek(a, n, t)
 		return v
 	}
@@ -418,7 +428,8 @@ func widen[T ~int16 | ~int32 | ~int64](s []T) []int64 {
 	return out
 }
 
-// fault returns the error of e for row i, on which a loop has failed. It gets the error by evaluating that row with the row executor's code.
+// fault returns the error of the expression e for row i, on which a specialized loop has failed. The loops construct no errors, so fault
+// evaluates that row again with the ordinary row-by-row evaluator.
 func (b *batch) fault(e expr.Expr, types []row.Type, i int) error {
 	slow, err := expr.Compile(e)
 	if err != nil {
@@ -430,7 +441,8 @@ func (b *batch) fault(e expr.Expr, types []row.Type, i int) error {
 	return err
 }
 
-// rowAt returns row i with the columns cols set, or all columns if cols is nil. The next call overwrites the row.
+// rowAt returns row i of the batch. It fills in only the columns whose indexes are in cols, or all columns if cols is nil. The next call
+// overwrites the row.
 func (b *batch) rowAt(types []row.Type, cols []int, i int) row.Row {
 	if b.row == nil {
 		b.row = make(row.Row, len(types))
